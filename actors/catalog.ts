@@ -19,11 +19,11 @@ import { unreachable } from '../src/model/assert.ts';
 import { type Fault, fault, type Result } from '../src/model/faults.ts';
 import { CATALOG_PARTITION, id, type PartitionId } from '../src/model/ids.ts';
 import type { CatalogAnswer, CatalogRequest } from './catalog/contract.ts';
+import { setStraysAside } from './catalog/orphaned-directories.ts';
 import { Publisher } from './catalog/publisher.ts';
-import { setStraysAside } from './catalog/strays.ts';
+import type { Step } from './continuation.ts';
 import { StateLog, type StateLogMessage, type StateMachine } from './state/log.ts';
 import type { StateCodec } from './state/record.ts';
-import type { Step } from './step.ts';
 
 type Asked = Exclude<CatalogRequest, { readonly type: 'subscribe' | 'applied' }>;
 type Change = Extract<Asked, { readonly type: 'create' | 'alter' | 'remove' }>;

@@ -10,15 +10,15 @@ import { assert } from '../src/model/assert.ts';
 import { type Fault, fault } from '../src/model/faults.ts';
 import { FRAME_MS_MAX, HELLO_MS_MAX, IDLE_MS_MAX, WRITE_MS_MAX } from '../src/model/limits.ts';
 import { NumberMap } from '../src/model/number-map.ts';
-import type { Conversation, Move } from '../src/protocols/conversation.ts';
 import type { Reply } from '../src/protocols/request.ts';
-import type { FrameRoom } from './connection/frame-room.ts';
+import type { Conversation, Move } from '../src/protocols/session.ts';
+import type { FrameRoom } from './connection/frame-budget.ts';
+import { Intake, type IntakeMessage } from './connection/frame-reader.ts';
 import { FrameWatch } from './connection/frame-watch.ts';
-import { Intake, type IntakeMessage } from './connection/intake.ts';
-import { Outbox, type Writer } from './connection/outbox.ts';
-import { CONNECTION_BYTES } from './heap-room.ts';
+import { Outbox, type Writer } from './connection/response-writer.ts';
+import { CONNECTION_BYTES } from './heap-budget.ts';
 import { journalAddress } from './journal/contract.ts';
-import { NO_HOLDS } from './requests/desk.ts';
+import { NO_HOLDS } from './requests/request-context.ts';
 import { type RequestServices, Requests, type RequestsMessage } from './requests/requests.ts';
 
 export type Inbox =

@@ -12,7 +12,7 @@ import { id, type PartitionId } from '../src/model/ids.ts';
 import type { CoordinatorAnswer, CoordinatorRequest } from './coordinator/contract.ts';
 import { GroupCalls, type GroupRules } from './coordinator/group-calls.ts';
 import { GroupTopics } from './coordinator/topics.ts';
-import { type DirectoryAnswer, type DirectoryRequest, directoryAddress } from './directory/contract.ts';
+import { type DirectoryAnswer, type DirectoryRequest, directoryAddress } from './metadata-cache/contract.ts';
 import type { PartitionAnswer } from './partition/contract.ts';
 import { StateLog, type StateLogMessage, type StateLogWake, type StateMachine } from './state/log.ts';
 import type { StateCodec } from './state/record.ts';

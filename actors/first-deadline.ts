@@ -1,6 +1,6 @@
 /** One timer for several deadlines: the first of them counts, and serves the others too. */
 import type { Context, Timer } from '../runtime/actor.ts';
-import { type Step, step } from './step.ts';
+import { type Step, step } from './continuation.ts';
 
 export class FirstDeadline {
   readonly #context: Context<Step>;

@@ -6,15 +6,15 @@
  */
 import type { Actor, Context, Down, Drain } from '../runtime/actor.ts';
 import type { DiskEntry, DiskError, DiskSpace } from '../runtime/ports.ts';
-import { PARTITIONS_FOLDER, parsePartitionName, RESERVE_PATH } from '../src/log/paths.ts';
+import { PARTITIONS_FOLDER, parsePartitionName, RESERVE_PATH } from '../src/log/format/paths.ts';
 import { unreachable } from '../src/model/assert.ts';
 import { type Fault, fault } from '../src/model/faults.ts';
 import type { PartitionId } from '../src/model/ids.ts';
 import { MIB } from '../src/model/limits.ts';
-import { censusAddress } from './census.ts';
+import { type Step, step } from './continuation.ts';
 import { journalAddress, type StorageInit } from './journal/contract.ts';
 import { type PartitionAnswer, partitionAddress } from './partition/contract.ts';
-import { type Step, step } from './step.ts';
+import { censusAddress } from './shard-status.ts';
 
 type Inbox = PartitionAnswer | Down | Drain | Step;
 

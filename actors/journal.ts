@@ -6,20 +6,20 @@
 
 import type { Actor, Address, Context, Down, Drain } from '../runtime/actor.ts';
 import type { DiskError } from '../runtime/ports.ts';
-import { GROUPS_IN_FLIGHT } from '../src/log/groups-in-flight.ts';
-import { GROUP_BYTES_MAX, Journal } from '../src/log/journal.ts';
-import type { JournalEffect, JournalError } from '../src/log/journal-effect.ts';
-import { JOURNAL_FOLDER } from '../src/log/paths.ts';
+import { JOURNAL_FOLDER } from '../src/log/format/paths.ts';
+import type { JournalEffect, JournalError } from '../src/log/journal/effect.ts';
+import { GROUPS_IN_FLIGHT } from '../src/log/journal/groups-in-flight.ts';
+import { GROUP_BYTES_MAX, Journal } from '../src/log/journal/journal.ts';
 import { unreachable } from '../src/model/assert.ts';
 import { type Fault, fault } from '../src/model/faults.ts';
 import type { Offset, PartitionId } from '../src/model/ids.ts';
 import { KIB, MIB } from '../src/model/limits.ts';
+import { type Step, step } from './continuation.ts';
 import { FirstDeadline } from './first-deadline.ts';
 import { type JournalAnswer, type JournalRequest, journalAddress, type StorageInit } from './journal/contract.ts';
 import { JournalFile } from './journal/file.ts';
 import { JournalRecovery } from './journal/recovery.ts';
 import { type JournalStart, readJournals } from './journal/start.ts';
-import { type Step, step } from './step.ts';
 
 type Inbox = JournalRequest | Down | Drain | Step;
 

@@ -10,14 +10,14 @@ import type { Migration } from '../src/group/groups.ts';
 import { assert } from '../src/model/assert.ts';
 import { fault } from '../src/model/faults.ts';
 import type { GroupBounds } from '../src/model/group-settings.ts';
+import type { NetworkPlace } from '../src/model/host-port.ts';
 import type { Epoch } from '../src/model/ids.ts';
-import type { NetworkPlace } from '../src/model/place.ts';
-import type { Conversation } from '../src/protocols/conversation.ts';
 import type { FieldsCodec } from '../src/protocols/native/frame.ts';
-import { FrameRoom } from './connection/frame-room.ts';
+import type { Conversation } from '../src/protocols/session.ts';
+import { FrameRoom } from './connection/frame-budget.ts';
 import type { ConnectionInit } from './connection.ts';
 import type { Dialect } from './counters.ts';
-import { CONNECTION_BYTES } from './heap-room.ts';
+import { CONNECTION_BYTES } from './heap-budget.ts';
 import type { RequestServices } from './requests/requests.ts';
 
 /** Begins a conversation with whoever has just connected. */

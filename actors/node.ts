@@ -6,16 +6,16 @@ import type { Kind, Supervision, Tree } from '../runtime/actor.ts';
 import { deadLetters } from '../runtime/dead-letters.ts';
 import { FIRST_TRANSACTION_PARTITION, TRANSACTION_PARTITIONS } from '../src/model/ids.ts';
 import { type CatalogInit, makeCatalog } from './catalog.ts';
-import { makeCensus } from './census.ts';
 import { makeConnection } from './connection.ts';
 import { type CoordinatorInit, makeCoordinator } from './coordinator.ts';
 import type { Dialect } from './counters.ts';
-import { type DirectoryInit, makeDirectory } from './directory.ts';
 import { makeJanitor } from './janitor.ts';
 import type { StorageInit } from './journal/contract.ts';
 import { makeJournal } from './journal.ts';
 import { type ListenerInit, makeListener } from './listener.ts';
+import { type DirectoryInit, makeDirectory } from './metadata-cache.ts';
 import { makePartition } from './partition.ts';
+import { makeCensus } from './shard-status.ts';
 import type { TransactionsInit } from './transactions/contract.ts';
 import { makeTransactions } from './transactions.ts';
 

@@ -4,20 +4,19 @@
  * Lives on: shard `id % shards`. View: one partition.
  */
 import type { Actor, Address, Context, Down, Drain } from '../runtime/actor.ts';
-import { Flushing } from '../src/log/flushing.ts';
-import type { Manifest } from '../src/log/manifest.ts';
-import { PartitionLog } from '../src/log/partition-log.ts';
-import { partitionFolder } from '../src/log/paths.ts';
-import { Producers } from '../src/log/producers.ts';
-import { settleEnd } from '../src/log/replay.ts';
+import type { Manifest } from '../src/log/format/manifest.ts';
+import { partitionFolder } from '../src/log/format/paths.ts';
+import { Flushing } from '../src/log/partition/flushing.ts';
+import { PartitionLog } from '../src/log/partition/partition-log.ts';
+import { settleEnd } from '../src/log/partition/replay.ts';
+import { Producers } from '../src/log/producers/producers.ts';
 import { unreachable } from '../src/model/assert.ts';
 import { type Fault, fault } from '../src/model/faults.ts';
 import { FIRST_USER_PARTITION, id, type PartitionId } from '../src/model/ids.ts';
 import type { TopicSettings } from '../src/model/topic.ts';
-import { directoryAddress } from './directory/contract.ts';
+import { type Step, step } from './continuation.ts';
 import { type JournalAnswer, journalAddress, type StorageInit } from './journal/contract.ts';
-import { PartitionAnswers } from './partition/answers.ts';
-import { PartitionAppends } from './partition/appends.ts';
+import { directoryAddress } from './metadata-cache/contract.ts';
 import {
   INTERNAL_SETTINGS,
   isSilent,
@@ -27,13 +26,14 @@ import {
   type PartitionRequest,
 } from './partition/contract.ts';
 import { HeldRequests } from './partition/held-requests.ts';
-import { JournalClaim } from './partition/journal-claim.ts';
 import { logTools } from './partition/log-tools.ts';
+import { PartitionUpkeep } from './partition/maintenance/maintenance.ts';
 import { readPrefix } from './partition/prefix.ts';
-import { PartitionRecovery } from './partition/recovery.ts';
-import { PartitionUpkeep } from './partition/upkeep.ts';
-import { PartitionWriter } from './partition/writer.ts';
-import { type Step, step } from './step.ts';
+import { PartitionAnswers } from './partition/read/read-handler.ts';
+import { PartitionRecovery } from './partition/recovery/recovery.ts';
+import { PartitionAppends } from './partition/write/appends.ts';
+import { JournalClaim } from './partition/write/journal-claim.ts';
+import { PartitionWriter } from './partition/write/writer.ts';
 import type { TransactionsAnswer } from './transactions/contract.ts';
 
 type Inbox = PartitionRequest | PartitionConfiguration | JournalAnswer | TransactionsAnswer | Down | Drain | Step;

@@ -5,9 +5,9 @@
  */
 import type { Context, Lease } from '../runtime/actor.ts';
 import type { DiskError, DiskFile } from '../runtime/ports.ts';
-import { ceilBlock, floorBlock } from '../src/log/chunk.ts';
+import { ceilBlock, floorBlock } from '../src/log/partition/chunk.ts';
 import { MIB } from '../src/model/limits.ts';
-import { type Step, step } from './step.ts';
+import { type Step, step } from './continuation.ts';
 
 const PIECE_BYTES = MIB;
 

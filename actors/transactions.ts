@@ -10,6 +10,7 @@ import type { Actor, Address, Context, Down, Drain, Timer } from '../runtime/act
 import { unreachable } from '../src/model/assert.ts';
 import { type Fault, failed, fault, type Result } from '../src/model/faults.ts';
 import { id, type PartitionId } from '../src/model/ids.ts';
+import { Voices } from '../src/transaction/connection-guards.ts';
 import {
   type Decision,
   end,
@@ -23,7 +24,6 @@ import {
 import { decodeTransactionRecord, type TransactionRecord } from '../src/transaction/record.ts';
 import type { Transaction } from '../src/transaction/transaction.ts';
 import { Transactions } from '../src/transaction/transactions.ts';
-import { Voices } from '../src/transaction/voices.ts';
 import { type CatalogAnswer, catalogAddress } from './catalog/contract.ts';
 import type { CoordinatorAnswer } from './coordinator/contract.ts';
 import { StateLog, type StateLogMessage, type StateLogWake, type StateMachine } from './state/log.ts';
@@ -34,7 +34,7 @@ import type {
   TransactionsReply,
   TransactionsRequest,
 } from './transactions/contract.ts';
-import { TransactionMarks } from './transactions/marks.ts';
+import { TransactionMarks } from './transactions/markers.ts';
 import { listOf, reportOf } from './transactions/report.ts';
 
 type Wake = { readonly type: 'wake' };

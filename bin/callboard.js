@@ -49,7 +49,7 @@ else load(built);
 async function load(file) {
   try {
     const main = pathToFileURL(file);
-    const { findNearbyFaster } = await import(new URL(`../runtime/nearby${extname(file)}`, main).href);
+    const { findNearbyFaster } = await import(new URL(`../runtime/module-resolver${extname(file)}`, main).href);
     findNearbyFaster();
     await import(main.href);
   } catch (error) {

@@ -1,5 +1,5 @@
 /** What the kernel itself counts on every shard; main adds these to the counters of the actors. */
-import type { CounterDefinition } from './counters.ts';
+import type { CounterDefinition } from './kernel/counters.ts';
 
 export const kernelCounters: readonly CounterDefinition[] = [
   { name: 'actor_messages', kind: 'counter', help: 'Messages handled by actors.' },

@@ -3,8 +3,8 @@ import { hash } from 'node:crypto';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { crc32c } from '@node-rs/crc32';
-import { compress, decompress } from './edges/client/compression.ts';
-import { openLz4Frame } from './edges/client/lz4-frame.ts';
+import { compress, decompress } from './compression/compression.ts';
+import { openLz4Frame } from './compression/lz4-frame.ts';
 import {
   type CompactionTools,
   type Filtered,
@@ -13,10 +13,10 @@ import {
   type KeysNoted,
   type KeysPiece,
   noteKeys,
-} from './log/compacting.ts';
-import { type ScanPiece, scanPiece } from './log/scan.ts';
-import { firstOfTime, type TimeFound, type TimePiece } from './log/time-in-batch.ts';
-import { type Demands, type Met, meetDemands } from './model/batch-demands.ts';
+} from './log/compaction/cleaner.ts';
+import { type ScanPiece, scanPiece } from './log/inspect/checksum-scan.ts';
+import { firstOfTime, type TimeFound, type TimePiece } from './log/partition/time-in-batch.ts';
+import { type Demands, type Met, meetDemands } from './model/batch-policy.ts';
 import type { Result } from './model/faults.ts';
 import { MIB } from './model/limits.ts';
 

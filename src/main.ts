@@ -2,8 +2,9 @@
  * The door: hands the command line what it may not import itself. The node's own composition is node.ts, that of each
  * of its threads shard.ts.
  */
+
+import { cli, type Doors } from './cli/index.ts';
 import { loadSettings, settingsInForce } from './config.ts';
-import { cli, type Doors } from './edges/cli/index.ts';
 import { settingDescriptions } from './settings.ts';
 import { VERSION } from './version.ts';
 
@@ -12,12 +13,12 @@ const doors: Doors = {
   settings: settingDescriptions,
   settingsInForce: async ({ settings, config }) => settingsInForce(await loadSettings(settings, process.env, config)),
   // What only some commands have a use for is imported by them: the others start faster without.
-  holderOf: async (folder) => (await import('../runtime/lock.ts')).lockHolder(folder),
+  holderOf: async (folder) => (await import('../runtime/disk/lock.ts')).lockHolder(folder),
   startNode: async ({ settings, config }) => {
     const checked = (await loadSettings(settings, process.env, config)).settings;
     const { runNode } = await import('./node.ts');
     const node = await runNode(checked);
-    const { keepCompiled, tuneEngine } = await import('../runtime/engine.ts');
+    const { keepCompiled, tuneEngine } = await import('../runtime/threads/v8-tuning.ts');
     tuneEngine();
     keepCompiled();
     return node;

@@ -39,13 +39,13 @@ const YOUNG_HEAP_BYTES = 12 * MIB;
 const HEAP_BYTES_LEAST = 64 * MIB;
 /** With less a shard has no room for its journal and one longest frame. */
 const ARENA_BYTES_LEAST = 32 * MIB;
-/** One memory of WebAssembly has no more than 4 GiB (runtime/arena-memory.ts); what is left is for the operating system's cache. */
+/** One memory of WebAssembly has no more than 4 GiB (runtime/memory/arena-memory.ts); what is left is for the operating system's cache. */
 const ARENA_BYTES_MOST = 4 * GIB - MIB;
 /** Of what the shards share out: heaps; the rest is arenas. */
 const HEAP_SHARE = 0.4;
 /** Of a shard's heap: for connections and what they follow. */
 const ROOM_SHARE = 0.5;
-/** Words of an arena's table for each block, beside one a shard (runtime/arena-memory.ts). */
+/** Words of an arena's table for each block, beside one a shard (runtime/memory/arena-memory.ts). */
 const TABLE_WORDS = 2;
 const WORD_BYTES = 4;
 

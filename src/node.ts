@@ -7,26 +7,26 @@ import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { nodeCounters } from '../actors/counters.ts';
-import { NodeClock } from '../runtime/clock.ts';
-import { probeDirect } from '../runtime/direct.ts';
-import { type DataFolder, openFolder } from '../runtime/folder.ts';
-import { PORTS_CAN_BE_SHARED } from '../runtime/listener.ts';
-import { createLogger } from '../runtime/logger.ts';
+import { type DataFolder, openFolder } from '../runtime/disk/data-directory.ts';
+import { probeDirect } from '../runtime/disk/direct-io.ts';
+import { PORTS_CAN_BE_SHARED } from '../runtime/net/listener.ts';
+import { reach } from '../runtime/net/reachability.ts';
+import { NodeClock } from '../runtime/platform/clock.ts';
+import { createLogger } from '../runtime/platform/logger.ts';
+import { NodeRandom } from '../runtime/platform/random.ts';
 import type { Logger } from '../runtime/ports.ts';
-import { NodeRandom } from '../runtime/random.ts';
-import { reach } from '../runtime/reach.ts';
-import { System, type SystemOptions } from '../runtime/system.ts';
+import { System, type SystemOptions } from '../runtime/threads/system.ts';
+import type { Admin } from './admin/server.ts';
+import type { RunningNode } from './cli/index.ts';
 import { resolveSettings, thisMachine } from './config.ts';
-import type { Admin } from './edges/admin/server.ts';
-import type { RunningNode } from './edges/cli/index.ts';
 import { planMemory } from './memory.ts';
+import { parsePlace } from './model/host-port.ts';
 import { type Epoch, id, type NodeId, type Timestamp } from './model/ids.ts';
-import { parsePlace } from './model/place.ts';
 import { hasOutside, type SettingKey, type Settings } from './settings.ts';
 import type { ShardPlan } from './shard.ts';
 import { VERSION } from './version.ts';
 
-export type { RunningNode } from './edges/cli/index.ts';
+export type { RunningNode } from './cli/index.ts';
 
 /** `.ts` in a clone, `.js` in a build. */
 const FORM = import.meta.url.endsWith('.ts') ? 'ts' : 'js';
@@ -250,7 +250,7 @@ async function serveAdmin(system: System, settings: Settings): Promise<Admin> {
       })),
   };
   // Only here: HTTP takes its time to load.
-  const { startAdmin } = await import('./edges/admin/server.ts');
+  const { startAdmin } = await import('./admin/server.ts');
   return startAdmin({ host: settings['admin.host'], port: settings['admin.port'], view });
 }
 

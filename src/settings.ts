@@ -5,8 +5,8 @@
  */
 import { memoryLeast, shardsIn } from './memory.ts';
 import { GROUP_BOUNDS, type GroupBounds, type GroupTime, type TimeBounds } from './model/group-settings.ts';
+import { parsePlace } from './model/host-port.ts';
 import { FRAME_BYTES_MAX, GIB, KIB, MIB } from './model/limits.ts';
-import { parsePlace } from './model/place.ts';
 import { TOPIC_DEFAULTS, TOPIC_SETTING_RULES, type TopicSettings } from './model/topic.ts';
 import {
   BYTE_UNITS,

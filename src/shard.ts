@@ -4,25 +4,25 @@
  */
 import { crc32c as plainCrc32c } from '@node-rs/crc32';
 import type { Dialect } from '../actors/counters.ts';
-import { HeapRoom } from '../actors/heap-room.ts';
+import { HeapRoom } from '../actors/heap-budget.ts';
 import { journalSize } from '../actors/journal.ts';
 import { greetNative } from '../actors/listener/native.ts';
 import { type NodeInit, nodeTree } from '../actors/node.ts';
-import { CompactionRoom } from '../actors/partition/compaction-room.ts';
-import { readAheadRoom } from '../actors/partition/read-ahead.ts';
-import { Rereads } from '../actors/partition/rereads.ts';
+import { CompactionRoom } from '../actors/partition/maintenance/compaction-lock.ts';
+import { Rereads } from '../actors/partition/read/page-cache-policy.ts';
+import { readAheadRoom } from '../actors/partition/read/read-ahead.ts';
 import { StarvingRoom } from '../actors/partition/starving-room.ts';
-import { crcInArenas } from '../runtime/arena-crc.ts';
-import { decodeValue, encodeValue, fieldsCodec } from '../runtime/envelope.ts';
-import { PORTS_CAN_BE_SHARED } from '../runtime/listener.ts';
-import type { Compose, Composition } from '../runtime/shard-host.ts';
-import { FlushPace } from './log/flush-pace.ts';
+import { crcInArenas } from '../runtime/memory/arena-crc.ts';
+import { PORTS_CAN_BE_SHARED } from '../runtime/net/listener.ts';
+import type { Compose, Composition } from '../runtime/threads/shard-host.ts';
+import { decodeValue, encodeValue, fieldsCodec } from '../runtime/transport/envelope.ts';
+import { FlushPace } from './log/partition/flush-pace.ts';
 import { ProducersRoom } from './log/producers-room.ts';
 import { UnlistedRoom } from './log/unlisted.ts';
 import { frameRoomOf } from './memory.ts';
+import { NamedRoom } from './model/coordinator-state-budget.ts';
+import { type NetworkPlace, parsePlace } from './model/host-port.ts';
 import type { Epoch, Timestamp } from './model/ids.ts';
-import { NamedRoom } from './model/named-room.ts';
-import { type NetworkPlace, parsePlace } from './model/place.ts';
 import { groupBoundsOf, hasOutside, type Settings, topicDefaults } from './settings.ts';
 
 /** What main hands to every shard; can be posted to a thread. */

@@ -18,8 +18,8 @@ function layout(t: ExecutionContext, below: string, files: Readonly<Record<strin
   const home = join(folder, below);
   const always = {
     'package.json': '{ "type": "module" }',
-    'runtime/nearby.ts': NEARBY,
-    'dist/runtime/nearby.js': NEARBY,
+    'runtime/module-resolver.ts': NEARBY,
+    'dist/runtime/module-resolver.js': NEARBY,
   };
   for (const [path, content] of Object.entries({ ...always, ...files })) {
     mkdirSync(dirname(join(home, path)), { recursive: true });

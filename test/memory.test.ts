@@ -1,7 +1,7 @@
 /** Judges how memory is shared out: the parts never exceed the whole, and none of them is too small to run in. */
 import test from 'ava';
 import fc from 'fast-check';
-import { createArena } from '../runtime/arena-memory.ts';
+import { createArena } from '../runtime/memory/arena-memory.ts';
 import { memoryLeast, planMemory } from '../src/memory.ts';
 import { GIB, MIB } from '../src/model/limits.ts';
 

@@ -5,7 +5,7 @@
  */
 import type { Address, Context } from '../../runtime/actor.ts';
 import type { Topic } from '../../src/model/topic.ts';
-import { directoryAddress } from '../directory/contract.ts';
+import { directoryAddress } from '../metadata-cache/contract.ts';
 import type { CatalogPush } from './contract.ts';
 
 /** A portion of the copy has at most so many topics, and partitions (5 bytes each), so that it fits a ring record. */

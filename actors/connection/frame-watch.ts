@@ -1,6 +1,6 @@
 /** Whether a frame that has begun comes to its end in time. Closes nothing: it says when a client is too slow. */
 import { FRAME_MS_MAX } from '../../src/model/limits.ts';
-import type { Intake } from './intake.ts';
+import type { Intake } from './frame-reader.ts';
 
 export class FrameWatch {
   /** When there is something to look at, ms on the monotonic clock. */

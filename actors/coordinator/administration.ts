@@ -6,7 +6,7 @@ import type { Address, Context } from '../../runtime/actor.ts';
 import { summaries } from '../../src/group/describe.ts';
 import { Group } from '../../src/group/group.ts';
 import { inspect } from '../../src/group/inspect.ts';
-import { emptyGroup } from '../../src/group/offsets.ts';
+import { emptyGroup } from '../../src/group/offsets/offsets.ts';
 import { alterSettings } from '../../src/group/settings.ts';
 import { unreachable } from '../../src/model/assert.ts';
 import { fault } from '../../src/model/faults.ts';
@@ -24,10 +24,10 @@ import type {
 } from '../../src/protocols/groups.ts';
 import type { PartitionAnswer } from '../partition/contract.ts';
 import type { GroupLog } from './log.ts';
+import { Surveys } from './partition-queries.ts';
 import type { Asked, CoordinatorState } from './parts.ts';
 import { describeGroup } from './report.ts';
 import { planReset } from './reset.ts';
-import { Surveys } from './survey.ts';
 
 type Ask =
   | GroupsRequest

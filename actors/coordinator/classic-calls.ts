@@ -3,10 +3,10 @@
  * syncs until the barrier opens. A plain class inside the coordinator; what it keeps is memory, and gone with a restart.
  */
 import type { Context } from '../../runtime/actor.ts';
-import { settle, type Who } from '../../src/group/beat.ts';
-import { join } from '../../src/group/classic/join.ts';
 import type { Effect } from '../../src/group/classic/member.ts';
+import { join } from '../../src/group/classic/requests.ts';
 import { keepAlive, leave, sync } from '../../src/group/classic/stay.ts';
+import { settle, type Who } from '../../src/group/consumer/heartbeat.ts';
 import { assert, unreachable } from '../../src/model/assert.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type {

@@ -7,14 +7,14 @@
 import type { Context } from '../../runtime/actor.ts';
 import type { Committed, Group } from '../../src/group/group.ts';
 import type { Groups } from '../../src/group/groups.ts';
-import { mayAsk } from '../../src/group/offsets.ts';
-import { type PlaceKey, partitionOf, placeKey, topicOf } from '../../src/group/places.ts';
+import { mayAsk } from '../../src/group/offsets/offsets.ts';
+import { type PlaceKey, partitionOf, placeKey, topicOf } from '../../src/group/partition-sets.ts';
 import { type CommittedEntry, portions } from '../../src/group/record.ts';
 import { fault } from '../../src/model/faults.ts';
 import type { CommittedReply, CommittedRequest } from '../../src/protocols/groups.ts';
 import type { GroupLog } from './log.ts';
+import type { Answers, Question, Surveys } from './partition-queries.ts';
 import type { Asked, CoordinatorState } from './parts.ts';
-import type { Answers, Question, Surveys } from './survey.ts';
 
 type Ask = Asked<CommittedRequest>;
 type Doubt = readonly [key: PlaceKey, committed: Committed, question: Question];

@@ -3,20 +3,20 @@
  * answer until what it shows is committed. A plain class inside the coordinator, which owns the inbox and the life of it.
  */
 import type { Address, Context } from '../../runtime/actor.ts';
-import { beat, expel, JOIN, nudge, releases, settle, type Who } from '../../src/group/beat.ts';
-import { expire } from '../../src/group/expiry.ts';
+import { beat, expel, JOIN, nudge, releases, settle, type Who } from '../../src/group/consumer/heartbeat.ts';
+import { wants } from '../../src/group/consumer/reconcile.ts';
+import { overdue, touch } from '../../src/group/consumer/timeouts.ts';
 import type { Group, Member } from '../../src/group/group.ts';
 import { Groups, type Migration } from '../../src/group/groups.ts';
-import { beginAnew, commit, forgetTopics } from '../../src/group/offsets.ts';
-import { wants } from '../../src/group/reconcile.ts';
+import { expire } from '../../src/group/offsets/expiry.ts';
+import { commitAsSaid, dropOffsets, type Moment } from '../../src/group/offsets/kafka-commits.ts';
+import { beginAnew, commit, forgetTopics } from '../../src/group/offsets/offsets.ts';
 import type { GroupRecord } from '../../src/group/record.ts';
-import { commitAsSaid, dropOffsets, type Moment } from '../../src/group/seeking.ts';
-import { overdue, touch } from '../../src/group/timeouts.ts';
 import { unreachable } from '../../src/model/assert.ts';
+import type { NamedRoom } from '../../src/model/coordinator-state-budget.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
 import type { GroupBounds } from '../../src/model/group-settings.ts';
 import type { TopicId } from '../../src/model/ids.ts';
-import type { NamedRoom } from '../../src/model/named-room.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import type {
   JoinGroupRequest,
@@ -33,9 +33,9 @@ import { GroupAdministration } from './administration.ts';
 import { ClassicCalls } from './classic-calls.ts';
 import { CommittedOffsets } from './committed.ts';
 import type { CoordinatorRequest } from './contract.ts';
-import { GuestCalls } from './guest-calls.ts';
 import { farewell, Heartbeats, type Held, isMember } from './heartbeats.ts';
 import { GroupLog } from './log.ts';
+import { GuestCalls } from './mixed-group-calls.ts';
 import type { Asked } from './parts.ts';
 import { RunningTime } from './running-time.ts';
 import { GroupTopics } from './topics.ts';

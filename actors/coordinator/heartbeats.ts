@@ -3,12 +3,12 @@
  * memory: after a restart everybody is told anew. Decides when a member has to hear something, never what.
  */
 import type { Address } from '../../runtime/actor.ts';
+import { MemberVoices } from '../../src/group/connection-guards.ts';
+import { sameKeys } from '../../src/group/consumer/reconcile.ts';
+import { heartbeatMsOf } from '../../src/group/consumer/timeouts.ts';
 import type { Group, Member } from '../../src/group/group.ts';
 import type { Groups } from '../../src/group/groups.ts';
-import { fromPlaces, toPlaces } from '../../src/group/places.ts';
-import { sameKeys } from '../../src/group/reconcile.ts';
-import { heartbeatMsOf } from '../../src/group/timeouts.ts';
-import { MemberVoices } from '../../src/group/voices.ts';
+import { fromPlaces, toPlaces } from '../../src/group/partition-sets.ts';
 import type { HeartbeatReply, HeartbeatRequest } from '../../src/protocols/request.ts';
 import type { Asked } from './parts.ts';
 

@@ -3,8 +3,8 @@
  * what they show is committed. A plain class inside the coordinator; decides nothing.
  */
 import type { Context } from '../../runtime/actor.ts';
-import type { Steps } from '../../src/group/beat.ts';
-import type { CommitDecision } from '../../src/group/offsets.ts';
+import type { Steps } from '../../src/group/consumer/heartbeat.ts';
+import type { CommitDecision } from '../../src/group/offsets/offsets.ts';
 import { type GroupRecord, portions } from '../../src/group/record.ts';
 import type { Fault, Result } from '../../src/model/faults.ts';
 import type { StateLog } from '../state/log.ts';

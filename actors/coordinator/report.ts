@@ -1,5 +1,5 @@
 /** The description of a group: what its state says, and the lag from what the partitions answer. Asks nothing itself. */
-import type { Barrier } from '../../src/group/classic/barrier.ts';
+import type { Barrier } from '../../src/group/classic/classic-group.ts';
 import {
   classicMembersOf,
   committedAt,
@@ -13,7 +13,7 @@ import {
 import type { Group } from '../../src/group/group.ts';
 import { id } from '../../src/model/ids.ts';
 import type { DescribeGroupReply } from '../../src/protocols/request.ts';
-import type { Answers, Question } from './survey.ts';
+import type { Answers, Question } from './partition-queries.ts';
 import type { GroupTopics } from './topics.ts';
 
 export interface GroupDescription {

@@ -1,13 +1,13 @@
 /** A reset of committed offsets: which partition is asked what, and what comes out of their answers. Asks nothing itself. */
 import { committedAt } from '../../src/group/describe.ts';
 import type { Group } from '../../src/group/group.ts';
-import { placeKey } from '../../src/group/places.ts';
+import { placeKey } from '../../src/group/partition-sets.ts';
 import type { CommittedEntry, GroupRecord } from '../../src/group/record.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../src/model/faults.ts';
 import { id, type Offset } from '../../src/model/ids.ts';
 import type { ResetGroupReply, ResetGroupRequest } from '../../src/protocols/request.ts';
 import type { PartitionRequest } from '../partition/contract.ts';
-import type { Answers, Question } from './survey.ts';
+import type { Answers, Question } from './partition-queries.ts';
 import type { GroupTopics } from './topics.ts';
 
 type Place = ResetGroupRequest['places'][number];

@@ -3,11 +3,11 @@
  * transaction asks there whether the group is part of it. A plain class inside the groups' coordinator.
  */
 import type { Context } from '../../runtime/actor.ts';
-import { commitInTransaction, settleOffsets } from '../../src/group/pending-commits.ts';
+import { commitInTransaction, settleOffsets } from '../../src/group/offsets/pending-commits.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
 import type { CommitInTransactionRequest, SettleOffsetsRequest } from '../../src/protocols/groups.ts';
-import { CommitVoices } from '../../src/transaction/voices.ts';
-import { Verifications } from '../partition/verifications.ts';
+import { CommitVoices } from '../../src/transaction/connection-guards.ts';
+import { Verifications } from '../partition/write/verifications.ts';
 import type { TransactionsAnswer } from '../transactions/contract.ts';
 import type { GroupLog } from './log.ts';
 import type { Asked, CoordinatorState } from './parts.ts';

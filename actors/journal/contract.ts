@@ -1,15 +1,15 @@
 /** What everybody may ask of a shard's journal, and what it answers: the contract between actors/journal.ts and the rest. */
 import type { Address, Lease } from '../../runtime/actor.ts';
-import type { FlushPace } from '../../src/log/flush-pace.ts';
+import type { FlushPace } from '../../src/log/partition/flush-pace.ts';
+import type { TailBatch } from '../../src/log/partition/replay.ts';
 import type { ProducersRoom } from '../../src/log/producers-room.ts';
-import type { TailBatch } from '../../src/log/replay.ts';
 import type { UnlistedRoom } from '../../src/log/unlisted.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { Epoch, Offset, PartitionId } from '../../src/model/ids.ts';
-import type { CompactionRoom } from '../partition/compaction-room.ts';
-import type { ReadAheadRoom } from '../partition/read-ahead.ts';
-import type { Rereads } from '../partition/rereads.ts';
+import type { CompactionRoom } from '../partition/maintenance/compaction-lock.ts';
+import type { Rereads } from '../partition/read/page-cache-policy.ts';
+import type { ReadAheadRoom } from '../partition/read/read-ahead.ts';
 import type { StarvingRoom } from '../partition/starving-room.ts';
 
 /** From partitions of the same shard; from its janitor `refuse`; from the journals of other shards `released`. */

@@ -6,11 +6,11 @@
 
 import type { Context, Lease } from '../../runtime/actor.ts';
 import type { DiskError, DiskFile } from '../../runtime/ports.ts';
-import type { Ending, Preparation } from '../../src/log/journal-files.ts';
-import { JOURNAL_FOLDER } from '../../src/log/paths.ts';
+import { JOURNAL_FOLDER } from '../../src/log/format/paths.ts';
+import type { Ending, Preparation } from '../../src/log/journal/files.ts';
 import { assert } from '../../src/model/assert.ts';
 import { KIB } from '../../src/model/limits.ts';
-import { type Step, step } from '../step.ts';
+import { type Step, step } from '../continuation.ts';
 
 type OnDisk = (error: DiskError | null) => void;
 

@@ -3,14 +3,14 @@
  * window by window; the next window comes when everybody has taken the last. A plain class inside the journal's actor.
  */
 import type { Address, Context, Lease } from '../../runtime/actor.ts';
-import type { Journal } from '../../src/log/journal.ts';
-import type { Holding } from '../../src/log/journal-files.ts';
-import { FileScan, type FoundGroup } from '../../src/log/journal-scan.ts';
-import { parseJournalName } from '../../src/log/paths.ts';
-import type { TailBatch } from '../../src/log/replay.ts';
+import { parseJournalName } from '../../src/log/format/paths.ts';
+import type { Holding } from '../../src/log/journal/files.ts';
+import type { Journal } from '../../src/log/journal/journal.ts';
+import { FileScan, type FoundGroup } from '../../src/log/journal/scan.ts';
+import type { TailBatch } from '../../src/log/partition/replay.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
 import type { Offset, PartitionId } from '../../src/model/ids.ts';
-import type { Step } from '../step.ts';
+import type { Step } from '../continuation.ts';
 import type { JournalAnswer } from './contract.ts';
 import { JournalScanner } from './scanner.ts';
 

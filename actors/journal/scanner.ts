@@ -4,6 +4,7 @@
  */
 import type { Context, Lease } from '../../runtime/actor.ts';
 import type { DiskError, DiskFile } from '../../runtime/ports.ts';
+import { JOURNAL_FOLDER } from '../../src/log/format/paths.ts';
 import {
   type FileReport,
   FileScan,
@@ -12,10 +13,9 @@ import {
   reportGroup,
   WINDOW_BYTES,
   WINDOW_BYTES_MIN,
-} from '../../src/log/journal-scan.ts';
-import { JOURNAL_FOLDER } from '../../src/log/paths.ts';
+} from '../../src/log/journal/scan.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
-import { type Step, step } from '../step.ts';
+import { type Step, step } from '../continuation.ts';
 
 /** Gets the groups of one window and calls `next` when it needs the window no more; with `false` the file is not read on. */
 type TakeWindow = (groups: readonly FoundGroup[], lease: Lease, next: (goOn?: boolean) => void) => void;

@@ -4,12 +4,12 @@
  */
 import type { Context } from '../../runtime/actor.ts';
 import type { DiskEntry, DiskError } from '../../runtime/ports.ts';
-import { type FileJudgement, type FileReport, judge } from '../../src/log/journal-scan.ts';
-import { JOURNAL_FOLDER, PARTITIONS_FOLDER, parseJournalName } from '../../src/log/paths.ts';
+import { JOURNAL_FOLDER, PARTITIONS_FOLDER, parseJournalName } from '../../src/log/format/paths.ts';
+import { type FileJudgement, type FileReport, judge } from '../../src/log/journal/scan.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
 import type { Offset, PartitionId } from '../../src/model/ids.ts';
+import { type Step, step } from '../continuation.ts';
 import { rewrite } from '../rewrite.ts';
-import { type Step, step } from '../step.ts';
 import { JournalScanner } from './scanner.ts';
 
 export interface StartFile {

@@ -1,5 +1,5 @@
 /** How Kafka's clients are greeted: a third of a shard's code hangs on it, and is loaded with it. Reads no byte. */
-import { type NetworkPlace, parsePlace } from '../../src/model/place.ts';
+import { type NetworkPlace, parsePlace } from '../../src/model/host-port.ts';
 import { KafkaSession } from '../../src/protocols/kafka/session.ts';
 import type { Greeter, ListenerInit } from '../listener.ts';
 

@@ -2,7 +2,7 @@
  * What everybody may ask of a partition, and what it answers: the contract between actors/partition.ts and the rest.
  */
 import type { Address, Lease } from '../../runtime/actor.ts';
-import type { Aborted } from '../../src/log/transactions.ts';
+import type { Aborted } from '../../src/log/producers/transactions.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { Offset, PartitionId, PartitionIndex, Timestamp, TopicId } from '../../src/model/ids.ts';
 import { MIB } from '../../src/model/limits.ts';

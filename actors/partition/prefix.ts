@@ -1,8 +1,8 @@
 /** Reads the block that a log ends in, where it is not in memory: the next batch goes on in it. */
 import type { Context } from '../../runtime/actor.ts';
-import type { PartitionLog } from '../../src/log/partition-log.ts';
-import { type Step, step } from '../step.ts';
-import type { PartitionReader } from './reader.ts';
+import type { PartitionLog } from '../../src/log/partition/partition-log.ts';
+import { type Step, step } from '../continuation.ts';
+import type { PartitionReader } from './read/reader.ts';
 
 /** Where no memory was free. By the clock: all of it may be free again by then, and nobody would tell. */
 const RETRY_MS = 20;

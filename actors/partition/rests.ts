@@ -1,7 +1,7 @@
-/** Rests of a partition between pieces that nobody waits for; how long they are, src/log/flush-pace.ts says. Writes nothing itself. */
+/** Rests of a partition between pieces that nobody waits for; how long they are, src/log/partition/flush-pace.ts says. Writes nothing itself. */
 import type { Context } from '../../runtime/actor.ts';
-import type { FlushPace } from '../../src/log/flush-pace.ts';
-import { type Step, step } from '../step.ts';
+import type { FlushPace } from '../../src/log/partition/flush-pace.ts';
+import { type Step, step } from '../continuation.ts';
 
 export class Rests {
   readonly #context: Context<Step>;

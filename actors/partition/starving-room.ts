@@ -2,7 +2,7 @@
  * How much memory the batches hold that wait for some at the partitions of a shard, each and all together. Frames take what
  * others let go of: if all of them might wait, there would be none left that a log could place them in.
  */
-import { Shares } from '../../src/log/shares.ts';
+import { Shares } from '../../src/log/budgets.ts';
 
 /** Of an arena. */
 const SHARE = 1 / 8;

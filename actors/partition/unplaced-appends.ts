@@ -3,11 +3,11 @@
  * memory. Decides how many may wait and for how long; places none.
  */
 import type { Address, Context, Timer } from '../../runtime/actor.ts';
+import { type Step, step } from '../continuation.ts';
 import { type JournalRequest, journalAddress } from '../journal/contract.ts';
-import { type Step, step } from '../step.ts';
-import type { Append } from './appends.ts';
 import { type Held, HeldRequests } from './held-requests.ts';
 import type { StarvingRoom } from './starving-room.ts';
+import type { Append } from './write/appends.ts';
 
 const HELD_MAX = 1_000;
 /** What finds no memory is refused after this, ms: until then the disk may only be slow. */

@@ -9,8 +9,8 @@ import type {
   TopicChange,
 } from '../../src/protocols/request.ts';
 import { type CatalogAnswer, type CatalogRequest, catalogAddress } from '../catalog/contract.ts';
-import type { Numbered } from './asker.ts';
-import { ANSWER_MS_MAX, type Desk, type Done, gather, NO_HOLDS, refuse } from './desk.ts';
+import { ANSWER_MS_MAX, type Desk, type Done, gather, NO_HOLDS, refuse } from './request-context.ts';
+import type { Numbered } from './request-tracker.ts';
 
 type Changed = Extract<CatalogAnswer, { readonly type: 'changed' }>;
 type Producer = Extract<CatalogAnswer, { readonly type: 'producer' }>;

@@ -1,8 +1,8 @@
 /** Defaults of topics: which were altered, and altering them. The catalog keeps them, so it is asked every time. */
 import type { AlterDefaultsRequest, DefaultsRequest } from '../../src/protocols/request.ts';
 import { type CatalogAnswer, type CatalogRequest, catalogAddress } from '../catalog/contract.ts';
-import type { Numbered } from './asker.ts';
-import { ANSWER_MS_MAX, type Desk, type Done, NO_HOLDS, refuse } from './desk.ts';
+import { ANSWER_MS_MAX, type Desk, type Done, NO_HOLDS, refuse } from './request-context.ts';
+import type { Numbered } from './request-tracker.ts';
 
 type Defaults = Extract<CatalogAnswer, { readonly type: 'defaults' }>;
 

@@ -9,9 +9,9 @@ import { FETCH_SESSIONS_MAX, OUTBOX_BYTES_MAX, PARTITIONS_PER_REQUEST_MAX } from
 import { NumberMap } from '../../src/model/number-map.ts';
 import { type FetchEffect, FetchSession, type Followed } from '../../src/protocols/fetching.ts';
 import type { FetchRequest } from '../../src/protocols/request.ts';
-import { FOLLOWED_BYTES } from '../heap-room.ts';
+import { FOLLOWED_BYTES } from '../heap-budget.ts';
 import type { PartitionAnswer, PartitionRequest } from '../partition/contract.ts';
-import { ANSWER_MS_MAX, type Desk, type Done, NO_HOLDS, refuse } from './desk.ts';
+import { ANSWER_MS_MAX, type Desk, type Done, NO_HOLDS, refuse } from './request-context.ts';
 
 type Records = Extract<PartitionAnswer, { readonly type: 'records' }>;
 type Ready = Extract<PartitionAnswer, { readonly type: 'ready' }>;

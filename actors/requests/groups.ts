@@ -9,7 +9,7 @@ import {
   type GroupReply,
   type GroupRequest,
 } from '../coordinator/contract.ts';
-import { ANSWER_MS_MAX, type Desk, type Done, gatherWhole, NO_HOLDS, refuse } from './desk.ts';
+import { ANSWER_MS_MAX, type Desk, type Done, gatherWhole, NO_HOLDS, refuse } from './request-context.ts';
 
 type Answered = Extract<CoordinatorAnswer, { readonly type: 'answered' }>;
 

@@ -2,9 +2,9 @@
 import { failed, ok, type Result } from '../../src/model/faults.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import type { NodeReply } from '../../src/protocols/request.ts';
-import { type CensusRequest, type Counted, censusAddress } from '../census.ts';
-import type { Refused } from './asker.ts';
-import { ANSWER_MS_MAX, type Desk, type Done, gather, NO_HOLDS, refuse } from './desk.ts';
+import { type CensusRequest, type Counted, censusAddress } from '../shard-status.ts';
+import { ANSWER_MS_MAX, type Desk, type Done, gather, NO_HOLDS, refuse } from './request-context.ts';
+import type { Refused } from './request-tracker.ts';
 
 export function node(desk: Desk, done: Done): void {
   desk.topics.list((topics) => {

@@ -6,7 +6,6 @@ import type { Fault, Result } from '../../src/model/faults.ts';
 import { CATALOG_PARTITION, id, type PartitionId, type PartitionIndex } from '../../src/model/ids.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import type { CatalogLogRequest } from '../../src/protocols/administration.ts';
-import type { Place } from '../../src/protocols/place.ts';
 import type {
   DeleteRecordsRequest,
   DescribeTopicReply,
@@ -14,11 +13,12 @@ import type {
   OffsetsRequest,
   PartitionReport,
 } from '../../src/protocols/request.ts';
+import type { Place } from '../../src/protocols/topic-id-partition.ts';
 import type { DescribeProducersRequest, MarkTransactionRequest } from '../../src/protocols/transactions.ts';
 import type { PartitionAnswer, PartitionRequest } from '../partition/contract.ts';
-import type { Numbered, Refused } from './asker.ts';
-import { ANSWER_MS_MAX, type Desk, type Done, gather, NO_HOLDS, refuse } from './desk.ts';
 import { tooManyQuestions } from './question-room.ts';
+import { ANSWER_MS_MAX, type Desk, type Done, gather, NO_HOLDS, refuse } from './request-context.ts';
+import type { Numbered, Refused } from './request-tracker.ts';
 
 type Given = Exclude<PartitionAnswer, Refused>;
 type Found = Extract<PartitionAnswer, { readonly type: 'found' }>;

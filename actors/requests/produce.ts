@@ -5,17 +5,17 @@
 import type { Lease } from '../../runtime/actor.ts';
 import { BATCH_HEADER_BYTES, NO_PRODUCER, readBaseSequence } from '../../src/model/batch.ts';
 import { checkBatch } from '../../src/model/batch-check.ts';
-import { checkDemands, demandsOf, looksInside, type Met, needsJob, stampTime } from '../../src/model/batch-demands.ts';
+import { checkDemands, demandsOf, looksInside, type Met, needsJob, stampTime } from '../../src/model/batch-policy.ts';
 import { copyBytes } from '../../src/model/copy.ts';
 import { type Fault, fault, type Result } from '../../src/model/faults.ts';
 import { id, type PartitionId, type Timestamp, type TopicId } from '../../src/model/ids.ts';
 import type { Topic } from '../../src/model/topic.ts';
-import type { Place } from '../../src/protocols/place.ts';
 import type { ProduceReply, ProduceRequest } from '../../src/protocols/request.ts';
+import type { Place } from '../../src/protocols/topic-id-partition.ts';
 import { type PartitionAnswer, type PartitionRequest, REFUSALS_ONLY } from '../partition/contract.ts';
-import type { Refused } from './asker.ts';
 import { Beginnings } from './beginnings.ts';
-import { type Desk, type Done, gather, NO_HOLDS } from './desk.ts';
+import { type Desk, type Done, gather, NO_HOLDS } from './request-context.ts';
+import type { Refused } from './request-tracker.ts';
 import { partitionAt } from './topics.ts';
 
 type Part = ProduceRequest['parts'][number];

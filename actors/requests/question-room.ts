@@ -4,8 +4,8 @@
  */
 import { type Fault, fault } from '../../src/model/faults.ts';
 import type { Request } from '../../src/protocols/request.ts';
-import { type HeapRoom, QUESTION_BYTES } from '../heap-room.ts';
-import type { Done } from './desk.ts';
+import { type HeapRoom, QUESTION_BYTES } from '../heap-budget.ts';
+import type { Done } from './request-context.ts';
 
 export const FEW_PLACES = 16;
 

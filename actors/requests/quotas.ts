@@ -8,7 +8,7 @@ import { failed } from '../../src/model/faults.ts';
 import type { QuotaKind, QuotaLimits } from '../../src/model/quota.ts';
 import type { AlterQuotaRequest, QuotasRequest } from '../../src/protocols/request.ts';
 import { type CatalogAnswer, type CatalogRequest, catalogAddress } from '../catalog/contract.ts';
-import { ANSWER_MS_MAX, type Desk, type Done, NO_HOLDS, refuse } from './desk.ts';
+import { ANSWER_MS_MAX, type Desk, type Done, NO_HOLDS, refuse } from './request-context.ts';
 
 type Limits = Extract<CatalogAnswer, { readonly type: 'limits' }>;
 type Charged = Extract<CatalogAnswer, { readonly type: 'charged' }>;

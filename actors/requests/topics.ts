@@ -6,10 +6,10 @@ import type { Address } from '../../runtime/actor.ts';
 import { failed, type Result } from '../../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 import type { Topic } from '../../src/model/topic.ts';
-import type { Place } from '../../src/protocols/place.ts';
-import { type DirectoryAnswer, type DirectoryRequest, directoryAddress } from '../directory/contract.ts';
+import type { Place } from '../../src/protocols/topic-id-partition.ts';
+import { type DirectoryAnswer, type DirectoryRequest, directoryAddress } from '../metadata-cache/contract.ts';
 import { type PartitionRequest, partitionAddress } from '../partition/contract.ts';
-import type { Asker } from './asker.ts';
+import type { Asker } from './request-tracker.ts';
 
 /** Remembered at most; beyond, all are forgotten and asked for again. */
 const TOPICS_KEPT_MAX = 10_000;

@@ -5,7 +5,7 @@
 import { Pattern, TOO_MUCH } from '../../src/group/pattern.ts';
 import { type Fault, failed, type Result } from '../../src/model/faults.ts';
 import { FIRST_TRANSACTION_PARTITION, type PartitionId, TRANSACTION_PARTITIONS } from '../../src/model/ids.ts';
-import type { Place } from '../../src/protocols/place.ts';
+import type { Place } from '../../src/protocols/topic-id-partition.ts';
 import type {
   JoinTransactionReply,
   JoinTransactionRequest,
@@ -21,7 +21,7 @@ import {
   type TransactionsRequest,
   transactionsAddress,
 } from '../transactions/contract.ts';
-import { ANSWER_MS_MAX, type Desk, type Done, gather, gatherWhole, NO_HOLDS, refuse } from './desk.ts';
+import { ANSWER_MS_MAX, type Desk, type Done, gather, gatherWhole, NO_HOLDS, refuse } from './request-context.ts';
 
 /** All but what an admin wants of partitions themselves. */
 type Asked = Exclude<TransactionRequest, { readonly call: 'markTransaction' | 'describeProducers' }>;

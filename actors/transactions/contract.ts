@@ -1,7 +1,7 @@
 /** What everybody may ask of the coordinators of transactions, and what they answer; and what they are begun with. */
 import type { Address } from '../../runtime/actor.ts';
+import type { NamedRoom } from '../../src/model/coordinator-state-budget.ts';
 import type { Result } from '../../src/model/faults.ts';
-import type { NamedRoom } from '../../src/model/named-room.ts';
 import type { InspectTransactionReply, TransactionSummary } from '../../src/protocols/transactions.ts';
 import type { End, Join, Joined, Open, Writer } from '../../src/transaction/decide.ts';
 import type { StateCodec } from '../state/record.ts';

@@ -5,10 +5,10 @@
  */
 import { assert } from '../../src/model/assert.ts';
 import { BLOCK_BYTES, GIB } from '../../src/model/limits.ts';
-import { diskError } from '../disk-error.ts';
-import { assertAligned, assertPosition, refuseEntry, refusePath } from '../disk-rules.ts';
+import { Replacements } from '../disk/atomic-replace.ts';
+import { diskError } from '../disk/disk-error.ts';
+import { assertAligned, assertPosition, refuseEntry, refusePath } from '../disk/disk-rules.ts';
 import type { Disk, DiskEntry, DiskError, DiskFile, DiskSpace, Done, DoneWith, OpenOptions } from '../ports.ts';
-import { Replacements } from '../replacement.ts';
 import type { SimulatedClock } from './clock.ts';
 import { type DiskEffect, type DiskOperation, Faults } from './faults.ts';
 import { SimulatedFile } from './file.ts';

@@ -2,8 +2,8 @@
  * Names of the simulated disk: folders as they are seen, and as a power cut would leave them. A creation, a move or a
  * removal survives once a folder it touched was synced, as POSIX has it; syncing the file alone does not save its name.
  */
-import { diskError } from '../disk-error.ts';
-import { folderOf } from '../disk-rules.ts';
+import { diskError } from '../disk/disk-error.ts';
+import { folderOf } from '../disk/disk-rules.ts';
 import type { DiskError } from '../ports.ts';
 import { Inode, MOODS, type Mood } from './inode.ts';
 import type { SeededRandom } from './random.ts';

@@ -1,11 +1,11 @@
 /** Groups as people see them: state, members, what is committed. Lag needs the partitions' own word and is computed here from it. */
 import type { PartitionIndex, TopicId } from '../model/ids.ts';
-import type { Barrier } from './classic/barrier.ts';
+import type { Barrier } from './classic/classic-group.ts';
 import { CONSUMER } from './classic/member.ts';
+import { settled } from './consumer/reconcile.ts';
 import type { Group } from './group.ts';
 import type { Groups } from './groups.ts';
-import { type PlaceKey, type Places, partitionOf, toPlaces, topicOf } from './places.ts';
-import { settled } from './reconcile.ts';
+import { type PlaceKey, type Places, partitionOf, toPlaces, topicOf } from './partition-sets.ts';
 import type { GroupKind } from './record.ts';
 
 /**

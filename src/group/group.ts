@@ -6,8 +6,8 @@
 import { assert, unreachable } from '../model/assert.ts';
 import type { Offset, TopicId } from '../model/ids.ts';
 import { Generation } from './generation.ts';
-import { offsetBytes, PendingOffsets } from './pending.ts';
-import { type PlaceKey, packPlaces, partitionOf, placeKey, topicOf, unpackPlaces } from './places.ts';
+import { offsetBytes, PendingOffsets } from './offsets/pending.ts';
+import { type PlaceKey, packPlaces, partitionOf, placeKey, topicOf, unpackPlaces } from './partition-sets.ts';
 import type { Assignor, CommittedEntry, GroupKind, GroupRecord, Subscription } from './record.ts';
 
 export interface Member {

@@ -1,4 +1,6 @@
 /** All groups of one coordinator, by name, and the topics that exist. State changes by `apply` alone. */
+
+import { NamedRoom } from '../model/coordinator-state-budget.ts';
 import { type Fault, fault, ok, type Result } from '../model/faults.ts';
 import {
   GROUP_BOUNDS,
@@ -13,8 +15,7 @@ import {
   GROUPS_PER_COORDINATOR_MAX,
   PATTERNS_PER_GROUP_MAX,
 } from '../model/limits.ts';
-import { NamedRoom } from '../model/named-room.ts';
-import { Barriers } from './classic/barriers.ts';
+import { Barriers } from './classic/classic-groups.ts';
 import { Group } from './group.ts';
 import { Pattern, TOO_MUCH } from './pattern.ts';
 import { type GroupRecord, portions } from './record.ts';

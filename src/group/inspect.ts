@@ -1,11 +1,11 @@
 /** A group as its own dialect wants to see it: all that is known of each member, and no lag. Changes nothing. */
 import type { PartitionIndex, TopicId } from '../model/ids.ts';
-import type { Barrier, Phase } from './classic/barrier.ts';
+import type { Barrier, Phase } from './classic/classic-group.ts';
 import { NO_BYTES } from './classic/member.ts';
 import { stateOf } from './describe.ts';
 import { type Group, isGuest, type Member } from './group.ts';
 import type { Groups, Topics } from './groups.ts';
-import { type PlaceKey, toPlaces } from './places.ts';
+import { type PlaceKey, toPlaces } from './partition-sets.ts';
 
 export interface ClassicReport {
   readonly kind: 'classic';

@@ -4,7 +4,7 @@
  */
 import type { GroupSettings } from '../model/group-settings.ts';
 import type { TopicId } from '../model/ids.ts';
-import type { NamedPlaces, PackedPlaces } from './places.ts';
+import type { NamedPlaces, PackedPlaces } from './partition-sets.ts';
 
 export const ASSIGNORS = ['sticky', 'range', 'roundrobin'] as const;
 export type Assignor = (typeof ASSIGNORS)[number];

@@ -3,7 +3,7 @@
  * written to all partitions of a topic: what is enough for one partition would fill the heap with many. Forgets nobody itself.
  */
 import { KIB, PRODUCERS_PER_PARTITION_MAX } from '../model/limits.ts';
-import { Shares } from './shares.ts';
+import { Shares } from './budgets.ts';
 
 /** Of one producer with all that is kept of it. Measured: 900. */
 const PRODUCER_BYTES = KIB;

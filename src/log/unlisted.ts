@@ -5,7 +5,7 @@
  */
 import { MIB } from '../model/limits.ts';
 import type { TopicSettings } from '../model/topic.ts';
-import { Shares } from './shares.ts';
+import { Shares } from './budgets.ts';
 
 /** Everybody may have so much, however many they are. */
 const BYTES_FREE = 8 * MIB;

@@ -6,7 +6,7 @@ import type { Fault } from '../model/faults.ts';
 import type { GroupSettingsChange, GroupTime, GroupTimes } from '../model/group-settings.ts';
 import type { Offset, PartitionIndex, TopicId } from '../model/ids.ts';
 import type { GroupKind } from './classic.ts';
-import type { OffsetAt, Place } from './place.ts';
+import type { OffsetAt, Place } from './topic-id-partition.ts';
 
 export interface GroupPlaces {
   readonly topic: TopicId;

@@ -40,7 +40,7 @@ import type {
   ResetGroupReply,
   ResetGroupRequest,
 } from './groups.ts';
-import type { OffsetAt, Place } from './place.ts';
+import type { OffsetAt, Place } from './topic-id-partition.ts';
 import type { TransactionReply, TransactionRequest } from './transactions.ts';
 
 export type * from './administration.ts';

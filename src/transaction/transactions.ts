@@ -1,6 +1,7 @@
 /** All transactional ids of one coordinator. State changes by `apply` alone. */
+
+import { NamedRoom } from '../model/coordinator-state-budget.ts';
 import { TRANSACTIONS_PER_COORDINATOR_MAX } from '../model/limits.ts';
-import { NamedRoom } from '../model/named-room.ts';
 import type { TransactionRecord } from './record.ts';
 import { Transaction } from './transaction.ts';
 

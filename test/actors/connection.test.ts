@@ -2,7 +2,7 @@
 
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
-import { fieldsCodec } from '../../runtime/envelope.ts';
+import { fieldsCodec } from '../../runtime/transport/envelope.ts';
 import { batchesIn, crcHolds, readBaseOffset } from '../../src/model/batch.ts';
 import { id } from '../../src/model/ids.ts';
 import { OUTBOX_BYTES_MAX, REQUESTS_IN_FLIGHT_MAX } from '../../src/model/limits.ts';
@@ -19,7 +19,7 @@ import type {
   RefusedReply,
   ResolveReply,
 } from '../../src/protocols/request.ts';
-import { batchOf, ConnectionWorld, SOME_GROUP } from './connection-world.ts';
+import { batchOf, ConnectionWorld, SOME_GROUP } from './connection/world.ts';
 
 const place = (partition: number, topic = 1) => ({ topic: id<never>(topic), partition: id<never>(partition) });
 const produce = (

@@ -2,7 +2,7 @@
 import test from 'ava';
 import type { CommittedReply, DescribeGroupReply, HeartbeatReply } from '../../src/protocols/request.ts';
 import { batchOf } from '../model/batches.ts';
-import { beatOf, codeOf, GROUP, GroupWorld, joining, owned, partitionsOf, world } from './group-world.ts';
+import { beatOf, codeOf, GROUP, GroupWorld, joining, owned, partitionsOf, world } from './coordinator/group-world.ts';
 import { codec, coordinatorName, RETENTION_MS } from './state-world.ts';
 
 for (const shards of [1, 3]) {

@@ -2,7 +2,7 @@
 import test from 'ava';
 import { makeJanitor } from '../../actors/janitor.ts';
 import type { Context } from '../../runtime/actor.ts';
-import { kind, World } from '../runtime/kernel-world.ts';
+import { kind, World } from '../runtime/kernel/kernel-world.ts';
 
 test('a partition that crashes once it has answered costs the next one nothing', (t) => {
   const visited: string[] = [];

@@ -2,9 +2,9 @@
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import { makeJournal } from '../../actors/journal.ts';
-import { ENTRY_BYTES, type Entry, SIDECAR_SEED, writeEntry } from '../../src/log/entry.ts';
-import { GroupWriter } from '../../src/log/group.ts';
-import { parseJournalName } from '../../src/log/paths.ts';
+import { ENTRY_BYTES, type Entry, SIDECAR_SEED, writeEntry } from '../../src/log/format/entry.ts';
+import { parseJournalName } from '../../src/log/format/paths.ts';
+import { GroupWriter } from '../../src/log/format/write-group.ts';
 import { readCrc } from '../../src/model/batch.ts';
 import { BatchBuilder } from '../../src/model/batch-builder.ts';
 import { id } from '../../src/model/ids.ts';

@@ -1,7 +1,7 @@
 /** The tree of a node: what a defect may take with it. */
 import test from 'ava';
 import { nodeTree } from '../../actors/node.ts';
-import { CrashHistory } from '../../runtime/supervision.ts';
+import { CrashHistory } from '../../runtime/kernel/supervision.ts';
 
 const tree = nodeTree((shards) => shards, ['native', 'kafka']);
 

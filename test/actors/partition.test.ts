@@ -1,7 +1,7 @@
 /** Partitions and their journal: what was acknowledged is there, whatever ends, and nothing else is promised. */
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
-import { compress } from '../../src/edges/client/compression.ts';
+import { compress } from '../../src/compression/compression.ts';
 import { CODECS } from '../../src/model/batch.ts';
 import { BatchBuilder } from '../../src/model/batch-builder.ts';
 import { id, type Offset, type ProducerEpoch, type ProducerId, type Timestamp } from '../../src/model/ids.ts';

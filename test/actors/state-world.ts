@@ -11,17 +11,17 @@ import {
   type GroupRequest,
 } from '../../actors/coordinator/contract.ts';
 import { makeCoordinator } from '../../actors/coordinator.ts';
-import { makeDirectory } from '../../actors/directory.ts';
+import { makeDirectory } from '../../actors/metadata-cache.ts';
 import type { StateCodec } from '../../actors/state/record.ts';
 import { makeTransactions } from '../../actors/transactions.ts';
 import type { Address, Context, Kind, Message, Tree } from '../../runtime/actor.ts';
-import { decodeValue, encodeValue } from '../../runtime/envelope.ts';
+import { decodeValue, encodeValue } from '../../runtime/transport/envelope.ts';
 import { coordinatorOf } from '../../src/group/hash.ts';
+import { NamedRoom } from '../../src/model/coordinator-state-budget.ts';
 import { GROUP_BOUNDS } from '../../src/model/group-settings.ts';
 import { FIRST_TRANSACTION_PARTITION, TRANSACTION_PARTITIONS } from '../../src/model/ids.ts';
-import { NamedRoom } from '../../src/model/named-room.ts';
 import { TOPIC_DEFAULTS } from '../../src/model/topic.ts';
-import { address, kind, NODE, World } from '../runtime/kernel-world.ts';
+import { address, kind, NODE, World } from '../runtime/kernel/kernel-world.ts';
 import { FakeLog, fakePartition } from './fake-partition.ts';
 
 const transactionKeys = Array.from({ length: TRANSACTION_PARTITIONS }, (_, index) =>

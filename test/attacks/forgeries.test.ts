@@ -4,7 +4,7 @@
  */
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
-import { compress } from '../../src/edges/client/compression.ts';
+import { compress } from '../../src/compression/compression.ts';
 import { TRANSACTIONAL_FLAG } from '../../src/model/batch.ts';
 import { BatchBuilder } from '../../src/model/batch-builder.ts';
 import { writeInt16, writeInt32 } from '../../src/model/bytes.ts';
@@ -22,8 +22,8 @@ import { offsetCommit } from '../../src/protocols/kafka/calls/offset-commit.ts';
 import { offsetFetch } from '../../src/protocols/kafka/calls/offset-fetch.ts';
 import { produce } from '../../src/protocols/kafka/calls/produce.ts';
 import { pushTelemetry } from '../../src/protocols/kafka/calls/push-telemetry.ts';
+import { NO_UUID } from '../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../src/protocols/kafka/faults.ts';
-import { NO_UUID } from '../../src/protocols/kafka/reading.ts';
 import { append, batch, fetched, fetching, newTopic, produced } from '../clients/kafka/asking.ts';
 import { Wire } from '../clients/kafka/wire.ts';
 import { sized } from '../long.ts';

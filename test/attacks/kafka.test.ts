@@ -4,7 +4,6 @@ import { crc32c } from '@node-rs/crc32';
 import test, { type ExecutionContext } from 'ava';
 import { BatchBuilder } from '../../src/model/batch-builder.ts';
 import { FRAME_BYTES_MAX, KIB, MIB } from '../../src/model/limits.ts';
-import type { AnyCall } from '../../src/protocols/kafka/call.ts';
 import { apiVersions } from '../../src/protocols/kafka/calls/api-versions.ts';
 import { createTopics } from '../../src/protocols/kafka/calls/create-topics.ts';
 import { deleteTopics } from '../../src/protocols/kafka/calls/delete-topics.ts';
@@ -12,8 +11,9 @@ import { describeConfigs } from '../../src/protocols/kafka/calls/describe-config
 import { fetch } from '../../src/protocols/kafka/calls/fetch.ts';
 import { metadata } from '../../src/protocols/kafka/calls/metadata.ts';
 import { produce } from '../../src/protocols/kafka/calls/produce.ts';
+import type { AnyCall } from '../../src/protocols/kafka/codec/call.ts';
+import { NO_UUID } from '../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../src/protocols/kafka/faults.ts';
-import { NO_UUID } from '../../src/protocols/kafka/reading.ts';
 import { append, fetched, fetching, newTopic, produced } from '../clients/kafka/asking.ts';
 import { Wire } from '../clients/kafka/wire.ts';
 import { sized } from '../long.ts';

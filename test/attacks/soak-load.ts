@@ -5,7 +5,7 @@
  */
 import { randomBytes } from 'node:crypto';
 import { setTimeout as pause } from 'node:timers/promises';
-import { type Client, connect } from '../../src/edges/client/index.ts';
+import { type Client, connect } from '../../src/client/index.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';
 import { Hostile } from './hostile.ts';
 import { SoakRounds } from './soak-rounds.ts';

@@ -1,6 +1,6 @@
 /** The process of a node that is watched from outside: started with the settings as one JSON argument; tells its heaps when asked. */
 
-import { tuneEngine } from '../../runtime/engine.ts';
+import { tuneEngine } from '../../runtime/threads/v8-tuning.ts';
 import { resolveSettings, thisMachine } from '../../src/config.ts';
 import { runNode } from '../../src/node.ts';
 

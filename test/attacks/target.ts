@@ -10,7 +10,7 @@ import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import type { ExecutionContext, TestFn } from 'ava';
-import { type Client, connect } from '../../src/edges/client/index.ts';
+import { type Client, connect } from '../../src/client/index.ts';
 import { FIRST_USER_PARTITION } from '../../src/model/ids.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';
 import { sized } from '../long.ts';

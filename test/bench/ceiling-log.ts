@@ -6,7 +6,7 @@
  * a log: it has no recovery, and who overruns the ring is told so.
  */
 import { closeSync, constants, fdatasync, ftruncateSync, openSync, writev } from 'node:fs';
-import { createArena } from '../../runtime/arena-memory.ts';
+import { createArena } from '../../runtime/memory/arena-memory.ts';
 import { assert } from '../../src/model/assert.ts';
 import { copyBytes } from '../../src/model/copy.ts';
 import { BLOCK_BYTES, KIB, MIB } from '../../src/model/limits.ts';

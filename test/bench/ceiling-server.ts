@@ -1,5 +1,5 @@
 /** Sockets of the ceilings: chunks → whole frames, answers → the wire. Knows no dialect: it is told how to measure frames. */
-import { NodeNetwork } from '../../runtime/listener.ts';
+import { NodeNetwork } from '../../runtime/net/listener.ts';
 import type { Socket, SocketHandlers } from '../../runtime/ports.ts';
 import type { Result } from '../../src/model/faults.ts';
 import { Assembler } from '../../src/protocols/assembling.ts';

@@ -4,7 +4,7 @@ import { closeSync, constants, fdatasyncSync, openSync, readFileSync, rmSync, st
 import { cpus, totalmem } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { createArena } from '../../runtime/arena-memory.ts';
+import { createArena } from '../../runtime/memory/arena-memory.ts';
 import { BLOCK_BYTES, GIB, MIB } from '../../src/model/limits.ts';
 
 const SYNCS = 400;

@@ -165,10 +165,10 @@ test('a profile becomes a tree of what was busy in the given time', (t) => {
   const root = newFrame('all');
   addProfile(root, profile, { from: 0, to: 10_000 });
   t.is(root.total, 60);
-  t.is(hottest(root, 1), ' 83.3 %  a < b  runtime/ring.ts:7');
+  t.is(hottest(root, 1), ' 83.3 %  a < b  runtime/transport/ring.ts:7');
   t.is(
     treeText(root, 0.01),
-    '100.0 % all\n100.0 %   outer  src/log/journal.ts:7\n 83.3 %     a < b  runtime/ring.ts:7',
+    '100.0 % all\n100.0 %   outer  src/log/journal/journal.ts:7\n 83.3 %     a < b  runtime/transport/ring.ts:7',
   );
   const late = newFrame('all');
   addProfile(late, profile, { from: 1_010, to: 1_100 });
@@ -179,7 +179,7 @@ test('a flame graph is well-formed whatever functions are called', (t) => {
   const root = newFrame('all');
   addProfile(root, profile, { from: 0, to: 10_000 });
   const svg = flameSvg(root, 'a & b');
-  t.true(svg.includes('a &amp; b') && svg.includes('a &lt; b runtime/ring.ts:7 83.3 %'));
+  t.true(svg.includes('a &amp; b') && svg.includes('a &lt; b runtime/transport/ring.ts:7 83.3 %'));
   t.is(svg.match(/<g>/g)?.length, 3);
 });
 

@@ -1,6 +1,6 @@
 /** One judge for every network, and networks with one defect each that the judge must find. */
 import test from 'ava';
-import { PORTS_CAN_BE_SHARED } from '../../runtime/listener.ts';
+import { PORTS_CAN_BE_SHARED } from '../../runtime/net/listener.ts';
 import type { Network, Socket, SocketHandlers } from '../../runtime/ports.ts';
 import { networkClauses } from './network-clauses.ts';
 import { firstBroken, judge, type PortsWorld, simulatedWorld } from './worlds.ts';

@@ -4,7 +4,7 @@
  * were written.
  */
 import { getEnvironmentData, setEnvironmentData } from 'node:worker_threads';
-import { diskError } from '../../runtime/disk-error.ts';
+import { diskError } from '../../runtime/disk/disk-error.ts';
 import type { Disk, Done } from '../../runtime/ports.ts';
 
 const WORDS = 'callboard-failing-disk';

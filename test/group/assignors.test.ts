@@ -3,7 +3,7 @@ import test from 'ava';
 import fc from 'fast-check';
 import { assign, elect } from '../../src/group/assignors/assign.ts';
 import { type Candidate, placesOf, type TopicShape } from '../../src/group/assignors/candidates.ts';
-import { type PlaceKey, placeKey, topicOf } from '../../src/group/places.ts';
+import { type PlaceKey, placeKey, topicOf } from '../../src/group/partition-sets.ts';
 import { ASSIGNORS } from '../../src/group/record.ts';
 import { id, type TopicId } from '../../src/model/ids.ts';
 

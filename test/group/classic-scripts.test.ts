@@ -1,6 +1,6 @@
 /** Plays the transcripts of groups whose members assign by themselves, one command at a time. */
 import { inspect } from '../../src/group/inspect.ts';
-import { commitAsSaid } from '../../src/group/seeking.ts';
+import { commitAsSaid } from '../../src/group/offsets/kafka-commits.ts';
 import { fault } from '../../src/model/faults.ts';
 import { id } from '../../src/model/ids.ts';
 import { type Interpreter, judgeTranscripts } from '../scripts/transcript.ts';

@@ -2,10 +2,11 @@
  * Groups whose members assign by themselves, with pretended members, for properties and transcripts: carries out what the
  * barriers decide, keeps the records, and hands every answer to the member that waits for it. No log, no clock but a number.
  */
-import { settle } from '../../src/group/beat.ts';
-import { join } from '../../src/group/classic/join.ts';
+
 import type { Effect, Join, Joined, Sync, Synced } from '../../src/group/classic/member.ts';
+import { join } from '../../src/group/classic/requests.ts';
 import { keepAlive, leave, sync } from '../../src/group/classic/stay.ts';
+import { settle } from '../../src/group/consumer/heartbeat.ts';
 import { Groups, Topics } from '../../src/group/groups.ts';
 import { decodeGroupRecord, type GroupRecord } from '../../src/group/record.ts';
 import type { Fault } from '../../src/model/faults.ts';

@@ -4,8 +4,8 @@
  */
 import test from 'ava';
 import fc from 'fast-check';
-import { join } from '../../src/group/classic/join.ts';
 import { type Join, NO_BYTES } from '../../src/group/classic/member.ts';
+import { join } from '../../src/group/classic/requests.ts';
 import { Groups } from '../../src/group/groups.ts';
 import { GROUP_BYTES_MAX, MEMBER_BYTES_MAX } from '../../src/model/limits.ts';
 import { ClassicWorld, GROUP, INITIAL_MS, Member, replayed } from './classic-world.ts';

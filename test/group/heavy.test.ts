@@ -3,13 +3,13 @@ import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import test from 'ava';
 import { Groups } from '../../src/group/groups.ts';
-import { commit } from '../../src/group/offsets.ts';
-import { commitInTransaction } from '../../src/group/pending-commits.ts';
-import { commitAsSaid } from '../../src/group/seeking.ts';
+import { commitAsSaid } from '../../src/group/offsets/kafka-commits.ts';
+import { commit } from '../../src/group/offsets/offsets.ts';
+import { commitInTransaction } from '../../src/group/offsets/pending-commits.ts';
+import { NamedRoom } from '../../src/model/coordinator-state-budget.ts';
 import { GROUP_BOUNDS } from '../../src/model/group-settings.ts';
 import { id } from '../../src/model/ids.ts';
 import { COMMIT_METADATA_CHARS_MAX } from '../../src/model/limits.ts';
-import { NamedRoom } from '../../src/model/named-room.ts';
 import { GROUP, MachineWorld } from './machine-world.ts';
 
 const PARTITIONS = 3_000;

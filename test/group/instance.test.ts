@@ -1,6 +1,6 @@
 /** Static members of groups whose partitions the node assigns: who came back under another id, and who it was before. */
 import test from 'ava';
-import { type Beat, beat, LEAVE_FOR_A_WHILE } from '../../src/group/beat.ts';
+import { type Beat, beat, LEAVE_FOR_A_WHILE } from '../../src/group/consumer/heartbeat.ts';
 import { Groups, Topics } from '../../src/group/groups.ts';
 
 test('who was replaced by another with the same instance id is told so, a stranger is none of the group', (t) => {

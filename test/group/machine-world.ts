@@ -2,13 +2,13 @@
  * Groups with pretended members, for properties and transcripts: carries the machine's steps out and keeps the records;
  * members do what they are told, late if they like. No log, no clock but a number.
  */
-import { type Beat, beat, expel, nudge, type Steps, settle } from '../../src/group/beat.ts';
+import { type Beat, beat, expel, nudge, type Steps, settle } from '../../src/group/consumer/heartbeat.ts';
+import { overdue, touch } from '../../src/group/consumer/timeouts.ts';
 import type { Group } from '../../src/group/group.ts';
 import { Groups, Topics } from '../../src/group/groups.ts';
-import { forgetTopics } from '../../src/group/offsets.ts';
-import { type PlaceKey, toPlaces } from '../../src/group/places.ts';
+import { forgetTopics } from '../../src/group/offsets/offsets.ts';
+import { type PlaceKey, toPlaces } from '../../src/group/partition-sets.ts';
 import type { Assignor, GroupRecord } from '../../src/group/record.ts';
-import { overdue, touch } from '../../src/group/timeouts.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import { id } from '../../src/model/ids.ts';
 

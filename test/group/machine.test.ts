@@ -1,7 +1,7 @@
 /** Whatever members do, a partition has one reader; left alone, a group comes to balance; its log tells the whole story. */
 import test from 'ava';
 import fc from 'fast-check';
-import { encodeValue } from '../../runtime/envelope.ts';
+import { encodeValue } from '../../runtime/transport/envelope.ts';
 import { stateOf } from '../../src/group/describe.ts';
 import { Groups } from '../../src/group/groups.ts';
 import { decodeGroupRecord, type GroupRecord } from '../../src/group/record.ts';

@@ -1,8 +1,8 @@
 /** Plays the transcripts of consumer groups: members that do what they are told, one command at a time. */
 import { stateOf } from '../../src/group/describe.ts';
 import { Groups } from '../../src/group/groups.ts';
-import { commit } from '../../src/group/offsets.ts';
-import { type PlaceKey, partitionOf, topicOf } from '../../src/group/places.ts';
+import { commit } from '../../src/group/offsets/offsets.ts';
+import { type PlaceKey, partitionOf, topicOf } from '../../src/group/partition-sets.ts';
 import { ASSIGNORS } from '../../src/group/record.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import { type Interpreter, judgeTranscripts } from '../scripts/transcript.ts';

@@ -1,8 +1,8 @@
 /** A group's own times: what may be given, whose session they are, from when on, and where they stay. */
 import test from 'ava';
+import { heartbeatMsOf } from '../../src/group/consumer/timeouts.ts';
 import { Groups } from '../../src/group/groups.ts';
 import { alterSettings } from '../../src/group/settings.ts';
-import { heartbeatMsOf } from '../../src/group/timeouts.ts';
 import { GROUP_BOUNDS, type GroupBounds, type GroupSettingsChange } from '../../src/model/group-settings.ts';
 import { GROUP_SETTINGS_PER_COORDINATOR_MAX } from '../../src/model/limits.ts';
 import { GROUP, MachineWorld } from './machine-world.ts';

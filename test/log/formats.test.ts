@@ -10,10 +10,17 @@ import {
   readEntry,
   SIDECAR_SEED,
   writeEntry,
-} from '../../src/log/entry.ts';
-import { GroupWriter, groupBytes, headersAgree, paddingIsZero, readEntries, readHeader } from '../../src/log/group.ts';
-import { decodeManifest, encodeManifest } from '../../src/log/manifest.ts';
-import { parseJournalName, parsePartitionName, parseSegmentName, segmentPath } from '../../src/log/paths.ts';
+} from '../../src/log/format/entry.ts';
+import { decodeManifest, encodeManifest } from '../../src/log/format/manifest.ts';
+import { parseJournalName, parsePartitionName, parseSegmentName, segmentPath } from '../../src/log/format/paths.ts';
+import {
+  GroupWriter,
+  groupBytes,
+  headersAgree,
+  paddingIsZero,
+  readEntries,
+  readHeader,
+} from '../../src/log/format/write-group.ts';
 import { id } from '../../src/model/ids.ts';
 
 const whole = (max: number): fc.Arbitrary<number> => fc.integer({ min: 0, max });

@@ -1,9 +1,9 @@
 /** A journal's machine by itself: what a test gives it, and what it asks for. */
 import { crc32c } from '@node-rs/crc32';
-import { ENTRY_BYTES, SIDECAR_SEED, writeEntry } from '../../src/log/entry.ts';
-import { readHeader } from '../../src/log/group.ts';
-import { GROUP_BYTES_MAX, Journal } from '../../src/log/journal.ts';
-import type { JournalEffect, JournalError, Store } from '../../src/log/journal-effect.ts';
+import { ENTRY_BYTES, SIDECAR_SEED, writeEntry } from '../../src/log/format/entry.ts';
+import { readHeader } from '../../src/log/format/write-group.ts';
+import type { JournalEffect, JournalError, Store } from '../../src/log/journal/effect.ts';
+import { GROUP_BYTES_MAX, Journal } from '../../src/log/journal/journal.ts';
 import { id, type PartitionId } from '../../src/model/ids.ts';
 import { KIB } from '../../src/model/limits.ts';
 import { batch } from '../actors/storage-world.ts';

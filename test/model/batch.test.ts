@@ -2,7 +2,7 @@
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import fc from 'fast-check';
-import { type CompressionCodec, compressorFor } from '../../src/edges/client/compression.ts';
+import { type CompressionCodec, compressorFor } from '../../src/compression/compression.ts';
 import * as batches from '../../src/model/batch.ts';
 import { BatchBuilder, type BatchOptions, recordBytesMax } from '../../src/model/batch-builder.ts';
 import { checkBatch } from '../../src/model/batch-check.ts';

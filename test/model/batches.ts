@@ -1,7 +1,7 @@
 /** What the tests of batches share: generated records, batches of them, and the records of a batch as plain values. */
 import { crc32c } from '@node-rs/crc32';
 import fc from 'fast-check';
-import { decompress } from '../../src/edges/client/compression.ts';
+import { decompress } from '../../src/compression/compression.ts';
 import { BatchBuilder, type BatchOptions, type Content } from '../../src/model/batch-builder.ts';
 import { openRecords } from '../../src/model/record.ts';
 

@@ -3,7 +3,7 @@
  * acknowledged lies at its place, and nothing stands twice. Knows nothing of what happens to the node.
  */
 import type { ExecutionContext } from 'ava';
-import type { Client } from '../../src/edges/client/index.ts';
+import type { Client } from '../../src/client/index.ts';
 
 export interface Flow {
   /** Values by partition:offset. */

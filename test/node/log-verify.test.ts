@@ -2,7 +2,7 @@
 import { readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
-import { type Client, connect } from '../../src/edges/client/index.ts';
+import { type Client, connect } from '../../src/client/index.ts';
 import { callboard, TestNode } from './harness.ts';
 
 async function startNode(t: ExecutionContext): Promise<TestNode> {

@@ -4,8 +4,8 @@
  */
 import { setTimeout as pause } from 'node:timers/promises';
 import test from 'ava';
-import { connect } from '../../src/edges/client/index.ts';
-import { parseServer } from '../../src/edges/client/server.ts';
+import { connect } from '../../src/client/index.ts';
+import { parseServer } from '../../src/client/network/address.ts';
 import { sized } from '../long.ts';
 import { bareLink } from '../powercuts/node.ts';
 import { checkAll, flow, untilGrown } from './flow.ts';

@@ -4,7 +4,7 @@
  */
 import { getEnvironmentData } from 'node:worker_threads';
 import type { Actor, Context, Kind, Message } from '../../runtime/actor.ts';
-import type { Compose } from '../../runtime/shard-host.ts';
+import type { Compose } from '../../runtime/threads/shard-host.ts';
 import { compose as composeShard } from '../../src/shard.ts';
 import { ORDERS, SABOTAGE } from './sabotage.ts';
 

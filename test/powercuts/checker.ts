@@ -3,10 +3,10 @@
  * sends again what producers would send again, and has the folder verified before and after. Answers what is wrong, in words.
  */
 import { crc32c } from '@node-rs/crc32';
-import { diskFolder } from '../../src/edges/cli/log-files.ts';
-import { verifyFolder } from '../../src/edges/cli/log-verify.ts';
-import { type Client, connect } from '../../src/edges/client/index.ts';
-import type { Link } from '../../src/edges/client/link.ts';
+import { diskFolder } from '../../src/cli/log/files.ts';
+import { verifyFolder } from '../../src/cli/log/verify.ts';
+import { type Client, connect } from '../../src/client/index.ts';
+import type { Link } from '../../src/client/network/reconnecting-connection.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import { type History, type Lane, valueAt } from './history.ts';
 import { store } from './load.ts';

@@ -4,7 +4,7 @@
  */
 
 import type { SeededRandom } from '../../runtime/simulated/random.ts';
-import type { Link } from '../../src/edges/client/link.ts';
+import type { Link } from '../../src/client/network/reconnecting-connection.ts';
 import { id, type Offset, type PartitionIndex, type TopicId } from '../../src/model/ids.ts';
 import { MIB } from '../../src/model/limits.ts';
 import type { TopicSettings } from '../../src/model/topic.ts';

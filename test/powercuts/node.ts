@@ -1,9 +1,10 @@
 /** A node in this process, and a bare connection to it: what power cuts need to load and to question. Judges nothing. */
+
+import { Link } from '../../src/client/network/reconnecting-connection.ts';
+import { tcp } from '../../src/client/network/tcp.ts';
+import type { ServerAddress } from '../../src/client/ports.ts';
+import { systemClock, systemRandom } from '../../src/client/system.ts';
 import { resolveSettings } from '../../src/config.ts';
-import { Link } from '../../src/edges/client/link.ts';
-import type { ServerAddress } from '../../src/edges/client/ports.ts';
-import { systemClock, systemRandom } from '../../src/edges/client/system.ts';
-import { tcp } from '../../src/edges/client/tcp.ts';
 import { MIB } from '../../src/model/limits.ts';
 import { type RunningNode, runNode } from '../../src/node.ts';
 import { MEMORY_BYTES } from '../resident.ts';

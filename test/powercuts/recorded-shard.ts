@@ -4,7 +4,7 @@
  */
 import type { NodeInit } from '../../actors/node.ts';
 import type { Disk } from '../../runtime/ports.ts';
-import type { Compose } from '../../runtime/shard-host.ts';
+import type { Compose } from '../../runtime/threads/shard-host.ts';
 import { MIB } from '../../src/model/limits.ts';
 import { compose as composeShard } from '../../src/shard.ts';
 

@@ -2,9 +2,10 @@
  * A disk that does what another does and writes down every change and every sync, with the bytes as they were when the
  * call was made. Changes nothing, and keeps errors as they are: a call that failed is one that never got done.
  */
-import { folderOf } from '../../runtime/disk-rules.ts';
+
+import { Replacements } from '../../runtime/disk/atomic-replace.ts';
+import { folderOf } from '../../runtime/disk/disk-rules.ts';
 import type { Disk, DiskEntry, DiskFile, DiskSpace, Done, DoneWith, OpenOptions } from '../../runtime/ports.ts';
-import { Replacements } from '../../runtime/replacement.ts';
 import type { Change, Trace } from './trace.ts';
 
 const nameOf = (path: string): string => path.slice(path.lastIndexOf('/') + 1);

@@ -3,8 +3,9 @@
  * pipelines, gives up, comes back, and goes without a word. Made of the codec alone; it has none of the manners of the real
  * client, so that what it does is what the one who drives it wants. Every call is answered exactly once.
  */
-import { fieldsCodec } from '../../runtime/envelope.ts';
+
 import type { Clock, Network, Socket, TimerHandle } from '../../runtime/ports.ts';
+import { fieldsCodec } from '../../runtime/transport/envelope.ts';
 import { ANSWER_BYTES_MAX } from '../../src/model/limits.ts';
 import { decodeAnswer, encodeHello, encodeRequest } from '../../src/protocols/native/codec.ts';
 import { measure, openFrame } from '../../src/protocols/native/frame.ts';

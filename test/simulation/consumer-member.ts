@@ -5,8 +5,8 @@
  */
 import { consumerGroupHeartbeat } from '../../src/protocols/kafka/calls/consumer-group-heartbeat.ts';
 import { metadata } from '../../src/protocols/kafka/calls/metadata.ts';
+import { NO_UUID } from '../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../src/protocols/kafka/faults.ts';
-import { NO_UUID } from '../../src/protocols/kafka/reading.ts';
 import type { PlaceHistory } from './checker.ts';
 import { KafkaMember } from './kafka-member.ts';
 import { CALL_MS_MAX } from './party.ts';

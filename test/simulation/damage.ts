@@ -5,10 +5,10 @@
 import { crc32c } from '@node-rs/crc32';
 import type { SimulatedDisk } from '../../runtime/simulated/disk.ts';
 import type { SeededRandom } from '../../runtime/simulated/random.ts';
-import { ENTRY_BYTES, readEntry } from '../../src/log/entry.ts';
-import { groupBytes } from '../../src/log/group.ts';
-import { FileScan, type FoundGroup } from '../../src/log/journal-scan.ts';
-import { JOURNAL_FOLDER, PARTITIONS_FOLDER, parseJournalName } from '../../src/log/paths.ts';
+import { ENTRY_BYTES, readEntry } from '../../src/log/format/entry.ts';
+import { JOURNAL_FOLDER, PARTITIONS_FOLDER, parseJournalName } from '../../src/log/format/paths.ts';
+import { groupBytes } from '../../src/log/format/write-group.ts';
+import { FileScan, type FoundGroup } from '../../src/log/journal/scan.ts';
 import { FIRST_USER_PARTITION } from '../../src/model/ids.ts';
 import type { Checker } from './checker.ts';
 

@@ -3,10 +3,11 @@
  * not match their checksum. Half of it is left open, or goes without a word. What it sends must never be stored: the judge
  * does not know its records, so whoever reads one has found it.
  */
-import { fieldsCodec } from '../../runtime/envelope.ts';
+
 import type { Network, Socket } from '../../runtime/ports.ts';
 import type { SeededRandom } from '../../runtime/simulated/random.ts';
 import type { World } from '../../runtime/simulated/world.ts';
+import { fieldsCodec } from '../../runtime/transport/envelope.ts';
 import { MIB } from '../../src/model/limits.ts';
 import { encodeHello, encodeRequest } from '../../src/protocols/native/codec.ts';
 import { HEADER_BYTES } from '../../src/protocols/native/frame.ts';

@@ -3,9 +3,9 @@
  * none. A call that has no answer in time ends its connection, and nobody knows whether it has happened. Judges nothing.
  */
 import type { Clock, Network, Socket, TimerHandle } from '../../runtime/ports.ts';
-import type { Call } from '../../src/protocols/kafka/call.ts';
-import { Reading } from '../../src/protocols/kafka/reading.ts';
-import type { Members, ReadOf, WriteOf } from '../../src/protocols/kafka/schema.ts';
+import type { Call } from '../../src/protocols/kafka/codec/call.ts';
+import { Reading } from '../../src/protocols/kafka/codec/reader.ts';
+import type { Members, ReadOf, WriteOf } from '../../src/protocols/kafka/codec/schema.ts';
 import { requestFrame } from '../protocols/kafka/frames.ts';
 import { HOST, KAFKA_PORT } from './node.ts';
 

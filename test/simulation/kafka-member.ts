@@ -6,8 +6,8 @@
 import type { Offset } from '../../src/model/ids.ts';
 import { offsetCommit } from '../../src/protocols/kafka/calls/offset-commit.ts';
 import { offsetFetch } from '../../src/protocols/kafka/calls/offset-fetch.ts';
+import { NO_UUID } from '../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../src/protocols/kafka/faults.ts';
-import { NO_UUID } from '../../src/protocols/kafka/reading.ts';
 import type { PlaceHistory } from './checker.ts';
 import type { MemberOptions } from './group.ts';
 import { KafkaParty } from './kafka-party.ts';

@@ -11,8 +11,8 @@ import { initProducerId } from '../../src/protocols/kafka/calls/init-producer-id
 import { offsetFetch } from '../../src/protocols/kafka/calls/offset-fetch.ts';
 import { produce } from '../../src/protocols/kafka/calls/produce.ts';
 import { txnOffsetCommit } from '../../src/protocols/kafka/calls/txn-offset-commit.ts';
+import { NO_UUID } from '../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../src/protocols/kafka/faults.ts';
-import { NO_UUID } from '../../src/protocols/kafka/reading.ts';
 import type { PlaceHistory } from './checker.ts';
 import { ANSWER_MS_MAX, KafkaParty } from './kafka-party.ts';
 import type { Ledger, Transaction } from './ledger.ts';

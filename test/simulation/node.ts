@@ -1,18 +1,18 @@
 /**
  * A whole node on a simulated host: the real tree of actors on as many shards as asked, started, stopped phase by phase,
- * killed by process or power, its shards dying and being replaced as runtime/system.ts does it. Knows no clients.
+ * killed by process or power, its shards dying and being replaced as runtime/threads/system.ts does it. Knows no clients.
  */
 
 import { greetKafka, greetOutside } from '../../actors/listener/kafka.ts';
 import { greetNative } from '../../actors/listener/native.ts';
 import type { NodeInit } from '../../actors/node.ts';
-import type { CellView } from '../../runtime/cell.ts';
-import { InProcessShards } from '../../runtime/in-process.ts';
+import type { CellView } from '../../runtime/kernel/cell.ts';
+import { CrashHistory } from '../../runtime/kernel/supervision.ts';
 import type { Ports } from '../../runtime/ports.ts';
 import type { CrashKind } from '../../runtime/simulated/disk.ts';
 import type { ThreadPorts, World } from '../../runtime/simulated/world.ts';
-import { CrashHistory } from '../../runtime/supervision.ts';
-import { shardSupervision } from '../../runtime/system.ts';
+import { InProcessShards } from '../../runtime/threads/in-process.ts';
+import { shardSupervision } from '../../runtime/threads/system.ts';
 import { resolveSettings } from '../../src/config.ts';
 import { id, type NodeId, type ShardId } from '../../src/model/ids.ts';
 import { GIB, MIB } from '../../src/model/limits.ts';

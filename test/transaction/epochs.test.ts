@@ -1,7 +1,7 @@
 /** The last epochs of a producer id, what an instance that was fenced is told, and how many ids and partitions there may be. */
 import test from 'ava';
+import { NamedRoom } from '../../src/model/coordinator-state-budget.ts';
 import { TRANSACTION_GROUPS_MAX, TRANSACTION_PLACES_MAX } from '../../src/model/limits.ts';
-import { NamedRoom } from '../../src/model/named-room.ts';
 import type { Writer } from '../../src/transaction/decide.ts';
 import { EPOCH_LAST, NONE } from '../../src/transaction/transaction.ts';
 import { Transactions } from '../../src/transaction/transactions.ts';

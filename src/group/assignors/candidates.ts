@@ -1,6 +1,6 @@
 /** What all assignors are given, and what they answer. Chooses nothing. */
 import type { TopicId } from '../../model/ids.ts';
-import { type PlaceKey, placeKey } from '../places.ts';
+import { type PlaceKey, placeKey } from '../partition-sets.ts';
 
 export interface Candidate {
   readonly member: string;

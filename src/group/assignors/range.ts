@@ -1,5 +1,5 @@
 /** Range: each topic by itself, cut into consecutive runs, longer ones first, so that topics with equal counts align. */
-import { type PlaceKey, placeKey } from '../places.ts';
+import { type PlaceKey, placeKey } from '../partition-sets.ts';
 import { type Assignment, type Candidate, subscribersOf, type TopicShape } from './candidates.ts';
 
 export function assignRange(candidates: readonly Candidate[], topics: readonly TopicShape[]): Assignment {

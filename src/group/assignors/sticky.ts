@@ -4,7 +4,7 @@
  * all want the same topics. Where they do, the fewest possible partitions move.
  */
 import type { TopicId } from '../../model/ids.ts';
-import { type PlaceKey, topicOf } from '../places.ts';
+import { type PlaceKey, topicOf } from '../partition-sets.ts';
 import { type Assignment, type Candidate, placesOf, subscribersOf, type TopicShape } from './candidates.ts';
 
 export function assignSticky(candidates: readonly Candidate[], topics: readonly TopicShape[]): Assignment {

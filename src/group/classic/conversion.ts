@@ -4,12 +4,12 @@
  * again (downgrade). Each keeps what it holds until it is told otherwise, so that no partition has two readers.
  */
 import { assert } from '../../model/assert.ts';
+import { viewOf } from '../consumer/reconcile.ts';
 import type { Group } from '../group.ts';
 import type { Groups, Topics } from '../groups.ts';
-import { type NamedPlaces, type PlaceKey, packPlaces, placeKey, toPlaces } from '../places.ts';
-import { viewOf } from '../reconcile.ts';
+import { type NamedPlaces, type PlaceKey, packPlaces, placeKey, toPlaces } from '../partition-sets.ts';
 import type { GroupRecord, Subscription } from '../record.ts';
-import type { Barrier } from './barrier.ts';
+import type { Barrier } from './classic-group.ts';
 import { type ClassicMember, CONSUMER, NO_BYTES } from './member.ts';
 
 /** Consumers all of them, and it is known what each of them wants and holds. */

@@ -3,7 +3,7 @@
  * own bytes, which nobody here reads; beside them stands what they say, as far as the dialect could tell.
  */
 import type { Fault } from '../../model/faults.ts';
-import type { NamedPlaces } from '../places.ts';
+import type { NamedPlaces } from '../partition-sets.ts';
 import type { GroupRecord } from '../record.ts';
 
 /** A way of assigning. */

@@ -2,7 +2,7 @@
 import { type Fault, failed, fault, ok, type Result } from '../../model/faults.ts';
 import { GROUP_BYTES_MAX, MEMBER_BYTES_MAX } from '../../model/limits.ts';
 import type { Groups } from '../groups.ts';
-import type { Barrier } from './barrier.ts';
+import type { Barrier } from './classic-group.ts';
 import type { ClassicMember, InGeneration, Named, Sync } from './member.ts';
 
 /** The member that a call is of. An instance id belongs to one member at a time. */

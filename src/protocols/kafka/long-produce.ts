@@ -9,7 +9,7 @@ import { failed, ok, type Result } from '../../model/faults.ts';
 import { FIELDS_BYTES_MAX, KIB, MIB } from '../../model/limits.ts';
 import type { Cutter } from '../assembling.ts';
 import { type ProduceResponse, produce } from './calls/produce.ts';
-import { Reading } from './reading.ts';
+import { Reading } from './codec/reader.ts';
 
 /** Kafka's socket.request.max.bytes: no client sends more. */
 const LONG_BYTES_MAX = 100 * MIB;

@@ -9,9 +9,9 @@ import type { GroupBounds } from '../../model/group-settings.ts';
 import type { Epoch } from '../../model/ids.ts';
 import type { TopicSettings } from '../../model/topic.ts';
 import type { Serving, Steps } from './asking.ts';
-import type { AnyCall, Call } from './call.ts';
-import type { Follower } from './follower.ts';
-import type { Members, ReadOf, WriteOf } from './schema.ts';
+import type { AnyCall, Call } from './codec/call.ts';
+import type { Members, ReadOf, WriteOf } from './codec/schema.ts';
+import type { Follower } from './fetch-session.ts';
 import type { TopicNames } from './topic-names.ts';
 
 /** What the node says of itself to Kafka's clients. */

@@ -6,21 +6,21 @@
 import { assert } from '../../model/assert.ts';
 import { type Fault, fault, type Result } from '../../model/faults.ts';
 import { CLIENT_ID_CHARS_MAX } from '../../model/limits.ts';
-import type { Conversation, Move } from '../conversation.ts';
 import type { Reply, Request } from '../request.ts';
+import type { Conversation, Move } from '../session.ts';
 import type { Steps } from './asking.ts';
 import { apiVersions } from './calls/api-versions.ts';
 import { fetch } from './calls/fetch.ts';
 import { type ProduceResponse, produce } from './calls/produce.ts';
+import { buildResponse, HEAD_BYTES, type Head, measure, openRequest, readHead } from './codec/frame.ts';
+import { Writing } from './codec/writer.ts';
 import { errorOf } from './faults.ts';
-import { Follower } from './follower.ts';
-import { buildResponse, HEAD_BYTES, type Head, measure, openRequest, readHead } from './frame.ts';
+import { Follower } from './fetch-session.ts';
 import { LongAnswer, LongProduce, partKeys } from './long-produce.ts';
 import { serviceOf, tooNew } from './serve/index.ts';
 import { partServices } from './serve/produce-parts.ts';
 import { type Broker, Ending, type Peer, type Service } from './service.ts';
 import { TopicNames } from './topic-names.ts';
-import { Writing } from './writing.ts';
 
 /** A frame from its turn to its answer. */
 interface Running {

@@ -11,7 +11,7 @@ import { writeInt16, writeInt32 } from '../../model/bytes.ts';
 import { NAME_CHARS_MAX } from '../../model/limits.ts';
 import { utf8Bytes, writeUtf8 } from '../../model/text.ts';
 import type { NamedPlaces } from '../classic.ts';
-import { Reading } from './reading.ts';
+import { Reading } from './codec/reader.ts';
 
 /** What consumers call themselves. */
 export const CONSUMER = 'consumer';

@@ -6,9 +6,9 @@ import { type Fault, failed, fault, ok, type Result } from '../../model/faults.t
 import type { Epoch, TopicId } from '../../model/ids.ts';
 import { checkName, type Topic } from '../../model/topic.ts';
 import type { Serving } from './asking.ts';
+import { LEADER_EPOCH } from './broker-constants.ts';
 import { type ErrorCode, errorOf, errors } from './faults.ts';
 import { lookUp, lookUpIds } from './look-up.ts';
-import { LEADER_EPOCH } from './standing.ts';
 import { TopicIds } from './topic-ids.ts';
 
 /** Beyond, all are forgotten and looked up again. */

@@ -1,7 +1,7 @@
 /** What the calls about transactions share: error codes by version, and their requests' topics as the node's places. */
 import type { Fault, Result } from '../../model/faults.ts';
 import type { PartitionIndex, TopicId } from '../../model/ids.ts';
-import type { Place } from '../place.ts';
+import type { Place } from '../topic-id-partition.ts';
 import type { Serving } from './asking.ts';
 import { coordinatorErrorOf, type ErrorCode, errors } from './faults.ts';
 import type { Peer } from './service.ts';

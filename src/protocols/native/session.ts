@@ -4,8 +4,8 @@
  */
 import { type Fault, fault, type Result } from '../../model/faults.ts';
 import { FRAME_BYTES_BEFORE_HELLO_MAX } from '../../model/limits.ts';
-import type { Conversation, Move } from '../conversation.ts';
 import type { Reply } from '../request.ts';
+import type { Conversation, Move } from '../session.ts';
 import type { Hello, HelloAnswer } from './calls/hello.ts';
 import { decodeRequest, encodeFault, encodeHelloAnswer, encodeReply } from './codec.ts';
 import {

@@ -1,7 +1,7 @@
 /** A topic that is compacted only later has batches that nobody looked into when they came. */
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
-import { compress } from '../../../src/edges/client/compression.ts';
+import { compress } from '../../../src/compression/compression.ts';
 import { BatchBuilder, type BatchOptions } from '../../../src/model/batch-builder.ts';
 import { id, type Offset } from '../../../src/model/ids.ts';
 import { OPENED_BATCH_BYTES_MAX } from '../../../src/model/limits.ts';

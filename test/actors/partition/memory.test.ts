@@ -1,6 +1,6 @@
 /** What partitions hold of their shard's memory: those that many write to, or wait at, leave enough for each other. */
 import test from 'ava';
-import type { Held } from '../../../runtime/ledger.ts';
+import type { Held } from '../../../runtime/kernel/resource-tracker.ts';
 import { ProducersRoom } from '../../../src/log/producers-room.ts';
 import { id, type ProducerEpoch, type ProducerId } from '../../../src/model/ids.ts';
 import { KIB, MIB } from '../../../src/model/limits.ts';

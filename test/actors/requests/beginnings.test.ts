@@ -5,7 +5,7 @@ import { stampProducer } from '../../../src/model/batch.ts';
 import { fault } from '../../../src/model/faults.ts';
 import { id } from '../../../src/model/ids.ts';
 import type { ProduceReply, ProduceRequest } from '../../../src/protocols/request.ts';
-import { batchOf, ConnectionWorld } from '../connection-world.ts';
+import { batchOf, ConnectionWorld } from '../connection/world.ts';
 import { batch, StorageWorld } from '../storage-world.ts';
 
 const P = 64;

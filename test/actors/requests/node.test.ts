@@ -1,7 +1,7 @@
 /** What a node says of its shards when the disk does not say how full it is. */
 import test from 'ava';
 import type { NodeReply, RefusedReply } from '../../../src/protocols/request.ts';
-import { ConnectionWorld } from '../connection-world.ts';
+import { ConnectionWorld } from '../connection/world.ts';
 
 test('a shard that is not told how full the disk is runs all the same', async (t) => {
   const world = new ConnectionWorld({ spaceless: [0] });

@@ -1,11 +1,11 @@
 /** A client that writes without acks to a shard that is away is slowed down by its socket, as all others are by their answers. */
 import { setTimeout as pause } from 'node:timers/promises';
 import test from 'ava';
-import { fieldsCodec } from '../../../runtime/envelope.ts';
+import { fieldsCodec } from '../../../runtime/transport/envelope.ts';
 import { id } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import { encodeRequest } from '../../../src/protocols/native/codec.ts';
-import { batchOf, type Client, ConnectionWorld } from '../connection-world.ts';
+import { batchOf, type Client, ConnectionWorld } from '../connection/world.ts';
 
 // Partition 1 of the topic lives on shard 1.
 const parts = [{ topic: id<never>(1), partition: id<never>(1), batch: batchOf(1, 3_000) }];

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { createTopics } from '../../../src/protocols/kafka/calls/create-topics.ts';
 import { deleteTopics } from '../../../src/protocols/kafka/calls/delete-topics.ts';
 import { metadata } from '../../../src/protocols/kafka/calls/metadata.ts';
-import { NO_UUID } from '../../../src/protocols/kafka/reading.ts';
+import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { Wire } from '../../clients/kafka/wire.ts';
 import { BIN, freePort } from '../../node/harness.ts';
 import { Measured } from '../measured.ts';

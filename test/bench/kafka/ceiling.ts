@@ -9,7 +9,6 @@ import { crc32c } from '@node-rs/crc32';
 import { assert } from '../../../src/model/assert.ts';
 import { crcHolds } from '../../../src/model/batch.ts';
 import { FRAME_BYTES_MAX } from '../../../src/model/limits.ts';
-import type { AnyCall, ResponseOf } from '../../../src/protocols/kafka/call.ts';
 import { apiVersions } from '../../../src/protocols/kafka/calls/api-versions.ts';
 import { createTopics } from '../../../src/protocols/kafka/calls/create-topics.ts';
 import { deleteTopics } from '../../../src/protocols/kafka/calls/delete-topics.ts';
@@ -18,6 +17,7 @@ import { initProducerId } from '../../../src/protocols/kafka/calls/init-producer
 import { type ListOffsetsRequest, listOffsets } from '../../../src/protocols/kafka/calls/list-offsets.ts';
 import { type MetadataRequest, type MetadataResponse, metadata } from '../../../src/protocols/kafka/calls/metadata.ts';
 import { type ProduceRequest, produce } from '../../../src/protocols/kafka/calls/produce.ts';
+import type { AnyCall, ResponseOf } from '../../../src/protocols/kafka/codec/call.ts';
 import {
   buildResponse,
   HEAD_BYTES,
@@ -25,9 +25,9 @@ import {
   measure,
   openRequest,
   readHead,
-} from '../../../src/protocols/kafka/frame.ts';
-import { NO_UUID } from '../../../src/protocols/kafka/reading.ts';
-import { Writing } from '../../../src/protocols/kafka/writing.ts';
+} from '../../../src/protocols/kafka/codec/frame.ts';
+import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
+import { Writing } from '../../../src/protocols/kafka/codec/writer.ts';
 import { JOURNAL_RING_BYTES, RingFile } from '../ceiling-log.ts';
 import { Partition } from '../ceiling-partition.ts';
 import { type Client, type Send, serve } from '../ceiling-server.ts';

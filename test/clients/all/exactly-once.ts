@@ -3,7 +3,7 @@
  * committed finds each message once.
  */
 import { equal, ok } from 'node:assert/strict';
-import { type Client, connect } from '../../../src/edges/client/index.ts';
+import { type Client, connect } from '../../../src/client/index.ts';
 import { listOffsets } from '../../../src/protocols/kafka/calls/list-offsets.ts';
 import type { TestNode } from '../../node/harness.ts';
 import { Wire } from '../kafka/wire.ts';

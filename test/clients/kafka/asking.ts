@@ -6,7 +6,7 @@ import { createTopics } from '../../../src/protocols/kafka/calls/create-topics.t
 import { fetch } from '../../../src/protocols/kafka/calls/fetch.ts';
 import { metadata } from '../../../src/protocols/kafka/calls/metadata.ts';
 import { produce } from '../../../src/protocols/kafka/calls/produce.ts';
-import { NO_UUID } from '../../../src/protocols/kafka/reading.ts';
+import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import type { Wire } from './wire.ts';
 
 interface Batch {

@@ -2,8 +2,8 @@
 import test from 'ava';
 import { startNode } from '../../../src/node.ts';
 import { metadata } from '../../../src/protocols/kafka/calls/metadata.ts';
+import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
-import { NO_UUID } from '../../../src/protocols/kafka/reading.ts';
 import { append, batch } from './asking.ts';
 import { resources, told } from './config-asking.ts';
 import { Wire } from './wire.ts';

@@ -3,7 +3,7 @@
  * read before, hear of it by the leader epoch, and read what is new from its beginning.
  */
 import test, { type ExecutionContext } from 'ava';
-import { connect } from '../../../src/edges/client/index.ts';
+import { connect } from '../../../src/client/index.ts';
 import { describeTopicPartitions } from '../../../src/protocols/kafka/calls/describe-topic-partitions.ts';
 import { fetch } from '../../../src/protocols/kafka/calls/fetch.ts';
 import { listOffsets } from '../../../src/protocols/kafka/calls/list-offsets.ts';

@@ -14,8 +14,8 @@ import { listOffsets } from '../../../src/protocols/kafka/calls/list-offsets.ts'
 import { metadata } from '../../../src/protocols/kafka/calls/metadata.ts';
 import { offsetForLeaderEpoch } from '../../../src/protocols/kafka/calls/offset-for-leader-epoch.ts';
 import { produce } from '../../../src/protocols/kafka/calls/produce.ts';
+import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
-import { NO_UUID } from '../../../src/protocols/kafka/reading.ts';
 import { append, asked, batch, fetched, fetching, leaderEpochOf, newTopic, produced, told } from './asking.ts';
 import { nodeByHand } from './own-node.ts';
 import type { Wire } from './wire.ts';

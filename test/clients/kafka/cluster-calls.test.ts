@@ -4,8 +4,8 @@ import { alterPartitionReassignments } from '../../../src/protocols/kafka/calls/
 import { describeCluster } from '../../../src/protocols/kafka/calls/describe-cluster.ts';
 import { describeQuorum } from '../../../src/protocols/kafka/calls/describe-quorum.ts';
 import { metadata } from '../../../src/protocols/kafka/calls/metadata.ts';
+import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
-import { NO_UUID } from '../../../src/protocols/kafka/reading.ts';
 import { newTopic } from './asking.ts';
 import { nodeByHand } from './own-node.ts';
 import type { Wire } from './wire.ts';

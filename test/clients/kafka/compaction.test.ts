@@ -5,9 +5,9 @@
 import { randomBytes } from 'node:crypto';
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
-import { compress, decompress } from '../../../src/edges/client/compression.ts';
-import type { Client } from '../../../src/edges/client/index.ts';
-import { connect } from '../../../src/edges/client/index.ts';
+import type { Client } from '../../../src/client/index.ts';
+import { connect } from '../../../src/client/index.ts';
+import { compress, decompress } from '../../../src/compression/compression.ts';
 import { batchesIn, CODECS, codecOf, readAttributes } from '../../../src/model/batch.ts';
 import { BatchBuilder } from '../../../src/model/batch-builder.ts';
 import { openRecords } from '../../../src/model/record.ts';
@@ -16,8 +16,8 @@ import { createTopics } from '../../../src/protocols/kafka/calls/create-topics.t
 import { describeConfigs } from '../../../src/protocols/kafka/calls/describe-configs.ts';
 import { metadata } from '../../../src/protocols/kafka/calls/metadata.ts';
 import { produce } from '../../../src/protocols/kafka/calls/produce.ts';
+import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
-import { NO_UUID } from '../../../src/protocols/kafka/reading.ts';
 import { callboard, TestNode } from '../../node/harness.ts';
 import { append, fetched, produced } from './asking.ts';
 import type { Message, Stored } from './message.ts';

@@ -1,14 +1,14 @@
 /** Settings by hand, where clients seldom go: lists that are added to, what stands twice, the wrong endpoint, and telemetry. */
 import test from 'ava';
-import { connect } from '../../../src/edges/client/index.ts';
+import { connect } from '../../../src/client/index.ts';
 import { alterConfigs } from '../../../src/protocols/kafka/calls/alter-configs.ts';
 import { createTopics } from '../../../src/protocols/kafka/calls/create-topics.ts';
 import { describeCluster } from '../../../src/protocols/kafka/calls/describe-cluster.ts';
 import { describeConfigs } from '../../../src/protocols/kafka/calls/describe-configs.ts';
 import { getTelemetrySubscriptions } from '../../../src/protocols/kafka/calls/get-telemetry-subscriptions.ts';
 import { listConfigResources } from '../../../src/protocols/kafka/calls/list-config-resources.ts';
+import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
-import { NO_UUID } from '../../../src/protocols/kafka/reading.ts';
 import { append, batch, newName, newTopic } from './asking.ts';
 import { alter, described, operations, resources, told } from './config-asking.ts';
 import { nodeByHand } from './own-node.ts';

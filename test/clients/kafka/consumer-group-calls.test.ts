@@ -1,6 +1,6 @@
 /** The calls on groups by hand in which the node assigns (KIP-848), and of guests in them, against a node in this process. */
 import test from 'ava';
-import { connect } from '../../../src/edges/client/index.ts';
+import { connect } from '../../../src/client/index.ts';
 import { consumerGroupDescribe } from '../../../src/protocols/kafka/calls/consumer-group-describe.ts';
 import { consumerGroupHeartbeat } from '../../../src/protocols/kafka/calls/consumer-group-heartbeat.ts';
 import { heartbeat } from '../../../src/protocols/kafka/calls/heartbeat.ts';
@@ -11,8 +11,8 @@ import { offsetCommit } from '../../../src/protocols/kafka/calls/offset-commit.t
 import { offsetDelete } from '../../../src/protocols/kafka/calls/offset-delete.ts';
 import { offsetFetch } from '../../../src/protocols/kafka/calls/offset-fetch.ts';
 import { syncGroup } from '../../../src/protocols/kafka/calls/sync-group.ts';
+import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
-import { NO_UUID } from '../../../src/protocols/kafka/reading.ts';
 import { readAssignment } from '../../../src/protocols/kafka/subscription.ts';
 import { newTopic } from './asking.ts';
 import { assigned, beating, committing, joining, member, newGroup } from './group-asking.ts';

@@ -4,8 +4,8 @@ import { deleteTopics } from '../../../src/protocols/kafka/calls/delete-topics.t
 import { fetch } from '../../../src/protocols/kafka/calls/fetch.ts';
 import { metadata } from '../../../src/protocols/kafka/calls/metadata.ts';
 import { produce } from '../../../src/protocols/kafka/calls/produce.ts';
+import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
-import { NO_UUID } from '../../../src/protocols/kafka/reading.ts';
 import { append, batch, fetched, fetching, newName, newTopic, produced, told } from './asking.ts';
 import { nodeByHand } from './own-node.ts';
 

@@ -1,7 +1,7 @@
 /** What tests of groups ask by hand again and again: a join, an assignment, a commit, a heartbeat of either kind. */
 import { joinGroup } from '../../../src/protocols/kafka/calls/join-group.ts';
 import { syncGroup } from '../../../src/protocols/kafka/calls/sync-group.ts';
-import { NO_UUID } from '../../../src/protocols/kafka/reading.ts';
+import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import type { Wire } from './wire.ts';
 
 let groups = 0;

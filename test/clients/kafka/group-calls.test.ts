@@ -13,8 +13,8 @@ import { offsetCommit } from '../../../src/protocols/kafka/calls/offset-commit.t
 import { offsetDelete } from '../../../src/protocols/kafka/calls/offset-delete.ts';
 import { offsetFetch } from '../../../src/protocols/kafka/calls/offset-fetch.ts';
 import { syncGroup } from '../../../src/protocols/kafka/calls/sync-group.ts';
+import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
-import { NO_UUID } from '../../../src/protocols/kafka/reading.ts';
 import { newTopic } from './asking.ts';
 import { assigned, committing, type Joining, joining, member, newGroup, subscription } from './group-asking.ts';
 import { nodeByHand } from './own-node.ts';

@@ -4,7 +4,7 @@
  * partition by two at a time.
  */
 import test, { type ExecutionContext } from 'ava';
-import { CallboardError, type GroupDescription } from '../../../src/edges/client/index.ts';
+import { CallboardError, type GroupDescription } from '../../../src/client/index.ts';
 import { LIBRDKAFKA_MISSING, librdkafka } from './librdkafka.ts';
 import { type GroupMember, type MemberKind, memberKinds } from './members.ts';
 import { LOOKS_MAX, nodeOfGroups, PARTITIONS } from './own-node.ts';

@@ -3,7 +3,7 @@
  * starts again. Every message is read, each partition by one member at a time, and what was committed does not come again.
  */
 import test, { type ExecutionContext } from 'ava';
-import { type Client, connect } from '../../../src/edges/client/index.ts';
+import { type Client, connect } from '../../../src/client/index.ts';
 import { TestNode } from '../../node/harness.ts';
 import { LIBRDKAFKA_MISSING, librdkafka } from './librdkafka.ts';
 import { type GroupMember, type LibrdkafkaMember, type MemberKind, memberKinds } from './members.ts';

@@ -4,8 +4,8 @@ import kafkajs from 'kafkajs';
 import { KIB, MIB } from '../../../src/model/limits.ts';
 import { metadata } from '../../../src/protocols/kafka/calls/metadata.ts';
 import { produce } from '../../../src/protocols/kafka/calls/produce.ts';
+import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
-import { NO_UUID } from '../../../src/protocols/kafka/reading.ts';
 import { batch, fetched, newName, newTopic, produced } from './asking.ts';
 import { nodeByHand } from './own-node.ts';
 

@@ -7,8 +7,8 @@ import { createTopics } from '../../../src/protocols/kafka/calls/create-topics.t
 import { describeConfigs } from '../../../src/protocols/kafka/calls/describe-configs.ts';
 import { incrementalAlterConfigs } from '../../../src/protocols/kafka/calls/incremental-alter-configs.ts';
 import { metadata } from '../../../src/protocols/kafka/calls/metadata.ts';
+import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
-import { NO_UUID } from '../../../src/protocols/kafka/reading.ts';
 import { append, fetched, newTopic } from './asking.ts';
 import { Wire } from './wire.ts';
 

@@ -1,11 +1,11 @@
 /** Negative offsets are committed, too: kafkajs does so for "from the beginning" and "from the end", and reads them back. */
 import test from 'ava';
 import kafkajs from 'kafkajs';
-import { connect } from '../../../src/edges/client/index.ts';
+import { connect } from '../../../src/client/index.ts';
 import { offsetCommit } from '../../../src/protocols/kafka/calls/offset-commit.ts';
 import { offsetFetch } from '../../../src/protocols/kafka/calls/offset-fetch.ts';
+import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
-import { NO_UUID } from '../../../src/protocols/kafka/reading.ts';
 import { nodeByHand } from './own-node.ts';
 import type { Wire } from './wire.ts';
 

@@ -1,6 +1,6 @@
 /** A node that a file of tests has for itself: in this process for calls by hand, in one of its own for groups of clients. */
 import test from 'ava';
-import { type Client, connect } from '../../../src/edges/client/index.ts';
+import { type Client, connect } from '../../../src/client/index.ts';
 import { type RunningNode, startNode } from '../../../src/node.ts';
 import { TestNode } from '../../node/harness.ts';
 import { Wire } from './wire.ts';

@@ -2,7 +2,7 @@
 import { Consumer } from '@platformatic/kafka';
 import test, { type ExecutionContext } from 'ava';
 import { Kafka, logLevel } from 'kafkajs';
-import { connect } from '../../../src/edges/client/index.ts';
+import { connect } from '../../../src/client/index.ts';
 import { type RunningNode, startNode } from '../../../src/node.ts';
 import { alterClientQuotas } from '../../../src/protocols/kafka/calls/alter-client-quotas.ts';
 import { describeClientQuotas } from '../../../src/protocols/kafka/calls/describe-client-quotas.ts';

@@ -1,7 +1,7 @@
 /** Clients that read partition 0 of a topic from an offset to its end, without a group: Kafka's and Callboard's. */
 import { Consumer } from '@platformatic/kafka';
 import kafkajs from 'kafkajs';
-import { connect } from '../../../src/edges/client/index.ts';
+import { connect } from '../../../src/client/index.ts';
 import { callboard, type TestNode } from '../../node/harness.ts';
 import { librdkafka, runLibrdkafka } from './librdkafka.ts';
 import type { Stored } from './message.ts';

@@ -1,14 +1,14 @@
 /** What ApiVersions lists is what is served: every call in every version is answered in its own fields, and nothing else is done. */
 import test from 'ava';
-import type { AnyCall } from '../../../src/protocols/kafka/call.ts';
 import { apiVersions } from '../../../src/protocols/kafka/calls/api-versions.ts';
 import {
   type ConsumerGroupHeartbeatResponse,
   consumerGroupHeartbeat,
 } from '../../../src/protocols/kafka/calls/consumer-group-heartbeat.ts';
+import type { AnyCall } from '../../../src/protocols/kafka/codec/call.ts';
+import { Reading } from '../../../src/protocols/kafka/codec/reader.ts';
+import type { WriteOf } from '../../../src/protocols/kafka/codec/schema.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
-import { Reading } from '../../../src/protocols/kafka/reading.ts';
-import type { WriteOf } from '../../../src/protocols/kafka/schema.ts';
 import { calls } from '../../protocols/kafka/calls.ts';
 import { nodeByHand } from './own-node.ts';
 

@@ -6,8 +6,8 @@ import { createTopics } from '../../../src/protocols/kafka/calls/create-topics.t
 import { describeLogDirs } from '../../../src/protocols/kafka/calls/describe-log-dirs.ts';
 import { describeTopicPartitions } from '../../../src/protocols/kafka/calls/describe-topic-partitions.ts';
 import { metadata } from '../../../src/protocols/kafka/calls/metadata.ts';
+import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
-import { NO_UUID } from '../../../src/protocols/kafka/reading.ts';
 import { append, batch, newTopic } from './asking.ts';
 import { nodeByHand } from './own-node.ts';
 

@@ -1,7 +1,7 @@
 /** The calls on transactions by hand: both protocols in every version, what comes late, what readers see. */
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
-import { connect } from '../../../src/edges/client/index.ts';
+import { connect } from '../../../src/client/index.ts';
 import { writeInt16, writeInt32 } from '../../../src/model/bytes.ts';
 import { WAIT_MS_MAX } from '../../../src/model/limits.ts';
 import { addOffsetsToTxn } from '../../../src/protocols/kafka/calls/add-offsets-to-txn.ts';
@@ -17,8 +17,8 @@ import { offsetFetch } from '../../../src/protocols/kafka/calls/offset-fetch.ts'
 import { offsetForLeaderEpoch } from '../../../src/protocols/kafka/calls/offset-for-leader-epoch.ts';
 import { produce } from '../../../src/protocols/kafka/calls/produce.ts';
 import { txnOffsetCommit } from '../../../src/protocols/kafka/calls/txn-offset-commit.ts';
+import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
-import { NO_UUID } from '../../../src/protocols/kafka/reading.ts';
 import { batch, fetching, leaderEpochOf, newTopic, produced } from './asking.ts';
 import { nodeByHand } from './own-node.ts';
 import { finish, join, newId, open, read, records, type Writer, write } from './transaction-asking.ts';

@@ -17,8 +17,8 @@ import { offsetCommit } from '../../../src/protocols/kafka/calls/offset-commit.t
 import { offsetDelete } from '../../../src/protocols/kafka/calls/offset-delete.ts';
 import { offsetFetch } from '../../../src/protocols/kafka/calls/offset-fetch.ts';
 import { produce } from '../../../src/protocols/kafka/calls/produce.ts';
+import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
-import { NO_UUID } from '../../../src/protocols/kafka/reading.ts';
 import { append, batch, newTopic } from './asking.ts';
 import { committing, newGroup } from './group-asking.ts';
 import { nodeByHand } from './own-node.ts';

@@ -3,10 +3,10 @@
  * Speaks with the node's own codec, which test/protocols/kafka judges.
  */
 import { connect as connectTcp, type Socket } from 'node:net';
-import type { Call } from '../../../src/protocols/kafka/call.ts';
-import { API_VERSIONS_KEY } from '../../../src/protocols/kafka/frame.ts';
-import { Reading } from '../../../src/protocols/kafka/reading.ts';
-import type { Members, ReadOf, WriteOf } from '../../../src/protocols/kafka/schema.ts';
+import type { Call } from '../../../src/protocols/kafka/codec/call.ts';
+import { API_VERSIONS_KEY } from '../../../src/protocols/kafka/codec/frame.ts';
+import { Reading } from '../../../src/protocols/kafka/codec/reader.ts';
+import type { Members, ReadOf, WriteOf } from '../../../src/protocols/kafka/codec/schema.ts';
 import { requestFrame } from '../../protocols/kafka/frames.ts';
 
 const ANSWER_MS_MAX = 100_000;

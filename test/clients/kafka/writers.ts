@@ -1,7 +1,7 @@
 /** Clients that write, each in its own way, to partition 0 of a topic: Kafka's and Callboard's. */
 import { Producer as PlatformaticProducer } from '@platformatic/kafka';
 import kafkajs from 'kafkajs';
-import { connect } from '../../../src/edges/client/index.ts';
+import { connect } from '../../../src/client/index.ts';
 import type { TestNode } from '../../node/harness.ts';
 import { librdkafka, runLibrdkafka } from './librdkafka.ts';
 import type { Message } from './message.ts';

@@ -1,10 +1,10 @@
 /** All calls of Kafka's protocol there are, found by their files; and any values of a call's version, drawn from its codec. */
 import { readdirSync } from 'node:fs';
 import fc from 'fast-check';
-import type { AnyCall } from '../../../src/protocols/kafka/call.ts';
-import { Reading } from '../../../src/protocols/kafka/reading.ts';
-import type { Codec } from '../../../src/protocols/kafka/schema.ts';
-import type { Part, Values } from '../../../src/protocols/kafka/struct.ts';
+import type { AnyCall } from '../../../src/protocols/kafka/codec/call.ts';
+import { Reading } from '../../../src/protocols/kafka/codec/reader.ts';
+import type { Codec } from '../../../src/protocols/kafka/codec/schema.ts';
+import type { Part, Values } from '../../../src/protocols/kafka/codec/struct.ts';
 
 const folder = new URL('../../../src/protocols/kafka/calls/', import.meta.url);
 

@@ -5,14 +5,20 @@
  */
 import { readdirSync, readFileSync } from 'node:fs';
 import test from 'ava';
-import type { AnyCall, RequestOf } from '../../../src/protocols/kafka/call.ts';
 import { apiVersions } from '../../../src/protocols/kafka/calls/api-versions.ts';
 import { joinGroup } from '../../../src/protocols/kafka/calls/join-group.ts';
 import { produce } from '../../../src/protocols/kafka/calls/produce.ts';
-import { API_VERSIONS_KEY, HEAD_BYTES, measure, openRequest, readHead } from '../../../src/protocols/kafka/frame.ts';
-import { Reading } from '../../../src/protocols/kafka/reading.ts';
-import type { Codec } from '../../../src/protocols/kafka/schema.ts';
-import { Writing } from '../../../src/protocols/kafka/writing.ts';
+import type { AnyCall, RequestOf } from '../../../src/protocols/kafka/codec/call.ts';
+import {
+  API_VERSIONS_KEY,
+  HEAD_BYTES,
+  measure,
+  openRequest,
+  readHead,
+} from '../../../src/protocols/kafka/codec/frame.ts';
+import { Reading } from '../../../src/protocols/kafka/codec/reader.ts';
+import type { Codec } from '../../../src/protocols/kafka/codec/schema.ts';
+import { Writing } from '../../../src/protocols/kafka/codec/writer.ts';
 import { calls } from './calls.ts';
 
 interface Exchange {

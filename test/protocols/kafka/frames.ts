@@ -1,7 +1,7 @@
 /** Requests as Kafka's clients send them, for tests that have no such client. */
-import type { Call } from '../../../src/protocols/kafka/call.ts';
-import type { Codec, Members, WriteOf } from '../../../src/protocols/kafka/schema.ts';
-import { Writing } from '../../../src/protocols/kafka/writing.ts';
+import type { Call } from '../../../src/protocols/kafka/codec/call.ts';
+import type { Codec, Members, WriteOf } from '../../../src/protocols/kafka/codec/schema.ts';
+import { Writing } from '../../../src/protocols/kafka/codec/writer.ts';
 
 /** A whole frame, its length in front. `client`: who says that it sends it. */
 export function requestFrame<Q extends Members>(

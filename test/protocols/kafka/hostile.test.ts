@@ -1,13 +1,13 @@
 /** Bytes that no client should send: refused as a bad frame or read as something, never a throw, never more work than bytes. */
 import test from 'ava';
-import type { AnyCall } from '../../../src/protocols/kafka/call.ts';
 import { apiVersions } from '../../../src/protocols/kafka/calls/api-versions.ts';
 import { fetch } from '../../../src/protocols/kafka/calls/fetch.ts';
 import { joinGroup } from '../../../src/protocols/kafka/calls/join-group.ts';
 import { metadata } from '../../../src/protocols/kafka/calls/metadata.ts';
-import { HEAD_BYTES, measure, openRequest } from '../../../src/protocols/kafka/frame.ts';
-import { ELEMENTS_MAX, Reading } from '../../../src/protocols/kafka/reading.ts';
-import type { Codec } from '../../../src/protocols/kafka/schema.ts';
+import type { AnyCall } from '../../../src/protocols/kafka/codec/call.ts';
+import { HEAD_BYTES, measure, openRequest } from '../../../src/protocols/kafka/codec/frame.ts';
+import { ELEMENTS_MAX, Reading } from '../../../src/protocols/kafka/codec/reader.ts';
+import type { Codec } from '../../../src/protocols/kafka/codec/schema.ts';
 import { sized } from '../../long.ts';
 import { calls } from './calls.ts';
 import { bodiesOf, liesOf, varint } from './lies.ts';

@@ -1,9 +1,9 @@
 /** Requests of every call, drawn from its codec; and the same with one length or count that the bytes behind it can't hold. */
 import fc from 'fast-check';
-import type { AnyCall } from '../../../src/protocols/kafka/call.ts';
-import { Reading } from '../../../src/protocols/kafka/reading.ts';
-import type { Codec } from '../../../src/protocols/kafka/schema.ts';
-import { Writing } from '../../../src/protocols/kafka/writing.ts';
+import type { AnyCall } from '../../../src/protocols/kafka/codec/call.ts';
+import { Reading } from '../../../src/protocols/kafka/codec/reader.ts';
+import type { Codec } from '../../../src/protocols/kafka/codec/schema.ts';
+import { Writing } from '../../../src/protocols/kafka/codec/writer.ts';
 import { anyOf, editions } from './calls.ts';
 
 export function varint(value: number): readonly number[] {

@@ -4,9 +4,9 @@ import fc from 'fast-check';
 import { readInt32, writeInt32 } from '../../../src/model/bytes.ts';
 import { KIB, MIB } from '../../../src/model/limits.ts';
 import { type ProduceRequest, produce } from '../../../src/protocols/kafka/calls/produce.ts';
-import { HEAD_BYTES, openRequest, readHead } from '../../../src/protocols/kafka/frame.ts';
+import { HEAD_BYTES, openRequest, readHead } from '../../../src/protocols/kafka/codec/frame.ts';
+import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { LongProduce, partKeys } from '../../../src/protocols/kafka/long-produce.ts';
-import { NO_UUID } from '../../../src/protocols/kafka/reading.ts';
 import { requestFrame } from './frames.ts';
 
 const FRAME_BYTES_MAX = 2 * KIB;

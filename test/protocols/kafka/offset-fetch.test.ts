@@ -1,8 +1,8 @@
 /** OffsetFetch while the node cannot say which topics there are: no consumer may take that for "nothing was committed". */
 import test from 'ava';
 import { fault } from '../../../src/model/faults.ts';
+import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
-import { NO_UUID } from '../../../src/protocols/kafka/reading.ts';
 import { serveOffsetFetch } from '../../../src/protocols/kafka/serve/offset-fetch.ts';
 import type { Peer } from '../../../src/protocols/kafka/service.ts';
 import type { Reply, Request } from '../../../src/protocols/request.ts';

@@ -1,9 +1,9 @@
 /** The page about Kafka's protocol says what the code does: the mapping of records, row by row, and the table of faults. */
 import { readFileSync } from 'node:fs';
 import test, { type ExecutionContext } from 'ava';
-import { compressorFor } from '../../../src/edges/client/compression.ts';
-import type { Message } from '../../../src/edges/client/message.ts';
-import { PartitionStream } from '../../../src/edges/client/partition-stream.ts';
+import { PartitionStream } from '../../../src/client/fetch/partition-stream.ts';
+import type { Message } from '../../../src/client/message.ts';
+import { compressorFor } from '../../../src/compression/compression.ts';
 import { CONTROL_FLAG, LOG_APPEND_TIME_FLAG, readAttributes } from '../../../src/model/batch.ts';
 import type { BatchOptions } from '../../../src/model/batch-builder.ts';
 import { writeInt16, writeInt64 } from '../../../src/model/bytes.ts';
@@ -11,8 +11,8 @@ import { faultCodes } from '../../../src/model/faults.ts';
 import { id } from '../../../src/model/ids.ts';
 import { TOPIC_DEFAULTS } from '../../../src/model/topic.ts';
 import { UNALTERED } from '../../../src/model/topic-defaults.ts';
-import { topicConfigs } from '../../../src/protocols/kafka/configs.ts';
-import { nodeConfigNames, showConfigs } from '../../../src/protocols/kafka/default-configs.ts';
+import { topicConfigs } from '../../../src/protocols/kafka/config/configs.ts';
+import { nodeConfigNames, showConfigs } from '../../../src/protocols/kafka/config/default-configs.ts';
 import { coordinatorErrorOf, type ErrorCode, errorOf, errors } from '../../../src/protocols/kafka/faults.ts';
 import { batchOf, type PlainRecord } from '../../model/batches.ts';
 

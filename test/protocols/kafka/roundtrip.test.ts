@@ -1,9 +1,9 @@
 /** Every call in every version, request and answer, comes back from its bytes as it went in. */
 import test from 'ava';
 import fc from 'fast-check';
-import { Reading } from '../../../src/protocols/kafka/reading.ts';
-import type { Codec } from '../../../src/protocols/kafka/schema.ts';
-import { Writing } from '../../../src/protocols/kafka/writing.ts';
+import { Reading } from '../../../src/protocols/kafka/codec/reader.ts';
+import type { Codec } from '../../../src/protocols/kafka/codec/schema.ts';
+import { Writing } from '../../../src/protocols/kafka/codec/writer.ts';
 import { sized } from '../../long.ts';
 import { anyOf, calls, editions } from './calls.ts';
 

@@ -4,15 +4,15 @@ import { fault } from '../../../src/model/faults.ts';
 import { GROUP_BOUNDS } from '../../../src/model/group-settings.ts';
 import { id } from '../../../src/model/ids.ts';
 import { TOPIC_DEFAULTS, type Topic } from '../../../src/model/topic.ts';
-import type { Move } from '../../../src/protocols/conversation.ts';
-import type { AnyCall, Call } from '../../../src/protocols/kafka/call.ts';
 import { apiVersions } from '../../../src/protocols/kafka/calls/api-versions.ts';
 import { fetch } from '../../../src/protocols/kafka/calls/fetch.ts';
 import { metadata } from '../../../src/protocols/kafka/calls/metadata.ts';
 import { produce } from '../../../src/protocols/kafka/calls/produce.ts';
-import { NO_UUID } from '../../../src/protocols/kafka/reading.ts';
+import type { AnyCall, Call } from '../../../src/protocols/kafka/codec/call.ts';
+import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { KafkaSession } from '../../../src/protocols/kafka/session.ts';
 import type { Reply } from '../../../src/protocols/request.ts';
+import type { Move } from '../../../src/protocols/session.ts';
 import { smallBatch } from '../../model/batches.ts';
 import { requestFrame } from './frames.ts';
 

@@ -2,10 +2,10 @@
 import test from 'ava';
 import type { Address, Context, Message, Tree } from '../../../runtime/actor.ts';
 import { deadLetters } from '../../../runtime/dead-letters.ts';
-import { InProcessShards } from '../../../runtime/in-process.ts';
 import type { DiskError, DiskFile } from '../../../runtime/ports.ts';
 import { type ThreadPorts, World } from '../../../runtime/simulated/world.ts';
-import { address, kind, NODE, restart } from '../kernel-world.ts';
+import { InProcessShards } from '../../../runtime/threads/in-process.ts';
+import { address, kind, NODE, restart } from '../kernel/kernel-world.ts';
 
 interface Note extends Message {
   readonly type: 'noted';

@@ -1,6 +1,6 @@
 /** AddOffsetsToTxn: the group whose offsets a transaction is going to commit. */
-import { call, type RequestOf, type ResponseOf } from '../call.ts';
-import { int16, int32, int64, or, string } from '../schema.ts';
+import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { int16, int32, int64, or, string } from '../codec/schema.ts';
 
 export const addOffsetsToTxn = call({
   key: 25,

@@ -1,6 +1,6 @@
 /** AddPartitionsToTxn: partitions that a transaction is going to write to. */
-import { call, type RequestOf, type ResponseOf } from '../call.ts';
-import { array, arrayOf, boolean, int16, int32, int64, or, since, string, until } from '../schema.ts';
+import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { array, arrayOf, boolean, int16, int32, int64, or, since, string, until } from '../codec/schema.ts';
 
 export const addPartitionsToTxn = call({
   key: 24,

@@ -1,6 +1,6 @@
 /** AlterClientQuotas: sets and removes quotas of users and clients. */
-import { call, type RequestOf, type ResponseOf } from '../call.ts';
-import { array, boolean, float64, int16, int32, message, nullable, or, string } from '../schema.ts';
+import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { array, boolean, float64, int16, int32, message, nullable, or, string } from '../codec/schema.ts';
 
 export const alterClientQuotas = call({
   key: 49,

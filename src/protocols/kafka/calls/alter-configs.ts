@@ -1,6 +1,6 @@
 /** AlterConfigs: all settings of a resource at once; what is not named goes back to its default. */
-import { call, type RequestOf, type ResponseOf } from '../call.ts';
-import { array, boolean, int8, int16, int32, message, nullable, or, string } from '../schema.ts';
+import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { array, boolean, int8, int16, int32, message, nullable, or, string } from '../codec/schema.ts';
 
 export const alterConfigs = call({
   key: 33,

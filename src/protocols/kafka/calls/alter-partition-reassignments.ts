@@ -1,6 +1,6 @@
 /** AlterPartitionReassignments: sends partitions to other replicas, or calls them back. */
-import { call, type RequestOf, type ResponseOf } from '../call.ts';
-import { array, arrayOf, boolean, int16, int32, message, nullable, or, since, string } from '../schema.ts';
+import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { array, arrayOf, boolean, int16, int32, message, nullable, or, since, string } from '../codec/schema.ts';
 
 export const alterPartitionReassignments = call({
   key: 45,

@@ -1,6 +1,6 @@
 /** ApiVersions: which calls in which versions the node serves. Asked first, and answered in version 0 where the asker is too new. */
-import { call, type RequestOf, type ResponseOf } from '../call.ts';
-import { array, boolean, int16, int32, int64, nullable, since, string, tag } from '../schema.ts';
+import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { array, boolean, int16, int32, int64, nullable, since, string, tag } from '../codec/schema.ts';
 
 export const apiVersions = call({
   key: 18,

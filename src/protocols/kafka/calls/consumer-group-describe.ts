@@ -1,5 +1,5 @@
 /** ConsumerGroupDescribe: consumer groups with their members (KIP-848). */
-import { call, NO_OPERATIONS, type RequestOf, type ResponseOf } from '../call.ts';
+import { call, NO_OPERATIONS, type RequestOf, type ResponseOf } from '../codec/call.ts';
 import {
   array,
   arrayOf,
@@ -14,7 +14,7 @@ import {
   string,
   struct,
   uuid,
-} from '../schema.ts';
+} from '../codec/schema.ts';
 
 export const consumerGroupDescribe = call({
   key: 69,

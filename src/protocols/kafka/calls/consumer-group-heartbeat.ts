@@ -1,6 +1,6 @@
 /** ConsumerGroupHeartbeat: a member of a consumer group joins, stays, and learns its partitions (KIP-848). */
-import { call, type RequestOf, type ResponseOf } from '../call.ts';
-import { array, arrayOf, int16, int32, message, nullable, or, since, string, struct, uuid } from '../schema.ts';
+import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { array, arrayOf, int16, int32, message, nullable, or, since, string, struct, uuid } from '../codec/schema.ts';
 
 export const consumerGroupHeartbeat = call({
   key: 68,

@@ -1,6 +1,6 @@
 /** CreatePartitions: more partitions for topics. */
-import { call, type RequestOf, type ResponseOf } from '../call.ts';
-import { array, arrayOf, boolean, int16, int32, message, nullable, or, string } from '../schema.ts';
+import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { array, arrayOf, boolean, int16, int32, message, nullable, or, string } from '../codec/schema.ts';
 
 export const createPartitions = call({
   key: 37,

@@ -1,5 +1,5 @@
 /** CreateTopics: new topics, or with validateOnly what would become of them. */
-import { call, type RequestOf, type ResponseOf } from '../call.ts';
+import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
 import {
   array,
   arrayOf,
@@ -14,7 +14,7 @@ import {
   string,
   tag,
   uuid,
-} from '../schema.ts';
+} from '../codec/schema.ts';
 
 export const createTopics = call({
   key: 19,

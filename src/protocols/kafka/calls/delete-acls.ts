@@ -1,6 +1,6 @@
 /** DeleteAcls: no more of the rules that match. */
-import { call, type RequestOf, type ResponseOf } from '../call.ts';
-import { array, int8, int16, int32, message, nullable, or, string } from '../schema.ts';
+import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { array, int8, int16, int32, message, nullable, or, string } from '../codec/schema.ts';
 
 export const deleteAcls = call({
   key: 31,

@@ -1,6 +1,6 @@
 /** DeleteGroups: forgets groups without members. */
-import { call, type RequestOf, type ResponseOf } from '../call.ts';
-import { array, arrayOf, int16, int32, message, nullable, or, since, string } from '../schema.ts';
+import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { array, arrayOf, int16, int32, message, nullable, or, since, string } from '../codec/schema.ts';
 
 export const deleteGroups = call({
   key: 42,

@@ -1,6 +1,6 @@
 /** DeleteRecords: moves the begin of partitions forward. */
-import { call, type RequestOf, type ResponseOf } from '../call.ts';
-import { array, int16, int32, int64, or, string } from '../schema.ts';
+import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { array, int16, int32, int64, or, string } from '../codec/schema.ts';
 
 export const deleteRecords = call({
   key: 21,

@@ -1,6 +1,6 @@
 /** DeleteTopics: topics to delete, by name or id. */
-import { call, type RequestOf, type ResponseOf } from '../call.ts';
-import { array, arrayOf, int16, int32, message, nullable, or, since, string, until, uuid } from '../schema.ts';
+import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { array, arrayOf, int16, int32, message, nullable, or, since, string, until, uuid } from '../codec/schema.ts';
 
 export const deleteTopics = call({
   key: 20,

@@ -1,6 +1,6 @@
 /** DescribeClientQuotas: quotas of users and clients. */
-import { call, type RequestOf, type ResponseOf } from '../call.ts';
-import { array, boolean, float64, int8, int16, int32, message, nullable, or, string } from '../schema.ts';
+import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { array, boolean, float64, int8, int16, int32, message, nullable, or, string } from '../codec/schema.ts';
 
 export const describeClientQuotas = call({
   key: 48,

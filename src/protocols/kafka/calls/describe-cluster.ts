@@ -1,6 +1,6 @@
 /** DescribeCluster: the brokers of the cluster. */
-import { call, NO_OPERATIONS, type RequestOf, type ResponseOf } from '../call.ts';
-import { array, boolean, int8, int16, int32, message, nullable, or, since, string } from '../schema.ts';
+import { call, NO_OPERATIONS, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { array, boolean, int8, int16, int32, message, nullable, or, since, string } from '../codec/schema.ts';
 
 export const describeCluster = call({
   key: 60,

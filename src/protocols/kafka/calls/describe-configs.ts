@@ -1,6 +1,6 @@
 /** DescribeConfigs: settings of topics, nodes and groups, and where each comes from. */
-import { call, type RequestOf, type ResponseOf } from '../call.ts';
-import { array, arrayOf, boolean, int8, int16, int32, message, nullable, or, since, string } from '../schema.ts';
+import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { array, arrayOf, boolean, int8, int16, int32, message, nullable, or, since, string } from '../codec/schema.ts';
 
 export const describeConfigs = call({
   key: 32,

@@ -1,6 +1,6 @@
 /** DescribeGroups: classic groups with their members. */
-import { call, NO_OPERATIONS, type RequestOf, type ResponseOf } from '../call.ts';
-import { array, arrayOf, boolean, bytes, int16, int32, message, nullable, since, string } from '../schema.ts';
+import { call, NO_OPERATIONS, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { array, arrayOf, boolean, bytes, int16, int32, message, nullable, since, string } from '../codec/schema.ts';
 
 export const describeGroups = call({
   key: 15,

@@ -1,6 +1,6 @@
 /** DescribeLogDirs: the folders of a broker, and how much each partition takes there. */
-import { call, type RequestOf, type ResponseOf } from '../call.ts';
-import { array, arrayOf, boolean, int16, int32, int64, nullable, or, since, string } from '../schema.ts';
+import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { array, arrayOf, boolean, int16, int32, int64, nullable, or, since, string } from '../codec/schema.ts';
 
 export const describeLogDirs = call({
   key: 35,

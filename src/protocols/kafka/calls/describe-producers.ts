@@ -1,6 +1,6 @@
 /** DescribeProducers: producers that partitions remember. */
-import { call, type RequestOf, type ResponseOf } from '../call.ts';
-import { array, arrayOf, int16, int32, int64, message, nullable, or, string } from '../schema.ts';
+import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { array, arrayOf, int16, int32, int64, message, nullable, or, string } from '../codec/schema.ts';
 
 export const describeProducers = call({
   key: 61,

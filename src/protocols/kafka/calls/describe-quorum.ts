@@ -1,7 +1,7 @@
 /** DescribeQuorum: who leads the log of the cluster's metadata, who votes, and how far each has come. */
-import { call, type RequestOf, type ResponseOf } from '../call.ts';
-import { NO_UUID } from '../reading.ts';
-import { array, int16, int32, int64, message, nullable, since, string, uint16, uuid } from '../schema.ts';
+import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { NO_UUID } from '../codec/reader.ts';
+import { array, int16, int32, int64, message, nullable, since, string, uint16, uuid } from '../codec/schema.ts';
 
 const replicas = array({
   replicaId: int32,

@@ -1,6 +1,6 @@
 /** DescribeTopicPartitions: topics with their partitions, page by page. */
-import { call, NO_OPERATIONS, type RequestOf, type ResponseOf } from '../call.ts';
-import { array, arrayOf, boolean, int16, int32, nullable, or, string, struct, uuid } from '../schema.ts';
+import { call, NO_OPERATIONS, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { array, arrayOf, boolean, int16, int32, nullable, or, string, struct, uuid } from '../codec/schema.ts';
 
 export const describeTopicPartitions = call({
   key: 75,

@@ -1,6 +1,6 @@
 /** DescribeTransactions: state of transactions, by transactional id. */
-import { call, type RequestOf, type ResponseOf } from '../call.ts';
-import { array, arrayOf, int16, int32, int64, or, string } from '../schema.ts';
+import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { array, arrayOf, int16, int32, int64, or, string } from '../codec/schema.ts';
 
 export const describeTransactions = call({
   key: 65,

@@ -1,6 +1,6 @@
 /** DescribeUserScramCredentials: with which mechanisms users may prove their passwords. */
-import { call, type RequestOf, type ResponseOf } from '../call.ts';
-import { array, int8, int16, int32, message, nullable, or, string } from '../schema.ts';
+import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { array, int8, int16, int32, message, nullable, or, string } from '../codec/schema.ts';
 
 export const describeUserScramCredentials = call({
   key: 50,

@@ -1,6 +1,6 @@
 /** ElectLeaders: other leaders for partitions, the preferred ones or any that are left. */
-import { call, type RequestOf, type ResponseOf } from '../call.ts';
-import { array, arrayOf, int8, int16, int32, message, nullable, or, since, string } from '../schema.ts';
+import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { array, arrayOf, int8, int16, int32, message, nullable, or, since, string } from '../codec/schema.ts';
 
 export const electLeaders = call({
   key: 43,

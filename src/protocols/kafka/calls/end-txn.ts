@@ -1,6 +1,6 @@
 /** EndTxn: commits or aborts a transaction. */
-import { call, type RequestOf, type ResponseOf } from '../call.ts';
-import { boolean, int16, int32, int64, or, since, string } from '../schema.ts';
+import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { boolean, int16, int32, int64, or, since, string } from '../codec/schema.ts';
 
 export const endTxn = call({
   key: 26,

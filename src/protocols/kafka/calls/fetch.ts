@@ -1,6 +1,6 @@
 /** Fetch: record batches to read, in sessions that name only what changed (KIP-227). */
-import { call, type RequestOf, type ResponseOf } from '../call.ts';
-import { NO_UUID } from '../reading.ts';
+import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { NO_UUID } from '../codec/reader.ts';
 import {
   array,
   arrayOf,
@@ -17,7 +17,7 @@ import {
   tag,
   until,
   uuid,
-} from '../schema.ts';
+} from '../codec/schema.ts';
 
 export const fetch = call({
   key: 1,

@@ -1,6 +1,19 @@
 /** FindCoordinator: which broker looks after a group or a transaction. */
-import { call, type RequestOf, type ResponseOf } from '../call.ts';
-import { array, arrayOf, int8, int16, int32, message, nullable, or, range, since, string, until } from '../schema.ts';
+import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import {
+  array,
+  arrayOf,
+  int8,
+  int16,
+  int32,
+  message,
+  nullable,
+  or,
+  range,
+  since,
+  string,
+  until,
+} from '../codec/schema.ts';
 
 export const findCoordinator = call({
   key: 10,

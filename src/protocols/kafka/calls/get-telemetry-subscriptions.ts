@@ -1,6 +1,6 @@
 /** GetTelemetrySubscriptions: which of its metrics a client should push (KIP-714). */
-import { call, type RequestOf, type ResponseOf } from '../call.ts';
-import { arrayOf, boolean, int8, int16, int32, or, string, uuid } from '../schema.ts';
+import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { arrayOf, boolean, int8, int16, int32, or, string, uuid } from '../codec/schema.ts';
 
 export const getTelemetrySubscriptions = call({
   key: 71,

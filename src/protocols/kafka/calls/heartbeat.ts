@@ -1,6 +1,6 @@
 /** Heartbeat: a member of a classic group is alive. */
-import { call, type RequestOf, type ResponseOf } from '../call.ts';
-import { int16, int32, nullable, since, string } from '../schema.ts';
+import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { int16, int32, nullable, since, string } from '../codec/schema.ts';
 
 export const heartbeat = call({
   key: 12,

@@ -1,6 +1,6 @@
 /** IncrementalAlterConfigs: single settings set, deleted, appended to or subtracted from. */
-import { call, type RequestOf, type ResponseOf } from '../call.ts';
-import { array, boolean, int8, int16, int32, message, nullable, or, string } from '../schema.ts';
+import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { array, boolean, int8, int16, int32, message, nullable, or, string } from '../codec/schema.ts';
 
 export const incrementalAlterConfigs = call({
   key: 44,

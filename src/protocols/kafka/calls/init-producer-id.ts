@@ -1,6 +1,6 @@
 /** InitProducerId: an identity for an idempotent or transactional producer. */
-import { call, type RequestOf, type ResponseOf } from '../call.ts';
-import { int16, int32, int64, nullable, or, since, string } from '../schema.ts';
+import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { int16, int32, int64, nullable, or, since, string } from '../codec/schema.ts';
 
 export const initProducerId = call({
   key: 22,

@@ -1,6 +1,6 @@
 /** JoinGroup: a member of a classic group joins, and waits until all have. */
-import { call, type RequestOf, type ResponseOf } from '../call.ts';
-import { array, boolean, bytes, int16, int32, nullable, since, string } from '../schema.ts';
+import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { array, boolean, bytes, int16, int32, nullable, since, string } from '../codec/schema.ts';
 
 export const joinGroup = call({
   key: 11,

@@ -1,6 +1,6 @@
 /** LeaveGroup: members of a classic group go, by themselves or removed by an admin. */
-import { call, type RequestOf, type ResponseOf } from '../call.ts';
-import { array, int16, int32, nullable, or, since, string, until } from '../schema.ts';
+import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { array, int16, int32, nullable, or, since, string, until } from '../codec/schema.ts';
 
 export const leaveGroup = call({
   key: 13,

@@ -1,6 +1,6 @@
 /** ListConfigResources: what has settings of its own. */
-import { call, type RequestOf, type ResponseOf } from '../call.ts';
-import { array, arrayOf, int8, int16, int32, or, since, string } from '../schema.ts';
+import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { array, arrayOf, int8, int16, int32, or, since, string } from '../codec/schema.ts';
 
 export const listConfigResources = call({
   key: 74,

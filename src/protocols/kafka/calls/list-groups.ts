@@ -1,6 +1,6 @@
 /** ListGroups: all groups, by state and type. */
-import { call, type RequestOf, type ResponseOf } from '../call.ts';
-import { array, arrayOf, int16, int32, since, string } from '../schema.ts';
+import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { array, arrayOf, int16, int32, since, string } from '../codec/schema.ts';
 
 export const listGroups = call({
   key: 16,

@@ -1,6 +1,6 @@
 /** ListOffsets: where a partition begins, ends, or reaches a point in time. */
-import { call, type RequestOf, type ResponseOf } from '../call.ts';
-import { array, int8, int16, int32, int64, since, string, time64 } from '../schema.ts';
+import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { array, int8, int16, int32, int64, since, string, time64 } from '../codec/schema.ts';
 
 export const listOffsets = call({
   key: 2,

@@ -1,6 +1,6 @@
 /** ListPartitionReassignments: partitions that are on their way to other replicas. */
-import { call, type RequestOf, type ResponseOf } from '../call.ts';
-import { array, arrayOf, int16, int32, message, nullable, or, string } from '../schema.ts';
+import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { array, arrayOf, int16, int32, message, nullable, or, string } from '../codec/schema.ts';
 
 export const listPartitionReassignments = call({
   key: 46,

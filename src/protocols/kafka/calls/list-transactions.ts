@@ -1,6 +1,6 @@
 /** ListTransactions: all transactions, by state, producer and age. */
-import { call, type RequestOf, type ResponseOf } from '../call.ts';
-import { array, arrayOf, int16, int32, int64, nullable, or, since, string } from '../schema.ts';
+import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { array, arrayOf, int16, int32, int64, nullable, or, since, string } from '../codec/schema.ts';
 
 export const listTransactions = call({
   key: 66,

@@ -1,6 +1,6 @@
 /** Metadata: brokers, topics and who leads their partitions. */
-import { call, NO_OPERATIONS, type RequestOf, type ResponseOf } from '../call.ts';
-import { array, arrayOf, boolean, int16, int32, nullable, range, since, string, uuid } from '../schema.ts';
+import { call, NO_OPERATIONS, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { array, arrayOf, boolean, int16, int32, nullable, range, since, string, uuid } from '../codec/schema.ts';
 
 export const metadata = call({
   key: 3,

@@ -1,6 +1,6 @@
 /** OffsetCommit: how far a group has read. */
-import { call, type RequestOf, type ResponseOf } from '../call.ts';
-import { array, int16, int32, int64, nullable, or, since, string, until, uuid } from '../schema.ts';
+import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { array, int16, int32, int64, nullable, or, since, string, until, uuid } from '../codec/schema.ts';
 
 export const offsetCommit = call({
   key: 8,

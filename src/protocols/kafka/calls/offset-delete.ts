@@ -1,6 +1,6 @@
 /** OffsetDelete: forgets committed offsets of a group. */
-import { call, NEVER, type RequestOf, type ResponseOf } from '../call.ts';
-import { array, int16, int32, or, string } from '../schema.ts';
+import { call, NEVER, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { array, int16, int32, or, string } from '../codec/schema.ts';
 
 export const offsetDelete = call({
   key: 47,

@@ -1,5 +1,5 @@
 /** OffsetFetch: how far groups have read. */
-import { call, type RequestOf, type ResponseOf } from '../call.ts';
+import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
 import {
   array,
   arrayOf,
@@ -14,7 +14,7 @@ import {
   string,
   until,
   uuid,
-} from '../schema.ts';
+} from '../codec/schema.ts';
 
 export const offsetFetch = call({
   key: 9,

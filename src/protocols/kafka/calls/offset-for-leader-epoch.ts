@@ -1,6 +1,6 @@
 /** OffsetForLeaderEpoch: where a leader epoch ended, so that a consumer finds out what was cut off. */
-import { call, type RequestOf, type ResponseOf } from '../call.ts';
-import { array, int16, int32, int64, or, since, string } from '../schema.ts';
+import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { array, int16, int32, int64, or, since, string } from '../codec/schema.ts';
 
 export const offsetForLeaderEpoch = call({
   key: 23,

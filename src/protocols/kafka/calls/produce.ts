@@ -2,7 +2,7 @@
  * Produce: record batches to append, several partitions in one request. Versions 0 to 2 end with Kafka 3; they stand here
  * because librdkafka up to 2.10 at least compresses only for brokers that list them; what it sends is a later one.
  */
-import { call, type RequestOf, type ResponseOf } from '../call.ts';
+import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
 import {
   array,
   int16,
@@ -18,7 +18,7 @@ import {
   tag,
   until,
   uuid,
-} from '../schema.ts';
+} from '../codec/schema.ts';
 
 export const produce = call({
   key: 0,

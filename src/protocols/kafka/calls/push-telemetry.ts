@@ -1,6 +1,6 @@
 /** PushTelemetry: metrics of a client (KIP-714). */
-import { call, type RequestOf, type ResponseOf } from '../call.ts';
-import { boolean, bytes, int8, int16, int32, or, uuid } from '../schema.ts';
+import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { boolean, bytes, int8, int16, int32, or, uuid } from '../codec/schema.ts';
 
 export const pushTelemetry = call({
   key: 72,

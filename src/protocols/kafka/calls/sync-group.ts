@@ -1,6 +1,6 @@
 /** SyncGroup: the leader of a classic group tells who gets what, and everybody learns it. */
-import { call, type RequestOf, type ResponseOf } from '../call.ts';
-import { array, bytes, int16, int32, nullable, since, string } from '../schema.ts';
+import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { array, bytes, int16, int32, nullable, since, string } from '../codec/schema.ts';
 
 export const syncGroup = call({
   key: 14,

@@ -1,6 +1,6 @@
 /** WriteTxnMarkers: the end of transactions in their partitions; admins end hanging ones by it. */
-import { call, type RequestOf, type ResponseOf } from '../call.ts';
-import { array, arrayOf, boolean, int8, int16, int32, int64, since, string } from '../schema.ts';
+import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { array, arrayOf, boolean, int8, int16, int32, int64, since, string } from '../codec/schema.ts';
 
 export const writeTxnMarkers = call({
   key: 27,

@@ -3,10 +3,10 @@ import { failed, ok, type Result } from '../../../model/faults.ts';
 import type { QuotaChange } from '../../../model/quota.ts';
 import { resultOf } from '../asking.ts';
 import { type AlterClientQuotasRequest, alterClientQuotas } from '../calls/alter-client-quotas.ts';
+import { clientOf, isQuotaKey, judgeQuota, quotaKeys } from '../config/quota-entities.ts';
 import { errorOf, errors } from '../faults.ts';
-import { clientOf, isQuotaKey, judgeQuota, quotaKeys } from '../quota-entities.ts';
+import { firsts, namedTwice } from '../repeated-names.ts';
 import { service } from '../service.ts';
-import { firsts, namedTwice } from '../twice.ts';
 
 type Entry = AlterClientQuotasRequest['entries'][number];
 

@@ -6,18 +6,18 @@ import { type Fault, failed, ok, type Result } from '../../../model/faults.ts';
 import type { GroupSettingsChange } from '../../../model/group-settings.ts';
 import type { DefaultsChange } from '../../../model/topic-defaults.ts';
 import { resultOf, type Serving } from '../asking.ts';
+import { resourceTypes } from '../broker-constants.ts';
 import { alterConfigs } from '../calls/alter-configs.ts';
 import { type IncrementalAlterConfigsRequest, incrementalAlterConfigs } from '../calls/incremental-alter-configs.ts';
-import { configNames, type Given, type ParsedSettings, settingsOf } from '../configs.ts';
-import { askDefaults, type Defaults, defaultsChangeOf, nodeConfigNames, scopeOf } from '../default-configs.ts';
+import { configNames, type Given, type ParsedSettings, settingsOf } from '../config/configs.ts';
+import { askDefaults, type Defaults, defaultsChangeOf, nodeConfigNames, scopeOf } from '../config/default-configs.ts';
+import { groupChangeOf, groupConfigNames } from '../config/group-configs.ts';
 import { coordinatorErrorOf, errorOf, errors } from '../faults.ts';
-import { groupChangeOf, groupConfigNames } from '../group-configs.ts';
 import { checkGroup } from '../group-names.ts';
 import { lookUp } from '../look-up.ts';
+import { namedTwice } from '../repeated-names.ts';
 import { type Peer, service } from '../service.ts';
-import { resourceTypes } from '../standing.ts';
 import { errorOfNamed } from '../topic-names.ts';
-import { namedTwice } from '../twice.ts';
 
 /** How one value of IncrementalAlterConfigs changes what is there. */
 const SET = 0;

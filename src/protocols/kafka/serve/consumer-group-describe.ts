@@ -2,11 +2,11 @@
 import type { Result } from '../../../model/faults.ts';
 import type { ConsumerReport, InspectedPlaces, InspectGroupReply } from '../../classic.ts';
 import { resultOf } from '../asking.ts';
-import { NO_OPERATIONS } from '../call.ts';
+import { GROUP_OPERATIONS } from '../broker-constants.ts';
 import { type ConsumerGroupDescribeResponse, consumerGroupDescribe } from '../calls/consumer-group-describe.ts';
+import { NO_OPERATIONS } from '../codec/call.ts';
 import { coordinatorErrorOf, errors } from '../faults.ts';
 import { type Peer, service } from '../service.ts';
-import { GROUP_OPERATIONS } from '../standing.ts';
 
 export const CONSUMER_STATES: Readonly<Record<ConsumerReport['state'], string>> = {
   empty: 'Empty',

@@ -10,8 +10,8 @@ import {
 } from '../calls/create-partitions.ts';
 import { errorOf, errors } from '../faults.ts';
 import { lookUp } from '../look-up.ts';
+import { firsts, namedTwice } from '../repeated-names.ts';
 import { type Peer, service } from '../service.ts';
-import { firsts, namedTwice } from '../twice.ts';
 
 type Asked = CreatePartitionsRequest['topics'][number];
 type Answer = CreatePartitionsResponse['results'][number];

@@ -5,12 +5,12 @@ import { checkName, type Topic } from '../../../model/topic.ts';
 import type { CreateTopicRequest } from '../../request.ts';
 import { resultOf, type Serving } from '../asking.ts';
 import { type CreateTopicsRequest, type CreateTopicsResponse, createTopics } from '../calls/create-topics.ts';
-import { settingsOf } from '../configs.ts';
-import { askDefaults, type Defaults, showConfigs } from '../default-configs.ts';
+import { NO_UUID } from '../codec/reader.ts';
+import { settingsOf } from '../config/configs.ts';
+import { askDefaults, type Defaults, showConfigs } from '../config/default-configs.ts';
 import { type ErrorName, errorOf, errors } from '../faults.ts';
-import { NO_UUID } from '../reading.ts';
+import { firsts, namedTwice } from '../repeated-names.ts';
 import { type Peer, service } from '../service.ts';
-import { firsts, namedTwice } from '../twice.ts';
 
 type Asked = CreateTopicsRequest['topics'][number];
 type Answer = CreateTopicsResponse['topics'][number];

@@ -1,7 +1,8 @@
 /** DeleteAcls: refused, filter by filter, in the words of a Kafka without an authorizer. */
+
+import { NO_AUTHORIZER } from '../broker-constants.ts';
 import { deleteAcls } from '../calls/delete-acls.ts';
 import { known } from '../service.ts';
-import { NO_AUTHORIZER } from '../standing.ts';
 
 const disabled = { ...NO_AUTHORIZER, matchingAcls: [] };
 

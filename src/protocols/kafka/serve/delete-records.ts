@@ -4,8 +4,8 @@
  */
 import { id, type Offset, type PartitionIndex } from '../../../model/ids.ts';
 import type { Topic } from '../../../model/topic.ts';
-import type { Place } from '../../place.ts';
 import type { DeleteRecordsRequest } from '../../request.ts';
+import type { Place } from '../../topic-id-partition.ts';
 import { ask, type Serving } from '../asking.ts';
 import {
   type DeleteRecordsRequest as Asked,

@@ -6,10 +6,10 @@ import { failed, ok, type Result } from '../../../model/faults.ts';
 import type { Topic } from '../../../model/topic.ts';
 import { resultOf, type Serving } from '../asking.ts';
 import { type DeleteTopicsResponse, deleteTopics } from '../calls/delete-topics.ts';
+import { NO_UUID } from '../codec/reader.ts';
 import { errorOf, errors } from '../faults.ts';
-import { NO_UUID } from '../reading.ts';
+import { firsts, namedTwice } from '../repeated-names.ts';
 import { type Peer, service } from '../service.ts';
-import { firsts, namedTwice } from '../twice.ts';
 
 type Answer = DeleteTopicsResponse['responses'][number];
 interface Asked {

@@ -2,8 +2,8 @@
 import type { Quota } from '../../../model/quota.ts';
 import { ask } from '../asking.ts';
 import { type DescribeClientQuotasRequest, describeClientQuotas } from '../calls/describe-client-quotas.ts';
+import { CLIENT, ENTITY_TYPES, quotaKeys } from '../config/quota-entities.ts';
 import { errorOf, errors } from '../faults.ts';
-import { CLIENT, ENTITY_TYPES, quotaKeys } from '../quota-entities.ts';
 import { service } from '../service.ts';
 
 /** How a component is to match. */

@@ -1,8 +1,9 @@
 /** DescribeCluster: one broker, which is its own controller. */
+
+import { CLUSTER_OPERATIONS } from '../broker-constants.ts';
 import { describeCluster } from '../calls/describe-cluster.ts';
 import { type ErrorCode, errors } from '../faults.ts';
 import { known } from '../service.ts';
-import { CLUSTER_OPERATIONS } from '../standing.ts';
 
 /** Whoever asks for controllers asks the wrong port: clients talk to brokers alone. */
 const BROKERS = 1;

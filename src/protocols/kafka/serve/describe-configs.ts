@@ -2,12 +2,13 @@
 
 import type { Result } from '../../../model/faults.ts';
 import { resultOf, type Serving } from '../asking.ts';
+import { resourceTypes } from '../broker-constants.ts';
 import {
   type DescribeConfigsRequest,
   type DescribeConfigsResponse,
   describeConfigs,
 } from '../calls/describe-configs.ts';
-import { configSources, configTypes, type ShownConfig } from '../configs.ts';
+import { configSources, configTypes, type ShownConfig } from '../config/configs.ts';
 import {
   askDefaults,
   type Defaults,
@@ -15,13 +16,12 @@ import {
   showAlteredForAll,
   showConfigs,
   showDefaults,
-} from '../default-configs.ts';
+} from '../config/default-configs.ts';
+import { showGroupBounds, showGroupConfigs } from '../config/group-configs.ts';
 import { coordinatorErrorOf, errorOf, errors } from '../faults.ts';
-import { showGroupBounds, showGroupConfigs } from '../group-configs.ts';
 import { checkGroup } from '../group-names.ts';
 import { lookUp } from '../look-up.ts';
 import { type Broker, type Peer, service } from '../service.ts';
-import { resourceTypes } from '../standing.ts';
 import { errorOfNamed } from '../topic-names.ts';
 
 type Asked = DescribeConfigsRequest['resources'][number];

@@ -2,11 +2,11 @@
 import type { Result } from '../../../model/faults.ts';
 import type { ClassicReport, ClassicState, InspectGroupReply } from '../../classic.ts';
 import { resultOf } from '../asking.ts';
-import { NO_OPERATIONS } from '../call.ts';
+import { GROUP_OPERATIONS } from '../broker-constants.ts';
 import { type DescribeGroupsResponse, describeGroups } from '../calls/describe-groups.ts';
+import { NO_OPERATIONS } from '../codec/call.ts';
 import { coordinatorErrorOf, errors } from '../faults.ts';
 import { service } from '../service.ts';
-import { GROUP_OPERATIONS } from '../standing.ts';
 
 /** From here on a group that is not there is an error. */
 const NOT_FOUND_SINCE = 6;

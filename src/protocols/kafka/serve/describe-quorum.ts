@@ -3,10 +3,10 @@
  * of Kafka's own, which is no topic here.
  */
 import { ask } from '../asking.ts';
+import { LEADER_EPOCH } from '../broker-constants.ts';
 import { type DescribeQuorumRequest, type DescribeQuorumResponse, describeQuorum } from '../calls/describe-quorum.ts';
 import { type ErrorCode, errorOf, errors } from '../faults.ts';
 import { service } from '../service.ts';
-import { LEADER_EPOCH } from '../standing.ts';
 
 type Answer = DescribeQuorumResponse['topics'][number]['partitions'][number];
 

@@ -2,16 +2,16 @@
 import { ok, type Result } from '../../../model/faults.ts';
 import type { Topic } from '../../../model/topic.ts';
 import { ask, type Serving } from '../asking.ts';
+import { TOPIC_OPERATIONS } from '../broker-constants.ts';
 import {
   type DescribeTopicPartitionsRequest,
   type DescribeTopicPartitionsResponse,
   describeTopicPartitions,
 } from '../calls/describe-topic-partitions.ts';
+import { NO_UUID } from '../codec/reader.ts';
 import { errors } from '../faults.ts';
 import { lookUp } from '../look-up.ts';
-import { NO_UUID } from '../reading.ts';
 import { Ending, type Peer, service } from '../service.ts';
-import { TOPIC_OPERATIONS } from '../standing.ts';
 import { errorOfNamed } from '../topic-names.ts';
 
 type Answer = DescribeTopicPartitionsResponse['topics'][number];

@@ -1,8 +1,8 @@
 /** DescribeUserScramCredentials: there are no accounts, so that no user has any. */
 import { describeUserScramCredentials } from '../calls/describe-user-scram-credentials.ts';
 import { errors } from '../faults.ts';
+import { namedTwice } from '../repeated-names.ts';
 import { known } from '../service.ts';
-import { namedTwice } from '../twice.ts';
 
 export const serveDescribeUserScramCredentials = known(describeUserScramCredentials, ({ users }) => {
   const names = (users ?? []).map(({ name }) => name);

@@ -4,11 +4,11 @@ import type { Offset } from '../../../model/ids.ts';
 import { FETCH_BYTES_MAX, WAIT_MS_MAX } from '../../../model/limits.ts';
 import type { FetchReply } from '../../request.ts';
 import { ask, resultOf, type Serving } from '../asking.ts';
+import { judgeEpoch } from '../broker-constants.ts';
 import { type FetchRequest, type FetchResponse, fetch } from '../calls/fetch.ts';
 import { type ErrorCode, errorOf, errors } from '../faults.ts';
-import type { Follower, Wanted } from '../follower.ts';
+import type { Follower, Wanted } from '../fetch-session.ts';
 import { type Peer, service } from '../service.ts';
-import { judgeEpoch } from '../standing.ts';
 
 type Answer = FetchResponse['responses'][number]['partitions'][number];
 type Part = FetchReply['parts'][number];

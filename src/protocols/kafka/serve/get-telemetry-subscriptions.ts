@@ -1,8 +1,8 @@
 /** GetTelemetrySubscriptions: the node wants none of its clients' metrics. Who has no instance id is given one all the same. */
 import { ask } from '../asking.ts';
 import { getTelemetrySubscriptions } from '../calls/get-telemetry-subscriptions.ts';
+import { NO_UUID } from '../codec/reader.ts';
 import { errorOf, errors } from '../faults.ts';
-import { NO_UUID } from '../reading.ts';
 import { service } from '../service.ts';
 import { TELEMETRY_BYTES_MAX } from './push-telemetry.ts';
 

@@ -1,10 +1,10 @@
 /** ListConfigResources: topics, the node, and groups that were given settings of their own. Other resources have none here. */
 
 import { ask } from '../asking.ts';
+import { resourceTypes } from '../broker-constants.ts';
 import { listConfigResources } from '../calls/list-config-resources.ts';
 import { coordinatorErrorOf, errorOf, errors } from '../faults.ts';
 import { service } from '../service.ts';
-import { resourceTypes } from '../standing.ts';
 
 /** Kafka's numbers for what has settings there and none here: loggers of a broker, subscriptions to metrics. */
 const WITHOUT = [8, 16];

@@ -6,12 +6,12 @@ import type { Fault } from '../../../model/faults.ts';
 import type { Epoch, PartitionIndex, Timestamp } from '../../../model/ids.ts';
 import type { OffsetsReply, OffsetsRequest } from '../../request.ts';
 import { ask, type Serving } from '../asking.ts';
+import { judgeEpoch } from '../broker-constants.ts';
 import { type ListOffsetsRequest, type ListOffsetsResponse, listOffsets } from '../calls/list-offsets.ts';
 import { type ErrorCode, errors } from '../faults.ts';
+import { firsts, namedTwice } from '../repeated-names.ts';
 import { type Peer, service } from '../service.ts';
-import { judgeEpoch } from '../standing.ts';
 import type { Led } from '../topic-names.ts';
-import { firsts, namedTwice } from '../twice.ts';
 
 const READ_COMMITTED = 1;
 

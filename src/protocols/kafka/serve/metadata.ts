@@ -2,12 +2,12 @@
 import { ok, type Result } from '../../../model/faults.ts';
 import type { Topic } from '../../../model/topic.ts';
 import { ask, type Serving } from '../asking.ts';
+import { CLUSTER_OPERATIONS, TOPIC_OPERATIONS } from '../broker-constants.ts';
 import { type MetadataRequest, type MetadataResponse, metadata } from '../calls/metadata.ts';
+import { NO_UUID } from '../codec/reader.ts';
 import { errorOf, errors } from '../faults.ts';
 import { lookUp } from '../look-up.ts';
-import { NO_UUID } from '../reading.ts';
 import { Ending, type Peer, service } from '../service.ts';
-import { CLUSTER_OPERATIONS, TOPIC_OPERATIONS } from '../standing.ts';
 import { errorOfNamed } from '../topic-names.ts';
 
 type Described = MetadataResponse['topics'][number];

@@ -7,9 +7,9 @@ import type { PartitionIndex, TopicId } from '../../../model/ids.ts';
 import type { CommittedReply, CommittedRequest } from '../../groups.ts';
 import { ask, resultOf, type Serving } from '../asking.ts';
 import { type OffsetFetchRequest, type OffsetFetchResponse, offsetFetch } from '../calls/offset-fetch.ts';
+import { NO_UUID } from '../codec/reader.ts';
 import { type ErrorCode, errors, movedErrorOf } from '../faults.ts';
 import { checkGroup } from '../group-names.ts';
-import { NO_UUID } from '../reading.ts';
 import { type Peer, service } from '../service.ts';
 
 /** What is wrong with a name, or an id: nobody has committed anything there. */

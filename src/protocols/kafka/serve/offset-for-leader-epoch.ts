@@ -5,6 +5,7 @@
 import type { Epoch, PartitionIndex } from '../../../model/ids.ts';
 import type { OffsetsRequest } from '../../request.ts';
 import { ask } from '../asking.ts';
+import { judgeEpoch } from '../broker-constants.ts';
 import {
   type OffsetForLeaderEpochRequest,
   type OffsetForLeaderEpochResponse,
@@ -12,7 +13,6 @@ import {
 } from '../calls/offset-for-leader-epoch.ts';
 import { type ErrorCode, errors } from '../faults.ts';
 import { service } from '../service.ts';
-import { judgeEpoch } from '../standing.ts';
 import type { Led } from '../topic-names.ts';
 
 type Asked = OffsetForLeaderEpochRequest['topics'][number]['partitions'][number];

@@ -7,16 +7,16 @@ import { isTransactional } from '../../../model/control.ts';
 import type { Fault } from '../../../model/faults.ts';
 import type { PartitionIndex, TopicId } from '../../../model/ids.ts';
 import { WAIT_MS_MAX } from '../../../model/limits.ts';
-import type { Place } from '../../place.ts';
 import type { Acks, ProduceReply, ProduceRequest } from '../../request.ts';
+import type { Place } from '../../topic-id-partition.ts';
 import type { Serving } from '../asking.ts';
 import { type ProduceRequest as KafkaProduce, type ProduceResponse, produce } from '../calls/produce.ts';
 import { type ErrorCode, errors } from '../faults.ts';
 import { lookUpIds } from '../look-up.ts';
 import { recordErrorsOf } from '../record-errors.ts';
+import { namedTwice } from '../repeated-names.ts';
 import { Ending, type Peer, service } from '../service.ts';
 import { invalid, type Named } from '../topic-names.ts';
-import { namedTwice } from '../twice.ts';
 
 type Answer = ProduceResponse['responses'][number]['partitionResponses'][number];
 type Part = ProduceRequest['parts'][number];

@@ -1,7 +1,7 @@
 /** PushTelemetry: nobody was asked for metrics, so none are taken, nor unpacked. */
 import { pushTelemetry } from '../calls/push-telemetry.ts';
+import { NO_UUID } from '../codec/reader.ts';
 import { errors } from '../faults.ts';
-import { NO_UUID } from '../reading.ts';
 import { known } from '../service.ts';
 
 /** Of one push, as it comes. */

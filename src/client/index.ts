@@ -1,0 +1,24 @@
+/** What the package exports: everything a program needs to talk to a node. Holds no code. */
+/// <reference types="node" preserve="true" />
+export type { Topic, TopicSettings } from '../model/topic.ts';
+export type { Acks, GroupSummary, Lag } from '../protocols/request.ts';
+export {
+  Admin,
+  type GroupDescription,
+  type GroupMember,
+  type GroupPartition,
+  type PartitionOffset,
+  type ResetPartition,
+} from './admin.ts';
+export { Client, type ConnectOptions, connect } from './client.ts';
+export { Broadcast, type BroadcastOptions } from './consumer/broadcast.ts';
+export { type CommitOffset, Consumer, type ConsumerOptions } from './consumer/consumer.ts';
+export { type PollOptions, Reader, type ReaderOptions, type ReadOptions } from './consumer/reader.ts';
+export type { Handler, RunOptions } from './consumer/workers.ts';
+export { CallboardError, type ClientCode } from './errors.ts';
+export type { Message, OutgoingMessage, Payload, Sent, TopicPartition } from './message.ts';
+export { parseServer } from './network/address.ts';
+export type { Clock, Random, ServerAddress, Socket, SocketHandlers, Transport } from './ports.ts';
+export type { Position, TimedPosition } from './position.ts';
+export { murmur2, type Partitioner, partitionOfKey } from './producer/partitioner.ts';
+export { Producer, type ProducerOptions, type SendOptions } from './producer/producer.ts';

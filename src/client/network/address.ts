@@ -1,0 +1,23 @@
+/** `host:port` as people write it. */
+import { CallboardError } from '../errors.ts';
+import type { ServerAddress } from '../ports.ts';
+
+const PORT_DEFAULT = 7625;
+
+/** Reads `host`, `host:port`, `[v6]` or `[v6]:port`; the port defaults to 7625. */
+export function parseServer(text: string): ServerAddress {
+  const match = /^(?:\[([0-9a-fA-F:.]+)\]|([^\s:[\]]+))(?::(\d{1,5}))?$/.exec(text);
+  const host = match?.[1] ?? match?.[2];
+  const port = match?.[3] === undefined ? PORT_DEFAULT : Number(match[3]);
+  if (host === undefined || !isPort(port))
+    throw new CallboardError('INVALID_OPTION', `server ${JSON.stringify(text)} is not host:port`);
+  return { host, port };
+}
+
+/** Before anything connects: the one behind others would be found out only when they are away, by a timer. */
+export function checkServer(server: ServerAddress): ServerAddress {
+  if (typeof server.host === 'string' && isPort(server.port)) return server;
+  throw new CallboardError('INVALID_OPTION', `server ${JSON.stringify(server)} has no host and port that there can be`);
+}
+
+const isPort = (port: number): boolean => Number.isInteger(port) && port >= 1 && port <= 65_535;

@@ -1,0 +1,80 @@
+/** Offsets that transactions are going to commit in one group: by producer, until its transaction has ended. Decides nothing. */
+import { type PlaceKey, placeKey } from '../partition-sets.ts';
+import type { CommittedEntry, GroupRecord } from '../record.ts';
+
+interface Pending {
+  readonly epoch: number;
+  readonly entries: Map<PlaceKey, CommittedEntry>;
+}
+
+/** Shared by all groups without any: most have none. */
+const NONE = new Map<number, Pending>();
+
+/** About what an offset takes in memory, as the engine lays it out. */
+export const offsetBytes = (metadata: string): number => 192 + 2 * metadata.length;
+
+export class PendingOffsets {
+  #byProducer = NONE;
+  #bytes = 0;
+
+  /** About what they take in memory. */
+  get bytes(): number {
+    return this.#bytes;
+  }
+
+  get size(): number {
+    return this.#byProducer.size;
+  }
+
+  /** Of the transaction that a producer has open here; -1: none. */
+  epochOf(producer: number): number {
+    return this.#byProducer.get(producer)?.epoch ?? -1;
+  }
+
+  /** A transaction is about to commit this one. */
+  has(key: PlaceKey): boolean {
+    for (const { entries } of this.#byProducer.values()) if (entries.has(key)) return true;
+    return false;
+  }
+
+  add({ producer, epoch, offsets }: Extract<GroupRecord, { readonly type: 'pending' }>): void {
+    if (this.epochOf(producer) !== epoch) this.take(producer);
+    const pending = this.#byProducer.get(producer) ?? { epoch, entries: new Map<PlaceKey, CommittedEntry>() };
+    if (this.#byProducer === NONE) this.#byProducer = new Map();
+    this.#byProducer.set(producer, pending);
+    for (const entry of offsets) {
+      const key = placeKey(entry[0], entry[1]);
+      this.#drop(pending, key);
+      pending.entries.set(key, entry);
+      this.#bytes += offsetBytes(entry[3]);
+    }
+  }
+
+  /** What the transaction was going to commit, which is not pending any more. */
+  take(producer: number): readonly CommittedEntry[] {
+    const entries = [...(this.#byProducer.get(producer)?.entries.values() ?? [])];
+    this.#byProducer.delete(producer);
+    if (this.#byProducer.size === 0) this.#byProducer = NONE;
+    for (const [, , , metadata] of entries) this.#bytes -= offsetBytes(metadata);
+    return entries;
+  }
+
+  /** The topics are gone. */
+  forget(topics: ReadonlySet<number>): void {
+    for (const pending of this.#byProducer.values())
+      for (const [topic, partition] of [...pending.entries.values()])
+        if (topics.has(topic)) this.#drop(pending, placeKey(topic, partition));
+  }
+
+  *snapshot(group: string): Generator<GroupRecord> {
+    for (const [producer, { epoch, entries }] of this.#byProducer)
+      yield { group, type: 'pending', producer, epoch, offsets: [...entries.values()] };
+  }
+
+  #drop({ entries }: Pending, key: PlaceKey): void {
+    const before = entries.get(key);
+    if (before === undefined) return;
+    entries.delete(key);
+    this.#bytes -= offsetBytes(before[3]);
+  }
+}

@@ -1,0 +1,62 @@
+/**
+ * On which connection each producer speaks (see {@link Voice}). With protocol 1 a request that comes late of an ended
+ * transaction is the same, bit for bit, as one of the next. Memory alone: once it is lost, all connections that there were
+ * are doubted.
+ */
+import { type Connection, Voice } from '../model/stale-connection-guard.ts';
+import type { Decision, Writer } from './decide.ts';
+import type { Transaction } from './transaction.ts';
+
+export class Voices {
+  readonly #voices = new WeakMap<Transaction, Voice>();
+  readonly #since: number;
+
+  /** @param since who was heard before is not known: connections from then on are believed, ms since 1970. */
+  constructor(since = 0) {
+    this.#since = since;
+  }
+
+  /** It began anew: whatever comes late has an older epoch. */
+  hear(one: Transaction | undefined, openedAt: number): void {
+    if (one !== undefined) this.#voices.set(one, new Voice(openedAt));
+  }
+
+  /** Is it to ask again before this is done? */
+  doubts(one: Transaction | undefined, by: Connection, decision: Decision<unknown>): boolean {
+    if (one === undefined || decision.kind === 'refused' || decision.records.length === 0) return false;
+    const voice = this.#voices.get(one) ?? new Voice(this.#since);
+    this.#voices.set(one, voice);
+    return voice.doubts(by);
+  }
+}
+
+/** Beyond, the producer whose first offsets came longest ago is forgotten, and not doubted. */
+const COMMITTERS_MAX = 10_000;
+
+interface Committer {
+  readonly epoch: number;
+  readonly voice: Voice;
+}
+
+/** The same of offsets, which come on connections to the coordinator of their group: who commits is known by its producer id. */
+export class CommitVoices {
+  readonly #committers = new Map<number, Committer>();
+
+  /** Is it to ask again before this is done? One at an older epoch is not doubted here, but fenced. */
+  doubts({ producer, epoch }: Writer, by: Connection): boolean {
+    const known = this.#committers.get(producer);
+    if (known !== undefined && known.epoch === epoch) return known.voice.doubts(by);
+    if (known === undefined || known.epoch < epoch) this.#begin(producer, { epoch, voice: new Voice(by.openedAt) });
+    return false;
+  }
+
+  #begin(producer: number, committer: Committer): void {
+    this.#committers.delete(producer);
+    this.#committers.set(producer, committer);
+    if (this.#committers.size <= COMMITTERS_MAX) return;
+    for (const oldest of this.#committers.keys()) {
+      this.#committers.delete(oldest);
+      break;
+    }
+  }
+}

@@ -1,0 +1,66 @@
+/** Groups that commit more at once, or hold more, than a batch of their log may have: nobody beside them notices. */
+import test from 'ava';
+import type { CoordinatorAnswer } from '../../../actors/coordinator/contract.ts';
+import { coordinatorOf } from '../../../src/group/hash.ts';
+import { id } from '../../../src/model/ids.ts';
+import { COMMIT_METADATA_CHARS_MAX } from '../../../src/model/limits.ts';
+import type { Topic } from '../../../src/model/topic.ts';
+import type { HeartbeatReply } from '../../../src/protocols/request.ts';
+import { type Answer, coordinator, StorageNode } from '../state-storage-world.ts';
+
+const GROUP = 'billing';
+/** Of the same coordinator. */
+const OTHER = Array.from({ length: 1_000 }, (_, n) => `g${n}`).find(
+  (name) => coordinatorOf(name) === coordinatorOf(GROUP),
+) as string;
+const PARTITIONS = 1_900;
+/** Two bytes each in UTF-8: together more than a batch may have, and less than groups may hold. */
+const METADATA = 'é'.repeat(COMMIT_METADATA_CHARS_MAX);
+
+class Committing extends StorageNode {
+  readonly topic: Topic;
+
+  constructor() {
+    super(1, 1);
+    const create = { type: 'create', name: 'orders', partitions: PARTITIONS, settings: {}, onDemand: true };
+    this.topic = this.ask('catalog', create).topic as Topic;
+  }
+
+  /** One attempt: what it comes to. */
+  commit(group: string, from: number, count: number, metadata: string): string {
+    const offsets = Array.from({ length: count }, (_, n) => {
+      const place = { topic: this.topic.id, partition: id<never>(from + n) };
+      return { ...place, offset: id<never>(1), leaderEpoch: -1, metadata };
+    });
+    const ask = { call: 'commitOffsets', group, member: '', generation: -1, offsets };
+    const request = this.send(coordinator(group), asking(ask));
+    for (let ms = 0; ms < 3_000 && this.answer(request) === undefined; ms += 5) this.world.clock.advance(5);
+    const answer = this.answer(request) as unknown as CoordinatorAnswer | undefined;
+    return answer?.type === 'refused' ? answer.fault.code : (answer?.type ?? 'nothing');
+  }
+}
+
+const asking = (ask: Record<string, unknown>): Answer => ({ type: 'ask', client: 'test', host: '127.0.0.1', ask });
+
+test('one commit that is larger than a batch is taken, and a member of another group goes on waiting', (t) => {
+  const node = new Committing();
+  const beat = { call: 'heartbeat', group: OTHER, member: 'm' } as const;
+  const joining = { ...beat, epoch: 0, waitMs: 0, topics: ['orders'], sessionMs: 60_000 };
+  const { epoch } = node.call<HeartbeatReply>(joining);
+  const held = node.send(coordinator(OTHER), asking({ ...beat, epoch, waitMs: 10_000 }));
+  node.world.clock.advance(5);
+  t.is(node.commit(GROUP, 0, PARTITIONS, METADATA), 'answered');
+  t.is(node.answer(held), undefined);
+  t.deepEqual(node.problems, []);
+});
+
+test('a group that holds more than a batch fits into the snapshots of its coordinator', (t) => {
+  const node = new Committing();
+  const part = PARTITIONS / 5;
+  for (let round = 0; round < 4; round++)
+    for (let from = 0; from < PARTITIONS; from += part) node.commit(GROUP, from, part, METADATA);
+  const log = node.ask(`partition/${coordinatorOf(GROUP)}`, { type: 'describe' });
+  t.true((log.begin as number) > 0, 'it was cut behind a snapshot');
+  for (let n = 0; n < 5; n++) t.is(node.commit(OTHER, n, 1, ''), 'answered');
+  t.deepEqual(node.problems, []);
+});

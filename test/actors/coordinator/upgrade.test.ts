@@ -1,0 +1,40 @@
+/** The first member that leaves assigning to the node comes while the log refuses a write: all that it changes is kept, or nothing. */
+import test from 'ava';
+import { fault } from '../../../src/model/faults.ts';
+import type { JoinGroupReply } from '../../../src/protocols/classic.ts';
+import { GROUP, GroupWorld, joining } from './group-world.ts';
+
+/** More than a batch of the log has, but for one step. */
+const METADATA = new Uint8Array(600_000);
+
+/** One member, which has given all partitions to itself. */
+function assigned(): GroupWorld {
+  const it = new GroupWorld();
+  it.topic('orders', 4);
+  const protocols = [{ name: 'range', metadata: METADATA, topics: ['orders'], owned: [] }];
+  const times = { sessionMs: 6_000, rebalanceMs: 10_000, twoSteps: false, maySkip: true };
+  const ask = { call: 'joinGroup', group: GROUP, member: '', protocolType: 'consumer', protocols, ...times } as const;
+  const request = it.asker.sendCall(ask);
+  it.advance(2_000);
+  const { member, generation } = it.asker.reply(request) as JoinGroupReply;
+  const places = [{ topic: 'orders', partitions: [0, 1, 2, 3] }];
+  const assignments = [{ member, assignment: new Uint8Array(1), places }];
+  it.call({ call: 'syncGroup', group: GROUP, member, generation, assignments });
+  return it;
+}
+
+test('who assigned by itself keeps what it reads when the second write is refused', (t) => {
+  const it = assigned();
+  const log = it.logOf(GROUP);
+  const append = log.append.bind(log);
+  let appends = 0;
+  log.append = (message, answer) => {
+    log.refuse = ++appends === 2 ? fault('DISK_FULL', 'no room') : null;
+    append(message, answer);
+    log.refuse = null;
+  };
+  it.code(joining('b'));
+  log.append = append;
+  it.advance(200);
+  t.deepEqual(it.beat(joining('b')).assignment, [], 'the other one has all, and was not told otherwise');
+});

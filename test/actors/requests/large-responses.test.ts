@@ -1,0 +1,37 @@
+/** Long answers of one connection: one at a time, in order, and none while the client does not read. */
+import test from 'ava';
+import { LongAnswers } from '../../../actors/requests/large-responses.ts';
+import type { Done } from '../../../actors/requests/request-context.ts';
+import { OUTBOX_BYTES_MAX } from '../../../src/model/limits.ts';
+
+function lineOf(count: number) {
+  const begun: Done[] = [];
+  const answered: number[] = [];
+  const client = { unsentBytes: 0 };
+  const line = new LongAnswers(() => client.unsentBytes);
+  for (let n = 0; n < count; n++)
+    line.start(
+      (done) => void begun.push(done),
+      () => void answered.push(n),
+    );
+  return { line, begun, answered, client };
+}
+
+test('one is carried out at a time, in order', (t) => {
+  const { begun, answered } = lineOf(10);
+  for (let next = 0; next < 10; next++) {
+    t.is(begun.length, next + 1);
+    begun[next]?.(null, []);
+  }
+  t.deepEqual(answered, [0, 1, 2, 3, 4, 5, 6, 7, 8, 9]);
+});
+
+test('none is begun while the client leaves too much unread', (t) => {
+  const { line, begun, client } = lineOf(10);
+  client.unsentBytes = OUTBOX_BYTES_MAX;
+  begun[0]?.(null, []);
+  t.is(begun.length, 1);
+  client.unsentBytes = 0;
+  line.advance();
+  t.is(begun.length, 2);
+});

@@ -1,0 +1,132 @@
+/** Committed offsets grow old when nobody needs them: without members, or of topics that the members do not read. */
+import test from 'ava';
+import { expire } from '../../../src/group/offsets/expiry.ts';
+import { commit as decide } from '../../../src/group/offsets/offsets.ts';
+import type { CommittedEntry } from '../../../src/group/record.ts';
+import { id } from '../../../src/model/ids.ts';
+import { ClassicWorld, INITIAL_MS } from '../classic-world.ts';
+import { GROUP, MachineWorld, Pretender } from '../machine-world.ts';
+
+const RETENTION_MS = 1_000;
+
+function made(): MachineWorld {
+  const world = new MachineWorld();
+  world.topic(1, 'orders', 2);
+  world.topic(2, 'payments', 1);
+  return world;
+}
+const commit = (world: MachineWorld, ...offsets: CommittedEntry[]): void =>
+  void world.carryOut([{ group: GROUP, type: 'offsets', offsets }]);
+/** Topics of which there are still offsets. */
+function left(world: MachineWorld, at: number): number[] | null {
+  const { group } = world;
+  if (group !== undefined) world.carryOut(expire(world.groups, world.topics, group, at, RETENTION_MS));
+  return world.group === undefined ? null : [...world.group.offsets.keys()].map((key) => Math.floor(key / 16_384));
+}
+
+test('of a group without members they are kept from the commit on, and the group goes with the last', (t) => {
+  const world = made();
+  commit(world, [1, 0, 5, '', -1, 100], [2, 0, 5, '', -1, 800]);
+  t.deepEqual(left(world, 100), [1, 2]);
+  t.deepEqual(left(world, 1_099), [1, 2]);
+  t.deepEqual(left(world, 1_100), [2]);
+  t.deepEqual(left(world, 1_799), [2]);
+  t.is(left(world, 1_800), null);
+});
+
+test('they are kept from when the members were found gone, also over a restart', (t) => {
+  const world = made();
+  const member = new Pretender('a', ['orders']);
+  member.join(world);
+  commit(world, [1, 0, 5, '', -1, 100]);
+  t.deepEqual(left(world, 50_000), [1], 'somebody reads the topic');
+  member.leave(world, -1);
+  t.deepEqual(left(world, 50_000), [1]);
+  const before = world.records.splice(0);
+  const again = made();
+  again.carryOut([...world.groups.snapshot()]);
+  t.true(before.length > 0);
+  t.deepEqual(left(again, 50_999), [1]);
+  t.is(left(again, 51_000), null);
+});
+
+test('who comes back in time keeps them', (t) => {
+  const world = made();
+  commit(world, [1, 0, 5, '', -1, 100]);
+  t.deepEqual(left(world, 900), [1]);
+  const member = new Pretender('a', ['orders']);
+  member.join(world);
+  t.deepEqual(left(world, 5_000), [1]);
+  member.leave(world, -1);
+  t.deepEqual(left(world, 5_100), [1]);
+  t.deepEqual(left(world, 6_099), [1]);
+  t.is(left(world, 6_100), null);
+});
+
+test('of topics that members do not read they go, whoever is there', (t) => {
+  const world = made();
+  new Pretender('a', ['orders']).join(world);
+  commit(world, [1, 0, 5, '', -1, 100], [2, 0, 5, '', -1, 100]);
+  t.deepEqual(left(world, 1_099), [1, 2]);
+  t.deepEqual(left(world, 1_100), [1]);
+});
+
+test('what a transaction is about to commit stays until it has ended', (t) => {
+  const world = made();
+  commit(world, [1, 0, 5, '', -1, 100]);
+  left(world, 100);
+  world.carryOut([{ group: GROUP, type: 'pending', producer: 7, epoch: 0, offsets: [[1, 0, 9, '', -1, 200]] }]);
+  t.deepEqual(left(world, 9_000), [1]);
+  world.carryOut([{ group: GROUP, type: 'settled', producer: 7, commit: false }]);
+  t.is(left(world, 9_000), null);
+});
+
+test('a reader that commits the same offset again and again keeps it, however short they are kept', (t) => {
+  const world = made();
+  const offsets = [{ topic: id<never>(1), partition: id<never>(0), offset: id<never>(7) }];
+  for (let at = 1; at < 3 * RETENTION_MS; at += RETENTION_MS / 10) {
+    const decided = decide(
+      world.groups,
+      world.topics,
+      { group: GROUP, member: '', epoch: -1, offsets },
+      at,
+      RETENTION_MS,
+    );
+    if (decided.ok && decided.value.record !== null) world.carryOut([decided.value.record]);
+    t.deepEqual(left(world, at), [1], `after ${at} ms`);
+  }
+});
+
+test('of a topic that is gone they go, too, where members assign by themselves', (t) => {
+  const world = made();
+  const { groups } = world;
+  const who = { instance: null, client: '', host: '', sessionMs: 6_000, rebalanceMs: 6_000 };
+  const told = { metadata: new Uint8Array(0), topics: ['orders'], assignment: new Uint8Array(0) };
+  const generation = { generation: 1, protocolType: 'consumer', protocol: 'range', leader: 'a' };
+  groups.apply({ group: GROUP, type: 'generation', ...generation });
+  groups.apply({ group: GROUP, type: 'assigned', member: 'a', ...who, ...told, places: null, owned: [] });
+  groups.barriers.restore(groups.all(), 1);
+  // By a transaction that ended after the topic did.
+  commit(world, [1, 0, 5, '', -1, 100], [9, 0, 5, '', -1, 100]);
+  t.deepEqual(left(world, 1_099), [1, 9]);
+  t.deepEqual(left(world, 1_100), [1]);
+});
+
+test('of members that assign by themselves and say what nobody here can read all is kept, also over a restart', (t) => {
+  const world = new ClassicWorld();
+  const protocols = [{ name: 'own', metadata: new Uint8Array(1), topics: [], owned: null }];
+  const times = { sessionMs: 6_000, rebalanceMs: 6_000, twoSteps: false, maySkip: true };
+  world.join({ member: '', protocolType: 'consumer', protocols, ...times }, 'a', () => {});
+  world.pass(INITIAL_MS);
+  const assignments = [{ member: 'a', assignment: new Uint8Array(1), places: null }];
+  world.sync({ group: GROUP, member: 'a', generation: 1, assignments }, () => {});
+  world.record({ group: GROUP, type: 'offsets', offsets: [[1, 0, 5, '', -1, 100]] });
+  for (let life = 0; life < 2; life++) {
+    const group = world.groups.get(GROUP);
+    t.is(group?.generation?.members.size, 1);
+    if (group !== undefined)
+      for (const record of expire(world.groups, world.topics, group, 9_000, RETENTION_MS)) world.record(record);
+    t.is(group?.offsets.size, 1);
+    world.restart();
+  }
+});

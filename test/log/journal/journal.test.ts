@@ -1,0 +1,379 @@
+/** The journal's machine: what forms a group, what is answered when, which files are kept. */
+import { crc32c } from '@node-rs/crc32';
+import test, { type ExecutionContext } from 'ava';
+import { readHeader } from '../../../src/log/format/write-group.ts';
+import type { Journal } from '../../../src/log/journal/journal.ts';
+import { fault } from '../../../src/model/faults.ts';
+import { id } from '../../../src/model/ids.ts';
+import { KIB, MIB } from '../../../src/model/limits.ts';
+import {
+  begin,
+  clientsOf,
+  type Effect,
+  give,
+  groupOf,
+  kinds,
+  numberOf,
+  store,
+  synced,
+  take,
+  write,
+  written,
+} from '../journals.ts';
+
+test('what arrives while a write is in flight forms the next group; one answer for each partition', (t) => {
+  const journal = begin();
+  give(journal, store(64, 0));
+  t.deepEqual(kinds(take(journal)), ['prepare']);
+  journal.prepared(null);
+  t.deepEqual(kinds(journal.outbox), ['use', 'write']);
+  const first = take(journal).slice(1);
+  t.is(readHeader(groupOf(first), 0, crc32c)?.count, 1);
+  for (const [partition, base] of [
+    [64, 1],
+    [64, 2],
+    [65, 0],
+  ] as const)
+    give(journal, store(partition, base));
+  t.deepEqual(take(journal), []);
+  t.like(first[0], { kind: 'write', durable: true });
+  written(journal, null, 1);
+  const second = take(journal);
+  t.deepEqual(kinds(second), ['stored', 'write']);
+  t.like(readHeader(groupOf(second), 0, crc32c), { count: 3, number: 2, durable: 1, sequence: 1 });
+  written(journal, null, 2);
+  const answers = take(journal).filter((effect) => effect.kind === 'stored');
+  t.deepEqual(
+    answers
+      .map((answer) => (answer.kind === 'stored' ? [answer.client, Number(answer.upTo), answer.durable] : []))
+      .sort(),
+    [
+      ['client 64', 3, true],
+      ['client 65', 1, true],
+    ],
+  );
+});
+
+test('what came together is one group, also when nothing was being written', (t) => {
+  const journal = begin();
+  give(journal, store(64, 0));
+  journal.prepared(null);
+  write(journal);
+  for (const partition of [65, 66, 67]) journal.store(store(partition, 0));
+  t.deepEqual(take(journal), [], 'the first does not go alone');
+  journal.goOn();
+  const effects = take(journal);
+  t.deepEqual(kinds(effects), ['write']);
+  t.like(readHeader(groupOf(effects), 0, crc32c), { count: 3, number: 2 });
+});
+
+/** One group is on its way, and so much waits that the next goes beside it. @returns what was asked for, the first write first. */
+function besideEachOther(journal: Journal<string>, flushIntervalMs = 0): Effect[] {
+  const body = new Uint8Array(70 * KIB);
+  give(journal, store(64, 0, { flushIntervalMs }));
+  journal.prepared(null);
+  const first = take(journal);
+  give(journal, store(65, 0, { body, flushIntervalMs }));
+  const waiting = take(journal);
+  give(journal, store(66, 0, { body, flushIntervalMs }));
+  return [...first, ...waiting, ...take(journal)].filter(({ kind }) => kind === 'write');
+}
+
+test('where much waits the next group goes beside the one in flight, and counts once that one does', (t) => {
+  const journal = begin(MIB);
+  const [first, second, ...others] = besideEachOther(journal);
+  t.deepEqual(others, [], 'little does not go at once, and two are all');
+  t.like(first, { kind: 'write', number: 1, position: 0, durable: true });
+  t.like(second, { kind: 'write', number: 2, position: 4_096, durable: true });
+  t.like(readHeader(groupOf([second as Effect]), 0, crc32c), { number: 2, durable: 0, count: 2 });
+  written(journal, null, 2);
+  t.deepEqual(take(journal), []);
+  written(journal, null, 1);
+  t.deepEqual(clientsOf(take(journal)), ['client 64', 'client 65', 'client 66']);
+});
+
+test('a group that was written beside one that failed does not count either', (t) => {
+  for (const full of [false, true]) {
+    const journal = begin(MIB);
+    besideEachOther(journal);
+    written(journal, { full, message: 'failed' }, 1);
+    t.deepEqual(take(journal), [], 'the other is still on its way to the same file');
+    written(journal, null, 2);
+    const effects = take(journal);
+    t.deepEqual(clientsOf(effects, 'failed'), ['client 64', 'client 65', 'client 66']);
+    const retired = effects.find(({ kind }) => kind === 'retire');
+    t.deepEqual(
+      retired,
+      { kind: 'retire', cutAt: 0, replacedFrom: null },
+      'what was written would be found there again',
+    );
+    give(journal, store(64, 0, { era: 2 }));
+    journal.prepared(null);
+    t.like(readHeader(groupOf(take(journal)), 0, crc32c), { number: 1, durable: 0, sequence: 2 });
+  }
+});
+
+test('what is fsynced later goes beside such alone: a durable write says nothing of it', (t) => {
+  const journal = begin(MIB);
+  t.deepEqual(kinds(besideEachOther(journal, 50)), ['write', 'write']);
+  give(journal, store(67, 0, { body: new Uint8Array(140 * KIB) }));
+  written(journal, null, 1);
+  t.deepEqual(kinds(take(journal)), ['stored', 'syncLater'], 'who wants it durable waits');
+  written(journal, null, 2);
+  t.like(
+    take(journal).find(({ kind }) => kind === 'write'),
+    { durable: false },
+  );
+  journal.syncDue();
+  t.deepEqual(take(journal), [], 'not before it was written');
+  written(journal, null, 3);
+  t.deepEqual(kinds(take(journal)), ['sync']);
+});
+
+test('a group of interval batches alone is answered by its write and synced in time', (t) => {
+  const journal = begin();
+  give(journal, store(64, 0, { flushIntervalMs: 50 }));
+  journal.prepared(null);
+  t.like(take(journal).at(-1), { kind: 'write', durable: false });
+  written(journal, null, 1);
+  const effects = take(journal);
+  t.deepEqual(kinds(effects), ['stored', 'syncLater']);
+  t.like(effects[0], { durable: false });
+  t.like(effects[1], { ms: 50 });
+  journal.syncDue();
+  t.deepEqual(kinds(take(journal)), ['sync']);
+  synced(journal, null);
+  t.like(take(journal)[0], { kind: 'stored', durable: true });
+});
+
+test('a durable write says nothing about an interval group before it: both are fsynced', (t) => {
+  const journal = begin();
+  give(journal, store(64, 0, { flushIntervalMs: 50 }));
+  journal.prepared(null);
+  take(journal);
+  give(journal, store(65, 0));
+  written(journal, null, 1);
+  const effects = take(journal);
+  t.deepEqual(kinds(effects), ['stored', 'syncLater', 'write']);
+  t.like(effects[2], { durable: false });
+  t.like(readHeader(groupOf(effects), 0, crc32c), { number: 2, durable: 0 });
+  written(journal, null, 2);
+  t.deepEqual(kinds(take(journal)), ['sync']);
+  give(journal, store(65, 1));
+  synced(journal, null);
+  const third = take(journal);
+  t.deepEqual(kinds(third), ['stored', 'stored', 'write']);
+  t.like(third[2], { durable: true });
+});
+
+for (const failing of ['durable write', 'fsync']) {
+  test(`after a failed ${failing} the number is given again in a new file, and what the old era still sends is refused`, (t) =>
+    failed(t, failing === 'fsync'));
+}
+
+function failed(t: ExecutionContext, isFsync: boolean): void {
+  const journal = begin();
+  give(journal, store(64, 0));
+  journal.prepared(null);
+  t.deepEqual(kinds(write(journal)), ['stored']);
+  give(journal, store(64, 1, { flushIntervalMs: isFsync ? 50 : 0 }));
+  take(journal);
+  if (isFsync) written(journal, null, 2);
+  if (isFsync) journal.syncDue();
+  take(journal);
+  give(journal, store(64, 2));
+  if (isFsync) synced(journal, { full: false, message: 'EIO' });
+  else written(journal, { full: false, message: 'EIO' }, 2);
+  const effects = take(journal);
+  t.true(kinds(effects).includes('failed') && kinds(effects).includes('retire'));
+  give(journal, store(64, 3));
+  t.deepEqual(kinds(take(journal)), []);
+  give(journal, store(64, 1, { era: 2 }));
+  take(journal);
+  journal.prepared(null);
+  t.like(readHeader(groupOf(take(journal)), 0, crc32c), { number: 2, durable: 1, sequence: 2 });
+}
+
+test('a partition that gave up before it stored anything begins anew with an era that counts', (t) => {
+  const journal = begin();
+  give(journal, store(64, 0));
+  journal.prepared(null);
+  write(journal);
+  const { era: second } = journal.forget(id(64));
+  journal.abandon(id(64), second, fault('STORAGE_FAILED', 'its segment failed'), 'client 64');
+  journal.goOn();
+  t.deepEqual(kinds(take(journal)), ['failed']);
+  const { era: third } = journal.forget(id(64));
+  t.true(third > second);
+  give(journal, store(64, 1, { era: third }));
+  t.deepEqual(kinds(take(journal)), ['write']);
+});
+
+test('a partition is asked to flush what was fsynced, and not the offsets that a failed fsync gave up', (t) => {
+  const journal = begin();
+  give(journal, store(64, 0));
+  journal.prepared(null);
+  write(journal);
+  give(journal, store(64, 1, { flushIntervalMs: 50 }));
+  t.deepEqual(kinds(write(journal)), ['stored', 'syncLater']);
+  journal.syncDue();
+  take(journal);
+  synced(journal, { full: false, message: 'EIO' });
+  t.like(
+    take(journal).find(({ kind }) => kind === 'flush'),
+    { partition: 64, upTo: 1 },
+  );
+  journal.flushed(id(64), 1);
+  t.false(kinds(take(journal)).includes('remove'), 'what was acked before its fsync stands there alone');
+  give(journal, store(64, 1, { era: 2 }));
+  take(journal);
+  journal.prepared(null);
+  write(journal);
+  journal.collect();
+  t.like(take(journal)[0], { kind: 'remove', name: '0-1' });
+});
+
+test('files that fail are needed for what was fsynced in them alone: the journal never waits for what it gave up', (t) => {
+  const journal = begin();
+  give(journal, store(64, 0));
+  journal.prepared(null);
+  write(journal);
+  for (let era = 1; era < 5; era++) {
+    give(journal, store(64, 1, { era }));
+    if (era > 1) journal.prepared(null);
+    written(journal, { full: false, message: 'EIO' }, numberOf(take(journal)));
+    t.true(kinds(take(journal)).includes('failed'), `era ${era}`);
+  }
+  t.deepEqual(journal.files.names, ['0-1'], 'only the first one has something');
+});
+
+/** Its first file, with room for no more, has a batch of 64 and one of 65. */
+function ofTwoPartitions(): Journal<string> {
+  const journal = begin(8_192);
+  give(journal, store(64, 0));
+  journal.prepared(null);
+  write(journal);
+  give(journal, store(65, 0));
+  write(journal);
+  return journal;
+}
+
+test('a file goes when every partition in it has flushed, and is used again', (t) => {
+  const journal = ofTwoPartitions();
+  give(journal, store(64, 1));
+  const full = take(journal);
+  t.deepEqual(kinds(full), ['retire', 'flush'], 'one after the other, and the next file is on its way');
+  journal.prepared(null);
+  write(journal);
+  journal.flushed(id(64), 1);
+  t.like(
+    take(journal).find((effect) => effect.kind === 'flush'),
+    { partition: 65 },
+  );
+  give(journal, store(64, 2));
+  write(journal);
+  journal.flushed(id(65), 1);
+  give(journal, store(64, 3));
+  t.like(
+    take(journal).find((effect) => effect.kind === 'prepare'),
+    { recycle: '0-1', name: '0-3' },
+  );
+});
+
+test('a partition that several files wait for is asked once for all that they have of it', (t) => {
+  const journal = ofTwoPartitions();
+  journal.prepared(null);
+  give(journal, store(65, 1));
+  write(journal);
+  give(journal, store(65, 2));
+  write(journal);
+  give(journal, store(65, 3));
+  t.like(
+    take(journal).find((effect) => effect.kind === 'flush'),
+    { partition: 65, upTo: 3 },
+  );
+  journal.flushed(id(64), 1);
+  journal.flushed(id(65), 3);
+  t.deepEqual(kinds(take(journal)), ['prepare'], 'both files are free');
+});
+
+test('the next file is made ready while the one before is written, and is used without waiting', (t) => {
+  const journal = begin(16_384);
+  give(journal, store(64, 0));
+  journal.prepared(null);
+  write(journal);
+  give(journal, store(64, 1));
+  const half = write(journal);
+  t.like(
+    half.find((effect) => effect.kind === 'prepare'),
+    { name: '0-2', recycle: null, fillBytes: 16_384 },
+  );
+  for (let base = 2; base < 4; base++) {
+    give(journal, store(64, base));
+    t.false(kinds(write(journal)).includes('prepare'), 'once');
+  }
+  journal.prepared(null);
+  give(journal, store(64, 4));
+  t.deepEqual(kinds(journal.outbox), ['retire', 'flush', 'use', 'write']);
+  t.like(readHeader(groupOf(take(journal)), 0, crc32c), { sequence: 2, number: 5, durable: 4 });
+});
+
+test('a next file that cannot be made ready ahead fails nobody, and is tried again when it is needed', (t) => {
+  const journal = begin(8_192);
+  give(journal, store(64, 0));
+  journal.prepared(null);
+  const early = write(journal);
+  t.true(kinds(early).includes('prepare'));
+  journal.prepared({ full: true, message: 'ENOSPC' });
+  give(journal, store(64, 1));
+  t.false(kinds(write(journal)).some((kind) => kind === 'failed' || kind === 'prepare'));
+  give(journal, store(64, 2));
+  t.deepEqual(kinds(take(journal)), ['retire', 'flush', 'prepare']);
+  journal.prepared({ full: true, message: 'ENOSPC' });
+  t.deepEqual(kinds(take(journal)), ['failed'], 'now somebody waits for it');
+});
+
+test('refused writes do not keep the node from writing its own logs', (t) => {
+  const journal = begin();
+  journal.refuse(fault('DISK_FULL', 'nearly full'));
+  give(journal, store(64, 0));
+  t.like(take(journal)[0], { kind: 'failed', client: 'client 64' });
+  give(journal, store(3, 0));
+  t.deepEqual(kinds(take(journal)), ['prepare']);
+});
+
+test('what waits is gone through once when a disk is full, and not for each batch that had no room', (t) => {
+  const journal = begin();
+  const refused = Array.from({ length: 100 }, (_, at) => store(64 + at, 0));
+  for (const request of refused) journal.store(request);
+  journal.goOn();
+  journal.prepared(null);
+  const number = numberOf(take(journal));
+  let looks = 0;
+  for (let at = 0; at < 100; at++) {
+    const waiting = store(1_000 + at, 0);
+    const look = (): number => {
+      looks++;
+      return waiting.partition;
+    };
+    journal.store(Object.defineProperty({ ...waiting }, 'partition', { get: look }));
+  }
+  looks = 0;
+  journal.written({ full: true, message: 'ENOSPC' }, number);
+  t.is(looks, 100);
+  journal.goOn();
+  t.is(clientsOf(take(journal), 'failed').length, 100);
+});
+
+test('files that a full disk left empty do not keep the journal from making another', (t) => {
+  const journal = begin();
+  for (let era = 1; era <= 20; era++) {
+    give(journal, store(64, 0, { era }));
+    const begun = take(journal);
+    if (kinds(begun).includes('prepare')) journal.prepared(null);
+    const effects = [...begun, ...take(journal)];
+    t.true(kinds(effects).includes('write'), `attempt ${era}`);
+    written(journal, { full: true, message: 'ENOSPC' }, numberOf(effects));
+    take(journal);
+  }
+});

@@ -1,0 +1,181 @@
+/** What was acked before its fsync, and the fsync fails: the next file has all of it before it has anything else. */
+import { crc32c } from '@node-rs/crc32';
+import test, { type ExecutionContext } from 'ava';
+import { readHeader } from '../../../src/log/format/write-group.ts';
+import type { Store } from '../../../src/log/journal/effect.ts';
+import type { Journal } from '../../../src/log/journal/journal.ts';
+import { id } from '../../../src/model/ids.ts';
+import { KIB, MIB } from '../../../src/model/limits.ts';
+import {
+  begin,
+  clientsOf,
+  type Effect,
+  give,
+  groupOf,
+  kinds,
+  store,
+  synced,
+  take,
+  write,
+  written,
+} from '../journals.ts';
+
+const PROMPT = 64;
+const LAZY = [65, 66] as const;
+const EIO = { full: false, message: 'EIO' };
+
+const lazily = (partition: number, rest: Partial<Store<string>> = {}): Store<string> =>
+  store(partition, 0, { flushIntervalMs: 1_000, ...rest });
+const again = (partition: number, rest: Partial<Store<string>> = {}): Store<string> =>
+  lazily(partition, { era: 2, ...rest });
+const isContinued = (effects: readonly Effect[]): boolean | undefined =>
+  readHeader(groupOf(effects), 0, crc32c)?.continued;
+
+/** Both have acked a batch. Its fsync fails, another file is ready, and PROMPT wants to store. */
+function failed(t: ExecutionContext): Journal<string> {
+  const journal = begin(4 * MIB);
+  for (const partition of LAZY) journal.store(lazily(partition));
+  journal.goOn();
+  journal.prepared(null);
+  t.deepEqual(clientsOf(write(journal)), ['client 65', 'client 66']);
+  journal.syncDue();
+  synced(journal, EIO);
+  t.deepEqual(clientsOf(take(journal), 'failed'), ['client 65', 'client 66']);
+  give(journal, store(PROMPT, 0));
+  journal.prepared(null);
+  t.false(kinds(take(journal)).includes('write'), 'nothing takes the place of what is nowhere else');
+  return journal;
+}
+
+test('it is in the first group, with what has waited for it', (t) => {
+  const journal = failed(t);
+  give(journal, again(65));
+  t.deepEqual(take(journal), []);
+  give(journal, again(66));
+  const effects = take(journal);
+  t.like(readHeader(groupOf(effects), 0, crc32c), { number: 1, count: 3, continued: false });
+  written(journal, null, 1);
+  t.true(kinds(take(journal)).includes('replaced'));
+});
+
+test('where one group has no room for it nobody hears of the first before the last is durable', (t) => {
+  const journal = failed(t);
+  const body = new Uint8Array(300 * KIB);
+  for (const partition of LAZY) journal.store(again(partition, { body }));
+  journal.goOn();
+  t.true(isContinued(take(journal)));
+  written(journal, null, 1);
+  const last = take(journal);
+  t.deepEqual(kinds(last), ['write']);
+  t.false(isContinued(last));
+  written(journal, null, 2);
+  t.deepEqual(kinds(take(journal)), ['replaced', 'sync']);
+  synced(journal, null);
+  t.deepEqual(clientsOf(take(journal)), ['client 64', 'client 65', 'client 66']);
+});
+
+test('it is written though the disk is nearly full, and what comes behind it, too', (t) => {
+  const journal = failed(t);
+  journal.refuse({ code: 'DISK_FULL', message: 'nearly' } as never);
+  for (const partition of LAZY) journal.store(again(partition));
+  journal.store({ ...store(66, 1), era: 2 });
+  journal.goOn();
+  t.true(kinds(take(journal)).includes('write'));
+});
+
+test('a file that gets full meanwhile goes on until it has the last of it', (t) => {
+  const journal = failed(t);
+  const body = new Uint8Array(450 * KIB);
+  for (let base = 1; base < 12; base++) journal.store(store(PROMPT, base, { body }));
+  for (const partition of LAZY) journal.store(again(partition, { body }));
+  journal.goOn();
+  let groups = 0;
+  for (let effects = take(journal); !kinds(effects).includes('replaced'); effects = take(journal)) {
+    t.deepEqual(kinds(effects.filter(({ kind }) => kind !== 'prepare')), ['write']);
+    groups++;
+    t.is(isContinued(effects), groups < 13);
+    written(journal, null, groups);
+  }
+  t.is(groups, 13);
+});
+
+test('a group of nothing ends them when the rest was given up meanwhile', (t) => {
+  const journal = failed(t);
+  const body = new Uint8Array(300 * KIB);
+  for (const partition of LAZY) journal.store(again(partition, { body }));
+  journal.goOn();
+  take(journal);
+  journal.abandon(id(66), 2, { code: 'STORAGE_FAILED', message: 'its segment failed' } as never, 'client 66');
+  written(journal, null, 1);
+  t.like(readHeader(groupOf(take(journal)), 0, crc32c), { count: 0, continued: false });
+  written(journal, null, 2);
+  synced(journal, null);
+  const told = take(journal);
+  t.deepEqual(clientsOf(told), ['client 64', 'client 65']);
+  t.deepEqual(clientsOf(told, 'failed'), ['client 66']);
+});
+
+test('it is lost with the next file too, and comes once more; a full disk is no exception', (t) => {
+  for (const error of [EIO, { full: true, message: 'ENOSPC' }]) {
+    const journal = failed(t);
+    const body = new Uint8Array(300 * KIB);
+    for (const partition of LAZY) journal.store(again(partition, { body }));
+    journal.goOn();
+    take(journal);
+    written(journal, null, 1);
+    take(journal);
+    written(journal, error, 2);
+    t.deepEqual(clientsOf(take(journal), 'failed'), ['client 64', 'client 65', 'client 66']);
+    give(journal, store(PROMPT, 0, { era: 2 }));
+    journal.prepared(null);
+    give(journal, again(65, { era: 3 }));
+    t.false(kinds(take(journal)).includes('write'));
+    give(journal, again(66, { era: 3 }));
+    t.true(kinds(take(journal)).includes('write'));
+  }
+});
+
+test('nobody waits for a partition that has it in its segments, begins anew without it, or does not come back', (t) => {
+  const ways: ((journal: Journal<string>) => void)[] = [
+    (journal) => journal.flushed(id(66), 1),
+    (journal) => {
+      t.like(journal.forget(id(66)), { owed: id(1) });
+      journal.release();
+      t.deepEqual(take(journal), []);
+      journal.owes(id(66), 0);
+      journal.goOn();
+    },
+    (journal) => {
+      journal.remind();
+      t.deepEqual(take(journal), []);
+      journal.remind();
+    },
+  ];
+  for (const way of ways) {
+    const journal = failed(t);
+    give(journal, again(65));
+    t.deepEqual(take(journal), []);
+    way(journal);
+    t.true(kinds(take(journal)).includes('write'));
+  }
+});
+
+test('nor for one that gives up what comes behind it: that is durable before it hears of it', (t) => {
+  const journal = begin();
+  for (const partition of LAZY) journal.store(lazily(partition));
+  journal.goOn();
+  journal.prepared(null);
+  write(journal);
+  journal.syncDue();
+  synced(journal, EIO);
+  for (const partition of LAZY) journal.store(again(partition));
+  journal.goOn();
+  journal.prepared(null);
+  t.deepEqual(clientsOf(write(journal)), ['client 65', 'client 66']);
+  journal.abandon(id(66), 2, { code: 'STORAGE_FAILED', message: 'its segment failed' } as never, 'client 66');
+  journal.goOn();
+  synced(journal, null);
+  t.deepEqual(clientsOf(take(journal), 'failed'), ['client 66']);
+  give(journal, store(PROMPT, 0));
+  t.true(kinds(take(journal)).includes('write'));
+});

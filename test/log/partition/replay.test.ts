@@ -1,0 +1,90 @@
+/** Judges what a log makes of what its journal has. */
+import { crc32c } from '@node-rs/crc32';
+import test from 'ava';
+import { DIRECT_FLAG, type Entry } from '../../../src/log/format/entry.ts';
+import { PartitionLog, PREFIX_NEEDED } from '../../../src/log/partition/partition-log.ts';
+import { Replay } from '../../../src/log/partition/replay.ts';
+import { fromRecord } from '../../../src/log/partition/segment.ts';
+import { type Epoch, id, type Offset, type PartitionId } from '../../../src/model/ids.ts';
+import { TOPIC_DEFAULTS } from '../../../src/model/topic.ts';
+import { batchOf } from '../../model/batches.ts';
+
+const P = 64;
+const lease = (length: number) => {
+  const bytes = new Uint8Array(length);
+  const hold = () => ({ bytes, retain: hold, release: () => {} });
+  return hold();
+};
+
+interface Lying {
+  readonly base: number;
+  readonly segment?: number;
+  readonly position: number;
+  readonly length: number;
+  readonly flags?: number;
+}
+/** Of a batch with one record. */
+function entryOf({ base, segment = 0, position, length, flags = 0 }: Lying): Entry {
+  const offsets = { base: id<Offset>(base), next: id<Offset>(base + 1), segment: id<Offset>(segment) };
+  const rest = { partition: id<PartitionId>(P), epoch: id<Epoch>(0), maxTimestamp: 1, crc: 0, durable: id<Offset>(0) };
+  return { ...offsets, ...rest, position, length, flags };
+}
+
+test('behind a large batch that was stored twice, the block at its end is read before anything goes on in it', (t) => {
+  const log = new PartitionLog(id(P), TOPIC_DEFAULTS, { crc32c, lease });
+  const body = batchOf([{ timestamp: 1, key: null, value: 'small', headers: [] }]);
+  const large = entryOf({ base: 0, position: 0, length: 66_636, flags: DIRECT_FLAG });
+  const replay = new Replay(log);
+  // The life before had written it and never said so; its producer sent it again in the next one.
+  for (let life = 0; life < 2; life++) {
+    t.true(replay.wants(large, '0-1'));
+    replay.readDirect(large, true, id<Offset>(1), 1);
+  }
+  const small = entryOf({ base: 1, position: 66_636, length: body.length });
+  t.true(replay.wants(small, '0-1'));
+  t.is(replay.take({ entry: small, body, damaged: false }, 1), PREFIX_NEEDED);
+  log.givePrefix(new Uint8Array(66_636 % 4_096).fill(7));
+  t.is(replay.take({ entry: small, body, damaged: false }, 1), 'taken');
+  t.is(log.chunks.at(-1)?.memory.bytes[0], 7);
+});
+
+/** A log with one segment, which is sealed on disk and ends at `end`. */
+function sealedAt(end: number): PartitionLog {
+  const log = new PartitionLog(id(P), TOPIC_DEFAULTS, { crc32c, lease });
+  const record = { base: id<Offset>(0), end: id<Offset>(end), bytes: 186, entries: 1, maxTimestamp: 1, openedAt: 1 };
+  log.segments = [fromRecord({ ...record, sealed: true, generation: 0, tombstonesUntil: -1 })];
+  log.end = record.end;
+  return log;
+}
+
+test('a segment that is sealed on disk stays so when the first batch of the next one is given up', (t) => {
+  const log = sealedAt(1);
+  const body = batchOf([{ timestamp: 1, key: null, value: 'small', headers: [] }]);
+  const replay = new Replay(log);
+  t.is(replay.tornBatches, 0);
+  for (let attempt = 0; attempt < 2; attempt++) {
+    log.append(body, 1);
+    t.is(Number(log.active?.base), 1, 'no start would look for it behind the end of the first');
+    log.cutBack();
+  }
+});
+
+test('a batch whose segment was compacted into the one before begins a new one, and hides nothing of that', (t) => {
+  const log = sealedAt(43);
+  const body = batchOf([{ timestamp: 1, key: null, value: 'small', headers: [] }]);
+  const replay = new Replay(log);
+  t.is(
+    replay.take(
+      { entry: entryOf({ base: 43, segment: 37, position: 512, length: body.length }), body, damaged: false },
+      1,
+    ),
+    'taken',
+  );
+  t.deepEqual(
+    log.segments.map(({ base, end }) => [Number(base), Number(end)]),
+    [
+      [0, 43],
+      [43, 44],
+    ],
+  );
+});

@@ -1,0 +1,46 @@
+/** What retention takes of a partition: old segments, whole, and never the one that is written. */
+import { crc32c } from '@node-rs/crc32';
+import test from 'ava';
+import type { Memory } from '../../../src/log/partition/chunk.ts';
+import { PartitionLog } from '../../../src/log/partition/partition-log.ts';
+import { retain } from '../../../src/log/partition/retention.ts';
+import { id } from '../../../src/model/ids.ts';
+import { TOPIC_DEFAULTS } from '../../../src/model/topic.ts';
+import { batch } from '../../actors/storage-world.ts';
+
+function lease(length: number): Memory {
+  const memory: Memory = { bytes: new Uint8Array(length), retain: () => memory, release: () => {} };
+  return memory;
+}
+
+test('the segment that is written stays, however little may be kept', (t) => {
+  const settings = { ...TOPIC_DEFAULTS, engine: 'memory' as const, retentionMs: -1, retentionBytes: 0 };
+  const log = new PartitionLog(id(64), settings, { crc32c, lease });
+  for (let each = 0; each < 3; each++) t.true((log.append(batch([`${each}`]), 1_000) as { ok: boolean }).ok);
+  log.settle();
+  t.deepEqual(retain(log, 2_000), []);
+  t.is(Number(log.begin), 0);
+  t.is(Number(log.end), 3);
+});
+
+test('by age and by size go segments of topics that delete, compacted or not, and of no others', (t) => {
+  for (const bound of [{ retentionMs: 5_000 }, { retentionBytes: 0 }])
+    for (const [cleanup, gone] of [
+      ['delete', 1],
+      ['compact', 0],
+      ['compact,delete', 1],
+    ] as const) {
+      const kept = { retentionMs: -1, retentionBytes: -1, ...bound };
+      const log = new PartitionLog(
+        id(64),
+        { ...TOPIC_DEFAULTS, engine: 'memory', ...kept, cleanup },
+        { crc32c, lease },
+      );
+      log.append(batch(['old'], 1_000), 1_000);
+      log.settle();
+      log.roll(log.end, 9_000);
+      log.append(batch(['new'], 9_000), 9_000);
+      log.settle();
+      t.is(retain(log, 10_000).length, gone, `${cleanup}, ${JSON.stringify(bound)}`);
+    }
+});

@@ -1,7 +1,0 @@
-/** A process that logs more than a pipe holds, and goes on. Who touches its standard error makes it answer that it is full. */
-import { createLogger } from '../../runtime/logger.ts';
-
-process.stderr.write('');
-const log = createLogger({ level: 'info', format: 'json' });
-for (let line = 0; line < 3_000; line += 1) log.info({ line, text: 'x'.repeat(1_000) }, 'unread');
-process.exit(7);
