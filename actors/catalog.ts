@@ -19,16 +19,22 @@ import { unreachable } from '../src/model/assert.ts';
 import { type Fault, fault, type Result } from '../src/model/faults.ts';
 import { CATALOG_PARTITION, id, type PartitionId } from '../src/model/ids.ts';
 import type { CatalogAnswer, CatalogRequest } from './catalog/contract.ts';
-import { setStraysAside } from './catalog/orphaned-directories.ts';
+import { setOrphansAside } from './catalog/orphaned-directories.ts';
 import { Publisher } from './catalog/publisher.ts';
-import type { Step } from './continuation.ts';
+import type { Continuation } from './continuation.ts';
 import { StateLog, type StateLogMessage, type StateMachine } from './state/log.ts';
 import type { StateCodec } from './state/record.ts';
 
 type Asked = Exclude<CatalogRequest, { readonly type: 'subscribe' | 'applied' }>;
 type Change = Extract<Asked, { readonly type: 'create' | 'alter' | 'remove' }>;
 /** `push`: a directory's mailbox may have room again. */
-type Inbox = CatalogRequest | StateLogMessage | Down | Drain | Step | { readonly type: 'push'; readonly shard: number };
+type Inbox =
+  | CatalogRequest
+  | StateLogMessage
+  | Down
+  | Drain
+  | Continuation
+  | { readonly type: 'push'; readonly shard: number };
 
 export interface CatalogInit {
   readonly codec: StateCodec;
@@ -93,7 +99,7 @@ class CatalogActor implements Actor<Inbox>, StateMachine<CatalogRecord> {
   loaded(): void {
     if (this.#strays !== null || this.#log.failure !== null) this.#open();
     else
-      setStraysAside(this.#context, this.#catalog.nextPartition, (strays) => {
+      setOrphansAside(this.#context, this.#catalog.nextPartition, (strays) => {
         this.#strays = strays;
         if (this.#servable) this.#open();
       });
@@ -124,7 +130,7 @@ class CatalogActor implements Actor<Inbox>, StateMachine<CatalogRecord> {
       case 'drain':
         this.#draining = true;
         break;
-      case 'step':
+      case 'resume':
         message.run();
         break;
       case 'create':

@@ -11,18 +11,18 @@ import { type Fault, fault } from '../src/model/faults.ts';
 import { FRAME_MS_MAX, HELLO_MS_MAX, IDLE_MS_MAX, WRITE_MS_MAX } from '../src/model/limits.ts';
 import { NumberMap } from '../src/model/number-map.ts';
 import type { Reply } from '../src/protocols/request.ts';
-import type { Conversation, Move } from '../src/protocols/session.ts';
-import type { FrameRoom } from './connection/frame-budget.ts';
-import { Intake, type IntakeMessage } from './connection/frame-reader.ts';
+import type { ProtocolSession, SessionAction } from '../src/protocols/session.ts';
+import type { FrameBudget } from './connection/frame-budget.ts';
+import { FrameReader, type FrameReaderMessage } from './connection/frame-reader.ts';
 import { FrameWatch } from './connection/frame-watch.ts';
-import { Outbox, type Writer } from './connection/response-writer.ts';
+import { ResponseWriter, type Writer } from './connection/response-writer.ts';
 import { CONNECTION_BYTES } from './heap-budget.ts';
 import { journalAddress } from './journal/contract.ts';
 import { NO_HOLDS } from './requests/request-context.ts';
 import { type RequestServices, Requests, type RequestsMessage } from './requests/requests.ts';
 
 export type Inbox =
-  | IntakeMessage
+  | FrameReaderMessage
   | RequestsMessage
   | Drain
   | { readonly type: 'retry' }
@@ -31,9 +31,9 @@ export type Inbox =
 
 export interface ConnectionInit {
   readonly socket: Socket;
-  readonly conversation: Conversation;
+  readonly conversation: ProtocolSession;
   readonly services: RequestServices;
-  readonly frameRoom: FrameRoom;
+  readonly frameRoom: FrameBudget;
 }
 
 /** After its last words a connection waits so long for the client to close, so that they are not lost; in a stop as long for it to read, ms. */
@@ -65,21 +65,21 @@ interface Exchange {
 class Connection implements Actor<Inbox>, Writer {
   readonly #context: Context<Inbox>;
   readonly #socket: Socket;
-  readonly #conversation: Conversation;
+  readonly #conversation: ProtocolSession;
   readonly #services: RequestServices;
   readonly #openedAt: number;
   /** Made with the first request after a rest: many a connection idles. */
   #requests: Requests | null = null;
   /** By those that were: an answer that comes late must meet no later question. */
   #questionsAsked = 0;
-  readonly #outbox: Outbox;
-  readonly #intake: Intake;
+  readonly #outbox: ResponseWriter;
+  readonly #intake: FrameReader;
   #state: State = 'open';
   /** By number of their frame. Made with the first one after a rest. */
   #exchanges: NumberMap<Exchange> | null = null;
   #lastFrame = 0;
   /** Moves to be made; one that leads to others at once puts them behind. */
-  readonly #moves: Move[] = [];
+  readonly #moves: SessionAction[] = [];
   #moving = false;
   #retrying = false;
   /** The client's end has been sent. */
@@ -102,11 +102,11 @@ class Connection implements Actor<Inbox>, Writer {
     this.#context = context;
     this.#socket = socket;
     this.#conversation = conversation;
-    this.#outbox = new Outbox(this);
+    this.#outbox = new ResponseWriter(this);
     this.#services = services;
     this.#openedAt = context.now();
     this.#lookAt = context.monotonic() + HELLO_MS_MAX;
-    this.#intake = new Intake(context, socket, conversation, frameRoom, this.#outbox);
+    this.#intake = new FrameReader(context, socket, conversation, frameRoom, this.#outbox);
     context.network.attach(socket, this.#intake);
     this.#arm();
   }
@@ -214,16 +214,16 @@ class Connection implements Actor<Inbox>, Writer {
     this.#follow(this.#conversation.take(bytes, number, this.#requests?.counted === true));
   }
 
-  #follow(moves: readonly Move[]): void {
+  #follow(moves: readonly SessionAction[]): void {
     for (const move of moves) this.#moves.push(move);
     if (this.#moving) return;
     this.#moving = true;
-    for (let next = 0; next < this.#moves.length; next++) this.#make(this.#moves[next] as Move);
+    for (let next = 0; next < this.#moves.length; next++) this.#make(this.#moves[next] as SessionAction);
     this.#moves.length = 0;
     this.#moving = false;
   }
 
-  #make(move: Move): void {
+  #make(move: SessionAction): void {
     const exchange = this.#exchanges?.get(move.frame);
     assert(exchange !== undefined, 'a frame is answered once, and asks for nothing after');
     if (move.type === 'ask') {
@@ -241,7 +241,7 @@ class Connection implements Actor<Inbox>, Writer {
     if (!this.#conversation.tellsThrottle) this.#requests?.settle();
   }
 
-  #ask(exchange: Exchange, { frame, ask, request, last }: Move & { readonly type: 'ask' }): void {
+  #ask(exchange: Exchange, { frame, ask, request, last }: SessionAction & { readonly type: 'ask' }): void {
     assert(last || request.call !== 'produce', 'a produce takes the frame over');
     const reply = (reply: Reply | null, holds: readonly Lease[]): void => {
       if (reply?.call === 'refused') this.#context.count('requests_refused', 1);

@@ -12,7 +12,7 @@ import { id, type PartitionId } from '../src/model/ids.ts';
 import type { CoordinatorAnswer, CoordinatorRequest } from './coordinator/contract.ts';
 import { GroupCalls, type GroupRules } from './coordinator/group-calls.ts';
 import { GroupTopics } from './coordinator/topics.ts';
-import { type DirectoryAnswer, type DirectoryRequest, directoryAddress } from './metadata-cache/contract.ts';
+import { type MetadataRequest, type MetadataResponse, metadataCacheAddress } from './metadata-cache/contract.ts';
 import type { PartitionAnswer } from './partition/contract.ts';
 import { StateLog, type StateLogMessage, type StateLogWake, type StateMachine } from './state/log.ts';
 import type { StateCodec } from './state/record.ts';
@@ -20,7 +20,7 @@ import type { TransactionsAnswer } from './transactions/contract.ts';
 
 /** To self. `tick`: time has passed. `expire`: much of it has. `follow`: try to reach the directory again. */
 type Wake = { readonly type: 'wake'; readonly what: 'tick' | 'expire' | 'follow' };
-type Inbox = TransactionsAnswer | CoordinatorRequest | DirectoryAnswer | StateLogMessage | Down | Drain | Wake;
+type Inbox = TransactionsAnswer | CoordinatorRequest | MetadataResponse | StateLogMessage | Down | Drain | Wake;
 
 export interface CoordinatorInit extends GroupRules {
   readonly codec: StateCodec;
@@ -181,8 +181,8 @@ class Coordinator implements Actor<Inbox>, StateMachine<GroupRecord> {
 
   // ---- the directory, time, the end
 
-  get #directory(): Address<DirectoryRequest> {
-    return directoryAddress(this.#context.node, this.#context.shard);
+  get #directory(): Address<MetadataRequest> {
+    return metadataCacheAddress(this.#context.node, this.#context.shard);
   }
 
   #follow(): void {

@@ -4,8 +4,8 @@
  */
 
 /** What the node speaks, each on a port of its own; `outside`: Kafka's once more, for those who find the node elsewhere. */
-export const DIALECTS = ['native', 'kafka', 'outside'] as const;
-export type Dialect = (typeof DIALECTS)[number];
+export const PROTOCOLS = ['native', 'kafka', 'outside'] as const;
+export type ProtocolName = (typeof PROTOCOLS)[number];
 
 /** Connections and listeners. */
 const connectionCounters = [
@@ -32,7 +32,7 @@ const storageCounters = [
 
 /** One metric, told apart by its dialect. */
 function perDialect(metric: string, kind: 'gauge' | 'counter', help: string) {
-  return DIALECTS.map((dialect) => ({ name: `${metric}.${dialect}`, metric, labels: { dialect }, kind, help }));
+  return PROTOCOLS.map((dialect) => ({ name: `${metric}.${dialect}`, metric, labels: { dialect }, kind, help }));
 }
 
 export const nodeCounters = [...connectionCounters, ...storageCounters];

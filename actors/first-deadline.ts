@@ -1,13 +1,13 @@
 /** One timer for several deadlines: the first of them counts, and serves the others too. */
 import type { Context, Timer } from '../runtime/actor.ts';
-import { type Step, step } from './continuation.ts';
+import { type Continuation, resume } from './continuation.ts';
 
 export class FirstDeadline {
-  readonly #context: Context<Step>;
+  readonly #context: Context<Continuation>;
   readonly #run: () => void;
   #next: { readonly at: number; readonly timer: Timer } | null = null;
 
-  constructor(context: Context<Step>, run: () => void) {
+  constructor(context: Context<Continuation>, run: () => void) {
     this.#context = context;
     this.#run = run;
   }
@@ -21,7 +21,7 @@ export class FirstDeadline {
     const at = this.#context.monotonic() + ms;
     if (this.#next !== null && this.#next.at <= at) return;
     this.#next?.timer.cancel();
-    const due = step(() => {
+    const due = resume(() => {
       this.#next = null;
       this.#run();
     });

@@ -12,7 +12,7 @@ export const FOLLOWED_BYTES = 2 * KIB;
 /** A question to a partition until it is answered, here and there. */
 export const QUESTION_BYTES = KIB;
 
-export class HeapRoom {
+export class HeapBudget {
   readonly #bytesMax: number;
   #bytes = 0;
 

@@ -11,12 +11,12 @@ import { unreachable } from '../src/model/assert.ts';
 import { type Fault, fault } from '../src/model/faults.ts';
 import type { PartitionId } from '../src/model/ids.ts';
 import { MIB } from '../src/model/limits.ts';
-import { type Step, step } from './continuation.ts';
+import { type Continuation, resume } from './continuation.ts';
 import { journalAddress, type StorageInit } from './journal/contract.ts';
 import { type PartitionAnswer, partitionAddress } from './partition/contract.ts';
-import { censusAddress } from './shard-status.ts';
+import { shardStatusAddress } from './shard-status.ts';
 
-type Inbox = PartitionAnswer | Down | Drain | Step;
+type Inbox = PartitionAnswer | Down | Drain | Continuation;
 
 /** The disk is asked how full it is, ms. */
 const SPACE_MS = 2_000;
@@ -51,13 +51,13 @@ class Janitor implements Actor<Inbox> {
     this.#lookAtDisk();
     context.after(
       FIRST_ROUND_MS,
-      step(() => this.#begin()),
+      resume(() => this.#begin()),
     );
   }
 
   receive(message: Inbox): void {
     switch (message.type) {
-      case 'step':
+      case 'resume':
         message.run();
         break;
       case 'scrubbed':
@@ -91,7 +91,7 @@ class Janitor implements Actor<Inbox> {
   // ---- watermarks
 
   #lookAtDisk(): void {
-    this.#context.disk.space((error, space) => step(() => this.#judge(error, space)));
+    this.#context.disk.space((error, space) => resume(() => this.#judge(error, space)));
   }
 
   #judge(error: DiskError | null, space: DiskSpace | undefined): void {
@@ -99,7 +99,7 @@ class Janitor implements Actor<Inbox> {
     else this.#context.log.warn({ error: error?.message ?? '' }, 'the disk does not say how full it is');
     this.#context.after(
       SPACE_MS,
-      step(() => this.#lookAtDisk()),
+      resume(() => this.#lookAtDisk()),
     );
   }
 
@@ -114,7 +114,7 @@ class Janitor implements Actor<Inbox> {
     const { node, shard } = this.#context;
     // Told every time: a journal that was started anew does not know.
     this.#context.send(journalAddress(node, shard), { type: 'refuse', fault: refusing });
-    this.#context.send(censusAddress(node, shard), { type: 'writes', refused: refusing !== null });
+    this.#context.send(shardStatusAddress(node, shard), { type: 'writes', refused: refusing !== null });
     if (shard === 0) this.#keepReserve(freeBytes);
     if (!changed) return;
     if (refusing === null) this.#context.log.info({ freeBytes }, 'the disk has room again: writes are accepted');
@@ -125,12 +125,12 @@ class Janitor implements Actor<Inbox> {
     const { disk } = this.#context;
     if (freeBytes < RESERVE_BYTES) {
       this.#reserved = false;
-      disk.remove(RESERVE_PATH, () => step(() => {}));
+      disk.remove(RESERVE_PATH, () => resume(() => {}));
     } else if (!this.#reserved && this.#refusing === null && freeBytes >= RESERVE_FROM_BYTES) {
       this.#reserved = true;
       disk.open(RESERVE_PATH, { mode: 'read' }, (error, file) =>
-        step(() => {
-          if (file !== undefined) disk.close(file, () => step(() => {}));
+        resume(() => {
+          if (file !== undefined) disk.close(file, () => resume(() => {}));
           else if (error?.code === 'ENOENT') this.#reserve();
         }),
       );
@@ -139,7 +139,7 @@ class Janitor implements Actor<Inbox> {
 
   #reserve(): void {
     this.#context.disk.replace(RESERVE_PATH, new Uint8Array(RESERVE_BYTES), (error) =>
-      step(() => {
+      resume(() => {
         if (error !== null) this.#reserved = false;
       }),
     );
@@ -149,7 +149,7 @@ class Janitor implements Actor<Inbox> {
 
   #begin(): void {
     this.#reserved = false;
-    this.#context.disk.list(PARTITIONS_FOLDER, (error, entries) => step(() => this.#listed(error, entries ?? [])));
+    this.#context.disk.list(PARTITIONS_FOLDER, (error, entries) => resume(() => this.#listed(error, entries ?? [])));
   }
 
   #listed(error: DiskError | null, entries: readonly DiskEntry[]): void {
@@ -168,7 +168,7 @@ class Janitor implements Actor<Inbox> {
     if (partition === undefined) {
       this.#context.after(
         ROUND_MS,
-        step(() => this.#begin()),
+        resume(() => this.#begin()),
       );
       return;
     }
@@ -177,7 +177,7 @@ class Janitor implements Actor<Inbox> {
     if (this.#context.send(address, { type: 'scrub', request: partition }) === 'full')
       this.#context.whenWritable(
         address,
-        step(() => this.#visit()),
+        resume(() => this.#visit()),
       );
   }
 
@@ -189,7 +189,7 @@ class Janitor implements Actor<Inbox> {
     this.#context.unwatch(partitionAddress(this.#context.node, partition));
     this.#context.after(
       NEXT_MS,
-      step(() => this.#visit()),
+      resume(() => this.#visit()),
     );
   }
 }

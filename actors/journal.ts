@@ -14,14 +14,14 @@ import { unreachable } from '../src/model/assert.ts';
 import { type Fault, fault } from '../src/model/faults.ts';
 import type { Offset, PartitionId } from '../src/model/ids.ts';
 import { KIB, MIB } from '../src/model/limits.ts';
-import { type Step, step } from './continuation.ts';
+import { type Continuation, resume } from './continuation.ts';
 import { FirstDeadline } from './first-deadline.ts';
 import { type JournalAnswer, type JournalRequest, journalAddress, type StorageInit } from './journal/contract.ts';
 import { JournalFile } from './journal/file.ts';
 import { JournalRecovery } from './journal/recovery.ts';
 import { type JournalStart, readJournals } from './journal/start.ts';
 
-type Inbox = JournalRequest | Down | Drain | Step;
+type Inbox = JournalRequest | Down | Drain | Continuation;
 
 /** Asks that were lost with their partition are sent again, ms. */
 const REMIND_MS = 2_000;
@@ -54,7 +54,7 @@ class JournalActor implements Actor<Inbox> {
 
   receive(message: Inbox, from: Address): void {
     switch (message.type) {
-      case 'step':
+      case 'resume':
         message.run();
         break;
       case 'store':
@@ -124,7 +124,7 @@ class JournalActor implements Actor<Inbox> {
 
   /** The call to stop came over the reply lane: what partitions sent before it may be in the mailbox still. */
   #drainLater(): void {
-    const drain = step(() => {
+    const drain = resume(() => {
       this.#draining = true;
     });
     const self: Address<Inbox> = this.#context.self;
@@ -134,7 +134,7 @@ class JournalActor implements Actor<Inbox> {
   #begin(start: JournalStart): void {
     const memory = this.#context.lease(GROUPS_IN_FLIGHT * GROUP_BYTES_MAX);
     if (memory === null) {
-      this.#context.whenLeasable(step(() => this.#begin(start)));
+      this.#context.whenLeasable(resume(() => this.#begin(start)));
       return;
     }
     this.#start = start;
@@ -167,7 +167,7 @@ class JournalActor implements Actor<Inbox> {
   #remindLater(): void {
     this.#context.after(
       REMIND_MS,
-      step(() => {
+      resume(() => {
         this.#journal?.remind();
         this.#remindLater();
       }),
@@ -284,8 +284,8 @@ class JournalActor implements Actor<Inbox> {
       else this.#tellReleased(name);
     } else if (this.#damaged.has(name)) {
       this.#context.log.warn({ file: path }, 'a journal file with damage is set aside as it is');
-      disk.rename(path, `${path}.damaged`, () => step(() => {}));
-    } else disk.remove(path, () => step(() => {}));
+      disk.rename(path, `${path}.damaged`, () => resume(() => {}));
+    } else disk.remove(path, () => resume(() => {}));
   }
 
   /** Said once only: what shard 0 does not hear of would stay on the disk until the next start. */
@@ -295,7 +295,7 @@ class JournalActor implements Actor<Inbox> {
     if (this.#context.send(first, { type: 'released', name, shard }) === 'full')
       this.#context.whenWritable(
         first,
-        step(() => this.#tellReleased(name)),
+        resume(() => this.#tellReleased(name)),
       );
   }
 
@@ -305,8 +305,8 @@ class JournalActor implements Actor<Inbox> {
     if (released.size < this.#context.shards) return;
     this.#released.delete(name);
     const path = `${JOURNAL_FOLDER}/${name}`;
-    if (this.#damaged.has(name)) this.#context.disk.rename(path, `${path}.damaged`, () => step(() => {}));
-    else this.#context.disk.remove(path, () => step(() => {}));
+    if (this.#damaged.has(name)) this.#context.disk.rename(path, `${path}.damaged`, () => resume(() => {}));
+    else this.#context.disk.remove(path, () => resume(() => {}));
   }
 
   /** Everything is in the segments: the files go, but for an empty one that keeps the sequence rising. */
@@ -322,8 +322,8 @@ class JournalActor implements Actor<Inbox> {
       left--;
       if (left === 0) this.#context.stop();
     };
-    for (const name of rest) this.#context.disk.remove(`${JOURNAL_FOLDER}/${name}`, () => step(done));
-    this.#context.disk.replace(`${JOURNAL_FOLDER}/${first}`, new Uint8Array(0), () => step(done));
+    for (const name of rest) this.#context.disk.remove(`${JOURNAL_FOLDER}/${name}`, () => resume(done));
+    this.#context.disk.replace(`${JOURNAL_FOLDER}/${first}`, new Uint8Array(0), () => resume(done));
   }
 }
 

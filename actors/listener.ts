@@ -10,30 +10,30 @@ import type { Migration } from '../src/group/groups.ts';
 import { assert } from '../src/model/assert.ts';
 import { fault } from '../src/model/faults.ts';
 import type { GroupBounds } from '../src/model/group-settings.ts';
-import type { NetworkPlace } from '../src/model/host-port.ts';
+import type { HostPort } from '../src/model/host-port.ts';
 import type { Epoch } from '../src/model/ids.ts';
 import type { FieldsCodec } from '../src/protocols/native/frame.ts';
-import type { Conversation } from '../src/protocols/session.ts';
-import { FrameRoom } from './connection/frame-budget.ts';
+import type { ProtocolSession } from '../src/protocols/session.ts';
+import { FrameBudget } from './connection/frame-budget.ts';
 import type { ConnectionInit } from './connection.ts';
-import type { Dialect } from './counters.ts';
+import type { ProtocolName } from './counters.ts';
 import { CONNECTION_BYTES } from './heap-budget.ts';
 import type { RequestServices } from './requests/requests.ts';
 
 /** Begins a conversation with whoever has just connected. */
-export type Greeter = (socket: Socket) => Conversation;
+export type SessionFactory = (socket: Socket) => ProtocolSession;
 /** Gives what speaks a dialect, at once or when it is loaded; else why it could not be loaded now. */
-export type LoadDialect = (done: (greeterOf: GreeterOf | Error) => void) => void;
-type GreeterOf = (init: ListenerInit, node: number) => Greeter;
+export type LoadProtocol = (done: (greeterOf: GreeterOf | Error) => void) => void;
+type GreeterOf = (init: ListenerInit, node: number) => SessionFactory;
 
 export interface ListenerInit {
   /** Of the dialects that are spoken. */
-  readonly listeners: Readonly<Partial<Record<Dialect, ListenOptions>>>;
-  readonly dialects: Readonly<Record<Dialect, LoadDialect>>;
+  readonly listeners: Readonly<Partial<Record<ProtocolName, ListenOptions>>>;
+  readonly dialects: Readonly<Record<ProtocolName, LoadProtocol>>;
   /** Where Kafka clients are told to find the node; an empty host: where they came to. */
-  readonly advertised: NetworkPlace;
+  readonly advertised: HostPort;
   /** Likewise, for those who come to the second port. */
-  readonly outside: NetworkPlace;
+  readonly outside: HostPort;
   /** Connections of one dialect on one shard. */
   readonly connectionsMax: number;
   /** Longest frame after hello, bytes. */
@@ -67,14 +67,14 @@ const LOAD_AFTER_MS = 1_000;
 
 class Listener implements Actor<Inbox> {
   readonly #context: Context<Inbox>;
-  readonly #dialect: Dialect;
+  readonly #dialect: ProtocolName;
   readonly #init: ListenerInit;
   /** Null until the dialect is loaded: with the first connection, or a moment after the start. */
-  #greet: Greeter | null = null;
+  #greet: SessionFactory | null = null;
   #loading = false;
   /** Came before. */
   #early: Socket[] = [];
-  readonly #frameRoom: FrameRoom;
+  readonly #frameRoom: FrameBudget;
   #listening: Listening | null = null;
   #draining = false;
   #number = 0;
@@ -84,9 +84,9 @@ class Listener implements Actor<Inbox> {
     const dialect = key.slice(key.indexOf('.') + 1);
     assert(Object.hasOwn(init.dialects, dialect), `no dialect is named ${dialect}`);
     this.#context = context;
-    this.#dialect = dialect as Dialect;
+    this.#dialect = dialect as ProtocolName;
     this.#init = init;
-    this.#frameRoom = new FrameRoom(init.frameRoomBytes, () => context.monotonic());
+    this.#frameRoom = new FrameBudget(init.frameRoomBytes, () => context.monotonic());
     const options = init.listeners[this.#dialect];
     assert(options !== undefined, `${dialect} is not spoken`);
     context.network.listen(
@@ -180,7 +180,7 @@ class Listener implements Actor<Inbox> {
     this.#context.watch(this.#context.spawn('connection', key, init));
   }
 
-  #refuse(socket: Socket, conversation: Conversation): void {
+  #refuse(socket: Socket, conversation: ProtocolSession): void {
     this.#context.count(`connections_refused.${this.#dialect}`, 1);
     const why = this.#draining
       ? fault('SHUTTING_DOWN', 'the node is stopping')

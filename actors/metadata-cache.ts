@@ -10,12 +10,12 @@ import { type Fault, type FaultCode, fault } from '../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../src/model/ids.ts';
 import type { Topic } from '../src/model/topic.ts';
 import { type CatalogAnswer, type CatalogPush, catalogAddress } from './catalog/contract.ts';
-import type { DirectoryAnswer, DirectoryRequest } from './metadata-cache/contract.ts';
-import { DirectoryCopy } from './metadata-cache/copy.ts';
-import { Followers } from './metadata-cache/subscribers.ts';
+import type { MetadataRequest, MetadataResponse } from './metadata-cache/contract.ts';
+import { MetadataCopy } from './metadata-cache/copy.ts';
+import { Subscribers } from './metadata-cache/subscribers.ts';
 import type { PartitionConfiguration } from './partition/contract.ts';
 
-export interface DirectoryInit {
+export interface MetadataCacheInit {
   /** The setting topics.autoCreate: topics are created by the first look-up that asks for it. */
   readonly autoCreate: boolean;
 }
@@ -25,9 +25,9 @@ type Wake =
   | { readonly type: 'wake'; readonly what: 'follower'; readonly follower: string }
   | { readonly type: 'wake'; readonly what: 'catalog' }
   | { readonly type: 'wake'; readonly what: 'settle'; readonly partition: PartitionId };
-type Inbox = DirectoryRequest | CatalogPush | CatalogAnswer | Down | Wake;
+type Inbox = MetadataRequest | CatalogPush | CatalogAnswer | Down | Wake;
 
-type Resolve = Extract<DirectoryRequest, { readonly type: 'resolve' }>;
+type Resolve = Extract<MetadataRequest, { readonly type: 'resolve' }>;
 interface Waiting<Request> {
   readonly message: Request;
   readonly from: Address;
@@ -43,16 +43,16 @@ const CATALOG_RETRY_MS = 200;
 /** A partition that the catalog has given out, but not told of yet, is believed in for so long. */
 const UNHEARD_MS = 5_000;
 
-export function makeDirectory(context: Context<Inbox>, _key: string, init: unknown): Actor<Inbox> {
-  return new Directory(context, init as DirectoryInit);
+export function makeMetadataCache(context: Context<Inbox>, _key: string, init: unknown): Actor<Inbox> {
+  return new Directory(context, init as MetadataCacheInit);
 }
 
 class Directory implements Actor<Inbox> {
   readonly #context: Context<Inbox>;
   readonly #autoCreate: boolean;
-  readonly #copy: DirectoryCopy;
-  readonly #followers: Followers;
-  #early: Waiting<Exclude<DirectoryRequest, { readonly type: 'whoAmI' }>>[] = [];
+  readonly #copy: MetadataCopy;
+  readonly #followers: Subscribers;
+  #early: Waiting<Exclude<MetadataRequest, { readonly type: 'whoAmI' }>>[] = [];
   /** Look-ups by the name that is being created; one request to the catalog for all of them. */
   readonly #creating = new Map<string, Waiting<Resolve>[]>();
   /** Names by the number of the request to the catalog. */
@@ -63,11 +63,11 @@ class Directory implements Actor<Inbox> {
   /** The catalog's incarnation that the copy is from; another one's pushes come before its own copy, or not at all. */
   #catalogIncarnation = 0;
 
-  constructor(context: Context<Inbox>, init: DirectoryInit) {
+  constructor(context: Context<Inbox>, init: MetadataCacheInit) {
     this.#context = context;
     this.#autoCreate = init.autoCreate;
-    this.#copy = new DirectoryCopy(context.shard, context.shards);
-    this.#followers = new Followers(context, (follower) => ({ type: 'wake', what: 'follower', follower }));
+    this.#copy = new MetadataCopy(context.shard, context.shards);
+    this.#followers = new Subscribers(context, (follower) => ({ type: 'wake', what: 'follower', follower }));
     this.#subscribe();
   }
 
@@ -113,14 +113,14 @@ class Directory implements Actor<Inbox> {
 
   // ---- what others ask
 
-  #admit(message: DirectoryRequest, from: Address): void {
+  #admit(message: MetadataRequest, from: Address): void {
     if (this.#copy.whole) this.#serve(message, from);
     else if (message.type === 'whoAmI') this.#partitions.set(message.partition, from);
     else if (this.#early.length < EARLY_MAX) this.#early.push({ message, from });
     else this.#refuse(message, from, 'OVERLOADED', 'too many look-ups wait for the catalog');
   }
 
-  #serve(message: DirectoryRequest, from: Address): void {
+  #serve(message: MetadataRequest, from: Address): void {
     switch (message.type) {
       case 'resolve':
         this.#resolve(message, from);
@@ -289,7 +289,7 @@ class Directory implements Actor<Inbox> {
     this.#answer(from, { type: 'refused', request: message.request, fault: fault(code, text) });
   }
 
-  #answer(to: Address, answer: DirectoryAnswer): void {
+  #answer(to: Address, answer: MetadataResponse): void {
     this.#context.reply(to, answer);
   }
 }

@@ -8,19 +8,24 @@ import { FIRST_TRANSACTION_PARTITION, TRANSACTION_PARTITIONS } from '../src/mode
 import { type CatalogInit, makeCatalog } from './catalog.ts';
 import { makeConnection } from './connection.ts';
 import { type CoordinatorInit, makeCoordinator } from './coordinator.ts';
-import type { Dialect } from './counters.ts';
+import type { ProtocolName } from './counters.ts';
 import { makeJanitor } from './janitor.ts';
 import type { StorageInit } from './journal/contract.ts';
 import { makeJournal } from './journal.ts';
 import { type ListenerInit, makeListener } from './listener.ts';
-import { type DirectoryInit, makeDirectory } from './metadata-cache.ts';
+import { type MetadataCacheInit, makeMetadataCache } from './metadata-cache.ts';
 import { makePartition } from './partition.ts';
-import { makeCensus } from './shard-status.ts';
+import { makeShardStatus } from './shard-status.ts';
 import type { TransactionsInit } from './transactions/contract.ts';
 import { makeTransactions } from './transactions.ts';
 
 /** What every actor that begins at start or on demand is handed. */
-export type NodeInit = CatalogInit & CoordinatorInit & DirectoryInit & ListenerInit & StorageInit & TransactionsInit;
+export type NodeInit = CatalogInit &
+  CoordinatorInit &
+  MetadataCacheInit &
+  ListenerInit &
+  StorageInit &
+  TransactionsInit;
 
 /**
  * Its state is in a log: a new incarnation has all of it. One that fails each time, such as for a file that the disk does not
@@ -51,7 +56,7 @@ const connection: Kind = { make: makeConnection, supervision: oneClient, begins:
  * @param acceptingShards how many shards accept connections: all, where the platform lets them share a port.
  * @param dialects those that are spoken.
  */
-export function nodeTree(acceptingShards: (shards: number) => number, dialects: readonly Dialect[]): Tree {
+export function nodeTree(acceptingShards: (shards: number) => number, dialects: readonly ProtocolName[]): Tree {
   const listenerKeys = (shards: number): string[] =>
     everyShard(acceptingShards(shards)).flatMap((shard) => dialects.map((dialect) => `${shard}.${dialect}`));
   return {
@@ -91,8 +96,8 @@ export function nodeTree(acceptingShards: (shards: number) => number, dialects: 
       mailboxMax: 4_096,
       stops: 3,
     },
-    directory: {
-      make: makeDirectory,
+    'metadata-cache': {
+      make: makeMetadataCache,
       supervision: fromLog,
       place: onShardOfKey,
       begins: 'start',
@@ -116,8 +121,8 @@ export function nodeTree(acceptingShards: (shards: number) => number, dialects: 
       mailboxMax: 16_384,
       stops: 3,
     },
-    census: {
-      make: makeCensus,
+    'shard-status': {
+      make: makeShardStatus,
       supervision: fromLog,
       place: onShardOfKey,
       begins: 'start',

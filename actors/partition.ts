@@ -14,9 +14,9 @@ import { unreachable } from '../src/model/assert.ts';
 import { type Fault, fault } from '../src/model/faults.ts';
 import { FIRST_USER_PARTITION, id, type PartitionId } from '../src/model/ids.ts';
 import type { TopicSettings } from '../src/model/topic.ts';
-import { type Step, step } from './continuation.ts';
+import { type Continuation, resume } from './continuation.ts';
 import { type JournalAnswer, journalAddress, type StorageInit } from './journal/contract.ts';
-import { directoryAddress } from './metadata-cache/contract.ts';
+import { metadataCacheAddress } from './metadata-cache/contract.ts';
 import {
   INTERNAL_SETTINGS,
   isSilent,
@@ -27,16 +27,23 @@ import {
 } from './partition/contract.ts';
 import { HeldRequests } from './partition/held-requests.ts';
 import { logTools } from './partition/log-tools.ts';
-import { PartitionUpkeep } from './partition/maintenance/maintenance.ts';
+import { PartitionMaintenance } from './partition/maintenance/maintenance.ts';
 import { readPrefix } from './partition/prefix.ts';
-import { PartitionAnswers } from './partition/read/read-handler.ts';
+import { ReadHandler } from './partition/read/read-handler.ts';
 import { PartitionRecovery } from './partition/recovery/recovery.ts';
 import { PartitionAppends } from './partition/write/appends.ts';
 import { JournalClaim } from './partition/write/journal-claim.ts';
 import { PartitionWriter } from './partition/write/writer.ts';
 import type { TransactionsAnswer } from './transactions/contract.ts';
 
-type Inbox = PartitionRequest | PartitionConfiguration | JournalAnswer | TransactionsAnswer | Down | Drain | Step;
+type Inbox =
+  | PartitionRequest
+  | PartitionConfiguration
+  | JournalAnswer
+  | TransactionsAnswer
+  | Down
+  | Drain
+  | Continuation;
 
 /**
  * `starting`: requests wait. `listing`: they wait until the sidecar names what a replay found in segments. `ready`: serves.
@@ -75,7 +82,7 @@ class PartitionActor implements Actor<Inbox> {
 
   receive(message: Inbox, from: Address): void {
     switch (message.type) {
-      case 'step':
+      case 'resume':
         message.run();
         break;
       case 'configure':
@@ -124,7 +131,7 @@ class PartitionActor implements Actor<Inbox> {
 
   stopped(): void {
     if (this.#log?.inMemory === true && this.#state !== 'gone')
-      this.#init.memoryEnds.set(this.#partition, this.#log.end);
+      this.#init.memoryEnds.set(this.#partition, this.#log.logEndOffset);
     this.#early.take();
     this.#parts?.appends.ended();
     this.#parts?.upkeep.ended();
@@ -135,7 +142,7 @@ class PartitionActor implements Actor<Inbox> {
   inspect(): unknown {
     const log = this.#log;
     if (log === null) return { state: this.#state };
-    const { begin, end, durable, committed, segments, chunks } = log;
+    const { logStartOffset: begin, logEndOffset: end, durable, highWatermark: committed, segments, chunks } = log;
     return { state: this.#state, begin, end, durable, committed, segments: segments.length, chunks: chunks.length };
   }
 
@@ -143,20 +150,20 @@ class PartitionActor implements Actor<Inbox> {
 
   #whoAmI(): void {
     const { node, shard } = this.#context;
-    const directory = directoryAddress(node, shard);
+    const directory = metadataCacheAddress(node, shard);
     this.#context.watch(directory);
     // A mailbox that is full, or a directory that starts anew, is asked again.
     this.#context.send(directory, { type: 'whoAmI', partition: this.#partition });
     this.#context.after(
       ASK_MS,
-      step(() => {
+      resume(() => {
         if (this.#log === null && this.#state === 'starting') this.#whoAmI();
       }),
     );
   }
 
   #down(address: Address): void {
-    if (address.name.startsWith('directory/')) {
+    if (address.name.startsWith('metadata-cache/')) {
       if (this.#state !== 'gone') this.#whoAmI();
     } else if (address.name.startsWith('journal/')) throw new Error('the journal that has this partition went down');
     else this.#parts?.answers.down(address);
@@ -172,7 +179,7 @@ class PartitionActor implements Actor<Inbox> {
     this.#log = new PartitionLog(this.#partition, settings, logTools(this.#context, settings.engine, this.#init));
     if (this.#log.inMemory) {
       this.#log.epoch = this.#init.memoryEpoch;
-      this.#log.begin = this.#init.memoryEnds.get(this.#partition) ?? this.#log.begin;
+      this.#log.logStartOffset = this.#init.memoryEnds.get(this.#partition) ?? this.#log.logStartOffset;
       settleEnd(this.#log, this.#context.now());
       this.#ready(this.#log, null, new Producers());
       return;
@@ -201,8 +208,15 @@ class PartitionActor implements Actor<Inbox> {
       progressed: () => this.#advance(),
       failed: (error) => appends.abandon(error),
     });
-    const answers = new PartitionAnswers(this.#context, log, producers.transactions, this.#init);
-    const upkeep = new PartitionUpkeep(this.#context, { log, flushing, writer, answers, producers, init: this.#init });
+    const answers = new ReadHandler(this.#context, log, producers.transactions, this.#init);
+    const upkeep = new PartitionMaintenance(this.#context, {
+      log,
+      flushing,
+      writer,
+      answers,
+      producers,
+      init: this.#init,
+    });
     this.#parts = { log, producers, flushing, appends, writer, answers, upkeep };
     this.#advance();
   }
@@ -234,12 +248,12 @@ class PartitionActor implements Actor<Inbox> {
     if (writer?.idle === false || upkeep?.compaction.idle === false || this.#recovery !== null) {
       this.#context.after(
         50,
-        step(() => this.#removeFolder()),
+        resume(() => this.#removeFolder()),
       );
       this.#recovery = null;
       return;
     }
-    this.#context.disk.remove(partitionFolder(this.#partition), () => step(() => this.#context.stop()));
+    this.#context.disk.remove(partitionFolder(this.#partition), () => resume(() => this.#context.stop()));
   }
 
   // ---- requests
@@ -345,13 +359,13 @@ class PartitionActor implements Actor<Inbox> {
     }
     upkeep.compaction.stop();
     if (!appends.idle || !writer.idle || !upkeep.compaction.idle || this.#claim.busy) return;
-    if (!flushing.reached(log.end)) {
-      flushing.want(log.end);
+    if (!flushing.reached(log.logEndOffset)) {
+      flushing.want(log.logEndOffset);
       writer.pump();
     } else if (log.segments.length > 0 && !flushing.clean) {
       flushing.wantClean();
       writer.pump();
-    } else this.#claim.leave(writer, log.end, () => this.#context.stop());
+    } else this.#claim.leave(writer, log.logEndOffset, () => this.#context.stop());
   }
 }
 
@@ -361,8 +375,8 @@ interface Parts {
   readonly flushing: Flushing;
   readonly appends: PartitionAppends;
   readonly writer: PartitionWriter;
-  readonly answers: PartitionAnswers;
-  readonly upkeep: PartitionUpkeep;
+  readonly answers: ReadHandler;
+  readonly upkeep: PartitionMaintenance;
 }
 
 const unknown = (partition: PartitionId): Fault =>

@@ -7,7 +7,7 @@ import type { Context, Lease } from '../runtime/actor.ts';
 import type { DiskError, DiskFile } from '../runtime/ports.ts';
 import { ceilBlock, floorBlock } from '../src/log/partition/chunk.ts';
 import { MIB } from '../src/model/limits.ts';
-import { type Step, step } from './continuation.ts';
+import { type Continuation, resume } from './continuation.ts';
 
 const PIECE_BYTES = MIB;
 
@@ -21,16 +21,16 @@ export interface FilePart {
   readonly amend?: (bytes: Uint8Array, at: number) => void;
 }
 
-export function rewrite(context: Context<Step>, part: FilePart, done: () => void): void {
+export function rewrite(context: Context<Continuation>, part: FilePart, done: () => void): void {
   const { disk } = context;
   disk.open(part.path, { mode: 'write', direct: part.direct }, (error, file) =>
-    step(() => {
+    resume(() => {
       if (file === undefined) throw failure(part.path, error);
       const finish = (): void =>
         disk.sync(file, (problem) =>
-          step(() => {
+          resume(() => {
             if (problem !== null) throw failure(part.path, problem);
-            disk.close(file, () => step(done));
+            disk.close(file, () => resume(done));
           }),
         );
       if (part.from >= part.to) finish();
@@ -40,14 +40,14 @@ export function rewrite(context: Context<Step>, part: FilePart, done: () => void
   );
 }
 
-function withLease(context: Context<Step>, run: (lease: Lease) => void): void {
+function withLease(context: Context<Continuation>, run: (lease: Lease) => void): void {
   const lease = context.lease(PIECE_BYTES);
   if (lease !== null) run(lease);
-  else context.whenLeasable(step(() => withLease(context, run)));
+  else context.whenLeasable(resume(() => withLease(context, run)));
 }
 
 interface Rewriting {
-  readonly context: Context<Step>;
+  readonly context: Context<Continuation>;
   readonly file: DiskFile;
   readonly lease: Lease;
   readonly part: FilePart;
@@ -65,7 +65,7 @@ function pieces(rewriting: Rewriting, at: number, to: number, done: () => void):
     return;
   }
   context.disk.read(file, lease.bytes.subarray(0, wanted), at, (error, count) =>
-    step(() => {
+    resume(() => {
       if (error !== null || count === undefined) throw failure(file.path, error);
       const length = file.direct ? floorBlock(count) : count;
       if (length === 0) {
@@ -75,7 +75,7 @@ function pieces(rewriting: Rewriting, at: number, to: number, done: () => void):
       const bytes = lease.bytes.subarray(0, length);
       part.amend?.(bytes, at);
       context.disk.write(file, [bytes], at, (problem) =>
-        step(() => {
+        resume(() => {
           if (problem !== null) throw failure(file.path, problem);
           pieces(rewriting, at + length, length < wanted ? at + length : to, done);
         }),

@@ -6,7 +6,7 @@ import type { Actor, Address, Context } from '../runtime/actor.ts';
 import type { DiskError, DiskSpace } from '../runtime/ports.ts';
 import { failed, ok, type Result } from '../src/model/faults.ts';
 
-export type CensusRequest =
+export type ShardStatusRequest =
   /** → `counted` */
   | { readonly type: 'count'; readonly request: number }
   /** From whoever decides on writes (watermarks, a full disk): are they refused on this shard now? */
@@ -23,7 +23,7 @@ export interface Counted {
 }
 
 type Inbox =
-  | CensusRequest
+  | ShardStatusRequest
   | {
       readonly type: 'space';
       readonly request: number;
@@ -32,9 +32,9 @@ type Inbox =
       readonly space: DiskSpace | undefined;
     };
 
-export const censusAddress = (node: Address['node'], shard: number): Address<CensusRequest> => ({
+export const shardStatusAddress = (node: Address['node'], shard: number): Address<ShardStatusRequest> => ({
   node,
-  name: `census/${shard}`,
+  name: `shard-status/${shard}`,
   incarnation: 0,
 });
 
@@ -77,6 +77,6 @@ class Census implements Actor<Inbox> {
   }
 }
 
-export function makeCensus(context: Context<Inbox>): Actor<Inbox> {
+export function makeShardStatus(context: Context<Inbox>): Actor<Inbox> {
   return new Census(context);
 }

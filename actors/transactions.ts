@@ -10,7 +10,7 @@ import type { Actor, Address, Context, Down, Drain, Timer } from '../runtime/act
 import { unreachable } from '../src/model/assert.ts';
 import { type Fault, failed, fault, type Result } from '../src/model/faults.ts';
 import { id, type PartitionId } from '../src/model/ids.ts';
-import { Voices } from '../src/transaction/connection-guards.ts';
+import { ConnectionGuards } from '../src/transaction/connection-guards.ts';
 import {
   type Decision,
   end,
@@ -34,7 +34,7 @@ import type {
   TransactionsReply,
   TransactionsRequest,
 } from './transactions/contract.ts';
-import { TransactionMarks } from './transactions/markers.ts';
+import { TransactionMarkers } from './transactions/markers.ts';
 import { listOf, reportOf } from './transactions/report.ts';
 
 type Wake = { readonly type: 'wake' };
@@ -71,9 +71,9 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
   readonly #context: Context<Inbox>;
   readonly #init: TransactionsInit;
   readonly #log: StateLog<TransactionRecord>;
-  readonly #marks: TransactionMarks;
+  readonly #marks: TransactionMarkers;
   #transactions: Transactions;
-  #voices = new Voices();
+  #voices = new ConnectionGuards();
   #begun = false;
   #draining = false;
   #early: Asked[] = [];
@@ -96,7 +96,7 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
     this.#transactions = new Transactions(init.transactionRoom);
     const nextRequest = (): number => ++this.#requests;
     this.#log = new StateLog(context, partition, this, init.codec, nextRequest);
-    this.#marks = new TransactionMarks(context as unknown as Context<never>, nextRequest, (one) => this.#told(one));
+    this.#marks = new TransactionMarkers(context as unknown as Context<never>, nextRequest, (one) => this.#told(one));
     this.#wakeAfter(BEGIN_MS);
   }
 
@@ -127,7 +127,7 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
   reset(): void {
     this.#transactions.leave();
     this.#transactions = new Transactions(this.#init.transactionRoom);
-    this.#voices = new Voices(this.#context.now());
+    this.#voices = new ConnectionGuards(this.#context.now());
     this.#marks.reset();
     this.#toldOf.clear();
     const reason = fault('UNAVAILABLE', 'the transactions are being read from their log again');

@@ -7,7 +7,7 @@ import type { Kind, Tree } from './actor.ts';
 /** Names looked up lately; forgotten together when there are too many (connections come and go). */
 const REMEMBERED_MAX = 16_384;
 
-export interface Place {
+export interface Placement {
   readonly kindName: string;
   readonly kind: Kind;
   /** Empty for a name without one. */
@@ -21,10 +21,10 @@ function shardInKey(key: string): number {
   return dot > 0 ? Number(key.slice(0, dot)) : -1;
 }
 
-export class Places {
+export class Placements {
   readonly kinds = new Map<string, Kind>();
   readonly #shards: number;
-  readonly #remembered = new Map<string, Place | null>();
+  readonly #remembered = new Map<string, Placement | null>();
 
   constructor(tree: Tree, shards: number) {
     this.#shards = shards;
@@ -32,7 +32,7 @@ export class Places {
   }
 
   /** @returns null for a kind that the tree does not have, or a key that is on no shard. */
-  find(name: string): Place | null {
+  find(name: string): Placement | null {
     const known = this.#remembered.get(name);
     if (known !== undefined) return known;
     const place = this.#locate(name);
@@ -52,7 +52,7 @@ export class Places {
     }
   }
 
-  #locate(name: string): Place | null {
+  #locate(name: string): Placement | null {
     const slash = name.indexOf('/');
     const kindName = slash < 0 ? name : name.slice(0, slash);
     const key = slash < 0 ? '' : name.slice(slash + 1);

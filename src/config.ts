@@ -7,7 +7,7 @@ import { readFileSync } from 'node:fs';
 import { BlockList, isIP } from 'node:net';
 import { availableParallelism, totalmem } from 'node:os';
 import { resolve } from 'node:path';
-import { frameRoomOf, memoryLeast, planMemory, shardsIn } from './memory.ts';
+import { frameBudgetOf, memoryLeast, planMemory, shardsIn } from './memory.ts';
 import { KIB } from './model/limits.ts';
 import { didYouMean } from './model/nearest.ts';
 import { checkTogether as checkTopic } from './model/topic.ts';
@@ -146,7 +146,7 @@ function checkTogether({ settings, origins }: Resolved, problems: Problem[]): vo
   const frameLeast = settings['topics.batchBytesMax'] + FRAME_OVERHEAD_BYTES;
   if (settings['limits.frameBytes'] < frameLeast)
     refuse('limits.frameBytes', `must be at least ${frameLeast}, so that one batch of topics.batchBytesMax fits`);
-  const frameMost = frameRoomOf(planMemory(Math.max(settings.memory, memory), shards).arenaBytes);
+  const frameMost = frameBudgetOf(planMemory(Math.max(settings.memory, memory), shards).arenaBytes);
   if (settings['limits.frameBytes'] > frameMost)
     refuse(
       'limits.frameBytes',

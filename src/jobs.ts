@@ -16,7 +16,7 @@ import {
 } from './log/compaction/cleaner.ts';
 import { type ScanPiece, scanPiece } from './log/inspect/checksum-scan.ts';
 import { firstOfTime, type TimeFound, type TimePiece } from './log/partition/time-in-batch.ts';
-import { type Demands, type Met, meetDemands } from './model/batch-policy.ts';
+import { applyBatchPolicy, type BatchPolicy, type Met } from './model/batch-policy.ts';
 import type { Result } from './model/faults.ts';
 import { MIB } from './model/limits.ts';
 
@@ -67,8 +67,8 @@ export function noteSegmentKeys(piece: KeysPiece): KeysNoted {
 }
 
 /** A batch on its way in that must be opened, or written with another codec. */
-export function prepareBatch({ batch, demands }: { batch: Uint8Array; demands: Demands }): Result<Met> {
-  return tidied(meetDemands(batch, demands, tools, crc32c));
+export function prepareBatch({ batch, demands }: { batch: Uint8Array; demands: BatchPolicy }): Result<Met> {
+  return tidied(applyBatchPolicy(batch, demands, tools, crc32c));
 }
 
 /** A record by its time, in a batch that is compressed. */

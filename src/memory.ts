@@ -73,7 +73,7 @@ export function shardsIn(memory: number, wanted: number): number {
 }
 
 /** What frames that are coming in may take of an arena: the other half stays for the log, whatever clients claim. */
-export const frameRoomOf = (arenaBytes: number): number => arenaBytes / 2;
+export const frameBudgetOf = (arenaBytes: number): number => arenaBytes / 2;
 
 /** @param memory at least {@link memoryLeast}. */
 export function planMemory(memory: number, shards: number): MemoryPlan {

@@ -20,7 +20,7 @@ import type { Admin } from './admin/server.ts';
 import type { RunningNode } from './cli/index.ts';
 import { resolveSettings, thisMachine } from './config.ts';
 import { planMemory } from './memory.ts';
-import { parsePlace } from './model/host-port.ts';
+import { parseHostPort } from './model/host-port.ts';
 import { type Epoch, id, type NodeId, type Timestamp } from './model/ids.ts';
 import { hasOutside, type SettingKey, type Settings } from './settings.ts';
 import type { ShardPlan } from './shard.ts';
@@ -140,7 +140,7 @@ function tellUnreachable(settings: Settings, { kafka }: RunningNode, logger: Log
   const told = [[settings['kafka.advertised'], kafka.port] as const];
   if (hasOutside(settings)) told.push([settings['kafka.outsideAdvertised'], settings['kafka.outsidePort']]);
   for (const [text, own] of told) {
-    const place = parsePlace(text);
+    const place = parseHostPort(text);
     if (place === undefined) continue;
     const { host, port = own } = place;
     void reach(host, port, REACH_MS_MAX).then((reason) => {

@@ -5,7 +5,7 @@
  */
 import { memoryLeast, shardsIn } from './memory.ts';
 import { GROUP_BOUNDS, type GroupBounds, type GroupTime, type TimeBounds } from './model/group-settings.ts';
-import { parsePlace } from './model/host-port.ts';
+import { parseHostPort } from './model/host-port.ts';
 import { FRAME_BYTES_MAX, GIB, KIB, MIB } from './model/limits.ts';
 import { TOPIC_DEFAULTS, TOPIC_SETTING_RULES, type TopicSettings } from './model/topic.ts';
 import {
@@ -96,7 +96,7 @@ const text: Form<string> = {
 const place: Form<string> = {
   allowed: 'a host, host:port, or empty',
   parse: (given) =>
-    given === '' || (typeof given === 'string' && parsePlace(given) !== undefined) ? (given as string) : undefined,
+    given === '' || (typeof given === 'string' && parseHostPort(given) !== undefined) ? (given as string) : undefined,
 };
 
 function oneOf<const T extends string>(...choices: readonly T[]): Form<T> {

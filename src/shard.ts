@@ -3,25 +3,25 @@
  * each. Imported by its URL in every thread that runs a shard.
  */
 import { crc32c as plainCrc32c } from '@node-rs/crc32';
-import type { Dialect } from '../actors/counters.ts';
-import { HeapRoom } from '../actors/heap-budget.ts';
+import type { ProtocolName } from '../actors/counters.ts';
+import { HeapBudget } from '../actors/heap-budget.ts';
 import { journalSize } from '../actors/journal.ts';
 import { greetNative } from '../actors/listener/native.ts';
 import { type NodeInit, nodeTree } from '../actors/node.ts';
-import { CompactionRoom } from '../actors/partition/maintenance/compaction-lock.ts';
-import { Rereads } from '../actors/partition/read/page-cache-policy.ts';
-import { readAheadRoom } from '../actors/partition/read/read-ahead.ts';
-import { StarvingRoom } from '../actors/partition/starving-room.ts';
+import { CompactionLock } from '../actors/partition/maintenance/compaction-lock.ts';
+import { PageCachePolicy } from '../actors/partition/read/page-cache-policy.ts';
+import { readAheadBudget } from '../actors/partition/read/read-ahead.ts';
+import { PendingAppendBudget } from '../actors/partition/starving-room.ts';
 import { crcInArenas } from '../runtime/memory/arena-crc.ts';
 import { PORTS_CAN_BE_SHARED } from '../runtime/net/listener.ts';
 import type { Compose, Composition } from '../runtime/threads/shard-host.ts';
 import { decodeValue, encodeValue, fieldsCodec } from '../runtime/transport/envelope.ts';
 import { FlushPace } from './log/partition/flush-pace.ts';
-import { ProducersRoom } from './log/producers-room.ts';
-import { UnlistedRoom } from './log/unlisted.ts';
-import { frameRoomOf } from './memory.ts';
-import { NamedRoom } from './model/coordinator-state-budget.ts';
-import { type NetworkPlace, parsePlace } from './model/host-port.ts';
+import { ProducerBudget } from './log/producers-room.ts';
+import { UnindexedBudget } from './log/unlisted.ts';
+import { frameBudgetOf } from './memory.ts';
+import { CoordinatorStateBudget } from './model/coordinator-state-budget.ts';
+import { type HostPort, parseHostPort } from './model/host-port.ts';
 import type { Epoch, Timestamp } from './model/ids.ts';
 import { groupBoundsOf, hasOutside, type Settings, topicDefaults } from './settings.ts';
 
@@ -54,7 +54,7 @@ const dialects: NodeInit['dialects'] = {
 };
 
 /** Where Kafka clients are told to find the node; empty: where they came to. */
-const advertised = (text: string): NetworkPlace => parsePlace(text) ?? { host: '' };
+const advertised = (text: string): HostPort => parseHostPort(text) ?? { host: '' };
 
 export const compose: Compose = (init, { shards, arenas, borrow }): Composition => {
   const plan = init as ShardPlan;
@@ -93,25 +93,25 @@ export const compose: Compose = (init, { shards, arenas, borrow }): Composition 
     freeBytesMin: settings['disk.freeBytesMin'],
     freeRatioMin: settings['disk.freeRatioMin'],
     memoryEnds: new Map(),
-    compactions: new CompactionRoom(),
-    unlisted: new UnlistedRoom(plan.arenaBytes),
+    compactions: new CompactionLock(),
+    unlisted: new UnindexedBudget(plan.arenaBytes),
     pace: new FlushPace(),
-    starving: new StarvingRoom(plan.arenaBytes),
+    starving: new PendingAppendBudget(plan.arenaBytes),
     // Connections may have half of the heap, and producers a quarter: the rest is for topics, and for what clients name.
-    producers: new ProducersRoom(plan.heapRoomBytes / 2),
-    groupRoom: new NamedRoom((3 * plan.heapRoomBytes) / 8),
-    transactionRoom: new NamedRoom(plan.heapRoomBytes / 8),
-    readAhead: readAheadRoom(plan.arenaBytes),
-    rereads: new Rereads(plan.rereadBytes),
+    producers: new ProducerBudget(plan.heapRoomBytes / 2),
+    groupRoom: new CoordinatorStateBudget((3 * plan.heapRoomBytes) / 8),
+    transactionRoom: new CoordinatorStateBudget(plan.heapRoomBytes / 8),
+    readAhead: readAheadBudget(plan.arenaBytes),
+    rereads: new PageCachePolicy(plan.rereadBytes),
     listeners,
     dialects,
     advertised: advertised(settings['kafka.advertised']),
     outside: advertised(settings['kafka.outsideAdvertised']),
     connectionsMax: Math.ceil(settings['limits.connections'] / accepting),
     frameBytesMax: settings['limits.frameBytes'],
-    frameRoomBytes: frameRoomOf(plan.arenaBytes),
+    frameRoomBytes: frameBudgetOf(plan.arenaBytes),
     fields: fieldsCodec,
-    requests: { crc32c, facts, heapRoom: new HeapRoom(plan.heapRoomBytes) },
+    requests: { crc32c, facts, heapRoom: new HeapBudget(plan.heapRoomBytes) },
   };
-  return { tree: nodeTree(() => accepting, Object.keys(listeners) as Dialect[]), init: nodeInit };
+  return { tree: nodeTree(() => accepting, Object.keys(listeners) as ProtocolName[]), init: nodeInit };
 };

@@ -6,31 +6,31 @@
 import type { Context } from '../../runtime/actor.ts';
 import {
   PARTITIONS_FOLDER,
+  parseOrphanName,
   parsePartitionName,
-  parseStrayName,
   partitionFolder,
   strayFolder,
 } from '../../src/log/format/paths.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
-import { type Step, step } from '../continuation.ts';
+import { type Continuation, resume } from '../continuation.ts';
 
 /** Named in the log; the others are counted. */
 const NAMED_MAX = 10;
 
 /** @param done gets the partitions that are set aside, ascending, those of earlier starts too; most often none. */
-export function setStraysAside(
-  { disk, log }: Context<Step>,
+export function setOrphansAside(
+  { disk, log }: Context<Continuation>,
   nextPartition: number,
   done: (strays: readonly PartitionId[]) => void,
 ): void {
   disk.list(PARTITIONS_FOLDER, (_missing, entries = []) =>
-    step(() => {
+    resume(() => {
       const beyond = (parse: (name: string) => PartitionId | null): PartitionId[] =>
         entries
           .map(({ name }) => parse(name))
           .filter((each) => each !== null && each >= nextPartition) as PartitionId[];
       const found = beyond(parsePartitionName);
-      const strays = [...found, ...beyond(parseStrayName)].sort((one, other) => one - other);
+      const strays = [...found, ...beyond(parseOrphanName)].sort((one, other) => one - other);
       if (found.length === 0) {
         done(strays);
         return;
@@ -40,8 +40,8 @@ export function setStraysAside(
         'the catalog has lost its last records: partitions that it does not know were set aside, and are not served',
       );
       let left = found.length + 1;
-      const renamed = (): Step =>
-        step(() => {
+      const renamed = (): Continuation =>
+        resume(() => {
           left--;
           if (left === 1) disk.syncFolder(PARTITIONS_FOLDER, renamed);
           else if (left === 0) done(strays);

@@ -5,7 +5,7 @@
  */
 import type { Address, Context } from '../../runtime/actor.ts';
 import type { Topic } from '../../src/model/topic.ts';
-import { directoryAddress } from '../metadata-cache/contract.ts';
+import { metadataCacheAddress } from '../metadata-cache/contract.ts';
 import type { CatalogPush } from './contract.ts';
 
 /** A portion of the copy has at most so many topics, and partitions (5 bytes each), so that it fits a ring record. */
@@ -43,7 +43,7 @@ export class Publisher {
     this.#wake = wake as (shard: number) => never;
     for (let shard = 0; shard < context.shards; shard++) {
       this.#directories.push('awaited');
-      context.watch(directoryAddress(context.node, shard));
+      context.watch(metadataCacheAddress(context.node, shard));
     }
   }
 
@@ -73,7 +73,7 @@ export class Publisher {
 
   down(address: Address): void {
     const shard = this.#directories.findIndex(
-      (_, index) => directoryAddress(address.node, index).name === address.name,
+      (_, index) => metadataCacheAddress(address.node, index).name === address.name,
     );
     const directory = this.#directories[shard];
     if (directory === undefined) return;

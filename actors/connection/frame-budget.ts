@@ -24,7 +24,7 @@ const SHORT_BYTES_MAX = MIB;
 /** Between two looks at all frames, ms: a flood of claims should not make it one a claim. */
 const LOOK_MS = 100;
 
-export class FrameRoom {
+export class FrameBudget {
   readonly #bytesMax: number;
   readonly #monotonic: () => number;
   /** Oldest first. */

@@ -8,11 +8,11 @@ import type { Socket, SocketHandlers } from '../../runtime/ports.ts';
 import { type Fault, fault, type Result } from '../../src/model/faults.ts';
 import { OUTBOX_BYTES_MAX, REQUEST_BYTES_IN_FLIGHT_MAX, REQUESTS_IN_FLIGHT_MAX } from '../../src/model/limits.ts';
 import { Assembler, type Cutter, type FrameTaker, type Progress } from '../../src/protocols/assembling.ts';
-import type { Conversation } from '../../src/protocols/session.ts';
-import type { FrameRoom, Unfinished } from './frame-budget.ts';
-import type { Outbox } from './response-writer.ts';
+import type { ProtocolSession } from '../../src/protocols/session.ts';
+import type { FrameBudget, Unfinished } from './frame-budget.ts';
+import type { ResponseWriter } from './response-writer.ts';
 
-export type IntakeMessage =
+export type FrameReaderMessage =
   /** A whole frame; counted as in flight until {@link Intake.finished}. */
   | { readonly type: 'frame'; readonly bytes: Uint8Array; readonly lease?: Lease }
   /** Bytes that are no frame: the conversation is over. */
@@ -27,17 +27,17 @@ export type IntakeMessage =
   | { readonly type: 'closed'; readonly reason: string };
 
 /** What it asks of the connection's own context. */
-type Desk = Pick<Context<IntakeMessage>, 'lease' | 'whenLeasable' | 'network'>;
+type Desk = Pick<Context<FrameReaderMessage>, 'lease' | 'whenLeasable' | 'network'>;
 
-export class Intake implements SocketHandlers, Unfinished, FrameTaker<Lease> {
+export class FrameReader implements SocketHandlers, Unfinished, FrameTaker<Lease> {
   readonly #desk: Desk;
   readonly #socket: Socket;
-  readonly #conversation: Conversation;
+  readonly #conversation: ProtocolSession;
   readonly #assembler: Assembler<Lease>;
-  readonly #room: FrameRoom;
-  readonly #outbox: Outbox;
+  readonly #room: FrameBudget;
+  readonly #outbox: ResponseWriter;
   /** News that found the mailbox full; goes out first. */
-  #undelivered: IntakeMessage[] | null = null;
+  #undelivered: FrameReaderMessage[] | null = null;
   /** The client is to be quiet: nothing is taken from it. */
   muted = false;
   #lacks: 'memory' | 'room' = 'memory';
@@ -48,7 +48,7 @@ export class Intake implements SocketHandlers, Unfinished, FrameTaker<Lease> {
   #bytes = 0;
 
   /** @param outbox nothing is taken while the client leaves too much of it unread. */
-  constructor(desk: Desk, socket: Socket, conversation: Conversation, room: FrameRoom, outbox: Outbox) {
+  constructor(desk: Desk, socket: Socket, conversation: ProtocolSession, room: FrameBudget, outbox: ResponseWriter) {
     this.#desk = desk;
     this.#socket = socket;
     this.#conversation = conversation;
@@ -165,7 +165,7 @@ export class Intake implements SocketHandlers, Unfinished, FrameTaker<Lease> {
     // Whole: from here on the client can't hold it by being slow.
     if (lease !== undefined) this.#room.give(this);
     if (!this.#admits) return false;
-    const message: IntakeMessage =
+    const message: FrameReaderMessage =
       lease === undefined ? { type: 'frame', bytes: frame } : { type: 'frame', bytes: frame, lease };
     if (this.#desk.network.deliver(message) === 'full') return false;
     this.#requests++;
@@ -192,12 +192,12 @@ export class Intake implements SocketHandlers, Unfinished, FrameTaker<Lease> {
     }
   }
 
-  #tell(news: IntakeMessage): void {
+  #tell(news: FrameReaderMessage): void {
     if (this.#undelivered !== null) this.#undelivered.push(news);
     else if (this.#desk.network.deliver(news) === 'full') this.#undelivered = [news];
   }
 
-  #tellAgain(news: IntakeMessage[]): void {
+  #tellAgain(news: FrameReaderMessage[]): void {
     while (news[0] !== undefined && this.#desk.network.deliver(news[0]) === 'sent') news.shift();
     if (news.length === 0) this.#undelivered = null;
   }

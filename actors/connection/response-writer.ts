@@ -14,12 +14,12 @@ interface Piece {
 const NO_HOLDS: readonly Lease[] = [];
 const NOTHING: readonly Piece[] = [];
 
-/** Begins a write; its end is told by {@link Outbox.written}. */
+/** Begins a write; its end is told by {@link ResponseWriter.written}. */
 export interface Writer {
   write(views: readonly Uint8Array[]): void;
 }
 
-export class Outbox {
+export class ResponseWriter {
   readonly #writer: Writer;
   readonly #queue: Piece[] = [];
   #writing: readonly Piece[] = NOTHING;

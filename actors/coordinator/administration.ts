@@ -24,7 +24,7 @@ import type {
 } from '../../src/protocols/groups.ts';
 import type { PartitionAnswer } from '../partition/contract.ts';
 import type { GroupLog } from './log.ts';
-import { Surveys } from './partition-queries.ts';
+import { PartitionQueries } from './partition-queries.ts';
 import type { Asked, CoordinatorState } from './parts.ts';
 import { describeGroup } from './report.ts';
 import { planReset } from './reset.ts';
@@ -43,13 +43,13 @@ export class GroupAdministration {
   readonly #context: Context<never>;
   readonly #log: GroupLog;
   readonly #state: CoordinatorState;
-  readonly surveys: Surveys;
+  readonly surveys: PartitionQueries;
 
   constructor(context: Context<never>, log: GroupLog, state: CoordinatorState, nextRequest: () => number) {
     this.#context = context;
     this.#log = log;
     this.#state = state;
-    this.surveys = new Surveys(context, nextRequest);
+    this.surveys = new PartitionQueries(context, nextRequest);
   }
 
   /** Partitions are being asked: `tick` is to be called. */

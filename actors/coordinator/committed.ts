@@ -8,16 +8,16 @@ import type { Context } from '../../runtime/actor.ts';
 import type { Committed, Group } from '../../src/group/group.ts';
 import type { Groups } from '../../src/group/groups.ts';
 import { mayAsk } from '../../src/group/offsets/offsets.ts';
-import { type PlaceKey, partitionOf, placeKey, topicOf } from '../../src/group/partition-sets.ts';
+import { type PartitionKey, partitionOf, placeKey, topicOf } from '../../src/group/partition-sets.ts';
 import { type CommittedEntry, portions } from '../../src/group/record.ts';
 import { fault } from '../../src/model/faults.ts';
 import type { CommittedReply, CommittedRequest } from '../../src/protocols/groups.ts';
 import type { GroupLog } from './log.ts';
-import type { Answers, Question, Surveys } from './partition-queries.ts';
+import type { PartitionQueries, QueryResponses, Question } from './partition-queries.ts';
 import type { Asked, CoordinatorState } from './parts.ts';
 
 type Ask = Asked<CommittedRequest>;
-type Doubt = readonly [key: PlaceKey, committed: Committed, question: Question];
+type Doubt = readonly [key: PartitionKey, committed: Committed, question: Question];
 
 /** A partition that does not start for so long is broken: the group is not to be kept from all others, ms. */
 const PATIENCE_MS = 60_000;
@@ -30,13 +30,13 @@ export class CommittedOffsets {
   readonly #context: Context<never>;
   readonly #log: GroupLog;
   readonly #state: CoordinatorState;
-  readonly #surveys: Surveys;
+  readonly #surveys: PartitionQueries;
   /** Committed before the node started, and not held against a partition yet; since when its group waits for that, by the monotonic clock. */
   #doubtful = new WeakMap<Committed, number>();
   /** Whose offsets were looked through for that. */
   #known: Groups | null = null;
 
-  constructor(context: Context<never>, log: GroupLog, state: CoordinatorState, surveys: Surveys) {
+  constructor(context: Context<never>, log: GroupLog, state: CoordinatorState, surveys: PartitionQueries) {
     this.#context = context;
     this.#log = log;
     this.#state = state;
@@ -68,7 +68,7 @@ export class CommittedOffsets {
       );
   }
 
-  #doubts(group: Group, keys: Iterable<PlaceKey>): Doubt[] {
+  #doubts(group: Group, keys: Iterable<PartitionKey>): Doubt[] {
     const doubts: Doubt[] = [];
     for (const key of keys) {
       const committed = group.offsets.get(key);
@@ -80,7 +80,7 @@ export class CommittedOffsets {
     return doubts;
   }
 
-  #settle(asked: Ask, doubts: readonly Doubt[], answers: Answers): void {
+  #settle(asked: Ask, doubts: readonly Doubt[], answers: QueryResponses): void {
     const { group: name } = asked.ask;
     const offsets: CommittedEntry[] = [];
     let waits = false;
@@ -130,6 +130,6 @@ export class CommittedOffsets {
 }
 
 /** Those that are asked for, or all that there are. */
-function keysOf({ ask: { places } }: Ask, group: Group | undefined): Iterable<PlaceKey> {
+function keysOf({ ask: { places } }: Ask, group: Group | undefined): Iterable<PartitionKey> {
   return places?.map(({ topic, partition }) => placeKey(topic, partition)) ?? group?.offsets.keys() ?? [];
 }

@@ -13,7 +13,7 @@ import { commitAsSaid, dropOffsets, type Moment } from '../../src/group/offsets/
 import { beginAnew, commit, forgetTopics } from '../../src/group/offsets/offsets.ts';
 import type { GroupRecord } from '../../src/group/record.ts';
 import { unreachable } from '../../src/model/assert.ts';
-import type { NamedRoom } from '../../src/model/coordinator-state-budget.ts';
+import type { CoordinatorStateBudget } from '../../src/model/coordinator-state-budget.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
 import type { GroupBounds } from '../../src/model/group-settings.ts';
 import type { TopicId } from '../../src/model/ids.ts';
@@ -54,7 +54,7 @@ export interface GroupRules {
   /** When the process began, ms since 1970: topics in memory have nothing older. */
   readonly startedAt: number;
   /** Of the shard's groups. */
-  readonly groupRoom: NamedRoom;
+  readonly groupRoom: CoordinatorStateBudget;
 }
 
 const emptyGroups = ({ initialRebalanceMs, migration, groupBounds, groupRoom }: GroupRules): Groups =>

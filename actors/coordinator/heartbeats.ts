@@ -3,12 +3,12 @@
  * memory: after a restart everybody is told anew. Decides when a member has to hear something, never what.
  */
 import type { Address } from '../../runtime/actor.ts';
-import { MemberVoices } from '../../src/group/connection-guards.ts';
+import { MemberConnectionGuards } from '../../src/group/connection-guards.ts';
 import { sameKeys } from '../../src/group/consumer/reconcile.ts';
 import { heartbeatMsOf } from '../../src/group/consumer/timeouts.ts';
 import type { Group, Member } from '../../src/group/group.ts';
 import type { Groups } from '../../src/group/groups.ts';
-import { fromPlaces, toPlaces } from '../../src/group/partition-sets.ts';
+import { fromTopicPartitions, toTopicPartitions } from '../../src/group/partition-sets.ts';
 import type { HeartbeatReply, HeartbeatRequest } from '../../src/protocols/request.ts';
 import type { Asked } from './parts.ts';
 
@@ -29,7 +29,7 @@ export class Heartbeats {
   readonly #held = new Map<string, Map<string, Held>>();
   readonly #told = new WeakMap<Member, Told>();
   readonly #groups: Groups;
-  readonly voices = new MemberVoices();
+  readonly voices = new MemberConnectionGuards();
 
   constructor(groups: Groups) {
     this.#groups = groups;
@@ -79,7 +79,7 @@ export class Heartbeats {
       epoch: member.epoch,
       heartbeatMs: heartbeatMsOf(this.#groups, asked.ask.group, member),
     } as const;
-    const assignment = this.news(asked, member) ? toPlaces(member.assigned) : undefined;
+    const assignment = this.news(asked, member) ? toTopicPartitions(member.assigned) : undefined;
     this.#told.set(member, { from: asked.from, epoch: member.epoch, moves: member.moves });
     return assignment === undefined ? base : { ...base, assignment };
   }
@@ -90,7 +90,7 @@ export class Heartbeats {
     // An answer over a connection that has broken since may never have come.
     if (told.from.name !== from.name || told.from.incarnation !== from.incarnation) return true;
     // It was told over this connection and gave up waiting for that answer: what it holds shows what it does not know.
-    return ask.owned !== undefined && !sameKeys(fromPlaces(ask.owned), member.assigned);
+    return ask.owned !== undefined && !sameKeys(fromTopicPartitions(ask.owned), member.assigned);
   }
 }
 

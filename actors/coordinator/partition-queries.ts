@@ -11,7 +11,7 @@ export interface Question {
   ask(request: number): PartitionRequest;
 }
 /** By the order of the questions. */
-export type Answers = readonly (PartitionAnswer | null)[];
+export type QueryResponses = readonly (PartitionAnswer | null)[];
 
 /** Questions of one survey in flight: a group of 10,000 partitions must not fill rings that others need. */
 const IN_FLIGHT_MAX = 64;
@@ -22,12 +22,12 @@ interface Survey {
   readonly questions: readonly Question[];
   readonly answers: (PartitionAnswer | null)[];
   readonly until: number;
-  readonly done: (answers: Answers) => void;
+  readonly done: (answers: QueryResponses) => void;
   next: number;
   inFlight: number;
 }
 
-export class Surveys {
+export class PartitionQueries {
   readonly #context: Context<never>;
   readonly #nextRequest: () => number;
   readonly #surveys = new Set<Survey>();
@@ -44,7 +44,7 @@ export class Surveys {
   }
 
   /** Calls `done` once, maybe before this returns. */
-  ask(questions: readonly Question[], done: (answers: Answers) => void): void {
+  ask(questions: readonly Question[], done: (answers: QueryResponses) => void): void {
     const until = this.#context.monotonic() + SURVEY_MS_MAX;
     const answers = questions.map(() => null);
     const survey: Survey = { questions, answers, until, done, next: 0, inFlight: 0 };

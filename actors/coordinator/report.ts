@@ -1,5 +1,5 @@
 /** The description of a group: what its state says, and the lag from what the partitions answer. Asks nothing itself. */
-import type { Barrier } from '../../src/group/classic/classic-group.ts';
+import type { ClassicGroup } from '../../src/group/classic/classic-group.ts';
 import {
   classicMembersOf,
   committedAt,
@@ -13,19 +13,19 @@ import {
 import type { Group } from '../../src/group/group.ts';
 import { id } from '../../src/model/ids.ts';
 import type { DescribeGroupReply } from '../../src/protocols/request.ts';
-import type { Answers, Question } from './partition-queries.ts';
+import type { QueryResponses, Question } from './partition-queries.ts';
 import type { GroupTopics } from './topics.ts';
 
 export interface GroupDescription {
   readonly questions: readonly Question[];
   /** @param now ms since 1970. */
-  reply(answers: Answers, now: number): DescribeGroupReply;
+  reply(answers: QueryResponses, now: number): DescribeGroupReply;
 }
 
 type Row = Omit<DescribeGroupReply['partitions'][number], 'begin' | 'end' | 'lag'>;
 
 /** The state is taken now, the measures when they come. */
-export function describeGroup(group: Group, barrier: Barrier | undefined, topics: GroupTopics): GroupDescription {
+export function describeGroup(group: Group, barrier: ClassicGroup | undefined, topics: GroupTopics): GroupDescription {
   const rows: Row[] = [];
   const questions: Question[] = [];
   for (const { topic, partition, key } of placesOf(group)) {
@@ -39,7 +39,7 @@ export function describeGroup(group: Group, barrier: Barrier | undefined, topics
     questions.push({ partition: partitionId, ask: (request) => ({ type: 'measure', request, offset }) });
   }
   const head = { call: 'describeGroup', group: group.name, ...present(group, barrier) } as const;
-  const reply = (answers: Answers, now: number): DescribeGroupReply => ({
+  const reply = (answers: QueryResponses, now: number): DescribeGroupReply => ({
     ...head,
     partitions: rows.map((row, index) => ({ ...row, ...measures(row.committed, answers[index] ?? null, now) })),
   });
@@ -48,7 +48,7 @@ export function describeGroup(group: Group, barrier: Barrier | undefined, topics
 
 function present(
   group: Group,
-  barrier: Barrier | undefined,
+  barrier: ClassicGroup | undefined,
 ): Pick<DescribeGroupReply, 'state' | 'epoch' | 'assignor' | 'members'> {
   if (barrier === undefined || barrier.members.size === 0)
     return { state: stateOf(group), epoch: group.epoch, assignor: group.assignor, members: membersOf(group) };
@@ -59,7 +59,7 @@ function present(
 /** Begin and end are -1 where the partition did not answer in time. */
 function measures(
   committed: number,
-  answer: Answers[number],
+  answer: QueryResponses[number],
   now: number,
 ): { readonly begin: number; readonly end: number; readonly lag: Lag } {
   const measured: Measured | null = answer?.type === 'measured' ? answer : null;

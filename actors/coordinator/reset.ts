@@ -7,7 +7,7 @@ import { type Fault, failed, fault, ok, type Result } from '../../src/model/faul
 import { id, type Offset } from '../../src/model/ids.ts';
 import type { ResetGroupReply, ResetGroupRequest } from '../../src/protocols/request.ts';
 import type { PartitionRequest } from '../partition/contract.ts';
-import type { Answers, Question } from './partition-queries.ts';
+import type { QueryResponses, Question } from './partition-queries.ts';
 import type { GroupTopics } from './topics.ts';
 
 type Place = ResetGroupRequest['places'][number];
@@ -20,7 +20,7 @@ export interface ResetDecision {
 
 export interface GroupReset {
   readonly questions: readonly Question[];
-  decide(group: Group, answers: Answers, at: number): ResetDecision;
+  decide(group: Group, answers: QueryResponses, at: number): ResetDecision;
 }
 
 export function planReset(places: readonly Place[], topics: GroupTopics): GroupReset {
@@ -31,7 +31,7 @@ export function planReset(places: readonly Place[], topics: GroupTopics): GroupR
     if (partitionId === undefined) return unknownPlace(topic, topics);
     return ok(questions.push({ partition: partitionId, ask: (request) => questionFor(to, request) }) - 1);
   });
-  const decide = (group: Group, answers: Answers, at: number): ResetDecision => {
+  const decide = (group: Group, answers: QueryResponses, at: number): ResetDecision => {
     const offsets: CommittedEntry[] = [];
     const parts = places.map(({ topic, partition, to }, index) => {
       const asked = targets[index];
@@ -53,7 +53,7 @@ function questionFor(to: Place['to'], request: number): PartitionRequest {
   return { type: 'measure', request, offset: id(0) };
 }
 
-function offsetOf(to: Place['to'], answer: Answers[number]): Result<Offset> {
+function offsetOf(to: Place['to'], answer: QueryResponses[number]): Result<Offset> {
   if (answer === null) return failed('TIMED_OUT', 'the partition did not answer in time');
   if (answer.type === 'refused') return { ok: false, fault: answer.fault };
   if (answer.type === 'found') return ok(answer.offset);

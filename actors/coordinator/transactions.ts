@@ -6,7 +6,7 @@ import type { Context } from '../../runtime/actor.ts';
 import { commitInTransaction, settleOffsets } from '../../src/group/offsets/pending-commits.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
 import type { CommitInTransactionRequest, SettleOffsetsRequest } from '../../src/protocols/groups.ts';
-import { CommitVoices } from '../../src/transaction/connection-guards.ts';
+import { CommitConnectionGuards } from '../../src/transaction/connection-guards.ts';
 import { Verifications } from '../partition/write/verifications.ts';
 import type { TransactionsAnswer } from '../transactions/contract.ts';
 import type { GroupLog } from './log.ts';
@@ -22,7 +22,7 @@ export class GroupTransactions {
   /** By group: a producer may commit offsets of several. */
   readonly #verifications = new Map<string, Verifications<Commit>>();
   /** Of all groups. Memory alone: no connection outlives the node. */
-  readonly #voices = new CommitVoices();
+  readonly #voices = new CommitConnectionGuards();
 
   constructor(context: Context<never>, log: GroupLog, state: CoordinatorState, nextRequest: () => number) {
     this.#context = context;

@@ -2,15 +2,15 @@
 import type { Address, Lease } from '../../runtime/actor.ts';
 import type { FlushPace } from '../../src/log/partition/flush-pace.ts';
 import type { TailBatch } from '../../src/log/partition/replay.ts';
-import type { ProducersRoom } from '../../src/log/producers-room.ts';
-import type { UnlistedRoom } from '../../src/log/unlisted.ts';
+import type { ProducerBudget } from '../../src/log/producers-room.ts';
+import type { UnindexedBudget } from '../../src/log/unlisted.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { Epoch, Offset, PartitionId } from '../../src/model/ids.ts';
-import type { CompactionRoom } from '../partition/maintenance/compaction-lock.ts';
-import type { Rereads } from '../partition/read/page-cache-policy.ts';
-import type { ReadAheadRoom } from '../partition/read/read-ahead.ts';
-import type { StarvingRoom } from '../partition/starving-room.ts';
+import type { CompactionLock } from '../partition/maintenance/compaction-lock.ts';
+import type { PageCachePolicy } from '../partition/read/page-cache-policy.ts';
+import type { ReadAheadBudget } from '../partition/read/read-ahead.ts';
+import type { PendingAppendBudget } from '../partition/starving-room.ts';
 
 /** From partitions of the same shard; from its janitor `refuse`; from the journals of other shards `released`. */
 export type JournalRequest =
@@ -75,16 +75,16 @@ export interface StorageInit {
   readonly freeBytesMin: number;
   readonly freeRatioMin: number;
   /** For the partitions of a shard. */
-  readonly compactions: CompactionRoom;
-  readonly unlisted: UnlistedRoom;
+  readonly compactions: CompactionLock;
+  readonly unlisted: UnindexedBudget;
   /** At which partitions move what the journal has to their segments. */
   readonly pace: FlushPace;
-  readonly starving: StarvingRoom;
-  readonly producers: ProducersRoom;
+  readonly starving: PendingAppendBudget;
+  readonly producers: ProducerBudget;
   /** What partitions may hold that they have read ahead. */
-  readonly readAhead: ReadAheadRoom;
+  readonly readAhead: ReadAheadBudget;
   /** What of theirs is read by way of the operating system's cache. */
-  readonly rereads: Rereads;
+  readonly rereads: PageCachePolicy;
 }
 
 export const journalAddress = (node: Address['node'], shard: number): Address<JournalRequest> => ({

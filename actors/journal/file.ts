@@ -10,7 +10,7 @@ import { JOURNAL_FOLDER } from '../../src/log/format/paths.ts';
 import type { Ending, Preparation } from '../../src/log/journal/files.ts';
 import { assert } from '../../src/model/assert.ts';
 import { KIB } from '../../src/model/limits.ts';
-import { type Step, step } from '../continuation.ts';
+import { type Continuation, resume } from '../continuation.ts';
 
 type OnDisk = (error: DiskError | null) => void;
 
@@ -23,12 +23,12 @@ interface Handles {
 const PIECE_BYTES = 256 * KIB;
 
 export class JournalFile {
-  readonly #context: Context<Step>;
+  readonly #context: Context<Continuation>;
   #handles: Handles | null = null;
   #next: Handles | null = null;
   #failed: { readonly handles: Handles; readonly from: number } | null = null;
 
-  constructor(context: Context<Step>) {
+  constructor(context: Context<Continuation>) {
     this.#context = context;
   }
 
@@ -40,13 +40,13 @@ export class JournalFile {
       (next: () => void, left = path): OnDisk =>
       (error) =>
         error === null ? next() : this.#unready(left, error, done);
-    const nameIt = (): void => disk.syncFolder(JOURNAL_FOLDER, (error) => step(() => then(() => done(null))(error)));
+    const nameIt = (): void => disk.syncFolder(JOURNAL_FOLDER, (error) => resume(() => then(() => done(null))(error)));
     const fill = (): void => this.#fill(fillBytes, then(nameIt));
     const open = (): void => this.#open(path, then(fill));
     if (recycle === null) open();
     else {
       const free = `${JOURNAL_FOLDER}/${recycle}`;
-      disk.rename(free, path, (error) => step(() => then(open, free)(error)));
+      disk.rename(free, path, (error) => resume(() => then(open, free)(error)));
     }
   }
 
@@ -60,13 +60,13 @@ export class JournalFile {
   write(bytes: Uint8Array, position: number, durable: boolean, done: OnDisk): void {
     assert(this.#handles !== null, 'the journal writes into a file');
     const file = durable ? this.#handles.durable : this.#handles.plain;
-    this.#context.disk.write(file, [bytes], position, (error) => step(() => done(error)));
+    this.#context.disk.write(file, [bytes], position, (error) => resume(() => done(error)));
   }
 
   /** Also what was written without being durable. */
   sync(done: OnDisk): void {
     assert(this.#handles !== null, 'the journal syncs a file');
-    this.#context.disk.sync(this.#handles.plain, (error) => step(() => done(error)));
+    this.#context.disk.sync(this.#handles.plain, (error) => resume(() => done(error)));
   }
 
   /** Where it cannot be cut off, a start may take what follows for damage. One that has failed stays open for {@link cutFailed}. */
@@ -79,7 +79,7 @@ export class JournalFile {
       if (replacedFrom === null) this.#closeBoth(handles);
     };
     if (cutAt === null) done();
-    else this.#context.disk.truncate(handles.plain, cutAt, () => step(done));
+    else this.#context.disk.truncate(handles.plain, cutAt, () => resume(done));
   }
 
   /** What the file that has failed lost is in the next one, or was refused. */
@@ -88,25 +88,25 @@ export class JournalFile {
     const { handles, from } = this.#failed;
     this.#failed = null;
     const { disk } = this.#context;
-    const close = step(() => this.#closeBoth(handles));
-    disk.truncate(handles.plain, from, () => step(() => disk.sync(handles.plain, () => close)));
+    const close = resume(() => this.#closeBoth(handles));
+    disk.truncate(handles.plain, from, () => resume(() => disk.sync(handles.plain, () => close)));
   }
 
   /** A file whose name may not be durable is not used, and leaves nothing `left` on a disk that may be full. */
   #unready(left: string, error: DiskError, done: OnDisk): void {
     this.#closeBoth(this.#next);
     this.#next = null;
-    this.#context.disk.remove(left, () => step(() => done(error)));
+    this.#context.disk.remove(left, () => resume(() => done(error)));
   }
 
   #open(path: string, done: OnDisk): void {
     const { disk } = this.#context;
     disk.open(path, { mode: 'write', direct: true }, (error, plain) =>
-      step(() => {
+      resume(() => {
         if (plain === undefined) done(error);
         else
           disk.open(path, { mode: 'write', direct: true, durable: true }, (failure, durable) =>
-            step(() => {
+            resume(() => {
               if (durable === undefined) this.#closeOne(plain);
               else this.#next = { plain, durable };
               done(failure);
@@ -135,12 +135,12 @@ export class JournalFile {
     assert(this.#next !== null, 'the file that is filled is open');
     const { plain } = this.#next;
     if (position >= end) {
-      disk.sync(plain, (error) => step(() => done(error)));
+      disk.sync(plain, (error) => resume(() => done(error)));
       return;
     }
     const piece = lease.bytes.subarray(0, Math.min(PIECE_BYTES, end - position));
     disk.write(plain, [piece], position, (error) =>
-      step(() => {
+      resume(() => {
         if (error !== null) done(error);
         else this.#fillFrom(position + piece.length, end, lease, done);
       }),
@@ -154,6 +154,6 @@ export class JournalFile {
   }
 
   #closeOne(file: DiskFile): void {
-    this.#context.disk.close(file, () => step(() => {}));
+    this.#context.disk.close(file, () => resume(() => {}));
   }
 }

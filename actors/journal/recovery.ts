@@ -10,7 +10,7 @@ import { FileScan, type FoundGroup } from '../../src/log/journal/scan.ts';
 import type { TailBatch } from '../../src/log/partition/replay.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
 import type { Offset, PartitionId } from '../../src/model/ids.ts';
-import type { Step } from '../continuation.ts';
+import type { Continuation } from '../continuation.ts';
 import type { JournalAnswer } from './contract.ts';
 import { JournalScanner } from './scanner.ts';
 
@@ -28,7 +28,7 @@ interface Asker {
 const NOTHING: Holding = { behind: 0, upTo: 0 as Offset };
 
 export class JournalRecovery {
-  readonly #context: Context<Step>;
+  readonly #context: Context<Continuation>;
   readonly #crc32c: Crc32c;
   readonly #scanner: JournalScanner;
   /** For the next pass, and of the present one. */
@@ -39,7 +39,7 @@ export class JournalRecovery {
   #next: (() => void) | null = null;
   #running = false;
 
-  constructor(context: Context<Step>, crc32c: Crc32c) {
+  constructor(context: Context<Continuation>, crc32c: Crc32c) {
     this.#context = context;
     this.#crc32c = crc32c;
     this.#scanner = new JournalScanner(context, crc32c);

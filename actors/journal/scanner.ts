@@ -15,16 +15,16 @@ import {
   WINDOW_BYTES_MIN,
 } from '../../src/log/journal/scan.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
-import { type Step, step } from '../continuation.ts';
+import { type Continuation, resume } from '../continuation.ts';
 
 /** Gets the groups of one window and calls `next` when it needs the window no more; with `false` the file is not read on. */
 type TakeWindow = (groups: readonly FoundGroup[], lease: Lease, next: (goOn?: boolean) => void) => void;
 
 export class JournalScanner {
-  readonly #context: Context<Step>;
+  readonly #context: Context<Continuation>;
   readonly #crc32c: Crc32c;
 
-  constructor(context: Context<Step>, crc32c: Crc32c) {
+  constructor(context: Context<Continuation>, crc32c: Crc32c) {
     this.#context = context;
     this.#crc32c = crc32c;
   }
@@ -64,16 +64,16 @@ export class JournalScanner {
     const path = `${JOURNAL_FOLDER}/${name}`;
     const { disk } = this.#context;
     disk.open(path, { mode: 'read', direct: true }, (error, file) =>
-      step(() => {
+      resume(() => {
         if (error?.code === 'ENOENT' && gone !== null) {
           gone();
           return;
         }
         const opened = expect(error, file, path);
         disk.size(opened, (failure, size) =>
-          step(() => {
+          resume(() => {
             const bytes = expect(failure, size, path);
-            this.#windows(opened, bytes, scan, 0, take, () => disk.close(opened, () => step(done)));
+            this.#windows(opened, bytes, scan, 0, take, () => disk.close(opened, () => resume(done)));
           }),
         );
       }),
@@ -83,11 +83,11 @@ export class JournalScanner {
   #windows(file: DiskFile, size: number, scan: FileScan, position: number, take: TakeWindow, done: () => void): void {
     const lease = this.#context.lease(WINDOW_BYTES) ?? this.#context.lease(WINDOW_BYTES_MIN);
     if (lease === null) {
-      this.#context.whenLeasable(step(() => this.#windows(file, size, scan, position, take, done)));
+      this.#context.whenLeasable(resume(() => this.#windows(file, size, scan, position, take, done)));
       return;
     }
     this.#context.disk.read(file, lease.bytes, position, (error, count) =>
-      step(() => {
+      resume(() => {
         const length = expect(error, count, file.path);
         const window = lease.bytes.subarray(0, length);
         // The journal of another shard may have cut the file's torn tail since its size was asked.

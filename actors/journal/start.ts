@@ -8,7 +8,7 @@ import { JOURNAL_FOLDER, PARTITIONS_FOLDER, parseJournalName } from '../../src/l
 import { type FileJudgement, type FileReport, judge } from '../../src/log/journal/scan.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
 import type { Offset, PartitionId } from '../../src/model/ids.ts';
-import { type Step, step } from '../continuation.ts';
+import { type Continuation, resume } from '../continuation.ts';
 import { rewrite } from '../rewrite.ts';
 import { JournalScanner } from './scanner.ts';
 
@@ -39,18 +39,22 @@ export interface JournalStart {
  */
 const SEQUENCE_STEP_MAX = 2 ** 28;
 
-export function readJournals(context: Context<Step>, crc32c: Crc32c, done: (start: JournalStart) => void): void {
+export function readJournals(
+  context: Context<Continuation>,
+  crc32c: Crc32c,
+  done: (start: JournalStart) => void,
+): void {
   new Start(context, crc32c, done).begin();
 }
 
 class Start {
-  readonly #context: Context<Step>;
+  readonly #context: Context<Continuation>;
   readonly #scanner: JournalScanner;
   readonly #done: (start: JournalStart) => void;
   readonly #reports: FileReport[] = [];
   #names: { readonly name: string; readonly shard: number; readonly sequence: number }[] = [];
 
-  constructor(context: Context<Step>, crc32c: Crc32c, done: (start: JournalStart) => void) {
+  constructor(context: Context<Continuation>, crc32c: Crc32c, done: (start: JournalStart) => void) {
     this.#context = context;
     this.#scanner = new JournalScanner(context, crc32c);
     this.#done = done;
@@ -60,9 +64,9 @@ class Start {
   begin(): void {
     const { disk } = this.#context;
     const list = (): void =>
-      disk.list(JOURNAL_FOLDER, (error, entries) => step(() => this.#listed(error, entries ?? [])));
+      disk.list(JOURNAL_FOLDER, (error, entries) => resume(() => this.#listed(error, entries ?? [])));
     const then = (next: () => void) => (error: DiskError | null) =>
-      step(() => {
+      resume(() => {
         must(error);
         next();
       });
@@ -135,13 +139,13 @@ class Start {
   #cut(path: string, position: number, done: () => void): void {
     const { disk } = this.#context;
     disk.open(path, { mode: 'write', direct: true }, (error, file) =>
-      step(() => {
+      resume(() => {
         must(error);
         if (file === undefined) return;
         disk.truncate(file, position, (failure) =>
-          step(() => {
+          resume(() => {
             must(failure);
-            disk.close(file, () => step(done));
+            disk.close(file, () => resume(done));
           }),
         );
       }),

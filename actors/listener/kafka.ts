@@ -1,20 +1,20 @@
 /** How Kafka's clients are greeted: a third of a shard's code hangs on it, and is loaded with it. Reads no byte. */
-import { type NetworkPlace, parsePlace } from '../../src/model/host-port.ts';
+import { type HostPort, parseHostPort } from '../../src/model/host-port.ts';
 import { KafkaSession } from '../../src/protocols/kafka/session.ts';
-import type { Greeter, ListenerInit } from '../listener.ts';
+import type { ListenerInit, SessionFactory } from '../listener.ts';
 
-export const greetOutside = (init: ListenerInit, node: number): Greeter => greetKafka(init, node, init.outside);
+export const greetOutside = (init: ListenerInit, node: number): SessionFactory => greetKafka(init, node, init.outside);
 
-export function greetKafka(init: ListenerInit, node: number, advertised = init.advertised): Greeter {
+export function greetKafka(init: ListenerInit, node: number, advertised = init.advertised): SessionFactory {
   const { version, cluster } = init.requests.facts;
   const { defaults, autoCreate, offsetRetentionMs, migration, groupBounds, memoryEpoch, frameBytesMax } = init;
   const settings = { defaults, autoCreate, offsetRetentionMs, migration, groupBounds, memoryEpoch };
   return (socket) => {
-    const { host, port } = { ...parsePlace(socket.local), ...withoutEmpty(advertised) };
+    const { host, port } = { ...parseHostPort(socket.local), ...withoutEmpty(advertised) };
     const broker = { node, cluster, version, host: host ?? '', port: port ?? 0, ...settings };
     return new KafkaSession(broker, frameBytesMax);
   };
 }
 
 /** Where the client came to, but for what is advertised. */
-const withoutEmpty = (place: NetworkPlace): Partial<NetworkPlace> => (place.host === '' ? {} : place);
+const withoutEmpty = (place: HostPort): Partial<HostPort> => (place.host === '' ? {} : place);

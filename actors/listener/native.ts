@@ -7,9 +7,9 @@ import {
   WAIT_MS_MAX,
 } from '../../src/model/limits.ts';
 import { type About, NativeSession } from '../../src/protocols/native/session.ts';
-import type { Greeter, ListenerInit } from '../listener.ts';
+import type { ListenerInit, SessionFactory } from '../listener.ts';
 
-export function greetNative(init: ListenerInit, node: number): Greeter {
+export function greetNative(init: ListenerInit, node: number): SessionFactory {
   const about: About = {
     software: init.requests.facts.version,
     node,

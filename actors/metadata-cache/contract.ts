@@ -5,7 +5,7 @@ import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import type { PartitionConfiguration } from '../partition/contract.ts';
 
-export type DirectoryRequest =
+export type MetadataRequest =
   /** → `resolved`, waiting for the directory's first copy where needed. The sender hears of later changes by `topicChanged` and `topicGone`. */
   | { readonly type: 'resolve'; readonly request: number; readonly topic: string | TopicId; readonly create: boolean }
   /** → `topics` */
@@ -15,7 +15,7 @@ export type DirectoryRequest =
   /** From a partition that starts → `configure` or `gone`, and again at every change. */
   | { readonly type: 'whoAmI'; readonly partition: PartitionId };
 
-export type DirectoryAnswer =
+export type MetadataResponse =
   | { readonly type: 'resolved'; readonly request: number; readonly topic: Topic }
   | { readonly type: 'refused'; readonly request: number; readonly fault: Fault }
   | { readonly type: 'topics'; readonly request: number; readonly topics: readonly Topic[] }
@@ -23,8 +23,8 @@ export type DirectoryAnswer =
   | { readonly type: 'topicGone'; readonly topic: TopicId; readonly name: string }
   | PartitionConfiguration;
 
-export const directoryAddress = (node: Address['node'], shard: number): Address<DirectoryRequest> => ({
+export const metadataCacheAddress = (node: Address['node'], shard: number): Address<MetadataRequest> => ({
   node,
-  name: `directory/${shard}`,
+  name: `metadata-cache/${shard}`,
   incarnation: 0,
 });

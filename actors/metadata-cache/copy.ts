@@ -14,7 +14,7 @@ export interface TopicChange {
   readonly gone: boolean;
 }
 
-export class DirectoryCopy {
+export class MetadataCopy {
   readonly #shard: number;
   readonly #shards: number;
   readonly #topics = new Map<TopicId, Topic>();

@@ -4,9 +4,9 @@
  */
 import type { Address, Context } from '../../runtime/actor.ts';
 import type { TopicId } from '../../src/model/ids.ts';
-import type { DirectoryAnswer } from './contract.ts';
+import type { MetadataResponse } from './contract.ts';
 
-export type Notice = Extract<DirectoryAnswer, { readonly type: 'topicChanged' | 'topicGone' }>;
+export type Notice = Extract<MetadataResponse, { readonly type: 'topicChanged' | 'topicGone' }>;
 
 /** One who looked up more topics hears of all of them from then on: a flag instead of a list that grows. */
 const TOPICS_FOLLOWED_MAX = 1_000;
@@ -19,7 +19,7 @@ interface Follower {
   readonly due: Map<TopicId, Notice>;
 }
 
-export class Followers {
+export class Subscribers {
   readonly #context: Context<never>;
   readonly #wake: (follower: string) => never;
   readonly #followers = new Map<string, Follower>();

@@ -4,7 +4,7 @@
  */
 import type { Address } from '../../runtime/actor.ts';
 import type { PartitionRequest } from './contract.ts';
-import type { StarvingRoom } from './starving-room.ts';
+import type { PendingAppendBudget } from './starving-room.ts';
 
 export interface Held<R extends PartitionRequest = PartitionRequest> {
   readonly message: R;
@@ -12,12 +12,12 @@ export interface Held<R extends PartitionRequest = PartitionRequest> {
 }
 
 export class HeldRequests<R extends PartitionRequest = PartitionRequest> {
-  readonly #room: StarvingRoom;
+  readonly #room: PendingAppendBudget;
   #held: Held<R>[] = [];
   /** Of batches in leased memory. */
   #bytes = 0;
 
-  constructor(room: StarvingRoom) {
+  constructor(room: PendingAppendBudget) {
     this.#room = room;
   }
 

@@ -1,17 +1,17 @@
 /** Rests of a partition between pieces that nobody waits for; how long they are, src/log/partition/flush-pace.ts says. Writes nothing itself. */
 import type { Context } from '../../runtime/actor.ts';
 import type { FlushPace } from '../../src/log/partition/flush-pace.ts';
-import { type Step, step } from '../continuation.ts';
+import { type Continuation, resume } from '../continuation.ts';
 
 export class Rests {
-  readonly #context: Context<Step>;
+  readonly #context: Context<Continuation>;
   readonly #pace: FlushPace;
   readonly #over: () => void;
   #resting = false;
   #ended = false;
 
   /** @param over a rest is over. */
-  constructor(context: Context<Step>, pace: FlushPace, over: () => void) {
+  constructor(context: Context<Continuation>, pace: FlushPace, over: () => void) {
     this.#context = context;
     this.#pace = pace;
     this.#over = over;
@@ -27,7 +27,7 @@ export class Rests {
     this.#resting = true;
     this.#context.after(
       ms,
-      step(() => {
+      resume(() => {
         this.#resting = false;
         this.#over();
       }),

@@ -8,7 +8,7 @@ import { Shares } from '../../src/log/budgets.ts';
 const SHARE = 1 / 8;
 
 /** Shares in bytes. */
-export class StarvingRoom extends Shares {
+export class PendingAppendBudget extends Shares {
   readonly #bytesMax: number;
 
   constructor(arenaBytes: number) {

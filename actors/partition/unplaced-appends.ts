@@ -3,10 +3,10 @@
  * memory. Decides how many may wait and for how long; places none.
  */
 import type { Address, Context, Timer } from '../../runtime/actor.ts';
-import { type Step, step } from '../continuation.ts';
+import { type Continuation, resume } from '../continuation.ts';
 import { type JournalRequest, journalAddress } from '../journal/contract.ts';
 import { type Held, HeldRequests } from './held-requests.ts';
-import type { StarvingRoom } from './starving-room.ts';
+import type { PendingAppendBudget } from './starving-room.ts';
 import type { Append } from './write/appends.ts';
 
 const HELD_MAX = 1_000;
@@ -14,8 +14,8 @@ const HELD_MAX = 1_000;
 const STARVED_MS_MAX = 1_000;
 
 export class UnplacedAppends {
-  readonly #context: Context<Step>;
-  readonly #room: StarvingRoom;
+  readonly #context: Context<Continuation>;
+  readonly #room: PendingAppendBudget;
   readonly #journal: Address<JournalRequest>;
   readonly #goOn: () => void;
   readonly #held: HeldRequests<Append>;
@@ -29,7 +29,7 @@ export class UnplacedAppends {
   #isToldOfMemory = false;
 
   /** @param goOn called when there may be memory: takes all and places what it can. */
-  constructor(context: Context<Step>, room: StarvingRoom, goOn: () => void) {
+  constructor(context: Context<Continuation>, room: PendingAppendBudget, goOn: () => void) {
     this.#context = context;
     this.#room = room;
     this.#held = new HeldRequests(room);
@@ -71,7 +71,7 @@ export class UnplacedAppends {
     if (this.#starvedAt === null) {
       this.#starvedAt = now;
       this.#patience?.cancel();
-      const over = step(() => this.#tryAgain());
+      const over = resume(() => this.#tryAgain());
       this.#patience = this.#context.after(STARVED_MS_MAX, over);
     }
     if (!this.#isToldOfMemory) this.#awaitMemory();
@@ -80,7 +80,7 @@ export class UnplacedAppends {
 
   #awaitMemory(): void {
     this.#isToldOfMemory = true;
-    const told = step(() => {
+    const told = resume(() => {
       this.#isToldOfMemory = false;
       this.#tryAgain();
     });

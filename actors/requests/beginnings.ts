@@ -9,7 +9,7 @@ import type { PartitionId } from '../../src/model/ids.ts';
 /** Beyond, all are forgotten: what follows them is taken as it comes. */
 const BEGINNINGS_MAX = 1_024;
 
-export class Beginnings {
+export class NewProducerTracker {
   /** Made for the first one: most connections idle, or only read. */
   #producers: Map<PartitionId, number> | null = null;
 

@@ -9,13 +9,13 @@ import type {
   TopicChange,
 } from '../../src/protocols/request.ts';
 import { type CatalogAnswer, type CatalogRequest, catalogAddress } from '../catalog/contract.ts';
-import { ANSWER_MS_MAX, type Desk, type Done, gather, NO_HOLDS, refuse } from './request-context.ts';
+import { ANSWER_MS_MAX, type Done, gather, NO_HOLDS, type RequestContext, refuse } from './request-context.ts';
 import type { Numbered } from './request-tracker.ts';
 
 type Changed = Extract<CatalogAnswer, { readonly type: 'changed' }>;
 type Producer = Extract<CatalogAnswer, { readonly type: 'producer' }>;
 
-export function resolve(desk: Desk, { names, ids = [], create }: ResolveRequest, done: Done): void {
+export function resolve(desk: RequestContext, { names, ids = [], create }: ResolveRequest, done: Done): void {
   const asked = [...names, ...ids];
   const settle = gather<ResolveReply['topics'][number]>(asked.length, (topics) =>
     done({ call: 'resolve', topics }, NO_HOLDS),
@@ -27,7 +27,7 @@ export function resolve(desk: Desk, { names, ids = [], create }: ResolveRequest,
   });
 }
 
-export function topics(desk: Desk, done: Done): void {
+export function topics(desk: RequestContext, done: Done): void {
   desk.topics.list((found) => {
     if (found.ok) done({ call: 'topics', topics: found.value }, NO_HOLDS);
     else refuse(done, found.fault);
@@ -36,7 +36,7 @@ export function topics(desk: Desk, done: Done): void {
 
 /** createTopic, alterTopic, deleteTopic. */
 export function changeTopic(
-  desk: Desk,
+  desk: RequestContext,
   request: CreateTopicRequest | AlterTopicRequest | DeleteTopicRequest,
   done: Done,
 ): void {
@@ -68,7 +68,7 @@ function changeOf(
   }
 }
 
-export function producer(desk: Desk, done: Done): void {
+export function producer(desk: RequestContext, done: Done): void {
   desk.asker.ask<CatalogRequest, Producer>(
     catalogAddress(desk.node),
     (request) => ({ type: 'producer', request }),

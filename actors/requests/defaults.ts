@@ -1,12 +1,12 @@
 /** Defaults of topics: which were altered, and altering them. The catalog keeps them, so it is asked every time. */
 import type { AlterDefaultsRequest, DefaultsRequest } from '../../src/protocols/request.ts';
 import { type CatalogAnswer, type CatalogRequest, catalogAddress } from '../catalog/contract.ts';
-import { ANSWER_MS_MAX, type Desk, type Done, NO_HOLDS, refuse } from './request-context.ts';
+import { ANSWER_MS_MAX, type Done, NO_HOLDS, type RequestContext, refuse } from './request-context.ts';
 import type { Numbered } from './request-tracker.ts';
 
 type Defaults = Extract<CatalogAnswer, { readonly type: 'defaults' }>;
 
-export function defaultsCall(desk: Desk, asked: DefaultsRequest | AlterDefaultsRequest, done: Done): void {
+export function defaultsCall(desk: RequestContext, asked: DefaultsRequest | AlterDefaultsRequest, done: Done): void {
   desk.asker.ask<CatalogRequest, Defaults>(
     catalogAddress(desk.node),
     (request) => questionOf(asked, request),

@@ -7,11 +7,11 @@ import { assert, unreachable } from '../../src/model/assert.ts';
 import { fault } from '../../src/model/faults.ts';
 import { FETCH_SESSIONS_MAX, OUTBOX_BYTES_MAX, PARTITIONS_PER_REQUEST_MAX } from '../../src/model/limits.ts';
 import { NumberMap } from '../../src/model/number-map.ts';
-import { type FetchEffect, FetchSession, type Followed } from '../../src/protocols/fetching.ts';
+import { type FetchEffect, type FetchPartition, FetchSession } from '../../src/protocols/fetching.ts';
 import type { FetchRequest } from '../../src/protocols/request.ts';
 import { FOLLOWED_BYTES } from '../heap-budget.ts';
 import type { PartitionAnswer, PartitionRequest } from '../partition/contract.ts';
-import { ANSWER_MS_MAX, type Desk, type Done, NO_HOLDS, refuse } from './request-context.ts';
+import { ANSWER_MS_MAX, type Done, NO_HOLDS, type RequestContext, refuse } from './request-context.ts';
 
 type Records = Extract<PartitionAnswer, { readonly type: 'records' }>;
 type Ready = Extract<PartitionAnswer, { readonly type: 'ready' }>;
@@ -45,18 +45,18 @@ type Read = Extract<FetchEffect<Lease>, { readonly type: 'read' }>;
 type Watch = Extract<FetchEffect<Lease>, { readonly type: 'watch' }>;
 
 export class Fetches {
-  readonly #desk: Desk;
+  readonly #desk: RequestContext;
   /** Reads that wait until the client has taken what it was given. */
   readonly #readsWaiting: { readonly session: Following; readonly read: Read }[] = [];
   /** Bytes that reads in flight may bring, and of records read and not answered. */
   #bytesHeld = 0;
   /** Partitions, by id, that have given records since the client had taken all that there was. */
-  readonly #givers = new NumberMap<Followed>();
+  readonly #givers = new NumberMap<FetchPartition>();
   readonly #sessions = new Map<number, Following>();
   #lastSession = 0;
   #token = 0;
 
-  constructor(desk: Desk) {
+  constructor(desk: RequestContext) {
     this.#desk = desk;
   }
 
@@ -180,7 +180,7 @@ export class Fetches {
     }
   }
 
-  #locate(session: Following, of: Followed): void {
+  #locate(session: Following, of: FetchPartition): void {
     this.#desk.topics.locate(of, (where) => {
       this.#step(session, () => {
         if (where.ok) session.machine.located(of, where.value);
@@ -241,7 +241,7 @@ export class Fetches {
     );
   }
 
-  #gave(of: Followed): void {
+  #gave(of: FetchPartition): void {
     if (of.id !== undefined && this.#givers.size < GIVERS_MAX) this.#givers.set(of.id, of);
   }
 
@@ -260,7 +260,7 @@ export class Fetches {
     );
   }
 
-  #unwatch(of: Followed): void {
+  #unwatch(of: FetchPartition): void {
     const number = of.watch;
     if (number === undefined) return;
     of.watch = undefined;
@@ -276,7 +276,7 @@ export class Fetches {
     waiting.done({ call: 'fetch', session: session.number, parts: effect.parts }, effect.holds);
   }
 
-  #address(of: Followed) {
+  #address(of: FetchPartition) {
     assert(of.id !== undefined, 'located before it is asked');
     return this.#desk.topics.addressOf(of.id);
   }

@@ -9,14 +9,14 @@ import {
   type GroupReply,
   type GroupRequest,
 } from '../coordinator/contract.ts';
-import { ANSWER_MS_MAX, type Desk, type Done, gatherWhole, NO_HOLDS, refuse } from './request-context.ts';
+import { ANSWER_MS_MAX, type Done, gatherWhole, NO_HOLDS, type RequestContext, refuse } from './request-context.ts';
 
 type Answered = Extract<CoordinatorAnswer, { readonly type: 'answered' }>;
 
 /** Asked of every coordinator. */
 type OfAll = Extract<GroupRequest, { readonly call: 'groups' | 'alteredGroups' }>;
 
-export function groupCall(desk: Desk, request: GroupRequest, done: Done): void {
+export function groupCall(desk: RequestContext, request: GroupRequest, done: Done): void {
   if (request.call === 'groups' || request.call === 'alteredGroups') {
     list(desk, request, done);
     return;
@@ -35,7 +35,7 @@ function waitOf(request: GroupRequest): number {
   return request.call === 'heartbeat' ? request.waitMs : 0;
 }
 
-function list(desk: Desk, request: OfAll, done: Done): void {
+function list(desk: RequestContext, request: OfAll, done: Done): void {
   const settle = gatherWhole<GroupReply>(GROUP_PARTITIONS, done, (replies) => {
     if (request.call === 'groups') {
       const groups = replies.flatMap((reply) => (reply.call === 'groups' ? reply.groups : []));
@@ -49,7 +49,7 @@ function list(desk: Desk, request: OfAll, done: Done): void {
 }
 
 function ask(
-  desk: Desk,
+  desk: RequestContext,
   coordinator: number,
   request: GroupRequest,
   waitMs: number,

@@ -33,7 +33,7 @@ export function hasLongAnswer(request: Request): boolean {
   }
 }
 
-export class LongAnswers {
+export class LargeResponses {
   readonly #unsentBytes: () => number;
   readonly #line: (() => void)[] = [];
   #running = false;

@@ -2,26 +2,26 @@
 import { failed, ok, type Result } from '../../src/model/faults.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import type { NodeReply } from '../../src/protocols/request.ts';
-import { type CensusRequest, type Counted, censusAddress } from '../shard-status.ts';
-import { ANSWER_MS_MAX, type Desk, type Done, gather, NO_HOLDS, refuse } from './request-context.ts';
+import { type Counted, type ShardStatusRequest, shardStatusAddress } from '../shard-status.ts';
+import { ANSWER_MS_MAX, type Done, gather, NO_HOLDS, type RequestContext, refuse } from './request-context.ts';
 import type { Refused } from './request-tracker.ts';
 
-export function node(desk: Desk, done: Done): void {
+export function node(desk: RequestContext, done: Done): void {
   desk.topics.list((topics) => {
     if (topics.ok) countShards(desk, topics.value, done);
     else refuse(done, topics.fault);
   });
 }
 
-function countShards(desk: Desk, topics: readonly Topic[], done: Done): void {
+function countShards(desk: RequestContext, topics: readonly Topic[], done: Done): void {
   const settle = gather<Counted | Refused>(desk.shards, (answers) => {
     const storage = storageOf(desk, answers);
     if (storage.ok) done(replyOf(desk, topics, answers, storage.value), NO_HOLDS);
     else refuse(done, storage.fault);
   });
   for (let shard = 0; shard < desk.shards; shard++)
-    desk.asker.ask<CensusRequest, Counted>(
-      censusAddress(desk.node, shard),
+    desk.asker.ask<ShardStatusRequest, Counted>(
+      shardStatusAddress(desk.node, shard),
       (request) => ({ type: 'count', request }),
       (answer) => settle(shard, answer),
       desk.monotonic() + ANSWER_MS_MAX,
@@ -29,7 +29,7 @@ function countShards(desk: Desk, topics: readonly Topic[], done: Done): void {
 }
 
 /** All shards share one disk: the first that knows its space speaks for it, each for its own writes. */
-function storageOf({ facts }: Desk, answers: readonly (Counted | Refused)[]): Result<NodeReply['storage']> {
+function storageOf({ facts }: RequestContext, answers: readonly (Counted | Refused)[]): Result<NodeReply['storage']> {
   const counted = answers.filter((answer) => answer.type === 'counted');
   const space = (counted.find((answer) => answer.space.ok) ?? counted[0])?.space;
   if (space === undefined) return failed('UNAVAILABLE', 'no shard says how its storage is');
@@ -40,7 +40,7 @@ function storageOf({ facts }: Desk, answers: readonly (Counted | Refused)[]): Re
 }
 
 function replyOf(
-  { node: number, facts: { version, cluster, startedAt } }: Desk,
+  { node: number, facts: { version, cluster, startedAt } }: RequestContext,
   topics: readonly Topic[],
   answers: readonly (Counted | Refused)[],
   storage: NodeReply['storage'],

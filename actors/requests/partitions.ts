@@ -13,11 +13,11 @@ import type {
   OffsetsRequest,
   PartitionReport,
 } from '../../src/protocols/request.ts';
-import type { Place } from '../../src/protocols/topic-id-partition.ts';
+import type { TopicIdPartition } from '../../src/protocols/topic-id-partition.ts';
 import type { DescribeProducersRequest, MarkTransactionRequest } from '../../src/protocols/transactions.ts';
 import type { PartitionAnswer, PartitionRequest } from '../partition/contract.ts';
 import { tooManyQuestions } from './question-room.ts';
-import { ANSWER_MS_MAX, type Desk, type Done, gather, NO_HOLDS, refuse } from './request-context.ts';
+import { ANSWER_MS_MAX, type Done, gather, NO_HOLDS, type RequestContext, refuse } from './request-context.ts';
 import type { Numbered, Refused } from './request-tracker.ts';
 
 type Given = Exclude<PartitionAnswer, Refused>;
@@ -35,7 +35,7 @@ type Asked =
   | MarkTransactionRequest
   | DescribeProducersRequest;
 
-export function partitionCall(desk: Desk, request: Asked, done: Done): void {
+export function partitionCall(desk: RequestContext, request: Asked, done: Done): void {
   switch (request.call) {
     case 'offsets':
       offsets(desk, request, done);
@@ -59,15 +59,15 @@ export function partitionCall(desk: Desk, request: Asked, done: Done): void {
 }
 
 /** What a partition said, or why it did not. */
-type Part<Told> = Place & (Told | { readonly fault: Fault });
+type Part<Told> = TopicIdPartition & (Told | { readonly fault: Fault });
 
 /**
  * Asks the partition of each place.
  * @param told what of an answer counts
  * @param then runs once, with all parts in the order of their places
  */
-function askEach<P extends Place, A extends Given, Told extends object>(
-  desk: Desk,
+function askEach<P extends TopicIdPartition, A extends Given, Told extends object>(
+  desk: RequestContext,
   places: readonly P[],
   make: (request: number, place: P) => PartitionRequest & Numbered,
   told: (answer: A) => Told,
@@ -94,7 +94,7 @@ function askEach<P extends Place, A extends Given, Told extends object>(
   });
 }
 
-function offsets(desk: Desk, { parts: asked, uncommitted = false }: OffsetsRequest, done: Done): void {
+function offsets(desk: RequestContext, { parts: asked, uncommitted = false }: OffsetsRequest, done: Done): void {
   askEach(
     desk,
     asked,
@@ -104,7 +104,7 @@ function offsets(desk: Desk, { parts: asked, uncommitted = false }: OffsetsReque
   );
 }
 
-function deleteRecords(desk: Desk, { parts: asked }: DeleteRecordsRequest, done: Done): void {
+function deleteRecords(desk: RequestContext, { parts: asked }: DeleteRecordsRequest, done: Done): void {
   askEach(
     desk,
     asked,
@@ -115,7 +115,7 @@ function deleteRecords(desk: Desk, { parts: asked }: DeleteRecordsRequest, done:
 }
 
 /** By an admin: the coordinator of the transaction hears nothing of it. */
-function markTransaction(desk: Desk, asked: MarkTransactionRequest, done: Done): void {
+function markTransaction(desk: RequestContext, asked: MarkTransactionRequest, done: Done): void {
   const { places, producer, epoch, commit, coordinatorEpoch, protocol } = asked;
   const anew = protocol === 2;
   askEach(
@@ -127,7 +127,7 @@ function markTransaction(desk: Desk, asked: MarkTransactionRequest, done: Done):
   );
 }
 
-function describeProducers(desk: Desk, { places }: DescribeProducersRequest, done: Done): void {
+function describeProducers(desk: RequestContext, { places }: DescribeProducersRequest, done: Done): void {
   askEach(
     desk,
     places,
@@ -138,7 +138,7 @@ function describeProducers(desk: Desk, { places }: DescribeProducersRequest, don
 }
 
 /** Told by the log's partition, which knows it while the catalog still reads. */
-function catalogLog(desk: Desk, done: Done): void {
+function catalogLog(desk: RequestContext, done: Done): void {
   desk.asker.ask<PartitionRequest, Described>(
     desk.topics.addressOf(CATALOG_PARTITION),
     (request) => ({ type: 'describe', request }),
@@ -150,14 +150,14 @@ function catalogLog(desk: Desk, done: Done): void {
   );
 }
 
-function describeTopic(desk: Desk, name: string, done: Done): void {
+function describeTopic(desk: RequestContext, name: string, done: Done): void {
   desk.topics.byName(name, false, (topic: Result<Topic>) => {
     if (topic.ok) describePartitions(desk, topic.value, done);
     else refuse(done, topic.fault);
   });
 }
 
-function describePartitions(desk: Desk, topic: Topic, then: Done): void {
+function describePartitions(desk: RequestContext, topic: Topic, then: Done): void {
   const done = desk.questionRoom.take(topic.partitions.length, then);
   if (done === null) {
     refuse(then, tooManyQuestions(topic.partitions.length));

@@ -5,16 +5,23 @@
 import type { Lease } from '../../runtime/actor.ts';
 import { BATCH_HEADER_BYTES, NO_PRODUCER, readBaseSequence } from '../../src/model/batch.ts';
 import { checkBatch } from '../../src/model/batch-check.ts';
-import { checkDemands, demandsOf, looksInside, type Met, needsJob, stampTime } from '../../src/model/batch-policy.ts';
+import {
+  checkBatchPolicy,
+  demandsOf,
+  looksInside,
+  type Met,
+  needsJob,
+  stampTime,
+} from '../../src/model/batch-policy.ts';
 import { copyBytes } from '../../src/model/copy.ts';
 import { type Fault, fault, type Result } from '../../src/model/faults.ts';
 import { id, type PartitionId, type Timestamp, type TopicId } from '../../src/model/ids.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import type { ProduceReply, ProduceRequest } from '../../src/protocols/request.ts';
-import type { Place } from '../../src/protocols/topic-id-partition.ts';
+import type { TopicIdPartition } from '../../src/protocols/topic-id-partition.ts';
 import { type PartitionAnswer, type PartitionRequest, REFUSALS_ONLY } from '../partition/contract.ts';
-import { Beginnings } from './beginnings.ts';
-import { type Desk, type Done, gather, NO_HOLDS } from './request-context.ts';
+import { NewProducerTracker } from './beginnings.ts';
+import { type Done, gather, NO_HOLDS, type RequestContext } from './request-context.ts';
 import type { Refused } from './request-tracker.ts';
 import { partitionAt } from './topics.ts';
 
@@ -51,12 +58,12 @@ function isAnswered({ acks, tellRefused }: ProduceRequest, parts: readonly Answe
 }
 
 /** The requests of one connection in their order. */
-export class ProduceLine {
-  readonly #desk: Desk;
+export class ProduceHandler {
+  readonly #desk: RequestContext;
   readonly #waiting: Entry[] = [];
-  readonly #beginnings = new Beginnings();
+  readonly #beginnings = new NewProducerTracker();
 
-  constructor(desk: Desk) {
+  constructor(desk: RequestContext) {
     this.#desk = desk;
   }
 
@@ -107,7 +114,7 @@ export class ProduceLine {
       entry.prepared ??= new Map();
       if (!needsJob(part.batch, demands)) {
         const records = part.batch.subarray(BATCH_HEADER_BYTES);
-        const wrong = looksInside(demands) ? checkDemands(part.batch, records, demands) : null;
+        const wrong = looksInside(demands) ? checkBatchPolicy(part.batch, records, demands) : null;
         if (wrong !== null) entry.prepared.set(part, { ok: false, fault: wrong });
         continue;
       }
@@ -206,12 +213,12 @@ export class ProduceLine {
     asker.ask<PartitionRequest, Appended>(to, makeTold, heard, deadline);
   }
 
-  #topic(place: Place, found: Entry['found']): Topic | undefined {
+  #topic(place: TopicIdPartition, found: Entry['found']): Topic | undefined {
     const topic = found?.get(place.topic);
     return this.#desk.topics.known(place.topic) ?? (topic?.ok === true ? topic.value : undefined);
   }
 
-  #locate(place: Place, found: Entry['found']): Result<PartitionId> {
+  #locate(place: TopicIdPartition, found: Entry['found']): Result<PartitionId> {
     const known = this.#desk.topics.known(place.topic);
     if (known !== undefined) return partitionAt(known, place);
     const topic = found?.get(place.topic);

@@ -4,7 +4,7 @@
  */
 import { type Fault, fault } from '../../src/model/faults.ts';
 import type { Request } from '../../src/protocols/request.ts';
-import { type HeapRoom, QUESTION_BYTES } from '../heap-budget.ts';
+import { type HeapBudget, QUESTION_BYTES } from '../heap-budget.ts';
 import type { Done } from './request-context.ts';
 
 export const FEW_PLACES = 16;
@@ -18,11 +18,11 @@ export function placesOf(request: Request): number {
 export const tooManyQuestions = (places: number): Fault =>
   fault('OVERLOADED', `clients ask about too many partitions here; ${places} more do not fit now`);
 
-export class QuestionRoom {
-  readonly #heapRoom: HeapRoom;
+export class InFlightBudget {
+  readonly #heapRoom: HeapBudget;
   #bytes = 0;
 
-  constructor(heapRoom: HeapRoom) {
+  constructor(heapRoom: HeapBudget) {
     this.#heapRoom = heapRoom;
   }
 

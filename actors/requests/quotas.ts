@@ -8,7 +8,7 @@ import { failed } from '../../src/model/faults.ts';
 import type { QuotaKind, QuotaLimits } from '../../src/model/quota.ts';
 import type { AlterQuotaRequest, QuotasRequest } from '../../src/protocols/request.ts';
 import { type CatalogAnswer, type CatalogRequest, catalogAddress } from '../catalog/contract.ts';
-import { ANSWER_MS_MAX, type Desk, type Done, NO_HOLDS, refuse } from './request-context.ts';
+import { ANSWER_MS_MAX, type Done, NO_HOLDS, type RequestContext, refuse } from './request-context.ts';
 
 type Limits = Extract<CatalogAnswer, { readonly type: 'limits' }>;
 type Charged = Extract<CatalogAnswer, { readonly type: 'charged' }>;
@@ -19,7 +19,7 @@ const LOOK_UP_MS = 1_000;
 const NONE: QuotaLimits = { produce: null, fetch: null, request: null };
 
 export class ClientQuotas {
-  readonly #desk: Desk;
+  readonly #desk: RequestContext;
   #client: string | null = null;
   #limits = NONE;
   #lookUpAt = 0;
@@ -27,7 +27,7 @@ export class ClientQuotas {
   /** Of the time that is not charged yet, ms. */
   #spentMs = 0;
 
-  constructor(desk: Desk) {
+  constructor(desk: RequestContext) {
     this.#desk = desk;
   }
 
@@ -111,12 +111,12 @@ export class ClientQuotas {
   }
 }
 
-export function quotaCall(desk: Desk, request: QuotasRequest | AlterQuotaRequest, done: Done): void {
+export function quotaCall(desk: RequestContext, request: QuotasRequest | AlterQuotaRequest, done: Done): void {
   if (request.call === 'quotas') quotas(desk, done);
   else alterQuota(desk, request, done);
 }
 
-function quotas(desk: Desk, done: Done): void {
+function quotas(desk: RequestContext, done: Done): void {
   desk.asker.ask<CatalogRequest, Quotas>(
     catalogAddress(desk.node),
     (request) => ({ type: 'quotas', request }),
@@ -128,7 +128,7 @@ function quotas(desk: Desk, done: Done): void {
   );
 }
 
-function alterQuota(desk: Desk, { change, validateOnly }: AlterQuotaRequest, done: Done): void {
+function alterQuota(desk: RequestContext, { change, validateOnly }: AlterQuotaRequest, done: Done): void {
   desk.asker.ask<CatalogRequest, Quotas>(
     catalogAddress(desk.node),
     (request) => ({ type: 'alterQuota', request, change, validateOnly }),

@@ -3,10 +3,10 @@ import type { Address, Lease } from '../../runtime/actor.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
 import type { Fault, Result } from '../../src/model/faults.ts';
 import type { NodeReply, Reply } from '../../src/protocols/request.ts';
-import type { HeapRoom } from '../heap-budget.ts';
+import type { HeapBudget } from '../heap-budget.ts';
 import type { Jobs } from './jobs.ts';
-import type { QuestionRoom } from './question-room.ts';
-import type { Asker } from './request-tracker.ts';
+import type { InFlightBudget } from './question-room.ts';
+import type { RequestTracker } from './request-tracker.ts';
 import type { Topics } from './topics.ts';
 
 /** What a node says of itself, as far as it does not change. */
@@ -20,16 +20,16 @@ export interface NodeFacts {
   readonly direct: boolean;
 }
 
-export interface Desk {
+export interface RequestContext {
   readonly node: Address['node'];
   readonly shard: number;
   readonly shards: number;
-  readonly asker: Asker;
+  readonly asker: RequestTracker;
   readonly topics: Topics;
   readonly crc32c: Crc32c;
   readonly facts: NodeFacts;
-  readonly heapRoom: HeapRoom;
-  readonly questionRoom: QuestionRoom;
+  readonly heapRoom: HeapBudget;
+  readonly questionRoom: InFlightBudget;
   /** Questions that are held open on purpose, to be given up when the connection ends. */
   readonly longPolls: Set<number>;
   /** Bytes of answers that the client has not taken yet. */

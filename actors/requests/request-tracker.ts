@@ -19,8 +19,8 @@ export interface Refused {
 /** Anything that may answer: told apart by `request`. */
 export interface Answer extends Message, Numbered {}
 
-/** What the actor must hand back to {@link Asker.receive}. */
-export type AskerMessage = { readonly type: 'writable'; readonly name: string } | Down;
+/** What the actor must hand back to {@link RequestTracker.receive}. */
+export type RequestTrackerMessage = { readonly type: 'writable'; readonly name: string } | Down;
 
 /** An actor that is asked, while there is business with it. */
 interface Peer {
@@ -42,8 +42,8 @@ interface Open {
 /** Peers without business that stay watched, so that a steady customer does not watch and unwatch for each question. */
 const IDLE_PEERS_MAX = 1_024;
 
-export class Asker {
-  readonly #context: Context<AskerMessage>;
+export class RequestTracker {
+  readonly #context: Context<RequestTrackerMessage>;
   readonly #peers = new Map<string, Peer>();
   readonly #open = new NumberMap<Open>();
   #number: number;
@@ -51,7 +51,7 @@ export class Asker {
   #next = Number.POSITIVE_INFINITY;
 
   /** @param number of the last question that was asked before, by another one in the same actor. */
-  constructor(context: Context<AskerMessage>, number = 0) {
+  constructor(context: Context<RequestTrackerMessage>, number = 0) {
     this.#context = context;
     this.#number = number;
   }
@@ -67,7 +67,7 @@ export class Asker {
     return this.#number;
   }
 
-  /** When {@link Asker.tick} has something to do, ms on the monotonic clock; early at times, never late. */
+  /** When {@link RequestTracker.tick} has something to do, ms on the monotonic clock; early at times, never late. */
   get nextDeadline(): number {
     return this.#next;
   }
@@ -76,7 +76,7 @@ export class Asker {
    * @param make the question with its number
    * @param settle called once, later: with an answer of the one asked, or with `refused`
    * @param deadline on the monotonic clock, ms
-   * @returns the number, for {@link Asker.forget}
+   * @returns the number, for {@link RequestTracker.forget}
    */
   ask<To extends Message, A extends Answer>(
     to: Address<To>,
@@ -121,7 +121,7 @@ export class Asker {
     return open !== undefined;
   }
 
-  receive(message: AskerMessage): void {
+  receive(message: RequestTrackerMessage): void {
     if (message.type === 'down') this.#down(message);
     else {
       const peer = this.#peers.get(message.name);

@@ -9,8 +9,8 @@ import { fault } from '../../src/model/faults.ts';
 import type { FetchRequest, ProduceRequest, Reply, Request } from '../../src/protocols/request.ts';
 import type { CatalogAnswer } from '../catalog/contract.ts';
 import type { CoordinatorAnswer } from '../coordinator/contract.ts';
-import type { HeapRoom } from '../heap-budget.ts';
-import { type DirectoryAnswer, directoryAddress } from '../metadata-cache/contract.ts';
+import type { HeapBudget } from '../heap-budget.ts';
+import { type MetadataResponse, metadataCacheAddress } from '../metadata-cache/contract.ts';
 import { type PartitionAnswer, REFUSALS_ONLY } from '../partition/contract.ts';
 import type { TransactionsAnswer } from '../transactions/contract.ts';
 import { freshUuid } from '../uuid.ts';
@@ -19,14 +19,14 @@ import { defaultsCall } from './defaults.ts';
 import { Fetches } from './fetches.ts';
 import { groupCall } from './groups.ts';
 import { type JobDone, Jobs } from './jobs.ts';
-import { hasLongAnswer, LongAnswers } from './large-responses.ts';
+import { hasLongAnswer, LargeResponses } from './large-responses.ts';
 import { node } from './node.ts';
 import { partitionCall } from './partitions.ts';
-import { ProduceLine } from './produce.ts';
-import { placesOf, QuestionRoom, tooManyQuestions } from './question-room.ts';
+import { ProduceHandler } from './produce.ts';
+import { InFlightBudget, placesOf, tooManyQuestions } from './question-room.ts';
 import { ClientQuotas, quotaCall } from './quotas.ts';
-import { type Desk, type Done, NO_HOLDS, type NodeFacts, refuse } from './request-context.ts';
-import { Asker, type AskerMessage } from './request-tracker.ts';
+import { type Done, NO_HOLDS, type NodeFacts, type RequestContext, refuse } from './request-context.ts';
+import { RequestTracker, type RequestTrackerMessage } from './request-tracker.ts';
 import { Topics } from './topics.ts';
 import { transactionCall } from './transactions.ts';
 
@@ -35,26 +35,26 @@ export interface RequestServices {
   readonly crc32c: Crc32c;
   readonly facts: NodeFacts;
   /** What clients make the shard remember. */
-  readonly heapRoom: HeapRoom;
+  readonly heapRoom: HeapBudget;
 }
 
-type DirectoryNews = Extract<DirectoryAnswer, { readonly type: 'topicChanged' | 'topicGone' }>;
+type DirectoryNews = Extract<MetadataResponse, { readonly type: 'topicChanged' | 'topicGone' }>;
 /** Answers that belong to a question. */
 export type NumberedAnswer = Extract<
-  PartitionAnswer | DirectoryAnswer | CatalogAnswer | CoordinatorAnswer | TransactionsAnswer,
+  PartitionAnswer | MetadataResponse | CatalogAnswer | CoordinatorAnswer | TransactionsAnswer,
   { readonly request: number }
 >;
 /** What the actor must hand back to {@link Requests.receive}. */
-export type RequestsMessage = NumberedAnswer | DirectoryNews | AskerMessage | JobDone;
+export type RequestsMessage = NumberedAnswer | DirectoryNews | RequestTrackerMessage | JobDone;
 
 /** All but records in and out. */
 type Asked = Exclude<Request, { readonly call: 'produce' | 'fetch' }>;
 
 export class Requests {
-  readonly #desk: Desk;
-  readonly #questionRoom: QuestionRoom;
-  readonly #longAnswers: LongAnswers;
-  readonly #produces: ProduceLine;
+  readonly #desk: RequestContext;
+  readonly #questionRoom: InFlightBudget;
+  readonly #longAnswers: LargeResponses;
+  readonly #produces: ProduceHandler;
   readonly #fetches: Fetches;
   readonly #quotas: ClientQuotas;
   /** The connection waits for nothing any more. */
@@ -62,15 +62,15 @@ export class Requests {
 
   /** @param asked how many questions another one has asked before, in the same actor. */
   constructor(
-    context: Context<AskerMessage | JobDone>,
+    context: Context<RequestTrackerMessage | JobDone>,
     asked: number,
     services: RequestServices,
-    connection: Pick<Desk, 'host' | 'openedAt' | 'client' | 'unsentBytes' | 'mute' | 'end'>,
+    connection: Pick<RequestContext, 'host' | 'openedAt' | 'client' | 'unsentBytes' | 'mute' | 'end'>,
   ) {
-    const asker = new Asker(context, asked);
+    const asker = new RequestTracker(context, asked);
     const monotonic = (): number => context.monotonic();
-    this.#questionRoom = new QuestionRoom(services.heapRoom);
-    this.#longAnswers = new LongAnswers(connection.unsentBytes);
+    this.#questionRoom = new InFlightBudget(services.heapRoom);
+    this.#longAnswers = new LargeResponses(connection.unsentBytes);
     this.#desk = {
       ...services,
       ...connection,
@@ -87,7 +87,7 @@ export class Requests {
       now: () => context.now(),
       freshId: () => freshUuid(context.random),
     };
-    this.#produces = new ProduceLine(this.#desk);
+    this.#produces = new ProduceHandler(this.#desk);
     this.#fetches = new Fetches(this.#desk);
     this.#quotas = new ClientQuotas(this.#desk);
   }
@@ -243,7 +243,7 @@ export class Requests {
   }
 
   get #directory(): Address<never> {
-    return directoryAddress(this.#desk.node, this.#desk.shard) as Address<never>;
+    return metadataCacheAddress(this.#desk.node, this.#desk.shard) as Address<never>;
   }
 
   #forward(request: Asked, done: Done): void {

@@ -6,10 +6,10 @@ import type { Address } from '../../runtime/actor.ts';
 import { failed, type Result } from '../../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 import type { Topic } from '../../src/model/topic.ts';
-import type { Place } from '../../src/protocols/topic-id-partition.ts';
-import { type DirectoryAnswer, type DirectoryRequest, directoryAddress } from '../metadata-cache/contract.ts';
+import type { TopicIdPartition } from '../../src/protocols/topic-id-partition.ts';
+import { type MetadataRequest, type MetadataResponse, metadataCacheAddress } from '../metadata-cache/contract.ts';
 import { type PartitionRequest, partitionAddress } from '../partition/contract.ts';
-import type { Asker } from './request-tracker.ts';
+import type { RequestTracker } from './request-tracker.ts';
 
 /** Remembered at most; beyond, all are forgotten and asked for again. */
 const TOPICS_KEPT_MAX = 10_000;
@@ -17,22 +17,22 @@ const LOOK_UP_MS_MAX = 30_000;
 /** Addresses of partitions likewise: to make one for each question would cost more than to ask it. */
 const ADDRESSES_KEPT_MAX = 1_024;
 
-type Resolved = Extract<DirectoryAnswer, { readonly type: 'resolved' }>;
-type Listed = Extract<DirectoryAnswer, { readonly type: 'topics' }>;
+type Resolved = Extract<MetadataResponse, { readonly type: 'resolved' }>;
+type Listed = Extract<MetadataResponse, { readonly type: 'topics' }>;
 
 export class Topics {
-  readonly #asker: Asker;
+  readonly #asker: RequestTracker;
   readonly #node: Address['node'];
-  readonly #directory: Address<DirectoryRequest>;
+  readonly #directory: Address<MetadataRequest>;
   readonly #monotonic: () => number;
   readonly #known = new Map<TopicId, Topic>();
   readonly #waiting = new Map<TopicId, ((topic: Result<Topic>) => void)[]>();
   readonly #addresses = new Map<PartitionId, Address<PartitionRequest>>();
 
-  constructor(asker: Asker, node: Address['node'], shard: number, monotonic: () => number) {
+  constructor(asker: RequestTracker, node: Address['node'], shard: number, monotonic: () => number) {
     this.#asker = asker;
     this.#node = node;
-    this.#directory = directoryAddress(node, shard);
+    this.#directory = metadataCacheAddress(node, shard);
     this.#monotonic = monotonic;
   }
 
@@ -51,7 +51,7 @@ export class Topics {
   }
 
   /** The partition of a place, or why there is none; calls `then` like {@link Topics.lookUp}. */
-  locate(place: Place, then: (partition: Result<PartitionId>) => void): void {
+  locate(place: TopicIdPartition, then: (partition: Result<PartitionId>) => void): void {
     this.lookUp(place.topic, (topic) => then(topic.ok ? partitionAt(topic.value, place) : topic));
   }
 
@@ -66,7 +66,7 @@ export class Topics {
 
   /** Always asks the directory; by name or id. */
   byName(topic: string | TopicId, create: boolean, then: (topic: Result<Topic>) => void): void {
-    this.#asker.ask<DirectoryRequest, Resolved>(
+    this.#asker.ask<MetadataRequest, Resolved>(
       this.#directory,
       (request) => ({ type: 'resolve', request, topic, create }),
       (answer) => {
@@ -78,7 +78,7 @@ export class Topics {
   }
 
   list(then: (topics: Result<readonly Topic[]>) => void): void {
-    this.#asker.ask<DirectoryRequest, Listed>(
+    this.#asker.ask<MetadataRequest, Listed>(
       this.#directory,
       (request) => ({ type: 'list', request }),
       (answer) =>
@@ -116,7 +116,7 @@ export class Topics {
 }
 
 /** The id of a place's partition, or why there is none. */
-export function partitionAt(topic: Topic, place: Place): Result<PartitionId> {
+export function partitionAt(topic: Topic, place: TopicIdPartition): Result<PartitionId> {
   const id = topic.partitions[place.partition];
   if (id !== undefined) return { ok: true, value: id };
   const count = topic.partitions.length;

@@ -5,7 +5,7 @@
 import { Pattern, TOO_MUCH } from '../../src/group/pattern.ts';
 import { type Fault, failed, type Result } from '../../src/model/faults.ts';
 import { FIRST_TRANSACTION_PARTITION, type PartitionId, TRANSACTION_PARTITIONS } from '../../src/model/ids.ts';
-import type { Place } from '../../src/protocols/topic-id-partition.ts';
+import type { TopicIdPartition } from '../../src/protocols/topic-id-partition.ts';
 import type {
   JoinTransactionReply,
   JoinTransactionRequest,
@@ -21,12 +21,20 @@ import {
   type TransactionsRequest,
   transactionsAddress,
 } from '../transactions/contract.ts';
-import { ANSWER_MS_MAX, type Desk, type Done, gather, gatherWhole, NO_HOLDS, refuse } from './request-context.ts';
+import {
+  ANSWER_MS_MAX,
+  type Done,
+  gather,
+  gatherWhole,
+  NO_HOLDS,
+  type RequestContext,
+  refuse,
+} from './request-context.ts';
 
 /** All but what an admin wants of partitions themselves. */
 type Asked = Exclude<TransactionRequest, { readonly call: 'markTransaction' | 'describeProducers' }>;
 
-export function transactionCall(desk: Desk, request: Asked, done: Done): void {
+export function transactionCall(desk: RequestContext, request: Asked, done: Done): void {
   const { openedAt } = desk;
   switch (request.call) {
     case 'openProducer': {
@@ -66,7 +74,7 @@ export function transactionCall(desk: Desk, request: Asked, done: Done): void {
 }
 
 function ask(
-  desk: Desk,
+  desk: RequestContext,
   coordinator: number,
   asked: TransactionsAsk,
   then: (result: Result<TransactionsReply>) => void,
@@ -79,7 +87,7 @@ function ask(
   );
 }
 
-function transactions(desk: Desk, text: string, done: Done): void {
+function transactions(desk: RequestContext, text: string, done: Done): void {
   const pattern = Pattern.compile(text);
   if (!pattern.ok) {
     refuse(done, pattern.fault);
@@ -96,7 +104,7 @@ function transactions(desk: Desk, text: string, done: Done): void {
 }
 
 /** What is not there keeps the others out, too: a transaction that lacks a part is not the one that was asked for. */
-function joinTransaction(desk: Desk, request: JoinTransactionRequest, done: Done): void {
+function joinTransaction(desk: RequestContext, request: JoinTransactionRequest, done: Done): void {
   const { call: _, places, ...asked } = request;
   const { openedAt } = desk;
   locate(desk, places, (found) => {
@@ -123,7 +131,7 @@ function joinTransaction(desk: Desk, request: JoinTransactionRequest, done: Done
 }
 
 function answerJoin(
-  places: readonly Place[],
+  places: readonly TopicIdPartition[],
   found: readonly Result<PartitionId>[],
   judge: (partition: PartitionId) => Fault | null,
   done: Done,
@@ -136,7 +144,11 @@ function answerJoin(
   done({ call: 'joinTransaction', parts }, NO_HOLDS);
 }
 
-function locate(desk: Desk, places: readonly Place[], then: (found: readonly Result<PartitionId>[]) => void): void {
+function locate(
+  desk: RequestContext,
+  places: readonly TopicIdPartition[],
+  then: (found: readonly Result<PartitionId>[]) => void,
+): void {
   const settle = gather<Result<PartitionId>>(places.length, then);
   places.forEach((place, index) => {
     desk.topics.locate(place, (where) => settle(index, where));

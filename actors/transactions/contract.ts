@@ -1,6 +1,6 @@
 /** What everybody may ask of the coordinators of transactions, and what they answer; and what they are begun with. */
 import type { Address } from '../../runtime/actor.ts';
-import type { NamedRoom } from '../../src/model/coordinator-state-budget.ts';
+import type { CoordinatorStateBudget } from '../../src/model/coordinator-state-budget.ts';
 import type { Result } from '../../src/model/faults.ts';
 import type { InspectTransactionReply, TransactionSummary } from '../../src/protocols/transactions.ts';
 import type { End, Join, Joined, Open, Writer } from '../../src/transaction/decide.ts';
@@ -13,7 +13,7 @@ export interface TransactionsInit {
   /** An id that nobody has used for so long is forgotten, ms. */
   readonly transactionalIdMs: number;
   /** Of the shard's ids. */
-  readonly transactionRoom: NamedRoom;
+  readonly transactionRoom: CoordinatorStateBudget;
 }
 
 /** `list` is asked of every coordinator; all else of the one that `transactionsOf` names. */

@@ -30,7 +30,7 @@ interface Marking {
   readonly targets: Set<Target>;
 }
 
-export class TransactionMarks {
+export class TransactionMarkers {
   readonly #context: Context<never>;
   readonly #nextRequest: () => number;
   /** Everybody in it knows. */

@@ -19,14 +19,14 @@ import type {
   Socket,
   SocketHandlers,
 } from '../ports.ts';
-import type { Ledger } from './resource-tracker.ts';
+import type { ResourceTracker } from './resource-tracker.ts';
 
 type Answer = (error: DiskError | null) => Message;
 type AnswerWith<T> = (error: DiskError | null, value: T | undefined) => Message;
 
 /** The incarnation that the answers are for. */
-export interface Asker {
-  readonly ledger: Ledger;
+export interface IoOwner {
+  readonly ledger: ResourceTracker;
   readonly ports: Ports;
   /** Enqueues what `make` answers on the reply lane; a throw in it is a crash. */
   answer(make: () => Message): void;
@@ -35,14 +35,14 @@ export interface Asker {
   deliver(message: Message): Sent;
 }
 
-function done(asker: Asker, answer: Answer): Done {
+function done(asker: IoOwner, answer: Answer): Done {
   asker.ledger.begin();
   return (error) => {
     if (asker.ledger.finish()) asker.answer(() => answer(error));
   };
 }
 
-function doneWith<T>(asker: Asker, answer: AnswerWith<T>): DoneWith<T> {
+function doneWith<T>(asker: IoOwner, answer: AnswerWith<T>): DoneWith<T> {
   asker.ledger.begin();
   return (error, value) => {
     if (asker.ledger.finish()) asker.answer(() => answer(error, value));
@@ -50,10 +50,10 @@ function doneWith<T>(asker: Asker, answer: AnswerWith<T>): DoneWith<T> {
 }
 
 export class DiskOfActor implements ActorDisk<Message> {
-  readonly #asker: Asker;
+  readonly #asker: IoOwner;
   readonly #disk: Disk;
 
-  constructor(asker: Asker) {
+  constructor(asker: IoOwner) {
     this.#asker = asker;
     this.#disk = asker.ports.disk;
   }
@@ -127,18 +127,18 @@ export class DiskOfActor implements ActorDisk<Message> {
 /** A socket from its accept on: whose it is, and what to call. */
 class Accepted implements SocketHandlers {
   readonly socket: Socket;
-  #owner: Asker;
+  #owner: IoOwner;
   #handlers: SocketHandlers | null = null;
   /** It was closed before anybody attached to it. */
   #closed: string | null = null;
 
-  constructor(socket: Socket, owner: Asker) {
+  constructor(socket: Socket, owner: IoOwner) {
     this.socket = socket;
     this.#owner = owner;
     owner.ledger.addSocket(socket);
   }
 
-  takeOver(owner: Asker, handlers: SocketHandlers): void {
+  takeOver(owner: IoOwner, handlers: SocketHandlers): void {
     assert(this.#handlers === null, 'attached twice');
     this.#owner.ledger.removeSocket(this.socket);
     this.#owner = owner;
@@ -172,9 +172,9 @@ class Accepted implements SocketHandlers {
 const accepted = new WeakMap<Socket, Accepted>();
 
 export class NetworkOfActor implements ActorNetwork<Message> {
-  readonly #asker: Asker;
+  readonly #asker: IoOwner;
 
-  constructor(asker: Asker) {
+  constructor(asker: IoOwner) {
     this.#asker = asker;
   }
 

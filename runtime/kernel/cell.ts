@@ -15,7 +15,7 @@ import type { Ports, TimerHandle } from '../ports.ts';
 import { ActorContext } from './context.ts';
 import { Mailbox } from './mailbox.ts';
 import type { Held } from './resource-tracker.ts';
-import type { Post } from './router.ts';
+import type { Router } from './router.ts';
 import { CrashHistory } from './supervision.ts';
 import type { Watchers } from './watchers.ts';
 
@@ -26,7 +26,7 @@ export interface Host {
   readonly shards: number;
   readonly ports: Ports;
   readonly arena: Arena;
-  readonly post: Post;
+  readonly post: Router;
   nextIncarnation(): number;
   /** Runs the cell in this turn or the next. */
   ready(cell: Cell): void;

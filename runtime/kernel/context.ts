@@ -6,9 +6,9 @@ import { assert } from '../../src/model/assert.ts';
 import type { NodeId, ShardId } from '../../src/model/ids.ts';
 import type { ActorDisk, ActorNetwork, Address, Context, Lease, Message, Sent, Timer } from '../actor.ts';
 import type { Logger, Ports, Random } from '../ports.ts';
-import { type Asker, DiskOfActor, NetworkOfActor } from './actor-io.ts';
+import { DiskOfActor, type IoOwner, NetworkOfActor } from './actor-io.ts';
 import type { Cell, Host } from './cell.ts';
-import { Ledger } from './resource-tracker.ts';
+import { ResourceTracker } from './resource-tracker.ts';
 
 /** A watch on an actor of any shard. */
 export interface Watch {
@@ -17,9 +17,9 @@ export interface Watch {
   readonly number: number;
 }
 
-export class ActorContext implements Context<Message>, Asker {
+export class ActorContext implements Context<Message>, IoOwner {
   readonly self: Address;
-  readonly ledger = new Ledger();
+  readonly ledger = new ResourceTracker();
   readonly #host: Host;
   readonly #cell: Cell;
   #disk: ActorDisk<Message> | null = null;

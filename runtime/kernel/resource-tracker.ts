@@ -24,7 +24,7 @@ export interface Held {
   readonly operations: number;
 }
 
-export class Ledger implements LeaseKeeper {
+export class ResourceTracker implements LeaseKeeper {
   /** First of a list through the leases themselves: each message with memory comes and goes here, on both sides. */
   #leases: ArenaLease | null = null;
   #leaseCount = 0;

@@ -4,7 +4,7 @@
  */
 import type { NodeId, ShardId } from '../../src/model/ids.ts';
 import type { Address, Down, Kind, Message, Sent } from '../actor.ts';
-import type { Place, Places } from '../address.ts';
+import type { Placement, Placements } from '../address.ts';
 import { DEAD_LETTERS, type DeadLetter, deadLettersAddress, GONE } from '../dead-letters.ts';
 import type { Counters } from '../ports.ts';
 import type { Envelope } from '../transport/envelope.ts';
@@ -16,12 +16,12 @@ import { type Watcher, Watchers } from './watchers.ts';
 export interface PostParts {
   readonly node: NodeId;
   readonly shard: ShardId;
-  readonly places: Places;
+  readonly places: Placements;
   /** By shard; null at its own place. */
   readonly links: readonly (Link | null)[];
   readonly counters: Counters;
   /** Begins an actor on demand. @returns null when its kind does not begin so, or not any more. */
-  begin(name: string, place: Place): Cell | null;
+  begin(name: string, place: Placement): Cell | null;
   /** False: the shard is stopping, and actors of this kind were asked to finish. */
   starts(kind: Kind): boolean;
 }
@@ -36,7 +36,7 @@ interface Writer {
   readonly message: Message;
 }
 
-export class Post {
+export class Router {
   readonly cells = new Map<string, Cell>();
   readonly #parts: PostParts;
   /** By shard: who found the link to it full. */

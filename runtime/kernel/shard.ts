@@ -8,7 +8,7 @@
 import { assert } from '../../src/model/assert.ts';
 import type { NodeId, ShardId } from '../../src/model/ids.ts';
 import type { Address, Kind, Message, Tree } from '../actor.ts';
-import { nameOf, type Place, Places } from '../address.ts';
+import { nameOf, type Placement, Placements } from '../address.ts';
 import type { Arena } from '../memory/arena.ts';
 import type { ArenaMap } from '../memory/arena-map.ts';
 import type { Ports, TimerHandle } from '../ports.ts';
@@ -16,7 +16,7 @@ import { Link, type LinkEnds } from '../transport/link.ts';
 import { Cell, type CellView, type Host } from './cell.ts';
 import type { ActorContext } from './context.ts';
 import { Fifo } from './mailbox.ts';
-import { Post } from './router.ts';
+import { Router } from './router.ts';
 
 /** Messages handled in one turn, and its length: the machine's callbacks and the other shards wait no longer. */
 const MESSAGES_PER_TURN = 1_024;
@@ -28,7 +28,7 @@ const FOREIGN_LEASES_WAIT_MS = 2_000;
 const FOREIGN_LEASES_LOOK_MS = 5;
 
 /** Wakes this shard when others have something for it. */
-export interface ShardBell {
+export interface ShardDoorbell {
   arm(wake: () => void): void;
   disarm(): void;
 }
@@ -47,7 +47,7 @@ export interface ShardParts {
   readonly arenas: ArenaMap;
   /** By shard; null at its own place. */
   readonly links: readonly (LinkEnds | null)[];
-  readonly bell: ShardBell;
+  readonly bell: ShardDoorbell;
   /** The shard cannot go on: it is to be thrown away and replaced. */
   readonly failed: (error: Error) => void;
 }
@@ -71,9 +71,9 @@ export class Shard implements Host {
   readonly shards: number;
   readonly ports: Ports;
   readonly arena: Arena;
-  readonly post: Post;
+  readonly post: Router;
   readonly #parts: ShardParts;
-  readonly #places: Places;
+  readonly #places: Placements;
   readonly #links: readonly (Link | null)[];
   readonly #ready = new Fifo<Cell>();
   /** Ready, too, but of kinds that gather. */
@@ -95,13 +95,13 @@ export class Shard implements Host {
     this.shards = parts.shards;
     this.ports = parts.ports;
     this.arena = parts.arena;
-    this.#places = new Places(parts.tree, parts.shards);
+    this.#places = new Placements(parts.tree, parts.shards);
     this.#links = parts.links.map((ends, to) =>
       ends === null ? null : new Link(to, ends, parts.arenas, this.#published),
     );
     const { node, shard } = parts;
-    const begin = (name: string, place: Place) => this.#demand(name, place);
-    this.post = new Post({
+    const begin = (name: string, place: Placement) => this.#demand(name, place);
+    this.post = new Router({
       node,
       shard,
       places: this.#places,
@@ -171,7 +171,7 @@ export class Shard implements Host {
     this.post.tellWriters();
   }
 
-  readonly #accept = (envelope: Parameters<Post['accept']>[0]): boolean => this.post.accept(envelope);
+  readonly #accept = (envelope: Parameters<Router['accept']>[0]): boolean => this.post.accept(envelope);
 
   #runReady(): number {
     let handled = 0;
@@ -283,7 +283,7 @@ export class Shard implements Host {
     for (const { context, message } of waiters) context.tell(message);
   }
 
-  #demand(name: string, place: Place): Cell | null {
+  #demand(name: string, place: Placement): Cell | null {
     if (place.kind.begins !== 'demand' || !this.starts(place.kind)) return null;
     const cell = this.#make(name, null, this.#parts.init);
     this.ready(cell);
@@ -291,7 +291,7 @@ export class Shard implements Host {
   }
 
   #make(name: string, parent: Cell | null, init: unknown): Cell {
-    const place = this.#places.find(name) as Place;
+    const place = this.#places.find(name) as Placement;
     const cell = new Cell(this, name, place.key, place.kind, parent, init);
     this.post.cells.set(name, cell);
     if (parent !== null) {

@@ -3,7 +3,7 @@
  * Main makes it and keeps it, so that it outlives any worker; all of it can be posted to other threads.
  */
 import type { NodeId } from '../../src/model/ids.ts';
-import { Bell, createBells } from '../transport/doorbell.ts';
+import { createDoorbells, Doorbell } from '../transport/doorbell.ts';
 import type { LinkEnds } from '../transport/link.ts';
 import { createRing, RingReader, RingWriter, resetRing } from '../transport/ring.ts';
 import { type ArenaMemory, createArena, resetArena, type SharedMemory } from './arena-memory.ts';
@@ -40,7 +40,7 @@ export function createNodeMemory(node: NodeId, shards: number, arenaBytes: numbe
     shards,
     lanes: all.map((from) => all.map((to) => (from === to ? null : lane()))),
     arenas: arenas.map(({ pages, table }) => ({ pages, table })),
-    bells: createBells(shards),
+    bells: createDoorbells(shards),
     incarnations: new SharedArrayBuffer(shards * 4),
   };
   return { memory, lendable: arenas.map((arena) => arena.memory) };
@@ -71,7 +71,7 @@ export function linkEnds(memory: NodeMemory, from: number, to: number): LinkEnds
   const out = memory.lanes[from]?.[to];
   const back = memory.lanes[to]?.[from];
   if (!out || !back) return null;
-  const bell = new Bell(memory.bells, to);
+  const bell = new Doorbell(memory.bells, to);
   return {
     requestsOut: new RingWriter(out.requests),
     repliesOut: new RingWriter(out.replies),

@@ -5,7 +5,7 @@
 import { assert } from '../../src/model/assert.ts';
 import { id, type NodeId, type ShardId } from '../../src/model/ids.ts';
 import type { Tree } from '../actor.ts';
-import { Shard, type ShardBell } from '../kernel/shard.ts';
+import { Shard, type ShardDoorbell } from '../kernel/shard.ts';
 import { Arena } from '../memory/arena.ts';
 import { ArenaMap } from '../memory/arena-map.ts';
 import { type ArenaMemory, createArena, resetArena } from '../memory/arena-memory.ts';
@@ -27,7 +27,7 @@ export interface InProcessOptions {
   readonly failed: (shard: number, error: Error) => void;
 }
 
-class LocalBell implements ShardBell {
+class LocalBell implements ShardDoorbell {
   readonly #clock: Clock;
   #wake: (() => void) | null = null;
 

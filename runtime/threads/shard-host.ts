@@ -5,14 +5,14 @@
 import { assert } from '../../src/model/assert.ts';
 import { id, type NodeId, type ShardId } from '../../src/model/ids.ts';
 import type { Tree } from '../actor.ts';
-import { Shard, type ShardBell, type ShardView } from '../kernel/shard.ts';
+import { Shard, type ShardDoorbell, type ShardView } from '../kernel/shard.ts';
 import { Arena } from '../memory/arena.ts';
 import { ArenaMap } from '../memory/arena-map.ts';
 import type { ArenaMemory, SharedMemory } from '../memory/arena-memory.ts';
 import { linkEnds, type NodeMemory, nextIncarnation } from '../memory/node-memory.ts';
 import { type CounterRows, createPorts, type NodePorts, type PortSettings } from '../platform/node-ports.ts';
 import type { Disk } from '../ports.ts';
-import { Bell } from '../transport/doorbell.ts';
+import { Doorbell } from '../transport/doorbell.ts';
 import type { LinkEnds } from '../transport/link.ts';
 
 /** What the module at `treeUrl` exports as `compose`: called once in every shard with what main handed over. */
@@ -135,7 +135,7 @@ export class ShardHost implements ShardControl {
 
   #create({ shard, memory }: ShardStart, tree: Tree, init: unknown, ports: NodePorts): Shard {
     const arena = new Arena(shard, memory.arenas[shard] as ArenaMemory);
-    const bells = memory.arenas.map((_, other) => new Bell(memory.bells, other));
+    const bells = memory.arenas.map((_, other) => new Doorbell(memory.bells, other));
     return new Shard({
       node: memory.node,
       shard: id<ShardId>(shard),
@@ -147,10 +147,10 @@ export class ShardHost implements ShardControl {
       arena,
       arenas: new ArenaMap(arena, memory.arenas, (owner) => bells[owner]?.ring()),
       links: memory.arenas.map((_, other) => linkEnds(memory, shard, other)),
-      bell: memory.shards === 1 ? nobodyRings : (bells[shard] as Bell),
+      bell: memory.shards === 1 ? nobodyRings : (bells[shard] as Doorbell),
       failed: this.#failed,
     });
   }
 }
 
-const nobodyRings: ShardBell = { arm() {}, disarm() {} };
+const nobodyRings: ShardDoorbell = { arm() {}, disarm() {} };

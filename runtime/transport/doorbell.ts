@@ -9,11 +9,11 @@ const ASLEEP = 1;
 /** Each word has a cache line of its own. */
 const WORDS_APART = 16;
 
-export function createBells(shards: number): SharedArrayBuffer {
+export function createDoorbells(shards: number): SharedArrayBuffer {
   return new SharedArrayBuffer(shards * WORDS_APART * 4);
 }
 
-export class Bell {
+export class Doorbell {
   readonly #words: Int32Array;
   readonly #index: number;
   /** Called when somebody rings; null while the shard is awake. */

@@ -1,11 +1,11 @@
 /** What every command has in common: the process around it, the options that all share, and how it reports. */
 import { Command } from 'commander';
-import type { Console, Doors } from './dependencies.ts';
+import type { Console, Dependencies } from './dependencies.ts';
 import { DEFAULT_SERVER, parseServers } from './parse.ts';
 
 /** Handed to every command. */
 export interface Surroundings {
-  readonly doors: Doors;
+  readonly doors: Dependencies;
   readonly console: Console;
   /** Fires at the first Ctrl-C, or when the reader of the output has gone. */
   readonly signal: AbortSignal;

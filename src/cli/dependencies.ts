@@ -73,7 +73,7 @@ export interface Console {
   exit(code: number): void;
 }
 
-export interface Doors {
+export interface Dependencies {
   readonly version: string;
   readonly settings: readonly SettingText[];
   /** @throws an error whose `problems` say what is wrong with the settings. */

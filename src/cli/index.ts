@@ -5,15 +5,26 @@
 import { setImmediate as turn } from 'node:timers/promises';
 import { Command, CommanderError, type Option } from 'commander';
 import type { Surroundings } from './command.ts';
-import type { Console, Doors } from './dependencies.ts';
+import type { Console, Dependencies } from './dependencies.ts';
 import { CommandError, EXIT, EXIT_HELP, endingOf } from './exit.ts';
 import { DEFAULT_SERVER } from './parse.ts';
 import { processConsole } from './process.ts';
 
-export type { Console, Doors, RunningNode, SettingInForce, SettingText, StartFlags } from './dependencies.ts';
+export type {
+  Console,
+  Dependencies as Doors,
+  RunningNode,
+  SettingInForce,
+  SettingText,
+  StartFlags,
+} from './dependencies.ts';
 
 /** Runs the command in `argv` (without node and script) and answers its exit code. */
-export async function cli(argv: readonly string[], doors: Doors, console: Console = processConsole): Promise<number> {
+export async function cli(
+  argv: readonly string[],
+  doors: Dependencies,
+  console: Console = processConsole,
+): Promise<number> {
   const interrupt = new AbortController();
   const ending = new AbortController();
   const state = { exitCode: EXIT.ok as number, readerGone: false };

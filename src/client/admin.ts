@@ -7,16 +7,16 @@ import type { Topic, TopicSettings } from '../model/topic.ts';
 import type {
   DescribeGroupReply,
   DescribeTopicReply,
-  GroupPlaces,
+  GroupPartitions,
   GroupSummary,
   Lag,
   NodeReply,
 } from '../protocols/request.ts';
-import type { Place } from '../protocols/topic-id-partition.ts';
+import type { TopicIdPartition } from '../protocols/topic-id-partition.ts';
 import { CallboardError } from './errors.ts';
 import type { TopicPartition } from './message.ts';
 import type { CallOptions } from './network/call.ts';
-import type { Link } from './network/reconnecting-connection.ts';
+import type { ReconnectingConnection } from './network/reconnecting-connection.ts';
 import { type Position, type TimedPosition, wireOffset, wirePosition } from './position.ts';
 import type { Topics } from './topics.ts';
 
@@ -56,11 +56,11 @@ export interface ResetPartition extends TopicPartition {
 }
 
 export class Admin {
-  readonly #link: Link;
+  readonly #link: ReconnectingConnection;
   readonly #topics: Topics;
 
   /** Made by `client.admin()`. */
-  constructor(link: Link, topics: Topics) {
+  constructor(link: ReconnectingConnection, topics: Topics) {
     this.#link = link;
     this.#topics = topics;
   }
@@ -181,15 +181,21 @@ export class Admin {
   }
 
   /** Names of the topics that stand here as ids. */
-  async #namesOf(places: readonly GroupPlaces[], options: CallOptions): Promise<Map<Place['topic'], string>> {
-    const names = new Map<Place['topic'], string>();
+  async #namesOf(
+    places: readonly GroupPartitions[],
+    options: CallOptions,
+  ): Promise<Map<TopicIdPartition['topic'], string>> {
+    const names = new Map<TopicIdPartition['topic'], string>();
     if (places.length === 0) return names;
     for (const topic of await this.listTopics(options)) names.set(topic.id, topic.name);
     return names;
   }
 }
 
-function named(places: readonly GroupPlaces[], names: ReadonlyMap<Place['topic'], string>): readonly TopicPartition[] {
+function named(
+  places: readonly GroupPartitions[],
+  names: ReadonlyMap<TopicIdPartition['topic'], string>,
+): readonly TopicPartition[] {
   return places.flatMap(({ topic, partitions }) =>
     partitions.map((partition) => ({ topic: names.get(topic) ?? `#${topic}`, partition })),
   );

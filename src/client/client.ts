@@ -9,7 +9,7 @@ import { Reader, type ReaderOptions } from './consumer/reader.ts';
 import { aborted, CallboardError } from './errors.ts';
 import { checkServer, parseServer } from './network/address.ts';
 import type { BackoffOptions } from './network/backoff.ts';
-import { Link } from './network/reconnecting-connection.ts';
+import { ReconnectingConnection } from './network/reconnecting-connection.ts';
 import { tcp } from './network/tcp.ts';
 import { positive } from './options.ts';
 import type { Clock, Random, ServerAddress, Transport, World } from './ports.ts';
@@ -50,7 +50,7 @@ export async function connect(options: ConnectOptions = {}): Promise<Client> {
   };
   const connectTimeoutMs = positive('connectTimeoutMs', options.connectTimeoutMs ?? 10_000);
   const servers = serversOf(options);
-  const link = new Link({
+  const link = new ReconnectingConnection({
     world,
     servers,
     clientId: options.clientId ?? 'callboard-client',
@@ -80,16 +80,16 @@ function serversOf(options: ConnectOptions): readonly ServerAddress[] {
 
 /** A connected client. `await using` closes it. */
 export class Client {
-  readonly #link: Link;
+  readonly #link: ReconnectingConnection;
   readonly #topics: Topics;
   readonly #open = new Set<Closable>();
   readonly #forget = (closable: Closable): void => void this.#open.delete(closable);
   /** A connection of its own, to the same servers. */
-  readonly #another = (): Link => new Link(this.#link.options);
+  readonly #another = (): ReconnectingConnection => new ReconnectingConnection(this.#link.options);
   #closing: Promise<void> | null = null;
 
   /** Made by {@link connect}. */
-  constructor(link: Link) {
+  constructor(link: ReconnectingConnection) {
     this.#link = link;
     this.#topics = new Topics(link);
   }

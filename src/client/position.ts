@@ -1,9 +1,9 @@
 /** Places in a partition as people name them, and how the node finds the offset. Keeps nothing. */
 import { id, type Offset } from '../model/ids.ts';
-import type { OffsetAt, Place } from '../protocols/topic-id-partition.ts';
+import type { OffsetAt, TopicIdPartition } from '../protocols/topic-id-partition.ts';
 import { CallboardError } from './errors.ts';
 import type { CallOptions } from './network/call.ts';
-import type { Link } from './network/reconnecting-connection.ts';
+import type { ReconnectingConnection } from './network/reconnecting-connection.ts';
 
 /** An end of the partition, or the first message from a time on, ms since 1970-01-01T00:00Z. */
 export type TimedPosition = 'begin' | 'end' | { readonly timestamp: number };
@@ -28,8 +28,8 @@ export function wirePosition(position: TimedPosition): OffsetAt {
 
 /** The offsets of places, in their order. @throws CallboardError where one can't be found. */
 export async function findOffsets(
-  link: Link,
-  wanted: readonly { readonly place: Place; readonly at: Position }[],
+  link: ReconnectingConnection,
+  wanted: readonly { readonly place: TopicIdPartition; readonly at: Position }[],
   options: CallOptions = {},
 ): Promise<readonly Offset[]> {
   const found: Offset[] = [];

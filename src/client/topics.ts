@@ -6,7 +6,7 @@ import type { TopicId } from '../model/ids.ts';
 import { NAMES_PER_REQUEST_MAX } from '../model/limits.ts';
 import type { Topic } from '../model/topic.ts';
 import { CallboardError } from './errors.ts';
-import type { Link } from './network/reconnecting-connection.ts';
+import type { ReconnectingConnection } from './network/reconnecting-connection.ts';
 import { abortable, ignore } from './wait.ts';
 
 export interface ResolveOptions {
@@ -25,12 +25,12 @@ interface Known {
 const AGE_MS_MAX = 30_000;
 
 export class Topics {
-  readonly #link: Link;
+  readonly #link: ReconnectingConnection;
   readonly #byName = new Map<string, Known>();
   readonly #byId = new Map<TopicId, Topic>();
   readonly #asking = new Map<string, Promise<Topic>>();
 
-  constructor(link: Link) {
+  constructor(link: ReconnectingConnection) {
     this.#link = link;
   }
 

@@ -99,7 +99,7 @@ const BREATH_MS = 10;
  * For loops over messages that are at hand: they go from one promise to the next, and between those no heartbeat is
  * sent. Whoever asks `due` before each message, and waits for `taken` when it is, keeps the member in its group.
  */
-export class Breath {
+export class EventLoopYield {
   readonly #clock: Clock;
   #lastMs: number;
 

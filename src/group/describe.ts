@@ -1,11 +1,11 @@
 /** Groups as people see them: state, members, what is committed. Lag needs the partitions' own word and is computed here from it. */
 import type { PartitionIndex, TopicId } from '../model/ids.ts';
-import type { Barrier } from './classic/classic-group.ts';
+import type { ClassicGroup } from './classic/classic-group.ts';
 import { CONSUMER } from './classic/member.ts';
 import { settled } from './consumer/reconcile.ts';
 import type { Group } from './group.ts';
 import type { Groups } from './groups.ts';
-import { type PlaceKey, type Places, partitionOf, toPlaces, topicOf } from './partition-sets.ts';
+import { type PartitionKey, partitionOf, type TopicPartitions, topicOf, toTopicPartitions } from './partition-sets.ts';
 import type { GroupKind } from './record.ts';
 
 /**
@@ -20,8 +20,8 @@ export interface MemberReport {
   readonly client: string;
   readonly epoch: number;
   readonly topics: readonly string[];
-  readonly owned: readonly Places[];
-  readonly target: readonly Places[];
+  readonly owned: readonly TopicPartitions[];
+  readonly target: readonly TopicPartitions[];
 }
 
 /** What a partition says from an offset on. */
@@ -58,7 +58,7 @@ export function* summaries(groups: Groups): Generator<GroupSummary> {
   }
 }
 
-function summaryOf(group: string, { phase, members, protocolType }: Barrier): GroupSummary {
+function summaryOf(group: string, { phase, members, protocolType }: ClassicGroup): GroupSummary {
   return { group, state: phase, members: members.size, kind: 'classic', protocolType };
 }
 
@@ -71,7 +71,7 @@ export function stateOf(group: Group): Exclude<GroupState, 'preparing' | 'comple
 }
 
 /** Members that assign by themselves keep what they hold to themselves. */
-export function classicMembersOf(barrier: Barrier): MemberReport[] {
+export function classicMembersOf(barrier: ClassicGroup): MemberReport[] {
   return [...barrier.members.values()].map((member) => {
     const { id, client, instance } = member;
     const topics = barrier.protocolOf(member)?.topics ?? [];
@@ -84,8 +84,8 @@ export function membersOf(group: Group): MemberReport[] {
   return [...group.members.values()].map((member) => {
     const { instance, client, topics } = member.subscription;
     const { id, epoch, assigned, revoking, target } = member;
-    const owned = toPlaces([...assigned, ...revoking]);
-    const report = { member: id, client, epoch, topics, owned, target: toPlaces(target) };
+    const owned = toTopicPartitions([...assigned, ...revoking]);
+    const report = { member: id, client, epoch, topics, owned, target: toTopicPartitions(target) };
     return instance === null ? report : { ...report, instance };
   });
 }
@@ -93,14 +93,15 @@ export function membersOf(group: Group): MemberReport[] {
 /** Partitions that the group reads or has committed, in order. */
 export function placesOf(
   group: Group,
-): { readonly topic: TopicId; readonly partition: PartitionIndex; readonly key: PlaceKey }[] {
-  const keys = new Set<PlaceKey>(group.offsets.keys());
+): { readonly topic: TopicId; readonly partition: PartitionIndex; readonly key: PartitionKey }[] {
+  const keys = new Set<PartitionKey>(group.offsets.keys());
   for (const member of group.members.values()) for (const key of member.target) keys.add(key);
   return [...keys].sort((a, b) => a - b).map((key) => ({ topic: topicOf(key), partition: partitionOf(key), key }));
 }
 
 /** Offset up to which the group has come, or -1. Of Kafka's clients some commit -1 and -2, too: it begins where its members say. */
-export const committedAt = (group: Group, key: PlaceKey): number => Math.max(-1, group.offsets.get(key)?.offset ?? -1);
+export const committedAt = (group: Group, key: PartitionKey): number =>
+  Math.max(-1, group.offsets.get(key)?.offset ?? -1);
 
 /**
  * What a group has still to read. Records that retention took are not counted: nobody can read them. A group that has

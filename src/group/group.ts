@@ -7,7 +7,14 @@ import { assert, unreachable } from '../model/assert.ts';
 import type { Offset, TopicId } from '../model/ids.ts';
 import { Generation } from './generation.ts';
 import { offsetBytes, PendingOffsets } from './offsets/pending.ts';
-import { type PlaceKey, packPlaces, partitionOf, placeKey, topicOf, unpackPlaces } from './partition-sets.ts';
+import {
+  type PartitionKey,
+  packPartitions,
+  partitionOf,
+  placeKey,
+  topicOf,
+  unpackPartitions,
+} from './partition-sets.ts';
 import type { Assignor, CommittedEntry, GroupKind, GroupRecord, Subscription } from './record.ts';
 
 export interface Member {
@@ -18,11 +25,11 @@ export interface Member {
   /** The one before: its answer may have been lost on the way. */
   previous: number;
   /** It may read these. */
-  readonly assigned: Set<PlaceKey>;
+  readonly assigned: Set<PartitionKey>;
   /** It was told to give these up and has not said that it did. */
-  readonly revoking: Set<PlaceKey>;
+  readonly revoking: Set<PartitionKey>;
   /** What it should own. */
-  target: ReadonlySet<PlaceKey>;
+  target: ReadonlySet<PartitionKey>;
   /** Static, put down what it had, expected back. */
   away: boolean;
   /** Memory: how often {@link assigned} has changed. */
@@ -50,7 +57,7 @@ export interface Owner {
   readonly since: number;
 }
 
-const NOTHING: ReadonlySet<PlaceKey> = new Set();
+const NOTHING: ReadonlySet<PartitionKey> = new Set();
 const NO_TOPICS: ReadonlyMap<TopicId, number> = new Map();
 
 /** What a group has for its members. */
@@ -61,7 +68,7 @@ class Crew {
   /** As {@link Crew.wanted}, for patterns. */
   readonly patterns = new Map<string, number>();
   readonly instances = new Map<string, string>();
-  readonly owners = new Map<PlaceKey, Owner>();
+  readonly owners = new Map<PartitionKey, Owner>();
 }
 /** Shared by all groups that nobody is in: most of them are names used once, which keep offsets until those are too old. */
 const NOBODY = new Crew();
@@ -78,7 +85,7 @@ export class Group {
   #generation: Generation | null = null;
   #assignor: Assignor = 'sticky';
   #crew = NOBODY;
-  readonly #offsets = new Map<PlaceKey, Committed>();
+  readonly #offsets = new Map<PartitionKey, Committed>();
   readonly pending = new PendingOffsets();
   #emptiedAt: number | null = null;
   #bytes = 0;
@@ -115,7 +122,7 @@ export class Group {
     return this.#crew.members;
   }
 
-  get offsets(): ReadonlyMap<PlaceKey, Committed> {
+  get offsets(): ReadonlyMap<PartitionKey, Committed> {
     return this.#offsets;
   }
 
@@ -155,7 +162,7 @@ export class Group {
   }
 
   /** Who may read a partition, or still has to give it up. */
-  owner(key: PlaceKey): Owner | undefined {
+  owner(key: PartitionKey): Owner | undefined {
     return this.#crew.owners.get(key);
   }
 
@@ -209,7 +216,7 @@ export class Group {
         this.#emptiedAt = record.at;
         break;
       case 'dropped':
-        for (const key of unpackPlaces(record.places)) this.#dropOffset(key);
+        for (const key of unpackPartitions(record.places)) this.#dropOffset(key);
         break;
       case 'generation':
         this.#begin(record);
@@ -239,7 +246,7 @@ export class Group {
     const group = this.name;
     for (const { id: member, subscription } of this.#crew.members.values())
       yield { group, type: 'member', member, subscription, replaces: null };
-    const targets = [...this.#crew.members.values()].map(({ id, target }) => [id, packPlaces(target)] as const);
+    const targets = [...this.#crew.members.values()].map(({ id, target }) => [id, packPartitions(target)] as const);
     yield { group, type: 'target', epoch: this.#epoch, assignor: this.#assignor, topics: [...this.#topics], targets };
     for (const member of this.#crew.members.values()) yield* this.#memberSnapshot(member);
     if (this.#generation !== null) yield* this.#generation.snapshot(group);
@@ -255,10 +262,10 @@ export class Group {
   *#memberSnapshot(member: Member): Generator<GroupRecord> {
     const step = { group: this.name, type: 'step', member: member.id, epoch: member.epoch } as const;
     const { previous } = member;
-    const give = packPlaces([...member.assigned, ...member.revoking]);
+    const give = packPartitions([...member.assigned, ...member.revoking]);
     yield { ...step, previous, released: false, revoke: [], give };
     if (member.revoking.size > 0)
-      yield { ...step, previous, released: false, revoke: packPlaces(member.revoking), give: [] };
+      yield { ...step, previous, released: false, revoke: packPartitions(member.revoking), give: [] };
     if (member.away) yield { group: this.name, type: 'away', member: member.id };
   }
 
@@ -327,7 +334,7 @@ export class Group {
     this.#stale = false;
     this.#assignor = record.assignor;
     this.#topics = record.topics.length === 0 ? NO_TOPICS : new Map(record.topics);
-    for (const [member, places] of record.targets) this.#known(member).target = new Set(unpackPlaces(places));
+    for (const [member, places] of record.targets) this.#known(member).target = new Set(unpackPartitions(places));
   }
 
   #step(record: Extract<GroupRecord, { readonly type: 'step' }>): void {
@@ -336,12 +343,12 @@ export class Group {
       for (const key of member.revoking) this.#crew.owners.delete(key);
       member.revoking.clear();
     }
-    for (const key of unpackPlaces(record.revoke)) {
+    for (const key of unpackPartitions(record.revoke)) {
       assert(member.assigned.delete(key), `${member.id} is to give up what it does not own`);
       member.revoking.add(key);
     }
     const owner = { member: member.id, since: record.epoch };
-    for (const key of unpackPlaces(record.give)) {
+    for (const key of unpackPartitions(record.give)) {
       const before = this.owner(key)?.member;
       assert(before === undefined, `a partition of group ${this.name} is given to ${member.id} and owned by ${before}`);
       this.#crew.owners.set(key, owner);
@@ -364,7 +371,7 @@ export class Group {
     for (const key of this.#offsets.keys()) if (topics.has(topicOf(key))) this.#dropOffset(key);
   }
 
-  #dropOffset(key: PlaceKey): void {
+  #dropOffset(key: PartitionKey): void {
     const before = this.#offsets.get(key);
     if (before === undefined) return;
     this.#offsets.delete(key);

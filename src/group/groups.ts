@@ -1,6 +1,6 @@
 /** All groups of one coordinator, by name, and the topics that exist. State changes by `apply` alone. */
 
-import { NamedRoom } from '../model/coordinator-state-budget.ts';
+import { CoordinatorStateBudget } from '../model/coordinator-state-budget.ts';
 import { type Fault, fault, ok, type Result } from '../model/faults.ts';
 import {
   GROUP_BOUNDS,
@@ -15,7 +15,7 @@ import {
   GROUPS_PER_COORDINATOR_MAX,
   PATTERNS_PER_GROUP_MAX,
 } from '../model/limits.ts';
-import { Barriers } from './classic/classic-groups.ts';
+import { ClassicGroups } from './classic/classic-groups.ts';
 import { Group } from './group.ts';
 import { Pattern, TOO_MUCH } from './pattern.ts';
 import { type GroupRecord, portions } from './record.ts';
@@ -42,10 +42,10 @@ export class Groups {
   readonly #occupied = new Set<Group>();
   #bytes = 0;
   /** Memory: who waits for whom in groups whose members assign by themselves. */
-  readonly barriers: Barriers;
+  readonly barriers: ClassicGroups;
 
   readonly #migration: Migration;
-  readonly #room: NamedRoom;
+  readonly #room: CoordinatorStateBudget;
   /** Of the times that groups may be given. */
   readonly bounds: GroupBounds;
 
@@ -54,9 +54,9 @@ export class Groups {
     initialRebalanceMs = 0,
     migration: Migration = 'bidirectional',
     bounds = GROUP_BOUNDS,
-    room = new NamedRoom(),
+    room = new CoordinatorStateBudget(),
   ) {
-    this.barriers = new Barriers(initialRebalanceMs);
+    this.barriers = new ClassicGroups(initialRebalanceMs);
     this.#migration = migration;
     this.bounds = bounds;
     this.#room = room;

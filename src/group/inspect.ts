@@ -1,11 +1,11 @@
 /** A group as its own dialect wants to see it: all that is known of each member, and no lag. Changes nothing. */
 import type { PartitionIndex, TopicId } from '../model/ids.ts';
-import type { Barrier, Phase } from './classic/classic-group.ts';
+import type { ClassicGroup, Phase } from './classic/classic-group.ts';
 import { NO_BYTES } from './classic/member.ts';
 import { stateOf } from './describe.ts';
 import { type Group, isGuest, type Member } from './group.ts';
 import type { Groups, Topics } from './groups.ts';
-import { type PlaceKey, toPlaces } from './partition-sets.ts';
+import { type PartitionKey, toTopicPartitions } from './partition-sets.ts';
 
 export interface ClassicReport {
   readonly kind: 'classic';
@@ -21,7 +21,7 @@ export interface ClassicReport {
     readonly assignment: Uint8Array;
   }[];
 }
-export interface InspectedPlaces {
+export interface InspectedPartitions {
   readonly topic: TopicId;
   readonly name: string;
   readonly partitions: readonly PartitionIndex[];
@@ -37,8 +37,8 @@ export interface InspectedMember {
   readonly pattern?: string;
   /** Speaks the protocol of those who assign by themselves. */
   readonly classic: boolean;
-  readonly owned: readonly InspectedPlaces[];
-  readonly target: readonly InspectedPlaces[];
+  readonly owned: readonly InspectedPartitions[];
+  readonly target: readonly InspectedPartitions[];
 }
 export interface ConsumerReport {
   readonly kind: 'consumer';
@@ -61,7 +61,7 @@ export function inspect(groups: Groups, topics: Topics, name: string): ClassicRe
   return { kind: 'classic', state: 'empty', protocolType, protocol: '', members: [] };
 }
 
-function classic(barrier: Barrier): ClassicReport {
+function classic(barrier: ClassicGroup): ClassicReport {
   const { phase: state, protocolType } = barrier;
   const stable = state === 'stable';
   const members = [...barrier.members.values()].map((member) => {
@@ -94,8 +94,8 @@ function inspectMember(member: Member, topics: Topics): InspectedMember {
 }
 
 /** Topics that are gone have no name any more, and nobody to hold them in a moment. */
-function inspectPlaces(keys: Iterable<PlaceKey>, topics: Topics): InspectedPlaces[] {
-  return toPlaces(keys).flatMap(({ topic, partitions }) => {
+function inspectPlaces(keys: Iterable<PartitionKey>, topics: Topics): InspectedPartitions[] {
+  return toTopicPartitions(keys).flatMap(({ topic, partitions }) => {
     const known = topics.byId(topic);
     return known === undefined ? [] : [{ topic, name: known.name, partitions }];
   });

@@ -5,39 +5,40 @@ import { PARTITIONS_PER_TOPIC_MAX } from '../model/limits.ts';
 
 declare const placeBrand: unique symbol;
 /** Topic id times {@link STRIDE} plus the partition's index: sorts by topic, then by partition. */
-export type PlaceKey = number & { readonly [placeBrand]: 'PlaceKey' };
+export type PartitionKey = number & { readonly [placeBrand]: 'PlaceKey' };
 
 /** A power of two above any partition index. */
 const STRIDE = 16_384;
 assert(PARTITIONS_PER_TOPIC_MAX <= STRIDE, 'a partition index must fit below the topic id');
 
 /** As clients name them. */
-export interface Places {
+export interface TopicPartitions {
   readonly topic: TopicId;
   readonly partitions: readonly PartitionIndex[];
 }
 /** As members name them that assign by themselves. */
-export interface NamedPlaces {
+export interface NamedPartitions {
   readonly topic: string;
   readonly partitions: readonly number[];
 }
 /** As the log holds them: the topic, then its partitions. */
-export type PackedPlaces = readonly (readonly number[])[];
+export type PackedPartitions = readonly (readonly number[])[];
 
-export const placeKey = (topic: number, partition: number): PlaceKey => (topic * STRIDE + partition) as PlaceKey;
-export const topicOf = (key: PlaceKey): TopicId => Math.floor(key / STRIDE) as TopicId;
-export const partitionOf = (key: PlaceKey): PartitionIndex => (key % STRIDE) as PartitionIndex;
+export const placeKey = (topic: number, partition: number): PartitionKey =>
+  (topic * STRIDE + partition) as PartitionKey;
+export const topicOf = (key: PartitionKey): TopicId => Math.floor(key / STRIDE) as TopicId;
+export const partitionOf = (key: PartitionKey): PartitionIndex => (key % STRIDE) as PartitionIndex;
 
-export function toPlaces(keys: Iterable<PlaceKey>): Places[] {
-  return packPlaces(keys).map(([topic, ...partitions]) => ({
+export function toTopicPartitions(keys: Iterable<PartitionKey>): TopicPartitions[] {
+  return packPartitions(keys).map(([topic, ...partitions]) => ({
     topic: topic as TopicId,
     partitions: partitions as PartitionIndex[],
   }));
 }
 
 /** From outside: what cannot be a partition is left out, because nobody can hold it. */
-export function fromPlaces(places: readonly Places[]): Set<PlaceKey> {
-  const keys = new Set<PlaceKey>();
+export function fromTopicPartitions(places: readonly TopicPartitions[]): Set<PartitionKey> {
+  const keys = new Set<PartitionKey>();
   for (const { topic, partitions } of places) {
     for (const partition of partitions) if (partition < STRIDE) keys.add(placeKey(topic, partition));
   }
@@ -50,7 +51,7 @@ export function isSubset<T>(part: ReadonlySet<T>, of: ReadonlySet<T>): boolean {
   return true;
 }
 
-export function packPlaces(keys: Iterable<PlaceKey>): number[][] {
+export function packPartitions(keys: Iterable<PartitionKey>): number[][] {
   const packed: number[][] = [];
   for (const key of [...keys].sort((a, b) => a - b)) {
     const last = packed.at(-1);
@@ -60,6 +61,6 @@ export function packPlaces(keys: Iterable<PlaceKey>): number[][] {
   return packed;
 }
 
-export function unpackPlaces(packed: PackedPlaces): PlaceKey[] {
+export function unpackPartitions(packed: PackedPartitions): PartitionKey[] {
   return packed.flatMap(([topic = 0, ...partitions]) => partitions.map((partition) => placeKey(topic, partition)));
 }

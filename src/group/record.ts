@@ -4,7 +4,7 @@
  */
 import type { GroupSettings } from '../model/group-settings.ts';
 import type { TopicId } from '../model/ids.ts';
-import type { NamedPlaces, PackedPlaces } from './partition-sets.ts';
+import type { NamedPartitions, PackedPartitions } from './partition-sets.ts';
 
 export const ASSIGNORS = ['sticky', 'range', 'roundrobin'] as const;
 export type Assignor = (typeof ASSIGNORS)[number];
@@ -53,7 +53,7 @@ export type GroupRecord = { readonly group: string } & (
       readonly assignor: Assignor;
       /** The topics it was made for. Without their names: those of all topics may be more than a batch of the log holds. */
       readonly topics: readonly (readonly [id: TopicId, partitions: number])[];
-      readonly targets: readonly (readonly [member: string, places: PackedPlaces])[];
+      readonly targets: readonly (readonly [member: string, places: PackedPartitions])[];
     }
   | {
       /** A step of one member towards its target. */
@@ -64,9 +64,9 @@ export type GroupRecord = { readonly group: string } & (
       /** It has given up all that it was told to give up. */
       readonly released: boolean;
       /** It is to give up these. */
-      readonly revoke: PackedPlaces;
+      readonly revoke: PackedPartitions;
       /** It owns these from now on. */
-      readonly give: PackedPlaces;
+      readonly give: PackedPartitions;
     }
   | { readonly type: 'offsets'; readonly offsets: readonly CommittedEntry[] }
   /** To be committed with the transaction of a producer. */
@@ -83,7 +83,7 @@ export type GroupRecord = { readonly group: string } & (
   /** Found without members: offsets are kept for so long from then on. */
   | { readonly type: 'emptied'; readonly at: number }
   /** Committed offsets that an admin has taken away, or that were too old. */
-  | { readonly type: 'dropped'; readonly places: PackedPlaces }
+  | { readonly type: 'dropped'; readonly places: PackedPartitions }
   | {
       /** A generation of members that assign by themselves; they follow, one record each. */
       readonly type: 'generation';
@@ -105,9 +105,9 @@ export type GroupRecord = { readonly group: string } & (
       readonly topics: readonly string[];
       readonly assignment: Uint8Array;
       /** What the assignment comes to; null: nobody here can tell. */
-      readonly places: readonly NamedPlaces[] | null;
+      readonly places: readonly NamedPartitions[] | null;
       /** What it said that it held as it joined; cooperative ones may have some of it still to give up. */
-      readonly owned: readonly NamedPlaces[];
+      readonly owned: readonly NamedPartitions[];
     }
   /** A generation has begun with this number, whatever becomes of it. */
   | { readonly type: 'epoch'; readonly epoch: number }

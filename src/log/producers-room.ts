@@ -11,7 +11,7 @@ const PRODUCER_BYTES = KIB;
 const EACH_LEAST = 100;
 
 /** Shares in producers. */
-export class ProducersRoom extends Shares {
+export class ProducerBudget extends Shares {
   readonly #most: number;
 
   /** @param heapBytes what all of them may take. */

@@ -18,7 +18,7 @@ const UNSYNCED_BYTES_MAX = 64 * MIB;
 const UNSYNCED_SHARE = 3 / 8;
 
 /** Shares in bytes. */
-export class UnlistedRoom extends Shares {
+export class UnindexedBudget extends Shares {
   readonly #arenaBytes: number;
 
   constructor(arenaBytes: number) {

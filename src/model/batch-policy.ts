@@ -24,7 +24,7 @@ import { isCompacted, type TopicSettings } from './topic.ts';
 import { VarintReader } from './varint.ts';
 
 /** Plain values: they go to job threads. */
-export interface Demands {
+export interface BatchPolicy {
   /** Without a key a record could neither replace another nor be replaced. */
   readonly keyed: boolean;
   /** Bounds of the records' times, ms since 1970. */
@@ -42,7 +42,7 @@ export interface Demands {
  * Null: the topic takes every sound batch as it is.
  * @param batches that the request has; they share what is named of them.
  */
-export function demandsOf(settings: TopicSettings, now: number, batches: number): Demands | null {
+export function demandsOf(settings: TopicSettings, now: number, batches: number): BatchPolicy | null {
   const { timestamps, timestampBeforeMsMax: before, timestampAfterMsMax: after, compression } = settings;
   const keyed = isCompacted(settings);
   // The node's own time is always near.
@@ -59,13 +59,13 @@ export function demandsOf(settings: TopicSettings, now: number, batches: number)
 }
 
 /** Does a batch have to be opened, or written anew, in a job thread? */
-export function needsJob(batch: Uint8Array, demands: Demands): boolean {
+export function needsJob(batch: Uint8Array, demands: BatchPolicy): boolean {
   const own = codecOf(readAttributes(batch));
   return (demands.codec !== null && demands.codec !== own) || (looksInside(demands) && own !== 'none');
 }
 
 /** Is anything demanded of the records themselves? */
-export function looksInside({ keyed, timeLeast, timeMost }: Demands): boolean {
+export function looksInside({ keyed, timeLeast, timeMost }: BatchPolicy): boolean {
   return keyed || Number.isFinite(timeLeast) || Number.isFinite(timeMost);
 }
 
@@ -75,7 +75,7 @@ const NO_TIME = -1;
 const reader = new VarintReader();
 
 /** @param records of the batch, not compressed. */
-export function checkDemands(batch: Uint8Array, records: Uint8Array, demands: Demands): Fault | null {
+export function checkBatchPolicy(batch: Uint8Array, records: Uint8Array, demands: BatchPolicy): Fault | null {
   const base = readBaseTimestamp(batch);
   const least = demands.timeLeast - base;
   const most = demands.timeMost - base;
@@ -102,12 +102,12 @@ export function checkDemands(batch: Uint8Array, records: Uint8Array, demands: De
 
 /** What is wrong with the records of one batch: all are counted, the first are named. */
 class WrongRecords {
-  readonly #demands: Demands;
+  readonly #demands: BatchPolicy;
   readonly #named: RecordFault[] = [];
   #count = 0;
   #ofTime = false;
 
-  constructor(demands: Demands) {
+  constructor(demands: BatchPolicy) {
     this.#demands = demands;
   }
 
@@ -146,12 +146,12 @@ export interface Codecs {
 export type Met = Uint8Array | 'as it came';
 
 /** A job thread's part: opens the batch, judges it and gives it the codec that is wanted. */
-export function meetDemands(batch: Uint8Array, demands: Demands, codecs: Codecs, crc32c: Crc32c): Result<Met> {
+export function applyBatchPolicy(batch: Uint8Array, demands: BatchPolicy, codecs: Codecs, crc32c: Crc32c): Result<Met> {
   const own = codecOf(readAttributes(batch)) ?? 'none';
   const body = batch.subarray(BATCH_HEADER_BYTES);
   const opened = codecs.decompress(own, body, OPENED_BATCH_BYTES_MAX);
   if (!opened.ok) return opened;
-  const wrong = checkDemands(batch, opened.value, demands);
+  const wrong = checkBatchPolicy(batch, opened.value, demands);
   if (wrong !== null) return { ok: false, fault: wrong };
   if (demands.codec === null || demands.codec === own) return { ok: true, value: 'as it came' };
   const records = demands.codec === 'none' ? opened.value : codecs.compress(demands.codec, opened.value);

@@ -2,7 +2,7 @@
  * What the groups of a shard take of its heap together, or its transactional ids: clients make them by naming them, and most
  * names are used once and kept for a week. Where it is full no new ones come, and those that are there go on. Forgets none.
  */
-export class NamedRoom {
+export class CoordinatorStateBudget {
   readonly #bytesMax: number;
   #bytes = 0;
 

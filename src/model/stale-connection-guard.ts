@@ -12,7 +12,7 @@ export interface Connection {
   readonly openedAt: number;
 }
 
-export class Voice {
+export class StaleConnectionGuard {
   /** Of the newest connection that was heard. */
   #openedAt: number;
   /** Was told to come again. */
@@ -29,7 +29,7 @@ export class Voice {
   }
 
   /** Is it to ask again before this is done? */
-  doubts(by: Connection): boolean {
+  requiresRetry(by: Connection): boolean {
     if (by.openedAt >= this.#openedAt) this.#openedAt = by.openedAt;
     else if (this.#knocked === by.name) this.#several = true;
     else if (!this.#several) {

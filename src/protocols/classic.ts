@@ -7,7 +7,7 @@ import type { Fault } from '../model/faults.ts';
 import type { Offset, PartitionIndex, TopicId } from '../model/ids.ts';
 
 /** Partitions as members name them that assign by themselves. */
-export interface NamedPlaces {
+export interface NamedPartitions {
   readonly topic: string;
   readonly partitions: readonly number[];
 }
@@ -19,7 +19,7 @@ export interface MemberProtocol {
   /** Names of topics that the metadata subscribes to, where the dialect could tell. */
   readonly topics: readonly string[];
   /** What it holds, as the metadata says; null: it is no subscription that the dialect can read. */
-  readonly owned: readonly NamedPlaces[] | null;
+  readonly owned: readonly NamedPartitions[] | null;
 }
 
 /** Answered when everybody has joined who is expected, or when the time for that is over. */
@@ -72,7 +72,7 @@ export interface SyncGroupRequest extends InGeneration {
   readonly assignments: readonly {
     readonly member: string;
     readonly assignment: Uint8Array;
-    readonly places: readonly NamedPlaces[] | null;
+    readonly places: readonly NamedPartitions[] | null;
   }[];
 }
 export interface SyncGroupReply {
@@ -81,7 +81,7 @@ export interface SyncGroupReply {
   readonly protocol: string;
   readonly assignment: Uint8Array;
   /** In place of `assignment`, where the node assigns. */
-  readonly places?: readonly NamedPlaces[];
+  readonly places?: readonly NamedPartitions[];
 }
 
 /** REBALANCE_IN_PROGRESS: join again. */
@@ -139,7 +139,7 @@ export interface InspectGroupRequest {
 /** What members are by: `consumer` have partitions assigned by the node, `classic` by one of themselves. */
 export type GroupKind = 'consumer' | 'classic';
 export type ClassicState = 'preparing' | 'completing' | 'stable' | 'empty';
-export interface InspectedPlaces {
+export interface InspectedPartitions {
   readonly topic: TopicId;
   readonly name: string;
   readonly partitions: readonly PartitionIndex[];
@@ -176,8 +176,8 @@ export interface ConsumerReport {
     readonly pattern?: string;
     /** Speaks the protocol of those who assign by themselves. */
     readonly classic: boolean;
-    readonly owned: readonly InspectedPlaces[];
-    readonly target: readonly InspectedPlaces[];
+    readonly owned: readonly InspectedPartitions[];
+    readonly target: readonly InspectedPartitions[];
   }[];
 }
 export interface InspectGroupReply {

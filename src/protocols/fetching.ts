@@ -7,14 +7,14 @@ import { assert } from '../model/assert.ts';
 import type { Fault } from '../model/faults.ts';
 import { id, type Offset, type PartitionId, type PartitionIndex, type TopicId } from '../model/ids.ts';
 import type { AbortedRecords, FetchReply, FetchRequest } from './request.ts';
-import type { Place } from './topic-id-partition.ts';
+import type { TopicIdPartition } from './topic-id-partition.ts';
 
 /** Reads of one session at a time. */
 const READS_MAX = 4;
 const NO_BYTES = new Uint8Array(0);
 
 /** One partition of a session. Effects name it, and what is told about it names it again. */
-export class Followed implements Place {
+export class FetchPartition implements TopicIdPartition {
   readonly topic: TopicId;
   readonly partition: PartitionIndex;
   readonly bytesMax: number;
@@ -41,7 +41,7 @@ export class Followed implements Place {
   /** Of whoever carries out the effects: number of the watch at the partition. */
   watch: number | undefined;
 
-  constructor(place: Place, next: Offset, bytesMax: number) {
+  constructor(place: TopicIdPartition, next: Offset, bytesMax: number) {
     this.topic = place.topic;
     this.partition = place.partition;
     this.next = next;
@@ -51,16 +51,16 @@ export class Followed implements Place {
 
 /** `Hold` keeps the memory of records in place, until the answer has been written or `release`. */
 export type FetchEffect<Hold> =
-  | { readonly type: 'locate'; readonly of: Followed }
+  | { readonly type: 'locate'; readonly of: FetchPartition }
   | {
       readonly type: 'read';
-      readonly of: Followed;
+      readonly of: FetchPartition;
       readonly offset: Offset;
       readonly bytesMax: number;
       readonly uncommitted: boolean;
     }
-  | { readonly type: 'watch'; readonly of: Followed; readonly offset: Offset; readonly uncommitted: boolean }
-  | { readonly type: 'unwatch'; readonly of: Followed }
+  | { readonly type: 'watch'; readonly of: FetchPartition; readonly offset: Offset; readonly uncommitted: boolean }
+  | { readonly type: 'unwatch'; readonly of: FetchPartition }
   | { readonly type: 'release'; readonly hold: Hold }
   | {
       readonly type: 'answer';
@@ -100,16 +100,16 @@ interface Fetch<Hold> {
 export class FetchSession<Hold> {
   /** What is to be done, in order; whoever does it empties it. */
   readonly effects: FetchEffect<Hold>[] = [];
-  readonly #followed = new Map<string, Followed>();
+  readonly #followed = new Map<string, FetchPartition>();
   /**
    * In the order of their turns; those that are gone are passed over. A set would lay itself anew every few of them, and
    * each of its tables that has grown old keeps the next one alive.
    */
-  readonly #ready: Followed[] = [];
+  readonly #ready: FetchPartition[] = [];
   /** Have more, but have given all that one answer takes from them. */
-  readonly #spent = new Set<Followed>();
+  readonly #spent = new Set<FetchPartition>();
   /** Looked at for the first time, since the last answer. */
-  readonly #seen: Followed[] = [];
+  readonly #seen: FetchPartition[] = [];
   /** Faults of partitions that failed while no fetch was there to tell. */
   #untold: Part[] = [];
   #fetch: Fetch<Hold> | null = null;
@@ -155,7 +155,7 @@ export class FetchSession<Hold> {
     this.#go();
   }
 
-  located(of: Followed, partition: PartitionId): void {
+  located(of: FetchPartition, partition: PartitionId): void {
     if (of.state !== 'locating') return;
     this.#locating--;
     of.id = partition;
@@ -165,7 +165,7 @@ export class FetchSession<Hold> {
   }
 
   /** A watched partition has something. */
-  ready(of: Followed): void {
+  ready(of: FetchPartition): void {
     if (of.state !== 'watched') return;
     of.state = 'ready';
     this.#ready.push(of);
@@ -176,7 +176,7 @@ export class FetchSession<Hold> {
    * The first batch of an answer may exceed it, others come first in the next: there are clients that take no longer one.
    * @returns whether the records are in the answer.
    */
-  records(of: Followed, read: Records, hold: Hold | undefined): boolean {
+  records(of: FetchPartition, read: Records, hold: Hold | undefined): boolean {
     this.#readEnds(of);
     of.begin = read.begin;
     of.end = read.end;
@@ -194,7 +194,7 @@ export class FetchSession<Hold> {
     return isGiven;
   }
 
-  #give(fetch: Fetch<Hold>, of: Followed, read: Records, hold: Hold | undefined): void {
+  #give(fetch: Fetch<Hold>, of: FetchPartition, read: Records, hold: Hold | undefined): void {
     const { begin, end, stable, aborted, next, bytes } = read;
     assert(next > of.next, 'a read that gives records goes forward');
     const part = { topic: of.topic, partition: of.partition, begin, end, stable, bytes };
@@ -204,7 +204,7 @@ export class FetchSession<Hold> {
     of.given += bytes.length;
   }
 
-  #putOff(fetch: Fetch<Hold>, of: Followed): void {
+  #putOff(fetch: Fetch<Hold>, of: FetchPartition): void {
     fetch.cut = true;
     of.isLate = true;
     of.state = 'ready';
@@ -215,7 +215,7 @@ export class FetchSession<Hold> {
    * There is no room for the read before the client has taken more of what it was given. Where the fetch has something it is
    * answered with that and the read comes with a later one; else it is to wait: false.
    */
-  crowded(of: Followed): boolean {
+  crowded(of: FetchPartition): boolean {
     if (of.state !== 'gone') {
       if (this.#fetch === null || this.#fetch.bytes === 0) return false;
       this.#putOff(this.#fetch, of);
@@ -226,7 +226,7 @@ export class FetchSession<Hold> {
   }
 
   /** The partition leaves the session, and the client hears why. */
-  failed(of: Followed, why: Fault): void {
+  failed(of: FetchPartition, why: Fault): void {
     if (of.state === 'reading' || of.reserved > 0) this.#readEnds(of);
     if (of.state !== 'gone') {
       const part = {
@@ -291,7 +291,7 @@ export class FetchSession<Hold> {
     const key = keyOf(added);
     const old = this.#followed.get(key);
     if (old !== undefined) this.#remove(old);
-    const of = new Followed(added, added.offset, added.bytesMax);
+    const of = new FetchPartition(added, added.offset, added.bytesMax);
     this.#followed.set(key, of);
     this.#locating++;
     this.effects.push({ type: 'locate', of });
@@ -319,7 +319,7 @@ export class FetchSession<Hold> {
   }
 
   /** One that is late is read alone, so that no other takes its place again. */
-  #read(of: Followed, bytesMax: number, room: number): void {
+  #read(of: FetchPartition, bytesMax: number, room: number): void {
     of.state = 'reading';
     of.reserved = of.isLate ? room : bytesMax;
     of.isLate = false;
@@ -328,14 +328,14 @@ export class FetchSession<Hold> {
     this.effects.push({ type: 'read', of, offset: of.next, bytesMax, uncommitted: this.#uncommitted });
   }
 
-  #readEnds(of: Followed): void {
+  #readEnds(of: FetchPartition): void {
     this.#reads--;
     this.#reserved -= of.reserved;
     of.reserved = 0;
     assert(this.#reads >= 0 && this.#reserved >= 0, 'reads end once');
   }
 
-  #goOnBehind(of: Followed, { end, stable, next, bytes }: Records): void {
+  #goOnBehind(of: FetchPartition, { end, stable, next, bytes }: Records): void {
     of.next = next;
     if (bytes.length > 0 && next < (this.#uncommitted ? end : stable)) {
       of.state = 'ready';
@@ -357,7 +357,7 @@ export class FetchSession<Hold> {
     if (queued !== null) this.#start(queued.token, queued.request);
   }
 
-  #tellEnds(parts: Part[], some: Iterable<Followed>): void {
+  #tellEnds(parts: Part[], some: Iterable<FetchPartition>): void {
     for (const of of some) {
       const { topic, partition, begin, end, stable } = of;
       const gave = of.givenIn === this.#number && of.given > 0;
@@ -366,12 +366,12 @@ export class FetchSession<Hold> {
     }
   }
 
-  #remove(of: Followed): void {
+  #remove(of: FetchPartition): void {
     this.#leave(of);
     this.#followed.delete(keyOf(of));
   }
 
-  #leave(of: Followed): void {
+  #leave(of: FetchPartition): void {
     if (of.state === 'watched') this.effects.push({ type: 'unwatch', of });
     if (of.state === 'locating') this.#locating--;
     this.#spent.delete(of);
@@ -383,7 +383,10 @@ export class FetchSession<Hold> {
  * Batches are given whole: one more would often be beyond what was asked for, in an answer that needs two writes where
  * one would do. So half of it is enough, unless the fetch waits for more.
  */
-function hasGivenEnough({ given, bytesMax }: Followed, fetch: Pick<Fetch<unknown>, 'bytes' | 'bytesMin'>): boolean {
+function hasGivenEnough(
+  { given, bytesMax }: FetchPartition,
+  fetch: Pick<Fetch<unknown>, 'bytes' | 'bytesMin'>,
+): boolean {
   return given >= bytesMax || (2 * given > bytesMax && fetch.bytes >= fetch.bytesMin);
 }
 
@@ -391,6 +394,6 @@ function hasGivenEnough({ given, bytesMax }: Followed, fetch: Pick<Fetch<unknown
 const hasEnough = ({ bytes, bytesMin, bytesMax }: Fetch<unknown>, more: number): boolean =>
   bytes + more > bytesMax && 2 * bytes > bytesMax && bytes >= bytesMin;
 
-function keyOf(place: Place): string {
+function keyOf(place: TopicIdPartition): string {
   return `${place.topic}/${place.partition}`;
 }

@@ -6,9 +6,9 @@ import type { Fault } from '../model/faults.ts';
 import type { GroupSettingsChange, GroupTime, GroupTimes } from '../model/group-settings.ts';
 import type { Offset, PartitionIndex, TopicId } from '../model/ids.ts';
 import type { GroupKind } from './classic.ts';
-import type { OffsetAt, Place } from './topic-id-partition.ts';
+import type { OffsetAt, TopicIdPartition } from './topic-id-partition.ts';
 
-export interface GroupPlaces {
+export interface GroupPartitions {
   readonly topic: TopicId;
   readonly partitions: readonly PartitionIndex[];
 }
@@ -30,7 +30,7 @@ export interface HeartbeatRequest {
   /** Where the member is, for people. */
   readonly rack?: string;
   /** What the member holds now: given with every answer to a revocation, and when it changed. */
-  readonly owned?: readonly GroupPlaces[];
+  readonly owned?: readonly GroupPartitions[];
   /** Given with epoch 0; ms without heartbeat after which the member is out, 1,000..1,800,000; absent: as its group has it. */
   readonly sessionMs?: number;
   /** Given with epoch 0; ms to give up revoked partitions, 1,000..3,600,000; default 300,000. */
@@ -44,7 +44,7 @@ export interface HeartbeatReply {
   readonly epoch: number;
   readonly heartbeatMs: number;
   /** Present when it changed since the last answer, and after a join: hold exactly this, give up all else. */
-  readonly assignment?: readonly GroupPlaces[];
+  readonly assignment?: readonly GroupPartitions[];
 }
 /** Committed offsets never go back: a lower one than is there is answered as done and changes nothing; see {@link ResetGroupRequest}. */
 export interface CommitRequest {
@@ -53,11 +53,11 @@ export interface CommitRequest {
   /** Empty with epoch -1: an admin or a reader without membership; refused while the group has members. */
   readonly member: string;
   readonly epoch: number;
-  readonly offsets: readonly (Place & { readonly offset: Offset; readonly metadata?: string })[];
+  readonly offsets: readonly (TopicIdPartition & { readonly offset: Offset; readonly metadata?: string })[];
 }
 export interface CommitReply {
   readonly call: 'commit';
-  readonly parts: readonly (Place & { readonly fault?: Fault })[];
+  readonly parts: readonly (TopicIdPartition & { readonly fault?: Fault })[];
 }
 /** Offsets that count once a transaction is committed. Who names no member is trusted for its transactional id. */
 export interface CommitInTransactionRequest {
@@ -71,7 +71,7 @@ export interface CommitInTransactionRequest {
   readonly generation: number;
   readonly member: string;
   readonly instance?: string;
-  readonly offsets: readonly (Place & {
+  readonly offsets: readonly (TopicIdPartition & {
     readonly offset: Offset;
     readonly leaderEpoch: number;
     readonly metadata: string;
@@ -79,7 +79,7 @@ export interface CommitInTransactionRequest {
 }
 export interface CommitInTransactionReply {
   readonly call: 'commitInTransaction';
-  readonly parts: readonly (Place & { readonly fault?: Fault })[];
+  readonly parts: readonly (TopicIdPartition & { readonly fault?: Fault })[];
 }
 /** From the coordinator of the transaction alone: how it ended. */
 export interface SettleOffsetsRequest {
@@ -93,7 +93,7 @@ export interface CommittedRequest {
   readonly call: 'committed';
   readonly group: string;
   /** Absent: all that the group has. */
-  readonly places?: readonly Place[];
+  readonly places?: readonly TopicIdPartition[];
   /** Where given, the answer is for a member at this epoch alone. */
   readonly member?: string;
   readonly epoch?: number;
@@ -101,7 +101,7 @@ export interface CommittedRequest {
 export interface CommittedReply {
   readonly call: 'committed';
   /** `offset` is -1 where the group has committed none; other negative ones are the word of Kafka's clients for that. */
-  readonly parts: readonly (Place & {
+  readonly parts: readonly (TopicIdPartition & {
     readonly offset: number;
     readonly metadata: string;
     /** Of the record before the offset, as the one who committed said; absent: unknown. */
@@ -145,10 +145,10 @@ export interface DescribeGroupReply {
     readonly client: string;
     readonly epoch: number;
     readonly topics: readonly string[];
-    readonly owned: readonly GroupPlaces[];
-    readonly target: readonly GroupPlaces[];
+    readonly owned: readonly GroupPartitions[];
+    readonly target: readonly GroupPartitions[];
   }[];
-  readonly partitions: readonly (Place & {
+  readonly partitions: readonly (TopicIdPartition & {
     readonly topicName: string;
     /** -1: nothing committed. */
     readonly committed: number;
@@ -162,13 +162,14 @@ export interface DescribeGroupReply {
 export interface ResetGroupRequest {
   readonly call: 'resetGroup';
   readonly group: string;
-  readonly places: readonly (Place & { readonly to: OffsetAt | { readonly offset: Offset } })[];
+  readonly places: readonly (TopicIdPartition & { readonly to: OffsetAt | { readonly offset: Offset } })[];
   /** Answer what would be, change nothing. */
   readonly dryRun: boolean;
 }
 export interface ResetGroupReply {
   readonly call: 'resetGroup';
-  readonly parts: readonly (Place & ({ readonly from: number; readonly to: Offset } | { readonly fault: Fault }))[];
+  readonly parts: readonly (TopicIdPartition &
+    ({ readonly from: number; readonly to: Offset } | { readonly fault: Fault }))[];
 }
 /** Of a group that nobody has heard of, too. */
 export interface GroupSettingsRequest {

@@ -40,7 +40,7 @@ import type {
   ResetGroupReply,
   ResetGroupRequest,
 } from './groups.ts';
-import type { OffsetAt, Place } from './topic-id-partition.ts';
+import type { OffsetAt, TopicIdPartition } from './topic-id-partition.ts';
 import type { TransactionReply, TransactionRequest } from './transactions.ts';
 
 export type * from './administration.ts';
@@ -61,7 +61,7 @@ export interface ProduceRequest {
   /** Of transactional batches. `joins`: partitions become part of the transaction by their first one. */
   readonly transaction?: { readonly id: string; readonly joins: boolean };
   /** At most one part for each partition. */
-  readonly parts: readonly (Place & {
+  readonly parts: readonly (TopicIdPartition & {
     /** Exactly one record batch of version 2. */
     readonly batch: Uint8Array;
   })[];
@@ -70,7 +70,7 @@ export interface ProduceReply {
   readonly call: 'produce';
   /** For so long the client is to be quiet: it is ahead of its quota. Absent: it need not. */
   readonly throttleMs?: number;
-  readonly parts: readonly (Place &
+  readonly parts: readonly (TopicIdPartition &
     (
       | {
           readonly baseOffset: Offset;
@@ -89,8 +89,8 @@ export interface FetchRequest {
   /** 0 opens a session; its number comes with the answer. One fetch at a time in each session. */
   readonly session: number;
   /** Partitions that join the session, or go on from another offset. */
-  readonly add: readonly (Place & { readonly offset: Offset; readonly bytesMax: number })[];
-  readonly drop: readonly Place[];
+  readonly add: readonly (TopicIdPartition & { readonly offset: Offset; readonly bytesMax: number })[];
+  readonly drop: readonly TopicIdPartition[];
   /** Answer when there are this many bytes, or after `waitMs` with what there is. 0 answers at once. */
   readonly bytesMin: number;
   /** Stop adding partitions beyond this; a single batch that is larger is given all the same, so that it can't block. */
@@ -109,7 +109,7 @@ export interface FetchReply {
   readonly throttleMs?: number;
   readonly session: number;
   /** Only partitions with records or with a fault, and with `ends` others too. The session goes on behind the last batch given. */
-  readonly parts: readonly (Place & {
+  readonly parts: readonly (TopicIdPartition & {
     readonly fault?: Fault;
     /** First offset kept. */
     readonly begin: Offset;
@@ -133,23 +133,23 @@ export interface OffsetsRequest {
   /** Sees records of open transactions too. */
   readonly uncommitted?: boolean;
   /** `newest`: the first record with the latest timestamp that there is. */
-  readonly parts: readonly (Place & { readonly at: OffsetAt | 'newest' })[];
+  readonly parts: readonly (TopicIdPartition & { readonly at: OffsetAt | 'newest' })[];
 }
 export interface OffsetsReply {
   readonly call: 'offsets';
   /** By time: the first record with that timestamp or a later one; the end when there is none. `timestamp` is that record's, else -1. */
-  readonly parts: readonly (Place &
+  readonly parts: readonly (TopicIdPartition &
     ({ readonly offset: Offset; readonly timestamp: number } | { readonly fault: Fault }))[];
 }
 
 /** Forgets what lies before an offset, for good; readers begin there from now on. */
 export interface DeleteRecordsRequest {
   readonly call: 'deleteRecords';
-  readonly parts: readonly (Place & { readonly before: Offset })[];
+  readonly parts: readonly (TopicIdPartition & { readonly before: Offset })[];
 }
 export interface DeleteRecordsReply {
   readonly call: 'deleteRecords';
-  readonly parts: readonly (Place & ({ readonly begin: Offset } | { readonly fault: Fault }))[];
+  readonly parts: readonly (TopicIdPartition & ({ readonly begin: Offset } | { readonly fault: Fault }))[];
 }
 
 // ---- topics

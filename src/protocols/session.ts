@@ -6,8 +6,8 @@ import type { Fault, Result } from '../model/faults.ts';
 import type { Cutter } from './assembling.ts';
 import type { Reply, Request } from './request.ts';
 
-/** What a conversation wants done, in this order. `frame` is the number that {@link Conversation.take} was given. */
-export type Move =
+/** What a conversation wants done, in this order. `frame` is the number that {@link ProtocolSession.take} was given. */
+export type SessionAction =
   /**
    * Carry this out; the reply comes to {@link Conversation.reply} with `ask`. `last`: of the frame only this request's
    * batches are still read. A produce is always the last.
@@ -25,8 +25,8 @@ export type Move =
   | { readonly type: 'end'; readonly frame: number; readonly fault: Fault; readonly views: readonly Uint8Array[] };
 
 /** One frame may lead to several requests, one after the other; the dialect decides which answers keep their order. */
-export interface Conversation {
-  /** Bytes of a frame that {@link Conversation.measure} wants to see. */
+export interface ProtocolSession {
+  /** Bytes of a frame that {@link ProtocolSession.measure} wants to see. */
   readonly headBytes: number;
   /** Client id, for people. */
   readonly client: string;
@@ -42,11 +42,11 @@ export interface Conversation {
    * A whole frame, whose bytes stay in place until its business is over or its last request was asked. `counted`: the time
    * that the client's requests take is, and a dialect that tells of it asks `throttle` before it answers.
    */
-  take(frame: Uint8Array, number: number, counted: boolean): readonly Move[];
+  take(frame: Uint8Array, number: number, counted: boolean): readonly SessionAction[];
   /** What came of a request: null where it was said that nobody wants to know. Its views stay in place until the frame's answer is written. */
-  reply(frame: number, ask: number, reply: Reply | null): readonly Move[];
+  reply(frame: number, ask: number, reply: Reply | null): readonly SessionAction[];
   /** Nothing is under way and nothing has come for a while: what can be made anew is given back. */
   rest(): void;
-  /** Last words about a frame that {@link Conversation.measure} refused. */
+  /** Last words about a frame that {@link ProtocolSession.measure} refused. */
   refuse(head: Uint8Array, fault: Fault): readonly Uint8Array[];
 }

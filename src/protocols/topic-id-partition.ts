@@ -2,7 +2,7 @@
 import type { PartitionIndex, Timestamp, TopicId } from '../model/ids.ts';
 
 /** One partition, as clients name it. */
-export interface Place {
+export interface TopicIdPartition {
   readonly topic: TopicId;
   readonly partition: PartitionIndex;
 }

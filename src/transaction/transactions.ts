@@ -1,6 +1,6 @@
 /** All transactional ids of one coordinator. State changes by `apply` alone. */
 
-import { NamedRoom } from '../model/coordinator-state-budget.ts';
+import { CoordinatorStateBudget } from '../model/coordinator-state-budget.ts';
 import { TRANSACTIONS_PER_COORDINATOR_MAX } from '../model/limits.ts';
 import type { TransactionRecord } from './record.ts';
 import { Transaction } from './transaction.ts';
@@ -14,9 +14,9 @@ export class Transactions {
   readonly #transactions = new Map<string, Transaction>();
   readonly #ongoing = new Set<Transaction>();
   readonly #ending = new Set<Transaction>();
-  readonly #room: NamedRoom;
+  readonly #room: CoordinatorStateBudget;
 
-  constructor(room = new NamedRoom()) {
+  constructor(room = new CoordinatorStateBudget()) {
     this.#room = room;
   }
 

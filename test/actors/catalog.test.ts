@@ -13,7 +13,7 @@ test('a created topic can be used on every shard once it is answered', (t) => {
   const created = world.asker.ask('catalog', create('orders', { partitions: 5 }));
   t.is(created?.type, 'changed');
   for (const [shard, asker] of world.askers.entries()) {
-    const found = asker.ask(`directory/${shard}`, { type: 'resolve', topic: 'orders', create: false });
+    const found = asker.ask(`metadata-cache/${shard}`, { type: 'resolve', topic: 'orders', create: false });
     t.deepEqual(found?.topic, created?.topic);
   }
   t.deepEqual(topicOf(created).partitions.length, 5);
@@ -25,7 +25,10 @@ test('nothing is told or answered before the log has committed', (t) => {
   const request = world.asker.send('catalog', create('orders'));
   world.settle();
   t.is(world.asker.answer(request), undefined);
-  t.is(codeOf(world.asker.ask('directory/0', { type: 'resolve', topic: 'orders', create: false })), 'UNKNOWN_TOPIC');
+  t.is(
+    codeOf(world.asker.ask('metadata-cache/0', { type: 'resolve', topic: 'orders', create: false })),
+    'UNKNOWN_TOPIC',
+  );
   world.log(0).release();
   world.settle();
   t.is(world.asker.answer(request)?.type, 'changed');
@@ -36,7 +39,10 @@ test('deleted topics do not come back, and their ids are not used again after a 
   const first = world.asker.ask('catalog', create('orders'))?.topic as Topic;
   t.is(world.asker.ask('catalog', { type: 'remove', name: 'orders' })?.type, 'changed');
   const again = world.restart();
-  t.is(codeOf(again.asker.ask('directory/0', { type: 'resolve', topic: 'orders', create: false })), 'UNKNOWN_TOPIC');
+  t.is(
+    codeOf(again.asker.ask('metadata-cache/0', { type: 'resolve', topic: 'orders', create: false })),
+    'UNKNOWN_TOPIC',
+  );
   const second = again.asker.ask('catalog', create('orders'))?.topic as Topic;
   t.true(second.id > first.id);
   t.true((second.partitions[0] ?? 0) > (first.partitions.at(-1) ?? 0));
@@ -51,7 +57,7 @@ test('a full disk refuses politely, leaves nothing behind, and is forgotten when
   const { appends } = world.log(0);
   t.is(codeOf(world.asker.ask('catalog', create('others'))), 'DISK_FULL');
   t.is(world.log(0).appends, appends, 'not every request tries the disk');
-  t.is(world.asker.ask('directory/0', { type: 'resolve', topic: 'before', create: false })?.type, 'resolved');
+  t.is(world.asker.ask('metadata-cache/0', { type: 'resolve', topic: 'before', create: false })?.type, 'resolved');
   world.advance(10_000);
   world.log(0).refuse = null;
   world.advance(10_000);
@@ -66,14 +72,16 @@ test('a dead directory holds nobody back, and knows everything when it is there 
   t.is(created?.type, 'changed');
   world.world.shards.replace(1);
   world.advance(1_000);
-  const found = world.askers[1]?.ask('directory/1', { type: 'resolve', topic: 'orders', create: false });
+  const found = world.askers[1]?.ask('metadata-cache/1', { type: 'resolve', topic: 'orders', create: false });
   t.deepEqual(found?.topic, created?.topic);
 });
 
 test('look-ups of one new name from all sides make one topic', (t) => {
   const world = new StateWorld({ shards: 2 });
   const requests = world.askers.map((asker, shard) =>
-    Array.from({ length: 20 }, () => asker.send(`directory/${shard}`, { type: 'resolve', topic: 'new', create: true })),
+    Array.from({ length: 20 }, () =>
+      asker.send(`metadata-cache/${shard}`, { type: 'resolve', topic: 'new', create: true }),
+    ),
   );
   world.settle();
   const topics = world.askers.flatMap((asker, shard) =>
@@ -86,7 +94,7 @@ test('look-ups of one new name from all sides make one topic', (t) => {
 
 test('without topics.autoCreate a look-up names the setting', (t) => {
   const world = new StateWorld({ autoCreate: false });
-  const answer = world.asker.ask('directory/0', { type: 'resolve', topic: 'new', create: true });
+  const answer = world.asker.ask('metadata-cache/0', { type: 'resolve', topic: 'new', create: true });
   t.is(codeOf(answer), 'UNKNOWN_TOPIC');
   t.regex(JSON.stringify(answer), /topics\.autoCreate/);
 });
@@ -105,8 +113,8 @@ test('who looked a topic up hears of its changes and of its end; partitions hear
   const world = new StateWorld();
   const { asker } = world;
   const topic = asker.ask('catalog', create('orders', { partitions: 1 }))?.topic as Topic;
-  asker.ask('directory/0', { type: 'resolve', topic: topic.id, create: false });
-  asker.ask('directory/0', { type: 'whoAmI', partition: topic.partitions[0] });
+  asker.ask('metadata-cache/0', { type: 'resolve', topic: topic.id, create: false });
+  asker.ask('metadata-cache/0', { type: 'whoAmI', partition: topic.partitions[0] });
   asker.ask('catalog', { type: 'alter', name: 'orders', partitions: 3, settings: { retentionMs: 60_000 } });
   asker.ask('catalog', { type: 'remove', name: 'orders' });
   const pushed = asker.heard.filter((message) => !('request' in message)).map((message) => message.type);
@@ -125,14 +133,14 @@ for (const [count, shards] of [
     for (let each = 0; each < count; each++) {
       last = `orders-${each}`;
       const topic = topicOf(asker.ask('catalog', create(last, { partitions: 1 })));
-      asker.ask('directory/0', { type: 'whoAmI', partition: topic.partitions[0] });
+      asker.ask('metadata-cache/0', { type: 'whoAmI', partition: topic.partitions[0] });
     }
     const change = { scope: 'all', settings: { retentionMs: 5_000 } };
     const request = asker.send('catalog', { type: 'alterDefaults', change, validateOnly: false });
     world.settle();
     t.is(asker.answer(request)?.type, 'defaults');
     for (const [shard, one] of world.askers.entries()) {
-      const found = one.ask(`directory/${shard}`, { type: 'resolve', topic: last, create: false });
+      const found = one.ask(`metadata-cache/${shard}`, { type: 'resolve', topic: last, create: false });
       t.like(topicOf(found).settings, { retentionMs: 5_000 });
     }
     const told = asker.heard.filter(({ type }) => type === 'configure').slice(-count);
@@ -145,15 +153,15 @@ test('a partition that no topic has is told to go, but not while the catalog may
   const { asker } = world;
   const topic = asker.ask('catalog', create('orders', { partitions: 2 }))?.topic as Topic;
   asker.ask('catalog', { type: 'remove', name: 'orders' });
-  asker.ask('directory/0', { type: 'whoAmI', partition: topic.partitions[0] });
+  asker.ask('metadata-cache/0', { type: 'whoAmI', partition: topic.partitions[0] });
   t.deepEqual(asker.heard.at(-1), { type: 'gone' });
   const before = asker.heard.length;
-  asker.ask('directory/0', { type: 'whoAmI', partition: (topic.partitions[1] ?? 0) + 1 });
+  asker.ask('metadata-cache/0', { type: 'whoAmI', partition: (topic.partitions[1] ?? 0) + 1 });
   t.is(asker.heard.length, before, 'it waits');
   const later = asker.ask('catalog', create('later', { partitions: 1 }))?.topic as Topic;
   t.is(later.partitions[0], ((topic.partitions[1] ?? 0) + 1) as never);
   t.is(asker.heard.find((message) => message.topicName === 'later')?.type, 'configure');
-  asker.ask('directory/0', { type: 'whoAmI', partition: 1_000 });
+  asker.ask('metadata-cache/0', { type: 'whoAmI', partition: 1_000 });
   world.advance(4_000);
   t.is(asker.heard.filter(({ type }) => type === 'gone').length, 1);
   world.advance(2_000);
@@ -170,12 +178,12 @@ test('the catalog, its log and the directories crash, and everything goes on fro
   asker.send('catalog', { type: 'nonsense' });
   world.advance(1_000);
   t.is(asker.ask('catalog', create('three'))?.type, 'changed');
-  world.askers[1]?.send('directory/1', { type: 'nonsense' });
+  world.askers[1]?.send('metadata-cache/1', { type: 'nonsense' });
   world.settle();
   const request = asker.send('catalog', create('four'));
   world.advance(1_000);
   t.is(asker.answer(request)?.type, 'changed');
-  const list = world.askers[1]?.ask('directory/1', { type: 'list' });
+  const list = world.askers[1]?.ask('metadata-cache/1', { type: 'list' });
   t.deepEqual(
     ((list?.topics ?? []) as Topic[]).map(({ name }) => name),
     ['one', 'two', 'three', 'four'],
@@ -239,7 +247,7 @@ test('numbers of partitions that were set aside stay taken, though the log does 
   world.settle();
   disk.finishAll();
   world.advance(10_000);
-  t.is(world.asker.ask('directory/0', { type: 'resolve', topic: 'before', create: false })?.type, 'resolved');
+  t.is(world.asker.ask('metadata-cache/0', { type: 'resolve', topic: 'before', create: false })?.type, 'resolved');
   world.log(0).refuse = null;
   world.advance(10_000);
   t.true((topicOf(world.asker.ask('catalog', create('next'))).partitions[0] ?? 0) > 100);

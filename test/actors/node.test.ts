@@ -5,7 +5,7 @@ import { CrashHistory } from '../../runtime/kernel/supervision.ts';
 
 const tree = nodeTree((shards) => shards, ['native', 'kafka']);
 
-for (const kind of ['partition', 'coordinator', 'transactions', 'catalog', 'directory', 'janitor'])
+for (const kind of ['partition', 'coordinator', 'transactions', 'catalog', 'metadata-cache', 'janitor'])
   test(`a ${kind} that fails each time leaves its shard to the others`, (t) => {
     const { supervision } = tree[kind] ?? {};
     if (supervision === undefined) return t.fail('not in the tree');

@@ -4,10 +4,10 @@ import { makeCatalog } from '../../actors/catalog.ts';
 import { type CoordinatorAnswer, coordinatorAddress, type GroupRequest } from '../../actors/coordinator/contract.ts';
 import { makeCoordinator } from '../../actors/coordinator.ts';
 import { makeJournal } from '../../actors/journal.ts';
-import { makeDirectory } from '../../actors/metadata-cache.ts';
-import { CompactionRoom } from '../../actors/partition/maintenance/compaction-lock.ts';
-import { Rereads } from '../../actors/partition/read/page-cache-policy.ts';
-import { StarvingRoom } from '../../actors/partition/starving-room.ts';
+import { makeMetadataCache } from '../../actors/metadata-cache.ts';
+import { CompactionLock } from '../../actors/partition/maintenance/compaction-lock.ts';
+import { PageCachePolicy } from '../../actors/partition/read/page-cache-policy.ts';
+import { PendingAppendBudget } from '../../actors/partition/starving-room.ts';
 import { makePartition } from '../../actors/partition.ts';
 import type { Address, Context, Message, Supervision } from '../../runtime/actor.ts';
 import { deadLetters } from '../../runtime/dead-letters.ts';
@@ -15,9 +15,9 @@ import { World } from '../../runtime/simulated/world.ts';
 import { InProcessShards } from '../../runtime/threads/in-process.ts';
 import { coordinatorOf } from '../../src/group/hash.ts';
 import { FlushPace } from '../../src/log/partition/flush-pace.ts';
-import { ProducersRoom } from '../../src/log/producers-room.ts';
-import { UnlistedRoom } from '../../src/log/unlisted.ts';
-import { NamedRoom } from '../../src/model/coordinator-state-budget.ts';
+import { ProducerBudget } from '../../src/log/producers-room.ts';
+import { UnindexedBudget } from '../../src/log/unlisted.ts';
+import { CoordinatorStateBudget } from '../../src/model/coordinator-state-budget.ts';
 import { GROUP_BOUNDS } from '../../src/model/group-settings.ts';
 import { id } from '../../src/model/ids.ts';
 import { MIB } from '../../src/model/limits.ts';
@@ -67,13 +67,13 @@ export class StorageNode {
         freeBytesMin: 0,
         freeRatioMin: 0,
         memoryEnds: new Map(),
-        compactions: new CompactionRoom(),
-        unlisted: new UnlistedRoom(64 * MIB),
+        compactions: new CompactionLock(),
+        unlisted: new UnindexedBudget(64 * MIB),
         pace: new FlushPace(),
-        starving: new StarvingRoom(64 * MIB),
-        producers: new ProducersRoom(64 * MIB),
-        groupRoom: new NamedRoom(),
-        rereads: new Rereads(0),
+        starving: new PendingAppendBudget(64 * MIB),
+        producers: new ProducerBudget(64 * MIB),
+        groupRoom: new CoordinatorStateBudget(),
+        rereads: new PageCachePolicy(0),
       },
       arenaBytes: 64 * MIB,
       pipeBytes: 4 * MIB,
@@ -139,7 +139,7 @@ export class StorageNode {
       journal: { make: makeJournal, ...each, ...perShard, keys },
       partition: { make: makePartition, ...each, ...byNumber },
       catalog: { make: makeCatalog, ...each, place: () => 0, begins: 'start' as const },
-      directory: { make: makeDirectory, ...each, ...perShard, keys },
+      'metadata-cache': { make: makeMetadataCache, ...each, ...perShard, keys },
       coordinator: { make: makeCoordinator, ...each, ...byNumber },
       client: { make: client, ...each, ...perShard, keys: () => ['0'] },
     };

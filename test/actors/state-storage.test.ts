@@ -22,7 +22,7 @@ for (const [seed, shards] of [
     let epoch = 0;
     let next = 1;
     for (let life = 0; life < 5; life++) {
-      const found = node.ask(`directory/${shards - 1}`, { type: 'resolve', topic: 'orders', create: false });
+      const found = node.ask(`metadata-cache/${shards - 1}`, { type: 'resolve', topic: 'orders', create: false });
       t.deepEqual(found.topic, topic);
       const { parts } = node.call<CommittedReply>({ call: 'committed', group: GROUP, places: [place] });
       t.true((parts[0]?.offset ?? -1) >= answered, `life ${life}: ${parts[0]?.offset} after ${answered} was answered`);
@@ -67,7 +67,7 @@ test('partitions that the catalog has forgotten are set aside, neither deleted n
   disk.syncFolder('partitions', () => {});
   node.world.clock.advance(1_000);
   node.cutPower();
-  t.deepEqual(node.ask('directory/0', { type: 'resolve', topic: 'kept', create: false }).topic, kept);
+  t.deepEqual(node.ask('metadata-cache/0', { type: 'resolve', topic: 'kept', create: false }).topic, kept);
   node.cutPower();
   t.true(Math.min(...create('next').partitions) > Math.max(...lost));
   node.world.clock.advance(60_000);

@@ -11,13 +11,13 @@ import {
   type GroupRequest,
 } from '../../actors/coordinator/contract.ts';
 import { makeCoordinator } from '../../actors/coordinator.ts';
-import { makeDirectory } from '../../actors/metadata-cache.ts';
+import { makeMetadataCache } from '../../actors/metadata-cache.ts';
 import type { StateCodec } from '../../actors/state/record.ts';
 import { makeTransactions } from '../../actors/transactions.ts';
 import type { Address, Context, Kind, Message, Tree } from '../../runtime/actor.ts';
 import { decodeValue, encodeValue } from '../../runtime/transport/envelope.ts';
 import { coordinatorOf } from '../../src/group/hash.ts';
-import { NamedRoom } from '../../src/model/coordinator-state-budget.ts';
+import { CoordinatorStateBudget } from '../../src/model/coordinator-state-budget.ts';
 import { GROUP_BOUNDS } from '../../src/model/group-settings.ts';
 import { FIRST_TRANSACTION_PARTITION, TRANSACTION_PARTITIONS } from '../../src/model/ids.ts';
 import { TOPIC_DEFAULTS } from '../../src/model/topic.ts';
@@ -32,7 +32,7 @@ export const codec: StateCodec = { encode: encodeValue, decode: decodeValue, crc
 
 const transactionsInit = {
   codec,
-  transactionRoom: new NamedRoom(),
+  transactionRoom: new CoordinatorStateBudget(),
   transactionMsMax: 900_000,
   transactionalIdMs: 3_600_000,
 };
@@ -136,7 +136,7 @@ export class StateWorld {
   }
 
   /** Of the groups of all shards. */
-  readonly groupRoom = new NamedRoom();
+  readonly groupRoom = new CoordinatorStateBudget();
 
   get asker(): Asker {
     return this.askers[0] as Asker;
@@ -191,9 +191,9 @@ export class StateWorld {
         keys: () => [''],
         stops: 3,
       },
-      directory: {
+      'metadata-cache': {
         ...supervised,
-        make: (context: never, key: string) => makeDirectory(context, key, { autoCreate }),
+        make: (context: never, key: string) => makeMetadataCache(context, key, { autoCreate }),
         place: (key) => Number(key),
         begins: 'start',
         keys: all,

@@ -7,10 +7,10 @@ import { makeJanitor } from '../../actors/janitor.ts';
 import type { StorageInit } from '../../actors/journal/contract.ts';
 import { makeJournal } from '../../actors/journal.ts';
 import { type PartitionAnswer, type PartitionRequest, partitionAddress } from '../../actors/partition/contract.ts';
-import { CompactionRoom } from '../../actors/partition/maintenance/compaction-lock.ts';
-import { Rereads } from '../../actors/partition/read/page-cache-policy.ts';
-import { ReadAheadRoom } from '../../actors/partition/read/read-ahead.ts';
-import { StarvingRoom } from '../../actors/partition/starving-room.ts';
+import { CompactionLock } from '../../actors/partition/maintenance/compaction-lock.ts';
+import { PageCachePolicy } from '../../actors/partition/read/page-cache-policy.ts';
+import { ReadAheadBudget } from '../../actors/partition/read/read-ahead.ts';
+import { PendingAppendBudget } from '../../actors/partition/starving-room.ts';
 import { makePartition } from '../../actors/partition.ts';
 import type { TransactionsRequest } from '../../actors/transactions/contract.ts';
 import type { Actor, Address, Context, Lease, Message, Supervision, Tree } from '../../runtime/actor.ts';
@@ -22,8 +22,8 @@ import { InProcessShards } from '../../runtime/threads/in-process.ts';
 import { filterSegment, findTime, noteSegmentKeys, scanSegment } from '../../src/jobs.ts';
 import { parseJournalName, RESERVE_PATH } from '../../src/log/format/paths.ts';
 import { FlushPace } from '../../src/log/partition/flush-pace.ts';
-import { ProducersRoom } from '../../src/log/producers-room.ts';
-import { UnlistedRoom } from '../../src/log/unlisted.ts';
+import { ProducerBudget } from '../../src/log/producers-room.ts';
+import { UnindexedBudget } from '../../src/log/unlisted.ts';
 import { batchesIn, readBaseOffset, readNextOffset } from '../../src/model/batch.ts';
 import { BatchBuilder, type BatchOptions } from '../../src/model/batch-builder.ts';
 import { id, type NodeId, type Offset, type PartitionId } from '../../src/model/ids.ts';
@@ -177,13 +177,13 @@ export class StorageWorld {
       freeBytesMin: 0,
       freeRatioMin: 0,
       memoryEnds: new Map(),
-      compactions: new CompactionRoom(),
-      unlisted: new UnlistedRoom(64 * MIB),
+      compactions: new CompactionLock(),
+      unlisted: new UnindexedBudget(64 * MIB),
       pace: new FlushPace(),
-      starving: new StarvingRoom(this.#options.arenaBytes ?? 64 * MIB),
-      producers: new ProducersRoom(64 * MIB),
-      rereads: new Rereads(64 * MIB),
-      readAhead: new ReadAheadRoom(8),
+      starving: new PendingAppendBudget(this.#options.arenaBytes ?? 64 * MIB),
+      producers: new ProducerBudget(64 * MIB),
+      rereads: new PageCachePolicy(64 * MIB),
+      readAhead: new ReadAheadBudget(8),
     };
     return { crc32c, memoryEpoch: id(1), ...sizes, ...this.#options.init };
   }
@@ -195,7 +195,7 @@ export class StorageWorld {
     return {
       'dead-letters': deadLetters,
       journal: { make: this.#options.makeJournal ?? makeJournal, ...onShard, ...perShard, keys, stops: 9 },
-      directory: { make: (context: Context) => this.#directory(context), ...onShard, ...perShard, keys },
+      'metadata-cache': { make: (context: Context) => this.#directory(context), ...onShard, ...perShard, keys },
       partition: {
         make: makePartition,
         ...onShard,
@@ -204,7 +204,7 @@ export class StorageWorld {
         stops: 5,
       },
       janitor: { make: makeJanitor, ...onShard, ...perShard, keys, stops: 4 },
-      census: { make: () => ({ receive: () => {} }), ...onShard, ...perShard, keys },
+      'shard-status': { make: () => ({ receive: () => {} }), ...onShard, ...perShard, keys },
       transactions: {
         make: (context: Context) => this.#coordinator(context),
         ...onShard,

@@ -93,7 +93,7 @@ export function writeSegment(
   for (const [index, { entry }] of listed.entries())
     writeEntry(sidecar, index * ENTRY_BYTES, entry, SIDECAR_SEED, crc32c);
   folder.files.set(paths.segmentPath(first.partition, first.segment), segment);
-  folder.files.set(paths.sidecarPath(first.partition, first.segment), sidecar);
+  folder.files.set(paths.segmentIndexPath(first.partition, first.segment), sidecar);
   const { segment: base, maxTimestamp } = first;
   const told = { end: last.next, bytes, entries: listed.length, maxTimestamp, openedAt: 1, sealed };
   return { base, generation: 0, tombstonesUntil: -1, ...told };

@@ -2,7 +2,7 @@
 import { beat, expel, settle } from '../../src/group/consumer/heartbeat.ts';
 import { Groups, Topics } from '../../src/group/groups.ts';
 import { commit } from '../../src/group/offsets/offsets.ts';
-import { placeKey, toPlaces } from '../../src/group/partition-sets.ts';
+import { placeKey, toTopicPartitions } from '../../src/group/partition-sets.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import type { CommitRequest, CommittedRequest, HeartbeatRequest, Reply, Request } from '../../src/protocols/request.ts';
@@ -48,7 +48,7 @@ export class FakeGroups {
     const member = this.#groups.get(request.group)?.members.get(request.member);
     const base = { call: 'heartbeat', member: request.member, heartbeatMs: 1_000 } as const;
     if (member === undefined || request.epoch < 0) return { ...base, epoch: request.epoch };
-    return { ...base, epoch: member.epoch, assignment: toPlaces(member.assigned) };
+    return { ...base, epoch: member.epoch, assignment: toTopicPartitions(member.assigned) };
   }
 
   #commit(request: CommitRequest): Reply {

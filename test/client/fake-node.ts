@@ -17,7 +17,7 @@ import { TOPIC_DEFAULTS, type Topic } from '../../src/model/topic.ts';
 import { decodeRequest, encodeHelloAnswer, encodeReply } from '../../src/protocols/native/codec.ts';
 import { measure, openFrame } from '../../src/protocols/native/frame.ts';
 import type { FetchRequest, ProduceRequest, Reply, Request } from '../../src/protocols/request.ts';
-import type { Place } from '../../src/protocols/topic-id-partition.ts';
+import type { TopicIdPartition } from '../../src/protocols/topic-id-partition.ts';
 import { FakeGroups } from './fake-groups.ts';
 
 /** What happens to a request. `drop`: the stream ends before it is done. `forget`: it is done, then the stream ends. */
@@ -50,7 +50,7 @@ export class FakePartition {
 }
 
 interface Session {
-  readonly places: Map<string, { place: Place; next: number }>;
+  readonly places: Map<string, { place: TopicIdPartition; next: number }>;
 }
 
 export class FakeNode implements Transport {
@@ -157,7 +157,11 @@ export class FakeNode implements Transport {
     };
   }
 
-  #offset({ topic, partition, at }: Place & { at: unknown }): { offset: Offset; timestamp: number } | { fault: Fault } {
+  #offset({
+    topic,
+    partition,
+    at,
+  }: TopicIdPartition & { at: unknown }): { offset: Offset; timestamp: number } | { fault: Fault } {
     const found = this.partitions.get(`${topic}/${partition}`);
     if (found === undefined) return { fault: fault('UNKNOWN_PARTITION', `${partition}`) };
     return { offset: id(at === 'begin' ? found.begin : found.end), timestamp: -1 };
@@ -181,7 +185,10 @@ export class FakeNode implements Transport {
   }
 
   /** Whole batches up to `bytesMax`, the first one whatever its size. */
-  #part(entry: { place: Place; next: number }, bytesMax: number): (Reply & { call: 'fetch' })['parts'][number][] {
+  #part(
+    entry: { place: TopicIdPartition; next: number },
+    bytesMax: number,
+  ): (Reply & { call: 'fetch' })['parts'][number][] {
     const partition = this.partitions.get(`${entry.place.topic}/${entry.place.partition}`);
     const ends = { begin: id<Offset>(partition?.begin ?? 0), end: id<Offset>(partition?.end ?? 0) };
     const nothing = { ...entry.place, ...ends, bytes: new Uint8Array(0) };
@@ -204,7 +211,10 @@ export class FakeNode implements Transport {
   }
 }
 
-const placeOf = ({ topic, partition }: Place): { topic: Place['topic']; partition: PartitionIndex } => ({
+const placeOf = ({
+  topic,
+  partition,
+}: TopicIdPartition): { topic: TopicIdPartition['topic']; partition: PartitionIndex } => ({
   topic,
   partition,
 });

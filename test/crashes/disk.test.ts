@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import { type Client, connect } from '../../src/client/index.ts';
-import type { Link } from '../../src/client/network/reconnecting-connection.ts';
+import type { ReconnectingConnection } from '../../src/client/network/reconnecting-connection.ts';
 import { resolveSettings } from '../../src/config.ts';
 import { BatchBuilder } from '../../src/model/batch-builder.ts';
 import { id, type Offset, type PartitionIndex } from '../../src/model/ids.ts';
@@ -31,7 +31,7 @@ test.after.always('memory is looked at no more', () => resident.end());
 
 interface Live {
   readonly client: Client;
-  readonly link: Link;
+  readonly link: ReconnectingConnection;
   end(): Promise<void>;
 }
 

@@ -13,7 +13,7 @@ import { fileURLToPath } from 'node:url';
 import test from 'ava';
 import { connect } from '../../src/client/index.ts';
 import { parseServer } from '../../src/client/network/address.ts';
-import type { Link } from '../../src/client/network/reconnecting-connection.ts';
+import type { ReconnectingConnection } from '../../src/client/network/reconnecting-connection.ts';
 import { id, type Offset, type PartitionIndex, type TopicId } from '../../src/model/ids.ts';
 import { MIB } from '../../src/model/limits.ts';
 import { sized } from '../long.ts';
@@ -81,7 +81,7 @@ class Mortal {
 }
 
 /** Commits ever higher offsets until told to stop. @returns the last one that was acknowledged. */
-function commits(link: Link, topic: TopicId): { readonly last: () => number; stop(): Promise<void> } {
+function commits(link: ReconnectingConnection, topic: TopicId): { readonly last: () => number; stop(): Promise<void> } {
   let last = 0;
   let stopping = false;
   const done = (async () => {

@@ -3,16 +3,19 @@ import test from 'ava';
 import fc from 'fast-check';
 import { assign, elect } from '../../src/group/assignors/assign.ts';
 import { type Candidate, placesOf, type TopicShape } from '../../src/group/assignors/candidates.ts';
-import { type PlaceKey, placeKey, topicOf } from '../../src/group/partition-sets.ts';
+import { type PartitionKey, placeKey, topicOf } from '../../src/group/partition-sets.ts';
 import { ASSIGNORS } from '../../src/group/record.ts';
 import { id, type TopicId } from '../../src/model/ids.ts';
 
-const NOTHING: ReadonlySet<PlaceKey> = new Set();
+const NOTHING: ReadonlySet<PartitionKey> = new Set();
 const shapes = fc
   .array(fc.integer({ min: 1, max: 12 }), { minLength: 1, maxLength: 5 })
   .map((sizes) => sizes.map((partitions, index): TopicShape => ({ topic: id(index + 1), partitions })));
 
-const candidatesOf = (wishes: readonly (readonly number[])[], before: readonly ReadonlySet<PlaceKey>[]): Candidate[] =>
+const candidatesOf = (
+  wishes: readonly (readonly number[])[],
+  before: readonly ReadonlySet<PartitionKey>[],
+): Candidate[] =>
   wishes.map((topics, index) => ({
     member: `m${index}`,
     topics: new Set(topics.map((topic) => id<TopicId>(topic + 1))),
@@ -22,7 +25,7 @@ const candidatesOf = (wishes: readonly (readonly number[])[], before: readonly R
 const wishes = fc.array(fc.uniqueArray(fc.nat({ max: 4 }), { maxLength: 5 }), { minLength: 1, maxLength: 7 });
 const everything = [0, 1, 2, 3, 4];
 
-const movesBetween = (from: readonly ReadonlySet<PlaceKey>[], to: readonly ReadonlySet<PlaceKey>[]): number =>
+const movesBetween = (from: readonly ReadonlySet<PartitionKey>[], to: readonly ReadonlySet<PartitionKey>[]): number =>
   to.reduce((sum, set, index) => sum + [...set].filter((key) => from[index]?.has(key) !== true).length, 0);
 
 for (const assignor of ASSIGNORS) {

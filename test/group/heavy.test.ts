@@ -6,7 +6,7 @@ import { Groups } from '../../src/group/groups.ts';
 import { commitAsSaid } from '../../src/group/offsets/kafka-commits.ts';
 import { commit } from '../../src/group/offsets/offsets.ts';
 import { commitInTransaction } from '../../src/group/offsets/pending-commits.ts';
-import { NamedRoom } from '../../src/model/coordinator-state-budget.ts';
+import { CoordinatorStateBudget } from '../../src/model/coordinator-state-budget.ts';
 import { GROUP_BOUNDS } from '../../src/model/group-settings.ts';
 import { id } from '../../src/model/ids.ts';
 import { COMMIT_METADATA_CHARS_MAX } from '../../src/model/limits.ts';
@@ -113,7 +113,7 @@ test('names that were used once and keep an offset take little each', (t) => {
 });
 
 test('where names fill the room of their shard no new group comes, and those that are there go on', (t) => {
-  const room = new NamedRoom(100_000);
+  const room = new CoordinatorStateBudget(100_000);
   const world = new MachineWorld();
   world.groups = new Groups(0, 'bidirectional', GROUP_BOUNDS, room);
   world.topic(1, 'orders', PARTITIONS);

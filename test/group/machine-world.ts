@@ -7,7 +7,7 @@ import { overdue, touch } from '../../src/group/consumer/timeouts.ts';
 import type { Group } from '../../src/group/group.ts';
 import { Groups, Topics } from '../../src/group/groups.ts';
 import { forgetTopics } from '../../src/group/offsets/offsets.ts';
-import { type PlaceKey, toPlaces } from '../../src/group/partition-sets.ts';
+import { type PartitionKey, toTopicPartitions } from '../../src/group/partition-sets.ts';
 import type { Assignor, GroupRecord } from '../../src/group/record.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import { id } from '../../src/model/ids.ts';
@@ -75,9 +75,9 @@ export class Pretender {
   topics: string[];
   readonly assignor: Assignor | undefined;
   epoch = 0;
-  holds = new Set<PlaceKey>();
+  holds = new Set<PartitionKey>();
   /** Told to give these up, and still at it. */
-  givingUp = new Set<PlaceKey>();
+  givingUp = new Set<PartitionKey>();
   joined = false;
 
   constructor(id: string, topics: string[], assignor?: Assignor, instance?: string) {
@@ -105,7 +105,7 @@ export class Pretender {
 
   /** A heartbeat that says what it holds, and does what the answer says. */
   beat(world: MachineWorld): Fault | null {
-    const owned = toPlaces([...this.holds, ...this.givingUp]);
+    const owned = toTopicPartitions([...this.holds, ...this.givingUp]);
     const refused = world.beat({ member: this.id, epoch: this.epoch, owned });
     if (refused === null) this.#hear(world);
     else this.lose();

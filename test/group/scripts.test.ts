@@ -2,7 +2,7 @@
 import { stateOf } from '../../src/group/describe.ts';
 import { Groups } from '../../src/group/groups.ts';
 import { commit } from '../../src/group/offsets/offsets.ts';
-import { type PlaceKey, partitionOf, topicOf } from '../../src/group/partition-sets.ts';
+import { type PartitionKey, partitionOf, topicOf } from '../../src/group/partition-sets.ts';
 import { ASSIGNORS } from '../../src/group/record.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import { type Interpreter, judgeTranscripts } from '../scripts/transcript.ts';
@@ -108,7 +108,7 @@ class Stage {
     return lines.join('\n');
   }
 
-  #places(keys: ReadonlySet<PlaceKey>): string {
+  #places(keys: ReadonlySet<PartitionKey>): string {
     const names = new Map([...this.#names].map(([name, number]) => [number, name]));
     const sorted = [...keys].sort((a, b) => a - b);
     const topics = [...new Set(sorted.map((key) => topicOf(key)))];

@@ -1,10 +1,10 @@
 /** How many producers the partitions of a shard remember: many where there is room, those that write now in any case. */
 import test from 'ava';
-import { ProducersRoom } from '../../src/log/producers-room.ts';
+import { ProducerBudget } from '../../src/log/producers-room.ts';
 import { KIB, PRODUCERS_PER_PARTITION_MAX } from '../../src/model/limits.ts';
 
 test('where there is room a partition remembers as many as it may, and its share where there is none', (t) => {
-  const room = new ProducersRoom(1_000 * KIB);
+  const room = new ProducerBudget(1_000 * KIB);
   const [one, other] = [{}, {}];
   room.note(one, 900);
   room.note(other, 100);
@@ -19,7 +19,7 @@ test('where there is room a partition remembers as many as it may, and its share
 });
 
 test('of many partitions each remembers those that write now', (t) => {
-  const room = new ProducersRoom(1_000 * KIB);
+  const room = new ProducerBudget(1_000 * KIB);
   for (let partition = 0; partition < 100; partition++) room.note({}, 50);
   t.is(room.each, 100);
 });

@@ -1,24 +1,24 @@
 /** How much may lie in segments without a name: much for one partition, little for each of many. */
 import test from 'ava';
-import { UnlistedRoom } from '../../src/log/unlisted.ts';
+import { UnindexedBudget } from '../../src/log/unlisted.ts';
 import { MIB } from '../../src/model/limits.ts';
 
 test('a partition that is alone names what it has written seldom, and never has more than is read quickly', (t) => {
-  const room = new UnlistedRoom(1_024 * MIB);
+  const room = new UnindexedBudget(1_024 * MIB);
   room.note(t, 31 * MIB);
   t.true(room.admits(31 * MIB, 'fsync'));
   t.false(room.admits(32 * MIB, 'fsync'));
 });
 
 test('what an interval topic has written is named half as often', (t) => {
-  const room = new UnlistedRoom(1_024 * MIB);
+  const room = new UnindexedBudget(1_024 * MIB);
   room.note(t, 63 * MIB);
   t.true(room.admits(63 * MIB, 'interval'));
   t.false(room.admits(64 * MIB, 'interval'));
 });
 
 test('once all of them have their share of the memory, each names what is more than a little', (t) => {
-  const room = new UnlistedRoom(128 * MIB);
+  const room = new UnindexedBudget(128 * MIB);
   const [one, other] = [{}, {}];
   room.note(one, 9 * MIB);
   t.true(room.admits(9 * MIB, 'fsync'));

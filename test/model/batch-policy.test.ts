@@ -1,7 +1,7 @@
 /** What topics demand of records: all that are wrong are counted, a bounded number is named, and no record without a time is late. */
 import test from 'ava';
 import { BATCH_HEADER_BYTES } from '../../src/model/batch.ts';
-import { checkDemands, demandsOf } from '../../src/model/batch-policy.ts';
+import { checkBatchPolicy, demandsOf } from '../../src/model/batch-policy.ts';
 import { writeInt64 } from '../../src/model/bytes.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import { RECORD_FAULTS_MAX } from '../../src/model/limits.ts';
@@ -18,7 +18,7 @@ interface Short {
 function judge(records: readonly Short[], settings = compacted, batches = 1): Fault | null {
   const batch = batchOf(records.map((one) => ({ ...one, value: 'v', headers: [] })));
   const demands = demandsOf(settings, NOW, batches);
-  return demands === null ? null : checkDemands(batch, batch.subarray(BATCH_HEADER_BYTES), demands);
+  return demands === null ? null : checkBatchPolicy(batch, batch.subarray(BATCH_HEADER_BYTES), demands);
 }
 
 test('each wrong record is named with what is wrong with it; a time outweighs a key', (t) => {
@@ -62,7 +62,7 @@ test('a record whose producer gave no time is not late', (t) => {
   const code = (baseTimestamp: number): string | undefined => {
     writeInt64(batch, 27, baseTimestamp);
     if (demands === null) throw new Error('it demands something');
-    return checkDemands(batch, batch.subarray(BATCH_HEADER_BYTES), demands)?.code;
+    return checkBatchPolicy(batch, batch.subarray(BATCH_HEADER_BYTES), demands)?.code;
   };
   t.is(code(-1), undefined);
   t.is(code(0), 'INVALID_TIMESTAMP');

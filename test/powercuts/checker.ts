@@ -6,7 +6,7 @@ import { crc32c } from '@node-rs/crc32';
 import { diskFolder } from '../../src/cli/log/files.ts';
 import { verifyFolder } from '../../src/cli/log/verify.ts';
 import { type Client, connect } from '../../src/client/index.ts';
-import type { Link } from '../../src/client/network/reconnecting-connection.ts';
+import type { ReconnectingConnection } from '../../src/client/network/reconnecting-connection.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import { type History, type Lane, valueAt } from './history.ts';
 import { store } from './load.ts';
@@ -63,11 +63,11 @@ class Judgement {
   readonly wrong: string[] = [];
   acked = 0;
   readonly #client: Client;
-  readonly #link: Link;
+  readonly #link: ReconnectingConnection;
   readonly #history: History;
   readonly #cut: number;
 
-  constructor(client: Client, link: Link, history: History, cut: number) {
+  constructor(client: Client, link: ReconnectingConnection, history: History, cut: number) {
     this.#client = client;
     this.#link = link;
     this.#history = history;

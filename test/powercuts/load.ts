@@ -4,7 +4,7 @@
  */
 
 import type { SeededRandom } from '../../runtime/simulated/random.ts';
-import type { Link } from '../../src/client/network/reconnecting-connection.ts';
+import type { ReconnectingConnection } from '../../src/client/network/reconnecting-connection.ts';
 import { id, type Offset, type PartitionIndex, type TopicId } from '../../src/model/ids.ts';
 import { MIB } from '../../src/model/limits.ts';
 import type { TopicSettings } from '../../src/model/topic.ts';
@@ -64,12 +64,12 @@ const SHAPES: readonly Shape[] = [
 ];
 
 export class Load {
-  readonly #link: Link;
+  readonly #link: ReconnectingConnection;
   readonly #trace: Trace;
   readonly #history: History;
   readonly #random: SeededRandom;
 
-  constructor(link: Link, trace: Trace, history: History, random: SeededRandom) {
+  constructor(link: ReconnectingConnection, trace: Trace, history: History, random: SeededRandom) {
     this.#link = link;
     this.#trace = trace;
     this.#history = history;
@@ -178,7 +178,7 @@ export class Load {
 }
 
 /** @returns where it is stored. @throws for a refusal. */
-export async function store(link: Link, lane: Lane, batch: SentBatch): Promise<number> {
+export async function store(link: ReconnectingConnection, lane: Lane, batch: SentBatch): Promise<number> {
   const { topic, partition } = lane;
   const part = { topic, partition, batch: bytesOf(lane, batch) };
   const reply: ProduceReply = await link.call({ call: 'produce', acks: 'all', timeoutMs: CALL_MS_MAX, parts: [part] });

@@ -1,6 +1,6 @@
 /** A node in this process, and a bare connection to it: what power cuts need to load and to question. Judges nothing. */
 
-import { Link } from '../../src/client/network/reconnecting-connection.ts';
+import { ReconnectingConnection } from '../../src/client/network/reconnecting-connection.ts';
 import { tcp } from '../../src/client/network/tcp.ts';
 import type { ServerAddress } from '../../src/client/ports.ts';
 import { systemClock, systemRandom } from '../../src/client/system.ts';
@@ -11,7 +11,7 @@ import { MEMORY_BYTES } from '../resident.ts';
 
 export interface Loaded {
   readonly node: RunningNode;
-  readonly link: Link;
+  readonly link: ReconnectingConnection;
   end(): Promise<void>;
 }
 
@@ -41,8 +41,8 @@ export async function startOn(data: string, shards: number): Promise<Loaded> {
 }
 
 /** Asks what it is told and hides no answer. */
-export function bareLink(server: ServerAddress): Link {
-  return new Link({
+export function bareLink(server: ServerAddress): ReconnectingConnection {
+  return new ReconnectingConnection({
     world: { transport: tcp, clock: systemClock, random: systemRandom },
     servers: [server],
     clientId: 'judge',

@@ -3,7 +3,7 @@ import test from 'ava';
 import fc from 'fast-check';
 import { fault } from '../../src/model/faults.ts';
 import { id } from '../../src/model/ids.ts';
-import { type FetchEffect, FetchSession, type Followed } from '../../src/protocols/fetching.ts';
+import { type FetchEffect, type FetchPartition, FetchSession } from '../../src/protocols/fetching.ts';
 import type { FetchReply, FetchRequest } from '../../src/protocols/request.ts';
 
 type Effect = FetchEffect<string>;
@@ -29,7 +29,7 @@ const fetchOf = (fields: Partial<FetchRequest> = {}): FetchRequest => ({
 class World {
   readonly session = new FetchSession<string>();
   readonly ends = new Map<number, number>();
-  readonly watches = new Map<number, { of: Followed; offset: number }>();
+  readonly watches = new Map<number, { of: FetchPartition; offset: number }>();
   readonly answers: { token: number; parts: FetchReply['parts'] }[] = [];
   readonly holds = new Set<string>();
   readonly pending: Effect[] = [];
@@ -89,7 +89,7 @@ class World {
         break;
     }
   }
-  #read(of: Followed, offset: number, bytesMax: number): void {
+  #read(of: FetchPartition, offset: number, bytesMax: number): void {
     this.reads++;
     const end = this.ends.get(of.partition) ?? 0;
     if (offset > end) {

@@ -4,7 +4,7 @@
  */
 import type { PartitionId, PartitionIndex, TopicId } from '../../src/model/ids.ts';
 import type { Topic } from '../../src/model/topic.ts';
-import type { Place } from '../../src/protocols/topic-id-partition.ts';
+import type { TopicIdPartition } from '../../src/protocols/topic-id-partition.ts';
 
 /** Longest time that a flush of an `interval` topic may take beyond its setting, ms: the disk can be slow. */
 const FLUSH_SLACK_MS = 8_000;
@@ -200,7 +200,7 @@ export class Checker {
 
   // ---- records
 
-  sent(place: Place, record: string, bytes: number, idempotent: boolean): void {
+  sent(place: TopicIdPartition, record: string, bytes: number, idempotent: boolean): void {
     const known = this.#sent.get(record);
     if (known !== undefined) known.sends += 1;
     else {

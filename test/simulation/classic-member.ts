@@ -6,7 +6,7 @@ import { heartbeat } from '../../src/protocols/kafka/calls/heartbeat.ts';
 import { type JoinGroupResponse, joinGroup } from '../../src/protocols/kafka/calls/join-group.ts';
 import { leaveGroup } from '../../src/protocols/kafka/calls/leave-group.ts';
 import { syncGroup } from '../../src/protocols/kafka/calls/sync-group.ts';
-import { Writing } from '../../src/protocols/kafka/codec/writer.ts';
+import { Writer } from '../../src/protocols/kafka/codec/writer.ts';
 import { errors } from '../../src/protocols/kafka/faults.ts';
 import { readAssignment, writeAssignment } from '../../src/protocols/kafka/subscription.ts';
 import type { PlaceHistory } from './checker.ts';
@@ -193,7 +193,7 @@ function byTopic(places: readonly PlaceHistory[]): { topic: string; partitions: 
 
 /** What consumers tell of themselves; from version 1 on also what they hold. */
 export function subscriptionTo(version: 0 | 1, topics: readonly string[], held: readonly PlaceHistory[]): Uint8Array {
-  const writing = new Writing();
+  const writing = new Writer();
   writing.begin();
   writing.int16(version);
   writing.int32(topics.length);

@@ -6,7 +6,7 @@ import { id, type Offset } from '../../src/model/ids.ts';
 import type {
   CommitReply,
   CommittedReply,
-  GroupPlaces,
+  GroupPartitions,
   HeartbeatReply,
   HeartbeatRequest,
 } from '../../src/protocols/request.ts';
@@ -125,7 +125,7 @@ export class Member extends Party {
     if (this.#options.beside === true) this.mark("group: a native member gave up a partition beside one of Kafka's");
   }
 
-  #owned(): GroupPlaces[] {
+  #owned(): GroupPartitions[] {
     const topics = [...new Set(this.held.map(({ topic }) => topic.id))];
     return topics.map((topic) => ({
       topic,

@@ -4,7 +4,7 @@
  */
 import type { Clock, Network, Socket, TimerHandle } from '../../runtime/ports.ts';
 import type { Call } from '../../src/protocols/kafka/codec/call.ts';
-import { Reading } from '../../src/protocols/kafka/codec/reader.ts';
+import { Reader } from '../../src/protocols/kafka/codec/reader.ts';
 import type { Members, ReadOf, WriteOf } from '../../src/protocols/kafka/codec/schema.ts';
 import { requestFrame } from '../protocols/kafka/frames.ts';
 import { HOST, KAFKA_PORT } from './node.ts';
@@ -125,7 +125,7 @@ function answerIn<Q extends Members, S extends Members>(
   version: number,
   frame: Uint8Array,
 ): ReadOf<S> {
-  const reading = new Reading(frame, HEADER_BYTES);
+  const reading = new Reader(frame, HEADER_BYTES);
   if (version >= call.flexible) reading.tagged([], {});
   const value = call.response.at(version).read(reading);
   if (reading.failed || reading.left > 0) throw new Error(`${call.name} ${version}: the answer has other fields`);

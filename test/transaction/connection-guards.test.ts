@@ -1,6 +1,6 @@
 /** Who is told to come again: what may have come late, and nobody twice. */
 import test from 'ava';
-import { CommitVoices, Voices } from '../../src/transaction/connection-guards.ts';
+import { CommitConnectionGuards, ConnectionGuards } from '../../src/transaction/connection-guards.ts';
 import type { Decision } from '../../src/transaction/decide.ts';
 import type { TransactionRecord } from '../../src/transaction/record.ts';
 import { Transaction } from '../../src/transaction/transaction.ts';
@@ -12,7 +12,7 @@ const one = new Transaction('pay');
 const at = (openedAt: number, name = `connection/0.1.${openedAt}`) => ({ name, openedAt });
 
 test('an older connection is told to come again, a newer one is heard', (t) => {
-  const voices = new Voices();
+  const voices = new ConnectionGuards();
   t.false(voices.doubts(one, at(5), changes), 'nobody was heard before');
   t.false(voices.doubts(one, at(7), changes));
   t.true(voices.doubts(one, at(5), changes));
@@ -24,7 +24,7 @@ test('an older connection is told to come again, a newer one is heard', (t) => {
 });
 
 test('what changes nothing is not doubted, nor what was opened in the same millisecond, nor another id', (t) => {
-  const voices = new Voices();
+  const voices = new ConnectionGuards();
   voices.hear(one, 7);
   t.false(voices.doubts(one, at(5), changesNothing));
   t.false(voices.doubts(one, at(7, 'connection/1.1.1'), changes));
@@ -33,7 +33,7 @@ test('what changes nothing is not doubted, nor what was opened in the same milli
 });
 
 test('a new beginning is heard wherever it comes', (t) => {
-  const voices = new Voices();
+  const voices = new ConnectionGuards();
   voices.hear(one, 7);
   voices.hear(one, 5);
   t.false(voices.doubts(one, at(5), changes));
@@ -42,7 +42,7 @@ test('a new beginning is heard wherever it comes', (t) => {
 });
 
 test('offsets are doubted by producer, until it begins anew', (t) => {
-  const voices = new CommitVoices();
+  const voices = new CommitConnectionGuards();
   const writer = (epoch: number, producer = 1) => ({ producer, epoch }) as Parameters<typeof voices.doubts>[0];
   t.false(voices.doubts(writer(3), at(5)), 'nobody was heard before');
   t.false(voices.doubts(writer(3), at(7)));
@@ -55,7 +55,7 @@ test('offsets are doubted by producer, until it begins anew', (t) => {
 });
 
 test('producers beyond the bound are forgotten, the oldest first', (t) => {
-  const voices = new CommitVoices();
+  const voices = new CommitConnectionGuards();
   const writer = (producer: number) => ({ producer, epoch: 0 }) as Parameters<typeof voices.doubts>[0];
   for (let producer = 0; producer <= 10_000; producer++) voices.doubts(writer(producer), at(7));
   t.false(voices.doubts(writer(0), at(5)));

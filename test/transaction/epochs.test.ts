@@ -1,6 +1,6 @@
 /** The last epochs of a producer id, what an instance that was fenced is told, and how many ids and partitions there may be. */
 import test from 'ava';
-import { NamedRoom } from '../../src/model/coordinator-state-budget.ts';
+import { CoordinatorStateBudget } from '../../src/model/coordinator-state-budget.ts';
 import { TRANSACTION_GROUPS_MAX, TRANSACTION_PLACES_MAX } from '../../src/model/limits.ts';
 import type { Writer } from '../../src/transaction/decide.ts';
 import { EPOCH_LAST, NONE } from '../../src/transaction/transaction.ts';
@@ -53,7 +53,7 @@ test('nor its producer id, where it had the last epoch of another', (t) => {
 });
 
 test('where names fill the room of their shard no new id comes, and those that are there go on', (t) => {
-  const room = new NamedRoom(10_000);
+  const room = new CoordinatorStateBudget(10_000);
   const stage = new Stage();
   stage.all = new Transactions(room);
   let ids = 0;

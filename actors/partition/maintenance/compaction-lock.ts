@@ -1,5 +1,5 @@
 /** Lets one partition of a shard compact at a time: each needs memory for its keys, and disk time that others want too. */
-export class CompactionRoom {
+export class CompactionLock {
   #holder: object | null = null;
 
   /** @returns false while another is at it. */

@@ -25,10 +25,10 @@ import type { Segment } from '../../../src/log/partition/segment.ts';
 import type { Producers } from '../../../src/log/producers/producers.ts';
 import type { Offset } from '../../../src/model/ids.ts';
 import { KIB, MIB } from '../../../src/model/limits.ts';
-import { type Step, step } from '../../continuation.ts';
+import { type Continuation, resume } from '../../continuation.ts';
 import type { PartitionReader, Piece } from '../read/reader.ts';
 import type { PartitionWriter } from '../write/writer.ts';
-import type { CompactionRoom } from './compaction-lock.ts';
+import type { CompactionLock } from './compaction-lock.ts';
 import { SegmentOutput } from './segment-output.ts';
 import { sweep } from './sweep.ts';
 
@@ -37,7 +37,7 @@ export interface Compacting {
   readonly flushing: Flushing;
   readonly writer: PartitionWriter;
   readonly reader: PartitionReader;
-  readonly room: CompactionRoom;
+  readonly room: CompactionLock;
   readonly producers: Producers;
   /** These segments were taken off the log. */
   forget(gone: readonly Segment[]): void;
@@ -81,14 +81,14 @@ interface Rewriting {
 }
 
 export class PartitionCompaction {
-  readonly #context: Context<Step>;
+  readonly #context: Context<Continuation>;
   readonly #compacting: Compacting;
   #busy = false;
   #stopped = false;
   /** What a crash has left in the folder was removed. */
   #swept = false;
 
-  constructor(context: Context<Step>, compacting: Compacting) {
+  constructor(context: Context<Continuation>, compacting: Compacting) {
     this.#context = context;
     this.#compacting = compacting;
   }
@@ -129,7 +129,7 @@ export class PartitionCompaction {
   look(): void {
     const { log, flushing, room, producers } = this.#compacting;
     if (this.#busy || this.#stopped || !this.#swept || !flushing.settled) return;
-    const plan = planCompaction(log, producers.transactions.stable(log.committed), this.#context.now());
+    const plan = planCompaction(log, producers.transactions.stable(log.highWatermark), this.#context.now());
     if (plan === null || !room.enter(this)) return;
     this.#busy = true;
     this.#snapshot(plan);
@@ -212,7 +212,7 @@ export class PartitionCompaction {
       aborted: this.#abortedIn(plan, sidecar),
     };
     this.#context.run('noteSegmentKeys', piece, (error, result) =>
-      step(() => {
+      resume(() => {
         lease.release();
         if (error !== null) this.#failed(run, 'keys could not be noted', error);
         else this.#noted(run, result as KeysNoted, entries, end);
@@ -241,7 +241,7 @@ export class PartitionCompaction {
   }
 
   #later(run: () => void): void {
-    this.#context.after(PAUSE_MS, step(run));
+    this.#context.after(PAUSE_MS, resume(run));
   }
 
   // ---- segments
@@ -318,7 +318,7 @@ export class PartitionCompaction {
       last: producers.lastOnes(sidecar.entry(plan.from).base, next),
     };
     this.#context.run('filterSegment', piece, (error, result) =>
-      step(() => {
+      resume(() => {
         lease.release();
         const filtered = result as Filtered;
         if (error !== null) this.#giveUp(rewriting, 'a segment could not be filtered', error);

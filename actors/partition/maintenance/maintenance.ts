@@ -11,10 +11,10 @@ import type { Producers } from '../../../src/log/producers/producers.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
 import type { Offset } from '../../../src/model/ids.ts';
 import { isCompacted, segmentMsOf } from '../../../src/model/topic.ts';
-import { type Step, step } from '../../continuation.ts';
+import { type Continuation, resume } from '../../continuation.ts';
 import type { StorageInit } from '../../journal/contract.ts';
 import type { PartitionAnswer, PartitionRequest } from '../contract.ts';
-import type { PartitionAnswers } from '../read/read-handler.ts';
+import type { ReadHandler } from '../read/read-handler.ts';
 import type { PartitionWriter } from '../write/writer.ts';
 import { PartitionCompaction } from './compaction.ts';
 import { PartitionScrub } from './scrub.ts';
@@ -23,7 +23,7 @@ export interface Kept {
   readonly log: PartitionLog;
   readonly flushing: Flushing;
   readonly writer: PartitionWriter;
-  readonly answers: PartitionAnswers;
+  readonly answers: ReadHandler;
   readonly producers: Producers;
   readonly init: StorageInit;
 }
@@ -38,9 +38,9 @@ const TRIMS_MAX = 1_000;
 /** A compacted partition is looked at so often at least, ms. */
 const COMPACTION_MS_MAX = 15_000;
 
-export class PartitionUpkeep {
+export class PartitionMaintenance {
   readonly compaction: PartitionCompaction;
-  readonly #context: Context<Step>;
+  readonly #context: Context<Continuation>;
   readonly #kept: Kept;
   /** Segments when retention last looked: it looks again when one was opened. */
   #segmentsSeen = 0;
@@ -52,7 +52,7 @@ export class PartitionUpkeep {
   #endSeen = -1;
   #idleTimer = false;
 
-  constructor(context: Context<Step>, kept: Kept) {
+  constructor(context: Context<Continuation>, kept: Kept) {
     this.#context = context;
     this.#kept = kept;
     const { log, flushing, writer, answers, producers, init } = kept;
@@ -80,11 +80,11 @@ export class PartitionUpkeep {
     if (this.#used) {
       this.#used = false;
       // Those who wait for more ask again and again, and need neither the memory nor the files.
-      if (log.end === this.#endSeen) {
+      if (log.logEndOffset === this.#endSeen) {
         log.rest(true);
         writer.closeFiles();
       }
-      this.#endSeen = log.end;
+      this.#endSeen = log.logEndOffset;
       answers.reader.restUnused();
       this.#lookLater();
       return;
@@ -98,7 +98,7 @@ export class PartitionUpkeep {
     this.#idleTimer = true;
     this.#context.after(
       IDLE_MS,
-      step(() => this.#rest()),
+      resume(() => this.#rest()),
     );
   }
 
@@ -129,7 +129,7 @@ export class PartitionUpkeep {
     const most = isCompacted(settings) ? Math.min(COMPACTION_MS_MAX, segmentMsOf(settings)) : RETENTION_MS_MAX;
     this.#context.after(
       Math.min(most, Math.max(RETENTION_MS_MIN, quarter)),
-      step(() =>
+      resume(() =>
         this.compaction.sweep(() => {
           this.#retain();
           this.#boundProducers();
@@ -156,16 +156,16 @@ export class PartitionUpkeep {
   /** Readers begin at `offset` from now on; answered once the manifest says so, which no crash takes back. */
   trim({ request, offset }: PartitionRequest & { readonly type: 'trim' }, from: Address): void {
     const { log, flushing } = this.#kept;
-    if (offset > log.committed) {
-      const reason = fault('OFFSET_OUT_OF_RANGE', `offset ${offset} is behind the end, ${log.committed}`);
+    if (offset > log.highWatermark) {
+      const reason = fault('OFFSET_OUT_OF_RANGE', `offset ${offset} is behind the end, ${log.highWatermark}`);
       this.#context.reply(from, { type: 'refused', request, fault: reason } as PartitionAnswer);
     } else if (this.#trims.length === TRIMS_MAX) {
       const reason = fault('OVERLOADED', 'many wait for the manifest of the partition');
       this.#context.reply(from, { type: 'refused', request, fault: reason } as PartitionAnswer);
     } else {
       this.#forget(trim(log, offset));
-      if (flushing.beginOnDisk < log.begin) flushing.manifestDue();
-      this.#trims.push({ request, from, begin: log.begin });
+      if (flushing.beginOnDisk < log.logStartOffset) flushing.manifestDue();
+      this.#trims.push({ request, from, begin: log.logStartOffset });
     }
   }
 

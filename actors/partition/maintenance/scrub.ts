@@ -8,7 +8,7 @@ import type { PartitionLog } from '../../../src/log/partition/partition-log.ts';
 import { isSealed } from '../../../src/log/partition/segment.ts';
 import type { Offset } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
-import { type Step, step } from '../../continuation.ts';
+import { type Continuation, resume } from '../../continuation.ts';
 import type { PartitionReader } from '../read/reader.ts';
 
 /** One piece, and the pause behind it: at most 10 MiB/s. */
@@ -16,18 +16,18 @@ const PIECE_BYTES = MIB;
 const PAUSE_MS = 100;
 
 export class PartitionScrub {
-  readonly #context: Context<Step>;
+  readonly #context: Context<Continuation>;
   readonly #log: PartitionLog;
   readonly #reader: PartitionReader;
   readonly #done: () => void;
   #next: Offset;
 
-  constructor(context: Context<Step>, log: PartitionLog, reader: PartitionReader, done: () => void) {
+  constructor(context: Context<Continuation>, log: PartitionLog, reader: PartitionReader, done: () => void) {
     this.#context = context;
     this.#log = log;
     this.#reader = reader;
     this.#done = done;
-    this.#next = log.begin;
+    this.#next = log.logStartOffset;
   }
 
   /** Goes on behind the last piece. */
@@ -47,7 +47,7 @@ export class PartitionScrub {
       const entries = sidecar.bytes.slice(plan.from * ENTRY_BYTES, plan.to * ENTRY_BYTES);
       const next = sidecar.entry(plan.to - 1).next;
       this.#context.run('scanSegment', { entries, bytes }, (error, result) =>
-        step(() => {
+        resume(() => {
           lease.release();
           if (error !== null) this.#context.log.warn({ error }, 'a segment could not be scanned');
           for (const index of Array.isArray(result) ? (result as number[]) : [])
@@ -62,7 +62,7 @@ export class PartitionScrub {
     this.#next = next;
     this.#context.after(
       PAUSE_MS,
-      step(() => this.run()),
+      resume(() => this.run()),
     );
   }
 }

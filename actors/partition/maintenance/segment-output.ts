@@ -4,16 +4,16 @@
  */
 import type { Context, Lease } from '../../../runtime/actor.ts';
 import type { DiskError, DiskFile } from '../../../runtime/ports.ts';
-import { segmentPath, sidecarPath } from '../../../src/log/format/paths.ts';
+import { segmentIndexPath, segmentPath } from '../../../src/log/format/paths.ts';
 import { ceilBlock } from '../../../src/log/partition/chunk.ts';
 import { join } from '../../../src/model/copy.ts';
 import type { Offset, PartitionId } from '../../../src/model/ids.ts';
-import { type Step, step } from '../../continuation.ts';
+import { type Continuation, resume } from '../../continuation.ts';
 
 type OnDisk = (error: DiskError | null) => void;
 
 export class SegmentOutput {
-  readonly #context: Context<Step>;
+  readonly #context: Context<Continuation>;
   readonly #paths: readonly [segment: string, sidecar: string];
   /** Whole blocks, filled before they are written. */
   readonly #lease: Lease;
@@ -24,13 +24,13 @@ export class SegmentOutput {
   readonly #entries: Uint8Array[] = [];
 
   constructor(
-    context: Context<Step>,
+    context: Context<Continuation>,
     place: { partition: PartitionId; base: Offset; generation: number },
     lease: Lease,
   ) {
     const { partition, base, generation } = place;
     this.#context = context;
-    this.#paths = [segmentPath(partition, base, generation), sidecarPath(partition, base, generation)];
+    this.#paths = [segmentPath(partition, base, generation), segmentIndexPath(partition, base, generation)];
     this.#lease = lease;
   }
 
@@ -43,10 +43,10 @@ export class SegmentOutput {
   begin(done: OnDisk): void {
     const { disk } = this.#context;
     disk.open(this.#paths[0], { mode: 'write', direct: true }, (error, file) =>
-      step(() => {
+      resume(() => {
         this.#file = file ?? null;
         if (file === undefined) done(error);
-        else disk.truncate(file, 0, (failure) => step(() => done(failure)));
+        else disk.truncate(file, 0, (failure) => resume(() => done(failure)));
       }),
     );
   }
@@ -74,7 +74,7 @@ export class SegmentOutput {
   }
 
   #write(bytes: Uint8Array, done: OnDisk): void {
-    this.#context.disk.write(this.#opened(), [bytes], this.#start, (error) => step(() => done(error)));
+    this.#context.disk.write(this.#opened(), [bytes], this.#start, (error) => resume(() => done(error)));
   }
 
   #opened(): DiskFile {
@@ -89,11 +89,11 @@ export class SegmentOutput {
     last.fill(0, this.#used);
     const sync: OnDisk = (error) => {
       if (error !== null) done(error);
-      else disk.sync(this.#opened(), (failure) => step(() => this.#close(failure, named)));
+      else disk.sync(this.#opened(), (failure) => resume(() => this.#close(failure, named)));
     };
     const named: OnDisk = (error) => {
       if (error !== null) done(error);
-      else disk.replace(this.#paths[1], join(this.#entries), (failure) => step(() => done(failure)));
+      else disk.replace(this.#paths[1], join(this.#entries), (failure) => resume(() => done(failure)));
     };
     if (last.length > 0) this.#write(last, sync);
     else sync(null);
@@ -103,13 +103,13 @@ export class SegmentOutput {
     const file = this.#file;
     this.#file = null;
     if (file === null) done(error);
-    else this.#context.disk.close(file, (failure) => step(() => done(error ?? failure)));
+    else this.#context.disk.close(file, (failure) => resume(() => done(error ?? failure)));
   }
 
   /** It is not wanted: its files go. The sidecar first, by which a lost manifest would find it. */
   discard(done: () => void): void {
     const { disk } = this.#context;
     const [segment, sidecar] = this.#paths;
-    this.#close(null, () => disk.remove(sidecar, () => step(() => disk.remove(segment, () => step(done)))));
+    this.#close(null, () => disk.remove(sidecar, () => resume(() => disk.remove(segment, () => resume(done)))));
   }
 }

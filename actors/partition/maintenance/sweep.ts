@@ -7,10 +7,14 @@ import type { DiskError } from '../../../runtime/ports.ts';
 import { parseSegmentName, partitionFolder, SPARE_NAME } from '../../../src/log/format/paths.ts';
 import type { PartitionLog } from '../../../src/log/partition/partition-log.ts';
 import { isCompacted } from '../../../src/model/topic.ts';
-import { type Step, step } from '../../continuation.ts';
+import { type Continuation, resume } from '../../continuation.ts';
 
 /** @param done gets the error where the folder could not be listed. */
-export function sweep(context: Context<Step>, log: PartitionLog, done: (error: DiskError | null) => void): void {
+export function sweep(
+  context: Context<Continuation>,
+  log: PartitionLog,
+  done: (error: DiskError | null) => void,
+): void {
   const folder = partitionFolder(log.partition);
   // Without compaction a log goes at its beginning alone: what else it does not name, a lost sidecar may have named.
   const last = (isCompacted(log.settings) ? log.active : log.segments[0])?.base ?? 0;
@@ -21,7 +25,7 @@ export function sweep(context: Context<Step>, log: PartitionLog, done: (error: D
     return segment !== null && segment.base < last && !named.has(`${segment.base} ${segment.generation}`);
   };
   context.disk.list(folder, (error, entries) =>
-    step(() => {
+    resume(() => {
       const left = (entries ?? []).map(({ name }) => name).filter(isLeft);
       // Sidecars come first, by which a lost manifest would find what is half gone.
       const paths = left.sort().map((name) => `${folder}/${name}`);
@@ -30,8 +34,8 @@ export function sweep(context: Context<Step>, log: PartitionLog, done: (error: D
   );
 }
 
-function removeAll(context: Context<Step>, paths: readonly string[], done: () => void): void {
+function removeAll(context: Context<Continuation>, paths: readonly string[], done: () => void): void {
   const [path, ...others] = paths;
   if (path === undefined) done();
-  else context.disk.remove(path, () => step(() => removeAll(context, others, done)));
+  else context.disk.remove(path, () => resume(() => removeAll(context, others, done)));
 }

@@ -19,7 +19,7 @@ interface Seen {
   at: number;
 }
 
-export class Rereads {
+export class PageCachePolicy {
   readonly #bytesMax: number;
   #bytesCached = 0;
   /** Least recently read first. */

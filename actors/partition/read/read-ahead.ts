@@ -9,8 +9,8 @@ import type { Segment } from '../../../src/log/partition/segment.ts';
 import { batchEnd, readNextOffset } from '../../../src/model/batch.ts';
 import type { Offset } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
-import { type Step, step } from '../../continuation.ts';
-import type { Rereads } from './page-cache-policy.ts';
+import { type Continuation, resume } from '../../continuation.ts';
+import type { PageCachePolicy } from './page-cache-policy.ts';
 
 /** Whole batches; the receiver releases the lease. */
 export interface ReadBytes {
@@ -23,7 +23,7 @@ export interface ReadBytes {
 export const RANGE_BYTES_MAX = MIB;
 
 /** How many ranges the partitions of a shard may hold together. Counts alone. */
-export class ReadAheadRoom {
+export class ReadAheadBudget {
   readonly #rangesMax: number;
   #ranges = 0;
 
@@ -48,21 +48,21 @@ export class ReadAheadRoom {
 }
 
 /** An eighth of the arena. */
-export function readAheadRoom(arenaBytes: number): ReadAheadRoom {
-  return new ReadAheadRoom(Math.floor(arenaBytes / 8 / RANGE_BYTES_MAX));
+export function readAheadBudget(arenaBytes: number): ReadAheadBudget {
+  return new ReadAheadBudget(Math.floor(arenaBytes / 8 / RANGE_BYTES_MAX));
 }
 
 /** What the partitions of a shard share out among their readers. */
-export interface ReadingRoom {
-  readonly readAhead: ReadAheadRoom;
-  readonly rereads: Rereads;
+export interface ReadBudget {
+  readonly readAhead: ReadAheadBudget;
+  readonly rereads: PageCachePolicy;
 }
 
-export interface Place {
+export interface ReadPosition {
   readonly segment: Segment;
   readonly offset: Offset;
 }
-interface Range extends Place {
+interface Range extends ReadPosition {
   readonly read: ReadBytes;
   /** The damage that was known when it was checked: more of it may lie in here. */
   readonly damaged: PartitionLog['damaged'];
@@ -76,7 +76,7 @@ interface Range extends Place {
 }
 
 /** A range that is being read. */
-export interface Reading extends Place {
+export interface Reading extends ReadPosition {
   /** The offset behind it; null: not known yet. */
   readonly next: Offset | null;
   /** Readers who came for it meanwhile. */
@@ -99,19 +99,19 @@ const ENDS_MAX = 8;
 const HELD_MS = 500;
 
 export class ReadAhead {
-  readonly #context: Context<Step>;
+  readonly #context: Context<Continuation>;
   readonly #log: PartitionLog;
-  readonly #room: ReadAheadRoom;
-  readonly #rereads: Rereads;
+  readonly #room: ReadAheadBudget;
+  readonly #rereads: PageCachePolicy;
   /** Where the last reads have ended. */
   readonly #ends: Offset[] = [];
   /** Where readers in sequence will go on. */
-  readonly #wanted: Place[] = [];
+  readonly #wanted: ReadPosition[] = [];
   readonly #ranges: Range[] = [];
   readonly #reading: Reading[] = [];
   #looking = false;
 
-  constructor(context: Context<Step>, log: PartitionLog, { readAhead, rereads }: ReadingRoom) {
+  constructor(context: Context<Continuation>, log: PartitionLog, { readAhead, rereads }: ReadBudget) {
     this.#context = context;
     this.#log = log;
     this.#room = readAhead;
@@ -147,7 +147,7 @@ export class ReadAhead {
   }
 
   /** Where to read ahead now, if anywhere. */
-  get next(): Place | null {
+  get next(): ReadPosition | null {
     if (this.#reading.length === READING_MAX || this.#reading.some(({ next }) => next === null)) return null;
     for (let reader = this.#wanted[0]; reader !== undefined; reader = this.#wanted[0]) {
       const place = this.#frontier(reader);
@@ -161,7 +161,7 @@ export class ReadAhead {
    * {@link end} follows, unless there is no room: null.
    * @param next the offset behind what will be read, where it is known.
    */
-  begin({ segment, offset }: Place, next: Offset | null): Reading | null {
+  begin({ segment, offset }: ReadPosition, next: Offset | null): Reading | null {
     if (!this.#makeRoom(this.#rereads.isCached(segment))) return null;
     const reading: Reading = { segment, offset, next, waiters: [] };
     this.#reading.push(reading);
@@ -214,7 +214,7 @@ export class ReadAhead {
   }
 
   /** Behind what is held, or being read, for a reader at that place; null: that is enough. */
-  #frontier({ segment, offset }: Place): Place | null {
+  #frontier({ segment, offset }: ReadPosition): ReadPosition | null {
     const rangesMax = this.#rereads.isCached(segment) ? CACHED_AHEAD_RANGES_MAX : AHEAD_RANGES_MAX;
     let at = offset;
     for (let ranges = 0; ranges < rangesMax; ranges++) {
@@ -230,9 +230,11 @@ export class ReadAhead {
   }
 
   /** On disk alone, and named by the sidecar. */
-  #isWorthIt({ segment, offset }: Place): boolean {
+  #isWorthIt({ segment, offset }: ReadPosition): boolean {
     const inMemory = this.#log.chunks[0]?.first ?? Number.POSITIVE_INFINITY;
-    return offset < Math.min(segment.listedTo, this.#log.committed, inMemory) && this.#log.segments.includes(segment);
+    return (
+      offset < Math.min(segment.listedTo, this.#log.highWatermark, inMemory) && this.#log.segments.includes(segment)
+    );
   }
 
   /** One range that was read to its end stays for readers who follow closely, unless it is easily had again. */
@@ -257,7 +259,7 @@ export class ReadAhead {
     this.#looking = true;
     this.#context.after(
       HELD_MS,
-      step(() => this.#look()),
+      resume(() => this.#look()),
     );
   }
 

@@ -24,9 +24,9 @@ import { readBatchBytes, readMaxTimestamp } from '../../../src/model/batch.ts';
 import type { Codecs } from '../../../src/model/batch-policy.ts';
 import { type Fault, failed, fault, ok } from '../../../src/model/faults.ts';
 import { id, type Offset } from '../../../src/model/ids.ts';
-import { type Step, step } from '../../continuation.ts';
+import { type Continuation, resume } from '../../continuation.ts';
 import type { PartitionAnswer, PartitionRequest } from '../contract.ts';
-import type { ReadingRoom } from './read-ahead.ts';
+import type { ReadBudget } from './read-ahead.ts';
 import { PartitionReader } from './reader.ts';
 
 type Request<Type extends PartitionRequest['type']> = PartitionRequest & { readonly type: Type };
@@ -49,10 +49,10 @@ const WATCHERS_MAX = 100_000;
 const NONE_ABORTED: readonly Aborted[] = [];
 const NO_BYTES = new Uint8Array(0);
 
-export class PartitionAnswers {
+export class ReadHandler {
   readonly reader: PartitionReader;
   readonly #opened: Offset;
-  readonly #context: Context<Step>;
+  readonly #context: Context<Continuation>;
   readonly #log: PartitionLog;
   readonly #transactions: PartitionTransactions;
   /** In the order they came. */
@@ -60,22 +60,27 @@ export class PartitionAnswers {
   /** Who has watched and lives, by name: the incarnation. Most come back with the next batch. */
   readonly #readers = new Map<string, number>();
 
-  constructor(context: Context<Step>, log: PartitionLog, transactions: PartitionTransactions, room: ReadingRoom) {
+  constructor(
+    context: Context<Continuation>,
+    log: PartitionLog,
+    transactions: PartitionTransactions,
+    room: ReadBudget,
+  ) {
     this.#context = context;
     this.#log = log;
     this.#transactions = transactions;
     this.reader = new PartitionReader(context, log, room);
-    this.#opened = log.end;
+    this.#opened = log.logEndOffset;
   }
 
   /** Readers of committed records see what lies below. */
   get #stable(): Offset {
-    return Math.max(this.#transactions.stable(this.#log.committed), this.#log.begin) as Offset;
+    return Math.max(this.#transactions.stable(this.#log.highWatermark), this.#log.logStartOffset) as Offset;
   }
 
   /** What a reader sees lies below. */
   #seenBy({ uncommitted = false }: { readonly uncommitted?: boolean }): Offset {
-    return uncommitted ? this.#log.committed : this.#stable;
+    return uncommitted ? this.#log.highWatermark : this.#stable;
   }
 
   #answer(to: Address, answer: PartitionAnswer): void {
@@ -112,7 +117,7 @@ export class PartitionAnswers {
     from: Address,
     read: { readonly bytes: Uint8Array; readonly next: Offset; readonly lease?: Lease },
   ): void {
-    const { begin, committed: end } = this.#log;
+    const { logStartOffset: begin, highWatermark: end } = this.#log;
     const aborted = uncommitted ? NONE_ABORTED : this.#transactions.aborted(offset, read.next);
     const told = aborted.length === 0 ? read : { ...read, aborted };
     this.#answer(from, { type: 'records', request, begin, end, stable: this.#stable, ...told });
@@ -168,7 +173,7 @@ export class PartitionAnswers {
   /** The committed offset may have moved. */
   committed(): void {
     if (this.#watchers.length === 0) return;
-    const { committed } = this.#log;
+    const { highWatermark: committed } = this.#log;
     const stable = this.#stable;
     let kept = 0;
     for (const watcher of this.#watchers) {
@@ -195,41 +200,41 @@ export class PartitionAnswers {
     };
     const refuse = (problem: Fault): void => this.#refuse(from, request, problem);
     const search: Search = { found, refuse, again: () => this.find(message, from) };
-    if (at === 'begin') found(this.#log.begin, -1);
-    else if (at === 'end') found(this.#log.committed, -1);
+    if (at === 'begin') found(this.#log.logStartOffset, -1);
+    else if (at === 'end') found(this.#log.highWatermark, -1);
     else if (at === 'newest') this.#findNewest(search);
     else this.#findTime(at, search);
   }
 
   #findNewest(search: Search): void {
-    const { begin } = this.#log;
+    const { logStartOffset: begin } = this.#log;
     const first = segmentOf(this.#log, begin);
     const findFrom = (least: number): void => {
       const newest = Math.max(least, newestTime(this.#log));
-      if (newest < 0) search.found(this.#log.committed, -1);
+      if (newest < 0) search.found(this.#log.highWatermark, -1);
       else this.#findTime(newest, search);
     };
     if (first === null || first.base === begin || first.listedTo <= begin) findFrom(-1);
     else
       this.reader.sidecar(first, begin, (problem, sidecar) => {
-        if (this.#isGone(first) || begin < this.#log.begin) search.again();
+        if (this.#isGone(first) || begin < this.#log.logStartOffset) search.again();
         else if (sidecar !== null) findFrom(sidecar.newestFrom(sidecar.indexOf(begin)));
         else if (problem !== null) search.refuse(problem);
       });
   }
 
-  #findTime(time: number, search: Search, from = this.#log.begin): void {
+  #findTime(time: number, search: Search, from = this.#log.logStartOffset): void {
     const { found, refuse, again } = search;
     const segment = segmentOfTime(this.#log, time, from);
     if (segment === null) {
-      found(this.#log.committed, -1);
+      found(this.#log.highWatermark, -1);
       return;
     }
-    const first = Math.max(segment.base, this.#log.begin) as Offset;
+    const first = Math.max(segment.base, this.#log.logStartOffset) as Offset;
     const inBatch = (base: Offset | null): void => {
       // Of the first segment the one that is so new may lie before the begin.
       if (base === null) this.#findTime(time, search, segment.end);
-      else if (base >= this.#log.committed) found(this.#log.committed, -1);
+      else if (base >= this.#log.highWatermark) found(this.#log.highWatermark, -1);
       else this.#findInBatch(base, time, search);
     };
     const inMemory = this.#log.chunks[0];
@@ -237,9 +242,9 @@ export class PartitionAnswers {
       inBatch(timeInChunks(this.#log, segment, time));
       return;
     }
-    const { begin } = this.#log;
+    const { logStartOffset: begin } = this.#log;
     this.reader.sidecar(segment, first, (problem, sidecar) => {
-      if (this.#isGone(segment) || begin < this.#log.begin) again();
+      if (this.#isGone(segment) || begin < this.#log.logStartOffset) again();
       else if (sidecar !== null) {
         const index = sidecar.indexOfTime(time, sidecar.indexOf(first));
         inBatch(index < sidecar.count ? sidecar.entry(index).base : timeInChunks(this.#log, segment, time));
@@ -250,36 +255,36 @@ export class PartitionAnswers {
   #findInBatch(base: Offset, time: number, search: Search): void {
     const { found, refuse, again } = search;
     const look = (batch: Uint8Array, lease: Lease): void => this.#lookIntoBatch(batch, lease, time, search);
-    const located = locate(this.#log, Math.max(base, this.#log.begin) as Offset, 1);
+    const located = locate(this.#log, Math.max(base, this.#log.logStartOffset) as Offset, 1);
     if (!located.ok) refuse(located.fault);
     else if (located.value.kind === 'chunk') {
       const { chunk, from } = located.value;
       look(chunk.batchAt(from), chunk.memory.retain());
     } else if (located.value.kind === 'segment') {
       const { segment } = located.value;
-      const { begin } = this.#log;
-      this.reader.read(segment, base, 1, this.#log.committed, (problem, read) => {
-        if (this.#isGone(segment) || begin < this.#log.begin) {
+      const { logStartOffset: begin } = this.#log;
+      this.reader.read(segment, base, 1, this.#log.highWatermark, (problem, read) => {
+        if (this.#isGone(segment) || begin < this.#log.logStartOffset) {
           read?.lease.release();
           again();
         } else if (read !== null) look(read.bytes, read.lease);
         else if (problem !== null) refuse(problem);
       });
-    } else found(this.#log.committed, -1);
+    } else found(this.#log.highWatermark, -1);
   }
 
   /** What is compressed is opened by a job thread; more than it has room for hear so. Takes over the lease. */
   #lookIntoBatch(bytes: Uint8Array, lease: Lease, time: number, { found, refuse }: Search): void {
     const batch = bytes.subarray(0, readBatchBytes(bytes));
-    const piece: TimePiece = { batch, time, from: this.#log.begin };
+    const piece: TimePiece = { batch, time, from: this.#log.logStartOffset };
     const tell = ({ offset, timestamp }: TimeFound): void => {
       lease.release();
-      found(Math.max(offset, this.#log.begin) as Offset, timestamp);
+      found(Math.max(offset, this.#log.logStartOffset) as Offset, timestamp);
     };
     if (isOpenForTime(batch)) tell(firstOfTime(piece, NO_CODECS));
     else
       this.#context.run('findTime', piece, (error, result) =>
-        step(() => {
+        resume(() => {
           if (error === null) tell(result as TimeFound);
           else {
             lease.release();
@@ -291,7 +296,7 @@ export class PartitionAnswers {
 
   measure(message: Request<'measure'>, from: Address): void {
     const { request, offset } = message;
-    const { begin } = this.#log;
+    const { logStartOffset: begin } = this.#log;
     const end = this.#stable;
     const sizeBytes = bytesFrom(this.#log, offset);
     const done = (timestamp: number): void =>
@@ -311,7 +316,7 @@ export class PartitionAnswers {
   }
 
   describe(request: number, from: Address): void {
-    const { begin, durable, end: appended, sizeBytes, segments, damaged } = this.#log;
+    const { logStartOffset: begin, durable, logEndOffset: appended, sizeBytes, segments, damaged } = this.#log;
     const end = this.#stable;
     this.#answer(from, {
       type: 'described',

@@ -5,22 +5,22 @@
  */
 import type { Context, Lease } from '../../../runtime/actor.ts';
 import { ENTRY_BYTES, readEntry } from '../../../src/log/format/entry.ts';
-import type { Sidecar } from '../../../src/log/format/segment-index.ts';
+import type { SegmentIndex } from '../../../src/log/format/segment-index.ts';
 import type { PartitionLog } from '../../../src/log/partition/partition-log.ts';
 import { checkRead, noteDamage, planRead, type ReadPlan } from '../../../src/log/partition/reading.ts';
 import type { Segment } from '../../../src/log/partition/segment.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
 import type { Offset } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
-import { type Step, step } from '../../continuation.ts';
+import { type Continuation, resume } from '../../continuation.ts';
 import { journalAddress } from '../../journal/contract.ts';
-import type { Rereads } from './page-cache-policy.ts';
-import { type Place, RANGE_BYTES_MAX, ReadAhead, type ReadBytes, type ReadingRoom } from './read-ahead.ts';
-import { type Leasing, type OnSidecar, SegmentFiles } from './segment-files.ts';
+import type { PageCachePolicy } from './page-cache-policy.ts';
+import { RANGE_BYTES_MAX, ReadAhead, type ReadBudget, type ReadBytes, type ReadPosition } from './read-ahead.ts';
+import { type Leasing, type OnSegmentIndex, SegmentFiles } from './segment-files.ts';
 
 /** What a scan compares. The receiver releases the lease. */
 export interface Piece {
-  readonly sidecar: Sidecar;
+  readonly sidecar: SegmentIndex;
   readonly plan: ReadPlan;
   readonly bytes: Uint8Array;
   readonly lease: Lease;
@@ -32,7 +32,7 @@ const READ_BYTES_MAX = MIB;
 const QUEUE_MAX = 1_000;
 
 export class PartitionReader {
-  readonly #context: Context<Step>;
+  readonly #context: Context<Continuation>;
   readonly #log: PartitionLog;
   readonly #queue: (() => void)[] = [];
   #busy = false;
@@ -42,9 +42,9 @@ export class PartitionReader {
   #isOwed = false;
   readonly #files: SegmentFiles;
   readonly #ahead: ReadAhead;
-  readonly #rereads: Rereads;
+  readonly #rereads: PageCachePolicy;
 
-  constructor(context: Context<Step>, log: PartitionLog, room: ReadingRoom) {
+  constructor(context: Context<Continuation>, log: PartitionLog, room: ReadBudget) {
     this.#context = context;
     this.#log = log;
     this.#files = new SegmentFiles(context, log, (first, behind, why) => this.#damaged(first, behind, why));
@@ -109,7 +109,7 @@ export class PartitionReader {
     }
   }
 
-  #readBeside(place: Place, sidecar: Sidecar): void {
+  #readBeside(place: ReadPosition, sidecar: SegmentIndex): void {
     const plan = planAhead(this.#log, sidecar, place.offset);
     const reading = plan === null ? null : this.#ahead.begin(place, sidecar.entry(plan.to - 1).next);
     if (plan === null || reading === null) {
@@ -125,7 +125,7 @@ export class PartitionReader {
     });
   }
 
-  #readAlone(place: Place): void {
+  #readAlone(place: ReadPosition): void {
     const reading = this.#ahead.begin(place, null);
     if (reading === null) {
       this.#ahead.giveUp();
@@ -174,7 +174,7 @@ export class PartitionReader {
   }
 
   /** The sidecar of a segment, for look-ups; only during the call of `done`. */
-  sidecar(segment: Segment, offset: Offset, done: OnSidecar): void {
+  sidecar(segment: Segment, offset: Offset, done: OnSegmentIndex): void {
     this.#enqueue(
       (next) =>
         this.#files.withSidecar(segment, offset, this.#lease, (failure, sidecar) => next(() => done(failure, sidecar))),
@@ -261,7 +261,7 @@ export class PartitionReader {
 
   /** Behind the answer. */
   #advanceSoon(): void {
-    const behind = step(() => this.#advance());
+    const behind = resume(() => this.#advance());
     if (this.#context.send(this.#context.self, behind) === 'full') behind.run();
   }
 
@@ -296,7 +296,7 @@ export class PartitionReader {
     this.#context.log.error({ partition, from: first, to: behind - 1 }, `records are damaged: ${why}`);
   }
 
-  #readPlan(segment: Segment, sidecar: Sidecar, plan: ReadPlan, leasing: Leasing, done: OnRead): void {
+  #readPlan(segment: Segment, sidecar: SegmentIndex, plan: ReadPlan, leasing: Leasing, done: OnRead): void {
     const { position, length } = plan;
     const cached = this.#rereads.isCached(segment);
     this.#files.readBytes({ segment, position, length, cached }, leasing, (failure, bytes, lease) => {
@@ -329,7 +329,7 @@ export class PartitionReader {
   }
 }
 
-function planAhead(log: PartitionLog, sidecar: Sidecar, offset: Offset): ReadPlan | null {
+function planAhead(log: PartitionLog, sidecar: SegmentIndex, offset: Offset): ReadPlan | null {
   const plan = planRead(log, sidecar, offset, RANGE_BYTES_MAX);
   return plan.ok && plan.value !== null && plan.value.length <= RANGE_BYTES_MAX ? plan.value : null;
 }

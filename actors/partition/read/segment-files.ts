@@ -5,16 +5,16 @@
 import type { Context, Lease } from '../../../runtime/actor.ts';
 import type { DiskError, DiskFile } from '../../../runtime/ports.ts';
 import { ENTRY_BYTES } from '../../../src/log/format/entry.ts';
-import { segmentPath, sidecarPath } from '../../../src/log/format/paths.ts';
-import { Sidecar } from '../../../src/log/format/segment-index.ts';
+import { segmentIndexPath, segmentPath } from '../../../src/log/format/paths.ts';
+import { SegmentIndex } from '../../../src/log/format/segment-index.ts';
 import { ceilBlock, floorBlock } from '../../../src/log/partition/chunk.ts';
 import type { PartitionLog } from '../../../src/log/partition/partition-log.ts';
 import type { Segment } from '../../../src/log/partition/segment.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
 import type { Offset } from '../../../src/model/ids.ts';
-import { type Step, step } from '../../continuation.ts';
+import { type Continuation, resume } from '../../continuation.ts';
 
-export type OnSidecar = (fault: Fault | null, sidecar: Sidecar | null) => void;
+export type OnSegmentIndex = (fault: Fault | null, sidecar: SegmentIndex | null) => void;
 /** The lease goes with the bytes. */
 export type OnBytes = (fault: Fault | null, bytes: Uint8Array | null, lease: Lease | null) => void;
 
@@ -30,7 +30,7 @@ export interface Part {
 }
 
 interface OpenSidecar {
-  readonly sidecar: Sidecar;
+  readonly sidecar: SegmentIndex;
   readonly lease: Lease;
 }
 interface OpenFile {
@@ -45,7 +45,7 @@ interface OpenFile {
 const SIDECARS_MAX = 2;
 
 export class SegmentFiles {
-  readonly #context: Context<Step>;
+  readonly #context: Context<Continuation>;
   readonly #log: PartitionLog;
   readonly #damaged: (first: Offset, behind: Offset, why: string) => void;
   /** By segment, least recently used first. */
@@ -54,7 +54,7 @@ export class SegmentFiles {
 
   /** @param damaged is told what a sidecar that does not hold was to name. */
   constructor(
-    context: Context<Step>,
+    context: Context<Continuation>,
     log: PartitionLog,
     damaged: (first: Offset, behind: Offset, why: string) => void,
   ) {
@@ -64,7 +64,7 @@ export class SegmentFiles {
   }
 
   /** The sidecar of a segment where a read of `offset` needs nothing but it and the open file. */
-  atHand(segment: Segment, offset: Offset, cached: boolean): Sidecar | null {
+  atHand(segment: Segment, offset: Offset, cached: boolean): SegmentIndex | null {
     const known = this.#sidecars.get(segment)?.sidecar;
     if (known === undefined || !this.#isOpen(segment, cached)) return null;
     return known.indexOf(offset) < known.count ? known : null;
@@ -86,7 +86,7 @@ export class SegmentFiles {
   }
 
   /** One that covers `offset` where there is such a one; one at a time. */
-  withSidecar(segment: Segment, offset: Offset, leasing: Leasing, done: OnSidecar): void {
+  withSidecar(segment: Segment, offset: Offset, leasing: Leasing, done: OnSegmentIndex): void {
     const known = this.#sidecars.get(segment);
     const covers = known !== undefined && known.sidecar.indexOf(offset) < known.sidecar.count;
     if (known !== undefined && (covers || known.sidecar.count === segment.listed)) {
@@ -109,21 +109,21 @@ export class SegmentFiles {
     this.#sidecars.delete(segment);
   }
 
-  #load(segment: Segment, lease: Lease, done: OnSidecar): void {
+  #load(segment: Segment, lease: Lease, done: OnSegmentIndex): void {
     const { disk } = this.#context;
     // The sidecar may grow while it is read: what was named by now is to be there.
     const end = segment.listedTo;
-    const path = sidecarPath(this.#log.partition, segment.base, segment.generation);
+    const path = segmentIndexPath(this.#log.partition, segment.base, segment.generation);
     disk.open(path, { mode: 'read' }, (error, file) =>
-      step(() => {
+      resume(() => {
         if (file === undefined) {
           lease.release();
           done(readFault(path, error), null);
           return;
         }
         disk.read(file, lease.bytes, 0, (failure, count) =>
-          step(() => {
-            disk.close(file, () => step(() => {}));
+          resume(() => {
+            disk.close(file, () => resume(() => {}));
             if (failure === null) done(null, this.#keep(segment, end, lease, count ?? 0));
             else {
               lease.release();
@@ -135,9 +135,9 @@ export class SegmentFiles {
     );
   }
 
-  #keep(segment: Segment, end: Offset, lease: Lease, count: number): Sidecar {
+  #keep(segment: Segment, end: Offset, lease: Lease, count: number): SegmentIndex {
     const place = { partition: this.#log.partition, base: segment.base, end };
-    const sidecar = new Sidecar(lease.bytes.subarray(0, count), place, this.#log.tools.crc32c);
+    const sidecar = new SegmentIndex(lease.bytes.subarray(0, count), place, this.#log.tools.crc32c);
     for (const [first, behind] of sidecar.damaged) this.#damaged(first, behind, 'its sidecar does not hold');
     for (const oldest of this.#sidecars.keys()) {
       if (this.#sidecars.size < SIDECARS_MAX) break;
@@ -164,7 +164,7 @@ export class SegmentFiles {
       }
       open.reads++;
       this.#context.disk.read(open.file, lease.bytes, from, (error, count) =>
-        step(() => {
+        resume(() => {
           open.reads--;
           if (open !== this.#file) this.#closeUnused(open);
           const begins = position - from;
@@ -198,7 +198,7 @@ export class SegmentFiles {
     this.#letFileGo();
     const path = segmentPath(this.#log.partition, segment.base, segment.generation);
     this.#context.disk.open(path, { mode: 'read', direct: !cached }, (error, file) =>
-      step(() => {
+      resume(() => {
         if (file === undefined) {
           done(readFault(path, error), null);
           return;
@@ -218,7 +218,7 @@ export class SegmentFiles {
   }
 
   #closeUnused({ file, reads }: OpenFile): void {
-    if (reads === 0) this.#context.disk.close(file, () => step(() => {}));
+    if (reads === 0) this.#context.disk.close(file, () => resume(() => {}));
   }
 }
 

@@ -13,16 +13,16 @@ import {
   parseSegmentName,
   partitionFolder,
   type SegmentName,
-  sidecarPath,
+  segmentIndexPath,
 } from '../../../src/log/format/paths.ts';
-import { Sidecar } from '../../../src/log/format/segment-index.ts';
+import { SegmentIndex } from '../../../src/log/format/segment-index.ts';
 import type { Crc32c } from '../../../src/model/crc.ts';
 import { id, type Offset, type PartitionId } from '../../../src/model/ids.ts';
-import { type Step, step } from '../../continuation.ts';
+import { type Continuation, resume } from '../../continuation.ts';
 
 /** @param done gets null where no sidecar is there: everything the partition has is in the journal. */
 export function rebuildManifest(
-  context: Context<Step>,
+  context: Context<Continuation>,
   partition: PartitionId,
   crc32c: Crc32c,
   done: (manifest: Manifest | null) => void,
@@ -36,13 +36,13 @@ export function rebuildManifest(
       return;
     }
     const { base, generation } = name;
-    const path = sidecarPath(partition, base, generation);
+    const path = segmentIndexPath(partition, base, generation);
     // Compaction has put several segments into one, and was about to remove this one.
     if (base < (records.at(-1)?.end ?? 0)) read(others);
     else
       context.disk.readAll(path, (error, bytes) =>
-        step(() => {
-          const sidecar = new Sidecar(must(path, error, bytes).slice(), { partition, base, end: null }, crc32c);
+        resume(() => {
+          const sidecar = new SegmentIndex(must(path, error, bytes).slice(), { partition, base, end: null }, crc32c);
           if (records.length === 0) begin = beginOf(sidecar, name);
           records.push(recordOf(sidecar, name));
           read(others);
@@ -51,13 +51,13 @@ export function rebuildManifest(
   };
   const folder = partitionFolder(partition);
   context.disk.list(folder, (error, entries) =>
-    step(() => {
+    resume(() => {
       const names = must(folder, error, entries).map(({ name }) => parseSegmentName(name));
       read(newestSegments(names.flatMap((parsed) => (parsed?.kind === 'entries' ? [parsed] : []))));
     }),
   );
 
-  function recordOf(sidecar: Sidecar, { base, generation }: SegmentName): SegmentRecord {
+  function recordOf(sidecar: SegmentIndex, { base, generation }: SegmentName): SegmentRecord {
     const last = sidecar.count === 0 ? null : sidecar.entry(sidecar.count - 1);
     let maxTimestamp = -1;
     for (let index = 0; index < sidecar.count; index++)
@@ -78,7 +78,7 @@ export function rebuildManifest(
 }
 
 /** What lay before the first batch was removed before that was written. Compaction leaves out what readers are to pass over. */
-function beginOf(sidecar: Sidecar, { base, generation }: SegmentName): Offset {
+function beginOf(sidecar: SegmentIndex, { base, generation }: SegmentName): Offset {
   return sidecar.count === 0 || generation > 0 ? base : sidecar.entry(0).base;
 }
 

@@ -13,9 +13,9 @@ import { damageAt } from '../../../src/log/partition/reading.ts';
 import { Producers, type ProducersSnapshot } from '../../../src/log/producers/producers.ts';
 import { id, type Offset } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
-import { type Step, step } from '../../continuation.ts';
-import { Rereads } from '../read/page-cache-policy.ts';
-import { ReadAheadRoom } from '../read/read-ahead.ts';
+import { type Continuation, resume } from '../../continuation.ts';
+import { PageCachePolicy } from '../read/page-cache-policy.ts';
+import { ReadAheadBudget } from '../read/read-ahead.ts';
 import { PartitionReader, type Piece } from '../read/reader.ts';
 
 const PIECE_BYTES = MIB;
@@ -36,7 +36,7 @@ interface KeptProducers {
  * synced with. Wherever it does not go on from batch to batch, all that the segments have beyond the file is read instead.
  */
 export class ProducersRecovery {
-  readonly #context: Context<Step>;
+  readonly #context: Context<Continuation>;
   readonly #log: PartitionLog;
   producers = new Producers();
   /** The state did not hold or was missing, and is to be written anew. */
@@ -49,7 +49,7 @@ export class ProducersRecovery {
   /** What the segments have was read. */
   #isRead = false;
 
-  constructor(context: Context<Step>, log: PartitionLog) {
+  constructor(context: Context<Continuation>, log: PartitionLog) {
     this.#context = context;
     this.#log = log;
   }
@@ -91,7 +91,7 @@ export class ProducersRecovery {
 
   /** Does the journal go on at `to` where the state ends, or with what the state has already? */
   #goesOn(to: Offset): boolean {
-    const listedTo = this.#log.listedTo();
+    const listedTo = this.#log.indexedTo();
     if (this.#from === null) {
       this.#from = Math.min(to, listedTo) as Offset;
       this.#fedTo = this.#from;
@@ -107,7 +107,7 @@ export class ProducersRecovery {
 
   /** Is there anything to learn of a batch that the segments have? */
   wants(entry: Entry): boolean {
-    return !this.#isRead && entry.base >= (this.#from ?? 0) && entry.next <= this.#log.listedTo();
+    return !this.#isRead && entry.base >= (this.#from ?? 0) && entry.next <= this.#log.indexedTo();
   }
 
   /** The state follows the log; what was cut off again takes its part of the state along. */
@@ -120,13 +120,13 @@ export class ProducersRecovery {
   /** Begins again with the file, and goes on with what the segments have. */
   #read(done: () => void): void {
     const kept = restoreProducers(this.#file, this.#log);
-    const begin = this.#log.segments[0]?.base ?? this.#log.listedTo();
+    const begin = this.#log.segments[0]?.base ?? this.#log.indexedTo();
     // Of whom everything was deleted may go on anywhere, and has nothing open.
     const isKnown = typeof kept !== 'string' && kept.upTo >= begin;
     this.producers = isKnown ? kept.producers : new Producers();
     const from = Math.max(this.#from ?? 0, begin) as Offset;
     readProducers(this.#context, this.#log, this.producers, from, () => {
-      this.#fedTo = this.#log.listedTo();
+      this.#fedTo = this.#log.indexedTo();
       this.#isRead = true;
       done();
     });
@@ -145,14 +145,17 @@ function restoreProducers(bytes: Uint8Array | undefined, log: PartitionLog): Kep
 
 /** Has the state take in the batches from `from` on, as far as the log has them on disk. */
 function readProducers(
-  context: Context<Step>,
+  context: Context<Continuation>,
   log: PartitionLog,
   producers: Producers,
   from: Offset,
   done: () => void,
 ): void {
-  const to = log.listedTo();
-  const reader = new PartitionReader(context, log, { readAhead: new ReadAheadRoom(0), rereads: new Rereads(0) });
+  const to = log.indexedTo();
+  const reader = new PartitionReader(context, log, {
+    readAhead: new ReadAheadBudget(0),
+    rereads: new PageCachePolicy(0),
+  });
   const goOn = (offset: Offset, tries = 0): void => {
     const segment = log.segments.find(({ end }) => end > offset);
     const damage = damageAt(log, offset);
@@ -168,7 +171,7 @@ function readProducers(
         else
           context.after(
             AGAIN_MS,
-            step(() => goOn(offset, tries + 1)),
+            resume(() => goOn(offset, tries + 1)),
           );
       });
   };

@@ -10,16 +10,16 @@ import {
   manifestPath,
   partitionFolder,
   producersPath,
+  segmentIndexPath,
   segmentPath,
-  sidecarPath,
 } from '../../../src/log/format/paths.ts';
-import { Sidecar } from '../../../src/log/format/segment-index.ts';
+import { SegmentIndex } from '../../../src/log/format/segment-index.ts';
 import { ceilBlock, floorBlock } from '../../../src/log/partition/chunk.ts';
 import { type PartitionLog, PREFIX_NEEDED } from '../../../src/log/partition/partition-log.ts';
 import {
   Replay,
   restoreManifest,
-  restoreSidecar,
+  restoreSegmentIndex,
   sealLost,
   settleEnd,
   type TailBatch,
@@ -27,7 +27,7 @@ import {
 import type { Segment } from '../../../src/log/partition/segment.ts';
 import { BATCH_HEADER_BYTES, readBaseOffset, readBatchBytes, readNextOffset } from '../../../src/model/batch.ts';
 import type { Offset } from '../../../src/model/ids.ts';
-import { type Step, step } from '../../continuation.ts';
+import { type Continuation, resume } from '../../continuation.ts';
 import { type JournalAnswer, journalAddress } from '../../journal/contract.ts';
 import { rewrite } from '../../rewrite.ts';
 import { rebuildManifest } from './manifest-rebuild.ts';
@@ -40,12 +40,12 @@ type Place = Pick<Segment, 'base' | 'generation'>;
 /** Entries at the end of a sidecar that do not hold. `recorded`: the end that the manifest knew. */
 interface Lost {
   readonly segment: Segment;
-  readonly sidecar: Sidecar;
+  readonly sidecar: SegmentIndex;
   readonly recorded: Offset;
 }
 
 export class PartitionRecovery {
-  readonly #context: Context<Step>;
+  readonly #context: Context<Continuation>;
   readonly #log: PartitionLog;
   readonly #done: (manifest: Manifest | null) => void;
   readonly producers: ProducersRecovery;
@@ -66,7 +66,7 @@ export class PartitionRecovery {
   /** Large batches that were found in their segments but are not known to be fsynced. */
   readonly #unproven: { readonly segment: Segment; readonly from: number; readonly to: number }[] = [];
 
-  constructor(context: Context<Step>, log: PartitionLog, done: (manifest: Manifest | null) => void) {
+  constructor(context: Context<Continuation>, log: PartitionLog, done: (manifest: Manifest | null) => void) {
     this.#context = context;
     this.#log = log;
     this.#done = done;
@@ -76,7 +76,7 @@ export class PartitionRecovery {
   begin(): void {
     const path = manifestPath(this.#log.partition);
     this.#context.disk.readAll(path, (error, bytes) =>
-      step(() => {
+      resume(() => {
         if (error?.code === 'ENOENT') this.#sidecar(null);
         else if (bytes === undefined) this.#fail(path, error);
         else this.#decode(path, bytes);
@@ -109,7 +109,7 @@ export class PartitionRecovery {
     }
     const folder = partitionFolder(this.#log.partition);
     this.#context.disk.syncFolder(folder, (error) =>
-      step(() => {
+      resume(() => {
         if (error !== null) throw new Error(`${folder} could not be synced: ${error.message}`);
         this.#sidecar(manifest);
       }),
@@ -127,9 +127,9 @@ export class PartitionRecovery {
       this.#readProducers();
       return;
     }
-    const path = sidecarPath(this.#log.partition, open.base, open.generation);
+    const path = segmentIndexPath(this.#log.partition, open.base, open.generation);
     this.#context.disk.readAll(path, (error, bytes) =>
-      step(() => {
+      resume(() => {
         if (bytes === undefined && error?.code !== 'ENOENT') this.#fail(path, error);
         this.#restore(open, bytes ?? new Uint8Array(0));
         if (bytes === undefined || manifest?.clean === true) this.#readProducers();
@@ -146,9 +146,9 @@ export class PartitionRecovery {
     const { partition, tools } = this.#log;
     const recorded = open.end;
     const place = { partition, base: open.base, end: null };
-    const sidecar = new Sidecar(bytes.slice(), place, tools.crc32c);
-    const before = new Sidecar(bytes.slice(0, sidecar.prefix * ENTRY_BYTES), place, tools.crc32c);
-    this.#last = restoreSidecar(this.#log, open, before);
+    const sidecar = new SegmentIndex(bytes.slice(), place, tools.crc32c);
+    const before = new SegmentIndex(bytes.slice(0, sidecar.prefix * ENTRY_BYTES), place, tools.crc32c);
+    this.#last = restoreSegmentIndex(this.#log, open, before);
     const { end } = open;
     if (sidecar.prefix < sidecar.count || sidecar.lostAtEnd > 0 || end < recorded)
       this.#doubt = { segment: open, sidecar, recorded, end };
@@ -160,7 +160,7 @@ export class PartitionRecovery {
     if (doubt === null || (first !== null && first.next <= doubt.end)) return;
     this.#doubt = null;
     if (first !== null && first.base <= doubt.end) return;
-    restoreSidecar(this.#log, doubt.segment, doubt.sidecar);
+    restoreSegmentIndex(this.#log, doubt.segment, doubt.sidecar);
     for (const [from, behind] of doubt.sidecar.damaged) this.#tellDamage(from, behind);
     this.#replay = new Replay(this.#log);
     if (doubt.sidecar.lostAtEnd > 0 || doubt.segment.end < doubt.recorded) this.#lost = doubt;
@@ -177,7 +177,7 @@ export class PartitionRecovery {
   #readProducers(): void {
     const path = producersPath(this.#log.partition);
     this.#context.disk.readAll(path, (error, bytes) =>
-      step(() => {
+      resume(() => {
         if (bytes === undefined && error?.code !== 'ENOENT') this.#fail(path, error);
         this.#replay = new Replay(this.#log, this.#last);
         this.producers.restore(bytes, () => this.#askJournal());
@@ -194,7 +194,7 @@ export class PartitionRecovery {
     if (this.#context.send(journal, { type: 'recover', partition }) === 'full')
       this.#context.whenWritable(
         journal,
-        step(() => this.#askJournal()),
+        resume(() => this.#askJournal()),
       );
   }
 
@@ -240,7 +240,7 @@ export class PartitionRecovery {
     if (this.#context.send(journal, { type: 'tailTaken', partition: this.#log.partition }) === 'full')
       this.#context.whenWritable(
         journal,
-        step(() => this.#tellTaken()),
+        resume(() => this.#tellTaken()),
       );
   }
 
@@ -256,7 +256,7 @@ export class PartitionRecovery {
     if (wanted) {
       const taken = replay.take(batch, this.#context.now());
       if (taken === PREFIX_NEEDED) this.#readPrefix();
-      if (taken === 'no memory') this.#await(() => this.#context.whenLeasable(step(() => this.#resume())));
+      if (taken === 'no memory') this.#await(() => this.#context.whenLeasable(resume(() => this.#resume())));
       if (taken !== 'taken') return false;
     }
     if (body !== null && !damaged && (wanted || this.producers.wants(entry))) this.producers.feed(entry, body);
@@ -299,7 +299,7 @@ export class PartitionRecovery {
       judge(null);
       this.#context.after(
         0,
-        step(() => this.#resume()),
+        resume(() => this.#resume()),
       );
     }
     this.#busy = true;
@@ -315,7 +315,7 @@ export class PartitionRecovery {
     const from = floorBlock(position);
     const lease = this.#context.lease(ceilBlock(position + length) - from);
     if (lease === null) {
-      this.#context.whenLeasable(step(() => this.#readSegment(segment, position, length, done)));
+      this.#context.whenLeasable(resume(() => this.#readSegment(segment, position, length, done)));
       return;
     }
     const path = segmentPath(this.#log.partition, segment.base, segment.generation);
@@ -326,15 +326,15 @@ export class PartitionRecovery {
       this.#resume();
     };
     disk.open(path, { mode: 'read', direct: true }, (error, file) =>
-      step(() => {
+      resume(() => {
         if (file === undefined) {
           if (error?.code !== 'ENOENT') this.#fail(path, error);
           finish(null);
           return;
         }
         disk.read(file, lease.bytes, from, (failure, count) =>
-          step(() => {
-            disk.close(file, () => step(() => {}));
+          resume(() => {
+            disk.close(file, () => resume(() => {}));
             if (failure !== null) this.#fail(path, failure);
             const begins = position - from;
             const whole = (count ?? 0) >= begins + length;
@@ -350,11 +350,11 @@ export class PartitionRecovery {
   /** The sidecar's last entries did not hold. Where the journal has their batches they were a torn tail and are there now. */
   #settleLost(): void {
     this.#settleDoubt(null);
-    if (!this.#closeGap(this.#log.end)) return;
+    if (!this.#closeGap(this.#log.logEndOffset)) return;
     this.#ended = false;
     const lost = this.#lost;
     this.#lost = null;
-    if (lost === null || this.#log.end > lost.segment.listedTo) this.#proveSegments();
+    if (lost === null || this.#log.logEndOffset > lost.segment.listedTo) this.#proveSegments();
     else this.#walk(lost, lost.segment.bytes, Math.max(0, lost.sidecar.lostAtEnd));
   }
 
@@ -402,11 +402,12 @@ export class PartitionRecovery {
   #finish(): void {
     const { partition } = this.#log;
     const torn = this.#replay?.tornBatches ?? 0;
-    if (torn > 0) this.#context.log.warn({ partition, batches: torn, end: this.#log.end }, 'a torn tail was cut off');
+    if (torn > 0)
+      this.#context.log.warn({ partition, batches: torn, end: this.#log.logEndOffset }, 'a torn tail was cut off');
     settleEnd(this.#log, this.#context.now(), this.#life.lostFrom);
-    this.producers.producers.truncate(this.#log.end);
-    this.producers.producers.commit(this.#log.end);
-    this.#log.era = this.#life.era;
+    this.producers.producers.truncate(this.#log.logEndOffset);
+    this.producers.producers.commit(this.#log.logEndOffset);
+    this.#log.writeEpoch = this.#life.era;
     this.#done(this.#manifest);
   }
 }

@@ -12,12 +12,12 @@ import { readProducerEpoch, readProducerId } from '../../../src/model/batch.ts';
 import { isControl, markerBatch } from '../../../src/model/control.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
 import type { Offset } from '../../../src/model/ids.ts';
-import { type Step, step } from '../../continuation.ts';
+import { type Continuation, resume } from '../../continuation.ts';
 import { type JournalAnswer, type JournalRequest, journalAddress } from '../../journal/contract.ts';
 import type { TransactionsAnswer } from '../../transactions/contract.ts';
 import { isSilent, type Known, type PartitionAnswer, type PartitionRequest } from '../contract.ts';
 import type { Held } from '../held-requests.ts';
-import type { StarvingRoom } from '../starving-room.ts';
+import type { PendingAppendBudget } from '../starving-room.ts';
 import { UnplacedAppends } from '../unplaced-appends.ts';
 import { VERIFY_MS_MAX, Verifications } from './verifications.ts';
 import { type Waiter, Waiters } from './waiters.ts';
@@ -37,7 +37,7 @@ const AGAIN_MS_MIN = 10;
 const AGAIN_MS_MAX = 1_000;
 
 export class PartitionAppends {
-  readonly #context: Context<Step>;
+  readonly #context: Context<Continuation>;
   readonly #log: PartitionLog;
   readonly #producers: Producers;
   readonly #events: AppendEvents;
@@ -55,11 +55,11 @@ export class PartitionAppends {
   #refusal: { readonly fault: Fault; readonly until: number } | null = null;
 
   constructor(
-    context: Context<Step>,
+    context: Context<Continuation>,
     log: PartitionLog,
     known: Known | null,
     producers: Producers,
-    room: StarvingRoom,
+    room: PendingAppendBudget,
     events: AppendEvents,
   ) {
     this.#context = context;
@@ -72,10 +72,10 @@ export class PartitionAppends {
     this.#producers = producers;
     this.#waiters = new Waiters(context, log);
     this.#events = events;
-    this.#storedTo = Math.min(log.end, log.journalDurable) as Offset;
+    this.#storedTo = Math.min(log.logEndOffset, log.journalDurable) as Offset;
     this.#journal = journalAddress(context.node, context.shard);
     this.#unplaced = new UnplacedAppends(context, room, () => this.goOn());
-    if (log.era > 1) this.#storeAgain();
+    if (log.writeEpoch > 1) this.#storeAgain();
   }
 
   /** Nobody waits, and everything appended is committed. */
@@ -83,7 +83,7 @@ export class PartitionAppends {
     return (
       this.#unplaced.length === 0 &&
       !this.#verifications.busy &&
-      this.#log.committed === this.#log.end &&
+      this.#log.highWatermark === this.#log.logEndOffset &&
       this.#waiters.idle
     );
   }
@@ -156,7 +156,7 @@ export class PartitionAppends {
     this.#verifications.ask({ transaction: name, ...who, places, groups: [], verify: !joins }, { message, from });
     this.#context.after(
       VERIFY_MS_MAX,
-      step(() => this.#verifications.tick()),
+      resume(() => this.#verifications.tick()),
     );
   }
 
@@ -236,7 +236,7 @@ export class PartitionAppends {
     const { durability, flushIntervalMs } = this.#log.settings;
     const body = isDirect ? null : chunk.batchAt(index);
     const isPromised = durability === 'fsync' || (body !== null && isControl(body));
-    const { partition, era } = this.#log;
+    const { partition, writeEpoch: era } = this.#log;
     const within = isPromised ? 0 : flushIntervalMs;
     const entry = chunk.entryBytes(index);
     const lease = body === null ? null : chunk.memory.retain();
@@ -250,7 +250,7 @@ export class PartitionAppends {
       this.#blocked = true;
       this.#context.whenWritable(
         this.#journal,
-        step(() => {
+        resume(() => {
           this.#blocked = false;
           this.store();
         }),
@@ -262,7 +262,7 @@ export class PartitionAppends {
   }
 
   stored(answer: JournalAnswer & { type: 'stored' }): void {
-    if (answer.era !== this.#log.era) return;
+    if (answer.era !== this.#log.writeEpoch) return;
     this.#log.journaled(answer.upTo, answer.durable);
     if (answer.durable) this.#againMs = AGAIN_MS_MIN;
     this.committed();
@@ -270,9 +270,9 @@ export class PartitionAppends {
 
   /** Nothing that is not durable is kept: who waits for it hears why. What readers may have seen is stored again. */
   storeFailed(answer: JournalAnswer & { type: 'storeFailed' }): void {
-    if (answer.era !== this.#log.era) return;
+    if (answer.era !== this.#log.writeEpoch) return;
     this.#log.cutBack();
-    this.#producers.truncate(this.#log.end);
+    this.#producers.truncate(this.#log.logEndOffset);
     this.#storedTo = this.#log.journalDurable;
     if (answer.fault.code === 'DISK_FULL')
       this.#refusal = { fault: answer.fault, until: this.#context.monotonic() + FULL_MS };
@@ -293,7 +293,7 @@ export class PartitionAppends {
     this.#blocked = true;
     this.#context.after(
       this.#againMs,
-      step(() => {
+      resume(() => {
         this.#blocked = false;
         if (this.#log.chunks.length === 0) this.#storeAgain();
         this.store();
@@ -313,19 +313,19 @@ export class PartitionAppends {
   abandon(error: DiskError): void {
     const code = error.code === 'ENOSPC' ? 'DISK_FULL' : 'STORAGE_FAILED';
     const reason = fault(code, `the segment could not be written: ${error.message}`);
-    const { partition, era } = this.#log;
+    const { partition, writeEpoch: era } = this.#log;
     const message: JournalRequest = { type: 'abandon', partition, era, fault: reason };
     if (this.#context.send(this.#journal, message) === 'full')
       this.#context.whenWritable(
         this.#journal,
-        step(() => this.abandon(error)),
+        resume(() => this.abandon(error)),
       );
   }
 
   /** Step `reply`: the committed offset may have moved. */
   committed(): void {
-    this.#producers.commit(this.#log.committed);
-    this.#producers.transactions.trim(this.#log.begin);
+    this.#producers.commit(this.#log.highWatermark);
+    this.#producers.transactions.trim(this.#log.logStartOffset);
     this.#waiters.committed();
   }
 }

@@ -6,25 +6,25 @@ import type { Context } from '../../../runtime/actor.ts';
 import type { Flushing } from '../../../src/log/partition/flushing.ts';
 import type { PartitionLog } from '../../../src/log/partition/partition-log.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
-import type { Step } from '../../continuation.ts';
+import type { Continuation } from '../../continuation.ts';
 import { type JournalRequest, journalAddress } from '../../journal/contract.ts';
 import type { PartitionWriter } from './writer.ts';
 
 export class JournalClaim {
-  readonly #context: Context<Step>;
+  readonly #context: Context<Continuation>;
   readonly #partition: PartitionId;
   /** What is to be flushed, up to this offset; 0: nothing. */
   wanted = 0;
   /** The state of producers is being written, which the journal has, too. */
   busy = false;
 
-  constructor(context: Context<Step>, partition: PartitionId) {
+  constructor(context: Context<Continuation>, partition: PartitionId) {
     this.#context = context;
     this.#partition = partition;
   }
 
   /** After a start, and once the end was cut back: the journal may wait for what was given up, and what comes next for the journal. */
-  limit({ end, inMemory }: PartitionLog): void {
+  limit({ logEndOffset: end, inMemory }: PartitionLog): void {
     this.wanted = Math.min(this.wanted, end);
     if (!inMemory) this.#send({ type: 'ends', partition: this.#partition, at: end });
   }

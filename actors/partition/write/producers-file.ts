@@ -10,12 +10,12 @@ import { firstSlots, nextSlot, type SlotPlace, type SlotWrite } from '../../../s
 import type { ProducersSnapshot } from '../../../src/log/producers/producers.ts';
 import type { Crc32c } from '../../../src/model/crc.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
-import { type Step, step } from '../../continuation.ts';
+import { type Continuation, resume } from '../../continuation.ts';
 
 type OnDisk = (error: DiskError | null) => void;
 
 export class ProducersFile {
-  readonly #context: Context<Step>;
+  readonly #context: Context<Continuation>;
   readonly #partition: PartitionId;
   readonly #crc32c: Crc32c;
   /** Null: what the file holds may be in a cache alone, or is not to be believed; the next write makes it anew. */
@@ -24,7 +24,7 @@ export class ProducersFile {
   #busy = false;
   readonly #waiting: (() => void)[] = [];
 
-  constructor(context: Context<Step>, partition: PartitionId, crc32c: Crc32c) {
+  constructor(context: Context<Continuation>, partition: PartitionId, crc32c: Crc32c) {
     this.#context = context;
     this.#partition = partition;
     this.#crc32c = crc32c;
@@ -66,17 +66,17 @@ export class ProducersFile {
 
   #make({ bytes }: SlotWrite, done: OnDisk): void {
     this.close();
-    this.#context.disk.replace(producersPath(this.#partition), bytes, (error) => step(() => done(error)));
+    this.#context.disk.replace(producersPath(this.#partition), bytes, (error) => resume(() => done(error)));
   }
 
   #writeSlot(slot: SlotWrite, done: OnDisk): void {
     const { disk } = this.#context;
     if (this.#file !== null) {
-      disk.write(this.#file, [slot.bytes], slot.position, (error) => step(() => done(error)));
+      disk.write(this.#file, [slot.bytes], slot.position, (error) => resume(() => done(error)));
       return;
     }
     disk.open(producersPath(this.#partition), { mode: 'write', durable: true }, (error, file) =>
-      step(() => {
+      resume(() => {
         if (file === undefined) {
           done(error);
           return;
@@ -88,7 +88,7 @@ export class ProducersFile {
   }
 
   close(): void {
-    if (this.#file !== null) this.#context.disk.close(this.#file, () => step(() => {}));
+    if (this.#file !== null) this.#context.disk.close(this.#file, () => resume(() => {}));
     this.#file = null;
   }
 }

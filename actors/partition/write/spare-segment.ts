@@ -10,19 +10,19 @@ import type { PartitionLog } from '../../../src/log/partition/partition-log.ts';
 import type { Segment } from '../../../src/log/partition/segment.ts';
 import type { Offset } from '../../../src/model/ids.ts';
 import { isCompacted } from '../../../src/model/topic.ts';
-import { type Step, step } from '../../continuation.ts';
+import { type Continuation, resume } from '../../continuation.ts';
 
 /** A log that fills no segment in so long gives the room back, ms. */
 const KEPT_MS = 30_000;
 
 export class SpareSegment {
-  readonly #context: Context<Step>;
+  readonly #context: Context<Continuation>;
   readonly #log: PartitionLog;
   /** Where the log ended when it was put aside: what begins there or behind has no file yet. Null: there is none. */
   #from: Offset | null = null;
   #busy = false;
 
-  constructor(context: Context<Step>, log: PartitionLog) {
+  constructor(context: Context<Continuation>, log: PartitionLog) {
     this.#context = context;
     this.#log = log;
   }
@@ -36,15 +36,15 @@ export class SpareSegment {
   keep(path: string, isWanted: boolean): void {
     const { disk } = this.#context;
     if (!isWanted || this.#busy || this.#from !== null || isCompacted(this.#log.settings)) {
-      disk.remove(path, () => step(() => {}));
+      disk.remove(path, () => resume(() => {}));
       return;
     }
-    const { end, partition } = this.#log;
+    const { logEndOffset: end, partition } = this.#log;
     this.#busy = true;
     disk.rename(path, sparePath(partition), (error) =>
-      step(() => {
+      resume(() => {
         this.#busy = false;
-        if (error !== null) disk.remove(path, () => step(() => {}));
+        if (error !== null) disk.remove(path, () => resume(() => {}));
         else this.#await(end);
       }),
     );
@@ -54,10 +54,10 @@ export class SpareSegment {
     this.#from = end;
     this.#context.after(
       KEPT_MS,
-      step(() => {
+      resume(() => {
         if (this.#from !== end) return;
         this.#from = null;
-        this.#context.disk.remove(sparePath(this.#log.partition), () => step(() => {}));
+        this.#context.disk.remove(sparePath(this.#log.partition), () => resume(() => {}));
       }),
     );
   }
@@ -69,6 +69,6 @@ export class SpareSegment {
       return;
     }
     this.#from = null;
-    this.#context.disk.rename(sparePath(this.#log.partition), path, () => step(done));
+    this.#context.disk.rename(sparePath(this.#log.partition), path, () => resume(done));
   }
 }

@@ -6,7 +6,7 @@ import type { Address, Context } from '../../../runtime/actor.ts';
 import type { PartitionLog } from '../../../src/log/partition/partition-log.ts';
 import type { Fault } from '../../../src/model/faults.ts';
 import type { Offset } from '../../../src/model/ids.ts';
-import type { Step } from '../../continuation.ts';
+import type { Continuation } from '../../continuation.ts';
 import type { PartitionAnswer } from '../contract.ts';
 
 export interface Waiter {
@@ -22,7 +22,7 @@ export interface Waiter {
 const ANSWERED_MAX = 1_024;
 
 export class Waiters {
-  readonly #context: Context<Step>;
+  readonly #context: Context<Continuation>;
   readonly #log: PartitionLog;
   /** In the order of their offsets; the first `#answered` are done. */
   #inOrder: Waiter[] = [];
@@ -30,7 +30,7 @@ export class Waiters {
   /** Retries of batches that are not committed yet, and markers that are not durable yet. */
   #beside: Waiter[] = [];
 
-  constructor(context: Context<Step>, log: PartitionLog) {
+  constructor(context: Context<Continuation>, log: PartitionLog) {
     this.#context = context;
     this.#log = log;
   }
@@ -53,7 +53,7 @@ export class Waiters {
 
   /** The committed offset may have moved. */
   committed(): void {
-    const { committed } = this.#log;
+    const { highWatermark: committed } = this.#log;
     let waiter = this.#inOrder[this.#answered];
     while (waiter !== undefined && waiter.next <= committed) {
       this.#answer(waiter);
@@ -72,7 +72,7 @@ export class Waiters {
   /** The log ends earlier than it did: whoever waits for what is gone hears why. */
   cutBack(reason: Fault): void {
     const isKept = (waiter: Waiter): boolean => {
-      if (waiter.next <= this.#log.end) return true;
+      if (waiter.next <= this.#log.logEndOffset) return true;
       this.#refuse(waiter, reason);
       return false;
     };
@@ -90,11 +90,11 @@ export class Waiters {
   }
 
   #holds({ next, durably }: Waiter): boolean {
-    return next <= (durably ? this.#log.durable : this.#log.committed);
+    return next <= (durably ? this.#log.durable : this.#log.highWatermark);
   }
 
   #answer({ from, request, base }: Waiter): void {
-    const answer: PartitionAnswer = { type: 'appended', request, baseOffset: base, begin: this.#log.begin };
+    const answer: PartitionAnswer = { type: 'appended', request, baseOffset: base, begin: this.#log.logStartOffset };
     this.#context.reply(from, answer);
   }
 

@@ -9,8 +9,8 @@ import {
   manifestPath,
   PARTITIONS_FOLDER,
   partitionFolder,
+  segmentIndexPath,
   segmentPath,
-  sidecarPath,
 } from '../../../src/log/format/paths.ts';
 import type { FlushPace } from '../../../src/log/partition/flush-pace.ts';
 import type { Flushing, Work } from '../../../src/log/partition/flushing.ts';
@@ -18,7 +18,7 @@ import type { PartitionLog } from '../../../src/log/partition/partition-log.ts';
 import { isSealed, type Segment } from '../../../src/log/partition/segment.ts';
 import type { Producers } from '../../../src/log/producers/producers.ts';
 import type { Offset, PartitionId } from '../../../src/model/ids.ts';
-import { type Step, step } from '../../continuation.ts';
+import { type Continuation, resume } from '../../continuation.ts';
 import { FirstDeadline } from '../../first-deadline.ts';
 import { Rests } from '../rests.ts';
 import { ProducersFile } from './producers-file.ts';
@@ -47,7 +47,7 @@ interface OpenFile {
 const RETRY_MS = 1_000;
 
 export class PartitionWriter {
-  readonly #context: Context<Step>;
+  readonly #context: Context<Continuation>;
   readonly #log: PartitionLog;
   readonly #flushing: Flushing;
   readonly #producers: () => Producers;
@@ -68,7 +68,7 @@ export class PartitionWriter {
   #snapshotTo = -1;
 
   constructor(
-    context: Context<Step>,
+    context: Context<Continuation>,
     log: PartitionLog,
     flushing: Flushing,
     producers: () => Producers,
@@ -120,7 +120,7 @@ export class PartitionWriter {
 
   /** Was something promised that only memory has, because the journal has lost it? The partition must not end before that is stored again. */
   get #isAlone(): boolean {
-    const { committed, durable, journalWritten } = this.#log;
+    const { highWatermark: committed, durable, journalWritten } = this.#log;
     return committed > Math.max(durable, journalWritten);
   }
 
@@ -173,7 +173,7 @@ export class PartitionWriter {
     this.#resting = true;
     this.#context.after(
       RETRY_MS,
-      step(() => {
+      resume(() => {
         this.#resting = false;
         this.#events.progressed();
       }),
@@ -213,7 +213,7 @@ export class PartitionWriter {
   #sync(segment: Segment, done: OnDisk): void {
     this.#open(segment, 'log', (error, file) => {
       if (error !== null || file === null) done(error);
-      else this.#context.disk.sync(file, (failure) => step(() => done(failure)));
+      else this.#context.disk.sync(file, (failure) => resume(() => done(failure)));
     });
   }
 
@@ -223,7 +223,7 @@ export class PartitionWriter {
         done(error);
         return;
       }
-      this.#context.disk.write(file, views, position, (failure) => step(() => done(failure)));
+      this.#context.disk.write(file, views, position, (failure) => resume(() => done(failure)));
     });
   }
 
@@ -246,19 +246,19 @@ export class PartitionWriter {
       const path = pathOf(kind, partition, segment);
       const open = (): void =>
         disk.open(path, { mode: 'write', direct: kind !== 'entries', durable: kind !== 'log' }, (error, file) =>
-          step(() => {
+          resume(() => {
             if (file !== undefined) this.#files.set(key, { file, segment });
             const isNamed = segment.created || (kind !== 'entries' && this.#named.has(segment));
             if (error !== null || file === undefined || isNamed) done(error, file ?? null);
             else
               disk.syncFolder(partitionFolder(partition), (failure) =>
-                step(() => this.#nameTold(kind, key, failure, done)),
+                resume(() => this.#nameTold(kind, key, failure, done)),
               );
           }),
         );
       // A power cut may have left a longer sidecar without its manifest: the next start would believe its end.
       if (kind === 'entries' && !segment.created)
-        disk.remove(path, (error) => step(() => (error && error.code !== 'ENOENT' ? done(error, null) : open())));
+        disk.remove(path, (error) => resume(() => (error && error.code !== 'ENOENT' ? done(error, null) : open())));
       else if (kind !== 'entries' && this.#isFresh(segment)) this.#spare.give(segment, path, open);
       else open();
     });
@@ -279,7 +279,7 @@ export class PartitionWriter {
     const open = this.#files.get(key);
     if (open !== undefined && error !== null) {
       this.#files.delete(key);
-      this.#context.disk.close(open.file, () => step(() => {}));
+      this.#context.disk.close(open.file, () => resume(() => {}));
     } else if (open !== undefined && kind !== 'entries') this.#named.add(open.segment);
     done(error, open?.file ?? null);
   }
@@ -292,11 +292,11 @@ export class PartitionWriter {
     }
     const { disk } = this.#context;
     disk.makeFolder(partitionFolder(this.#log.partition), (error) =>
-      step(() => {
+      resume(() => {
         if (error !== null) done(error);
         else
           disk.syncFolder(PARTITIONS_FOLDER, (failure) =>
-            step(() => {
+            resume(() => {
               this.#folder = failure === null;
               done(failure);
             }),
@@ -311,7 +311,7 @@ export class PartitionWriter {
       if (error !== null) done(error);
       else
         disk.replace(manifestPath(this.#log.partition), work.bytes, (failure) =>
-          step(() => {
+          resume(() => {
             if (failure === null) for (const segment of work.remove) this.#remove(segment);
             done(failure);
           }),
@@ -329,14 +329,14 @@ export class PartitionWriter {
     // Where segments are to be smaller now, each would keep the length of an old one for ever.
     const suits = segment.bytes <= this.#log.settings.segmentBytes;
     const remove = (): void => {
-      disk.remove(sidecarPath(partition, base, generation), () => step(() => {}));
+      disk.remove(segmentIndexPath(partition, base, generation), () => resume(() => {}));
       this.#spare.keep(segmentPath(partition, base, generation), suits && !this.#resting);
     };
     const closed = (): void => {
       open--;
       if (open === 0) remove();
     };
-    for (const file of files) disk.close(file, () => step(closed));
+    for (const file of files) disk.close(file, () => resume(closed));
     if (files.length === 0) remove();
   }
 
@@ -345,7 +345,7 @@ export class PartitionWriter {
     for (const [key, { file, segment }] of this.#files) {
       if (!isSealed(segment)) continue;
       this.#files.delete(key);
-      this.#context.disk.close(file, () => step(() => {}));
+      this.#context.disk.close(file, () => resume(() => {}));
     }
   }
 
@@ -361,10 +361,10 @@ export class PartitionWriter {
    * @param changed although the end is where it was: what was on disk before is not to come back.
    */
   snapshot(done: (done: boolean) => void, changed = false): void {
-    const upTo = this.#log.listedTo();
+    const upTo = this.#log.indexedTo();
     const producers = this.#producers();
     // Without a file a start learns of producers from the journal alone, which may still have what was given up.
-    const isNeedless = producers.isEmpty && !this.#log.keepsProducers && this.#log.era === 1;
+    const isNeedless = producers.isEmpty && !this.#log.keepsProducers && this.#log.writeEpoch === 1;
     if (!changed && (isNeedless || upTo <= this.#snapshotTo)) {
       done(true);
       return;
@@ -392,7 +392,7 @@ export class PartitionWriter {
   closeFiles(): boolean {
     if (!this.idle || this.#promised.isSet || !this.#producersFile.idle) return false;
     this.#producersFile.close();
-    for (const { file } of this.#files.values()) this.#context.disk.close(file, () => step(() => {}));
+    for (const { file } of this.#files.values()) this.#context.disk.close(file, () => resume(() => {}));
     this.#files.clear();
     return true;
   }
@@ -402,5 +402,5 @@ const keyOf = (kind: FileKind, segment: Segment): string => `${kind} ${segment.b
 
 function pathOf(kind: FileKind, partition: PartitionId, segment: Segment): string {
   const { base, generation } = segment;
-  return kind === 'entries' ? sidecarPath(partition, base, generation) : segmentPath(partition, base, generation);
+  return kind === 'entries' ? segmentIndexPath(partition, base, generation) : segmentPath(partition, base, generation);
 }

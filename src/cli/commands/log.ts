@@ -6,7 +6,7 @@ import { crc32c } from '../../client/checksum.ts';
 import { decompress } from '../../compression/compression.ts';
 import type { Finding } from '../../log/inspect/inspect.ts';
 import { collect, command, type Surroundings } from '../command.ts';
-import type { Doors } from '../dependencies.ts';
+import type { Dependencies } from '../dependencies.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
 import { dumpFolder, type Row } from '../log/dump.ts';
 import { diskFolder } from '../log/files.ts';
@@ -165,7 +165,7 @@ async function folderOf({ doors }: Surroundings, given: string | undefined): Pro
   );
 }
 
-async function folderInForce(doors: Doors): Promise<string> {
+async function folderInForce(doors: Dependencies): Promise<string> {
   const settings = await doors.settingsInForce({ settings: {} });
   return String(settings.find(({ key }) => key === 'data')?.value);
 }

@@ -1,8 +1,8 @@
 /** `start`: starts a node, says what it is and what an ack promises, and stops it in order. Knows nodes only by the door. */
 import type { Command } from 'commander';
-import { showPlace } from '../../model/host-port.ts';
+import { formatHostPort } from '../../model/host-port.ts';
 import { command, print, type Surroundings } from '../command.ts';
-import type { Doors, RunningNode, StartFlags } from '../dependencies.ts';
+import type { Dependencies, RunningNode, StartFlags } from '../dependencies.ts';
 import { CommandError, EXIT } from '../exit.ts';
 
 export function startCommand(around: Surroundings): Command {
@@ -17,7 +17,7 @@ export function startCommand(around: Surroundings): Command {
 }
 
 /** Adds a flag for every setting. */
-export function withSettings(target: Command, doors: Doors): Command {
+export function withSettings(target: Command, doors: Dependencies): Command {
   target.option('--config <file>', 'settings file in YAML (default: callboard.yaml where there is one)');
   for (const { flag, description, defaultText, isSwitch } of doors.settings)
     target.option(isSwitch ? flag : `${flag} <value>`, `${description} (default: ${defaultText})`);
@@ -27,7 +27,7 @@ export function withSettings(target: Command, doors: Doors): Command {
   );
 }
 
-export function flagsOf(self: Command, { settings }: Doors): StartFlags {
+export function flagsOf(self: Command, { settings }: Dependencies): StartFlags {
   const given = self.opts<Record<string, unknown>>();
   const flags = settings.flatMap(({ key, flag }): [string, unknown][] => {
     const option = self.options.find((one) => one.long === flag);
@@ -57,12 +57,12 @@ async function serve(around: Surroundings, flags: StartFlags, json: boolean): Pr
 
 function banner(version: string, node: RunningNode): string {
   const shards = node.shards === 1 ? '1 shard' : `${node.shards} shards`;
-  const native = showPlace(node.native.host, node.native.port);
-  const kafka = node.kafka === null ? '' : `, ${showPlace(node.kafka.host, node.kafka.port)} (Kafka)`;
+  const native = formatHostPort(node.native.host, node.native.port);
+  const kafka = node.kafka === null ? '' : `, ${formatHostPort(node.kafka.host, node.kafka.port)} (Kafka)`;
   const elsewhere = native === '127.0.0.1:7625' ? '' : ` --server ${native}`;
   return `Callboard ${version}: one node, ${shards}, Node ${process.versions.node}
   clients  ${native} (native protocol)${kafka}
-  admin    http://${showPlace(node.admin.host, node.admin.port)} (/health/live, /health/ready, /metrics)
+  admin    http://${formatHostPort(node.admin.host, node.admin.port)} (/health/live, /health/ready, /metrics)
   data     ${node.folder} (${node.storage === 'direct' ? 'written directly' : 'written through the page cache'})
   an ack   ${promise(node)}
 

@@ -158,7 +158,7 @@ class Dump {
 
   async #segment(partition: PartitionId, { base, generation }: paths.SegmentName): Promise<void> {
     const file = paths.segmentPath(partition, base, generation);
-    const sidecar = paths.sidecarPath(partition, base, generation);
+    const sidecar = paths.segmentIndexPath(partition, base, generation);
     const entries = this.#files.has(sidecar) ? await this.#reader.whole(sidecar) : new Uint8Array(0);
     const count = Math.floor(entries.length / ENTRY_BYTES);
     await this.#options.emit({ row: 'segment', file, bytes: this.#files.get(file) ?? 0, entries: count });

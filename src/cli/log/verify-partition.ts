@@ -129,11 +129,11 @@ class PartitionWalk {
     clean: boolean,
   ): Promise<void> {
     const { reader, count } = this.#verification;
-    const sidecar = this.#inspected(paths.sidecarPath(this.#partition, base, generation), base);
+    const sidecar = this.#inspected(paths.segmentIndexPath(this.#partition, base, generation), base);
     const segment = this.#inspected(paths.segmentPath(this.#partition, base, generation), base);
     count('segments', 1);
     const entries = this.#files.has(sidecar.file)
-      ? inspect.inspectSidecar(await reader.whole(sidecar.file), this.#perhapsTorn(sidecar))
+      ? inspect.inspectSegmentIndex(await reader.whole(sidecar.file), this.#perhapsTorn(sidecar))
       : [];
     if (record !== undefined) inspect.inspectRecord(record, entries, sidecar);
     let end = base;

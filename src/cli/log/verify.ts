@@ -11,7 +11,7 @@
  */
 
 import { crc32 } from 'node:zlib';
-import { PARTITIONS_FOLDER, parsePartitionName, parseStrayName } from '../../log/format/paths.ts';
+import { PARTITIONS_FOLDER, parseOrphanName, parsePartitionName } from '../../log/format/paths.ts';
 import type { Finding } from '../../log/inspect/inspect.ts';
 import { readChecked } from '../../model/checked-text.ts';
 import type { Crc32c } from '../../model/crc.ts';
@@ -113,7 +113,7 @@ function reportStrangers({ files, report }: Verification): void {
   for (const { path } of files) {
     if (path === IDENTITY_FILE || path === OPENING_FILE || /^(journal|partitions\/\d+)\//.test(path)) continue;
     const [folder, name = ''] = path.split('/');
-    const isStray = folder === PARTITIONS_FOLDER && parseStrayName(name) !== null;
+    const isStray = folder === PARTITIONS_FOLDER && parseOrphanName(name) !== null;
     const what = isStray
       ? 'was set aside by the node: its catalog does not know the partition'
       : 'is no file of the log';

@@ -4,20 +4,20 @@
  */
 import { id, type Offset, type PartitionIndex, type TopicId } from '../../model/ids.ts';
 import type { Topic } from '../../model/topic.ts';
-import type { CommittedReply, GroupPlaces } from '../../protocols/request.ts';
-import type { Place } from '../../protocols/topic-id-partition.ts';
+import type { CommittedReply, GroupPartitions } from '../../protocols/request.ts';
+import type { TopicIdPartition } from '../../protocols/topic-id-partition.ts';
 import { CallboardError, toError } from '../errors.ts';
 import type { Feed } from '../fetch/feed.ts';
 import { PartitionStream } from '../fetch/partition-stream.ts';
 import type { TopicPartition } from '../message.ts';
 import { Backoff } from '../network/backoff.ts';
-import type { Link } from '../network/reconnecting-connection.ts';
+import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
 import { findOffsets, type TimedPosition } from '../position.ts';
 import type { Topics } from '../topics.ts';
 import { Gate, ignore, pause } from '../wait.ts';
 import { Progress } from './progress.ts';
 
-export interface HoldingsOptions {
+export interface AssignmentOptions {
   readonly group: string;
   readonly topics: readonly string[];
   /** Where to begin in partitions of which the group has committed nothing. */
@@ -26,9 +26,9 @@ export interface HoldingsOptions {
   readonly revokeMs: number;
 }
 
-export interface HoldingsEvents {
+export interface AssignmentEvents {
   /** What is held, after every step. */
-  holds(places: readonly GroupPlaces[], settled: boolean): void;
+  holds(places: readonly GroupPartitions[], settled: boolean): void;
   /** Before the first message of these. */
   assigned(partitions: readonly TopicPartition[]): Promise<void>;
   /** Still held, nothing in hands: the last moment to commit. */
@@ -46,29 +46,35 @@ export interface Holding {
 }
 
 interface Named {
-  readonly place: Place;
+  readonly place: TopicIdPartition;
   readonly known: Topic;
 }
 
-const keyOf = ({ topic, partition }: Place): string => `${topic}/${partition}`;
+const keyOf = ({ topic, partition }: TopicIdPartition): string => `${topic}/${partition}`;
 
-export class Holdings {
-  readonly #link: Link;
+export class Assignment {
+  readonly #link: ReconnectingConnection;
   readonly #topics: Topics;
   readonly #feed: Feed;
-  readonly #options: HoldingsOptions;
-  readonly #events: HoldingsEvents;
+  readonly #options: AssignmentOptions;
+  readonly #events: AssignmentEvents;
   readonly #held = new Map<string, Holding>();
   readonly #byStream = new Map<PartitionStream, Progress>();
   /** Opens when something in hands was processed. */
   readonly #processed = new Gate();
   readonly #stop = new AbortController();
   readonly #backoff: Backoff;
-  #target: readonly GroupPlaces[] | null = null;
+  #target: readonly GroupPartitions[] | null = null;
   #fenced = false;
   #working: Promise<void> | null = null;
 
-  constructor(link: Link, topics: Topics, feed: Feed, options: HoldingsOptions, events: HoldingsEvents) {
+  constructor(
+    link: ReconnectingConnection,
+    topics: Topics,
+    feed: Feed,
+    options: AssignmentOptions,
+    events: AssignmentEvents,
+  ) {
     this.#link = link;
     this.#topics = topics;
     this.#feed = feed;
@@ -109,7 +115,7 @@ export class Holdings {
   }
 
   /** Hold exactly this from now on. */
-  assign(places: readonly GroupPlaces[]): void {
+  assign(places: readonly GroupPartitions[]): void {
     this.#target = places;
     this.#work();
   }
@@ -195,7 +201,7 @@ export class Holdings {
     for (const holding of holdings) this.#drop(holding);
   }
 
-  async #take(places: readonly Place[], target: readonly GroupPlaces[]): Promise<void> {
+  async #take(places: readonly TopicIdPartition[], target: readonly GroupPartitions[]): Promise<void> {
     const named = await this.#named(places);
     const reply = await this.#link.call(
       { call: 'committed', group: this.#options.group, places: named.map(({ place }) => place) },
@@ -220,7 +226,7 @@ export class Holdings {
   }
 
   /** Places with their topics; without those whose topic is gone, or can't be looked up now. */
-  async #named(places: readonly Place[]): Promise<readonly Named[]> {
+  async #named(places: readonly TopicIdPartition[]): Promise<readonly Named[]> {
     if (places.some(({ topic }) => this.#topics.byId(topic) === undefined))
       await this.#topics.existing(this.#options.topics, { signal: this.#stop.signal });
     return places.flatMap((place) => {
@@ -270,6 +276,6 @@ export const partitionOf = ({ topicName, partition }: PartitionStream): TopicPar
   partition,
 });
 
-function flatten(places: readonly GroupPlaces[]): Place[] {
+function flatten(places: readonly GroupPartitions[]): TopicIdPartition[] {
   return places.flatMap(({ topic, partitions }) => partitions.map((partition) => ({ topic, partition })));
 }

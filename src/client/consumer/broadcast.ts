@@ -4,7 +4,7 @@
  */
 import { CallboardError, toError } from '../errors.ts';
 import type { Message } from '../message.ts';
-import type { Link } from '../network/reconnecting-connection.ts';
+import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
 import { positive } from '../options.ts';
 import type { Position, TimedPosition } from '../position.ts';
 import type { Topics } from '../topics.ts';
@@ -23,11 +23,11 @@ export interface BroadcastOptions extends ReadOptions {
 }
 
 export class Broadcast {
-  readonly #link: Link;
+  readonly #link: ReconnectingConnection;
   readonly #topics: Topics;
   readonly #options: BroadcastOptions;
   readonly #saveMs: number;
-  readonly #newLink: () => Link;
+  readonly #newLink: () => ReconnectingConnection;
   readonly #onClose: (broadcast: Broadcast) => void;
   /** Offset of the next message to process, by partition. */
   readonly #processed = new Map<number, number>();
@@ -42,8 +42,8 @@ export class Broadcast {
 
   /** Made by `client.broadcast()`. */
   constructor(
-    link: Link,
-    newLink: () => Link,
+    link: ReconnectingConnection,
+    newLink: () => ReconnectingConnection,
     topics: Topics,
     options: BroadcastOptions,
     onClose: (broadcast: Broadcast) => void,

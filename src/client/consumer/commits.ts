@@ -5,7 +5,7 @@
 import type { CommitReply, CommitRequest } from '../../protocols/request.ts';
 import { CallboardError, toError } from '../errors.ts';
 import type { CallOptions } from '../network/call.ts';
-import type { Link } from '../network/reconnecting-connection.ts';
+import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
 import { wireOffset } from '../position.ts';
 import { ignore, pause } from '../wait.ts';
 import type { Holding } from './assignment.ts';
@@ -24,7 +24,7 @@ const STALE_ATTEMPTS_MAX = 20;
 const STALE_PAUSE_MS = 100;
 
 export class Commits {
-  readonly #link: Link;
+  readonly #link: ReconnectingConnection;
   readonly #options: CommitsOptions;
   readonly #membership: Membership;
   readonly #holdings: () => readonly Holding[];
@@ -33,7 +33,7 @@ export class Commits {
   #stopped = false;
 
   constructor(
-    link: Link,
+    link: ReconnectingConnection,
     membership: Membership,
     options: CommitsOptions,
     holdings: () => readonly Holding[],

@@ -8,12 +8,12 @@ import { CallboardError, toError } from '../errors.ts';
 import { Feed } from '../fetch/feed.ts';
 import type { PartitionStream } from '../fetch/partition-stream.ts';
 import type { Message, TopicPartition } from '../message.ts';
-import type { Link } from '../network/reconnecting-connection.ts';
+import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
 import { notNegative, positive } from '../options.ts';
 import type { Position, TimedPosition } from '../position.ts';
 import type { Topics } from '../topics.ts';
-import { Breath, ignore } from '../wait.ts';
-import { type Holding, Holdings, partitionOf } from './assignment.ts';
+import { EventLoopYield, ignore } from '../wait.ts';
+import { Assignment, type Holding, partitionOf } from './assignment.ts';
 import { Commits } from './commits.ts';
 import { Membership } from './membership.ts';
 import type { Progress } from './progress.ts';
@@ -61,15 +61,15 @@ const REVOKE_SHARE = 0.75;
 const LAST_COMMIT_MS_MAX = 10_000;
 
 export class Consumer {
-  readonly #fetchLink: Link;
-  readonly #groupLink: Link;
+  readonly #fetchLink: ReconnectingConnection;
+  readonly #groupLink: ReconnectingConnection;
   readonly #options: ConsumerOptions;
   readonly #feed: Feed;
   readonly #membership: Membership;
-  readonly #holdings: Holdings;
+  readonly #holdings: Assignment;
   readonly #commits: Commits;
   readonly #onClose: (consumer: Consumer) => void;
-  readonly #breath: Breath;
+  readonly #breath: EventLoopYield;
   #started = false;
   #failure: CallboardError | null = null;
   #closing: Promise<void> | null = null;
@@ -78,7 +78,12 @@ export class Consumer {
   #running: Promise<void> | null = null;
 
   /** Made by `client.consumer()`; `newLink` makes those that are its own. */
-  constructor(newLink: () => Link, topics: Topics, options: ConsumerOptions, onClose: (consumer: Consumer) => void) {
+  constructor(
+    newLink: () => ReconnectingConnection,
+    topics: Topics,
+    options: ConsumerOptions,
+    onClose: (consumer: Consumer) => void,
+  ) {
     this.#options = options;
     this.#onClose = onClose;
     const names = typeof options.topics === 'string' ? [options.topics] : (options.topics ?? []);
@@ -90,7 +95,7 @@ export class Consumer {
     const feed = feedOptions(options);
     this.#fetchLink = newLink();
     this.#groupLink = newLink();
-    this.#breath = new Breath(this.#fetchLink.options.world.clock);
+    this.#breath = new EventLoopYield(this.#fetchLink.options.world.clock);
     const troubled = (error: CallboardError): void => options.onError?.(error);
     this.#feed = new Feed(this.#fetchLink, { ...feed, waitsForTopics: true }, troubled, (stream) =>
       this.#holdings.progressOf(stream)?.moved(stream.position),
@@ -105,7 +110,7 @@ export class Consumer {
         troubled,
       },
     );
-    this.#holdings = new Holdings(
+    this.#holdings = new Assignment(
       this.#groupLink,
       topics,
       this.#feed,

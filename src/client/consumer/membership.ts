@@ -4,10 +4,10 @@
  */
 import type { FaultCode } from '../../model/faults.ts';
 import { WAIT_MS_MAX } from '../../model/limits.ts';
-import type { GroupPlaces, HeartbeatReply, HeartbeatRequest } from '../../protocols/request.ts';
+import type { GroupPartitions, HeartbeatReply, HeartbeatRequest } from '../../protocols/request.ts';
 import { type CallboardError, toError } from '../errors.ts';
 import { Backoff } from '../network/backoff.ts';
-import type { Link } from '../network/reconnecting-connection.ts';
+import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
 import { Gate, ignore, pause } from '../wait.ts';
 
 export interface MembershipOptions {
@@ -21,7 +21,7 @@ export interface MembershipOptions {
 
 export interface MembershipEvents {
   /** Hold exactly this; answer with {@link Membership.holds} as it gets done. */
-  assigned(places: readonly GroupPlaces[]): void;
+  assigned(places: readonly GroupPartitions[]): void;
   /** Everything held belongs to others by now. */
   fenced(error: CallboardError): void;
   /** It can't go on. */
@@ -38,21 +38,21 @@ const LEAVE_MS_MAX = 5_000;
 
 export class Membership {
   readonly member: string;
-  readonly #link: Link;
+  readonly #link: ReconnectingConnection;
   readonly #options: MembershipOptions;
   readonly #events: MembershipEvents;
   readonly #backoff: Backoff;
   readonly #stop = new AbortController();
   readonly #news = new Gate();
   #epoch = 0;
-  #owned: readonly GroupPlaces[] | null = null;
+  #owned: readonly GroupPartitions[] | null = null;
   #busy = false;
   #heartbeatMs = BUSY_MS_MAX;
   /** Monotonic: since when another member holds our instance id. */
   #rivalSinceMs: number | null = null;
   #running: Promise<void> | null = null;
 
-  constructor(link: Link, options: MembershipOptions, events: MembershipEvents) {
+  constructor(link: ReconnectingConnection, options: MembershipOptions, events: MembershipEvents) {
     this.#link = link;
     this.#options = options;
     this.#events = events;
@@ -70,7 +70,7 @@ export class Membership {
   }
 
   /** What is held now. `settled`: that is all that was assigned. */
-  holds(places: readonly GroupPlaces[], settled: boolean): void {
+  holds(places: readonly GroupPartitions[], settled: boolean): void {
     this.#owned = places;
     this.#busy = !settled;
     this.#news.open();
@@ -127,7 +127,7 @@ export class Membership {
     this.#events.assigned(reply.assignment);
   }
 
-  #request(owned: readonly GroupPlaces[] | null): HeartbeatRequest {
+  #request(owned: readonly GroupPartitions[] | null): HeartbeatRequest {
     const { group, topics, instance, assignor, sessionMs, rebalanceMs } = this.#options;
     const who = { call: 'heartbeat', group, member: this.member, epoch: this.#epoch } as const;
     const named = instance === undefined ? who : { ...who, instance };

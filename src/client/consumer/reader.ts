@@ -9,7 +9,7 @@ import { CallboardError, toError } from '../errors.ts';
 import { Feed } from '../fetch/feed.ts';
 import { PartitionStream } from '../fetch/partition-stream.ts';
 import type { Message } from '../message.ts';
-import type { Link } from '../network/reconnecting-connection.ts';
+import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
 import { notNegative, positive } from '../options.ts';
 import { findOffsets, type Position, type TimedPosition } from '../position.ts';
 import { checkPartition } from '../producer/partitioner.ts';
@@ -47,7 +47,7 @@ export interface PollOptions {
 const FOLLOW_MS = 10_000;
 
 export class Reader {
-  readonly #link: Link;
+  readonly #link: ReconnectingConnection;
   readonly #topics: Topics;
   readonly #options: ReaderOptions;
   readonly #feed: Feed;
@@ -60,7 +60,12 @@ export class Reader {
   #closed = false;
 
   /** Made by `client.reader()`; `newLink` makes one that is its own. */
-  constructor(newLink: () => Link, topics: Topics, options: ReaderOptions, onClose: (reader: Reader) => void) {
+  constructor(
+    newLink: () => ReconnectingConnection,
+    topics: Topics,
+    options: ReaderOptions,
+    onClose: (reader: Reader) => void,
+  ) {
     const feed = feedOptions(options);
     const link = newLink();
     this.#link = link;

@@ -8,7 +8,7 @@ import type { PartitionStream } from '../fetch/partition-stream.ts';
 import type { Message } from '../message.ts';
 import { positive } from '../options.ts';
 import type { Clock } from '../ports.ts';
-import { Breath } from '../wait.ts';
+import { EventLoopYield } from '../wait.ts';
 import type { Progress } from './progress.ts';
 
 /** Processes one message; what it returns resolves when the message is processed. */
@@ -66,7 +66,7 @@ class Workers {
 
   async run(signal: AbortSignal | undefined): Promise<void> {
     const { feed, clock } = this.#source;
-    const breath = new Breath(clock);
+    const breath = new EventLoopYield(clock);
     while (!this.failed && !this.#source.closed() && signal?.aborted !== true) {
       const failure = this.#source.failure();
       if (failure !== null) throw failure;

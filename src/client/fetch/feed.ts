@@ -6,7 +6,7 @@ import { id, type Offset } from '../../model/ids.ts';
 import type { CallboardError } from '../errors.ts';
 import { toError } from '../errors.ts';
 import type { Message } from '../message.ts';
-import type { Link } from '../network/reconnecting-connection.ts';
+import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
 import { findOffsets, type Position, type TimedPosition } from '../position.ts';
 import { Gate, ignore } from '../wait.ts';
 import { Fetcher, type FetcherOptions } from './fetcher.ts';
@@ -23,7 +23,7 @@ export class Feed {
   readonly fetcher: Fetcher;
   /** Opens when it is worth looking again. */
   readonly arrived = new Gate();
-  readonly #link: Link;
+  readonly #link: ReconnectingConnection;
   readonly #options: FeedOptions;
   readonly #onFailure: (error: CallboardError) => void;
   readonly #onMoved: (stream: PartitionStream) => void;
@@ -37,7 +37,7 @@ export class Feed {
    * handed out of it says nothing of what comes.
    */
   constructor(
-    link: Link,
+    link: ReconnectingConnection,
     options: FeedOptions,
     onFailure: (error: CallboardError) => void,
     onMoved: (stream: PartitionStream) => void = ignore,

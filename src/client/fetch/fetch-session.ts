@@ -4,22 +4,22 @@
  */
 
 import type { FetchRequest } from '../../protocols/request.ts';
-import type { Place } from '../../protocols/topic-id-partition.ts';
+import type { TopicIdPartition } from '../../protocols/topic-id-partition.ts';
 import type { PartitionStream } from './partition-stream.ts';
 
-export type PlaceKey = number;
+export type PartitionKey = number;
 /** Partitions of one topic stay below 2^14. */
-export const placeKey = (place: Place): PlaceKey => place.topic * 16_384 + place.partition;
+export const placeKey = (place: TopicIdPartition): PartitionKey => place.topic * 16_384 + place.partition;
 
 export class FetchSession {
   /** The node's number; 0: it is not open yet. */
   number = 0;
-  #streams: ReadonlyMap<PlaceKey, PartitionStream> = new Map();
+  #streams: ReadonlyMap<PartitionKey, PartitionStream> = new Map();
 
   /** What to add and drop so that the session holds exactly `wanted`, each where it stands. */
-  change(wanted: ReadonlyMap<PlaceKey, PartitionStream>, bytesMax: number): Pick<FetchRequest, 'add' | 'drop'> {
+  change(wanted: ReadonlyMap<PartitionKey, PartitionStream>, bytesMax: number): Pick<FetchRequest, 'add' | 'drop'> {
     const add: FetchRequest['add'][number][] = [];
-    const drop: Place[] = [];
+    const drop: TopicIdPartition[] = [];
     for (const [key, stream] of wanted) {
       const { topic, partition, fetchOffset, moved } = stream;
       stream.moved = false;
@@ -31,7 +31,7 @@ export class FetchSession {
   }
 
   /** The stream that a part of an answer is for. */
-  streamOf(place: Place): PartitionStream | undefined {
+  streamOf(place: TopicIdPartition): PartitionStream | undefined {
     return this.#streams.get(placeKey(place));
   }
 }

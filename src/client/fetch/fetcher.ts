@@ -5,13 +5,13 @@
  */
 import { KIB, MIB } from '../../model/limits.ts';
 import type { FetchReply, FetchRequest, Reply } from '../../protocols/request.ts';
-import type { Place } from '../../protocols/topic-id-partition.ts';
+import type { TopicIdPartition } from '../../protocols/topic-id-partition.ts';
 import { CallboardError } from '../errors.ts';
 import type { Message } from '../message.ts';
 import { Backoff } from '../network/backoff.ts';
-import type { Link } from '../network/reconnecting-connection.ts';
+import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
 import { ignore } from '../wait.ts';
-import { FetchSession, type PlaceKey, placeKey } from './fetch-session.ts';
+import { FetchSession, type PartitionKey, placeKey } from './fetch-session.ts';
 import type { PartitionStream } from './partition-stream.ts';
 
 export interface FetcherOptions {
@@ -41,11 +41,11 @@ const INCOMPLETE_WAIT_MS = 10;
 const LEFT_BEHIND_MAX = 4;
 
 export class Fetcher {
-  readonly #link: Link;
+  readonly #link: ReconnectingConnection;
   readonly #options: FetcherOptions;
   readonly #events: FetcherEvents;
   readonly #backoff: Backoff;
-  readonly #streams = new Map<PlaceKey, PartitionStream>();
+  readonly #streams = new Map<PartitionKey, PartitionStream>();
   #session = new FetchSession();
   /** Sessions that were left while the node held their answer; they are closed when it comes. */
   #leftBehind = 0;
@@ -57,7 +57,7 @@ export class Fetcher {
   #cancelPause: (() => void) | null = null;
   readonly #stopListening: () => void;
 
-  constructor(link: Link, options: FetcherOptions, events: FetcherEvents) {
+  constructor(link: ReconnectingConnection, options: FetcherOptions, events: FetcherEvents) {
     this.#link = link;
     this.#options = options;
     this.#events = events;
@@ -74,7 +74,7 @@ export class Fetcher {
     return this.#order;
   }
 
-  streamOf(place: Place): PartitionStream | undefined {
+  streamOf(place: TopicIdPartition): PartitionStream | undefined {
     return this.#streams.get(placeKey(place));
   }
 
@@ -143,7 +143,7 @@ export class Fetcher {
     for (const stream of this.#order) buffered += stream.bufferedBytes;
     const { prefetchBytes, fetchWaitMs } = this.#options;
     const share = Math.max(SHARE_BYTES_MIN, prefetchBytes / Math.max(this.#order.length, 1));
-    const wanted = new Map<PlaceKey, PartitionStream>();
+    const wanted = new Map<PartitionKey, PartitionStream>();
     let isComplete = true;
     for (const [key, stream] of this.#streams) {
       if (!isActive(stream) || stream.fault !== null) continue;

@@ -8,7 +8,7 @@ import { aborted, CallboardError } from '../errors.ts';
 import type { World } from '../ports.ts';
 import { type Gate, ignore } from '../wait.ts';
 import { Backoff, type BackoffOptions } from './backoff.ts';
-import type { Asker } from './connection.ts';
+import type { ResponseHandler } from './connection.ts';
 
 export interface CallOptions {
   /** The whole call with all repetitions, ms; default 30,000. */
@@ -24,7 +24,7 @@ export interface Carrier {
   readonly failure: CallboardError | null;
   /** Where those wait who need a connection. */
   readonly ready: Gate;
-  submit(request: Request, asker: Asker): void;
+  submit(request: Request, asker: ResponseHandler): void;
 }
 
 const TIMEOUT_MS_DEFAULT = 30_000;
@@ -55,7 +55,7 @@ const HEALED_BY_TIME: ReadonlySet<FaultCode> = new Set([
   'STORAGE_FAILED',
 ]);
 
-export class Call implements Asker {
+export class Call implements ResponseHandler {
   readonly #link: Carrier;
   readonly #request: Request;
   readonly #signal: AbortSignal | undefined;

@@ -19,7 +19,7 @@ import {
 } from './wire.ts';
 
 /** Who waits for the answer of one request. Exactly one of the two comes, once. */
-export interface Asker {
+export interface ResponseHandler {
   done(reply: Reply): void;
   /** The stream ended. `sent` false: the node can't have seen the request. */
   lost(error: CallboardError, sent: boolean): void;
@@ -44,7 +44,7 @@ export interface ConnectionEvents {
 
 interface Entry {
   readonly request: Request;
-  readonly asker: Asker;
+  readonly asker: ResponseHandler;
   dueMs: number;
 }
 
@@ -78,7 +78,7 @@ export class Connection {
   }
 
   /** Takes a request while the stream is ready; it is written as soon as there is room for it. */
-  submit(request: Request, asker: Asker): void {
+  submit(request: Request, asker: ResponseHandler): void {
     const entry: Entry = { request, asker, dueMs: 0 };
     if (this.#state === 'ready') {
       this.#waiting.push(entry);

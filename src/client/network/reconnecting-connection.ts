@@ -8,7 +8,7 @@ import type { ServerAddress, World } from '../ports.ts';
 import { Gate } from '../wait.ts';
 import { Backoff, type BackoffOptions } from './backoff.ts';
 import { Call, type CallOptions, type Carrier } from './call.ts';
-import { type Asker, Connection } from './connection.ts';
+import { Connection, type ResponseHandler } from './connection.ts';
 import type { Greeting } from './wire.ts';
 
 export interface LinkOptions {
@@ -21,7 +21,7 @@ export interface LinkOptions {
   readonly backoff: BackoffOptions;
 }
 
-export class Link implements Carrier {
+export class ReconnectingConnection implements Carrier {
   readonly options: LinkOptions;
   readonly #backoff: Backoff;
   readonly #ready = new Gate();
@@ -69,7 +69,7 @@ export class Link implements Carrier {
   }
 
   /** One attempt on the connection that is there: lost at once when there is none. */
-  submit(request: Request, asker: Asker): void {
+  submit(request: Request, asker: ResponseHandler): void {
     if (this.#connection === null || this.#greeting === null) {
       asker.lost(this.failure ?? new CallboardError('DISCONNECTED', 'not connected yet'), false);
     } else this.#connection.submit(request, asker);

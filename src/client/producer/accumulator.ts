@@ -16,7 +16,7 @@ import { pauseMs } from '../network/backoff.ts';
 import type { World } from '../ports.ts';
 import type { Topics } from '../topics.ts';
 import type { Receipt } from './delivery.ts';
-import { type Batch, Lane, type Round } from './partition-queue.ts';
+import { type Batch, PartitionQueue, type Round } from './partition-queue.ts';
 import { checkPartition, type Partitioner, partitionOfKey, Sticky } from './partitioner.ts';
 
 export interface AccumulatorOptions {
@@ -51,7 +51,7 @@ export interface AccumulatorEvents {
 
 interface OpenBatch {
   readonly sink: Sink;
-  readonly lane: Lane;
+  readonly lane: PartitionQueue;
   readonly builder: BatchBuilder;
   readonly receipts: Receipt[];
   readonly round: Round;
@@ -67,7 +67,7 @@ interface Sink {
   readonly waiting: Fifo<Outgoing>;
   readonly sticky: Sticky;
   topic: Topic | null;
-  lanes: (Lane | undefined)[];
+  lanes: (PartitionQueue | undefined)[];
   open: (OpenBatch | undefined)[];
   resolving: boolean;
   /** A batch was closed since the topic was last compared with what is known of it by now. */
@@ -252,9 +252,10 @@ export class Accumulator {
     return Math.min(this.#options.batchBytes, settings.batchBytesMax - spare);
   }
 
-  #laneOf(sink: Sink, topic: Topic, partition: number): Lane {
+  #laneOf(sink: Sink, topic: Topic, partition: number): PartitionQueue {
     const lane =
-      sink.lanes[partition] ?? new Lane(topic.name, topic.id, partition as PartitionIndex, this.#options.idempotent);
+      sink.lanes[partition] ??
+      new PartitionQueue(topic.name, topic.id, partition as PartitionIndex, this.#options.idempotent);
     sink.lanes[partition] = lane;
     return lane;
   }

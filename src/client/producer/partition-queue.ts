@@ -33,7 +33,7 @@ export interface Round {
 
 /** A closed batch until it is settled. */
 export interface Batch {
-  readonly lane: Lane;
+  readonly lane: PartitionQueue;
   readonly bytes: Uint8Array;
   readonly count: number;
   readonly receipts: readonly Receipt[];
@@ -57,7 +57,7 @@ export type Verdict = 'retry' | 'renew' | 'fail';
 /** The node refused before it could have stored anything. */
 const NOT_STORED: ReadonlySet<FaultCode> = new Set(['OVERLOADED', 'TOO_MANY_REQUESTS', 'DISK_FULL', 'SHUTTING_DOWN']);
 
-export class Lane {
+export class PartitionQueue {
   readonly topicName: string;
   readonly topic: TopicId;
   readonly partition: PartitionIndex;

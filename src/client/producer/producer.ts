@@ -11,7 +11,7 @@ import type { Acks } from '../../protocols/request.ts';
 import { aborted, CallboardError } from '../errors.ts';
 import { Fifo } from '../fifo.ts';
 import { checkMessage, messageBytes, type OutgoingMessage, type Sent } from '../message.ts';
-import type { Link } from '../network/reconnecting-connection.ts';
+import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
 import { notNegative, oneOf, positive } from '../options.ts';
 import type { Topics } from '../topics.ts';
 import { Gate } from '../wait.ts';
@@ -63,7 +63,7 @@ const CHANGED: ReadonlySet<CallboardError['code']> = new Set<FaultCode>([
 ]);
 
 export class Producer {
-  readonly #link: Link;
+  readonly #link: ReconnectingConnection;
   readonly #options: ProducerOptions;
   readonly #memoryBytesMax: number;
   readonly #deliveryTimeoutMs: number;
@@ -79,7 +79,12 @@ export class Producer {
   #cancelSweep: (() => void) | null = null;
 
   /** Made by `client.producer()`. */
-  constructor(link: Link, topics: Topics, options: ProducerOptions, onClose: (producer: Producer) => void) {
+  constructor(
+    link: ReconnectingConnection,
+    topics: Topics,
+    options: ProducerOptions,
+    onClose: (producer: Producer) => void,
+  ) {
     const acks = oneOf('acks', options.acks ?? 'all', ['all', 'leader', 'none']);
     const compression = oneOf('compression', options.compression ?? 'none', CODECS);
     const idempotent = options.idempotent ?? acks !== 'none';

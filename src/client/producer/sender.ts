@@ -7,9 +7,9 @@ import { KIB, MIB, WAIT_MS_MAX } from '../../model/limits.ts';
 import type { Acks, ProduceReply, Reply } from '../../protocols/request.ts';
 import { CallboardError, toError } from '../errors.ts';
 import { Backoff, pauseMs } from '../network/backoff.ts';
-import type { Asker } from '../network/connection.ts';
-import type { Link } from '../network/reconnecting-connection.ts';
-import type { Batch, Identity, Lane, Verdict } from './partition-queue.ts';
+import type { ResponseHandler } from '../network/connection.ts';
+import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
+import type { Batch, Identity, PartitionQueue, Verdict } from './partition-queue.ts';
 
 export interface SenderOptions {
   readonly acks: Acks;
@@ -33,12 +33,12 @@ const FIELDS_BYTES = 64 * KIB;
 const SWEEP_MS = 100;
 
 export class Sender {
-  readonly #link: Link;
+  readonly #link: ReconnectingConnection;
   readonly #options: SenderOptions;
   readonly #events: SenderEvents;
   readonly #backoff: Backoff;
   /** Lanes with unsettled batches. */
-  readonly #busy = new Set<Lane>();
+  readonly #busy = new Set<PartitionQueue>();
   readonly #stopListening: () => void;
   #identity: Identity | null = null;
   #asking = false;
@@ -48,7 +48,7 @@ export class Sender {
   #wakeAtMs = Number.POSITIVE_INFINITY;
   #closed = false;
 
-  constructor(link: Link, options: SenderOptions, events: SenderEvents) {
+  constructor(link: ReconnectingConnection, options: SenderOptions, events: SenderEvents) {
     this.#link = link;
     this.#options = options;
     this.#events = events;
@@ -114,7 +114,7 @@ export class Sender {
   #send(batches: readonly Batch[]): void {
     const parts = batches.map(({ lane, bytes }) => ({ topic: lane.topic, partition: lane.partition, batch: bytes }));
     const timeoutMs = Math.min(this.#options.requestTimeoutMs, WAIT_MS_MAX);
-    const asker: Asker = {
+    const asker: ResponseHandler = {
       done: (reply) => this.#answered(batches, reply),
       lost: (error, sent) => this.#lost(batches, error, sent),
     };
@@ -163,7 +163,7 @@ export class Sender {
   }
 
   /** Nothing of the lane goes for a while; longer with every failure in a row. */
-  #pause(lane: Lane): void {
+  #pause(lane: PartitionQueue): void {
     const { backoff, world } = this.#link.options;
     lane.pausedUntilMs = this.#nowMs() + pauseMs(lane.failures++, world.random, backoff);
     this.#wakeLater(lane.pausedUntilMs);
@@ -174,7 +174,7 @@ export class Sender {
     this.#rest(batch.lane);
   }
 
-  #rest(lane: Lane): void {
+  #rest(lane: PartitionQueue): void {
     if (lane.idle) this.#busy.delete(lane);
   }
 

@@ -1,9 +1,9 @@
 /** Range: each topic by itself, cut into consecutive runs, longer ones first, so that topics with equal counts align. */
-import { type PlaceKey, placeKey } from '../partition-sets.ts';
+import { type PartitionKey, placeKey } from '../partition-sets.ts';
 import { type Assignment, type Candidate, subscribersOf, type TopicShape } from './candidates.ts';
 
 export function assignRange(candidates: readonly Candidate[], topics: readonly TopicShape[]): Assignment {
-  const assignment = candidates.map(() => new Set<PlaceKey>());
+  const assignment = candidates.map(() => new Set<PartitionKey>());
   for (const { topic, partitions } of topics) {
     const subscribers = subscribersOf(topic, candidates);
     let next = 0;

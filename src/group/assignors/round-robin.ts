@@ -1,9 +1,9 @@
 /** Round-robin: all partitions in order, dealt out in turn, past those who do not want the topic. */
-import { type PlaceKey, placeKey } from '../partition-sets.ts';
+import { type PartitionKey, placeKey } from '../partition-sets.ts';
 import type { Assignment, Candidate, TopicShape } from './candidates.ts';
 
 export function assignRoundRobin(candidates: readonly Candidate[], topics: readonly TopicShape[]): Assignment {
-  const assignment = candidates.map(() => new Set<PlaceKey>());
+  const assignment = candidates.map(() => new Set<PartitionKey>());
   let turn = 0;
   for (const { topic, partitions } of topics) {
     if (!candidates.some((candidate) => candidate.topics.has(topic))) continue;

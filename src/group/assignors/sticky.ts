@@ -4,7 +4,7 @@
  * all want the same topics. Where they do, the fewest possible partitions move.
  */
 import type { TopicId } from '../../model/ids.ts';
-import { type PlaceKey, topicOf } from '../partition-sets.ts';
+import { type PartitionKey, topicOf } from '../partition-sets.ts';
 import { type Assignment, type Candidate, placesOf, subscribersOf, type TopicShape } from './candidates.ts';
 
 export function assignSticky(candidates: readonly Candidate[], topics: readonly TopicShape[]): Assignment {
@@ -15,11 +15,11 @@ export function assignSticky(candidates: readonly Candidate[], topics: readonly 
 }
 
 /** All want the same: each gets the floor of the average, some one more. `free` is used up. */
-function byQuota(candidates: readonly Candidate[], free: Set<PlaceKey>): Assignment {
+function byQuota(candidates: readonly Candidate[], free: Set<PartitionKey>): Assignment {
   if (candidates.length === 0) return [];
   const least = Math.floor(free.size / candidates.length);
   let extras = free.size % candidates.length;
-  const assignment: Set<PlaceKey>[] = [];
+  const assignment: Set<PartitionKey>[] = [];
   for (const { before } of candidates) {
     const had = [...before].filter((key) => free.has(key));
     // The ones that may have one more are first of all those that have it already.
@@ -45,7 +45,7 @@ function byQuota(candidates: readonly Candidate[], free: Set<PlaceKey>): Assignm
 }
 
 /** Wishes differ: the rest goes to whoever has least of those who want it; then chains of moves even out the loads. */
-function byLoad(candidates: readonly Candidate[], topics: readonly TopicShape[], free: Set<PlaceKey>): Assignment {
+function byLoad(candidates: readonly Candidate[], topics: readonly TopicShape[], free: Set<PartitionKey>): Assignment {
   const assignment = candidates.map(({ before, topics: wanted }) => {
     const kept = [...before].filter((key) => wanted.has(topicOf(key)) && free.has(key));
     for (const key of kept) free.delete(key);
@@ -60,10 +60,10 @@ function byLoad(candidates: readonly Candidate[], topics: readonly TopicShape[],
 }
 
 /** What each gets: first what it is to keep rather than the rest. */
-type Loads = readonly PlaceKey[][];
+type Loads = readonly PartitionKey[][];
 
-function leastLoaded(assignment: Loads, among: readonly number[]): PlaceKey[] | undefined {
-  let best: PlaceKey[] | undefined;
+function leastLoaded(assignment: Loads, among: readonly number[]): PartitionKey[] | undefined {
+  let best: PartitionKey[] | undefined;
   for (const index of among) {
     const load = assignment[index];
     if (load !== undefined && (best === undefined || load.length < best.length)) best = load;
@@ -74,7 +74,7 @@ function leastLoaded(assignment: Loads, among: readonly number[]): PlaceKey[] | 
 type Subscribers = ReadonlyMap<TopicId, readonly number[]>;
 /** `key` goes from one member to another. */
 interface Move {
-  readonly key: PlaceKey;
+  readonly key: PartitionKey;
   readonly from: number;
 }
 
@@ -107,7 +107,7 @@ function search(start: number, assignment: Loads, subscribers: Subscribers, move
     const load = assignment[from] ?? [];
     // The last first: what came last is what nobody has to give up for it.
     for (let last = load.length - 1; last >= 0; last--) {
-      const key = load[last] as PlaceKey;
+      const key = load[last] as PartitionKey;
       const topic = topicOf(key);
       if (seenTopics.has(topic)) continue;
       seenTopics.add(topic);

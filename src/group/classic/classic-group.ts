@@ -21,11 +21,11 @@ import {
   NOTHING,
   type Protocol,
 } from './member.ts';
-import { Roll, type Shared } from './roll.ts';
+import { ClassicMembers, type Shared } from './roll.ts';
 
 export type Phase = 'empty' | 'preparing' | 'completing' | 'stable';
 
-export class Barrier {
+export class ClassicGroup {
   readonly group: string;
   readonly #shared: Shared;
   #phase: Phase = 'empty';
@@ -35,7 +35,7 @@ export class Barrier {
   #last: number;
   #protocolType = '';
   #protocol = '';
-  readonly #roll: Roll;
+  readonly #roll: ClassicMembers;
   /** Were told an id and have not come back with it yet: until when they may. */
   readonly #pending = new Map<string, number>();
   /** When the wait for joins is over. */
@@ -51,14 +51,14 @@ export class Barrier {
   constructor(group: string, last: number, shared: Shared) {
     this.group = group;
     this.#shared = shared;
-    this.#roll = new Roll(shared);
+    this.#roll = new ClassicMembers(shared);
     this.#generation = last;
     this.#last = last;
   }
 
   /** As its last generation left it; every session starts anew. */
-  static restore(group: string, generation: Generation, last: number, shared: Shared, now: number): Barrier {
-    const barrier = new Barrier(group, last, shared);
+  static restore(group: string, generation: Generation, last: number, shared: Shared, now: number): ClassicGroup {
+    const barrier = new ClassicGroup(group, last, shared);
     barrier.#generation = generation.number;
     barrier.#protocolType = generation.protocolType;
     barrier.#protocol = generation.protocol;

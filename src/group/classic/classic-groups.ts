@@ -3,12 +3,12 @@
  * with the last member. Decides nothing.
  */
 import type { Group } from '../group.ts';
-import { Barrier } from './classic-group.ts';
+import { ClassicGroup } from './classic-group.ts';
 import type { Effect } from './member.ts';
 import type { Shared } from './roll.ts';
 
-export class Barriers {
-  readonly #barriers = new Map<string, Barrier>();
+export class ClassicGroups {
+  readonly #barriers = new Map<string, ClassicGroup>();
   readonly #shared: Shared;
 
   /** @param initialRebalanceMs how long a group that was empty waits for more members. */
@@ -25,11 +25,11 @@ export class Barriers {
     return this.#shared.bytes;
   }
 
-  get(group: string): Barrier | undefined {
+  get(group: string): ClassicGroup | undefined {
     return this.#barriers.get(group);
   }
 
-  all(): IterableIterator<Barrier> {
+  all(): IterableIterator<ClassicGroup> {
     return this.#barriers.values();
   }
 
@@ -39,8 +39,8 @@ export class Barriers {
   }
 
   /** @param group undefined: there is none of that name yet. */
-  open(name: string, group: Group | undefined): Barrier {
-    const barrier = this.#barriers.get(name) ?? new Barrier(name, 0, this.#shared);
+  open(name: string, group: Group | undefined): ClassicGroup {
+    const barrier = this.#barriers.get(name) ?? new ClassicGroup(name, 0, this.#shared);
     this.#barriers.set(name, barrier);
     // Members of the other kind may have been there meanwhile.
     barrier.skipTo(group?.epoch ?? 0);
@@ -51,7 +51,7 @@ export class Barriers {
   restore(groups: Iterable<Group>, now: number): void {
     for (const { name, generation, epoch } of groups) {
       if (generation === null || generation.members.size === 0 || this.#barriers.has(name)) continue;
-      this.#barriers.set(name, Barrier.restore(name, generation, epoch, this.#shared, now));
+      this.#barriers.set(name, ClassicGroup.restore(name, generation, epoch, this.#shared, now));
     }
   }
 

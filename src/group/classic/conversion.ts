@@ -7,13 +7,19 @@ import { assert } from '../../model/assert.ts';
 import { viewOf } from '../consumer/reconcile.ts';
 import type { Group } from '../group.ts';
 import type { Groups, Topics } from '../groups.ts';
-import { type NamedPlaces, type PlaceKey, packPlaces, placeKey, toPlaces } from '../partition-sets.ts';
+import {
+  type NamedPartitions,
+  type PartitionKey,
+  packPartitions,
+  placeKey,
+  toTopicPartitions,
+} from '../partition-sets.ts';
 import type { GroupRecord, Subscription } from '../record.ts';
-import type { Barrier } from './classic-group.ts';
+import type { ClassicGroup } from './classic-group.ts';
 import { type ClassicMember, CONSUMER, NO_BYTES } from './member.ts';
 
 /** Consumers all of them, and it is known what each of them wants and holds. */
-export function canUpgrade({ protocolType, members }: Barrier): boolean {
+export function canUpgrade({ protocolType, members }: ClassicGroup): boolean {
   if (protocolType !== CONSUMER) return false;
   for (const { protocols, places } of members.values())
     if (places === null || protocols.some(({ owned }) => owned === null)) return false;
@@ -21,7 +27,11 @@ export function canUpgrade({ protocolType, members }: Barrier): boolean {
 }
 
 /** Whoever has heard its id becomes a guest; others join anew. The barrier is to be dissolved once this was carried out. */
-export function* upgrade(groups: Groups, barrier: Barrier, topics: Topics): Generator<GroupRecord, void, undefined> {
+export function* upgrade(
+  groups: Groups,
+  barrier: ClassicGroup,
+  topics: Topics,
+): Generator<GroupRecord, void, undefined> {
   const { group, generation } = barrier;
   const guests = [...barrier.members.values()].filter(({ fresh }) => !fresh);
   for (const guest of guests)
@@ -32,11 +42,11 @@ export function* upgrade(groups: Groups, barrier: Barrier, topics: Topics): Gene
   yield {
     ...{ group, type: 'target', epoch: Math.max(upgraded.epoch, generation), assignor: upgraded.assignor },
     topics: [...viewOf(upgraded, topics)],
-    targets: guests.map(({ id }, index) => [id, packPlaces(held[index] ?? [])] as const),
+    targets: guests.map(({ id }, index) => [id, packPartitions(held[index] ?? [])] as const),
   };
   for (const [index, { id: member }] of guests.entries()) {
     const step = { group, type: 'step', member, epoch: generation, previous: generation } as const;
-    yield { ...step, released: false, revoke: [], give: packPlaces(held[index] ?? []) };
+    yield { ...step, released: false, revoke: [], give: packPartitions(held[index] ?? []) };
   }
 }
 
@@ -67,8 +77,8 @@ export function* downgrade(group: Group, topics: Topics): Generator<GroupRecord,
 }
 
 /** Topics that are gone have nobody to read them. */
-export function namedPlaces(keys: Iterable<PlaceKey>, topics: Topics): NamedPlaces[] {
-  return toPlaces(keys).flatMap(({ topic, partitions }) => {
+export function namedPlaces(keys: Iterable<PartitionKey>, topics: Topics): NamedPartitions[] {
+  return toTopicPartitions(keys).flatMap(({ topic, partitions }) => {
     const known = topics.byId(topic);
     return known === undefined ? [] : [{ topic: known.name, partitions }];
   });
@@ -90,9 +100,9 @@ type Times = Pick<ClassicMember, 'sessionMs' | 'rebalanceMs'>;
  * gives up all before it joins. Whoever is to give up some of that has maybe not heard it. Of what two of them name it
  * belongs to the one that it was given to; while nothing has been assigned, nobody was given anything.
  */
-function holdingsOf({ phase }: Barrier, guests: readonly ClassicMember[], topics: Topics): PlaceKey[][] {
-  const taken = new Set<PlaceKey>();
-  const take = (named: readonly NamedPlaces[] | null | undefined): PlaceKey[] => {
+function holdingsOf({ phase }: ClassicGroup, guests: readonly ClassicMember[], topics: Topics): PartitionKey[][] {
+  const taken = new Set<PartitionKey>();
+  const take = (named: readonly NamedPartitions[] | null | undefined): PartitionKey[] => {
     const free = [...knownPlaces(named ?? [], topics)].filter((key) => !taken.has(key));
     for (const key of free) taken.add(key);
     return free;
@@ -102,8 +112,8 @@ function holdingsOf({ phase }: Barrier, guests: readonly ClassicMember[], topics
 }
 
 /** Those that exist. */
-export function knownPlaces(named: readonly NamedPlaces[], topics: Topics): Set<PlaceKey> {
-  const keys = new Set<PlaceKey>();
+export function knownPlaces(named: readonly NamedPartitions[], topics: Topics): Set<PartitionKey> {
+  const keys = new Set<PartitionKey>();
   for (const { topic, partitions } of named) {
     const known = topics.byName(topic);
     if (known === undefined) continue;

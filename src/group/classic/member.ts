@@ -3,7 +3,7 @@
  * own bytes, which nobody here reads; beside them stands what they say, as far as the dialect could tell.
  */
 import type { Fault } from '../../model/faults.ts';
-import type { NamedPlaces } from '../partition-sets.ts';
+import type { NamedPartitions } from '../partition-sets.ts';
 import type { GroupRecord } from '../record.ts';
 
 /** A way of assigning. */
@@ -13,7 +13,7 @@ export interface Protocol {
   /** Topics that the metadata subscribes to, as far as the dialect could tell. */
   readonly topics: readonly string[];
   /** What the member holds, as its metadata says; null: nobody here can tell. */
-  readonly owned: readonly NamedPlaces[] | null;
+  readonly owned: readonly NamedPartitions[] | null;
 }
 
 /** Where nobody here can tell what a member wants, it may be anything. */
@@ -32,7 +32,7 @@ export interface ClassicMember {
   /** Of the present generation; empty until the leader has assigned. */
   assignment: Uint8Array;
   /** What the assignment comes to; null: nobody here can tell. */
-  places: readonly NamedPlaces[] | null;
+  places: readonly NamedPartitions[] | null;
   /** The request in which it waits for the others. */
   joining: number | null;
   /** The request in which it waits for its assignment. */
@@ -95,7 +95,7 @@ export interface Synced {
   readonly protocol: string;
   readonly assignment: Uint8Array;
   /** In place of `assignment`, where the node assigns. */
-  readonly places?: readonly NamedPlaces[];
+  readonly places?: readonly NamedPartitions[];
 }
 
 /** What a step of a barrier leads to, in this order: answers show what the records before them say. */
@@ -120,7 +120,7 @@ const MEMBER_OVERHEAD_BYTES = 512;
 export const EXPECTED_BYTES = 256;
 
 /** And what they hold of it are numbers beside those bytes. */
-const placesBytes = (places: readonly NamedPlaces[] | null): number =>
+const placesBytes = (places: readonly NamedPartitions[] | null): number =>
   (places ?? []).reduce((sum, { partitions }) => sum + TOPIC_OVERHEAD_BYTES + 8 * partitions.length, 0);
 
 export const bytesOf = ({ protocols, assignment, places }: Pick<ClassicMember, 'protocols'> & Given): number =>

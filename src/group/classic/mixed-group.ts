@@ -9,7 +9,7 @@ import { type Steps, settle } from '../consumer/heartbeat.ts';
 import { isBehind, reconcile } from '../consumer/reconcile.ts';
 import { type Group, isGuest, type Member } from '../group.ts';
 import { type Groups, TOO_HEAVY, type Topics } from '../groups.ts';
-import type { PlaceKey } from '../partition-sets.ts';
+import type { PartitionKey } from '../partition-sets.ts';
 import { knownPlaces, namedPlaces, subscriptionOf } from './conversion.ts';
 import {
   CONSUMER,
@@ -60,7 +60,7 @@ export function* joinAsGuest(groups: Groups, topics: Topics, ask: Join, { id, cl
 }
 
 /** Two steps where it has given up already what it is to give up. */
-function* arrive(group: Group, guest: Member, owned: ReadonlySet<PlaceKey>): Steps {
+function* arrive(group: Group, guest: Member, owned: ReadonlySet<PartitionKey>): Steps {
   const first = reconcile(group, guest, owned);
   if (first === null) return null;
   yield first;

@@ -12,8 +12,8 @@ import {
   MEMBER_PROTOCOLS_MAX,
 } from '../../model/limits.ts';
 import type { Groups } from '../groups.ts';
-import type { NamedPlaces } from '../partition-sets.ts';
-import type { Barrier } from './classic-group.ts';
+import type { NamedPartitions } from '../partition-sets.ts';
+import type { ClassicGroup } from './classic-group.ts';
 import { bytesOf, type ClassicMember, type Join, type Joiner, NOTHING, sameProtocols } from './member.ts';
 import { whoIs } from './stay.ts';
 
@@ -73,7 +73,7 @@ function fits(groups: Groups, ask: Join): Fault | null {
 
 // ---- a new member
 
-function welcome(barrier: Barrier, ask: Join, joiner: Joiner, now: number): Fault | null {
+function welcome(barrier: ClassicGroup, ask: Join, joiner: Joiner, now: number): Fault | null {
   const { freshId, request } = joiner;
   const holder = barrier.members.get(barrier.holder(ask.instance ?? '') ?? '');
   if (holder !== undefined) replace(barrier, holder, ask, joiner, now);
@@ -84,7 +84,7 @@ function welcome(barrier: Barrier, ask: Join, joiner: Joiner, now: number): Faul
   return null;
 }
 
-function admit(barrier: Barrier, id: string, ask: Join, joiner: Joiner, now: number): void {
+function admit(barrier: ClassicGroup, id: string, ask: Join, joiner: Joiner, now: number): void {
   const member = made(id, ask, joiner, now + FIRST_JOIN_MS_MAX);
   barrier.admit({ ...member, joining: joiner.request, fresh: true }, ask.protocolType, now);
 }
@@ -101,7 +101,7 @@ function made(id: string, ask: Join, { client, host }: Joiner, dueAt: number): C
  * Where the group would go on as it is, it goes on: the successor has the assignment of the one before. But for what that one
  * was to give up: it would have joined again for that, and nobody else has a reason to.
  */
-function replace(barrier: Barrier, old: ClassicMember, ask: Join, joiner: Joiner, now: number): void {
+function replace(barrier: ClassicGroup, old: ClassicMember, ask: Join, joiner: Joiner, now: number): void {
   const { request, freshId } = joiner;
   const leaderBefore = barrier.leader;
   const { assignment, places } = old;
@@ -120,7 +120,7 @@ function replace(barrier: Barrier, old: ClassicMember, ask: Join, joiner: Joiner
 }
 
 /** Has it said that it holds what it was not given? */
-function isToGiveUp({ places }: ClassicMember, said: readonly NamedPlaces[]): boolean {
+function isToGiveUp({ places }: ClassicMember, said: readonly NamedPartitions[]): boolean {
   if (places === null) return false;
   const given = new Set(places.flatMap(({ topic, partitions }) => partitions.map((one) => `${topic}/${one}`)));
   return said.some(({ topic, partitions }) => partitions.some((one) => !given.has(`${topic}/${one}`)));
@@ -128,7 +128,7 @@ function isToGiveUp({ places }: ClassicMember, said: readonly NamedPlaces[]): bo
 
 // ---- one who knows its id
 
-function again(barrier: Barrier, ask: Join, joiner: Joiner, now: number): Fault | null {
+function again(barrier: ClassicGroup, ask: Join, joiner: Joiner, now: number): Fault | null {
   if (barrier.pending.has(ask.member)) {
     admit(barrier, ask.member, ask, joiner, now);
     return null;
@@ -152,7 +152,7 @@ function again(barrier: Barrier, ask: Join, joiner: Joiner, now: number): Fault 
  * Its last answer was lost, or it would hear the same again. A leader of a stable group that joins has a reason: it wants
  * to assign anew.
  */
-function standsAsIs(barrier: Barrier, member: ClassicMember, ask: Join): boolean {
+function standsAsIs(barrier: ClassicGroup, member: ClassicMember, ask: Join): boolean {
   if (!sameProtocols(member.protocols, ask.protocols)) return false;
   return barrier.phase === 'completing' || (barrier.phase === 'stable' && barrier.leader !== member.id);
 }

@@ -10,7 +10,7 @@ export interface Shared {
   readonly initialRebalanceMs: number;
 }
 
-export class Roll {
+export class ClassicMembers {
   readonly #shared: Shared;
   readonly #members = new Map<string, ClassicMember>();
   readonly #instances = new Map<string, string>();

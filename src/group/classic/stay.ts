@@ -2,11 +2,11 @@
 import { type Fault, failed, fault, ok, type Result } from '../../model/faults.ts';
 import { GROUP_BYTES_MAX, MEMBER_BYTES_MAX } from '../../model/limits.ts';
 import type { Groups } from '../groups.ts';
-import type { Barrier } from './classic-group.ts';
+import type { ClassicGroup } from './classic-group.ts';
 import type { ClassicMember, InGeneration, Named, Sync } from './member.ts';
 
 /** The member that a call is of. An instance id belongs to one member at a time. */
-export function whoIs(barrier: Barrier, { member: id, instance }: Named): Result<ClassicMember> {
+export function whoIs(barrier: ClassicGroup, { member: id, instance }: Named): Result<ClassicMember> {
   if (instance !== undefined) {
     const holder = barrier.holder(instance);
     if (holder !== undefined && holder !== id)
@@ -22,7 +22,7 @@ export function whoIs(barrier: Barrier, { member: id, instance }: Named): Result
 export function inGeneration(
   groups: Groups,
   ask: InGeneration,
-): Result<{ readonly barrier: Barrier; readonly member: ClassicMember }> {
+): Result<{ readonly barrier: ClassicGroup; readonly member: ClassicMember }> {
   const barrier = groups.barriers.get(ask.group);
   if (barrier === undefined) return failed('UNKNOWN_MEMBER', `group ${ask.group} has no member ${ask.member}`);
   const found = whoIs(barrier, ask);

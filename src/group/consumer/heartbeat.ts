@@ -12,7 +12,7 @@ import {
 import { canUpgrade, downgrade, upgrade } from '../classic/conversion.ts';
 import { type Group, isGuest, type Member, topicsBytes } from '../group.ts';
 import { type Groups, TOO_HEAVY, type Topics } from '../groups.ts';
-import { fromPlaces, isSubset, type PlaceKey, type Places } from '../partition-sets.ts';
+import { fromTopicPartitions, isSubset, type PartitionKey, type TopicPartitions } from '../partition-sets.ts';
 import { ASSIGNORS, type Assignor, type GroupRecord, type Subscription } from '../record.ts';
 import { intersects, reconcile, retarget } from './reconcile.ts';
 
@@ -28,7 +28,7 @@ export interface Beat {
   readonly pattern?: string;
   readonly rack?: string;
   readonly assignor?: Assignor;
-  readonly owned?: readonly Places[];
+  readonly owned?: readonly TopicPartitions[];
   readonly sessionMs?: number;
   readonly rebalanceMs?: number;
 }
@@ -89,11 +89,11 @@ export function* settle(groups: Groups, topics: Topics, name: string): Steps {
 /** Does it take from a member what that may be reading? */
 export function releases({ epoch, owned }: Beat, { assigned, revoking }: Member): boolean {
   if (epoch <= JOIN) return assigned.size + revoking.size > 0;
-  return revoking.size > 0 && owned !== undefined && !intersects(fromPlaces(owned), revoking);
+  return revoking.size > 0 && owned !== undefined && !intersects(fromTopicPartitions(owned), revoking);
 }
 
 /** One member's next step. */
-function* advance(group: Group, member: Member, owned?: ReadonlySet<PlaceKey>): Steps {
+function* advance(group: Group, member: Member, owned?: ReadonlySet<PartitionKey>): Steps {
   const step = reconcile(group, member, owned);
   if (step !== null) yield step;
   return null;
@@ -152,7 +152,7 @@ function* step(groups: Groups, request: Beat): Steps {
   const group = groups.get(request.group);
   const member = group?.members.get(request.member);
   if (group === undefined || member === undefined) return null;
-  return yield* advance(group, member, request.owned === undefined ? undefined : fromPlaces(request.owned));
+  return yield* advance(group, member, request.owned === undefined ? undefined : fromTopicPartitions(request.owned));
 }
 
 function subscribe(request: Beat, { client, host }: Who, before?: Subscription): Subscription {
@@ -197,7 +197,7 @@ function* report(groups: Groups, topics: Topics, request: Beat, who: Who): Steps
   const found = find(groups, request);
   if (!('group' in found)) return found;
   const { group, member } = found;
-  const owned = request.owned === undefined ? undefined : fromPlaces(request.owned);
+  const owned = request.owned === undefined ? undefined : fromTopicPartitions(request.owned);
   const stale = checkEpoch(member, request, owned);
   if (stale !== null) return stale;
   if (changes(request, member)) {
@@ -210,7 +210,7 @@ function* report(groups: Groups, topics: Topics, request: Beat, who: Who): Steps
 }
 
 /** The epoch before the present one is that of a member whose last answer was lost, if it holds nothing it should not. */
-function checkEpoch(member: Member, request: Beat, owned: ReadonlySet<PlaceKey> | undefined): Fault | null {
+function checkEpoch(member: Member, request: Beat, owned: ReadonlySet<PartitionKey> | undefined): Fault | null {
   const { epoch } = request;
   if (member.away) return fault('FENCED_MEMBER', `${member.id} has left ${request.group} and has to join again`);
   if (request.instance !== undefined && request.instance !== member.subscription.instance)

@@ -7,7 +7,7 @@ import { assign, elect } from '../assignors/assign.ts';
 import type { TopicShape } from '../assignors/candidates.ts';
 import type { Group, Member } from '../group.ts';
 import type { KnownTopic, Topics } from '../groups.ts';
-import { isSubset, type PlaceKey, packPlaces } from '../partition-sets.ts';
+import { isSubset, type PartitionKey, packPartitions } from '../partition-sets.ts';
 import type { GroupRecord } from '../record.ts';
 
 type Target = Extract<GroupRecord, { readonly type: 'target' }>;
@@ -30,7 +30,7 @@ export function retarget(group: Group, topics: Topics): Target | null {
   const targets: [string, number[][]][] = [];
   for (const [index, member] of members.entries()) {
     const target = assignment[index];
-    if (target !== undefined && !sameKeys(target, member.target)) targets.push([member.id, packPlaces(target)]);
+    if (target !== undefined && !sameKeys(target, member.target)) targets.push([member.id, packPartitions(target)]);
   }
   return {
     group: group.name,
@@ -47,7 +47,10 @@ export function retarget(group: Group, topics: Topics): Target | null {
  * not. What it was to give up for somebody who is gone counts as its own again.
  * @param claimed all that is anybody's target.
  */
-function claimsOf({ assigned, revoking, target }: Member, claimed: ReadonlySet<PlaceKey>): ReadonlySet<PlaceKey> {
+function claimsOf(
+  { assigned, revoking, target }: Member,
+  claimed: ReadonlySet<PartitionKey>,
+): ReadonlySet<PartitionKey> {
   const held = [...assigned, ...revoking].filter((key) => target.has(key) || !claimed.has(key));
   return new Set([...held, ...target]);
 }
@@ -56,7 +59,7 @@ function claimsOf({ assigned, revoking, target }: Member, claimed: ReadonlySet<P
  * The next step of a member, or null when it has to wait or has arrived.
  * @param owned what it says it holds; undefined when it says nothing.
  */
-export function reconcile(group: Group, member: Member, owned: ReadonlySet<PlaceKey> | undefined): Step | null {
+export function reconcile(group: Group, member: Member, owned: ReadonlySet<PartitionKey> | undefined): Step | null {
   if (member.away) return null;
   const released = member.revoking.size > 0;
   if (released && (owned === undefined || intersects(owned, member.revoking))) return null;
@@ -64,11 +67,11 @@ export function reconcile(group: Group, member: Member, owned: ReadonlySet<Place
   const { epoch, previous } = member;
   const revoke = [...member.assigned].filter((key) => !member.target.has(key));
   // Its epoch stays until it has given up: what it commits meanwhile counts.
-  if (revoke.length > 0) return { ...step, epoch, previous, revoke: packPlaces(revoke), give: [] };
+  if (revoke.length > 0) return { ...step, epoch, previous, revoke: packPartitions(revoke), give: [] };
   const give = [...member.target].filter((key) => !member.assigned.has(key) && isFree(group, key, member));
   if (give.length === 0 && !released && epoch === group.epoch) return null;
   const moved = epoch === group.epoch ? previous : epoch;
-  return { ...step, epoch: group.epoch, previous: moved, revoke: [], give: packPlaces(give) };
+  return { ...step, epoch: group.epoch, previous: moved, revoke: [], give: packPartitions(give) };
 }
 
 /** Does it own what it should, and nothing else? It may have to hear of the epoch yet. */
@@ -84,7 +87,7 @@ export function isBehind(group: Group, member: Member): boolean {
 }
 
 /** Called only when the member has nothing to give up any more, so that what it revokes is free, too. */
-function isFree(group: Group, key: PlaceKey, member: Member): boolean {
+function isFree(group: Group, key: PartitionKey, member: Member): boolean {
   const owner = group.owner(key);
   return owner === undefined || owner.member === member.id;
 }
@@ -130,11 +133,11 @@ function sameView(a: ReadonlyMap<TopicId, number>, b: ReadonlyMap<TopicId, numbe
   return true;
 }
 
-export function sameKeys(a: ReadonlySet<PlaceKey>, b: ReadonlySet<PlaceKey>): boolean {
+export function sameKeys(a: ReadonlySet<PartitionKey>, b: ReadonlySet<PartitionKey>): boolean {
   return a.size === b.size && isSubset(a, b);
 }
 
-export function intersects(a: ReadonlySet<PlaceKey>, b: ReadonlySet<PlaceKey>): boolean {
+export function intersects(a: ReadonlySet<PartitionKey>, b: ReadonlySet<PartitionKey>): boolean {
   for (const key of a) if (b.has(key)) return true;
   return false;
 }

@@ -10,7 +10,7 @@ import { inGeneration } from '../classic/stay.ts';
 import { touch } from '../consumer/timeouts.ts';
 import { type Group, isGuest, type Member } from '../group.ts';
 import type { Groups, Topics } from '../groups.ts';
-import { packPlaces, placeKey } from '../partition-sets.ts';
+import { packPartitions, placeKey } from '../partition-sets.ts';
 import type { CommittedEntry } from '../record.ts';
 import { type CommitDecision, checkRoom } from './offsets.ts';
 
@@ -154,6 +154,6 @@ export function dropOffsets(groups: Groups, topics: Topics, { group: name, place
     if (group.offsets.has(placeKey(topic, partition))) keys.add(placeKey(topic, partition));
     return { topic, partition };
   });
-  const record = keys.size === 0 ? null : ({ group: name, type: 'dropped', places: packPlaces(keys) } as const);
+  const record = keys.size === 0 ? null : ({ group: name, type: 'dropped', places: packPartitions(keys) } as const);
   return ok({ record, parts });
 }

@@ -1,10 +1,10 @@
 /** Offsets that transactions are going to commit in one group: by producer, until its transaction has ended. Decides nothing. */
-import { type PlaceKey, placeKey } from '../partition-sets.ts';
+import { type PartitionKey, placeKey } from '../partition-sets.ts';
 import type { CommittedEntry, GroupRecord } from '../record.ts';
 
 interface Pending {
   readonly epoch: number;
-  readonly entries: Map<PlaceKey, CommittedEntry>;
+  readonly entries: Map<PartitionKey, CommittedEntry>;
 }
 
 /** Shared by all groups without any: most have none. */
@@ -32,14 +32,14 @@ export class PendingOffsets {
   }
 
   /** A transaction is about to commit this one. */
-  has(key: PlaceKey): boolean {
+  has(key: PartitionKey): boolean {
     for (const { entries } of this.#byProducer.values()) if (entries.has(key)) return true;
     return false;
   }
 
   add({ producer, epoch, offsets }: Extract<GroupRecord, { readonly type: 'pending' }>): void {
     if (this.epochOf(producer) !== epoch) this.take(producer);
-    const pending = this.#byProducer.get(producer) ?? { epoch, entries: new Map<PlaceKey, CommittedEntry>() };
+    const pending = this.#byProducer.get(producer) ?? { epoch, entries: new Map<PartitionKey, CommittedEntry>() };
     if (this.#byProducer === NONE) this.#byProducer = new Map();
     this.#byProducer.set(producer, pending);
     for (const entry of offsets) {
@@ -71,7 +71,7 @@ export class PendingOffsets {
       yield { group, type: 'pending', producer, epoch, offsets: [...entries.values()] };
   }
 
-  #drop({ entries }: Pending, key: PlaceKey): void {
+  #drop({ entries }: Pending, key: PartitionKey): void {
     const before = entries.get(key);
     if (before === undefined) return;
     entries.delete(key);

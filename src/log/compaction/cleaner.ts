@@ -29,7 +29,7 @@ import type { Offset, PartitionId } from '../../model/ids.ts';
 import { COMPACTED_FLAG, ENTRY_BYTES, SIDECAR_SEED, writeEntry } from '../format/entry.ts';
 import { type ScanPiece, scanPiece } from '../inspect/checksum-scan.ts';
 import { OpenBatch, type RawRecord, rewriteBatch } from './batch-filter.ts';
-import { type HashKey, KeyTable, keysMax } from './offset-map.ts';
+import { type HashKey, keysMax, OffsetMap } from './offset-map.ts';
 
 /** What a job thread brings along. */
 export interface CompactionTools extends Codecs {
@@ -41,7 +41,7 @@ export interface CompactionTools extends Codecs {
 export type AbortedRange = readonly [producer: number, first: number, last: number];
 
 export interface KeysPiece extends ScanPiece {
-  /** A {@link KeyTable}, in shared memory. */
+  /** A {@link OffsetMap}, in shared memory. */
   readonly table: Uint8Array;
   /** Keys in it. */
   readonly count: number;
@@ -60,7 +60,7 @@ export interface KeysNoted {
 export function noteKeys(piece: KeysPiece, tools: CompactionTools): KeysNoted {
   const bad = scanPiece(piece, tools.crc32c);
   if (bad.length > 0) return { bad, count: piece.count, to: piece.from };
-  const table = new KeyTable(piece.table);
+  const table = new OffsetMap(piece.table);
   const max = keysMax(piece.table.length);
   let { count } = piece;
   let to = piece.from;
@@ -129,7 +129,7 @@ export interface Filtered {
 }
 
 export function filterPiece(piece: FilterPiece, tools: CompactionTools): Filtered {
-  const table = new KeyTable(piece.table);
+  const table = new OffsetMap(piece.table);
   const bad = scanPiece(piece, tools.crc32c);
   const kept: Uint8Array[] = [];
   const open = new Set(piece.open);
@@ -191,7 +191,7 @@ function filterMarker(marker: OpenBatch, piece: FilterPiece, open: Set<number>, 
   };
 }
 
-function filterBatch(open: OpenBatch, piece: FilterPiece, table: KeyTable, tools: CompactionTools): FilteredBatch {
+function filterBatch(open: OpenBatch, piece: FilterPiece, table: OffsetMap, tools: CompactionTools): FilteredBatch {
   const batch = open.header;
   const attributes = readAttributes(batch);
   const judge = new Judge(batch, isAborted(batch, piece.aborted), piece, table, tools.hash);
@@ -219,14 +219,14 @@ class Judge {
   readonly #base: number;
   readonly #aborted: boolean;
   readonly #isOver: boolean;
-  readonly #table: KeyTable;
+  readonly #table: OffsetMap;
   readonly #hash: HashKey;
 
   constructor(
     batch: Uint8Array,
     aborted: boolean,
     { now, tombstonesMayGo }: FilterPiece,
-    table: KeyTable,
+    table: OffsetMap,
     hash: HashKey,
   ) {
     this.allNoted = tombstonesMayGo;

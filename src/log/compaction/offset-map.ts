@@ -19,7 +19,7 @@ export type HashKey = (key: Uint8Array) => Uint8Array;
 /** Keys that a table in so many bytes takes. */
 export const keysMax = (bytes: number): number => Math.floor(Math.floor(bytes / SLOT_BYTES) * FILL_MAX);
 
-export class KeyTable {
+export class OffsetMap {
   readonly #bytes: Uint8Array;
   readonly #slots: number;
 

@@ -37,7 +37,7 @@ export function planCompaction(log: PartitionLog, stable: Offset, now: number): 
     isDue ||= isSound && tombstonesUntil >= 0 && tombstonesUntil <= now;
   }
   const isDirty = dirty > 0 && dirty / (clean + dirty) >= log.settings.dirtyRatioMin;
-  return isDirty || isDue ? { from: Math.max(log.cleanedTo, log.begin) as Offset, segments } : null;
+  return isDirty || isDue ? { from: Math.max(log.cleanedTo, log.logStartOffset) as Offset, segments } : null;
 }
 
 function compactable(log: PartitionLog, stable: Offset, now: number): Segment[] {

@@ -17,7 +17,7 @@ export const manifestPath = (partition: PartitionId): string => `${partitionFold
 export const producersPath = (partition: PartitionId): string => `${partitionFolder(partition)}/producers`;
 export const segmentPath = (partition: PartitionId, base: Offset, generation = 0): string =>
   `${partitionFolder(partition)}/${stem(base, generation)}.log`;
-export const sidecarPath = (partition: PartitionId, base: Offset, generation = 0): string =>
+export const segmentIndexPath = (partition: PartitionId, base: Offset, generation = 0): string =>
   `${partitionFolder(partition)}/${stem(base, generation)}.entries`;
 /** The file of a removed segment, which the next one may be written over: see actors/partition/write/spare-segment.ts. */
 export const sparePath = (partition: PartitionId): string => `${partitionFolder(partition)}/${SPARE_NAME}`;
@@ -49,7 +49,7 @@ export function parsePartitionName(name: string): PartitionId | null {
 }
 
 /** The partition whose folder was set aside under this name, null for other names. */
-export function parseStrayName(name: string): PartitionId | null {
+export function parseOrphanName(name: string): PartitionId | null {
   return name.endsWith(STRAY) ? parsePartitionName(name.slice(0, -STRAY.length)) : null;
 }
 

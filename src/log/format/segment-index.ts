@@ -18,14 +18,14 @@ import {
   writeEntry,
 } from './entry.ts';
 
-export interface SidecarPlace {
+export interface SegmentIndexPosition {
   readonly partition: PartitionId;
   readonly base: Offset;
   /** Offset behind the segment's last batch, null where only the sidecar could tell. */
   readonly end: Offset | null;
 }
 
-export class Sidecar {
+export class SegmentIndex {
   readonly bytes: Uint8Array;
   readonly count: number;
   /** Offsets of batches whose entry is lost or says that the bytes are damaged, ascending. */
@@ -36,7 +36,7 @@ export class Sidecar {
   readonly lostAtEnd: number;
 
   /** @param bytes of whole entries; changed in place where entries do not hold. */
-  constructor(bytes: Uint8Array, place: SidecarPlace, crc32c: Crc32c) {
+  constructor(bytes: Uint8Array, place: SegmentIndexPosition, crc32c: Crc32c) {
     this.bytes = bytes;
     const holds = (index: number): Entry | null => {
       const at = index * ENTRY_BYTES;

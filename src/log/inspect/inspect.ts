@@ -49,7 +49,7 @@ export interface Inspected {
 }
 
 /** The entries of a sidecar that hold, in order. Those that do not hold are reported and left out. */
-export function inspectSidecar(bytes: Uint8Array, sidecar: Inspected): Entry[] {
+export function inspectSegmentIndex(bytes: Uint8Array, sidecar: Inspected): Entry[] {
   const { file, partition, base, report } = sidecar;
   const entries: Entry[] = [];
   const used = usedBytes(bytes);

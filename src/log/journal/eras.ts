@@ -4,7 +4,7 @@
  */
 import type { PartitionId } from '../../model/ids.ts';
 
-export class JournalEras {
+export class WriteEpochs {
   /** The last ones that something was to be stored in. */
   readonly #last = new Map<PartitionId, number>();
   /** The last ones that were told that they failed: perhaps before anything was stored in them. */

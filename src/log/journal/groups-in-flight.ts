@@ -11,12 +11,12 @@ import type { JournalError, Store } from './effect.ts';
 export const GROUPS_IN_FLIGHT = 2;
 
 /** What makes a group durable: its write, an fsync at once, or one in time. `next`: it counts only with the next group. */
-export type Proof = 'write' | 'sync' | 'later' | 'next';
+export type SyncMode = 'write' | 'sync' | 'later' | 'next';
 
 export interface Flight<Client> {
   readonly requests: readonly Store<Client>[];
   readonly bytes: number;
-  readonly proof: Proof;
+  readonly proof: SyncMode;
 }
 type GroupPlace = Omit<GroupHeader, 'count' | 'bodyBytes' | 'continued'>;
 interface Flying<Client> extends Flight<Client> {
@@ -48,12 +48,12 @@ export class GroupsInFlight<Client> {
   }
 
   /** Could a group with that proof go beside them? A durable write says nothing of what only an fsync proves. */
-  suits(proof: Proof): boolean {
+  suits(proof: SyncMode): boolean {
     return this.#flying.every((before) => before.proof === proof && proof !== 'sync');
   }
 
   /** Puts a group together. @returns what is to be written of it. */
-  begin(requests: readonly Store<Client>[], proof: Proof, place: GroupPlace): Uint8Array {
+  begin(requests: readonly Store<Client>[], proof: SyncMode, place: GroupPlace): Uint8Array {
     const writer = this.#writers.pop();
     assert(writer !== undefined, 'there is memory for a group that may go');
     writer.begin(requests.length);

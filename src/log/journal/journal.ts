@@ -17,9 +17,9 @@ import {
   type Store,
   storageFault,
 } from './effect.ts';
-import { JournalEras } from './eras.ts';
+import { WriteEpochs } from './eras.ts';
 import { JournalFiles } from './files.ts';
-import { type Flight, GroupsInFlight, type Proof } from './groups-in-flight.ts';
+import { type Flight, GroupsInFlight, type SyncMode } from './groups-in-flight.ts';
 import { JournalQueue } from './queue.ts';
 import { JournalReuse } from './reuse.ts';
 import { JournalUnsynced, type Whose } from './unsynced.ts';
@@ -45,7 +45,7 @@ export class Journal<Client> {
   #isLate = false;
   #syncWanted = false;
   #holding = false;
-  readonly #eras = new JournalEras();
+  readonly #eras = new WriteEpochs();
   /** Highest durable offset that a partition has told with a batch. */
   readonly durable: Map<PartitionId, Offset>;
   readonly #reuse: JournalReuse<Client>;
@@ -209,7 +209,7 @@ export class Journal<Client> {
   }
 
   /** A durable write says nothing about what was written before it: what still waits for an fsync needs a real one. */
-  #proofOf(count: number): Proof {
+  #proofOf(count: number): SyncMode {
     if (this.#queue.together > count) return 'next';
     if (this.#isContinued) return 'sync';
     if (!this.#queue.isUrgent(count)) return 'later';

@@ -8,7 +8,7 @@ import { join } from '../../model/copy.ts';
 import type { Offset } from '../../model/ids.ts';
 import { ENTRY_BYTES } from '../format/entry.ts';
 import { encodeManifest, type Manifest, type SegmentRecord } from '../format/manifest.ts';
-import type { UnlistedRoom } from '../unlisted.ts';
+import type { UnindexedBudget } from '../unlisted.ts';
 import { type Chunk, floorBlock, type Memory } from './chunk.ts';
 import { PIECE_BYTES_MAX } from './flush-pace.ts';
 import type { PartitionLog } from './partition-log.ts';
@@ -56,7 +56,7 @@ export type Work =
 
 export class Flushing {
   readonly #log: PartitionLog;
-  readonly #room: UnlistedRoom;
+  readonly #room: UnindexedBudget;
   /** Everything committed below this is wanted in the segments. */
   #wanted = 0;
   #manifestDue = false;
@@ -75,7 +75,7 @@ export class Flushing {
   /** The manifest seals the failed segment: the partition is to be started anew. */
   over = false;
 
-  constructor(log: PartitionLog, manifest: Manifest | null, room: UnlistedRoom) {
+  constructor(log: PartitionLog, manifest: Manifest | null, room: UnindexedBudget) {
     this.#log = log;
     this.#room = room;
     this.#cleanOnDisk = manifest?.clean ?? false;
@@ -92,7 +92,7 @@ export class Flushing {
    * segment that the manifest does not name.
    */
   reached(offset: number): boolean {
-    return this.settled && this.#log.listedTo() >= Math.min(offset, this.#log.end);
+    return this.settled && this.#log.indexedTo() >= Math.min(offset, this.#log.logEndOffset);
   }
 
   manifestDue(): void {
@@ -221,12 +221,12 @@ export class Flushing {
   }
 
   #isWanted(segment: Segment): boolean {
-    return segment.listedTo < Math.min(this.#wanted, this.#log.committed) || this.#isOverdue(segment);
+    return segment.listedTo < Math.min(this.#wanted, this.#log.highWatermark) || this.#isOverdue(segment);
   }
 
   /** How far the segment is to be written and fsynced before more of it is named. */
   #target(segment: Segment): number {
-    const wanted = Math.min(this.#wanted, this.#log.committed);
+    const wanted = Math.min(this.#wanted, this.#log.highWatermark);
     return segment.rolled ? segment.bytes : this.#positionOf(segment, wanted);
   }
 
@@ -269,13 +269,13 @@ export class Flushing {
       // A durable write says nothing about what was written before it: what still waits for an fsync needs a real one.
       durable: proves && segment.synced === segment.written,
       writtenTo,
-      era: this.#log.era,
+      era: this.#log.writeEpoch,
       attempt: this.#attempt,
     };
   }
 
   #syncWork(segment: Segment): Work {
-    return { kind: 'sync', segment, syncedTo: segment.written, era: this.#log.era, attempt: this.#attempt };
+    return { kind: 'sync', segment, syncedTo: segment.written, era: this.#log.writeEpoch, attempt: this.#attempt };
   }
 
   /** Entries of batches that are committed and fsynced in the segment. */
@@ -287,7 +287,7 @@ export class Flushing {
       if (chunk.segment !== segment || chunk.next <= segment.listedTo) continue;
       const from = chunk.indexOf(segment.listedTo);
       let to = from;
-      while (to < chunk.count && chunk.nextAt(to) <= this.#log.committed && chunk.endAt(to) <= segment.synced) to++;
+      while (to < chunk.count && chunk.nextAt(to) <= this.#log.highWatermark && chunk.endAt(to) <= segment.synced) to++;
       if (to === from) break;
       parts.push(chunk.entries.slice(from * ENTRY_BYTES, to * ENTRY_BYTES));
       count += to - from;
@@ -303,7 +303,7 @@ export class Flushing {
     this.#manifestInFlight = true;
     const remove = this.#removed;
     this.#removed = [];
-    const { partition, begin, cleanedTo, keepsProducers: producers, tools } = this.#log;
+    const { partition, logStartOffset: begin, cleanedTo, keepsProducers: producers, tools } = this.#log;
     const segments = this.#named().map((segment) => this.#record(segment));
     return {
       kind: 'manifest',
@@ -370,7 +370,7 @@ export class Flushing {
 
   /** Bytes that were cut off meanwhile may have been written, and others are in their place now. */
   #counts({ era, attempt }: { readonly era: number; readonly attempt: number }): boolean {
-    return era === this.#log.era && attempt === this.#attempt;
+    return era === this.#log.writeEpoch && attempt === this.#attempt;
   }
 
   #listed(segment: Segment, listed: number, listedTo: Offset): void {
@@ -379,7 +379,7 @@ export class Flushing {
     segment.listedTo = listedTo;
     segment.created = true;
     if (isNew || isSealed(segment)) this.#manifestDue = true;
-    this.#log.settle();
+    this.#log.advanceHighWatermark();
   }
 }
 

@@ -53,7 +53,7 @@ export class PartitionLog {
   /** Ascending; always the end of the log, but not all of it. */
   chunks: Chunk[] = [];
   /** First offset kept. */
-  begin = 0 as Offset;
+  logStartOffset = 0 as Offset;
   /** Compaction has seen all keys below. */
   cleanedTo = 0 as Offset;
   /** A replay has moved batches below to another segment than the journal says, where the next start would not look for others. */
@@ -61,24 +61,24 @@ export class PartitionLog {
   /** There is a file of the producers' state. */
   keepsProducers = false;
   /** Offset of the next record. */
-  end = 0 as Offset;
+  logEndOffset = 0 as Offset;
   /** The journal has written, and made durable, everything of this partition below. */
   journalWritten = 0 as Offset;
   journalDurable = 0 as Offset;
   /** Fsynced here by one way or the other. */
   durable = 0 as Offset;
   /** What readers may see: the promise of the topic holds. */
-  committed = 0 as Offset;
+  highWatermark = 0 as Offset;
   /** Large batches on their way to the segment. */
   readonly direct = new DirectBatches();
   /** Ranges that do not match their checksums, ascending: [first, behind the last). */
   damaged: (readonly [Offset, Offset])[] = [];
   /** Rises when appended batches were given up: what the journal says about older ones is void. */
-  era = 1;
+  writeEpoch = 1;
   cacheBytesMax = CACHE_BYTES_FIRST;
   #chunkBytes = CHUNK_BYTES_FIRST;
   /** The last, partial block of a segment whose chunk is not in memory: what is there when the segment has `end` bytes. */
-  #prefix: { readonly end: number; readonly bytes: Uint8Array } | null = null;
+  #prefix: { readonly logEndOffset: number; readonly bytes: Uint8Array } | null = null;
 
   constructor(partition: PartitionId, settings: TopicSettings, tools: Tools) {
     this.partition = partition;
@@ -112,11 +112,11 @@ export class PartitionLog {
     const chunk = this.room(segment, batch.length);
     if (chunk === PREFIX_NEEDED) return PREFIX_NEEDED;
     if (chunk === null) return failed('OVERLOADED', 'no memory is free for more records');
-    const next = (this.end + readLastOffsetDelta(batch) + 1) as Offset;
+    const next = (this.logEndOffset + readLastOffsetDelta(batch) + 1) as Offset;
     const isDirect = !this.inMemory && this.direct.wants(batch.length, segment);
     const entry: Entry = {
       partition: this.partition,
-      base: this.end,
+      base: this.logEndOffset,
       next,
       segment: segment.base,
       position: segment.bytes,
@@ -140,12 +140,12 @@ export class PartitionLog {
   }
 
   grow(segment: Segment, entry: Entry): void {
-    assert(segment === this.active && entry.next > this.end, 'batches are placed at the end');
+    assert(segment === this.active && entry.next > this.logEndOffset, 'batches are placed at the end');
     segment.bytes = entry.position + entry.length;
     segment.entries++;
     segment.end = entry.next;
     if (entry.maxTimestamp > segment.maxTimestamp) segment.maxTimestamp = entry.maxTimestamp;
-    this.end = entry.next;
+    this.logEndOffset = entry.next;
   }
 
   /** Closes the segment at the end when `length` more bytes, one more entry or its age are too much for it. */
@@ -156,7 +156,7 @@ export class PartitionLog {
       ? Math.min(this.settings.segmentBytes, MEMORY_SEGMENT_BYTES_MAX)
       : this.settings.segmentBytes;
     const full = active.bytes + length > bytesMax || active.entries >= SEGMENT_ENTRIES_MAX;
-    if (full || active.rolled || now - active.openedAt >= segmentMsOf(this.settings)) this.roll(this.end, now);
+    if (full || active.rolled || now - active.openedAt >= segmentMsOf(this.settings)) this.roll(this.logEndOffset, now);
   }
 
   /** What is placed from now on goes to a new segment. */
@@ -166,7 +166,7 @@ export class PartitionLog {
     return this.#open(now, base);
   }
 
-  #open(now: number, base = this.end): Segment {
+  #open(now: number, base = this.logEndOffset): Segment {
     const segment = openSegment(base, now);
     this.segments.push(segment);
     return segment;
@@ -178,7 +178,7 @@ export class PartitionLog {
     if (last?.segment === segment && last.room >= length) return last;
     const fits = last?.segment === segment && !last.bare;
     // Known at one end of the segment: a replay goes on behind it with batches that it leaves on disk.
-    const known = this.#prefix?.end === segment.bytes ? this.#prefix.bytes : null;
+    const known = this.#prefix?.logEndOffset === segment.bytes ? this.#prefix.bytes : null;
     const prefix = segment.bytes % BLOCK_BYTES === 0 ? NO_BYTES : fits ? last.lastBlock : known;
     if (prefix === null) return PREFIX_NEEDED;
     const chunk = this.openChunk(segment, length, prefix);
@@ -194,7 +194,7 @@ export class PartitionLog {
     this.#chunkBytes = Math.min(this.chunks.length > 0 ? 2 * this.#chunkBytes : this.#chunkBytes, most);
     const memory = this.#leaseSome(Math.max(least, this.#chunkBytes), least);
     if (memory === null) return null;
-    const chunk = new Chunk(segment, memory, this.end, prefix);
+    const chunk = new Chunk(segment, memory, this.logEndOffset, prefix);
     this.chunks.push(chunk);
     this.evict(this.cacheBytesMax);
     return chunk;
@@ -215,24 +215,24 @@ export class PartitionLog {
   /** The block at the end of the last segment, as read from the file. */
   givePrefix(block: Uint8Array): void {
     const end = this.active?.bytes ?? 0;
-    this.#prefix = { end, bytes: block.slice(0, end % BLOCK_BYTES) };
+    this.#prefix = { logEndOffset: end, bytes: block.slice(0, end % BLOCK_BYTES) };
   }
 
   // ---- durable, committed
 
   /** The journal has everything of this partition below `upTo`: written, or fsynced too. */
   journaled(upTo: Offset, durable: boolean): void {
-    assert(upTo <= this.end, 'the journal has what was appended');
+    assert(upTo <= this.logEndOffset, 'the journal has what was appended');
     if (upTo > this.journalWritten) this.journalWritten = upTo;
     if (durable && upTo > this.journalDurable) this.journalDurable = upTo;
-    this.settle();
+    this.advanceHighWatermark();
   }
 
   /** The operating system has the bytes below `position` of the segment's file. */
   written(segment: Segment, position: number): void {
     if (position > segment.written) segment.written = position;
     this.direct.settle();
-    this.settle();
+    this.advanceHighWatermark();
   }
 
   /** Bytes below `position` are fsynced in the segment's file. */
@@ -251,29 +251,29 @@ export class PartitionLog {
   /** Has somebody been promised what lies nowhere but in memory and, not fsynced, in the segment? */
   owes(segment: Segment): boolean {
     const { syncedTo } = this.direct;
-    return syncedTo !== null && syncedTo < this.committed && syncedTo < segment.end;
+    return syncedTo !== null && syncedTo < this.highWatermark && syncedTo < segment.end;
   }
 
   /** Step `commit`: moves the durable and the committed offset as far as the topic's promise holds. Never back. */
-  settle(): void {
+  advanceHighWatermark(): void {
     const { syncedTo, writtenTo } = this.direct;
-    const durable = Math.max(this.listedTo(), Math.min(this.journalDurable, syncedTo ?? this.end)) as Offset;
+    const durable = Math.max(this.indexedTo(), Math.min(this.journalDurable, syncedTo ?? this.logEndOffset)) as Offset;
     if (durable > this.durable) this.durable = durable;
-    const written = Math.min(this.journalWritten, writtenTo ?? this.end);
+    const written = Math.min(this.journalWritten, writtenTo ?? this.logEndOffset);
     const promised = this.settings.durability === 'fsync' ? this.durable : written;
-    this.committed = Math.max(this.committed, promised, this.durable) as Offset;
+    this.highWatermark = Math.max(this.highWatermark, promised, this.durable) as Offset;
   }
 
   #settleInMemory(): void {
-    this.durable = this.end;
-    this.committed = this.end;
-    this.journalWritten = this.end;
-    this.journalDurable = this.end;
+    this.durable = this.logEndOffset;
+    this.highWatermark = this.logEndOffset;
+    this.journalWritten = this.logEndOffset;
+    this.journalDurable = this.logEndOffset;
   }
 
   /** Everything below is in fsynced segments and named by fsynced sidecars: no journal is needed for it. */
-  listedTo(): Offset {
-    let to = this.end;
+  indexedTo(): Offset {
+    let to = this.logEndOffset;
     for (let index = this.segments.length - 1; index >= 0; index--) {
       const segment = this.segments[index] as Segment;
       if (isSealed(segment)) break;
@@ -294,18 +294,18 @@ export class PartitionLog {
    * have seen stays; where it is not durable, its entries are to be stored again from `journalDurable` on.
    */
   cutBack(): void {
-    const to = Math.max(this.durable, this.committed) as Offset;
-    this.cut(to);
+    const to = Math.max(this.durable, this.highWatermark) as Offset;
+    this.truncate(to);
     // The journal may have the entry of a large batch whose bytes are nowhere: what takes its place is not there yet.
-    this.journalDurable = Math.min(this.journalDurable, this.end) as Offset;
+    this.journalDurable = Math.min(this.journalDurable, this.logEndOffset) as Offset;
     this.journalWritten = Math.min(this.journalWritten, this.journalDurable) as Offset;
-    this.era++;
+    this.writeEpoch++;
   }
 
   /** Takes the batches from `offset` on off the end. They are in memory: nothing else is ever cut. */
-  cut(offset: Offset): void {
-    assert(this.listedTo() <= offset, 'what a sidecar names is never cut');
-    while (this.end > offset) {
+  truncate(offset: Offset): void {
+    assert(this.indexedTo() <= offset, 'what a sidecar names is never cut');
+    while (this.logEndOffset > offset) {
       const chunk = this.chunks.at(-1);
       const segment = this.active;
       assert(chunk !== undefined && segment !== undefined, 'what is cut is in memory');
@@ -326,9 +326,9 @@ export class PartitionLog {
     segment.end = chunk.next;
     segment.written = Math.min(segment.written, chunk.used);
     segment.synced = Math.min(segment.synced, chunk.used);
-    this.end = chunk.next;
+    this.logEndOffset = chunk.next;
     if (chunk.count > 0) return;
-    this.#prefix = chunk.bare ? null : { end: chunk.used, bytes: chunk.lastBlock.slice() };
+    this.#prefix = chunk.bare ? null : { logEndOffset: chunk.used, bytes: chunk.lastBlock.slice() };
     this.#dropChunk();
   }
 
@@ -339,7 +339,7 @@ export class PartitionLog {
     assert(active !== undefined, 'the first segment stays');
     // Its manifest may say that it ends here: a start would not look for what comes behind.
     active.rolled = isSealed(active);
-    this.end = active.end;
+    this.logEndOffset = active.end;
   }
 
   #dropChunk(): void {
@@ -366,8 +366,8 @@ export class PartitionLog {
     this.evict(0);
     const last = this.chunks[0];
     if (!mayCome) this.#prefix = null;
-    if (!this.inMemory && this.chunks.length === 1 && last !== undefined && last.next <= this.listedTo()) {
-      if (mayCome) this.#prefix = { end: last.used, bytes: last.lastBlock.slice() };
+    if (!this.inMemory && this.chunks.length === 1 && last !== undefined && last.next <= this.indexedTo()) {
+      if (mayCome) this.#prefix = { logEndOffset: last.used, bytes: last.lastBlock.slice() };
       this.dropFirstChunk();
     }
     if (this.chunks.length === 0) this.#chunkBytes = CHUNK_BYTES_FIRST;
@@ -375,12 +375,15 @@ export class PartitionLog {
 
   /** Behind the last batch that a replay left in its segment, or moved to another: to be listed before anything is read or appended. */
   get toList(): Offset {
-    return Math.min(this.end, Math.max(this.movedTo, this.chunks.findLast(({ bare }) => bare)?.next ?? 0)) as Offset;
+    return Math.min(
+      this.logEndOffset,
+      Math.max(this.movedTo, this.chunks.findLast(({ bare }) => bare)?.next ?? 0),
+    ) as Offset;
   }
 
   /** The sidecar names those batches now: reads find them on disk. */
   dropBare(): void {
-    assert(this.toList <= this.listedTo(), 'batches without bytes in memory are named by a sidecar');
+    assert(this.toList <= this.indexedTo(), 'batches without bytes in memory are named by a sidecar');
     while (this.chunks.some((chunk) => chunk.bare)) this.dropFirstChunk();
   }
 

@@ -5,7 +5,7 @@
 import { failed, ok, type Result } from '../../model/faults.ts';
 import type { Offset } from '../../model/ids.ts';
 import { COMPACTED_FLAG, ENTRY_BYTES, type Entry, mismatch, readEntryMaxTimestamp } from '../format/entry.ts';
-import { findTime, type Sidecar } from '../format/segment-index.ts';
+import { findTime, type SegmentIndex } from '../format/segment-index.ts';
 import type { Chunk } from './chunk.ts';
 import type { PartitionLog } from './partition-log.ts';
 import type { Segment } from './segment.ts';
@@ -22,10 +22,13 @@ export function locate(
   log: PartitionLog,
   offset: Offset,
   bytesMax: number,
-  upTo: Offset = log.committed,
+  upTo: Offset = log.highWatermark,
 ): Result<Located> {
-  if (offset < log.begin || offset > log.end)
-    return failed('OFFSET_OUT_OF_RANGE', `offset ${offset} is not between ${log.begin} and ${log.end}`);
+  if (offset < log.logStartOffset || offset > log.logEndOffset)
+    return failed(
+      'OFFSET_OUT_OF_RANGE',
+      `offset ${offset} is not between ${log.logStartOffset} and ${log.logEndOffset}`,
+    );
   if (offset >= upTo) return ok({ kind: 'end' });
   const damage = damageAt(log, offset);
   if (damage !== null) return damagedFault(damage[0], damage[1]);
@@ -40,7 +43,7 @@ export function locate(
 
 /** Nothing has the offset: that must not be, and readers are told, because they would ask for it for ever. */
 function nextBase(log: PartitionLog, offset: Offset): Offset {
-  return log.segments.find(({ base }) => base > offset)?.base ?? log.end;
+  return log.segments.find(({ base }) => base > offset)?.base ?? log.logEndOffset;
 }
 
 function damagedFault(first: Offset, behind: Offset): Result<never> {
@@ -94,10 +97,10 @@ export interface ReadPlan {
 /** Step two of a read from disk, when the sidecar is there. */
 export function planRead(
   log: PartitionLog,
-  sidecar: Sidecar,
+  sidecar: SegmentIndex,
   offset: Offset,
   bytesMax: number,
-  upTo: Offset = log.committed,
+  upTo: Offset = log.highWatermark,
 ): Result<ReadPlan | null> {
   const from = sidecar.indexOf(offset);
   const damage = damageAt(log, offset);
@@ -125,7 +128,7 @@ export function planRead(
  */
 export function checkRead(
   log: PartitionLog,
-  sidecar: Sidecar,
+  sidecar: SegmentIndex,
   plan: ReadPlan,
   bytes: Uint8Array,
 ): { readonly length: number; readonly next: Offset; readonly wrong: Entry | null } {
@@ -149,8 +152,8 @@ export function segmentOfTime(log: PartitionLog, timestamp: number, from: Offset
 export function timeInChunks(log: PartitionLog, segment: Segment, timestamp: number): Offset | null {
   for (const chunk of log.chunks) {
     if (chunk.segment !== segment) continue;
-    const index = findTime(chunk.entries, chunk.count, timestamp, chunk.indexOf(log.begin));
-    if (index < chunk.count) return chunk.nextAt(index) <= log.committed ? chunk.baseAt(index) : null;
+    const index = findTime(chunk.entries, chunk.count, timestamp, chunk.indexOf(log.logStartOffset));
+    if (index < chunk.count) return chunk.nextAt(index) <= log.highWatermark ? chunk.baseAt(index) : null;
   }
   return null;
 }
@@ -162,9 +165,14 @@ export function timeInChunks(log: PartitionLog, segment: Segment, timestamp: num
 export function newestTime(log: PartitionLog): number {
   let newest = -1;
   for (const segment of log.segments)
-    if (segment.base >= log.begin && segment.end <= log.committed) newest = Math.max(newest, segment.maxTimestamp);
+    if (segment.base >= log.logStartOffset && segment.end <= log.highWatermark)
+      newest = Math.max(newest, segment.maxTimestamp);
   for (const chunk of log.chunks)
-    for (let index = chunk.indexOf(log.begin); index < chunk.count && chunk.nextAt(index) <= log.committed; index++)
+    for (
+      let index = chunk.indexOf(log.logStartOffset);
+      index < chunk.count && chunk.nextAt(index) <= log.highWatermark;
+      index++
+    )
       newest = Math.max(newest, readEntryMaxTimestamp(chunk.entries, index * ENTRY_BYTES));
   return newest;
 }

@@ -7,7 +7,7 @@ import { assert } from '../../model/assert.ts';
 import type { Offset } from '../../model/ids.ts';
 import { COMPACTED_FLAG, DAMAGED_FLAG, DIRECT_FLAG, type Entry } from '../format/entry.ts';
 import type { Manifest } from '../format/manifest.ts';
-import type { Sidecar } from '../format/segment-index.ts';
+import type { SegmentIndex } from '../format/segment-index.ts';
 import { Chunk, NO_MEMORY } from './chunk.ts';
 import { type PartitionLog, PREFIX_NEEDED } from './partition-log.ts';
 import { damageAt, noteDamage } from './reading.ts';
@@ -28,16 +28,16 @@ export type Taken = 'taken' | 'no memory' | typeof PREFIX_NEEDED;
 /** The segments of the manifest. The last one, when it is open, still needs its sidecar. */
 export function restoreManifest(log: PartitionLog, manifest: Manifest): Segment | null {
   log.segments = manifest.segments.map(fromRecord);
-  log.begin = manifest.begin;
+  log.logStartOffset = manifest.begin;
   log.cleanedTo = manifest.cleanedTo;
   log.keepsProducers = manifest.producers;
   const last = log.segments.at(-1);
-  log.end = last?.end ?? manifest.begin;
+  log.logEndOffset = last?.end ?? manifest.begin;
   return last === undefined || isSealed(last) ? null : last;
 }
 
 /** The open segment goes as far as its sidecar names batches. @returns the last of them, as the journal had it; null: not known. */
-export function restoreSidecar(log: PartitionLog, segment: Segment, sidecar: Sidecar): Entry | null {
+export function restoreSegmentIndex(log: PartitionLog, segment: Segment, sidecar: SegmentIndex): Entry | null {
   segment.entries = sidecar.count;
   segment.listed = sidecar.count;
   const last = sidecar.count === 0 ? null : sidecar.entry(sidecar.count - 1);
@@ -50,7 +50,7 @@ export function restoreSidecar(log: PartitionLog, segment: Segment, sidecar: Sid
   for (let index = 0; index < sidecar.count; index++)
     segment.maxTimestamp = Math.max(segment.maxTimestamp, sidecar.entry(index).maxTimestamp);
   for (const [first, behind] of sidecar.damaged) noteDamage(log, first, behind);
-  log.end = segment.end;
+  log.logEndOffset = segment.end;
   return last === null || (last.flags & (COMPACTED_FLAG | DAMAGED_FLAG)) !== 0 ? null : last;
 }
 
@@ -58,32 +58,32 @@ export function restoreSidecar(log: PartitionLog, segment: Segment, sidecar: Sid
  * The last entries of the sidecar are lost, and the journal has forgotten their batches: the offsets up to `end` are
  * damage. The segment ends there with its files as they are.
  */
-export function sealLost(log: PartitionLog, segment: Segment, end: Offset, sidecar: Sidecar): void {
+export function sealLost(log: PartitionLog, segment: Segment, end: Offset, sidecar: SegmentIndex): void {
   noteDamage(log, segment.end, end);
   segment.entries = sidecar.count + sidecar.lostAtEnd;
   segment.listed = segment.entries;
   segment.end = end;
   segment.listedTo = end;
   segment.rolled = true;
-  log.end = end;
+  log.logEndOffset = end;
 }
 
 /**
  * Everything that is left is there: what is appended next gets a place of its own, behind what is gone.
  * @param lostFrom from there on the journal has lost what it gave, which was acked: memory alone has it.
  */
-export function settleEnd(log: PartitionLog, now: number, lostFrom = log.end): void {
+export function settleEnd(log: PartitionLog, now: number, lostFrom = log.logEndOffset): void {
   const { active } = log;
-  log.durable = Math.min(log.durable, Math.max(lostFrom, log.listedTo())) as Offset;
+  log.durable = Math.min(log.durable, Math.max(lostFrom, log.indexedTo())) as Offset;
   log.journalDurable = Math.min(log.journalDurable, log.durable) as Offset;
   log.journalWritten = log.journalDurable;
   // Nothing goes on in a block that cannot be read.
-  if (active !== undefined && damageAt(log, (log.end - 1) as Offset) !== null) active.rolled = true;
-  if (log.end >= log.begin) return;
+  if (active !== undefined && damageAt(log, (log.logEndOffset - 1) as Offset) !== null) active.rolled = true;
+  if (log.logEndOffset >= log.logStartOffset) return;
   // A power cut took records that had been deleted before they were durable: their offsets are not given again.
-  log.roll(log.begin, now);
-  log.end = log.begin;
-  log.journaled(log.end, true);
+  log.roll(log.logStartOffset, now);
+  log.logEndOffset = log.logStartOffset;
+  log.journaled(log.logEndOffset, true);
 }
 
 /** Takes in what the journal has of the partition, in the journal's order. */
@@ -94,7 +94,7 @@ export class Replay {
   /** Behind the last batch that was found to have been given up, and whatever came behind it; and the journal's file that has it. */
   #givenUpTo: Offset | null = null;
   #givenUpIn = '';
-  /** See {@link restoreSidecar}. */
+  /** See {@link restoreSegmentIndex}. */
   readonly #last: Entry | null;
   /** The last segment that there was before, and how much of it its sidecar names. */
   readonly #listed: Segment | undefined;
@@ -110,20 +110,20 @@ export class Replay {
     this.#listed = log.active;
     this.#listedBytes = log.active?.bytes ?? 0;
     this.#isOpen = log.active?.rolled === false;
-    log.journalWritten = log.end;
-    log.journalDurable = log.end;
-    log.settle();
+    log.journalWritten = log.logEndOffset;
+    log.journalDurable = log.logEndOffset;
+    log.advanceHighWatermark();
   }
 
   /** Is there anything to do for this batch of the journal's `file`? False for what the segments have, for what was given up, and behind a torn one. */
   wants(entry: Entry, file: string): boolean {
     assert(entry.partition === this.#log.partition, 'the journal gives a partition what is its own');
     if (!this.#log.segments.some(({ created }) => created)) {
-      if (entry.next <= this.#log.begin) return false;
-      if (entry.base <= this.#log.begin) this.#beginAt(entry.base);
+      if (entry.next <= this.#log.logStartOffset) return false;
+      if (entry.base <= this.#log.logStartOffset) this.#beginAt(entry.base);
     }
-    const listedTo = this.#log.listedTo();
-    if (entry.base < this.#log.end && this.#log.end > listedTo)
+    const listedTo = this.#log.indexedTo();
+    if (entry.base < this.#log.logEndOffset && this.#log.logEndOffset > listedTo)
       this.#supersede(Math.max(entry.base, listedTo) as Offset);
     // Where the segments end, a batch ends. One that goes on was given up before they were written; what followed it, too.
     const isGivenUp =
@@ -133,9 +133,9 @@ export class Replay {
     this.#givenUpTo = isGivenUp ? entry.next : null;
     this.#givenUpIn = file;
     if (isGivenUp || entry.next <= listedTo) return false;
-    if (entry.base === this.#log.end) this.#torn = false;
+    if (entry.base === this.#log.logEndOffset) this.#torn = false;
     if (this.#torn) this.tornBatches++;
-    return !this.#torn && entry.base >= this.#log.end;
+    return !this.#torn && entry.base >= this.#log.logEndOffset;
   }
 
   /** Another batch is in its place at the end of the segments. */
@@ -160,16 +160,16 @@ export class Replay {
     const first = this.#log.chunks[0]?.first;
     if (first !== undefined) this.#supersede(first);
     this.#log.segments = [];
-    this.#log.end = base;
+    this.#log.logEndOffset = base;
   }
 
   /** The later group wins: what it replaces was given up by the partition before it came. */
   #supersede(base: Offset): void {
     this.#log.durable = Math.min(this.#log.durable, base) as Offset;
-    this.#log.committed = Math.min(this.#log.committed, base) as Offset;
+    this.#log.highWatermark = Math.min(this.#log.highWatermark, base) as Offset;
     this.#log.journalDurable = Math.min(this.#log.journalDurable, base) as Offset;
     this.#log.journalWritten = this.#log.journalDurable;
-    this.#log.cut(base);
+    this.#log.truncate(base);
     if (this.#listed !== undefined && this.#listed === this.#log.active) this.#listed.rolled = !this.#isOpen;
     this.#log.damaged = this.#log.damaged.filter(([first]) => first < base);
     this.#unprove();
@@ -230,7 +230,7 @@ export class Replay {
     if (!holds) noteDamage(this.#log, entry.base, entry.next);
     const flags = (holds ? DIRECT_FLAG : DAMAGED_FLAG | DIRECT_FLAG) | this.#flagsOf(segment, entry);
     const place = inPlace ? {} : { segment: segment.base, position: segment.bytes, length: 0 };
-    const chunk = new Chunk(segment, NO_MEMORY, this.#log.end, NO_MEMORY.bytes);
+    const chunk = new Chunk(segment, NO_MEMORY, this.#log.logEndOffset, NO_MEMORY.bytes);
     const noted = { ...entry, ...place, flags };
     chunk.note(noted, this.#log.tools.crc32c);
     this.#log.chunks.push(chunk);
@@ -255,7 +255,7 @@ export class Replay {
 
   /** Of the segment that begins with the batch. */
   #baseFor(entry: Entry): Offset {
-    const { active, end } = this.#log;
+    const { active, logEndOffset: end } = this.#log;
     if (active === undefined) return entry.segment;
     // The segment that it was placed in may be gone: it was sealed before it, and compacted into the active one.
     return entry.segment > active.base ? (Math.max(entry.segment, end) as Offset) : entry.base;
@@ -263,17 +263,17 @@ export class Replay {
 
   /** What was deleted before its first batch is not missing in the segment. */
   #flagsOf({ base, entries }: Segment, entry: Entry): number {
-    return entries === 0 && entry.base > base && entry.base === this.#log.end ? COMPACTED_FLAG : 0;
+    return entries === 0 && entry.base > base && entry.base === this.#log.logEndOffset ? COMPACTED_FLAG : 0;
   }
 
   #noteGap(base: Offset): void {
-    if (base > this.#log.end) noteDamage(this.#log, this.#log.end, base);
+    if (base > this.#log.logEndOffset) noteDamage(this.#log, this.#log.logEndOffset, base);
   }
 
   /** What the journal gives was made durable before. */
   #settle(): void {
-    this.#log.journalWritten = this.#log.end;
-    this.#log.journalDurable = this.#log.end;
-    this.#log.settle();
+    this.#log.journalWritten = this.#log.logEndOffset;
+    this.#log.journalDurable = this.#log.logEndOffset;
+    this.#log.advanceHighWatermark();
   }
 }

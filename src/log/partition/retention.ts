@@ -18,7 +18,7 @@ export function retain(log: PartitionLog, now: number): readonly Segment[] {
   for (const segment of log.segments) {
     const tooOld = retentionMs >= 0 && newest(segment) < now - retentionMs;
     const tooMuch = retentionBytes >= 0 && bytes - segment.bytes >= retentionBytes;
-    const isDeleted = segment.end <= log.begin;
+    const isDeleted = segment.end <= log.logStartOffset;
     if (!mayGo(log, segment) || !(tooOld || tooMuch || isDeleted)) break;
     bytes -= segment.bytes;
     gone.push(segment);
@@ -28,13 +28,13 @@ export function retain(log: PartitionLog, now: number): readonly Segment[] {
 
 /** Forgets what lies before the batch that holds `offset`. @returns segments whose files are to go. */
 export function trim(log: PartitionLog, offset: Offset): readonly Segment[] {
-  const to = Math.min(offset, log.committed) as Offset;
+  const to = Math.min(offset, log.highWatermark) as Offset;
   const gone: Segment[] = [];
   for (const segment of log.segments) {
     if (segment.end > to || !mayGo(log, segment)) break;
     gone.push(segment);
   }
-  if (to > log.begin) log.begin = to;
+  if (to > log.logStartOffset) log.logStartOffset = to;
   return take(log, gone);
 }
 
@@ -44,7 +44,7 @@ function closeOld(log: PartitionLog, now: number): void {
   if (active === undefined || active.entries === 0 || active.rolled) return;
   const { retentionMs } = log.settings;
   const outlived = mayExpire(log.settings) && retentionMs >= 0 && newest(active) < now - retentionMs;
-  if (outlived || now - active.openedAt >= segmentMsOf(log.settings)) log.roll(log.end, now);
+  if (outlived || now - active.openedAt >= segmentMsOf(log.settings)) log.roll(log.logEndOffset, now);
 }
 
 /** Newest timestamp of the segment's records; when it was opened where they have none. */
@@ -53,7 +53,7 @@ function newest(segment: Segment): number {
 }
 
 function mayGo(log: PartitionLog, segment: Segment): boolean {
-  if (segment === log.active || segment.end > log.committed) return false;
+  if (segment === log.active || segment.end > log.highWatermark) return false;
   return log.inMemory ? segment.rolled : isSealed(segment);
 }
 
@@ -61,8 +61,8 @@ function take(log: PartitionLog, gone: readonly Segment[]): readonly Segment[] {
   const last = gone.at(-1);
   if (last === undefined) return gone;
   log.segments.splice(0, gone.length);
-  if (last.end > log.begin) log.begin = last.end;
+  if (last.end > log.logStartOffset) log.logStartOffset = last.end;
   while (log.chunks[0] !== undefined && gone.includes(log.chunks[0].segment)) log.dropFirstChunk();
-  log.damaged = log.damaged.filter((range) => range[1] > log.begin);
+  log.damaged = log.damaged.filter((range) => range[1] > log.logStartOffset);
   return gone;
 }

@@ -8,7 +8,7 @@ import { batchEnd, readNextOffset } from '../../model/batch.ts';
 import { id, type Offset, type PartitionIndex, type TopicId } from '../../model/ids.ts';
 import { FETCH_BYTES_MAX } from '../../model/limits.ts';
 import type { FetchReply, FetchRequest } from '../request.ts';
-import type { Place } from '../topic-id-partition.ts';
+import type { TopicIdPartition } from '../topic-id-partition.ts';
 import { LEADER_EPOCH } from './broker-constants.ts';
 import type { FetchRequest as KafkaFetch } from './calls/fetch.ts';
 import { type ErrorCode, errors } from './faults.ts';
@@ -45,7 +45,7 @@ export class Wanted {
     this.partition = partition;
   }
 
-  get place(): Place | undefined {
+  get place(): TopicIdPartition | undefined {
     return this.number === undefined ? undefined : { topic: this.number, partition: this.partition as PartitionIndex };
   }
 
@@ -55,7 +55,7 @@ export class Wanted {
   }
 }
 
-export class Follower {
+export class KafkaFetchSession {
   /** By {@link keyOf}: all that the client wants. */
   #wanted = new Map<string, Wanted>();
   /** Those that the node's session follows, by their place. */
@@ -64,7 +64,7 @@ export class Follower {
   readonly #unsettled = new Set<Wanted>();
   /** Out of {@link #unsettled} until the next request. */
   readonly #refused: Wanted[] = [];
-  readonly #drop: Place[] = [];
+  readonly #drop: TopicIdPartition[] = [];
   /** Of the node; 0: none yet. */
   #nodeSession = 0;
   /** Of the client; 0: none. */
@@ -168,7 +168,7 @@ export class Follower {
     return { call: 'fetch', session, add: [], drop: [], bytesMin: 0, bytesMax: 1, waitMs: 0, close: true };
   }
 
-  at(place: Place): Wanted | undefined {
+  at(place: TopicIdPartition): Wanted | undefined {
     return this.#followed.get(keyOfPlace(place));
   }
 
@@ -234,7 +234,7 @@ const nameOf = (topic: { readonly topic: string; readonly topicId: string }): Na
 });
 /** One of the two is the same for all. */
 const keyOf = ({ name, id: digits }: Named, partition: number): string => `${name}/${digits}/${partition}`;
-const keyOfPlace = ({ topic, partition }: Place): string => `${topic}/${partition}`;
+const keyOfPlace = ({ topic, partition }: TopicIdPartition): string => `${topic}/${partition}`;
 
 /** Offset behind the last of whole batches. */
 function behind(bytes: Uint8Array): Offset {

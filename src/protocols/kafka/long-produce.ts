@@ -9,7 +9,7 @@ import { failed, ok, type Result } from '../../model/faults.ts';
 import { FIELDS_BYTES_MAX, KIB, MIB } from '../../model/limits.ts';
 import type { Cutter } from '../assembling.ts';
 import { type ProduceResponse, produce } from './calls/produce.ts';
-import { Reading } from './codec/reader.ts';
+import { Reader } from './codec/reader.ts';
 
 /** Kafka's socket.request.max.bytes: no client sends more. */
 const LONG_BYTES_MAX = 100 * MIB;
@@ -142,7 +142,7 @@ export class LongProduce implements Cutter {
 
   /** Up to the next batch, or behind the last one. @returns bytes taken; -1: the fields are not whole. */
   #next(there: Uint8Array, parts: Uint8Array[]): number {
-    const reading = new Reading(there);
+    const reading = new Reader(there);
     const place = this.#walk(reading);
     const from = reading.position;
     if (!reading.failed && place.partitions === 0) {
@@ -161,7 +161,7 @@ export class LongProduce implements Cutter {
     return reading.position;
   }
 
-  #walk(reading: Reading): Place {
+  #walk(reading: Reader): Place {
     const before = this.#place;
     if (before !== null) this.#tags(reading);
     let { who, topics, topic, partitions } = before ?? this.#begin(reading);
@@ -174,7 +174,7 @@ export class LongProduce implements Cutter {
     return { who, topics, topic, partitions };
   }
 
-  #begin(reading: Reading): Place {
+  #begin(reading: Reader): Place {
     reading.view(OWN_BYTES);
     this.#version = reading.int16();
     reading.int32();
@@ -187,17 +187,17 @@ export class LongProduce implements Cutter {
     return { who, topics: this.#count(reading), topic: null, partitions: 0 };
   }
 
-  #topic(reading: Reading): Uint8Array {
+  #topic(reading: Reader): Uint8Array {
     const from = reading.position;
     reading.view(this.#version >= BY_ID_SINCE ? UUID_BYTES : reading.stringLength(this.#isCompact));
     return reading.bytes.slice(from, reading.position);
   }
 
-  #tags(reading: Reading): void {
+  #tags(reading: Reader): void {
     if (this.#isCompact) reading.tagged([], {});
   }
 
-  #count(reading: Reading): number {
+  #count(reading: Reader): number {
     const count = reading.length(this.#isCompact);
     return count < 0 ? reading.fail() : count;
   }

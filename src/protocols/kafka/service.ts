@@ -11,7 +11,7 @@ import type { TopicSettings } from '../../model/topic.ts';
 import type { Serving, Steps } from './asking.ts';
 import type { AnyCall, Call } from './codec/call.ts';
 import type { Members, ReadOf, WriteOf } from './codec/schema.ts';
-import type { Follower } from './fetch-session.ts';
+import type { KafkaFetchSession } from './fetch-session.ts';
 import type { TopicNames } from './topic-names.ts';
 
 /** What the node says of itself to Kafka's clients. */
@@ -42,7 +42,7 @@ export interface Peer {
   /** Client id of the request. */
   readonly client: string;
   readonly topics: TopicNames;
-  readonly follower: Follower;
+  readonly follower: KafkaFetchSession;
 }
 
 /** In place of an answer: the connection ends, which is all that a client notices who wants no answers. */

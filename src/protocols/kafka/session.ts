@@ -7,15 +7,15 @@ import { assert } from '../../model/assert.ts';
 import { type Fault, fault, type Result } from '../../model/faults.ts';
 import { CLIENT_ID_CHARS_MAX } from '../../model/limits.ts';
 import type { Reply, Request } from '../request.ts';
-import type { Conversation, Move } from '../session.ts';
+import type { ProtocolSession, SessionAction } from '../session.ts';
 import type { Steps } from './asking.ts';
 import { apiVersions } from './calls/api-versions.ts';
 import { fetch } from './calls/fetch.ts';
 import { type ProduceResponse, produce } from './calls/produce.ts';
 import { buildResponse, HEAD_BYTES, type Head, measure, openRequest, readHead } from './codec/frame.ts';
-import { Writing } from './codec/writer.ts';
+import { Writer } from './codec/writer.ts';
 import { errorOf } from './faults.ts';
-import { Follower } from './fetch-session.ts';
+import { KafkaFetchSession } from './fetch-session.ts';
 import { LongAnswer, LongProduce, partKeys } from './long-produce.ts';
 import { serviceOf, tooNew } from './serve/index.ts';
 import { partServices } from './serve/produce-parts.ts';
@@ -57,11 +57,11 @@ const NO_REPLY: Reply = { call: 'produce', parts: [] };
 const THROTTLE: Request = { call: 'throttle' };
 const CONTROL_CHARACTERS = /\p{Cc}/gu;
 
-export class KafkaSession implements Conversation {
+export class KafkaSession implements ProtocolSession {
   readonly headBytes = HEAD_BYTES;
   readonly tellsThrottle = true;
   readonly #frameBytesMax: number;
-  readonly #writing = new Writing();
+  readonly #writing = new Writer();
   readonly #peer: ConnectedPeer;
   /** Frames whose calls have not begun. */
   readonly #waiting: Waiting[] = [];
@@ -104,19 +104,19 @@ export class KafkaSession implements Conversation {
     this.#writing.rest();
   }
 
-  take(bytes: Uint8Array, frame: number, counted = false): readonly Move[] {
+  take(bytes: Uint8Array, frame: number, counted = false): readonly SessionAction[] {
     this.#waiting.push({ frame, bytes, counted });
-    const moves: Move[] = [];
+    const moves: SessionAction[] = [];
     this.#goOn(moves);
     return moves;
   }
 
-  reply(frame: number, index: number, reply: Reply | null): readonly Move[] {
+  reply(frame: number, index: number, reply: Reply | null): readonly SessionAction[] {
     const running = this.#running.find((one) => one.frame === frame);
     assert(running !== undefined && running.missing > 0, 'a reply comes to a call that waits for it');
     running.replies[index] = reply ?? NO_REPLY;
     if (--running.missing > 0) return [];
-    const moves: Move[] = [];
+    const moves: SessionAction[] = [];
     if (running.value === undefined) this.#step(running, moves);
     else this.#settled(running, reply);
     this.#goOn(moves);
@@ -124,7 +124,7 @@ export class KafkaSession implements Conversation {
   }
 
   /** Answers what is next in order, and begins calls while there is room. */
-  #goOn(moves: Move[]): void {
+  #goOn(moves: SessionAction[]): void {
     for (;;) {
       this.#answer(moves);
       if (this.#running.at(-1)?.handedOver === false) return;
@@ -134,7 +134,7 @@ export class KafkaSession implements Conversation {
     }
   }
 
-  #answer(moves: Move[]): void {
+  #answer(moves: SessionAction[]): void {
     for (let first = this.#running[0]; first?.outcome !== undefined; first = this.#running[0]) {
       this.#running.shift();
       const { frame, head, outcome } = first;
@@ -155,7 +155,7 @@ export class KafkaSession implements Conversation {
     return value === null ? NOTHING : buildResponse(this.#writing, produce, head, answer.whole);
   }
 
-  #begin(next: Waiting, moves: Move[]): void {
+  #begin(next: Waiting, moves: SessionAction[]): void {
     const { frame } = next;
     const head = readHead(next.bytes);
     const service = head.key < 0 ? this.#partService(head.key) : serviceOf(head.key);
@@ -171,7 +171,7 @@ export class KafkaSession implements Conversation {
     return partServices.get(key);
   }
 
-  #open({ frame, bytes, counted }: Waiting, head: Head, service: Service, moves: Move[]): void {
+  #open({ frame, bytes, counted }: Waiting, head: Head, service: Service, moves: SessionAction[]): void {
     const opened = openRequest(service.call, head.version, bytes);
     if (!opened.ok) {
       this.#end(frame, head, opened.fault);
@@ -216,7 +216,7 @@ export class KafkaSession implements Conversation {
   }
 
   /** From one set of requests to the next, or to the answer. */
-  #step(running: Running, moves: Move[]): void {
+  #step(running: Running, moves: SessionAction[]): void {
     const { call } = running;
     assert(call !== undefined, 'what has no call asks for nothing');
     let step = call.serving.next(running.replies as readonly Reply[]);
@@ -225,7 +225,7 @@ export class KafkaSession implements Conversation {
     else this.#ask(running, step.value, call.service, moves);
   }
 
-  #ask(running: Running, requests: readonly Request[], service: Service, moves: Move[]): void {
+  #ask(running: Running, requests: readonly Request[], service: Service, moves: SessionAction[]): void {
     running.replies = new Array<Reply | undefined>(requests.length);
     running.missing = requests.length;
     running.handedOver = requests.some(isProduce);
@@ -235,7 +235,7 @@ export class KafkaSession implements Conversation {
     });
   }
 
-  #served(running: Running, value: unknown, moves: Move[]): void {
+  #served(running: Running, value: unknown, moves: SessionAction[]): void {
     running.handedOver = true;
     if (value instanceof Ending) running.outcome = { type: 'end', fault: value.fault };
     else if (!running.counted) this.#conclude(running, value);
@@ -277,7 +277,7 @@ class ConnectedPeer implements Peer {
   readonly broker: Broker;
   client = '';
   #topics: TopicNames | null = null;
-  #follower: Follower | null = null;
+  #follower: KafkaFetchSession | null = null;
 
   constructor(broker: Broker) {
     this.broker = broker;
@@ -288,8 +288,8 @@ class ConnectedPeer implements Peer {
     return this.#topics;
   }
 
-  get follower(): Follower {
-    this.#follower ??= new Follower();
+  get follower(): KafkaFetchSession {
+    this.#follower ??= new KafkaFetchSession();
     return this.#follower;
   }
 }

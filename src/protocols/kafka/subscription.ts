@@ -10,8 +10,8 @@
 import { writeInt16, writeInt32 } from '../../model/bytes.ts';
 import { NAME_CHARS_MAX } from '../../model/limits.ts';
 import { utf8Bytes, writeUtf8 } from '../../model/text.ts';
-import type { NamedPlaces } from '../classic.ts';
-import { Reading } from './codec/reader.ts';
+import type { NamedPartitions } from '../classic.ts';
+import { Reader } from './codec/reader.ts';
 
 /** What consumers call themselves. */
 export const CONSUMER = 'consumer';
@@ -21,7 +21,7 @@ const OWNED_SINCE = 1;
 interface Subscribed {
   readonly topics: readonly string[];
   /** Null: the metadata is no subscription. */
-  readonly owned: readonly NamedPlaces[] | null;
+  readonly owned: readonly NamedPartitions[] | null;
 }
 const NO_SUBSCRIPTION: Subscribed = { topics: [], owned: null };
 
@@ -30,7 +30,7 @@ const decoder = new TextDecoder('utf-8', { ignoreBOM: true });
 /** What is behind the topics counts only where all of it can be read. */
 export function subscribed(protocolType: string, metadata: Uint8Array): Subscribed {
   if (protocolType !== CONSUMER) return NO_SUBSCRIPTION;
-  const reading = new Reading(metadata);
+  const reading = new Reader(metadata);
   const version = reading.int16();
   const count = reading.count(false, 2);
   const topics: string[] = [];
@@ -48,16 +48,16 @@ export function subscribed(protocolType: string, metadata: Uint8Array): Subscrib
 }
 
 /** Null: it is no assignment of partitions. A leader that has nothing for a member sends no bytes. */
-export function readAssignment(bytes: Uint8Array): readonly NamedPlaces[] | null {
+export function readAssignment(bytes: Uint8Array): readonly NamedPartitions[] | null {
   if (bytes.length === 0) return [];
-  const reading = new Reading(bytes);
+  const reading = new Reader(bytes);
   const version = reading.int16();
   const places = readPlaces(reading);
   return reading.failed || version < 0 ? null : places;
 }
 
 /** Of version 0, which all of them read; later ones add nothing. */
-export function writeAssignment(places: readonly NamedPlaces[]): Uint8Array {
+export function writeAssignment(places: readonly NamedPartitions[]): Uint8Array {
   const lengths = places.map(({ topic }) => utf8Bytes(topic));
   const sizes = places.map(({ partitions }, index) => 2 + (lengths[index] ?? 0) + 4 + 4 * partitions.length);
   const bytes = new Uint8Array(sizes.reduce((sum, size) => sum + size, 2 + 4 + 4));
@@ -76,7 +76,7 @@ export function writeAssignment(places: readonly NamedPlaces[]): Uint8Array {
 }
 
 /** Null: there is none; empty: it is longer than that of any topic. */
-function readName(reading: Reading): string | null {
+function readName(reading: Reader): string | null {
   const length = reading.stringLength(false);
   if (reading.failed || length < 0 || length > reading.left) return null;
   const { position } = reading;
@@ -84,8 +84,8 @@ function readName(reading: Reading): string | null {
   return length > NAME_CHARS_MAX ? '' : decoder.decode(reading.bytes.slice(position, position + length));
 }
 
-function readPlaces(reading: Reading): NamedPlaces[] {
-  const places: NamedPlaces[] = [];
+function readPlaces(reading: Reader): NamedPartitions[] {
+  const places: NamedPartitions[] = [];
   const topics = reading.count(false, 6);
   for (let n = 0; n < topics && !reading.failed; n++) {
     const topic = readName(reading);
@@ -98,7 +98,7 @@ function readPlaces(reading: Reading): NamedPlaces[] {
   return places;
 }
 
-function skipUserData(reading: Reading): void {
+function skipUserData(reading: Reader): void {
   const length = reading.left === 0 ? -1 : reading.int32();
   if (length > 0) reading.view(length);
 }

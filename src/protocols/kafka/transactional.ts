@@ -1,7 +1,7 @@
 /** What the calls about transactions share: error codes by version, and their requests' topics as the node's places. */
 import type { Fault, Result } from '../../model/faults.ts';
 import type { PartitionIndex, TopicId } from '../../model/ids.ts';
-import type { Place } from '../topic-id-partition.ts';
+import type { TopicIdPartition } from '../topic-id-partition.ts';
 import type { Serving } from './asking.ts';
 import { coordinatorErrorOf, type ErrorCode, errors } from './faults.ts';
 import type { Peer } from './service.ts';
@@ -14,7 +14,7 @@ export function transactionError({ code }: Fault, knowsFenced: boolean): ErrorCo
 
 /** Partitions that a request names: those that are found are asked about, the others have their error. */
 export class NamedPlaces {
-  readonly places: Place[] = [];
+  readonly places: TopicIdPartition[] = [];
   readonly #open: { readonly topic: Named; readonly answer: { errorCode: number } }[] = [];
   readonly #peer: Peer;
 

@@ -4,8 +4,8 @@ import type { Fault } from '../../model/faults.ts';
 import type { PartitionIndex } from '../../model/ids.ts';
 import { CLIENT_ID_CHARS_MAX, PARTITIONS_PER_REQUEST_MAX, PARTITIONS_PER_TOPIC_MAX } from '../../model/limits.ts';
 import type { Topic, TopicSettings } from '../../model/topic.ts';
-import type { GroupPlaces } from '../request.ts';
-import type { OffsetAt, Place } from '../topic-id-partition.ts';
+import type { GroupPartitions } from '../request.ts';
+import type { OffsetAt, TopicIdPartition } from '../topic-id-partition.ts';
 import {
   amount,
   faultShape,
@@ -23,15 +23,15 @@ import {
 } from './shape.ts';
 
 /** Fields of a place, to be spread into the shapes of what stands there. */
-export const placeFields: ShapesOf<Place> = {
+export const placeFields: ShapesOf<TopicIdPartition> = {
   topic: natural(),
   partition: integer<PartitionIndex>(0, PARTITIONS_PER_TOPIC_MAX - 1),
 };
-export const place = struct<Place>(placeFields);
+export const place = struct<TopicIdPartition>(placeFields);
 export const places = list(place, PARTITIONS_PER_REQUEST_MAX);
 
 /** A place where something went wrong. */
-export const placeFault = struct<Place & { readonly fault: Fault }>({ ...placeFields, fault: faultShape });
+export const placeFault = struct<TopicIdPartition & { readonly fault: Fault }>({ ...placeFields, fault: faultShape });
 
 /** One part for each place that a request names. */
 export const parts = <T>(part: Shape<T>): Shape<readonly T[]> => list(part, PARTITIONS_PER_REQUEST_MAX);
@@ -45,7 +45,7 @@ export const offsetAt = textOrMap(oneOf('begin', 'end'), struct<Exclude<OffsetAt
 export const clientId = text(1, CLIENT_ID_CHARS_MAX);
 
 export const groupPlaces = list(
-  struct<GroupPlaces>({
+  struct<GroupPartitions>({
     topic: natural(),
     partitions: list(integer<PartitionIndex>(0, PARTITIONS_PER_TOPIC_MAX - 1), PARTITIONS_PER_TOPIC_MAX),
   }),

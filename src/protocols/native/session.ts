@@ -5,7 +5,7 @@
 import { type Fault, fault, type Result } from '../../model/faults.ts';
 import { FRAME_BYTES_BEFORE_HELLO_MAX } from '../../model/limits.ts';
 import type { Reply } from '../request.ts';
-import type { Conversation, Move } from '../session.ts';
+import type { ProtocolSession, SessionAction } from '../session.ts';
 import type { Hello, HelloAnswer } from './calls/hello.ts';
 import { decodeRequest, encodeFault, encodeHelloAnswer, encodeReply } from './codec.ts';
 import {
@@ -21,7 +21,7 @@ import {
 /** What the node says of itself to everybody. */
 export type About = Omit<HelloAnswer, 'version'>;
 
-export class NativeSession implements Conversation {
+export class NativeSession implements ProtocolSession {
   readonly headBytes = HEADER_BYTES;
   readonly tellsThrottle = false;
   readonly #codec: FieldsCodec;
@@ -47,7 +47,7 @@ export class NativeSession implements Conversation {
     return measure(head, cap);
   }
 
-  take(bytes: Uint8Array, number: number): readonly Move[] {
+  take(bytes: Uint8Array, number: number): readonly SessionAction[] {
     const frame = openFrame(bytes);
     if (!frame.ok) return this.#end(number, correlationOf(bytes), frame.fault);
     const { correlation } = frame.value;
@@ -60,7 +60,7 @@ export class NativeSession implements Conversation {
   }
 
   /** Each request is asked under its correlation id, and answered whenever its reply comes. */
-  reply(number: number, correlation: number, reply: Reply | null): readonly Move[] {
+  reply(number: number, correlation: number, reply: Reply | null): readonly SessionAction[] {
     return answer(number, reply === null ? [] : encodeReply(this.#codec, correlation, reply));
   }
 
@@ -71,7 +71,7 @@ export class NativeSession implements Conversation {
     return encodeFault(this.#codec, correlationOf(head), why);
   }
 
-  #greet(number: number, correlation: number, hello: Hello): readonly Move[] {
+  #greet(number: number, correlation: number, hello: Hello): readonly SessionAction[] {
     if (this.#client !== undefined)
       return answer(number, encodeFault(this.#codec, correlation, fault('INVALID_REQUEST', 'hello was said before')));
     if (!hello.versions.includes(FRAME_VERSION))
@@ -89,16 +89,16 @@ export class NativeSession implements Conversation {
   }
 
   /** Before hello every fault is the last word: who can't say hello speaks another protocol. */
-  #refused(number: number, { correlation }: Frame, why: Fault): readonly Move[] {
+  #refused(number: number, { correlation }: Frame, why: Fault): readonly SessionAction[] {
     if (why.code === 'BAD_FRAME' || this.#client === undefined) return this.#end(number, correlation, why);
     return answer(number, encodeFault(this.#codec, correlation, why));
   }
 
-  #end(number: number, correlation: number, why: Fault): readonly Move[] {
+  #end(number: number, correlation: number, why: Fault): readonly SessionAction[] {
     return [{ type: 'end', frame: number, fault: why, views: encodeFault(this.#codec, correlation, why) }];
   }
 }
 
-function answer(number: number, views: readonly Uint8Array[]): readonly Move[] {
+function answer(number: number, views: readonly Uint8Array[]): readonly SessionAction[] {
   return [{ type: 'answer', frame: number, views }];
 }

@@ -1,7 +1,7 @@
 /** What the catalog's publisher tells those who wait for directories, also when there is none that lives. */
 import test from 'ava';
 import { Publisher } from '../../../actors/catalog/publisher.ts';
-import { directoryAddress } from '../../../actors/metadata-cache/contract.ts';
+import { metadataCacheAddress } from '../../../actors/metadata-cache/contract.ts';
 import type { Address, Context } from '../../../runtime/actor.ts';
 import { id, type NodeId } from '../../../src/model/ids.ts';
 
@@ -9,7 +9,7 @@ test('who waits goes on when the only directory goes down', (t) => {
   const node = id<NodeId>(1);
   const context = { node, shards: 1, watch: () => {}, send: () => 'sent' } as unknown as Context<never>;
   const publisher = new Publisher(context, () => null);
-  const directory: Address<never> = { node, name: directoryAddress(node, 0).name, incarnation: 7 };
+  const directory: Address<never> = { node, name: metadataCacheAddress(node, 0).name, incarnation: 7 };
   publisher.begin([], 64);
   publisher.subscribe(0, directory as Address);
   let applied = 0;

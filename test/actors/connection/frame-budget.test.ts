@@ -1,6 +1,6 @@
 /** Judges who may hold memory for a frame that is not whole, and who is shed when there is too little. */
 import test from 'ava';
-import { FrameRoom, type Unfinished } from '../../../actors/connection/frame-budget.ts';
+import { FrameBudget, type Unfinished } from '../../../actors/connection/frame-budget.ts';
 import { MIB } from '../../../src/model/limits.ts';
 
 class Frame implements Unfinished {
@@ -16,9 +16,9 @@ class Frame implements Unfinished {
 }
 
 /** A room of 100 bytes and its clock. */
-function world(): { readonly room: FrameRoom; pass(ms: number): void } {
+function world(): { readonly room: FrameBudget; pass(ms: number): void } {
   let now = 1_000;
-  const room = new FrameRoom(100, () => now);
+  const room = new FrameBudget(100, () => now);
   return {
     room,
     pass: (ms) => {

@@ -1,9 +1,9 @@
 /** What a connection does when time goes by and the client does not do its part: on a clock that is told to go on. */
 import test from 'ava';
 import { makeConnection } from '../../../actors/connection.ts';
-import { HeapRoom } from '../../../actors/heap-budget.ts';
+import { HeapBudget } from '../../../actors/heap-budget.ts';
 import { greetNative } from '../../../actors/listener/native.ts';
-import { type ListenerInit, type LoadDialect, makeListener } from '../../../actors/listener.ts';
+import { type ListenerInit, type LoadProtocol, makeListener } from '../../../actors/listener.ts';
 import type { Kind, Lease, Message } from '../../../runtime/actor.ts';
 import { fieldsCodec } from '../../../runtime/transport/envelope.ts';
 import { GROUP_BOUNDS } from '../../../src/model/group-settings.ts';
@@ -32,7 +32,7 @@ const init: ListenerInit = {
   fields: fieldsCodec,
   requests: {
     crc32c: () => 0,
-    heapRoom: new HeapRoom(MIB),
+    heapRoom: new HeapBudget(MIB),
     facts: { version: '', cluster: '', startedAt: id(0), folder: '', direct: false },
   },
 };
@@ -40,7 +40,7 @@ const init: ListenerInit = {
 function start(
   directory: Parameters<typeof kind>[0] = () => {},
   journal: (message: { readonly type: string }) => void = () => {},
-  native: LoadDialect = (done) => done(greetNative),
+  native: LoadProtocol = (done) => done(greetNative),
 ): {
   world: World;
   socket: TestSocket;
@@ -62,7 +62,7 @@ function start(
       mailboxMax: 10,
       stops: 1,
     },
-    directory: kind(directory, { begins: 'start', keys: () => ['0'] }),
+    'metadata-cache': kind(directory, { begins: 'start', keys: () => ['0'] }),
     journal: kind(journal as () => void, { begins: 'start', keys: () => ['0'] }),
   });
   const socket = world.network.connect();

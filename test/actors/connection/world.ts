@@ -7,12 +7,12 @@ import { connect, type Socket } from 'node:net';
 import { crc32c } from '@node-rs/crc32';
 import { makeConnection } from '../../../actors/connection.ts';
 import type { CoordinatorRequest } from '../../../actors/coordinator/contract.ts';
-import { HeapRoom } from '../../../actors/heap-budget.ts';
+import { HeapBudget } from '../../../actors/heap-budget.ts';
 import { greetNative } from '../../../actors/listener/native.ts';
 import { type ListenerInit, makeListener } from '../../../actors/listener.ts';
-import type { DirectoryRequest } from '../../../actors/metadata-cache/contract.ts';
+import type { MetadataRequest } from '../../../actors/metadata-cache/contract.ts';
 import type { PartitionAnswer, PartitionRequest } from '../../../actors/partition/contract.ts';
-import { makeCensus } from '../../../actors/shard-status.ts';
+import { makeShardStatus } from '../../../actors/shard-status.ts';
 import type { Actor, Address, Context, Kind, Tree } from '../../../runtime/actor.ts';
 import { deadLetters } from '../../../runtime/dead-letters.ts';
 import { NodeNetwork } from '../../../runtime/net/listener.ts';
@@ -78,12 +78,12 @@ export class ConnectionWorld {
   leasesFull = false;
   readonly shards: InProcessShards;
   /** Of all shards together. */
-  readonly heapRoom: HeapRoom;
+  readonly heapRoom: HeapBudget;
   readonly #init: ListenerInit;
   readonly #clients: Client[] = [];
 
   constructor(options: Options = {}) {
-    this.heapRoom = new HeapRoom(options.heapRoomBytes ?? 64 * MIB);
+    this.heapRoom = new HeapBudget(options.heapRoomBytes ?? 64 * MIB);
     const listen = { host: '127.0.0.1', port: 0, shared: false };
     const facts = { version: '1.2.3', cluster: 'test', startedAt: id<never>(5), folder: '/data', direct: true };
     this.#init = {
@@ -185,8 +185,8 @@ export class ConnectionWorld {
         mailboxMax: 1_000,
         stops: 1,
       },
-      census: kindOf(makeCensus as never, {}),
-      directory: kindOf(
+      'shard-status': kindOf(makeShardStatus as never, {}),
+      'metadata-cache': kindOf(
         (context) => this.#directory(context),
         onShard((n) => Array.from({ length: n }, (_, s) => `${s}`)),
       ),
@@ -204,7 +204,7 @@ export class ConnectionWorld {
 
   #directory(context: Context): Actor {
     return {
-      receive: (message: DirectoryRequest, from: Address) => {
+      receive: (message: MetadataRequest, from: Address) => {
         if (message.type === 'list')
           context.reply(from, { type: 'topics', request: message.request, topics: this.topics } as never);
         if (message.type !== 'resolve') return;

@@ -1,7 +1,7 @@
 /** Consumer groups on the pretended partitions of a state world: calls by what they answer, for the tests of coordinators. */
 import type { CoordinatorAnswer, GroupRequest } from '../../../actors/coordinator/contract.ts';
 import type { Topic } from '../../../src/model/topic.ts';
-import type { GroupPlaces, HeartbeatReply, HeartbeatRequest } from '../../../src/protocols/request.ts';
+import type { GroupPartitions, HeartbeatReply, HeartbeatRequest } from '../../../src/protocols/request.ts';
 import { smallBatch } from '../../model/batches.ts';
 import { StateWorld, type StateWorldOptions } from '../state-world.ts';
 
@@ -54,8 +54,8 @@ export const world = (shards = 1, partitions = 4): { world: GroupWorld; topic: T
   const made = new GroupWorld({ shards });
   return { world: made, topic: made.topic('orders', partitions) };
 };
-export const partitionsOf = (places: readonly GroupPlaces[] | undefined): number[] | undefined =>
+export const partitionsOf = (places: readonly GroupPartitions[] | undefined): number[] | undefined =>
   places?.flatMap(({ partitions }) => partitions);
-export const owned = (topic: Topic, ...partitions: number[]): GroupPlaces[] => [
+export const owned = (topic: Topic, ...partitions: number[]): GroupPartitions[] => [
   { topic: topic.id, partitions: partitions as never },
 ];

@@ -6,7 +6,7 @@ import type { GroupRequest } from '../../../actors/coordinator/contract.ts';
 import type {
   InspectGroupReply,
   JoinGroupReply,
-  NamedPlaces,
+  NamedPartitions,
   SyncGroupReply,
   SyncGroupRequest,
 } from '../../../src/protocols/classic.ts';
@@ -141,7 +141,7 @@ export class ClassicConsumer implements Consumer {
 
   #join(world: MixedWorld): void {
     if (!this.#cooperative) this.reads.clear();
-    const owned: NamedPlaces[] = [{ topic: TOPIC, partitions: [...this.reads] }];
+    const owned: NamedPartitions[] = [{ topic: TOPIC, partitions: [...this.reads] }];
     const way = this.#cooperative ? 'cooperative' : 'range';
     const ask: Ask = {
       ...{ call: 'joinGroup', group: GROUP, member: this.#id, ...this.#instance, protocolType: 'consumer' },

@@ -1,7 +1,7 @@
 /** What partitions hold of their shard's memory: those that many write to, or wait at, leave enough for each other. */
 import test from 'ava';
 import type { Held } from '../../../runtime/kernel/resource-tracker.ts';
-import { ProducersRoom } from '../../../src/log/producers-room.ts';
+import { ProducerBudget } from '../../../src/log/producers-room.ts';
 import { id, type ProducerEpoch, type ProducerId } from '../../../src/model/ids.ts';
 import { KIB, MIB } from '../../../src/model/limits.ts';
 import { batch, StorageWorld } from '../storage-world.ts';
@@ -82,7 +82,7 @@ test('who has read from the disk and waits at the end holds neither memory nor f
 });
 
 test('producers that come and go do not fill the heap, however many partitions they write to', (t) => {
-  const world = new StorageWorld({ init: { producers: new ProducersRoom(400 * KIB) } });
+  const world = new StorageWorld({ init: { producers: new ProducerBudget(400 * KIB) } });
   const partitions = [FIRST, FIRST + 1, FIRST + 2];
   const known = (partition: number): readonly number[] =>
     world.ask<'producers'>(partition, { type: 'producers' }).producers.map(({ producer }) => producer);

@@ -1,6 +1,6 @@
 /** Long answers of one connection: one at a time, in order, and none while the client does not read. */
 import test from 'ava';
-import { LongAnswers } from '../../../actors/requests/large-responses.ts';
+import { LargeResponses } from '../../../actors/requests/large-responses.ts';
 import type { Done } from '../../../actors/requests/request-context.ts';
 import { OUTBOX_BYTES_MAX } from '../../../src/model/limits.ts';
 
@@ -8,7 +8,7 @@ function lineOf(count: number) {
   const begun: Done[] = [];
   const answered: number[] = [];
   const client = { unsentBytes: 0 };
-  const line = new LongAnswers(() => client.unsentBytes);
+  const line = new LargeResponses(() => client.unsentBytes);
   for (let n = 0; n < count; n++)
     line.start(
       (done) => void begun.push(done),

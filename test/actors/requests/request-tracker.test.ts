@@ -1,6 +1,11 @@
 /** Questions to other actors: each is settled once, those without room wait in order, watches come and go with business. */
 import test from 'ava';
-import { Asker, type AskerMessage, type Numbered, type Refused } from '../../../actors/requests/request-tracker.ts';
+import {
+  type Numbered,
+  type Refused,
+  RequestTracker,
+  type RequestTrackerMessage,
+} from '../../../actors/requests/request-tracker.ts';
 import type { Address, Context, Lease, Message, Sent } from '../../../runtime/actor.ts';
 import { fault } from '../../../src/model/faults.ts';
 import { id } from '../../../src/model/ids.ts';
@@ -13,22 +18,22 @@ class World {
   readonly full = new Set<string>();
   readonly sent: string[] = [];
   readonly watched = new Set<string>();
-  readonly wanted: AskerMessage[] = [];
+  readonly wanted: RequestTrackerMessage[] = [];
   readonly settled: string[] = [];
-  readonly asker: Asker;
+  readonly asker: RequestTracker;
 
   constructor() {
-    const context: Partial<Context<AskerMessage>> = {
+    const context: Partial<Context<RequestTrackerMessage>> = {
       send: (to: Address<never>, message: Message): Sent => {
         if (this.full.has(to.name)) return 'full';
         this.sent.push(`${to.name} ${message.type}`);
         return 'sent';
       },
-      whenWritable: (_: Address<never>, message: AskerMessage) => void this.wanted.push(message),
+      whenWritable: (_: Address<never>, message: RequestTrackerMessage) => void this.wanted.push(message),
       watch: (address: Address<never>) => void this.watched.add(address.name),
       unwatch: (address: Address<never>) => void this.watched.delete(address.name),
     };
-    this.asker = new Asker(context as Context<AskerMessage>);
+    this.asker = new RequestTracker(context as Context<RequestTrackerMessage>);
   }
 
   ask(name: string, what: string, deadline = 1_000, lease?: Lease): number {

@@ -27,7 +27,7 @@ import {
   readHead,
 } from '../../../src/protocols/kafka/codec/frame.ts';
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
-import { Writing } from '../../../src/protocols/kafka/codec/writer.ts';
+import { Writer } from '../../../src/protocols/kafka/codec/writer.ts';
 import { JOURNAL_RING_BYTES, RingFile } from '../ceiling-log.ts';
 import { Partition } from '../ceiling-partition.ts';
 import { type Client, type Send, serve } from '../ceiling-server.ts';
@@ -109,7 +109,7 @@ interface Slot {
 
 class KafkaClient implements Client {
   readonly #send: Send;
-  readonly #writing = new Writing();
+  readonly #writing = new Writer();
   readonly #slots: Slot[] = [];
 
   constructor(send: Send) {

@@ -5,7 +5,7 @@ import { dirname, join } from 'node:path';
 import { PassThrough } from 'node:stream';
 import { crc32c } from '@node-rs/crc32';
 import test, { type ExecutionContext } from 'ava';
-import type { Console, Doors } from '../../../src/cli/dependencies.ts';
+import type { Console, Dependencies } from '../../../src/cli/dependencies.ts';
 import { cli } from '../../../src/cli/index.ts';
 import { type DumpOptions, dumpFolder, type Row } from '../../../src/cli/log/dump.ts';
 import { decompress } from '../../../src/compression/compression.ts';
@@ -72,7 +72,7 @@ test('shows what does not match beside the rest', async (t) => {
     if (bytes !== undefined) bytes[at] = (bytes[at] ?? 0) ^ 1;
   };
   flip(paths.segmentPath(RESTING, id<Offset>(0)), 70);
-  flip(paths.sidecarPath(RESTING, id<Offset>(3)), 5);
+  flip(paths.segmentIndexPath(RESTING, id<Offset>(3)), 5);
   flip(paths.manifestPath(LIVE), 5);
   flip(JOURNAL_FILE, 4096 + 8);
   const rows = await dump({ folder, records: true, journal: true });
@@ -115,7 +115,7 @@ async function run(
     },
     exit: () => {},
   };
-  const doors: Doors = {
+  const doors: Dependencies = {
     version: '0',
     settings: [],
     settingsInForce: () =>

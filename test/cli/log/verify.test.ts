@@ -276,7 +276,7 @@ test('entries that a sidecar lost and the journal still has were torn; without t
       segments: [record],
     };
     folder.files.set(paths.manifestPath(LIVE), encodeManifest(manifest, crc32c));
-    bytesOf(folder, paths.sidecarPath(LIVE, zero)).fill(0, 64, 128);
+    bytesOf(folder, paths.segmentIndexPath(LIVE, zero)).fill(0, 64, 128);
     if (journaled) folder.files.set(JOURNAL_FILE, groupOf(placed.slice(1), 7, 40, 39));
     else folder.files.delete(JOURNAL_FILE);
     const { findings } = await verify(folder);
@@ -309,8 +309,8 @@ test('groups that were given up after a failed write are not judged', async (t) 
 test('a batch under another partition’s or segment’s name does not pass', async (t) => {
   const swaps = [
     [paths.segmentPath(RESTING, zero), paths.segmentPath(LIVE, zero)],
-    [paths.sidecarPath(RESTING, zero), paths.sidecarPath(LIVE, zero)],
-    [paths.sidecarPath(RESTING, zero), paths.sidecarPath(RESTING, id<Offset>(3))],
+    [paths.segmentIndexPath(RESTING, zero), paths.segmentIndexPath(LIVE, zero)],
+    [paths.segmentIndexPath(RESTING, zero), paths.segmentIndexPath(RESTING, id<Offset>(3))],
     [paths.manifestPath(RESTING), paths.manifestPath(LIVE)],
   ] as const;
   for (const [one, other] of swaps) {
@@ -323,7 +323,7 @@ test('a batch under another partition’s or segment’s name does not pass', as
 });
 
 test('files that are missing, cut short or too many are told', async (t) => {
-  const sidecar = paths.sidecarPath(RESTING, zero);
+  const sidecar = paths.segmentIndexPath(RESTING, zero);
   const cases: [string, (folder: MemoryFolder) => unknown, RegExp][] = [
     ['no segment', (folder) => folder.files.delete(paths.segmentPath(RESTING, zero)), /segment is missing/],
     ['no sidecar', (folder) => folder.files.delete(sidecar), /manifest tells 2 batches/],

@@ -6,7 +6,7 @@ import {
   consumerGroupHeartbeat,
 } from '../../../src/protocols/kafka/calls/consumer-group-heartbeat.ts';
 import type { AnyCall } from '../../../src/protocols/kafka/codec/call.ts';
-import { Reading } from '../../../src/protocols/kafka/codec/reader.ts';
+import { Reader } from '../../../src/protocols/kafka/codec/reader.ts';
 import type { WriteOf } from '../../../src/protocols/kafka/codec/schema.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
 import { calls } from '../../protocols/kafka/calls.ts';
@@ -15,7 +15,7 @@ import { nodeByHand } from './own-node.ts';
 const { wire } = nodeByHand();
 
 /** All numbers are 0, all names and lists empty. */
-class Nothing extends Reading {
+class Nothing extends Reader {
   constructor() {
     super(new Uint8Array(0));
   }

@@ -5,7 +5,7 @@
 import { connect as connectTcp, type Socket } from 'node:net';
 import type { Call } from '../../../src/protocols/kafka/codec/call.ts';
 import { API_VERSIONS_KEY } from '../../../src/protocols/kafka/codec/frame.ts';
-import { Reading } from '../../../src/protocols/kafka/codec/reader.ts';
+import { Reader } from '../../../src/protocols/kafka/codec/reader.ts';
 import type { Members, ReadOf, WriteOf } from '../../../src/protocols/kafka/codec/schema.ts';
 import { requestFrame } from '../../protocols/kafka/frames.ts';
 
@@ -76,7 +76,7 @@ export class Wire {
     this.send(this.frame(call, version, request));
     const answer = await this.answer();
     if (answer === null) return null;
-    const reading = new Reading(answer, 8);
+    const reading = new Reader(answer, 8);
     if (version >= call.flexible && call.key !== API_VERSIONS_KEY) reading.tagged([], {});
     const value = call.response.at(version).read(reading);
     if (reading.failed || reading.left > 0) throw new Error(`${call.name} ${version}: the answer has other fields`);

@@ -6,7 +6,7 @@ import * as fc from 'fast-check';
 import { compress, decompress } from '../../../src/compression/compression.ts';
 import { OpenBatch, rewriteBatch } from '../../../src/log/compaction/batch-filter.ts';
 import { type CompactionTools, filterPiece, noteKeys } from '../../../src/log/compaction/cleaner.ts';
-import { KeyTable, keysMax } from '../../../src/log/compaction/offset-map.ts';
+import { keysMax, OffsetMap } from '../../../src/log/compaction/offset-map.ts';
 import { ENTRY_BYTES, readEntry, SIDECAR_SEED, writeEntry } from '../../../src/log/format/entry.ts';
 import {
   CODECS,
@@ -68,7 +68,7 @@ const made = fc.record({
 test('a table knows the newest offset of each key, like a map', (t) => {
   fc.assert(
     fc.property(fc.array(fc.tuple(fc.nat(40), fc.nat(1_000))), (pairs) => {
-      const table = new KeyTable(new Uint8Array(24 * 64));
+      const table = new OffsetMap(new Uint8Array(24 * 64));
       const map = new Map<number, number>();
       const hashOf = (key: number): Uint8Array => tools.hash(Uint8Array.of(key));
       for (const [key, offset] of pairs) {
@@ -216,7 +216,7 @@ test('a piece with damage is told, and nothing is made of it', (t) => {
 test('a batch without a record left stays only where its segment ends', (t) => {
   const old = batchOf([{ key: 'a', value: '1', timestamp: 1 }], 0);
   const table = new Uint8Array(24 * 64);
-  new KeyTable(table).set(tools.hash(Buffer.from('a')), 9);
+  new OffsetMap(table).set(tools.hash(Buffer.from('a')), 9);
   const filter = { ...pieceOf([old]), table, aborted: [], partition: id(64), segment: id(0), position: 0 };
   const times = { now: 0, tombstoneRetentionMs: 0, tombstonesMayGo: true, open: [], last: [] };
   t.is(filterPiece({ ...filter, ...times, end: id(5) } as never, tools).bytes.length, 0);

@@ -5,7 +5,7 @@ import { decodeManifest } from '../../../src/log/format/manifest.ts';
 import type { Memory } from '../../../src/log/partition/chunk.ts';
 import { Flushing, type Work } from '../../../src/log/partition/flushing.ts';
 import { PartitionLog } from '../../../src/log/partition/partition-log.ts';
-import { UnlistedRoom } from '../../../src/log/unlisted.ts';
+import { UnindexedBudget } from '../../../src/log/unlisted.ts';
 import { id, type Offset, type PartitionId } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import { TOPIC_DEFAULTS } from '../../../src/model/topic.ts';
@@ -32,12 +32,12 @@ test('large batches that never pause are named and their memory is let go', (t) 
   const memory = countedMemory();
   const settings = { ...TOPIC_DEFAULTS, segmentBytes: 64 * MIB };
   const log = new PartitionLog(id<PartitionId>(100), settings, { crc32c, lease: memory.lease });
-  const flushing = new Flushing(log, null, new UnlistedRoom(0));
+  const flushing = new Flushing(log, null, new UnindexedBudget(0));
   const batch = batchOf([{ timestamp: 1, key: null, value: new Uint8Array(500_000), headers: [] }]);
   const append = (): void => {
     const placed = log.append(batch, 1);
     t.true(typeof placed === 'object' && placed.ok);
-    log.journaled(log.end, true);
+    log.journaled(log.logEndOffset, true);
   };
   append();
   let most = 0;
@@ -57,11 +57,11 @@ test('large batches that never pause are named and their memory is let go', (t) 
 test('when a segment fails before the one below it is named to its end, the manifest leaves no gap between them', (t) => {
   const settings = { ...TOPIC_DEFAULTS, segmentBytes: 1_000 };
   const log = new PartitionLog(id<PartitionId>(100), settings, { crc32c, lease: countedMemory().lease });
-  const flushing = new Flushing(log, null, new UnlistedRoom(0));
+  const flushing = new Flushing(log, null, new UnindexedBudget(0));
   const batch = batchOf([{ timestamp: 1, key: null, value: 'v'.repeat(400), headers: [] }]);
   const append = (): void => {
     log.append(batch, 1);
-    log.journaled(log.end, true);
+    log.journaled(log.logEndOffset, true);
   };
   const manifests: Uint8Array[] = [];
   const finish = (work: Work | null): void => {
@@ -72,7 +72,7 @@ test('when a segment fails before the one below it is named to its end, the mani
   append();
   flushing.want(1);
   for (let step = 0; step < 6; step++) finish(flushing.nextWrite() ?? flushing.nextProof());
-  t.is(Number(log.listedTo()), 1, 'the first batch is named');
+  t.is(Number(log.indexedTo()), 1, 'the first batch is named');
   // The second batch goes to the same segment, the third opens another, whose file fails.
   append();
   append();
@@ -94,5 +94,5 @@ test('when a segment fails before the one below it is named to its end, the mani
   if (typeof manifest === 'string') return t.fail(manifest);
   const named = manifest.segments.map(({ base, end, sealed }) => ({ base: Number(base), end: Number(end), sealed }));
   t.deepEqual(named, [{ base: 0, end: 1, sealed: false }], 'a start asks the journal for what is behind');
-  t.is(Number(log.listedTo()), 1 as Offset, 'and the journal has it');
+  t.is(Number(log.indexedTo()), 1 as Offset, 'and the journal has it');
 });

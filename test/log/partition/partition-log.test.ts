@@ -25,17 +25,17 @@ test('chunks grow with use, and a disk that fails again and again does not leave
   const log = new PartitionLog(id(64), { ...TOPIC_DEFAULTS, batchBytesMax: MIB }, { crc32c, lease });
   const small = batch(['small']);
   const large = batch(['x'.repeat(60 * KIB)]);
-  while (log.end < 200) log.append(large, 1_000);
+  while (log.logEndOffset < 200) log.append(large, 1_000);
   t.is(log.chunks.at(-1)?.memory.bytes.length, 2 * MIB);
-  log.journaled(log.end, true);
+  log.journaled(log.logEndOffset, true);
   const before = leased;
   const rounds = 20;
   for (let round = 0; round < rounds; round++) {
     log.append(small, 1_000);
-    log.journaled(log.end, true);
+    log.journaled(log.logEndOffset, true);
     log.append(small, 1_000);
     log.cutBack();
   }
-  t.is(Number(log.end), 200 + rounds, 'what was promised is there');
+  t.is(Number(log.logEndOffset), 200 + rounds, 'what was promised is there');
   t.true(leased - before <= rounds * 32 * KIB, `${(leased - before) / KIB} KiB for ${rounds} small batches`);
 });

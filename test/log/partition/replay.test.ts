@@ -53,7 +53,7 @@ function sealedAt(end: number): PartitionLog {
   const log = new PartitionLog(id(P), TOPIC_DEFAULTS, { crc32c, lease });
   const record = { base: id<Offset>(0), end: id<Offset>(end), bytes: 186, entries: 1, maxTimestamp: 1, openedAt: 1 };
   log.segments = [fromRecord({ ...record, sealed: true, generation: 0, tombstonesUntil: -1 })];
-  log.end = record.end;
+  log.logEndOffset = record.end;
   return log;
 }
 

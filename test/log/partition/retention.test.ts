@@ -17,10 +17,10 @@ test('the segment that is written stays, however little may be kept', (t) => {
   const settings = { ...TOPIC_DEFAULTS, engine: 'memory' as const, retentionMs: -1, retentionBytes: 0 };
   const log = new PartitionLog(id(64), settings, { crc32c, lease });
   for (let each = 0; each < 3; each++) t.true((log.append(batch([`${each}`]), 1_000) as { ok: boolean }).ok);
-  log.settle();
+  log.advanceHighWatermark();
   t.deepEqual(retain(log, 2_000), []);
-  t.is(Number(log.begin), 0);
-  t.is(Number(log.end), 3);
+  t.is(Number(log.logStartOffset), 0);
+  t.is(Number(log.logEndOffset), 3);
 });
 
 test('by age and by size go segments of topics that delete, compacted or not, and of no others', (t) => {
@@ -37,10 +37,10 @@ test('by age and by size go segments of topics that delete, compacted or not, an
         { crc32c, lease },
       );
       log.append(batch(['old'], 1_000), 1_000);
-      log.settle();
-      log.roll(log.end, 9_000);
+      log.advanceHighWatermark();
+      log.roll(log.logEndOffset, 9_000);
       log.append(batch(['new'], 9_000), 9_000);
-      log.settle();
+      log.advanceHighWatermark();
       t.is(retain(log, 10_000).length, gone, `${cleanup}, ${JSON.stringify(bound)}`);
     }
 });

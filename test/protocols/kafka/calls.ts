@@ -2,7 +2,7 @@
 import { readdirSync } from 'node:fs';
 import fc from 'fast-check';
 import type { AnyCall } from '../../../src/protocols/kafka/codec/call.ts';
-import { Reading } from '../../../src/protocols/kafka/codec/reader.ts';
+import { Reader } from '../../../src/protocols/kafka/codec/reader.ts';
 import type { Codec } from '../../../src/protocols/kafka/codec/schema.ts';
 import type { Part, Values } from '../../../src/protocols/kafka/codec/struct.ts';
 
@@ -24,8 +24,8 @@ export const editions: readonly (readonly [call: AnyCall, version: number])[] = 
   return Array.from({ length: last - first + 1 }, (_none, index) => [call, first + index] as const);
 });
 
-/** Answers a codec's questions with drawn values, where a {@link Reading} would look at bytes. */
-class Drawing extends Reading {
+/** Answers a codec's questions with drawn values, where a {@link Reader} would look at bytes. */
+class Drawing extends Reader {
   readonly #draw: fc.GeneratorValue;
 
   constructor(draw: fc.GeneratorValue) {

@@ -5,7 +5,7 @@ import { id } from '../../../src/model/ids.ts';
 import { TOPIC_DEFAULTS } from '../../../src/model/topic.ts';
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
-import { Follower } from '../../../src/protocols/kafka/fetch-session.ts';
+import { KafkaFetchSession } from '../../../src/protocols/kafka/fetch-session.ts';
 import { serveFetch } from '../../../src/protocols/kafka/serve/fetch.ts';
 import type { Peer } from '../../../src/protocols/kafka/service.ts';
 import { TopicNames } from '../../../src/protocols/kafka/topic-names.ts';
@@ -18,7 +18,7 @@ const late = { ...place, ...nothing, fault: fault('TIMED_OUT', 'the disk stands 
 test('a read that takes too long is the fault of the disk, and is asked for again', (t) => {
   const topics = new TopicNames('cluster', id(1));
   topics.remember({ name: 'slow', id: place.topic, settings: TOPIC_DEFAULTS });
-  const peer = { follower: new Follower(), topics } as unknown as Peer;
+  const peer = { follower: new KafkaFetchSession(), topics } as unknown as Peer;
   const more = { replicaId: -1, replicaState: { replicaId: -1, replicaEpoch: -1 }, rackId: '', clusterId: null };
   const request = { ...fetching('slow', []), ...more };
   const partitions = [

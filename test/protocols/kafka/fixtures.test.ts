@@ -16,9 +16,9 @@ import {
   openRequest,
   readHead,
 } from '../../../src/protocols/kafka/codec/frame.ts';
-import { Reading } from '../../../src/protocols/kafka/codec/reader.ts';
+import { Reader } from '../../../src/protocols/kafka/codec/reader.ts';
 import type { Codec } from '../../../src/protocols/kafka/codec/schema.ts';
-import { Writing } from '../../../src/protocols/kafka/codec/writer.ts';
+import { Writer } from '../../../src/protocols/kafka/codec/writer.ts';
 import { calls } from './calls.ts';
 
 interface Exchange {
@@ -49,8 +49,8 @@ function exchangesOf(file: string): Exchange[] {
 const bytesOf = (hex: string): Uint8Array => new Uint8Array(Buffer.from(hex, 'hex'));
 
 /** What a message is written as once it was read; throws where it does not end with the bytes. */
-function rewritten(codec: Codec<unknown, unknown>, reading: Reading): Uint8Array {
-  const writing = new Writing();
+function rewritten(codec: Codec<unknown, unknown>, reading: Reader): Uint8Array {
+  const writing = new Writer();
   const value = codec.read(reading);
   if (reading.failed || reading.left > 0) throw new Error(`${reading.left} bytes left; failed: ${reading.failed}`);
   writing.begin();
@@ -59,8 +59,8 @@ function rewritten(codec: Codec<unknown, unknown>, reading: Reading): Uint8Array
 }
 
 /** Stands behind the header of a request. */
-function bodyOf({ call, version, request }: Exchange): Reading {
-  const reading = new Reading(request, HEAD_BYTES);
+function bodyOf({ call, version, request }: Exchange): Reader {
+  const reading = new Reader(request, HEAD_BYTES);
   reading.text(reading.stringLength(false));
   if (version >= call.flexible) reading.tagged([], {});
   return reading;
@@ -80,10 +80,10 @@ for (const file of files) {
       t.deepEqual(rewritten(call.request.at(version) as Codec<unknown, unknown>, body), request.subarray(from), what);
       if (answer === undefined) continue;
       const flexible = version >= call.flexible && call.key !== API_VERSIONS_KEY;
-      t.is(new Reading(answer, 4).int32(), head.correlation, what);
+      t.is(new Reader(answer, 4).int32(), head.correlation, what);
       const start = flexible ? 9 : 8;
       const codec = call.response.at(version) as Codec<unknown, unknown>;
-      t.deepEqual(rewritten(codec, new Reading(answer, start)), answer.subarray(start), what);
+      t.deepEqual(rewritten(codec, new Reader(answer, start)), answer.subarray(start), what);
     }
   });
 }
@@ -114,7 +114,7 @@ test('calls are in use in just the versions that Kafka lists', (t) => {
     ({ call }) => call === apiVersions,
   );
   const answer = exchange?.answer ?? new Uint8Array(0);
-  const { apiKeys } = apiVersions.response.at(5).read(new Reading(answer, 8));
+  const { apiKeys } = apiVersions.response.at(5).read(new Reader(answer, 8));
   for (const { key, name, versions } of calls) {
     // Kafka lists these only where a receiver of metrics was configured.
     if (name === 'GetTelemetrySubscriptions' || name === 'PushTelemetry') continue;

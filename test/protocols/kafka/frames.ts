@@ -1,7 +1,7 @@
 /** Requests as Kafka's clients send them, for tests that have no such client. */
 import type { Call } from '../../../src/protocols/kafka/codec/call.ts';
 import type { Codec, Members, WriteOf } from '../../../src/protocols/kafka/codec/schema.ts';
-import { Writing } from '../../../src/protocols/kafka/codec/writer.ts';
+import { Writer } from '../../../src/protocols/kafka/codec/writer.ts';
 
 /** A whole frame, its length in front. `client`: who says that it sends it. */
 export function requestFrame<Q extends Members>(
@@ -10,7 +10,7 @@ export function requestFrame<Q extends Members>(
   request: WriteOf<Q>,
   { client, correlation }: { readonly client: string; readonly correlation: number },
 ): Uint8Array {
-  const writing = new Writing();
+  const writing = new Writer();
   writing.begin();
   writing.int16(call.key);
   writing.int16(version);

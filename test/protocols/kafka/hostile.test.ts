@@ -6,14 +6,14 @@ import { joinGroup } from '../../../src/protocols/kafka/calls/join-group.ts';
 import { metadata } from '../../../src/protocols/kafka/calls/metadata.ts';
 import type { AnyCall } from '../../../src/protocols/kafka/codec/call.ts';
 import { HEAD_BYTES, measure, openRequest } from '../../../src/protocols/kafka/codec/frame.ts';
-import { ELEMENTS_MAX, Reading } from '../../../src/protocols/kafka/codec/reader.ts';
+import { ELEMENTS_MAX, Reader } from '../../../src/protocols/kafka/codec/reader.ts';
 import type { Codec } from '../../../src/protocols/kafka/codec/schema.ts';
 import { sized } from '../../long.ts';
 import { calls } from './calls.ts';
 import { bodiesOf, liesOf, varint } from './lies.ts';
 
 /** Counts what a codec asks for. */
-class Counting extends Reading {
+class Counting extends Reader {
   steps = 0;
 
   override int8(): number {
@@ -196,7 +196,7 @@ test('names of Object.prototype are ordinary names', (t) => {
 test('a compact string is no longer than an ordinary one can be', (t) => {
   const read = (length: number): string => {
     const body = [...varint(2), ...varint(length + 1), ...new Array(length).fill(0x61), 0, 0, 0, 0, 0];
-    const reading = new Reading(Uint8Array.from(body));
+    const reading = new Reader(Uint8Array.from(body));
     metadata.request.at(9).read(reading);
     return reading.failed ? 'refused' : 'read';
   };
@@ -208,7 +208,7 @@ test('a frame of very many empty things is refused for their number', (t) => {
   const read = (count: number): boolean => {
     const body = new Uint8Array(4 + 2 * count);
     new DataView(body.buffer).setInt32(0, count);
-    const reading = new Reading(body);
+    const reading = new Reader(body);
     metadata.request.at(0).read(reading);
     return !reading.failed;
   };
@@ -218,7 +218,7 @@ test('a frame of very many empty things is refused for their number', (t) => {
 
 test('integers beyond 2^53 are refused', (t) => {
   const wide = (...bytes: number[]): boolean => {
-    const reading = new Reading(Uint8Array.from(bytes));
+    const reading = new Reader(Uint8Array.from(bytes));
     reading.int64();
     return !reading.failed;
   };

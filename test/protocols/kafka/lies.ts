@@ -1,16 +1,16 @@
 /** Requests of every call, drawn from its codec; and the same with one length or count that the bytes behind it can't hold. */
 import fc from 'fast-check';
 import type { AnyCall } from '../../../src/protocols/kafka/codec/call.ts';
-import { Reading } from '../../../src/protocols/kafka/codec/reader.ts';
+import { Reader } from '../../../src/protocols/kafka/codec/reader.ts';
 import type { Codec } from '../../../src/protocols/kafka/codec/schema.ts';
-import { Writing } from '../../../src/protocols/kafka/codec/writer.ts';
+import { Writer } from '../../../src/protocols/kafka/codec/writer.ts';
 import { anyOf, editions } from './calls.ts';
 
 export function varint(value: number): readonly number[] {
   return value >>> 0 < 0x80 ? [value] : [(value & 0x7f) | 0x80, ...varint(value >>> 7)];
 }
 
-const writing = new Writing();
+const writing = new Writer();
 /** Some of every version. */
 export const bodiesOf = (call: AnyCall): [version: number, body: Uint8Array][] =>
   editions
@@ -32,7 +32,7 @@ interface Mark {
 }
 
 /** Notes where the lengths and counts of a message stand. */
-class Mapping extends Reading {
+class Mapping extends Reader {
   readonly marks: Mark[] = [];
 
   override stringLength(compact: boolean): number {
@@ -43,7 +43,7 @@ class Mapping extends Reading {
     const from = this.position;
     return this.#note(from, compact ? 0 : 4, super.length(compact));
   }
-  override tagged(...given: Parameters<Reading['tagged']>): void {
+  override tagged(...given: Parameters<Reader['tagged']>): void {
     const from = this.position;
     super.varint();
     this.#note(from, 0, 0);

@@ -1,13 +1,13 @@
 /** Every call in every version, request and answer, comes back from its bytes as it went in. */
 import test from 'ava';
 import fc from 'fast-check';
-import { Reading } from '../../../src/protocols/kafka/codec/reader.ts';
+import { Reader } from '../../../src/protocols/kafka/codec/reader.ts';
 import type { Codec } from '../../../src/protocols/kafka/codec/schema.ts';
-import { Writing } from '../../../src/protocols/kafka/codec/writer.ts';
+import { Writer } from '../../../src/protocols/kafka/codec/writer.ts';
 import { sized } from '../../long.ts';
 import { anyOf, calls, editions } from './calls.ts';
 
-const writing = new Writing();
+const writing = new Writer();
 
 /** The bytes of a message that holds `value` alone, joined where they went out as views. */
 function bytesOf(codec: Codec<unknown, unknown>, value: unknown): Uint8Array {
@@ -24,7 +24,7 @@ for (const call of calls) {
         fc.assert(
           fc.property(anyOf(codec as Codec<unknown, never>), (value) => {
             const bytes = bytesOf(codec, value);
-            const reading = new Reading(bytes);
+            const reading = new Reader(bytes);
             t.is(reading.int32(), bytes.length - 4);
             t.deepEqual(codec.read(reading), value);
             t.false(reading.failed);

@@ -12,7 +12,7 @@ import type { AnyCall, Call } from '../../../src/protocols/kafka/codec/call.ts';
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { KafkaSession } from '../../../src/protocols/kafka/session.ts';
 import type { Reply } from '../../../src/protocols/request.ts';
-import type { Move } from '../../../src/protocols/session.ts';
+import type { SessionAction } from '../../../src/protocols/session.ts';
 import { smallBatch } from '../../model/batches.ts';
 import { requestFrame } from './frames.ts';
 
@@ -63,7 +63,7 @@ const stored = (baseOffset: number): Reply => ({
 });
 
 /** Moves in short: what is asked of the node with `last`, and which frames are answered. */
-const told = (moves: readonly Move[]): string[] =>
+const told = (moves: readonly SessionAction[]): string[] =>
   moves.map((move) =>
     move.type === 'ask'
       ? `${move.frame} asks ${move.request.call}${move.last ? ', last' : ''}`

@@ -11,7 +11,7 @@ import { HEADER_BYTES, measure, openFrame } from '../../../src/protocols/native/
 import { isPlainMap } from '../../../src/protocols/native/scan.ts';
 import { NativeSession } from '../../../src/protocols/native/session.ts';
 import type { Request } from '../../../src/protocols/request.ts';
-import type { Move } from '../../../src/protocols/session.ts';
+import type { SessionAction } from '../../../src/protocols/session.ts';
 import { sized } from '../../long.ts';
 import { frame } from './frames.ts';
 import { msgpackFields } from './msgpack.ts';
@@ -30,7 +30,7 @@ const helloFrame = (versions = [1]): Uint8Array =>
   whole(encodeHello(codec, 1, { versions, client: 'x', features: ['b'] }));
 
 /** The one move that a frame leads to. */
-function move(session: NativeSession, bytes: Uint8Array): Move {
+function move(session: NativeSession, bytes: Uint8Array): SessionAction {
   const [first, ...more] = session.take(bytes, 1);
   if (first === undefined || more.length > 0) throw new Error('a frame leads to one move');
   return first;
@@ -43,7 +43,7 @@ function greeted(): NativeSession {
 }
 
 /** The fault that a client reads from what was said, and whether the connection ends. */
-function faultOf(said: Move): { code: string; message: string; ends: boolean; correlation: number } {
+function faultOf(said: SessionAction): { code: string; message: string; ends: boolean; correlation: number } {
   if (said.type === 'ask') throw new Error('it was accepted');
   const answer = openFrame(whole(said.views));
   if (!answer.ok) throw new Error(answer.fault.message);
@@ -213,7 +213,7 @@ const nameFields: readonly (readonly [string, number, (name: string) => unknown]
 
 for (const [field, kind, fields] of nameFields) {
   test(`${field}: bad names are refused by name, names of Object.prototype are ordinary`, (t) => {
-    const take = (name: string): Move => move(greeted(), frame(kind, encode(fields(name))));
+    const take = (name: string): SessionAction => move(greeted(), frame(kind, encode(fields(name))));
     for (const bad of ['', '.', '..', '../x', 'a/b', 'a\0b', '\0', 'a b', 'ä', 'x'.repeat(10_000), '\ud800'])
       t.like(faultOf(take(bad)), { code: 'INVALID_NAME', ends: false }, JSON.stringify(bad.slice(0, 20)));
     for (const ordinary of ['__proto__', 'constructor', 'toString', 'hasOwnProperty', 'CON', '-', '_'])
@@ -222,7 +222,7 @@ for (const [field, kind, fields] of nameFields) {
 }
 
 test('ids of clients and members: bounded, printable, else anything', (t) => {
-  const ids: ((value: string) => Move)[] = [
+  const ids: ((value: string) => SessionAction)[] = [
     (client) =>
       move(new NativeSession(codec, about), whole(encodeHello(codec, 1, { versions: [1], client, features: [] }))),
     (member) => move(greeted(), frame(11, encode({ ...beat, member }))),

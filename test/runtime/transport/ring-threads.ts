@@ -1,6 +1,6 @@
 /** The writer's thread of the ring's interleaving test: records of random sizes whose content says which one it is. */
 import { parentPort, workerData } from 'node:worker_threads';
-import { Bell } from '../../../runtime/transport/doorbell.ts';
+import { Doorbell } from '../../../runtime/transport/doorbell.ts';
 import { RingWriter } from '../../../runtime/transport/ring.ts';
 
 export interface WriterData {
@@ -26,8 +26,8 @@ export function sizes(seed: number, bytesMax: number): () => number {
 
 function write(data: WriterData): void {
   const writer = new RingWriter(data.ring);
-  const readerBell = new Bell(data.bells, 0);
-  const ownBell = new Bell(data.bells, 1);
+  const readerBell = new Doorbell(data.bells, 0);
+  const ownBell = new Doorbell(data.bells, 1);
   const next = sizes(data.seed, data.bytesMax);
   let index = 0;
   let size = next();

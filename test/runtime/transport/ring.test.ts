@@ -2,7 +2,7 @@
 import { Worker } from 'node:worker_threads';
 import test from 'ava';
 import fc from 'fast-check';
-import { Bell, createBells } from '../../../runtime/transport/doorbell.ts';
+import { createDoorbells, Doorbell } from '../../../runtime/transport/doorbell.ts';
 import { createRing, RingReader, RingWriter, resetRing } from '../../../runtime/transport/ring.ts';
 import { sized } from '../../long.ts';
 import { sizes, type WriterData } from './ring-threads.ts';
@@ -103,9 +103,9 @@ test('a ring that was reset is empty for new ends', (t) => {
 });
 
 test('a bell wakes a sleeper once and leaves one who woke by himself alone', async (t) => {
-  const bells = createBells(2);
-  const sleeper = new Bell(bells, 1);
-  const other = new Bell(bells, 1);
+  const bells = createDoorbells(2);
+  const sleeper = new Doorbell(bells, 1);
+  const other = new Doorbell(bells, 1);
   let woken = 0;
   const keepAlive = setInterval(() => {}, 1_000);
   await new Promise<void>((resolve) => {
@@ -128,9 +128,9 @@ test('a bell wakes a sleeper once and leaves one who woke by himself alone', asy
 });
 
 test('a sleep after one that ended by itself is rung, also when the ring came between the two', async (t) => {
-  const bells = createBells(1);
-  const sleeper = new Bell(bells, 0);
-  const other = new Bell(bells, 0);
+  const bells = createDoorbells(1);
+  const sleeper = new Doorbell(bells, 0);
+  const other = new Doorbell(bells, 0);
   const keepAlive = setInterval(() => {}, 1_000);
   const rung = (between: () => void): Promise<void> =>
     new Promise((resolve) => {
@@ -151,8 +151,8 @@ test('a sleep after one that ended by itself is rung, also when the ring came be
 /** Reads what a writer on another thread sends; resolves with the number of wake-ups. */
 async function readAll(data: WriterData): Promise<number> {
   const reader = new RingReader(data.ring);
-  const bell = new Bell(data.bells, 0);
-  const writerBell = new Bell(data.bells, 1);
+  const bell = new Doorbell(data.bells, 0);
+  const writerBell = new Doorbell(data.bells, 1);
   const next = sizes(data.seed, data.bytesMax);
   let index = 0;
   let wakes = 0;
@@ -201,7 +201,7 @@ for (const [capacity, bytesMax, pauseEvery] of [
     const count = capacity === 256 ? Math.ceil(records / 10) : records;
     const data = {
       ring: createRing(capacity),
-      bells: createBells(2),
+      bells: createDoorbells(2),
       records: count,
       seed: capacity + 17,
       bytesMax,

@@ -14,9 +14,9 @@
  */
 import { failed, ok, type Result } from '../../../model/faults.ts';
 import type { AnyCall, RequestOf, ResponseOf } from './call.ts';
-import { Reading } from './reader.ts';
+import { Reader } from './reader.ts';
 import type { Codec } from './schema.ts';
-import type { Writing } from './writer.ts';
+import type { Writer } from './writer.ts';
 
 /** Length, key, version, correlation: what says which call it is. */
 export const HEAD_BYTES = 12;
@@ -28,7 +28,7 @@ export const API_VERSIONS_KEY = 18;
 /** How long the frame that starts with `head` is, length included; 0 while fewer than four bytes are there. */
 export function measure(head: Uint8Array, frameBytesMax: number): Result<number> {
   if (head.length < 4) return ok(0);
-  const counted = new Reading(head).int32();
+  const counted = new Reader(head).int32();
   if (counted < LEAST_BYTES) return failed('BAD_FRAME', `frame length ${counted} is below ${LEAST_BYTES}`);
   if (counted + 4 > frameBytesMax) return failed('FRAME_TOO_LARGE', tooLong(counted, frameBytesMax));
   return ok(counted + 4);
@@ -49,7 +49,7 @@ export interface Head {
 
 /** `frame` is as long as {@link measure} said. */
 export function readHead(frame: Uint8Array): Head {
-  const reading = new Reading(frame, 4);
+  const reading = new Reader(frame, 4);
   return { key: reading.int16(), version: reading.int16(), correlation: reading.int32() };
 }
 
@@ -67,7 +67,7 @@ export function openRequest<C extends AnyCall>(
   version: number,
   frame: Uint8Array,
 ): Result<Opened<RequestOf<C>>> {
-  const reading = new Reading(frame, HEAD_BYTES);
+  const reading = new Reader(frame, HEAD_BYTES);
   const length = reading.stringLength(false);
   const client = length < 0 ? '' : reading.text(length);
   if (version >= call.flexible) reading.tagged([], {});
@@ -79,7 +79,7 @@ export function openRequest<C extends AnyCall>(
 
 /** The answer's frame, as views to be sent one after the other. */
 export function buildResponse<C extends AnyCall>(
-  writing: Writing,
+  writing: Writer,
   call: C,
   { version, correlation }: Omit<Head, 'key'>,
   response: ResponseOf<C>,

@@ -24,7 +24,7 @@ const codes: number[] = [];
 const decoder = new TextDecoder('utf-8', { ignoreBOM: true });
 const scratch = new DataView(new ArrayBuffer(8));
 
-export class Reading {
+export class Reader {
   readonly bytes: Uint8Array;
   position: number;
   end: number;

@@ -7,16 +7,16 @@
  * such field. Flexible versions have compact lengths, and tagged fields behind every struct.
  */
 import { assert } from '../../../model/assert.ts';
-import { NO_UUID, type Reading } from './reader.ts';
+import { NO_UUID, type Reader } from './reader.ts';
 import { compileStruct } from './struct.ts';
-import type { Writing } from './writer.ts';
+import type { Writer } from './writer.ts';
 
 /** One version's reader and writer. */
 export interface Codec<R, W = R> {
   /** Bytes that any value takes: bounds the counts of arrays. */
   readonly least: number;
-  read(reading: Reading): R;
-  write(writing: Writing, value: W): void;
+  read(reading: Reader): R;
+  write(writing: Writer, value: W): void;
 }
 
 /** What a codec is put together for. */
@@ -115,8 +115,8 @@ export function nullable<R, W>(type: Nullable<R, W>, from = 0): Type<R | null, W
 function primitive<T>(
   zero: T,
   least: number,
-  read: (reading: Reading) => T,
-  write: (writing: Writing, value: T) => void,
+  read: (reading: Reader) => T,
+  write: (writing: Writer, value: T) => void,
 ): Type<T> {
   const codec: Codec<T> = { least, read, write };
   return { zero, compile: () => codec };
@@ -187,10 +187,10 @@ function lengthed<R, W>(
   zero: R,
   least: (flexible: boolean) => number,
   body: (edition: Edition) => {
-    length(reading: Reading): number;
-    read(reading: Reading, length: number): R;
-    write(writing: Writing, value: W): void;
-    writeNull(writing: Writing): void;
+    length(reading: Reader): number;
+    read(reading: Reader, length: number): R;
+    write(writing: Writer, value: W): void;
+    writeNull(writing: Writer): void;
   },
 ): Nullable<R, W> {
   const compile = (edition: Edition): Codec<R, W> => {
@@ -232,7 +232,7 @@ export const message: Nullable<string> = {
   ...string,
   compile: (edition) => {
     const codec = string.compile(edition);
-    const write = (writing: Writing, value: string): void =>
+    const write = (writing: Writer, value: string): void =>
       codec.write(writing, value === null ? value : value.slice(0, MESSAGE_CHARS_MAX));
     return { ...codec, write };
   },

@@ -5,9 +5,9 @@
  *     fields …
  *     tagged count varint, { tag varint, size varint, size bytes }*     flexible versions; tags rise
  */
-import type { Reading } from './reader.ts';
+import type { Reader } from './reader.ts';
 import type { Codec, Edition, Field, Member, Members } from './schema.ts';
-import type { Writing } from './writer.ts';
+import type { Writer } from './writer.ts';
 
 /** One field in one version. */
 export interface Part {
@@ -36,8 +36,8 @@ export function compileStruct<R, W>(members: Members, edition: Edition): Codec<R
   const tagged = parts.filter(({ tag }) => tag >= 0).sort((one, other) => one.tag - other.tag);
   return {
     least: plain.reduce((sum, { codec }) => sum + codec.least, edition.flexible ? 1 : 0),
-    read: compileRead(template, plain, edition.flexible ? tagged : undefined) as (reading: Reading) => R,
-    write: compileWrite(plain, edition.flexible ? tagged : undefined) as (writing: Writing, value: W) => void,
+    read: compileRead(template, plain, edition.flexible ? tagged : undefined) as (reading: Reader) => R,
+    write: compileWrite(plain, edition.flexible ? tagged : undefined) as (writing: Writer, value: W) => void,
   };
 }
 
@@ -58,7 +58,7 @@ function compileRead(
   template: Values,
   plain: readonly Part[],
   tagged: readonly Part[] | undefined,
-): (reading: Reading) => Values {
+): (reading: Reader) => Values {
   const count = plain.length;
   const names = plain.map(({ name }) => name);
   const codecs = plain.map(({ codec }) => codec);
@@ -74,7 +74,7 @@ function compileRead(
 function compileWrite(
   plain: readonly Part[],
   tagged: readonly Part[] | undefined,
-): (writing: Writing, value: Readonly<Values>) => void {
+): (writing: Writer, value: Readonly<Values>) => void {
   const count = plain.length;
   return (writing, values) => {
     for (let index = 0; index < count; index++) {
@@ -86,7 +86,7 @@ function compileWrite(
   };
 }
 
-function writeTagged(writing: Writing, known: readonly Part[], values: Readonly<Values>): void {
+function writeTagged(writing: Writer, known: readonly Part[], values: Readonly<Values>): void {
   const given = known.length === 0 ? known : known.filter((one) => isGiven(one, values[one.name]));
   writing.varint(given.length);
   for (const part of given) {

@@ -14,7 +14,7 @@ const BLOCK_BYTES_FIRST = 512;
 const NOTHING = new Uint8Array(0);
 const scratch = new DataView(new ArrayBuffer(8));
 
-export class Writing {
+export class Writer {
   #bytes: Uint8Array = NOTHING;
   #position = 0;
   /** Where the message begins, and then where the piece that is not yet in {@link #views} begins. */

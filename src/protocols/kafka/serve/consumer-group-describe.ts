@@ -1,6 +1,6 @@
 /** ConsumerGroupDescribe (KIP-848): groups whose partitions the node assigns, those of Callboard's own clients among them. */
 import type { Result } from '../../../model/faults.ts';
-import type { ConsumerReport, InspectedPlaces, InspectGroupReply } from '../../classic.ts';
+import type { ConsumerReport, InspectedPartitions, InspectGroupReply } from '../../classic.ts';
 import { resultOf } from '../asking.ts';
 import { GROUP_OPERATIONS } from '../broker-constants.ts';
 import { type ConsumerGroupDescribeResponse, consumerGroupDescribe } from '../calls/consumer-group-describe.ts';
@@ -71,7 +71,10 @@ function memberOf(member: ConsumerReport['members'][number], peer: Peer): Member
   };
 }
 
-function placesOf(places: readonly InspectedPlaces[], { topics }: Peer): MemberAnswer['assignment']['topicPartitions'] {
+function placesOf(
+  places: readonly InspectedPartitions[],
+  { topics }: Peer,
+): MemberAnswer['assignment']['topicPartitions'] {
   return places.map(({ topic, name, partitions }) => ({
     ...{ topicId: topics.ids.digitsOf(topic), topicName: name },
     partitions,

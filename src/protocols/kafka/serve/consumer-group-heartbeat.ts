@@ -5,7 +5,7 @@
 import { type Fault, fault, type Result } from '../../../model/faults.ts';
 import type { PartitionIndex } from '../../../model/ids.ts';
 import { NAME_CHARS_MAX } from '../../../model/limits.ts';
-import type { GroupPlaces, HeartbeatRequest } from '../../groups.ts';
+import type { GroupPartitions, HeartbeatRequest } from '../../groups.ts';
 import { ask } from '../asking.ts';
 import {
   type ConsumerGroupHeartbeatRequest,
@@ -82,7 +82,7 @@ function checkJoin({ memberEpoch, topicPartitions, rebalanceTimeoutMs, instanceI
 const bounded = (ms: number): number => Math.max(REBALANCE_MS.least, Math.min(REBALANCE_MS.most, ms));
 
 /** What is no topic of this cluster, or no partition, nobody can hold. */
-function placesOf(held: NonNullable<Asked['topicPartitions']>, { topics }: Peer): GroupPlaces[] {
+function placesOf(held: NonNullable<Asked['topicPartitions']>, { topics }: Peer): GroupPartitions[] {
   return held.flatMap(({ topicId, partitions }) => {
     const topic = topics.ids.topicOf(topicId);
     const known = partitions.filter((index) => index >= 0) as PartitionIndex[];
@@ -91,7 +91,7 @@ function placesOf(held: NonNullable<Asked['topicPartitions']>, { topics }: Peer)
 }
 
 function placesFor(
-  assignment: readonly GroupPlaces[],
+  assignment: readonly GroupPartitions[],
   { topics }: Peer,
 ): NonNullable<ConsumerGroupHeartbeatResponse['assignment']>['topicPartitions'] {
   return assignment.map(({ topic, partitions }) => ({ topicId: topics.ids.digitsOf(topic), partitions }));

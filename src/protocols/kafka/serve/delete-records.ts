@@ -5,7 +5,7 @@
 import { id, type Offset, type PartitionIndex } from '../../../model/ids.ts';
 import type { Topic } from '../../../model/topic.ts';
 import type { DeleteRecordsRequest } from '../../request.ts';
-import type { Place } from '../../topic-id-partition.ts';
+import type { TopicIdPartition } from '../../topic-id-partition.ts';
 import { ask, type Serving } from '../asking.ts';
 import {
   type DeleteRecordsRequest as Asked,
@@ -27,7 +27,7 @@ interface Wanted {
   readonly name: string;
   readonly index: number;
   readonly before: number;
-  readonly place: Place | undefined;
+  readonly place: TopicIdPartition | undefined;
   errorCode: ErrorCode;
   lowWatermark: number;
 }

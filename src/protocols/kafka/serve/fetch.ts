@@ -7,7 +7,7 @@ import { ask, resultOf, type Serving } from '../asking.ts';
 import { judgeEpoch } from '../broker-constants.ts';
 import { type FetchRequest, type FetchResponse, fetch } from '../calls/fetch.ts';
 import { type ErrorCode, errorOf, errors } from '../faults.ts';
-import type { Follower, Wanted } from '../fetch-session.ts';
+import type { KafkaFetchSession, Wanted } from '../fetch-session.ts';
 import { type Peer, service } from '../service.ts';
 
 type Answer = FetchResponse['responses'][number]['partitions'][number];
@@ -54,7 +54,7 @@ export const serveFetch = service(fetch, function* (request, peer, version) {
 });
 
 /** Who is ahead of its quota is given nothing, and no session is opened for it (KIP-219): it asks again the same way. */
-function throttled(reply: FetchReply, follower: Follower, whole: boolean): FetchResponse {
+function throttled(reply: FetchReply, follower: KafkaFetchSession, whole: boolean): FetchResponse {
   follower.answered(reply);
   const sessionId = whole ? 0 : follower.session;
   return { throttleTimeMs: reply.throttleMs ?? 0, errorCode: errors.NONE, sessionId, responses: [] };
@@ -64,7 +64,7 @@ function throttled(reply: FetchReply, follower: Follower, whole: boolean): Fetch
  * Where the log ends for those who say of which epoch their last record was, and are beyond the end: another log had that
  * record, and they are told where theirs goes another way (KIP-595).
  */
-function* divergingEnds(follower: Follower, parts: readonly Part[]): Serving<ReadonlyMap<Wanted, Offset>> {
+function* divergingEnds(follower: KafkaFetchSession, parts: readonly Part[]): Serving<ReadonlyMap<Wanted, Offset>> {
   const ends = new Map<Wanted, Offset>();
   const beyond = parts.filter(
     (part) => part.fault?.code === 'OFFSET_OUT_OF_RANGE' && (follower.at(part)?.lastFetchedEpoch ?? -1) >= 0,
@@ -166,7 +166,7 @@ class Answers {
   readonly responses: { topic: string; topicId: string; partitions: Answer[] }[] = [];
   readonly #byTopic = new Map<string, Answer[]>();
   readonly #given = new Map<Wanted, Given>();
-  readonly #follower: Follower;
+  readonly #follower: KafkaFetchSession;
   readonly #peer: Peer;
   readonly #byId: boolean;
   readonly #committed: boolean;

@@ -8,7 +8,7 @@ import type { Fault } from '../../../model/faults.ts';
 import type { PartitionIndex, TopicId } from '../../../model/ids.ts';
 import { WAIT_MS_MAX } from '../../../model/limits.ts';
 import type { Acks, ProduceReply, ProduceRequest } from '../../request.ts';
-import type { Place } from '../../topic-id-partition.ts';
+import type { TopicIdPartition } from '../../topic-id-partition.ts';
 import type { Serving } from '../asking.ts';
 import { type ProduceRequest as KafkaProduce, type ProduceResponse, produce } from '../calls/produce.ts';
 import { type ErrorCode, errors } from '../faults.ts';
@@ -121,7 +121,7 @@ class Order {
     });
   }
 
-  #failed({ partition }: Place, why: Fault, topic: Named, name = topic.name): Answer {
+  #failed({ partition }: TopicIdPartition, why: Fault, topic: Named, name = topic.name): Answer {
     if (why.records !== undefined)
       return { index: partition, baseOffset: -1, ...recordErrorsOf(why, why.records, `${name}-${partition}`) };
     const code = transactional(why, this.#version) ?? this.#peer.topics.errorOf(why, topic, this.#byId);

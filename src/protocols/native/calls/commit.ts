@@ -2,7 +2,7 @@
 import type { Fault } from '../../../model/faults.ts';
 import { CLIENT_ID_CHARS_MAX, COMMIT_METADATA_CHARS_MAX } from '../../../model/limits.ts';
 import type { CommitReply, CommitRequest } from '../../request.ts';
-import type { Place } from '../../topic-id-partition.ts';
+import type { TopicIdPartition } from '../../topic-id-partition.ts';
 import { type Call, plain } from '../call.ts';
 import { groupName, parts, placeFields } from '../nouns.ts';
 import { faultShape, integer, natural, optional, struct, text } from '../shape.ts';
@@ -27,7 +27,9 @@ export const commit: Call<'commit'> = {
   reply: plain<'commit', CommitReply>(
     'commit',
     struct({
-      parts: parts(struct<Place & { readonly fault?: Fault }>({ ...placeFields, fault: optional(faultShape) })),
+      parts: parts(
+        struct<TopicIdPartition & { readonly fault?: Fault }>({ ...placeFields, fault: optional(faultShape) }),
+      ),
     }),
   ),
 };

@@ -3,7 +3,7 @@ import type { Fault } from '../../../model/faults.ts';
 import type { Offset } from '../../../model/ids.ts';
 import { ANSWER_BYTES_MAX, FETCH_BYTES_MAX, WAIT_MS_MAX } from '../../../model/limits.ts';
 import type { AbortedRecords, FetchReply, FetchRequest } from '../../request.ts';
-import type { Place } from '../../topic-id-partition.ts';
+import type { TopicIdPartition } from '../../topic-id-partition.ts';
 import { type Call, plain, splitRaw } from '../call.ts';
 import { parts, placeFields, places } from '../nouns.ts';
 import { faultShape, flag, integer, list, natural, optional, type Shape, struct } from '../shape.ts';
@@ -21,7 +21,7 @@ const requestFields = struct<Omit<FetchRequest, 'call' | 'ends' | 'uncommitted'>
   close: optional(flag),
 });
 
-type Part = Place & {
+type Part = TopicIdPartition & {
   readonly fault?: Fault;
   readonly begin: Offset;
   readonly end: Offset;

@@ -2,12 +2,12 @@
 import type { Fault } from '../../../model/faults.ts';
 import type { Offset } from '../../../model/ids.ts';
 import type { OffsetsReply, OffsetsRequest } from '../../request.ts';
-import type { Place } from '../../topic-id-partition.ts';
+import type { TopicIdPartition } from '../../topic-id-partition.ts';
 import { type Call, plain } from '../call.ts';
 import { offsetAt, offsetOrNone, parts, placeFault, placeFields } from '../nouns.ts';
 import { byField, natural, struct } from '../shape.ts';
 
-type Found = Place & { readonly offset: Offset; readonly timestamp: number };
+type Found = TopicIdPartition & { readonly offset: Offset; readonly timestamp: number };
 const found = struct<Found>({ ...placeFields, offset: natural(), timestamp: offsetOrNone });
 
 export const offsets: Call<'offsets'> = {
@@ -18,7 +18,7 @@ export const offsets: Call<'offsets'> = {
   ),
   reply: plain<'offsets', OffsetsReply>(
     'offsets',
-    struct<{ readonly parts: readonly (Found | (Place & { readonly fault: Fault }))[] }>({
+    struct<{ readonly parts: readonly (Found | (TopicIdPartition & { readonly fault: Fault }))[] }>({
       parts: parts(byField('fault', placeFault, found)),
     }),
   ),

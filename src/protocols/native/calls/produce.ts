@@ -3,7 +3,7 @@ import type { Fault } from '../../../model/faults.ts';
 import type { Offset, Timestamp } from '../../../model/ids.ts';
 import { FRAME_BYTES_MAX, WAIT_MS_MAX } from '../../../model/limits.ts';
 import type { Acks, ProduceReply } from '../../request.ts';
-import type { Place } from '../../topic-id-partition.ts';
+import type { TopicIdPartition } from '../../topic-id-partition.ts';
 import { type Call, plain, splitRaw } from '../call.ts';
 import { parts, placeFault, placeFields } from '../nouns.ts';
 import { byField, integer, natural, oneOf, optional, struct } from '../shape.ts';
@@ -11,7 +11,7 @@ import { byField, integer, natural, oneOf, optional, struct } from '../shape.ts'
 interface RequestFields {
   readonly acks: Acks;
   readonly timeoutMs: number;
-  readonly parts: readonly (Place & { readonly length: number })[];
+  readonly parts: readonly (TopicIdPartition & { readonly length: number })[];
 }
 const requestFields = struct<RequestFields>({
   acks: oneOf('none', 'leader', 'all'),
@@ -20,21 +20,25 @@ const requestFields = struct<RequestFields>({
 });
 
 /** Two batches of one partition in one request would have no order that a retry keeps. */
-function namesTwice(places: readonly Place[]): boolean {
+function namesTwice(places: readonly TopicIdPartition[]): boolean {
   if (places.length < 2) return false;
   const seen = new Set<string>();
   for (const { topic, partition } of places) seen.add(`${topic}/${partition}`);
   return seen.size < places.length;
 }
 
-type Appended = Place & { readonly baseOffset: Offset; readonly beginOffset: Offset; readonly appendedAt?: Timestamp };
+type Appended = TopicIdPartition & {
+  readonly baseOffset: Offset;
+  readonly beginOffset: Offset;
+  readonly appendedAt?: Timestamp;
+};
 const appended = struct<Appended>({
   ...placeFields,
   baseOffset: natural(),
   beginOffset: natural(),
   appendedAt: optional(natural()),
 });
-const replyFields = struct<{ readonly parts: readonly (Appended | (Place & { readonly fault: Fault }))[] }>({
+const replyFields = struct<{ readonly parts: readonly (Appended | (TopicIdPartition & { readonly fault: Fault }))[] }>({
   parts: parts(byField('fault', placeFault, appended)),
 });
 

@@ -2,13 +2,13 @@
 import type { Fault } from '../../../model/faults.ts';
 import type { Offset } from '../../../model/ids.ts';
 import type { ResetGroupReply, ResetGroupRequest } from '../../request.ts';
-import type { Place } from '../../topic-id-partition.ts';
+import type { TopicIdPartition } from '../../topic-id-partition.ts';
 import { type Call, plain } from '../call.ts';
 import { groupName, offsetAt, offsetOrNone, parts, placeFault, placeFields } from '../nouns.ts';
 import { byField, flag, natural, struct } from '../shape.ts';
 
 const to = byField('offset', struct<{ readonly offset: Offset }>({ offset: natural() }), offsetAt);
-type Moved = Place & { readonly from: number; readonly to: Offset };
+type Moved = TopicIdPartition & { readonly from: number; readonly to: Offset };
 const moved = struct<Moved>({ ...placeFields, from: offsetOrNone, to: natural() });
 
 export const resetGroup: Call<'resetGroup'> = {
@@ -23,7 +23,7 @@ export const resetGroup: Call<'resetGroup'> = {
   ),
   reply: plain<'resetGroup', ResetGroupReply>(
     'resetGroup',
-    struct<{ readonly parts: readonly (Moved | (Place & { readonly fault: Fault }))[] }>({
+    struct<{ readonly parts: readonly (Moved | (TopicIdPartition & { readonly fault: Fault }))[] }>({
       parts: parts(byField('fault', placeFault, moved)),
     }),
   ),

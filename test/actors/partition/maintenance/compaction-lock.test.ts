@@ -1,7 +1,7 @@
 /** One partition of a shard is compacted at a time: what each needs for its keys would not fit into the shard's memory for all. */
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
-import { CompactionRoom } from '../../../../actors/partition/maintenance/compaction-lock.ts';
+import { CompactionLock } from '../../../../actors/partition/maintenance/compaction-lock.ts';
 import { BatchBuilder } from '../../../../src/model/batch-builder.ts';
 import { StorageWorld } from '../../storage-world.ts';
 
@@ -10,7 +10,7 @@ const P = 64;
 const LOOK_MS = 20_000;
 
 test('a partition waits with its compaction until another one of its shard is through', (t) => {
-  const compactions = new CompactionRoom();
+  const compactions = new CompactionLock();
   const another = {};
   t.true(compactions.enter(another));
   const settings = { cleanup: 'compact', segmentMs: 1_000, dirtyRatioMin: 0 } as const;

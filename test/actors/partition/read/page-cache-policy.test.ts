@@ -1,6 +1,6 @@
 /** Segments that are read again go by the operating system's cache: bounded, never instead of one that is still read. */
 import test from 'ava';
-import { Rereads } from '../../../../actors/partition/read/page-cache-policy.ts';
+import { PageCachePolicy } from '../../../../actors/partition/read/page-cache-policy.ts';
 import { openSegment, type Segment } from '../../../../src/log/partition/segment.ts';
 import { id, type Offset } from '../../../../src/model/ids.ts';
 
@@ -11,13 +11,13 @@ function segments(count: number, bytes: number): Segment[] {
 }
 
 /** Reads each through, in pieces. */
-function pass(rereads: Rereads, all: readonly Segment[], now: number): void {
+function pass(rereads: PageCachePolicy, all: readonly Segment[], now: number): void {
   for (const segment of all)
     for (let read = 0; read < segment.bytes; read += 10) rereads.read(segment, Math.min(10, segment.bytes - read), now);
 }
 
 test('what is read once is not cached before it was read through', (t) => {
-  const rereads = new Rereads(1_000);
+  const rereads = new PageCachePolicy(1_000);
   const [segment] = segments(1, 100) as [Segment];
   for (let read = 0; read < 90; read += 10) rereads.read(segment, 10, 0);
   t.false(rereads.isCached(segment));
@@ -27,7 +27,7 @@ test('what is read once is not cached before it was read through', (t) => {
 });
 
 test('of more than the cache is to have a part stays, as long as it is read', (t) => {
-  const rereads = new Rereads(250);
+  const rereads = new PageCachePolicy(250);
   const all = segments(5, 100);
   for (let round = 0; round < 4; round++) {
     pass(rereads, all, round * MINUTE);
@@ -43,7 +43,7 @@ test('of more than the cache is to have a part stays, as long as it is read', (t
 });
 
 test('what is forgotten gives its room to others', (t) => {
-  const rereads = new Rereads(100);
+  const rereads = new PageCachePolicy(100);
   const [one, other] = segments(2, 100) as [Segment, Segment];
   pass(rereads, [one, other], 0);
   t.deepEqual([rereads.isCached(one), rereads.isCached(other)], [true, false]);
@@ -53,7 +53,7 @@ test('what is forgotten gives its room to others', (t) => {
 });
 
 test('it remembers a bounded number of segments', (t) => {
-  const rereads = new Rereads(1_000_000);
+  const rereads = new PageCachePolicy(1_000_000);
   const all = segments(3_000, 100);
   pass(rereads, all, 0);
   t.is(rereads.bytesCached, 100_000);

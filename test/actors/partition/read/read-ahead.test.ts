@@ -1,7 +1,7 @@
 /** Reads ahead of readers in sequence: each byte comes from disk once, whoever follows, in memory that is bounded and given back. */
 import test from 'ava';
-import { Rereads } from '../../../../actors/partition/read/page-cache-policy.ts';
-import { ReadAheadRoom } from '../../../../actors/partition/read/read-ahead.ts';
+import { PageCachePolicy } from '../../../../actors/partition/read/page-cache-policy.ts';
+import { ReadAheadBudget } from '../../../../actors/partition/read/read-ahead.ts';
 import { id, type Offset } from '../../../../src/model/ids.ts';
 import { KIB, MIB } from '../../../../src/model/limits.ts';
 import { batch, records, StorageWorld } from '../../storage-world.ts';
@@ -11,8 +11,8 @@ const RECORDS = 60;
 
 interface OnDisk {
   readonly world: StorageWorld;
-  readonly room: ReadAheadRoom;
-  readonly rereads: Rereads;
+  readonly room: ReadAheadBudget;
+  readonly rereads: PageCachePolicy;
   readonly kept: [number, string][];
   /** Reads of segments so far. */
   reads(): number;
@@ -26,8 +26,8 @@ function onDisk({
   valueBytes = 2 * KIB,
   cachedBytes = MIB,
 } = {}): OnDisk {
-  const room = new ReadAheadRoom(rangesMax);
-  const rereads = new Rereads(cachedBytes);
+  const room = new ReadAheadBudget(rangesMax);
+  const rereads = new PageCachePolicy(cachedBytes);
   const world = new StorageWorld({ settings: { segmentBytes }, init: { readAhead: room, rereads } });
   const kept = Array.from({ length: RECORDS }, (_, i): [number, string] => [i, `${i} ${'v'.repeat(valueBytes)}`]);
   for (let p = P; p < P + partitions; p++)
