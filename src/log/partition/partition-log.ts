@@ -78,7 +78,7 @@ export class PartitionLog {
   cacheBytesMax = CACHE_BYTES_FIRST;
   #chunkBytes = CHUNK_BYTES_FIRST;
   /** The last, partial block of a segment whose chunk is not in memory: what is there when the segment has `end` bytes. */
-  #prefix: { readonly logEndOffset: number; readonly bytes: Uint8Array } | null = null;
+  #prefix: { readonly end: number; readonly bytes: Uint8Array } | null = null;
 
   constructor(partition: PartitionId, settings: TopicSettings, tools: Tools) {
     this.partition = partition;
@@ -178,7 +178,7 @@ export class PartitionLog {
     if (last?.segment === segment && last.room >= length) return last;
     const fits = last?.segment === segment && !last.bare;
     // Known at one end of the segment: a replay goes on behind it with batches that it leaves on disk.
-    const known = this.#prefix?.logEndOffset === segment.bytes ? this.#prefix.bytes : null;
+    const known = this.#prefix?.end === segment.bytes ? this.#prefix.bytes : null;
     const prefix = segment.bytes % BLOCK_BYTES === 0 ? NO_BYTES : fits ? last.lastBlock : known;
     if (prefix === null) return PREFIX_NEEDED;
     const chunk = this.openChunk(segment, length, prefix);
@@ -215,7 +215,7 @@ export class PartitionLog {
   /** The block at the end of the last segment, as read from the file. */
   givePrefix(block: Uint8Array): void {
     const end = this.active?.bytes ?? 0;
-    this.#prefix = { logEndOffset: end, bytes: block.slice(0, end % BLOCK_BYTES) };
+    this.#prefix = { end: end, bytes: block.slice(0, end % BLOCK_BYTES) };
   }
 
   // ---- durable, committed
@@ -328,7 +328,7 @@ export class PartitionLog {
     segment.synced = Math.min(segment.synced, chunk.used);
     this.logEndOffset = chunk.next;
     if (chunk.count > 0) return;
-    this.#prefix = chunk.bare ? null : { logEndOffset: chunk.used, bytes: chunk.lastBlock.slice() };
+    this.#prefix = chunk.bare ? null : { end: chunk.used, bytes: chunk.lastBlock.slice() };
     this.#dropChunk();
   }
 
@@ -367,7 +367,7 @@ export class PartitionLog {
     const last = this.chunks[0];
     if (!mayCome) this.#prefix = null;
     if (!this.inMemory && this.chunks.length === 1 && last !== undefined && last.next <= this.indexedTo()) {
-      if (mayCome) this.#prefix = { logEndOffset: last.used, bytes: last.lastBlock.slice() };
+      if (mayCome) this.#prefix = { end: last.used, bytes: last.lastBlock.slice() };
       this.dropFirstChunk();
     }
     if (this.chunks.length === 0) this.#chunkBytes = CHUNK_BYTES_FIRST;
