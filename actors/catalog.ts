@@ -1,6 +1,7 @@
 /**
- * The cluster's map as a log of committed records: topics and their settings, producer ids. Kind `catalog`, at start.
- * Tells every shard's directory what is committed, and nothing else; a request is answered when all of them have heard.
+ * Keeps cluster metadata (topics, settings, quotas, producer ids) in a state log and publishes committed changes to
+ * every shard's metadata cache. A change is acknowledged once all caches have applied it. Kind `catalog`, started with
+ * the node.
  * Lives on: shard 0, beside its log (partition 0). View: the cluster.
  */
 
@@ -25,9 +26,9 @@ import type { Continuation } from './continuation.ts';
 import { StateLog, type StateLogMessage, type StateMachine } from './state/log.ts';
 import type { StateCodec } from './state/record.ts';
 
-type Asked = Exclude<CatalogRequest, { readonly type: 'subscribe' | 'applied' }>;
-type Change = Extract<Asked, { readonly type: 'create' | 'alter' | 'remove' }>;
-/** `push`: a directory's mailbox may have room again. */
+type ClientRequest = Exclude<CatalogRequest, { readonly type: 'subscribe' | 'applied' }>;
+type Change = Extract<ClientRequest, { readonly type: 'create' | 'alter' | 'remove' }>;
+/** `push`: retry sending to a metadata cache whose mailbox was full. */
 type Inbox =
   | CatalogRequest
   | StateLogMessage
@@ -41,8 +42,8 @@ export interface CatalogInit {
   readonly defaults: TopicDefaults;
 }
 
-/** Requests that wait for the replay; a client has long timed out before this many have come. */
-const EARLY_MAX = 10_000;
+/** Maximum number of requests queued while the log is replayed. */
+const QUEUED_MAX = 10_000;
 
 export function makeCatalog(context: Context<Inbox>, _key: string, init: unknown): Actor<Inbox> {
   return new CatalogActor(context, init as CatalogInit);
@@ -54,10 +55,10 @@ class CatalogActor implements Actor<Inbox>, StateMachine<CatalogRecord> {
   readonly #log: StateLog<CatalogRecord>;
   readonly #publisher: Publisher;
   #catalog = new Catalog();
-  #early: { readonly message: Asked; readonly from: Address }[] = [];
+  #queued: { readonly message: ClientRequest; readonly from: Address }[] = [];
   #requests = 0;
-  /** Partitions on disk that the map does not know; null until they were looked for, and before that nobody may hear of it. */
-  #strays: readonly PartitionId[] | null = null;
+  /** Partitions on disk that the catalog does not list. Null until the scan finishes; nothing is served before then. */
+  #orphans: readonly PartitionId[] | null = null;
   #draining = false;
 
   constructor(context: Context<Inbox>, init: CatalogInit) {
@@ -78,7 +79,7 @@ class CatalogActor implements Actor<Inbox>, StateMachine<CatalogRecord> {
     return { topics: this.#catalog.topicCount, partitions: this.#catalog.partitionCount };
   }
 
-  // ---- the machine, as its log sees it
+  // ---- StateMachine
 
   reset(): void {
     this.#catalog = new Catalog();
@@ -97,18 +98,18 @@ class CatalogActor implements Actor<Inbox>, StateMachine<CatalogRecord> {
   }
 
   loaded(): void {
-    if (this.#strays !== null || this.#log.failure !== null) this.#open();
+    if (this.#orphans !== null || this.#log.failure !== null) this.#open();
     else
-      setOrphansAside(this.#context, this.#catalog.nextPartition, (strays) => {
-        this.#strays = strays;
+      setOrphansAside(this.#context, this.#catalog.nextPartition, (orphans) => {
+        this.#orphans = orphans;
         if (this.#servable) this.#open();
       });
   }
 
   #open(): void {
-    this.#catalog.passOver(this.#strays ?? []);
+    this.#catalog.passOver(this.#orphans ?? []);
     if (this.#log.loaded) this.#publisher.begin(this.#catalog.topics(), this.#catalog.nextPartition);
-    for (const { message, from } of this.#early.splice(0)) this.#decide(message, from);
+    for (const { message, from } of this.#queued.splice(0)) this.#decide(message, from);
   }
 
   // ---- requests
@@ -150,25 +151,25 @@ class CatalogActor implements Actor<Inbox>, StateMachine<CatalogRecord> {
     }
   }
 
-  /** The log's failure, too, is something to answer with. */
+  /** Also true if the log has failed, because requests can then be rejected with that failure. */
   get #servable(): boolean {
-    return (this.#strays !== null && this.#log.loaded) || this.#log.failure !== null;
+    return (this.#orphans !== null && this.#log.loaded) || this.#log.failure !== null;
   }
 
-  #admit(message: Asked, from: Address): void {
+  #admit(message: ClientRequest, from: Address): void {
     if (this.#draining) this.#refuse(message, from, fault('SHUTTING_DOWN', 'the node is stopping'));
     else if (this.#servable && !this.#log.overloaded) this.#decide(message, from);
-    else if (!this.#servable && this.#early.length < EARLY_MAX) this.#early.push({ message, from });
-    else this.#refuse(message, from, fault('OVERLOADED', 'many wait for the catalog, or for its log'));
+    else if (!this.#servable && this.#queued.length < QUEUED_MAX) this.#queued.push({ message, from });
+    else this.#refuse(message, from, fault('OVERLOADED', 'too many catalog requests are pending'));
   }
 
-  #decide(message: Asked, from: Address): void {
+  #decide(message: ClientRequest, from: Address): void {
     const failure = this.#log.failure;
     if (failure !== null) this.#refuse(message, from, failure);
     else this.#serve(message, from);
   }
 
-  #serve(message: Asked, from: Address): void {
+  #serve(message: ClientRequest, from: Address): void {
     const { quotas } = this.#catalog;
     const { request } = message;
     switch (message.type) {
@@ -179,16 +180,16 @@ class CatalogActor implements Actor<Inbox>, StateMachine<CatalogRecord> {
         const { client } = message;
         const [produce, fetch] = [quotas.rateOf(client, 'produce'), quotas.rateOf(client, 'fetch')];
         const limits = { produce, fetch, request: quotas.rateOf(client, 'request') };
-        this.#answer(from, { type: 'limits', request, limits });
+        this.#respond(from, { type: 'limits', request, limits });
         break;
       }
       case 'charge': {
         const throttleMs = quotas.charge(message.client, message.kind, message.amount, this.#context.monotonic());
-        this.#answer(from, { type: 'charged', request, throttleMs });
+        this.#respond(from, { type: 'charged', request, throttleMs });
         break;
       }
       case 'quotas':
-        this.#answer(from, { type: 'quotas', request, quotas: [...quotas.all()] });
+        this.#respond(from, { type: 'quotas', request, quotas: [...quotas.all()] });
         break;
       case 'alterQuota':
         this.#alter(message, from, decideQuota(this.#catalog, message.change), () => ({
@@ -198,7 +199,7 @@ class CatalogActor implements Actor<Inbox>, StateMachine<CatalogRecord> {
         }));
         break;
       case 'defaults':
-        this.#answer(from, { type: 'defaults', request, altered: this.#catalog.defaults });
+        this.#respond(from, { type: 'defaults', request, altered: this.#catalog.defaults });
         break;
       case 'alterDefaults':
         this.#alterDefaults(message, from);
@@ -208,29 +209,32 @@ class CatalogActor implements Actor<Inbox>, StateMachine<CatalogRecord> {
     }
   }
 
-  /** Answered when all know the topics that have followed. */
-  #alterDefaults(message: Extract<Asked, { readonly type: 'alterDefaults' }>, from: Address): void {
+  /** Responds once every metadata cache has the topics that inherit the new defaults. */
+  #alterDefaults(message: Extract<ClientRequest, { readonly type: 'alterDefaults' }>, from: Address): void {
     const before = new Set(this.#catalog.topics());
     const decision = decideDefaults(this.#catalog, message.change, this.#defaults);
     const { request } = message;
-    const answer = () => ({ type: 'defaults', request, altered: this.#catalog.defaults }) as const;
-    this.#alter(message, from, decision, answer, () => {
-      const followers = [...this.#catalog.topics()].filter((topic) => !before.has(topic));
+    const response = () => ({ type: 'defaults', request, altered: this.#catalog.defaults }) as const;
+    this.#alter(message, from, decision, response, () => {
+      const inheriting = [...this.#catalog.topics()].filter((topic) => !before.has(topic));
       const { nextPartition } = this.#catalog;
-      return () => this.#publisher.publishAll(followers, nextPartition);
+      return () => this.#publisher.publishAll(inheriting, nextPartition);
     });
   }
 
-  /** Quotas and defaults: a record a change. @param applied called with the state changed; what it returns, once that is committed. */
+  /**
+   * Commits a quota or defaults change as one record.
+   * @param applied runs after the record is applied; the function it returns runs after the commit.
+   */
   #alter(
-    message: Extract<Asked, { readonly type: 'alterQuota' | 'alterDefaults' }>,
+    message: Extract<ClientRequest, { readonly type: 'alterQuota' | 'alterDefaults' }>,
     from: Address,
     decision: Result<CatalogRecord>,
-    answer: () => CatalogAnswer,
+    response: () => CatalogAnswer,
     applied: () => () => void = () => () => {},
   ): void {
     if (!decision.ok) this.#refuse(message, from, decision.fault);
-    else if (message.validateOnly) this.#answer(from, answer());
+    else if (message.validateOnly) this.#respond(from, response());
     else if (this.#propose([decision.value], message, from)) {
       const publish = applied();
       this.#log.whenCommitted((refused) => {
@@ -239,7 +243,7 @@ class CatalogActor implements Actor<Inbox>, StateMachine<CatalogRecord> {
           return;
         }
         publish();
-        this.#publisher.whenApplied(() => this.#answer(from, answer()));
+        this.#publisher.whenApplied(() => this.#respond(from, response()));
       });
     }
   }
@@ -252,7 +256,7 @@ class CatalogActor implements Actor<Inbox>, StateMachine<CatalogRecord> {
     }
     const { records, topic } = decision.value;
     if (message.type !== 'remove' && message.validateOnly === true) {
-      this.#answer(from, { type: 'changed', request: message.request, topic });
+      this.#respond(from, { type: 'changed', request: message.request, topic });
       return;
     }
     if (records.length > 0 && !this.#propose(records, message, from)) return;
@@ -265,12 +269,12 @@ class CatalogActor implements Actor<Inbox>, StateMachine<CatalogRecord> {
       if (records.length > 0)
         this.#publisher.publish(message.type === 'remove' ? 'gone' : 'change', topic, nextPartition);
       this.#publisher.whenApplied(() => {
-        this.#answer(from, { type: 'changed', request: message.request, topic });
+        this.#respond(from, { type: 'changed', request: message.request, topic });
       });
     });
   }
 
-  #allocate(message: Asked, from: Address): void {
+  #allocate(message: ClientRequest, from: Address): void {
     if (this.#catalog.freeProducers === 0) {
       if (!this.#propose([decideProducers(this.#catalog, this.#context.now())], message, from)) return;
       this.#catalog.openProducers(PRODUCER_BLOCK);
@@ -278,23 +282,23 @@ class CatalogActor implements Actor<Inbox>, StateMachine<CatalogRecord> {
     const producerId = this.#catalog.takeProducer();
     this.#log.whenCommitted((refused) => {
       if (refused !== null) this.#refuse(message, from, refused);
-      else this.#answer(from, { type: 'producer', request: message.request, producerId, epoch: id(0) });
+      else this.#respond(from, { type: 'producer', request: message.request, producerId, epoch: id(0) });
     });
   }
 
-  /** False when the log takes nothing now, and who asked has been told. */
-  #propose(records: readonly CatalogRecord[], message: Asked, from: Address): boolean {
+  /** Rejects the request and returns false if the log is not accepting writes. */
+  #propose(records: readonly CatalogRecord[], message: ClientRequest, from: Address): boolean {
     const refusal = this.#log.refusal;
     if (refusal !== null) this.#refuse(message, from, refusal);
     else for (const record of records) this.#log.propose(record);
     return refusal === null;
   }
 
-  #refuse(message: Asked, from: Address, reason: Fault): void {
-    this.#answer(from, { type: 'refused', request: message.request, fault: reason });
+  #refuse(message: ClientRequest, from: Address, reason: Fault): void {
+    this.#respond(from, { type: 'refused', request: message.request, fault: reason });
   }
 
-  #answer(to: Address, answer: CatalogAnswer): void {
-    this.#context.reply(to, answer);
+  #respond(to: Address, response: CatalogAnswer): void {
+    this.#context.reply(to, response);
   }
 }

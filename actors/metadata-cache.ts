@@ -1,7 +1,7 @@
 /**
- * The shard's copy of the catalog: a look-up of topics without leaving the shard. Kind `directory`, key = shard, at start.
- * Asked by actors of its own shard alone; tells those who looked something up when it changes. Never decides what exists.
- * Lives on: every shard. View: the cluster's topics, as far as the catalog has told.
+ * A read-only copy of the catalog, so that actors can look up topics without leaving their shard. It notifies them when
+ * a topic that they looked up changes. Kind `metadata-cache`, keyed by shard, started with the node.
+ * Lives on: every shard. View: the topics that the catalog has published.
  */
 
 import type { Actor, Address, Context, Down } from '../runtime/actor.ts';
@@ -16,15 +16,18 @@ import { Subscribers } from './metadata-cache/subscribers.ts';
 import type { PartitionConfiguration } from './partition/contract.ts';
 
 export interface MetadataCacheInit {
-  /** The setting topics.autoCreate: topics are created by the first look-up that asks for it. */
+  /** The `topics.autoCreate` setting: a lookup with `create` set creates a missing topic. */
   readonly autoCreate: boolean;
 }
 
-/** To self. `follower`: its mailbox may have room again. `catalog`: try to reach it again. `settle`: partitions waited long enough. */
+/**
+ * Messages to self: retry a subscriber with a full mailbox, resubscribe to the catalog, or stop waiting for a
+ * partition's topic.
+ */
 type Wake =
-  | { readonly type: 'wake'; readonly what: 'follower'; readonly follower: string }
+  | { readonly type: 'wake'; readonly what: 'subscriber'; readonly subscriber: string }
   | { readonly type: 'wake'; readonly what: 'catalog' }
-  | { readonly type: 'wake'; readonly what: 'settle'; readonly partition: PartitionId };
+  | { readonly type: 'wake'; readonly what: 'expire'; readonly partition: PartitionId };
 type Inbox = MetadataRequest | CatalogPush | CatalogAnswer | Down | Wake;
 
 type Resolve = Extract<MetadataRequest, { readonly type: 'resolve' }>;
@@ -33,41 +36,41 @@ interface Waiting<Request> {
   readonly from: Address;
 }
 
-/** Requests that wait for the first copy. */
-const EARLY_MAX = 10_000;
-/** Topics that are being created on demand at a time, and look-ups that wait for one of them. */
+/** Maximum number of requests queued until the first snapshot arrives. */
+const QUEUED_MAX = 10_000;
+/** Limits on concurrent auto-creations, and on the lookups that wait for each. */
 const CREATING_MAX = 1_000;
 const CREATING_WAITERS_MAX = 10_000;
-/** Between two attempts to reach the catalog. */
+/** Delay before resubscribing after the catalog crashes. */
 const CATALOG_RETRY_MS = 200;
-/** A partition that the catalog has given out, but not told of yet, is believed in for so long. */
-const UNHEARD_MS = 5_000;
+/** How long to wait for a new partition's topic to be published before treating the partition as deleted. */
+const UNPUBLISHED_TIMEOUT_MS = 5_000;
 
 export function makeMetadataCache(context: Context<Inbox>, _key: string, init: unknown): Actor<Inbox> {
-  return new Directory(context, init as MetadataCacheInit);
+  return new MetadataCache(context, init as MetadataCacheInit);
 }
 
-class Directory implements Actor<Inbox> {
+class MetadataCache implements Actor<Inbox> {
   readonly #context: Context<Inbox>;
   readonly #autoCreate: boolean;
   readonly #copy: MetadataCopy;
-  readonly #followers: Subscribers;
-  #early: Waiting<Exclude<MetadataRequest, { readonly type: 'whoAmI' }>>[] = [];
-  /** Look-ups by the name that is being created; one request to the catalog for all of them. */
+  readonly #subscribers: Subscribers;
+  #queued: Waiting<Exclude<MetadataRequest, { readonly type: 'whoAmI' }>>[] = [];
+  /** Lookups waiting for an auto-creation, by topic name. They share one catalog request. */
   readonly #creating = new Map<string, Waiting<Resolve>[]>();
-  /** Names by the number of the request to the catalog. */
+  /** Topic name by catalog request id. */
   readonly #createRequests = new Map<number, string>();
   #requests = 0;
-  /** Partitions on this shard that want to know what they are. */
+  /** Partition actors on this shard that have subscribed to their configuration. */
   readonly #partitions = new Map<PartitionId, Address<PartitionConfiguration>>();
-  /** The catalog's incarnation that the copy is from; another one's pushes come before its own copy, or not at all. */
+  /** The catalog incarnation that sent the latest snapshot. Updates from any other are ignored. */
   #catalogIncarnation = 0;
 
   constructor(context: Context<Inbox>, init: MetadataCacheInit) {
     this.#context = context;
     this.#autoCreate = init.autoCreate;
     this.#copy = new MetadataCopy(context.shard, context.shards);
-    this.#followers = new Subscribers(context, (follower) => ({ type: 'wake', what: 'follower', follower }));
+    this.#subscribers = new Subscribers(context, (subscriber) => ({ type: 'wake', what: 'subscriber', subscriber }));
     this.#subscribe();
   }
 
@@ -101,23 +104,23 @@ class Directory implements Actor<Inbox> {
       case 'charged':
       case 'quotas':
       case 'defaults':
-        throw new Error('a directory never asks for producer ids, quotas and defaults');
+        throw new Error(`unexpected catalog response: ${message.type}`);
       default:
         unreachable(message);
     }
   }
 
   inspect(): unknown {
-    return { topics: this.#copy.size, followers: this.#followers.size, creating: this.#creating.size };
+    return { topics: this.#copy.size, followers: this.#subscribers.size, creating: this.#creating.size };
   }
 
-  // ---- what others ask
+  // ---- requests
 
   #admit(message: MetadataRequest, from: Address): void {
     if (this.#copy.whole) this.#serve(message, from);
     else if (message.type === 'whoAmI') this.#partitions.set(message.partition, from);
-    else if (this.#early.length < EARLY_MAX) this.#early.push({ message, from });
-    else this.#refuse(message, from, 'OVERLOADED', 'too many look-ups wait for the catalog');
+    else if (this.#queued.length < QUEUED_MAX) this.#queued.push({ message, from });
+    else this.#refuse(message, from, 'OVERLOADED', 'too many lookups are waiting for the catalog');
   }
 
   #serve(message: MetadataRequest, from: Address): void {
@@ -126,14 +129,14 @@ class Directory implements Actor<Inbox> {
         this.#resolve(message, from);
         break;
       case 'follow':
-        this.#followers.all(from);
+        this.#subscribers.all(from);
         this.#list(message.request, from);
         break;
       case 'list':
         this.#list(message.request, from);
         break;
       case 'whoAmI':
-        this.#introduce(message.partition, from);
+        this.#registerPartition(message.partition, from);
         break;
       default:
         unreachable(message);
@@ -141,7 +144,7 @@ class Directory implements Actor<Inbox> {
   }
 
   #list(request: number, from: Address): void {
-    this.#answer(from, { type: 'topics', request, topics: this.#copy.topics() });
+    this.#respond(from, { type: 'topics', request, topics: this.#copy.topics() });
   }
 
   #resolve(message: Resolve, from: Address): void {
@@ -160,8 +163,8 @@ class Directory implements Actor<Inbox> {
   }
 
   #found(message: Resolve, from: Address, topic: Topic): void {
-    this.#followers.add(from, topic.id);
-    this.#answer(from, { type: 'resolved', request: message.request, topic });
+    this.#subscribers.add(from, topic.id);
+    this.#respond(from, { type: 'resolved', request: message.request, topic });
   }
 
   #create(name: string, message: Resolve, from: Address): void {
@@ -184,7 +187,7 @@ class Directory implements Actor<Inbox> {
     this.#createRequests.set(request, name);
   }
 
-  /** The catalog has answered a creation: every directory, this one too, has heard of the topic before. */
+  /** Completes an auto-creation. On success, every cache has already applied the new topic. */
   #created(request: number, topic: Topic | null, reason: Fault | null): void {
     const name = this.#createRequests.get(request);
     if (name === undefined) return;
@@ -193,40 +196,42 @@ class Directory implements Actor<Inbox> {
     this.#creating.delete(name);
     for (const { message, from } of waiting) {
       if (topic !== null) this.#found(message, from, this.#copy.find(name) ?? topic);
-      else if (reason !== null) this.#answer(from, { type: 'refused', request: message.request, fault: reason });
+      else if (reason !== null) this.#respond(from, { type: 'refused', request: message.request, fault: reason });
     }
   }
 
   // ---- partitions
 
-  #introduce(partition: PartitionId, from: Address<PartitionConfiguration>): void {
+  #registerPartition(partition: PartitionId, from: Address<PartitionConfiguration>): void {
     this.#partitions.set(partition, from);
     const configuration = this.#copy.configuration(partition);
     if (configuration !== undefined) this.#context.reply(from, configuration);
-    // Created a moment ago: another shard has heard of it already and has sent it its first request.
+    // The topic may be new: another shard can learn of it first and send the partition a request.
     else if (this.#copy.unheard(partition))
-      this.#context.after(UNHEARD_MS, { type: 'wake', what: 'settle', partition });
-    else this.#dismiss(partition);
+      this.#context.after(UNPUBLISHED_TIMEOUT_MS, { type: 'wake', what: 'expire', partition });
+    else this.#notifyDeleted(partition);
   }
 
-  #dismiss(partition: PartitionId): void {
+  #notifyDeleted(partition: PartitionId): void {
     const address = this.#partitions.get(partition);
     this.#partitions.delete(partition);
     if (address !== undefined) this.#context.reply(address, { type: 'gone' });
   }
 
-  /** Over the reply lane: they asked for it, once, and nothing else tells a partition that its files are to go. */
+  /**
+   * Sent as replies, which bypass the mailbox limit: a partition subscribes only once and must not miss its deletion.
+   */
   #configure(partitions: readonly PartitionId[]): void {
     for (const partition of partitions) {
       const address = this.#partitions.get(partition);
       if (address === undefined) continue;
       const configuration = this.#copy.configuration(partition);
       if (configuration !== undefined) this.#context.reply(address, configuration);
-      else if (!this.#copy.unheard(partition)) this.#dismiss(partition);
+      else if (!this.#copy.unheard(partition)) this.#notifyDeleted(partition);
     }
   }
 
-  // ---- what the catalog tells
+  // ---- catalog updates
 
   #subscribe(): void {
     const catalog = catalogAddress(this.#context.node);
@@ -243,42 +248,42 @@ class Directory implements Actor<Inbox> {
     if (message.type === 'copy' && !message.last) return;
     for (const { topic, gone } of changes) {
       if (before) this.#configure(topic.partitions);
-      this.#followers.tell(
+      this.#subscribers.tell(
         topic.id,
         gone ? { type: 'topicGone', topic: topic.id, name: topic.name } : { type: 'topicChanged', topic },
       );
     }
     this.#context.reply(from, { type: 'applied', version: message.version });
     if (before) return;
-    this.#context.log.debug({ topics: this.#copy.size }, 'directory has its first copy');
-    for (const [partition, address] of [...this.#partitions]) this.#introduce(partition, address);
-    for (const early of this.#early.splice(0)) this.#serve(early.message, early.from);
+    this.#context.log.debug({ topics: this.#copy.size }, 'metadata cache loaded');
+    for (const [partition, address] of [...this.#partitions]) this.#registerPartition(partition, address);
+    for (const early of this.#queued.splice(0)) this.#serve(early.message, early.from);
   }
 
-  // ---- ends
+  // ---- terminations and timers
 
   #down({ address, reason: how }: Down): void {
     if (address.name !== catalogAddress(this.#context.node).name) {
-      this.#followers.forget(address);
+      this.#subscribers.forget(address);
       return;
     }
-    // Whoever waits for a creation asks again; whether it happened shows in the next copy.
-    const reason = fault('UNAVAILABLE', 'the catalog is starting again');
+    // Fail pending auto-creations with a retriable error. The next snapshot shows whether they were committed.
+    const reason = fault('UNAVAILABLE', 'the catalog is restarting');
     for (const request of [...this.#createRequests.keys()]) this.#created(request, null, reason);
-    // It only stops with the node.
+    // The catalog stops cleanly only when the node shuts down.
     if (how !== 'stopped') this.#context.after(CATALOG_RETRY_MS, { type: 'wake', what: 'catalog' });
   }
 
   #woken(message: Wake): void {
     switch (message.what) {
-      case 'follower':
-        this.#followers.resume(message.follower);
+      case 'subscriber':
+        this.#subscribers.resume(message.subscriber);
         break;
       case 'catalog':
         this.#subscribe();
         break;
-      case 'settle':
-        if (this.#copy.configuration(message.partition) === undefined) this.#dismiss(message.partition);
+      case 'expire':
+        if (this.#copy.configuration(message.partition) === undefined) this.#notifyDeleted(message.partition);
         break;
       default:
         unreachable(message);
@@ -286,11 +291,11 @@ class Directory implements Actor<Inbox> {
   }
 
   #refuse(message: { readonly request: number }, from: Address, code: FaultCode, text: string): void {
-    this.#answer(from, { type: 'refused', request: message.request, fault: fault(code, text) });
+    this.#respond(from, { type: 'refused', request: message.request, fault: fault(code, text) });
   }
 
-  #answer(to: Address, answer: MetadataResponse): void {
-    this.#context.reply(to, answer);
+  #respond(to: Address, response: MetadataResponse): void {
+    this.#context.reply(to, response);
   }
 }
 

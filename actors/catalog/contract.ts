@@ -1,4 +1,4 @@
-/** What everybody may ask of the catalog, what it answers, and what it tells directories by itself. */
+/** The catalog actor's requests and responses, and the updates that it pushes to metadata caches. */
 import type { Address } from '../../runtime/actor.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { ProducerEpoch, ProducerId, TopicId } from '../../src/model/ids.ts';
@@ -6,9 +6,9 @@ import type { Quota, QuotaChange, QuotaKind, QuotaLimits } from '../../src/model
 import type { OwnSettings, Topic, TopicSettings } from '../../src/model/topic.ts';
 import type { AlteredDefaults, DefaultsChange } from '../../src/model/topic-defaults.ts';
 
-/** Answered once the change is committed and every shard's directory has applied it, so that it can be used at once. */
+/** A change is acknowledged after it is committed and applied by every metadata cache, so it is usable on any shard. */
 export type CatalogRequest =
-  /** → `changed`. `onDemand`: an existing topic is the answer, not a fault; the node's defaults apply. */
+  /** → `changed`. With `onDemand` (auto-creation), an existing topic is returned instead of TOPIC_EXISTS. */
   | {
       readonly type: 'create';
       readonly request: number;
@@ -16,7 +16,7 @@ export type CatalogRequest =
       readonly partitions?: number;
       readonly settings: Partial<TopicSettings>;
       readonly onDemand: boolean;
-      /** Decided, and answered at once; nothing is changed. */
+      /** Validate the request without applying it. */
       readonly validateOnly?: boolean;
     }
   | {
@@ -31,9 +31,9 @@ export type CatalogRequest =
   | { readonly type: 'remove'; readonly request: number; readonly name: string }
   /** → `producer` */
   | { readonly type: 'producer'; readonly request: number }
-  /** → `limits`: which quotas hold for a client */
+  /** → `limits`: the quotas that apply to a client. */
   | { readonly type: 'limits'; readonly request: number; readonly client: string }
-  /** A client has used so much, bytes or ms → `charged` */
+  /** → `charged`. Records a client's usage, in bytes or ms. */
   | {
       readonly type: 'charge';
       readonly request: number;
@@ -41,27 +41,27 @@ export type CatalogRequest =
       readonly kind: QuotaKind;
       readonly amount: number;
     }
-  /** → `quotas`, all that there are */
+  /** → `quotas`, listing every quota. */
   | { readonly type: 'quotas'; readonly request: number }
-  /** → `quotas`, none of them, once the change is committed */
+  /** → `quotas` with an empty list, once the change is committed. */
   | {
       readonly type: 'alterQuota';
       readonly request: number;
       readonly change: QuotaChange;
       readonly validateOnly: boolean;
     }
-  /** → `defaults`, as they were altered */
+  /** → `defaults`: the topic defaults overridden at run time. */
   | { readonly type: 'defaults'; readonly request: number }
-  /** → `defaults`, once the change is committed and the topics that follow it are known to all; only to be validated: as they were */
+  /** → `defaults`, once the affected topics are published. With `validateOnly`, returns the unchanged defaults. */
   | {
       readonly type: 'alterDefaults';
       readonly request: number;
       readonly change: DefaultsChange;
       readonly validateOnly: boolean;
     }
-  /** From a directory → `copy`, then `change` and `gone` for good. */
+  /** From a metadata cache → a full `copy`, followed by a stream of `change` and `gone`. */
   | { readonly type: 'subscribe'; readonly shard: number }
-  /** From a directory, over the reply lane: it knows all up to this version. */
+  /** From a metadata cache, sent as a reply: it has applied all updates up to `version`. */
   | { readonly type: 'applied'; readonly version: number };
 
 export type CatalogAnswer =
@@ -73,18 +73,18 @@ export type CatalogAnswer =
       readonly epoch: ProducerEpoch;
     }
   | { readonly type: 'limits'; readonly request: number; readonly limits: QuotaLimits }
-  /** For so long the client is to be quiet. */
+  /** The client must be throttled for `throttleMs`. */
   | { readonly type: 'charged'; readonly request: number; readonly throttleMs: number }
   | { readonly type: 'quotas'; readonly request: number; readonly quotas: readonly Quota[] }
   | { readonly type: 'defaults'; readonly request: number; readonly altered: AlteredDefaults }
   | { readonly type: 'refused'; readonly request: number; readonly fault: Fault };
 
 /**
- * What the catalog tells directories. `version` rises with every change, in the life of one catalog actor.
- * `nextPartition`: partitions from there on belong to topics that the directory has not heard of yet.
+ * Updates for metadata caches. `version` increases with each change within one incarnation of the catalog. Partition
+ * ids from `nextPartition` up belong to topics that have not been published yet.
  */
 export type CatalogPush =
-  /** All topics, in portions that fit a ring record. */
+  /** A snapshot of all topics, split into pages that each fit a cross-thread ring record. */
   | {
       readonly type: 'copy';
       readonly version: number;

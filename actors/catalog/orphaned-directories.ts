@@ -1,7 +1,7 @@
 /**
- * Folders of partitions that the catalog does not know, though it gives numbers out in order: its last records were damaged, or the
- * data folder was put together from copies of different times. They are set aside, and not taken for those of deleted topics,
- * which are removed, nor for those of the next topic that is created.
+ * Finds partition directories with ids that the catalog never allocated. They appear if the tail of the catalog log was
+ * lost, or if the data directory was restored from backups of different ages. They are renamed so that they are neither
+ * removed as leftovers of a deleted topic nor adopted by the next new topic.
  */
 import type { Context } from '../../runtime/actor.ts';
 import {
@@ -14,14 +14,14 @@ import {
 import type { PartitionId } from '../../src/model/ids.ts';
 import { type Continuation, resume } from '../continuation.ts';
 
-/** Named in the log; the others are counted. */
-const NAMED_MAX = 10;
+/** Maximum number of partition ids listed in the error log line. */
+const LOGGED_IDS_MAX = 10;
 
-/** @param done gets the partitions that are set aside, ascending, those of earlier starts too; most often none. */
+/** @param done receives the orphaned partition ids in ascending order, including those renamed by earlier starts. */
 export function setOrphansAside(
   { disk, log }: Context<Continuation>,
   nextPartition: number,
-  done: (strays: readonly PartitionId[]) => void,
+  done: (orphans: readonly PartitionId[]) => void,
 ): void {
   disk.list(PARTITIONS_FOLDER, (_missing, entries = []) =>
     resume(() => {
@@ -30,21 +30,21 @@ export function setOrphansAside(
           .map(({ name }) => parse(name))
           .filter((each) => each !== null && each >= nextPartition) as PartitionId[];
       const found = beyond(parsePartitionName);
-      const strays = [...found, ...beyond(parseOrphanName)].sort((one, other) => one - other);
+      const orphans = [...found, ...beyond(parseOrphanName)].sort((one, other) => one - other);
       if (found.length === 0) {
-        done(strays);
+        done(orphans);
         return;
       }
       log.error(
-        { count: found.length, partitions: found.slice(0, NAMED_MAX), renamed: strayFolder('N') },
-        'the catalog has lost its last records: partitions that it does not know were set aside, and are not served',
+        { count: found.length, partitions: found.slice(0, LOGGED_IDS_MAX), renamed: strayFolder('N') },
+        'the catalog has lost its last records: directories of unknown partitions were renamed and will not be served',
       );
       let left = found.length + 1;
       const renamed = (): Continuation =>
         resume(() => {
           left--;
           if (left === 1) disk.syncFolder(PARTITIONS_FOLDER, renamed);
-          else if (left === 0) done(strays);
+          else if (left === 0) done(orphans);
         });
       for (const partition of found) disk.rename(partitionFolder(partition), strayFolder(partition), renamed);
     }),

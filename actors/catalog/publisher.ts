@@ -1,96 +1,93 @@
 /**
- * The catalog's committed topics on their way to the directories: who has subscribed, how far each has come, and who waits
- * for all of them. A plain class inside the catalog's actor. A directory that is down holds nobody back: it gets a whole
- * copy when it is there again.
+ * Publishes committed topics to the metadata caches and tracks the version that each has applied. A cache that is down
+ * does not delay acknowledgements; it gets a full snapshot when it subscribes again.
  */
 import type { Address, Context } from '../../runtime/actor.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import { metadataCacheAddress } from '../metadata-cache/contract.ts';
 import type { CatalogPush } from './contract.ts';
 
-/** A portion of the copy has at most so many topics, and partitions (5 bytes each), so that it fits a ring record. */
+/** Topics and partitions (5 bytes each) per snapshot page, chosen so that a page fits a ring record. */
 const COPY_TOPICS = 100;
 const COPY_PARTITIONS = 4_000;
-/** A directory that lags by more messages gets a whole copy instead, so that a slow one costs bounded memory. */
+/** A longer backlog of updates is replaced by a snapshot, which bounds the memory used for a slow cache. */
 const QUEUE_MAX = 2_000;
 
 interface Subscriber {
   readonly address: Address<CatalogPush>;
-  /** All it has confirmed. */
+  /** Highest version that the cache has acknowledged. */
   applied: number;
   queue: CatalogPush[];
-  /** Its mailbox was full; a message will tell when to go on. */
+  /** The cache's mailbox is full; sending resumes in {@link Publisher.push}. */
   blocked: boolean;
 }
-/** `awaited`: alive, as far as known, but has not subscribed yet since this catalog started. */
-type Directory = Subscriber | 'awaited' | 'down';
+/** `awaited`: the cache is presumed alive but has not subscribed to this incarnation of the catalog yet. */
+type CacheState = Subscriber | 'awaited' | 'down';
 
 export class Publisher {
   readonly #context: Context<never>;
   readonly #wake: (shard: number) => never;
-  readonly #directories: Directory[] = [];
-  /** Committed topics, in contrast to the machine's own state, which is ahead by what is on its way to the log. */
+  readonly #caches: CacheState[] = [];
+  /** Committed topics only. The catalog's own state also includes uncommitted changes. */
   #topics = new Map<Topic['id'], Topic>();
   #nextPartition = 0;
   #version = 0;
-  /** Nothing may be told before the replay is over. */
+  /** False until the log is replayed; nothing is published before then. */
   #begun = false;
   readonly #waiting: { readonly version: number; readonly applied: () => void }[] = [];
 
-  /** @param wake the message that the actor is to answer with `push(shard)`. */
+  /** @param wake builds the message on which the owning actor must call `push(shard)`. */
   constructor(context: Context<never>, wake: (shard: number) => unknown) {
     this.#context = context;
     this.#wake = wake as (shard: number) => never;
     for (let shard = 0; shard < context.shards; shard++) {
-      this.#directories.push('awaited');
+      this.#caches.push('awaited');
       context.watch(metadataCacheAddress(context.node, shard));
     }
   }
 
-  /** Nobody waits. */
+  /** No {@link whenApplied} callback is pending. */
   get idle(): boolean {
     return this.#waiting.length === 0;
   }
 
-  /** The committed topics, whatever was told before: after each replay, and where very many have changed. */
+  /** Replaces the published topics and sends every cache a snapshot. Used after a replay or a bulk change. */
   begin(topics: Iterable<Topic>, nextPartition: number): void {
     this.#topics = new Map();
     for (const topic of topics) this.#topics.set(topic.id, topic);
     this.#nextPartition = nextPartition;
     this.#version++;
     this.#begun = true;
-    for (const [shard, directory] of this.#directories.entries()) {
-      if (typeof directory !== 'string') this.#copy(shard, directory);
+    for (const [shard, cache] of this.#caches.entries()) {
+      if (typeof cache !== 'string') this.#sendSnapshot(shard, cache);
     }
   }
 
   subscribe(shard: number, from: Address): void {
     const subscriber: Subscriber = { address: from, applied: -1, queue: [], blocked: false };
-    this.#directories[shard] = subscriber;
+    this.#caches[shard] = subscriber;
     this.#context.watch(from);
-    if (this.#begun) this.#copy(shard, subscriber);
+    if (this.#begun) this.#sendSnapshot(shard, subscriber);
   }
 
   down(address: Address): void {
-    const shard = this.#directories.findIndex(
-      (_, index) => metadataCacheAddress(address.node, index).name === address.name,
-    );
-    const directory = this.#directories[shard];
-    if (directory === undefined) return;
-    if (typeof directory !== 'string' && directory.address.incarnation !== address.incarnation) return;
-    this.#directories[shard] = 'down';
-    this.#settle();
+    const shard = this.#caches.findIndex((_, index) => metadataCacheAddress(address.node, index).name === address.name);
+    const cache = this.#caches[shard];
+    if (cache === undefined) return;
+    if (typeof cache !== 'string' && cache.address.incarnation !== address.incarnation) return;
+    this.#caches[shard] = 'down';
+    this.#notifyWaiters();
   }
 
   applied(from: Address, version: number): void {
-    for (const directory of this.#directories) {
-      if (typeof directory === 'string' || directory.address.name !== from.name) continue;
-      if (directory.address.incarnation === from.incarnation) directory.applied = Math.max(directory.applied, version);
+    for (const cache of this.#caches) {
+      if (typeof cache === 'string' || cache.address.name !== from.name) continue;
+      if (cache.address.incarnation === from.incarnation) cache.applied = Math.max(cache.applied, version);
     }
-    this.#settle();
+    this.#notifyWaiters();
   }
 
-  /** Tells all directories of a committed change. */
+  /** Sends a committed change to every cache. */
   publish(what: 'change' | 'gone', topic: Topic, nextPartition: number): void {
     const version = ++this.#version;
     this.#nextPartition = nextPartition;
@@ -100,15 +97,15 @@ export class Publisher {
       what === 'change'
         ? { type: 'change', version, nextPartition, topic }
         : { type: 'gone', version, nextPartition, topic: topic.id, name: topic.name };
-    for (const [shard, directory] of this.#directories.entries()) {
-      if (typeof directory === 'string') continue;
-      directory.queue.push(push);
-      if (directory.queue.length > QUEUE_MAX) this.#copy(shard, directory);
-      else this.#send(shard, directory);
+    for (const [shard, cache] of this.#caches.entries()) {
+      if (typeof cache === 'string') continue;
+      cache.queue.push(push);
+      if (cache.queue.length > QUEUE_MAX) this.#sendSnapshot(shard, cache);
+      else this.#send(shard, cache);
     }
   }
 
-  /** Tells all directories of topics that have changed together. */
+  /** Publishes several changed topics, as a snapshot if there are many. */
   publishAll(topics: readonly Topic[], nextPartition: number): void {
     if (topics.length <= COPY_TOPICS) {
       for (const topic of topics) this.publish('change', topic, nextPartition);
@@ -119,39 +116,39 @@ export class Publisher {
     this.begin(all.values(), nextPartition);
   }
 
-  /** Calls back once every directory that lives knows all that was published so far. */
+  /** Calls back once every live cache has applied everything published so far. */
   whenApplied(applied: () => void): void {
     this.#waiting.push({ version: this.#version, applied });
-    this.#settle();
+    this.#notifyWaiters();
   }
 
-  /** The directory of a shard may have room again. */
+  /** Resumes sending to a cache whose mailbox was full. */
   push(shard: number): void {
-    const directory = this.#directories[shard];
-    if (directory === undefined || typeof directory === 'string') return;
-    directory.blocked = false;
-    this.#send(shard, directory);
+    const cache = this.#caches[shard];
+    if (cache === undefined || typeof cache === 'string') return;
+    cache.blocked = false;
+    this.#send(shard, cache);
   }
 
-  /** Sends what is due, as far as there is room. */
-  #send(shard: number, directory: Subscriber): void {
-    const { address, queue } = directory;
+  /** Sends queued updates until the cache's mailbox is full. */
+  #send(shard: number, cache: Subscriber): void {
+    const { address, queue } = cache;
     let sent = 0;
-    while (!directory.blocked && sent < queue.length) {
+    while (!cache.blocked && sent < queue.length) {
       const message = queue[sent];
-      if (message === undefined || this.#context.send(address, message) === 'full') directory.blocked = true;
+      if (message === undefined || this.#context.send(address, message) === 'full') cache.blocked = true;
       else sent++;
     }
     queue.splice(0, sent);
-    if (directory.blocked) this.#context.whenWritable(address, this.#wake(shard));
+    if (cache.blocked) this.#context.whenWritable(address, this.#wake(shard));
   }
 
-  #copy(shard: number, subscriber: Subscriber): void {
-    subscriber.queue = [...this.#portions()];
+  #sendSnapshot(shard: number, subscriber: Subscriber): void {
+    subscriber.queue = [...this.#snapshotPages()];
     this.#send(shard, subscriber);
   }
 
-  *#portions(): Generator<CatalogPush> {
+  *#snapshotPages(): Generator<CatalogPush> {
     const head = { type: 'copy', version: this.#version, nextPartition: this.#nextPartition } as const;
     let first = true;
     let topics: Topic[] = [];
@@ -172,22 +169,22 @@ export class Publisher {
     yield { ...head, first, last: true, topics };
   }
 
-  /** Versions rise along the line of those who wait. */
-  #settle(): void {
+  /** Runs the callbacks whose version every cache has applied. They are queued in version order. */
+  #notifyWaiters(): void {
     if (this.#waiting.length === 0) return;
-    const known = this.#known();
+    const known = this.#minAppliedVersion();
     for (let next = this.#waiting[0]; next !== undefined && next.version <= known; next = this.#waiting[0]) {
       this.#waiting.shift();
       next.applied();
     }
   }
 
-  /** What all directories know that are not down. */
-  #known(): number {
+  /** Lowest applied version among the live caches. */
+  #minAppliedVersion(): number {
     let known = Infinity;
-    for (const directory of this.#directories) {
-      if (directory === 'down') continue;
-      known = Math.min(known, directory === 'awaited' ? -1 : directory.applied);
+    for (const cache of this.#caches) {
+      if (cache === 'down') continue;
+      known = Math.min(known, cache === 'awaited' ? -1 : cache.applied);
     }
     return known;
   }

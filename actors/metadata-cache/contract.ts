@@ -1,4 +1,4 @@
-/** What everybody may ask of the directory of their shard, what it answers, and what it tells by itself. */
+/** Requests, responses and notifications of a shard's metadata cache. */
 import type { Address } from '../../runtime/actor.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
@@ -6,13 +6,13 @@ import type { Topic } from '../../src/model/topic.ts';
 import type { PartitionConfiguration } from '../partition/contract.ts';
 
 export type MetadataRequest =
-  /** → `resolved`, waiting for the directory's first copy where needed. The sender hears of later changes by `topicChanged` and `topicGone`. */
+  /** → `resolved`, once the cache is loaded. Subscribes the sender to `topicChanged` and `topicGone` for this topic. */
   | { readonly type: 'resolve'; readonly request: number; readonly topic: string | TopicId; readonly create: boolean }
   /** → `topics` */
   | { readonly type: 'list'; readonly request: number }
-  /** → `topics`, and the sender hears of every change of any topic, new ones too. */
+  /** → `topics`. Subscribes the sender to changes of all topics, including new ones. */
   | { readonly type: 'follow'; readonly request: number }
-  /** From a partition that starts → `configure` or `gone`, and again at every change. */
+  /** Sent by a starting partition → `configure` or `gone`, repeated whenever its topic changes. */
   | { readonly type: 'whoAmI'; readonly partition: PartitionId };
 
 export type MetadataResponse =

@@ -1,6 +1,6 @@
 /**
- * A shard's copy of the committed topics, as the catalog tells it: portions of a whole copy, then change by change. A
- * plain class inside the directory. Partitions are known for this shard alone, because no other's will ask here.
+ * The metadata cache's topic index, built from a paged snapshot and then from incremental updates. Only this shard's
+ * partitions are indexed by partition id, because the others use their own shard's cache.
  */
 import type { PartitionId, PartitionIndex, TopicId } from '../../src/model/ids.ts';
 import { FIRST_USER_PARTITION, id } from '../../src/model/ids.ts';
@@ -9,7 +9,7 @@ import type { CatalogPush } from '../catalog/contract.ts';
 import type { PartitionConfiguration } from '../partition/contract.ts';
 
 export interface TopicChange {
-  /** As it is now; as it was, when it is gone. */
+  /** The new state, or the last state if the topic was deleted. */
   readonly topic: Topic;
   readonly gone: boolean;
 }
@@ -20,9 +20,9 @@ export class MetadataCopy {
   readonly #topics = new Map<TopicId, Topic>();
   readonly #byName = new Map<string, Topic>();
   readonly #partitions = new Map<PartitionId, { readonly topic: TopicId; readonly index: PartitionIndex }>();
-  /** Portions of a copy that is not whole yet. */
-  #portions: Topic[] = [];
-  #whole = false;
+  /** Topics of a partly received snapshot. */
+  #partialSnapshot: Topic[] = [];
+  #loaded = false;
   #nextPartition = 0;
 
   constructor(shard: number, shards: number) {
@@ -30,9 +30,9 @@ export class MetadataCopy {
     this.#shards = shards;
   }
 
-  /** Every topic is known that was committed when the first copy began. */
+  /** True once the first snapshot is complete. */
   get whole(): boolean {
-    return this.#whole;
+    return this.#loaded;
   }
 
   get size(): number {
@@ -47,7 +47,7 @@ export class MetadataCopy {
     return typeof topic === 'string' ? this.#byName.get(topic) : this.#topics.get(topic);
   }
 
-  /** What a partition of this shard is; undefined when there is no such partition. */
+  /** Returns undefined if this shard has no such partition. */
   configuration(partition: PartitionId): PartitionConfiguration | undefined {
     const place = this.#partitions.get(partition);
     const topic = place === undefined ? undefined : this.#topics.get(place.topic);
@@ -56,23 +56,23 @@ export class MetadataCopy {
     return { type: 'configure', topic: topicId, topicName, partition: place.index, settings };
   }
 
-  /** The catalog may have created it since it last told something. */
+  /** True if the catalog may have allocated this id since its last update. */
   unheard(partition: PartitionId): boolean {
     return partition >= Math.max(this.#nextPartition, FIRST_USER_PARTITION);
   }
 
-  /** @returns what is different afterwards. */
+  /** @returns the topics that changed. */
   apply(push: CatalogPush): TopicChange[] {
     if (push.type !== 'copy') {
       this.#nextPartition = push.nextPartition;
       return push.type === 'change' ? this.#put(push.topic) : this.#drop(push.topic);
     }
-    if (push.first) this.#portions = [];
-    for (const topic of push.topics) this.#portions.push(topic);
+    if (push.first) this.#partialSnapshot = [];
+    for (const topic of push.topics) this.#partialSnapshot.push(topic);
     if (!push.last) return [];
     this.#nextPartition = push.nextPartition;
-    this.#whole = true;
-    return this.#replace(this.#portions.splice(0));
+    this.#loaded = true;
+    return this.#replace(this.#partialSnapshot.splice(0));
   }
 
   #replace(topics: readonly Topic[]): TopicChange[] {
@@ -96,7 +96,7 @@ export class MetadataCopy {
     const topic = this.#topics.get(topicId);
     if (topic === undefined) return [];
     this.#topics.delete(topicId);
-    // The name may have been given to a newer topic, which the same copy brought.
+    // The name may already belong to a newer topic.
     if (this.#byName.get(topic.name)?.id === topicId) this.#byName.delete(topic.name);
     for (const partition of topic.partitions) this.#partitions.delete(partition);
     return [{ topic, gone: true }];

@@ -1,6 +1,6 @@
 /**
- * Who looked up what in a directory, and what each has not been told yet. A plain class inside the directory. One whose
- * mailbox is full is told later, the last word on each topic only; what is kept of anybody is bounded.
+ * Tracks which actors subscribe to which topics in a metadata cache. While a subscriber's mailbox is full, only the
+ * latest notification per topic is kept, which bounds memory.
  */
 import type { Address, Context } from '../../runtime/actor.ts';
 import type { TopicId } from '../../src/model/ids.ts';
@@ -8,112 +8,113 @@ import type { MetadataResponse } from './contract.ts';
 
 export type Notice = Extract<MetadataResponse, { readonly type: 'topicChanged' | 'topicGone' }>;
 
-/** One who looked up more topics hears of all of them from then on: a flag instead of a list that grows. */
+/** Beyond this many topics, an actor is subscribed to all topics so that its set stops growing. */
 const TOPICS_FOLLOWED_MAX = 1_000;
 
-interface Follower {
+interface Subscriber {
   readonly address: Address<Notice>;
   readonly topics: Set<TopicId>;
   everything: boolean;
-  /** Not sent yet because its mailbox was full. */
+  /** Notifications held back because the subscriber's mailbox was full. */
   readonly due: Map<TopicId, Notice>;
 }
 
 export class Subscribers {
   readonly #context: Context<never>;
-  readonly #wake: (follower: string) => never;
-  readonly #followers = new Map<string, Follower>();
-  readonly #byTopic = new Map<TopicId, Set<Follower>>();
-  readonly #everything = new Set<Follower>();
+  readonly #wake: (subscriber: string) => never;
+  readonly #subscribers = new Map<string, Subscriber>();
+  readonly #byTopic = new Map<TopicId, Set<Subscriber>>();
+  readonly #everything = new Set<Subscriber>();
 
-  /** @param wake the message that the actor is to answer with `resume(follower)`. */
-  constructor(context: Context<never>, wake: (follower: string) => unknown) {
+  /** @param wake builds the message on which the owning actor must call `resume(key)`. */
+  constructor(context: Context<never>, wake: (subscriber: string) => unknown) {
     this.#context = context;
-    this.#wake = wake as (follower: string) => never;
+    this.#wake = wake as (subscriber: string) => never;
   }
 
   get size(): number {
-    return this.#followers.size;
+    return this.#subscribers.size;
   }
 
-  /** It looked up a topic. */
+  /** Subscribes an actor to one topic. */
   add(address: Address, topic: TopicId): void {
-    const follower = this.#follower(address);
-    if (follower.everything || follower.topics.has(topic)) return;
-    if (follower.topics.size >= TOPICS_FOLLOWED_MAX) {
+    const subscriber = this.#subscriber(address);
+    if (subscriber.everything || subscriber.topics.has(topic)) return;
+    if (subscriber.topics.size >= TOPICS_FOLLOWED_MAX) {
       this.all(address);
       return;
     }
-    follower.topics.add(topic);
-    const followers = this.#byTopic.get(topic);
-    if (followers === undefined) this.#byTopic.set(topic, new Set([follower]));
-    else followers.add(follower);
+    subscriber.topics.add(topic);
+    const subscribers = this.#byTopic.get(topic);
+    if (subscribers === undefined) this.#byTopic.set(topic, new Set([subscriber]));
+    else subscribers.add(subscriber);
   }
 
-  /** It is to hear of every change. */
+  /** Subscribes an actor to all topics. */
   all(address: Address): void {
-    const follower = this.#follower(address);
-    follower.everything = true;
-    this.#everything.add(follower);
-    this.#leaveTopics(follower);
+    const subscriber = this.#subscriber(address);
+    subscriber.everything = true;
+    this.#everything.add(subscriber);
+    this.#leaveTopics(subscriber);
   }
 
-  /** Its incarnation has ended. */
+  /** Removes a subscriber that has terminated. */
   forget(address: Address): void {
-    const follower = this.#followers.get(keyOf(address));
-    if (follower === undefined) return;
-    this.#followers.delete(keyOf(address));
-    this.#everything.delete(follower);
-    this.#leaveTopics(follower);
+    const subscriber = this.#subscribers.get(keyOf(address));
+    if (subscriber === undefined) return;
+    this.#subscribers.delete(keyOf(address));
+    this.#everything.delete(subscriber);
+    this.#leaveTopics(subscriber);
   }
 
   tell(topic: TopicId, notice: Notice): void {
-    for (const follower of this.#everything) this.#send(follower, topic, notice);
-    for (const follower of this.#byTopic.get(topic) ?? []) {
-      this.#send(follower, topic, notice);
-      if (notice.type === 'topicGone') follower.topics.delete(topic);
+    for (const subscriber of this.#everything) this.#send(subscriber, topic, notice);
+    for (const subscriber of this.#byTopic.get(topic) ?? []) {
+      this.#send(subscriber, topic, notice);
+      if (notice.type === 'topicGone') subscriber.topics.delete(topic);
     }
     if (notice.type === 'topicGone') this.#byTopic.delete(topic);
   }
 
-  /** Its mailbox may have room again. */
+  /** Retries a subscriber's held-back notifications. */
   resume(key: string): void {
-    const follower = this.#followers.get(key);
-    if (follower === undefined) return;
-    const due = [...follower.due];
-    follower.due.clear();
-    for (const [topic, notice] of due) this.#send(follower, topic, notice);
+    const subscriber = this.#subscribers.get(key);
+    if (subscriber === undefined) return;
+    const due = [...subscriber.due];
+    subscriber.due.clear();
+    for (const [topic, notice] of due) this.#send(subscriber, topic, notice);
   }
 
-  #follower(address: Address): Follower {
+  #subscriber(address: Address): Subscriber {
     const key = keyOf(address);
-    const known = this.#followers.get(key);
+    const known = this.#subscribers.get(key);
     if (known !== undefined) return known;
-    const follower: Follower = { address, topics: new Set(), everything: false, due: new Map() };
-    this.#followers.set(key, follower);
+    const subscriber: Subscriber = { address, topics: new Set(), everything: false, due: new Map() };
+    this.#subscribers.set(key, subscriber);
     this.#context.watch(address);
-    return follower;
+    return subscriber;
   }
 
-  /** Behind what it was not told yet, so that it never ends with an old notice. */
-  #send(follower: Follower, topic: TopicId, notice: Notice): void {
-    if (follower.due.size === 0 && this.#context.send(follower.address, notice) === 'sent') return;
-    if (follower.due.size === 0) this.#context.whenWritable(follower.address, this.#wake(keyOf(follower.address)));
-    follower.due.delete(topic);
-    follower.due.set(topic, notice);
+  /** Queues behind any held-back notifications, so that a stale one never arrives last. */
+  #send(subscriber: Subscriber, topic: TopicId, notice: Notice): void {
+    if (subscriber.due.size === 0 && this.#context.send(subscriber.address, notice) === 'sent') return;
+    if (subscriber.due.size === 0)
+      this.#context.whenWritable(subscriber.address, this.#wake(keyOf(subscriber.address)));
+    subscriber.due.delete(topic);
+    subscriber.due.set(topic, notice);
   }
 
-  #leaveTopics(follower: Follower): void {
-    for (const topic of follower.topics) {
-      const followers = this.#byTopic.get(topic);
-      followers?.delete(follower);
-      if (followers?.size === 0) this.#byTopic.delete(topic);
+  #leaveTopics(subscriber: Subscriber): void {
+    for (const topic of subscriber.topics) {
+      const subscribers = this.#byTopic.get(topic);
+      subscribers?.delete(subscriber);
+      if (subscribers?.size === 0) this.#byTopic.delete(topic);
     }
-    follower.topics.clear();
+    subscriber.topics.clear();
   }
 }
 
-/** Names outlive a restart, a follower does not. */
+/** Includes the incarnation because subscriptions do not survive an actor's restart. */
 function keyOf(address: Address<never>): string {
   return `${address.name}#${address.incarnation}`;
 }

@@ -1,11 +1,10 @@
 /**
- * State as a log: what an actor needs that keeps its state in a log partition. A plain class inside the actor, not an
- * actor. Start-up replays the log through the machine's own `apply`; afterwards `propose` applies records at once and
- * `whenCommitted` holds back every answer that could show them until the partition has committed them. It is the
- * consensus of one voter: more voters change who commits, not these calls. It never decides what a record is.
+ * Persists an actor's state machine in an internal partition. At startup the log is replayed through `apply`. After
+ * that, `propose` applies a record immediately, and `whenCommitted` delays any response that could reveal it until the
+ * partition has committed it. Replication changes when a record commits, not this interface.
  *
- * One append is in flight at a time; what is proposed meanwhile forms the next batch, so that the log never has a hole.
- * When an append is refused, the state has records that the log lacks: all who wait are refused and the state is read anew.
+ * Only one append is in flight, so the log has no gaps; records proposed meanwhile form the next batch. If an append
+ * fails, the state is ahead of the log, so all waiters are failed and the state is reloaded.
  */
 import type { Address, Context, Down, Message } from '../../runtime/actor.ts';
 import { assert, unreachable } from '../../src/model/assert.ts';
@@ -16,30 +15,32 @@ import { type PartitionAnswer, type PartitionRequest, partitionAddress } from '.
 import { type Settled, StateProposals } from './proposals.ts';
 import { Replay, type Replayed, type StateCodec } from './record.ts';
 
-/** What the actor offers. Records are values that msgpack keeps as they are; `apply` is the only way in which state changes. */
+/** Implemented by the owning actor. Records must round-trip through msgpack, and only `apply` may change state. */
 export interface StateMachine<Entry> extends Replayed<Entry> {
-  /** Records that lead from the empty state to this one. */
+  /** Records that rebuild the current state from empty. */
   snapshot(): Iterable<Entry>;
-  /** A replay is over: requests may be served, or are to be refused when the log has a `failure`. */
+  /**
+   * Called after a replay or a backoff. The actor may serve requests, or must reject them if the log has a `failure`.
+   */
   loaded(): void;
 }
 
-/** To self: `send` the partition may have room again; `go` the wait for an answer, or the back-off, is over. */
+/** Messages to self. `send`: retry after a full mailbox. `go`: a response timeout or a backoff has elapsed. */
 export type StateLogWake = { readonly type: 'stateLog'; readonly wake: 'send' | 'go'; readonly turn: number };
 export type StateLogMessage = PartitionAnswer | Down | StateLogWake;
 
-/** Bytes that one read of the replay asks for. */
+/** Size of each read during replay. */
 const READ_BYTES_MAX = MIB;
-/** A read that was not answered is asked again. */
+/** A replay request without a response is retried after this time. */
 const READ_WAIT_MS = 5_000;
-/** From a refused write to the next one, doubling. */
+/** Exponential backoff after a failed write. */
 const BACKOFF_MS: readonly [first: number, most: number] = [100, 5_000];
 
 /**
- * `loading`: the state is being read. `ready`: serves. `resting`: the state is whole, but a write was refused a moment
- * ago and none is tried until the back-off is over. `failed`: the log cannot be read, for good.
+ * `loading`: replaying. `ready`: readable and writable. `backoff`: read-only for a while after a failed write.
+ * `failed`: permanently unreadable.
  */
-type Phase = 'loading' | 'ready' | 'resting' | 'failed';
+type Phase = 'loading' | 'ready' | 'backoff' | 'failed';
 
 export class StateLog<Entry> {
   readonly #context: Context<StateLogMessage>;
@@ -47,21 +48,20 @@ export class StateLog<Entry> {
   readonly #codec: StateCodec;
   readonly #nextRequest: () => number;
   readonly #name: string;
-  /** Pinned to an incarnation once it has answered: an append must not land behind the replay that came after it. */
+  /** Pinned to the incarnation that was replayed, so that a stale append cannot land after a later replay. */
   #partition: Address<PartitionRequest>;
   #watched = false;
   #phase: Phase = 'loading';
   #fault: Fault | null = null;
   #backoffMs: number = BACKOFF_MS[0];
-  /** Tells wake-ups of an earlier wait from the present one. */
+  /** Incremented for each wait, so that stale wake-ups are ignored. */
   #turn = 0;
-  /** The request that waits for an answer, or for room in the partition's mailbox. */
-  #asked: PartitionRequest | null = null;
+  /** The outstanding request to the partition, sent or waiting for mailbox space. */
+  #outstanding: PartitionRequest | null = null;
 
-  // the replay
   #replay: Replay<Entry> | null = null;
   #next: Offset = id(0);
-  /** The replay is over here: behind what an earlier incarnation of the actor had in flight. */
+  /** Replay ends at the log end offset, which includes appends left in flight by the actor's previous incarnation. */
   #end: Offset = id(0);
 
   readonly #proposals: StateProposals<Entry>;
@@ -88,53 +88,53 @@ export class StateLog<Entry> {
     this.#load();
   }
 
-  /** The state is whole and may be read. */
+  /** The replay is complete and the state may be read. */
   get loaded(): boolean {
-    return this.#phase === 'ready' || this.#phase === 'resting';
+    return this.#phase === 'ready' || this.#phase === 'backoff';
   }
 
-  /** Why nothing can be proposed now; null when something can. */
+  /** The reason that proposals are currently rejected, or null if they are accepted. */
   get refusal(): Fault | null {
     if (this.#phase === 'ready') return null;
-    return this.#fault ?? fault('UNAVAILABLE', `${this.#name} is being read`);
+    return this.#fault ?? fault('UNAVAILABLE', `${this.#name} is loading`);
   }
 
-  /** The log is unreadable: every request is to be answered with this. */
+  /** Set if the log is unreadable. Every request must then be rejected with this fault. */
   get failure(): Fault | null {
     return this.#phase === 'failed' ? this.#fault : null;
   }
 
-  /** So many wait for the disk that no more should be let in. */
+  /** Too many responses are waiting for a commit; new requests should be rejected. */
   get overloaded(): boolean {
     return this.#proposals.overloaded;
   }
 
-  /** Nothing is on its way to the log. */
+  /** No write is queued or in flight. */
   get idle(): boolean {
     return this.#proposals.idle;
   }
 
-  /** Applies a record now and brings it to the log. Only while {@link refusal} is null. */
+  /** Applies a record immediately and queues it for the log. {@link refusal} must be null. */
   propose(record: Entry): void {
     assert(this.#phase === 'ready', `propose while ${this.#phase}`);
     this.#machine.apply(record);
     this.#proposals.add(record);
   }
 
-  /** Holds `settled` until all that was proposed so far is committed: calls it at once where nothing is outstanding. */
+  /** Calls back when all records proposed so far are committed; synchronously if they already are. */
   whenCommitted(settled: Settled): void {
     this.#proposals.whenCommitted(settled);
   }
 
-  /** To be called at the end of every message: what was proposed in it goes to the log in one batch, as far as it fits. */
+  /** Call after each message. The records that it proposed are written atomically, provided they fit one batch. */
   flush(): void {
     if (this.#phase !== 'ready') return;
     this.#proposals.endStep();
     const next = this.#proposals.next(this.#context.now());
-    if (next !== null) this.#ask({ type: 'append', request: this.#nextRequest(), acks: 'all', bytes: next.bytes });
+    if (next !== null) this.#send({ type: 'append', request: this.#nextRequest(), acks: 'all', bytes: next.bytes });
   }
 
-  /** True when the message was for the log and is dealt with. */
+  /** Returns true if the message was meant for the state log and has been handled. */
   receive(message: Message, from: Address): boolean {
     if (message.type === 'stateLog') {
       this.#woken(message as StateLogWake);
@@ -142,18 +142,18 @@ export class StateLog<Entry> {
     }
     if (message.type === 'down') return this.#down((message as Down).address);
     if (from.name !== this.#name) return false;
-    const answer = message as PartitionAnswer;
-    if (this.#asked?.request === answer.request) this.#answered(answer, from);
-    else if (answer.type === 'records') answer.lease?.release();
+    const response = message as PartitionAnswer;
+    if (this.#outstanding?.request === response.request) this.#onResponse(response, from);
+    else if (response.type === 'records') response.lease?.release();
     return true;
   }
 
-  // ---- asking
+  // ---- partition requests
 
-  #ask(request: PartitionRequest): void {
+  #send(request: PartitionRequest): void {
     if (!this.#watched) this.#context.watch(this.#partition);
     this.#watched = true;
-    this.#asked = request;
+    this.#outstanding = request;
     this.#turn++;
     if (this.#context.send(this.#partition, request) === 'full')
       this.#context.whenWritable(this.#partition, { type: 'stateLog', wake: 'send', turn: this.#turn });
@@ -166,53 +166,53 @@ export class StateLog<Entry> {
 
   #woken(message: StateLogWake): void {
     if (message.turn !== this.#turn) return;
-    if (message.wake === 'send' && this.#asked !== null) this.#ask(this.#asked);
+    if (message.wake === 'send' && this.#outstanding !== null) this.#send(this.#outstanding);
     else if (this.#phase === 'loading') this.#describe();
-    else if (this.#phase === 'resting') this.#ready();
+    else if (this.#phase === 'backoff') this.#ready();
   }
 
-  #answered(answer: PartitionAnswer, from: Address): void {
-    this.#asked = null;
-    switch (answer.type) {
+  #onResponse(response: PartitionAnswer, from: Address): void {
+    this.#outstanding = null;
+    switch (response.type) {
       case 'described':
         this.#partition = from as Address<PartitionRequest>;
-        this.#begin(answer.begin, answer.appended);
+        this.#begin(response.begin, response.appended);
         break;
       case 'records':
-        this.#read(answer);
+        this.#read(response);
         break;
       case 'ready':
-        this.#readOn();
+        this.#readNext();
         break;
       case 'appended':
-        this.#appended(answer.baseOffset);
+        this.#appended(response.baseOffset);
         break;
       case 'refused':
-        this.#refused(answer.fault);
+        this.#refused(response.fault);
         break;
       case 'found':
       case 'measured':
       case 'producers':
       case 'trimmed':
       case 'scrubbed':
-        throw new Error(`the log never waits for ${answer.type}`);
+        throw new Error(`unexpected response to a state log: ${response.type}`);
       default:
-        unreachable(answer);
+        unreachable(response);
     }
   }
 
-  /** True when the partition of this log ended. */
+  /** Returns true if the terminated actor is this log's partition. */
   #down(ended: Address): boolean {
     if (ended.name !== this.#name) return false;
-    // News of an incarnation before the one that has answered is old.
+    // Ignore the termination of an incarnation older than the one in use.
     if (ended.incarnation !== 0 && ended.incarnation < this.#partition.incarnation) return true;
     this.#watched = false;
     if (this.#phase === 'failed') return true;
-    this.#refused(fault('UNAVAILABLE', `${this.#name} is starting again`));
+    this.#refused(fault('UNAVAILABLE', `${this.#name} is restarting`));
     return true;
   }
 
-  /** State and log may have parted: refuse all who wait, and read the state anew once the back-off is over. */
+  /** The state may have diverged from the log: fails all waiters, reloads the state and backs off. */
   #refused(reason: Fault): void {
     if (this.#phase === 'loading' && !reason.retryable) {
       this.#fail(reason);
@@ -220,21 +220,21 @@ export class StateLog<Entry> {
     }
     this.#context.log.warn({ log: this.#name, fault: reason.code, waitMs: this.#backoffMs }, reason.message);
     this.#fault = reason.retryable ? reason : fault('UNAVAILABLE', reason.message);
-    const resting = this.#phase !== 'loading';
+    const wasLoaded = this.#phase !== 'loading';
     const waiting = this.#proposals.giveUp();
-    if (resting) this.#load();
-    else this.#rest();
+    if (wasLoaded) this.#load();
+    else this.#backOff();
     for (const settled of waiting) settled(this.#fault);
   }
 
-  /** A full disk refuses every write: not each of them may cost a replay, or a read of a log that is not there yet. */
-  #rest(): void {
-    this.#asked = null;
+  /** Without a backoff, a full disk would cause a replay for every attempted write. */
+  #backOff(): void {
+    this.#outstanding = null;
     this.#wakeAfter(this.#backoffMs);
     this.#backoffMs = Math.min(this.#backoffMs * 2, BACKOFF_MS[1]);
   }
 
-  /** For good, until people have helped: a restart would end here again. */
+  /** Fails permanently. An operator must intervene, because a restart would hit the same error. */
   #fail(reason: Fault): void {
     this.#phase = 'failed';
     this.#fault = reason;
@@ -247,17 +247,17 @@ export class StateLog<Entry> {
 
   #load(): void {
     this.#phase = 'loading';
-    // First: whom the machine sends away in its own reset must not wait for what the log will never have.
+    // Reset proposals first: responses sent by the machine's reset must not wait for discarded records.
     this.#proposals.reset();
     this.#machine.reset();
     this.#replay = null;
     this.#describe();
   }
 
-  /** Whichever incarnation there is: the one that was read from may have ended meanwhile. */
+  /** Addresses any incarnation of the partition, because it may have restarted. */
   #describe(): void {
     this.#partition = { ...this.#partition, incarnation: 0 };
-    this.#ask({ type: 'describe', request: this.#nextRequest() });
+    this.#send({ type: 'describe', request: this.#nextRequest() });
   }
 
   #begin(begin: Offset, end: Offset): void {
@@ -267,40 +267,41 @@ export class StateLog<Entry> {
       this.#next = begin;
     }
     this.#end = end;
-    this.#readOn();
+    this.#readNext();
   }
 
-  #readOn(): void {
-    if (this.#next >= this.#end) this.#readToEnd();
-    else this.#ask({ type: 'read', request: this.#nextRequest(), offset: this.#next, bytesMax: READ_BYTES_MAX });
+  #readNext(): void {
+    if (this.#next >= this.#end) this.#finishReplay();
+    else this.#send({ type: 'read', request: this.#nextRequest(), offset: this.#next, bytesMax: READ_BYTES_MAX });
   }
 
-  #read(answer: Extract<PartitionAnswer, { readonly type: 'records' }>): void {
-    const wrong = this.#replay?.add(answer.bytes, this.#next) ?? null;
-    answer.lease?.release();
-    if (wrong !== null) {
-      this.#fail(wrong);
+  #read(response: Extract<PartitionAnswer, { readonly type: 'records' }>): void {
+    const error = this.#replay?.add(response.bytes, this.#next) ?? null;
+    response.lease?.release();
+    if (error !== null) {
+      this.#fail(error);
       return;
     }
-    this.#proposals.noteRead(answer.bytes.length);
-    const empty = answer.next <= this.#next;
-    this.#next = answer.next;
-    // Appended and not yet committed: an earlier incarnation of this actor had it in flight.
-    if (empty && this.#next < this.#end) this.#ask({ type: 'watch', request: this.#nextRequest(), offset: this.#next });
-    else this.#readOn();
+    this.#proposals.noteRead(response.bytes.length);
+    const empty = response.next <= this.#next;
+    this.#next = response.next;
+    // Wait for the commit of records that this actor's previous incarnation left in flight.
+    if (empty && this.#next < this.#end)
+      this.#send({ type: 'watch', request: this.#nextRequest(), offset: this.#next });
+    else this.#readNext();
   }
 
-  #readToEnd(): void {
+  #finishReplay(): void {
     if (this.#replay?.whole !== true) {
-      this.#fail(fault('DATA_DAMAGED', `${this.#name} begins at a later offset and has no whole snapshot`));
+      this.#fail(fault('DATA_DAMAGED', `${this.#name} does not start at offset 0 and has no complete snapshot`));
       return;
     }
-    this.#context.log.debug({ log: this.#name, end: this.#next }, 'state read from its log');
+    this.#context.log.debug({ log: this.#name, end: this.#next }, 'state log replayed');
     this.#replay = null;
     if (this.#fault === null) this.#phase = 'ready';
     else {
-      this.#phase = 'resting';
-      this.#rest();
+      this.#phase = 'backoff';
+      this.#backOff();
     }
     this.#machine.loaded();
     this.flush();
@@ -325,10 +326,10 @@ export class StateLog<Entry> {
     this.flush();
   }
 
-  /** Nothing waits for it: what is not trimmed now is trimmed with the next snapshot. */
+  /** Deletes the records before the latest snapshot. Best effort: the next snapshot tries again. */
   #trim(): void {
     const request: PartitionRequest = { type: 'trim', request: this.#nextRequest(), offset: this.#snapshotFrom };
     if (this.#context.send(this.#partition, request) === 'full')
-      this.#context.log.warn({ log: this.#name }, 'log not trimmed, its mailbox is full');
+      this.#context.log.warn({ log: this.#name }, 'state log not trimmed: the partition mailbox is full');
   }
 }

@@ -1,27 +1,26 @@
 /**
- * What an actor has proposed to its state log and the log does not have yet: records are packed into batches, one batch is
- * in flight at a time, and answers that could show a record wait until it is committed. Also says when the state is to be
- * written as a snapshot. A plain class inside the actor's state log; sends nothing and reads no partition.
+ * The write queue of a state log. Packs proposed records into batches, keeps one batch in flight, holds callbacks until
+ * their records commit, and decides when to write a snapshot.
  */
 import { assert } from '../../src/model/assert.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import { MIB } from '../../src/model/limits.ts';
 import { packSnapshot, packSteps, type StateCodec } from './record.ts';
 
-/** Called with null once all that was proposed before is committed, else with the reason why it may never be. */
+/** Called with null once all earlier proposals are committed, or with a fault if their outcome is unknown. */
 export type Settled = (fault: Fault | null) => void;
 
-/** A batch on its way. Those of a snapshot have `last`; nobody waits for them. */
+/** A queued or in-flight batch. `snapshot` is set if it is part of a snapshot. */
 export interface Outgoing {
   readonly bytes: Uint8Array;
-  /** Records proposed since the replay, up to its last one. */
+  /** Number of records proposed since the replay, up to and including this batch. */
   readonly position: number;
   readonly snapshot?: { readonly first: boolean; readonly last: boolean };
 }
 
-/** A snapshot is written when the log behind the last one has grown to this, and to twice the snapshot. */
+/** A snapshot is due when the log has grown by this much, and by twice the size of the last snapshot. */
 const SNAPSHOT_AFTER_BYTES = 4 * MIB;
-/** Answers that wait for the log: a disk that hangs must not fill the memory with what clients still send. */
+/** Limit on responses waiting for a commit, so that a stalled disk cannot exhaust memory. */
 const WAITING_MAX = 10_000;
 
 export class StateProposals<Entry> {
@@ -29,7 +28,7 @@ export class StateProposals<Entry> {
   #proposed = 0;
   #packed = 0;
   #committed = 0;
-  /** By the step that they are part of; the last one may go on. */
+  /** Unpacked records, grouped into atomic steps. The last step is still open. */
   #steps: Entry[][] = [[]];
   #outgoing: Outgoing[] = [];
   #inFlight: Outgoing | null = null;
@@ -41,9 +40,9 @@ export class StateProposals<Entry> {
     this.#codec = codec;
   }
 
-  /** The state is read anew, and positions begin anew: nobody may wait for one of before, see {@link giveUp}. */
+  /** Restarts positions at zero for a reload. Waiters must first be removed with {@link giveUp}. */
   reset(): void {
-    assert(this.#waiting.length === 0, 'nobody waits for a position that does not come');
+    assert(this.#waiting.length === 0, 'proposals were reset while commit callbacks were pending');
     this.#proposed = 0;
     this.#packed = 0;
     this.#committed = 0;
@@ -53,12 +52,11 @@ export class StateProposals<Entry> {
     this.#bytesSinceSnapshot = 0;
   }
 
-  /** So many wait for the disk that no more should be let in. */
   get overloaded(): boolean {
     return this.#waiting.length >= WAITING_MAX;
   }
 
-  /** Nothing is on its way to the log. */
+  /** No write is queued or in flight. */
   get idle(): boolean {
     return this.#proposed === this.#committed && this.#inFlight === null && this.#outgoing.length === 0;
   }
@@ -68,12 +66,12 @@ export class StateProposals<Entry> {
     this.#proposed++;
   }
 
-  /** What was added so far is one step: the log is to have the whole of it, or nothing. */
+  /** Closes the current step. Its records are written atomically. */
   endStep(): void {
     if (this.#steps.at(-1)?.length !== 0) this.#steps.push([]);
   }
 
-  /** Bytes of the log behind the last snapshot, as a replay meets them. */
+  /** Counts replayed bytes towards the next snapshot. */
   noteRead(bytes: number): void {
     this.#bytesSinceSnapshot += bytes;
   }
@@ -83,7 +81,7 @@ export class StateProposals<Entry> {
     else this.#waiting.push({ position: this.#proposed, settled });
   }
 
-  /** The batch to append now, which is in flight from then on; null when there is none, or one is. */
+  /** Takes the next batch and marks it in flight. Returns null if none is queued or one is already in flight. */
   next(now: number): Outgoing | null {
     if (this.#inFlight !== null) return null;
     if (this.#outgoing.length === 0) this.#pack(now);
@@ -100,34 +98,34 @@ export class StateProposals<Entry> {
     this.#steps = [[]];
   }
 
-  /** The batch in flight is committed. */
+  /** Marks the in-flight batch as committed. */
   appended(): Outgoing {
     const batch = this.#inFlight;
-    assert(batch !== null, 'an append was answered that is not in flight');
+    assert(batch !== null, 'append response without a batch in flight');
     this.#inFlight = null;
     this.#bytesSinceSnapshot += batch.bytes.length;
     this.#committed = batch.position;
     return batch;
   }
 
-  /** Those who are called may propose and wait anew: behind all others. */
+  /** Runs the callbacks of committed records. A callback may propose and wait again. */
   settle(): void {
     const count = this.#waiting.findIndex(({ position }) => position > this.#committed);
     for (const { settled } of this.#waiting.splice(0, count < 0 ? this.#waiting.length : count)) settled(null);
   }
 
-  /** @returns those who waited: what they wait for may never be committed. */
+  /** Removes and returns all callbacks, so that the caller can fail them. */
   giveUp(): readonly Settled[] {
     const waiting = this.#waiting;
     this.#waiting = [];
     return waiting.map(({ settled }) => settled);
   }
 
-  /** @param snapshot records that lead from the empty state to this one. */
+  /** @param snapshot returns records that rebuild the current state from empty. */
   snapshotWhenDue(snapshot: () => Iterable<Entry>, now: number): void {
     if (this.#bytesSinceSnapshot < Math.max(SNAPSHOT_AFTER_BYTES, 2 * this.#snapshotBytes)) return;
     if (this.#outgoing.length > 0) return;
-    // What was proposed is in the state already, so it has to be in the log before the snapshot.
+    // The snapshot already reflects the pending proposals, so they must precede it in the log.
     this.#pack(now);
     const batches = packSnapshot(snapshot(), this.#codec, now);
     this.#snapshotBytes = 0;

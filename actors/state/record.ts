@@ -1,7 +1,6 @@
 /**
- * How the records of a state log lie in record batches: one batch record for each, its value msgpack of
- * `[format, mark, record]`. A snapshot is a run of records between two marks that leads from the empty state to the one
- * it was taken of, so that there is no second format. Knows nothing of what the records say.
+ * The disk format of state logs. Each state record is one Kafka record whose value is the msgpack of `[format, marker,
+ * record]`. A snapshot is a run of ordinary records between a begin and an end marker, so it needs no separate format.
  */
 import { BATCH_HEADER_BYTES, batchesIn } from '../../src/model/batch.ts';
 import { BatchBuilder } from '../../src/model/batch-builder.ts';
@@ -10,7 +9,7 @@ import { type Fault, fault } from '../../src/model/faults.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';
 import { Records } from '../../src/model/record.ts';
 
-/** msgpack and the checksum, handed in by whoever composes the node. */
+/** The msgpack and checksum implementations, injected at node startup. */
 export interface StateCodec {
   encode(value: unknown): Uint8Array;
   decode(bytes: Uint8Array): unknown;
@@ -23,18 +22,18 @@ const SNAPSHOT_BEGIN = 1;
 const SNAPSHOT_PART = 2;
 const SNAPSHOT_END = 3;
 
-/** A batch is closed at this size; a larger step has one to itself. */
+/** Target batch size. A larger step gets its own batch. */
 const BATCH_BYTES = 512 * KIB;
-/** Beyond, a step takes several: the log has no larger batches. */
+/** A larger step is split, and so loses atomicity, to stay below the log's batch size limit. */
 const STEP_BYTES_MAX = 7 * MIB;
 
 export interface Packed {
   readonly bytes: Uint8Array;
-  /** Records in it. */
+  /** Number of records in the batch. */
   readonly count: number;
 }
 
-/** Records as batches, each as full as may be. Those of one step are in one: the log has the whole of it, or nothing. */
+/** Packs records into batches. The records of a step share a batch, so they are written atomically. */
 export function packSteps(steps: Iterable<readonly unknown[]>, codec: StateCodec, timestamp: number): Packed[] {
   return pack(plain(steps), codec, timestamp);
 }
@@ -49,7 +48,7 @@ function* plain(steps: Iterable<readonly unknown[]>): Generator<Values> {
   for (const records of steps) yield records.map((record) => [FORMAT, PLAIN, record]);
 }
 
-/** Its end says that it is whole, so that it may be cut anywhere. */
+/** A snapshot may span batches, because only its end marker makes it valid. */
 function* snapshotted(records: Iterable<unknown>): Generator<Values> {
   yield [[FORMAT, SNAPSHOT_BEGIN]];
   for (const record of records) yield [[FORMAT, SNAPSHOT_PART, record]];
@@ -76,79 +75,80 @@ function pack(steps: Iterable<Values>, codec: StateCodec, timestamp: number): Pa
   return batches;
 }
 
-/** What a replay needs of the machine. */
+/** The part of a state machine that replay uses. */
 export interface Replayed<Entry> {
   reset(): void;
   apply(record: Entry): void;
   decode(value: unknown): Entry | null;
 }
 
-/** Feeds the batches of a log, in order, to a machine. */
+/** Applies a log's batches, in order, to a state machine. */
 export class Replay<Entry> {
   readonly #codec: StateCodec;
   readonly #machine: Replayed<Entry>;
   /** Records of the snapshot that is being read; null outside of one. */
   #snapshot: Entry[] | null = null;
-  /** The log's beginning was trimmed: until a whole snapshot has come, its records have nothing to stand on. */
-  #headless: boolean;
+  /** The start of the log was deleted, so records are skipped until a complete snapshot has been read. */
+  #needsSnapshot: boolean;
 
   constructor(codec: StateCodec, machine: Replayed<Entry>, trimmed: boolean) {
     this.#codec = codec;
     this.#machine = machine;
-    this.#headless = trimmed;
+    this.#needsSnapshot = trimmed;
   }
 
-  /** The state is what the log says: it began at its beginning or at a whole snapshot. */
+  /** True if the replay started at offset 0 or has read a complete snapshot. */
   get whole(): boolean {
-    return !this.#headless;
+    return !this.#needsSnapshot;
   }
 
-  /** @param from records below were in an earlier call, or before the log's beginning. */
+  /** @param from records below this offset are skipped: they were already applied or precede the log start offset. */
   add(bytes: Uint8Array, from: number): Fault | null {
     for (const batch of batchesIn(bytes)) {
       const records = new Records(batch, batch.subarray(BATCH_HEADER_BYTES));
       while (records.next()) {
         if (records.control || records.offset < from) continue;
-        if (!this.#take(records.value)) return fault('UNSUPPORTED_VERSION', `record ${records.offset} of a state log`);
+        if (!this.#take(records.value))
+          return fault('UNSUPPORTED_VERSION', `record ${records.offset} of a state log has an unsupported format`);
       }
-      if (records.damaged) return fault('DATA_DAMAGED', 'a batch of a state log does not hold what its header counts');
+      if (records.damaged) return fault('DATA_DAMAGED', 'the records of a state log batch do not match its header');
     }
     return null;
   }
 
-  /** False for what a newer version wrote. */
+  /** Returns false for an unknown format or record type, as written by a newer version. */
   #take(bytes: Uint8Array | null): boolean {
-    // A copy: what a record has of bytes would point into memory that was leased for the read.
+    // Copy, because decoded byte fields would otherwise point into the leased read buffer.
     const value = bytes === null ? null : this.#codec.decode(new Uint8Array(bytes));
     if (!Array.isArray(value) || value[0] !== FORMAT) return false;
-    const [, mark, content] = value;
-    if (mark === SNAPSHOT_BEGIN) {
+    const [, marker, content] = value;
+    if (marker === SNAPSHOT_BEGIN) {
       this.#snapshot = [];
       return true;
     }
-    if (mark === SNAPSHOT_END) {
+    if (marker === SNAPSHOT_END) {
       this.#restore();
       return true;
     }
     const record = this.#machine.decode(content);
-    if (record === null || (mark !== PLAIN && mark !== SNAPSHOT_PART)) return false;
-    if (mark === SNAPSHOT_PART) this.#snapshot?.push(record);
+    if (record === null || (marker !== PLAIN && marker !== SNAPSHOT_PART)) return false;
+    if (marker === SNAPSHOT_PART) this.#snapshot?.push(record);
     else this.#applyPlain(record);
     return true;
   }
 
-  /** A snapshot whose end never came was cut short by a crash: the records behind it go on from those before it. */
+  /** Discards any unfinished snapshot: a crash interrupted it, and later records continue from the state before it. */
   #applyPlain(record: Entry): void {
     this.#snapshot = null;
-    if (!this.#headless) this.#machine.apply(record);
+    if (!this.#needsSnapshot) this.#machine.apply(record);
   }
 
-  /** Parts without a beginning are the rest of a snapshot that was trimmed, with a newer one behind it. */
+  /** Installs the snapshot. One whose begin marker was deleted is ignored, because a newer snapshot follows. */
   #restore(): void {
     if (this.#snapshot === null) return;
     this.#machine.reset();
     for (const record of this.#snapshot) this.#machine.apply(record);
     this.#snapshot = null;
-    this.#headless = false;
+    this.#needsSnapshot = false;
   }
 }

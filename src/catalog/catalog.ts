@@ -1,6 +1,6 @@
 /**
- * The catalog's state: topics by id and by name, and the ids that are free. Changes by `apply` alone; decides nothing.
- * Ids of topics and partitions are never used again: a deleted topic does not come back with another's records.
+ * The catalog's state machine: topics, quotas, defaults and id counters. Topic and partition ids are never reused, so a
+ * new topic cannot inherit a deleted topic's records.
  */
 import { assert, unreachable } from '../model/assert.ts';
 import { FIRST_USER_PARTITION, id, type PartitionId, type ProducerId, type TopicId } from '../model/ids.ts';
@@ -9,9 +9,8 @@ import { type AlteredDefaults, DEFAULTS_SCOPES, followed, UNALTERED } from '../m
 import { Quotas } from './quotas.ts';
 import type { CatalogRecord } from './record.ts';
 
-/** First topic id; 0 stays free, so that it can mean "none" on wires. */
+/** Topic and producer ids start at 1, so that protocols can use 0 for "none". */
 const FIRST_TOPIC = 1;
-/** First producer id; 0 stays free for the same reason. */
 const FIRST_PRODUCER = 1;
 
 export class Catalog {
@@ -23,10 +22,10 @@ export class Catalog {
   #nextTopic = FIRST_TOPIC;
   #nextPartition: number = FIRST_USER_PARTITION;
   #nextProducer = FIRST_PRODUCER;
-  /** Not in the log: producer ids of the block below {@link nextProducer} that nobody has. A restart skips them. */
+  /** Unused producer ids in the block below {@link nextProducer}. Not persisted: a restart skips them. */
   #freeProducers = 0;
 
-  /** In the order of their ids. */
+  /** All topics, ordered by id. */
   topics(): IterableIterator<Topic> {
     return this.#topics.values();
   }
@@ -39,12 +38,11 @@ export class Catalog {
     return this.#topics.size;
   }
 
-  /** Of all topics together. */
   get partitionCount(): number {
     return this.#partitions;
   }
 
-  /** Of topics, as they were altered. */
+  /** Topic defaults overridden at run time. */
   get defaults(): AlteredDefaults {
     return this.#defaults;
   }
@@ -65,7 +63,7 @@ export class Catalog {
     return this.#freeProducers;
   }
 
-  /** Gives out an id of the present block. */
+  /** Allocates a producer id from the current block. */
   takeProducer(): ProducerId {
     assert(this.#freeProducers > 0, 'no producer id is free');
     return id(this.#nextProducer - this.#freeProducers--);
@@ -98,17 +96,20 @@ export class Catalog {
     }
   }
 
-  /** A block that was proposed by this incarnation may be given out; one from a replay may not. */
+  /** Makes a newly proposed block available. A replayed block never is, because its ids may be in use. */
   openProducers(count: number): void {
     this.#freeProducers = count;
   }
 
-  /** Not in the log: these partitions, ascending, are on the disk, and each start finds them anew. Nor may their topics' ids come again. */
-  passOver(strays: readonly PartitionId[]): void {
-    const last = strays.at(-1);
+  /**
+   * Skips the ids of orphaned partitions (sorted ascending) and of their topics. Not persisted: each start finds them
+   * again.
+   */
+  passOver(orphans: readonly PartitionId[]): void {
+    const last = orphans.at(-1);
     if (last === undefined || last < this.#nextPartition) return;
     this.#nextPartition = last + 1;
-    this.#nextTopic += strays.length;
+    this.#nextTopic += orphans.length;
   }
 
   *snapshot(): Generator<CatalogRecord> {
@@ -122,18 +123,18 @@ export class Catalog {
   #put(topic: Topic): void {
     const before = this.#topics.get(topic.id);
     assert(before === undefined || before.name === topic.name, `topic ${topic.id} has changed its name`);
-    assert(before !== undefined || !this.#byName.has(topic.name), `two topics are called ${topic.name}`);
+    assert(before !== undefined || !this.#byName.has(topic.name), `duplicate topic name ${topic.name}`);
     this.#topics.set(topic.id, topic);
     this.#byName.set(topic.name, topic);
     this.#partitions += topic.partitions.length - (before?.partitions.length ?? 0);
     this.#nextTopic = Math.max(this.#nextTopic, topic.id + 1);
-    // Ids rise inside a topic: the last one is its highest.
+    // A topic's partition ids are ascending.
     this.#nextPartition = Math.max(this.#nextPartition, (topic.partitions.at(-1) ?? -1) + 1);
   }
 
   #drop(topicId: TopicId): void {
     const topic = this.#topics.get(topicId);
-    assert(topic !== undefined, `topic ${topicId} is not there to be deleted`);
+    assert(topic !== undefined, `cannot delete unknown topic ${topicId}`);
     this.#topics.delete(topicId);
     this.#byName.delete(topic.name);
     this.#partitions -= topic.partitions.length;

@@ -1,7 +1,4 @@
-/**
- * What the catalog says to a request: the records that carry it out, or the fault that stands in its way. Reads the
- * state, never changes it; whoever asked sees the outcome only once the records are committed.
- */
+/** Validates catalog requests and returns the records that implement them, without changing state. */
 import { unreachable } from '../model/assert.ts';
 import { type Fault, failed, ok, type Result } from '../model/faults.ts';
 import { id, type PartitionId, type Timestamp } from '../model/ids.ts';
@@ -27,14 +24,14 @@ import {
 import type { Catalog } from './catalog.ts';
 import type { CatalogRecord } from './record.ts';
 
-/** What new topics get where nothing was asked for, as the node's own settings say. */
+/** Defaults for new topics, from the node's configuration. */
 export interface TopicDefaults {
   readonly partitions: number;
   readonly settings: TopicSettings;
 }
 
 export type CatalogChange =
-  /** `onDemand`: a topic that is there is the answer, not a fault. */
+  /** With `onDemand` (auto-creation), an existing topic is returned instead of TOPIC_EXISTS. */
   | {
       readonly type: 'create';
       readonly name: string;
@@ -47,18 +44,18 @@ export type CatalogChange =
       readonly name: string;
       readonly partitions?: number;
       readonly settings: Partial<TopicSettings>;
-      /** From now on as they are by default. */
+      /** Settings to reset to their defaults. */
       readonly byDefault?: OwnSettings;
     }
   | { readonly type: 'remove'; readonly name: string };
 
-/** `topic`: as it is afterwards, or as it was when it was removed. */
+/** `topic` is the state after the change, or the last state of a deleted topic. */
 export interface CatalogDecision {
   readonly records: readonly CatalogRecord[];
   readonly topic: Topic;
 }
 
-/** Producer ids of one record: a restart loses at most so many, which is nothing out of 2^53. */
+/** Producer ids reserved per log record. A restart wastes at most one block of the 2^53 ids. */
 export const PRODUCER_BLOCK = 1_000;
 
 export function decideChange(
@@ -79,16 +76,19 @@ export function decideChange(
   }
 }
 
-/** The record for a change of what a client may use. */
+/** Merges a quota change into the client's current quota. */
 export function decideQuota({ quotas }: Catalog, change: QuotaChange): Result<CatalogRecord> {
   const { client } = change;
   const before = quotas.get(client);
   if (client !== null && client.length > CLIENT_ID_CHARS_MAX)
-    return failed('INVALID_REQUEST', `a client id has at most ${CLIENT_ID_CHARS_MAX} characters`);
+    return failed(
+      'INVALID_REQUEST',
+      `client id must have at most ${CLIENT_ID_CHARS_MAX} characters, got ${client.length}`,
+    );
   if (before === undefined && quotas.full)
     return failed(
       'INVALID_REQUEST',
-      `there are ${QUOTAS_MAX} quotas, and no more may be; a default one is for all clients`,
+      `the limit of ${QUOTAS_MAX} quotas is reached; use a default quota to cover all clients`,
     );
   const quota: { -readonly [K in keyof Quota]: Quota[K] } = { client };
   for (const name of ['produceRate', 'fetchRate', 'requestPercentage'] as const) {
@@ -98,7 +98,7 @@ export function decideQuota({ quotas }: Catalog, change: QuotaChange): Result<Ca
   return ok({ type: 'quota', quota });
 }
 
-/** The record for a change of the defaults of topics, and of the topics that follow them. */
+/** Builds the record that changes the topic defaults and the topics that inherit them. */
 export function decideDefaults(
   catalog: Catalog,
   change: DefaultsChange,
@@ -114,9 +114,9 @@ export function decideDefaults(
 }
 
 /**
- * The record for a new block of producer ids. Every millisecond of the clock has one of its own: a log that has lost its last
- * records, or is a copy from yesterday, would give the ids of living producers again, and partitions would take what one of
- * them sends for a repetition of what the other one sent.
+ * Reserves a block of producer ids, derived from the clock (one block per millisecond). With a plain counter, a
+ * truncated or restored log would reissue the ids of live producers, and partitions would drop their batches as
+ * duplicates.
  */
 export function decideProducers(catalog: Catalog, now: number): CatalogRecord {
   return { type: 'producers', next: Math.max(catalog.nextProducer, now * PRODUCER_BLOCK) + PRODUCER_BLOCK };
@@ -128,7 +128,8 @@ type Alter = Extract<CatalogChange, { readonly type: 'alter' }>;
 function create(catalog: Catalog, change: Create, defaults: TopicDefaults, now: number): Result<CatalogDecision> {
   const name = checkName('topic', change.name);
   if (!name.ok) return name;
-  if (isInternal(change.name)) return failed('TOPIC_INTERNAL', `${change.name} is a name that Kafka or the node keeps`);
+  if (isInternal(change.name))
+    return failed('TOPIC_INTERNAL', `topic name ${change.name} is reserved for internal use`);
   const existing = catalog.topic(change.name);
   if (existing !== undefined)
     return change.onDemand ? ok({ records: [], topic: existing }) : failed('TOPIC_EXISTS', `${change.name} exists`);
@@ -136,8 +137,8 @@ function create(catalog: Catalog, change: Create, defaults: TopicDefaults, now: 
   if (!settings.ok) return settings;
   const count = change.partitions ?? defaults.partitions;
   const all = { ...defaultsInForce(defaults.settings, catalog.defaults), ...settings.value };
-  const wrong = checkCount(count) ?? checkRoom(catalog, 1, count) ?? checkTogether(all);
-  if (wrong !== null) return { ok: false, fault: wrong };
+  const error = checkCount(count) ?? checkCapacity(catalog, 1, count) ?? checkTogether(all);
+  if (error !== null) return { ok: false, fault: error };
   const topic: Topic = {
     id: id(catalog.nextTopic),
     name: change.name,
@@ -159,16 +160,16 @@ function alter(catalog: Catalog, change: Alter, defaults: TopicDefaults): Result
   const inForce = defaultsInForce(defaults.settings, catalog.defaults);
   const all = { ...before.settings, ...picked(inForce, byDefault), ...settings.value };
   if (all.engine !== before.settings.engine)
-    return failed('INVALID_SETTING', `engine of ${change.name} is ${before.settings.engine} and stays so`);
+    return failed('INVALID_SETTING', `engine of ${change.name} is ${before.settings.engine} and cannot be changed`);
   const had = before.partitions.length;
   const count = change.partitions ?? had;
-  const wrong = checkCount(count) ?? checkRoom(catalog, 0, count - had) ?? checkTogether(all);
-  if (wrong !== null) return { ok: false, fault: wrong };
+  const error = checkCount(count) ?? checkCapacity(catalog, 0, count - had) ?? checkTogether(all);
+  if (error !== null) return { ok: false, fault: error };
   if (count < had) return failed('INVALID_SETTING', `${change.name} has ${had} partitions; their number can only grow`);
-  // Nobody knows what an older topic was given: what is the default anyway passes for that from here on.
+  // Older records do not list the topic's overrides. Treat each setting that differs from the default as one.
   const owned = before.own ?? namesOf(differences(inForce, before.settings));
   const kept = owned.filter((name) => !byDefault.includes(name));
-  // The engine stays as it is, whether it is named again or not.
+  // The engine is immutable, so repeating it does not create an override.
   const given = namesOf(settings.value).filter((name) => name !== 'engine' && !kept.includes(name));
   const own = [...kept, ...given];
   const topic: Topic = {
@@ -193,13 +194,12 @@ function checkCount(count: number): Fault | null {
   return failed('INVALID_SETTING', `partitions must be a whole number from 1 to ${PARTITIONS_PER_TOPIC_MAX}`).fault;
 }
 
-function checkRoom(catalog: Catalog, topics: number, partitions: number): Fault | null {
+function checkCapacity(catalog: Catalog, topics: number, partitions: number): Fault | null {
   if (catalog.topicCount + topics > TOPICS_MAX)
-    return failed('INVALID_REQUEST', `there are ${catalog.topicCount} topics, and no more than ${TOPICS_MAX} may be`)
-      .fault;
+    return failed('INVALID_REQUEST', `the limit of ${TOPICS_MAX} topics is reached`).fault;
   const sum = catalog.partitionCount + partitions;
   if (sum <= PARTITIONS_MAX) return null;
-  return failed('INVALID_REQUEST', `that would be ${sum} partitions; the node has room for ${PARTITIONS_MAX}`).fault;
+  return failed('INVALID_REQUEST', `the node would have ${sum} partitions; the limit is ${PARTITIONS_MAX}`).fault;
 }
 
 function freshPartitions(catalog: Catalog, count: number): PartitionId[] {

@@ -1,21 +1,21 @@
 /**
- * Quotas by client, and how far each client is ahead of its rate. The quotas are state, changed by `put` alone; what
- * clients have used is memory. Sees no clock: the time comes with each charge.
+ * Client quotas, enforced with a token bucket per client and quota kind. Quotas are persisted; usage is kept only in
+ * memory.
  */
 import { DEBT_MS_MAX, QUOTAS_MAX, type Quota, type QuotaKind, THROTTLE_MS_MAX } from '../model/quota.ts';
 
-/** A client that was quiet may be ahead by what its rate gives in this time, ms. */
+/** Bucket capacity, expressed as time at the client's rate. */
 const BURST_MS = 250;
-/** Whose requests take too long waits no longer at a time, as a Kafka broker has it; the debt stays, ms. */
+/** Cap on a single request-quota throttle, as in Kafka. The remaining debt carries over. */
 const REQUEST_THROTTLE_MS_MAX = 1_000;
-/** Ms of a second that are one percent of it. */
+/** One percent of a second. */
 const PERCENT_MS = 10;
-/** Clients whose use is remembered; the longest quiet is forgotten first. */
-const USERS_MAX = 10_000;
+/** Maximum number of buckets. The least recently used is evicted. */
+const BUCKETS_MAX = 10_000;
 
-interface Use {
-  /** What the client may still use, bytes or ms; below 0: debt. */
-  readonly room: number;
+interface Bucket {
+  /** Remaining allowance in bytes or ms; negative if the client is in debt. */
+  readonly tokens: number;
   readonly at: number;
 }
 
@@ -23,7 +23,7 @@ const names = { produce: 'produceRate', fetch: 'fetchRate', request: 'requestPer
 
 export class Quotas {
   readonly #quotas = new Map<string | null, Quota>();
-  readonly #uses = new Map<string, Use>();
+  readonly #buckets = new Map<string, Bucket>();
 
   get full(): boolean {
     return this.#quotas.size >= QUOTAS_MAX;
@@ -37,14 +37,14 @@ export class Quotas {
     return this.#quotas.get(client);
   }
 
-  /** In place of what the client had; one that bounds nothing is none. */
+  /** Replaces the client's quota. A quota without limits removes the entry. */
   put(quota: Quota): void {
     const { client, ...bounds } = quota;
     if (Object.keys(bounds).length === 0) this.#quotas.delete(client);
     else this.#quotas.set(client, quota);
   }
 
-  /** What it may use in a second, bytes or ms; null: as much as it likes. */
+  /** The client's allowance per second, in bytes or ms; null if unlimited. */
   rateOf(client: string, kind: QuotaKind): number | null {
     const name = names[kind];
     const quota = this.#quotas.get(client)?.[name] ?? this.#quotas.get(null)?.[name];
@@ -52,26 +52,26 @@ export class Quotas {
     return kind === 'request' ? quota * PERCENT_MS : quota;
   }
 
-  /** The client has used so much. @returns for how long it is to be quiet, whole ms. */
+  /** Records usage and returns the throttle time in whole ms. */
   charge(client: string, kind: QuotaKind, amount: number, now: number): number {
     const rate = this.rateOf(client, kind);
     if (rate === null) return 0;
     const key = `${kind} ${client}`;
     const perMs = rate / 1_000;
-    const before = this.#uses.get(key) ?? { room: BURST_MS * perMs, at: now };
-    const gained = Math.min(BURST_MS * perMs, before.room + (now - before.at) * perMs);
+    const before = this.#buckets.get(key) ?? { tokens: BURST_MS * perMs, at: now };
+    const gained = Math.min(BURST_MS * perMs, before.tokens + (now - before.at) * perMs);
     const debtMsMax = kind === 'request' ? THROTTLE_MS_MAX : DEBT_MS_MAX;
-    const room = Math.max(-debtMsMax * perMs, gained - amount);
-    this.#remember(key, { room, at: now });
-    const debtMs = Math.ceil(Math.max(0, -room / perMs));
+    const tokens = Math.max(-debtMsMax * perMs, gained - amount);
+    this.#remember(key, { tokens, at: now });
+    const debtMs = Math.ceil(Math.max(0, -tokens / perMs));
     return Math.min(debtMs, kind === 'request' ? REQUEST_THROTTLE_MS_MAX : THROTTLE_MS_MAX);
   }
 
-  /** The newest last. */
-  #remember(key: string, use: Use): void {
-    this.#uses.delete(key);
-    const oldest = this.#uses.keys().next().value;
-    if (this.#uses.size >= USERS_MAX && oldest !== undefined) this.#uses.delete(oldest);
-    this.#uses.set(key, use);
+  /** Reinserts the bucket to keep the map in least-recently-used order. */
+  #remember(key: string, bucket: Bucket): void {
+    this.#buckets.delete(key);
+    const oldest = this.#buckets.keys().next().value;
+    if (this.#buckets.size >= BUCKETS_MAX && oldest !== undefined) this.#buckets.delete(oldest);
+    this.#buckets.set(key, bucket);
   }
 }

@@ -1,6 +1,6 @@
 /**
- * What the catalog's log says: one record a change, each with everything that follows from it, so that applying needs no
- * rules. Values that msgpack keeps as they are. A record whose type this version does not know stops the start.
+ * Records of the catalog log, stored as msgpack. Each holds the full result of one change, so applying it needs no
+ * validation. An unknown record type fails the replay.
  */
 import type { TopicId } from '../model/ids.ts';
 import type { Quota } from '../model/quota.ts';
@@ -8,16 +8,16 @@ import type { Topic, TopicSettings } from '../model/topic.ts';
 import type { DefaultsScope } from '../model/topic-defaults.ts';
 
 export type CatalogRecord =
-  /** A topic as it is from now on: created or altered. */
+  /** The full state of a created or altered topic. */
   | { readonly type: 'topic'; readonly topic: Topic }
   | { readonly type: 'topicGone'; readonly id: TopicId }
-  /** First ids never given out so far, in snapshots: they outlive the topics that had the last ones. */
+  /** The next unused ids. Written in snapshots, so that the ids of deleted topics are not reused. */
   | { readonly type: 'ids'; readonly topic: number; readonly partition: number }
-  /** What a client may use from now on; with its name alone: nothing bounds it. */
+  /** Replaces a client's quota. A quota without limits removes it. */
   | { readonly type: 'quota'; readonly quota: Quota }
   /**
-   * Which defaults of topics are altered from now on, all that are in this scope. `changed`: what topics get by it that were
-   * not given these settings themselves; absent, as in snapshots and older logs: nothing.
+   * Replaces all overridden topic defaults of one scope. `changed` holds the new values for topics that inherit them;
+   * it is absent in snapshots and older logs.
    */
   | {
       readonly type: 'defaults';
@@ -25,7 +25,7 @@ export type CatalogRecord =
       readonly settings: Partial<TopicSettings>;
       readonly changed?: Partial<TopicSettings>;
     }
-  /** First producer id that is not in a block given out. */
+  /** Reserves all producer ids below `next`. */
   | { readonly type: 'producers'; readonly next: number };
 
 const TYPES: readonly string[] = [
@@ -37,7 +37,7 @@ const TYPES: readonly string[] = [
   'producers',
 ] satisfies CatalogRecord['type'][];
 
-/** Null for what a newer version wrote. The checksum of its batch has vouched for the rest. */
+/** Returns null for an unknown record type. Fields are not validated, because the batch checksum covers them. */
 export function decodeCatalogRecord(value: unknown): CatalogRecord | null {
   if (typeof value !== 'object' || value === null || !('type' in value)) return null;
   return typeof value.type === 'string' && TYPES.includes(value.type) ? (value as CatalogRecord) : null;
