@@ -1,7 +1,6 @@
 /**
- * How the settings of a node come together: flags > environment > file > defaults. Every wrong or unknown name stops
- * the start, with its place and the nearest known name. Finds the settings file (settings-file.ts reads it) and asks the
- * machine for its size, nothing else; never starts anything and keeps no state.
+ * Resolves and validates a node's settings. Precedence: flags, environment, file, defaults. An invalid or unknown
+ * setting prevents startup and is reported with its location.
  */
 import { readFileSync } from 'node:fs';
 import { BlockList, isIP } from 'node:net';
@@ -28,7 +27,7 @@ import type { Given, Problem, SettingsFile } from './settings-file.ts';
 
 export type { Problem } from './settings-file.ts';
 
-/** All that is wrong at once, so that nobody has to start again for each. */
+/** Lists every configuration problem, so that all can be fixed before the next start. */
 export class ConfigError extends Error {
   override readonly name = 'ConfigError';
   readonly problems: readonly Problem[];
@@ -38,28 +37,28 @@ export class ConfigError extends Error {
   }
 }
 
-/** Environment names of the command line itself. */
+/** Environment variables that the CLI reads and that are not node settings. */
 const COMMAND_NAMES = ['CALLBOARD_CONFIG', 'CALLBOARD_SERVER'];
-/** What Kubernetes sets for services named callboard or callboard-kafka: not settings, and nobody's mistake. */
+/** Variables that Kubernetes injects for services named callboard or callboard-*. They are ignored. */
 const SERVICE_LINK = /^CALLBOARD(_\w+)?_(SERVICE_(HOST|PORT)(_\w+)?|PORT_\d+_(TCP|UDP|SCTP)(_\w+)?)$/;
-/** Of the latter it sets CALLBOARD_KAFKA_PORT, which is a setting's name as well: the value tells them apart. */
+/** Kubernetes also injects CALLBOARD_KAFKA_PORT, which collides with a setting. Its value is a URL, not a number. */
 const SERVICE_ADDRESS = /^(tcp|udp|sctp):\/\//;
 
 export interface Origin {
   readonly from: 'default' | 'file' | 'environment' | 'flag';
-  /** `default`, `callboard.yaml:3`, an environment name, or a flag. */
+  /** `default`, a file position such as `callboard.yaml:3`, an environment variable or a flag. */
   readonly where: string;
 }
 export interface SettingInForce extends Origin {
   readonly key: SettingKey;
   readonly value: unknown;
-  /** The value as a person would write it. */
+  /** The value formatted with units, such as `64MiB`. */
   readonly text: string;
 }
 export interface Sources {
   readonly file?: SettingsFile;
   readonly environment?: Readonly<Record<string, string | undefined>>;
-  /** By key, as settingKeys has them. */
+  /** Keyed by setting name, such as `native.port`. */
   readonly flags?: Readonly<Record<string, unknown>>;
   readonly machine: Machine;
 }
@@ -69,8 +68,8 @@ export interface Resolved {
 }
 
 /**
- * Brings all sources together.
- * @throws ConfigError with everything that is wrong.
+ * Merges the sources in order of precedence.
+ * @throws ConfigError listing every problem.
  */
 export function resolveSettings(sources: Sources): Resolved {
   const problems: Problem[] = [];
@@ -78,7 +77,7 @@ export function resolveSettings(sources: Sources): Resolved {
   const origins = new Map<string, Origin>(settingKeys.map((key) => [key, { from: 'default', where: 'default' }]));
   const take = (from: Origin['from'], given: readonly Given[]): void => {
     for (const one of given) {
-      // A section of the file whose lines are all commented out.
+      // Skip an empty YAML section, such as one whose entries are all commented out.
       if (one.value === null && settingKeys.some((key) => key.startsWith(`${one.key}.`))) continue;
       const checked = check(one);
       if (typeof checked === 'string') problems.push({ where: one.where, key: one.key, message: checked });
@@ -98,19 +97,19 @@ export function resolveSettings(sources: Sources): Resolved {
   const isDefault = (key: SettingKey): boolean => origins.get(key)?.from === 'default';
   const memory = values.get('memory') as number;
   const shards = values.get('shards') as number;
-  // Each follows the other where only that one was given.
+  // If only one of `memory` and `shards` is set, adjust the other's default to fit.
   if (isDefault('memory')) values.set('memory', Math.max(memoryLeast(shards), memory));
   else if (isDefault('shards')) values.set('shards', shardsIn(memory, shards));
   const resolved = {
     settings: Object.fromEntries(values),
     origins: Object.fromEntries(origins),
   } as unknown as Resolved;
-  if (problems.length === 0) checkTogether(resolved, problems);
+  if (problems.length === 0) checkConstraints(resolved, problems);
   if (problems.length > 0) throw new ConfigError(problems);
   return resolved;
 }
 
-/** The value, or what is wrong with it. */
+/** Returns the parsed value or an error message. */
 function check({ key, value }: Given): string | { readonly value: unknown } {
   if (!Object.hasOwn(rules, key)) return unknownName(key, settingKeys);
   const rule: Rule<unknown> = rules[key as SettingKey];
@@ -118,8 +117,8 @@ function check({ key, value }: Given): string | { readonly value: unknown } {
   return parsed === undefined ? `must be ${rule.allowed}; it is ${JSON.stringify(value)}` : { value: parsed };
 }
 
-/** What no single setting can know. */
-function checkTogether({ settings, origins }: Resolved, problems: Problem[]): void {
+/** Validates constraints that involve several settings. */
+function checkConstraints({ settings, origins }: Resolved, problems: Problem[]): void {
   const refuse = (key: SettingKey, message: string): void => {
     problems.push({ where: origins[key].where, key, message });
   };
@@ -128,7 +127,7 @@ function checkTogether({ settings, origins }: Resolved, problems: Problem[]): vo
     if (settings.insecure || isOff || isLoopback(settings[key])) continue;
     refuse(
       key,
-      `${settings[key]} can be reached from other machines, and there are no accounts yet: anybody could read, write and delete everything. Listen on 127.0.0.1, or accept that with --insecure`,
+      `${settings[key]} can be reached from other machines, and there is no authentication: anyone could read, write and delete all data. Listen on 127.0.0.1, or accept the risk with --insecure`,
     );
   }
   checkPorts(settings, refuse);
@@ -141,19 +140,21 @@ function checkTogether({ settings, origins }: Resolved, problems: Problem[]): vo
   if (settings.memory < memory)
     refuse(
       'memory',
-      `must be at least ${showBytes(memory)} for ${shards} shard${shards === 1 ? '' : 's'}, so that resident memory stays below it; give more memory, or choose fewer shards`,
+      `must be at least ${showBytes(memory)} for ${shards} shard${shards === 1 ? '' : 's'}; raise memory or use fewer shards`,
     );
-  const frameLeast = settings['topics.batchBytesMax'] + FRAME_OVERHEAD_BYTES;
-  if (settings['limits.frameBytes'] < frameLeast)
-    refuse('limits.frameBytes', `must be at least ${frameLeast}, so that one batch of topics.batchBytesMax fits`);
-  const frameMost = frameBudgetOf(planMemory(Math.max(settings.memory, memory), shards).arenaBytes);
-  if (settings['limits.frameBytes'] > frameMost)
+  const frameMin = settings['topics.batchBytesMax'] + FRAME_OVERHEAD_BYTES;
+  if (settings['limits.frameBytes'] < frameMin)
+    refuse('limits.frameBytes', `must be at least ${frameMin}, so that one batch of topics.batchBytesMax fits`);
+  const frameMax = frameBudgetOf(planMemory(Math.max(settings.memory, memory), shards).arenaBytes);
+  if (settings['limits.frameBytes'] > frameMax)
     refuse(
       'limits.frameBytes',
-      `must be at most ${showBytes(frameMost)} with ${showBytes(settings.memory)} of memory for ${shards} shard${shards === 1 ? '' : 's'}: a longer frame would wait for room for ever; give more memory, or choose fewer shards`,
+      `must be at most ${showBytes(frameMax)} with ${showBytes(settings.memory)} of memory for ${shards} shard${shards === 1 ? '' : 's'}: a larger frame could never be buffered; raise memory or use fewer shards`,
     );
 }
-/** What groups have that were given nothing of their own is within the bounds, and what they may be given can go together. */
+/**
+ * The default session timeout and heartbeat interval must be within their bounds, and the interval must be the shorter.
+ */
 function checkGroupTimes(settings: Settings, refuse: (key: SettingKey, message: string) => void): void {
   for (const key of ['groups.sessionMs', 'groups.heartbeatMs'] as const) {
     const [least, most] = [settings[`${key}Min`], settings[`${key}Max`]];
@@ -175,28 +176,28 @@ function checkPorts(settings: Settings, refuse: (key: SettingKey, message: strin
   });
 }
 
-/** Room for the names and numbers around a batch. */
+/** Allowance for the request header and fields that accompany a batch. */
 const FRAME_OVERHEAD_BYTES = 16 * KIB;
 
 const loopback = new BlockList();
 loopback.addSubnet('127.0.0.0', 8, 'ipv4');
 loopback.addAddress('::1', 'ipv6');
 
-/** Only this machine can connect. Names are not looked up: of them only localhost is certain. */
+/** Host names are not resolved, so `localhost` is the only name that counts as loopback. */
 export function isLoopback(host: string): boolean {
   const family = isIP(host);
   return family === 0 ? host === 'localhost' : loopback.check(host, family === 4 ? 'ipv4' : 'ipv6');
 }
 
-/** This machine, as far as defaults ask. */
+/** Returns the host properties that determine default settings. */
 export function thisMachine(): Machine {
-  // 0 and values beyond the machine's own memory mean that no limit is set
+  // Without a cgroup limit, this returns 0 or a value larger than physical memory.
   const limit = process.constrainedMemory();
   const memoryBytes = limit > 0 && limit < totalmem() ? limit : totalmem();
   return { cores: availableParallelism(), memoryBytes, terminal: process.stderr.isTTY === true };
 }
 
-/** Every setting with its value and where that comes from, as `callboard config` prints it. */
+/** Lists each setting's effective value and origin, for `callboard config`. */
 export function settingsInForce({ settings, origins }: Resolved): SettingInForce[] {
   return settingKeys.map((key) => ({
     key,
@@ -206,7 +207,7 @@ export function settingsInForce({ settings, origins }: Resolved): SettingInForce
   }));
 }
 
-/** Reads the settings of this process: `--config`, else CALLBOARD_CONFIG, else callboard.yaml where there is one. */
+/** Loads this process's settings. The file is `--config`, else CALLBOARD_CONFIG, else callboard.yaml if it exists. */
 export async function loadSettings(
   flags: Readonly<Record<string, unknown>>,
   environment: Readonly<Record<string, string | undefined>>,
@@ -217,12 +218,12 @@ export async function loadSettings(
   const sources = { environment, flags, machine: thisMachine() };
   const text = textOf(name, named !== undefined);
   if (text === undefined) return resolveSettings(sources);
-  // Only here: YAML is a lot to load, and most nodes have no file.
+  // Imported lazily: the YAML parser is slow to load, and most nodes have no settings file.
   const { readSettingsFile } = await import('./settings-file.ts');
   return resolveSettings({ ...sources, file: readSettingsFile(name, text) });
 }
 
-/** Undefined where there is none and nobody named one. */
+/** Returns undefined if the default file does not exist. A missing file that the user named is an error. */
 function textOf(name: string, named: boolean): string | undefined {
   try {
     return readFileSync(resolve(name), 'utf8');
@@ -234,7 +235,7 @@ function textOf(name: string, named: boolean): string | undefined {
   }
 }
 
-/** CALLBOARD_* variables; an empty one counts as not set, as compose files leave them. */
+/** Reads CALLBOARD_* variables. An empty value counts as unset, because Compose files often pass empty ones. */
 function readEnvironment(environment: Readonly<Record<string, string | undefined>>, problems: Problem[]): Given[] {
   const keys = new Map<string, string>(settingKeys.map((key) => [environmentName(key), key]));
   const given: Given[] = [];
@@ -250,7 +251,7 @@ function readEnvironment(environment: Readonly<Record<string, string | undefined
 }
 
 function unknownName(name: string, known: readonly string[]): string {
-  const meant = didYouMean(name, known);
-  // All of them fill a screen, and with several mistakes several: nobody sees the name that was meant.
-  return `unknown setting${meant === '' ? `. Known are ${known.join(', ')}` : `${meant} "callboard start --help" lists all`}`;
+  const suggestion = didYouMean(name, known);
+  // The full list fills a screen, so print it only if there is no close match to suggest.
+  return `unknown setting${suggestion === '' ? `. Known settings: ${known.join(', ')}` : `${suggestion} "callboard start --help" lists all settings`}`;
 }

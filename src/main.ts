@@ -1,18 +1,15 @@
-/**
- * The door: hands the command line what it may not import itself. The node's own composition is node.ts, that of each
- * of its threads shard.ts.
- */
+/** Entry point of the `callboard` command. Injects the broker functions that the CLI is not allowed to import. */
 
 import { cli, type Doors } from './cli/index.ts';
 import { loadSettings, settingsInForce } from './config.ts';
 import { settingDescriptions } from './settings.ts';
 import { VERSION } from './version.ts';
 
-const doors: Doors = {
+const dependencies: Doors = {
   version: VERSION,
   settings: settingDescriptions,
   settingsInForce: async ({ settings, config }) => settingsInForce(await loadSettings(settings, process.env, config)),
-  // What only some commands have a use for is imported by them: the others start faster without.
+  // Broker modules are imported lazily, so that client commands start quickly.
   holderOf: async (folder) => (await import('../runtime/disk/lock.ts')).lockHolder(folder),
   startNode: async ({ settings, config }) => {
     const checked = (await loadSettings(settings, process.env, config)).settings;
@@ -25,4 +22,4 @@ const doors: Doors = {
   },
 };
 
-process.exitCode = await cli(process.argv.slice(2), doors);
+process.exitCode = await cli(process.argv.slice(2), dependencies);

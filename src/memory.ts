@@ -1,89 +1,88 @@
 /**
- * How the memory of a node is shared out, so that its resident memory stays below the setting: what Node itself takes, the
- * rings between shards, and for each shard its heap and its arena. Decides by figures alone; allocates nothing.
- *
- *     memory = process + shards × (thread + job thread) + rings + shards × (old generation + young generation + arena and its table)
+ * Divides the `memory` setting so that the process's resident memory stays below it:
+ * memory = process + rings + shards × (thread + job thread + heap + arena + arena block table)
  */
 import { BLOCK_BYTES, GIB, KIB, MIB } from './model/limits.ts';
 
-/** The share of one shard, and what all have in common. */
+/** Memory sizes for one shard. */
 export interface MemoryPlan {
-  /** Of each arena; touched little by little, and never given back. */
+  /** Arena pages become resident on first use and are never returned to the OS. */
   readonly arenaBytes: number;
-  /** A worker whose live objects need more dies and is replaced. */
+  /** Limit of V8's old generation. A worker that exceeds it is terminated and replaced. */
   readonly oldHeapMib: number;
-  /** Where objects are born: three halves of it, as the engine counts. */
+  /** Limit of V8's young generation, which is three times the semi-space size. */
   readonly youngHeapMib: number;
-  /** Of the old generation: what connections may make it hold. The rest is for topics, partitions and groups. */
+  /** The part of the old generation that connections may use. The rest is for topics, partitions and groups. */
   readonly heapRoomBytes: number;
-  /** Of each ring, a power of two. */
+  /** Size of each ring buffer between shards; a power of two. */
   readonly ringBytes: number;
 }
 
 /**
- * Of the process without shards: Node and the main thread, the threads for files and for jobs, and what a first start
- * takes to strip types and compile. Measured: 65 MiB warm, 85 cold, 100 under everything at once; the rest is for
- * what the allocator keeps.
+ * Process overhead without shards: Node, the main thread, thread pools and compilation. Measured at 65 MiB with a warm
+ * compile cache, 85 MiB with a cold one and 100 MiB at peak. The rest allows for memory that the allocator retains.
  */
 const PROCESS_BYTES = 114 * MIB;
-/** Of a shard's thread before its heap holds anything of a client. Measured: 26 MiB warm, 35 cold, of which 10 are heap. */
+/**
+ * Overhead of an idle shard thread. Measured at 26 MiB (warm compile cache) to 35 MiB (cold), including 10 MiB of heap.
+ */
 const THREAD_BYTES = 24 * MIB;
 /**
- * Of the thread for a shard's jobs, which is there when there are some. Measured while it compacts: 20 MiB; the rest comes from
- * what the allocator keeps, since the threads of all shards are seldom there at once.
+ * Allowance for a shard's job thread. It uses 20 MiB during compaction, but job threads start on demand and rarely all
+ * run at once.
  */
 const JOB_THREAD_BYTES = 12 * MIB;
-/** Small, so that what is born and dies within a request stays in the processor's cache, and a collection is short. */
+/** Kept small so that short-lived objects stay in the CPU cache and GC pauses are short. */
 const YOUNG_HEAP_BYTES = 12 * MIB;
-/** With less a shard cannot hold its topics. */
-const HEAP_BYTES_LEAST = 64 * MIB;
-/** With less a shard has no room for its journal and one longest frame. */
-const ARENA_BYTES_LEAST = 32 * MIB;
-/** One memory of WebAssembly has no more than 4 GiB (runtime/memory/arena-memory.ts); what is left is for the operating system's cache. */
-const ARENA_BYTES_MOST = 4 * GIB - MIB;
-/** Of what the shards share out: heaps; the rest is arenas. */
+/** Minimum heap that a shard needs for topic metadata. */
+const HEAP_BYTES_MIN = 64 * MIB;
+/** Minimum arena that fits the journal's buffers and one maximum-size frame. */
+const ARENA_BYTES_MIN = 32 * MIB;
+/** An arena is a WebAssembly memory, which is limited to 4 GiB. Any surplus is left to the page cache. */
+const ARENA_BYTES_MAX = 4 * GIB - MIB;
+/** Fraction of a shard's memory that goes to its heap. The rest goes to its arena. */
 const HEAP_SHARE = 0.4;
-/** Of a shard's heap: for connections and what they follow. */
-const ROOM_SHARE = 0.5;
-/** Words of an arena's table for each block, beside one a shard (runtime/memory/arena-memory.ts). */
+/** Fraction of a shard's old generation reserved for connections and their fetch sessions. */
+const CONNECTION_HEAP_SHARE = 0.5;
+/** Fixed words per block in an arena's block table. Each shard adds one more (runtime/memory/arena-memory.ts). */
 const TABLE_WORDS = 2;
 const WORD_BYTES = 4;
 
-/** Rings hold fields and small messages; with many shards there are many of them. */
+/** The number of rings grows quadratically with the shard count, so large nodes use smaller rings. */
 const ringBytesOf = (shards: number): number => (shards <= 8 ? MIB : 256 * KIB);
-/** Two rings for each ordered pair. */
+/** Each ordered pair of shards has a request ring and a reply ring. */
 const allRings = (shards: number): number => 2 * shards * (shards - 1) * ringBytesOf(shards);
-/** What an arena takes with its table, by byte. */
+/** Bytes of memory needed per arena byte, including the block table. */
 const withTable = (shards: number): number => 1 + (WORD_BYTES * (TABLE_WORDS + shards)) / BLOCK_BYTES;
-/** What is taken before the shards share anything out. */
+/** Overhead that is subtracted before memory is divided among the shards. */
 const fixedBytes = (shards: number): number =>
   PROCESS_BYTES + shards * (THREAD_BYTES + JOB_THREAD_BYTES) + allRings(shards);
 
-/** The least that so many shards can run in, in whole MiB. */
+/** Minimum memory for this many shards, in bytes, rounded up to a whole MiB. */
 export function memoryLeast(shards: number): number {
-  const share = HEAP_BYTES_LEAST + ARENA_BYTES_LEAST * withTable(shards);
+  const share = HEAP_BYTES_MIN + ARENA_BYTES_MIN * withTable(shards);
   return Math.ceil((fixedBytes(shards) + shards * share) / MIB) * MIB;
 }
 
-/** So many of `wanted` shards can run in that memory; one at least, whether it has room or not. */
+/** Returns how many of the `wanted` shards fit in `memory`, but at least one. */
 export function shardsIn(memory: number, wanted: number): number {
   let shards = wanted;
   while (shards > 1 && memoryLeast(shards) > memory) shards--;
   return shards;
 }
 
-/** What frames that are coming in may take of an arena: the other half stays for the log, whatever clients claim. */
+/** Incoming frames may use half of an arena, so that clients cannot starve the log of memory. */
 export const frameBudgetOf = (arenaBytes: number): number => arenaBytes / 2;
 
 /** @param memory at least {@link memoryLeast}. */
 export function planMemory(memory: number, shards: number): MemoryPlan {
   const share = (memory - fixedBytes(shards)) / shards;
-  const heap = Math.max(HEAP_BYTES_LEAST, share * HEAP_SHARE);
+  const heap = Math.max(HEAP_BYTES_MIN, share * HEAP_SHARE);
   return {
-    arenaBytes: Math.min(ARENA_BYTES_MOST, Math.floor((share - heap) / withTable(shards) / MIB) * MIB),
+    arenaBytes: Math.min(ARENA_BYTES_MAX, Math.floor((share - heap) / withTable(shards) / MIB) * MIB),
     oldHeapMib: Math.floor((heap - YOUNG_HEAP_BYTES) / MIB),
     youngHeapMib: YOUNG_HEAP_BYTES / MIB,
-    heapRoomBytes: Math.floor((heap - YOUNG_HEAP_BYTES) * ROOM_SHARE),
+    heapRoomBytes: Math.floor((heap - YOUNG_HEAP_BYTES) * CONNECTION_HEAP_SHARE),
     ringBytes: ringBytesOf(shards),
   };
 }

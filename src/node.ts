@@ -1,6 +1,6 @@
 /**
- * A node in this process: takes its folder, starts its shards and the admin server, and stops them in order. What the
- * command line does with it is main.ts; applications embed it through {@link startNode}.
+ * Runs a broker node in this process: locks the data directory, starts the shards and the admin server, and shuts them
+ * down in order. Applications embed a node with {@link startNode}.
  */
 import { mkdtemp, rm } from 'node:fs/promises';
 import { createServer } from 'node:net';
@@ -29,39 +29,42 @@ import { VERSION } from './version.ts';
 export type { RunningNode } from './cli/index.ts';
 
 /** `.ts` in a clone, `.js` in a build. */
-const FORM = import.meta.url.endsWith('.ts') ? 'ts' : 'js';
-const here = (file: string): string => new URL(`./${file}.${FORM}`, import.meta.url).href;
+const EXTENSION = import.meta.url.endsWith('.ts') ? 'ts' : 'js';
+const here = (file: string): string => new URL(`./${file}.${EXTENSION}`, import.meta.url).href;
 
-/** What jobs.ts exports. */
+/** Names of the functions that jobs.ts exports to the job pool. */
 const JOBS = ['scanSegment', 'noteSegmentKeys', 'filterSegment', 'prepareBatch', 'findTime'];
 
-/** A stop that takes longer leaves the rest to recovery. */
+/** Shutdown timeout. Work that is unfinished by then is left to recovery at the next start. */
 const STOP_MS_MAX = 20_000;
-/** Of the machine's memory, or the container's: what the operating system may keep of segments that are read again. */
+/** Fraction of host or container memory that repeatedly read segments may occupy in the page cache. */
 const REREAD_SHARE = 0.25;
-const READY_LOOK_MS = 1;
-/** What is advertised is to accept a connection within this time, ms. */
+const READY_POLL_MS = 1;
+/** Connect timeout when probing an advertised address. */
 const REACH_MS_MAX = 3_000;
 const FREE_PORTS_FROM = 20_000;
 const FREE_PORTS = 12_000;
 const FREE_PORT_TRIES = 20;
 
-/** What an embedded node may be told; keys as in the settings file. */
+/** Options of an embedded node. The keys are those of the settings file. */
 export interface NodeOptions extends Partial<Settings> {
-  /** Defaults for tests: topics in memory, one shard in this thread, free ports, a temporary folder that goes with the node. */
+  /**
+   * Selects defaults for tests: in-memory topics, one shard in the calling thread, free ports, and a temporary data
+   * directory that is removed on stop.
+   */
   readonly engine?: 'memory';
 }
 
 /**
- * Starts a node in this process.
- * @returns once it takes requests; with `engine: 'memory'` within 100 ms on ordinary machines.
- * @throws ConfigError for settings that are not allowed; FolderError for a folder that is another node's or in use.
+ * Starts a node in this process and resolves once it accepts requests.
+ * @throws ConfigError if a setting is invalid.
+ * @throws FolderError if the data directory is in use or belongs to another node.
  */
 export async function startNode({ engine, ...given }: NodeOptions = {}): Promise<RunningNode> {
   refuseOldNode(process.versions.node);
   if (engine !== undefined && engine !== 'memory')
     throw new TypeError(
-      `engine can be "memory" alone, not ${JSON.stringify(engine)}; what topics are kept in by default is topics.engine`,
+      `engine must be "memory" or omitted, not ${JSON.stringify(engine)}; use topics.engine to set the default storage engine`,
     );
   const temporary = engine === 'memory' && given.data === undefined;
   const data = temporary ? await mkdtemp(join(tmpdir(), 'callboard-')) : given.data;
@@ -97,17 +100,17 @@ function refuseOldNode(version: string): void {
 }
 
 export interface RunOptions {
-  /** The module that composes each shard: shard.ts, or a test's that adds faults to it. */
+  /** URL of the module that sets up each shard. Defaults to shard.ts; tests override it to inject faults. */
   readonly shardUrl?: string;
-  /** The only shard runs in this thread, for a node that is part of another program. Else each has a worker. */
+  /** Runs the single shard in the calling thread instead of a worker. Used by embedded nodes. */
   readonly here?: boolean;
 }
 
-/** Starts a node with settings that were checked. */
+/** Starts a node with already validated settings. */
 export async function runNode(settings: Settings, options: RunOptions = {}): Promise<RunningNode> {
   const logger = createLogger({ level: settings['log.level'], format: settings['log.format'], fields: {} });
   const { promise: failure, resolve: failed } = Promise.withResolvers<Error>();
-  // First of all: the threads load what they need while the folder is opened here.
+  // Created first, so that the workers load their modules while this thread opens the data directory.
   const system = new System({
     ...systemOf(settings),
     treeUrl: options.shardUrl ?? here('shard'),
@@ -126,7 +129,7 @@ export async function runNode(settings: Settings, options: RunOptions = {}): Pro
       await folder.release();
       throw error;
     });
-    tellUnreachable(settings, node, logger);
+    warnIfUnreachable(settings, node, logger);
     return node;
   } catch (error) {
     await system.stop(STOP_MS_MAX);
@@ -134,18 +137,21 @@ export async function runNode(settings: Settings, options: RunOptions = {}): Pro
   }
 }
 
-/** A warning, some time after the start: the node serves all the same, and who is elsewhere may see it differently. */
-function tellUnreachable(settings: Settings, { kafka }: RunningNode, logger: Logger): void {
+/**
+ * Probes the advertised Kafka addresses in the background. A failure is only a warning, because clients on another
+ * network may still reach them.
+ */
+function warnIfUnreachable(settings: Settings, { kafka }: RunningNode, logger: Logger): void {
   if (kafka === null) return;
-  const told = [[settings['kafka.advertised'], kafka.port] as const];
-  if (hasOutside(settings)) told.push([settings['kafka.outsideAdvertised'], settings['kafka.outsidePort']]);
-  for (const [text, own] of told) {
-    const place = parseHostPort(text);
-    if (place === undefined) continue;
-    const { host, port = own } = place;
+  const advertised = [[settings['kafka.advertised'], kafka.port] as const];
+  if (hasOutside(settings)) advertised.push([settings['kafka.outsideAdvertised'], settings['kafka.outsidePort']]);
+  for (const [text, listenPort] of advertised) {
+    const address = parseHostPort(text);
+    if (address === undefined) continue;
+    const { host, port = listenPort } = address;
     void reach(host, port, REACH_MS_MAX).then((reason) => {
       if (reason === null) return;
-      logger.warn({ host, port, reason }, 'Kafka clients are told an address that cannot be reached from here');
+      logger.warn({ host, port, reason }, 'the advertised Kafka address cannot be reached from this host');
     });
   }
 }
@@ -184,7 +190,7 @@ async function runIn(
   };
 }
 
-/** The admin server comes up behind the shards, which would wait for a processor beside it. */
+/** Starts the shards before the admin server, so that loading it does not compete with them for CPU. */
 async function serve(plan: ShardPlan, system: System, failure: Promise<Error>): Promise<Admin> {
   const { settings } = plan;
   await system.start(plan);
@@ -249,7 +255,7 @@ async function serveAdmin(system: System, settings: Settings): Promise<Admin> {
         values: system.counters.values(definition.name),
       })),
   };
-  // Only here: HTTP takes its time to load.
+  // Imported lazily, because node:http is slow to load.
   const { startAdmin } = await import('./admin/server.ts');
   return startAdmin({ host: settings['admin.host'], port: settings['admin.port'], view });
 }
@@ -298,14 +304,14 @@ function bindOnce(
   });
 }
 
-/** Each dialect has a listener on every shard that accepts. */
+/** Expected number of listener actors: one per port on each shard that accepts connections. */
 const listenersOf = (settings: Settings): number =>
   (PORTS_CAN_BE_SHARED ? settings.shards : 1) * (1 + Number(settings['kafka.enabled']) + Number(hasOutside(settings)));
 
 const isReady = (system: System, listeners: number): boolean =>
   system.ready && system.counters.total('listeners') >= listeners;
 
-/** Until every listener listens: from then on requests are answered, if need be after a wait for the catalog. */
+/** Waits until all listeners are bound. Requests that arrive before the catalog has loaded are queued. */
 async function untilReady(system: System, listeners: number, failure: Promise<Error>): Promise<void> {
   let failed: Error | null = null;
   void failure.then((error) => {
@@ -313,6 +319,6 @@ async function untilReady(system: System, listeners: number, failure: Promise<Er
   });
   while (!isReady(system, listeners)) {
     if (failed !== null) throw failed;
-    await new Promise((resolve) => setTimeout(resolve, READY_LOOK_MS));
+    await new Promise((resolve) => setTimeout(resolve, READY_POLL_MS));
   }
 }

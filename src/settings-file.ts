@@ -1,17 +1,14 @@
-/**
- * The settings file: YAML to names and values with their places. The one file that knows YAML, loaded only where there is
- * such a file. Decides nothing about what may be set; reads no disk.
- */
+/** Parses the YAML settings file into keys, values and line numbers. config.ts validates them. */
 import { isMap, isScalar, LineCounter, parseDocument } from 'yaml';
 
-/** One thing that is wrong with what was given. */
+/** One configuration error. */
 export interface Problem {
-  /** `callboard.yaml:3`, an environment name, or a flag. */
+  /** A file position such as `callboard.yaml:3`, an environment variable or a flag. */
   readonly where: string;
   readonly key: string;
   readonly message: string;
 }
-/** A value that was given, before it is checked. */
+/** A setting as the user supplied it, before validation. */
 export interface Given {
   readonly key: string;
   readonly value: unknown;
@@ -19,11 +16,11 @@ export interface Given {
 }
 export interface SettingsFile {
   readonly given: readonly Given[];
-  /** What is no YAML, or no map of values. */
+  /** YAML syntax errors and values that are not scalars. */
   readonly problems: readonly Problem[];
 }
 
-/** The leaves of the file with their lines. `a: {b: 1}` and `a.b: 1` are the same. */
+/** Flattens the file to dotted keys, so `a: {b: 1}` and `a.b: 1` are equivalent. */
 export function readSettingsFile(name: string, source: string): SettingsFile {
   const problems: Problem[] = [];
   const lines = new LineCounter();

@@ -1,7 +1,6 @@
 /**
- * Every setting of a node as one table: name, what is allowed, default, description. Environment names, flags, help
- * texts and the type of the settings follow from it. Decides what a single value may be; reads nothing and knows
- * nothing of where values come from (config.ts does).
+ * The table of node settings, with parsers, defaults and descriptions. Environment variables, flags, help text,
+ * docs/configuration.md and the `Settings` type are derived from it.
  */
 import { memoryLeast, shardsIn } from './memory.ts';
 import { GROUP_BOUNDS, type GroupBounds, type GroupTime, type TimeBounds } from './model/group-settings.ts';
@@ -20,49 +19,49 @@ import {
   unitsOf,
 } from './model/units.ts';
 
-/** What defaults are taken from. */
+/** Host properties that determine default settings. */
 export interface Machine {
   readonly cores: number;
-  /** The container's limit where there is one. */
+  /** The container's memory limit if there is one, otherwise physical memory. */
   readonly memoryBytes: number;
-  /** Somebody looks at the log as it is written. */
+  /** Whether the log is written to a terminal. */
   readonly terminal: boolean;
 }
 
 export interface Rule<T> {
   readonly description: string;
-  /** What may be given, in words. */
+  /** Describes the accepted values, for help and error messages. */
   readonly allowed: string;
-  /** From a YAML scalar or from text; undefined when it isn't allowed. */
+  /** Parses a YAML scalar or a string. Returns undefined if the value is invalid. */
   parse(given: unknown): T | undefined;
   byDefault(machine: Machine): T;
-  /** The default in words, where it is not the same on all machines. */
+  /** Describes the default if it depends on the machine. */
   readonly defaultText?: string;
 }
-type Form<T> = Pick<Rule<T>, 'allowed' | 'parse'>;
+type Parser<T> = Pick<Rule<T>, 'allowed' | 'parse'>;
 
-const setting = <T>(description: string, form: Form<T>, byDefault: T): Rule<T> => ({
+const setting = <T>(description: string, parser: Parser<T>, byDefault: T): Rule<T> => ({
   description,
-  ...form,
+  ...parser,
   byDefault: () => byDefault,
 });
 
-function whole(least: number, most: number): Form<number> {
-  return inUnits(NO_UNITS, `a whole number from ${least} to ${most}`, (value) => value >= least && value <= most);
+function integer(min: number, max: number): Parser<number> {
+  return inUnits(NO_UNITS, `a whole number from ${min} to ${max}`, (value) => value >= min && value <= max);
 }
 
-function time(least: number, most: number): Form<number> {
-  const allowed = `a whole number from ${least} to ${most}${unitsHelp(TIME_UNITS)}`;
-  return inUnits(TIME_UNITS, allowed, (value) => value >= least && value <= most);
+function time(min: number, max: number): Parser<number> {
+  const allowed = `a whole number from ${min} to ${max}${unitsHelp(TIME_UNITS)}`;
+  return inUnits(TIME_UNITS, allowed, (value) => value >= min && value <= max);
 }
 
-function bytes(least: number, most: number): Form<number> {
-  const allowed = `bytes from ${showBytes(least)} to ${showBytes(most)}, as a number or like 64KiB, 16MiB, 2GiB`;
-  return inUnits(BYTE_UNITS, allowed, (value) => value >= least && value <= most);
+function bytes(min: number, max: number): Parser<number> {
+  const allowed = `bytes from ${showBytes(min)} to ${showBytes(max)}, as a number or like 64KiB, 16MiB, 2GiB`;
+  return inUnits(BYTE_UNITS, allowed, (value) => value >= min && value <= max);
 }
 
-/** A whole number, by itself or followed by a unit. */
-function inUnits(units: Units, allowed: string, check: (value: number) => boolean): Form<number> {
+/** Accepts an integer with an optional unit suffix. */
+function inUnits(units: Units, allowed: string, check: (value: number) => boolean): Parser<number> {
   const parse = (given: unknown): number | undefined => {
     const value = parseQuantity(given, units);
     return value !== undefined && check(value) ? value : undefined;
@@ -70,7 +69,7 @@ function inUnits(units: Units, allowed: string, check: (value: number) => boolea
   return { allowed, parse };
 }
 
-const ratio: Form<number> = {
+const ratio: Parser<number> = {
   allowed: 'a number from 0 to 0.9',
   parse: (given) => {
     const value = typeof given === 'string' && given.trim() !== '' ? Number(given) : given;
@@ -79,7 +78,7 @@ const ratio: Form<number> = {
 };
 
 const words = { true: true, yes: true, on: true, '1': true, false: false, no: false, off: false, '0': false };
-const truth: Form<boolean> = {
+const boolean: Parser<boolean> = {
   allowed: 'true or false',
   parse: (given) => {
     const word = String(given).toLowerCase();
@@ -87,204 +86,216 @@ const truth: Form<boolean> = {
   },
 };
 
-const text: Form<string> = {
-  allowed: 'a text that is not empty',
+const text: Parser<string> = {
+  allowed: 'a non-empty string',
   parse: (given) => (typeof given === 'string' && given !== '' && !given.includes('\0') ? given : undefined),
 };
 
-/** Empty: none. */
-const place: Form<string> = {
+/** An optional address; the empty string means unset. */
+const address: Parser<string> = {
   allowed: 'a host, host:port, or empty',
   parse: (given) =>
     given === '' || (typeof given === 'string' && parseHostPort(given) !== undefined) ? (given as string) : undefined,
 };
 
-function oneOf<const T extends string>(...choices: readonly T[]): Form<T> {
-  return { allowed: choices.join(' or '), parse: (given) => choices.find((choice) => choice === given) };
+function oneOf<const T extends string>(...choices: readonly T[]): Parser<T> {
+  return {
+    allowed: choices.join(' or '),
+    parse: (given) => choices.find((choice) => choice === String(given).toLowerCase()),
+  };
 }
 
-/** The default that a new topic gets; the topic's own rules decide what is allowed, units are understood on top. */
+/** Defines the node-wide default of a topic setting. It uses the topic's validation and also accepts unit suffixes. */
 function topicDefault<K extends keyof TopicSettings>(name: K, description: string): Rule<TopicSettings[K]> {
   const rule = TOPIC_SETTING_RULES[name];
   const units = unitsOf(name);
   const parse = (given: unknown): TopicSettings[K] | undefined => {
-    const value = units === NO_UNITS ? plain(given, TOPIC_DEFAULTS[name]) : parseQuantity(given, units);
+    const value = units === NO_UNITS ? normalize(given, TOPIC_DEFAULTS[name]) : parseQuantity(given, units);
     return rule.check(value) ? (value as TopicSettings[K]) : undefined;
   };
   return setting(description, { allowed: rule.allowed + unitsHelp(units), parse }, TOPIC_DEFAULTS[name]);
 }
 
-/** Text stands for a number where one is wanted. */
-function plain(given: unknown, like: unknown): unknown {
-  return typeof like === 'number' && typeof given === 'string' && given.trim() !== '' ? Number(given) : given;
+/** Converts a string to a number if the setting is numeric, and otherwise lower-cases it to match enum values. */
+function normalize(given: unknown, like: unknown): unknown {
+  if (typeof given !== 'string' || given.trim() === '') return given;
+  return typeof like === 'number' ? Number(given) : given.toLowerCase();
 }
 
-/** Of what a group, or the node for all groups, may be given, ms. */
+/** Accepted range of consumer session timeouts. */
 const SESSION_MS = time(1_000, 1_800_000);
 const HEARTBEAT_MS = time(100, 1_800_000);
 
-/** Every setting there is. Environment names and flags follow from the key: `native.port`, CALLBOARD_NATIVE_PORT, --native-port. */
+/** All settings. The key `native.port` gives the variable CALLBOARD_NATIVE_PORT and the flag --native-port. */
 export const rules = {
-  data: setting('Folder that holds everything the node keeps.', text, './data'),
-  node: setting('Number of this node in its cluster; a folder belongs to one node.', whole(1, 65_535), 1),
+  data: setting('Data directory.', text, './data'),
+  node: setting('Node id. A data directory belongs to one node id.', integer(1, 65_535), 1),
   shards: {
-    description: 'Worker threads that carry partitions and connections. The folder opens with any number of them.',
-    ...whole(1, 64),
-    // The rest is for threads that write to the disk, for the kernel's part of both and for clients: on two cores a
-    // second shard takes from them what it adds, and each message between shards costs more than one within.
-    // A container may have all cores of a large machine and little of its memory.
+    description: 'Number of worker threads that serve partitions and connections. May change between restarts.',
+    ...integer(1, 64),
+    // Leave one core for disk threads, the kernel and clients: on two cores, a second shard is slower than one. Also
+    // cap by memory, because a container may see all cores of a large host but little of its memory.
     byDefault: ({ cores, memoryBytes }) => shardsIn(memoryBytes / 2, Math.min(64, Math.max(1, cores - 1))),
-    defaultText: 'one less than cores, or fewer: as many as half of the memory, or what is set of it, has room for',
+    defaultText: 'cores minus one, reduced to fit the memory setting and half of the available memory',
   } satisfies Rule<number>,
   memory: {
-    description: 'Resident memory of the process stays below it; the shards share out what Node itself does not take.',
+    description: 'Upper limit on the resident memory of the process.',
     ...bytes(memoryLeast(1), 1024 * GIB),
     byDefault: (machine) => Math.max(memoryLeast(1), Math.min(GIB, Math.floor(machine.memoryBytes / 4 / MIB) * MIB)),
-    defaultText: 'a quarter of the machine or container up to 1GiB, or what the shards need if that is more',
+    defaultText: 'a quarter of the available memory up to 1GiB, or the minimum for the shards if larger',
   } satisfies Rule<number>,
   'native.host': setting('Address that the native protocol listens on.', text, '127.0.0.1'),
-  'native.port': setting('Port of the native protocol; 0 picks a free one.', whole(0, 65_535), 7625),
-  'kafka.enabled': setting('Serve Kafka clients.', truth, true),
-  'kafka.host': setting('Address that Kafka clients are served on.', text, '127.0.0.1'),
-  'kafka.port': setting('Port for Kafka clients; 0 picks a free one.', whole(0, 65_535), 9092),
+  'native.port': setting('Port of the native protocol; 0 picks a free one.', integer(0, 65_535), 7625),
+  'kafka.enabled': setting('Serve Kafka clients.', boolean, true),
+  'kafka.host': setting('Address that the Kafka protocol listens on.', text, '127.0.0.1'),
+  'kafka.port': setting('Port for Kafka clients; 0 picks a free one.', integer(0, 65_535), 9092),
   'kafka.advertised': setting(
-    'Where Kafka clients are told to find the node, as host or host:port; empty: where they came to.',
-    place,
+    'Address advertised to Kafka clients, as host or host:port. If empty, the address that the client connected to.',
+    address,
     '',
   ),
   'kafka.outsidePort': setting(
-    'Second port for Kafka clients, for those from outside of a container or network; 0: none.',
-    whole(0, 65_535),
+    'Second Kafka port, for clients outside the container or network; 0 disables it.',
+    integer(0, 65_535),
     0,
   ),
-  'kafka.outsideAdvertised': setting('What kafka.advertised is for those who come to the second port.', place, ''),
+  'kafka.outsideAdvertised': setting('Address advertised to clients of kafka.outsidePort.', address, ''),
   'admin.host': setting('Address that the admin HTTP server listens on.', text, '127.0.0.1'),
-  'admin.port': setting('Port of health checks and metrics; 0 picks a free one.', whole(0, 65_535), 7680),
-  insecure: setting('Allow listening beyond this machine although there are no accounts yet.', truth, false),
-  'topics.autoCreate': setting('Create a topic when it is first used.', truth, true),
-  'topics.partitions': setting('Partitions of a topic that is created without a number.', whole(1, 10_000), 4),
-  'topics.engine': topicDefault('engine', 'local keeps records on disk; memory forgets them with the process.'),
-  'topics.durability': topicDefault('durability', 'fsync: acked means on disk. interval: fsynced soon after the ack.'),
-  'topics.flushIntervalMs': topicDefault('flushIntervalMs', 'Longest time from ack to fsync under interval.'),
-  'topics.retentionMs': topicDefault('retentionMs', 'Age at which records may go; -1 keeps them for ever.'),
+  'admin.port': setting('Port of health checks and metrics; 0 picks a free one.', integer(0, 65_535), 7680),
+  insecure: setting('Allow listening on non-loopback addresses without authentication.', boolean, false),
+  'topics.autoCreate': setting('Create a topic when it is first used.', boolean, true),
+  'topics.partitions': setting('Default partition count of new topics.', integer(1, 10_000), 4),
+  'topics.engine': topicDefault(
+    'engine',
+    'Storage engine. local stores records on disk; memory loses them when the process exits.',
+  ),
+  'topics.durability': topicDefault(
+    'durability',
+    'fsync acknowledges records once they are on disk; interval acknowledges first and fsyncs within flushIntervalMs.',
+  ),
+  'topics.flushIntervalMs': topicDefault(
+    'flushIntervalMs',
+    'Maximum time from acknowledgement to fsync when durability is interval.',
+  ),
+  'topics.retentionMs': topicDefault('retentionMs', 'Age after which records may be deleted; -1 keeps them forever.'),
   'topics.retentionBytes': topicDefault(
     'retentionBytes',
-    'Size of a partition above which its oldest segments go; -1: no bound.',
+    'Partition size above which the oldest segments are deleted; -1 means no limit.',
   ),
-  'topics.segmentBytes': topicDefault('segmentBytes', 'Size at which a segment is closed.'),
-  'topics.segmentMs': topicDefault('segmentMs', 'Age at which a segment is closed.'),
-  'topics.batchBytesMax': topicDefault('batchBytesMax', 'Largest record batch taken.'),
+  'topics.segmentBytes': topicDefault('segmentBytes', 'Size at which a new segment is started.'),
+  'topics.segmentMs': topicDefault('segmentMs', 'Age at which a new segment is started.'),
+  'topics.batchBytesMax': topicDefault('batchBytesMax', 'Maximum size of a record batch.'),
   'topics.cleanup': topicDefault(
     'cleanup',
-    'delete: old segments go by age and size. compact: of each key the newest record stays. compact,delete: both.',
+    'Cleanup policy. delete removes old segments by age and size; compact keeps the newest record of each key; compact,delete does both.',
   ),
-  'topics.tombstoneRetentionMs': topicDefault(
-    'tombstoneRetentionMs',
-    'How long a compacted topic still shows that a key was taken out.',
+  'topics.tombstoneRetentionMs': topicDefault('tombstoneRetentionMs', 'How long a compacted topic keeps tombstones.'),
+  'topics.compactionLagMsMin': topicDefault(
+    'compactionLagMsMin',
+    'Minimum age of a record before it can be compacted.',
   ),
-  'topics.compactionLagMsMin': topicDefault('compactionLagMsMin', 'Age below which records are not compacted.'),
   'topics.compactionLagMsMax': topicDefault(
     'compactionLagMsMax',
-    'Age from which on records are compacted, however few they are; -1: no bound.',
+    'Age at which records are compacted regardless of dirtyRatioMin; -1 means no limit.',
   ),
   'topics.dirtyRatioMin': topicDefault(
     'dirtyRatioMin',
-    'Part of the bytes that is not compacted yet, from which on a partition is compacted.',
+    'Fraction of uncompacted bytes at which a partition is compacted.',
   ),
   'topics.timestamps': topicDefault(
     'timestamps',
-    "Whose time records have: create, the producer's; append, the node's.",
+    "Timestamp type. create keeps the producer's timestamp; append uses the broker's clock.",
   ),
   'topics.timestampBeforeMsMax': topicDefault(
     'timestampBeforeMsMax',
-    "How far before the node's time a record may be; -1: no bound.",
+    "How far a record's timestamp may be behind the broker's clock; -1 means no limit.",
   ),
   'topics.timestampAfterMsMax': topicDefault(
     'timestampAfterMsMax',
-    "How far after the node's time a record may be; -1: no bound.",
+    "How far a record's timestamp may be ahead of the broker's clock; -1 means no limit.",
   ),
   'topics.compression': topicDefault(
     'compression',
-    'How batches are stored: none, gzip, snappy, lz4 or zstd; producer: as they came.',
+    "Codec of stored batches: none, gzip, snappy, lz4 or zstd; producer keeps the producer's codec.",
   ),
   'groups.initialRebalanceMs': setting(
-    'How long an empty group whose members assign by themselves waits for more of them; each that comes lengthens it.',
+    'How long an empty classic group waits for more members before its first rebalance. Each new member extends the wait.',
     time(0, 60_000),
     500,
   ),
   'groups.migration': setting(
-    'Which way groups may change while members are in them: upgrade, to the node assigning; downgrade, to members assigning by themselves; bidirectional, both; disabled, neither.',
+    'Allowed online protocol changes of a group: upgrade (classic to KIP-848), downgrade, bidirectional or disabled.',
     oneOf('bidirectional', 'upgrade', 'downgrade', 'disabled'),
     'bidirectional',
   ),
   'groups.sessionMs': setting(
-    'A member that leaves that to its group (KIP-848) is out when it is silent for so long.',
+    'Session timeout for consumers that use the KIP-848 protocol.',
     SESSION_MS,
     GROUP_BOUNDS.sessionMs.default,
   ),
   'groups.sessionMsMin': setting(
-    'Shortest session that a group may be given by its own setting.',
+    'Minimum session timeout that a group config may set.',
     SESSION_MS,
     GROUP_BOUNDS.sessionMs.least,
   ),
   'groups.sessionMsMax': setting(
-    'Longest session that a group may be given by its own setting.',
+    'Maximum session timeout that a group config may set.',
     SESSION_MS,
     GROUP_BOUNDS.sessionMs.most,
   ),
   'groups.heartbeatMs': setting(
-    'So often a member that leaves that to its group (KIP-848) is to be heard of.',
+    'Heartbeat interval for consumers that use the KIP-848 protocol.',
     HEARTBEAT_MS,
     GROUP_BOUNDS.heartbeatMs.default,
   ),
   'groups.heartbeatMsMin': setting(
-    'Shortest time between heartbeats that a group may be given by its own setting.',
+    'Minimum heartbeat interval that a group config may set.',
     HEARTBEAT_MS,
     GROUP_BOUNDS.heartbeatMs.least,
   ),
   'groups.heartbeatMsMax': setting(
-    'Longest time between heartbeats that a group may be given by its own setting.',
+    'Maximum heartbeat interval that a group config may set.',
     HEARTBEAT_MS,
     GROUP_BOUNDS.heartbeatMs.most,
   ),
   'groups.offsetRetentionMs': setting(
-    'Committed offsets are forgotten when their group had no members, or did not read their topic, for so long.',
+    'How long committed offsets are kept once their group is empty or no longer subscribes to the topic.',
     time(1_000, Number.MAX_SAFE_INTEGER),
     604_800_000,
   ),
   'transactions.timeoutMsMax': setting(
-    'Longest time-out that a transaction may have; when it is over, the node aborts it.',
+    'Maximum transaction timeout that a producer may request.',
     time(1_000, 86_400_000),
     900_000,
   ),
   'transactions.idRetentionMs': setting(
-    'A transactional id that nobody has used for so long is forgotten.',
+    'How long an unused transactional id is kept.',
     time(60_000, Number.MAX_SAFE_INTEGER),
     604_800_000,
   ),
   'limits.frameBytes': setting(
-    'Largest frame; a longer one closes its connection, but for a produce of a Kafka client, which is taken in parts.',
+    'Maximum request size. A larger request closes its connection, except a Kafka Produce, which is processed in parts.',
     bytes(64 * KIB, 256 * MIB),
     FRAME_BYTES_MAX,
   ),
   'limits.connections': setting(
-    'Connections open at a time on each port, shared out evenly among the shards; more are refused.',
-    whole(1, 1_000_000),
+    'Maximum open connections per port, divided evenly among the shards.',
+    integer(1, 1_000_000),
     20_000,
   ),
   'disk.freeBytesMin': setting(
-    'Writes are refused when less than this is free on the disk.',
+    'Writes are rejected when free disk space falls below this size.',
     bytes(0, 1024 * GIB),
     256 * MIB,
   ),
-  'disk.freeRatioMin': setting('Writes are refused when less than this part of the disk is free.', ratio, 0.01),
+  'disk.freeRatioMin': setting('Writes are rejected when free disk space falls below this fraction.', ratio, 0.01),
   'log.level': setting(
-    'Least severe line that is logged: debug, info, warn or error.',
+    'Minimum log level: debug, info, warn or error.',
     oneOf('debug', 'info', 'warn', 'error'),
     'info',
   ),
   'log.format': {
-    description: 'pretty: lines for people. json: one JSON object a line.',
+    description: 'Log format. pretty is human-readable; json writes one object per line.',
     ...oneOf('pretty', 'json'),
     byDefault: (machine) => (machine.terminal ? 'pretty' : 'json'),
     defaultText: 'pretty on a terminal, else json',
@@ -293,7 +304,7 @@ export const rules = {
 
 export type SettingKey = keyof typeof rules;
 type Value<K extends SettingKey> = (typeof rules)[K] extends Rule<infer T> ? T : never;
-/** What is in force, by key; a plain value that any thread can be handed. */
+/** The effective settings. Plain data, so it can be posted to a worker thread. */
 export type Settings = { readonly [K in SettingKey]: Value<K> };
 
 export const settingKeys = Object.keys(rules) as readonly SettingKey[];
@@ -301,7 +312,7 @@ const snake = (key: string): string => key.replace(/[A-Z]/g, '_$&').replaceAll('
 export const environmentName = (key: string): string => `CALLBOARD_${snake(key)}`;
 export const flagName = (key: string): string => `--${snake(key).toLowerCase().replaceAll('_', '-')}`;
 
-/** One setting as help texts show it. */
+/** A setting as shown in help text and documentation. */
 export interface SettingDescription {
   readonly key: SettingKey;
   readonly environment: string;
@@ -309,7 +320,7 @@ export interface SettingDescription {
   readonly description: string;
   readonly allowed: string;
   readonly defaultText: string;
-  /** The flag needs no value. */
+  /** Whether the flag takes no value. */
   readonly isSwitch: boolean;
 }
 export const settingDescriptions: readonly SettingDescription[] = settingKeys.map((key) => {
@@ -327,12 +338,12 @@ export const settingDescriptions: readonly SettingDescription[] = settingKeys.ma
   };
 });
 
-/** A value as a person would write it. */
+/** Formats a value with its unit, such as `7d` or `64MiB`. */
 export function showValue(key: SettingKey, value: unknown): string {
   return key === 'memory' && typeof value === 'number' ? showBytes(value) : showQuantity(key, value);
 }
 
-/** Times of members that leave them to their group. */
+/** Default and allowed session timeouts and heartbeat intervals for KIP-848 consumers. */
 export function groupBoundsOf(settings: Settings): GroupBounds {
   const bounds = (name: GroupTime): TimeBounds => ({
     least: settings[`groups.${name}Min`],
@@ -342,11 +353,11 @@ export function groupBoundsOf(settings: Settings): GroupBounds {
   return { sessionMs: bounds('sessionMs'), heartbeatMs: bounds('heartbeatMs') };
 }
 
-/** Are Kafka clients served on a second port? */
+/** Whether the second Kafka listener is enabled. */
 export const hasOutside = (settings: Settings): boolean =>
   settings['kafka.enabled'] && settings['kafka.outsidePort'] !== 0;
 
-/** The defaults of new topics as the catalog takes them. */
+/** Collects the `topics.*` settings into the default configuration of new topics. */
 export function topicDefaults(settings: Settings): TopicSettings {
   const names = Object.keys(TOPIC_DEFAULTS) as (keyof TopicSettings)[];
   return Object.fromEntries(names.map((name) => [name, settings[`topics.${name}`]])) as unknown as TopicSettings;

@@ -1,6 +1,6 @@
 /**
- * The door of one shard: gives the actors what they may not import (checksums, msgpack) and the settings in the words of
- * each. Imported by its URL in every thread that runs a shard.
+ * Entry point of a shard, loaded by URL in each shard thread. Builds the actor tree and injects its settings, memory
+ * budgets and libraries (checksums, msgpack).
  */
 import { crc32c as plainCrc32c } from '@node-rs/crc32';
 import type { ProtocolName } from '../actors/counters.ts';
@@ -25,35 +25,35 @@ import { type HostPort, parseHostPort } from './model/host-port.ts';
 import type { Epoch, Timestamp } from './model/ids.ts';
 import { groupBoundsOf, hasOutside, type Settings, topicDefaults } from './settings.ts';
 
-/** What main hands to every shard; can be posted to a thread. */
+/** Startup parameters that the main thread posts to every shard. */
 export interface ShardPlan {
   readonly settings: Settings;
   readonly version: string;
   readonly cluster: string;
   readonly startedAt: Timestamp;
-  /** Of the partitions of topics in memory, which begin anew with the node: rises with each start. */
+  /** Leader epoch of in-memory partitions. It increases on every start, because they restart empty. */
   readonly memoryEpoch: Epoch;
-  /** Absolute. */
+  /** Absolute path of the data directory. */
   readonly folder: string;
   readonly direct: boolean;
-  /** Found by main, which bound it once: several shards listen on the same one. */
+  /** Resolved by the main thread, because all shards listen on the same port. */
   readonly nativePort: number;
-  /** Likewise; null: no Kafka clients are served. */
+  /** Null if the Kafka listener is disabled. */
   readonly kafkaPort: number | null;
   readonly arenaBytes: number;
   readonly heapRoomBytes: number;
-  /** What a shard has the operating system keep of segments that are read again and again. */
+  /** Page cache budget of one shard for segments that are read repeatedly. */
   readonly rereadBytes: number;
 }
 
-/** A start waits for none that can be loaded behind it. */
-const dialects: NodeInit['dialects'] = {
+/** The Kafka protocol is loaded in the background, so that startup does not wait for it. */
+const protocols: NodeInit['dialects'] = {
   native: (done) => done(greetNative),
   kafka: (done) => void import('../actors/listener/kafka.ts').then(({ greetKafka }) => done(greetKafka), done),
   outside: (done) => void import('../actors/listener/kafka.ts').then(({ greetOutside }) => done(greetOutside), done),
 };
 
-/** Where Kafka clients are told to find the node; empty: where they came to. */
+/** An empty host advertises the address that the client connected to. */
 const advertised = (text: string): HostPort => parseHostPort(text) ?? { host: '' };
 
 export const compose: Compose = (init, { shards, arenas, borrow }): Composition => {
@@ -97,14 +97,14 @@ export const compose: Compose = (init, { shards, arenas, borrow }): Composition 
     unlisted: new UnindexedBudget(plan.arenaBytes),
     pace: new FlushPace(),
     starving: new PendingAppendBudget(plan.arenaBytes),
-    // Connections may have half of the heap, and producers a quarter: the rest is for topics, and for what clients name.
+    // Connections get half of the heap and producer state a quarter. Topics, groups and transactions share the rest.
     producers: new ProducerBudget(plan.heapRoomBytes / 2),
     groupRoom: new CoordinatorStateBudget((3 * plan.heapRoomBytes) / 8),
     transactionRoom: new CoordinatorStateBudget(plan.heapRoomBytes / 8),
     readAhead: readAheadBudget(plan.arenaBytes),
     rereads: new PageCachePolicy(plan.rereadBytes),
     listeners,
-    dialects,
+    dialects: protocols,
     advertised: advertised(settings['kafka.advertised']),
     outside: advertised(settings['kafka.outsideAdvertised']),
     connectionsMax: Math.ceil(settings['limits.connections'] / accepting),

@@ -1,4 +1,4 @@
-/** The version of this package, read from its package.json: beside the sources of a clone, or two folders up in a build. */
+/** The package version, read from package.json, which is one directory up in a clone and two in a build. */
 import { readFileSync } from 'node:fs';
 
 const packageUrl = new URL(import.meta.url.endsWith('.ts') ? '../package.json' : '../../package.json', import.meta.url);

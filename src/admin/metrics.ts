@@ -1,25 +1,23 @@
 /**
- * What `/metrics` shows, as Prometheus text: the counters of the node, summed by nobody but labelled by shard, and a few
- * figures of the process. Reads when it is asked and keeps nothing: no timer, no observer, so an idle node stays idle.
+ * Renders `/metrics` as Prometheus text: the node's counters, labelled by shard, and standard process metrics. Values
+ * are read at scrape time, so an idle node runs no timers for them.
  */
 import { readdirSync } from 'node:fs';
 import { Counter, Gauge, Registry } from 'prom-client';
 
-/** One counter or gauge of the node. */
 export interface Metric {
-  /** Lower case, parts joined by `_`, `.` or `-`; the prefix `callboard_` and the suffix `_total` are added here. */
+  /** Lower-case words joined by `_`, `.` or `-`, without the `callboard_` prefix or the `_total` suffix. */
   readonly name: string;
-  /** A counter only rises; a gauge goes both ways. */
   readonly kind: 'counter' | 'gauge';
   readonly help: string;
-  /** Several can be one metric, told apart by labels: then its name stands here. */
+  /** The exported name, if several entries form one metric and differ only in their labels. */
   readonly metric?: string;
   readonly labels?: Readonly<Record<string, string>>;
-  /** One value a shard, by shard. */
+  /** Indexed by shard. */
   readonly values: readonly number[];
 }
 
-/** Reads the metrics anew for every text. */
+/** A Prometheus registry that is refreshed on every scrape. */
 export class Metrics {
   readonly #registry = new Registry();
   readonly #read: () => readonly Metric[];
@@ -27,7 +25,7 @@ export class Metrics {
 
   constructor(read: () => readonly Metric[]) {
     this.#read = read;
-    for (const figure of processFigures) this.#addFigure(figure);
+    for (const metric of processMetrics) this.#addProcessMetric(metric);
   }
 
   get contentType(): string {
@@ -35,13 +33,13 @@ export class Metrics {
   }
 
   text(): Promise<string> {
-    // a replaced shard starts its gauges anew, and a counter is set as it stands: both start from nothing
+    // Prometheus counters can only be incremented, so reset each metric and add its current value.
     for (const known of this.#known.values()) known.reset();
-    for (const metric of this.#read()) this.#take(metric);
+    for (const metric of this.#read()) this.#record(metric);
     return this.#registry.metrics();
   }
 
-  #take(metric: Metric): void {
+  #record(metric: Metric): void {
     const known = this.#known.get(metric.metric ?? metric.name) ?? this.#add(metric);
     metric.values.forEach((value, shard) => {
       known.inc({ ...metric.labels, shard: String(shard) }, value);
@@ -60,7 +58,7 @@ export class Metrics {
     return added;
   }
 
-  #addFigure({ name, kind, help, read }: Figure): void {
+  #addProcessMetric({ name, kind, help, read }: ProcessMetric): void {
     const options = { name, help, registers: [this.#registry] };
     if (kind === 'gauge') {
       new Gauge({
@@ -82,23 +80,23 @@ export class Metrics {
   }
 }
 
-interface Figure {
+interface ProcessMetric {
   readonly name: string;
   readonly kind: 'counter' | 'gauge';
   readonly help: string;
-  /** Undefined where the platform can't say. */
+  /** Returns undefined if the platform does not provide the value. */
   read(): number | undefined;
 }
 
-/** Found out once: a clock that is set, or drifts, would look like a new start. */
+/** Computed once, so that a clock adjustment does not look like a restart. */
 const startedAt = Math.round((Date.now() - process.uptime() * 1000) / 1000);
 
-/** Names as every Prometheus client has them. */
-const processFigures: readonly Figure[] = [
+/** These use the standard Prometheus process metric names. */
+const processMetrics: readonly ProcessMetric[] = [
   {
     name: 'process_cpu_seconds_total',
     kind: 'counter',
-    help: 'CPU seconds of all threads, user and system.',
+    help: 'User and system CPU time of all threads, in seconds.',
     read: () => {
       const { user, system } = process.cpuUsage();
       return (user + system) / 1e6;
@@ -113,7 +111,7 @@ const processFigures: readonly Figure[] = [
   {
     name: 'process_start_time_seconds',
     kind: 'gauge',
-    help: 'Start of the process, seconds since 1970.',
+    help: 'Process start time, in seconds since the Unix epoch.',
     read: () => startedAt,
   },
   {
@@ -124,7 +122,7 @@ const processFigures: readonly Figure[] = [
   },
 ];
 
-/** Where no descriptor is left to look with, the last value stays, and all other metrics are told. */
+/** Reading a gauge can fail if the process is out of file descriptors. The scrape then reports its previous value. */
 function attempt(read: () => number | undefined): number | undefined {
   try {
     return read();

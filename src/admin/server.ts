@@ -1,77 +1,71 @@
-/**
- * The admin HTTP server of a node: health checks for orchestrators and metrics for Prometheus. Three routes, read only,
- * every request bounded in size and time. Knows the node by a small view that is handed in; never touches a message.
- */
+/** The admin HTTP server: read-only health checks and Prometheus metrics. Every request is limited in size and time. */
 import type { IncomingMessage, Server, ServerResponse } from 'node:http';
 import type { AddressInfo, Socket } from 'node:net';
 import type { Metric, Metrics } from './metrics.ts';
 
-// Imported, it would load all that it could export: clients of HTTP and of WebSockets, 20 ms of a start and 3 MiB.
+// An ES import would also load Node's fetch and WebSocket clients, which costs 20 ms and 3 MiB at startup.
 const { createServer } = process.getBuiltinModule('node:http');
 
 export type { Metric } from './metrics.ts';
 
-/** What the server may know of its node. */
+/** The node state that the server reports. */
 export interface NodeView {
-  /** Why requests are not taken at present; null when they are. */
+  /** Returns the reason why the node is not accepting requests, or null if it is ready. */
   unready(): string | null;
   metrics(): readonly Metric[];
 }
 
 export interface AdminOptions {
   readonly host: string;
-  /** 0 picks a free one. */
+  /** 0 picks a free port. */
   readonly port: number;
   readonly view: NodeView;
 }
 export interface Admin {
   readonly host: string;
   readonly port: number;
-  /** Answers what is in flight for a moment, then closes everything. */
+  /** Gives in-flight requests up to a second to finish, then closes all connections. */
   close(): Promise<void>;
 }
 
-/** Head of a request: these routes need a few hundred bytes. */
+/** Limit on request headers. These routes need only a few hundred bytes. */
 const HEADER_BYTES_MAX = 8 * 1024;
 const HEADER_MS_MAX = 5_000;
-/** A whole request, and a client that does not read its answer. */
+/** Timeout for receiving a request, and for a client that does not read its response. */
 const REQUEST_MS_MAX = 10_000;
 /** Orchestrators and scrapers hold a handful of connections. */
 const CONNECTIONS_MAX = 64;
 /**
- * Requests of one connection that wait for their answers: scrapers send one at a time. One piece of a socket holds
- * thousands, each of which would make a whole text of metrics that perhaps nobody reads; beyond this the connection ends.
+ * A connection with more pipelined requests than this is closed. One socket read can hold thousands of requests, and
+ * each would render all metrics. Real scrapers send one at a time.
  */
 const PIPELINE_MAX = 8;
-/** Read at a time, so that what a connection has sent beyond its last request is not made into requests any more. */
+/** Input is passed to the HTTP parser in slices of this size, so parsing stops soon after a connection is closed. */
 const PIECE_BYTES = 1024;
 const CLOSE_MS_MAX = 1_000;
 
-interface Answer {
+interface HttpResponse {
   readonly status: number;
   readonly type: string;
   readonly body: string;
 }
 interface Route {
   readonly help: string;
-  answer(view: NodeView, metrics: () => Promise<Metrics>): Answer | Promise<Answer>;
+  answer(view: NodeView, metrics: () => Promise<Metrics>): HttpResponse | Promise<HttpResponse>;
 }
 
-const json = (status: number, value: unknown): Answer => ({
+const json = (status: number, value: unknown): HttpResponse => ({
   status,
   type: 'application/json; charset=utf-8',
   body: `${JSON.stringify(value)}\n`,
 });
 
 const routes: ReadonlyMap<string, Route> = new Map<string, Route>([
-  [
-    '/health/live',
-    { help: '200 while the process runs: restart it when this fails', answer: () => json(200, { status: 'live' }) },
-  ],
+  ['/health/live', { help: '200 while the process is running', answer: () => json(200, { status: 'live' }) }],
   [
     '/health/ready',
     {
-      help: '200 while requests are taken, 503 with the reason otherwise',
+      help: '200 while the node accepts requests, otherwise 503 with the reason',
       answer: (view) => {
         const reason = view.unready();
         return reason === null ? json(200, { status: 'ready' }) : json(503, { status: 'not ready', reason });
@@ -91,21 +85,21 @@ const routes: ReadonlyMap<string, Route> = new Map<string, Route>([
 ]);
 
 const help = [...routes].map(([path, route]) => `  ${path}  ${route.help}\n`).join('');
-const text = (status: number, message: string): Answer => ({
+const text = (status: number, message: string): HttpResponse => ({
   status,
   type: 'text/plain; charset=utf-8',
-  body: `${message}. There is:\n${help}`,
+  body: `${message}. Available paths:\n${help}`,
 });
 
 /**
- * Resolves once it listens.
- * @throws Error that names address and port, when they are taken.
+ * Resolves once the server is listening.
+ * @throws Error naming the host and port if they cannot be bound.
  */
 export async function startAdmin({ host, port, view }: AdminOptions): Promise<Admin> {
   let loading: Promise<Metrics> | null = null;
   const metrics = (): Promise<Metrics> => {
     loading ??= loadMetrics(view).catch((error: unknown) => {
-      // Such as for want of descriptors: the next request tries anew.
+      // The import can fail temporarily (out of file descriptors), so let the next request retry it.
       loading = null;
       throw error;
     });
@@ -120,42 +114,45 @@ export async function startAdmin({ host, port, view }: AdminOptions): Promise<Ad
   });
   server.maxConnections = CONNECTIONS_MAX;
   server.setTimeout(REQUEST_MS_MAX);
-  // Whoever asks now and then holds a connection for ever: where one found no place, the next one finds some.
+  // Keep-alive clients could hold every slot forever. At the limit, close idle connections so that a retry succeeds.
   server.on('drop', () => server.closeIdleConnections());
   server.on('connection', readInPieces);
   const waiting = new WeakMap<Socket, number>();
   server.on('request', (request, response) => {
     if (!admit(request.socket, response, waiting)) return;
     respond(request, response, view, metrics).catch((error: unknown) => {
-      // a view that throws is a defect of the node: say so, and live
+      // A throwing view is a bug in the node. Report it and keep serving.
       send(request, response, json(500, { status: 'failed', reason: String(error) }));
     });
   });
-  server.on('clientError', refuse);
+  server.on('clientError', rejectMalformed);
   const address = await listening(server, host, port);
   return { host: address.address, port: address.port, close: () => close(server) };
 }
 
-/** Once somebody asks for them: a node starts faster without what writes their text. */
+/** Loads prom-client on the first scrape, to keep it out of startup time. */
 async function loadMetrics(view: NodeView): Promise<Metrics> {
   const { Metrics } = await import('./metrics.ts');
   return new Metrics(() => view.metrics());
 }
 
-/** Node's server parses whatever a socket has at once: a thousand requests are some MiB of objects, even of one that has ended. */
+/**
+ * Feeds the HTTP parser in slices. Node otherwise parses a whole socket read at once, allocating megabytes of request
+ * objects even after the connection is destroyed.
+ */
 function readInPieces(socket: Socket): void {
   const parse = socket.listeners('data');
   socket.removeAllListeners('data');
   socket.on('data', (bytes: NonSharedBuffer) => {
     for (let at = 0; at < bytes.length && !socket.destroyed; at += PIECE_BYTES) {
-      // It has stopped, until the client takes its answers: the rest comes again then.
+      // Back-pressure: put the remainder back until the client has read its responses.
       if (socket.isPaused()) return void socket.unshift(bytes.subarray(at));
       for (const each of parse) each.call(socket, bytes.subarray(at, at + PIECE_BYTES));
     }
   });
 }
 
-/** Counts the request until its answer is sent; false where its connection has too many, and ends. */
+/** Counts the request as in flight. Closes the connection and returns false if it exceeds the pipeline limit. */
 function admit(socket: Socket, response: ServerResponse, waiting: WeakMap<Socket, number>): boolean {
   const before = waiting.get(socket) ?? 0;
   if (socket.destroyed || before >= PIPELINE_MAX) {
@@ -180,13 +177,13 @@ async function respond(
   if (!route) return send(request, response, text(404, 'no such path'));
   if (method !== 'GET' && method !== 'HEAD') {
     response.setHeader('allow', 'GET, HEAD');
-    return send(request, response, text(405, 'only GET and HEAD are answered'));
+    return send(request, response, text(405, 'only GET and HEAD are allowed'));
   }
-  if (hasBody) return send(request, response, text(413, 'no request here has a body'));
+  if (hasBody) return send(request, response, text(413, 'requests must not have a body'));
   send(request, response, await route.answer(view, metrics));
 }
 
-function send(request: IncomingMessage, response: ServerResponse, { status, type, body }: Answer): void {
+function send(request: IncomingMessage, response: ServerResponse, { status, type, body }: HttpResponse): void {
   if (response.headersSent) {
     response.destroy();
     return;
@@ -197,25 +194,25 @@ function send(request: IncomingMessage, response: ServerResponse, { status, type
   response.setHeader('cache-control', 'no-store');
   response.setHeader('x-content-type-options', 'nosniff');
   if (status >= 400 && status !== 503) {
-    // what still comes on this connection is not read
+    // Close the connection instead of reading the rest of a rejected request.
     response.setHeader('connection', 'close');
     response.on('finish', () => request.destroy());
   }
   response.end(request.method === 'HEAD' ? undefined : body);
 }
 
-const REFUSALS: Readonly<Record<string, string>> = {
+const ERROR_STATUSES: Readonly<Record<string, string>> = {
   HPE_HEADER_OVERFLOW: '431 Request Header Fields Too Large',
   ERR_HTTP_REQUEST_TIMEOUT: '408 Request Timeout',
 };
 
-/** What is no HTTP, too long or too slow. */
-function refuse(error: NodeJS.ErrnoException, socket: Socket): void {
+/** Responds to a malformed, oversized or timed-out request and closes the connection. */
+function rejectMalformed(error: NodeJS.ErrnoException, socket: Socket): void {
   if (!socket.writable || error.code === 'ECONNRESET') {
     socket.destroy();
     return;
   }
-  const status = REFUSALS[error.code ?? ''] ?? '400 Bad Request';
+  const status = ERROR_STATUSES[error.code ?? ''] ?? '400 Bad Request';
   socket.end(`HTTP/1.1 ${status}\r\nconnection: close\r\ncontent-length: 0\r\n\r\n`, () => socket.destroy());
 }
 
@@ -224,7 +221,7 @@ function listening(server: Server, host: string, port: number): Promise<AddressI
     server.once('error', (error: NodeJS.ErrnoException) => {
       const why =
         error.code === 'EADDRINUSE'
-          ? 'another process listens there; stop it or choose another admin.port'
+          ? 'the port is in use; stop the other process or change admin.port'
           : `${error.message}; see admin.host and admin.port`;
       reject(new Error(`the admin server cannot listen on ${host}:${port}: ${why}`, { cause: error }));
     });
