@@ -1,4 +1,7 @@
-/** Assertions that stay on in production. One that fails is a broken invariant: the actor crashes and its supervisor decides. */
+/**
+ * Assertions that stay on in production. A failure is a broken invariant: the actor crashes and its supervisor handles
+ * it.
+ */
 export class AssertionError extends Error {
   override readonly name = 'AssertionError';
 }

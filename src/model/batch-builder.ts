@@ -1,6 +1,6 @@
 /**
- * Records → one batch, for clients and for state logs. Records are encoded straight into a buffer that grows and is used
- * again; the finished batch is a copy of exactly its size. Compression and checksum are handed in.
+ * Encodes records into a batch, for clients and state logs. Records go into a reusable, growing buffer; the finished
+ * batch is an exact-size copy.
  */
 import { assert } from './assert.ts';
 import {
@@ -30,9 +30,9 @@ export interface BatchOptions {
 
 const NO_HEADERS: readonly RecordHeader[] = [];
 const INITIAL_BYTES = 4096;
-/** Strings longer than this are encoded natively, which beats looking at every character twice. */
+/** Longer strings use the native encoder, which is faster than measuring and then writing each character. */
 const NATIVE_FROM_CHARS = 32;
-/** Of UTF-8, for a unit of UTF-16. */
+/** Maximum UTF-8 bytes per UTF-16 code unit. */
 const UTF8_BYTES_MAX = 3;
 const encoder = new TextEncoder();
 
@@ -42,7 +42,7 @@ export class BatchBuilder {
   #count = 0;
   #baseTimestamp = 0;
   #maxTimestamp = 0;
-  /** Where strings of the record at hand are encoded. */
+  /** Holds the encoded strings of the current record. */
   #scratch = new Uint8Array(0);
   #scratchUsed = 0;
 
@@ -50,7 +50,6 @@ export class BatchBuilder {
     this.#buffer = new Uint8Array(Math.max(bytesInitial, BATCH_HEADER_BYTES));
   }
 
-  /** Records so far. */
   get count(): number {
     return this.#count;
   }
@@ -60,9 +59,9 @@ export class BatchBuilder {
     return this.#bytes;
   }
 
-  /** Adds a record; `timestamp` in ms since 1970, a safe integer from 0. Its offset in the batch is the count before. */
+  /** Appends a record. `timestamp` is a non-negative safe integer, in ms since the Unix epoch. */
   add(timestamp: number, key: Content, value: Content, headers: readonly RecordHeader[] = NO_HEADERS): void {
-    assert(Number.isSafeInteger(timestamp) && timestamp >= 0, 'a record needs a timestamp');
+    assert(Number.isSafeInteger(timestamp) && timestamp >= 0, 'record timestamp must be a non-negative safe integer');
     if (this.#count === 0) {
       this.#baseTimestamp = timestamp;
       this.#maxTimestamp = timestamp;
@@ -94,7 +93,7 @@ export class BatchBuilder {
     this.#bytes = writeHeaders(buffer, at, headers);
   }
 
-  /** The batch, with base offset 0 and epoch 0. The builder is empty afterwards. */
+  /** Returns the batch, with base offset 0 and leader epoch 0, and resets the builder. */
   finish(crc32c: Crc32c, options: BatchOptions = {}): Uint8Array {
     assert(this.#count > 0, 'a batch has at least one record');
     const batch = this.#assemble(options.compression);
@@ -113,13 +112,13 @@ export class BatchBuilder {
     return batch;
   }
 
-  /** Forgets the records; the buffer stays. */
+  /** Discards the records and keeps the buffer. */
   clear(): void {
     this.#bytes = BATCH_HEADER_BYTES;
     this.#count = 0;
   }
 
-  /** A batch whose header is still zeros. */
+  /** Allocates the batch and fills in its body. The header is left zeroed. */
   #assemble(compression: BatchOptions['compression']): Uint8Array {
     const records = this.#buffer.subarray(BATCH_HEADER_BYTES, this.#bytes);
     const body = compression === undefined ? records : compression.compress(records);
@@ -128,7 +127,7 @@ export class BatchBuilder {
     return batch;
   }
 
-  /** Long strings as bytes, which stay as they are until the record is written. */
+  /** Encodes a long string into the scratch buffer. The result is valid until the current record is written. */
   #encoded(content: Content): Content {
     if (typeof content !== 'string' || content.length <= NATIVE_FROM_CHARS) return content;
     const needed = UTF8_BYTES_MAX * content.length;
@@ -150,19 +149,19 @@ export class BatchBuilder {
   }
 }
 
-/** Bytes that a record takes in a batch at most, before compression: for those who close a batch before it grows too large. */
+/** Upper bound on a record's uncompressed size, so that a producer can close a batch before it grows too large. */
 export function recordBytesMax(key: Content, value: Content, headers: readonly RecordHeader[] = NO_HEADERS): number {
   // Length, attributes, timestamp delta and offset delta at their longest.
   return 5 + 1 + 10 + 5 + fieldBytes(contentBytes(key)) + fieldBytes(contentBytes(value)) + headersBytes(headers);
 }
 
-/** -1 for null, as on the wire. */
+/** Returns the byte length, or -1 for null as on the wire. */
 function contentBytes(content: Content): number {
   if (content === null) return -1;
   return typeof content === 'string' ? utf8Bytes(content) : content.length;
 }
 
-/** With its length in front. */
+/** Size of a field including its length prefix. */
 function fieldBytes(contentLength: number): number {
   return varintBytes(contentLength) + Math.max(contentLength, 0);
 }

@@ -1,6 +1,6 @@
 /**
- * What is checked of a batch at the door: one whole batch of version 2, checksum, counts, flags, and the records where
- * they are not compressed. Compressed records are never opened. Linear in the bytes; allocates per batch, not per record.
+ * Validates a produced batch: framing, checksum, counts, flags and, if uncompressed, the records. Runs in linear time
+ * and allocates nothing per record.
  */
 import {
   BATCH_HEADER_BYTES,
@@ -31,13 +31,13 @@ import { skipNullable } from './record.ts';
 import { VarintReader } from './varint.ts';
 
 /**
- * Judges a batch from a client. `bytes` is to hold exactly one. Where a record is newer than the max timestamp says, that is
- * put right, as Kafka does: kafkajs takes it from the messages that were given a time, and gives the others the present one.
+ * Validates `bytes`, which must hold exactly one batch. Like Kafka, it corrects a max timestamp that disagrees with the
+ * records; kafkajs and older versions of sarama send such headers.
  */
 export function checkBatch(bytes: Uint8Array, crc32c: Crc32c): Fault | null {
   return (
     checkFrame(bytes) ??
-    (crcHolds(bytes, 0, crc32c) ? null : corrupt('the checksum does not hold')) ??
+    (crcHolds(bytes, 0, crc32c) ? null : corrupt('checksum mismatch')) ??
     checkAttributes(readAttributes(bytes)) ??
     checkCounts(bytes) ??
     checkTimes(bytes) ??
@@ -55,15 +55,15 @@ function unsupported(message: string): Fault {
 }
 
 function checkFrame(bytes: Uint8Array): Fault | null {
-  // Message sets of versions 0 and 1 have their magic at the same place and may be shorter than a header of version 2.
+  // Check the magic first: v0 and v1 message sets have it at the same position and can be shorter than a v2 header.
   if (bytes.length > 16 && readMagic(bytes) !== BATCH_MAGIC) return unsupported(`magic is ${readMagic(bytes)}, not 2`);
-  if (bytes.length < BATCH_HEADER_BYTES) return corrupt(`${bytes.length} bytes are less than a header`);
+  if (bytes.length < BATCH_HEADER_BYTES) return corrupt(`${bytes.length} bytes is shorter than the header`);
   const length = readBatchBytes(bytes);
   if (length !== bytes.length) return corrupt(`its length says ${length} bytes, there are ${bytes.length}`);
   return null;
 }
 
-/** Flags that only a node sets. */
+/** Flags that only the broker may set. */
 const NODE_FLAGS: readonly (readonly [flag: number, name: string])[] = [
   [LOG_APPEND_TIME_FLAG, 'log append time'],
   [CONTROL_FLAG, 'control'],
@@ -87,7 +87,7 @@ function checkCounts(bytes: Uint8Array): Fault | null {
   return delta === count - 1 ? null : corrupt(`its record count is ${count}, its last offset delta ${delta}`);
 }
 
-/** -1 is a time that was not given; compressed batches are believed beyond that. */
+/** Timestamps may be negative, but must be safe integers. */
 function checkTimes(bytes: Uint8Array): Fault | null {
   const base = readBaseTimestamp(bytes);
   const max = readMaxTimestamp(bytes);
@@ -96,7 +96,7 @@ function checkTimes(bytes: Uint8Array): Fault | null {
   return null;
 }
 
-/** All three or none: a producer id without epoch or sequence could not be told from a duplicate. */
+/** A producer id requires an epoch and a sequence, because duplicates cannot be detected without them. */
 function checkProducer(bytes: Uint8Array): Fault | null {
   const id = readProducerId(bytes);
   if (id === NO_PRODUCER) {
@@ -114,14 +114,14 @@ function checkBody(bytes: Uint8Array, crc32c: Crc32c): Fault | null {
   return codecOf(readAttributes(bytes)) === 'none' ? checkRecords(bytes, crc32c) : null;
 }
 
-/** Kept between calls: a walk runs to its end before anything else does. */
+/** Shared between calls, which is safe because validation is synchronous. */
 const reader = new VarintReader();
 
 function checkRecords(bytes: Uint8Array, crc32c: Crc32c): Fault | null {
   const count = readRecordCount(bytes);
   const times = timesOf(bytes);
   reader.over(bytes, BATCH_HEADER_BYTES, bytes.length);
-  // The count may lie up to 2^31; the walk ends with the bytes, because every record takes some.
+  // A forged count cannot prolong the loop: every record consumes at least one byte.
   for (let index = 0; index < count; index++) {
     const length = reader.varint();
     const start = reader.skip(length);
@@ -132,7 +132,7 @@ function checkRecords(bytes: Uint8Array, crc32c: Crc32c): Fault | null {
     if (wrong !== null) return badRecord(index, wrong);
     reader.end = bytes.length;
   }
-  if (reader.position !== bytes.length) return corrupt('there are bytes behind its last record');
+  if (reader.position !== bytes.length) return corrupt('trailing bytes after the last record');
   const newest = readBaseTimestamp(bytes) + times.newest;
   if (newest > readMaxTimestamp(bytes)) stampMaxTimestamp(bytes, newest, crc32c);
   return null;
@@ -142,11 +142,11 @@ function badRecord(index: number, what: string): Fault {
   return { ...corrupt(`record ${index}: ${what}`), records: { count: 1, named: [{ at: index, why: 'unsound' }] } };
 }
 
-/** Timestamps of records are told as distances from the base; compared so, because a timestamp itself is allocated. */
+/** Timestamp bounds as deltas from the base timestamp. Deltas are small integers, which V8 does not allocate. */
 interface Times {
   readonly least: number;
   readonly most: number;
-  /** At first what the header says, so that only a record beyond that is written down. */
+  /** Largest delta seen so far. */
   newest: number;
 }
 
@@ -155,7 +155,7 @@ function timesOf(bytes: Uint8Array): Times {
   return { least: -1 - base, most: Number.MAX_SAFE_INTEGER - base, newest: readMaxTimestamp(bytes) - base };
 }
 
-/** Walks one record, which ends at the reader's end. */
+/** Validates the record that ends at `reader.end`. Returns the problem, or null. */
 function checkRecord(index: number, times: Times): string | null {
   reader.byte();
   const sinceBase = reader.varlong();

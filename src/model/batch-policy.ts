@@ -1,7 +1,6 @@
 /**
- * What a topic demands of batches beyond being whole: keys, times near the node's, a codec; and the time that the node
- * gives them where the topic says so. Judges batches that {@link checkBatch} found sound; never opens compressed records,
- * which a job thread does and hands in.
+ * Applies topic settings to batches that passed {@link checkBatch}: required keys, timestamp bounds, the storage codec
+ * and LogAppendTime. Compressed batches are handled in a job thread.
  */
 import {
   BATCH_CHECKED_FROM,
@@ -23,29 +22,29 @@ import { type Decompress, skipNullable } from './record.ts';
 import { isCompacted, type TopicSettings } from './topic.ts';
 import { VarintReader } from './varint.ts';
 
-/** Plain values: they go to job threads. */
+/** A topic's requirements for a batch. Plain data, because it is sent to job threads. */
 export interface BatchPolicy {
-  /** Without a key a record could neither replace another nor be replaced. */
+  /** Every record needs a key, as compacted topics require. */
   readonly keyed: boolean;
-  /** Bounds of the records' times, ms since 1970. */
+  /** Inclusive bounds on record timestamps, in ms since the Unix epoch. */
   readonly timeLeast: number;
   readonly timeMost: number;
-  /** Batches are stored with this codec; null: as they came. */
+  /** Codec to store batches with; null keeps the producer's. */
   readonly codec: Codec | null;
-  /** Of a batch that is written anew. */
+  /** Size limit for a recompressed batch. */
   readonly bytesMax: number;
-  /** So many wrong records are named. */
+  /** Maximum number of invalid records to report individually. */
   readonly namedMax: number;
 }
 
 /**
- * Null: the topic takes every sound batch as it is.
- * @param batches that the request has; they share what is named of them.
+ * Returns the policy for a topic, or null if it accepts every valid batch unchanged.
+ * @param batches number of batches in the request, which share its allowance of per-record errors.
  */
 export function demandsOf(settings: TopicSettings, now: number, batches: number): BatchPolicy | null {
   const { timestamps, timestampBeforeMsMax: before, timestampAfterMsMax: after, compression } = settings;
   const keyed = isCompacted(settings);
-  // The node's own time is always near.
+  // Bounds do not apply under LogAppendTime.
   const bounded = timestamps === 'create' && (before >= 0 || after >= 0);
   if (!keyed && !bounded && compression === 'producer') return null;
   return {
@@ -58,28 +57,28 @@ export function demandsOf(settings: TopicSettings, now: number, batches: number)
   };
 }
 
-/** Does a batch have to be opened, or written anew, in a job thread? */
-export function needsJob(batch: Uint8Array, demands: BatchPolicy): boolean {
+/** Whether the batch must be decompressed or recompressed, which happens in a job thread. */
+export function needsJob(batch: Uint8Array, policy: BatchPolicy): boolean {
   const own = codecOf(readAttributes(batch));
-  return (demands.codec !== null && demands.codec !== own) || (looksInside(demands) && own !== 'none');
+  return (policy.codec !== null && policy.codec !== own) || (looksInside(policy) && own !== 'none');
 }
 
-/** Is anything demanded of the records themselves? */
+/** Whether the policy requires reading individual records. */
 export function looksInside({ keyed, timeLeast, timeMost }: BatchPolicy): boolean {
   return keyed || Number.isFinite(timeLeast) || Number.isFinite(timeMost);
 }
 
-/** Of a record whose producer gave none. */
+/** Timestamp of a record that has none. */
 const NO_TIME = -1;
 
 const reader = new VarintReader();
 
-/** @param records of the batch, not compressed. */
-export function checkBatchPolicy(batch: Uint8Array, records: Uint8Array, demands: BatchPolicy): Fault | null {
+/** Checks keys and timestamps. `records` is the uncompressed body of the batch. */
+export function checkBatchPolicy(batch: Uint8Array, records: Uint8Array, policy: BatchPolicy): Fault | null {
   const base = readBaseTimestamp(batch);
-  const least = demands.timeLeast - base;
-  const most = demands.timeMost - base;
-  const wrong = new WrongRecords(demands);
+  const least = policy.timeLeast - base;
+  const most = policy.timeMost - base;
+  const wrong = new InvalidRecords(policy);
   reader.over(records, 0, records.length);
   for (let index = 0; index < readRecordCount(batch); index++) {
     const length = reader.varint();
@@ -93,81 +92,84 @@ export function checkBatchPolicy(batch: Uint8Array, records: Uint8Array, demands
     skipNullable(reader, keyBytes);
     if (reader.failed || reader.position > end) return unreadable;
     reader.position = end;
-    if (demands.keyed && keyBytes < 0) wrong.keyless(index);
+    if (policy.keyed && keyBytes < 0) wrong.keyless(index);
     else if ((sinceBase < least || sinceBase > most) && base + sinceBase !== NO_TIME)
       wrong.late(index, base + sinceBase);
   }
   return reader.failed || reader.position !== records.length ? unreadable : wrong.fault;
 }
 
-/** What is wrong with the records of one batch: all are counted, the first are named. */
-class WrongRecords {
-  readonly #demands: BatchPolicy;
+/** Counts a batch's invalid records and keeps details of the first few. */
+class InvalidRecords {
+  readonly #policy: BatchPolicy;
   readonly #named: RecordFault[] = [];
   #count = 0;
-  #ofTime = false;
+  #hasInvalidTimestamp = false;
 
-  constructor(demands: BatchPolicy) {
-    this.#demands = demands;
+  constructor(policy: BatchPolicy) {
+    this.#policy = policy;
   }
 
   keyless(at: number): void {
-    if (++this.#count <= this.#demands.namedMax) this.#named.push({ at, why: 'no key' });
+    if (++this.#count <= this.#policy.namedMax) this.#named.push({ at, why: 'no key' });
   }
 
   late(at: number, timestamp: number): void {
-    this.#ofTime = true;
-    const { namedMax, timeLeast: least, timeMost: most } = this.#demands;
+    this.#hasInvalidTimestamp = true;
+    const { namedMax, timeLeast: least, timeMost: most } = this.#policy;
     if (++this.#count <= namedMax) this.#named.push({ at, why: 'time', timestamp, least, most });
   }
 
-  /** Null: nothing is. */
+  /** Null if all records are valid. */
   get fault(): Fault | null {
     const [first] = this.#named;
     if (first === undefined) return null;
     const what =
       first.why === 'time'
-        ? `record ${first.at} is of ${first.timestamp}, too far from the node's time`
+        ? `record ${first.at} has timestamp ${first.timestamp}, too far from the node's time`
         : `record ${first.at} has no key, and the topic is compacted`;
-    const others = this.#count === 1 ? '' : `; ${this.#count - 1} more are wrong`;
-    const wrong = fault(this.#ofTime ? 'INVALID_TIMESTAMP' : 'INVALID_RECORD', `${what}${others}`);
+    const others = this.#count === 1 ? '' : `; ${this.#count - 1} more are invalid`;
+    const wrong = fault(this.#hasInvalidTimestamp ? 'INVALID_TIMESTAMP' : 'INVALID_RECORD', `${what}${others}`);
     return { ...wrong, records: { count: this.#count, named: this.#named } };
   }
 }
 
-const unreadable = fault('CORRUPT_BATCH', 'record batch: its records are not what its header says');
+const unreadable = fault('CORRUPT_BATCH', 'record batch: the records do not match the header');
 
 export interface Codecs {
   readonly decompress: Decompress;
   compress(codec: Exclude<Codec, 'none'>, bytes: Uint8Array): Uint8Array;
 }
 
-/** As it came: what a job thread is given may be memory of the node, and is not to be handed back by it. */
+/**
+ * The rewritten batch, or a marker if it is unchanged. A job must not return its input, which may be leased shared
+ * memory.
+ */
 export type Met = Uint8Array | 'as it came';
 
-/** A job thread's part: opens the batch, judges it and gives it the codec that is wanted. */
-export function applyBatchPolicy(batch: Uint8Array, demands: BatchPolicy, codecs: Codecs, crc32c: Crc32c): Result<Met> {
+/** Decompresses the batch, validates it and converts it to the topic's codec. Runs in a job thread. */
+export function applyBatchPolicy(batch: Uint8Array, policy: BatchPolicy, codecs: Codecs, crc32c: Crc32c): Result<Met> {
   const own = codecOf(readAttributes(batch)) ?? 'none';
   const body = batch.subarray(BATCH_HEADER_BYTES);
   const opened = codecs.decompress(own, body, OPENED_BATCH_BYTES_MAX);
   if (!opened.ok) return opened;
-  const wrong = checkBatchPolicy(batch, opened.value, demands);
+  const wrong = checkBatchPolicy(batch, opened.value, policy);
   if (wrong !== null) return { ok: false, fault: wrong };
-  if (demands.codec === null || demands.codec === own) return { ok: true, value: 'as it came' };
-  const records = demands.codec === 'none' ? opened.value : codecs.compress(demands.codec, opened.value);
+  if (policy.codec === null || policy.codec === own) return { ok: true, value: 'as it came' };
+  const records = policy.codec === 'none' ? opened.value : codecs.compress(policy.codec, opened.value);
   const length = BATCH_HEADER_BYTES + records.length;
-  if (length > demands.bytesMax)
-    return failed('BATCH_TOO_LARGE', `the batch becomes ${length} bytes, ${demands.bytesMax} are allowed`);
+  if (length > policy.bytesMax)
+    return failed('BATCH_TOO_LARGE', `the recompressed batch has ${length} bytes; the limit is ${policy.bytesMax}`);
   const written = new Uint8Array(length);
   written.set(batch.subarray(0, BATCH_HEADER_BYTES));
   written.set(records, BATCH_HEADER_BYTES);
   writeInt32(written, 8, written.length - 12);
-  writeInt16(written, 21, (readAttributes(batch) & ~CODEC_MASK) | CODECS.indexOf(demands.codec));
+  writeInt16(written, 21, (readAttributes(batch) & ~CODEC_MASK) | CODECS.indexOf(policy.codec));
   sealBatch(written, crc32c);
   return { ok: true, value: written };
 }
 
-/** Gives all records of the batch the time of the node: the one change that it makes to what a producer sent. */
+/** Marks the batch as LogAppendTime with timestamp `now`, and updates its checksum. */
 export function stampTime(batch: Uint8Array, now: number, crc32c: Crc32c): void {
   writeInt16(batch, 21, readAttributes(batch) | LOG_APPEND_TIME_FLAG);
   writeInt64(batch, 35, now);

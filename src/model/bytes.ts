@@ -1,6 +1,6 @@
 /**
- * Big-endian integers in place in a byte array, without a DataView, an allocation or a bigint. Never checks bounds: a
- * byte outside reads as 0 and is not written, so callers look at the length first.
+ * Reads and writes big-endian integers without a DataView or bigint. Callers must check bounds: out-of-range bytes read
+ * as 0 and are not written.
  */
 
 const TWO_32 = 0x1_0000_0000;
@@ -17,7 +17,7 @@ export function readUint32(bytes: Uint8Array, at: number): number {
   return readInt32(bytes, at) >>> 0;
 }
 
-/** Exact from -(2^53 - 1) to 2^53 - 1; outside the nearest double, which `Number.isSafeInteger` tells apart. */
+/** Exact for safe integers. Larger values are rounded, which `Number.isSafeInteger` detects. */
 export function readInt64(bytes: Uint8Array, at: number): number {
   return readInt32(bytes, at) * TWO_32 + readUint32(bytes, at + 4);
 }
@@ -27,7 +27,7 @@ export function writeInt16(bytes: Uint8Array, at: number, value: number): void {
   bytes[at + 1] = value;
 }
 
-/** Also for unsigned values: the bits are the same. */
+/** Accepts signed and unsigned values. */
 export function writeInt32(bytes: Uint8Array, at: number, value: number): void {
   bytes[at] = value >>> 24;
   bytes[at + 1] = value >>> 16;

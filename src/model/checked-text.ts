@@ -1,20 +1,17 @@
-/**
- * A small JSON file that carries a checksum of itself: readable for people, and no flipped bit of it goes unnoticed. Says
- * how it is written and what is wrong with one; neither reads nor writes files.
- */
+/** Encodes and verifies small, human-readable JSON files that contain their own checksum. */
 
-/** Over the text, as an unsigned 32-bit number. */
+/** Returns an unsigned 32-bit checksum of the text. */
 export type TextChecksum = (text: string) => number;
 
 const seal = (fields: Readonly<Record<string, unknown>>, checksum: TextChecksum): string =>
   checksum(JSON.stringify(fields)).toString(16).padStart(8, '0');
 
-/** The fields in their order, and last the checksum over them. */
+/** Serializes the fields in order, followed by their checksum. */
 export function checkedText(fields: Readonly<Record<string, unknown>>, checksum: TextChecksum): string {
   return `${JSON.stringify({ ...fields, checksum: seal(fields, checksum) }, null, 2)}\n`;
 }
 
-/** What stands there, as far as it can be read, and what is wrong with it, in words; null when it is as it was written. */
+/** Returns the fields that could be parsed. `wrong` describes the corruption, or is null if the text is intact. */
 export function readChecked(
   text: string,
   checksum: TextChecksum,
@@ -32,8 +29,8 @@ function parse(text: string): Record<string, unknown> | string {
   try {
     value = JSON.parse(text);
   } catch (error) {
-    return `it is no JSON (${(error as Error).message})`;
+    return `it is not valid JSON (${(error as Error).message})`;
   }
   const isObject = typeof value === 'object' && value !== null && !Array.isArray(value);
-  return isObject ? { ...(value as object) } : 'it is no object';
+  return isObject ? { ...(value as object) } : 'it is not a JSON object';
 }

@@ -1,6 +1,6 @@
 /**
- * Control batches: what a node writes into a partition to say how a transaction ended there. One record, as Kafka's
- * clients know it; readers step over it, and its offset stays without a message.
+ * Control batches: the commit and abort markers that end a transaction in a partition (KIP-98). Each holds one record,
+ * which takes an offset but is skipped by consumers.
  *
  * ```
  * key: version i16 = 0, type i16 (0: abort, 1: commit) | value: version i16 = 0, coordinator epoch i32
@@ -28,7 +28,7 @@ export interface Marker {
   readonly epoch: number;
   readonly commit: boolean;
   readonly coordinatorEpoch: number;
-  /** Ms since 1970. */
+  /** Timestamp of the marker, in ms since the Unix epoch. */
   readonly at: number;
 }
 
@@ -46,17 +46,15 @@ export function markerBatch({ producer, epoch, commit, coordinatorEpoch, at }: M
   return batch;
 }
 
-/** Is the batch at `at` written by a node for itself? */
 export function isControl(bytes: Uint8Array, at = 0): boolean {
   return (readAttributes(bytes, at) & CONTROL_FLAG) !== 0;
 }
 
-/** Do the records of the batch at `at` count only when their transaction is committed? */
 export function isTransactional(bytes: Uint8Array, at = 0): boolean {
   return (readAttributes(bytes, at) & TRANSACTIONAL_FLAG) !== 0;
 }
 
-/** Of a control batch: how the transaction ended; null: it says something else. */
+/** Returns the outcome that a control batch records, or null if it is not a transaction marker. */
 export function readMarker(batch: Uint8Array): 'commit' | 'abort' | null {
   const records = new Records(batch, batch.subarray(BATCH_HEADER_BYTES));
   const key = records.next() ? records.key : null;

@@ -1,6 +1,6 @@
 /**
- * What the groups of a shard take of its heap together, or its transactional ids: clients make them by naming them, and most
- * names are used once and kept for a week. Where it is full no new ones come, and those that are there go on. Forgets none.
+ * Limits the heap used by a shard's groups or transactional ids. Clients create these just by naming them, and most are
+ * used once and kept for a week. When the budget is full, new ones are refused and existing ones keep working.
  */
 export class CoordinatorStateBudget {
   readonly #bytesMax: number;
@@ -18,7 +18,7 @@ export class CoordinatorStateBudget {
     return this.#bytes >= this.#bytesMax;
   }
 
-  /** So much more is held; below 0: less. */
+  /** Adjusts the usage; a negative value frees bytes. */
   note(bytes: number): void {
     this.#bytes += bytes;
   }

@@ -1,4 +1,4 @@
-/** The checksum that guards every byte on disk and in a batch. Says what it is; whoever composes the node passes the code in. */
+/** Type of the checksum function used for batches and files. The runtime supplies the implementation. */
 
 /**
  * CRC-32C (Castagnoli, reflected, as in RFC 3720) of `bytes`, as an unsigned 32-bit number. With `seed` it goes on from

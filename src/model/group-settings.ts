@@ -1,10 +1,10 @@
 /**
- * Times of a consumer group's members that leave them to their group: what the node allows, what a group was given of its
- * own, and what follows from both. Members that say their own times are bound by none of this. Knows no clock.
+ * Session timeout and heartbeat interval for KIP-848 groups: broker bounds, per-group overrides and effective values.
+ * Classic-protocol members send their own timeouts and are not affected.
  */
 import { type Fault, fault } from './faults.ts';
 
-/** `sessionMs`: a member that is silent for so long is out. `heartbeatMs`: so often it is to be heard of. */
+/** The session timeout and the heartbeat interval. */
 export const GROUP_TIMES = ['sessionMs', 'heartbeatMs'] as const;
 export type GroupTime = (typeof GROUP_TIMES)[number];
 
@@ -13,14 +13,14 @@ export interface TimeBounds {
   readonly most: number;
   readonly default: number;
 }
-/** What the node allows, and what groups have that were given nothing of their own. */
+/** The broker's limits and defaults. */
 export type GroupBounds = { readonly [K in GroupTime]: TimeBounds };
 
-/** Of its own; absent: the node's. */
+/** A group's overrides. An absent field uses the broker default. */
 export type GroupSettings = { readonly [K in GroupTime]?: number };
-/** Null: the node's again; absent: as it was. */
+/** Null removes an override; an absent field is unchanged. */
 export type GroupSettingsChange = { readonly [K in GroupTime]?: number | null };
-/** In force. */
+/** The effective values for a group. */
 export type GroupTimes = { readonly [K in GroupTime]: number };
 
 export const GROUP_BOUNDS: GroupBounds = {
@@ -28,7 +28,7 @@ export const GROUP_BOUNDS: GroupBounds = {
   heartbeatMs: { least: 5_000, most: 15_000, default: 5_000 },
 };
 
-/** What a group was given counts as far as the node allows it today: bounds may have changed since. */
+/** Clamps overrides to the current bounds, which may have changed since the overrides were set. */
 export function timesInForce(settings: GroupSettings, bounds: GroupBounds): GroupTimes {
   return { sessionMs: inForce('sessionMs', settings, bounds), heartbeatMs: inForce('heartbeatMs', settings, bounds) };
 }
@@ -39,7 +39,7 @@ function inForce(name: GroupTime, settings: GroupSettings, bounds: GroupBounds):
   return own === undefined ? byDefault : Math.min(most, Math.max(least, own));
 }
 
-/** @returns what the group has of its own afterwards. */
+/** Returns the group's overrides after applying `change`. */
 export function changed(settings: GroupSettings, change: GroupSettingsChange): GroupSettings {
   const after: { -readonly [K in GroupTime]?: number } = {};
   for (const name of GROUP_TIMES) {
@@ -49,7 +49,7 @@ export function changed(settings: GroupSettings, change: GroupSettingsChange): G
   return after;
 }
 
-/** @param shown what the two are called where they were given. */
+/** @param shown the setting names to use in error messages. */
 export function checkChange(
   change: GroupSettingsChange,
   bounds: GroupBounds,

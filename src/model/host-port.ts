@@ -1,4 +1,4 @@
-/** `host:port` as people write it, and back: with brackets around an IPv6 address. Looks nothing up. */
+/** Parses and formats `host:port`, with brackets around IPv6 addresses. */
 
 export interface HostPort {
   readonly host: string;
@@ -6,16 +6,16 @@ export interface HostPort {
   readonly port?: number;
 }
 
-/** Host names and addresses as they may stand in front of a port; anything with a colon needs its brackets. */
-const PLACE = /^(?:\[([0-9a-fA-F:.%]+)\]|([a-zA-Z0-9._-]{1,253}))(?::(\d{1,5}))?$/;
+/** A host name, IPv4 address or bracketed IPv6 address, with an optional port. */
+const HOST_PORT = /^(?:\[([0-9a-fA-F:.%]+)\]|([a-zA-Z0-9._-]{1,253}))(?::(\d{1,5}))?$/;
 
-/** What {@link parseHostPort} reads, and everything else that takes `host:port`. */
+/** The inverse of {@link parseHostPort}. */
 export const formatHostPort = (host: string, port: number): string =>
   host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`;
 
-/** `undefined` for what is no host or `host:port`. */
+/** Returns undefined unless `text` is a valid `host` or `host:port`. */
 export function parseHostPort(text: string): HostPort | undefined {
-  const match = PLACE.exec(text);
+  const match = HOST_PORT.exec(text);
   const host = match?.[1] ?? match?.[2];
   if (host === undefined) return undefined;
   const port = match?.[3];

@@ -1,6 +1,6 @@
 /**
- * The numbers that cross walls, each with a type of its own, so that an offset can't be handed over as an epoch.
- * Every one of them is a non-negative safe integer; what is beyond 2^53 - 1 is refused at the wire.
+ * Branded integer types, so that an offset cannot be passed as an epoch. Ids are non-negative safe integers; protocols
+ * validate them on input.
  */
 declare const brand: unique symbol;
 
@@ -10,7 +10,7 @@ type Branded<Name extends string> = number & { readonly [brand]: Name };
 export type Offset = Branded<'Offset'>;
 /** Leader epoch of a partition: the term of its Raft group. */
 export type Epoch = Branded<'Epoch'>;
-/** A node of the cluster. The only node of a cluster of one is 1. */
+/** Broker id. A standalone node has id 1. */
 export type NodeId = Branded<'NodeId'>;
 /** A shard (worker thread) of one node, from 0. */
 export type ShardId = Branded<'ShardId'>;
@@ -20,7 +20,7 @@ export type PartitionId = Branded<'PartitionId'>;
 export type TopicId = Branded<'TopicId'>;
 /** Number of a partition inside its topic, from 0. */
 export type PartitionIndex = Branded<'PartitionIndex'>;
-/** Idempotent producer, handed out by the catalog. */
+/** Id of an idempotent producer, assigned by the catalog. */
 export type ProducerId = Branded<'ProducerId'>;
 /** Fences older instances of one producer, 0..32767. */
 export type ProducerEpoch = Branded<'ProducerEpoch'>;
@@ -40,8 +40,8 @@ type Id =
   | Timestamp;
 
 /**
- * Gives a plain number its type.
- * @throws RangeError when it is no safe integer from 0: callers check input from outside before.
+ * Brands a plain number.
+ * @throws RangeError if it is not a non-negative safe integer. Validate external input first.
  */
 export function id<T extends Id>(value: number): T {
   if (!Number.isSafeInteger(value) || value < 0) throw new RangeError(`not a non-negative safe integer: ${value}`);
@@ -50,9 +50,9 @@ export function id<T extends Id>(value: number): T {
 
 /** Partition of the catalog's own log. */
 export const CATALOG_PARTITION: PartitionId = id(0);
-/** Partitions 1..16 hold the state of consumer groups; a group's log is `1 + hash(group) % 16`. Part of the folder's format. */
+/** Partitions 1..16 hold consumer group state; a group's log is `1 + hash(group) % 16`. Part of the storage format. */
 export const GROUP_PARTITIONS = 16;
-/** Partitions 17..32 hold the state of transactions, by hash of the transactional id. Part of the folder's format. */
+/** Partitions 17..32 hold transaction state, by hash of the transactional id. Part of the storage format. */
 export const FIRST_TRANSACTION_PARTITION = 17;
 export const TRANSACTION_PARTITIONS = 16;
 /** First partition id that topics get. */

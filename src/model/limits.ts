@@ -1,53 +1,61 @@
-/** Every bound of the node that is no setting, each with its reason. Bytes unless the name says otherwise. */
+/** The broker's fixed limits and their reasons. Values are in bytes unless the name says otherwise. */
 export const KIB = 1024;
 export const MIB = 1024 * KIB;
 export const GIB = 1024 * MIB;
 
-/** Blocks that O_DIRECT wants on every disk in use: offset, length and memory are multiples of it. */
+/** O_DIRECT alignment for file positions, lengths and memory addresses. */
 export const BLOCK_BYTES = 4096;
 /** A frame's length is checked against this before anything is allocated (default of limits.frameBytes). */
 export const FRAME_BYTES_MAX = 16 * MIB;
-/** Before hello a connection needs no more than this. */
+/** Frame size limit until the client has sent hello. */
 export const FRAME_BYTES_BEFORE_HELLO_MAX = 8 * KIB;
-/** Fields (all but raw batches) of one request: 10,000 places at less than 100 bytes. Decoding costs a multiple of it. */
+/**
+ * Size of a request without its batches: 10,000 partitions at under 100 bytes each. Decoding takes several times as
+ * much memory.
+ */
 export const FIELDS_BYTES_MAX = MIB;
-/** Records of one fetch answer that a client may ask for; a single larger batch is given all the same. */
+/** Record bytes per fetch response. A single larger batch is still returned. */
 export const FETCH_BYTES_MAX = 16 * MIB;
-/** Longest answer: a fetch with one batch too many, or the list of very many topics. Clients refuse longer ones. */
+/**
+ * Largest response that the client accepts. It must fit a fetch with one oversized batch, or a very long topic list.
+ */
 export const ANSWER_BYTES_MAX = 64 * MIB;
-/** Batches below this are gathered in the shard's journal; above, one large write beats the second copy. */
+/**
+ * Smaller batches go through the shard's journal. For larger ones, a direct segment write is cheaper than writing
+ * twice.
+ */
 export const JOURNALED_BATCH_BYTES_MAX = 64 * KIB;
-/** Frames up to this do without leased memory where there is none, or when they come in pieces. */
+/** Frames up to this size use the heap if the arena is full or if they arrive in fragments. */
 export const SHORT_FRAME_BYTES_MAX = 4 * KIB;
-/** Wrong records that are named to who sent them, in one request, beyond one for each batch: so that an answer stays small. */
+/** Per-record errors reported per request (but at least one per batch), to keep responses small. */
 export const RECORD_FAULTS_MAX = 1_000;
-/** Kafka's default for one batch: 1 MiB behind the offset and the length. */
+/** Kafka's default `max.message.bytes`: 1 MiB plus the offset and length fields. */
 export const BATCH_BYTES_DEFAULT = MIB + 12;
-/** Records of a batch once it is opened: as many as one that is not compressed may have. A small batch must not fill memory. */
+/** Decompressed size of a batch's records. Protects against decompression bombs. */
 export const OPENED_BATCH_BYTES_MAX = 8 * MIB;
-/** Topic and group names: Kafka's bound, so that file names with a suffix still fit. */
+/** Length of topic and group names, as in Kafka. */
 export const NAME_CHARS_MAX = 249;
-/** Client, member and instance ids. */
+/** Length of client, member and instance ids. */
 export const CLIENT_ID_CHARS_MAX = 255;
-/** Requests of one connection that wait for an answer; the socket is not read beyond. */
+/** In-flight requests per connection. At the limit, the broker stops reading the socket. */
 export const REQUESTS_IN_FLIGHT_MAX = 256;
-/** Bytes waiting to be sent to one client; it is not served beyond until it reads. */
+/** Unsent response bytes per connection. At the limit, the broker waits for the client to read. */
 export const OUTBOX_BYTES_MAX = 32 * MIB;
-/** Topics of the cluster: every shard keeps the list of all. */
+/** Topics per cluster. Every shard caches the full list. */
 export const TOPICS_MAX = 100_000;
-/** Partitions of all topics together: every shard knows each of its own by id. */
+/** Partitions across all topics. Each shard keeps the ids of its own in memory. */
 export const PARTITIONS_MAX = 1_000_000;
-/** Bytes of requests of one connection that wait for an answer: one connection should not hold all memory. */
+/** In-flight request bytes per connection, so that one connection cannot take all memory. */
 export const REQUEST_BYTES_IN_FLIGHT_MAX = 32 * MIB;
-/** A connection that has not said hello by then is closed, ms. */
+/** Time for a new connection to send hello. */
 export const HELLO_MS_MAX = 10_000;
-/** A frame that has begun must have ended by then, ms: nobody holds memory by sending a byte now and then. */
+/** Time to finish sending a frame, so that a slow sender cannot hold memory indefinitely. */
 export const FRAME_MS_MAX = 30_000;
-/** A connection without requests is closed after this, ms; as Kafka's. */
+/** Idle connection timeout; Kafka's default. */
 export const IDLE_MS_MAX = 600_000;
-/** The operating system must have taken a write of at most {@link WRITE_BYTES_MAX} by then, ms: the client does not read. */
+/** Timeout for one socket write of up to {@link WRITE_BYTES_MAX}. It expires if the client stops reading. */
 export const WRITE_MS_MAX = 60_000;
-/** Bytes handed to a socket at a time, so that slow clients are told from those that do not read. */
+/** Bytes per socket write. Small writes distinguish a slow client from a stalled one. */
 export const WRITE_BYTES_MAX = MIB;
 /** Partitions of one topic: one command should not exhaust the node. */
 export const PARTITIONS_PER_TOPIC_MAX = 10_000;
@@ -59,36 +67,34 @@ export const NAMES_PER_REQUEST_MAX = 1_000;
 export const FETCH_SESSIONS_MAX = 16;
 /** Longest wait that a client may ask for. */
 export const WAIT_MS_MAX = 60_000;
-/** Groups of one coordinator, of which there are 16: clients make groups by naming them. */
+/** Groups on each of the 16 coordinators. Limited because clients create groups just by naming them. */
 export const GROUPS_PER_COORDINATOR_MAX = 10_000;
-/** Groups of one coordinator that have settings of their own, whether anybody is in them or not. */
+/** Groups with config overrides per coordinator, including empty groups. */
 export const GROUP_SETTINGS_PER_COORDINATOR_MAX = 1_000;
-/** Members of one group. */
 export const GROUP_MEMBERS_MAX = 10_000;
-/** What the groups of one coordinator may hold in memory: wishes of members, committed offsets and their metadata. */
+/** Memory per coordinator for subscriptions, committed offsets and offset metadata. */
 export const GROUP_BYTES_PER_COORDINATOR_MAX = 16 * MIB;
-/** Bytes that the members of one coordinator's classic groups tell each other, metadata and assignments together. */
+/** Memory per coordinator for the member metadata and assignments of classic groups. */
 export const GROUP_BYTES_MAX = 16 * MIB;
-/** Of that, what one member may tell: thousands of partitions by name. As much the topics that members of other groups name. */
+/** Metadata or subscription size of one member; enough for thousands of partitions. */
 export const MEMBER_BYTES_MAX = MIB;
-/** Ways of assigning that one member may offer. */
+/** Assignment protocols that one member may list in JoinGroup. */
 export const MEMBER_PROTOCOLS_MAX = 32;
-/** Length of a pattern of topic names. */
+/** Length of a subscription pattern. */
 export const PATTERN_CHARS_MAX = 1_000;
-/** Different ones that the members of a group may have: each topic is held against each of them. */
+/** Distinct subscription patterns per group. Each is matched against every topic. */
 export const PATTERNS_PER_GROUP_MAX = 64;
-/** Topics one member may name: more never fit {@link MEMBER_BYTES_MAX}, where each takes 64 bytes and its name. */
+/** Subscribed topics per member. Each counts 64 bytes plus its name against {@link MEMBER_BYTES_MAX}. */
 export const SUBSCRIPTIONS_MAX = MEMBER_BYTES_MAX / 64;
 /** Metadata string kept with a committed offset. */
 export const COMMIT_METADATA_CHARS_MAX = 4_096;
-/** Batches remembered for each producer, as Kafka's. */
+/** Batches remembered per producer for duplicate detection, as in Kafka. */
 export const PRODUCER_BATCHES_KEPT = 5;
-/** Producers remembered for each partition; the longest unused goes first. */
+/** Producers tracked per partition. The least recently used is evicted first. */
 export const PRODUCERS_PER_PARTITION_MAX = 10_000;
-/** Transactional ids of one coordinator, of which there are 16: producers make them by naming them. */
+/** Transactional ids on each of the 16 coordinators. Limited because producers create them just by naming them. */
 export const TRANSACTIONS_PER_COORDINATOR_MAX = 10_000;
-/** Length of a transactional id. */
 export const TRANSACTIONAL_ID_CHARS_MAX = 1_000;
-/** Partitions of one transaction, and groups: each takes a message and a write at its end. */
+/** Partitions and groups per transaction. Each costs a message and a write when the transaction ends. */
 export const TRANSACTION_PLACES_MAX = 10_000;
 export const TRANSACTION_GROUPS_MAX = 1_000;

@@ -1,12 +1,12 @@
-/** Which name was meant by one that nobody knows. Decides by edits alone; knows nothing of what is named. */
+/** Suggests a correction for a misspelled name, by edit distance. */
 
-/** What ends a sentence about an unknown name: `; did you mean orders?`, or nothing where no name is near. */
+/** Returns an error message suffix such as `; did you mean orders?`, or an empty string if no name is close. */
 export function didYouMean(name: string, known: readonly string[]): string {
   const close = nearest(name, known);
   return close === undefined ? '' : `; did you mean ${close}?`;
 }
 
-/** The known name that takes the fewest edits, if they are few; the last part of a dotted name counts as a name too. */
+/** Returns the closest known name within a few edits. The last component of a dotted name also matches. */
 function nearest(name: string, known: readonly string[]): string | undefined {
   const plain = (word: string): string => word.toLowerCase().replaceAll(/[-_. ]/g, '');
   let best: string | undefined;
@@ -19,7 +19,7 @@ function nearest(name: string, known: readonly string[]): string | undefined {
   return best;
 }
 
-/** Edits (insert, delete, replace, swap of neighbours) from one word to the other; names are cut at 64 characters. */
+/** Edit distance (insert, delete, replace, transpose) between the first 64 characters of two words. */
 function distance(from: string, to: string): number {
   const [a, b] = [from.slice(0, 64), to.slice(0, 64)];
   const rows: number[][] = [Array.from({ length: b.length + 1 }, (_, column) => column)];

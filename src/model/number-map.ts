@@ -1,18 +1,19 @@
 /**
- * Values under whole numbers, for what comes and goes all the time: requests in flight, memory on loan. A Map lays itself
- * anew every few changes, and each table that the collector found old keeps alive the one that came after it, with all
- * that it held: whole chains of them end in the old generation. This is a table that stays, with open addressing and
- * linear probing, at most half full. It allocates nothing while its size does not grow; never keeps the order of arrival.
+ * An unordered integer-keyed map for short-lived entries, such as in-flight requests and leases.
+ *
+ * Under churn, V8's Map keeps replacing its backing table, and each old table references its successor, so whole chains
+ * of tables and their values get promoted to the old generation. This map uses linear probing in one table, at most
+ * half full, and allocates only when it grows.
  */
 
 const SLOTS_FIRST = 8;
-/** An emptied table that has grown beyond this is given back. */
+/** A table larger than this is freed when it becomes empty. */
 const SLOTS_KEPT = 256;
-/** Spreads neighbours and multiples alike: 2³² divided by the golden ratio. */
+/** Fibonacci hashing multiplier: 2³² divided by the golden ratio. */
 const SPREAD = 0x9e3779b1;
 
 export class NumberMap<T> {
-  /** Of the slots that have a value. */
+  /** A key is meaningful only if its slot has a value. */
   #keys: number[] = [];
   #values: (T | undefined)[] = [];
   #size = 0;
@@ -33,7 +34,7 @@ export class NumberMap<T> {
     this.#values[slot] = value;
   }
 
-  /** Takes the value out. */
+  /** Removes and returns the value. */
   take(key: number): T | undefined {
     if (this.#size === 0) return undefined;
     const slot = this.#find(key);
@@ -47,12 +48,12 @@ export class NumberMap<T> {
     return value;
   }
 
-  /** Ascending. */
+  /** Returns the keys in ascending order. */
   keys(): number[] {
     return this.#keys.filter((_, slot) => this.#values[slot] !== undefined).sort((a, b) => a - b);
   }
 
-  /** In no order that means anything. */
+  /** Returns the values in unspecified order. */
   values(): T[] {
     return this.#values.filter((value) => value !== undefined);
   }
@@ -70,7 +71,7 @@ export class NumberMap<T> {
     return slot;
   }
 
-  /** Frees a slot: what was placed behind it because it was taken moves up. */
+  /** Frees a slot and shifts later entries of the probe sequence back into the gap. */
   #close(slot: number): void {
     const mask = this.#values.length - 1;
     let free = slot;
@@ -100,7 +101,7 @@ export class NumberMap<T> {
   }
 }
 
-/** Where the key belongs in a table of `mask + 1` slots. */
+/** First slot to probe in a table of `mask + 1` slots. */
 function home(key: number, mask: number): number {
   const spread = Math.imul(key, SPREAD);
   return (spread ^ (spread >>> 15)) & mask;

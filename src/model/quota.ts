@@ -1,8 +1,8 @@
-/** How much a client may send and fetch: what a quota is, and its bounds. Decides nothing about time. */
+/** Types and limits for client quotas. */
 
 /**
- * Of one client id; null: of every client that has none of its own. Bytes a second; of the time of one thread, that its
- * requests may take, percent. Absent: no bound.
+ * The quota of a client id, or the default quota if `client` is null. Rates are in bytes per second;
+ * `requestPercentage` is a share of one thread's time. An absent field is unlimited.
  */
 export interface Quota {
   readonly client: string | null;
@@ -10,24 +10,24 @@ export interface Quota {
   readonly fetchRate?: number;
   readonly requestPercentage?: number;
 }
-/** Null: none any more; absent: as it was. */
+/** Null removes a limit; an absent field is unchanged. */
 export interface QuotaChange {
   readonly client: string | null;
   readonly produceRate?: number | null;
   readonly fetchRate?: number | null;
   readonly requestPercentage?: number | null;
 }
-/** Of bytes sent, of bytes given, of ms that requests took. */
+/** Produce and fetch quotas count bytes; request quotas count milliseconds of processing. */
 export type QuotaKind = 'produce' | 'fetch' | 'request';
-/** What a client may use in a second, bytes or ms; null: as much as it likes. */
+/** Allowance per second, in bytes or milliseconds. Null is unlimited. */
 export type QuotaLimits = { readonly [K in QuotaKind]: number | null };
 
-/** So many clients have quotas of their own: all of them go into one message. */
+/** Clients with their own quota. The full list must fit in one message. */
 export const QUOTAS_MAX = 200;
-/** Nobody is made to wait longer at a time, ms. */
+/** Longest single throttle delay. */
 export const THROTTLE_MS_MAX = 10_000;
 /**
- * No debt of bytes is longer than this at the rate of its client, ms: what many connections use at the same time is paid
- * for by all of them, one wait after the other.
+ * Cap on a client's accumulated overuse, as time at its quota rate. A burst over many connections is repaid through
+ * successive throttle delays.
  */
 export const DEBT_MS_MAX = 600_000;

@@ -1,6 +1,6 @@
 /**
- * One record, and the walk over the records of a batch. Key, value and headers are decoded when asked for, as views on
- * the batch's bytes (or on the decompressed copy). Decompression is handed in, with a bound on what it may produce.
+ * Iterates over the records of a batch. Keys, values and headers are decoded lazily, as views of the batch or its
+ * decompressed copy.
  *
  * ```
  * length varint | attributes i8 | timestamp delta varlong | offset delta varint
@@ -30,12 +30,12 @@ export interface RecordHeader {
   readonly value: Uint8Array | null;
 }
 
-/** Undoes a codec. Fails when the bytes are not its format or would give more than `bytesMax` bytes. */
+/** Decompresses `bytes`. Fails if they are malformed or expand to more than `bytesMax`. */
 export type Decompress = (codec: Codec, bytes: Uint8Array, bytesMax: number) => Result<Uint8Array>;
 
 /**
- * Opens the one batch that `batch` is, whose checksum and header counts were checked by whoever wrote or received it.
- * `bytesMax` bounds the decompressed records, so that a small batch cannot fill the memory.
+ * Returns a cursor over one batch whose checksum and counts are already validated. `bytesMax` limits the decompressed
+ * size.
  */
 export function openRecords(batch: Uint8Array, decompress: Decompress, bytesMax: number): Result<Records> {
   const codec = codecOf(readAttributes(batch));
@@ -48,16 +48,16 @@ export function openRecords(batch: Uint8Array, decompress: Decompress, bytesMax:
 
 const decoder = new TextDecoder();
 
-/** Cursor over the records of one batch: `next`, then read what is needed of the record it stands on. */
+/** Cursor over a batch's records. Call `next`, then read the fields of the current record. */
 export class Records {
-  /** Written by a node for itself (the end of a transaction, a new leader): consumers step over it. */
+  /** True for a control batch, such as a transaction marker, which consumers skip. */
   readonly control: boolean;
   readonly #body: Uint8Array;
   readonly #reader = new VarintReader();
   readonly #lastOffsetDelta: number;
   readonly #baseOffset: number;
   readonly #baseTimestamp: number;
-  /** Timestamp of all records where the node set it, else -1. */
+  /** Timestamp of all records under LogAppendTime, otherwise -1. */
   readonly #appendTimestamp: number;
   #left: number;
   #offsetDelta = -1;
@@ -81,7 +81,7 @@ export class Records {
     this.#appendTimestamp = (attributes & LOG_APPEND_TIME_FLAG) !== 0 ? readMaxTimestamp(batch) : -1;
   }
 
-  /** Steps to the next record; false behind the last one, or where the bytes are {@link damaged}. */
+  /** Advances to the next record. Returns false at the end, or if the batch is {@link damaged}. */
   next(): boolean {
     const reader = this.#reader;
     if (reader.failed) return false;
@@ -101,7 +101,7 @@ export class Records {
     return !reader.failed;
   }
 
-  /** The body does not hold exactly the records that the header counts. */
+  /** True if a record is malformed or the record count disagrees with the header. */
   get damaged(): boolean {
     return this.#reader.failed;
   }
@@ -110,7 +110,7 @@ export class Records {
     return (this.#baseOffset + this.#offsetDelta) as Offset;
   }
 
-  /** -1 where the producer gave none. */
+  /** -1 if the producer set no timestamp. */
   get timestamp(): Timestamp {
     return (this.#appendTimestamp >= 0 ? this.#appendTimestamp : this.#timestamp) as Timestamp;
   }
@@ -123,7 +123,7 @@ export class Records {
     return view(this.#body, this.#valueAt, this.#valueBytes);
   }
 
-  /** In the order they were given; a key may come more than once. */
+  /** The headers in their original order. Keys may repeat. */
   get headers(): readonly RecordHeader[] {
     const headers: RecordHeader[] = [];
     if (this.#headerCount === 0) return headers;
@@ -142,7 +142,7 @@ export class Records {
     reader.byte();
     this.#timestamp = this.#baseTimestamp + reader.varlong();
     const delta = reader.varint();
-    // Offsets rise and stay inside the batch, or a consumer would commit what it never read.
+    // Offsets must increase within the batch's range, or a consumer could commit past records that it never read.
     if (delta <= this.#offsetDelta || delta > this.#lastOffsetDelta) reader.fail();
     if (!Number.isSafeInteger(this.#timestamp)) reader.fail();
     this.#offsetDelta = delta;
@@ -160,7 +160,7 @@ export class Records {
   }
 }
 
-/** Steps over a key or value of which `length` was read; -1 is null and has no bytes. Returns where it begins. */
+/** Skips a key or value of `length` bytes (-1 for null) and returns its start position. */
 export function skipNullable(reader: VarintReader, length: number): number {
   return length === -1 ? reader.position : reader.skip(length);
 }

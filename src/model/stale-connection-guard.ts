@@ -1,39 +1,42 @@
 /**
- * On which connection somebody speaks. A request that was on its way for long may do harm by now, and looks like one that is
- * meant; but it comes on another connection, for the requests of one come in their order, and on an older one, for its sender
- * has given that up. So what would change something and comes on an older connection than the sender was heard on is told to
- * come again. A sender that is alive there does, and is not doubted any more: it speaks on several. What lay about on an old
- * connection never comes again.
+ * Detects delayed requests from a connection that the client has abandoned. Such a request looks valid but may undo
+ * newer work.
+ *
+ * Requests on one connection arrive in order, so a stale one can only come from an older connection. A state-changing
+ * request on an older connection therefore gets a retriable error. A live client retries; an abandoned request is never
+ * repeated.
  */
 
 export interface Connection {
   readonly name: string;
-  /** Ms since 1970; a clock that is set back costs a retry. */
+  /** In ms since the Unix epoch. A clock that steps back only costs a retry. */
   readonly openedAt: number;
 }
 
 export class StaleConnectionGuard {
-  /** Of the newest connection that was heard. */
-  #openedAt: number;
-  /** Was told to come again. */
-  #knocked: string | null = null;
-  /** Somebody came again: there are several connections in use. */
-  #several = false;
+  /** When the client's newest connection was opened. */
+  #newestOpenedAt: number;
+  /** The last connection that was told to retry. */
+  #lastRejected: string | null = null;
+  #usesMultipleConnections = false;
 
   constructor(openedAt: number) {
-    this.#openedAt = openedAt;
+    this.#newestOpenedAt = openedAt;
   }
 
   hear(openedAt: number): void {
-    if (openedAt > this.#openedAt) this.#openedAt = openedAt;
+    if (openedAt > this.#newestOpenedAt) this.#newestOpenedAt = openedAt;
   }
 
-  /** Is it to ask again before this is done? */
-  requiresRetry(by: Connection): boolean {
-    if (by.openedAt >= this.#openedAt) this.#openedAt = by.openedAt;
-    else if (this.#knocked === by.name) this.#several = true;
-    else if (!this.#several) {
-      this.#knocked = by.name;
+  /**
+   * Returns true if the request may be stale because the client has since used a newer connection. A retry on the same
+   * old connection shows that the client uses several, and disables the check.
+   */
+  requiresRetry(connection: Connection): boolean {
+    if (connection.openedAt >= this.#newestOpenedAt) this.#newestOpenedAt = connection.openedAt;
+    else if (this.#lastRejected === connection.name) this.#usesMultipleConnections = true;
+    else if (!this.#usesMultipleConnections) {
+      this.#lastRejected = connection.name;
       return true;
     }
     return false;

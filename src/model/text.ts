@@ -1,4 +1,4 @@
-/** UTF-8 written straight into a growing buffer, so that a string costs no array of its own. A lone surrogate becomes U+FFFD. */
+/** String helpers. UTF-8 is encoded in place to avoid an allocation per string; a lone surrogate becomes U+FFFD. */
 
 const encoder = new TextEncoder();
 
@@ -16,7 +16,7 @@ export function utf8Bytes(text: string): number {
   return bytes;
 }
 
-/** Writes `text`, whose {@link utf8Bytes} are `length`, and returns the position behind it. */
+/** Writes `text` and returns the end position. `length` must equal {@link utf8Bytes} of the text. */
 export function writeUtf8(bytes: Uint8Array, at: number, text: string, length: number): number {
   if (length === text.length) {
     for (let index = 0; index < length; index++) bytes[at + index] = text.charCodeAt(index);
@@ -30,7 +30,10 @@ function isLowSurrogate(unit: number): boolean {
   return unit >= 0xdc00 && unit < 0xe000;
 }
 
-/** FNV-1a (32 bit) over UTF-16 units, low byte first: places in the folder's format follow from it. */
+/**
+ * 32-bit FNV-1a over UTF-16 code units, low byte first. It assigns state to internal partitions, so it must never
+ * change.
+ */
 export function fnv1a(text: string): number {
   let hash = 0x811c9dc5;
   for (let index = 0; index < text.length; index++) {

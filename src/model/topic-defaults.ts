@@ -1,7 +1,6 @@
 /**
- * Defaults of topics that were altered while the node runs, above what its own settings say: for all nodes, and for this
- * one, whose word counts first. A topic takes the defaults in force when it is created; what it was not given itself changes
- * when they are altered. Stores nothing.
+ * Dynamic topic defaults. Per-node values override cluster-wide values, which override the static configuration. A
+ * topic takes the defaults at creation, and follows later changes for settings that it does not override.
  */
 import { failed, type Result } from './faults.ts';
 import {
@@ -15,50 +14,54 @@ import {
 
 export const DEFAULTS_SCOPES = ['all', 'node'] as const;
 export type DefaultsScope = (typeof DEFAULTS_SCOPES)[number];
-/** Absent: not altered there. */
+/** The dynamic overrides of each scope. */
 export type AlteredDefaults = { readonly [S in DefaultsScope]: Partial<TopicSettings> };
 
 export interface DefaultsChange {
   readonly scope: DefaultsScope;
-  /** Null: not altered any more; absent: as it was. */
+  /** Null removes an override; an absent field is unchanged. */
   readonly settings: { readonly [K in keyof TopicSettings]?: TopicSettings[K] | null };
 }
 
 export const UNALTERED: AlteredDefaults = { all: {}, node: {} };
 
-const laidOver = (set: TopicSettings, { all, node }: AlteredDefaults): TopicSettings => ({ ...set, ...all, ...node });
+const withOverrides = (set: TopicSettings, { all, node }: AlteredDefaults): TopicSettings => ({
+  ...set,
+  ...all,
+  ...node,
+});
 
 /**
- * What the node's own settings say, as far as the altered defaults leave it: the node may have been started with others since
- * these were altered, and no topic could be made where both contradict each other.
+ * Returns the static defaults, with the compaction lags reset if they conflict with the dynamic ones. A restart with a
+ * new configuration can cause such a conflict, which would make every topic creation fail.
  */
 export function leftBy(altered: AlteredDefaults, set: TopicSettings): TopicSettings {
-  if (checkTogether(laidOver(set, altered)) === null) return set;
+  if (checkTogether(withOverrides(set, altered)) === null) return set;
   const { compactionLagMsMin, compactionLagMsMax } = TOPIC_DEFAULTS;
   return { ...set, compactionLagMsMin, compactionLagMsMax };
 }
 
 export function defaultsInForce(set: TopicSettings, altered: AlteredDefaults): TopicSettings {
-  const inForce = laidOver(leftBy(altered, set), altered);
-  // The engine is for the node's own settings to say, and that of memory compacts nothing.
+  const inForce = withOverrides(leftBy(altered, set), altered);
+  // The engine is a static setting, and the memory engine does not support compaction.
   return checkTogether(inForce) === null ? inForce : { ...inForce, cleanup: 'delete' };
 }
 
 export const namesOf = (settings: Partial<TopicSettings>): OwnSettings =>
   Object.keys(settings) as (keyof TopicSettings)[];
 
-/** Of the settings those with these names. */
+/** Returns only the named settings. */
 export function picked(settings: Partial<TopicSettings>, names: OwnSettings): Partial<TopicSettings> {
   return Object.fromEntries(names.map((name) => [name, settings[name]])) as Partial<TopicSettings>;
 }
 
-/** What is another value in `after`. */
+/** Returns the settings whose value differs in `after`. */
 export function differences(before: TopicSettings, after: TopicSettings): Partial<TopicSettings> {
   const names = namesOf(after).filter((name) => before[name] !== after[name]);
   return picked(after, names);
 }
 
-/** A topic once defaults have changed; as it was, where they would contradict what it was given itself. */
+/** Applies changed defaults to a topic, unless they conflict with its own overrides. */
 export function followed(topic: Topic, changed: Partial<TopicSettings>): Topic {
   const { own } = topic;
   const names = own === undefined ? [] : namesOf(changed).filter((name) => !own.includes(name));
@@ -67,7 +70,7 @@ export function followed(topic: Topic, changed: Partial<TopicSettings>): Topic {
   return { ...topic, settings, version: topic.version + 1 };
 }
 
-/** @returns what is altered in the scope afterwards; `set`: what the node's own settings say. */
+/** Validates a change and returns the scope's new overrides. `set` holds the static defaults. */
 export function changedDefaults(
   altered: AlteredDefaults,
   { scope, settings }: DefaultsChange,
@@ -77,12 +80,12 @@ export function changedDefaults(
   const after = checkTopicSettings(Object.fromEntries(merged));
   if (!after.ok) return after;
   if (after.value.engine !== undefined)
-    return failed('INVALID_SETTING', 'engine is for the settings of the node to say');
+    return failed('INVALID_SETTING', "engine cannot be changed dynamically; set it in the node's configuration");
   const left = leftBy(altered, set);
-  const before = laidOver(left, altered);
-  const changed = laidOver(left, { ...altered, [scope]: after.value });
-  // Where topics were to be compacted by default, the node may have been started with an engine of memory since. That is no
-  // reason to refuse another change: it is judged as if records were on disk.
+  const before = withOverrides(left, altered);
+  const changed = withOverrides(left, { ...altered, [scope]: after.value });
+  // The node may have restarted with the memory engine after compaction became the default. That existing conflict must
+  // not block other changes, so validate them as if for the local engine.
   const wrong = checkTogether(checkTogether(before) === null ? changed : { ...changed, engine: 'local' });
   return wrong === null ? after : { ok: false, fault: wrong };
 }

@@ -1,18 +1,20 @@
-/** What a topic is and what may be set for it. Decides which names and settings are allowed; stores nothing. */
+/** Topic metadata, default settings, and validation of names and settings. */
 import { CODECS, type Codec } from './batch.ts';
 import { type Fault, failed, fault, ok, type Result } from './faults.ts';
 import type { PartitionId, Timestamp, TopicId } from './ids.ts';
 import { BATCH_BYTES_DEFAULT, GIB, KIB, MIB, NAME_CHARS_MAX } from './limits.ts';
 
-/** `fsync`: acked means on disk. `interval`: acked means handed to the disk, fsynced within `flushIntervalMs`. */
+/**
+ * `fsync` acknowledges after the fsync. `interval` acknowledges after the write and fsyncs within `flushIntervalMs`.
+ */
 export type Durability = 'fsync' | 'interval';
 /** `local`: segments on this node's disk. `memory`: never touches disk, gone after a restart. */
 export type Engine = 'local' | 'memory';
 
-/** Whose time records have: the one that their producer gave them, or that of the node when it took them. */
+/** Kafka's `message.timestamp.type`: the producer's CreateTime or the broker's LogAppendTime. */
 export type Timestamps = 'create' | 'append';
 
-/** What becomes of old records: whole segments go by age and size, or all but the newest of each key, or both. */
+/** Kafka's `cleanup.policy`: delete segments by age and size, keep the latest record per key, or both. */
 export type Cleanup = 'delete' | 'compact' | 'compact,delete';
 
 export interface TopicSettings {
@@ -20,34 +22,34 @@ export interface TopicSettings {
   readonly durability: Durability;
   /** Longest time between an ack and its fsync under `interval`. */
   readonly flushIntervalMs: number;
-  /** Age at which records may go, by the newest timestamp of a segment; -1 keeps them for ever. */
+  /** A segment is deleted once its newest record is this old; -1 is unlimited. */
   readonly retentionMs: number;
-  /** Bytes of one partition above which its oldest segments go; -1 is unlimited. */
+  /** Partition size above which the oldest segments are deleted; -1 is unlimited. */
   readonly retentionBytes: number;
   /** A segment is closed at this size. */
   readonly segmentBytes: number;
   /** A segment with records is closed at this age. */
   readonly segmentMs: number;
-  /** Largest batch, as it stands on the wire. */
+  /** Largest batch as sent, after compression. */
   readonly batchBytesMax: number;
   readonly cleanup: Cleanup;
-  /** Readers that go through a compacted topic within this time see which keys were taken out: tombstones stay so long. */
+  /** How long compaction keeps tombstones. A consumer that reads the topic within this time sees every deletion. */
   readonly tombstoneRetentionMs: number;
-  /** Records stay untouched by compaction for so long at least. */
+  /** Minimum age before a record can be compacted. */
   readonly compactionLagMsMin: number;
-  /** Records that are older are compacted, however little there is to do; -1 is unlimited. */
+  /** Age at which records are compacted regardless of the dirty ratio; -1 is unlimited. */
   readonly compactionLagMsMax: number;
-  /** Compacts once this part of what may be compacted, by bytes, has not been yet. */
+  /** Compaction starts when this fraction of the eligible bytes is uncompacted. */
   readonly dirtyRatioMin: number;
   readonly timestamps: Timestamps;
-  /** How far the times of producers may be before that of the node, and after it; -1 is unlimited. */
+  /** How far a record's timestamp may be before or after the broker's clock; -1 is unlimited. */
   readonly timestampBeforeMsMax: number;
   readonly timestampAfterMsMax: number;
-  /** How batches are stored; `producer`: as they came. */
+  /** Storage codec. `producer` keeps the codec that the producer used. */
   readonly compression: 'producer' | Codec;
 }
 
-/** Names of the settings that a topic was given itself. */
+/** Names of the settings that a topic overrides. */
 export type OwnSettings = readonly (keyof TopicSettings)[];
 
 export interface Topic {
@@ -57,9 +59,11 @@ export interface Topic {
   /** Index in the array is the partition's index in the topic. */
   readonly partitions: readonly PartitionId[];
   readonly settings: TopicSettings;
-  /** The others follow the defaults when these are altered. Absent, as older versions made topics: none does. */
+  /**
+   * Settings not listed here follow changes to the defaults. Absent on topics from older versions, which follow none.
+   */
   readonly own?: OwnSettings;
-  /** Rises with every change of settings or partitions. */
+  /** Incremented whenever settings or partitions change. */
   readonly version: number;
 }
 
@@ -83,7 +87,7 @@ export const TOPIC_DEFAULTS: TopicSettings = {
   compression: 'producer',
 };
 
-/** What each setting may be, in words and as a check; also the list of names that exist. */
+/** For each setting, a validator and a description of the allowed values. */
 export const TOPIC_SETTING_RULES: {
   readonly [K in keyof TopicSettings]: { readonly allowed: string; check(value: unknown): boolean };
 } = {
@@ -123,29 +127,28 @@ function integer(least: number, most: number): { readonly allowed: string; check
   return { allowed: `a whole number from ${least} to ${most}`, check };
 }
 
-/** Is the newest record of each key to stay, and the older ones to go? */
 export const isCompacted = ({ cleanup }: TopicSettings): boolean => cleanup !== 'delete';
-/** May segments go by age and size? */
+/** Whether retention by age and size applies. */
 export const mayExpire = ({ cleanup }: TopicSettings): boolean => cleanup !== 'compact';
 
-/** Age at which a segment is closed: what is to be compacted in time has to be closed before. */
+/** Age at which a segment rolls. The maximum compaction lag caps it, because only rolled segments are compacted. */
 export function segmentMsOf(settings: TopicSettings): number {
   const { segmentMs, compactionLagMsMax } = settings;
   return isCompacted(settings) && compactionLagMsMax >= 0 ? Math.min(segmentMs, compactionLagMsMax) : segmentMs;
 }
 
-/** What settings contradict when they are all there. */
+/** Checks a complete set of settings for conflicts. */
 export function checkTogether(settings: TopicSettings): Fault | null {
   const { compactionLagMsMin: least, compactionLagMsMax: most } = settings;
   if (most >= 0 && least > most)
     return fault('INVALID_SETTING', `compactionLagMsMin is ${least}, above compactionLagMsMax, ${most}`);
   if (settings.engine !== 'memory' || !isCompacted(settings)) return null;
-  return fault('INVALID_SETTING', `engine memory keeps no segments to compact: cleanup must be "delete"`);
+  return fault('INVALID_SETTING', 'the memory engine does not support compaction: cleanup must be "delete"');
 }
 
 const NAME = /^[a-zA-Z0-9._-]+$/;
 
-/** Checks the name of a topic or group at the edge. */
+/** Validates a topic or group name from a client. */
 export function checkName(what: 'topic' | 'group', name: unknown): Result<string> {
   if (typeof name !== 'string') return failed('INVALID_NAME', `${what} name is not a string`);
   const shown = JSON.stringify(name.length > 40 ? `${name.slice(0, 40)}…` : name);
@@ -156,13 +159,13 @@ export function checkName(what: 'topic' | 'group', name: unknown): Result<string
   return ok(name);
 }
 
-/** Other names with two underscores are people's: Debezium's heartbeats and Cruise Control's metrics have such. */
+/** Other names that start with two underscores are allowed: Debezium and Cruise Control use them. */
 const INTERNAL = /^__(consumer_offsets$|transaction_state$|share_group_state$|cluster_metadata$|callboard)/;
 
-/** May nobody have a topic of this name? */
+/** Whether the topic name is reserved. */
 export const isInternal = (name: string): boolean => INTERNAL.test(name);
 
-/** Checks settings from outside, by name, and answers only those that were given. */
+/** Validates settings from a client. Does not fill in defaults. */
 export function checkTopicSettings(given: Readonly<Record<string, unknown>>): Result<Partial<TopicSettings>> {
   const checked: Record<string, unknown> = {};
   for (const name of Object.keys(given)) {

@@ -1,26 +1,26 @@
 /**
- * Zigzag variable-length integers as Kafka's records have them: 7 bits a byte, lowest first, the high bit says that more
- * follow. Never throws on bad input: the reader remembers that it failed and answers 0 from then on.
+ * Zigzag varints as used in Kafka records: 7 bits per byte, least significant first, with a continuation bit. On bad
+ * input the reader sets `failed` and returns 0 instead of throwing.
  */
 
 /** Numbers are split at this power of two, so that both halves stay exact without bigint. */
 const HALF_BITS = 27;
 const HALF = 2 ** HALF_BITS;
 
-/** Nearly all lengths and deltas lie within: integer operations do. */
+/** Values below this magnitude, which is nearly all of them, can use 32-bit operations. */
 const SMALL = 2 ** 30;
 
-/** Bytes that `value`, a safe integer, takes. */
+/** Encoded size of a safe integer. */
 export function varintBytes(value: number): number {
-  // 7 bits a byte, rounded up; 0 takes one as well.
+  // 7 bits per byte, rounded up. Zero also takes one byte.
   if (value >= -SMALL && value < SMALL) return Math.ceil((32 - Math.clz32(zigzag(value) | 1)) / 7);
   let bytes = 1;
-  // The lowest byte holds 6 bits of the number beside the sign.
+  // The first byte holds the sign and 6 bits of the value.
   for (let rest = Math.floor(magnitude(value) / 64); rest > 0; rest = Math.floor(rest / 128)) bytes++;
   return bytes;
 }
 
-/** Writes `value`, a safe integer, and returns the position behind it. The same bytes for varint and varlong. */
+/** Writes a safe integer and returns the end position. Varint and varlong share this encoding. */
 export function writeVarint(bytes: Uint8Array, at: number, value: number): number {
   if (value < -SMALL || value >= SMALL) return writeLarge(bytes, at, value);
   let position = at;
@@ -34,7 +34,7 @@ function writeLarge(bytes: Uint8Array, at: number, value: number): number {
   let low = (magnitude(value) % HALF) * 2 + (value < 0 ? 1 : 0);
   let rest = Math.floor(magnitude(value) / HALF);
   let position = at;
-  // Four bytes carry the 28 bits of the low half; the high half, which is not 0 here, goes on where they end.
+  // The low half fills four bytes (28 bits). The high half, which is non-zero here, follows.
   for (let group = 0; group < 4; group++) {
     bytes[position++] = (low & 0x7f) | 0x80;
     low >>>= 7;
@@ -44,17 +44,17 @@ function writeLarge(bytes: Uint8Array, at: number, value: number): number {
   return position;
 }
 
-/** The sign in the lowest bit, for {@link SMALL} numbers. */
+/** Moves the sign to the lowest bit. Only valid for {@link SMALL} values. */
 const zigzag = (value: number): number => ((value << 1) ^ (value >> 31)) >>> 0;
-/** What zigzag keeps above the sign. */
+/** The zigzag value without its sign bit. */
 const magnitude = (value: number): number => (value < 0 ? -value - 1 : value);
 
-/** Walks variable-length integers and raw bytes from `position` to `end`. Reused: `over` starts it anew. */
+/** Reads varints and raw bytes between `position` and `end`. Call `over` to reuse it. */
 export class VarintReader {
   bytes: Uint8Array = new Uint8Array(0);
   position = 0;
   end = 0;
-  /** Something did not fit: what was read since means nothing. */
+  /** Set on malformed or truncated input. Values read afterwards are meaningless. */
   failed = false;
 
   over(bytes: Uint8Array, from: number, to: number): this {
@@ -65,7 +65,7 @@ export class VarintReader {
     return this;
   }
 
-  /** 32 bits, at most 5 bytes. */
+  /** Reads a 32-bit value of at most 5 bytes. */
   varint(): number {
     let value = 0;
     for (let shift = 0; shift < 35; shift += 7) {
@@ -77,7 +77,7 @@ export class VarintReader {
     return this.fail();
   }
 
-  /** 64 bits, at most 10 bytes; fails beyond safe integers. */
+  /** Reads a 64-bit value of at most 10 bytes. Fails unless it is a safe integer. */
   varlong(): number {
     let low = 0;
     let high = 0;
@@ -102,7 +102,7 @@ export class VarintReader {
     return this.bytes[this.position++] ?? 0;
   }
 
-  /** Steps over `length` bytes and returns where they begin; a negative length or one beyond the end fails. */
+  /** Skips `length` bytes and returns their start position. Fails on a negative or excessive length. */
   skip(length: number): number {
     if (length < 0 || length > this.end - this.position) return this.fail();
     const start = this.position;
@@ -110,7 +110,7 @@ export class VarintReader {
     return start;
   }
 
-  /** For callers that find what was read impossible. */
+  /** Marks the input as malformed. */
   fail(): number {
     this.failed = true;
     this.position = this.end;
