@@ -1,5 +1,5 @@
-// Latency in open loop: the clock of a message starts when it was due, whenever it could be sent. One producer, one
-// consumer that follows; prints one JSON object. Never waits for an answer before it sends the next message.
+// Open-loop latency benchmark: latency counts from the scheduled send time of each message. One producer and one
+// tailing consumer; prints one JSON object. The producer never waits for a response before sending.
 package main
 
 import (
@@ -49,7 +49,7 @@ func (g *gathered) milliseconds() percentiles {
 
 var start = time.Now()
 
-// elapsed is in nanoseconds, and never steps: the time of day is set again and again on many virtual machines.
+// elapsed returns monotonic nanoseconds; the wall clock is adjusted often on virtual machines.
 func elapsed() int64 {
 	return int64(time.Since(start))
 }
@@ -61,7 +61,7 @@ func fail(err error) {
 	}
 }
 
-// follow adds the latency of each message from place `first` on; it ends when it has seen all.
+// follow records the end-to-end latency of each message from index `first` until all have arrived.
 func follow(client *kgo.Client, first, total int, into *gathered, done chan<- struct{}) {
 	for seen := 0; seen < total; {
 		fetches := client.PollFetches(context.Background())

@@ -1,9 +1,9 @@
-/** Which clients there are: how each is installed into a folder that stays, and how its driver is started. */
+/** The Kafka clients under test: installs each into a cache folder and gives the command that starts its driver. */
 import { existsSync, mkdirSync, readdirSync, readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { installClients, KAFKA_TOOLS, once, run } from '../../bench/kafka/tools.ts';
 
-/** The last of Kafka 3, which many applications stay with. */
+/** Many applications still use the Kafka 3 client. */
 const KAFKA_3 = '3.9.1';
 const KAFKA_PYTHON = '3.0.12';
 const CONFLUENT_KAFKA = '2.16.1';
@@ -13,17 +13,17 @@ const WITH_CODECS = ['zstandard==0.25.0', 'lz4==4.4.5', 'python-snappy==0.7.3', 
 export interface Client {
   readonly name: string;
   readonly version: string;
-  /** Stands in no column of its own. */
+  /** The client only reads what the others write, so it has no column in the result table. */
   readonly onlyReads?: true;
-  /** The driver's command. */
+  /** Command that starts the driver. */
   readonly command: readonly string[];
-  /** The command of Kafka's own tools, which the name of one and its arguments follow; absent: it brings none along. */
+  /** Command prefix for Kafka's CLI tools, to be followed by a class name. Absent if the client has no tools. */
   readonly tools?: readonly string[];
 }
 
 const here = (path: string): string => join(import.meta.dirname, path);
 
-/** @param say is told what takes long. */
+/** @param say receives a progress message before each slow step. */
 export function installAll(into: string, say: (text: string) => void): Client[] {
   const folder = resolve(into);
   mkdirSync(folder, { recursive: true });
@@ -62,7 +62,7 @@ function python(folder: string, say: (text: string) => void): string[] {
   return [program, here('python/driver.py')];
 }
 
-/** librdkafka, which the wheel brings along. */
+/** The confluent-kafka wheel bundles librdkafka. */
 function confluent(folder: string, say: (text: string) => void): string[] {
   const program = pythonWith(folder, 'confluent-kafka', [`confluent-kafka==${CONFLUENT_KAFKA}`], say);
   return [program, here('python/librdkafka.py')];
@@ -80,8 +80,8 @@ function pythonWith(folder: string, name: string, packages: readonly string[], s
 }
 
 /**
- * @confluentinc/kafka-javascript, built from the sources in its package, librdkafka included: its releases are not in the
- * registry. By the Node.js of this machine, whose headers are there, not the one that runs this.
+ * Builds @confluentinc/kafka-javascript and its librdkafka from source, because the prebuilt binaries are not on npm.
+ * Uses the system's Node.js, whose headers are installed, instead of the one in node_modules.
  */
 function javascript(folder: string, say: (text: string) => void): string[] {
   const path = (process.env.PATH ?? '').split(':').filter((place) => !place.endsWith('node_modules/.bin'));
@@ -112,14 +112,14 @@ function javascript(folder: string, say: (text: string) => void): string[] {
 
 const machine = (): string => run('uname', ['-m']).trim();
 
-/** Debian's packages, unpacked without being installed. */
+/** Unpacks Debian packages into `target` without installing them. */
 function debian(target: string, packages: readonly string[]): void {
   for (const name of packages) run('apt-get', ['download', '-qq', name], { cwd: target });
   for (const name of readdirSync(target).filter((file) => file.endsWith('.deb')))
     run('dpkg-deb', ['-x', name, '.'], { cwd: target });
 }
 
-/** Debian's, beside the libraries that it wants, without installing it. */
+/** Unpacks Debian's kcat and its shared libraries. */
 function kcat(folder: string, say: (text: string) => void): string[] {
   once(folder, 'kcat', say, (target) => {
     debian(target, ['kcat', 'librdkafka1', 'libyajl2']);

@@ -1,6 +1,6 @@
 /**
- * Kafka's own tools as people type them: a topic is created and filled, read for its speed, read by a group on a console, and
- * the group has nothing left to read. What they print is what has to come out.
+ * Runs Kafka's CLI tools against the broker and checks their output: create a topic, run the producer and consumer
+ * performance tools, read with the console consumer, and confirm that the group has no lag.
  */
 import { equal, match } from 'node:assert/strict';
 import { spawn } from 'node:child_process';
@@ -11,9 +11,9 @@ const PARTITIONS = 6;
 const MESSAGES = 100_000;
 const MESSAGE_BYTES = 1_024;
 const TOOL_MS_MAX = 300_000;
-/** A tool gives up when nothing has come for so long. */
+/** Idle timeout passed to the tools. */
 const QUIET_MS_MAX = 120_000;
-/** Of what a tool says the end is kept. */
+/** Only the last characters of a tool's output are kept. */
 const CHARS_KEPT = 4_000;
 
 interface Said {
@@ -21,7 +21,7 @@ interface Said {
   readonly text: string;
 }
 
-/** Runs a tool to its end. */
+/** Runs a tool and returns its output. Throws on a non-zero exit code. */
 async function said([program = '', ...args]: readonly string[]): Promise<Said> {
   const child = spawn(program, args, { stdio: ['ignore', 'pipe', 'pipe'], timeout: TOOL_MS_MAX });
   let [lines, text, errors] = [0, '', ''];
@@ -39,7 +39,7 @@ async function said([program = '', ...args]: readonly string[]): Promise<Said> {
 
 export async function commandLine({ node, client, topic }: Stage): Promise<void> {
   const { tools } = client;
-  if (tools === undefined) throw new Unsupported('it brings no tools along');
+  if (tools === undefined) throw new Unsupported('this client has no CLI tools');
   const tool = (name: string, ...args: readonly string[]): Promise<Said> =>
     said([...tools, `org.apache.kafka.tools.${name}`, ...args]);
   const server = ['--bootstrap-server', node.kafka];
@@ -56,17 +56,17 @@ export async function commandLine({ node, client, topic }: Stage): Promise<void>
 
   const read = ['--messages', count, '--timeout', String(QUIET_MS_MAX), '--hide-header'];
   const consumed = await tool('ConsumerPerformance', ...server, '--topic', topic, ...read);
-  // Start, end, MB, MB/s, records, …
+  // Columns: start, end, MB, MB/s, records, …
   equal(consumed.text.split(',')[4]?.trim(), count, consumed.text);
 
   const group = ['--group', `console-of-${topic}`];
   const all = ['--from-beginning', '--max-messages', count];
   const shown = await tool('consumer.ConsoleConsumer', ...server, '--topic', topic, ...group, ...all);
-  equal(shown.lines, MESSAGES, 'the console shows another number');
+  equal(shown.lines, MESSAGES, 'wrong number of lines from the console consumer');
 
   const patient = ['--timeout', String(QUIET_MS_MAX)];
   const lag = await tool('consumer.group.ConsumerGroupCommand', ...server, '--describe', ...group, ...patient);
-  // Group, topic, partition, committed, end, lag, …
+  // Columns: group, topic, partition, committed offset, end offset, lag, …
   const rows = lag.text.split('\n').flatMap((line) => (line.includes(` ${topic} `) ? [line.trim().split(/\s+/)] : []));
   equal(rows.length, PARTITIONS, lag.text);
   equal(

@@ -1,6 +1,6 @@
 /**
- * A client in a process of its own, driven by lines: one JSON object says what to do, one answers. A driver that does not
- * answer in time is killed, and so is one that is to crash.
+ * Controls a Kafka client in a child process, with one JSON request and one JSON response per line. A driver that does
+ * not respond in time is killed.
  */
 import { type ChildProcessByStdio, spawn } from 'node:child_process';
 import { createInterface } from 'node:readline';
@@ -9,7 +9,7 @@ import type { Message, Stored } from '../kafka/message.ts';
 
 const ANSWER_MS_MAX = 560_000;
 
-/** What drivers are asked; each kind of answer stands beside it. */
+/** The request and result types of each driver command. */
 export interface Jobs {
   produce: { readonly job: Produce; readonly done: null };
   transact: { readonly job: Transact; readonly done: null };
@@ -35,7 +35,7 @@ export interface Produce {
   readonly acks: number;
   readonly idempotent: boolean;
   readonly messages: readonly Message[];
-  /** Between two messages. */
+  /** Delay between messages. */
   readonly pauseMs?: number;
 }
 
@@ -47,7 +47,7 @@ export interface Transact {
   readonly commit: boolean;
 }
 
-/** Consume, transform, produce, in transactions; done when, after something has come, nothing more has for so many looks. */
+/** A transactional consume-transform-produce job. It ends once input is followed by `quietLooks` empty polls. */
 export interface Move {
   readonly id: string;
   readonly group: string;
@@ -61,7 +61,7 @@ export interface Read {
   readonly partition: number;
   readonly from: number;
   readonly count: number;
-  /** Only what was committed. */
+  /** Use read_committed isolation. */
   readonly committed?: boolean;
 }
 
@@ -72,7 +72,7 @@ export interface Join {
   readonly topic: string;
   /** Two assignors of the classic protocol, or the consumer protocol of KIP-848. */
   readonly kind: GroupKind;
-  /** Of a static member. */
+  /** The `group.instance.id` of a static member. */
   readonly instance: string | null;
 }
 
@@ -86,10 +86,10 @@ export interface TopicShown {
   readonly retention: string;
 }
 
-/** The client has no such thing: no fault of the node's. */
+/** The client lacks the feature, so the scenario is skipped. */
 export class Unsupported extends Error {}
 
-/** However this process ends, none of them outlives it. */
+/** Running drivers, killed when this process exits. */
 const running = new Set<ChildProcessByStdio<Writable, Readable, Readable>>();
 process.once('exit', () => {
   for (const child of running) child.kill('SIGKILL');
@@ -126,14 +126,14 @@ export class Driver {
       this.#child.stdin.write(`${JSON.stringify({ do: what, ...job })}\n`);
     });
     clearTimeout(late);
-    if (line === null) throw new Error(`the driver ended at ${what}: ${this.#errors}`);
+    if (line === null) throw new Error(`the driver exited during ${what}: ${this.#errors}`);
     const answer = JSON.parse(line) as { done?: Jobs[K]['done']; error?: string; unsupported?: string };
     if (answer.unsupported !== undefined) throw new Unsupported(answer.unsupported);
     if (answer.error !== undefined) throw new Error(`${what}: ${answer.error}`);
     return answer.done ?? (null as Jobs[K]['done']);
   }
 
-  /** As a power switch for the client. */
+  /** Kills the client with SIGKILL. */
   async crash(): Promise<void> {
     this.#child.kill('SIGKILL');
     await this.#exited;

@@ -1,6 +1,6 @@
 /**
- * Consume, transform, produce in transactions, while the node is killed at random moments of the way: who reads what is
- * committed finds each message once.
+ * Runs transactional consume-transform-produce while the node is killed at random points. A read_committed consumer
+ * must see each message exactly once.
  */
 import { equal, ok } from 'node:assert/strict';
 import { type Client, connect } from '../../../src/client/index.ts';
@@ -10,20 +10,20 @@ import { Wire } from '../kafka/wire.ts';
 import type { Move } from './driver.ts';
 import type { Stage } from './stage.ts';
 
-/** The Java client is what the others are measured by. */
+/** The Java client is the reference implementation, so it gets the largest run. */
 const MESSAGES = { 'Java client': 100_000 } as Readonly<Record<string, number>>;
 const MESSAGES_ELSE = 10_000;
 const KILLS = 5;
-/** At how much has been moved, 60 ms apart on average. */
+/** Limit on progress checks, which are 60 ms apart on average. */
 const LOOKS_MAX = 10_000;
-/** A mover of which nothing new has come for so many looks stands still: one that goes on under its id takes its place. */
+/** After this many checks without progress, the processor is restarted with the same transactional id. */
 const STILL_LOOKS_MAX = 1_000;
 const MOVERS_MAX = 6;
 const PARTITIONS = 4;
 /**
- * Half a second each: longer than the session of a member that was left behind, and than the time-out, 30 s, of a transaction
- * that an instance has left open with offsets in it, which the next one waits for before it reads. Not a time: a machine that
- * stands still meanwhile is nobody's fault.
+ * Empty polls (500 ms each) after which the processor exits. They must outlast a dead member's session and the 30 s
+ * timeout of an abandoned transaction, whose pending offsets block the next instance. Counting polls instead of time
+ * tolerates a stalled machine.
  */
 const QUIET_LOOKS = 80;
 
@@ -39,10 +39,10 @@ export async function exactlyOnce(stage: Stage): Promise<void> {
   const [{ lives, movers }, kills] = await Promise.all([moved, killAlong(node, to, count)]);
   ok(lives > 0);
   if (movers > 1) stage.remark(`by ${movers} movers`);
-  equal(kills, KILLS, 'it was done before the last kill');
+  equal(kills, KILLS, 'the job finished before the last kill');
   const values = await committedValues(node, to);
   equal(new Set(values).size, count, `${values.length} messages`);
-  equal(values.length, count, 'some came twice');
+  equal(values.length, count, 'some messages were duplicated');
 }
 
 async function fill(node: TestNode, topic: string, count: number): Promise<void> {
@@ -55,7 +55,7 @@ async function fill(node: TestNode, topic: string, count: number): Promise<void>
   await client.close();
 }
 
-/** As somebody does who watches over a program: ends one that stands still, and starts it anew. */
+/** Runs the job, restarting the driver whenever it stalls. */
 async function moveOn({ node, start }: Stage, job: Move): Promise<{ readonly lives: number; readonly movers: number }> {
   for (let movers = 1; movers <= MOVERS_MAX; movers++) {
     const driver = start();
@@ -65,10 +65,10 @@ async function moveOn({ node, start }: Stage, job: Move): Promise<{ readonly liv
     if (moved !== null) return { ...moved, movers };
     await driver.crash();
   }
-  throw new Error(`${MOVERS_MAX} movers stood still, one after the other`);
+  throw new Error(`${MOVERS_MAX} processors stalled in a row`);
 }
 
-/** Answers null when nothing new has come for long. */
+/** Resolves once the topic's end offset stops advancing. */
 async function standsStill(node: TestNode, topic: string, watched: AbortSignal): Promise<null> {
   let last = -1;
   for (let still = 0; still < STILL_LOOKS_MAX && !watched.aborted; still++) {
@@ -82,7 +82,7 @@ async function standsStill(node: TestNode, topic: string, watched: AbortSignal):
 
 const betweenLooks = (): Promise<void> => new Promise((resolve) => setTimeout(resolve, 20 + 80 * Math.random()));
 
-/** Kills where so much has been written, not at a time: on a fast machine all would be done. */
+/** Kills the node at random output offsets. With timed kills, a fast machine could finish first. */
 async function killAlong(node: TestNode, topic: string, count: number): Promise<number> {
   const places = Array.from({ length: KILLS }, () => Math.floor(count * (0.05 + 0.75 * Math.random()))).sort(
     (a, b) => a - b,
@@ -90,7 +90,7 @@ async function killAlong(node: TestNode, topic: string, count: number): Promise<
   let kills = 0;
   for (let looks = 0; kills < places.length && looks < LOOKS_MAX; looks++) {
     await betweenLooks();
-    // Who looks again does not mind a look that had no answer.
+    // A failed check is retried by the loop.
     const moved = await endOf(node, topic).catch(() => 0);
     if (moved < (places[kills] ?? 0)) continue;
     await node.kill();
@@ -108,7 +108,7 @@ async function endOf(node: TestNode, topic: string): Promise<number> {
   return end?.topics[0]?.partitions[0]?.offset ?? 0;
 }
 
-/** By Callboard's own client, which sees nothing else, to the end of partition 0. */
+/** Reads partition 0 to its end with the native client, which returns only committed records. */
 export async function committedValues(node: TestNode, topic: string): Promise<string[]> {
   const client = await connect({ server: node.server });
   try {
@@ -122,7 +122,7 @@ async function valuesOf(client: Client, topic: string, end: number): Promise<str
   const values: string[] = [];
   const consumer = client.consumer({ group: `judge-of-${topic}`, topics: [topic], from: 'begin' });
   const iterator = consumer[Symbol.asyncIterator]();
-  // Behind the last record there may be marks, which nobody is shown.
+  // The log may end with transaction markers, which are never delivered, so the read needs a timeout.
   for (let last = -1; last < end - 1; ) {
     const next = await Promise.race([
       iterator.next(),

@@ -1,6 +1,6 @@
 /**
- * `npm run test:clients:all`: Kafka's clients of other languages, each against a real node, scenario by scenario. Installs
- * what it needs; prints one table, client by scenario, and why what failed did.
+ * `npm run test:clients:all`: installs Kafka clients in several languages and runs every scenario with each against a
+ * real node. Prints a result table and the reason for each failure.
  */
 import { homedir } from 'node:os';
 import { join } from 'node:path';
@@ -31,7 +31,7 @@ const { values } = parseArgs({
 });
 
 const SCENARIO_MS_MAX = 600_000;
-/** Who leaves its session to the group is missed as soon as the others, which name one: 6 s. */
+/** Gives KIP-848 consumers the same 6 s session timeout that the classic consumers request. */
 const SESSIONS = ['session', 'heartbeat'].flatMap((time) =>
   ['ms', 'ms-min'].map((bound) => `--groups-${time}-${bound}=${time === 'session' ? 6_000 : 500}`),
 );
@@ -44,7 +44,7 @@ interface Played {
   readonly client: string;
   readonly scenario: string;
   readonly mark: 'yes' | 'none' | 'FAILED';
-  /** Why it was not so, or what is to be known of how it was. */
+  /** The reason for a failure or skip, or a remark on a pass. */
   readonly why: string;
 }
 
@@ -96,7 +96,7 @@ async function playAll(): Promise<void> {
   const all = installAll(values.tools, say);
   const clients = all.filter(({ name, onlyReads }) => isAsked(name, values.client) && onlyReads !== true);
   const wanted = [...scenarios, ...all.map(readBy)].filter(({ name }) => isAsked(name, values.scenario));
-  if (clients.length === 0 || wanted.length === 0) throw new Error('no client or no scenario has such a name');
+  if (clients.length === 0 || wanted.length === 0) throw new Error('--client or --scenario matches nothing');
   const node = await TestNode.start({
     shards: 2,
     flags: ['--topics-partitions', '1', '--log-level', 'warn', ...SESSIONS],

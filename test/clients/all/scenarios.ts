@@ -1,7 +1,4 @@
-/**
- * What every client has to find at a node, written once for all of them: writing, reading, groups, crashes on both sides,
- * administration. Throws where it is not so.
- */
+/** Scenarios that every client must pass: produce, consume, groups, client and broker crashes, administration. */
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { isDeepStrictEqual } from 'node:util';
 import { TestNode } from '../../node/harness.ts';
@@ -43,7 +40,7 @@ async function acks({ start, topic }: Stage): Promise<void> {
   isSame(await driver.ask('read', all(topic, 150)), stored([...messages, ...messages, ...messages]));
 }
 
-/** The node is killed under a producer, twice: what was acked is there, once, in its order. */
+/** Kills the node twice while a producer runs. Every acknowledged record must be stored once, in order. */
 async function idempotence({ node, start, topic }: Stage): Promise<void> {
   const driver = start();
   const messages = Array.from({ length: 400 }, (_, index) => message(`${index}`));
@@ -62,7 +59,7 @@ async function killTwice(node: Stage['node']): Promise<void> {
   }
 }
 
-/** Of now: older ones would go, by the age at which the topics here let records go. */
+/** Uses the current time so that retention does not delete the record. */
 const message = (value: string): Message => ({ key: null, value, headers: [], timestamp: Date.now() });
 const pause = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms));
 
@@ -73,19 +70,19 @@ async function fill(driver: Driver, topic: string, words: readonly string[]): Pr
   }
 }
 
-/** Looks at members until what they were given fits. */
+/** Polls the members until their assignments and consumed values satisfy the condition. */
 async function until(members: readonly Driver[], what: string, fits: (all: readonly Seen[]) => boolean): Promise<void> {
   let last: readonly Seen[] = [];
-  // Looks are counted, not time: a machine that stands still meanwhile is nobody's fault.
+  // Count polls instead of time, to tolerate a stalled machine.
   for (let looks = 0; looks < GROUP_LOOKS_MAX; looks++) {
     last = await Promise.all(members.map((member) => member.ask('seen', {})));
     if (fits(last)) return;
     await pause(100);
   }
-  throw new Error(`${what} did not come: ${JSON.stringify(last)}`);
+  throw new Error(`timed out waiting for ${what}: ${JSON.stringify(last)}`);
 }
 
-/** Every one of the partitions has one owner, and each of the members as many as the others. */
+/** True if every partition has one owner and the assignment is balanced. */
 const isShared = (seen: readonly Seen[]): boolean => {
   const owned = seen.flatMap(({ assigned }) => assigned);
   return owned.toSorted().join() === '0,1,2,3' && seen.every(({ assigned }) => assigned.length === 4 / seen.length);
@@ -102,13 +99,16 @@ const groups = (kind: GroupKind): Scenario => ({
     const job = { group: topic, topic, kind, instance: null };
     await first.ask('join', job);
     await until([first], 'all partitions for the first', isShared);
-    await until([first], 'what was there', hasRead('one'));
+    await until([first], 'the initial records', hasRead('one'));
     await first.ask('commit', {});
     await second.ask('join', job);
     await until([first, second], 'half of the partitions each', isShared);
     await fill(admin, topic, ['two']);
-    await until([first, second], 'what came later', hasRead('two'));
-    ok(!(await second.ask('seen', {})).values.some((value) => value.startsWith('one')), 'committed, and read again');
+    await until([first, second], 'the later records', hasRead('two'));
+    ok(
+      !(await second.ask('seen', {})).values.some((value) => value.startsWith('one')),
+      'committed records were redelivered',
+    );
     await second.ask('commit', {});
     await second.ask('leave', {});
     await until([first], 'all partitions after the other left', isShared);
@@ -116,7 +116,7 @@ const groups = (kind: GroupKind): Scenario => ({
   },
 });
 
-/** A member dies; the other one gets its partitions, and what it had not committed. */
+/** When a member is killed, the other takes over its partitions and receives its uncommitted records. */
 async function memberCrash({ start, topic }: Stage, kind: GroupKind): Promise<void> {
   const [admin, first, second] = [start(), start(), start()];
   await admin.ask('createTopic', { topic, partitions: 4 });
@@ -125,13 +125,13 @@ async function memberCrash({ start, topic }: Stage, kind: GroupKind): Promise<vo
   await second.ask('join', job);
   await until([first, second], 'half of the partitions each', isShared);
   await fill(admin, topic, ['one']);
-  await until([first, second], 'what was written', hasRead('one'));
+  await until([first, second], 'the records', hasRead('one'));
   await second.crash();
-  await until([first], 'the partitions of the dead', isShared);
-  await until([first], 'what the dead had not committed', hasRead('one'));
+  await until([first], 'the partitions of the killed member', isShared);
+  await until([first], 'the uncommitted records of the killed member', hasRead('one'));
 }
 
-/** A static member dies and comes back: it has its partitions again, and the other never lost one. */
+/** A static member that restarts after a kill regains its partitions, and the other member keeps its own. */
 async function staticMember({ start, topic }: Stage): Promise<void> {
   const [admin, first, second] = [start(), start(), start()];
   await admin.ask('createTopic', { topic, partitions: 4 });
@@ -148,14 +148,14 @@ async function staticMember({ start, topic }: Stage): Promise<void> {
   deepEqual((await first.ask('seen', {})).assigned, before.assigned);
 }
 
-/** Node and client end; what was committed is not read again by who comes next. */
+/** Committed offsets survive a restart of both the node and the consumer. */
 async function restart({ node, start, topic }: Stage): Promise<void> {
   const [admin, first] = [start(), start()];
   await admin.ask('createTopic', { topic, partitions: 4 });
   await fill(admin, topic, ['one']);
   const job = { group: topic, topic, kind: 'range', instance: null } as const;
   await first.ask('join', job);
-  await until([first], 'what was there', hasRead('one'));
+  await until([first], 'the initial records', hasRead('one'));
   await first.ask('commit', {});
   await first.ask('leave', {});
   await node.kill();
@@ -163,8 +163,8 @@ async function restart({ node, start, topic }: Stage): Promise<void> {
   const [writer, next] = [start(), start()];
   await fill(writer, topic, ['two']);
   await next.ask('join', job);
-  await until([next], 'what came after the commit', hasRead('two'));
-  ok(!hasRead('one')([await next.ask('seen', {})]), 'committed, and read again');
+  await until([next], 'the records after the committed offset', hasRead('two'));
+  ok(!hasRead('one')([await next.ask('seen', {})]), 'committed records were redelivered');
 }
 
 async function administration({ start, topic }: Stage): Promise<void> {
@@ -179,7 +179,7 @@ async function administration({ start, topic }: Stage): Promise<void> {
   equal(shown?.partitions ?? 0, 0, 'the topic is still there');
 }
 
-/** Of two transactions who reads what is committed sees one. */
+/** A read_committed consumer sees the committed transaction and not the aborted one. */
 async function transactions({ start, topic }: Stage): Promise<void> {
   const driver = start();
   await driver.ask('createTopic', { topic, partitions: 1 });
@@ -192,7 +192,7 @@ async function transactions({ start, topic }: Stage): Promise<void> {
   );
 }
 
-/** Answers get lost: what is sent again is stored once, in its order. */
+/** Batches that are retried after a lost response are stored once, in order. */
 async function droppedAnswers({ start, topic, client }: Stage): Promise<void> {
   const proxy = new LosingProxy();
   const advertised = `127.0.0.1:${await proxy.listen()}`;
@@ -204,16 +204,16 @@ async function droppedAnswers({ start, topic, client }: Stage): Promise<void> {
     const messages = Array.from({ length: 100 }, (_, index) => message(`${index}`));
     const times = { idempotent: true, pauseMs: 5 };
     await driver.ask('produce', { ...PLAIN, ...times, topic, messages });
-    ok(proxy.lost > 0, 'no answer was lost');
+    ok(proxy.lost > 0, 'the proxy dropped no response');
     isSame(await driver.ask('read', all(topic, messages.length)), stored(messages));
-    equal((await committedValues(own, topic)).length, messages.length, 'something is behind them');
+    equal((await committedValues(own, topic)).length, messages.length, 'the log has extra records');
   } finally {
     proxy.close();
     await own.dispose();
   }
 }
 
-/** From one protocol of groups to the other and back, member by member. */
+/** Migrates a group from the classic protocol to KIP-848 and back, one member at a time. */
 async function changeOver({ start, topic }: Stage): Promise<void> {
   const [admin, first, second, third] = [start(), start(), start(), start()];
   await admin.ask('createTopic', { topic, partitions: 4 });
@@ -221,36 +221,39 @@ async function changeOver({ start, topic }: Stage): Promise<void> {
   const job = { group: topic, topic, instance: null };
   await first.ask('join', { ...job, kind: 'cooperative' });
   await until([first], 'all partitions for the first', isShared);
-  await until([first], 'what was there', hasRead('one'));
+  await until([first], 'the initial records', hasRead('one'));
   await first.ask('commit', {});
   await second.ask('join', { ...job, kind: 'consumer' });
   await until([first, second], 'half of the partitions each', isShared);
   await first.ask('leave', {});
-  await until([second], 'all partitions for the one that lets the node assign', isShared);
+  await until([second], 'all partitions for the KIP-848 member', isShared);
   await third.ask('join', { ...job, kind: 'range' });
   await until([second, third], 'half of the partitions each, again', isShared);
   await fill(admin, topic, ['two']);
-  await until([second, third], 'what came later', hasRead('two'));
+  await until([second, third], 'the later records', hasRead('two'));
   await second.ask('commit', {});
   await second.ask('leave', {});
-  await until([third], 'all partitions for the one that assigns itself', isShared);
+  await until([third], 'all partitions for the classic member', isShared);
   await fill(admin, topic, ['three']);
-  await until([third], 'what came last', hasRead('three'));
-  ok(!(await third.ask('seen', {})).values.some((value) => value.startsWith('one')), 'committed, and read again');
+  await until([third], 'the last records', hasRead('three'));
+  ok(
+    !(await third.ask('seen', {})).values.some((value) => value.startsWith('one')),
+    'committed records were redelivered',
+  );
 }
 
 export const scenarios: readonly Scenario[] = [
   { name: 'codecs', play: codecs },
   { name: 'acks', play: acks },
   { name: 'idempotent, node killed', play: idempotence },
-  { name: 'idempotent, answers dropped', play: droppedAnswers },
+  { name: 'idempotent, responses dropped', play: droppedAnswers },
   groups('range'),
   groups('cooperative'),
   groups('consumer'),
-  { name: 'group changes over', play: changeOver },
+  { name: 'group protocol migration', play: changeOver },
   { name: 'member killed', play: (stage) => memberCrash(stage, 'range') },
   { name: 'member killed, KIP-848', play: (stage) => memberCrash(stage, 'consumer') },
-  // Of KIP-848 only one that has said so comes back: after a crash its name is taken until its session is over.
+  // Classic protocol only: under KIP-848 a crashed member holds its instance id until its session expires.
   { name: 'static member', play: staticMember },
   { name: 'commit, node killed', play: restart },
   { name: 'administration', play: administration },
@@ -259,7 +262,7 @@ export const scenarios: readonly Scenario[] = [
   { name: 'exactly once, node killed', play: exactlyOnce },
 ];
 
-/** What the client writes, read by another; names, times and all. */
+/** Another client reads back the same keys, values, headers and timestamps. */
 export const readBy = (reader: Client): Scenario => ({
   name: `read by ${reader.name}`,
   async play({ start, topic }) {

@@ -1,4 +1,4 @@
-/** What a scenario is given, and what it is. */
+/** A client scenario and the context in which it runs. */
 import type { TestNode } from '../../node/harness.ts';
 import type { Client } from './clients.ts';
 import type { Driver } from './driver.ts';
@@ -6,11 +6,11 @@ import type { Driver } from './driver.ts';
 export interface Stage {
   readonly node: TestNode;
   readonly client: Client;
-  /** A driver of the client, ended with the scenario. */
+  /** Starts a driver, which is killed when the scenario ends. */
   start(client?: Client, broker?: string): Driver;
-  /** What is to be known of how it came out; stands in the table. */
+  /** Adds a note to the scenario's cell in the result table. */
   remark(words: string): void;
-  /** A name that nobody else has. */
+  /** A topic name unique to this run of the scenario. */
   readonly topic: string;
 }
 

@@ -1,4 +1,4 @@
-/** Administration by @platformatic/kafka and by librdkafka, as they come: topics, settings, groups, offsets, records, quotas. */
+/** The admin clients of @platformatic/kafka and librdkafka: topics, configs, groups, offsets, records, quotas. */
 import {
   Admin,
   ClientQuotaEntityTypes,
@@ -33,12 +33,16 @@ async function retentionOf(topic: string): Promise<string | null | undefined> {
   return told?.configs[0]?.value;
 }
 
-test.serial('platformatic: a topic is created, told, grown, altered and deleted', async (t) => {
+test.serial('platformatic: creates, describes, expands, alters and deletes a topic', async (t) => {
   const topic = 'orders';
   const configs = [{ name: 'retention.ms', value: '60000' }];
   const [created] = await admin.createTopics({ topics: [topic], partitions: 2, replicas: 1, configs });
   t.like(created, { name: topic, partitions: 2 });
-  await t.throwsAsync(admin.createTopics({ topics: [topic], partitions: 2, replicas: 1 }), undefined, 'it is there');
+  await t.throwsAsync(
+    admin.createTopics({ topics: [topic], partitions: 2, replicas: 1 }),
+    undefined,
+    'the topic already exists',
+  );
   t.true((await admin.listTopics()).includes(topic));
   await admin.createPartitions({ topics: [{ name: topic, count: 3 }] });
   t.is((await admin.metadata({ topics: [topic] })).topics.get(topic)?.partitionsCount, 3);
@@ -53,7 +57,7 @@ test.serial('platformatic: a topic is created, told, grown, altered and deleted'
   t.false((await admin.listTopics()).includes(topic));
 });
 
-test.serial('platformatic: offsets are told, and records deleted before one', async (t) => {
+test.serial('platformatic: lists offsets and deletes records', async (t) => {
   const topic = 'numbers';
   await admin.createTopics({ topics: [topic], partitions: 1, replicas: 1 });
   const producer = new Producer({ clientId: 'writer', bootstrapBrokers, serializers: stringSerializers });
@@ -75,30 +79,27 @@ test.serial('platformatic: offsets are told, and records deleted before one', as
   t.true((dirs?.results.length ?? 0) > 0);
 });
 
-test.serial(
-  'platformatic: groups are listed, described and deleted, their offsets set, told and forgotten',
-  async (t) => {
-    const [topic, groupId] = ['grouped', 'a group'];
-    await admin.createTopics({ topics: [topic], partitions: 2, replicas: 1 });
-    const partitionOffsets = [0, 1].map((partition) => ({ partition, offset: 0n }));
-    await admin.alterConsumerGroupOffsets({ groupId, topics: [{ name: topic, partitionOffsets }] });
-    t.true((await admin.listGroups()).has(groupId));
-    t.is((await admin.describeGroups({ groups: [groupId] })).get(groupId)?.members.size, 0);
-    const committed = async (): Promise<number[]> => {
-      const [told] = await admin.listConsumerGroupOffsets({ groups: [groupId] });
-      return (
-        told?.topics.flatMap(({ partitions }) => partitions.map(({ partitionIndex }) => partitionIndex)).sort() ?? []
-      );
-    };
-    t.deepEqual(await committed(), [0, 1]);
-    await admin.deleteConsumerGroupOffsets({ groupId, topics: [{ name: topic, partitionIndexes: [0] }] });
-    t.deepEqual(await committed(), [1]);
-    await admin.deleteGroups({ groups: [groupId] });
-    t.false((await admin.listGroups()).has(groupId));
-  },
-);
+test.serial('platformatic: lists, describes and deletes groups and their offsets', async (t) => {
+  const [topic, groupId] = ['grouped', 'a group'];
+  await admin.createTopics({ topics: [topic], partitions: 2, replicas: 1 });
+  const partitionOffsets = [0, 1].map((partition) => ({ partition, offset: 0n }));
+  await admin.alterConsumerGroupOffsets({ groupId, topics: [{ name: topic, partitionOffsets }] });
+  t.true((await admin.listGroups()).has(groupId));
+  t.is((await admin.describeGroups({ groups: [groupId] })).get(groupId)?.members.size, 0);
+  const committed = async (): Promise<number[]> => {
+    const [told] = await admin.listConsumerGroupOffsets({ groups: [groupId] });
+    return (
+      told?.topics.flatMap(({ partitions }) => partitions.map(({ partitionIndex }) => partitionIndex)).sort() ?? []
+    );
+  };
+  t.deepEqual(await committed(), [0, 1]);
+  await admin.deleteConsumerGroupOffsets({ groupId, topics: [{ name: topic, partitionIndexes: [0] }] });
+  t.deepEqual(await committed(), [1]);
+  await admin.deleteGroups({ groups: [groupId] });
+  t.false((await admin.listGroups()).has(groupId));
+});
 
-test.serial('platformatic: quotas are set, told and taken away', async (t) => {
+test.serial('platformatic: sets, describes and removes quotas', async (t) => {
   const entityType = ClientQuotaEntityTypes.CLIENT_ID;
   const entities = [{ entityType, entityName: 'heavy' }];
   const told = async (): Promise<unknown> => {
@@ -136,7 +137,6 @@ withLibrdkafka('librdkafka: topics, settings, records, groups and their offsets'
   ]);
 });
 
-test.serial('which clients there are', (t) => {
+test.before('log the librdkafka version', (t) => {
   t.log(librdkafka === undefined ? LIBRDKAFKA_MISSING : `librdkafka ${librdkafka}`);
-  t.pass();
 });

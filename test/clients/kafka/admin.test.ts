@@ -1,4 +1,4 @@
-/** Administration by a client that is not ours, as it comes: topics, partitions, settings, offsets by time, deleted records. */
+/** The kafkajs admin client: topics, partitions, configs, offsets by timestamp, record deletion. */
 import test from 'ava';
 import kafkajs from 'kafkajs';
 import { type RunningNode, startNode } from '../../../src/node.ts';
@@ -18,11 +18,11 @@ test.after.always(async () => {
   await node?.stop();
 });
 
-test.serial('a topic is created, told, grown, altered and deleted', async (t) => {
+test.serial('creates, describes, expands, alters and deletes a topic', async (t) => {
   const topic = 'orders';
   const configEntries = [{ name: 'retention.ms', value: '60000' }];
   t.true(await admin.createTopics({ topics: [{ topic, numPartitions: 2, configEntries }] }));
-  t.false(await admin.createTopics({ topics: [{ topic }] }), 'it is there');
+  t.false(await admin.createTopics({ topics: [{ topic }] }), 'the topic already exists');
   t.true((await admin.listTopics()).includes(topic));
   await admin.createPartitions({ topicPartitions: [{ topic, count: 3 }] });
   const { topics } = await admin.fetchTopicMetadata({ topics: [topic] });
@@ -48,7 +48,7 @@ test.serial('a topic is created, told, grown, altered and deleted', async (t) =>
   t.false((await admin.listTopics()).includes(topic));
 });
 
-test.serial('offsets are told by time and at the end, and records are deleted before one', async (t) => {
+test.serial('lists offsets by timestamp and deletes records', async (t) => {
   const topic = 'times';
   await admin.createTopics({ topics: [{ topic, numPartitions: 1 }] });
   const producer = kafka.producer({ createPartitioner: kafkajs.Partitioners.DefaultPartitioner });
@@ -61,12 +61,12 @@ test.serial('offsets are told by time and at the end, and records are deleted be
     (await admin.fetchTopicOffsetsByTimestamp(topic, time))[0]?.offset;
   t.is(await at(now - 2_500), '1');
   t.is(await at(now - 2_000), '1');
-  t.is(await at(now), '3', 'the end, where nothing is that young');
+  t.is(await at(now), '3', 'the end offset, since no record is that recent');
   await admin.deleteTopicRecords({ topic, partitions: [{ partition: 0, offset: '2' }] });
   t.like((await admin.fetchTopicOffsets(topic))[0], { low: '2', high: '3' });
 });
 
-test.serial('groups are listed, their offsets set, told and deleted', async (t) => {
+test.serial('sets and fetches the offsets of a group, then deletes it', async (t) => {
   const [topic, groupId] = ['grouped', 'a group'];
   await admin.createTopics({ topics: [{ topic, numPartitions: 2 }] });
   await admin.setOffsets({ groupId, topic, partitions: [{ partition: 1, offset: '0' }] });
@@ -83,7 +83,7 @@ test.serial('groups are listed, their offsets set, told and deleted', async (t) 
   t.deepEqual((await admin.listGroups()).groups, []);
 });
 
-test.serial('partitions may be sent where they are', async (t) => {
+test.serial('a partition can be reassigned only to its current broker', async (t) => {
   const topic = 'moving';
   await admin.createTopics({ topics: [{ topic, numPartitions: 1 }] });
   const assign = (replicas: number[]) =>
@@ -92,7 +92,7 @@ test.serial('partitions may be sent where they are', async (t) => {
   await t.throwsAsync(assign([2]));
 });
 
-test.serial('access rules are refused', async (t) => {
+test.serial('ACL requests fail while security is disabled', async (t) => {
   const { AclOperationTypes, AclPermissionTypes, AclResourceTypes, ResourcePatternTypes } = kafkajs;
   const rule = {
     resourceType: AclResourceTypes.TOPIC,

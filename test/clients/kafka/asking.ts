@@ -1,4 +1,4 @@
-/** What tests by hand ask again and again: a batch stored, a topic made, a fetch of one topic. */
+/** Helpers for raw Produce, CreateTopics, Metadata and Fetch requests. */
 import { crc32c } from '@node-rs/crc32';
 import type { BatchProducer } from '../../../src/model/batch.ts';
 import { BatchBuilder } from '../../../src/model/batch-builder.ts';
@@ -27,7 +27,7 @@ export const produced = (name: string, records: Uint8Array | null, index = 0, ac
   topicData: [{ name, topicId: NO_UUID, partitionData: [{ index, records }] }],
 });
 
-/** Appends to partition 0 and answers what came of it. */
+/** Produces to partition 0 and returns that partition's response. */
 export async function append(to: Wire, name: string, records: Uint8Array | null, version = 9) {
   const answer = await to.ask(produce, version, produced(name, records));
   return answer?.responses[0]?.partitionResponses[0];
@@ -38,11 +38,11 @@ export const newName = (): string => `topic-${++topics}`;
 export async function newTopic(by: Wire, numPartitions = 1, name = newName()): Promise<string> {
   const asked = { name, numPartitions, replicationFactor: -1, assignments: [], configs: [] };
   const made = await by.ask(createTopics, 7, { topics: [asked], timeoutMs: 60_000, validateOnly: false });
-  if (made?.topics[0]?.errorCode !== 0) throw new Error(`${name} was not made`);
+  if (made?.topics[0]?.errorCode !== 0) throw new Error(`failed to create topic ${name}`);
   return name;
 }
 
-/** Leader epoch of a topic's partitions, as metadata tells it. */
+/** The leader epoch that Metadata reports for partition 0. */
 export async function leaderEpochOf(topic: string, by: Wire): Promise<number> {
   const answer = await by.ask(metadata, 12, { topics: [{ name: topic, topicId: NO_UUID }] });
   return answer?.topics[0]?.partitions[0]?.leaderEpoch ?? -1;
@@ -80,7 +80,7 @@ export const fetching = (topic: string, positions: readonly Position[], how: Fet
   topics: positions.length === 0 ? [] : [asked(topic, positions)],
   forgottenTopicsData: how.forget === undefined ? [] : [{ topic, topicId: NO_UUID, partitions: how.forget }],
 });
-/** Of version 12, the last that names topics. */
+/** Sends Fetch v12, the last version that identifies topics by name. */
 export async function fetched(by: Wire, ...request: Parameters<typeof fetching>) {
   const answer = await by.ask(fetch, 12, fetching(...request));
   const parts = (answer?.responses ?? []).flatMap(({ partitions }) => partitions);

@@ -1,4 +1,4 @@
-/** Topics that are made when they are first asked for: where the client and the node both want it, and there at once. */
+/** Metadata auto-creates a topic only if both the client and the node allow it. */
 import test from 'ava';
 import { startNode } from '../../../src/node.ts';
 import { metadata } from '../../../src/protocols/kafka/calls/metadata.ts';
@@ -15,7 +15,7 @@ const asked = async (by: Wire, name: string, allowAutoTopicCreation: boolean, ve
 };
 const missing = [errors.UNKNOWN_TOPIC_OR_PARTITION, 0];
 
-test('a topic is there in the answer of who asked for it, and takes records; clients that do not want it have none', async (t) => {
+test('an auto-created topic is usable at once, and a client can opt out', async (t) => {
   const node = await startNode({ engine: 'memory', 'topics.partitions': 3 });
   t.teardown(() => node.stop());
   const client = await Wire.connect(node.kafka?.port ?? 0);
@@ -25,10 +25,10 @@ test('a topic is there in the answer of who asked for it, and takes records; cli
   t.deepEqual(await asked(client, 'wanted', true), [errors.NONE, 3]);
   t.like(await append(client, 'wanted', batch()), { errorCode: errors.NONE, baseOffset: 0 });
   t.deepEqual(await asked(client, 'old client', true, 3), [errors.INVALID_TOPIC_EXCEPTION, 0]);
-  t.deepEqual(await asked(client, 'old-client', true, 3), [errors.NONE, 3], 'before there was a choice');
+  t.deepEqual(await asked(client, 'old-client', true, 3), [errors.NONE, 3], 'v3 has no flag and always auto-creates');
 });
 
-test('a node that makes no topics says so, whatever its clients want', async (t) => {
+test('topics.autoCreate=false overrides the client', async (t) => {
   const node = await startNode({ engine: 'memory', 'topics.autoCreate': false });
   t.teardown(() => node.stop());
   const client = await Wire.connect(node.kafka?.port ?? 0);

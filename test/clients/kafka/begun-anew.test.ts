@@ -1,6 +1,6 @@
 /**
- * Topics in memory begin anew with the node. Consumers that were away meanwhile, and come back when there is more than they had
- * read before, hear of it by the leader epoch, and read what is new from its beginning.
+ * In-memory topics are empty after a restart. A consumer that reconnects after the new log has grown past its old
+ * position must detect the reset from the leader epoch and read from the start.
  */
 import test, { type ExecutionContext } from 'ava';
 import { connect } from '../../../src/client/index.ts';
@@ -35,30 +35,33 @@ async function send({ server }: TestNode, name: string, count: number): Promise<
 }
 
 for (const kind of memberKinds.filter((each) => each.validates === true))
-  test.serial(`${kind.name}: misses nothing of a topic that began anew while it was away`, async (t) => {
-    const door = new Door();
-    const port = await door.listen();
-    t.teardown(() => door.close());
-    const node = await start(t, ['--kafka-advertised', `127.0.0.1:${port}`]);
-    door.to = node.kafkaPort;
-    const values = await send(node, 'first', 5);
-    const member = await kind.join(`127.0.0.1:${port}`, 'readers', TOPIC);
-    const readAll = async (): Promise<void> => {
-      for (let looks = 0; looks < LOOKS_MAX && !values.every((value) => member.read.includes(value)); looks++)
-        await new Promise((resolve) => setTimeout(resolve, 25));
-    };
-    await readAll();
-    door.shut();
-    await node.kill();
-    await node.startAgain();
-    values.push(...(await send(node, 'second', 20)));
-    door.open();
-    await readAll();
-    t.deepEqual([...member.read], values);
-    await member.leave();
-  });
+  test.serial(
+    `${kind.name}: misses no records when an in-memory topic is reset while it is disconnected`,
+    async (t) => {
+      const door = new Door();
+      const port = await door.listen();
+      t.teardown(() => door.close());
+      const node = await start(t, ['--kafka-advertised', `127.0.0.1:${port}`]);
+      door.to = node.kafkaPort;
+      const values = await send(node, 'first', 5);
+      const member = await kind.join(`127.0.0.1:${port}`, 'readers', TOPIC);
+      const readAll = async (): Promise<void> => {
+        for (let looks = 0; looks < LOOKS_MAX && !values.every((value) => member.read.includes(value)); looks++)
+          await new Promise((resolve) => setTimeout(resolve, 25));
+      };
+      await readAll();
+      door.shut();
+      await node.kill();
+      await node.startAgain();
+      values.push(...(await send(node, 'second', 20)));
+      door.open();
+      await readAll();
+      t.deepEqual([...member.read], values);
+      await member.leave();
+    },
+  );
 
-/** What a client asks that makes sure of its position. */
+/** Sends the requests with which a client validates its position (KIP-320). */
 class Careful {
   readonly #wire: Wire;
 
@@ -90,10 +93,10 @@ class Careful {
   }
 }
 
-/** Of the first batch. */
+/** The leader epoch in the first batch's header. */
 const stamped = (records: Uint8Array | null | undefined): number => Buffer.from(records ?? []).readInt32BE(12);
 
-test.serial('all that tells of a leader epoch tells the same one, and it rises with each start', async (t) => {
+test.serial('every API reports the same leader epoch, which increases on restart', async (t) => {
   const node = await start(t);
   await send(node, 'first', 5);
   const first = await Wire.connect(node.kafkaPort);
@@ -115,7 +118,7 @@ test.serial('all that tells of a leader epoch tells the same one, and it rises w
   t.like(await client.end(now, before), { errorCode: errors.NONE, leaderEpoch: before, endOffset: 0 });
   t.like(await client.end(now, now + 1), { errorCode: errors.NONE, leaderEpoch: -1, endOffset: -1 });
   const parted = { errorCode: errors.NONE, divergingEpoch: { epoch: before, endOffset: 0 } };
-  t.like(await client.fetch(5, now, before), parted, 'its record was of another log');
+  t.like(await client.fetch(5, now, before), parted, 'the last fetched record came from the previous log');
   t.is((await client.fetch(0, now, before))?.errorCode, errors.NONE);
   for (const [epoch, errorCode] of [
     [before, errors.FENCED_LEADER_EPOCH],

@@ -1,4 +1,4 @@
-/** Kafka's calls by hand, where clients never go: versions, order, sessions, errors, against a node in this process. */
+/** Raw Kafka requests for cases that client libraries rarely reach: versions, ordering and errors. */
 import { gzipSync } from 'node:zlib';
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
@@ -22,7 +22,7 @@ import type { Wire } from './wire.ts';
 
 const { wire } = nodeByHand({ 'limits.frameBytes': 4 * 1024 * 1024 });
 
-test('who asks for versions in a version that there is not learns those that there are', async (t) => {
+test('ApiVersions in an unsupported version returns the supported versions', async (t) => {
   const client = await wire(t);
   const tooNew = {
     ...apiVersions,
@@ -40,7 +40,7 @@ test('who asks for versions in a version that there is not learns those that the
   t.deepEqual(again?.apiKeys, answer?.apiKeys);
 });
 
-test('who asks for versions says by a name what it is, or says nothing', async (t) => {
+test('ApiVersions validates the client software name and version', async (t) => {
   const client = await wire(t);
   const code = async (clientSoftwareName: string, clientSoftwareVersion: string, version = 3) =>
     (await client.ask(apiVersions, version, { clientSoftwareName, clientSoftwareVersion }))?.errorCode;
@@ -52,7 +52,7 @@ test('who asks for versions says by a name what it is, or says nothing', async (
   t.is(await code('', '', 2), errors.NONE, 'older versions have no such fields');
 });
 
-test('a call that is not served ends the connection, and a produce in a version that is not', async (t) => {
+test('an unknown API key or an unsupported Produce version closes the connection', async (t) => {
   for (const [key, version] of [
     [4, 0],
     [999, 0],
@@ -70,7 +70,7 @@ test('a call that is not served ends the connection, and a produce in a version 
   }
 });
 
-test('answers keep the order of their requests, whatever takes long', async (t) => {
+test('responses keep request order behind a slow request', async (t) => {
   const client = await wire(t);
   const name = await newTopic(client);
   await append(client, name, batch());
@@ -88,7 +88,7 @@ test('answers keep the order of their requests, whatever takes long', async (t) 
   t.deepEqual(client.answered, [first, first + 1, first + 2, first + 3, first + 4]);
 });
 
-test('produces that do not wait for each other are stored in their order; those without acks have no answer', async (t) => {
+test('pipelined produce requests are stored in order, and acks=0 gets no response', async (t) => {
   const client = await wire(t);
   const name = await newTopic(client);
   const frames = Array.from({ length: 150 }, (_none, index) =>
@@ -104,7 +104,7 @@ test('produces that do not wait for each other are stored in their order; those 
   t.is(read.parts[0]?.highWatermark, 150);
 });
 
-test('what no partition takes is refused with its own code, and stored nowhere', async (t) => {
+test('an invalid produce request gets a specific error code and stores nothing', async (t) => {
   const client = await wire(t);
   const name = await newTopic(client);
   const good = batch();
@@ -115,13 +115,13 @@ test('what no partition takes is refused with its own code, and stored nowhere',
     ['two batches', errors.INVALID_RECORD, Buffer.concat([good, good])],
     ['magic 1', errors.INVALID_RECORD, changed(16, 1)],
     ['a flipped bit', errors.CORRUPT_MESSAGE, changed(good.length - 1, 1)],
-    ['cut off', errors.CORRUPT_MESSAGE, good.subarray(0, good.length - 1)],
+    ['truncated', errors.CORRUPT_MESSAGE, good.subarray(0, good.length - 1)],
     ['a control batch', errors.CORRUPT_MESSAGE, changed(22, 0x20)],
   ];
   for (const [what, code, records] of wrong) t.is((await append(client, name, records))?.errorCode, code, what);
   const packed = changed(22, 4);
   new DataView(packed.buffer, packed.byteOffset).setUint32(17, crc32c(packed.subarray(21)));
-  t.is((await append(client, name, packed, 6))?.errorCode, errors.UNSUPPORTED_COMPRESSION_TYPE, 'zstd came later');
+  t.is((await append(client, name, packed, 6))?.errorCode, errors.UNSUPPORTED_COMPRESSION_TYPE, 'zstd requires v7');
   const noTopic = await append(client, 'no-such-topic', good);
   t.is(noTopic?.errorCode, errors.UNKNOWN_TOPIC_OR_PARTITION);
   const noPartition = await client.ask(produce, 9, produced(name, good, 7));
@@ -136,7 +136,7 @@ test('what no partition takes is refused with its own code, and stored nowhere',
   t.deepEqual(told((await fetched(client, name, [{ partition: 0, fetchOffset: 0 }])).parts), [[0, 0]]);
 });
 
-test('topics are found by their ids: metadata, produce, fetch', async (t) => {
+test('Metadata, Produce and Fetch accept topic ids', async (t) => {
   const client = await wire(t);
   const name = await newTopic(client);
   const named = await client.ask(metadata, 12, { topics: [{ topicId: NO_UUID, name }] });
@@ -169,7 +169,7 @@ test('topics are found by their ids: metadata, produce, fetch', async (t) => {
   t.is(read?.responses[0]?.partitions[0]?.records?.length, records.length);
 });
 
-test('a topic that was deleted and made anew is another one, also for a connection that knows its name', async (t) => {
+test('a recreated topic is a new topic, even on a connection that cached its name', async (t) => {
   const client = await wire(t);
   const name = await newTopic(client);
   await append(client, name, batch());
@@ -180,7 +180,7 @@ test('a topic that was deleted and made anew is another one, also for a connecti
     await newTopic(by, 1, name);
   };
   await makeAnew(await wire(t));
-  // The first may hear that the topic is gone; clients try that again.
+  // The first attempt may get a retriable unknown-topic error.
   const first = await append(client, name, batch());
   const second = first?.errorCode === errors.NONE ? first : await append(client, name, batch());
   t.like(second, { errorCode: 0, baseOffset: 0 });
@@ -188,10 +188,14 @@ test('a topic that was deleted and made anew is another one, also for a connecti
   const stored = await client.ask(produce, 13, { ...produced('', null), topicData: [byId] });
   t.is(stored?.responses[0]?.partitionResponses[0]?.errorCode, errors.UNKNOWN_TOPIC_ID);
   await makeAnew(client);
-  t.like(await append(client, name, batch()), { errorCode: 0, baseOffset: 0 }, 'who deletes it knows it');
+  t.like(
+    await append(client, name, batch()),
+    { errorCode: 0, baseOffset: 0 },
+    'the deleting connection needs no retry',
+  );
 });
 
-test('offsets are found at the begin, the end, and by time', async (t) => {
+test('ListOffsets finds the earliest offset, the latest offset and offsets by timestamp', async (t) => {
   const client = await wire(t);
   const name = await newTopic(client);
   const now = Date.now();
@@ -220,7 +224,7 @@ test('offsets are found at the begin, the end, and by time', async (t) => {
   t.deepEqual(await at(now - 600), [0, 8, now - 500]);
   t.deepEqual(await at(-3), [0, 8, now - 500]);
   t.deepEqual(await at(now), [0, -1, -1]);
-  t.deepEqual(await at(2 ** 62), [0, -1, -1], 'the last of all times');
+  t.deepEqual(await at(2 ** 62), [0, -1, -1], 'a timestamp in the far future');
   t.deepEqual(await at(-4, 7), [errors.UNSUPPORTED_VERSION, -1, -1]);
   t.deepEqual(await at(-99), [errors.UNSUPPORTED_VERSION, -1, -1]);
   const leaderEpoch = await leaderEpochOf(name, client);
@@ -229,7 +233,7 @@ test('offsets are found at the begin, the end, and by time', async (t) => {
   t.like(epoch?.topics[0]?.partitions[0], { errorCode: 0, leaderEpoch, endOffset: 9 });
 });
 
-test('what a client says it has of an epoch that never was is out of range', async (t) => {
+test('a fetch with a future lastFetchedEpoch is out of range', async (t) => {
   const client = await wire(t);
   const name = await newTopic(client);
   await append(client, name, batch());
@@ -247,10 +251,10 @@ test('what a client says it has of an epoch that never was is out of range', asy
   t.deepEqual(await at(epoch), [errors.NONE, -1, -1, 1]);
   t.deepEqual(await at(epoch + 1), [errors.OFFSET_OUT_OF_RANGE, -1, -1, -1]);
   t.deepEqual(await at(-1, 9), [errors.OFFSET_OUT_OF_RANGE, -1, -1, -1]);
-  t.deepEqual(await at(epoch, 9), [errors.NONE, epoch, 1, 1], 'another log had such a record');
+  t.deepEqual(await at(epoch, 9), [errors.NONE, epoch, 1, 1], 'the logs have diverged');
 });
 
-test('a batch without acks that is refused ends the connection, a good one is stored in silence', async (t) => {
+test('with acks=0, a rejected batch closes the connection and a valid one is stored', async (t) => {
   const client = await wire(t);
   const name = await newTopic(client);
   const corrupt = batch();
@@ -264,7 +268,7 @@ test('a batch without acks that is refused ends the connection, a good one is st
   };
   t.like(await append(client, name, of(0, 1)), { errorCode: 0, baseOffset: 2 });
   client.send(client.frame(produce, 9, produced(name, of(0, 1), 0, 0)));
-  t.like(await append(client, name, of(1, 1)), { errorCode: 0, baseOffset: 3 }, 'one that is there is no error');
+  t.like(await append(client, name, of(1, 1)), { errorCode: 0, baseOffset: 3 }, 'a duplicate is not an error');
   for (const request of [
     produced(name, of(5, 1), 0, 0),
     produced(name, of(2, 0), 0, 0),
@@ -281,11 +285,11 @@ test('a batch without acks that is refused ends the connection, a good one is st
   t.like(await append(client, name, batch()), { errorCode: 0, baseOffset: 4 });
 });
 
-test('a record that is wrong is named, and no client tries it again', async (t) => {
+test('an invalid record is reported by index with a non-retriable error', async (t) => {
   const client = await wire(t);
   const name = await newTopic(client);
   const wrong = batch({ values: ['a', 'b', 'c'] });
-  // The body of a record: length, attributes, time, offset delta; the second has another offset than its place.
+  // A record starts with length, attributes, timestamp delta and offset delta. Corrupt the second one's offset delta.
   const second = BATCH_HEADER_BYTES + 1 + (wrong[BATCH_HEADER_BYTES] ?? 0) / 2;
   wrong[second + 3] = 20;
   new DataView(wrong.buffer, wrong.byteOffset).setUint32(17, crc32c(wrong.subarray(21)));
@@ -326,7 +330,7 @@ test('topics are described and deleted by id', async (t) => {
   );
 });
 
-test('records before an offset are deleted, never those that are not there yet', async (t) => {
+test('DeleteRecords advances the log start offset, at most to the end of the log', async (t) => {
   const client = await wire(t);
   const name = await newTopic(client);
   for (let count = 0; count < 3; count++) await append(client, name, batch({ values: ['a', 'b'] }));
@@ -345,7 +349,7 @@ test('records before an offset are deleted, never those that are not there yet',
     errorCode: 0,
     logStartOffset: 3,
   });
-  t.deepEqual(await upTo(1), [errors.NONE, 3], 'never back');
+  t.deepEqual(await upTo(1), [errors.NONE, 3], 'the start offset never decreases');
   t.deepEqual(await upTo(7), [errors.OFFSET_OUT_OF_RANGE, -1]);
   t.deepEqual(await upTo(-2), [errors.OFFSET_OUT_OF_RANGE, -1]);
   t.deepEqual(await upTo(0, 9), [errors.UNKNOWN_TOPIC_OR_PARTITION, -1]);
@@ -353,7 +357,7 @@ test('records before an offset are deleted, never those that are not there yet',
   t.like(await append(client, name, batch()), { errorCode: 0, baseOffset: 6, logStartOffset: 6 });
 });
 
-test('what an idempotent producer sends again is answered with its place and stored once', async (t) => {
+test('an idempotent retry returns the original offset and is stored once', async (t) => {
   const client = await wire(t);
   const name = await newTopic(client);
   const init = { transactionalId: null, transactionTimeoutMs: 0 };
@@ -367,10 +371,6 @@ test('what an idempotent producer sends again is answered with its place and sto
   t.like(await append(client, name, of(1)), { errorCode: 0, baseOffset: 1 });
   t.like(await append(client, name, of(0)), { errorCode: 0, baseOffset: 0 });
   t.like(await append(client, name, of(5)), { errorCode: errors.OUT_OF_ORDER_SEQUENCE_NUMBER });
-  t.like(
-    await append(client, name, of(0, 1)),
-    { errorCode: 0, baseOffset: 2 },
-    'a producer raises its epoch by itself',
-  );
+  t.like(await append(client, name, of(0, 1)), { errorCode: 0, baseOffset: 2 }, 'a producer may bump its own epoch');
   t.like(await append(client, name, of(2)), { errorCode: errors.INVALID_PRODUCER_EPOCH });
 });

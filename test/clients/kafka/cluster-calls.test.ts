@@ -1,4 +1,4 @@
-/** What administrators of a cluster ask about its nodes, by hand, where there is one: who leads its metadata, who has which partition. */
+/** Cluster administration requests on a single node: DescribeCluster, DescribeQuorum and reassignments. */
 import test from 'ava';
 import { alterPartitionReassignments } from '../../../src/protocols/kafka/calls/alter-partition-reassignments.ts';
 import { describeCluster } from '../../../src/protocols/kafka/calls/describe-cluster.ts';
@@ -20,7 +20,7 @@ async function quorumOf(client: Wire, topicName: string, partitions: readonly nu
   return { nodes: answer?.nodes, partitions: answer?.topics[0]?.partitions ?? [] };
 }
 
-test('the cluster is this node, which is its own controller', async (t) => {
+test('DescribeCluster reports the node as the only broker and the controller', async (t) => {
   const client = await wire(t);
   const known = await client.ask(metadata, 12, { topics: [] });
   for (const version of [0, 1, 2]) {
@@ -29,13 +29,13 @@ test('the cluster is this node, which is its own controller', async (t) => {
       ...{ throttleTimeMs: 0, errorCode: errors.NONE, errorMessage: null, endpointType: 1 },
       ...{ clusterId: known?.clusterId ?? '', controllerId: 1 },
       brokers: [{ brokerId: 1, host: '127.0.0.1', port: own.node.kafka?.port ?? 0, rack: null, isFenced: false }],
-      // all that there are, or nobody asked
+      // Every operation, or the sentinel for "not requested".
       clusterAuthorizedOperations: version > 0 ? 8_096 : -2_147_483_648,
     });
   }
 });
 
-test('the node leads the log of its catalog, which is as long as what was changed', async (t) => {
+test('DescribeQuorum reports the node as leader of a metadata log that grows with each change', async (t) => {
   const client = await wire(t);
   const earliest = Date.now();
   const before = (await quorumOf(client, METADATA)).partitions[0];
@@ -55,7 +55,7 @@ test('the node leads the log of its catalog, which is as long as what was change
     t.true(at !== undefined && at >= earliest && at <= Date.now());
 });
 
-test('no other topic has a quorum, and nothing is told of one that is asked for with others', async (t) => {
+test('DescribeQuorum accepts only a request for the metadata partition alone', async (t) => {
   const client = await wire(t);
   const codes = async (topicName: string, partitions: readonly number[]) =>
     (await quorumOf(client, topicName, partitions)).partitions.map(({ errorCode }) => errorCode);
@@ -65,7 +65,7 @@ test('no other topic has a quorum, and nothing is told of one that is asked for 
   t.deepEqual(await codes(METADATA, [0, 1]), [missing, missing]);
 });
 
-test('a partition may be sent where it is, and nowhere else', async (t) => {
+test('a partition can be reassigned only to its current broker', async (t) => {
   const client = await wire(t);
   const topic = await newTopic(client, 2);
   const assign = async (name: string, partitionIndex: number, replicas: readonly number[] | null, version = 1) => {

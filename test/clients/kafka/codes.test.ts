@@ -1,7 +1,4 @@
-/**
- * What requests hear that no client sends, by hand: the error codes of Apache Kafka 4.4, which was sent the same bytes.
- * What is named twice has a file of its own.
- */
+/** Error codes for unusual requests. The expected codes are those that Apache Kafka 4.4 returned for the same bytes. */
 import test from 'ava';
 import { alterClientQuotas } from '../../../src/protocols/kafka/calls/alter-client-quotas.ts';
 import { alterConfigs } from '../../../src/protocols/kafka/calls/alter-configs.ts';
@@ -38,7 +35,7 @@ const { wire } = nodeByHand({ 'groups.initialRebalanceMs': 0 });
 const { TOPIC, GROUP } = resources;
 const NO_OPERATIONS = -2_147_483_648;
 
-test('a name that no topic can have is told from one that none has, where Kafka does', async (t) => {
+test('an invalid topic name and an unknown topic get different errors', async (t) => {
   const client = await wire(t);
   const names = ['no-such-topic', 'a b', '', '..'];
   const expected = [errors.UNKNOWN_TOPIC_OR_PARTITION, ...Array(3).fill(errors.INVALID_TOPIC_EXCEPTION)];
@@ -66,7 +63,7 @@ test('a name that no topic can have is told from one that none has, where Kafka 
   }
 });
 
-test('who says which node it meant says of which cluster, and is told where it is wrong', async (t) => {
+test('ApiVersions v5 checks the cluster id and node id together', async (t) => {
   const client = await wire(t);
   const clusterId = (await client.ask(metadata, 12, { topics: [] }))?.clusterId ?? '';
   const ask = async (asked: { clusterId: string | null; nodeId: number }) =>
@@ -79,13 +76,13 @@ test('who says which node it meant says of which cluster, and is told where it i
   t.is(await ask({ clusterId: null, nodeId: 1 }), errors.INVALID_REQUEST);
 });
 
-test('a topic that is to be deleted has a name or an id', async (t) => {
+test('DeleteTopics requires a name or an id', async (t) => {
   const client = await wire(t);
   const gone = await client.ask(deleteTopics, 6, { topics: [{ name: null, topicId: NO_UUID }], timeoutMs: 60_000 });
   t.is(gone?.responses[0]?.errorCode, errors.INVALID_REQUEST);
 });
 
-test('a page of partitions begins at one of a topic that was asked for', async (t) => {
+test('a DescribeTopicPartitions cursor must point into a requested topic', async (t) => {
   const client = await wire(t);
   const name = await newTopic(client, 2);
   const ask = (topicName: string, partitionIndex: number) =>
@@ -102,7 +99,7 @@ test('a page of partitions begins at one of a topic that was asked for', async (
   );
 });
 
-test('a setting has a value; a number may have blanks around it, and the largest one means no bound', async (t) => {
+test('numeric configs reject null, allow whitespace, and treat Long.MAX_VALUE as unlimited', async (t) => {
   const client = await wire(t);
   const create = async (value: string | null) => {
     const configs = [{ name: 'retention.ms', value }];
@@ -127,7 +124,7 @@ test('a setting has a value; a number may have blanks around it, and the largest
   }
 });
 
-test('the largest number is no bound for an age that has no other word for it, and is told as it was given', async (t) => {
+test('Long.MAX_VALUE round-trips for durations that have no other value for unlimited', async (t) => {
   const client = await wire(t);
   const topic = await newTopic(client);
   const largest = '9223372036854775807';
@@ -139,7 +136,7 @@ test('the largest number is no bound for an age that has no other word for it, a
     t.is(await alter(client, TOPIC, topic, [name, 0, largest]), errors.INVALID_CONFIG, name);
 });
 
-test('what is only to be validated is decided as if it were to be done, and changes nothing', async (t) => {
+test('validateOnly runs all checks and changes nothing', async (t) => {
   const client = await wire(t);
   const create = async (name: string, configs: [string, string][], validateOnly: boolean) => {
     const named = configs.map(([config, value]) => ({ name: config, value }));
@@ -150,7 +147,7 @@ test('what is only to be validated is decided as if it were to be done, and chan
   const compacted: [string, string][] = [['cleanup.policy', 'compact']];
   for (const validateOnly of [true, false]) {
     t.is((await create('__consumer_offsets', [], validateOnly))?.errorCode, errors.INVALID_TOPIC_EXCEPTION);
-    // The node of this file keeps topics in memory, where nothing is compacted.
+    // This node uses the memory engine, which does not support compaction.
     t.is((await create('in-memory', compacted, validateOnly))?.errorCode, errors.INVALID_CONFIG);
   }
   t.like(await create('imagined', [], true), { errorCode: errors.NONE, topicId: NO_UUID, numPartitions: 3 });
@@ -178,13 +175,13 @@ test('what is only to be validated is decided as if it were to be done, and chan
   t.is(still?.topics[0]?.partitions.length, 2);
 });
 
-test('settings of share and streams groups are refused as any that is not known', async (t) => {
+test('share and streams group configs are rejected as unknown', async (t) => {
   const client = await wire(t);
   for (const name of ['share.session.timeout.ms', 'streams.session.timeout.ms', 'share.record.lock.duration.ms'])
     t.is(await alter(client, GROUP, 'shared', [name, 0, '50000']), errors.INVALID_CONFIG, name);
 });
 
-test('quotas are for those who have a name, and filters name what they look for', async (t) => {
+test('quota requests reject empty entity names and invalid filters', async (t) => {
   const client = await wire(t);
   const entity = [{ entityType: 'client-id', entityName: '' }];
   const ops = [{ key: 'producer_byte_rate', value: 1_000, remove: false }];
@@ -200,7 +197,7 @@ test('quotas are for those who have a name, and filters name what they look for'
   t.is(await filter('user', 'client-id'), errors.NONE);
 });
 
-test('what is allowed is told of groups that are there', async (t) => {
+test('authorized operations are reported only for existing groups', async (t) => {
   const client = await wire(t);
   const { groupId } = await member(client, newGroup(), await newTopic(client));
   const groups = [groupId, 'nobody'];
@@ -221,7 +218,7 @@ test('what is allowed is told of groups that are there', async (t) => {
   );
 });
 
-test('who leaves a group that is not there is no member of it', async (t) => {
+test('LeaveGroup on an unknown group returns UNKNOWN_MEMBER_ID', async (t) => {
   const client = await wire(t);
   const members = [{ memberId: 'a' }, { memberId: '', groupInstanceId: 'b' }];
   const several = await client.ask(leaveGroup, 5, { groupId: newGroup(), members });
@@ -237,7 +234,7 @@ test('who leaves a group that is not there is no member of it', async (t) => {
   t.is(one?.errorCode, errors.UNKNOWN_MEMBER_ID);
 });
 
-test('a heartbeat that is refused tells no member and no epoch', async (t) => {
+test('a rejected heartbeat returns no member id or epoch', async (t) => {
   const client = await wire(t);
   const groupId = newGroup();
   const topics = { memberId: 'm', subscribedTopicNames: [await newTopic(client)] };
@@ -250,7 +247,7 @@ test('a heartbeat that is refused tells no member and no epoch', async (t) => {
   t.like(await ask({ memberEpoch: 5 }), { ...nothing, errorCode: errors.UNKNOWN_MEMBER_ID });
 });
 
-test('the last member, taken out before it has committed anything, hears that it is none, and not that its group is gone', async (t) => {
+test('a commit by the removed last member of a group without offsets gets UNKNOWN_MEMBER_ID', async (t) => {
   const client = await wire(t);
   const topic = await newTopic(client, 2);
   const classic = await member(client, newGroup(), topic);
@@ -275,7 +272,7 @@ test('the last member, taken out before it has committed anything, hears that it
   }
 });
 
-test('a member that asks for offsets tells its epoch, and partitions that cannot be have none', async (t) => {
+test('OffsetFetch checks the member epoch and returns -1 for nonexistent partitions', async (t) => {
   const client = await wire(t);
   const name = await newTopic(client);
   const groupId = newGroup();
@@ -295,7 +292,7 @@ test('a member that asks for offsets tells its epoch, and partitions that cannot
   t.deepEqual(await ask('m', -1), [errors.STALE_MEMBER_EPOCH, undefined]);
 });
 
-test('records go from no topic that is only compacted', async (t) => {
+test('DeleteRecords is rejected on a compact-only topic', async (t) => {
   const client = await wire(t);
   const configs = [
     { name: 'cleanup.policy', value: 'compact' },
@@ -308,12 +305,12 @@ test('records go from no topic that is only compacted', async (t) => {
   t.like(gone?.topics[0]?.partitions[0], { errorCode: errors.POLICY_VIOLATION, lowWatermark: -1 });
 });
 
-test('a client that has no time waits for the disk as long as it takes', async (t) => {
+test('a produce request with a tiny or negative timeout still waits for the disk', async (t) => {
   const client = await wire(t);
   const configs = [{ name: 'callboard.engine', value: 'local' }];
   const wanted = { name: 'on-disk', numPartitions: 1, replicationFactor: 1, assignments: [], configs };
   await client.ask(createTopics, 7, { topics: [wanted], timeoutMs: 60_000, validateOnly: false });
-  // Its partition has begun then: on a machine with other work that takes longer than a write.
+  // Open the partition first: on a busy machine that takes longer than a write.
   t.like(await append(client, 'on-disk', batch()), { baseOffset: 0 });
   for (const timeoutMs of [-1, 0, 1]) {
     const answer = await client.ask(produce, 9, { ...produced('on-disk', batch()), timeoutMs });
@@ -322,7 +319,7 @@ test('a client that has no time waits for the disk as long as it takes', async (
   t.like(await append(client, 'on-disk', batch()), { baseOffset: 4 });
 });
 
-test('no partition needs another leader, whichever election is asked for', async (t) => {
+test('ElectLeaders returns ELECTION_NOT_NEEDED for both election types', async (t) => {
   const client = await wire(t);
   const topic = await newTopic(client, 2);
   const elect = async (topicPartitions: { topic: string; partitions: number[] }[] | null, electionType = 0) => {
@@ -345,7 +342,7 @@ test('no partition needs another leader, whichever election is asked for', async
   t.deepEqual(await elect([{ topic, partitions: [0] }], 7), [INVALID_REQUEST, [[INVALID_REQUEST]]]);
 });
 
-test('no partition is on its way to another node, whether it is there or not', async (t) => {
+test('ListPartitionReassignments returns an empty list', async (t) => {
   const client = await wire(t);
   const names = [await newTopic(client), 'no-such-topic', 'a b'];
   for (const topics of [null, [], names.map((name) => ({ name, partitionIndexes: [0, 9] }))]) {
@@ -354,7 +351,7 @@ test('no partition is on its way to another node, whether it is there or not', a
   }
 });
 
-test('no user has credentials, and who asks for all is told of none', async (t) => {
+test('DescribeUserScramCredentials finds no credentials', async (t) => {
   const client = await wire(t);
   const told = async (names: readonly string[] | null) => {
     const users = names?.map((name) => ({ name })) ?? null;
@@ -367,7 +364,7 @@ test('no user has credentials, and who asks for all is told of none', async (t) 
   t.deepEqual(await told(['one', 'twice', 'twice']), [errors.NONE, [['one', errors.RESOURCE_NOT_FOUND], twice]]);
 });
 
-test('who asks for access rules, makes or deletes some hears that there are none to have, as from a Kafka without an authorizer', async (t) => {
+test('ACL requests return SECURITY_DISABLED, like Kafka without an authorizer', async (t) => {
   const client = await wire(t);
   const disabled = { errorCode: errors.SECURITY_DISABLED, errorMessage: 'No Authorizer is configured.' };
   const any = { resourceTypeFilter: 1, patternTypeFilter: 1, operation: 1, permissionType: 1 };

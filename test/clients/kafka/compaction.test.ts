@@ -1,7 +1,4 @@
-/**
- * Kafka's clients on topics that are compacted, that take their times from the node, or that have a codec of their own:
- * what is refused, what is left, and that a node that is killed meanwhile leaves what it should.
- */
+/** Kafka clients on topics with compaction, LogAppendTime or a topic-level codec, including kills during compaction. */
 import { randomBytes } from 'node:crypto';
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
@@ -50,7 +47,7 @@ async function makeTopic(name: string, settings: Readonly<Record<string, string>
   return made?.topics[0]?.errorCode ?? -2;
 }
 
-/** Compacts as soon as it can. */
+/** Topic configs that trigger compaction as early as possible. */
 const COMPACT = {
   'cleanup.policy': 'compact',
   'segment.ms': '1000',
@@ -71,7 +68,7 @@ function batchOf({ key, time = Date.now(), codec = 0 }: Made): Uint8Array {
   return builder.finish(crc32c, { compression: { codec: name, compress: (bytes) => compress(name, bytes) } });
 }
 
-test('records without a key are refused by a compacted topic, compressed or not', async (t) => {
+test('a compacted topic rejects records without a key, in every codec', async (t) => {
   t.is(await makeTopic('keyed', COMPACT), 0);
   for (let codec = 0; codec < CODECS.length; codec++) {
     const refused = await append(wire, 'keyed', batchOf({ key: null, codec }));
@@ -81,7 +78,7 @@ test('records without a key are refused by a compacted topic, compressed or not'
   }
 });
 
-test('all records that are wrong are named, in the words of a Kafka broker', async (t) => {
+test("every invalid record is reported with Kafka's error message", async (t) => {
   t.is(await makeTopic('named', { ...COMPACT, 'message.timestamp.before.max.ms': '60000' }), 0);
   const now = Date.now();
   const builder = new BatchBuilder();
@@ -109,7 +106,7 @@ test('all records that are wrong are named, in the words of a Kafka broker', asy
   t.regex(part?.recordErrors[1]?.batchIndexErrorMessage ?? '', words);
 });
 
-test('times too far from those of the node are refused', async (t) => {
+test('timestamps outside the configured bounds are rejected', async (t) => {
   const bounds = { 'message.timestamp.before.max.ms': '60000', 'message.timestamp.after.max.ms': '1000' };
   t.is(await makeTopic('near', bounds), 0);
   for (let codec = 0; codec < CODECS.length; codec++) {
@@ -128,7 +125,7 @@ test('times too far from those of the node are refused', async (t) => {
   }
 });
 
-test('a topic may want the time of the node', async (t) => {
+test('LogAppendTime replaces the timestamp with the broker time', async (t) => {
   t.is(await makeTopic('stamped', { 'message.timestamp.type': 'LogAppendTime' }), 0);
   const before = Date.now();
   const stored = await append(wire, 'stamped', batchOf({ key: 'k', time: 1 }));
@@ -136,13 +133,13 @@ test('a topic may want the time of the node', async (t) => {
   t.true((stored?.logAppendTimeMs ?? -1) >= before);
   for (const reader of readers) {
     const [read] = await reader.read(node, 'stamped', 0, 1);
-    // This one gives the batch's first timestamp with every record, whoever has set it.
+    // The platformatic reader ignores the timestamp type and uses the batch's base timestamp.
     if (reader.name !== 'platformatic') t.is(read?.timestamp, Number(stored?.logAppendTimeMs), reader.name);
   }
 });
 
 for (const codec of CODECS)
-  test(`a topic may store its batches as ${codec}`, async (t) => {
+  test(`compression.type converts batches to ${codec}`, async (t) => {
     const topic = `stored-${codec}`;
     t.is(await makeTopic(topic, { 'compression.type': codec === 'none' ? 'uncompressed' : codec }), 0);
     for (let sent = 0; sent < CODECS.length; sent++)
@@ -161,7 +158,7 @@ for (const codec of CODECS)
     );
   });
 
-test.serial('batches of one connection keep their order, whichever of them are written anew', async (t) => {
+test.serial('batches from one connection stay in order when some are recompressed', async (t) => {
   t.is(await makeTopic('in-order', { 'compression.type': 'gzip' }), 0);
   const count = 40;
   for (let sent = 0; sent < count; sent++) {
@@ -180,7 +177,7 @@ test.serial('batches of one connection keep their order, whichever of them are w
   );
 });
 
-test.serial('large batches that are opened, or written anew, arrive as they were sent', async (t) => {
+test.serial('large batches survive validation and recompression intact', async (t) => {
   for (const settings of [COMPACT, { 'compression.type': 'uncompressed' }, { 'compression.type': 'zstd' }]) {
     const topic = `large-${Object.values(settings)[0]}`;
     t.is(await makeTopic(topic, settings), 0);
@@ -201,7 +198,7 @@ test.serial('large batches that are opened, or written anew, arrive as they were
   }
 });
 
-test('settings are told by their names, and what is wrong is refused', async (t) => {
+test('compaction, codec and timestamp configs round-trip, and invalid values are rejected', async (t) => {
   const given = {
     'cleanup.policy': 'delete, compact',
     'delete.retention.ms': '1234',
@@ -251,7 +248,7 @@ const messages = (round: number, count: number): Message[] =>
     timestamp: Date.now(),
   }));
 
-/** By key, with those that are gone left out. */
+/** The latest value of each key, omitting deleted keys. */
 function newestOf(all: readonly Pick<Message, 'key' | 'value'>[]): Map<string | null, string | null> {
   const newest = new Map<string | null, string | null>();
   for (const { key, value } of all) newest.set(key, value);
@@ -260,12 +257,12 @@ function newestOf(all: readonly Pick<Message, 'key' | 'value'>[]): Map<string | 
 
 async function until(what: string, isSo: () => Promise<boolean>): Promise<void> {
   for (let looks = 0; !(await isSo()); looks++) {
-    if (looks > 1_000) throw new Error(`${what}: it never came`);
+    if (looks > 1_000) throw new Error(`timed out waiting until ${what}`);
     await new Promise((resolve) => setTimeout(resolve, 200));
   }
 }
 
-test('all clients read what compaction leaves, also after a node that was killed meanwhile', async (t) => {
+test('all clients read the same compacted log after the node is killed repeatedly', async (t) => {
   const own = await TestNode.start({ shards: 2, flags: ['--log-level', 'info', '--log-format', 'json'] });
   try {
     let by = await Wire.connect(own.kafkaPort);
@@ -277,7 +274,7 @@ test('all clients read what compaction leaves, also after a node that was killed
         await writer.write(own, 'cities', some);
         all.push(...some);
       }
-      // While it compacts, or before, or after.
+      // Vary the delay so that the kill falls before, during or after a compaction.
       await new Promise((resolve) => setTimeout(resolve, 1_500 + 700 * round));
       await own.kill();
       await own.startAgain();

@@ -1,10 +1,10 @@
-/** What tests of settings ask by hand again and again: to alter those of one resource, and what they are. */
+/** Helpers for raw IncrementalAlterConfigs and DescribeConfigs requests. */
 import { describeConfigs } from '../../../src/protocols/kafka/calls/describe-configs.ts';
 import { incrementalAlterConfigs } from '../../../src/protocols/kafka/calls/incremental-alter-configs.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
 import type { Wire } from './wire.ts';
 
-/** Kafka's numbers. */
+/** Kafka's resource type codes. */
 export const resources = { TOPIC: 2, NODE: 4, GROUP: 32 } as const;
 export const operations = { SET: 0, DELETE: 1, APPEND: 2, SUBTRACT: 3 } as const;
 
@@ -19,7 +19,7 @@ export async function alter(
   return (await altered(by, resourceType, resourceName, changes))?.errorCode;
 }
 
-/** With the message. */
+/** Like `alter`, but returns the whole result, including the error message. */
 export async function altered(
   by: Wire,
   resourceType: number,
@@ -32,7 +32,7 @@ export async function altered(
   return (await by.ask(incrementalAlterConfigs, 1, request))?.responses[0];
 }
 
-/** Values by their names, or the error. */
+/** Returns the config values by name, or the error code. */
 export async function told(
   by: Wire,
   resourceType: number,
@@ -45,7 +45,7 @@ export async function told(
     : configs;
 }
 
-/** All that is told of each, or the error. */
+/** Returns the full config entries, or the error code. */
 export async function described(
   by: Wire,
   resourceType: number,

@@ -1,4 +1,4 @@
-/** Settings by hand, where clients seldom go: lists that are added to, what stands twice, the wrong endpoint, and telemetry. */
+/** Raw config requests: list operations, bounds, duplicates and parsing. Also endpoint types and telemetry. */
 import test from 'ava';
 import { connect } from '../../../src/client/index.ts';
 import { alterConfigs } from '../../../src/protocols/kafka/calls/alter-configs.ts';
@@ -17,10 +17,10 @@ const own = nodeByHand();
 const { wire } = own;
 const { GROUP, NODE, TOPIC } = resources;
 const { SET, DELETE, APPEND, SUBTRACT } = operations;
-/** Kafka's number for subscriptions to metrics of clients. */
+/** Kafka's CLIENT_METRICS resource type. */
 const METRICS = 16;
 
-test('cleanup.policy is a list that is added to and taken from; nothing else is', async (t) => {
+test('APPEND and SUBTRACT work on cleanup.policy and fail on scalar configs', async (t) => {
   const client = await wire(t);
   const topic = 'listed';
   const local = [{ name: 'callboard.engine', value: 'local' }];
@@ -30,13 +30,13 @@ test('cleanup.policy is a list that is added to and taken from; nothing else is'
   const policy = () => told(client, TOPIC, topic, ['cleanup.policy']);
   t.is(await alter(client, TOPIC, topic, ['cleanup.policy', APPEND, 'compact']), errors.NONE);
   t.deepEqual(await policy(), { 'cleanup.policy': 'compact,delete' });
-  t.is(await alter(client, TOPIC, topic, ['cleanup.policy', APPEND, 'compact']), errors.NONE, 'it is there already');
+  t.is(await alter(client, TOPIC, topic, ['cleanup.policy', APPEND, 'compact']), errors.NONE, 'already in the list');
   t.is(await alter(client, TOPIC, topic, ['cleanup.policy', SUBTRACT, 'delete']), errors.NONE);
   t.deepEqual(await policy(), { 'cleanup.policy': 'compact' });
   t.is(
     await alter(client, TOPIC, topic, ['cleanup.policy', SUBTRACT, 'compact']),
     errors.INVALID_CONFIG,
-    'none is left',
+    'the list becomes empty',
   );
   t.is(await alter(client, TOPIC, topic, ['cleanup.policy', APPEND, 'other']), errors.INVALID_CONFIG);
   t.is(await alter(client, TOPIC, topic, ['retention.ms', APPEND, '5']), errors.INVALID_CONFIG);
@@ -46,7 +46,7 @@ test('cleanup.policy is a list that is added to and taken from; nothing else is'
   t.deepEqual(await policy(), { 'cleanup.policy': 'delete' });
 });
 
-/** Kafka's name, Callboard's, and two values as each of them writes it. */
+/** Kafka config name, native setting name, and two sample values as [Kafka form, native form]. */
 const ALIKE = [
   ['retention.ms', 'retentionMs', ['86400001', 86_400_001], ['-1', -1]],
   ['retention.bytes', 'retentionBytes', ['1000000002', 1_000_000_002], ['-1', -1]],
@@ -66,7 +66,7 @@ const ALIKE = [
   ['message.timestamp.after.max.ms', 'timestampAfterMsMax', ['1011', 1_011], ['0', 0]],
 ] as const;
 
-test("a setting of Kafka's is one of Callboard's, whoever alters it", async (t) => {
+test('Kafka configs and native settings reflect changes to each other', async (t) => {
   const client = await wire(t);
   const native = await connect({ server: own.node.native });
   t.teardown(() => native.close());
@@ -83,7 +83,7 @@ test("a setting of Kafka's is one of Callboard's, whoever alters it", async (t) 
   t.like(await told(client, TOPIC, topic), Object.fromEntries(ALIKE.map(([name, , , [value]]) => [name, value])));
 });
 
-test('AlterConfigs leaves a topic what it names, and where its records are; all else is by default again', async (t) => {
+test('AlterConfigs resets omitted configs, except the storage engine', async (t) => {
   const client = await wire(t);
   const topic = newName();
   const configs = Object.entries({ 'callboard.engine': 'local', 'retention.ms': '60000', 'segment.ms': '70000' });
@@ -99,7 +99,7 @@ test('AlterConfigs leaves a topic what it names, and where its records are; all 
   });
 });
 
-test('a topic takes batches up to the size that it was given last', async (t) => {
+test('a change to max.message.bytes takes effect at once', async (t) => {
   const client = await wire(t);
   const topic = await newTopic(client);
   const large = batch({ values: ['x'.repeat(3_000)] });
@@ -111,7 +111,7 @@ test('a topic takes batches up to the size that it was given last', async (t) =>
   t.is((await append(client, topic, large))?.errorCode, errors.NONE);
 });
 
-test('a topic that was given nothing takes batches as long as one in Kafka, and none that are longer', async (t) => {
+test("the default batch size limit equals Kafka's", async (t) => {
   const client = await wire(t);
   const topic = await newTopic(client);
   for (const [bytes, code] of [
@@ -125,7 +125,7 @@ test('a topic that was given nothing takes batches as long as one in Kafka, and 
   }
 });
 
-test('what a setting is good for is told to who asks for it, of topics, groups and the node', async (t) => {
+test('DescribeConfigs includes documentation on request', async (t) => {
   const client = await wire(t);
   const named = [
     [TOPIC, await newTopic(client)],
@@ -143,7 +143,7 @@ test('what a setting is good for is told to who asks for it, of topics, groups a
   }
 });
 
-test('what lies beyond the bounds of a setting is refused, and what is within them is taken', async (t) => {
+test('config values are checked against their bounds', async (t) => {
   const client = await wire(t);
   const topic = await newTopic(client);
   for (const [name, within, beyond] of [
@@ -160,7 +160,7 @@ test('what lies beyond the bounds of a setting is refused, and what is within th
   }
 });
 
-test('settings are told with the types that they have in Kafka', async (t) => {
+test("DescribeConfigs reports Kafka's config types", async (t) => {
   const client = await wire(t);
   const configs = await described(client, TOPIC, await newTopic(client));
   const types = new Map(typeof configs === 'object' ? configs.map(({ name, configType }) => [name, configType]) : []);
@@ -176,24 +176,21 @@ test('settings are told with the types that they have in Kafka', async (t) => {
     t.is(types.get(name), type, name);
 });
 
-test('tools that ask a broker what it understands are told of a Kafka, and may do what that does', async (t) => {
+test('inter.broker.protocol.version is high enough for tools that detect features by it', async (t) => {
   const client = await wire(t);
   const name = 'inter.broker.protocol.version';
   const { [name]: version } = Object(await told(client, NODE, '1', [name]));
-  t.true(
-    Number.parseFloat(version) >= 2.6,
-    'since then there are quotas, words about settings and changes of single ones',
-  );
+  t.true(Number.parseFloat(version) >= 2.6, '2.6 has quotas, config documentation and incremental changes');
 });
 
-test('a node tells what it is, and what topics and offsets get from it', async (t) => {
+test('broker configs include the node id and the topic and offset defaults', async (t) => {
   t.like(await told(await wire(t), NODE, '1'), {
     ...{ 'node.id': '1', 'broker.id': '1', 'num.partitions': '2', 'offsets.retention.minutes': '10080' },
     ...{ 'default.replication.factor': '1', 'min.insync.replicas': '1' },
   });
 });
 
-test('a value is read as Kafka reads it: words in any case, numbers as Java writes them', async (t) => {
+test('values are parsed as in Kafka: case-insensitive booleans and Java number syntax', async (t) => {
   const client = await wire(t);
   const topic = await newTopic(client);
   const ratio = 'min.cleanable.dirty.ratio';
@@ -214,7 +211,7 @@ test('a value is read as Kafka reads it: words in any case, numbers as Java writ
   }
 });
 
-test('a setting stands in a request once, and has a value', async (t) => {
+test('a duplicate config, a null value or an unknown operation is rejected', async (t) => {
   const client = await wire(t);
   const topic = await newTopic(client);
   const twice = [
@@ -227,7 +224,7 @@ test('a setting stands in a request once, and has a value', async (t) => {
   t.deepEqual(await told(client, TOPIC, topic, ['retention.ms']), { 'retention.ms': '604800000' });
 });
 
-test('what a topic never does may be said, and not be asked for', async (t) => {
+test('configs of unsupported features accept only the value that disables them', async (t) => {
   const client = await wire(t);
   const topic = await newTopic(client);
   for (const name of ['unclean.leader.election.enable', 'preallocate', 'remote.storage.enable']) {
@@ -241,7 +238,7 @@ test('what a topic never does may be said, and not be asked for', async (t) => {
   t.deepEqual(await told(client, TOPIC, topic, [replicas]), { [replicas]: '1' });
 });
 
-test('what has settings is listed by its type: the node, topics, and no subscriptions to metrics', async (t) => {
+test('ListConfigResources filters by resource type', async (t) => {
   const client = await wire(t);
   const topic = await newTopic(client);
   const list = async (version: number, ...resourceTypes: number[]) => {
@@ -257,7 +254,7 @@ test('what has settings is listed by its type: the node, topics, and no subscrip
   t.deepEqual([await list(1, METRICS), await list(0)], [[], []]);
 });
 
-test('what throttles the moving of partitions is not there to be set, and may be deleted', async (t) => {
+test('replication throttle configs can be deleted but not set', async (t) => {
   const client = await wire(t);
   const topic = await newTopic(client);
   const [rate, replicas] = ['leader.replication.throttled.rate', 'follower.replication.throttled.replicas'] as const;
@@ -267,7 +264,7 @@ test('what throttles the moving of partitions is not there to be set, and may be
   t.is(await alter(client, TOPIC, topic, [replicas, SET, '*']), errors.INVALID_CONFIG);
 });
 
-test('what a topic never has may be deleted, and the rest of the request counts', async (t) => {
+test('deleting an unsupported config does not fail the rest of the request', async (t) => {
   const client = await wire(t);
   const topic = await newTopic(client);
   const retention = ['retention.ms', SET, '86400000'] as const;
@@ -276,7 +273,7 @@ test('what a topic never has may be deleted, and the rest of the request counts'
   t.is(await alter(client, TOPIC, topic, ['index.interval.bytes', SET, '4096']), errors.INVALID_CONFIG);
 });
 
-test('who asks a broker for controllers hears what is wrong', async (t) => {
+test('DescribeCluster rejects controller and unknown endpoint types', async (t) => {
   const client = await wire(t);
   const code = async (version: number, endpointType: number): Promise<number | undefined> => {
     const asked = { includeClusterAuthorizedOperations: false, endpointType, includeFencedBrokers: false };
@@ -287,7 +284,7 @@ test('who asks a broker for controllers hears what is wrong', async (t) => {
   t.is(await code(2, 7), errors.UNSUPPORTED_ENDPOINT_TYPE);
 });
 
-test('metrics of clients are not asked for, but each client gets an id of its own', async (t) => {
+test('GetTelemetrySubscriptions assigns a unique instance id and requests no metrics', async (t) => {
   const client = await wire(t);
   const subscriptions = (clientInstanceId: string) => client.ask(getTelemetrySubscriptions, 0, { clientInstanceId });
   const [first, second] = [await subscriptions(NO_UUID), await subscriptions(NO_UUID)];

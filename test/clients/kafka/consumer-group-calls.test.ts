@@ -1,4 +1,4 @@
-/** The calls on groups by hand in which the node assigns (KIP-848), and of guests in them, against a node in this process. */
+/** Raw requests for KIP-848 consumer groups, including groups with classic-protocol members. */
 import test from 'ava';
 import { connect } from '../../../src/client/index.ts';
 import { consumerGroupDescribe } from '../../../src/protocols/kafka/calls/consumer-group-describe.ts';
@@ -22,7 +22,7 @@ import type { Wire } from './wire.ts';
 const own = nodeByHand({ 'groups.initialRebalanceMs': 0 });
 const { wire } = own;
 
-test('the node assigns: by names and by pattern, told in both versions', async (t) => {
+test('the broker assigns partitions for name and regex subscriptions', async (t) => {
   const client = await wire(t);
   const base = `assigned-${newGroup().length}`;
   const [one] = [await newTopic(client, 2, `${base}.one`), await newTopic(client, 2, `${base}.two`)];
@@ -35,7 +35,7 @@ test('the node assigns: by names and by pattern, told in both versions', async (
     ] as const),
   );
   t.like(first, { errorCode: 0, memberEpoch: 1, heartbeatIntervalMs: 5_000 });
-  t.not(first?.memberId ?? '', '', 'the node gives an id to who has none');
+  t.not(first?.memberId ?? '', '', 'the broker generates a missing member id');
   t.deepEqual(
     first?.assignment?.topicPartitions.map((each) => each.partitions),
     [[0, 1]],
@@ -74,7 +74,7 @@ test('the node assigns: by names and by pattern, told in both versions', async (
   t.like(left, { errorCode: 0, memberEpoch: -1 });
 });
 
-test('uniform shares partitions out one by one, range those of each topic; a pattern can be taken back', async (t) => {
+test('uniform balances across topics, range balances per topic, and a regex can be cleared', async (t) => {
   const client = await wire(t);
   const base = `shared-${newGroup().length}`;
   const topics = [await newTopic(client, 3, `${base}.one`), await newTopic(client, 3, `${base}.two`)];
@@ -91,7 +91,7 @@ test('uniform shares partitions out one by one, range those of each topic; a pat
     t.deepEqual(
       group?.members.map((one) => count(one.assignment)).sort(),
       [0, 6],
-      'the first has given up nothing yet',
+      'the first member has not revoked anything yet',
     );
     return group?.members.map((one) => count(one.targetAssignment)).sort();
   };
@@ -107,7 +107,7 @@ test('uniform shares partitions out one by one, range those of each topic; a pat
   t.is(await beat({ ...names, memberEpoch: 1, rebalanceTimeoutMs: -1, topicPartitions: null }), 1);
 });
 
-test('a topic that comes later is given to who has a pattern that fits it, and no other', async (t) => {
+test('a new topic is assigned only if it matches the subscribed regex', async (t) => {
   const client = await wire(t);
   const groupId = newGroup();
   const beat = async (memberEpoch: number, more: object) =>
@@ -121,10 +121,10 @@ test('a topic that comes later is given to who has a pattern that fits it, and n
     member = await beat(member?.memberEpoch ?? -1, { rebalanceTimeoutMs: -1, topicPartitions: null });
   }
   t.deepEqual(member?.assignment?.topicPartitions[0]?.partitions, [0, 1]);
-  t.is(member?.memberEpoch, 2, 'of the other one it has not heard');
+  t.is(member?.memberEpoch, 2, 'the non-matching topic did not bump the epoch');
 });
 
-test('what the node does not assign is refused with its own code', async (t) => {
+test('invalid consumer group requests get specific error codes', async (t) => {
   const client = await wire(t);
   const topic = await newTopic(client, 2);
   const groupId = newGroup();
@@ -152,13 +152,13 @@ test('what the node does not assign is refused with its own code', async (t) => 
     described?.groups.map(({ errorCode }) => errorCode),
     Array(2).fill(errors.GROUP_ID_NOT_FOUND),
   );
-  // Its assignment is 'all of it', and the node can't tell what that comes to.
+  // The classic member's assignment cannot be parsed, so the group cannot be upgraded.
   t.is(await code(topics, classic.groupId), errors.GROUP_ID_NOT_FOUND);
   await client.ask(leaveGroup, 0, classic);
-  t.is(await code(topics, classic.groupId), errors.NONE, 'when the last has left, the group takes the other kind');
+  t.is(await code(topics, classic.groupId), errors.NONE, 'an empty group can change its protocol');
 });
 
-test('a member is described with all that it has said of itself, and may take as long as it likes to give up', async (t) => {
+test('ConsumerGroupDescribe returns all member fields, for any rebalance timeout', async (t) => {
   const client = await wire(t);
   const groupId = newGroup();
   const names = [await newTopic(client, 1), 'not there yet'];
@@ -178,7 +178,7 @@ test('a member is described with all that it has said of itself, and may take as
   }
 });
 
-test('a commit that crosses the answer with a new epoch counts for what the member has had all the time', async (t) => {
+test('a commit with an older epoch is accepted for partitions owned since that epoch', async (t) => {
   const client = await wire(t);
   const topic = await newTopic(client, 2);
   const groupId = newGroup();
@@ -197,10 +197,10 @@ test('a commit that crosses the answer with a new epoch counts for what the memb
   await beat('one', -1);
   const third = await beat('two', 0, { subscribedTopicNames: [topic] });
   t.is(await commit('two', third), errors.NONE);
-  t.is(await commit('two', third - 1), errors.STALE_MEMBER_EPOCH, 'it had nothing then');
+  t.is(await commit('two', third - 1), errors.STALE_MEMBER_EPOCH, 'the member owned nothing in that epoch');
 });
 
-test('who does not give up in the time that it named is out; who goes for a while finds its partitions again', async (t) => {
+test('a member that misses its rebalance timeout is removed, and a static member can leave and return', async (t) => {
   const client = await wire(t);
   const topic = await newTopic(client, 2);
   const groupId = newGroup();
@@ -228,7 +228,7 @@ test('who does not give up in the time that it named is out; who goes for a whil
   t.is(back?.assignment?.topicPartitions[0]?.partitions.length, 1, 'its share');
 });
 
-test('what a group has committed is the same for members of every kind, and for admins', async (t) => {
+test('committed offsets are shared by both group protocols and the native admin client', async (t) => {
   const client = await wire(t);
   const [topic, other] = [await newTopic(client, 2), await newTopic(client, 2)];
   const groupId = 'of-every-kind';
@@ -266,7 +266,7 @@ test('what a group has committed is the same for members of every kind, and for 
   t.deepEqual(told, [5, 5, 5]);
 });
 
-test('an admin takes members out by their instance ids or their own, in either kind of group', async (t) => {
+test('LeaveGroup removes members by instance id or member id in both group types', async (t) => {
   const client = await wire(t);
   const topic = await newTopic(client, 2);
   const groupId = newGroup();
@@ -288,7 +288,7 @@ test('an admin takes members out by their instance ids or their own, in either k
   t.is(await remove('', 'one'), errors.NONE);
 });
 
-test('a classic member in a group in which the node assigns hears of it in its own words, in every version', async (t) => {
+test('a classic member can take part in a KIP-848 group with old and new JoinGroup versions', async (t) => {
   const client = await wire(t);
   const topic = await newTopic(client, 2);
   for (const version of [0, 3, 4, 5, 9]) {
@@ -304,7 +304,7 @@ test('a classic member in a group in which the node assigns hears of it in its o
     const here = { groupId, memberId: joined?.memberId ?? '', generationId: 2 };
     t.is((await client.ask(heartbeat, 3, here))?.errorCode, errors.NONE);
     const synced = await client.ask(syncGroup, Math.min(version, 5), assigned(groupId, here.memberId, 2));
-    t.deepEqual(readAssignment(synced?.assignment ?? new Uint8Array()), [], 'the other one has to give up first');
+    t.deepEqual(readAssignment(synced?.assignment ?? new Uint8Array()), [], 'the other member must revoke first');
     const given = [{ topicId: await idOf(client, groupId), partitions: [0] }];
     const beat = { memberId: 'new', memberEpoch: 1, rebalanceTimeoutMs: -1 };
     await client.ask(consumerGroupHeartbeat, 1, beating(groupId, { ...beat, topicPartitions: null }));
@@ -333,7 +333,7 @@ async function idOf(client: Wire, groupId: string): Promise<string> {
   return members[0]?.assignment.topicPartitions[0]?.topicId ?? '';
 }
 
-test('guests are told apart, share a way of assigning, and are consumers', async (t) => {
+test('classic members of a KIP-848 group have their own member type and need compatible protocols', async (t) => {
   const client = await wire(t);
   const topic = await newTopic(client, 2);
   const groupId = newGroup();
@@ -352,7 +352,7 @@ test('guests are told apart, share a way of assigning, and are consumers', async
   const refused = async (how: object) => (await client.ask(joinGroup, 3, joining(groupId, topic, how)))?.errorCode;
   t.is(await refused({ protocols: ['roundrobin'] }), errors.INCONSISTENT_GROUP_PROTOCOL);
   t.is(await refused({ protocolType: 'connect' }), errors.INCONSISTENT_GROUP_PROTOCOL);
-  t.is(await refused({ memberId: 'new' }), errors.UNKNOWN_MEMBER_ID, 'the id of one who is no guest');
+  t.is(await refused({ memberId: 'new' }), errors.UNKNOWN_MEMBER_ID, 'the id belongs to a KIP-848 member');
   const beat = beating(groupId, { memberId: guest?.memberId, memberEpoch: 2, topicPartitions: null });
   t.is((await client.ask(consumerGroupHeartbeat, 1, beat))?.errorCode, errors.UNKNOWN_MEMBER_ID);
 });

@@ -1,4 +1,4 @@
-/** While it is shut clients are away, whatever the node does meanwhile. */
+/** A proxy that can be shut to keep clients disconnected while the node restarts. */
 import type { Socket } from 'node:net';
 import { Relay } from './relay.ts';
 

@@ -1,4 +1,4 @@
-/** Fetches by hand: sessions, bounds and waits, against a node in this process. */
+/** Raw Fetch requests: sessions, size limits and waiting. */
 import test from 'ava';
 import { deleteTopics } from '../../../src/protocols/kafka/calls/delete-topics.ts';
 import { fetch } from '../../../src/protocols/kafka/calls/fetch.ts';
@@ -11,7 +11,7 @@ import { nodeByHand } from './own-node.ts';
 
 const { wire } = nodeByHand({ 'limits.frameBytes': 4 * 1024 * 1024 });
 
-test('a session tells once what there is, then only what is new', async (t) => {
+test('a fetch session returns all partitions first and only changes afterwards', async (t) => {
   const client = await wire(t);
   const name = await newTopic(client, 3);
   await append(client, name, batch());
@@ -31,7 +31,7 @@ test('a session tells once what there is, then only what is new', async (t) => {
   await client.ask(produce, 9, produced(name, batch(), 2));
   t.deepEqual(told((await fetched(client, name, [], { sessionId, sessionEpoch: 2 })).parts), [[2, size]]);
   const repeated = await fetched(client, name, [], { sessionId, sessionEpoch: 3 });
-  t.deepEqual(told(repeated.parts), [[2, size]], 'who does not go on is given the same again');
+  t.deepEqual(told(repeated.parts), [[2, size]], 'an unchanged offset returns the same records');
   const forgotten = await fetched(client, name, [], { sessionId, sessionEpoch: 4, forget: [2] });
   t.deepEqual(forgotten.parts, []);
   t.is((await fetched(client, name, [], { sessionId, sessionEpoch: 9 })).errorCode, errors.INVALID_FETCH_SESSION_EPOCH);
@@ -49,7 +49,7 @@ test('a session tells once what there is, then only what is new', async (t) => {
   t.is((await fetched(client, name, [], { sessionId, sessionEpoch: 6 })).errorCode, errors.FETCH_SESSION_ID_NOT_FOUND);
 });
 
-test('a session that is opened evicts the one before of its connection, and none of another one', async (t) => {
+test('a new fetch session evicts only the previous session of its connection', async (t) => {
   const [client, other] = [await wire(t), await wire(t)];
   const name = await newTopic(client);
   await append(client, name, batch());
@@ -67,7 +67,7 @@ test('a session that is opened evicts the one before of its connection, and none
   t.is(await goesOn(other, apart), errors.NONE);
 });
 
-test('a session of topics by their ids lives as one of names does, and is not taken for one', async (t) => {
+test('fetch sessions work with topic ids and cannot switch to names', async (t) => {
   const client = await wire(t);
   const [name, other] = [await newTopic(client), await newTopic(client)];
   for (const topic of [name, other]) await append(client, topic, batch());
@@ -90,17 +90,17 @@ test('a session of topics by their ids lives as one of names does, and is not ta
   const unknown = { [stranger]: errors.UNKNOWN_TOPIC_ID };
   t.deepEqual(opened.parts, { [first]: errors.NONE, [second]: errors.NONE, ...unknown });
   const less = await ask({ sessionId, sessionEpoch: 1 }, [], [first]);
-  t.deepEqual(less.parts, { [second]: errors.NONE, ...unknown }, 'who does not go on is given the same again');
+  t.deepEqual(less.parts, { [second]: errors.NONE, ...unknown }, 'an unchanged offset returns the same records');
   t.is(
     (await fetched(client, name, [], { sessionId, sessionEpoch: 2 })).errorCode,
     errors.FETCH_SESSION_TOPIC_ID_ERROR,
   );
   await append(client, other, batch());
   const named = await fetched(client, name, [{ partition: 0, fetchOffset: 0 }], { sessionEpoch: 0 });
-  t.deepEqual(told(named.parts), [[0, batch().length]], 'nothing of what was followed by its id');
+  t.deepEqual(told(named.parts), [[0, batch().length]], 'nothing remains of the session that used ids');
 });
 
-test('a fetch gives the first batch however long it is, and stops behind what was asked for', async (t) => {
+test('a fetch returns the first batch even if it exceeds the limits', async (t) => {
   const client = await wire(t);
   const name = await newTopic(client, 2);
   const long = batch({ values: ['x'.repeat(50_000)] });
@@ -113,7 +113,7 @@ test('a fetch gives the first batch however long it is, and stops behind what wa
   t.deepEqual(told(all.parts), [[0, 3 * long.length]]);
 });
 
-test('no answer is longer than its client takes: only the first batch may be', async (t) => {
+test('a fetch response respects maxBytes across partitions', async (t) => {
   const client = await wire(t);
   const name = await newTopic(client, 6);
   const records = batch({ values: ['x'.repeat(600)] });
@@ -133,7 +133,7 @@ test('no answer is longer than its client takes: only the first batch may be', a
   t.deepEqual(given.sort(), [0, 1, 2, 3, 4, 5]);
 });
 
-test('a fetch waits for as many bytes as it wants, and no longer than it says', async (t) => {
+test('a fetch waits for minBytes, up to maxWaitMs', async (t) => {
   const [client, other] = [await wire(t), await wire(t)];
   const name = await newTopic(client);
   const begin = Date.now();
@@ -148,7 +148,7 @@ test('a fetch waits for as many bytes as it wants, and no longer than it says', 
   t.true(Date.now() - begin < 55_000, 'woken');
 });
 
-test('a partition that joins a session is told of once, where it has nothing, too', async (t) => {
+test('a partition added to a session is reported once even without records', async (t) => {
   const client = await wire(t);
   const name = await newTopic(client, 3);
   await append(client, name, batch());
@@ -162,7 +162,7 @@ test('a partition that joins a session is told of once, where it has nothing, to
   t.deepEqual((await fetched(client, name, [], { sessionId, sessionEpoch: 2 })).parts, []);
 });
 
-test('who asks for nothing waits for nothing: consumers end their session so, and close when they are answered', async (t) => {
+test('a fetch without partitions returns at once, so closing a consumer does not block', async (t) => {
   const client = await wire(t);
   const name = await newTopic(client);
   const { sessionId } = await fetched(client, name, [{ partition: 0, fetchOffset: 0 }], { sessionEpoch: 0 });
@@ -174,7 +174,7 @@ test('who asks for nothing waits for nothing: consumers end their session so, an
   t.true(performance.now() - begun < 50_000, 'at once');
 });
 
-test('a fetch from where nothing is says so', async (t) => {
+test('a fetch of an invalid offset or partition returns an error at once', async (t) => {
   const client = await wire(t);
   const name = await newTopic(client);
   const codeAt = async (fetchOffset: number, partition = 0): Promise<number | undefined> =>
@@ -188,13 +188,13 @@ test('a fetch from where nothing is says so', async (t) => {
   const one = [0, 5].map((partition) => ({ partition, fetchOffset: 0 }));
   const both = await fetched(client, name, one, { maxWaitMs: 60_000 });
   t.deepEqual(both.parts.map(({ errorCode }) => errorCode).sort(), [errors.NONE, errors.UNKNOWN_TOPIC_OR_PARTITION]);
-  t.true(performance.now() - begun < 50_000, 'at once, whatever the others wait for');
+  t.true(performance.now() - begun < 50_000, 'the error does not wait for the other partition');
   const nowhere = await fetched(client, 'no-such-topic', [{ partition: 0, fetchOffset: 0 }], { maxWaitMs: 60_000 });
   t.true(performance.now() - begun < 50_000);
   t.is(nowhere.parts[0]?.errorCode, errors.UNKNOWN_TOPIC_OR_PARTITION);
 });
 
-test('a topic that is made after a session asked for it is found by the session', async (t) => {
+test('a session picks up a topic that is created later', async (t) => {
   const client = await wire(t);
   const name = newName();
   const opened = await fetched(client, name, [{ partition: 0, fetchOffset: 0 }], { sessionEpoch: 0 });
@@ -217,10 +217,10 @@ test('a topic that is made after a session asked for it is found by the session'
   t.true(await until((part) => part?.errorCode === errors.UNKNOWN_TOPIC_OR_PARTITION));
   await newTopic(other, 1, name);
   await append(other, name, batch({ values: ['made', 'anew'] }));
-  t.true(await until((part) => part?.highWatermark === 2), 'and so is one that is made anew');
+  t.true(await until((part) => part?.highWatermark === 2), 'a recreated topic is picked up too');
 });
 
-test('a fetch of more partitions than there may be is refused, however often, and the next one is served', async (t) => {
+test('a fetch of too many partitions is rejected and the connection stays usable', async (t) => {
   const client = await wire(t);
   const name = await newTopic(client);
   await append(client, name, batch());
@@ -232,7 +232,7 @@ test('a fetch of more partitions than there may be is refused, however often, an
   }
 });
 
-test('who says that it is a replica is refused', async (t) => {
+test('a fetch with a replica id is rejected', async (t) => {
   const client = await wire(t);
   const name = await newTopic(client);
   const request = fetching(name, [{ partition: 0, fetchOffset: 0 }]);
@@ -242,6 +242,6 @@ test('who says that it is a replica is refused', async (t) => {
   for (const version of [4, 6]) {
     const answer = await client.ask(fetch, version, { ...request, replicaId: 1 });
     const told = answer?.responses.map((each) => [each.topic, each.partitions.map((one) => one.errorCode)]);
-    t.deepEqual(told, [[name, [errors.CLUSTER_AUTHORIZATION_FAILED]]], 'there was no error for the whole');
+    t.deepEqual(told, [[name, [errors.CLUSTER_AUTHORIZATION_FAILED]]], 'these versions have no top-level error');
   }
 });

@@ -1,4 +1,4 @@
-/** What tests of groups ask by hand again and again: a join, an assignment, a commit, a heartbeat of either kind. */
+/** Helpers for raw JoinGroup, SyncGroup, OffsetCommit and ConsumerGroupHeartbeat requests. */
 import { joinGroup } from '../../../src/protocols/kafka/calls/join-group.ts';
 import { syncGroup } from '../../../src/protocols/kafka/calls/sync-group.ts';
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
@@ -7,7 +7,7 @@ import type { Wire } from './wire.ts';
 let groups = 0;
 export const newGroup = (): string => `a group: ${++groups}`;
 
-/** What a consumer tells: version 0, one topic, no user data. */
+/** Encodes a v0 consumer subscription with one topic and no user data. */
 export function subscription(topic: string): Uint8Array {
   const bytes = Buffer.alloc(2 + 4 + 2 + topic.length + 4);
   bytes.writeInt32BE(1, 2);
@@ -31,12 +31,12 @@ export const assigned = (groupId: string, memberId: string, generationId: number
   assignments: [{ memberId, assignment: Buffer.from('all of it') }],
 });
 
-/** A member of its own in a stable group. */
+/** Joins and syncs as the only member, leaving the group Stable. */
 export async function member(by: Wire, groupId: string, topic: string, how: Joining = {}) {
   const joined = await by.ask(joinGroup, 3, joining(groupId, topic, how));
   const { memberId = '', generationId = -1 } = joined ?? {};
   const synced = await by.ask(syncGroup, 3, assigned(groupId, memberId, generationId));
-  if (synced?.errorCode !== 0) throw new Error(`not assigned: ${synced?.errorCode}`);
+  if (synced?.errorCode !== 0) throw new Error(`SyncGroup failed with error ${synced?.errorCode}`);
   return { groupId, memberId, generationId };
 }
 

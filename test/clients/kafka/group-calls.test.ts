@@ -1,4 +1,4 @@
-/** The calls on groups by hand: every version, errors as Kafka gives them, both kinds of groups, against a node in this process. */
+/** Raw requests for classic groups and offsets, in every version, with Kafka's error codes. */
 import test from 'ava';
 import { deleteGroups } from '../../../src/protocols/kafka/calls/delete-groups.ts';
 import { deleteTopics } from '../../../src/protocols/kafka/calls/delete-topics.ts';
@@ -22,7 +22,7 @@ import { nodeByHand } from './own-node.ts';
 const own = nodeByHand({ 'groups.initialRebalanceMs': 0 });
 const { wire } = own;
 
-test('a member joins, is assigned, lives and leaves in every version', async (t) => {
+test('a member joins, syncs, heartbeats and leaves in every version', async (t) => {
   const client = await wire(t);
   const topic = await newTopic(client);
   for (let version = 0; version <= 9; version++) {
@@ -54,7 +54,7 @@ test('a member joins, is assigned, lives and leaves in every version', async (t)
   }
 });
 
-test('an id that was given out and never came back keeps nobody waiting in a group that was empty', async (t) => {
+test('an unused pending member id does not delay the first rebalance', async (t) => {
   const client = await wire(t);
   const topic = await newTopic(client);
   const groupId = newGroup();
@@ -62,10 +62,10 @@ test('an id that was given out and never came back keeps nobody waiting in a gro
   t.is((await client.ask(joinGroup, 5, gone))?.errorCode, errors.MEMBER_ID_REQUIRED);
   const begun = performance.now();
   t.like(await client.ask(joinGroup, 3, joining(groupId, topic)), { errorCode: errors.NONE, generationId: 1 });
-  t.true(performance.now() - begun < 9_000, 'not until the time of that id is over');
+  t.true(performance.now() - begun < 9_000, 'the join did not wait for the pending id to expire');
 });
 
-test('who names no time for rebalances, as in version 0, has as long as its session is', async (t) => {
+test('JoinGroup v0 uses the session timeout as the rebalance timeout', async (t) => {
   const [client, other] = [await wire(t), await wire(t)];
   const topic = await newTopic(client);
   const groupId = newGroup();
@@ -83,7 +83,7 @@ test('who names no time for rebalances, as in version 0, has as long as its sess
   t.like(await second, { errorCode: errors.NONE, generationId: 2, leader: memberId });
 });
 
-test('what a member may not is refused with its own code', async (t) => {
+test('invalid member requests get specific error codes', async (t) => {
   const client = await wire(t);
   const topic = await newTopic(client);
   const group = newGroup();
@@ -117,13 +117,13 @@ test('what a member may not is refused with its own code', async (t) => {
   );
 });
 
-test('a static member that comes back takes over; the one before is fenced', async (t) => {
+test('a rejoining static member fences its previous instance', async (t) => {
   const client = await wire(t);
   const topic = await newTopic(client);
   const group = newGroup();
   const first = await client.ask(joinGroup, 9, joining(group, topic, { groupInstanceId: 'one' }));
   const { memberId = '', generationId = -1 } = first ?? {};
-  t.like(first?.members, [{ memberId, groupInstanceId: 'one' }], 'a leader hears who is static');
+  t.like(first?.members, [{ memberId, groupInstanceId: 'one' }], 'the leader receives instance ids');
   await client.ask(syncGroup, 5, assigned(group, memberId, generationId));
   const again = await client.ask(joinGroup, 9, joining(group, topic, { groupInstanceId: 'one' }));
   t.like(again, { errorCode: 0, generationId, skipAssignment: true });
@@ -138,7 +138,7 @@ test('a static member that comes back takes over; the one before is fenced', asy
   t.is((await client.ask(heartbeat, 3, { ...who, memberId: again?.memberId ?? '' }))?.errorCode, errors.NONE);
   const described = await client.ask(describeGroups, 5, { groups: [group] });
   t.like(described?.groups[0]?.members, [{ memberId: again?.memberId, groupInstanceId: 'one' }]);
-  // Before version 9 a leader could not be told that it has nothing to assign.
+  // Versions before 9 have no SkipAssignment, so the response names the old member id as leader.
   const older = await client.ask(joinGroup, 8, joining(group, topic, { groupInstanceId: 'one' }));
   t.like(older, { errorCode: 0, generationId, leader: again?.memberId, members: [] });
 });
@@ -182,7 +182,7 @@ test('offsets are committed and fetched in every version, by name and by id', as
       [10, 10],
       `all, ${version}`,
     );
-    if (version === 10) t.is(all?.groups[0]?.topics[0]?.topicId, topicId, 'all have their ids');
+    if (version === 10) t.is(all?.groups[0]?.topics[0]?.topicId, topicId, 'topics carry their ids');
   }
   const unknown = { name: 'nowhere', topicId: 'ab'.repeat(16), partitionIndexes: [0] };
   const byName = await client.ask(offsetFetch, 9, { groups: [{ groupId, topics: [unknown] }] });
@@ -194,7 +194,7 @@ test('offsets are committed and fetched in every version, by name and by id', as
   t.is(byId?.groups[0]?.topics[0]?.partitions[0]?.errorCode, errors.UNKNOWN_TOPIC_ID);
 });
 
-test('several groups are asked for their offsets at once, and each answers for itself', async (t) => {
+test('a batched OffsetFetch returns a separate result for each group', async (t) => {
   const client = await wire(t);
   const [one, two] = [await newTopic(client, 2), await newTopic(client, 2)];
   const [first, second] = [newGroup(), newGroup()];
@@ -222,7 +222,7 @@ test('several groups are asked for their offsets at once, and each answers for i
   ]);
 });
 
-test('of a topic that was made anew the new offsets are found, also on a connection that knows the one before', async (t) => {
+test('OffsetFetch returns the offsets of a recreated topic on a connection that cached the old one', async (t) => {
   const [client, other] = [await wire(t), await wire(t)];
   const topic = await newTopic(client, 2);
   const groupId = newGroup();
@@ -235,7 +235,7 @@ test('of a topic that was made anew the new offsets are found, also on a connect
   t.is(found?.groups[0]?.topics[0]?.partitions[0]?.committedOffset, 7);
 });
 
-test('who may not commit is told why, of every partition', async (t) => {
+test('a rejected commit reports the error for every partition', async (t) => {
   const client = await wire(t);
   const topic = await newTopic(client, 2);
   const { groupId, memberId, generationId } = await member(client, newGroup(), topic);
@@ -269,7 +269,7 @@ test('who may not commit is told why, of every partition', async (t) => {
   );
 });
 
-test('while a group waits for its leader members live, and what they commit they have to commit again', async (t) => {
+test('during CompletingRebalance, heartbeats succeed and commits must be retried', async (t) => {
   const client = await wire(t);
   const topic = await newTopic(client, 2);
   const groupId = newGroup();
@@ -286,7 +286,7 @@ test('while a group waits for its leader members live, and what they commit they
   t.deepEqual([await state(), await commit()], ['Stable', errors.NONE]);
 });
 
-test('groups are listed, described and deleted, and offsets forgotten', async (t) => {
+test('groups are listed, described and deleted, and their offsets deleted', async (t) => {
   const client = await wire(t);
   const [topic, other] = [await newTopic(client, 2), await newTopic(client, 2)];
   const here = await member(client, newGroup(), topic);
@@ -332,7 +332,7 @@ test('groups are listed, described and deleted, and offsets forgotten', async (t
   t.deepEqual(await remove(), [errors.NONE, errors.GROUP_ID_NOT_FOUND]);
 });
 
-test('where nobody can tell what the members of a group read, it forgets no offsets', async (t) => {
+test('OffsetDelete is rejected when subscriptions cannot be parsed', async (t) => {
   const client = await wire(t);
   const topic = await newTopic(client, 2);
   const odd = { protocols: [{ name: 'range', metadata: Buffer.from('?') }] };
@@ -348,7 +348,7 @@ test('where nobody can tell what the members of a group read, it forgets no offs
   t.deepEqual(await forgotten(odd), [errors.NONE, errors.GROUP_SUBSCRIBED_TO_TOPIC]);
 });
 
-test('this node looks after every group, whatever it is called', async (t) => {
+test('the node coordinates every group with a valid id', async (t) => {
   const client = await wire(t);
   const coordinatorKeys = ['a group: 1', '__proto__', ''];
   const found = await client.ask(findCoordinator, 6, { keyType: 0, coordinatorKeys });

@@ -1,4 +1,4 @@
-/** Settings of groups by hand: bounded, told to members, their session, given back, kept over a restart and a kill. */
+/** Per-group configs: bounds, sources, effect on members, reset and persistence. */
 import test from 'ava';
 import { alterConfigs } from '../../../src/protocols/kafka/calls/alter-configs.ts';
 import { consumerGroupHeartbeat } from '../../../src/protocols/kafka/calls/consumer-group-heartbeat.ts';
@@ -33,7 +33,7 @@ async function listed(by: Wire, ...resourceTypes: number[]) {
   return (await by.ask(listConfigResources, 1, { resourceTypes }))?.configResources.map((one) => one.resourceName);
 }
 
-test('what a group is given lies within what the node allows, and the message says so', async (t) => {
+test("group configs must be within the node's bounds, which the error states", async (t) => {
   const client = await wire(t);
   const group = newGroup();
   const refusal = async (name: string, value: string, operation: number = SET) => {
@@ -74,10 +74,14 @@ test('what a group is given lies within what the node allows, and the message sa
     0,
   );
   t.is((await altered(client, GROUP, group, [[SESSION, SET, '3000']], true))?.errorCode, errors.INVALID_CONFIG);
-  t.deepEqual(await told(client, GROUP, group), { [SESSION]: '45000', [HEARTBEAT]: '4000' }, 'it was only asked');
+  t.deepEqual(
+    await told(client, GROUP, group),
+    { [SESSION]: '45000', [HEARTBEAT]: '4000' },
+    'validateOnly changes nothing',
+  );
 });
 
-test('each value is told with where it comes from; DELETE and AlterConfigs give it back', async (t) => {
+test('each value reports its source, and DELETE and AlterConfigs reset it', async (t) => {
   const client = await wire(t);
   const group = newGroup();
   const shown = async () => {
@@ -97,7 +101,7 @@ test('each value is told with where it comes from; DELETE and AlterConfigs give 
   const own = [SESSION, '50000', DYNAMIC];
   t.deepEqual(await shown(), [[...own, [own, [`group.${SESSION}`, '45000', BY_DEFAULT]]], heartbeat]);
   t.is(await alter(client, GROUP, group, [SESSION, DELETE, null]), errors.NONE);
-  t.is(await alter(client, GROUP, group, [SESSION, DELETE, null]), errors.NONE, 'it is gone already');
+  t.is(await alter(client, GROUP, group, [SESSION, DELETE, null]), errors.NONE, 'already deleted');
   t.deepEqual(await shown(), [ofNode, heartbeat]);
 
   const atOnce = (name: string, value: string) =>
@@ -107,7 +111,11 @@ test('each value is told with where it comes from; DELETE and AlterConfigs give 
     });
   t.is((await atOnce(SESSION, '55000'))?.responses[0]?.errorCode, errors.NONE);
   t.is((await atOnce(HEARTBEAT, '6000'))?.responses[0]?.errorCode, errors.NONE);
-  t.deepEqual(await told(client, GROUP, group), { [SESSION]: '45000', [HEARTBEAT]: '6000' }, 'all the others go back');
+  t.deepEqual(
+    await told(client, GROUP, group),
+    { [SESSION]: '45000', [HEARTBEAT]: '6000' },
+    'omitted configs are reset',
+  );
   t.like(await told(client, NODE, '1'), {
     'group.consumer.session.timeout.ms': '45000',
     'group.consumer.min.session.timeout.ms': '2000',
@@ -116,7 +124,7 @@ test('each value is told with where it comes from; DELETE and AlterConfigs give 
   });
 });
 
-test('groups with settings of their own are listed as resources, and are no groups by that', async (t) => {
+test('a group with configs is listed as a config resource but not as a group', async (t) => {
   const client = await wire(t);
   const [group, other] = [newGroup(), newGroup()];
   t.is(await alter(client, GROUP, group, [SESSION, SET, '50000']), errors.NONE);
@@ -132,10 +140,10 @@ test('groups with settings of their own are listed as resources, and are no grou
   const topic = await newTopic(client, 2);
   await client.ask(offsetCommit, 9, committing(topic, 1, { groupId: group }));
   t.is((await client.ask(deleteGroups, 2, { groupsNames: [group] }))?.results[0]?.errorCode, errors.NONE);
-  t.like(await told(client, GROUP, group), { [SESSION]: '50000' }, 'they stay when the group is deleted');
+  t.like(await told(client, GROUP, group), { [SESSION]: '50000' }, 'configs outlive the group');
 });
 
-test('members are told from their next heartbeat on, and are out when they are silent for so long', async (t) => {
+test('new heartbeat and session timeouts apply from the next heartbeat', async (t) => {
   const client = await wire(t);
   const [groupId, topic] = [newGroup(), await newTopic(client)];
   const subscribed = { subscribedTopicNames: [topic] };
@@ -155,7 +163,7 @@ test('members are told from their next heartbeat on, and are out when they are s
   t.true(Date.now() < deadline, 'a session of 45 s would have been kept alive');
 });
 
-test('an empty group waits for more members who assign by themselves for as long as the node says', async (t) => {
+test('an empty classic group waits for the initial rebalance delay', async (t) => {
   const client = await wire(t);
   const begun = performance.now();
   const joined = await client.ask(joinGroup, 3, joining(newGroup(), 'orders'));
@@ -163,7 +171,7 @@ test('an empty group waits for more members who assign by themselves for as long
   t.true(performance.now() - begun > 1_400);
 });
 
-test('what a group was given is there after a stop and after a kill', async (t) => {
+test('group configs survive a kill and a clean restart', async (t) => {
   const node = await TestNode.start({ shards: 2, flags: ['--log-level', 'warn'] });
   t.teardown(() => node.dispose());
   const group = newGroup();

@@ -1,7 +1,6 @@
 /**
- * A group that changes its protocol while it runs, with real clients: members that assign by themselves are replaced one by
- * one by members that leave it to the node, Callboard's own among them, and the other way round. All is read, and no
- * partition by two at a time.
+ * Live migration with real clients: members are replaced one by one with members that use another group protocol. Every
+ * record must be consumed, and no partition may have two owners.
  */
 import test, { type ExecutionContext } from 'ava';
 import { CallboardError, type GroupDescription } from '../../../src/client/index.ts';
@@ -11,7 +10,7 @@ import { LOOKS_MAX, nodeOfGroups, PARTITIONS } from './own-node.ts';
 
 const running = nodeOfGroups();
 
-/** Writes all the time, and looks whether all of it has been read. */
+/** Produces continuously and tracks which records have been consumed. */
 class Traffic {
   readonly #topic: string;
   readonly #sent: string[] = [];
@@ -28,7 +27,7 @@ class Traffic {
     this.#sent.push(value);
   }
 
-  /** Writes on until everybody has its share and nobody that of another one, and all is read. */
+  /** Produces until every member has partitions and has caught up. Throws if a partition has two owners. */
   async until(what: string, group: string, now: readonly GroupMember[], all: readonly GroupMember[]): Promise<void> {
     for (let looks = 0; ; looks++) {
       await this.send();
@@ -44,7 +43,7 @@ class Traffic {
     }
   }
 
-  /** What was sent last is on its way still. */
+  /** Allows for the last few records still being in flight. */
   #isRead(members: readonly GroupMember[]): boolean {
     return this.#missing(members) <= 10;
   }
@@ -62,7 +61,7 @@ class Traffic {
   }
 }
 
-/** Nobody, as long as the first has not come. */
+/** Returns an empty list if the group does not exist yet. */
 async function membersOf(group: string): Promise<GroupDescription['members']> {
   try {
     return (await running.client.admin().describeGroup(group)).members;
@@ -103,7 +102,7 @@ async function replaced(t: ExecutionContext, from: MemberKind, to: MemberKind): 
   await Promise.all([c.leave(), d.leave()]);
 }
 
-/** Callboard's own client: its members are assigned to by the node, as those of KIP-848 are. */
+/** The native client, which uses broker-side assignment like a KIP-848 consumer. */
 const native: MemberKind = {
   name: 'callboard',
   async join(_broker, group, topic) {
@@ -125,7 +124,7 @@ const native: MemberKind = {
 
 const kinds = [...memberKinds, native];
 const kindOf = (name: string): MemberKind | undefined => kinds.find((kind) => kind.name.endsWith(name));
-/** Not platformatic's classic ones: their commits at intervals may come late in any rebalance, and then their streams end. */
+/** Omits platformatic's classic consumer: its stream ends if an auto-commit races with a rebalance. */
 const PAIRS = [
   ['kafkajs', 'platformatic, consumer'],
   ['callboard', 'platformatic, consumer'],
@@ -134,7 +133,7 @@ const PAIRS = [
   ['kafkajs', ', consumer'],
 ] as const;
 
-test('which clients there are', (t) => {
+test('kafkajs is among the available clients', (t) => {
   t.log(librdkafka === undefined ? LIBRDKAFKA_MISSING : `librdkafka ${librdkafka}`);
   t.truthy(kindOf('kafkajs'));
 });

@@ -1,4 +1,4 @@
-/** Which way a group may change while members are in it: by each policy, with calls by hand. */
+/** The migration policy decides whether a non-empty group may switch between the classic and KIP-848 protocols. */
 import test, { type ExecutionContext } from 'ava';
 import { startNode } from '../../../src/node.ts';
 import { consumerGroupHeartbeat } from '../../../src/protocols/kafka/calls/consumer-group-heartbeat.ts';
@@ -26,7 +26,7 @@ async function connected(t: ExecutionContext, policy: Policy): Promise<Wire> {
   return client;
 }
 
-/** As a consumer that assigns by itself. */
+/** Joins and syncs as a classic-protocol consumer. */
 async function classic(by: Wire, groupId: string, topic: string) {
   const { memberId = '', generationId = -1, leader } = (await by.ask(joinGroup, 3, joining(groupId, topic))) ?? {};
   const assignment = writeAssignment([{ topic, partitions: [0, 1] }]);
@@ -50,7 +50,7 @@ for (const policy of ['bidirectional', 'upgrade', 'downgrade', 'disabled'] as co
   const mayUpgrade = policy === 'bidirectional' || policy === 'upgrade';
   const mayDowngrade = policy === 'bidirectional' || policy === 'downgrade';
 
-  test(`${policy}: a group of members who assign ${mayUpgrade ? 'changes' : 'stays'} when one comes who does not`, async (t) => {
+  test(`${policy}: a classic group ${mayUpgrade ? 'upgrades for' : 'rejects'} a KIP-848 member`, async (t) => {
     const client = await connected(t, policy);
     const topic = await newTopic(client, 2);
     const groupId = newGroup();
@@ -66,10 +66,10 @@ for (const policy of ['bidirectional', 'upgrade', 'downgrade', 'disabled'] as co
       memberId,
       members: [{ memberId, groupInstanceId: null, reason: null }],
     });
-    t.is(await consumer(client, groupId, topic), errors.NONE, 'an empty one is no question of policy');
+    t.is(await consumer(client, groupId, topic), errors.NONE, 'the policy does not apply to an empty group');
   });
 
-  test(`${policy}: guests who are left alone ${mayDowngrade ? 'assign by themselves' : 'stay with the node'}`, async (t) => {
+  test(`${policy}: a group left with only classic members ${mayDowngrade ? 'downgrades' : 'keeps its type'}`, async (t) => {
     const client = await connected(t, policy);
     const topic = await newTopic(client, 2);
     const groupId = newGroup();
@@ -92,7 +92,7 @@ for (const policy of ['bidirectional', 'upgrade', 'downgrade', 'disabled'] as co
   });
 }
 
-test('the policy is told by its name in Kafka', async (t) => {
+test('the policy is reported as group.consumer.migration.policy', async (t) => {
   const client = await connected(t, 'upgrade');
   const configurationKeys = ['group.consumer.migration.policy'];
   const resources = [{ resourceType: 4, resourceName: '1', configurationKeys }];

@@ -1,6 +1,6 @@
 /**
- * Consumer groups of real clients against a real node: members come and go, crash, are static; the node is killed and
- * starts again. Every message is read, each partition by one member at a time, and what was committed does not come again.
+ * Consumer groups with real clients: joins, leaves, crashes, static members and node restarts. Every message must be
+ * consumed, each partition has one owner, and committed messages are not redelivered.
  */
 import test, { type ExecutionContext } from 'ava';
 import { type Client, connect } from '../../../src/client/index.ts';
@@ -12,14 +12,14 @@ import { LOOKS_MAX, nodeOfGroups, PARTITIONS } from './own-node.ts';
 const running = nodeOfGroups();
 
 async function until(what: string, holds: () => boolean | Promise<boolean>): Promise<void> {
-  // Looks are counted, not time: a machine that stands still meanwhile is nobody's fault.
+  // Count polls instead of time, to tolerate a stalled machine.
   for (let looks = 0; !(await holds()); looks++) {
-    if (looks > LOOKS_MAX) throw new Error(`${what}: not after ${LOOKS_MAX} looks`);
+    if (looks > LOOKS_MAX) throw new Error(`${what}: still false after ${LOOKS_MAX} polls`);
     await new Promise((resolve) => setTimeout(resolve, 25));
   }
 }
 
-/** Messages to all partitions; answers their values. */
+/** Sends messages to all partitions and returns their values. */
 async function send(by: Client, topic: string, name: string): Promise<string[]> {
   const producer = by.producer();
   const values = Array.from({ length: 40 }, (_, n) => `${name}-${n}`);
@@ -33,7 +33,7 @@ const readAll = (members: readonly GroupMember[], values: readonly string[]) => 
   const read = new Set(all(members));
   return values.every((value) => read.has(value));
 };
-/** Every partition is somebody's, and nobody else's. */
+/** True if every partition has exactly one owner and every member has a partition. */
 const shared = (members: readonly GroupMember[]) => (): boolean => {
   const held = members.flatMap(({ partitions }) => partitions);
   return (
@@ -45,7 +45,7 @@ const committedAll = (by: Client, group: string, count: number) => async (): Pro
   return partitions.reduce((sum, { committed }) => sum + Math.max(0, committed), 0) === count;
 };
 
-test('which clients there are', (t) => {
+test('at least three kinds of consumer are available', (t) => {
   t.log(librdkafka === undefined ? LIBRDKAFKA_MISSING : `librdkafka ${librdkafka}`);
   t.true(memberKinds.length >= 3);
 });
@@ -71,20 +71,20 @@ async function comeAndGo(t: ExecutionContext, kind: MemberKind): Promise<void> {
   values.push(...(await send(running.client, topic, 'third')));
   await until('all is read', readAll([first, second], values));
   await second.leave();
-  t.true(await committedAll(running.client, group, values.length)(), 'what was read was committed at the end');
+  t.true(await committedAll(running.client, group, values.length)(), 'offsets were committed on close');
   const third = await kind.join(running.node.kafka, group, topic);
   const more = await send(running.client, topic, 'fourth');
-  await until('the third goes on', readAll([third], more));
-  t.deepEqual([...third.read].sort(), [...more].sort(), 'and reads nothing again');
+  await until('the third member resumes', readAll([third], more));
+  t.deepEqual([...third.read].sort(), [...more].sort(), 'nothing is redelivered');
   await third.leave();
   await running.client.admin().deleteGroup(group);
 }
 
 for (const kind of memberKinds)
-  test(`${kind.name}: members come and go, and every message is read`, (t) => comeAndGo(t, kind));
+  test(`${kind.name}: every message is consumed while members join and leave`, (t) => comeAndGo(t, kind));
 
 for (const kind of memberKinds.filter((each) => each.static))
-  test(`${kind.name}: a static member comes back to its partitions, and nobody else notices`, async (t) => {
+  test(`${kind.name}: a restarted static member regains its partitions`, async (t) => {
     const { group, topic } = fresh();
     const values = await send(running.client, topic, 'first');
     const [first, second] = await Promise.all(
@@ -104,7 +104,7 @@ for (const kind of memberKinds.filter((each) => each.static))
   });
 
 for (const kind of memberKinds.filter((each) => each.static && !each.name.endsWith('consumer')))
-  test(`${kind.name}: what a member had that was killed goes to the others`, async (t) => {
+  test(`${kind.name}: the partitions of a killed member are reassigned`, async (t) => {
     const { group, topic } = fresh();
     const first = (await kind.join(running.node.kafka, group, topic)) as LibrdkafkaMember;
     const second = await kind.join(running.node.kafka, group, topic);
@@ -119,7 +119,7 @@ for (const kind of memberKinds.filter((each) => each.static && !each.name.endsWi
   });
 
 for (const kind of memberKinds.filter((each) => each.givesUp !== true))
-  test.serial(`${kind.name}: a node that is killed and starts again loses no commit, and members go on`, async (t) => {
+  test.serial(`${kind.name}: commits survive a node kill, and members resume`, async (t) => {
     const own = await TestNode.start({
       shards: 1,
       flags: ['--topics-partitions', String(PARTITIONS), '--log-level', 'error'],
@@ -134,8 +134,8 @@ for (const kind of memberKinds.filter((each) => each.givesUp !== true))
     await own.kill();
     await own.startAgain();
     values.push(...(await send(by, topic, 'second')));
-    await until('it goes on', readAll([member], values));
-    t.deepEqual([...member.read].sort(), [...values].sort(), 'nothing that was committed came again');
+    await until('the member resumes', readAll([member], values));
+    t.deepEqual([...member.read].sort(), [...values].sort(), 'no committed message was redelivered');
     await member.leave();
     await by.close();
   });

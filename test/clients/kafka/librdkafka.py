@@ -1,4 +1,4 @@
-"""librdkafka by confluent-kafka. One line of JSON on standard input says what to do; JSON values a line come out."""
+"""Runs librdkafka through confluent-kafka. Reads one JSON job from stdin and prints one JSON value per line."""
 import json
 import sys
 import threading
@@ -107,7 +107,7 @@ def member(job):
     consumer.close()
 
 def admin(job):
-    """Everything that an administrator does, in order; what is told is printed."""
+    """Runs each admin operation and prints its result."""
     client = AdminClient({'bootstrap.servers': job['broker'], 'log_level': 0})
     topic, group = job['topic'], job['group']
 

@@ -1,4 +1,4 @@
-/** librdkafka, where Python has confluent-kafka: one process a job. Where it is missing that is said, and tests go on. */
+/** Runs librdkafka through Python's confluent-kafka, one process per job. Its tests are skipped if it is missing. */
 import { spawn, spawnSync } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 
@@ -8,14 +8,14 @@ const found = spawnSync('python3', ['-c', 'import confluent_kafka as c; print(c.
   timeout: 20_000,
 });
 
-/** Its version; undefined where it is not installed. */
+/** The librdkafka version, or undefined if it is not installed. */
 export const librdkafka: string | undefined = found.status === 0 ? found.stdout.trim() : undefined;
 export const LIBRDKAFKA_MISSING =
   'librdkafka is not tested: python3 has no confluent_kafka (pip install confluent-kafka)';
 
 if (librdkafka === undefined && process.env.REQUIRE_LIBRDKAFKA !== undefined) throw new Error(LIBRDKAFKA_MISSING);
 
-/** Runs a job to its end and answers what it printed. */
+/** Runs a job and returns the JSON values that it printed. */
 export async function runLibrdkafka(job: object): Promise<unknown[]> {
   const child = spawn('python3', [SCRIPT], { stdio: ['pipe', 'pipe', 'pipe'], timeout: 600_000 });
   const out: Buffer[] = [];

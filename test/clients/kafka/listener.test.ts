@@ -1,4 +1,4 @@
-/** Where Kafka clients find the node: the port, what is advertised, and what a port that is taken leads to. */
+/** Kafka listeners: ports, advertised addresses and bind errors. */
 import { createServer } from 'node:net';
 import { networkInterfaces } from 'node:os';
 import test from 'ava';
@@ -16,7 +16,7 @@ for (const [advertised, host, port] of [
   ['broker.example:19092', 'broker.example', 19_092],
   ['[fd00::1]:19092', 'fd00::1', 19_092],
 ] as const)
-  test(`advertised as "${advertised}" clients are told so`, async (t) => {
+  test(`kafka.advertised="${advertised}" sets the address in responses`, async (t) => {
     const node = await startNode({ engine: 'memory', 'kafka.advertised': advertised });
     const own = node.kafka?.port ?? 0;
     const wire = await Wire.connect(own);
@@ -31,13 +31,13 @@ for (const [advertised, host, port] of [
     await node.stop();
   });
 
-/** The second one of a machine without IPv6 cannot be listened on. */
+/** Wildcard addresses; `::` only if the machine has IPv6. */
 const everywhere = Object.values(networkInterfaces()).some((all) => all?.some(({ family }) => family === 'IPv6'))
   ? ['0.0.0.0', '::']
   : ['0.0.0.0'];
 
 for (const host of everywhere)
-  test(`listening on ${host} clients are told the address that they came to`, async (t) => {
+  test(`a listener on ${host} advertises the address that the client connected to`, async (t) => {
     const node = await startNode({ engine: 'memory', 'kafka.host': host, insecure: true });
     t.teardown(() => node.stop());
     for (const address of ['127.0.0.1', '127.0.0.2', ...(host === '::' ? ['::1'] : [])]) {
@@ -48,7 +48,7 @@ for (const host of everywhere)
     }
   });
 
-test('who comes to the second port is told another address, and reads what was written by the first', async (t) => {
+test('the outside listener advertises its own address and serves the same data', async (t) => {
   const outside = await freePort();
   const flags = ['--kafka-outside-port', `${outside}`, '--kafka-outside-advertised', 'broker.example:19092'];
   const node = await TestNode.start({ shards: 2, flags });
@@ -69,13 +69,13 @@ test('who comes to the second port is told another address, and reads what was w
   }
 });
 
-test('a node that serves no Kafka clients has no port for them', async (t) => {
+test('kafka.enabled=false opens no Kafka port', async (t) => {
   const node = await startNode({ engine: 'memory', 'kafka.enabled': false });
   t.is(node.kafka, null);
   await node.stop();
 });
 
-test('what is advertised and cannot be reached is warned of, and what can is not', async (t) => {
+test('only an unreachable advertised address logs a warning', async (t) => {
   const second = async (place: string): Promise<readonly string[]> => [
     ...['--kafka-outside-port', `${await freePort()}`],
     ...['--kafka-outside-advertised', place],
@@ -95,7 +95,7 @@ test('what is advertised and cannot be reached is warned of, and what can is not
   }
 });
 
-test('a port that is taken is named with its setting', async (t) => {
+test('the error for a port in use names the setting', async (t) => {
   const other = createServer();
   await new Promise<void>((resolve) => other.listen(0, '127.0.0.1', resolve));
   const address = other.address();
@@ -105,8 +105,8 @@ test('a port that is taken is named with its setting', async (t) => {
   await new Promise((resolve) => other.close(resolve));
 });
 
-test('an address that this machine does not have is named with its setting', async (t) => {
-  // 192.0.2.0/24 is for documentation: no machine has it
+test('the error for a non-local bind address names the setting', async (t) => {
+  // 192.0.2.0/24 is reserved for documentation (RFC 5737).
   const settings = { engine: 'memory', 'native.host': '192.0.2.1', insecure: true } as const;
   const error = await t.throwsAsync(startNode(settings));
   t.regex(

@@ -1,4 +1,4 @@
-/** Requests that are longer than a frame may be, as clients send them that write to many partitions, or all at once. */
+/** Produce requests larger than `limits.frameBytes`, which clients send when they write to many partitions. */
 import test from 'ava';
 import kafkajs from 'kafkajs';
 import { KIB, MIB } from '../../../src/model/limits.ts';
@@ -15,7 +15,7 @@ const { wire } = own;
 const PARTITIONS = 12;
 const LONG = 'x'.repeat(500 * KIB);
 
-test('a produce that is too long for a frame is stored and answered like any other, in its turn', async (t) => {
+test('a produce request above the frame limit is stored, and responses stay in order', async (t) => {
   const client = await wire(t);
   const topics = [await newTopic(client, PARTITIONS), await newTopic(client, 1)];
   const topicData = topics.map((name, at) => ({
@@ -45,7 +45,7 @@ test('a produce that is too long for a frame is stored and answered like any oth
   t.true(ordered);
 });
 
-test('a batch that no frame has room for is refused by name, and those beside it are stored', async (t) => {
+test('a batch above the frame limit is rejected while the other batches are stored', async (t) => {
   const client = await wire(t);
   const topic = await newTopic(client, 2);
   const tooLong = batch({ values: [LONG, LONG, LONG, LONG, LONG] });
@@ -63,10 +63,10 @@ test('a batch that no frame has room for is refused by name, and those beside it
     [[topic, [errors.MESSAGE_TOO_LARGE, errors.NONE]]],
   );
   t.is((await fetched(client, topic, [{ partition: 1, fetchOffset: 0 }])).parts[0]?.highWatermark, 1);
-  t.is(await client.ask(produce, 9, { ...request, acks: 0 }), null, 'who wants no acks learns it by the end');
+  t.is(await client.ask(produce, 9, { ...request, acks: 0 }), null, 'with acks=0 the connection closes');
 });
 
-test('kafkajs stores what it sends in one request, or hears what is wrong with it', async (t) => {
+test('kafkajs can send a large request and gets a clear error for an oversized batch', async (t) => {
   const [topic, small] = [newName(), newName()];
   const brokers = [`127.0.0.1:${own.node.kafka?.port}`];
   const kafka = new kafkajs.Kafka({ brokers, logLevel: kafkajs.logLevel.NOTHING, retry: { retries: 1 } });

@@ -1,4 +1,4 @@
-/** Swallows the answer of every other produce and breaks the connection, so that what was stored is sent again. */
+/** A proxy that drops every second Produce response and closes the connection, forcing a retry of stored batches. */
 import type { Socket } from 'node:net';
 import { Relay } from './relay.ts';
 
@@ -6,7 +6,7 @@ const PRODUCE = 0;
 
 export class LosingProxy extends Relay {
   #produces = 0;
-  /** Answers that were swallowed. */
+  /** Number of dropped responses. */
   lost = 0;
 
   protected override accept(client: Socket): void {

@@ -1,4 +1,4 @@
-/** Members of consumer groups by clients of Kafka, each in its own way: what they were given, what they have read, how they go. */
+/** A common interface to the group consumers of kafkajs, platformatic and librdkafka. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
@@ -7,21 +7,21 @@ import kafkajs from 'kafkajs';
 import { librdkafka } from './librdkafka.ts';
 
 export interface GroupMember {
-  /** Partitions that it has now. */
+  /** Currently assigned partitions. */
   readonly partitions: readonly number[];
-  /** Values, in the order in which they came. */
+  /** Consumed values, in order of arrival. */
   readonly read: readonly string[];
-  /** Commits and says goodbye. */
+  /** Commits offsets and leaves the group. */
   leave(): Promise<void>;
 }
 export interface MemberKind {
   readonly name: string;
   join(broker: string, group: string, topic: string, instance?: string): Promise<GroupMember>;
-  /** Takes the name of an instance, and comes back under it. */
+  /** The client supports static membership. */
   readonly static?: true;
-  /** Its streams end with an error when the node goes away. */
+  /** The client's streams fail when the node goes down. */
   readonly givesUp?: true;
-  /** Makes sure that its position is still in the log when the leader has another epoch. */
+  /** The client validates its position when the leader epoch changes (KIP-320). */
   readonly validates?: true;
 }
 
@@ -77,7 +77,7 @@ const platformaticMember = (groupProtocol: 'classic' | 'consumer'): MemberKind =
   },
 });
 
-// ---- librdkafka, in a process of its own
+// ---- librdkafka, in a child process
 
 const SCRIPT = fileURLToPath(new URL('./librdkafka.py', import.meta.url));
 type Said = { readonly assigned: readonly number[] } | { readonly value: string };
@@ -105,7 +105,7 @@ export class LibrdkafkaMember implements GroupMember {
     await this.#ended;
   }
 
-  /** Without a goodbye. */
+  /** Kills the consumer without leaving the group. */
   async crash(): Promise<void> {
     this.#child.kill('SIGKILL');
     await this.#ended;

@@ -1,18 +1,18 @@
-/** What all clients of these tests write and read: text, so that each can say it in its own words. */
+/** Sample messages for the client tests. Keys and values are text, so that drivers can exchange them as JSON. */
 export interface Message {
   readonly key: string | null;
   readonly value: string | null;
   readonly headers: readonly (readonly [name: string, value: string])[];
-  /** ms */
+  /** Milliseconds since the Unix epoch. */
   readonly timestamp: number;
 }
 
-/** A message that was read, with its place in the partition. */
+/** A consumed message with its offset. */
 export interface Stored extends Message {
   readonly offset: number;
 }
 
-/** Keys, headers, times, a tombstone, words of several languages, and values that compress and are long enough to. */
+/** Covers keys, headers, timestamps, a tombstone, non-ASCII text and compressible values. */
 export function sampleMessages(from = Date.now() - 60_000): Message[] {
   return Array.from({ length: 50 }, (_none, index) => ({
     key: index % 3 === 0 ? `key-${index}` : null,

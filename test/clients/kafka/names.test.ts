@@ -1,4 +1,4 @@
-/** Names that every object of JavaScript has, wherever a Kafka client may put a name: they are names like others, or refused. */
+/** Names of `Object.prototype` members, such as `__proto__`, get no special treatment in Kafka requests. */
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import { BatchBuilder } from '../../../src/model/batch-builder.ts';
@@ -25,7 +25,7 @@ test.after.always(async () => {
   await node?.stop();
 });
 
-test.serial('topics have such names, and those of Kafka itself are refused', async (t) => {
+test.serial("Object.prototype names are valid topic names, and Kafka's internal names are not", async (t) => {
   for (const name of NAMES) {
     const missing = await client.ask(metadata, 12, {
       topics: [{ topicId: NO_UUID, name }],
@@ -39,7 +39,7 @@ test.serial('topics have such names, and those of Kafka itself are refused', asy
     t.like(await append(client, name, batch), { errorCode: 0, baseOffset: 0 });
     const read = (await fetched(client, name, [{ partition: 0, fetchOffset: 0 }], { maxWaitMs: 2_000 })).parts[0]
       ?.records;
-    t.deepEqual(read?.subarray(16), batch.subarray(16), 'all but what the node writes');
+    t.deepEqual(read?.subarray(16), batch.subarray(16), 'equal apart from the header fields that the broker sets');
   }
   const refused = await client.ask(metadata, 12, {
     topics: [{ topicId: NO_UUID, name: '__consumer_offsets' }],
@@ -48,7 +48,7 @@ test.serial('topics have such names, and those of Kafka itself are refused', asy
   t.is(refused?.topics[0]?.errorCode, errors.INVALID_TOPIC_EXCEPTION);
 });
 
-test.serial('no setting has such a name', async (t) => {
+test.serial('Object.prototype names are unknown configs', async (t) => {
   const topic = await newTopic(client);
   for (const name of NAMES) {
     const configs = [{ name, configOperation: 0, value: '1' }];

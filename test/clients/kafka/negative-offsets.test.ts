@@ -1,4 +1,4 @@
-/** Negative offsets are committed, too: kafkajs does so for "from the beginning" and "from the end", and reads them back. */
+/** Negative offsets can be committed: kafkajs stores -2 (earliest) and -1 (latest) and reads them back. */
 import test from 'ava';
 import kafkajs from 'kafkajs';
 import { connect } from '../../../src/client/index.ts';
@@ -19,7 +19,7 @@ async function commit(wire: Wire, groupId: string, name: string, committedOffset
   if (answer?.topics[0]?.partitions[0]?.errorCode !== errors.NONE) throw new Error('not committed');
 }
 
-test('kafkajs begins anew where the offset of its group is no longer there', async (t) => {
+test('kafkajs resets a committed offset that is out of range', async (t) => {
   const topic = 'shortened';
   const client = await connect({ server: own.node.native });
   t.teardown(() => client.close());
@@ -36,7 +36,7 @@ test('kafkajs begins anew where the offset of its group is no longer there', asy
   t.is(read, 'kept');
 });
 
-test('they are told as they came, and to other clients as none', async (t) => {
+test('a negative offset is returned to Kafka clients and looks uncommitted to native clients', async (t) => {
   const [topic, group] = ['told', 'anew'];
   const client = await connect({ server: own.node.native });
   t.teardown(() => client.close());

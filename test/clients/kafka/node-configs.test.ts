@@ -1,4 +1,4 @@
-/** Defaults of topics as Kafka's settings of a node: altered by hand for all nodes and for this one, told, taken, refused, and kept. */
+/** Dynamic broker configs as topic defaults, cluster-wide and per node: precedence, validation and persistence. */
 import test from 'ava';
 import { type RunningNode, startNode } from '../../../src/node.ts';
 import { alterConfigs } from '../../../src/protocols/kafka/calls/alter-configs.ts';
@@ -13,10 +13,10 @@ import { Wire } from './wire.ts';
 
 const { TOPIC, NODE } = resources;
 const { SET, DELETE, APPEND, SUBTRACT } = operations;
-/** Kafka's numbers for where a value comes from. */
+/** Kafka's ConfigSource codes. */
 const [OWN, HERE, ALL, OF_NODE, BY_DEFAULT] = [1, 2, 3, 4, 5];
 
-/** Each test alters what others would see: it has a node for itself, whose segments are its own settings' business. */
+/** Starts a node for one test, since the tests change global state. Its segment size is a static broker config. */
 async function started(t: { teardown(run: () => unknown): void }): Promise<Wire> {
   const node: RunningNode = await startNode({
     engine: 'memory',
@@ -40,7 +40,7 @@ async function replace(
   return (await by.ask(alterConfigs, 2, request))?.responses[0]?.errorCode;
 }
 
-/** Value, source, and what else it could have been. */
+/** Returns a config's value, source, read-only flag and synonyms. */
 async function sources(by: Wire, resourceType: number, resourceName: string, name: string) {
   const configs = await described(by, resourceType, resourceName, [name]);
   if (typeof configs !== 'object') return configs;
@@ -52,12 +52,12 @@ async function sources(by: Wire, resourceType: number, resourceName: string, nam
   ]);
 }
 
-test('the word for this node counts first, then that for all; each is told with where it comes from', async (t) => {
+test('a per-node config overrides the cluster default, and each reports its source', async (t) => {
   const client = await started(t);
   const of = (name: string) => sources(client, NODE, name, 'log.retention.ms');
   const byDefault = `log.retention.ms=604800000 ${BY_DEFAULT}`;
   t.deepEqual(await of('1'), [['604800000', BY_DEFAULT, false, byDefault]]);
-  t.deepEqual(await of(''), [], 'nothing is altered for all');
+  t.deepEqual(await of(''), [], 'no cluster default is set');
   t.is(await alter(client, NODE, '', ['log.retention.ms', SET, '2000']), errors.NONE);
   const forAll = `log.retention.ms=2000 ${ALL}`;
   t.deepEqual(await of('1'), [['2000', ALL, false, forAll, byDefault]]);
@@ -65,18 +65,22 @@ test('the word for this node counts first, then that for all; each is told with 
   t.deepEqual(await of('1'), [['1000', HERE, false, `log.retention.ms=1000 ${HERE}`, forAll, byDefault]]);
   t.deepEqual(await of(''), [['2000', ALL, false, forAll]]);
   t.is(await alter(client, NODE, '1', ['log.retention.ms', DELETE, null]), errors.NONE);
-  t.is(await alter(client, NODE, '1', ['log.retention.ms', DELETE, null]), errors.NONE, 'it is gone already');
+  t.is(await alter(client, NODE, '1', ['log.retention.ms', DELETE, null]), errors.NONE, 'already deleted');
   t.deepEqual(await of('1'), [['2000', ALL, false, forAll, byDefault]]);
   const set = [`log.segment.bytes=2097152 ${OF_NODE}`, `log.segment.bytes=268435456 ${BY_DEFAULT}`];
   t.deepEqual(await sources(client, NODE, '1', 'log.segment.bytes'), [['2097152', OF_NODE, false, ...set]]);
   t.like(await sources(client, NODE, '1', 'num.partitions'), [['4', OF_NODE, true]]);
 });
 
-test('topics follow the defaults in what they were not given themselves, and say whose their values are', async (t) => {
+test('topics inherit the defaults that they do not override, and report the source', async (t) => {
   const client = await started(t);
   const before = await newTopic(client);
   t.is(await alter(client, TOPIC, before, ['retention.ms', SET, '604800000']), errors.NONE);
-  t.like(await sources(client, TOPIC, before, 'retention.ms'), [['604800000', OWN]], 'though it is the default');
+  t.like(
+    await sources(client, TOPIC, before, 'retention.ms'),
+    [['604800000', OWN]],
+    'an override may equal the default',
+  );
   t.is(await alter(client, NODE, '', ['log.retention.ms', SET, '2000'], ['log.roll.ms', SET, '70000']), errors.NONE);
   t.is(await alter(client, NODE, '1', ['message.max.bytes', SET, '5000']), errors.NONE);
   const after = await newTopic(client);
@@ -86,7 +90,7 @@ test('topics follow the defaults in what they were not given themselves, and say
   const names = ['retention.ms', 'segment.ms', 'max.message.bytes'];
   const taken = { 'retention.ms': '2000', 'segment.ms': '70000', 'max.message.bytes': '5000' };
   t.deepEqual(await told(client, TOPIC, after, names), taken);
-  t.deepEqual(await told(client, TOPIC, used, names), taken, 'created when it was first used');
+  t.deepEqual(await told(client, TOPIC, used, names), taken, 'an auto-created topic');
   const chain = [`log.retention.ms=2000 ${ALL}`, `log.retention.ms=604800000 ${BY_DEFAULT}`];
   t.deepEqual(await sources(client, TOPIC, after, 'retention.ms'), [['2000', ALL, false, ...chain]]);
   t.like(await sources(client, TOPIC, after, 'max.message.bytes'), [['5000', HERE, false]]);
@@ -94,17 +98,21 @@ test('topics follow the defaults in what they were not given themselves, and say
   t.deepEqual(
     await sources(client, TOPIC, before, 'retention.ms'),
     [['604800000', OWN, false, ...own]],
-    'it was given it',
+    'the topic overrides it',
   );
   t.deepEqual(await told(client, TOPIC, before, ['segment.ms']), { 'segment.ms': '70000' });
   t.is(await alter(client, TOPIC, before, ['retention.ms', DELETE, null]), errors.NONE);
-  t.deepEqual(await sources(client, TOPIC, before, 'retention.ms'), [['2000', ALL, false, ...chain]], 'now it is not');
+  t.deepEqual(
+    await sources(client, TOPIC, before, 'retention.ms'),
+    [['2000', ALL, false, ...chain]],
+    'the override is removed',
+  );
   t.is(await alter(client, NODE, '', ['log.retention.ms', SET, '3000']), errors.NONE);
   for (const topic of [before, after, used])
     t.like(await told(client, TOPIC, topic, names), { 'retention.ms': '3000' });
 });
 
-test('who creates a topic is told what it has taken', async (t) => {
+test('CreateTopics returns the inherited configs', async (t) => {
   const client = await started(t);
   t.is(await alter(client, NODE, '1', ['compression.type', SET, 'lz4']), errors.NONE);
   const wanted = { name: 'told', numPartitions: 1, replicationFactor: -1, assignments: [], configs: [] };
@@ -115,10 +123,10 @@ test('who creates a topic is told what it has taken', async (t) => {
   }
 });
 
-test('AlterConfigs replaces all; what is only to be validated changes nothing', async (t) => {
+test('AlterConfigs replaces all configs of a resource, and validateOnly changes nothing', async (t) => {
   const client = await started(t);
   t.is(await replace(client, '', { 'log.roll.ms': '70000', 'log.retention.ms': '2000' }), errors.NONE);
-  t.is(await replace(client, '1', { 'log.roll.ms': '80000' }), errors.NONE, 'of the other name nothing goes');
+  t.is(await replace(client, '1', { 'log.roll.ms': '80000' }), errors.NONE, 'the cluster defaults are unaffected');
   t.is(await replace(client, '', { 'log.retention.bytes': '7' }, true), errors.NONE);
   t.is(await replace(client, '', { 'log.retention.bytes': '-7' }, true), errors.INVALID_REQUEST);
   const only = await altered(client, NODE, '', [['log.roll.ms', DELETE, null]], true);
@@ -131,13 +139,17 @@ test('AlterConfigs replaces all; what is only to be validated changes nothing', 
   t.deepEqual(await told(client, NODE, ''), {});
 });
 
-test('the policy of cleaning up is a list that is added to and taken from', async (t) => {
+test('log.cleanup.policy supports APPEND and SUBTRACT', async (t) => {
   const client = await started(t);
   const policy = (name: string) => told(client, NODE, name, ['log.cleanup.policy']);
   t.is(await alter(client, NODE, '1', ['log.cleanup.policy', APPEND, 'compact']), errors.NONE);
   t.deepEqual(await policy('1'), { 'log.cleanup.policy': 'compact,delete' });
   t.is(await alter(client, NODE, '', ['log.cleanup.policy', APPEND, 'delete']), errors.NONE);
-  t.deepEqual(await policy(''), { 'log.cleanup.policy': 'delete' }, 'this node is not all');
+  t.deepEqual(
+    await policy(''),
+    { 'log.cleanup.policy': 'delete' },
+    'the per-node value does not affect the cluster default',
+  );
   t.is(await alter(client, NODE, '1', ['log.cleanup.policy', SUBTRACT, 'delete']), errors.NONE);
   t.deepEqual(await policy('1'), { 'log.cleanup.policy': 'compact' });
   t.is(await alter(client, NODE, '1', ['log.cleanup.policy', SUBTRACT, 'compact']), errors.INVALID_REQUEST);
@@ -145,7 +157,7 @@ test('the policy of cleaning up is a list that is added to and taken from', asyn
   t.deepEqual(await policy('1'), { 'log.cleanup.policy': 'compact' });
 });
 
-test('another node, another setting, another value: refused, and nothing is changed', async (t) => {
+test('an invalid node id, config or value is rejected and changes nothing', async (t) => {
   const client = await started(t);
   const all = () => told(client, NODE, '1');
   const before = await all();
@@ -190,12 +202,12 @@ test('another node, another setting, another value: refused, and nothing is chan
   t.is(await alter(client, NODE, '1', ...many), errors.INVALID_REQUEST);
   const lags = [['log.cleaner.min.compaction.lag.ms', SET, '20000'] as const];
   t.is(await alter(client, NODE, '', ['log.cleaner.max.compaction.lag.ms', SET, '10000']), errors.NONE);
-  t.is(await alter(client, NODE, '1', ...lags), errors.INVALID_REQUEST, 'no topic could have both');
+  t.is(await alter(client, NODE, '1', ...lags), errors.INVALID_REQUEST, 'the minimum lag would exceed the maximum');
   t.is(await replace(client, '', {}), errors.NONE);
   t.deepEqual(await all(), before);
 });
 
-test('what was altered outlives a node that is killed, on every shard', async (t) => {
+test('dynamic configs survive a kill and are visible on every shard', async (t) => {
   const node = await TestNode.start({ shards: 2, flags: ['--log-level', 'warn'] });
   t.teardown(() => node.dispose());
   let client = await Wire.connect(node.kafkaPort);

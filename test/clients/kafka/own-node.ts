@@ -1,4 +1,4 @@
-/** A node that a file of tests has for itself: in this process for calls by hand, in one of its own for groups of clients. */
+/** Starts one node for a test file: in-process for raw requests, or as a child process for consumer group tests. */
 import test from 'ava';
 import { type Client, connect } from '../../../src/client/index.ts';
 import { type RunningNode, startNode } from '../../../src/node.ts';
@@ -9,7 +9,7 @@ interface Ending {
   teardown(run: () => void): void;
 }
 
-/** @param settings beside its engine, which is memory. */
+/** Starts an in-process node, by default with the memory engine. */
 export function nodeByHand(settings: Parameters<typeof startNode>[0] = {}) {
   let node: RunningNode;
   test.before(async () => {
@@ -28,9 +28,9 @@ export function nodeByHand(settings: Parameters<typeof startNode>[0] = {}) {
   };
 }
 
-/** Of the topics of groups. */
+/** Partitions per topic in the group tests. */
 export const PARTITIONS = 4;
-/** 25 ms apart. Looks are counted, not time: a machine that stands still meanwhile is nobody's fault. */
+/** Limit on polls, 25 ms apart. Counting polls instead of time tolerates a stalled machine. */
 export const LOOKS_MAX = 3_000;
 
 export function nodeOfGroups() {

@@ -1,4 +1,6 @@
-/** What one client writes every other reads, whatever its codec: Kafka's clients, the TypeScript client, the command line. */
+/**
+ * Every client reads the records of every other client, in every codec: Kafka clients, the native client and the CLI.
+ */
 import test from 'ava';
 import { callboard, TestNode } from '../../node/harness.ts';
 import { LIBRDKAFKA_MISSING, librdkafka } from './librdkafka.ts';
@@ -12,14 +14,13 @@ test.before(async () => {
 });
 test.after.always(() => node.dispose());
 
-test('which clients there are', (t) => {
+test.before('log the librdkafka version', (t) => {
   t.log(librdkafka === undefined ? LIBRDKAFKA_MISSING : `librdkafka ${librdkafka}`);
-  t.pass();
 });
 
 for (const { name, codecs, framesSnappy, write } of writers)
   for (const codec of codecs)
-    test.serial(`what ${name} writes with ${codec} is read by all`, async (t) => {
+    test.serial(`all clients read records from ${name} with codec ${codec}`, async (t) => {
       const topic = `${name}-${codec}`.replaceAll(' ', '-');
       const messages = sampleMessages();
       await write(node, topic, messages, { ...PLAIN, codec });
@@ -36,7 +37,7 @@ for (const { name, codecs, framesSnappy, write } of writers)
       }
     });
 
-test.serial('what callboard pub writes is read by all', async (t) => {
+test.serial('all clients read records from callboard pub', async (t) => {
   const before = Date.now();
   const args = ['pub', 'by-hand', 'hello', '--key', 'k', '--header', 'trace=t1'];
   const { code, stderr } = await callboard(args, { server: node.server });
@@ -57,7 +58,7 @@ for (const { name, write } of kafkaWriters)
   ] as const)
     test.serial(`${name} writes with acks ${acks}${idempotent ? ', idempotent' : ''}`, async (t) => {
       const topic = `${name}-acks-${acks}-${idempotent}`.replaceAll(' ', '-');
-      // The topic is there before anything is sent that nobody answers.
+      // Create the topic first, because acks=0 would hide an unknown-topic error.
       await write(node, topic, sampleMessages().slice(0, 1));
       const messages = sampleMessages();
       await write(node, topic, messages, { codec: 'none', acks, idempotent });

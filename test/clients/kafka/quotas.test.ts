@@ -1,4 +1,4 @@
-/** Quotas of clients by Kafka's own calls, against a node in this process: told, kept, and enforced by the clock. */
+/** Client quotas: the Kafka admin requests, and throttling in real time. */
 import { Consumer } from '@platformatic/kafka';
 import test, { type ExecutionContext } from 'ava';
 import { Kafka, logLevel } from 'kafkajs';
@@ -47,7 +47,7 @@ async function described(
   ]);
 }
 
-test.serial('quotas are told as they were set, by id, the default one, and all', async (t) => {
+test.serial('DescribeClientQuotas matches by client id, by default entity or all', async (t) => {
   t.is(await alter('__proto__', 'producer_byte_rate', 1e9), errors.NONE);
   t.is(await alter('__proto__', 'consumer_byte_rate', 2e9), errors.NONE);
   t.is(await alter('__proto__', 'request_percentage', 12.5), errors.NONE);
@@ -75,7 +75,7 @@ test.serial('quotas are told as they were set, by id, the default one, and all',
   t.deepEqual(await described([]), []);
 });
 
-test.serial('what would not be enforced is refused', async (t) => {
+test.serial('unsupported or invalid quotas are rejected', async (t) => {
   for (const key of ['controller_mutation_rate', 'connection_creation_rate', 'constructor'])
     t.is(await alter('a', key, 5), errors.INVALID_REQUEST, key);
   for (const value of [0, -1, 0.5, Number.NaN])
@@ -89,7 +89,7 @@ test.serial('what would not be enforced is refused', async (t) => {
   t.deepEqual(await described([]), []);
 });
 
-/** Bytes a second that go through while `once` is done again and again; the node has noticed the quota by then. */
+/** Calls `once` in a loop and returns bytes per second, after a warm-up in which the quota takes effect. */
 async function measure(once: () => Promise<number>): Promise<number> {
   const noticed = performance.now() + 1_500;
   while (performance.now() < noticed) await once();
@@ -99,7 +99,7 @@ async function measure(once: () => Promise<number>): Promise<number> {
   return (sum / (performance.now() - begun)) * 1_000;
 }
 
-/** Whoever stands still for a moment comes to less than he might: what holds is seen sooner or later, what does not never. */
+/** Asserts that a measurement falls in the range. Retries, because a stalled machine lowers single measurements. */
 async function comesTo(
   t: ExecutionContext,
   [least, most]: readonly [number, number],
@@ -111,7 +111,7 @@ async function comesTo(
   t.true(isSo(), `${found.map((one) => one.toPrecision(4))}, not from ${least} to ${most}`);
 }
 
-test.serial('who sends is held to its rate, by two connections together, and told of it', async (t) => {
+test.serial('two connections share one produce quota and receive throttle times', async (t) => {
   const name = await newTopic(client);
   const records = batch({ values: ['x'.repeat(10_000)] });
   const other = await Wire.connect(node.kafka?.port ?? 0);
@@ -130,7 +130,7 @@ test.serial('who sends is held to its rate, by two connections together, and tol
   await alter('wire', 'producer_byte_rate', null);
 });
 
-test.serial('who fetches is held to its rate: ahead of it, it is given nothing and told for how long', async (t) => {
+test.serial('a fetch over quota gets an empty response with a throttle time', async (t) => {
   const name = await newTopic(client);
   for (let count = 0; count < 4; count++) await append(client, name, batch({ values: ['x'.repeat(10_000)] }));
   await alter(null, 'consumer_byte_rate', RATE);
@@ -139,7 +139,7 @@ test.serial('who fetches is held to its rate: ahead of it, it is given nothing a
     measure(async () => {
       const askedAt = performance.now();
       const answer = await client.ask(fetch, 12, fetching(name, [{ partition: 0, fetchOffset: 0 }]));
-      t.true(performance.now() + 1 >= quietUntil, 'nothing is read from it for so long');
+      t.true(performance.now() + 1 >= quietUntil, 'the connection is muted for the throttle time');
       const bytes = answer?.responses[0]?.partitions[0]?.records?.length ?? 0;
       if (bytes > 0) {
         given++;
@@ -157,22 +157,22 @@ test.serial('who fetches is held to its rate: ahead of it, it is given nothing a
   await alter(null, 'consumer_byte_rate', null);
 });
 
-test.serial('one answer has no more than a client may have in a second', async (t) => {
+test.serial('a fetch response holds at most one second of quota', async (t) => {
   await alter('wire', 'consumer_byte_rate', RATE);
   const reader = await Wire.connect(node.kafka?.port ?? 0);
   t.teardown(() => reader.end());
-  // The catalog answers in order: once it has made a topic, the connection knows its quota.
+  // The catalog responds in order, so the connection has its quota once the topic is created.
   const name = await newTopic(reader);
   for (let count = 0; count < 10; count++) await append(reader, name, batch({ values: ['x'.repeat(RATE / 4)] }));
   let bytes = 0;
-  // Nothing, while what others of the same id took before still counts.
+  // Responses are empty while earlier fetches with this client id still count against the quota.
   while (bytes === 0)
     bytes = (await fetched(reader, name, [{ partition: 0, fetchOffset: 0 }])).parts[0]?.records?.length ?? 0;
   t.true(bytes <= RATE, `${bytes}`);
   await alter('wire', 'consumer_byte_rate', null);
 });
 
-test.serial('a session goes on behind a fetch that was given nothing, and a large topic in pieces', async (t) => {
+test.serial('a fetch session continues after a throttled response', async (t) => {
   const name = await newTopic(client);
   for (let count = 0; count < 8; count++) await append(client, name, batch({ values: [`${count}`.repeat(20_000)] }));
   await alter('wire', 'consumer_byte_rate', RATE);
@@ -200,11 +200,11 @@ test.serial('a session goes on behind a fetch that was given nothing, and a larg
   await alter('wire', 'consumer_byte_rate', null);
 });
 
-test.serial('who takes too much time is told so by every call, and held to it', async (t) => {
+test.serial('request_percentage throttles every kind of request', async (t) => {
   await alter('wire', 'request_percentage', 0.05);
   const noticed = performance.now() + 1_500;
   while (performance.now() < noticed) await client.ask(listGroups, 5, { statesFilter: [], typesFilter: [] });
-  // Of the time, so much is spent waiting as it was told.
+  // The reported throttle times should add up to about the elapsed time.
   await comesTo(t, [0.8, 1.1], async () => {
     const told = { listed: 0, found: 0 };
     const begun = performance.now();
@@ -221,7 +221,7 @@ test.serial('who takes too much time is told so by every call, and held to it', 
   await alter('wire', 'request_percentage', null);
 });
 
-test.serial('who wants no acks is told nothing, and waits all the same', async (t) => {
+test.serial('an acks=0 producer is throttled too', async (t) => {
   await alter('wire', 'producer_byte_rate', RATE);
   const silent = await Wire.connect(node.kafka?.port ?? 0);
   t.teardown(() => silent.end());
@@ -230,11 +230,11 @@ test.serial('who wants no acks is told nothing, and waits all the same', async (
   silent.send(silent.frame(produce, 9, produced(topic, batch({ values: ['x'.repeat(1.5 * RATE)] }), 0, 0)));
   t.is((await append(silent, topic, batch()))?.baseOffset, 1, 'may have been read already');
   t.is((await append(silent, topic, batch()))?.baseOffset, 2);
-  t.true(performance.now() - begun > 1_000, 'it is ahead by more than a second');
+  t.true(performance.now() - begun > 1_000, 'the producer is more than a second over quota');
   await alter('wire', 'producer_byte_rate', null);
 });
 
-test.serial("clients of Callboard's own share the count with Kafka's of the same id, and wait like them", async (t) => {
+test.serial('native and Kafka clients with the same id share a quota', async (t) => {
   await alter('wire', 'producer_byte_rate', RATE);
   const native = await connect({ server: node.native, clientId: 'wire' });
   t.teardown(() => native.close());
@@ -246,12 +246,12 @@ test.serial("clients of Callboard's own share the count with Kafka's of the same
   await native.producer().send({ topic: 'of-both', value: 'x'.repeat(2 * RATE) });
   t.true(((await other.ask(produce, 9, produced(topic, batch())))?.throttleTimeMs ?? 0) > 0);
   await native.admin().listTopics();
-  t.true(performance.now() - begun > 1_500, 'nothing more is read from it for so long');
+  t.true(performance.now() - begun > 1_500, 'the connection is muted for the throttle time');
   await alter('wire', 'producer_byte_rate', null);
 });
 
-test.serial("the time of Callboard's own clients is counted, too", async (t) => {
-  // A tenth of a millisecond each second, which every request takes.
+test.serial('request_percentage applies to native clients', async (t) => {
+  // 0.1 ms per second, which any single request uses up.
   await alter('native', 'request_percentage', 0.01);
   const native = await connect({ server: node.native, clientId: 'native' });
   t.teardown(() => native.close());
@@ -262,7 +262,7 @@ test.serial("the time of Callboard's own clients is counted, too", async (t) => 
   await alter('native', 'request_percentage', null);
 });
 
-test.serial('consumers that are held to a rate read everything once', async (t) => {
+test.serial('throttled consumers read every record once', async (t) => {
   const topic = await newTopic(client);
   const values = Array.from({ length: 20 }, (_none, index) => `${index} ${'x'.repeat(40_000)}`);
   for (const value of values) await append(client, topic, batch({ values: [value] }));

@@ -1,4 +1,4 @@
-/** Clients that read partition 0 of a topic from an offset to its end, without a group: Kafka's and Callboard's. */
+/** A common interface for reading partition 0 of a topic with Kafka clients, the native client and the CLI. */
 import { Consumer } from '@platformatic/kafka';
 import kafkajs from 'kafkajs';
 import { connect } from '../../../src/client/index.ts';
@@ -9,11 +9,11 @@ import type { Codec } from './writers.ts';
 
 export interface Reader {
   readonly name: string;
-  /** Knows snappy in one piece alone, as no client in Java writes it. */
+  /** The client reads only raw snappy, not the xerial framing that Java clients write. */
   readonly rawSnappyOnly?: true;
-  /** Absent: all. */
+  /** Supported codecs; all if absent. */
   readonly codecs?: readonly Codec[];
-  /** @param count of messages that there are; who can tell the end by itself does not look at it. */
+  /** @param count expected number of messages; ignored by readers that detect the end of the partition. */
   read(node: TestNode, topic: string, from: number, count: number): Promise<Stored[]>;
 }
 

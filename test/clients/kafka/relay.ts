@@ -1,4 +1,4 @@
-/** Stands between clients and a node that advertises it. What passes, and when, is up to those that extend it. */
+/** Base class for a TCP proxy whose address the node advertises. Subclasses decide what to forward. */
 import { connect, createServer, type Server, type Socket } from 'node:net';
 
 export abstract class Relay {
@@ -18,7 +18,7 @@ export abstract class Relay {
     this.#server.close();
   }
 
-  /** A connection to the node that ends with the client's, and the other way round. */
+  /** Connects to the node. Closing either socket closes the other. */
   protected dial(client: Socket): Socket {
     const node = connect({ port: this.to, host: '127.0.0.1' });
     for (const [one, other] of [

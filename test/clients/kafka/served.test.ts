@@ -1,4 +1,4 @@
-/** What ApiVersions lists is what is served: every call in every version is answered in its own fields, and nothing else is done. */
+/** The broker serves exactly the APIs and versions that ApiVersions lists. */
 import test from 'ava';
 import { apiVersions } from '../../../src/protocols/kafka/calls/api-versions.ts';
 import {
@@ -14,7 +14,7 @@ import { nodeByHand } from './own-node.ts';
 
 const { wire } = nodeByHand();
 
-/** All numbers are 0, all names and lists empty. */
+/** A reader that decodes every number as 0 and every string and array as empty. */
 class Nothing extends Reader {
   constructor() {
     super(new Uint8Array(0));
@@ -55,7 +55,7 @@ class Nothing extends Reader {
   override tagged(): void {}
 }
 
-test('every call that is listed is served in every version, with nothing in it', async (t) => {
+test('every listed API version responds to an empty request', async (t) => {
   const client = await wire(t);
   const listed = (await client.ask(apiVersions, 0, {}))?.apiKeys ?? [];
   t.deepEqual(
@@ -68,16 +68,16 @@ test('every call that is listed is served in every version, with nothing in it',
     t.deepEqual([minVersion, maxVersion], [...call.versions], call.name);
     for (let version = minVersion; version <= maxVersion; version++) {
       const nothing = call.request.at(version).read(new Nothing()) as object;
-      // Without acks there is no answer.
+      // acks=0 would get no response.
       const request = call.name === 'Produce' ? { ...nothing, acks: 1 } : nothing;
-      // Of any call the codec has read what is written.
+      // The cast is safe because the request came from this API's own decoder.
       const answer = await client.ask(call as typeof apiVersions, version, request as WriteOf<Record<string, never>>);
       t.not(answer, null, `${call.name} ${version}`);
     }
   }
 });
 
-test('a call that is not listed ends the connection', async (t) => {
+test('an unlisted API closes the connection', async (t) => {
   const opened = await wire(t);
   const listed = (await opened.ask(apiVersions, 0, {}))?.apiKeys ?? [];
   const keys = new Set(listed.map(({ apiKey }) => apiKey));
@@ -89,7 +89,7 @@ test('a call that is not listed ends the connection', async (t) => {
   }
 });
 
-/** Their answers, at one end of their versions at least, have errors for what was named alone. */
+/** Unsupported versions that close the connection, because the nearest response has no top-level error code. */
 const ENDS_BELOW = [
   'CreateAcls 0, CreateTopics 1, DeleteAcls 0, DeleteTopics 0, DescribeConfigs 0, DescribeLogDirs 0, Fetch 3',
   'ListOffsets 0, OffsetCommit 1, OffsetFetch 0, OffsetForLeaderEpoch 1, WriteTxnMarkers 0',
@@ -102,7 +102,7 @@ const ENDS_ABOVE = [
   'TxnOffsetCommit 7, WriteTxnMarkers 3',
 ];
 
-/** `call` in a version that there is not, without fields, and answered in the one that is nearest. */
+/** A variant of `call` that sends an empty body and decodes the response in version `nearest`. */
 const unread = (call: AnyCall, nearest: number): typeof apiVersions =>
   ({
     ...call,
@@ -111,7 +111,7 @@ const unread = (call: AnyCall, nearest: number): typeof apiVersions =>
     response: { at: () => call.response.at(nearest) },
   }) as unknown as typeof apiVersions;
 
-test('a version that is not listed is answered in the nearest one, where that has an error for the whole', async (t) => {
+test('an unsupported version gets an error in the nearest version, if that has a top-level error code', async (t) => {
   let client = await wire(t);
   const ended: string[] = [];
   const ask = async (call: AnyCall, version: number, nearest: number): Promise<void> => {
@@ -126,10 +126,10 @@ test('a version that is not listed is answered in the nearest one, where that ha
   for (const call of others) if (call.versions[0] > 0) await ask(call, call.versions[0] - 1, call.versions[0]);
   for (const call of others) await ask(call, call.versions[1] + 1, call.versions[1]);
   t.deepEqual(ended, [...ENDS_BELOW, ...ENDS_ABOVE].join(', ').split(', '));
-  t.is((await client.ask(apiVersions, 0, {}))?.errorCode, errors.NONE, 'the connection goes on');
+  t.is((await client.ask(apiVersions, 0, {}))?.errorCode, errors.NONE, 'the connection stays open');
 });
 
-test('versions that there never were are answered too, with words where there is room for them', async (t) => {
+test('extreme version numbers get UNSUPPORTED_VERSION with a message', async (t) => {
   const client = await wire(t);
   for (const version of [-32_768, -1, 32_767]) {
     const nearest = version < 0 ? 0 : 1;

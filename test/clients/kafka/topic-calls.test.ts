@@ -1,4 +1,4 @@
-/** What admins ask of topics by hand: how many partitions and replicas, replicas by hand, pages of partitions, the space that each takes. */
+/** Raw topic administration requests: partition counts, replica assignments, pagination and log sizes. */
 import { existsSync } from 'node:fs';
 import test from 'ava';
 import { createPartitions } from '../../../src/protocols/kafka/calls/create-partitions.ts';
@@ -13,12 +13,12 @@ import { nodeByHand } from './own-node.ts';
 
 const own = nodeByHand({ 'topics.engine': 'local' });
 const { wire } = own;
-/** Where nobody asked what is allowed. */
+/** The value of authorized operations when they were not requested. */
 const NONE = -2_147_483_648;
 
 type Assignment = readonly [partition: number, brokers: readonly number[]];
 
-test('replicas are assigned by hand to this node alone, of partitions that count from 0', async (t) => {
+test('a manual assignment must use this node and consecutive partitions from 0', async (t) => {
   const client = await wire(t);
   let topics = 0;
   const create = async (assigned: readonly Assignment[], numPartitions = -1, replicationFactor = -1) => {
@@ -54,7 +54,7 @@ test('replicas are assigned by hand to this node alone, of partitions that count
   t.is(await grow([1], [1]), errors.NONE);
 });
 
-test('a topic has as many partitions as the node says where nobody does, and one replica', async (t) => {
+test('CreateTopics defaults and validates the partition count and replication factor', async (t) => {
   const client = await wire(t);
   let topics = 0;
   const create = async (numPartitions: number, replicationFactor: number) => {
@@ -70,14 +70,14 @@ test('a topic has as many partitions as the node says where nobody does, and one
     t.deepEqual(await create(partitions, 1), [errors.INVALID_PARTITIONS, -1], `${partitions}`);
 });
 
-test('who creates a topic is told its id and its replica; who is refused, no settings', async (t) => {
+test('CreateTopics returns the topic id and replication factor, and no configs on error', async (t) => {
   const client = await wire(t);
   const create = async (name: string) => {
     const wanted = { name, numPartitions: 1, replicationFactor: 1, assignments: [], configs: [] };
     const made = await client.ask(createTopics, 7, { topics: [wanted], timeoutMs: 60_000, validateOnly: false });
     return made?.topics[0];
   };
-  // Names that Kafka takes for the same.
+  // Kafka would treat these two names as colliding.
   for (const name of ['created.once', 'created_once']) {
     const made = await create(name);
     const known = await client.ask(metadata, 12, { topics: [{ topicId: NO_UUID, name }] });
@@ -86,7 +86,7 @@ test('who creates a topic is told its id and its replica; who is refused, no set
   t.like(await create('created.once'), { errorCode: errors.TOPIC_ALREADY_EXISTS, topicId: NO_UUID, configs: [] });
 });
 
-test('who asks for no more partitions than there are is told so, and who asks for too many how many there may be', async (t) => {
+test('CreatePartitions explains a count that is too low or too high', async (t) => {
   const client = await wire(t);
   const name = await newTopic(client, 5);
   const refusal = async (count: number) => {
@@ -99,7 +99,7 @@ test('who asks for no more partitions than there are is told so, and who asks fo
   t.deepEqual(await refusal(10_001), [errors.INVALID_PARTITIONS, 'a topic has 1 to 10000 partitions']);
 });
 
-test('partitions are told in pages, each of which says where the next one begins', async (t) => {
+test('DescribeTopicPartitions paginates with a cursor', async (t) => {
   const client = await wire(t);
   const [one, two] = [await newTopic(client, 3, 'page-a'), await newTopic(client, 2, 'page-b')];
   const page = async (cursor: { topicName: string; partitionIndex: number } | null) => {
@@ -121,7 +121,7 @@ test('partitions are told in pages, each of which says where the next one begins
   t.deepEqual(await page(second[1]), [[[two, [1]]], null]);
 });
 
-test('who names no topics is told the partitions of all, each with this node as everything that it has', async (t) => {
+test('DescribeTopicPartitions without topics describes all topics', async (t) => {
   const client = await wire(t);
   const name = await newTopic(client, 2);
   const { topicId } = (await client.ask(metadata, 12, { topics: [{ topicId: NO_UUID, name }] }))?.topics[0] ?? {};
@@ -138,7 +138,7 @@ test('who names no topics is told the partitions of all, each with this node as 
   );
 });
 
-test('the space that partitions take is told, in every version, of those that are there', async (t) => {
+test('DescribeLogDirs reports the sizes of existing partitions in every version', async (t) => {
   const client = await wire(t);
   const name = await newTopic(client, 2);
   await append(client, name, batch({ values: ['x'.repeat(10_000)] }));
@@ -166,7 +166,7 @@ test('the space that partitions take is told, in every version, of those that ar
   }
 });
 
-test('who names no topics is told of none, or of all, as the version has it', async (t) => {
+test('an empty Metadata topic list means all topics in v0 and none in later versions', async (t) => {
   const client = await wire(t);
   const name = await newTopic(client);
   const tells = async (version: number, topics: [] | null) => {
@@ -177,7 +177,7 @@ test('who names no topics is told of none, or of all, as the version has it', as
   for (const version of [1, 9, 13]) t.deepEqual([await tells(version, []), await tells(version, null)], [false, true]);
 });
 
-test('metadata names this node as everything that a partition has, a topic once, and what is allowed where it is asked for', async (t) => {
+test('Metadata reports leader and replicas, deduplicates topics, and includes operations on request', async (t) => {
   const client = await wire(t);
   const name = await newTopic(client, 2);
   const twice = [name, name].map((each) => ({ topicId: NO_UUID, name: each }));

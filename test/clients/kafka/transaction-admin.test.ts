@@ -1,4 +1,4 @@
-/** What admins do about transactions, by hand: they see who has one open, where and since when, and end one that hangs. */
+/** Raw requests that list, describe and force the end of transactions. */
 import test from 'ava';
 import { describeProducers } from '../../../src/protocols/kafka/calls/describe-producers.ts';
 import { describeTransactions } from '../../../src/protocols/kafka/calls/describe-transactions.ts';
@@ -11,7 +11,7 @@ import { open, read, write } from './transaction-asking.ts';
 
 const { wire } = nodeByHand();
 
-test('admins see transactions and their producers, and end one that hangs', async (t) => {
+test('an admin can inspect transactions and producers, and abort a hanging transaction', async (t) => {
   const client = await wire(t);
   const topic = await newTopic(client);
   const who = await open(client);
@@ -44,7 +44,7 @@ test('admins see transactions and their producers, and end one that hangs', asyn
   t.is((await list({ transactionalIdPattern: '(?=x)' }))?.errorCode, errors.INVALID_REGULAR_EXPRESSION);
   await open(client, Array.from({ length: 1_000 }, (_, n) => 'ab'[Math.floor(n * n * Math.SQRT2) % 2]).join(''));
   const endless = await list({ transactionalIdPattern: '(a|b)*a(a|b){250}' });
-  t.is(endless?.errorCode, errors.INVALID_REGULAR_EXPRESSION, 'it would take too long');
+  t.is(endless?.errorCode, errors.INVALID_REGULAR_EXPRESSION, 'the pattern exceeds the work limit');
   const producers = await client.ask(describeProducers, 0, { topics: [{ name: topic, partitionIndexes: [0, 9] }] });
   const told = producers?.topics[0]?.partitions[0]?.activeProducers[0];
   t.true(Math.abs(Number(told?.lastTimestamp) - Date.now()) < 60_000);
@@ -66,7 +66,7 @@ test('admins see transactions and their producers, and end one that hangs', asyn
   t.is((await read(client, topic, 1)).stable, 3);
 });
 
-test('a marker by hand commits or aborts as it says, and one of an older epoch does nothing', async (t) => {
+test('WriteTxnMarkers commits or aborts, and rejects an old epoch', async (t) => {
   const client = await wire(t);
   for (const transactionResult of [true, false]) {
     const name = await newTopic(client);
@@ -80,15 +80,19 @@ test('a marker by hand commits or aborts as it says, and one of an older epoch d
         ?.errorCode;
     };
     t.is(await mark(who.producerEpoch - 1), errors.INVALID_PRODUCER_EPOCH);
-    t.is(await mark(who.producerEpoch, 2), errors.INVALID_PRODUCER_EPOCH, 'the end of this one has the next epoch');
+    t.is(
+      await mark(who.producerEpoch, 2),
+      errors.INVALID_PRODUCER_EPOCH,
+      'a transaction version 2 marker needs the next epoch',
+    );
     t.is((await read(client, name, 1)).stable, 0);
     t.is(await mark(who.producerEpoch), errors.NONE);
-    t.is(await mark(who.producerEpoch, 2), errors.NONE, 'it is over');
+    t.is(await mark(who.producerEpoch, 2), errors.NONE, 'the transaction has already ended');
     t.like(await read(client, name, 1), { stable: 2, aborted: transactionResult ? [] : [[producerId, 0]] });
   }
 });
 
-test('of several markers in one request each ends its transaction, and is answered', async (t) => {
+test('WriteTxnMarkers handles several markers in one request', async (t) => {
   const client = await wire(t);
   const name = await newTopic(client);
   const all = [await open(client), await open(client)];

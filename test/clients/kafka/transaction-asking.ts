@@ -1,4 +1,4 @@
-/** What tests of transactions ask by hand again and again: an id opened, a write, a join, an end, and what readers see. */
+/** Helpers for raw InitProducerId, AddPartitionsToTxn, EndTxn and transactional Produce and Fetch requests. */
 import { crc32c } from '@node-rs/crc32';
 import { batchesIn, readBaseOffset, TRANSACTIONAL_FLAG } from '../../../src/model/batch.ts';
 import { writeInt16, writeInt32 } from '../../../src/model/bytes.ts';
@@ -22,7 +22,7 @@ export interface Writer {
 export async function open(by: Wire, id = newId(), version = 5): Promise<Writer> {
   const asked = { transactionalId: id, transactionTimeoutMs: 60_000, producerId: -1, producerEpoch: -1 };
   const { errorCode, producerId = -1, producerEpoch = -1 } = (await by.ask(initProducerId, version, asked)) ?? {};
-  if (errorCode !== errors.NONE) throw new Error(`not opened: ${errorCode}`);
+  if (errorCode !== errors.NONE) throw new Error(`InitProducerId failed with error ${errorCode}`);
   return { id, producerId, producerEpoch };
 }
 
@@ -38,7 +38,7 @@ export function records(
   return bytes;
 }
 
-/** Appends to partition 0 as part of a transaction; the error code. */
+/** Produces a transactional batch to partition 0 and returns the error code. */
 export async function write(
   by: Wire,
   topic: string,
@@ -70,7 +70,7 @@ export async function finish(by: Wire, { id, producerId, producerEpoch }: Writer
   return by.ask(endTxn, version, { transactionalId: id, producerId, producerEpoch, committed });
 }
 
-/** What a reader of partition 0 is given: base offsets of batches, and what it is told of transactions. */
+/** Fetches partition 0. Returns batch base offsets, last stable offset, high watermark and aborted transactions. */
 export async function read(by: Wire, topic: string, isolationLevel: number, fetchOffset = 0) {
   const request = { ...fetching(topic, [{ partition: 0, fetchOffset }]), isolationLevel };
   const part = (await by.ask(fetch, 12, request))?.responses[0]?.partitions[0];

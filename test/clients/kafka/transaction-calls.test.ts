@@ -1,4 +1,4 @@
-/** The calls on transactions by hand: both protocols in every version, what comes late, what readers see. */
+/** Raw requests for transaction versions 1 and 2 (KIP-890): fencing, delayed requests and isolation. */
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import { connect } from '../../../src/client/index.ts';
@@ -27,7 +27,7 @@ import type { Wire } from './wire.ts';
 const own = nodeByHand();
 const { wire } = own;
 
-/** Not in the same millisecond as those before. */
+/** Opens a connection with a later opening time, in milliseconds, than all earlier ones. */
 async function laterWire(t: Parameters<typeof wire>[0]): Promise<Wire> {
   await new Promise((resolve) => setTimeout(resolve, 5));
   return wire(t);
@@ -39,7 +39,7 @@ async function latest(by: Wire, name: string, isolationLevel: number): Promise<n
   return answer?.topics[0]?.partitions[0]?.offset;
 }
 
-test('transactions, and groups of KIP-848, are listed among the features; coordinator is this node', async (t) => {
+test('the node advertises the transaction and group features and is the transaction coordinator', async (t) => {
   const client = await wire(t);
   const software = { clientSoftwareName: 'test', clientSoftwareVersion: '1' };
   for (const version of [3, 4]) {
@@ -54,7 +54,7 @@ test('transactions, and groups of KIP-848, are listed among the features; coordi
   t.like(found?.coordinators[0], { errorCode: errors.NONE, port: own.node.kafka?.port });
 });
 
-test('with the first protocol partitions join before they are written to, in every version', async (t) => {
+test('transaction version 1: a partition must be added before it is written to', async (t) => {
   const client = await wire(t);
   const topic = await newTopic(client);
   let end = 0;
@@ -63,9 +63,13 @@ test('with the first protocol partitions join before they are written to, in eve
     t.is(
       await write(client, topic, who, 0, ['early'], 11),
       errors.TRANSACTION_ABORTABLE,
-      'it is in no transaction of this producer',
+      'the partition has not been added',
     );
-    t.is(await write(client, topic, who, 0, ['early'], 9), errors.INVALID_TXN_STATE, 'in words that it knows');
+    t.is(
+      await write(client, topic, who, 0, ['early'], 9),
+      errors.INVALID_TXN_STATE,
+      'the error code for older versions',
+    );
     t.deepEqual(await join(client, topic, who, version), [errors.NONE]);
     t.is(await write(client, topic, who, 0, ['one', 'two'], 11), errors.NONE);
     t.like(await read(client, topic, 1, end), { offsets: [], stable: end });
@@ -81,7 +85,7 @@ test('with the first protocol partitions join before they are written to, in eve
   }
 });
 
-test('of several transactions whose partitions join at a time each is answered, as it is where it only asks', async (t) => {
+test('a batched AddPartitionsToTxn returns a result per transaction, also with verifyOnly', async (t) => {
   const client = await wire(t);
   const topic = await newTopic(client);
   const all = [await open(client), await open(client)];
@@ -105,28 +109,36 @@ test('of several transactions whose partitions join at a time each is answered, 
   t.deepEqual(await ask(true), each(errors.NONE));
 });
 
-test('with the first protocol what comes late, on a connection given up, joins and ends nothing', async (t) => {
+test('transaction version 1: a delayed request on an abandoned connection has no effect', async (t) => {
   const old = await wire(t);
   const topic = await newTopic(old, 2);
   const who = await open(old);
   t.deepEqual(await join(old, topic, who), [errors.NONE]);
   t.is(await write(old, topic, who, 0, ['one'], 11), errors.NONE);
   const client = await laterWire(t);
-  t.is((await finish(client, who, true, 4))?.errorCode, errors.NONE, 'the client that has a new one is not held up');
-  t.deepEqual(await join(old, topic, who, 3, [1]), [errors.CONCURRENT_TRANSACTIONS], 'it would begin the next one');
+  t.is((await finish(client, who, true, 4))?.errorCode, errors.NONE, 'a new connection is served at once');
+  t.deepEqual(
+    await join(old, topic, who, 3, [1]),
+    [errors.CONCURRENT_TRANSACTIONS],
+    'it would start the next transaction',
+  );
   t.deepEqual(await join(client, topic, who), [errors.NONE]);
   t.is(await write(client, topic, who, 1, ['two'], 11), errors.NONE);
   const late = await laterWire(t);
-  t.deepEqual(await join(late, topic, who, 3, [1]), [errors.NONE], 'a newer one is the client');
+  t.deepEqual(await join(late, topic, who, 3, [1]), [errors.NONE], 'the newest connection is trusted');
   t.is((await finish(client, who, true, 4))?.errorCode, errors.COORDINATOR_LOAD_IN_PROGRESS);
   t.like(await read(late, topic, 1), { offsets: [0, 1], stable: 2 });
-  t.is((await finish(client, who, true, 4))?.errorCode, errors.NONE, 'who comes again is alive');
+  t.is((await finish(client, who, true, 4))?.errorCode, errors.NONE, 'a retry shows that the connection is in use');
   t.like(await read(client, topic, 1), { offsets: [0, 1, 2, 3], stable: 4 });
   t.deepEqual(await join(late, topic, who), [errors.NONE]);
-  t.is((await finish(client, who, false, 4))?.errorCode, errors.NONE, 'and speaks on several');
+  t.is(
+    (await finish(client, who, false, 4))?.errorCode,
+    errors.NONE,
+    'the client now counts as using several connections',
+  );
 });
 
-test('with the second protocol partitions join by what is written to them, and each end takes an epoch', async (t) => {
+test('transaction version 2: Produce adds partitions and EndTxn bumps the epoch', async (t) => {
   const client = await wire(t);
   const topic = await newTopic(client);
   const who = await open(client);
@@ -134,19 +146,19 @@ test('with the second protocol partitions join by what is written to them, and e
   t.is(await write(client, topic, who, 1, ['two']), errors.NONE);
   const ended = await finish(client, who, true);
   t.like(ended, { errorCode: errors.NONE, producerId: who.producerId, producerEpoch: who.producerEpoch + 1 });
-  t.deepEqual(await finish(client, who, true), ended, 'the answer was lost and is asked for again');
+  t.deepEqual(await finish(client, who, true), ended, 'a retry gets the same response');
   t.is((await finish(client, who, false))?.errorCode, errors.INVALID_TXN_STATE);
   const next = { ...who, producerEpoch: who.producerEpoch + 1 };
   t.is(await write(client, topic, who, 2, ['late']), errors.INVALID_PRODUCER_EPOCH);
   t.deepEqual(await join(client, topic, who), [errors.PRODUCER_FENCED]);
-  t.deepEqual(await join(client, topic, who, 1), [errors.INVALID_PRODUCER_EPOCH], 'in words that it knows');
+  t.deepEqual(await join(client, topic, who, 1), [errors.INVALID_PRODUCER_EPOCH], 'the error code for older versions');
   t.is(await write(client, topic, next, 0, ['three']), errors.NONE);
-  t.is(await write(client, topic, who, 2, ['late']), errors.INVALID_PRODUCER_EPOCH, 'also while the next one is open');
+  t.is(await write(client, topic, who, 2, ['late']), errors.INVALID_PRODUCER_EPOCH, 'also during the next transaction');
   t.is((await finish(client, next, false))?.errorCode, errors.NONE);
   t.deepEqual((await read(client, topic, 1)).aborted, [[who.producerId, 3]]);
 });
 
-test('a new instance aborts what the one before had open, and fences it', async (t) => {
+test('a new producer instance fences the old one and aborts its transaction', async (t) => {
   const client = await wire(t);
   const topic = await newTopic(client);
   const before = await open(client);
@@ -160,7 +172,7 @@ test('a new instance aborts what the one before had open, and fences it', async 
   t.deepEqual((await read(client, topic, 1)).aborted, [[before.producerId, 0]]);
 });
 
-test('who goes on after a loss tells what it had, and gets the next epoch; not so where another one has come', async (t) => {
+test('InitProducerId with the current epoch bumps it, unless the producer was fenced', async (t) => {
   const client = await wire(t);
   const who = await open(client);
   const goOn = async ({ id: transactionalId, producerId, producerEpoch }: Writer, version = 5) => {
@@ -170,20 +182,20 @@ test('who goes on after a loss tells what it had, and gets the next epoch; not s
   };
   const next = [errors.NONE, who.producerId, who.producerEpoch + 1];
   t.deepEqual(await goOn(who), next);
-  t.deepEqual(await goOn(who), next, 'the answer was lost and is asked for again');
+  t.deepEqual(await goOn(who), next, 'a retry gets the same response');
   t.is((await open(client, who.id)).producerEpoch, who.producerEpoch + 2);
   t.deepEqual(await goOn(who), [errors.PRODUCER_FENCED, -1, -1]);
-  t.deepEqual(await goOn(who, 3), [errors.INVALID_PRODUCER_EPOCH, -1, -1], 'in words that it knows');
+  t.deepEqual(await goOn(who, 3), [errors.INVALID_PRODUCER_EPOCH, -1, -1], 'the error code for older versions');
 });
 
-test('a transaction that is open for longer than it may be is aborted by its coordinator, and its writer fenced', async (t) => {
+test('a timed-out transaction is aborted and its producer fenced', async (t) => {
   const client = await wire(t);
   const topic = await newTopic(client);
   const asked = { transactionalId: newId(), transactionTimeoutMs: 200, producerId: -1, producerEpoch: -1 };
   const { producerId = -1, producerEpoch = -1 } = (await client.ask(initProducerId, 5, asked)) ?? {};
   const who = { id: asked.transactionalId, producerId, producerEpoch };
   t.is(await write(client, topic, who, 0, ['slow']), errors.NONE);
-  // Looks are counted, not time.
+  // Count polls instead of time, to tolerate a stalled machine.
   for (let look = 0; look < 400 && (await read(client, topic, 1)).stable === 0; look++)
     await new Promise((resolve) => setTimeout(resolve, 25));
   t.deepEqual(await read(client, topic, 1), { offsets: [0, 1], stable: 2, end: 2, aborted: [[producerId, 0]] });
@@ -192,12 +204,12 @@ test('a transaction that is open for longer than it may be is aborted by its coo
   t.is(
     (await finish(client, who, true))?.errorCode,
     errors.INVALID_TXN_STATE,
-    'with the second protocol it may ask for its end',
+    'under transaction version 2 the producer can still abort',
   );
   t.is((await finish(client, who, false))?.errorCode, errors.NONE);
 });
 
-test('readers of committed records see none that are open or taken back, with Kafka and without', async (t) => {
+test('read_committed hides open and aborted records from Kafka and native clients', async (t) => {
   const client = await wire(t);
   const topic = await newTopic(client);
   const [kept, undone, hanging] = [await open(client), await open(client), await open(client)];
@@ -234,20 +246,24 @@ test('readers of committed records see none that are open or taken back, with Ka
   await native.close();
 });
 
-test('where an epoch ends, and what is deleted to the end, does not depend on open transactions', async (t) => {
+test('OffsetForLeaderEpoch and DeleteRecords ignore the last stable offset', async (t) => {
   const client = await wire(t);
   const topic = await newTopic(client);
   t.is(await write(client, topic, await open(client), 0, ['open', 'open']), errors.NONE);
   const leaderEpoch = await leaderEpochOf(topic, client);
   const ofEpoch = [{ partition: 0, currentLeaderEpoch: -1, leaderEpoch }];
   const epoch = await client.ask(offsetForLeaderEpoch, 4, { replicaId: -1, topics: [{ topic, partitions: ofEpoch }] });
-  t.like(epoch?.topics[0]?.partitions[0], { errorCode: 0, endOffset: 2 }, 'consumers took less for a log that was cut');
+  t.like(
+    epoch?.topics[0]?.partitions[0],
+    { errorCode: 0, endOffset: 2 },
+    'a lower offset would look like log truncation',
+  );
   const topics = [{ name: topic, partitions: [{ partitionIndex: 0, offset: -1 }] }];
   const gone = await client.ask(deleteRecords, 2, { topics, timeoutMs: 60_000 });
   t.like(gone?.topics[0]?.partitions[0], { errorCode: 0, lowWatermark: 2 });
 });
 
-test('a fetch that waits for committed records is answered when their transaction ends', async (t) => {
+test('a waiting read_committed fetch completes when the transaction ends', async (t) => {
   const [client, reader] = [await wire(t), await wire(t)];
   const topic = await newTopic(client);
   const who = await open(client);
@@ -282,8 +298,8 @@ test('offsets are committed with their transaction, or not at all', async (t) =>
     const answer = await client.ask(txnOffsetCommit, version, { ...asked, producerEpoch: epoch });
     return answer?.topics[0]?.partitions[0]?.errorCode;
   };
-  t.is(await commit(producerEpoch, 4), errors.TRANSACTION_ABORTABLE, 'the group is in no transaction');
-  t.is(await commit(producerEpoch, 3), errors.INVALID_TXN_STATE, 'in words that it knows');
+  t.is(await commit(producerEpoch, 4), errors.TRANSACTION_ABORTABLE, 'the group has not been added');
+  t.is(await commit(producerEpoch, 3), errors.INVALID_TXN_STATE, 'the error code for older versions');
   const joined = await client.ask(addOffsetsToTxn, 3, { transactionalId, producerId, producerEpoch, groupId });
   t.is(joined?.errorCode, errors.NONE);
   t.is(await commit(producerEpoch, 3), errors.NONE);
@@ -291,14 +307,14 @@ test('offsets are committed with their transaction, or not at all', async (t) =>
   t.is(await committed(client, groupId, topic, true), errors.UNSTABLE_OFFSET_COMMIT);
   await finish(client, who, false);
   t.is(await committed(client, groupId, topic, true), -1);
-  t.is(await commit(producerEpoch, 5), errors.INVALID_PRODUCER_EPOCH, 'its epoch is over');
-  t.is(await commit(producerEpoch + 1, 5), errors.NONE, 'the group joins by it');
+  t.is(await commit(producerEpoch, 5), errors.INVALID_PRODUCER_EPOCH, 'the epoch is stale');
+  t.is(await commit(producerEpoch + 1, 5), errors.NONE, 'v5 adds the group implicitly');
   t.is(await committed(client, groupId, topic, true), errors.UNSTABLE_OFFSET_COMMIT);
   await finish(client, { ...who, producerEpoch: producerEpoch + 1 }, true);
   t.is(await committed(client, groupId, topic, true), 5);
 });
 
-test("with the first protocol offsets that come late, on a connection given up, are not the next transaction's", async (t) => {
+test('transaction version 1: a delayed offset commit does not enter the next transaction', async (t) => {
   const old = await wire(t);
   const topic = await newTopic(old);
   const groupId = 'late';
@@ -312,21 +328,21 @@ test("with the first protocol offsets that come late, on a connection given up, 
     (await by.ask(addOffsetsToTxn, 3, { transactionalId, producerId, producerEpoch, groupId }))?.errorCode;
   t.is(await joinGroup(old), errors.NONE);
   const client = await laterWire(t);
-  t.is(await commit(client, 5), errors.NONE, 'what was lost on the old one is sent again');
+  t.is(await commit(client, 5), errors.NONE, 'a retry on a new connection');
   t.is((await finish(client, who, true, 4))?.errorCode, errors.NONE);
   t.is(await joinGroup(client), errors.NONE);
-  t.is(await commit(old, 4), errors.COORDINATOR_LOAD_IN_PROGRESS, 'before those of the next one');
+  t.is(await commit(old, 4), errors.COORDINATOR_LOAD_IN_PROGRESS, "arrives before the next transaction's commit");
   t.is(await commit(client, 6), errors.NONE);
   const late = await laterWire(t);
-  t.is(await commit(late, 7), errors.NONE, 'a newer one is the client');
-  t.is(await commit(client, 6), errors.COORDINATOR_LOAD_IN_PROGRESS, 'behind those of the next one');
+  t.is(await commit(late, 7), errors.NONE, 'the newest connection is trusted');
+  t.is(await commit(client, 6), errors.COORDINATOR_LOAD_IN_PROGRESS, "arrives after the next transaction's commit");
   t.is((await finish(late, who, true, 4))?.errorCode, errors.NONE);
   t.is(await committed(client, groupId, topic, true), 7);
   t.is(await joinGroup(late), errors.NONE);
-  t.is(await commit(client, 8), errors.NONE, 'who comes again is alive');
+  t.is(await commit(client, 8), errors.NONE, 'a retry shows that the connection is in use');
 });
 
-test('a time-out beyond the bound, an id that is none and a control batch are refused', async (t) => {
+test('an invalid timeout, an invalid transactional id and a control batch are rejected', async (t) => {
   const client = await wire(t);
   const topic = await newTopic(client);
   const asked = { producerId: -1, producerEpoch: -1 };
@@ -355,5 +371,5 @@ test('a time-out beyond the bound, an id that is none and a control batch are re
   t.is(plain?.responses[0]?.partitionResponses[0]?.errorCode, errors.TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
   const wrong = [errors.OPERATION_NOT_ATTEMPTED, errors.UNKNOWN_TOPIC_OR_PARTITION];
   t.deepEqual(await join(client, topic, who, 3, [0, 9]), wrong);
-  t.deepEqual(await join(client, topic, who, 4, [0], true), [errors.TRANSACTION_ABORTABLE], 'nothing has joined');
+  t.deepEqual(await join(client, topic, who, 4, [0], true), [errors.TRANSACTION_ABORTABLE], 'no partition was added');
 });

@@ -1,4 +1,4 @@
-/** Offsets that members of groups commit with a transaction, by hand: what Apache Kafka 4.4 takes, and how it refuses. */
+/** TxnOffsetCommit on behalf of group members, with the error codes of Apache Kafka 4.4. */
 import test from 'ava';
 import { consumerGroupHeartbeat } from '../../../src/protocols/kafka/calls/consumer-group-heartbeat.ts';
 import { joinGroup } from '../../../src/protocols/kafka/calls/join-group.ts';
@@ -19,7 +19,7 @@ interface Member {
   readonly groupId: string;
   readonly memberId: string;
 }
-/** A producer of its own, which commits for members. */
+/** Initializes a producer and returns a function that sends TxnOffsetCommit for a member. */
 async function committer(by: Wire, name: string) {
   const { id: transactionalId, producerId, producerEpoch } = await open(by);
   const described = await by.ask(metadata, 12, { topics: [{ topicId: NO_UUID, name }] });
@@ -33,7 +33,7 @@ async function committer(by: Wire, name: string) {
   };
 }
 
-test('of an epoch that is over older producers hear in the words of generations, which they survive', async (t) => {
+test('a stale member epoch is reported as the non-fatal ILLEGAL_GENERATION before v6', async (t) => {
   const client = await wire(t);
   const topic = await newTopic(client, 2);
   const commit = await committer(client, topic);
@@ -46,7 +46,7 @@ test('of an epoch that is over older producers hear in the words of generations,
     const isOld = version < 6;
     const wrong = isOld ? errors.ILLEGAL_GENERATION : errors.STALE_MEMBER_EPOCH;
     t.is(await commit(one, epoch - 1, version), wrong, `${version}`);
-    t.is(await commit(one, epoch, version), errors.NONE, 'what it has had since then is still its own');
+    t.is(await commit(one, epoch, version), errors.NONE, 'the member has owned the partitions since that epoch');
     t.is(await commit(one, epoch + 1, version), errors.NONE);
     t.is(await commit(one, epoch + 2, version), wrong);
     t.is(await commit({ ...one, memberId: 'nobody' }, epoch, version), errors.UNKNOWN_MEMBER_ID);
@@ -54,7 +54,7 @@ test('of an epoch that is over older producers hear in the words of generations,
   }
 });
 
-test('who has joined and waits for its assignment may commit with a transaction, though not without', async (t) => {
+test('a member that awaits its assignment can commit only in a transaction', async (t) => {
   const client = await wire(t);
   const topic = await newTopic(client, 2);
   const commit = await committer(client, topic);

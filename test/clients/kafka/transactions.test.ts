@@ -1,6 +1,6 @@
 /**
- * Transactions of real clients against a real node that is killed: what is consumed, transformed and produced in
- * transactions is there exactly once for readers of committed records, with the offsets of what was consumed.
+ * Transactions with real clients while the node is killed. Consume-transform-produce must deliver each record exactly
+ * once to read_committed consumers, atomically with the input offsets.
  */
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -21,10 +21,10 @@ import { Wire } from './wire.ts';
 
 const MESSAGES = LONG ? 100_000 : 1_500;
 const PER_TRANSACTION = LONG ? 100 : 25;
-/** The node is killed by what is copied, not by the clock: so it is killed as often on a fast machine, and gets on on a slow one. */
+/** Kills are triggered by progress instead of time, so their number does not depend on the machine's speed. */
 const KILLS = LONG ? 40 : 5;
 const PARTITIONS = 2;
-/** So often nothing may come while something is missing, half a second each. */
+/** Limit on empty polls (500 ms each) while records are still missing. */
 const EMPTY_POLLS_MAX = 120;
 
 const clientOf = (node: TestNode) =>
@@ -44,7 +44,7 @@ async function withTopics(node: TestNode): Promise<void> {
   await client.close();
 }
 
-/** All that readers of committed records find in `to`, where there should be so many: none may be missing, nor one too many. */
+/** Reads topic `to` until `count` records have arrived and a poll is empty, so that duplicates show up too. */
 async function readAll(node: TestNode, count: number): Promise<string[]> {
   const client = await connect({ server: node.server });
   const reader = client.reader({ topic: 'to' });
@@ -61,7 +61,7 @@ async function readAll(node: TestNode, count: number): Promise<string[]> {
 type Position = Map<number, number>;
 const copied = (at: Position): number => [...at.values()].reduce((sum, offset) => sum + offset, 0);
 
-/** Where the group is in `from`, as its offsets say. */
+/** The group's committed offsets in topic `from`. */
 async function committed(kafka: kafkajs.Kafka): Promise<Position> {
   const admin = kafka.admin();
   await admin.connect();
@@ -74,16 +74,16 @@ async function committed(kafka: kafkajs.Kafka): Promise<Position> {
 }
 
 interface Progress {
-  /** Messages whose transactions are ended. */
+  /** Number of messages in committed transactions. */
   copied: number;
-  /** No further than this before the next kill: however fast the machine is, there is work left for all of them. */
+  /** The copier pauses at this count until the next kill, so that work remains for every kill. */
   most: number;
   done: boolean;
 }
 
 const PART = MESSAGES / (KILLS + 1);
 
-/** Kills the node once at a random moment in each of `KILLS` equal parts of the work; tells how often it did. */
+/** Kills the node at a random point in each of `KILLS` equal parts of the work. Returns the number of kills. */
 async function killAlong(node: TestNode, progress: Progress): Promise<number> {
   for (let kills = 0; kills < KILLS; kills++) {
     progress.most = PART * (kills + 2);
@@ -99,8 +99,8 @@ async function killAlong(node: TestNode, progress: Progress): Promise<number> {
 }
 
 /**
- * Copies, from where the group is, one transaction after the other; each fifth is aborted. Ends with an error when the node
- * goes away, and is begun anew: what it had open is fenced.
+ * Copies records in transactions from the committed offsets, aborting every fifth. Throws when the node goes down; the
+ * next call fences the transaction that was left open.
  */
 async function copy(node: TestNode, progress: Progress): Promise<void> {
   const kafka = clientOf(node);
@@ -108,7 +108,7 @@ async function copy(node: TestNode, progress: Progress): Promise<void> {
   const producer = kafka.producer({ transactionalId: 'copier', maxInFlightRequests: 1, idempotent: true });
   try {
     await producer.connect();
-    // Asks for its epoch with the first transaction: before that, what an instance before had open may still be committed.
+    // kafkajs gets its epoch with the first transaction. Until then, the previous instance's transaction could commit.
     await (await producer.transaction()).abort();
     const at = await committed(kafka);
     const from = new Map([...at].map(([partition, offset]) => [partition, { offset }]));
@@ -116,7 +116,7 @@ async function copy(node: TestNode, progress: Progress): Promise<void> {
     for (let round = 1; ; round++) {
       const messages = await reader.poll({ max: PER_TRANSACTION, waitMs: 300 });
       if (copied(at) === MESSAGES) return;
-      if (messages.length === 0) throw new Error('nothing comes: the node is away');
+      if (messages.length === 0) throw new Error('empty poll: the node is down');
       const transaction = await producer.transaction();
       const send = () =>
         transaction.send({ topic: 'to', messages: messages.map(({ value }) => ({ value: `copy of ${value}` })) });
@@ -152,7 +152,7 @@ async function finish(
 
 const expected = (): string[] => Array.from({ length: MESSAGES }, (_, index) => `copy of m ${index}`).sort();
 
-test('kafkajs copies in transactions while the node is killed again and again: each message is there exactly once', async (t) => {
+test('kafkajs copies each message exactly once while the node is killed repeatedly', async (t) => {
   const node = await TestNode.start({ flags: ['--log-level', 'warn'] });
   t.teardown(() => node.dispose());
   await withTopics(node);
@@ -172,7 +172,7 @@ test('kafkajs copies in transactions while the node is killed again and again: e
   t.deepEqual(found, expected());
 });
 
-test('a transaction that was open when the node was killed is committed by its producer, offsets and all', async (t) => {
+test('a transaction left open by a node kill can be committed with its offsets', async (t) => {
   const node = await TestNode.start({ flags: ['--log-level', 'warn'] });
   t.teardown(() => node.dispose());
   const before = await Wire.connect(node.kafkaPort);
@@ -195,7 +195,7 @@ test('a transaction that was open when the node was killed is committed by its p
   const after = await Wire.connect(node.kafkaPort);
   t.teardown(() => after.end());
   t.like(await read(after, topic, 1), { offsets: [], stable: 0, end: 1 });
-  t.is(await write(after, topic, who, 1, ['two']), errors.NONE, 'it goes on');
+  t.is(await write(after, topic, who, 1, ['two']), errors.NONE, 'the transaction continues');
   t.is((await end(after, who, true))?.errorCode, errors.NONE);
   t.like(await read(after, topic, 1), { offsets: [0, 1, 2], stable: 3, aborted: [] });
   const admin = clientOf(node).admin();
@@ -205,7 +205,7 @@ test('a transaction that was open when the node was killed is committed by its p
   t.is(committed?.partitions[0]?.offset, '1');
 });
 
-test('platformatic writes transactions, which readers of committed records see as a whole or not at all', async (t) => {
+test('platformatic transactions are atomic for read_committed consumers', async (t) => {
   const node = await TestNode.start({ flags: ['--log-level', 'warn'] });
   t.teardown(() => node.dispose());
   const producer = new Producer({
@@ -241,7 +241,7 @@ test('platformatic writes transactions, which readers of committed records see a
   t.deepEqual(found, ['a', 'b', 'c']);
 });
 
-/** The values that kafkajs gives to an application, of committed records alone. */
+/** Returns the values that a read_committed kafkajs consumer delivers. */
 async function consumed(node: TestNode, topic: string, group: string, count: number): Promise<string[]> {
   const consumer = clientOf(node).consumer({ groupId: group });
   const found: string[] = [];
@@ -249,13 +249,13 @@ async function consumed(node: TestNode, topic: string, group: string, count: num
   await consumer.subscribe({ topic, fromBeginning: true });
   await consumer.run({ eachMessage: async ({ message }) => void found.push(String(message.value)) });
   for (let left = 600; found.length < count && left > 0; left--) await sleep(100);
-  // Whatever else would come.
+  // Give unexpected extra records time to arrive.
   await sleep(500);
   await consumer.disconnect();
   return found;
 }
 
-test.serial('what was taken back stays so where the state of producers is damaged', async (t) => {
+test.serial('aborted records stay hidden after the producer snapshot is corrupted', async (t) => {
   const node = await TestNode.start({ flags: ['--topics-partitions', '1', '--log-level', 'error'] });
   try {
     const client = await connect({ server: node.server });
@@ -278,7 +278,7 @@ test.serial('what was taken back stays so where the state of producers is damage
       .map((name) => join(node.data, 'partitions', name, 'producers'));
     for (const file of files) {
       const bytes = readFileSync(file);
-      // Of two slots, each of which begins with what it holds.
+      // The file has two slots. Flip a bit near the start of each.
       for (const at of [20, bytes.length / 2 + 20]) bytes[at] = (bytes[at] ?? 0) ^ 4;
       writeFileSync(file, bytes);
     }

@@ -1,4 +1,4 @@
-/** What a request names twice, by hand: as Apache Kafka 4.4 answers it, no client sends any of these. */
+/** Requests that name the same item twice. The expected responses are those of Apache Kafka 4.4. */
 import test from 'ava';
 import { alterClientQuotas } from '../../../src/protocols/kafka/calls/alter-client-quotas.ts';
 import { alterConfigs } from '../../../src/protocols/kafka/calls/alter-configs.ts';
@@ -32,7 +32,7 @@ async function partitionsOf(by: Wire, name: string): Promise<number | undefined>
   return told?.topics[0]?.errorCode === errors.NONE ? told.topics[0].partitions.length : undefined;
 }
 
-test('a partition whose offsets are asked for twice is refused, and answered once; others are told', async (t) => {
+test('ListOffsets rejects a duplicate partition once and serves the others', async (t) => {
   const client = await wire(t);
   const name = await newTopic(client, 2);
   await append(client, name, batch());
@@ -61,7 +61,7 @@ test('a partition whose offsets are asked for twice is refused, and answered onc
   t.deepEqual(await asked(7, unknown), [['nowhere', [refused, missing]]]);
 });
 
-test('a resource that a request alters twice stays as it is; others are altered', async (t) => {
+test('config changes reject a duplicate resource and apply to the others', async (t) => {
   const client = await wire(t);
   const [twice, once] = [await newTopic(client), await newTopic(client)];
   const names = [twice, once, twice];
@@ -80,7 +80,7 @@ test('a resource that a request alters twice stays as it is; others are altered'
   }
 });
 
-test('a topic that is named twice gets no partitions and is not deleted, by name, by id or by both', async (t) => {
+test('CreatePartitions and DeleteTopics reject a duplicate topic, by name or id', async (t) => {
   const client = await wire(t);
   const [twice, once] = [await newTopic(client, 1), await newTopic(client, 1)];
   const topics = [
@@ -118,7 +118,7 @@ test('a topic that is named twice gets no partitions and is not deleted, by name
   t.deepEqual([await partitionsOf(client, twice), await partitionsOf(client, once)], [1, undefined]);
 });
 
-test('a group that is to be deleted twice is deleted once', async (t) => {
+test('DeleteGroups deduplicates groups', async (t) => {
   const client = await wire(t);
   const groupId = newGroup();
   await client.ask(offsetCommit, 9, committing(await newTopic(client, 2), 1, { groupId }));
@@ -126,7 +126,7 @@ test('a group that is to be deleted twice is deleted once', async (t) => {
   t.deepEqual(gone?.results, [{ groupId, errorCode: errors.NONE, errorMessage: null }]);
 });
 
-test('of two batches for one partition none is stored, and it is answered once', async (t) => {
+test('Produce rejects a duplicate partition once and stores neither batch', async (t) => {
   const client = await wire(t);
   const name = await newTopic(client, 2);
   const topicOf = (...indexes: number[]) => ({
@@ -144,7 +144,7 @@ test('of two batches for one partition none is stored, and it is answered once',
   t.like(await append(client, name, batch()), { errorCode: errors.NONE, baseOffset: 0 });
 });
 
-test('of what is said twice about where a partition is to begin the last counts, and it is answered once', async (t) => {
+test('DeleteRecords uses the last entry for a duplicate partition', async (t) => {
   const client = await wire(t);
   const name = await newTopic(client);
   for (let count = 0; count < 5; count++) await append(client, name, batch());
@@ -162,7 +162,7 @@ test('of what is said twice about where a partition is to begin the last counts,
   t.deepEqual(await cut([99, 4]), [[errors.NONE, 4]]);
 });
 
-test('a topic that is to be made twice is not made, and answered once', async (t) => {
+test('CreateTopics rejects a duplicate topic once', async (t) => {
   const client = await wire(t);
   const topic = { name: 'made-twice', numPartitions: 1, replicationFactor: 1, assignments: [], configs: [] };
   const told = await client.ask(createTopics, 7, { topics: [topic, topic], timeoutMs: 60_000, validateOnly: false });
@@ -173,7 +173,7 @@ test('a topic that is to be made twice is not made, and answered once', async (t
   t.is(await partitionsOf(client, 'made-twice'), undefined);
 });
 
-test('an entity whose quota is altered twice keeps what it has', async (t) => {
+test('AlterClientQuotas rejects a duplicate entity', async (t) => {
   const client = await wire(t);
   const entry = (value: number) => ({
     entity: [{ entityType: 'client-id', entityName: 'quota-twice' }],
@@ -188,7 +188,7 @@ test('an entity whose quota is altered twice keeps what it has', async (t) => {
   t.deepEqual((await client.ask(describeClientQuotas, 1, { components, strict: true }))?.entries, []);
 });
 
-test('of offsets that are committed twice the last counts; each is answered, as is each that is asked for or forgotten', async (t) => {
+test('offset requests return a result for each duplicate, and the last commit wins', async (t) => {
   const client = await wire(t);
   const groupId = newGroup();
   const name = await newTopic(client, 2);
@@ -229,7 +229,7 @@ test('of offsets that are committed twice the last counts; each is answered, as 
   ]);
 });
 
-test('who asks for a group twice is told of it twice', async (t) => {
+test('a group requested twice is described twice', async (t) => {
   const client = await wire(t);
   const told = await client.ask(describeGroups, 6, { groups: ['nobody', 'nobody'] });
   t.deepEqual(

@@ -1,6 +1,6 @@
 /**
- * Kafka's protocol by hand, for what no client lets one say: any call in any version, any bytes, several requests at once.
- * Speaks with the node's own codec, which test/protocols/kafka judges.
+ * A raw Kafka connection that can send any API version, arbitrary bytes and pipelined requests. It uses the broker's
+ * codec, which is tested separately in test/protocols/kafka.
  */
 import { connect as connectTcp, type Socket } from 'node:net';
 import type { Call } from '../../../src/protocols/kafka/codec/call.ts';
@@ -14,12 +14,12 @@ const ANSWER_MS_MAX = 100_000;
 export class Wire {
   readonly #socket: Socket;
   readonly #asked: ((frame: Uint8Array | null) => void)[] = [];
-  /** Answers that nobody has asked for yet. */
+  /** Responses that the test has not read yet. */
   readonly #frames: Uint8Array[] = [];
   #over = false;
   #bytes: Buffer = Buffer.alloc(0);
   #correlation = 0;
-  /** Correlation ids of the answers, as they came. */
+  /** Correlation ids of the responses, in order of arrival. */
   readonly answered: number[] = [];
   readonly closed: Promise<void>;
 
@@ -49,7 +49,7 @@ export class Wire {
     this.#socket.destroy();
   }
 
-  /** Reads no more, whatever comes. */
+  /** Stops reading from the socket. */
   deafen(): void {
     this.#socket.pause();
   }
@@ -58,7 +58,7 @@ export class Wire {
     this.#socket.write(bytes);
   }
 
-  /** The frame of a request, as it goes over the wire. */
+  /** Encodes a request with the next correlation id. */
   frame<Q extends Members>(
     call: Pick<Call<Q>, 'key' | 'flexible' | 'request'>,
     version: number,
@@ -67,7 +67,7 @@ export class Wire {
     return requestFrame(call, version, request, { client: 'wire', correlation: ++this.#correlation });
   }
 
-  /** @returns the answer; null where the connection ended instead. */
+  /** @returns the response, or null if the connection closed. */
   async ask<Q extends Members, S extends Members>(
     call: Call<Q, S>,
     version: number,
@@ -79,16 +79,17 @@ export class Wire {
     const reading = new Reader(answer, 8);
     if (version >= call.flexible && call.key !== API_VERSIONS_KEY) reading.tagged([], {});
     const value = call.response.at(version).read(reading);
-    if (reading.failed || reading.left > 0) throw new Error(`${call.name} ${version}: the answer has other fields`);
+    if (reading.failed || reading.left > 0)
+      throw new Error(`${call.name} ${version}: the response does not match the schema`);
     return value;
   }
 
-  /** The next answer's frame, its length in front; null when the connection ends. */
+  /** Returns the next response frame with its length prefix, or null if the connection closed. */
   answer(): Promise<Uint8Array | null> {
     const frame = this.#frames.shift();
     if (frame !== undefined || this.#over) return Promise.resolve(frame ?? null);
     return new Promise((resolve, reject) => {
-      const late = setTimeout(() => reject(new Error('no answer came')), ANSWER_MS_MAX);
+      const late = setTimeout(() => reject(new Error('timed out waiting for a response')), ANSWER_MS_MAX);
       this.#asked.push((answer) => {
         clearTimeout(late);
         resolve(answer);

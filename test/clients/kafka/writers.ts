@@ -1,4 +1,4 @@
-/** Clients that write, each in its own way, to partition 0 of a topic: Kafka's and Callboard's. */
+/** A common interface for producing to partition 0 of a topic with Kafka clients and the native client. */
 import { Producer as PlatformaticProducer } from '@platformatic/kafka';
 import kafkajs from 'kafkajs';
 import { connect } from '../../../src/client/index.ts';
@@ -19,7 +19,7 @@ export const PLAIN: Writing = { codec: 'none', acks: -1, idempotent: false };
 export interface Writer {
   readonly name: string;
   readonly codecs: readonly Codec[];
-  /** Writes snappy in blocks, as clients in Java do. */
+  /** The client writes snappy with xerial framing, as Java clients do. */
   readonly framesSnappy?: true;
   write(node: TestNode, topic: string, messages: readonly Message[], how?: Writing): Promise<void>;
 }

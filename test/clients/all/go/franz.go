@@ -74,7 +74,7 @@ func (f *franz) transact(j job) error {
 	return client.EndTransaction(context.Background(), kgo.TransactionEndTry(j.Commit))
 }
 
-// move consumes, transforms and produces until nothing has come for a while. A failure ends the session, and a new one goes on.
+// move consumes, transforms and produces until the input is idle. Starts a new session after an error.
 func (f *franz) move(j job) (int, error) {
 	lives, quiet, begun := 0, 0, false
 	for quiet < j.QuietLooks {

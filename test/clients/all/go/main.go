@@ -1,5 +1,5 @@
-// The driver of franz-go and of sarama, whichever the first argument names: one JSON object a line says what to do, one a
-// line answers. Decides nothing itself.
+// The driver of franz-go and of sarama, whichever the first argument names: one JSON request and one JSON
+// response per line.
 package main
 
 import (
@@ -44,7 +44,7 @@ type job struct {
 	QuietLooks int       `json:"quietLooks"`
 }
 
-// unsupported says that a client has no such thing, which is no fault of the broker's.
+// unsupported means that the client lacks a feature, so the scenario is skipped.
 type unsupported string
 
 func (u unsupported) Error() string { return string(u) }
@@ -60,7 +60,7 @@ type client interface {
 	admin(job) (any, error)
 }
 
-// seen is what a member of a group was given until now.
+// seen holds the assignment and consumed values of a group member.
 type seen struct {
 	lock     sync.Mutex
 	assigned map[int32]bool

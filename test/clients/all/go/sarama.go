@@ -26,7 +26,7 @@ func config() *sarama.Config {
 	c.Producer.Return.Successes = true
 	c.Producer.Partitioner = sarama.NewManualPartitioner
 	c.Producer.Retry.Max = 200
-	// A node that starts beside others takes longer than a second.
+	// On a busy machine a node can take more than a second to restart.
 	c.Metadata.Retry.Max = 80
 	c.Consumer.MaxWaitTime = 200 * time.Millisecond
 	return c
@@ -105,7 +105,7 @@ func (s *saramaClient) transact(j job) error {
 	return producer.AbortTxn()
 }
 
-// move consumes, transforms and produces until nothing has come for a while. A failure ends both clients, and new ones go on.
+// move consumes, transforms and produces until the input is idle. Recreates both clients after an error.
 func (s *saramaClient) move(j job) (int, error) {
 	m := &saramaMover{to: j.To, group: j.Group}
 	lives := 0
@@ -124,7 +124,7 @@ type saramaMover struct {
 	to, group string
 	heard     atomic.Bool
 	begun     bool
-	// quiet counts the looks since something has come.
+	// quiet counts the polls since the last record.
 	quiet  int
 	failed chan error
 }

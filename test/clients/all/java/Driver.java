@@ -1,4 +1,4 @@
-// The driver of Apache Kafka's own client: one JSON object a line says what to do, one a line answers. Decides nothing itself.
+// The driver of Apache Kafka's own client: one JSON request and one JSON response per line.
 
 import com.fasterxml.jackson.databind.JsonNode;
 import com.fasterxml.jackson.databind.ObjectMapper;
@@ -94,7 +94,7 @@ public class Driver {
     return json.nullNode();
   }
 
-  /** Consume, transform, produce: until nothing has come for a while. A failure ends both clients, and new ones go on. */
+  /** Runs consume-transform-produce until the input is idle. Recreates both clients after an error. */
   static JsonNode move(JsonNode job) throws Exception {
     int looks = job.get("quietLooks").asInt(), quiet = 0, lives = 0;
     boolean begun = false;
@@ -148,7 +148,7 @@ public class Driver {
     return found;
   }
 
-  /** A consumer of a group, in the thread that alone may use it. */
+  /** A group consumer, confined to its own thread. */
   static class Member {
     final ConcurrentLinkedQueue<String> values = new ConcurrentLinkedQueue<>();
     final SynchronousQueue<String> wanted = new SynchronousQueue<>();

@@ -1,6 +1,6 @@
 /**
- * The driver of @confluentinc/kafka-javascript, by its promises: one JSON object a line says what to do, one a line answers.
- * Decides nothing itself. Runs on the Node.js that the client was built for; its folder is the first argument.
+ * Driver for the promise API of @confluentinc/kafka-javascript: one JSON request and one JSON response per line. Runs
+ * on the Node.js that the client was built for. The first argument is the client's install folder.
  */
 import { createRequire } from 'node:module';
 import { createInterface } from 'node:readline';
@@ -52,7 +52,7 @@ async function transact(job) {
   await producer.disconnect();
 }
 
-/** Consume, transform, produce: until nothing has come for a while. A failure ends both clients, and new ones go on. */
+/** Runs consume-transform-produce until the input is idle. Recreates both clients after an error. */
 async function move(job) {
   const heard = { some: false };
   let [lives, quiet, begun] = [0, 0, false];
@@ -191,7 +191,7 @@ async function admin(job) {
       });
     else if (job.do === 'deleteTopic') await client.deleteTopics({ topics: [topic] });
     else if (job.do === 'groups') return (await client.listGroups()).groups.map(({ groupId }) => groupId);
-    else throw new Unsupported('it has no calls for settings, nor for more partitions');
+    else throw new Unsupported('this client has no API for configs or for adding partitions');
     return null;
   } finally {
     await client.disconnect();

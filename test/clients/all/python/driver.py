@@ -1,4 +1,4 @@
-"""The driver of kafka-python: one JSON object a line says what to do, one a line answers. Decides nothing itself."""
+"""The driver of kafka-python: one JSON request and one JSON response per line."""
 import json
 import queue
 import sys
@@ -52,7 +52,7 @@ def transact(job):
 
 
 def move(job):
-    """Consume, transform, produce: until nothing has come for a while. A failure ends both clients, and new ones go on."""
+    """Runs consume-transform-produce until the input is idle. Recreates both clients after an error."""
     lives, quiet, begun = 0, 0, False
     while quiet < job['quietLooks']:
         lives += 1
@@ -91,7 +91,7 @@ def move_one(records, producer, consumer, to):
 
 
 def close_quietly(close):
-    """What does not close in order has failed before, and that is why it is closed."""
+    """Tolerates errors on close, because the client has usually failed already."""
     try:
         close()
     except KafkaError as error:
@@ -114,7 +114,7 @@ def read(job):
 
 
 class Member:
-    """A consumer of a group, in the thread that alone may use it."""
+    """A group consumer, confined to its own thread."""
 
     def __init__(self, job):
         self.values, self.assigned, self.failure = [], [], None
@@ -207,7 +207,7 @@ def administer(client, job):
 
 
 def find_retention(answer):
-    """Its shape differs from version to version: whatever holds the name holds the value."""
+    """Searches the response recursively, because its shape depends on the client version."""
     if isinstance(answer, dict):
         if 'retention.ms' in answer:
             value = answer['retention.ms']

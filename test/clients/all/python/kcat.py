@@ -1,4 +1,4 @@
-"""The driver of kcat: runs it for each job. It only reads: what it writes has the time of now, and it is no lasting member of a group."""
+"""The driver of kcat: runs it for each job. Read-only, since kcat cannot set timestamps or stay in a group between jobs."""
 import json
 import subprocess
 import sys

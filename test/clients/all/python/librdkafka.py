@@ -1,4 +1,4 @@
-"""The driver of confluent-kafka, which is librdkafka: one JSON object a line says what to do, one a line answers. Decides nothing itself."""
+"""The driver of confluent-kafka, which is librdkafka: one JSON request and one JSON response per line."""
 import json
 import queue
 import sys
@@ -51,7 +51,7 @@ def transact(job):
 
 
 def move(job):
-    """Consume, transform, produce: until nothing has come for a while. A failure ends both clients, and new ones go on."""
+    """Runs consume-transform-produce until the input is idle. Recreates both clients after an error."""
     lives, quiet, begun = 0, 0, False
     while quiet < job['quietLooks']:
         lives += 1
@@ -105,13 +105,13 @@ def commit(consumer):
     try:
         consumer.commit(asynchronous=False)
     except KafkaException as error:
-        # It has read nothing since.
+        # _NO_OFFSET means that nothing was consumed since the last commit.
         if error.args[0].code() != KafkaError._NO_OFFSET:
             raise
 
 
 class Member:
-    """A consumer of a group, in a thread of its own."""
+    """A group consumer, confined to its own thread."""
 
     def __init__(self, job):
         self.values, self.assigned, self.failure = [], set(), None
