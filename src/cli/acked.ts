@@ -1,6 +1,6 @@
 /**
- * The file of `pub --acked`: `partition TAB offset TAB value`, a line for every acked message, written as the acks come.
- * Written synchronously once a turn, so that a killed command has told of all but its very last acks.
+ * The `pub --acked` file: one `partition TAB offset TAB value` line per acknowledged message. Lines are written
+ * synchronously once per event loop turn, so a killed process loses at most the last turn's lines.
  */
 import { closeSync, openSync, writeSync } from 'node:fs';
 import type { Sent } from '../client/message.ts';
@@ -8,7 +8,7 @@ import { CommandError, EXIT, usage } from './exit.ts';
 import { plain } from './record.ts';
 
 const GATHERED_BYTES = 256 * 1024;
-/** Digits of two safe integers and the separators. */
+/** Enough for two safe integers and their separators. */
 const PREFIX_BYTES_MAX = 64;
 const LINE_FEED = 10;
 
@@ -18,7 +18,7 @@ export class AckedFile {
   readonly #gathered = Buffer.allocUnsafe(GATHERED_BYTES);
   #used = 0;
   #scheduled = false;
-  /** Why it is not written any more. */
+  /** The first write error. Nothing is written after it. */
   #failure: unknown = null;
 
   constructor(path: string) {
@@ -34,14 +34,14 @@ export class AckedFile {
     return this.#failure !== null;
   }
 
-  /** @throws CommandError when something is missing in it. */
+  /** @throws CommandError if a write failed, leaving the file incomplete. */
   check(): void {
     if (this.#failure === null) return;
     const why = this.#failure instanceof Error ? this.#failure.message : String(this.#failure);
-    throw new CommandError(EXIT.failed, `${this.#path} does not hold all that was acked: ${why}`);
+    throw new CommandError(EXIT.failed, `${this.#path} is missing acknowledged messages: ${why}`);
   }
 
-  /** A value with a line feed in it stands as a JSON string; all others as they are. */
+  /** Appends a line. A value that contains a line feed is written as JSON; other values are written unchanged. */
   add({ partition, offset }: Sent, value: Buffer): void {
     const shown = value.includes(LINE_FEED) ? Buffer.from(plain(value)) : value;
     const bytesMax = PREFIX_BYTES_MAX + shown.length + 1;
@@ -72,7 +72,7 @@ export class AckedFile {
     if (bytes.length > 0) this.#writeAll(bytes);
   }
 
-  /** Runs with the acks, where nobody could catch what it throws. */
+  /** Records errors instead of throwing, because it runs in callbacks that have no caller to catch them. */
   #writeAll(bytes: Buffer): void {
     if (this.failed) return;
     try {

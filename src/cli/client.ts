@@ -1,19 +1,19 @@
-/** How commands reach a node: connect, do, close; everything gone when the command is interrupted or takes too long. */
+/** Connects a command to a node, applies its timeout and interrupt signal, and closes the client afterwards. */
 import type { Command } from 'commander';
 import { type Client, connect } from '../client/client.ts';
 import { globalsOf, type Surroundings } from './command.ts';
 import { parseDuration } from './parse.ts';
 
-/** A node that greets nobody in this time is taken for absent. */
+/** A node that does not complete the handshake within this time is reported as unreachable. */
 const CONNECT_MS_MAX = 5_000;
 const TIMEOUT_DEFAULT = '30s';
 
-/** Adds `--timeout` to a command that asks a node once. */
+/** Adds `--timeout` to a request/response command. */
 export function withTimeout(target: Command): Command {
-  return target.option('--timeout <duration>', 'longest wait for the node', TIMEOUT_DEFAULT);
+  return target.option('--timeout <duration>', 'how long to wait for the node', TIMEOUT_DEFAULT);
 }
 
-/** Runs `work` with a client and closes it, however the work ends. */
+/** Runs `work` with a connected client, and closes the client even if `work` throws. */
 export async function withClient<T>(
   command: Command,
   around: Surroundings,
@@ -29,13 +29,13 @@ export async function withClient<T>(
   }
 }
 
-/** What a single call to a node may take, and what ends it. */
+/** Timeout and cancellation for one request. */
 export interface Bounds {
   readonly signal: AbortSignal;
   readonly timeoutMs: number;
 }
 
-/** For commands with `--timeout`. */
+/** Like {@link withClient}, with the limits taken from the command's `--timeout`. */
 export function ask<T>(
   command: Command,
   around: Surroundings,

@@ -1,21 +1,19 @@
-/** What every command has in common: the process around it, the options that all share, and how it reports. */
+/** The context, global options and output helpers that all commands share. */
 import { Command } from 'commander';
 import type { Console, Dependencies } from './dependencies.ts';
 import { DEFAULT_SERVER, parseServers } from './parse.ts';
 
-/** Handed to every command. */
 export interface Surroundings {
   readonly doors: Dependencies;
   readonly console: Console;
-  /** Fires at the first Ctrl-C, or when the reader of the output has gone. */
+  /** Aborted by the first Ctrl-C or SIGTERM, or when standard output is closed or fails. */
   readonly signal: AbortSignal;
-  /** Fires at the first Ctrl-C or SIGTERM only; the second ends the process at once. */
+  /** Aborted only by the first Ctrl-C or SIGTERM. A second signal exits the process immediately. */
   readonly interrupted: AbortSignal;
-  /** Sets the exit code of a command that ends well otherwise. */
+  /** Sets the exit code to use if the command does not throw. */
   ends(code: number): void;
 }
 
-/** Options that stand on every command. */
 export interface GlobalOptions {
   readonly server: string;
   readonly json: boolean;
@@ -27,16 +25,16 @@ export function globalsOf(command: Command, { console }: Surroundings): GlobalOp
   return { server, servers: parseServers(server), json: given.json === true };
 }
 
-/** Prints a value: as one line of JSON, or as a person reads it. */
+/** Prints `value` as one line of JSON if `json` is set, otherwise prints `text()`. */
 export function print({ console }: Surroundings, json: boolean, value: unknown, text: () => string): void {
   const shown = json ? JSON.stringify(value) : text();
   if (shown !== '') console.output.write(`${shown}\n`);
 }
 
-/** Options that may come several times. */
+/** Commander argument parser for repeatable options. */
 export const collect = (value: string, before: readonly string[]): readonly string[] => [...before, value];
 
-/** A command with examples below its help. */
+/** Creates a command whose help ends with examples. */
 export function command(name: string, summary: string, examples: readonly string[]): Command {
   const text = examples.map((example) => `  $ ${example}`).join('\n');
   return new Command(name).description(summary).addHelpText('after', `\nExamples:\n${text}`);

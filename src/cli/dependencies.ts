@@ -1,10 +1,10 @@
 /**
- * What the command line is handed by main, because an edge may not know it: how a node is started, which settings there
- * are, and the process around it. Interfaces only.
+ * Interfaces that the entry point injects into the CLI: node startup, settings and process I/O. The import rules do not
+ * let the CLI import the broker itself.
  */
 import type { Readable, Writable } from 'node:stream';
 
-/** One setting, as help texts show it. */
+/** A setting's description for `--help`. */
 export interface SettingText {
   readonly key: string;
   readonly flag: string;
@@ -12,26 +12,26 @@ export interface SettingText {
   readonly description: string;
   readonly allowed: string;
   readonly defaultText: string;
-  /** The flag needs no value. */
+  /** True if the flag takes no value. */
   readonly isSwitch: boolean;
 }
 
-/** One setting as it is in force. */
+/** A setting's effective value and its source. */
 export interface SettingInForce {
   readonly key: string;
   readonly value: unknown;
-  /** The value as a person would write it. */
+  /** The value formatted with units, such as `64MiB`. */
   readonly text: string;
   readonly from: 'default' | 'file' | 'environment' | 'flag';
-  /** `default`, `callboard.yaml:3`, an environment name, or a flag. */
+  /** `default`, a file position such as `callboard.yaml:3`, an environment variable, or a flag. */
   readonly where: string;
 }
 
-/** Flags of `start` and `config`, as they were given. */
+/** The unparsed flags of `start` and `config`. */
 export interface StartFlags {
-  /** By key of the setting. */
+  /** Flag values by setting key. */
   readonly settings: Readonly<Record<string, unknown>>;
-  /** The settings file that was named. */
+  /** The path given with `--config`. */
   readonly config?: string;
 }
 
@@ -40,46 +40,45 @@ interface Place {
   readonly port: number;
 }
 
-/** A node that serves. */
 export interface RunningNode {
   readonly native: Place;
-  /** Null: no Kafka clients are served. */
+  /** Null if the Kafka listener is disabled. */
   readonly kafka: Place | null;
   readonly admin: Place;
   readonly shards: number;
-  /** Absolute. */
+  /** Absolute path of the data folder. */
   readonly folder: string;
-  /** How the disk is written: past the page cache, or through it where the file system asks for that. */
+  /** `direct` bypasses the page cache; `buffered` is the fallback for file systems without direct I/O. */
   readonly storage: 'direct' | 'buffered';
-  /** Defaults of new topics: what an ack promises. */
+  /** This and the next two fields are the defaults for new topics, which determine what an ack guarantees. */
   readonly engine: 'local' | 'memory';
   readonly durability: 'fsync' | 'interval';
   readonly flushIntervalMs: number;
-  /** Drains and closes: admission closed, in-flight answered, files closed. */
+  /** Graceful shutdown: rejects new requests, completes in-flight ones and closes the files. */
   stop(): Promise<void>;
-  /** When the node has ended: why, where that was not asked for. */
+  /** Resolves when the node has stopped: with the cause if it failed, or null after a requested stop. */
   readonly ended: Promise<Error | null>;
 }
 
-/** The process around a command. */
+/** Standard streams, environment and signals. Tests substitute their own. */
 export interface Console {
   readonly input: Readable & { readonly isTTY?: boolean };
   readonly output: Writable & { readonly isTTY?: boolean };
   readonly errors: Writable & { readonly isTTY?: boolean };
   readonly environment: Readonly<Record<string, string | undefined>>;
-  /** Calls `run` for each Ctrl-C or SIGTERM, until the answer is called. */
+  /** Calls `run` on each Ctrl-C or SIGTERM. Returns a function that removes the handler. */
   onInterrupt(run: () => void): () => void;
-  /** Ends the process at once. */
+  /** Exits the process immediately. */
   exit(code: number): void;
 }
 
 export interface Dependencies {
   readonly version: string;
   readonly settings: readonly SettingText[];
-  /** @throws an error whose `problems` say what is wrong with the settings. */
+  /** @throws an error whose `problems` property lists the invalid settings. */
   settingsInForce(flags: StartFlags): Promise<readonly SettingInForce[]>;
-  /** Which process has a data folder in use; `dead` when none has, null when it does not say. */
+  /** Returns the process that holds the folder's lock: `dead` if there is none, null if it cannot be identified. */
   holderOf(folder: string): Promise<{ readonly pid: number } | null | 'dead'>;
-  /** @throws as settingsInForce, and when the node cannot start. */
+  /** @throws if the settings are invalid or the node cannot start. */
   startNode(flags: StartFlags): Promise<RunningNode>;
 }

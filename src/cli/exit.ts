@@ -1,19 +1,19 @@
-/** How a command ends: exit codes that mean something, and errors that say what happened and what to do. */
+/** Exit codes, and the mapping from thrown errors to an exit code, message and hint. */
 import { CallboardError } from '../client/errors.ts';
 
 export const EXIT = {
   ok: 0,
-  /** Something went wrong that none of the others names. */
+  /** Any failure without a more specific code. */
   failed: 1,
-  /** The command or a setting was not understood: nothing was done. */
+  /** Invalid arguments, settings or input. */
   usage: 2,
-  /** No node answered in time. */
+  /** No node responded before the timeout. */
   unreachable: 3,
-  /** The node said no: its fault is printed. */
+  /** The node rejected the request. */
   refused: 4,
   /** `log verify` found damage. */
   damaged: 5,
-  /** `log verify` found what may be damaged, or torn by a crash and never acknowledged. */
+  /** `log verify` cannot tell whether it found damage or an unacknowledged write torn by a crash. */
   unclear: 6,
   /** Ctrl-C or SIGTERM before the work was done. */
   interrupted: 130,
@@ -34,7 +34,7 @@ export const EXIT_HELP = `Exit codes:
 export class CommandError extends Error {
   override readonly name = 'CommandError';
   readonly exitCode: ExitCode;
-  /** What to do. */
+  /** A suggested fix, printed below the message. */
   readonly hint: string | undefined;
   constructor(exitCode: ExitCode, message: string, hint?: string) {
     super(message);
@@ -52,7 +52,7 @@ export interface Ending {
   readonly hint?: string;
 }
 
-/** How whatever was thrown ends the command; `server` is where the node was looked for. */
+/** Maps a thrown value to an exit code and message. `server` is the address list to name in connection errors. */
 export function endingOf(thrown: unknown, server: string): Ending {
   if (thrown instanceof CommandError) {
     const ending = { exitCode: thrown.exitCode, code: 'COMMAND', message: thrown.message };
@@ -73,7 +73,7 @@ function endingOfClient(error: CallboardError, server: string): Ending {
       return {
         exitCode: EXIT.unreachable,
         code,
-        // the client names the one address it tried last; there may be several
+        // The client's message names only the last address it tried, so replace that with the full list.
         message: `no node answers at ${server}: ${message.replace(`${server}: `, '')}`,
         hint: 'Start one with "callboard start", or name another with --server or CALLBOARD_SERVER.',
       };

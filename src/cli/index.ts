@@ -1,6 +1,6 @@
 /**
- * The command line: puts the commands together, runs one, and turns however it ends into an exit code and a text that
- * says what happened and what to do. Reaches nodes by the client alone; what starts a node is handed in.
+ * CLI entry point: builds the command tree, runs one command, and converts the outcome to an exit code and error
+ * message. Commands reach a node only through the client; node startup is injected.
  */
 import { setImmediate as turn } from 'node:timers/promises';
 import { Command, CommanderError, type Option } from 'commander';
@@ -19,7 +19,7 @@ export type {
   StartFlags,
 } from './dependencies.ts';
 
-/** Runs the command in `argv` (without node and script) and answers its exit code. */
+/** Runs the command in `argv` (without the executable and script paths) and returns its exit code. */
 export async function cli(
   argv: readonly string[],
   doors: Dependencies,
@@ -37,7 +37,7 @@ export async function cli(
       state.exitCode = code;
     },
   };
-  // `sub | head` closes the pipe: that ends the command and is no failure; a full disk is one
+  // A closed pipe (`sub | head`) ends the command successfully. Other write errors, such as a full disk, fail it.
   const onError = (error: NodeJS.ErrnoException): void => {
     const readerGone = error.code === 'EPIPE' || error.code === 'ERR_STREAM_DESTROYED';
     state.readerGone ||= readerGone;
@@ -47,9 +47,9 @@ export async function cli(
   };
   const unwritten = (): CommandError | null =>
     ending.signal.reason instanceof CommandError ? ending.signal.reason : null;
-  // they stay: what is written now may fail after the command has ended
+  // These listeners are never removed, because a write can fail after the command has returned.
   console.output.on('error', onError);
-  // nobody hears of the trouble, but the work goes on
+  // A broken standard error must not stop the command.
   console.errors.on('error', () => {});
   const forget = console.onInterrupt(() => {
     if (interrupt.signal.aborted) console.exit(EXIT.interrupted);
@@ -57,7 +57,7 @@ export async function cli(
   });
   try {
     await (await program(around, argv)).parseAsync(argv, { from: 'user' });
-    // a file tells only then that it did not take the last of it
+    // When output is redirected to a file, a failure of the last write is only emitted on the next turn.
     await turn();
     const failure = unwritten();
     return failure === null ? state.exitCode : report(failure, argv, console);
@@ -71,13 +71,13 @@ export async function cli(
 async function program(around: Surroundings, argv: readonly string[]): Promise<Command> {
   const { console, doors } = around;
   const root = new Command('callboard')
-    .description('A message broker made of actors: start a node, write to it, read from it, look after it.')
+    .description('An actor-model message broker: start a node, publish, subscribe and administer.')
     .version(doors.version)
     .option(
       '--server <host:port>',
-      `node to talk to, several with commas (default: CALLBOARD_SERVER, else ${DEFAULT_SERVER})`,
+      `comma-separated node addresses (default: CALLBOARD_SERVER, else ${DEFAULT_SERVER})`,
     )
-    .option('--json', 'output for programs: JSON, one value a line')
+    .option('--json', 'print JSON, one value per line')
     .helpCommand(false)
     .addHelpText('after', `\n${EXAMPLES}\n\n${EXIT_HELP}`);
   for (const load of wanted(argv)) root.addCommand((await load())(around));
@@ -103,7 +103,7 @@ const EXAMPLES = `A minute with it:
   $ callboard topic describe orders`;
 
 type Load = () => Promise<(around: Surroundings) => Command>;
-/** In the order of the help. Each is loaded when it is wanted: a node starts faster without the client. */
+/** Commands in help order. They load lazily so that `start` does not pay for importing the client. */
 const commands: Readonly<Record<string, Load>> = {
   start: async () => (await import('./commands/start.ts')).startCommand,
   pub: async () => (await import('./commands/pub.ts')).pubCommand,
@@ -115,18 +115,18 @@ const commands: Readonly<Record<string, Load>> = {
   config: async () => (await import('./commands/config.ts')).configCommand,
 };
 
-/** The command that the first word names; all of them where something else comes first, such as `--help`. */
+/** Selects the command named by the first argument, or all commands if it names none (such as `--help`). */
 function wanted([first = '']: readonly string[]): readonly Load[] {
   const named = Object.hasOwn(commands, first) ? commands[first] : undefined;
   return named === undefined ? Object.values(commands) : [named];
 }
 
-/** As it is typed: `callboard topic create`. */
+/** The command's path, such as `callboard topic create`. */
 function fullName(command: Command): string {
   return command.parent === null ? command.name() : `${fullName(command.parent)} ${command.name()}`;
 }
 
-/** Choices and default as a person would type them; commander shows them as JSON. */
+/** Shows choices and defaults unquoted; commander would format them as JSON. */
 function describeOption({ description, argChoices, defaultValue }: Option): string {
   const choices = argChoices === undefined ? [] : [argChoices.join(', ')];
   const byDefault = typeof defaultValue === 'string' ? [`default: ${defaultValue}`] : [];
@@ -138,9 +138,9 @@ function everyCommand(command: Command): Command[] {
   return [command, ...command.commands.flatMap(everyCommand)];
 }
 
-/** Prints what went wrong and answers the exit code. */
+/** Prints the error and returns the exit code. */
 function report(error: unknown, argv: readonly string[], console: Console): number {
-  // commander has printed its text already; help and version end with 0
+  // Commander has already printed its message. It also throws for --help and --version, with code 0.
   if (error instanceof CommanderError) return error.exitCode === 0 ? EXIT.ok : EXIT.usage;
   const at = argv.findIndex((word) => /^--server(=|$)/.test(word));
   const given = argv[at] === '--server' ? argv[at + 1] : argv[at]?.slice('--server='.length);

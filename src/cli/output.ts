@@ -1,14 +1,11 @@
-/**
- * Writing for people and for programs: bulk output that waits for a slow reader, tables, progress on a terminal. A
- * reader that goes away ends the command, it does not fail it. Decides nothing about what is written.
- */
+/** Output helpers: buffered lines with backpressure, tables, and a progress line for terminals. */
 import type { Writable } from 'node:stream';
 import type { Console } from './dependencies.ts';
 
-/** Lines are gathered up to this before they are written: a system call a line would be the slowest part of `sub`. */
+/** Lines are buffered up to this size, because one system call per line would dominate the cost of `sub`. */
 const GATHERED_CHARS = 64 * 1024;
 
-/** Output of many lines. */
+/** A buffered writer that flushes when its buffer is full or on the next event loop turn. */
 export class Lines {
   readonly #stream: Writable;
   #gathered = '';
@@ -19,7 +16,7 @@ export class Lines {
     this.#stream = stream;
   }
 
-  /** Adds a line. Wait for the answer, if there is one, before adding more. */
+  /** Appends a line. If a promise is returned, await it before adding more. */
   add(line: string): Promise<void> | undefined {
     this.#gathered += `${line}\n`;
     if (this.#gathered.length >= GATHERED_CHARS) return this.#write();
@@ -33,7 +30,7 @@ export class Lines {
     return this.#drained ?? undefined;
   }
 
-  /** Resolves when everything was handed on, or the reader has gone. */
+  /** Resolves when all output is flushed or the stream is closed. */
   async end(): Promise<void> {
     await this.#write();
     if (this.#stream.destroyed) return;
@@ -62,7 +59,7 @@ export class Lines {
 
 export type Row = Readonly<Record<string, string | number | boolean>>;
 
-/** Columns by the first row's names, as wide as needed; numbers to the right. */
+/** Formats rows as an aligned table. The first row's keys are the headings, and numbers are right-aligned. */
 export function table(rows: readonly Row[]): string {
   const [first] = rows;
   if (!first) return '';
@@ -82,7 +79,7 @@ export function table(rows: readonly Row[]): string {
   return [line(names.map((name) => name.toUpperCase())), ...texts.map(line)].join('\n');
 }
 
-/** A line on the terminal that is rewritten while work goes on; silent where nobody looks. */
+/** A status line that is redrawn every 200 ms. Prints nothing unless the stream is a terminal. */
 export class Progress {
   readonly #stream: Console['errors'];
   readonly #text: () => string;
@@ -105,7 +102,7 @@ export class Progress {
   }
 }
 
-/** A bar of 20 cells for work whose size is known. */
+/** Formats a 20-character progress bar with a percentage. */
 export function bar(done: number, total: number): string {
   const part = total <= 0 ? 1 : Math.min(1, done / total);
   const cells = Math.round(part * 20);

@@ -1,4 +1,4 @@
-/** Arguments as people write them: servers, positions, durations, headers, settings. Answers values, or says what would be right. */
+/** Parsers for command-line arguments. Each throws a usage error that describes the accepted forms. */
 import { didYouMean } from '../model/nearest.ts';
 import { TOPIC_SETTING_RULES } from '../model/topic.ts';
 import { parseQuantity, TIME_UNITS, unitsHelp, unitsOf } from '../model/units.ts';
@@ -23,32 +23,32 @@ export function parsePosition(text: string, now: number): Position {
   return { timestamp: time };
 }
 
-/** A duration in ms: `10s`, `2min`; a bare number is seconds. */
+/** Parses a duration such as `10s` or `2min` into milliseconds. A bare number means seconds. */
 export function parseDuration(text: string): number {
   const ms = /^\d+$/.test(text) ? Number(text) * 1_000 : parseQuantity(text, TIME_UNITS);
   if (ms === undefined || ms <= 0 || ms > MS_MAX)
-    throw usage(`"${text}" is no duration`, 'Give seconds, or a number with a unit: 500ms, 30s, 5min.');
+    throw usage(`"${text}" is not a valid duration`, 'Give seconds, or a number with a unit: 500ms, 30s, 5min.');
   return ms;
 }
-/** Node's timers take no more. */
+/** The longest delay that Node's timers support. */
 const MS_MAX = 2 ** 31 - 1;
 
-/** A whole number from `least`. */
+/** Parses an integer that is at least `least`. `what` names the argument in the error. */
 export function parseCount(text: string, least: number, what: string): number {
   const value = /^\d+$/.test(text) ? Number(text) : Number.NaN;
   if (!Number.isSafeInteger(value) || value < least)
-    throw usage(`"${text}" is no ${what}`, `Give a whole number from ${least}.`);
+    throw usage(`"${text}" is not a valid ${what}`, `Give an integer of at least ${least}.`);
   return value;
 }
 
-/** `name=value`; the value may hold more of them. */
+/** Splits `name=value` at the first equals sign. */
 export function parsePair(text: string, what: string): readonly [name: string, value: string] {
   const at = text.indexOf('=');
-  if (at <= 0) throw usage(`"${text}" is no ${what}`, `Write it as name=value.`);
+  if (at <= 0) throw usage(`"${text}" is not a valid ${what}`, `Write it as name=value.`);
   return [text.slice(0, at), text.slice(at + 1)];
 }
 
-/** `--set name=value` of topics, with units; the names and values that the node would refuse are refused here already. */
+/** Parses `--set name=value` topic settings, with units, and validates them by the same rules as the node. */
 export function parseTopicSettings(pairs: readonly string[]): Record<string, unknown> {
   const settings = new Map<string, unknown>();
   for (const pair of pairs) {
@@ -56,7 +56,7 @@ export function parseTopicSettings(pairs: readonly string[]): Record<string, unk
     if (!Object.hasOwn(TOPIC_SETTING_RULES, name)) {
       const known = Object.keys(TOPIC_SETTING_RULES);
       const unknown = `unknown topic setting ${JSON.stringify(name)}${didYouMean(name, known)}`;
-      throw usage(unknown, `Known are ${known.join(', ')}.`);
+      throw usage(unknown, `Known settings: ${known.join(', ')}.`);
     }
     const rule = TOPIC_SETTING_RULES[name as keyof typeof TOPIC_SETTING_RULES];
     const units = unitsOf(name);
@@ -68,12 +68,12 @@ export function parseTopicSettings(pairs: readonly string[]): Record<string, unk
   return Object.fromEntries(settings);
 }
 
-/** `host:port`, several with commas; the port may be left out, IPv6 stands in brackets. */
+/** Parses a comma-separated list of `host[:port]`. IPv6 addresses go in brackets. */
 export function parseServers(text: string): string[] {
   return text.split(',').map((one) => {
     const [, host, port] = /^(\[[0-9a-fA-F:.]+\]|[^\s:,[\]]+)(?::(\d+))?$/.exec(one.trim()) ?? [];
     if (host === undefined || Number(port ?? 1) < 1 || Number(port ?? 1) > 65_535)
-      throw usage(`"${one}" is no server`, `Write it as host:port, for example ${DEFAULT_SERVER}.`);
+      throw usage(`"${one}" is not a valid server address`, `Write it as host:port, for example ${DEFAULT_SERVER}.`);
     return `${host}:${port ?? DEFAULT_SERVER.split(':')[1]}`;
   });
 }

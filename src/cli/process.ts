@@ -1,21 +1,21 @@
-/** The real process as commands see it: standard streams, environment, signals. */
+/** The `Console` implementation backed by the real process. */
 import type { Console } from './dependencies.ts';
 
 /**
- * One Ctrl-C comes several times: from the terminal, and from npm and bin/callboard.js, which pass it on; so does the
- * SIGTERM of who ends a group of processes. Signals that come so soon after the first are the same, ms.
+ * Signals within this interval count as one. A single Ctrl-C, or a SIGTERM to the process group, arrives several times
+ * because npm and bin/callboard.js also forward it.
  */
 const SAME_MS = 500;
-/** How often is looked whether the shell is still there that `npm start` has put in front, ms. */
+/** Polling interval for the parent shell created by `npm start`. */
 const SHELL_LOOK_MS = 500;
 
 const { npm_lifecycle_event: script, npm_package_name: project } = process.env;
 const shell = script === 'start' && project === 'callboard' ? process.ppid : null;
 
 /**
- * Who ends npm ends its shell, which tells nobody: this process would run on, and hold its ports and its folder. Whoever
- * takes a process without a parent has another number.
- * @returns stops looking.
+ * Calls `run` when the `npm start` shell exits, detected by a change of parent pid. Killing npm kills that shell
+ * without signalling this process, which would otherwise keep its ports and data folder.
+ * @returns a function that stops polling.
  */
 function whenShellEnds(run: () => void): () => void {
   if (shell === null) return () => {};

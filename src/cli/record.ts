@@ -1,7 +1,7 @@
-/** A message as `sub` prints it, for people and as JSON. Bytes that are no text stay recognisable and come back whole. */
+/** Formats messages as text or JSON lines. Binary data is shown as base64, so no bytes are lost. */
 import type { Message } from '../client/message.ts';
 
-/** What JSON shows of bytes: a string when they are valid UTF-8, else base64 in an object. */
+/** The JSON form of bytes: a string if they are valid UTF-8, otherwise an object with base64. */
 export type Shown = string | null | { readonly base64: string };
 
 const strict = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
@@ -16,17 +16,19 @@ export function show(bytes: Uint8Array | null | undefined): Shown {
   }
 }
 
-/** Control characters other than a tab: they would break the line, or steer the terminal. */
+/** Control characters other than tab, which could break the line or send commands to the terminal. */
 const CONTROL = /(?!\t)\p{Cc}/u;
 
-/** Bytes on one line: text as it is, quoted when it would do harm, base64 when it is no text. Null is empty. */
+/**
+ * Formats bytes on one line: plain text, or JSON if they are binary or contain control characters. Null becomes empty.
+ */
 export function plain(bytes: Uint8Array | null): string {
   const shown = show(bytes);
   if (shown === null) return '';
   return typeof shown === 'string' && !CONTROL.test(shown) ? shown : JSON.stringify(shown);
 }
 
-/** `partition offset timestamp key value`, with tabs between. */
+/** Formats tab-separated partition, offset, timestamp, key and value. */
 export function messageLine({ partition, offset, timestamp, key, value }: Message): string {
   const quotedKey = plain(key);
   const shownKey = quotedKey.includes('\t') ? JSON.stringify(quotedKey) : quotedKey;

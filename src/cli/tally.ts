@@ -1,4 +1,4 @@
-/** What `pub` counts: sent, acked, failed, since when; and how it reports. Sends one by one where somebody wants each ack. */
+/** Counts the messages that `pub` sent and those that failed, and formats the progress line and summary. */
 import { CallboardError } from '../client/errors.ts';
 import type { OutgoingMessage, Sent } from '../client/message.ts';
 import type { Producer, ProducerOptions } from '../client/producer/producer.ts';
@@ -9,14 +9,14 @@ export interface PubSummary {
   readonly acked: number;
   readonly failed: number;
   readonly seconds: number;
-  /** Where the only message was stored; without acks nobody knows. */
+  /** Set, with `offset`, only if exactly one message was sent. */
   readonly partition?: number;
   readonly offset?: number;
 }
 
 export class Tally {
   readonly #acked: AckedFile | null;
-  /** What has become of a message that did not fail, as far as anybody knows. */
+  /** Wording for the summary: without acks, a message is only known to be sent. */
   readonly #fate: 'stored in' | 'sent to';
   readonly #startedMs = performance.now();
   #sent = 0;
@@ -30,19 +30,19 @@ export class Tally {
     this.#fate = acks === 'none' ? 'sent to' : 'stored in';
   }
 
-  /** A failure that trying again cannot heal; or nobody would learn of the acks. */
+  /** True after a non-retryable send error, or if the `--acked` file cannot be written. */
   get hopeless(): boolean {
     return this.#hopeless || this.#acked?.failed === true;
   }
 
-  /** For the producer's `onError`: told of everything that was given up. */
+  /** The producer's `onError` callback. */
   readonly lost = (error: CallboardError, { messages }: { readonly messages: number }): void => {
     this.#failed += messages;
     this.#firstError ??= error;
     this.#hopeless ||= !error.retryable;
   };
 
-  /** The first message tells where it went, and every one when acks are written down; the others need no promise. */
+  /** Sends a message. A promise is only allocated if the offset is needed: for the first message, or with `--acked`. */
   send(producer: Producer, message: OutgoingMessage, value: Buffer): void {
     this.#sent += 1;
     if (this.#acked === null && this.#sent > 1) {
@@ -55,7 +55,7 @@ export class Tally {
         this.#acked?.add(sent, value);
       },
       (error: unknown) => {
-        // counted by lost() already, unless the message could not even be taken
+        // Already counted through `onError`, unless the producer rejected the message before queueing it.
         if (this.#failed === 0 && error instanceof CallboardError) this.lost(error, { messages: 1 });
       },
     );
@@ -78,16 +78,16 @@ export class Tally {
 
   text(topic: string): string {
     const { acked, failed, seconds, partition, offset } = this.summary();
-    // the failure is all there is to tell
+    // Every message failed, so only the error is printed.
     if (acked === 0 && failed > 0) return '';
     if (partition !== undefined)
       return `${this.#fate === 'sent to' ? 'Sent to' : 'Stored in'} ${topic}, partition ${partition}${offset === -1 ? '' : `, offset ${offset}`}.`;
-    if (this.#sent === 0) return 'Nothing was sent: no line came in.';
+    if (this.#sent === 0) return 'Nothing was sent: the input had no messages.';
     const perSecond = Math.round(acked / seconds).toLocaleString('en');
     return `${acked.toLocaleString('en')} messages ${this.#fate} ${topic} in ${seconds.toFixed(1)} s (${perSecond}/s).`;
   }
 
-  /** @throws CommandError when messages were lost, or acks. */
+  /** @throws CommandError if any message failed or the `--acked` file is incomplete. */
   check(): void {
     this.#acked?.check();
     if (this.#failed === 0) return;

@@ -1,6 +1,6 @@
 /**
- * Managing a node: topics, groups, offsets, the node itself. Names go in and come out; ids stay inside. Calls that
- * change something are never repeated by themselves: a lost connection is the caller's to judge.
+ * The admin API: topics, groups, offsets and node status. Callers use topic names; ids stay internal. Mutating calls
+ * are not retried after a disconnect, because they may already have been applied.
  */
 import { id, type PartitionIndex } from '../model/ids.ts';
 import type { Topic, TopicSettings } from '../model/topic.ts';
@@ -20,20 +20,20 @@ import type { ReconnectingConnection } from './network/reconnecting-connection.t
 import { type Position, type TimedPosition, wireOffset, wirePosition } from './position.ts';
 import type { Topics } from './topics.ts';
 
-/** An offset that was asked for. */
+/** The result of an offset lookup. */
 export interface PartitionOffset extends TopicPartition {
   readonly offset: number;
-  /** Milliseconds since 1970-01-01T00:00Z of the record found by time, else -1. */
+  /** For a lookup by time, the record's timestamp in ms since the Unix epoch; otherwise -1. */
   readonly timestamp: number;
 }
 
-/** One partition of a group. */
+/** A group's progress in one partition. */
 export interface GroupPartition extends TopicPartition {
-  /** Offset of the next message to process; -1: nothing committed. */
+  /** Offset of the next message to process, or -1 if none is committed. */
   readonly committed: number;
   readonly begin: number;
   readonly end: number;
-  /** Who has it; empty: nobody. */
+  /** Id of the owning member; empty if the partition is unassigned. */
   readonly member: string;
   readonly lag: Lag;
 }
@@ -49,7 +49,7 @@ export interface GroupMember extends Omit<DescribeGroupReply['members'][number],
 }
 
 export interface ResetPartition extends TopicPartition {
-  /** -1: nothing was committed. */
+  /** The previous committed offset, or -1 if there was none. */
   readonly from: number;
   readonly to: number;
   readonly error?: CallboardError;
@@ -59,7 +59,7 @@ export class Admin {
   readonly #link: ReconnectingConnection;
   readonly #topics: Topics;
 
-  /** Made by `client.admin()`. */
+  /** Use `client.admin()` instead. */
   constructor(link: ReconnectingConnection, topics: Topics) {
     this.#link = link;
     this.#topics = topics;
@@ -74,7 +74,7 @@ export class Admin {
     return (await this.#link.call({ call: 'createTopic', name, settings, ...count }, call)).topic;
   }
 
-  /** Changes settings, adds partitions: never fewer than now. */
+  /** Changes settings or adds partitions. The partition count cannot be reduced. */
   async alterTopic(
     name: string,
     options: { readonly partitions?: number; readonly settings?: Partial<TopicSettings> } & CallOptions,
@@ -96,13 +96,13 @@ export class Admin {
     return (await this.#link.call({ call: 'topics' }, options)).topics;
   }
 
-  /** Offsets, sizes and damage of every partition. */
+  /** Returns the topic with each partition's offsets, size and damaged ranges. */
   async describeTopic(name: string, options: CallOptions = {}): Promise<Omit<DescribeTopicReply, 'call'>> {
     const { topic, partitions } = await this.#link.call({ call: 'describeTopic', name }, options);
     return { topic, partitions };
   }
 
-  /** Begin, end, or the first offset from a time on, of all partitions of a topic or of some. */
+  /** Looks up the start offset, end offset, or first offset at or after a time. Defaults to all partitions. */
   async offsets(
     topic: string,
     at: TimedPosition,
@@ -127,7 +127,7 @@ export class Admin {
     return (await this.#link.call({ call: 'groups' }, options)).groups;
   }
 
-  /** Members, what each has, and the lag of every partition as the node counts it. */
+  /** Returns the group's members, their assignments and each partition's lag. */
   async describeGroup(group: string, options: CallOptions = {}): Promise<GroupDescription> {
     const { call: _, members, partitions, ...rest } = await this.#link.call({ call: 'describeGroup', group }, options);
     const names = await this.#namesOf(
@@ -146,7 +146,7 @@ export class Admin {
     };
   }
 
-  /** Moves the committed offsets of a group that has no members; `dryRun` only tells. */
+  /** Resets the committed offsets of an empty group. `dryRun` returns the new offsets without committing them. */
   async resetGroup(
     group: string,
     topic: string,
@@ -169,18 +169,18 @@ export class Admin {
     );
   }
 
-  /** Forgets a group that has no members, with its offsets. */
+  /** Deletes an empty group and its committed offsets. */
   async deleteGroup(group: string, options: CallOptions = {}): Promise<void> {
     await this.#link.call({ call: 'deleteGroup', group }, options);
   }
 
-  /** What the node is, its shards and its storage. */
+  /** Returns the node's identity, shard states and storage status. */
   async node(options: CallOptions = {}): Promise<Omit<NodeReply, 'call'>> {
     const { call: _, ...node } = await this.#link.call({ call: 'node' }, options);
     return node;
   }
 
-  /** Names of the topics that stand here as ids. */
+  /** Fetches the map from topic id to name, unless there are no partitions to name. */
   async #namesOf(
     places: readonly GroupPartitions[],
     options: CallOptions,

@@ -1,4 +1,4 @@
-/** CRC-32C for the client's batches: the only file of it that imports the package. */
+/** CRC-32C for record batches. This is the client's only import of the native package. */
 import { crc32c as native } from '@node-rs/crc32';
 import type { Crc32c } from '../model/crc.ts';
 

@@ -1,6 +1,6 @@
 /**
- * The door of the client: one connection for control and produce, and everything that is made from it. Closing it closes
- * what was made, in an order that loses nothing.
+ * The client's entry point. A `Client` owns one connection for admin and produce requests, and creates producers,
+ * consumers and readers. Closing it flushes and closes those first.
  */
 import { Admin } from './admin.ts';
 import { Broadcast, type BroadcastOptions } from './consumer/broadcast.ts';
@@ -18,19 +18,19 @@ import { systemClock, systemRandom } from './system.ts';
 import { Topics } from './topics.ts';
 
 export interface ConnectOptions {
-  /** `host:port`, several with commas; default the environment's CALLBOARD_SERVER, else 127.0.0.1:7625. */
+  /** Comma-separated `host:port` list. Defaults to CALLBOARD_SERVER, or else 127.0.0.1:7625. */
   readonly server?: string | ServerAddress;
-  /** Several, tried one after the other. */
+  /** Addresses to try in order. Takes precedence over `server`. */
   readonly servers?: readonly (string | ServerAddress)[];
-  /** For people: stands in the node's logs and group descriptions, up to 255 characters; default `callboard-client`. */
+  /** A name shown in the node's logs and in group descriptions, up to 255 characters; default `callboard-client`. */
   readonly clientId?: string;
-  /** Longest time until one server has answered, ms; default 10,000. Several share it. */
+  /** Timeout for the initial connection in ms, shared among all servers; default 10,000. */
   readonly connectTimeoutMs?: number;
-  /** An answer that is later than this means that the connection is dead, ms; default 30,000. */
+  /** The connection is considered dead if a response takes longer than this, in ms; default 30,000. */
   readonly requestTimeoutMs?: number;
-  /** Pauses before connecting again. */
+  /** Delays between reconnection attempts and retries. */
   readonly backoff?: BackoffOptions;
-  /** Ends the attempt to connect. */
+  /** Cancels the initial connection attempt. */
   readonly signal?: AbortSignal;
   readonly transport?: Transport;
   readonly clock?: Clock;
@@ -41,7 +41,7 @@ interface Closable {
   close(options?: { readonly signal?: AbortSignal }): Promise<void>;
 }
 
-/** Connects to a node. Rejects when none answers in time; later losses of the connection heal by themselves. */
+/** Connects to a node, or rejects if none responds in time. Once connected, the client reconnects automatically. */
 export async function connect(options: ConnectOptions = {}): Promise<Client> {
   const world: World = {
     transport: options.transport ?? tcp,
@@ -54,7 +54,7 @@ export async function connect(options: ConnectOptions = {}): Promise<Client> {
     world,
     servers,
     clientId: options.clientId ?? 'callboard-client',
-    // One that swallows everything leaves time for the others, and for the pauses between them.
+    // Split the timeout so that an unresponsive server leaves time for the others and for the backoff delays.
     connectTimeoutMs: servers.length === 1 ? connectTimeoutMs : connectTimeoutMs / (servers.length + 1),
     requestTimeoutMs: positive('requestTimeoutMs', options.requestTimeoutMs ?? 30_000),
     backoff: options.backoff ?? {},
@@ -70,7 +70,7 @@ export async function connect(options: ConnectOptions = {}): Promise<Client> {
 }
 
 function serversOf(options: ConnectOptions): readonly ServerAddress[] {
-  // An empty variable is what compose files leave of one that is not set.
+  // Treat an empty variable as unset: Compose files expand unset variables to empty strings.
   const given = options.servers ?? [options.server ?? (process.env.CALLBOARD_SERVER || '127.0.0.1:7625')];
   if (given.length === 0) throw new CallboardError('INVALID_OPTION', 'servers is empty');
   return given.flatMap((server) =>
@@ -84,17 +84,17 @@ export class Client {
   readonly #topics: Topics;
   readonly #open = new Set<Closable>();
   readonly #forget = (closable: Closable): void => void this.#open.delete(closable);
-  /** A connection of its own, to the same servers. */
+  /** Opens an additional connection to the same servers. */
   readonly #another = (): ReconnectingConnection => new ReconnectingConnection(this.#link.options);
   #closing: Promise<void> | null = null;
 
-  /** Made by {@link connect}. */
+  /** Use {@link connect} instead. */
   constructor(link: ReconnectingConnection) {
     this.#link = link;
     this.#topics = new Topics(link);
   }
 
-  /** Is there a connection at this moment? */
+  /** True while the client's main connection is established. */
   get connected(): boolean {
     return this.#link.greeting !== null;
   }
@@ -104,33 +104,33 @@ export class Client {
     return this.#keep(new Producer(this.#link, this.#topics, options, this.#forget));
   }
 
-  /** Reads partitions from where you say, without a group. */
+  /** Creates a reader, which reads partitions from a given position without joining a group. */
   reader(options: ReaderOptions): Reader {
     this.#checkOpen();
     return this.#keep(new Reader(this.#another, this.#topics, options, this.#forget));
   }
 
-  /** Reads all of a topic and keeps its offsets in a local file. */
+  /** Creates a reader of a whole topic that stores its offsets in a local file. */
   broadcast(options: BroadcastOptions): Broadcast {
     this.#checkOpen();
     return this.#keep(new Broadcast(this.#link, this.#another, this.#topics, options, this.#forget));
   }
 
-  /** Joins a group, when its first message is asked for. */
+  /** Creates a group consumer. It joins the group when the first message is requested. */
   consumer(options: ConsumerOptions): Consumer {
     this.#checkOpen();
     return this.#keep(new Consumer(this.#another, this.#topics, options, this.#forget));
   }
 
-  /** Topics, groups, offsets, the node. */
+  /** Returns the API for managing topics, groups and offsets. */
   admin(): Admin {
     this.#checkOpen();
     return new Admin(this.#link, this.#topics);
   }
 
   /**
-   * Closes producers (which store what they have), consumers and readers (which commit), then the connection. With a
-   * signal that fires it stops waiting for the node: what is not stored by then is given up and told.
+   * Flushes producers, commits and closes consumers, closes readers, then disconnects. Aborting `signal` stops waiting
+   * for the node; unacknowledged messages then fail and are reported to `onError`.
    */
   close(options: { readonly signal?: AbortSignal } = {}): Promise<void> {
     this.#closing ??= this.#close(options);

@@ -1,10 +1,7 @@
-/**
- * What a call of the client can fail with: one class, told apart by `code`. Faults of the node keep their codes; a few
- * codes exist only on this side of the wire. It never decides whether to try again: it only says whether that can help.
- */
+/** The client's single error class. `code` is either a fault code from the node or a client-side code. */
 import { type Fault, type FaultCode, fault } from '../model/faults.ts';
 
-/** What only a client can run into. */
+/** Codes for errors that originate in the client. */
 export type ClientCode =
   | 'ABORTED'
   | 'CLOSED'
@@ -16,26 +13,26 @@ export type ClientCode =
 const clientKinds: Record<ClientCode, { readonly retryable: boolean; readonly hint: string }> = {
   ABORTED: {
     retryable: false,
-    hint: 'The signal of the caller ended the call; what was sent before may have happened.',
+    hint: 'The call was cancelled by its signal; requests already sent may have taken effect.',
   },
   CLOSED: { retryable: false, hint: 'Open a new client, producer or consumer.' },
   DISCONNECTED: {
     retryable: true,
-    hint: 'Check that the node runs and that the address is right; it is tried again by itself.',
+    hint: 'Check that the node is running and the address is correct; the client reconnects automatically.',
   },
   INVALID_OPTION: { retryable: false, hint: 'Correct the named option.' },
   LOCAL_FAILURE: { retryable: false, hint: 'See the cause: a file, a callback or a handler of this program failed.' },
   UNSUPPORTED_HERE: { retryable: false, hint: 'Use a newer Node, or another option.' },
 };
 
-/** Every error that the client throws or rejects with. */
+/** The type of every error that the client throws. */
 export class CallboardError extends Error {
   override readonly name = 'CallboardError';
-  /** What happened, out of a closed set: switch on this, never on the message. */
+  /** A stable error code. Match on this, not on the message. */
   readonly code: FaultCode | ClientCode;
-  /** The same call may succeed later without a change by the caller. */
+  /** True if the same call may succeed later. */
   readonly retryable: boolean;
-  /** What to do, in one sentence. */
+  /** A one-sentence suggested fix. */
   readonly hint: string;
 
   constructor(code: FaultCode | ClientCode, message: string, options: { readonly cause?: unknown } = {}) {
@@ -46,7 +43,7 @@ export class CallboardError extends Error {
     this.hint = kind.hint;
   }
 
-  /** The node's answer as an error. */
+  /** Converts a fault returned by the node. */
   static from(refusal: Fault): CallboardError {
     return new CallboardError(refusal.code, refusal.message);
   }
@@ -56,12 +53,12 @@ function isClientCode(code: FaultCode | ClientCode): code is ClientCode {
   return Object.hasOwn(clientKinds, code);
 }
 
-/** The error for a signal that has fired; its reason is the cause. */
+/** Creates an ABORTED error whose cause is the signal's reason. */
 export function aborted(signal: AbortSignal): CallboardError {
-  return new CallboardError('ABORTED', 'the caller gave up', { cause: signal.reason });
+  return new CallboardError('ABORTED', 'the call was aborted', { cause: signal.reason });
 }
 
-/** Whatever was thrown, as an error of the client. For the edges where foreign code throws. */
+/** Wraps any other thrown value, such as one from a user callback, as LOCAL_FAILURE. */
 export function toError(thrown: unknown): CallboardError {
   if (thrown instanceof CallboardError) return thrown;
   const message = thrown instanceof Error ? thrown.message : String(thrown);

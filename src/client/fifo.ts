@@ -1,4 +1,4 @@
-/** First in, first out, without moving what stays. */
+/** A FIFO queue with amortized constant-time `shift`. */
 export class Fifo<T> {
   #items: (T | undefined)[] = [];
   #first = 0;
@@ -26,7 +26,7 @@ export class Fifo<T> {
     return item;
   }
 
-  /** Takes out these wherever they stand; for those who gave up. Answers how many there were. */
+  /** Removes the given items from any position and returns how many were removed. */
   remove(items: ReadonlySet<T>): number {
     const before = this.size;
     this.#items = this.#items.slice(this.#first).filter((item) => !items.has(item as T));

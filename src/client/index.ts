@@ -1,4 +1,4 @@
-/** What the package exports: everything a program needs to talk to a node. Holds no code. */
+/** The public exports of the `callboard` package. */
 /// <reference types="node" preserve="true" />
 export type { Topic, TopicSettings } from '../model/topic.ts';
 export type { Acks, GroupSummary, Lag } from '../protocols/request.ts';

@@ -1,21 +1,21 @@
-/** What goes in and what comes out: messages as people hold them, and their form in a record. No state. */
+/** Public message types, with validation and size estimates for outgoing messages. */
 import type { RecordHeader } from '../model/record.ts';
 import { CallboardError } from './errors.ts';
 
-/** Text is sent as UTF-8; null and undefined both mean "none". */
+/** Strings are sent as UTF-8. Both null and undefined are sent as null. */
 export type Payload = Uint8Array | string | null | undefined;
 
 /** A message to send. */
 export interface OutgoingMessage {
   readonly topic: string;
-  /** Messages of one key go to one partition, in order. */
+  /** Messages with the same key go to the same partition and stay in order. */
   readonly key?: Payload;
   readonly value?: Payload;
-  /** A list keeps the order and allows a name to come twice. */
+  /** Use the array form to preserve order or to repeat a name. */
   readonly headers?: Readonly<Record<string, Payload>> | readonly (readonly [string, Payload])[];
   /** Milliseconds since 1970-01-01T00:00Z; default: now. */
   readonly timestamp?: number;
-  /** Sends it to this partition, whatever its key. */
+  /** An explicit partition, which overrides partitioning by key. */
   readonly partition?: number;
 }
 
@@ -23,26 +23,25 @@ export interface OutgoingMessage {
 export interface Sent {
   readonly topic: string;
   readonly partition: number;
-  /** -1 with `acks: 'none'`, where nobody tells. */
+  /** -1 with `acks: 'none'`, because the node sends no response. */
   readonly offset: number;
   /** Milliseconds since 1970-01-01T00:00Z. */
   readonly timestamp: number;
 }
 
-/** A message that was read. Its bytes are views on what came from the node: copy what is kept for long. */
+/** A received message. Its buffers are views of the fetch response, so copy any that you keep for long. */
 export interface Message {
   readonly topic: string;
   readonly partition: number;
   readonly offset: number;
-  /** Milliseconds since 1970-01-01T00:00Z; -1 where the sender gave none. */
+  /** Milliseconds since the Unix epoch, or -1 if the producer set no timestamp. */
   readonly timestamp: number;
   readonly key: Buffer | null;
   readonly value: Buffer | null;
-  /** In the order they were sent; a name may come twice. */
+  /** Headers in the order sent. Names may repeat. */
   readonly headers: readonly { readonly key: string; readonly value: Buffer | null }[];
 }
 
-/** One partition of a topic, by name. */
 export interface TopicPartition {
   readonly topic: string;
   readonly partition: number;
@@ -50,7 +49,7 @@ export interface TopicPartition {
 
 const NO_HEADERS: readonly RecordHeader[] = [];
 
-/** Headers as a record holds them. */
+/** Converts either form of `headers` to record headers. */
 export function recordHeaders(headers: OutgoingMessage['headers']): readonly RecordHeader[] {
   if (headers === undefined) return NO_HEADERS;
   const pairs: readonly (readonly [string, Payload])[] = isPairs(headers) ? headers : Object.entries(headers);
@@ -66,7 +65,7 @@ function isPairs(
   return Array.isArray(headers);
 }
 
-/** Roughly the memory that a message takes until it is stored, bytes. */
+/** Estimates the memory that a message occupies until it is acknowledged. */
 export function messageBytes(message: OutgoingMessage): number {
   let bytes = 64 + (message.key?.length ?? 0) + (message.value?.length ?? 0);
   if (message.headers === undefined) return bytes;
@@ -74,13 +73,13 @@ export function messageBytes(message: OutgoingMessage): number {
   return bytes;
 }
 
-/** Why it can't be sent; null when it can. */
+/** Returns the validation error, or null if the message is valid. */
 export function checkMessage({ topic, key, value, timestamp, headers }: OutgoingMessage): CallboardError | null {
   if (typeof topic !== 'string') return wrong(`topic must be a string, not ${typeof topic}`);
   if (!isPayload(key)) return wrong(`key must be a string, a Uint8Array or null, not ${typeof key}`);
   if (!isPayload(value)) return wrong(`value must be a string, a Uint8Array or null, not ${typeof value}`);
   if (timestamp !== undefined && !(Number.isSafeInteger(timestamp) && timestamp >= 0))
-    return wrong(`timestamp ${timestamp} is not a whole number of milliseconds from 0`);
+    return wrong(`timestamp must be a non-negative integer in milliseconds, not ${timestamp}`);
   if (headers === undefined) return null;
   const bad = recordHeaders(headers).find((header) => typeof header.key !== 'string' || !isPayload(header.value));
   return bad === undefined ? null : wrong(`header ${String(bad.key)} must be a string, a Uint8Array or null`);

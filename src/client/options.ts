@@ -1,4 +1,4 @@
-/** Checks of the numbers and words that callers set: what is wrong is named before anything starts. No state. */
+/** Option validators. Each returns the value, or throws INVALID_OPTION naming the option. */
 import { CallboardError } from './errors.ts';
 
 export function positive(name: string, value: number): number {
@@ -8,10 +8,10 @@ export function positive(name: string, value: number): number {
 
 export function notNegative(name: string, value: number): number {
   if (Number.isFinite(value) && value >= 0) return value;
-  throw new CallboardError('INVALID_OPTION', `${name} must be a number from 0, not ${value}`);
+  throw new CallboardError('INVALID_OPTION', `${name} must be a number of at least 0, not ${value}`);
 }
 
-/** Types keep wrong words out of TypeScript alone. */
+/** Checks a string union at run time, for JavaScript callers. */
 export function oneOf<T extends string>(name: string, value: T, choices: readonly T[]): T {
   if (choices.includes(value)) return value;
   throw new CallboardError('INVALID_OPTION', `${name} must be one of ${choices.join(', ')}, not ${String(value)}`);

@@ -1,58 +1,55 @@
 /**
- * What the client needs of the world: bytes to and from a node, time, chance. Each is a parameter of `connect`, so that
- * the same client runs over TCP, in a simulated world and in a test. Nothing here does anything.
+ * The client's interfaces to the network, time and randomness. `connect` accepts replacements, so the same client runs
+ * over TCP, in the simulator and in tests.
  */
 
-/** A node's native listener. */
+/** The address of a node's native protocol listener. */
 export interface ServerAddress {
   readonly host: string;
   readonly port: number;
 }
 
-/** What a socket tells its owner. `closed` comes exactly once and last. */
+/** Socket event callbacks. `closed` is called exactly once, and last. */
 export interface SocketHandlers {
   opened(): void;
-  /** The bytes belong to the receiver from here on. */
+  /** The receiver takes ownership of `chunk`. */
   data(chunk: Uint8Array): void;
-  /** Everything written has left this process: more may be written. */
+  /** The write buffer is empty, so writing may resume. */
   drained(): void;
   closed(error?: Error): void;
 }
 
-/** One stream of bytes in both directions. */
+/** A bidirectional byte stream. */
 export interface Socket {
-  /** Answers false when the caller should wait for `drained`; the bytes were taken all the same. */
+  /** Always accepts the chunks. Returns false if the caller should wait for `drained` before writing more. */
   write(chunks: readonly Uint8Array[]): boolean;
-  /** Ends the stream at once; `closed` follows. May be called again. */
+  /** Closes the socket immediately, which triggers `closed`. Idempotent. */
   close(): void;
 }
 
-/** Opens streams. */
 export interface Transport {
   open(server: ServerAddress, handlers: SocketHandlers): Socket;
 }
 
-/** Time, in milliseconds. */
+/** All times are in milliseconds. */
 export interface Clock {
-  /** Since 1970-01-01T00:00Z, a whole number; may jump. */
+  /** Wall-clock time since the Unix epoch, as an integer. It can jump. */
   now(): number;
-  /** Since some start; never goes back. */
+  /** Time since an arbitrary origin. It never decreases. */
   monotonicMs(): number;
-  /** Runs once after `ms`; the answer cancels it. */
+  /** Calls `run` once after `ms`. Returns a function that cancels the timer. */
   after(ms: number, run: () => void): () => void;
-  /** Runs once, after the events that wait now. */
+  /** Calls `run` after pending I/O events, like `setImmediate`. */
   soon(run: () => void): void;
 }
 
-/** Chance. */
 export interface Random {
-  /** 0 ≤ x < 1. */
+  /** Returns a number in [0, 1). */
   next(): number;
-  /** A UUID of version 4. */
+  /** Returns a version 4 UUID. */
   uuid(): string;
 }
 
-/** The world, gathered. */
 export interface World {
   readonly transport: Transport;
   readonly clock: Clock;

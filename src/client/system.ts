@@ -1,8 +1,8 @@
-/** Time and chance for production. Timers started here hold the process open only as long as someone waits for them. */
+/** The default clock and random source. Pending timers keep the process alive until they fire or are cancelled. */
 import { randomUUID } from 'node:crypto';
 import type { Clock, Random } from './ports.ts';
 
-/** Node takes a longer wait for one of 1 ms. */
+/** Node treats longer delays as 1 ms, so those are split into several timers. */
 const TIMER_MS_MAX = 2 ** 31 - 1;
 
 function after(ms: number, run: () => void): () => void {

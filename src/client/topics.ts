@@ -1,7 +1,4 @@
-/**
- * Topics by name, as the node last told: looked up once for all who ask at the same time, kept for a while. Never
- * creates a topic unless asked to.
- */
+/** The client's topic metadata cache. Concurrent lookups of the same topic share one request. */
 import type { TopicId } from '../model/ids.ts';
 import { NAMES_PER_REQUEST_MAX } from '../model/limits.ts';
 import type { Topic } from '../model/topic.ts';
@@ -10,7 +7,7 @@ import type { ReconnectingConnection } from './network/reconnecting-connection.t
 import { abortable, ignore } from './wait.ts';
 
 export interface ResolveOptions {
-  /** Create the topic when it is missing and the node's settings allow. */
+  /** Create the topic if it is missing and the node allows auto-creation. */
   readonly create?: boolean;
   readonly timeoutMs?: number | undefined;
   readonly signal?: AbortSignal | undefined;
@@ -21,7 +18,7 @@ interface Known {
   readonly atMs: number;
 }
 
-/** After this a topic is looked up again beside its use, so that partitions that were added are found. */
+/** Older entries are refreshed in the background when used, to discover new partitions. */
 const AGE_MS_MAX = 30_000;
 
 export class Topics {
@@ -34,7 +31,7 @@ export class Topics {
     this.#link = link;
   }
 
-  /** The topic if it is known; one that is known for long is looked up again in the background. */
+  /** Returns the cached topic, and starts a background refresh if the entry is old. */
   known(name: string): Topic | undefined {
     const known = this.#byName.get(name);
     if (known === undefined) return undefined;
@@ -42,17 +39,17 @@ export class Topics {
     return known.topic;
   }
 
-  /** A topic that was resolved before. */
+  /** Looks up a cached topic by id. */
   byId(id: TopicId): Topic | undefined {
     return this.#byId.get(id);
   }
 
-  /** @throws CallboardError UNKNOWN_TOPIC when there is none and none was created. */
+  /** @throws CallboardError UNKNOWN_TOPIC if the topic does not exist and was not created. */
   async resolve(name: string, options: ResolveOptions = {}): Promise<Topic> {
     return this.known(name) ?? this.refresh(name, options);
   }
 
-  /** Asks the node, whatever is known. */
+  /** Fetches the topic from the node, bypassing the cache. */
   refresh(name: string, options: ResolveOptions = {}): Promise<Topic> {
     const key = `${options.create === true}/${name}`;
     let asking = this.#asking.get(key);
@@ -63,7 +60,7 @@ export class Topics {
     return abortable(asking, options.signal);
   }
 
-  /** Topics that exist, of these names. */
+  /** Fetches the named topics and omits those that do not exist. */
   async existing(names: readonly string[], options: ResolveOptions = {}): Promise<readonly Topic[]> {
     const found: Topic[] = [];
     for (let from = 0; from < names.length; from += NAMES_PER_REQUEST_MAX) {
@@ -74,7 +71,7 @@ export class Topics {
     return found;
   }
 
-  /** The node says that it is no more what we know. */
+  /** Invalidates a cache entry. */
   forget(name: string): void {
     const known = this.#byName.get(name);
     if (known === undefined) return;
@@ -85,10 +82,10 @@ export class Topics {
   async #ask(name: string, { create = false, timeoutMs }: ResolveOptions): Promise<Topic> {
     const reply = await this.#link.call({ call: 'resolve', names: [name], create }, { timeoutMs });
     const answer = reply.topics[0];
-    if (answer === undefined) throw new CallboardError('BAD_FRAME', `the node did not answer for topic ${name}`);
+    if (answer === undefined) throw new CallboardError('BAD_FRAME', `the metadata response is missing topic ${name}`);
     if ('topic' in answer) return this.#keep(answer.topic);
     const error = CallboardError.from(answer.fault);
-    // A node that can't say now has not said that anything changed.
+    // A transient error does not mean that the topic changed, so the entry is kept.
     if (!error.retryable) this.forget(name);
     throw error;
   }

@@ -1,14 +1,11 @@
-/**
- * Waiting that can be given up: pauses, and gates that many wait at. Leaves no listener and no timer behind, and never
- * a rejected promise that nobody holds.
- */
+/** Cancellable waiting primitives. They remove their timers and listeners and cause no unhandled rejections. */
 import { aborted, type CallboardError } from './errors.ts';
 import type { Clock } from './ports.ts';
 
-/** Does nothing, for promises whose failure was told elsewhere. */
+/** A no-op, for rejections that are reported elsewhere. */
 export const ignore = (): void => undefined;
 
-/** Resolves after `ms`; rejects at once when the signal fires. */
+/** Resolves after `ms`, or rejects as soon as the signal is aborted. */
 export function pause(clock: Clock, ms: number, signal?: AbortSignal): Promise<void> {
   return new Promise((resolve, reject) => {
     if (signal?.aborted) return reject(aborted(signal));
@@ -29,7 +26,7 @@ interface Waiter {
   reject(error: CallboardError): void;
 }
 
-/** Those who wait for one thing to happen. */
+/** A condition variable: `open` wakes the current waiters and is not remembered for later ones. */
 export class Gate {
   #waiters = new Set<Waiter>();
 
@@ -37,7 +34,7 @@ export class Gate {
     return this.#waiters.size;
   }
 
-  /** Resolves at the next `open`, or after `timeoutMs` when given; rejects with the gate's error or when the signal fires. */
+  /** Resolves on the next `open` or after `timeoutMs`. Rejects on `fail` or when the signal is aborted. */
   wait(options: {
     readonly clock: Clock;
     readonly timeoutMs?: number;
@@ -64,24 +61,24 @@ export class Gate {
       };
       const give = (): void => waiter.reject(aborted(signal as AbortSignal));
       this.#waiters.add(waiter);
-      // A deadline that has passed meanwhile is over with the next turn.
+      // An expired deadline gives a negative timeout, which fires on the next turn.
       if (timeoutMs !== undefined) cancel = clock.after(Math.max(timeoutMs, 0), waiter.resolve);
       signal?.addEventListener('abort', give, { once: true });
     });
   }
 
-  /** Lets everyone through who waits now. */
+  /** Wakes all current waiters. */
   open(): void {
     for (const waiter of [...this.#waiters]) waiter.resolve();
   }
 
-  /** Sends everyone away who waits now. */
+  /** Rejects all current waiters. */
   fail(error: CallboardError): void {
     for (const waiter of [...this.#waiters]) waiter.reject(error);
   }
 }
 
-/** The same outcome, unless the signal fires before: then the caller is let go while the work goes on for others. */
+/** Settles like `work`, but rejects early if the signal is aborted. The work itself continues for other callers. */
 export function abortable<T>(work: Promise<T>, signal?: AbortSignal): Promise<T> {
   if (signal === undefined) return work;
   return new Promise((resolve, reject) => {
@@ -92,12 +89,12 @@ export function abortable<T>(work: Promise<T>, signal?: AbortSignal): Promise<T>
   });
 }
 
-/** Longest run without letting sockets and timers have their turn, ms. */
+/** Maximum time between yields to the event loop. */
 const BREATH_MS = 10;
 
 /**
- * For loops over messages that are at hand: they go from one promise to the next, and between those no heartbeat is
- * sent. Whoever asks `due` before each message, and waits for `taken` when it is, keeps the member in its group.
+ * Lets a message loop yield to the event loop. A loop over buffered messages runs only microtasks, which starves
+ * heartbeats and can expire the session. Check `due` before each message and yield if it is true.
  */
 export class EventLoopYield {
   readonly #clock: Clock;

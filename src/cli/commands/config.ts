@@ -1,11 +1,11 @@
-/** `config`: prints the settings that a start would use, and where each comes from. Starts nothing. */
+/** `callboard config`: prints the settings that `start` would use, with the source of each value. */
 import type { Command } from 'commander';
 import { command, print, type Surroundings } from '../command.ts';
 import { table } from '../output.ts';
 import { flagsOf, withSettings } from './start.ts';
 
 export function configCommand(around: Surroundings): Command {
-  const config = command('config', 'Show the settings in force and where each comes from.', [
+  const config = command('config', 'Show the effective settings and the source of each value.', [
     'callboard config',
     'callboard config --config callboard.yaml --shards 4',
     'callboard config --json',

@@ -1,4 +1,4 @@
-/** `group`: list, describe, reset, delete consumer groups. Lag is what the node counts; "unknown" stays unknown. */
+/** `callboard group`: lists, describes, resets and deletes consumer groups. The node computes the lag. */
 import { Command } from 'commander';
 import type { GroupDescription, GroupPartition, ResetPartition } from '../../client/admin.ts';
 import { ask, withTimeout } from '../client.ts';
@@ -9,7 +9,7 @@ import { POSITION_HELP, parseCount, parsePosition } from '../parse.ts';
 
 export function groupCommand(around: Surroundings): Command {
   return new Command('group')
-    .description('Look at, reset and delete consumer groups.')
+    .description('Inspect, reset and delete consumer groups.')
     .addCommand(list(around))
     .addCommand(describe(around))
     .addCommand(reset(around))
@@ -78,16 +78,16 @@ interface ResetOptions {
 }
 
 function reset(around: Surroundings): Command {
-  const self = command('reset', 'Move the committed offsets of a group that has no members.', [
+  const self = command('reset', 'Reset the committed offsets of a group that has no members.', [
     'callboard group reset billing --topic orders --to beginning --dry-run',
     'callboard group reset billing --topic orders --partition 3 --to 1200',
     'callboard group reset billing --topic orders --to 2h',
   ])
     .argument('<group>')
-    .requiredOption('--topic <name>', 'topic whose offsets move')
-    .option('--partition <number>', 'only this partition, several times', collect, [])
+    .requiredOption('--topic <name>', 'topic whose offsets are reset')
+    .option('--partition <number>', 'reset only this partition (repeatable)', collect, [])
     .requiredOption('--to <position>', POSITION_HELP)
-    .option('--dry-run', 'only show what would be');
+    .option('--dry-run', 'show the new offsets without committing them');
   return withTimeout(self).action(async (group: string, options: ResetOptions, own: Command) => {
     const to = parsePosition(options.to, Date.now());
     const chosen = options.partition.map((one) => parseCount(one, 0, 'partition'));
@@ -115,7 +115,7 @@ function resetText(parts: readonly ResetPartition[], dryRun: boolean): string {
 }
 
 function remove(around: Surroundings): Command {
-  const self = command('delete', 'Forget groups that have no members, with their offsets.', [
+  const self = command('delete', 'Delete empty groups and their committed offsets.', [
     'callboard group delete billing',
   ]).argument('<groups...>');
   return withTimeout(self).action(async (groups: readonly string[], _options: unknown, own: Command) => {

@@ -1,4 +1,4 @@
-/** `log verify` and `log dump`: looks into a data folder without a node. Writes nothing into it. */
+/** `callboard log verify` and `log dump`: read-only inspection of a data folder, without a running node. */
 import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import type { Command } from 'commander';
@@ -15,10 +15,7 @@ import { bar, Lines, Progress } from '../output.ts';
 import { parseCount } from '../parse.ts';
 
 export function logCommand(around: Surroundings): Command {
-  return command('log', 'Look into a data folder, without a node.', [
-    'callboard log verify',
-    'callboard log dump --records',
-  ])
+  return command('log', 'Inspect a data folder offline.', ['callboard log verify', 'callboard log dump --records'])
     .addCommand(verifyCommand(around))
     .addCommand(dumpCommand(around));
 }
@@ -26,7 +23,7 @@ export function logCommand(around: Surroundings): Command {
 function verifyCommand(around: Surroundings): Command {
   return command(
     'verify',
-    'Read every byte and report what is not as it was written. Ends with 5 where there is damage, with 6 where nobody can tell.',
+    'Check every file for corruption. Exits with 5 on damage, or 6 if damage cannot be told apart from a torn write.',
     ['callboard log verify', 'callboard log verify /var/lib/callboard --json'],
   )
     .argument('[folder]', 'data folder (default: the one in the settings)')
@@ -69,11 +66,11 @@ function findingLine({ kind, file, position, partition, offset, next, what }: Fi
 
 function summaryText(summary: VerifySummary): string {
   const { partitions, segments, batches, groups, bytes, bytesUncovered, damage, torn, unclear, notes } = summary;
-  const read = `${partitions} partitions, ${segments} segments, ${batches} batches, ${groups} groups of the journal, ${bytes} bytes`;
-  const rest = bytesUncovered === 0 ? '' : ` (${bytesUncovered} of them carry nothing and are not covered)`;
+  const read = `${partitions} partitions, ${segments} segments, ${batches} batches, ${groups} journal write groups, ${bytes} bytes`;
+  const rest = bytesUncovered === 0 ? '' : ` (${bytesUncovered} of them unused and not checksummed)`;
   const found = damage === 0 ? 'no damage' : `${damage} ${damage === 1 ? 'place' : 'places'} damaged`;
-  const tail = torn === 0 ? '' : `, ${torn} torn at the end: the node cuts that when it starts`;
-  const open = unclear === 0 ? '' : `, ${unclear} of which nobody can tell whether torn or damaged`;
+  const tail = torn === 0 ? '' : `, ${torn} torn at the end (the node truncates these on startup)`;
+  const open = unclear === 0 ? '' : `, ${unclear} either torn or damaged`;
   return `${read}${rest}: ${found}${tail}${open}${notes === 0 ? '' : `, ${notes} notes`}`;
 }
 
@@ -88,17 +85,17 @@ interface DumpFlags {
 }
 
 function dumpCommand(around: Surroundings): Command {
-  return command('dump', 'Show segments and batches; with flags also entries, records and the journal.', [
+  return command('dump', 'Print segments and batches, and optionally index entries, records and the journal.', [
     'callboard log dump --partition 64 --from 1000 --count 5 --records',
     'callboard log dump /var/lib/callboard --journal --entries --json',
   ])
     .argument('[folder]', 'data folder (default: the one in the settings)')
     .option('--partition <id>', 'only this partition (may be repeated; "topic describe" shows the ids)', collect, [])
-    .option('--from <offset>', 'leave out batches that end before this offset', '0')
-    .option('--count <n>', 'show at most so many batches of each partition')
-    .option('--entries', 'show the entry of every batch too')
-    .option('--records', 'show the records of every batch too')
-    .option('--journal', 'show the groups of the journal too')
+    .option('--from <offset>', 'skip batches that end before this offset', '0')
+    .option('--count <n>', 'maximum number of batches per partition')
+    .option('--entries', 'also print the index entry of each batch')
+    .option('--records', 'also print the records of each batch')
+    .option('--journal', 'also print the write groups of the journal')
     .action(async (given: string | undefined, _options: unknown, self: Command) => {
       await dump(around, await folderOf(around, given), self.optsWithGlobals<DumpFlags>());
     });
@@ -126,7 +123,7 @@ async function dump(around: Surroundings, folder: string, flags: DumpFlags): Pro
   await lines.end();
 }
 
-/** Depth of a row in the text: batches below their segment, records below their batch. */
+/** Indentation by row type: batches nest under their segment, and records under their batch. */
 const INDENT: Readonly<Record<Row['row'], string>> = {
   manifest: '',
   segment: '',
@@ -137,7 +134,7 @@ const INDENT: Readonly<Record<Row['row'], string>> = {
   record: '    ',
 };
 
-/** `name value` pairs in the order of the row; faults stand out at the end. */
+/** Formats a row as `name value` pairs. A fault is labelled `DAMAGED`. */
 function rowLine(row: Row): string {
   const { row: kind, ...fields } = row;
   const shown = Object.entries(fields).map(([name, value]) => {
@@ -147,20 +144,20 @@ function rowLine(row: Row): string {
   return `${INDENT[kind]}${kind} ${shown.join(' ')}`;
 }
 
-/** Text with spaces or control characters is quoted, so that a line stays one line. */
+/** Quotes strings that contain spaces or non-printable characters, so that each row stays on one line. */
 function quoted(value: unknown): string {
   const text = String(value);
   return typeof value === 'string' && !/^[\x21-\x7e]+$/.test(text) ? JSON.stringify(text) : text;
 }
 
-/** The folder that was named, or the one of the settings. */
+/** Resolves the folder argument, which defaults to the `data` setting, and checks that it is a data folder. */
 async function folderOf({ doors }: Surroundings, given: string | undefined): Promise<string> {
   const folder = resolve(given ?? (await folderInForce(doors)));
-  if (!existsSync(folder)) throw usage(`${folder} is not there`, 'Name the data folder of a node.');
+  if (!existsSync(folder)) throw usage(`${folder} does not exist`, 'Name the data folder of a node.');
   if (existsSync(join(folder, 'node.json'))) return folder;
   throw new CommandError(
     EXIT.usage,
-    `${folder} is no data folder: it has no node.json`,
+    `${folder} is not a data folder: it has no node.json`,
     'Name the data folder of a node.',
   );
 }
@@ -174,5 +171,5 @@ async function warnOfNode({ doors, console }: Surroundings, folder: string): Pro
   const holder = await doors.holderOf(folder);
   if (holder === 'dead') return;
   const who = holder === null ? 'A process' : `Process ${holder.pid}`;
-  console.errors.write(`${who} runs on ${folder}: what it writes meanwhile may look torn or damaged here.\n`);
+  console.errors.write(`${who} is using ${folder}: writes in progress may be reported as torn or damaged.\n`);
 }

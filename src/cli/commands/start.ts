@@ -1,4 +1,4 @@
-/** `start`: starts a node, says what it is and what an ack promises, and stops it in order. Knows nodes only by the door. */
+/** `callboard start`: starts a node, prints its addresses and durability guarantee, and shuts it down on a signal. */
 import type { Command } from 'commander';
 import { formatHostPort } from '../../model/host-port.ts';
 import { command, print, type Surroundings } from '../command.ts';
@@ -18,7 +18,7 @@ export function startCommand(around: Surroundings): Command {
 
 /** Adds a flag for every setting. */
 export function withSettings(target: Command, doors: Dependencies): Command {
-  target.option('--config <file>', 'settings file in YAML (default: callboard.yaml where there is one)');
+  target.option('--config <file>', 'YAML settings file (default: callboard.yaml, if it exists)');
   for (const { flag, description, defaultText, isSwitch } of doors.settings)
     target.option(isSwitch ? flag : `${flag} <value>`, `${description} (default: ${defaultText})`);
   return target.addHelpText(
@@ -48,8 +48,8 @@ async function serve(around: Surroundings, flags: StartFlags, json: boolean): Pr
   const { stop, ended, ...facts } = node;
   print(around, json, { version: doors.version, ...facts }, () => banner(doors.version, node));
   const early = interrupted.aborted ? 'asked' : await Promise.race([asked, ended]);
-  if (early !== 'asked') throw new CommandError(EXIT.failed, `the node has ended by itself${reason(early)}`, LOOK);
-  if (!json) console.errors.write('Stopping: what is in flight is answered first. Ctrl-C again stops at once.\n');
+  if (early !== 'asked') throw new CommandError(EXIT.failed, `the node stopped unexpectedly${reason(early)}`, LOOK);
+  if (!json) console.errors.write('Stopping: finishing in-flight requests. Press Ctrl-C again to exit immediately.\n');
   await node.stop();
   await ended;
   if (!json) console.errors.write('Stopped.\n');
@@ -72,10 +72,10 @@ Try in another terminal:
 `;
 }
 
-/** What the defaults of new topics promise. */
+/** Describes what an acknowledgement guarantees under the default topic settings. */
 function promise({ engine, durability, flushIntervalMs }: RunningNode): string {
-  if (engine === 'memory') return 'means that the record is in memory; topics are gone when the node ends';
+  if (engine === 'memory') return 'means that the record is in memory; records are lost when the node stops';
   if (durability === 'fsync')
-    return 'means that the record is on disk, fsynced (topics, and defaults altered since, can say otherwise)';
-  return `means that the disk has been handed the record; it is fsynced within ${flushIntervalMs} ms`;
+    return 'means that the record is on disk, fsynced (unless topic settings or altered defaults override this)';
+  return `means that the record has been written; it is fsynced within ${flushIntervalMs} ms`;
 }

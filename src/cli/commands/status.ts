@@ -1,11 +1,11 @@
-/** `status`: what the node is, its shards, its storage and how much it holds. */
+/** `callboard status`: prints the node's identity, uptime, shard states, topic counts and disk usage. */
 import type { Command } from 'commander';
 import type { NodeReply } from '../../protocols/request.ts';
 import { ask, withTimeout } from '../client.ts';
 import { command, globalsOf, print, type Surroundings } from '../command.ts';
 
 export function statusCommand(around: Surroundings): Command {
-  const self = command('status', 'Show what the node is and how it does.', [
+  const self = command('status', 'Show the uptime, shards and storage of a node.', [
     'callboard status',
     'callboard status --server 127.0.0.1:7700 --json',
   ]);
@@ -18,7 +18,7 @@ export function statusCommand(around: Surroundings): Command {
 export function statusText(node: Omit<NodeReply, 'call'>, now: number): string {
   const { storage, shards } = node;
   const waiting = shards.filter((shard) => shard.state !== 'running');
-  const state = waiting.length === 0 ? 'all running' : `${waiting.map((one) => one.shard).join(', ')} starting again`;
+  const state = waiting.length === 0 ? 'all running' : `${waiting.map((one) => one.shard).join(', ')} restarting`;
   const free = `${gib(storage.freeBytes)} of ${gib(storage.totalBytes)} free`;
   return [
     `node        ${node.node} of cluster ${node.cluster}, Callboard ${node.version}`,
@@ -26,8 +26,8 @@ export function statusText(node: Omit<NodeReply, 'call'>, now: number): string {
     `shards      ${shards.length}, ${state}`,
     `topics      ${node.topics} with ${node.partitions} partitions`,
     `data        ${storage.folder}`,
-    `writes      ${storage.direct ? 'direct, past the page cache' : 'buffered: the file system refuses direct writes'}`,
-    `disk        ${free}${storage.refusingWrites ? '; WRITES ARE REFUSED until there is room again' : ''}`,
+    `writes      ${storage.direct ? 'direct, bypassing the page cache' : 'buffered: the file system does not support direct I/O'}`,
+    `disk        ${free}${storage.refusingWrites ? '; WRITES ARE REFUSED until disk space is freed' : ''}`,
   ].join('\n');
 }
 

@@ -1,4 +1,6 @@
-/** `topic`: create, list, describe, alter, delete. Says what the node answered; checks names of settings before it asks. */
+/**
+ * `callboard topic`: creates, lists, describes, alters and deletes topics. Settings are validated before connecting.
+ */
 import { createInterface } from 'node:readline/promises';
 import { Command } from 'commander';
 import type { Topic, TopicSettings } from '../../model/topic.ts';
@@ -12,7 +14,7 @@ import { parseCount, parseTopicSettings } from '../parse.ts';
 
 export function topicCommand(around: Surroundings): Command {
   return new Command('topic')
-    .description('Create, look at, change and delete topics.')
+    .description('Create, inspect, alter and delete topics.')
     .addCommand(create(around))
     .addCommand(list(around))
     .addCommand(describe(around))
@@ -24,7 +26,7 @@ interface ChangeOptions {
   readonly partitions?: string;
   readonly set: readonly string[];
 }
-/** What `create` and `alter` send. */
+/** The request fields that `create` and `alter` share. */
 interface Change {
   readonly partitions?: number;
   readonly settings: Partial<TopicSettings>;
@@ -35,7 +37,7 @@ const withChange = (target: Command): Command =>
     .option('--partitions <number>', 'number of partitions')
     .option(
       '--set <name=value>',
-      'a setting, several times: durability=interval, retentionMs=7d, engine=memory',
+      'topic setting (repeatable), such as durability=interval, retentionMs=7d or engine=memory',
       collect,
       [],
     );
@@ -83,7 +85,7 @@ function describe(around: Surroundings): Command {
 }
 
 function alter(around: Surroundings): Command {
-  const self = command('alter', 'Change settings of a topic, or give it more partitions.', [
+  const self = command('alter', 'Change the settings of a topic, or add partitions.', [
     'callboard topic alter orders --partitions 16',
     'callboard topic alter orders --set retentionMs=30d',
   ]).argument('<name>');
@@ -97,14 +99,14 @@ function alter(around: Surroundings): Command {
 }
 
 function remove(around: Surroundings): Command {
-  const self = command('delete', 'Delete topics with everything in them.', [
+  const self = command('delete', 'Delete topics and all their messages.', [
     'callboard topic delete orders',
     'callboard topic delete orders clicks --yes',
   ])
     .argument('<names...>')
-    .option('--yes', 'do not ask, even on a terminal');
+    .option('--yes', 'skip the confirmation prompt');
   return withTimeout(self).action(async (names: readonly string[], options: { yes?: boolean }, own: Command) => {
-    if (!options.yes) await confirm(around, `Delete ${names.join(', ')} with everything in it?`);
+    if (!options.yes) await confirm(around, `Delete ${names.join(', ')} and all stored messages?`);
     await ask(own, around, async (client, bounds) => {
       for (const name of names) {
         await client.admin().deleteTopic(name, bounds);
@@ -114,7 +116,7 @@ function remove(around: Surroundings): Command {
   });
 }
 
-/** Asks on a terminal; without one whoever wrote the script has decided. */
+/** Asks for confirmation on a terminal. Scripts are not prompted. */
 async function confirm({ console, signal }: Surroundings, question: string): Promise<void> {
   if (!console.input.isTTY || !console.errors.isTTY) return;
   const terminal = createInterface({ input: console.input, output: console.errors });
@@ -122,7 +124,7 @@ async function confirm({ console, signal }: Surroundings, question: string): Pro
     const answer = await terminal.question(`${question} [y/N] `, { signal });
     if (!/^y(es)?$/i.test(answer.trim())) throw new CommandError(EXIT.failed, 'nothing was deleted');
   } catch (error) {
-    // while a terminal is asked, Ctrl-C is a key that it reads
+    // During a prompt, readline receives Ctrl-C as a key press and throws AbortError; no signal is raised.
     const isKey = error instanceof Error && error.name === 'AbortError';
     throw isKey ? new CommandError(EXIT.interrupted, 'interrupted') : error;
   } finally {
@@ -138,7 +140,7 @@ const summaryRow = ({ name, partitions, settings }: Topic): Row => ({
   partitions: partitions.length,
   engine: settings.engine,
   durability: settings.engine === 'memory' ? 'none' : settings.durability,
-  retention: settings.retentionMs < 0 ? 'for ever' : showTime(settings.retentionMs),
+  retention: settings.retentionMs < 0 ? 'forever' : showTime(settings.retentionMs),
 });
 
 function describeText({ topic, partitions }: Omit<DescribeTopicReply, 'call'>): string {

@@ -1,7 +1,6 @@
 /**
- * `callboard log dump`: what lies in a data folder, piece by piece, for people and programs: segments, entries, batches,
- * records, groups of the journal. Read only. Shows what is there, with what does not match said beside it; judging the
- * whole folder is log-verify.ts.
+ * `callboard log dump`: emits a row for each segment, index entry, batch, record and journal write group in a data
+ * folder. Corrupt items are flagged in their rows; verify.ts checks the folder as a whole.
  */
 import { decodeChecked } from '../../log/format/checksummed-json.ts';
 import {
@@ -24,23 +23,23 @@ import { usage } from '../exit.ts';
 import { type Shown, show } from '../record.ts';
 import { FolderReader, type LogFile, type LogFolder } from './files.ts';
 
-/** Records of one batch are shown up to this size when they are decompressed. */
+/** Limit on the decompressed size of a batch whose records are printed. */
 const RECORDS_BYTES_MAX = 64 * MIB;
 
 export interface DumpOptions {
   readonly folder: LogFolder;
-  /** Empty: all. */
+  /** Partition ids to dump; empty means all. */
   readonly partitions: readonly number[];
-  /** Batches that end at or below it are left out. */
+  /** Batches whose records all precede this offset are skipped. */
   readonly from: number;
-  /** Shows this many batches of each partition at most. */
+  /** Maximum number of batches per partition. */
   readonly count: number;
   readonly entries: boolean;
   readonly records: boolean;
   readonly journal: boolean;
   readonly crc32c: Crc32c;
   readonly decompress: Decompress;
-  /** Takes a row; what it answers is waited for. */
+  /** Receives each row. Return a promise to apply backpressure. */
   emit(row: Row): Promise<void> | undefined;
 }
 
@@ -94,7 +93,7 @@ interface RecordRow {
   readonly headers: readonly { readonly key: string; readonly value: Shown }[];
 }
 
-/** @throws when the folder or a file of it cannot be read. */
+/** @throws if the folder or one of its files cannot be read. */
 export async function dumpFolder(options: DumpOptions): Promise<void> {
   const files = await options.folder.list();
   await new Dump(options, new Map(files.map(({ path, bytes }) => [path, bytes]))).run();
@@ -104,7 +103,7 @@ class Dump {
   readonly #options: DumpOptions;
   readonly #files: ReadonlyMap<string, number>;
   readonly #reader: FolderReader;
-  /** Batches still to be shown of the partition at hand. */
+  /** Number of batches still to print for the current partition. */
   #left = 0;
 
   constructor(options: DumpOptions, files: ReadonlyMap<string, number>) {
@@ -130,12 +129,12 @@ class Dump {
     if (this.#options.journal) await this.#journal();
   }
 
-  /** A partition that was asked for and is not there would look like one that is empty. */
+  /** Rejects a requested partition that has no files, since it would otherwise look empty. */
   #refuseMissing(found: readonly number[]): void {
     const missing = this.#options.partitions.find((partition) => !found.includes(partition));
     if (missing === undefined || this.#options.journal) return;
-    const hint = 'Its topic may keep its records in memory, or the journal alone has them yet: try --journal.';
-    throw usage(`there are no files of partition ${missing} in this folder`, hint);
+    const hint = 'The topic may use the memory engine, or its records may still be only in the journal: try --journal.';
+    throw usage(`partition ${missing} has no files in this folder`, hint);
   }
 
   #wanted(partition: number): boolean {
@@ -168,7 +167,7 @@ class Dump {
     });
   }
 
-  /** An entry of the sidecar and its batch. */
+  /** Emits one segment index entry and the batch that it points to. */
   async #listed(
     segment: LogFile,
     place: { file: string; sidecar: string },
@@ -177,7 +176,7 @@ class Dump {
   ): Promise<void> {
     const { crc32c, emit } = this.#options;
     if (!entryHolds(entries, at, SIDECAR_SEED, crc32c)) {
-      await emit({ row: 'entry', file: place.sidecar, at, fault: 'its checksum does not hold' });
+      await emit({ row: 'entry', file: place.sidecar, at, fault: 'checksum mismatch' });
       return;
     }
     const entry = readEntry(entries, at);
@@ -188,7 +187,7 @@ class Dump {
     this.#left--;
   }
 
-  /** A batch that lies at `at` of `file`, and its records. */
+  /** Emits the batch at byte `at` of `file`, and its records if requested. */
   async #batch(file: string, at: number, entry: Entry, bytes: Uint8Array): Promise<void> {
     const fault = mismatch(entry, bytes, 0, this.#options.crc32c);
     const header = bytes.length < batches.BATCH_HEADER_BYTES ? {} : shownBatch(entry.partition, bytes);
@@ -214,7 +213,7 @@ class Dump {
       });
     }
     if (records.damaged)
-      await this.#options.emit({ row: 'batch', file, at, fault: 'its records are not as its header says' });
+      await this.#options.emit({ row: 'batch', file, at, fault: 'the records do not match the batch header' });
   }
 
   async #journal(): Promise<void> {

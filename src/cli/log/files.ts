@@ -1,9 +1,9 @@
-/** Reading a data folder for its inspection: read only, in large reads, counting what was read. Judges nothing. */
+/** Read-only file access for `log verify` and `log dump`. */
 import { open, readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 
 export interface FoundFile {
-  /** Path below the folder, with `/`. */
+  /** Path relative to the data folder, with `/` separators. */
   readonly path: string;
   readonly bytes: number;
 }
@@ -11,19 +11,19 @@ export interface FoundFile {
 /** A file that is open for reading. */
 export interface LogFile {
   readonly size: number;
-  /** Bytes `from` to `to`, or up to the end of the file. */
+  /** Reads the byte range [from, to), stopping early at the end of the file. */
   range(from: number, to: number): Promise<Uint8Array>;
   close(): Promise<void>;
 }
 
-/** Where the files come from: the disk, or a copy in memory. */
+/** A data folder on disk, or an in-memory copy in tests. */
 export interface LogFolder {
-  /** All files, in the order of their names. */
+  /** Lists all files recursively, sorted by name. */
   list(): Promise<FoundFile[]>;
   open(path: string): Promise<LogFile>;
 }
 
-/** A folder on disk; sockets and the like in it are left out. */
+/** A folder on disk. Only regular files are listed, which excludes sockets. */
 export function diskFolder(folder: string): LogFolder {
   return { list: () => listFiles(folder, ''), open: (path) => openFile(join(folder, path)) };
 }
@@ -58,7 +58,7 @@ async function openFile(path: string): Promise<LogFile> {
   };
 }
 
-/** The files of a folder, with every read told to whoever shows progress. */
+/** Wraps a folder and reports the size of each read, for progress display. */
 export class FolderReader {
   readonly #folder: LogFolder;
   readonly #read: (bytes: number) => void;
@@ -68,12 +68,12 @@ export class FolderReader {
     this.#read = read;
   }
 
-  /** The whole file: for those whose size is bounded. */
+  /** Reads a whole file into memory. Use only for files of bounded size. */
   whole(path: string): Promise<Uint8Array> {
     return this.using(path, (file) => file.range(0, file.size));
   }
 
-  /** Opens a file for as long as `use` takes. */
+  /** Opens a file, runs `use`, and closes the file. */
   async using<T>(path: string, use: (file: LogFile) => Promise<T>): Promise<T> {
     const file = await this.#folder.open(path);
     try {

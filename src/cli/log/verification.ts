@@ -1,9 +1,8 @@
-/** What the parts of `log verify` share while a folder is being verified. */
+/** The context shared by the journal and partition checks of `log verify`. */
 import type { Finding } from '../../log/inspect/inspect.ts';
 import type { Crc32c } from '../../model/crc.ts';
 import type { FolderReader, FoundFile } from './files.ts';
 
-/** What the parts of a verification share. */
 export interface Verification {
   readonly reader: FolderReader;
   readonly files: readonly FoundFile[];

@@ -1,7 +1,7 @@
 /**
- * The journal's part of `log verify`: every group of every file. What does not match is damage where the group was durable;
- * in what was written last it may as well be torn: bytes that are wrong in many places speak for that, and of one single
- * place nobody can tell. Behind a torn group nothing counts, as for a start.
+ * Checks every write group in the journal for `log verify`. A mismatch in a group known to be durable is damage. In the
+ * most recent groups it may be a torn write instead: several mismatches suggest that, and a single one is ambiguous. As
+ * in recovery, groups after a torn one are ignored.
  */
 
 import { type Entry, readEntry } from '../../log/format/entry.ts';
@@ -24,24 +24,24 @@ import {
 import { BLOCK_BYTES } from '../../model/limits.ts';
 import type { Verification } from './verification.ts';
 
-/** The groups that one shard wrote, under one number of shards: their numbers rise by one. */
+/** The consecutively numbered write groups of one shard under one shard count. */
 interface Chain {
-  /** Groups up to this one were durable, as far as later ones tell. */
+  /** The highest group number that a later group records as durable. */
   durable: number;
   last: number;
-  /** Where the last group ended. */
+  /** The file in which the last group ends, at byte `end`. */
   file: string;
   end: number;
 }
 
-/** What did not match in a place that may be torn or damaged, until it is known what was durable. */
+/** A mismatch that is classified as torn or damaged once all groups are read and the durable point is known. */
 interface Suspect {
   readonly chain: string;
   readonly file: string;
-  /** Number of the group that is hit. */
+  /** Number of the affected write group. */
   readonly number: number;
   readonly faults: readonly GroupFault[];
-  /** Groups are missing as a whole: no flipped bit does that. */
+  /** True if whole groups are missing, which a bit flip cannot cause. */
   readonly hole: boolean;
 }
 
@@ -53,7 +53,7 @@ export async function verifyJournal(verification: Verification): Promise<Journal
   return walk.journaled;
 }
 
-/** Files of the journal by sequence; others in its folder are reported. */
+/** Returns the journal files in sequence order, and reports any other file in the journal folder. */
 function journalNames({ files, report }: Verification): JournalName[] {
   const names: JournalName[] = [];
   for (const { path } of files) {
@@ -62,8 +62,13 @@ function journalNames({ files, report }: Verification): JournalName[] {
     const name = parseJournalName(base);
     if (name !== null) names.push(name);
     else if (base.endsWith('.damaged'))
-      report({ kind: 'damage', file: path, position: 0, what: 'was set aside by the node: it has damaged groups' });
-    else report({ kind: 'note', file: path, position: 0, what: 'is no file of the journal' });
+      report({
+        kind: 'damage',
+        file: path,
+        position: 0,
+        what: 'was quarantined by the node: it has damaged write groups',
+      });
+    else report({ kind: 'note', file: path, position: 0, what: 'is not a journal file' });
   }
   return names.sort((one, other) => one.sequence - other.sequence);
 }
@@ -72,7 +77,7 @@ class JournalWalk {
   readonly journaled = new Journaled();
   readonly #verification: Verification;
   readonly #chains = new Map<string, Chain>();
-  /** What every group holds, in the order of the files. */
+  /** The entries of each write group, in file order. */
   readonly #read: { readonly chain: string; readonly number: number; readonly entries: readonly Entry[] }[] = [];
   #suspects: Suspect[] = [];
 
@@ -84,7 +89,7 @@ class JournalWalk {
     const { reader, crc32c, count } = this.#verification;
     const file = journalPath(name.shard, name.sequence);
     const bytes = await reader.whole(file);
-    /** The chain of the file's groups; unknown until the first one was read. */
+    /** Key of the chain that this file belongs to; null until its first group is read. */
     let chain: string | null = null;
     let lost: { at: number; end: number } | null = null;
     let previous = -1;
@@ -101,19 +106,23 @@ class JournalWalk {
     if (chain === null && bytes.length > 0) this.#unread(file, bytes);
   }
 
-  /** A file that begins with a number that an older one has took over there: the older file had failed. */
+  /**
+   * Drops suspects numbered `from` or higher. A new file that repeats group numbers supersedes a file whose write
+   * failed.
+   */
   #giveUp(chain: string, from: number): void {
     this.#suspects = this.#suspects.filter((suspect) => suspect.chain !== chain || suspect.number < from);
   }
 
-  /** Groups of one file follow each other: in number, and without bytes in between. */
+  /** Records a suspect unless the group directly follows the previous one, in both number and position. */
   #reportJump(file: string, group: GroupView, previous: number, lost: { at: number; end: number } | null): void {
     const { number } = group.header;
     const position = lost?.at ?? group.at;
     if (lost === null && number === previous + 1) return;
     const what =
       lost === null ? `group ${previous} comes before it` : `${lost.end - lost.at} bytes before it cannot be read`;
-    // The first that is missing says what is lost; at the beginning of a file nobody knows which that was.
+    // Attribute the gap to the first missing group. At the start of a file that is unknown, so use the last missing
+    // one.
     const hole = previous >= 0;
     const missing = hole ? previous + 1 : number - 1;
     this.#suspects.push({ chain: chainOf(group), file, number: missing, faults: [{ position, what }], hole });
@@ -132,7 +141,9 @@ class JournalWalk {
     return key;
   }
 
-  /** A file without a group of its own: new or about to be used again; unless its first group was torn. */
+  /**
+   * Checks a file with no valid group. That is normal for a new or recycled file; otherwise its first group was torn.
+   */
   #unread(file: string, bytes: Uint8Array): void {
     const isNew = firstNonZero(bytes.subarray(0, BLOCK_BYTES)) < 0;
     if (isNew || readHeader(bytes, 0, this.#verification.crc32c) !== null) return;
@@ -151,7 +162,7 @@ class JournalWalk {
     }
     for (const { durable, last, file, end } of this.#chains.values()) {
       if (durable <= last) continue;
-      const what = `groups ${last + 1} to ${durable} were durable and are not there`;
+      const what = `groups ${last + 1} to ${durable} were durable but are missing`;
       this.#verification.report({ kind: 'damage', file, position: end, what });
     }
   }
@@ -160,7 +171,7 @@ class JournalWalk {
     return !this.#isProven(suspect) && (suspect.hole || suspect.faults.length > 1);
   }
 
-  /** A later group says that it was durable. */
+  /** True if a later group records the suspect group as durable. */
   #isProven({ chain, number }: Suspect): boolean {
     return number <= (this.#chains.get(chain)?.durable ?? -1);
   }

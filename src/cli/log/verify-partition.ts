@@ -1,6 +1,6 @@
 /**
- * A partition's part of `log verify`: manifest, snapshot of producers, sidecars, and every batch of every segment against
- * its entry; then, whether sidecars and journal together hold every offset.
+ * Checks one partition for `log verify`: its manifest, producer snapshot, segment indexes, and each batch against its
+ * index entry. Finally checks that the indexes and the journal together cover every offset.
  */
 import { type Entry, mismatch } from '../../log/format/entry.ts';
 import { decodeManifest, type Manifest, type SegmentRecord } from '../../log/format/manifest.ts';
@@ -14,10 +14,10 @@ import { MIB } from '../../model/limits.ts';
 import type { LogFile } from './files.ts';
 import type { Verification } from './verification.ts';
 
-/** Bytes of a segment that are read at once; a batch that is larger is read alone. */
+/** Read size for segments. A larger batch gets a read of its own. */
 const WINDOW_BYTES = 8 * MIB;
 const MISSING: SlotsFound = { faults: [{ position: 0, what: 'it is missing', perhapsTorn: false }] };
-/** What a power cut leaves whole. */
+/** The unit that a disk writes atomically, even during a power cut. */
 const SECTOR_BYTES = 512;
 
 export async function verifyPartition(
@@ -32,13 +32,13 @@ class PartitionWalk {
   readonly #verification: Verification;
   readonly #partition: PartitionId;
   readonly #journaled: Journaled;
-  /** Files of the partition's folder by path, with their sizes. */
+  /** Sizes of the partition's files, by path. */
   readonly #files = new Map<string, number>();
-  /** Offsets that sidecars and journal hold. */
+  /** Offset ranges covered by the segment indexes and the journal. */
   readonly #ranges: Range[] = [];
-  /** Offsets that were reported: not to be told once more as missing. */
+  /** Offsets that already have a finding, so that they are not reported again as gaps. */
   readonly #reported = new Set<Offset>();
-  /** End of the segment that was looked at last. */
+  /** End offset of the most recently checked segment. */
   #reachedTo = 0 as Offset;
 
   constructor(verification: Verification, partition: PartitionId, journaled: Journaled) {
@@ -89,13 +89,13 @@ class PartitionWalk {
     for (const { position, what, perhapsTorn } of faults) {
       const kind = perhapsTorn ? 'unclear' : 'damage';
       const rest = perhapsTorn ? `; ${inspect.UNCLEAR}` : '';
-      report({ kind, file, position, partition: this.#partition, what: `snapshot of producers: ${what}${rest}` });
+      report({ kind, file, position, partition: this.#partition, what: `producer snapshot: ${what}${rest}` });
     }
   }
 
   /**
-   * Segments that the manifest names, and those behind them whose files are there. What retention or compaction was about
-   * to remove, or has not put into place, is only counted.
+   * Returns the segments in the manifest, plus newer ones found on disk. Files left by an interrupted retention or
+   * compaction pass are only counted as uncovered bytes.
    */
   #segments(manifest: Manifest | null): paths.SegmentName[] {
     const known = new Map(manifest?.segments.map(({ base, generation }) => [base, generation]));
@@ -119,7 +119,7 @@ class PartitionWalk {
       file,
       position: 0,
       partition: this.#partition,
-      what: 'is no file of a partition',
+      what: 'is not a partition file',
     });
   }
 
@@ -156,7 +156,9 @@ class PartitionWalk {
       });
   }
 
-  /** Where the journal still has what a sidecar lost, an append to it was cut short: a start takes the journal's. */
+  /**
+   * Downgrades index findings to `torn` if the journal still has the offset, because recovery restores those entries.
+   */
   #perhapsTorn(sidecar: Inspected): Inspected {
     const journaled = this.#journaled.ranges(this.#partition);
     const holds = (offset: Offset): boolean => journaled.some(([from, to]) => from <= offset && offset < to);
@@ -181,24 +183,24 @@ class PartitionWalk {
     await this.#unlisted(file, reached, segment, clean);
   }
 
-  /** What lies behind the last batch of the sidecar: large batches that the journal names, or nothing of value. */
+  /** Checks the bytes after the last indexed batch. Only large batches that the journal points to are live there. */
   async #unlisted(file: LogFile, listed: Reached, segment: Inspected, clean: boolean): Promise<void> {
     let position = listed.position;
     for (const entry of this.#journaled.direct(this.#partition)) {
       if (entry.segment !== segment.base || entry.position < position) continue;
-      // Small batches between large ones were written along with them; the journal's copy is the one that counts.
+      // Small batches between the large ones are copies; the authoritative version is in the journal.
       await this.#countUncovered(file, position, entry.position);
       await this.#directBatch(file, entry, segment);
       position = endOf(entry);
     }
     const at = await this.#countUncovered(file, position, file.size);
-    // A write that was given up, or that a crash cut short, leaves bytes there which nobody reads again.
-    const what = 'bytes behind the last batch are not zero; nothing is in them';
+    // An abandoned or interrupted write can leave bytes here. They are never read.
+    const what = 'unused bytes after the last batch are not zero';
     if (at >= 0 && clean)
       segment.report({ kind: 'note', file: segment.file, position: at, partition: this.#partition, what });
   }
 
-  /** Counts the bytes of a range from the first that is not zero on; answers its position, -1 when there is none. */
+  /** Counts a range as uncovered from its first non-zero byte. Returns that byte's position, or -1 if all are zero. */
   async #countUncovered(file: LogFile, from: number, to: number): Promise<number> {
     for (let position = from; position < Math.min(to, file.size); position += WINDOW_BYTES) {
       const window = await file.range(position, Math.min(position + WINDOW_BYTES, to));
@@ -215,7 +217,7 @@ class PartitionWalk {
     const wrong = mismatch(entry, bytes, 0, this.#verification.crc32c);
     this.#verification.count('batches', 1);
     if (wrong === null) return;
-    // Its entry may have been durable before its bytes were: only what later entries say of the partition tells.
+    // The journal entry can become durable before the batch does. Only a later entry proves that the batch was durable.
     const isProven = entry.next <= this.#journaled.durable(this.#partition);
     const kind = isProven ? 'damage' : lacksSector(bytes, entry.position, entry.length) ? 'torn' : 'unclear';
     inspect.reportBatch(entry, kind === 'unclear' ? `${wrong}; ${inspect.UNCLEAR}` : wrong, {
@@ -240,7 +242,7 @@ class PartitionWalk {
   }
 }
 
-/** A disk writes whole sectors: those of a new file that it has not written are missing or zero. No flipped bit does that. */
+/** True if a whole sector is missing or zero. That indicates an incomplete write to a new file, not a bit flip. */
 function lacksSector(bytes: Uint8Array, position: number, length: number): boolean {
   if (bytes.length < length) return true;
   const first = (SECTOR_BYTES - (position % SECTOR_BYTES)) % SECTOR_BYTES;

@@ -1,13 +1,13 @@
 /**
- * `callboard log verify`: reads every byte of a data folder and reports what is not as it was written. Offline and read
- * only; on the folder of a node that runs the newest bytes change under it. What the bytes mean is src/log's affair.
+ * `callboard log verify`: reads a whole data folder and reports corruption. It is read-only and meant for a stopped
+ * node; a running node's writes can cause false findings. The formats are defined in src/log.
  *
- * Covered by a checksum, a copy or a check for zeros: segments up to their last batch, sidecars, manifests, snapshots of
- * producers, node.json, and the journal's groups with their padding. Not covered, because it carries nothing: what a journal file
- * still holds of an earlier use, and what lies in a segment without being named by its sidecar or, for large batches, by
- * the journal: copies of what the journal has, and behind the last batch perhaps a write that was given up.
- * Such bytes are counted as `bytesUncovered` when they are not zero, after a clean stop with a note. Nor is opening.json, which the
- * clock stands in for.
+ * Verified by a checksum, a copy or a check for zeros: segments up to their last batch, segment indexes, manifests,
+ * producer snapshots, node.json, and journal write groups with their padding.
+ *
+ * Not verified, because they hold no live data: old contents of recycled journal files, and segment bytes that neither
+ * the index nor the journal points to. If non-zero they count as `bytesUncovered`, with a note after a clean shutdown.
+ * opening.json is not verified either, since the node can fall back to the clock.
  */
 
 import { crc32 } from 'node:zlib';
@@ -27,11 +27,11 @@ const OPENING_FILE = 'opening.json';
 export interface VerifyOptions {
   readonly folder: LogFolder;
   readonly crc32c: Crc32c;
-  /** Stops the work with an error when it fires. */
+  /** Aborting makes the verification reject. */
   readonly signal?: AbortSignal;
-  /** Hears of every finding as it is made. */
+  /** Called for each finding as soon as it is made. */
   report(finding: Finding): void;
-  /** Hears how far it is, in bytes of the folder. */
+  /** Called after each read. */
   progress?(bytesDone: number, bytesTotal: number): void;
 }
 
@@ -41,7 +41,7 @@ export interface VerifySummary {
   readonly batches: number;
   readonly groups: number;
   readonly bytes: number;
-  /** Bytes that carry nothing and that nothing covers. */
+  /** Unused bytes that no checksum covers. */
   readonly bytesUncovered: number;
   readonly damage: number;
   readonly torn: number;
@@ -49,7 +49,7 @@ export interface VerifySummary {
   readonly notes: number;
 }
 
-/** @throws when the folder or a file of it cannot be read at all. */
+/** @throws if the folder or one of its files cannot be read. */
 export async function verifyFolder(options: VerifyOptions): Promise<VerifySummary> {
   const files = await options.folder.list();
   const bytes = files.reduce((sum, file) => sum + file.bytes, 0);
@@ -97,7 +97,7 @@ async function verifyIdentity({ reader, files, report }: Verification): Promise<
   if (wrong !== null) report({ kind: 'damage', file: IDENTITY_FILE, position: 0, what: wrong });
 }
 
-/** Partitions with a folder, and those that are in the journal alone. */
+/** Returns the partitions that have a folder or appear in the journal, sorted by id. */
 function partitionsOf(files: readonly FoundFile[], journaled: readonly PartitionId[]): PartitionId[] {
   const partitions = new Set<PartitionId>(journaled);
   for (const { path } of files) {
@@ -108,15 +108,13 @@ function partitionsOf(files: readonly FoundFile[], journaled: readonly Partition
   return [...partitions].sort((one, other) => one - other);
 }
 
-/** Names in the folder that belong neither to the journal nor to a partition. */
+/** Reports files that belong to neither the journal nor a partition. */
 function reportStrangers({ files, report }: Verification): void {
   for (const { path } of files) {
     if (path === IDENTITY_FILE || path === OPENING_FILE || /^(journal|partitions\/\d+)\//.test(path)) continue;
     const [folder, name = ''] = path.split('/');
     const isStray = folder === PARTITIONS_FOLDER && parseOrphanName(name) !== null;
-    const what = isStray
-      ? 'was set aside by the node: its catalog does not know the partition'
-      : 'is no file of the log';
+    const what = isStray ? 'was quarantined by the node: the partition is not in its catalog' : 'is not a log file';
     report({ kind: 'note', file: path, position: 0, what });
   }
 }

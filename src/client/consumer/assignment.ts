@@ -1,6 +1,7 @@
 /**
- * The partitions that a consumer holds: takes on what is assigned, where the group left off; gives up what is revoked,
- * after what is in hands is processed and committed. One change at a time; the newest assignment wins.
+ * Reconciles a consumer's owned partitions with its target assignment. New partitions start at the committed offset.
+ * Revoked ones are released after their in-flight messages are processed and committed. Changes run one at a time, and
+ * a newer target replaces a pending one.
  */
 import { id, type Offset, type PartitionIndex, type TopicId } from '../../model/ids.ts';
 import type { Topic } from '../../model/topic.ts';
@@ -20,26 +21,25 @@ import { Progress } from './progress.ts';
 export interface AssignmentOptions {
   readonly group: string;
   readonly topics: readonly string[];
-  /** Where to begin in partitions of which the group has committed nothing. */
+  /** Start position for partitions without a committed offset. */
   readonly from: TimedPosition;
-  /** Longest wait for messages in hands when partitions are revoked, ms. */
+  /** How long a revocation waits for in-flight messages. */
   readonly revokeMs: number;
 }
 
 export interface AssignmentEvents {
-  /** What is held, after every step. */
+  /** Reports the owned partitions after each step. `settled` is true once they match the target. */
   holds(places: readonly GroupPartitions[], settled: boolean): void;
-  /** Before the first message of these. */
+  /** Called before the first message of newly assigned partitions is delivered. */
   assigned(partitions: readonly TopicPartition[]): Promise<void>;
-  /** Still held, nothing in hands: the last moment to commit. */
+  /** Called while the partitions are still owned, after waiting for in-flight messages. The last chance to commit. */
   revoked(holdings: readonly Holding[]): Promise<void>;
-  /** Others have them already. */
+  /** Called after fencing, when other members may already own the partitions. */
   lost(partitions: readonly TopicPartition[]): Promise<void>;
   failed(error: CallboardError): void;
   troubled(error: CallboardError): void;
 }
 
-/** One partition that is held. */
 export interface Holding {
   readonly stream: PartitionStream;
   readonly progress: Progress;
@@ -60,7 +60,7 @@ export class Assignment {
   readonly #events: AssignmentEvents;
   readonly #held = new Map<string, Holding>();
   readonly #byStream = new Map<PartitionStream, Progress>();
-  /** Opens when something in hands was processed. */
+  /** Notified when an in-flight message has been processed. */
   readonly #processed = new Gate();
   readonly #stop = new AbortController();
   readonly #backoff: Backoff;
@@ -95,16 +95,16 @@ export class Assignment {
     return this.all.find(({ stream }) => stream.topicName === topic && stream.partition === partition);
   }
 
-  /** A message was processed. */
+  /** Marks a message as processed and wakes a waiting revocation. */
   processed(progress: Progress, offset: number): void {
     if (progress.processed(offset) && this.#processed.waiting > 0) this.#processed.open();
   }
 
-  /** Nobody works any more on what is in hands there: it is handed out again, with all behind it. */
+  /** Rewinds each stream to its first unprocessed message for redelivery. No handler may still be running on them. */
   again(streams: Iterable<PartitionStream>): void {
     for (const stream of streams) {
       const progress = this.#byStream.get(stream);
-      // Whoever seeks says where to go on.
+      // A seek in progress will set the position itself.
       if (progress === undefined || stream.seeking) continue;
       const offset = id<Offset>(progress.done);
       stream.move(offset);
@@ -114,13 +114,13 @@ export class Assignment {
     this.#processed.open();
   }
 
-  /** Hold exactly this from now on. */
+  /** Sets the target assignment and starts reconciling. */
   assign(places: readonly GroupPartitions[]): void {
     this.#target = places;
     this.#work();
   }
 
-  /** Everything is gone. */
+  /** Drops all partitions without committing, because the member was removed from the group. */
   fence(): void {
     this.#fenced = true;
     this.#target = null;
@@ -128,7 +128,7 @@ export class Assignment {
     this.#work();
   }
 
-  /** Gives everything up, in order. */
+  /** Stops reconciling and revokes all partitions. */
   async close(): Promise<void> {
     this.#stop.abort();
     await this.#working;
@@ -155,7 +155,7 @@ export class Assignment {
 
   async #failed(error: CallboardError): Promise<void> {
     if (this.#stop.signal.aborted) return;
-    // A topic that was deleted is taken back by the group as soon as that has heard of it.
+    // Retry for a deleted topic too: the coordinator will revoke it once it sees the deletion.
     if (error.retryable || error.code === 'UNKNOWN_TOPIC' || error.code === 'UNKNOWN_PARTITION') {
       this.#events.troubled(error);
       await pause(this.#link.options.world.clock, this.#backoff.nextMs(), this.#stop.signal).catch(ignore);
@@ -172,7 +172,7 @@ export class Assignment {
     if (lost.length > 0) await this.#events.lost(lost.map(({ stream }) => partitionOf(stream)));
   }
 
-  /** Towards the target: first what must go, then what comes. */
+  /** One reconciliation step: revokes partitions first, then adds new ones. */
   async #step(): Promise<void> {
     const target = this.#target ?? [];
     const wanted = new Map(flatten(target).map((place) => [keyOf(place), place]));
@@ -208,7 +208,7 @@ export class Assignment {
       { signal: this.#stop.signal },
     );
     const started = await this.#starts(named, reply);
-    // Somebody may have changed their mind meanwhile.
+    // The target may have changed, or the member been fenced, during the lookups.
     if (this.#target !== target || this.#fenced) return;
     for (const holding of started) {
       this.#held.set(keyOf(holding.stream), holding);
@@ -217,15 +217,16 @@ export class Assignment {
     await this.#events.assigned(started.map(({ stream }) => partitionOf(stream)));
     if (this.#fenced) return;
     this.#feed.fetcher.add(started.map(({ stream }) => stream));
-    // The group tells of an assignment once: what is left out here for good would be read by nobody.
+    // The coordinator sends each assignment only once, so throw to retry. Otherwise these partitions would never be
+    // read.
     if (named.length < places.length)
       throw new CallboardError(
         'UNKNOWN_TOPIC',
-        `the node names no topic for ${places.length - named.length} partitions`,
+        `topic metadata is missing for ${places.length - named.length} assigned partitions`,
       );
   }
 
-  /** Places with their topics; without those whose topic is gone, or can't be looked up now. */
+  /** Pairs partitions with their topic metadata, omitting topics that are deleted or currently unavailable. */
   async #named(places: readonly TopicIdPartition[]): Promise<readonly Named[]> {
     if (places.some(({ topic }) => this.#topics.byId(topic) === undefined))
       await this.#topics.existing(this.#options.topics, { signal: this.#stop.signal });
@@ -235,7 +236,7 @@ export class Assignment {
     });
   }
 
-  /** Where the group left off, or where groups without offsets begin. */
+  /** Creates a stream for each partition at its committed offset, or at `from` if it has none. */
   async #starts(named: readonly Named[], { parts }: CommittedReply): Promise<readonly Holding[]> {
     const committed = new Map(parts.map((part) => [keyOf(part), part.offset]));
     const wanted = named.map(({ place }) => {

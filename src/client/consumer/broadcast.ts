@@ -1,6 +1,6 @@
 /**
- * Reads every message of a topic, in every process that does so: no group shares the work. How far it came is kept in a
- * local file, so that a restart goes on there; a message counts as processed when the next one is asked for.
+ * Reads a whole topic without a group, so every process receives every message. Offsets are saved in a local file to
+ * survive restarts. A message counts as processed when the next one is requested.
  */
 import { CallboardError, toError } from '../errors.ts';
 import type { Message } from '../message.ts';
@@ -14,11 +14,11 @@ import { Reader, type ReadOptions } from './reader.ts';
 
 export interface BroadcastOptions extends ReadOptions {
   readonly topic: string;
-  /** Where offsets are kept: one file for each reader. */
+  /** Path of the offset file. Each reader needs its own. */
   readonly file: string;
-  /** Where to begin without a file; default `end`. Partitions that are added later are read from their begin. */
+  /** Start position if the file does not exist; default `end`. Partitions added later are read from the beginning. */
   readonly from?: TimedPosition;
-  /** How often the file is written, ms; default 10,000; also on `close`. */
+  /** Interval between saves in ms; default 10,000. `close` also saves. */
   readonly saveMs?: number;
 }
 
@@ -40,7 +40,7 @@ export class Broadcast {
   #cancelTimer: () => void = ignore;
   #closing: Promise<void> | null = null;
 
-  /** Made by `client.broadcast()`. */
+  /** Use `client.broadcast()` instead. */
   constructor(
     link: ReconnectingConnection,
     newLink: () => ReconnectingConnection,
@@ -56,7 +56,7 @@ export class Broadcast {
     this.#onClose = onClose;
   }
 
-  /** One message after the other, without end: until `break`, `close` or an error. */
+  /** Yields messages until `break`, `close` or an error. */
   async *[Symbol.asyncIterator](): AsyncGenerator<Message, void, undefined> {
     await this.open();
     for await (const message of this.#reader as Reader) {
@@ -72,7 +72,7 @@ export class Broadcast {
     return new Map(this.#processed);
   }
 
-  /** Reads the file and finds the partitions; the first message asked for does it by itself. */
+  /** Loads the offset file and resolves the partitions. Iteration calls this automatically. */
   async open(): Promise<void> {
     if (this.#closing !== null) throw new CallboardError('CLOSED', 'the reader was closed');
     this.#opening ??= this.#open().catch((error: unknown) => {
@@ -82,13 +82,13 @@ export class Broadcast {
     await this.#opening;
   }
 
-  /** Writes the file now. */
+  /** Saves the offsets immediately. */
   async save(): Promise<void> {
     this.#saving = this.#saving.catch(ignore).then(() => this.#write());
     await this.#saving;
   }
 
-  /** Ends reading, writes the file, disconnects. */
+  /** Stops reading, saves the offsets and disconnects. */
   close(): Promise<void> {
     this.#closing ??= this.#close();
     return this.#closing;
@@ -113,7 +113,7 @@ export class Broadcast {
     const stored = await readOffsets(file);
     if (stored !== null && stored.topic !== name)
       throw new CallboardError('INVALID_OPTION', `${file} holds the offsets of topic ${stored.topic}, not of ${name}`);
-    // A topic that was deleted and made anew: its offsets begin anew too.
+    // A different id means that the topic was recreated, so the saved offsets no longer apply.
     const known = stored?.topicId === topic.id ? stored.offsets : null;
     const begin: Position = stored === null ? from : 'begin';
     const start = new Map<number, Position>();
@@ -127,11 +127,11 @@ export class Broadcast {
       await reader.open({ signal: this.#abandon.signal });
       for (const [partition, offset] of reader.positions()) this.#processed.set(partition, offset);
       this.#topicId = topic.id;
-      // Also before the first message: where it began must not move with a restart.
+      // Save before the first message, so that a restart does not resolve `from` to a different offset.
       this.#dirty = true;
       await this.save();
     } catch (error) {
-      // The next attempt makes another, with a connection of its own.
+      // Close this reader's connection; a retry creates a new reader.
       this.#reader = null;
       await reader.close();
       throw error;

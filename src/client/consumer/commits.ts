@@ -1,6 +1,6 @@
 /**
- * Tells the group how far its partitions are processed: by itself every so often, when partitions are given up, and when
- * the caller says so. Commits only what {@link Progress} calls done, or what the caller names.
+ * Commits a consumer's offsets: periodically, on revocation, and on request. Unless the caller gives explicit offsets,
+ * only those that {@link Progress} reports as processed are committed.
  */
 import type { CommitReply, CommitRequest } from '../../protocols/request.ts';
 import { CallboardError, toError } from '../errors.ts';
@@ -13,13 +13,13 @@ import type { Membership } from './membership.ts';
 
 export interface CommitsOptions {
   readonly group: string;
-  /** 0: only when the caller says so. */
+  /** Auto-commit interval; 0 disables auto-commit. */
   readonly intervalMs: number;
 }
 
 type Entry = CommitRequest['offsets'][number];
 
-/** The member's epoch rises while partitions change hands; the next heartbeat brings it. */
+/** Attempts on STALE_MEMBER_EPOCH. A rebalance bumps the epoch, and the next heartbeat delivers the new one. */
 const STALE_ATTEMPTS_MAX = 20;
 const STALE_PAUSE_MS = 100;
 
@@ -59,7 +59,7 @@ export class Commits {
     this.#cancelTimer();
   }
 
-  /** Commits what is processed of these. */
+  /** Commits the processed offset of each given partition, if it has changed. */
   async processed(holdings: readonly Holding[], options: CallOptions = {}): Promise<void> {
     for (const { stream, progress } of holdings) progress.reached(stream.position);
     const dirty = holdings.filter(({ progress }) => progress.dirty);
@@ -69,7 +69,10 @@ export class Commits {
     );
   }
 
-  /** Commits offsets: of the next message to process, each. @throws CallboardError when one of them was refused. */
+  /**
+   * Commits explicit offsets, each that of the next message to process.
+   * @throws CallboardError if the node rejects any of them.
+   */
   async commit(
     entries: readonly { readonly holding: Holding; readonly offset: number; readonly metadata: string | undefined }[],
     options: CallOptions = {},
@@ -93,7 +96,8 @@ export class Commits {
     const { group } = this.#options;
     for (let attempt = 1; ; attempt++) {
       const { member, epoch } = this.#membership;
-      if (epoch === 0) throw new CallboardError('UNKNOWN_MEMBER', `not in group ${group} at the moment`);
+      if (epoch === 0)
+        throw new CallboardError('UNKNOWN_MEMBER', `the consumer is not currently a member of group ${group}`);
       try {
         return await this.#link.call({ call: 'commit', group, member, epoch, offsets }, options);
       } catch (thrown) {

@@ -1,7 +1,7 @@
 /**
- * A member of a consumer group, as people hold it: messages by `for await` or by a handler, each at least once. What is
- * committed was processed: in a loop that is when the next message is asked for, with a handler when its promise
- * resolves. Hands out nothing of a partition that others may have.
+ * A consumer group member with at-least-once delivery, through `for await` or a handler. Only processed messages are
+ * committed: in a loop a message is processed when the next is requested, and with a handler when its promise resolves.
+ * Messages are delivered only from owned partitions.
  */
 
 import { CallboardError, toError } from '../errors.ts';
@@ -22,42 +22,44 @@ import { type Handler, type RunOptions, runHandler } from './workers.ts';
 
 export interface ConsumerOptions extends ReadOptions {
   readonly group: string;
-  /** Names; a topic that does not exist yet is taken up when it does. */
+  /** Topic names. A topic that does not exist yet is consumed once it is created. */
   readonly topics: readonly string[] | string;
   /**
-   * Where a group begins in partitions of which it has committed nothing, also in those that are added to a topic later;
-   * default `end`, as Kafka's clients do. Use `begin` where nothing may be missed.
+   * Start position for partitions without a committed offset, including partitions added later. The default is `end`,
+   * as in Kafka's clients. Use `begin` if no message may be missed.
    */
   readonly from?: TimedPosition;
-  /** Commit what was processed every so often, ms; default 1,000; 0: only by `commit`. */
+  /** Auto-commit interval in ms; default 1,000. With 0, only `commit` commits. */
   readonly autoCommitMs?: number;
   /** Default `sticky`. */
   readonly assignor?: 'range' | 'roundrobin' | 'sticky';
-  /** Makes the member static: after a restart under the same id it gets its partitions back without a rebalance. */
+  /** Static member id. A consumer that restarts with the same id regains its partitions without a rebalance. */
   readonly instance?: string;
-  /** Without a sign of life for so long the member is out, ms; default 45,000. */
+  /** The member is removed from the group after this long without a heartbeat, in ms; default 45,000. */
   readonly sessionMs?: number;
-  /** Longest time to give up revoked partitions, ms; default 300,000. */
+  /** Time allowed for releasing revoked partitions, in ms; default 300,000. */
   readonly rebalanceMs?: number;
-  /** Before the first message of these partitions; `seek` works in here. */
+  /** Called before the first message of newly assigned partitions. It may call `seek`. */
   readonly onAssigned?: (partitions: readonly TopicPartition[]) => void | Promise<void>;
-  /** When nothing of these is in hands any more; `commit` works in here. They are given up after it. */
+  /** Called after in-flight messages finish and before the partitions are released. It may call `commit`. */
   readonly onRevoked?: (partitions: readonly TopicPartition[]) => void | Promise<void>;
-  /** Others have these already, because the session ended; default `onRevoked`. Nothing can be committed. */
+  /** Called when the session has expired and the partitions can no longer be committed. Defaults to `onRevoked`. */
   readonly onLost?: (partitions: readonly TopicPartition[]) => void | Promise<void>;
 }
 
 /** Offset of the next message to process in a partition. */
 export interface CommitOffset extends TopicPartition {
   readonly offset: number;
-  /** For people, up to 4,096 characters. */
+  /** Free text stored with the offset, up to 4,096 characters. */
   readonly metadata?: string;
 }
 
-/** Share of the rebalance time that messages in hands get; the rest is for the callback and the commit. */
+/**
+ * Fraction of the rebalance timeout spent waiting for in-flight messages. The rest is for `onRevoked` and the commit.
+ */
 const REVOKE_SHARE = 0.75;
 
-/** Longest try to commit what is given up, ms: a node that is away for longer gives it to others anyway. */
+/** Timeout for the commit on revocation. After a longer outage the partitions are reassigned anyway. */
 const LAST_COMMIT_MS_MAX = 10_000;
 
 export class Consumer {
@@ -77,7 +79,9 @@ export class Consumer {
   #inHand: { readonly progress: Progress; readonly offset: number } | null = null;
   #running: Promise<void> | null = null;
 
-  /** Made by `client.consumer()`; `newLink` makes those that are its own. */
+  /**
+   * Use `client.consumer()` instead. The consumer opens and owns two connections, for fetches and for group requests.
+   */
   constructor(
     newLink: () => ReconnectingConnection,
     topics: Topics,
@@ -91,7 +95,7 @@ export class Consumer {
     const rebalanceMs = positive('rebalanceMs', options.rebalanceMs ?? 300_000);
     const intervalMs = notNegative('autoCommitMs', options.autoCommitMs ?? 1_000);
     const { group, instance, assignor = 'sticky', from = 'end' } = options;
-    if (names.length === 0) throw new CallboardError('INVALID_OPTION', 'topics names none');
+    if (names.length === 0) throw new CallboardError('INVALID_OPTION', 'topics must name at least one topic');
     const feed = feedOptions(options);
     this.#fetchLink = newLink();
     this.#groupLink = newLink();
@@ -133,7 +137,7 @@ export class Consumer {
     );
   }
 
-  /** Joins the group; the first message asked for does it by itself. */
+  /** Joins the group. Iteration and `run` call this automatically. */
   join(): void {
     this.#checkOpen();
     if (this.#started) return;
@@ -147,19 +151,19 @@ export class Consumer {
     return this.#membership.member;
   }
 
-  /** The partitions that it holds now. */
+  /** Returns the currently owned partitions. */
   assignment(): readonly TopicPartition[] {
     return this.#holdings.all.map(({ stream }) => partitionOf(stream));
   }
 
-  /** Offset of the next message to hand out of a partition that is held. */
+  /** Returns the offset of the next message to deliver from an owned partition. */
   position(partition: TopicPartition): number {
     return this.#holding(partition).stream.position;
   }
 
   /**
-   * One message after the other, without end: until `break`, `close` or an error. A message counts as processed when the
-   * next one is asked for; after a `break` call {@link markProcessed} for the last one.
+   * Yields messages until `break`, `close` or an error. A message counts as processed when the next one is requested,
+   * so call {@link markProcessed} for the last one if you `break`.
    */
   async *[Symbol.asyncIterator](): AsyncGenerator<Message, void, undefined> {
     this.join();
@@ -167,12 +171,12 @@ export class Consumer {
   }
 
   /**
-   * Calls `handler` with every message until `close`, the signal, or an error: a handler's own ends it, and its message
-   * comes again. Messages of one partition come one after the other, or `concurrency` of them at a time.
+   * Calls `handler` for each message until `close`, the signal or an error. If the handler throws, `run` rejects and
+   * the message is redelivered later. Up to `concurrency` messages per partition are handled at once.
    */
   run(handler: Handler, options: RunOptions = {}): Promise<void> {
     this.join();
-    if (this.#running !== null) throw new CallboardError('INVALID_OPTION', 'the consumer runs a handler already');
+    if (this.#running !== null) throw new CallboardError('INVALID_OPTION', 'the consumer is already running a handler');
     const { clock } = this.#fetchLink.options.world;
     const source = {
       feed: this.#feed,
@@ -190,13 +194,13 @@ export class Consumer {
     return running;
   }
 
-  /** The message is done: it will be committed. For loops that end by `break`, and for work that ends out of order. */
+  /** Marks a message as ready to commit. Use it before `break`, or when work completes out of order. */
   markProcessed(message: Message): void {
     const holding = this.#holdings.find(message.topic, message.partition);
     if (holding !== undefined) this.#holdings.processed(holding.progress, message.offset);
   }
 
-  /** Commits a message (and all before it), given offsets, or everything that was processed. */
+  /** Commits up to and including a message, or the given offsets, or by default everything processed so far. */
   async commit(
     what?: Message | readonly CommitOffset[],
     options: { readonly signal?: AbortSignal } = {},
@@ -216,7 +220,7 @@ export class Consumer {
     }
   }
 
-  /** Hands out nothing of these (default: all that are held) until `resume`; the member stays in the group. */
+  /** Suspends delivery from the partitions (default: all owned) until `resume`. The member stays in the group. */
   pause(partitions?: readonly TopicPartition[]): void {
     for (const { stream } of this.#some(partitions)) stream.paused = true;
   }
@@ -227,14 +231,15 @@ export class Consumer {
     this.#feed.arrived.open();
   }
 
-  /** Goes on elsewhere in a partition that is held. The group's committed offset never goes back by it. */
+  /** Moves the read position of an owned partition. Seeking does not move the committed offset backwards. */
   async seek(partition: TopicPartition, to: Position, options: { readonly signal?: AbortSignal } = {}): Promise<void> {
     await this.#feed.seek(this.#holding(partition).stream, to, options.signal);
   }
 
   /**
-   * Waits for running handlers, commits what was processed, leaves the group (a static member only for a while) and
-   * disconnects; with a signal that fires without waiting for the node. Not to be awaited inside a handler: it would wait for itself; use the signal of `run` there.
+   * Waits for running handlers, commits processed messages, leaves the group (temporarily, for a static member) and
+   * disconnects. Aborting `signal` stops waiting for the node. Inside a `run` handler it resolves immediately, and the
+   * consumer closes after the handler returns and before `run` settles.
    */
   close(options: { readonly signal?: AbortSignal } = {}): Promise<void> {
     if (this.#closing === null) this.#closeSignal = options.signal;
@@ -248,7 +253,7 @@ export class Consumer {
 
   async #close(signal: AbortSignal | undefined): Promise<void> {
     this.#commits.stop();
-    // After `#closing` is set: who waits for messages sees that there will be none.
+    // Yield so that `#closing` is set before the loops waiting for messages wake up.
     await Promise.resolve();
     this.#feed.arrived.open();
     try {
@@ -282,7 +287,7 @@ export class Consumer {
     }
   }
 
-  /** Notes a message as being in somebody's hands; null: its partition is not held any more. */
+  /** Records a message as in flight. Returns null if its partition is no longer owned. */
   #handed(message: Message): Progress | null {
     const stream = this.#feed.fetcher.current;
     const progress = stream === null ? undefined : this.#holdings.progressOf(stream);
@@ -299,7 +304,7 @@ export class Consumer {
     try {
       await this.#commits.processed(holdings, { timeoutMs: LAST_COMMIT_MS_MAX, signal: this.#closeSignal });
     } catch (thrown) {
-      // They come again to whoever gets the partitions: at least once, not lost.
+      // The next owner will receive the uncommitted messages again, so none are lost.
       this.#options.onError?.(toError(thrown));
     }
   }
@@ -312,7 +317,7 @@ export class Consumer {
     try {
       await callback?.(partitions);
     } catch (thrown) {
-      // A change of hands can't be refused by a callback: others wait for it.
+      // A failing callback must not block the rebalance, because other members are waiting.
       this.#options.onError?.(toError(thrown));
     }
   }

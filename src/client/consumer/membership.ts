@@ -1,6 +1,6 @@
 /**
- * A member's life in its group: joins, keeps its session alive by heartbeats that the node holds while nothing changes,
- * reports what it holds, joins again when fenced, leaves. Says what to hold; never touches a partition itself.
+ * The group heartbeat loop: joins, sends long-polling heartbeats, reports owned partitions, rejoins after fencing, and
+ * leaves. New assignments are passed on to assignment.ts.
  */
 import type { FaultCode } from '../../model/faults.ts';
 import { WAIT_MS_MAX } from '../../model/limits.ts';
@@ -20,20 +20,20 @@ export interface MembershipOptions {
 }
 
 export interface MembershipEvents {
-  /** Hold exactly this; answer with {@link Membership.holds} as it gets done. */
+  /** A new target assignment arrived. The receiver reports progress through {@link Membership.holds}. */
   assigned(places: readonly GroupPartitions[]): void;
-  /** Everything held belongs to others by now. */
+  /** The member was removed from the group and has lost all its partitions. */
   fenced(error: CallboardError): void;
-  /** It can't go on. */
+  /** A fatal error stopped the heartbeat loop. */
   failed(error: CallboardError): void;
-  /** It goes on by itself. */
+  /** A transient error occurred and will be retried. */
   troubled(error: CallboardError): void;
 }
 
 const REJOIN: ReadonlySet<CallboardError['code']> = new Set<FaultCode>(['FENCED_MEMBER', 'UNKNOWN_MEMBER']);
-/** Longest pause between heartbeats while partitions change hands, ms: soon enough to hear of a newer assignment. */
+/** Maximum heartbeat interval during a rebalance, so that a newer assignment is noticed quickly. */
 const BUSY_MS_MAX = 500;
-/** What leaving may take, ms: a node that is away finds out by itself. */
+/** Timeout for the leave request. If it fails, the node expires the session instead. */
 const LEAVE_MS_MAX = 5_000;
 
 export class Membership {
@@ -48,7 +48,7 @@ export class Membership {
   #owned: readonly GroupPartitions[] | null = null;
   #busy = false;
   #heartbeatMs = BUSY_MS_MAX;
-  /** Monotonic: since when another member holds our instance id. */
+  /** Monotonic time at which another member was first found using this instance id. */
   #rivalSinceMs: number | null = null;
   #running: Promise<void> | null = null;
 
@@ -60,7 +60,7 @@ export class Membership {
     this.member = link.options.world.random.uuid();
   }
 
-  /** 0 while it is not in the group. */
+  /** The member epoch, or 0 while not in the group. */
   get epoch(): number {
     return this.#epoch;
   }
@@ -69,20 +69,21 @@ export class Membership {
     this.#running ??= this.#run();
   }
 
-  /** What is held now. `settled`: that is all that was assigned. */
+  /** Sets the owned partitions for the next heartbeat. `settled` means that they match the target assignment. */
   holds(places: readonly GroupPartitions[], settled: boolean): void {
     this.#owned = places;
     this.#busy = !settled;
     this.#news.open();
   }
 
-  /** Ends the heartbeats and tells the group. `forGood` false: a static member that will be back. */
+  /** Stops heartbeating and leaves the group. A static member leaves temporarily and keeps its assignment. */
   async leave(forGood: boolean, signal?: AbortSignal): Promise<void> {
     const epoch = this.#epoch;
     this.#stop.abort();
     await this.#running;
     this.#epoch = 0;
-    // Who was joining may be in the group without having heard of it; a node that is away took nobody in.
+    // At epoch 0 a join may have succeeded with its response still in flight, so leave unless never started or
+    // disconnected.
     if (epoch === 0 && (this.#running === null || !this.#link.isReady)) return;
     const request = { call: 'heartbeat', group: this.#options.group, member: this.member, waitMs: 0 } as const;
     try {
@@ -136,7 +137,7 @@ export class Membership {
     return owned === null ? { ...named, waitMs } : { ...named, owned, waitMs };
   }
 
-  /** What an error means; false: the end. */
+  /** Handles a heartbeat error. Returns false if it is fatal. */
   #survives(error: CallboardError): boolean {
     if (REJOIN.has(error.code)) {
       this.#epoch = 0;
@@ -152,7 +153,7 @@ export class Membership {
     return true;
   }
 
-  /** A static member that crashed is in the group until its session ends: wait for that, but not for one that lives. */
+  /** True while the other holder of this instance id could be a crashed predecessor whose session has yet to expire. */
   #mayOutlive(): boolean {
     const now = this.#link.options.world.clock.monotonicMs();
     this.#rivalSinceMs ??= now;

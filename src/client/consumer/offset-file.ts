@@ -1,6 +1,6 @@
 /**
- * The offsets of a broadcast reader in a small local file: written beside and renamed into place, so that a crash leaves
- * the old or the new one, never half of one. Never talks to a node.
+ * Reads and writes a broadcast reader's offset file. Writes go to a temporary file that is then renamed, so a crash
+ * leaves either the old or the new version.
  */
 import { mkdir, open, readFile, rename, rm } from 'node:fs/promises';
 import { dirname } from 'node:path';
@@ -8,7 +8,7 @@ import { CallboardError } from '../errors.ts';
 
 export interface StoredOffsets {
   readonly topic: string;
-  /** Ids are never used again: another one means that the topic was deleted and made anew. */
+  /** Topic ids are never reused, so a different id means that the topic was recreated. */
   readonly topicId: number;
   /** Offset of the next message, by partition. */
   readonly offsets: ReadonlyMap<number, number>;
@@ -16,7 +16,10 @@ export interface StoredOffsets {
 
 const FORMAT = 1;
 
-/** Null when there is no file. @throws CallboardError INVALID_OPTION for a file that is something else. */
+/**
+ * Returns null if the file does not exist.
+ * @throws CallboardError INVALID_OPTION if it is not an offset file.
+ */
 export async function readOffsets(path: string): Promise<StoredOffsets | null> {
   let text: string;
   try {
@@ -27,7 +30,10 @@ export async function readOffsets(path: string): Promise<StoredOffsets | null> {
   }
   const stored = parse(text);
   if (stored !== null) return stored;
-  throw new CallboardError('INVALID_OPTION', `${path} is no file of offsets; name another, or remove it to begin anew`);
+  throw new CallboardError(
+    'INVALID_OPTION',
+    `${path} is not an offset file; use another path, or delete it to start over`,
+  );
 }
 
 export async function writeOffsets(path: string, { topic, topicId, offsets }: StoredOffsets): Promise<void> {
@@ -54,7 +60,7 @@ function parse(text: string): StoredOffsets | null {
   try {
     value = JSON.parse(text);
   } catch {
-    // No JSON: not one of ours.
+    // Invalid JSON: the caller reports it.
     return null;
   }
   if (!isMap(value) || value.format !== FORMAT || !isMap(value.offsets)) return null;

@@ -1,31 +1,31 @@
 /**
- * How far one partition is processed: which messages are in somebody's hands, and the offset below which all is done.
- * That offset alone is ever committed, so that what was not processed comes again. Commits nothing itself.
+ * Tracks one partition's in-flight messages and the offset below which all are processed. Only that offset is
+ * auto-committed, so unprocessed messages are redelivered after a failure.
  */
 export class Progress {
-  /** Messages that were handed out and are not processed, in the order of their offsets. */
+  /** Offsets of delivered but unprocessed messages, ascending. */
   #inHand: number[] = [];
   #next: number;
-  /** As far as the node knows; -1: nothing. */
+  /** The last committed offset, or -1 if there is none. */
   committed: number;
 
-  /** @param next first offset to hand out. */
+  /** @param next the first offset to deliver. */
   constructor(next: number, committed: number) {
     this.#next = next;
     this.committed = committed;
   }
 
-  /** Nothing is in anybody's hands. */
+  /** True if no message is in flight. */
   get idle(): boolean {
     return this.#inHand.length === 0;
   }
 
-  /** Everything below is processed. */
+  /** The offset below which every message is processed. */
   get done(): number {
     return this.#inHand[0] ?? this.#next;
   }
 
-  /** The node does not know yet how far it is. */
+  /** True if the processed offset differs from the committed one. */
   get dirty(): boolean {
     return this.done !== this.committed;
   }
@@ -35,12 +35,15 @@ export class Progress {
     this.#next = offset + 1;
   }
 
-  /** All before `next` was handed out, or is no message: without this a group would lag behind markers for ever. */
+  /**
+   * Advances past offsets that are never delivered, such as transaction markers, which would otherwise show as
+   * permanent lag.
+   */
   reached(next: number): void {
     this.#next = next;
   }
 
-  /** False for a message that is no longer of interest: after a seek, or told twice. */
+  /** Marks an offset as processed. Returns false if it is not in flight: already marked, or discarded by a seek. */
   processed(offset: number): boolean {
     const at = this.#inHand.indexOf(offset);
     if (at < 0) return false;
@@ -48,7 +51,7 @@ export class Progress {
     return true;
   }
 
-  /** Goes on elsewhere: what is in hands counts no more. */
+  /** Resets to `offset` after a seek, discarding the in-flight messages. */
   moved(offset: number): void {
     this.#inHand = [];
     this.#next = offset;

@@ -1,6 +1,6 @@
 /**
- * Reads partitions without a group: the caller says where from and keeps what was read. Follows partitions that are
- * added to the topic when it reads all of them. Commits nothing.
+ * Reads partitions without a consumer group. The caller chooses the start position and tracks its own offsets. A reader
+ * of a whole topic also picks up partitions that are added later.
  */
 import { id, type PartitionIndex } from '../../model/ids.ts';
 import { MIB } from '../../model/limits.ts';
@@ -17,33 +17,38 @@ import type { Topics } from '../topics.ts';
 import { ignore } from '../wait.ts';
 
 export interface ReadOptions {
-  /** What may come ahead of its use, bytes; default 8 MiB. */
+  /** Limit on fetched but undelivered data, in bytes; default 8 MiB. */
   readonly prefetchBytes?: number;
-  /** How long the node may hold an answer while there is nothing, ms; default 500. */
+  /** How long the node may delay a fetch response while there is no data, in ms; default 500. */
   readonly fetchWaitMs?: number;
-  /** Where to go on when messages at the position are gone, by retention or because the topic is new; default `begin`. */
+  /**
+   * Where to resume if the position is out of range, for example after retention; default `begin`. `fail` throws
+   * instead.
+   */
   readonly outOfRange?: TimedPosition | 'fail';
-  /** Told of what went wrong and is tried again. */
+  /** Called for errors that are retried automatically. */
   readonly onError?: (error: CallboardError) => void;
 }
 
 export interface ReaderOptions extends ReadOptions {
   readonly topic: string;
-  /** Default: all, also those that are added later. */
+  /** Defaults to all partitions, including those added later. */
   readonly partitions?: readonly number[];
-  /** Where to begin, for all partitions or by partition (others: `begin`); default `begin`. */
+  /**
+   * Start position, for all partitions or per partition. Defaults to `begin`, also for partitions missing from the map.
+   */
   readonly from?: Position | ReadonlyMap<number, Position>;
 }
 
 export interface PollOptions {
-  /** Most messages of one answer; default 500. */
+  /** Maximum number of messages to return; default 500. */
   readonly max?: number;
-  /** How long to wait for the first, ms; default 1,000. */
+  /** How long to wait for the first message, in ms; default 1,000. */
   readonly waitMs?: number;
   readonly signal?: AbortSignal;
 }
 
-/** How often a reader of all partitions looks for new ones, ms. */
+/** Interval at which a reader of a whole topic checks for new partitions. */
 const FOLLOW_MS = 10_000;
 
 export class Reader {
@@ -59,7 +64,7 @@ export class Reader {
   #cancelFollow: () => void = ignore;
   #closed = false;
 
-  /** Made by `client.reader()`; `newLink` makes one that is its own. */
+  /** Use `client.reader()` instead. The reader opens and owns one connection. */
   constructor(
     newLink: () => ReconnectingConnection,
     topics: Topics,
@@ -76,7 +81,7 @@ export class Reader {
     this.#feed = new Feed(link, { ...feed, waitsForTopics: false }, (error) => options.onError?.(error));
   }
 
-  /** Finds the topic and the positions; the first `poll` does it by itself. */
+  /** Resolves the topic and the start offsets. `poll` calls this automatically. */
   async open(options: { readonly signal?: AbortSignal | undefined } = {}): Promise<void> {
     if (this.#closed) throw closedError();
     this.#opening ??= this.#open(options.signal);
@@ -88,7 +93,7 @@ export class Reader {
     }
   }
 
-  /** The next messages, as soon as there is one: none after `waitMs`. */
+  /** Returns as soon as messages are available, or returns an empty array after `waitMs`. */
   async poll(options: PollOptions = {}): Promise<Message[]> {
     await this.open(options);
     const messages: Message[] = [];
@@ -102,33 +107,33 @@ export class Reader {
     return messages;
   }
 
-  /** One message after the other, without end: until `break`, `close` or an error. */
+  /** Yields messages until `break`, `close` or an error. */
   async *[Symbol.asyncIterator](): AsyncGenerator<Message, void, undefined> {
     while (!this.#closed) {
-      // One at a time: what this loop has not seen when it is left is there for the next.
+      // Take one message at a time, so that leaving the loop does not discard any.
       const message = this.#takeMore() ?? (await this.#pollOpen())[0];
       if (message !== undefined) yield message;
     }
   }
 
-  /** Reads exactly these partitions from now on; those that stay keep their position, new ones begin at `from`. */
+  /** Replaces the set of partitions. Retained ones keep their position, and new ones start at `from`. */
   async assign(partitions: readonly number[], from: Position = 'begin', signal?: AbortSignal): Promise<void> {
     await this.open({ signal });
-    // First what may fail: nothing has changed then.
+    // Do the step that can fail first, so that a failure leaves the reader unchanged.
     await this.#add(this.#unread(partitions), () => from, signal);
     this.#follows = false;
     for (const stream of this.#feed.fetcher.streams)
       if (!partitions.includes(stream.partition)) this.#feed.fetcher.remove(stream);
   }
 
-  /** Goes on elsewhere, in one partition or in all that are read. */
+  /** Moves the read position of one partition, or by default of all. */
   async seek(to: Position, partition?: number, signal?: AbortSignal): Promise<void> {
     await this.open({ signal });
     const streams = partition === undefined ? this.#feed.fetcher.streams : [this.#stream(partition)];
     await Promise.all(streams.map((stream) => this.#feed.seek(stream, to, signal)));
   }
 
-  /** Hands out nothing of these partitions (default: all) until `resume`. */
+  /** Suspends delivery from the partitions (default: all) until `resume`. */
   pause(partitions?: readonly number[]): void {
     for (const stream of this.#some(partitions)) stream.paused = true;
   }
@@ -139,12 +144,12 @@ export class Reader {
     this.#feed.arrived.open();
   }
 
-  /** Offset of the next message of each partition that is read. */
+  /** Returns the offset of the next message to deliver, by partition. */
   positions(): Map<number, number> {
     return new Map(this.#feed.fetcher.streams.map(({ partition, position }) => [partition, position]));
   }
 
-  /** Offset that the next message of each partition will get, as of now. */
+  /** Fetches the current end offset of each partition. */
   async ends(options: { readonly signal?: AbortSignal } = {}): Promise<Map<number, number>> {
     await this.open(options);
     const streams = this.#feed.fetcher.streams;
@@ -167,7 +172,7 @@ export class Reader {
     return this.close();
   }
 
-  /** For the iterator: the end of the reader ends it, without an error. */
+  /** Polls for the iterator, which must finish without an error when the reader is closed. */
   async #pollOpen(): Promise<Message[]> {
     try {
       return await this.poll({ max: 1, signal: this.#abandon.signal });
@@ -177,7 +182,10 @@ export class Reader {
     }
   }
 
-  /** What is at hand; an error waits for the next poll, so that what came before it is not lost. */
+  /**
+   * Takes a buffered message. A stream's error is left for the next poll, so that messages already collected are
+   * returned.
+   */
   #takeMore(): Message | null {
     const { fetcher } = this.#feed;
     return fetcher.take((stream) => stream.peek() !== null);
@@ -197,7 +205,7 @@ export class Reader {
     from: (partition: number) => Position,
     signal?: AbortSignal,
   ): Promise<void> {
-    // What is named may have been added since the topic was looked up.
+    // The partition may have been added since the metadata was cached.
     if (partitions.some((partition) => partition >= (this.#topic as Topic).partitions.length))
       this.#topic = await this.#topics.refresh(this.#options.topic, { signal });
     const topic = this.#topic as Topic;
@@ -225,13 +233,13 @@ export class Reader {
     });
   }
 
-  /** Partitions that were added are read from their begin: what was stored before they were noticed is new too. */
+  /** Adds new partitions, from their beginning so that messages written before they were discovered are not missed. */
   async #follow(): Promise<void> {
     try {
       const topic = await this.#topics.refresh(this.#options.topic);
       if (this.#closed || !this.#follows || topic.id !== this.#topic?.id) return;
       this.#topic = topic;
-      // Those, too, that were noticed before, when nobody could say where they begin.
+      // This includes partitions discovered earlier whose offset lookup failed.
       const added = this.#unread([...topic.partitions.keys()]);
       if (added.length > 0) await this.#add(added, () => 'begin');
     } finally {
@@ -250,12 +258,13 @@ export class Reader {
 
   #stream(partition: number): PartitionStream {
     const stream = this.#feed.fetcher.streams.find((each) => each.partition === partition);
-    if (stream === undefined) throw new CallboardError('UNKNOWN_PARTITION', `partition ${partition} is not read here`);
+    if (stream === undefined)
+      throw new CallboardError('UNKNOWN_PARTITION', `partition ${partition} is not assigned to this reader`);
     return stream;
   }
 }
 
-/** With the defaults. */
+/** Validates the fetch options and fills in defaults. */
 export function feedOptions(options: ReadOptions): {
   prefetchBytes: number;
   fetchWaitMs: number;

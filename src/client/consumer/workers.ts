@@ -1,6 +1,6 @@
 /**
- * The handler form of a consumer: starts a handler for each message, in order and so many at a time for each partition.
- * Ends by itself at the first failure and waits for what it started. Commits nothing.
+ * Implements `Consumer.run`: starts handlers in offset order, with a concurrency limit per partition. Stops at the
+ * first failure and waits for the handlers still running.
  */
 import type { CallboardError } from '../errors.ts';
 import type { Feed } from '../fetch/feed.ts';
@@ -11,23 +11,23 @@ import type { Clock } from '../ports.ts';
 import { EventLoopYield } from '../wait.ts';
 import type { Progress } from './progress.ts';
 
-/** Processes one message; what it returns resolves when the message is processed. */
+/** Processes one message. The message counts as processed when the handler returns or its promise resolves. */
 export type Handler = (message: Message) => void | Promise<void>;
 
 export interface RunOptions {
-  /** Messages of one partition that are handled at the same time; default 1, which keeps their order. */
+  /** Maximum concurrent handlers per partition. The default of 1 preserves order. */
   readonly concurrency?: number;
-  /** Ends the run after the handlers that are running; `run` then resolves. */
+  /** Aborting makes `run` resolve once the running handlers finish. */
   readonly signal?: AbortSignal;
 }
 
 export interface WorkSource {
   readonly feed: Feed;
   readonly clock: Clock;
-  /** Notes a message as being in hands; null: nobody may handle it any more. */
+  /** Records a message as in flight. Returns null if its partition is no longer owned. */
   handed(message: Message): Progress | null;
   processed(progress: Progress, offset: number): void;
-  /** Handlers have failed there and none runs: these go on with what is not processed. */
+  /** Rewinds streams whose handlers failed. Called after all handlers have finished. */
   again(streams: Iterable<PartitionStream>): void;
   failure(): CallboardError | null;
   closed(): boolean;
@@ -51,7 +51,7 @@ class Workers {
   readonly #active = new Map<PartitionStream, number>();
   #running = 0;
   readonly failedIn = new Set<PartitionStream>();
-  /** Whatever the first handler threw that failed. */
+  /** The first error that a handler threw. */
   failure: unknown;
 
   constructor(source: WorkSource, handler: Handler, concurrency: number) {
@@ -72,7 +72,7 @@ class Workers {
       if (failure !== null) throw failure;
       if (breath.due) {
         await breath.taken();
-        // Whoever closed meanwhile opened the gate before anybody stood at it.
+        // Recheck the loop condition: a wake-up from `close` during the yield would have been missed.
         continue;
       }
       const message = feed.fetcher.take((stream) => (this.#active.get(stream) ?? 0) < this.#concurrency);
@@ -81,7 +81,7 @@ class Workers {
     }
   }
 
-  /** Resolves when nothing runs. */
+  /** Resolves when no handler is running. */
   async rest(): Promise<void> {
     const { feed, clock } = this.#source;
     while (this.#running > 0) await feed.arrived.wait({ clock });
@@ -107,14 +107,14 @@ class Workers {
       await this.#handler(message);
       this.#source.processed(progress, message.offset);
     } catch (thrown) {
-      // Not processed: it is not committed, and comes again.
+      // The message stays uncommitted and will be redelivered.
       if (!this.failed) this.failure = thrown;
       this.failedIn.add(stream);
     }
   }
 }
 
-/** The caller's signal ends a run without an error. */
+/** Returns a rejection handler that ignores the error if `signal` was aborted. */
 function endedBy(signal: AbortSignal | undefined): (error: unknown) => void {
   return (error) => {
     if (signal?.aborted !== true) throw error;

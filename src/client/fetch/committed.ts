@@ -4,8 +4,9 @@ import { isControl, isTransactional } from '../../model/control.ts';
 import type { AbortedRecords } from '../../protocols/request.ts';
 
 /**
- * The batches that count.
- * @param aborted producers whose transactional batches do not, from an offset on and up to their next control batch
+ * Yields the fetched batches except control batches and those of aborted transactions.
+ * @param aborted producer id and first offset of each aborted transaction, which ends at that producer's next control
+ * batch
  */
 export function* committedIn(bytes: Uint8Array, aborted: readonly AbortedRecords[]): Generator<Uint8Array> {
   const waiting = [...aborted].sort(([, one], [, other]) => one - other);

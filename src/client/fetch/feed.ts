@@ -1,7 +1,4 @@
-/**
- * What readers and consumers have in common: streams, kept filled, from which one message after the other is taken; what
- * happens where an offset is gone. Decides neither which partitions nor what counts as processed.
- */
+/** The message source shared by readers and consumers. Adds waiting, seeking and offset reset on top of the fetcher. */
 import { id, type Offset } from '../../model/ids.ts';
 import type { CallboardError } from '../errors.ts';
 import { toError } from '../errors.ts';
@@ -13,28 +10,28 @@ import { Fetcher, type FetcherOptions } from './fetcher.ts';
 import type { PartitionStream } from './partition-stream.ts';
 
 export interface FeedOptions extends FetcherOptions {
-  /** Where to go on when the offset asked for is no longer, or not yet, in the partition; `fail` tells the reader. */
+  /** Where to resume after OFFSET_OUT_OF_RANGE. `fail` throws the error to the caller instead. */
   readonly outOfRange: TimedPosition | 'fail';
-  /** A topic that is gone ends nothing: somebody else will say what to read instead. */
+  /** Retry if the topic is unknown. Group consumers set this, because the coordinator revokes deleted topics. */
   readonly waitsForTopics: boolean;
 }
 
 export class Feed {
   readonly fetcher: Fetcher;
-  /** Opens when it is worth looking again. */
+  /** Notified when messages arrive or any other state that waiters check has changed. */
   readonly arrived = new Gate();
   readonly #link: ReconnectingConnection;
   readonly #options: FeedOptions;
   readonly #onFailure: (error: CallboardError) => void;
   readonly #onMoved: (stream: PartitionStream) => void;
   readonly #stopListening: () => void;
-  /** The node's start, as it said last. */
+  /** The node's start time from the last handshake, used to detect restarts. */
   #startedAt: number | undefined;
   #closed: CallboardError | null = null;
 
   /**
-   * `onFailure`: something went wrong that is tried again by itself. `onMoved`: a stream goes on elsewhere, and what was
-   * handed out of it says nothing of what comes.
+   * @param onFailure called for errors that are retried automatically.
+   * @param onMoved called when a stream is repositioned, which invalidates progress tracked for it.
    */
   constructor(
     link: ReconnectingConnection,
@@ -46,7 +43,7 @@ export class Feed {
     this.#options = options;
     this.#onFailure = onFailure;
     this.#onMoved = onMoved;
-    // Before the fetcher hears of a connection: that asks at once, from where the streams stand.
+    // Register before the fetcher does, so that streams are repositioned before it fetches on a new connection.
     this.#stopListening = link.onReady(() => this.#greeted());
     this.fetcher = new Fetcher(link, options, {
       arrived: () => this.arrived.open(),
@@ -54,7 +51,7 @@ export class Feed {
     });
   }
 
-  /** Moves a stream; what came ahead is dropped at once. */
+  /** Repositions a stream and discards its prefetched data. */
   async seek(stream: PartitionStream, to: Position, signal?: AbortSignal): Promise<void> {
     const seek = stream.depart();
     let offset: Offset | null = null;
@@ -68,7 +65,7 @@ export class Feed {
     }
   }
 
-  /** Takes the next message, waiting for one up to `timeoutMs` (default: without end); null after that. */
+  /** Takes the next message, or returns null after `timeoutMs`. Waits indefinitely by default. */
   async next(options: {
     readonly timeoutMs?: number;
     readonly signal?: AbortSignal | undefined;
@@ -78,7 +75,7 @@ export class Feed {
     for (;;) {
       const message = this.fetcher.take();
       if (message !== null) return message;
-      // Nobody opens the gate for who comes to it only now.
+      // `close` only wakes existing waiters, so check before waiting.
       if (this.#closed !== null) throw this.#closed;
       const timeoutMs = deadlineMs - clock.monotonicMs();
       if (timeoutMs <= 0) return null;
@@ -94,7 +91,10 @@ export class Feed {
     this.arrived.fail(error);
   }
 
-  /** What is in memory began anew with the node: going on at the old offset would pass over what came since. */
+  /**
+   * Rewinds in-memory partitions after a node restart. Their offsets restart at 0, so the old position would skip
+   * messages.
+   */
   #greeted(): void {
     const before = this.#startedAt;
     this.#startedAt = this.#link.greeting?.startedAt;
@@ -107,13 +107,13 @@ export class Feed {
   }
 
   #faulted(stream: PartitionStream, error: CallboardError): 'moves' | 'stops' | 'waits' {
-    // Gone, or so new that not all of the node has heard of it: whoever would stop here would never read that.
+    // The topic is deleted, or too new for every shard to know it. Stopping would leave a new topic unread.
     if (this.#options.waitsForTopics && (error.code === 'UNKNOWN_TOPIC' || error.code === 'UNKNOWN_PARTITION')) {
       this.#onFailure(error);
       return 'waits';
     }
     if (error.code !== 'OFFSET_OUT_OF_RANGE' || this.#options.outOfRange === 'fail') return 'stops';
-    // told, though it heals by itself: messages may be passed over here, or come once more
+    // Report the automatic reset, because it can skip or repeat messages.
     this.#onFailure(error);
     this.#restart(stream, this.#options.outOfRange);
     return 'moves';

@@ -8,15 +8,15 @@ import type { TopicIdPartition } from '../../protocols/topic-id-partition.ts';
 import type { PartitionStream } from './partition-stream.ts';
 
 export type PartitionKey = number;
-/** Partitions of one topic stay below 2^14. */
+/** Packs a topic id and a partition index, which is below 2^14, into one map key. */
 export const placeKey = (place: TopicIdPartition): PartitionKey => place.topic * 16_384 + place.partition;
 
 export class FetchSession {
-  /** The node's number; 0: it is not open yet. */
+  /** The session id assigned by the node, or 0 before the first response. */
   number = 0;
   #streams: ReadonlyMap<PartitionKey, PartitionStream> = new Map();
 
-  /** What to add and drop so that the session holds exactly `wanted`, each where it stands. */
+  /** Returns the additions and removals that make the session match `wanted`. Repositioned streams are added again. */
   change(wanted: ReadonlyMap<PartitionKey, PartitionStream>, bytesMax: number): Pick<FetchRequest, 'add' | 'drop'> {
     const add: FetchRequest['add'][number][] = [];
     const drop: TopicIdPartition[] = [];
@@ -30,7 +30,7 @@ export class FetchSession {
     return { add, drop };
   }
 
-  /** The stream that a part of an answer is for. */
+  /** Finds the stream for a partition in a fetch response. */
   streamOf(place: TopicIdPartition): PartitionStream | undefined {
     return this.#streams.get(placeKey(place));
   }

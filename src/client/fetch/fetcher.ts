@@ -1,7 +1,7 @@
 /**
- * Keeps partition streams filled through one incremental fetch session on a connection of its own. Stops asking while
- * enough came ahead, so that memory stays bounded; a partition that is used slowly does not hold up the others. After a
- * lost connection it opens a new session where each stream stands. Never decides where a stream starts.
+ * Prefetches partition streams through an incremental fetch session on a dedicated connection. Buffering is limited
+ * overall and per partition, so a slowly consumed partition does not block the others. After a reconnect, a new session
+ * resumes at each stream's fetch offset.
  */
 import { KIB, MIB } from '../../model/limits.ts';
 import type { FetchReply, FetchRequest, Reply } from '../../protocols/request.ts';
@@ -15,29 +15,32 @@ import { FetchSession, type PartitionKey, placeKey } from './fetch-session.ts';
 import type { PartitionStream } from './partition-stream.ts';
 
 export interface FetcherOptions {
-  /** What may come ahead of its use, bytes. */
+  /** Limit on fetched but undelivered data. */
   readonly prefetchBytes: number;
-  /** How long the node may hold an answer while there is nothing, ms. */
+  /** How long the node may delay a fetch response while there is no data. */
   readonly fetchWaitMs: number;
 }
 
 export interface FetcherEvents {
-  /** Something came, or a stream stopped. */
+  /** Called when data arrives or a stream fails. */
   arrived(): void;
-  /** A stream's fault. `moves`: it goes on elsewhere; `stops`: there, and who reads is told; `waits`: it is asked for again. */
+  /**
+   * Handles a partition error. Returns `moves` if the stream is being repositioned, `stops` to fail it, or `waits` to
+   * retry.
+   */
   faulted(stream: PartitionStream, error: CallboardError): 'moves' | 'stops' | 'waits';
 }
 
-/** One partition's part of one answer. */
+/** Per-partition size limit of a fetch response. */
 const PART_BYTES_MAX = MIB;
-/** An answer may have at least this, however much came ahead for others. */
+/** Smallest response size limit to request, even if the prefetch budget is used up. */
 const ANSWER_BYTES_MIN = 64 * KIB;
-/** A partition gets at least this ahead, however many there are. */
+/** Minimum prefetch budget per partition, regardless of the partition count. */
 const SHARE_BYTES_MIN = 256 * KIB;
 
-/** Longest wait of the node while partitions are left out because enough came ahead of them, ms. */
+/** Fetch wait while some partitions are excluded because their buffers are full. */
 const INCOMPLETE_WAIT_MS = 10;
-/** The node allows few sessions on a connection. */
+/** Limit on abandoned sessions, because the node allows only a few sessions per connection. */
 const LEFT_BEHIND_MAX = 4;
 
 export class Fetcher {
@@ -47,7 +50,7 @@ export class Fetcher {
   readonly #backoff: Backoff;
   readonly #streams = new Map<PartitionKey, PartitionStream>();
   #session = new FetchSession();
-  /** Sessions that were left while the node held their answer; they are closed when it comes. */
+  /** Sessions abandoned with a fetch outstanding. Each is closed when its response arrives. */
   #leftBehind = 0;
   #asking = false;
   #closed = false;
@@ -65,7 +68,7 @@ export class Fetcher {
     this.#stopListening = link.onReady(() => this.poke());
   }
 
-  /** Where the last message was taken from. */
+  /** The stream that supplied the last message. */
   get current(): PartitionStream | null {
     return this.#current;
   }
@@ -91,7 +94,10 @@ export class Fetcher {
     this.poke();
   }
 
-  /** The next message of the partitions in turn; null: none is here now. @throws CallboardError of a stopped stream, once. */
+  /**
+   * Takes the next buffered message, rotating through the partitions, or returns null.
+   * @throws CallboardError once for each failed stream.
+   */
   take(wanted: (stream: PartitionStream) => boolean = every): Message | null {
     for (let left = this.#order.length; left > 0; left--) {
       if (this.#turn >= this.#order.length) this.#turn = 0;
@@ -100,7 +106,7 @@ export class Fetcher {
       const message = isActive(stream) && wanted(stream) ? stream.take() : null;
       if (stream.bufferedBytes !== before) this.poke();
       this.#current = stream;
-      // Stays with a partition while it has something of the batch at hand: cheaper than to change with every message.
+      // Stay on this partition while it has buffered messages, which is cheaper than rotating on each message.
       if (message !== null) return message;
       this.#turn += 1;
     }
@@ -108,7 +114,10 @@ export class Fetcher {
     return null;
   }
 
-  /** After streams were added, moved or resumed: asks for them at once, though the node may hold an answer for others. */
+  /**
+   * Fetches immediately after streams are added, moved or resumed. A session with an outstanding long poll is
+   * abandoned.
+   */
   hurry(): void {
     if (this.#asking && this.#leftBehind < LEFT_BEHIND_MAX) {
       this.#leftBehind += 1;
@@ -118,7 +127,7 @@ export class Fetcher {
     this.poke();
   }
 
-  /** Looks whether there is something to ask for: after a stream was used. */
+  /** Sends a fetch if none is outstanding and a stream needs data. */
   poke(): void {
     if (this.#asking || this.#closed || this.#cancelPause !== null || this.#link.greeting === null) return;
     const request = this.#request();
@@ -137,7 +146,7 @@ export class Fetcher {
     this.#stopListening();
   }
 
-  /** What changes in the session, and what to wait for; null: nothing is to be asked now. */
+  /** Builds the next incremental fetch, or returns null if no stream needs data. */
   #request(): FetchRequest | null {
     let buffered = 0;
     for (const stream of this.#order) buffered += stream.bufferedBytes;
@@ -147,7 +156,7 @@ export class Fetcher {
     let isComplete = true;
     for (const [key, stream] of this.#streams) {
       if (!isActive(stream) || stream.fault !== null) continue;
-      // Whoever has nothing may always ask: a partition that is stuck with its share must not starve the others.
+      // An empty stream may always fetch, so that stalled partitions holding the budget cannot starve it.
       const mayAsk = stream.bufferedBytes === 0 || (buffered < prefetchBytes && stream.bufferedBytes < share);
       if (mayAsk) wanted.set(key, stream);
       else isComplete = false;
@@ -160,7 +169,7 @@ export class Fetcher {
       ...this.#session.change(wanted, PART_BYTES_MAX),
       bytesMin: 1,
       bytesMax: Math.min(Math.max(prefetchBytes - buffered, ANSWER_BYTES_MIN), limits.fetchBytes),
-      // Those that were left out want to be asked for as soon as they are used up.
+      // Wait only briefly if partitions were excluded, so that they are fetched soon after they drain.
       waitMs: Math.min(isComplete ? fetchWaitMs : INCOMPLETE_WAIT_MS, fetchWaitMs, limits.waitMs),
     };
   }
@@ -186,7 +195,7 @@ export class Fetcher {
     if (reply.parts.length > 0) this.#events.arrived();
   }
 
-  /** The answer of a session that was left: what it brought is fetched again by the other. */
+  /** Closes an abandoned session and discards its response. The current session fetches the same data. */
   #leave(reply: Reply): void {
     this.#leftBehind -= 1;
     if (reply.call !== 'fetch' || this.#closed) return;
@@ -197,10 +206,10 @@ export class Fetcher {
     );
   }
 
-  /** True when the partition could not be read now and is to be asked for again after a pause. */
+  /** Applies one partition of a response. Returns true if the partition should be retried after a backoff. */
   #read(session: FetchSession, part: FetchReply['parts'][number]): boolean {
     const stream = session.streamOf(part);
-    // Given up or moved while the answer was under way.
+    // The stream was removed or repositioned while the fetch was in flight.
     if (stream === undefined || stream.moved || this.#streams.get(placeKey(part)) !== stream) return false;
     if (part.fault === undefined) {
       stream.end = part.end;
@@ -208,7 +217,7 @@ export class Fetcher {
       return false;
     }
     const error = CallboardError.from(part.fault);
-    // It has to be added anew, whether the session kept it or not.
+    // The node may have dropped the partition from the session, so add it again.
     stream.moved = true;
     if (error.retryable) return true;
     const outcome = this.#events.faulted(stream, error);

@@ -1,6 +1,6 @@
 /**
- * One partition as it is read: where to go on, the batches that came ahead, the record that is next. Decodes lazily, one
- * batch at a time; skips what lies before its position, control records, and what aborted transactions wrote. Asks for nothing itself.
+ * The read position and prefetched batches of one partition. Decodes lazily, one batch at a time, and skips records
+ * before the position, control batches and aborted transactions.
  */
 
 import { decompress } from '../../compression/compression.ts';
@@ -14,7 +14,7 @@ import { Fifo } from '../fifo.ts';
 import type { Message } from '../message.ts';
 import { committedIn } from './committed.ts';
 
-/** A batch of at most 8 MiB on the wire may grow to this; what grows further was made to fill memories. */
+/** Limit on a batch's decompressed size, as a guard against decompression bombs. */
 const OPENED_BYTES_MAX = 256 * MIB;
 
 const NONE_ABORTED: readonly AbortedRecords[] = [];
@@ -24,23 +24,23 @@ export class PartitionStream {
   readonly topicName: string;
   readonly topic: TopicId;
   readonly partition: PartitionIndex;
-  /** It begins anew with the node. */
+  /** True for the memory engine, whose offsets restart at 0 when the node restarts. */
   readonly inMemory: boolean;
-  /** Offset of the next record to hand out. */
+  /** Offset of the next record to deliver. */
   position: Offset;
-  /** Offset to fetch from: behind all that came. */
+  /** The offset that follows the last fetched batch. */
   fetchOffset: Offset;
-  /** Batches that came and are not used up, bytes. */
+  /** Size of the fetched batches that are not fully consumed. */
   bufferedBytes = 0;
   paused = false;
-  /** Somebody is finding out where to go on; counts up, so that only the last one's answer moves it. */
+  /** Sequence number of the latest seek. Results of earlier seeks are ignored. */
   #seeks = 0;
   #seeking = false;
-  /** Set by a move: what is under way for the old place is not wanted. */
+  /** True from a reposition until the next fetch request. Responses that arrive in between are stale. */
   moved = true;
-  /** End of what readers may see, as of the last answer; -1: not known. */
+  /** End offset visible to readers in the last fetch response, or -1 if unknown. */
   end = -1;
-  /** Stops the stream until it is moved. Handed out once, when the records before it are used up. */
+  /** An error that stops the stream until it is repositioned. Thrown once, after the buffered records are delivered. */
   fault: CallboardError | null = null;
   #faultTold = false;
   #batches = new Fifo<Uint8Array>();
@@ -57,7 +57,7 @@ export class PartitionStream {
     this.fetchOffset = position;
   }
 
-  /** Takes what a fetch brought, and which of it was taken back. */
+  /** Buffers fetched batches, dropping those of the `aborted` transactions. */
   add(bytes: Uint8Array, aborted: readonly AbortedRecords[] = NONE_ABORTED): void {
     for (const batch of batchesIn(bytes)) this.fetchOffset = readNextOffset(batch);
     for (const batch of committedIn(bytes, aborted)) {
@@ -70,20 +70,20 @@ export class PartitionStream {
     return this.#seeking;
   }
 
-  /** Holds the stream until {@link arrive} is called with the number that this answers. */
+  /** Suspends the stream for a seek. Returns the sequence number to pass to {@link endSeek}. */
   depart(): number {
     this.#seeking = true;
     return ++this.#seeks;
   }
 
-  /** Ends the seek of that number, unless another began since. Null: it failed, and the stream goes on where it was. */
+  /** Completes a seek unless a newer one has begun. A null offset means that it failed and the position is kept. */
   arrive(seek: number, offset: Offset | null): void {
     if (seek !== this.#seeks || !this.#seeking) return;
     if (offset === null) this.#seeking = false;
     else this.move(offset);
   }
 
-  /** Goes on elsewhere; drops what came ahead. */
+  /** Repositions the stream and discards prefetched data. */
   move(offset: Offset): void {
     this.#seeking = false;
     this.position = offset;
@@ -97,7 +97,7 @@ export class PartitionStream {
     this.bufferedBytes = 0;
   }
 
-  /** Is there a message, or an error that was not told? */
+  /** True if a message or an unreported error is available. */
   get ready(): boolean {
     return this.peek() !== null || (this.fault !== null && !this.#faultTold);
   }
@@ -108,7 +108,10 @@ export class PartitionStream {
     return this.#next;
   }
 
-  /** The next message; null: none is here now. @throws CallboardError once, when the stream has stopped at a fault. */
+  /**
+   * Takes the next buffered message, or returns null.
+   * @throws CallboardError once, if the stream has failed.
+   */
   take(): Message | null {
     const message = this.peek();
     if (message !== null) {
@@ -124,7 +127,7 @@ export class PartitionStream {
   #read(): Message | null {
     for (;;) {
       if (this.#records === null && !this.#open()) {
-        // All that came is used up, also what is no message: markers of transactions, and what was aborted.
+        // The buffer is empty, so advance past any trailing transaction markers and aborted records.
         if (this.fault === null) this.position = this.fetchOffset;
         return null;
       }
@@ -135,7 +138,7 @@ export class PartitionStream {
     }
   }
 
-  /** Opens the next batch; false: there is none. */
+  /** Starts decoding the next batch. Returns false if there is none. */
   #open(): boolean {
     const batch = this.fault === null || this.#batches.size > 0 ? this.#batches.shift() : undefined;
     if (batch === undefined) return false;
@@ -153,12 +156,12 @@ export class PartitionStream {
       this.stop(
         new CallboardError(
           'CORRUPT_BATCH',
-          `${this.topicName}/${this.partition}: records behind ${this.position} are damaged`,
+          `${this.topicName}/${this.partition}: records from offset ${this.position} are damaged`,
         ),
       );
   }
 
-  /** What is behind a batch that can't be read would be a gap. */
+  /** Fails the stream. Later batches are discarded, because delivering them would hide a gap. */
   stop(error: CallboardError): void {
     this.#batches = new Fifo();
     this.bufferedBytes = 0;
@@ -184,7 +187,7 @@ function headersOf(records: Records): Message['headers'] {
   return headers.map(({ key, value }) => ({ key, value: bufferOf(value) }));
 }
 
-/** The same bytes with Buffer's methods. */
+/** Wraps bytes in a Buffer without copying. */
 function bufferOf(bytes: Uint8Array | null): Buffer | null {
   return bytes === null ? null : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
 }

@@ -1,4 +1,4 @@
-/** `host:port` as people write it. */
+/** Parses and validates server addresses. */
 import { CallboardError } from '../errors.ts';
 import type { ServerAddress } from '../ports.ts';
 
@@ -14,10 +14,13 @@ export function parseServer(text: string): ServerAddress {
   return { host, port };
 }
 
-/** Before anything connects: the one behind others would be found out only when they are away, by a timer. */
+/** Validates an address up front. Otherwise a bad fallback address would only throw during failover, inside a timer. */
 export function checkServer(server: ServerAddress): ServerAddress {
   if (typeof server.host === 'string' && isPort(server.port)) return server;
-  throw new CallboardError('INVALID_OPTION', `server ${JSON.stringify(server)} has no host and port that there can be`);
+  throw new CallboardError(
+    'INVALID_OPTION',
+    `server ${JSON.stringify(server)} needs a host and a port from 1 to 65535`,
+  );
 }
 
 const isPort = (port: number): boolean => Number.isInteger(port) && port >= 1 && port <= 65_535;

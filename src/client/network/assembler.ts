@@ -1,19 +1,19 @@
 /**
- * Chunks of a stream into whole frames. A frame that lies in one chunk is a view on it; one that spans several is copied
- * once, into memory of exactly its size. Never interprets more than a frame's head.
+ * Reassembles frames from socket chunks. A frame within one chunk is returned as a view; a frame that spans chunks is
+ * copied once into a buffer of its exact size.
  */
 import type { Result } from '../../model/faults.ts';
 
-/** Length of the frame that starts here; 0 while that can't be seen. */
+/** Returns the length of the frame that starts with `head`, or 0 if more bytes are needed. */
 export type Measure = (head: Uint8Array) => Result<number>;
 
 const NOTHING = new Uint8Array(0);
 
 export class FrameAssembler {
   readonly #measure: Measure;
-  /** The start of a frame whose length is not known yet: under four bytes. */
+  /** An incomplete length prefix, under four bytes. */
   #head: Uint8Array = NOTHING;
-  /** The frame that is being filled. */
+  /** A partially received frame. */
   #frame: Uint8Array | null = null;
   #filled = 0;
 
@@ -21,7 +21,7 @@ export class FrameAssembler {
     this.#measure = measure;
   }
 
-  /** Answers the frames that are complete with this chunk, or the fault that ends the stream. */
+  /** Returns the frames that this chunk completes, or a fault that must close the connection. */
   push(chunk: Uint8Array): Result<readonly Uint8Array[]> {
     const frames: Uint8Array[] = [];
     let rest = this.#fill(chunk, frames);
@@ -52,7 +52,7 @@ export class FrameAssembler {
     this.#filled = start.length;
   }
 
-  /** Goes on with the frame that is being filled; answers what is left of the chunk. */
+  /** Copies bytes into the partial frame and returns the rest of the chunk. */
   #fill(chunk: Uint8Array, frames: Uint8Array[]): Uint8Array {
     if (this.#frame === null) return chunk;
     const wanted = this.#frame.length - this.#filled;

@@ -1,13 +1,10 @@
-/**
- * How long to wait before trying again: exponential with full jitter above a floor, so that a thousand clients of one
- * node do not come back in the same millisecond. Pure but for the random it is given.
- */
+/** Exponential backoff with jitter, so that many clients do not all reconnect at the same moment. */
 import type { Random } from '../ports.ts';
 
 export interface BackoffOptions {
-  /** First pause at most, ms. */
+  /** Upper bound of the first delay in ms; default 50. */
   readonly firstMs?: number;
-  /** Longest pause, ms. */
+  /** Maximum delay in ms; default 2,000. */
   readonly mostMs?: number;
 }
 
@@ -21,18 +18,18 @@ export class Backoff {
     this.#options = options;
   }
 
-  /** The pause before the next attempt, ms. */
+  /** Counts a failure and returns the delay before the next attempt. */
   nextMs(): number {
     return pauseMs(this.#failures++, this.#random, this.#options);
   }
 
-  /** It worked: start small again. */
+  /** Returns to the initial delay after a success. */
   reset(): void {
     this.#failures = 0;
   }
 }
 
-/** The pause after so many failures, ms: between half and all of a ceiling that doubles with each. */
+/** Returns a random delay between 50 % and 100 % of a ceiling that doubles with each failure. */
 export function pauseMs(failures: number, random: Random, { firstMs = 50, mostMs = 2_000 }: BackoffOptions): number {
   const ceiling = Math.min(mostMs, firstMs * 2 ** Math.min(failures, 30));
   return ceiling * (0.5 + 0.5 * random.next());

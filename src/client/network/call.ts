@@ -1,6 +1,6 @@
 /**
- * One call of a caller: attempts, pauses between them, deadline and signal. It ends exactly once, with the answer or a
- * typed error, and leaves no timer or listener behind.
+ * Runs one request with retries, backoff, a deadline and cancellation. It settles exactly once and then removes its
+ * timers and listeners.
  */
 import type { FaultCode } from '../../model/faults.ts';
 import type { Reply, Request } from '../../protocols/request.ts';
@@ -11,25 +11,25 @@ import { Backoff, type BackoffOptions } from './backoff.ts';
 import type { ResponseHandler } from './connection.ts';
 
 export interface CallOptions {
-  /** The whole call with all repetitions, ms; default 30,000. */
+  /** Timeout for the whole call including retries, in ms; default 30,000. */
   readonly timeoutMs?: number | undefined;
   readonly signal?: AbortSignal | undefined;
 }
 
-/** What carries a call: a connection that comes back. */
+/** The part of a reconnecting connection that a call needs. */
 export interface Carrier {
   readonly options: { readonly world: World; readonly backoff: BackoffOptions };
   readonly isReady: boolean;
   readonly closed: boolean;
   readonly failure: CallboardError | null;
-  /** Where those wait who need a connection. */
+  /** Notified each time a connection is established. */
   readonly ready: Gate;
   submit(request: Request, asker: ResponseHandler): void;
 }
 
 const TIMEOUT_MS_DEFAULT = 30_000;
 
-/** Calls that may happen twice without harm: reads, and writes that say what shall be and not what shall change. */
+/** Requests that are safe to retry: reads and idempotent writes. */
 const REPEATABLE: ReadonlySet<Request['call']> = new Set([
   'offsets',
   'resolve',
@@ -44,7 +44,7 @@ const REPEATABLE: ReadonlySet<Request['call']> = new Set([
   'node',
 ]);
 
-/** Refusals that time alone may heal. Others that are called retryable need the caller to do something in between. */
+/** Faults that can clear by waiting. Other retryable faults need the caller to act first. */
 const HEALED_BY_TIME: ReadonlySet<FaultCode> = new Set([
   'UNAVAILABLE',
   'OVERLOADED',
@@ -137,9 +137,9 @@ export class Call implements ResponseHandler {
 
   #late(): CallboardError {
     const cause = this.#last ?? this.#link.failure;
-    const why = cause === null ? '' : `; last: ${cause.message}`;
+    const why = cause === null ? '' : `; last error: ${cause.message}`;
     const code = cause?.code === 'DISCONNECTED' ? 'DISCONNECTED' : 'TIMED_OUT';
-    return new CallboardError(code, `${this.#request.call}: no answer within ${this.#timeoutMs} ms${why}`, { cause });
+    return new CallboardError(code, `${this.#request.call}: no response within ${this.#timeoutMs} ms${why}`, { cause });
   }
 
   #fail(error: CallboardError): void {

@@ -1,6 +1,6 @@
 /**
- * One stream to one node, from opening to its end: hello, requests out, answers matched by correlation id. Bounds what
- * waits for an answer, and ends itself when an answer is overdue. Never reconnects and never repeats a request.
+ * A single connection to a node: performs the handshake, writes requests and matches responses by correlation id.
+ * Limits in-flight requests and closes itself if a response is overdue. Reconnects and retries happen in higher layers.
  */
 import { REQUESTS_IN_FLIGHT_MAX } from '../../model/limits.ts';
 import type { Reply, Request } from '../../protocols/request.ts';
@@ -18,10 +18,10 @@ import {
   writeRequest,
 } from './wire.ts';
 
-/** Who waits for the answer of one request. Exactly one of the two comes, once. */
+/** Receives the outcome of one request. Exactly one method is called, once. */
 export interface ResponseHandler {
   done(reply: Reply): void;
-  /** The stream ended. `sent` false: the node can't have seen the request. */
+  /** The connection closed. If `sent` is false, the node cannot have received the request. */
   lost(error: CallboardError, sent: boolean): void;
 }
 
@@ -30,15 +30,15 @@ export interface ConnectionOptions {
   readonly clock: Clock;
   readonly server: ServerAddress;
   readonly clientId: string;
-  /** Longest time from opening to the answer of hello, ms. */
+  /** Timeout for connecting and completing the handshake. */
   readonly connectTimeoutMs: number;
-  /** An answer that takes longer, beyond the wait that its request asks for, ends the stream, ms. */
+  /** The connection closes if a response takes this much longer than the request's own wait time. */
   readonly requestTimeoutMs: number;
 }
 
 export interface ConnectionEvents {
   ready(greeting: Greeting): void;
-  /** Comes exactly once, before the askers are told: who asks again at once must not come back here. */
+  /** Called once, before pending requests are failed, so that their immediate retries do not use this connection. */
   closed(error: CallboardError): void;
 }
 
@@ -48,7 +48,7 @@ interface Entry {
   dueMs: number;
 }
 
-/** How often overdue answers are looked for, ms. */
+/** Interval between checks for overdue responses. */
 const SWEEP_MS = 1_000;
 
 export class Connection {
@@ -68,7 +68,7 @@ export class Connection {
     this.#options = options;
     this.#events = events;
     this.#assembler = new FrameAssembler(measureAnswer);
-    this.#stopTimer = options.clock.after(options.connectTimeoutMs, () => this.close(this.#unreachable('no answer')));
+    this.#stopTimer = options.clock.after(options.connectTimeoutMs, () => this.close(this.#unreachable('no response')));
     this.#socket = options.transport.open(options.server, {
       opened: () => this.#greet(),
       data: (chunk) => this.#receive(chunk),
@@ -77,7 +77,10 @@ export class Connection {
     });
   }
 
-  /** Takes a request while the stream is ready; it is written as soon as there is room for it. */
+  /**
+   * Queues a request until the socket and the in-flight limit allow writing it. Fails it if the connection is not
+   * ready.
+   */
   submit(request: Request, asker: ResponseHandler): void {
     const entry: Entry = { request, asker, dueMs: 0 };
     if (this.#state === 'ready') {
@@ -86,7 +89,7 @@ export class Connection {
     } else asker.lost(this.#failure ?? this.#unreachable('not connected'), false);
   }
 
-  /** Ends the stream at once: everybody who waits is told `error`. */
+  /** Closes the connection immediately and fails all pending requests with `error`. */
   close(error: CallboardError): void {
     this.#failure ??= error;
     this.#socket.close();
@@ -100,7 +103,7 @@ export class Connection {
   #receive(chunk: Uint8Array): void {
     if (this.#state === 'closed') return;
     if (this.#state === 'greeting' && startsLikeHttp(chunk)) {
-      this.close(this.#unreachable('what answers there speaks HTTP, as the admin port of a node does'));
+      this.close(this.#unreachable('the server responded with HTTP; this may be the admin port'));
       return;
     }
     const frames = this.#assembler.push(chunk);
@@ -139,9 +142,9 @@ export class Connection {
       this.#pending.delete(correlation);
       entry.asker.done(reply);
     } else if (reply.call === 'refused') {
-      // A refusal without a request is how a node says why it hangs up.
+      // The node sends an unsolicited error to explain why it is closing the connection.
       this.close(CallboardError.from(reply.fault));
-    } else this.close(new CallboardError('BAD_FRAME', `answer to ${reply.call} that nobody asked for`));
+    } else this.close(new CallboardError('BAD_FRAME', `${reply.call} response with an unknown correlation id`));
   }
 
   #drained(): void {
@@ -150,7 +153,7 @@ export class Connection {
   }
 
   #flush(): void {
-    // Taken out before it is written: who needs no answer is told at once, and comes back in here with the next.
+    // Dequeue before writing: a request without acks completes synchronously, and its handler may re-enter this method.
     while (this.#state === 'ready' && this.#writable && this.#pending.size < REQUESTS_IN_FLIGHT_MAX) {
       const entry = this.#waiting.shift();
       if (entry === undefined) return;
@@ -171,7 +174,7 @@ export class Connection {
     }
   }
 
-  /** 1 to 2^32 - 1; 0 is hello's. */
+  /** Cycles from 1 to 2^32 - 1. Id 0 is reserved for the handshake. */
   #nextCorrelation(): number {
     this.#correlation = this.#correlation === 0xffff_ffff ? 1 : this.#correlation + 1;
     return this.#correlation;
@@ -181,7 +184,7 @@ export class Connection {
     this.#stopTimer = this.#options.clock.after(SWEEP_MS, () => {
       const now = this.#options.clock.monotonicMs();
       for (const entry of this.#pending.values()) {
-        if (entry.dueMs <= now) this.close(this.#unreachable(`no answer to ${entry.request.call}`));
+        if (entry.dueMs <= now) this.close(this.#unreachable(`no response to ${entry.request.call}`));
       }
       if (this.#failure === undefined) this.#sweep();
     });
@@ -189,7 +192,7 @@ export class Connection {
 
   #closed(error?: Error): void {
     if (this.#state === 'closed') return;
-    const unheard = this.#state === 'greeting' ? ' without a word, as its port for Kafka clients does' : '';
+    const unheard = this.#state === 'greeting' ? ' during the handshake; this may be the Kafka port' : '';
     this.#state = 'closed';
     this.#stopTimer();
     const why = error?.message ?? `the node closed the connection${unheard}`;
@@ -212,7 +215,7 @@ export class Connection {
 const HTTP = Buffer.from('HTTP/');
 const startsLikeHttp = (chunk: Uint8Array): boolean => HTTP.equals(chunk.subarray(0, HTTP.length));
 
-/** What the node may take on purpose, ms. */
+/** How long the request allows the node to delay its response, in ms. */
 function waitOf(request: Request): number {
   if (request.call === 'produce') return request.timeoutMs;
   if (request.call === 'fetch' || request.call === 'heartbeat') return request.waitMs;

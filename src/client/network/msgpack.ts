@@ -11,7 +11,7 @@ export const msgpack: FieldsCodec = {
     try {
       return decoder.decode(bytes);
     } catch {
-      // No msgpack: the caller answers for it.
+      // Invalid msgpack: the frame decoder turns undefined into a fault.
       return undefined;
     }
   },

@@ -1,6 +1,6 @@
 /**
- * A connection that comes back: opens, reconnects with jittered back-off over the given servers, and carries calls whose
- * repetition is harmless over a disconnect, inside their deadline. Never repeats a call that could happen twice.
+ * A connection that reconnects with jittered backoff, rotating through the servers. Idempotent calls are retried across
+ * reconnects until their deadline; other calls are never sent twice.
  */
 import type { Reply, ReplyOf, Request } from '../../protocols/request.ts';
 import { CallboardError } from '../errors.ts';
@@ -13,7 +13,7 @@ import type { Greeting } from './wire.ts';
 
 export interface LinkOptions {
   readonly world: World;
-  /** Tried one after the other. */
+  /** Tried in round-robin order. */
   readonly servers: readonly ServerAddress[];
   readonly clientId: string;
   readonly connectTimeoutMs: number;
@@ -39,7 +39,7 @@ export class ReconnectingConnection implements Carrier {
     this.#connect();
   }
 
-  /** What the node said of itself; null while there is no connection. */
+  /** The node's handshake response, or null while disconnected. */
   get greeting(): Greeting | null {
     return this.#greeting;
   }
@@ -48,7 +48,7 @@ export class ReconnectingConnection implements Carrier {
     return this.#greeting !== null;
   }
 
-  /** Why there is no connection, as far as known. */
+  /** The reason for being disconnected, if known. */
   get failure(): CallboardError | null {
     return this.#closed ?? this.#lastFailure;
   }
@@ -57,32 +57,32 @@ export class ReconnectingConnection implements Carrier {
     return this.#closed !== null;
   }
 
-  /** Where those wait who need a connection. */
+  /** Notified each time a connection is established. */
   get ready(): Gate {
     return this.#ready;
   }
 
-  /** Runs at every new connection; the answer takes it back. */
+  /** Calls `run` after each successful handshake. Returns a function that unsubscribes. */
   onReady(run: () => void): () => void {
     this.#listeners.add(run);
     return () => void this.#listeners.delete(run);
   }
 
-  /** One attempt on the connection that is there: lost at once when there is none. */
+  /** Sends a request once, without retries. Fails it immediately while disconnected. */
   submit(request: Request, asker: ResponseHandler): void {
     if (this.#connection === null || this.#greeting === null) {
       asker.lost(this.failure ?? new CallboardError('DISCONNECTED', 'not connected yet'), false);
     } else this.#connection.submit(request, asker);
   }
 
-  /** Carries out a request inside its deadline; see {@link CallOptions} for what is repeated. */
+  /** Sends a request and retries it, where that is safe, until its deadline. */
   call<R extends Request>(request: R, options: CallOptions = {}): Promise<ReplyOf<R['call']>> {
     return new Promise<Reply>((resolve, reject) => {
       new Call(this, request, options, resolve, reject).start();
     }) as Promise<ReplyOf<R['call']>>;
   }
 
-  /** Ends the connection at once and for good; calls that wait are told. */
+  /** Closes permanently and fails pending calls with CLOSED. */
   close(): void {
     if (this.#closed !== null) return;
     this.#closed = new CallboardError('CLOSED', 'the client was closed');

@@ -1,11 +1,11 @@
-/** The transport for production: TCP by node:net. It frames nothing and never reconnects. */
+/** The default transport, based on node:net. */
 import { connect, type Socket as NodeSocket } from 'node:net';
 import type { ServerAddress, Socket, SocketHandlers, Transport } from '../ports.ts';
 
-/** Probes of a silent connection start after this, so that a vanished node is noticed by the operating system too. */
+/** Idle time before TCP keep-alive probes start, which let the operating system detect a dead peer. */
 const KEEP_ALIVE_MS = 30_000;
 
-/** TCP with Nagle's delay off. */
+/** TCP with Nagle's algorithm disabled. */
 export const tcp: Transport = { open };
 
 function open(server: ServerAddress, handlers: SocketHandlers): Socket {

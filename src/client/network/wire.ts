@@ -1,7 +1,4 @@
-/**
- * The native protocol as this client speaks it: values in, bytes out and back. The only file of the client that knows
- * the codec; it keeps no state.
- */
+/** Encodes native protocol requests and decodes responses. No other client file depends on the codec or on msgpack. */
 import { failed, ok, type Result } from '../../model/faults.ts';
 import { FRAME_BYTES_MAX } from '../../model/limits.ts';
 import type { HelloAnswer } from '../../protocols/native/calls/hello.ts';
@@ -10,10 +7,12 @@ import { FRAME_VERSION, measure, openFrame } from '../../protocols/native/frame.
 import type { Reply, Request } from '../../protocols/request.ts';
 import { msgpack } from './msgpack.ts';
 
-/** What a node says of itself when a connection begins. */
+/** The node's handshake response. */
 export type Greeting = HelloAnswer;
 
-/** A fetch answer may pass what was asked for by one batch and its fields, so answers may be longer than requests. */
+/**
+ * Larger than the request limit, because a fetch response may exceed the requested size by one batch plus its metadata.
+ */
 const ANSWER_BYTES_MAX = 4 * FRAME_BYTES_MAX;
 
 export interface Answered {
@@ -21,35 +20,35 @@ export interface Answered {
   readonly reply: Reply;
 }
 
-/** Length of the answer that starts with these bytes; 0: not known yet. */
+/** Returns the length of the response frame that starts with `head`, or 0 if more bytes are needed. */
 export const measureAnswer = (head: Uint8Array): Result<number> => measure(head, ANSWER_BYTES_MAX);
 
 export function writeHello(clientId: string): readonly Uint8Array[] {
   return encodeHello(msgpack, 0, { versions: [FRAME_VERSION], client: clientId, features: [] });
 }
 
-/** The answer to hello, or the fault that the node gave instead. */
+/** Decodes the handshake response, or returns the fault with which the node rejected the handshake. */
 export function readGreeting(frame: Uint8Array): Result<Greeting> {
   const read = readFrame(frame);
   if (!read.ok) return read;
   const { answer } = read.value;
   if (answer.type === 'hello') return ok(answer.hello);
   if (answer.reply.call === 'refused') return { ok: false, fault: answer.reply.fault };
-  return failed('BAD_FRAME', `the node answered hello with ${answer.reply.call}`);
+  return failed('BAD_FRAME', `expected a hello response, got ${answer.reply.call}`);
 }
 
 export function writeRequest(correlation: number, request: Request): readonly Uint8Array[] {
   return encodeRequest(msgpack, correlation, request);
 }
 
-/** Bytes of the answer are views on the frame. */
+/** Decodes a response. Its byte fields are views of `frame`. */
 export function readAnswer(frame: Uint8Array): Result<Answered> {
   const read = readFrame(frame);
   if (!read.ok) return read;
   const { answer, correlation } = read.value;
   return answer.type === 'reply'
     ? ok({ correlation, reply: answer.reply })
-    : failed('BAD_FRAME', 'the node said hello twice');
+    : failed('BAD_FRAME', 'unexpected second hello response');
 }
 
 function readFrame(bytes: Uint8Array): Result<{ readonly correlation: number; readonly answer: Answer }> {

@@ -1,7 +1,7 @@
 /**
- * Records → batches: finds each message's partition, encodes it straight into the batch that is being filled there, and
- * closes batches by size and by linger. Bounds the memory of all that is not settled. Sends nothing and settles nothing
- * that a batch holds; only what never got into a batch is given up here.
+ * Groups messages into batches: picks each message's partition, encodes it directly into that partition's open batch,
+ * and closes batches by size or linger time. Messages that cannot be batched fail here; closed batches go to the
+ * sender.
  */
 
 import { BATCH_HEADER_BYTES } from '../../model/batch.ts';
@@ -29,23 +29,23 @@ export interface AccumulatorOptions {
   readonly compression: BatchOptions['compression'];
 }
 
-/** A message on its way into a batch. */
+/** A message that has not been added to a batch yet. */
 export interface Outgoing {
   readonly message: OutgoingMessage;
   readonly receipt: Receipt | null;
-  /** What it counts against the memory bound. */
+  /** Size charged against the producer's memory limit. */
   readonly bytes: number;
   readonly round: Round;
-  /** Monotonic. */
+  /** Delivery deadline on the monotonic clock. */
   readonly deadlineMs: number;
 }
 
 export interface AccumulatorEvents {
-  /** Batches to send. */
+  /** A batch was closed and is ready to send. */
   closed(batch: Batch): void;
-  /** Everything that could be closed now is. */
+  /** Called after a series of `closed` events, so that those batches can share a request. */
   send(): void;
-  /** A message that got into no batch. */
+  /** A message failed before it was added to a batch. */
   refused(outgoing: Outgoing, error: CallboardError): void;
 }
 
@@ -61,7 +61,7 @@ interface OpenBatch {
   memoryBytes: number;
 }
 
-/** One topic. */
+/** Per-topic batching state. */
 interface Sink {
   readonly name: string;
   readonly waiting: Fifo<Outgoing>;
@@ -70,13 +70,13 @@ interface Sink {
   lanes: (PartitionQueue | undefined)[];
   open: (OpenBatch | undefined)[];
   resolving: boolean;
-  /** A batch was closed since the topic was last compared with what is known of it by now. */
+  /** Set when a batch closes, so that cached metadata is rechecked once per batch rather than per message. */
   stale: boolean;
 }
 
-/** Builders that are kept for the next batch, with the memory they have grown to. */
+/** Number of batch builders pooled so that their buffers are reused. */
 const SPARE_BUILDERS_MAX = 16;
-/** Longest single attempt to look up a topic, ms. */
+/** Timeout for one topic metadata lookup. */
 const RESOLVE_MS = 5_000;
 
 export class Accumulator {
@@ -85,11 +85,11 @@ export class Accumulator {
   readonly #options: AccumulatorOptions;
   readonly #events: AccumulatorEvents;
   readonly #sinks = new Map<string, Sink>();
-  /** In the order they were opened. */
+  /** Open batches, oldest first. */
   readonly #open = new Set<OpenBatch>();
   readonly #spare: BatchBuilder[] = [];
   #cancelLinger: (() => void) | null = null;
-  /** Batches were closed since the last send. */
+  /** True if a batch was closed since the last `send` event. */
   #sealed = false;
 
   constructor(world: World, topics: Topics, options: AccumulatorOptions, events: AccumulatorEvents) {
@@ -99,11 +99,11 @@ export class Accumulator {
     this.#events = events;
   }
 
-  /** Takes a message: into a batch at once when its topic is known, else as soon as it is. */
+  /** Adds a message to a batch, or queues it until its topic's metadata arrives. */
   add(outgoing: Outgoing): void {
     const sink = this.#sinkOf(outgoing.message.topic);
     if (sink.stale) this.#renew(sink);
-    // It may have been added since the topic was looked up.
+    // The partition may have been added since the metadata was cached.
     if (sink.topic !== null && Number(outgoing.message.partition) >= sink.topic.partitions.length)
       this.forget(sink.name);
     if (sink.topic !== null && sink.waiting.size === 0) this.#place(sink, sink.topic, outgoing);
@@ -113,25 +113,25 @@ export class Accumulator {
     }
   }
 
-  /** Closes every batch that is being filled. */
+  /** Closes and sends all open batches. */
   closeAll(): void {
     for (const open of this.#open) this.#seal(open);
     this.#send();
   }
 
-  /** Closes those that a flush waits for. */
+  /** Closes and sends the batches that a flush is waiting for. */
   closeFlushed(): void {
     for (const open of this.#open) if (open.round.flushed) this.#seal(open);
     if (this.#sealed) this.#send();
   }
 
-  /** Gives up what waits for its topic, and closes nothing. */
+  /** Fails the messages that are waiting for metadata. Open batches are unaffected. */
   fail(error: CallboardError): void {
     this.#cancelLinger?.();
     for (const sink of this.#sinks.values()) this.#refuseWaiting(sink, error, Number.POSITIVE_INFINITY);
   }
 
-  /** The node does not know the topic any more: look it up again before the next message. */
+  /** Invalidates a topic's metadata, so that the next message looks it up again. */
   forget(name: string): void {
     this.#topics.forget(name);
     const sink = this.#sinks.get(name);
@@ -149,7 +149,10 @@ export class Accumulator {
     return sink;
   }
 
-  /** Only before a message's partition is chosen: that choice and its batch must be of the same topic. */
+  /**
+   * Reloads cached metadata. Call it only before partitioning, so that the partition and the batch use the same
+   * metadata.
+   */
   #renew(sink: Sink): void {
     sink.stale = false;
     const topic = this.#topics.known(sink.name);
@@ -157,7 +160,7 @@ export class Accumulator {
     else this.#learn(sink, topic);
   }
 
-  /** Takes over what is known of the topic; one that was deleted and made anew gets new lanes. */
+  /** Applies new metadata. A recreated topic gets new partition queues. */
   #learn(sink: Sink, topic: Topic | undefined): void {
     if (topic === undefined || topic === sink.topic) return;
     if (sink.lanes.some((lane) => lane !== undefined && lane.topic !== topic.id)) {
@@ -188,7 +191,7 @@ export class Accumulator {
     else this.#world.clock.after(pauseMs(0, this.#world.random, {}), () => this.#resolve(sink));
   }
 
-  /** Those whose deadline is not after `untilMs`. */
+  /** Fails the waiting messages whose deadline is at or before `untilMs`. */
   #refuseWaiting(sink: Sink, error: CallboardError, untilMs: number): void {
     for (let next = sink.waiting.peek(); next !== undefined && next.deadlineMs <= untilMs; next = sink.waiting.peek()) {
       sink.waiting.shift();
@@ -199,13 +202,13 @@ export class Accumulator {
   #place(sink: Sink, topic: Topic, outgoing: Outgoing): void {
     const { message } = outgoing;
     try {
-      // Encoded once where the partition depends on its bytes.
+      // Encode the key once, for both the partitioner and the record.
       const key = typeof message.key === 'string' ? Buffer.from(message.key) : (message.key ?? null);
       if (this.#options.compression === undefined) checkFits(topic, outgoing);
       const partition = this.#partitionOf(sink, topic, message, key);
       this.#write(this.#openFor(sink, topic, partition, outgoing), key, outgoing);
     } catch (thrown) {
-      // A partitioner of the caller's, or a choice that the topic does not have.
+      // The message is too large, its partition does not exist, or a custom partitioner threw.
       this.#events.refused(outgoing, thrown instanceof CallboardError ? thrown : invalid(thrown));
     }
     if (this.#sealed) this.#send();
@@ -222,7 +225,7 @@ export class Accumulator {
     return key === null ? sink.sticky.of(count) : partitionOfKey(key, count);
   }
 
-  /** The batch that takes the message: the open one, or a new one when that is full or belongs to another flush. */
+  /** Returns the partition's open batch, or starts a new one if that is full or belongs to an earlier flush. */
   #openFor(sink: Sink, topic: Topic, partition: number, outgoing: Outgoing): OpenBatch {
     const open = sink.open[partition];
     if (open !== undefined) {
@@ -246,7 +249,7 @@ export class Accumulator {
     return fresh;
   }
 
-  /** Bytes before compression; what can't be compressed becomes a little larger by it, and must fit all the same. */
+  /** The uncompressed size limit of a batch. Leaves headroom because incompressible data grows when compressed. */
   #batchBytesMax({ settings }: Topic): number {
     const spare = this.#options.compression === undefined ? 0 : settings.batchBytesMax / 8;
     return Math.min(this.#options.batchBytes, settings.batchBytesMax - spare);
@@ -270,14 +273,14 @@ export class Accumulator {
     if (open.builder.bytes >= open.bytesMax) this.#seal(open);
   }
 
-  /** Closes a batch; keyless messages go on to the next partition. */
+  /** Closes a batch and advances the sticky partitioner. */
   #seal(open: OpenBatch): void {
     const { sink, lane, builder, receipts, round, memoryBytes, deadlineMs } = open;
     this.#open.delete(open);
     sink.open[lane.partition] = undefined;
     sink.sticky.turn(lane.partition, sink.topic?.partitions.length ?? 1);
     const count = builder.count;
-    // A message that could not be encoded leaves its batch empty.
+    // The batch is empty if its first message failed to encode.
     if (count === 0) return;
     const bytes = builder.finish(
       crc32c,
@@ -290,7 +293,7 @@ export class Accumulator {
     this.#events.closed({ lane, bytes, count, receipts, memoryBytes, deadlineMs, round, ...start });
   }
 
-  /** Always last: what it settles makes room, and those who waited for it come back in here. */
+  /** Must be the caller's last step: sending can free memory, which re-enters `add` with blocked messages. */
   #send(): void {
     this.#sealed = false;
     this.#events.send();
@@ -313,20 +316,20 @@ export class Accumulator {
   }
 }
 
-/** Counted exactly only near the end of a batch: text may take three times its length. */
+/** Computes the exact size only when the batch is nearly full. UTF-8 needs at most three bytes per string unit. */
 function fits(open: OpenBatch, { message, bytes }: Outgoing): boolean {
   if (open.builder.bytes + 3 * bytes <= open.bytesMax) return true;
   return open.builder.bytes + exactBytes(message) <= open.bytesMax;
 }
 
-/** @throws CallboardError BATCH_TOO_LARGE for a message that the topic would not take even alone. */
+/** @throws CallboardError BATCH_TOO_LARGE if the message alone exceeds the topic's batch size limit. */
 function checkFits({ name, settings }: Topic, { message, bytes }: Outgoing): void {
   if (3 * bytes < settings.batchBytesMax) return;
   const batchBytes = BATCH_HEADER_BYTES + exactBytes(message);
   if (batchBytes > settings.batchBytesMax)
     throw new CallboardError(
       'BATCH_TOO_LARGE',
-      `the message takes ${batchBytes} bytes; batches of topic ${name} have at most ${settings.batchBytesMax}`,
+      `the message needs ${batchBytes} bytes; the limit of topic ${name} is ${settings.batchBytesMax} (batchBytesMax)`,
     );
 }
 
@@ -335,5 +338,7 @@ const exactBytes = (message: OutgoingMessage): number =>
 
 function invalid(thrown: unknown): CallboardError {
   const message = thrown instanceof Error ? thrown.message : String(thrown);
-  return new CallboardError('INVALID_OPTION', `the message could not be placed: ${message}`, { cause: thrown });
+  return new CallboardError('INVALID_OPTION', `the message could not be added to a batch: ${message}`, {
+    cause: thrown,
+  });
 }

@@ -1,16 +1,16 @@
 /**
- * Who waits for a record to be stored: one object a record that somebody waits for, none for one-way sends. A rejection
- * that nobody listens to never ends the process: the producer reports every failure to `onError` as well.
+ * The promises behind `send` and `sendBatch`; one-way sends allocate none. Rejections are marked as handled, so an
+ * ignored promise does not crash the process. The producer also reports failures to `onError`.
  */
 import type { CallboardError } from '../errors.ts';
 import type { Sent } from '../message.ts';
 import { ignore } from '../wait.ts';
 
-/** Told once. `index` is the record's place in its batch. */
+/** Receives the outcome of one record: either `delivered` or `failed`, once. */
 export interface Receipt {
   delivered(topic: string, partition: number, baseOffset: number): void;
   failed(error: CallboardError): void;
-  /** Where the record stands: told when it enters a batch. */
+  /** Called when the record is added to a batch, with its index in that batch. */
   placed(index: number, timestamp: number): void;
 }
 
@@ -21,7 +21,7 @@ const sentOf = (topic: string, partition: number, baseOffset: number, index: num
   timestamp,
 });
 
-/** One message, one promise. */
+/** The promise for a single message. */
 export class SingleDelivery implements Receipt {
   readonly promise: Promise<Sent>;
   #resolve: (sent: Sent) => void = ignore;
@@ -51,7 +51,7 @@ export class SingleDelivery implements Receipt {
   }
 }
 
-/** Many messages, one promise: all stored, or the first failure. */
+/** The promise for several messages. Resolves when all are stored, or rejects on the first failure. */
 export class GroupDelivery {
   readonly promise: Promise<readonly Sent[]>;
   readonly #sent: Sent[];
@@ -69,7 +69,7 @@ export class GroupDelivery {
     if (count === 0) this.#resolve([]);
   }
 
-  /** The receipt of the message at `slot`. */
+  /** Creates the receipt for the message at index `slot`. */
   member(slot: number): Receipt {
     let index = 0;
     let timestamp = 0;

@@ -1,10 +1,10 @@
 /**
- * One partition's way to the node: the batch that is being filled, those that wait, those in flight. Decides what may be
- * sent next so that order holds over retries, and what an answer means for the batches behind it. Sends nothing itself.
+ * The queued and in-flight batches of one partition. Decides which batch may be sent next and how to handle each
+ * response, so that retries preserve order.
  *
- * Order: batches get sequences when first sent and keep them. After a failure nothing is sent until all that is in
- * flight has been answered; then everything unsettled goes again from the front. A batch whose fate is unknown is never
- * sent under a second producer id: that could store it twice.
+ * A batch gets its sequence number when first sent, and keeps it. After a failure, sending pauses until all in-flight
+ * batches return, then restarts from the head of the queue. A batch with an unknown outcome is never resent under a new
+ * producer id, which could duplicate it.
  */
 import { type BatchProducer, SEQUENCE_MAX, stampProducer } from '../../model/batch.ts';
 import type { Fault, FaultCode } from '../../model/faults.ts';
@@ -14,47 +14,47 @@ import { crc32c } from '../checksum.ts';
 import { CallboardError } from '../errors.ts';
 import type { Receipt } from './delivery.ts';
 
-/** What the node gave an idempotent producer. */
+/** The id and epoch that the node assigned to an idempotent producer. */
 export interface Identity {
   readonly producerId: ProducerId;
   readonly epoch: ProducerEpoch;
 }
 
-/** Batches in flight for one partition: as many as the node remembers, so that a repetition is always recognised. */
+/** In-flight limit per partition. Equals the node's deduplication window, so that every retry is recognised. */
 export const LANE_IN_FLIGHT_MAX = PRODUCER_BATCHES_KEPT;
 
-/** Records that one flush waits for. */
+/** The records sent between two flushes. */
 export interface Round {
-  /** Not settled yet. */
+  /** Number of records not yet acknowledged or failed. */
   left: number;
-  /** Somebody waits for it, so that nothing of it waits for company. */
+  /** True once a flush is waiting for these records, so they skip the linger delay. */
   flushed: boolean;
 }
 
-/** A closed batch until it is settled. */
+/** A closed batch, tracked until it is settled (acknowledged or failed). */
 export interface Batch {
   readonly lane: PartitionQueue;
   readonly bytes: Uint8Array;
   readonly count: number;
   readonly receipts: readonly Receipt[];
-  /** What it was counted as against the memory bound. */
+  /** Size charged against the producer's memory limit. */
   readonly memoryBytes: number;
-  /** Monotonic; then its senders are told why it is late: DISK_FULL, or TIMED_OUT. */
+  /** Monotonic time at which the batch fails with TIMED_OUT or DISK_FULL. */
   readonly deadlineMs: number;
   readonly round: Round;
-  /** -1: never sent under the lane's identity. */
+  /** Base sequence, or -1 if not yet sent under the current producer id. */
   sequence: number;
-  /** An attempt ended without an answer: the node may have it. */
+  /** True if an attempt had an unknown outcome, so the node may have stored the batch. */
   uncertain: boolean;
   state: 'queued' | 'flying' | 'settled';
   attempts: number;
   lastError: CallboardError | null;
 }
 
-/** What is to be done with a batch after a failed attempt. */
+/** The action after a failed attempt. `renew` retries with a new producer id. */
 export type Verdict = 'retry' | 'renew' | 'fail';
 
-/** The node refused before it could have stored anything. */
+/** Faults that guarantee that the batch was not stored. */
 const NOT_STORED: ReadonlySet<FaultCode> = new Set(['OVERLOADED', 'TOO_MANY_REQUESTS', 'DISK_FULL', 'SHUTTING_DOWN']);
 
 export class PartitionQueue {
@@ -63,17 +63,17 @@ export class PartitionQueue {
   readonly partition: PartitionIndex;
   readonly idempotent: boolean;
   identity: Identity | null = null;
-  /** The lane needs another identity than the one it has. */
+  /** True while the queue needs a new producer id. */
   renewing = false;
-  /** Nothing is sent before this, monotonic ms. */
+  /** End of the retry backoff, on the monotonic clock. */
   pausedUntilMs = 0;
   failures = 0;
-  /** Why the node took nothing lately; null once it does. */
+  /** The node's most recent rejection. Cleared by a success. */
   refusal: CallboardError | null = null;
   #queue: Batch[] = [];
   #inFlight = 0;
   #draining = false;
-  /** The node has stored something of this identity here. */
+  /** True once the partition has stored a batch under the current producer id. */
   #known = false;
   #sequence = 0;
 
@@ -84,7 +84,7 @@ export class PartitionQueue {
     this.idempotent = idempotent;
   }
 
-  /** Batches that are not settled, in order. */
+  /** Unsettled batches in send order. */
   get queue(): readonly Batch[] {
     return this.#queue;
   }
@@ -93,7 +93,7 @@ export class PartitionQueue {
     return this.#queue.length === 0 && this.#inFlight === 0;
   }
 
-  /** Nothing is in flight and the batches wait for a new identity. */
+  /** True if queued batches need a producer id and none is in flight. */
   get awaitsIdentity(): boolean {
     return (
       this.idempotent && this.#queue.length > 0 && this.#inFlight === 0 && (this.identity === null || this.renewing)
@@ -104,18 +104,17 @@ export class PartitionQueue {
     this.#queue.push(batch);
   }
 
-  /** The batch that may be sent now. */
+  /** Returns the next batch to send, or null if none may be sent now. */
   next(nowMs: number): Batch | null {
     if (this.pausedUntilMs > nowMs || this.#inFlight >= LANE_IN_FLIGHT_MAX) return null;
     if (this.#draining && this.#inFlight > 0) return null;
     if (this.idempotent && (this.identity === null || this.renewing)) return null;
-    // A node takes the first batch of a producer that it does not know at any sequence: a second one in flight could
-    // pass the first.
+    // The node accepts any sequence from an unknown producer, so a second in-flight batch could overtake the first.
     if (this.idempotent && !this.#known && this.#inFlight > 0) return null;
     return this.#queue.find((batch) => batch.state === 'queued') ?? null;
   }
 
-  /** Called for the batch of {@link next} when it goes out. */
+  /** Marks the batch from {@link next} as in flight, and assigns its sequence on the first attempt. */
   sending(batch: Batch): void {
     this.#draining = false;
     this.#inFlight += 1;
@@ -127,7 +126,7 @@ export class PartitionQueue {
     stampProducer(batch.bytes, producerOf(this.identity, batch.sequence), crc32c);
   }
 
-  /** Stored: true when somebody still waits for it. */
+  /** Handles an acknowledgement. Returns false if the batch had already failed, for example by timing out. */
   stored(batch: Batch): boolean {
     this.failures = 0;
     this.refusal = null;
@@ -135,7 +134,7 @@ export class PartitionQueue {
     return this.#landed(batch) && this.settle(batch);
   }
 
-  /** The node refused it. `null`: nobody waits for it any more. */
+  /** Handles a rejection. Returns null if the batch was already settled. */
   refused(batch: Batch, fault: Fault): Verdict | null {
     const isHead = this.#queue[0] === batch;
     if (!this.#landed(batch)) return null;
@@ -147,7 +146,7 @@ export class PartitionQueue {
     return fault.retryable && (this.idempotent || !batch.uncertain) ? this.#retry() : 'fail';
   }
 
-  /** The stream ended under it. */
+  /** Handles a disconnect while the batch was in flight. */
   lost(batch: Batch, error: CallboardError, sent: boolean): Verdict | null {
     if (!this.#landed(batch)) return null;
     batch.lastError = error;
@@ -155,7 +154,7 @@ export class PartitionQueue {
     return this.idempotent || !sent ? this.#retry() : 'fail';
   }
 
-  /** Takes a batch out for good; false when it was before. */
+  /** Removes a batch from the queue. Returns false if it was already settled. */
   settle(batch: Batch): boolean {
     const at = this.#queue.indexOf(batch);
     if (at < 0) return false;
@@ -164,7 +163,7 @@ export class PartitionQueue {
     return true;
   }
 
-  /** Starts anew with another identity; answers the batches that must not follow because their fate is unknown. */
+  /** Switches to a new producer id. Returns the batches with an unknown outcome, which the caller must fail. */
   adopt(identity: Identity): readonly Batch[] {
     const unknown = this.#queue.filter((batch) => batch.uncertain);
     this.identity = identity;
@@ -175,7 +174,7 @@ export class PartitionQueue {
     return unknown;
   }
 
-  /** It came back, one way or the other; false when it was given up meanwhile. */
+  /** Ends an attempt. Returns false if the batch was settled while in flight. */
   #landed(batch: Batch): boolean {
     this.#inFlight -= 1;
     if (batch.state !== 'flying') return false;
@@ -188,10 +187,13 @@ export class PartitionQueue {
     return 'retry';
   }
 
-  /** With a batch before it unsettled it only waits its turn; at the front, what came before it was given up. */
+  /**
+   * Retries if an earlier batch can still fill the sequence gap. At the head of the queue the gap is permanent and
+   * needs a new producer id.
+   */
   #outOfOrder(batch: Batch, isHead: boolean): Verdict {
-    // The node knows the producer's last batches and would have recognised this one: it is not stored. Nor is what is
-    // behind it in the queue, for the gap stands before all of it.
+    // The node would have recognised a duplicate, so this batch is not stored. Neither are later ones, which follow the
+    // same gap.
     for (const later of this.#queue.slice(this.#queue.indexOf(batch))) later.uncertain = false;
     return isHead ? this.#renew() : this.#retry();
   }

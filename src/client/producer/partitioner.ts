@@ -1,18 +1,18 @@
 /**
- * Which partition a message goes to: by key as Kafka's DefaultPartitioner does it, so that both kinds of client agree;
- * without a key to one partition until its batch is full, then to the next. It never looks at the network.
+ * Partition selection. Keys are hashed as in Kafka's DefaultPartitioner, so both clients agree. Messages without a key
+ * stick to one partition until its batch closes.
  */
 import { CallboardError } from '../errors.ts';
 import type { Random } from '../ports.ts';
 
-/** A function of your own: the message's key, topic and number of partitions in, the partition's number out. */
+/** A custom partitioner. Returns an index from 0 to `partitions - 1`. */
 export type Partitioner = (
   key: Uint8Array | null,
   partitions: number,
   message: { readonly topic: string; readonly value: Uint8Array | null },
 ) => number;
 
-/** MurmurHash2 with Kafka's seed; the answer is a signed 32-bit number. */
+/** MurmurHash2 with Kafka's seed. Returns a signed 32-bit integer. */
 export function murmur2(bytes: Uint8Array): number {
   const m = 0x5bd1e995;
   const length = bytes.length;
@@ -42,7 +42,7 @@ export function partitionOfKey(key: Uint8Array, partitions: number): number {
   return (murmur2(key) & 0x7fff_ffff) % partitions;
 }
 
-/** The partition that messages without key go to now; {@link Sticky.turn} moves on when a batch is closed. */
+/** Tracks the current partition for messages without a key. */
 export class Sticky {
   #at: number;
 
@@ -54,13 +54,13 @@ export class Sticky {
     return this.#at % partitions;
   }
 
-  /** Moves on, but only if `partition` is where it stands: a batch filled by keyed messages moves nothing. */
+  /** Advances to the next partition if the batch that just closed belongs to the current one. */
   turn(partition: number, partitions: number): void {
     if (this.of(partitions) === partition) this.#at = (this.of(partitions) + 1) % partitions;
   }
 }
 
-/** Checks what the caller or a partitioner of theirs chose. */
+/** Validates a partition chosen by the caller or by a custom partitioner. */
 export function checkPartition(partition: number, partitions: number, topic: string): number {
   if (Number.isInteger(partition) && partition >= 0 && partition < partitions) return partition;
   throw new CallboardError(

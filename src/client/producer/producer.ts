@@ -1,6 +1,7 @@
 /**
- * What sends messages: batched by size and linger, stored in order in each partition, each once. Memory is bounded: who
- * sends faster than the node stores waits. Nothing that was taken is dropped silently.
+ * The producer: batches messages by size and linger time, and by default stores each exactly once, in order per
+ * partition. `send` waits when the memory limit is reached. Every accepted message is either delivered or reported as
+ * failed.
  */
 
 import { type CompressionCodec, compressorFor } from '../../compression/compression.ts';
@@ -22,40 +23,40 @@ import type { Partitioner } from './partitioner.ts';
 import { Sender } from './sender.ts';
 
 export interface ProducerOptions {
-  /** Who must have a message before it counts as sent; default `all`. With `none` nobody tells, and nothing is retried. */
+  /** The acknowledgement required; default `all`. With `none` the node does not respond and nothing is retried. */
   readonly acks?: Acks;
   /**
-   * The node stores every message once, in order, whatever is sent again; default true. Needs acks. Without it a batch
-   * whose fate is unknown fails and is not sent again, and one that was refused for a moment may be passed by the next.
+   * Prevents retries from duplicating or reordering messages; default true. Requires acks. If false, a batch with an
+   * unknown outcome fails without a retry, and a retried batch may be overtaken by the next.
    */
   readonly idempotent?: boolean;
-  /** Longest time that a message waits for others to join its batch, ms; default 5. */
+  /** How long a batch waits for more messages, in ms; default 5. */
   readonly lingerMs?: number;
-  /** A batch is closed at this size before compression, bytes; default 256 KiB. */
+  /** Uncompressed size at which a batch closes, in bytes; default 256 KiB. */
   readonly batchBytes?: number;
-  /** Messages that are not stored yet take at most this, bytes; default 32 MiB. Beyond it `send` waits. */
+  /** Memory limit for unacknowledged messages, in bytes; default 32 MiB. At the limit, `send` waits. */
   readonly memoryBytes?: number;
-  /** From `send` to stored with all retries, ms; default 120,000. */
+  /** Time allowed from `send` to acknowledgement, including retries, in ms; default 120,000. */
   readonly deliveryTimeoutMs?: number;
   /** Default `none`. */
   readonly compression?: CompressionCodec | 'none';
-  /** Chooses the partition in place of the key's hash. */
+  /** Replaces the default partitioning by key hash. */
   readonly partitioner?: Partitioner;
-  /** Create missing topics where the node allows it; default true. */
+  /** Create missing topics if the node allows it; default true. */
   readonly createTopics?: boolean;
-  /** Told of every batch or message that was given up, also when somebody awaits it. */
+  /** Called for each batch or message that fails permanently, in addition to rejecting its promise. */
   readonly onError?: (error: CallboardError, lost: { readonly topic: string; readonly messages: number }) => void;
 }
 
 export interface SendOptions {
-  /** Ends the wait; what went into a batch before may be stored all the same. */
+  /** Cancels the wait. A message already in a batch may still be stored. */
   readonly signal?: AbortSignal;
 }
 
-/** How often those are looked at who wait for room past their deadline, ms. */
+/** Interval between deadline checks for messages that are waiting for memory. */
 const SWEEP_MS = 100;
 
-/** What a node says when a topic, or its settings, are not what they were. */
+/** Faults that suggest that the cached topic metadata is stale. */
 const CHANGED: ReadonlySet<CallboardError['code']> = new Set<FaultCode>([
   'UNKNOWN_TOPIC',
   'UNKNOWN_PARTITION',
@@ -78,7 +79,7 @@ export class Producer {
   #closing: Promise<void> | null = null;
   #cancelSweep: (() => void) | null = null;
 
-  /** Made by `client.producer()`. */
+  /** Use `client.producer()` instead. */
   constructor(
     link: ReconnectingConnection,
     topics: Topics,
@@ -124,12 +125,12 @@ export class Producer {
     );
   }
 
-  /** True while `send` would have to wait. */
+  /** True while the memory limit would make `send` wait. */
   get full(): boolean {
     return this.#blocked.size > 0 || this.#usedBytes >= this.#memoryBytesMax;
   }
 
-  /** Resolves when the message is stored as `acks` says; waits while memory is full. */
+  /** Sends a message and resolves when it is acknowledged. Waits first if the producer is full. */
   send(message: OutgoingMessage, options: SendOptions = {}): Promise<Sent> {
     const delivery = new SingleDelivery();
     if (options.signal?.aborted) {
@@ -141,7 +142,10 @@ export class Producer {
     return delivery.promise;
   }
 
-  /** Resolves when all are stored, in their order; rejects with the first failure, while the others may be stored. */
+  /**
+   * Resolves with results in input order once all messages are stored. Rejects on the first failure; others may still
+   * be stored.
+   */
   sendBatch(messages: readonly OutgoingMessage[], options: SendOptions = {}): Promise<readonly Sent[]> {
     const delivery = new GroupDelivery(messages.length);
     const { signal } = options;
@@ -155,9 +159,9 @@ export class Producer {
   }
 
   /**
-   * Sends without a promise; failures go to `onError` alone. False: memory is full and the message was not taken; wait
-   * for {@link writable}.
-   * @throws CallboardError for a message that can't be sent, or after `close`.
+   * Sends without a promise; failures are reported only to `onError`.
+   * @returns false if the producer is full and did not accept the message. Await {@link writable} and try again.
+   * @throws CallboardError if the message is invalid or the producer is closed.
    */
   sendOneWay(message: OutgoingMessage): boolean {
     const wrong = this.#closing === null ? checkMessage(message) : closedError();
@@ -167,12 +171,12 @@ export class Producer {
     return true;
   }
 
-  /** Resolves when there is room for a message. */
+  /** Resolves when the producer can accept another message. */
   async writable(options: SendOptions = {}): Promise<void> {
     while (this.full && this.#closing === null) await this.#wait(options.signal);
   }
 
-  /** Sends at once what waits for company; resolves when everything sent before is stored or was given up. */
+  /** Sends open batches immediately, and resolves when every earlier message is acknowledged or has failed. */
   async flush(options: SendOptions = {}): Promise<void> {
     const rounds = [...this.#rounds, this.#round].filter((round) => round.left > 0);
     this.#rounds = rounds;
@@ -185,7 +189,7 @@ export class Producer {
     }
   }
 
-  /** Takes nothing more, stores what it has, ends. With a signal that fires, what is left is given up. */
+  /** Stops accepting messages, flushes and closes. Aborting `signal` fails the remaining messages. */
   close(options: SendOptions = {}): Promise<void> {
     this.#closing ??= this.#close(options);
     return this.#closing;
@@ -196,7 +200,7 @@ export class Producer {
   }
 
   async #close(options: SendOptions): Promise<void> {
-    // Runs after `#closing` is set, so that nothing is taken any more.
+    // Yield so that `#closing` is set, and new messages are rejected, before the flush starts.
     await Promise.resolve();
     try {
       await this.flush(options);
@@ -212,7 +216,7 @@ export class Producer {
     }
   }
 
-  /** Null: it was refused, and its receipt told. */
+  /** Validates and queues a message. On rejection, fails the receipt and returns null. */
   #offer(message: OutgoingMessage, receipt: Receipt): Outgoing | null {
     const wrong = this.#closing === null ? checkMessage(message) : closedError();
     if (wrong !== null) {
@@ -259,7 +263,7 @@ export class Producer {
     this.#admit();
   }
 
-  /** Of a message whose memory is not counted. */
+  /** Fails a message that is not charged against the memory limit. */
   #abandon(outgoing: Outgoing, error: CallboardError): void {
     outgoing.receipt?.failed(error);
     this.#options.onError?.(error, { topic: outgoing.message.topic, messages: 1 });
@@ -274,7 +278,7 @@ export class Producer {
     if (this.#settled.waiting > 0) this.#settled.open();
   }
 
-  /** Lets those in who waited for room, in their order. */
+  /** Admits blocked messages in order while memory is available. */
   #admit(): void {
     while (this.#blocked.size > 0 && this.#usedBytes < this.#memoryBytesMax) {
       const next = this.#blocked.shift() as Outgoing;
@@ -283,12 +287,17 @@ export class Producer {
     }
   }
 
-  /** Sends what got room only during its flush; not one by one while more of it is to come into the same batches. */
+  /**
+   * Sends messages admitted during a flush. Holds them back while more of that flush is blocked and the sender is busy,
+   * to avoid tiny batches.
+   */
   #hurry(): void {
     if (this.#blocked.peek()?.round.flushed !== true || this.#sender.idle) this.#accumulator.closeFlushed();
   }
 
-  /** What was offered together, all of one round; null was refused. */
+  /**
+   * On abort, fails the delivery and removes its blocked messages. All belong to one flush; null entries were rejected.
+   */
   #watch(offered: readonly (Outgoing | null)[], delivery: SingleDelivery | GroupDelivery, signal: AbortSignal): void {
     watchSignal(signal, delivery.promise, () => {
       delivery.failed(aborted(signal));
@@ -306,7 +315,10 @@ export class Producer {
       const now = this.#nowMs();
       for (let next = this.#blocked.peek(); next !== undefined && next.deadlineMs <= now; next = this.#blocked.peek()) {
         this.#blocked.shift();
-        this.#abandon(next, new CallboardError('TIMED_OUT', 'no room for the message within deliveryTimeoutMs'));
+        this.#abandon(
+          next,
+          new CallboardError('TIMED_OUT', 'no producer memory became available within deliveryTimeoutMs'),
+        );
       }
       if (this.#blocked.size > 0) this.#sweepLater();
     });

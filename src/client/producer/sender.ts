@@ -1,6 +1,6 @@
 /**
- * Carries closed batches to the node: gathers what its lanes may send into requests, reads the answers, pauses after
- * failures, gets producer ids, gives up at deadlines. Settles every batch exactly once and never reorders a partition.
+ * Sends closed batches: builds produce requests from the partition queues, handles responses, backs off after failures,
+ * obtains producer ids and enforces delivery deadlines. Each batch succeeds or fails exactly once.
  */
 import { type Fault, fault } from '../../model/faults.ts';
 import { KIB, MIB, WAIT_MS_MAX } from '../../model/limits.ts';
@@ -14,22 +14,22 @@ import type { Batch, Identity, PartitionQueue, Verdict } from './partition-queue
 export interface SenderOptions {
   readonly acks: Acks;
   readonly idempotent: boolean;
-  /** Longest time that the node may take for one attempt, ms. */
+  /** Time that the node may take for one produce request. */
   readonly requestTimeoutMs: number;
 }
 
-/** What becomes of batches. */
+/** The final outcome of each batch. */
 export interface SenderEvents {
   /** `baseOffset` is -1 without acks. */
   stored(batch: Batch, baseOffset: number): void;
   failed(batch: Batch, error: CallboardError): void;
 }
 
-/** Batches of several partitions are gathered up to this in one request; one batch alone may be larger. */
+/** Size limit for combining batches into one request. A single batch may exceed it. */
 const REQUEST_BYTES = MIB;
-/** Room for a request's header and fields beside its batches. */
+/** Frame space reserved for the request header and fields. */
 const FIELDS_BYTES = 64 * KIB;
-/** How often deadlines are looked at, ms. */
+/** Interval between delivery deadline checks. */
 const SWEEP_MS = 100;
 
 export class Sender {
@@ -37,7 +37,7 @@ export class Sender {
   readonly #options: SenderOptions;
   readonly #events: SenderEvents;
   readonly #backoff: Backoff;
-  /** Lanes with unsettled batches. */
+  /** Partition queues with queued or in-flight batches. */
   readonly #busy = new Set<PartitionQueue>();
   readonly #stopListening: () => void;
   #identity: Identity | null = null;
@@ -56,19 +56,19 @@ export class Sender {
     this.#stopListening = link.onReady(() => this.pump());
   }
 
-  /** Nothing is left to settle. */
+  /** True if no batch is queued or in flight. */
   get idle(): boolean {
     return this.#busy.size === 0;
   }
 
-  /** Takes a closed batch; {@link pump} sends it. */
+  /** Queues a closed batch for the next {@link pump}. */
   add(batch: Batch): void {
     batch.lane.enqueue(batch);
     this.#busy.add(batch.lane);
     this.#sweepLater();
   }
 
-  /** Sends everything that may be sent now. */
+  /** Sends all batches that are ready. */
   pump(): void {
     if (this.#pumping || this.#busy.size === 0) return;
     this.#pumping = true;
@@ -81,7 +81,7 @@ export class Sender {
     this.#pumping = false;
   }
 
-  /** Gives up everything that is left. */
+  /** Fails all remaining batches with `error`. */
   close(error: CallboardError): void {
     this.#closed = true;
     this.#stopListening();
@@ -90,7 +90,7 @@ export class Sender {
     for (const lane of this.#busy) for (const batch of [...lane.queue]) this.#give(batch, error);
   }
 
-  /** One request's worth: at most one batch of each lane. */
+  /** Collects the batches for one request, at most one per partition. */
   #gather(): Batch[] {
     const batches: Batch[] = [];
     const now = this.#nowMs();
@@ -128,14 +128,14 @@ export class Sender {
       for (const batch of batches) this.#read(batch, partOf(reply, batch));
     } else {
       const refusal =
-        reply.call === 'refused' ? reply.fault : fault('INTERNAL', `produce was answered by ${reply.call}`);
+        reply.call === 'refused' ? reply.fault : fault('INTERNAL', `expected a produce response, got ${reply.call}`);
       for (const batch of batches) this.#refused(batch, refusal);
     }
     this.pump();
   }
 
   #read(batch: Batch, part: ProduceReply['parts'][number] | undefined): void {
-    if (part === undefined) this.#refused(batch, fault('INTERNAL', 'the answer leaves a partition out'));
+    if (part === undefined) this.#refused(batch, fault('INTERNAL', 'the produce response is missing a partition'));
     else if ('fault' in part) this.#refused(batch, part.fault);
     else this.#stored(batch, part.baseOffset);
   }
@@ -150,7 +150,7 @@ export class Sender {
   }
 
   #lost(batches: readonly Batch[], error: CallboardError, sent: boolean): void {
-    // No pause here: the link itself pauses before it is back.
+    // No backoff here, because the connection already backs off before reconnecting.
     for (const batch of batches) this.#judge(batch, batch.lane.lost(batch, error, sent), false);
     this.pump();
   }
@@ -162,7 +162,7 @@ export class Sender {
     this.#rest(lane);
   }
 
-  /** Nothing of the lane goes for a while; longer with every failure in a row. */
+  /** Backs off a partition. The delay grows with each consecutive failure. */
   #pause(lane: PartitionQueue): void {
     const { backoff, world } = this.#link.options;
     lane.pausedUntilMs = this.#nowMs() + pauseMs(lane.failures++, world.random, backoff);
@@ -178,7 +178,7 @@ export class Sender {
     if (lane.idle) this.#busy.delete(lane);
   }
 
-  /** Gives identities to lanes that need one, and asks for one when there is none to give. */
+  /** Assigns the producer id to queues that need one, and requests a new id if there is no usable one. */
   #identify(): void {
     for (const lane of this.#busy) {
       if (!lane.awaitsIdentity) continue;
@@ -215,7 +215,7 @@ export class Sender {
     this.#wakeLater(this.#nowMs() + this.#backoff.nextMs());
   }
 
-  /** Pumps at a time, the earliest that was asked for. */
+  /** Schedules `pump` for `atMs`, unless an earlier run is already scheduled. */
   #wakeLater(atMs: number): void {
     if (this.#closed || atMs >= this.#wakeAtMs) return;
     this.#cancelWake?.();
@@ -248,8 +248,8 @@ export class Sender {
   #overdue(batch: Batch): CallboardError {
     const cause = batch.lastError ?? batch.lane.refusal ?? this.#link.failure;
     const where = `${batch.lane.topicName}/${batch.lane.partition}`;
-    const why = cause === null ? 'no answer yet' : cause.message;
-    // Nobody can tell what became of a batch that may have been stored: that is no refusal.
+    const why = cause === null ? 'no response yet' : cause.message;
+    // DISK_FULL implies that nothing was stored, so a batch with an unknown outcome reports TIMED_OUT.
     const code = cause?.code === 'DISK_FULL' && !batch.uncertain ? 'DISK_FULL' : 'TIMED_OUT';
     return new CallboardError(code, `${where}: not stored within deliveryTimeoutMs: ${why}`, { cause });
   }
@@ -266,12 +266,11 @@ function partOf(reply: ProduceReply, { lane }: Batch): ProduceReply['parts'][num
 function tooLarge(batch: Batch, bytesMax: number): CallboardError {
   return new CallboardError(
     'BATCH_TOO_LARGE',
-    `batch of ${batch.bytes.length} bytes; a frame of the node holds ${bytesMax}`,
+    `batch of ${batch.bytes.length} bytes exceeds the node's request limit of ${bytesMax}`,
   );
 }
 
 function unknownFate(batch: Batch): CallboardError {
-  const message =
-    'the node forgot the producer while the fate of this batch was unknown; sending it again could store it twice';
+  const message = 'the producer id expired while the outcome of this batch was unknown; resending could duplicate it';
   return new CallboardError('UNKNOWN_PRODUCER', message, { cause: batch.lastError });
 }
