@@ -1,6 +1,6 @@
 /**
- * The shard's journal: what all its partitions append goes through here to disk, one write and one fsync for all that
- * wait. Owns the shard's journal files; knows batches only as bytes. Kind `journal`, key = shard, at start.
+ * The shard's write-ahead journal. Combines the pending appends of all its partitions into one write and one fsync.
+ * Owns the journal files and treats batches as opaque bytes. Kind `journal`, keyed by shard, started with the node.
  * Lives on: its shard. View: the partitions of its shard.
  */
 
@@ -23,24 +23,24 @@ import { type JournalStart, readJournals } from './journal/start.ts';
 
 type Inbox = JournalRequest | Down | Drain | Continuation;
 
-/** Asks that were lost with their partition are sent again, ms. */
+/** Interval for resending flush requests, which are lost when a partition crashes. */
 const REMIND_MS = 2_000;
 
 class JournalActor implements Actor<Inbox> {
   readonly #context: Context<Inbox>;
   readonly #init: StorageInit;
   readonly #recovery: JournalRecovery;
-  /** Null until the files of the last life were read. */
+  /** Null until the existing journal files have been scanned. */
   #journal: Journal<Address> | null = null;
   #start: JournalStart | null = null;
   readonly #file: JournalFile;
-  #refusing: Fault | null = null;
+  #writeFault: Fault | null = null;
   #draining = false;
-  /** The next fsync that was promised to come in time. */
+  /** Deadline of the next fsync for topics with `interval` durability. */
   readonly #sync: FirstDeadline;
-  /** Files with damage are set aside, not removed. */
+  /** Corrupt files, which are renamed for inspection instead of deleted. */
   #damaged: ReadonlySet<string> = new Set();
-  /** Shards that are done with a file of another layout; this is shard 0, which removes it. */
+  /** Shard 0 only: for each file written with a different shard count, the shards that no longer need it. */
   readonly #released = new Map<string, Set<number>>();
 
   constructor(context: Context<Inbox>, init: StorageInit) {
@@ -84,7 +84,7 @@ class JournalActor implements Actor<Inbox> {
         this.#journal?.hurry();
         break;
       case 'refuse':
-        this.#refusing = message.fault;
+        this.#writeFault = message.fault;
         this.#journal?.refuse(message.fault);
         break;
       case 'released':
@@ -102,7 +102,7 @@ class JournalActor implements Actor<Inbox> {
     this.#perform();
   }
 
-  /** What the turn brought forms one group. */
+  /** The batches received during one turn form one write group. */
   afterTurn(): void {
     this.#journal?.goOn();
     this.#perform();
@@ -112,7 +112,7 @@ class JournalActor implements Actor<Inbox> {
     return { files: this.#journal?.files.names ?? [], idle: this.#journal?.idle ?? false };
   }
 
-  /** A partition that the journal has nothing of need not wait for a pass over the files. */
+  /** Skips the file scan if the journal holds no data for the partition. */
   #recover(partition: PartitionId, from: Address): void {
     if (this.#journal?.knows(partition) === false) {
       this.#context.reply(from, { type: 'recovered', era: 1 } as JournalAnswer);
@@ -122,7 +122,7 @@ class JournalActor implements Actor<Inbox> {
     this.#journal?.hold();
   }
 
-  /** The call to stop came over the reply lane: what partitions sent before it may be in the mailbox still. */
+  /** `drain` can overtake stores that are still in the mailbox, so it is queued again behind them. */
   #drainLater(): void {
     const drain = resume(() => {
       this.#draining = true;
@@ -153,13 +153,14 @@ class JournalActor implements Actor<Inbox> {
       nextSequence: start.nextSequence,
       durable: start.durable,
     });
-    this.#journal.refuse(this.#refusing);
+    this.#journal.refuse(this.#writeFault);
     for (const { name, needs, behind, recycle } of start.files)
       this.#journal.files.adopt(name, needs, behind, recycle ? 'recycle' : 'remove');
     this.#journal.collect();
     this.#journal.remind();
-    // A start of the partition has them fsynced. Topics promise that in time, and it may be long until the others have flushed.
-    for (const [partition, upTo] of start.unproven) this.#askToFlush(partition, upTo, this.#journal.files.keepBytes);
+    // The flush request starts the partition, whose recovery fsyncs these batches. Waiting for a regular flush could
+    // exceed the topic's flush interval.
+    for (const [partition, upTo] of start.unproven) this.#requestFlush(partition, upTo, this.#journal.files.keepBytes);
     if (this.#recovery.asked) this.#journal.hold();
     this.#remindLater();
   }
@@ -177,7 +178,7 @@ class JournalActor implements Actor<Inbox> {
   #store(message: JournalRequest & { type: 'store' }, from: Address): void {
     const { partition, era, entry, flushIntervalMs, lease } = message;
     if (this.#journal === null) {
-      // Partitions store only after `recovered`, which a journal that is starting has not told.
+      // Partitions only store after `recovered`, so this request was meant for a previous incarnation.
       lease?.release();
       const reason = fault('UNAVAILABLE', 'the journal is starting');
       this.#context.reply(from, { type: 'storeFailed', era, fault: reason } as JournalAnswer);
@@ -193,7 +194,7 @@ class JournalActor implements Actor<Inbox> {
     const journal = this.#journal;
     if (journal === null) return;
     const { outbox } = journal;
-    // Effects may lead to others, which stand behind them.
+    // An effect can append further effects to the outbox.
     for (let next = 0; next < outbox.length; next++) this.#effect(journal, outbox[next] as JournalEffect<Address>);
     outbox.length = 0;
     if (this.#draining && journal.idle) this.#close(journal);
@@ -211,7 +212,7 @@ class JournalActor implements Actor<Inbox> {
         this.#sync.within(effect.ms);
         break;
       case 'prepare':
-        this.#file.prepare(effect, (error) => journal.prepared(this.#problem(error)));
+        this.#file.prepare(effect, (error) => journal.prepared(this.#reportError(error)));
         break;
       case 'use':
         this.#file.use();
@@ -224,7 +225,7 @@ class JournalActor implements Actor<Inbox> {
         this.#file.cutFailed();
         break;
       case 'flush':
-        this.#askToFlush(effect.partition, effect.upTo, effect.keepBytes);
+        this.#requestFlush(effect.partition, effect.upTo, effect.keepBytes);
         break;
       case 'remove':
         this.#remove(effect.name);
@@ -249,8 +250,8 @@ class JournalActor implements Actor<Inbox> {
     }
   }
 
-  /** Full or lost, it is sent again with the next reminder. */
-  #askToFlush(partition: PartitionId, upTo: Offset, keepBytes: number): void {
+  /** Best effort: the next reminder repeats an undelivered request. */
+  #requestFlush(partition: PartitionId, upTo: Offset, keepBytes: number): void {
     const to: Address<JournalAnswer> = { node: this.#context.node, name: `partition/${partition}`, incarnation: 0 };
     this.#context.send(to, { type: 'flush', upTo, keepBytes });
   }
@@ -260,42 +261,42 @@ class JournalActor implements Actor<Inbox> {
     this.#context.count('journal_writes', 1);
     this.#context.count('journal_bytes', bytes.length);
     if (durable) this.#context.count('journal_syncs', 1);
-    this.#file.write(bytes, position, durable, (error) => journal.written(this.#problem(error), number));
+    this.#file.write(bytes, position, durable, (error) => journal.written(this.#reportError(error), number));
   }
 
   #syncNow(journal: Journal<Address>): void {
     this.#context.count('journal_syncs', 1);
-    this.#file.sync((error) => journal.synced(this.#problem(error)));
+    this.#file.sync((error) => journal.synced(this.#reportError(error)));
   }
 
-  #problem(error: DiskError | null): JournalError | null {
+  #reportError(error: DiskError | null): JournalError | null {
     if (error === null) return null;
-    this.#context.log.error({ code: error.code, error: error.message }, 'the journal could not be written');
+    this.#context.log.error({ code: error.code, error: error.message }, 'failed to write the journal');
     return { full: error.code === 'ENOSPC', message: error.message };
   }
 
-  // ---- files that nobody needs
+  // ---- obsolete files
 
   #remove(name: string): void {
     const { disk } = this.#context;
     const path = `${JOURNAL_FOLDER}/${name}`;
     if (this.#start?.shared.has(name) === true) {
       if (this.#context.shard === 0) this.#release(name, 0);
-      else this.#tellReleased(name);
+      else this.#notifyReleased(name);
     } else if (this.#damaged.has(name)) {
-      this.#context.log.warn({ file: path }, 'a journal file with damage is set aside as it is');
+      this.#context.log.warn({ file: path }, 'renaming a damaged journal file for inspection');
       disk.rename(path, `${path}.damaged`, () => resume(() => {}));
     } else disk.remove(path, () => resume(() => {}));
   }
 
-  /** Said once only: what shard 0 does not hear of would stay on the disk until the next start. */
-  #tellReleased(name: string): void {
+  /** Retries if the mailbox is full: a lost notification would leave the file on disk until the next start. */
+  #notifyReleased(name: string): void {
     const { node, shard } = this.#context;
     const first = journalAddress(node, 0);
     if (this.#context.send(first, { type: 'released', name, shard }) === 'full')
       this.#context.whenWritable(
         first,
-        resume(() => this.#tellReleased(name)),
+        resume(() => this.#notifyReleased(name)),
       );
   }
 
@@ -309,7 +310,10 @@ class JournalActor implements Actor<Inbox> {
     else this.#context.disk.remove(path, () => resume(() => {}));
   }
 
-  /** Everything is in the segments: the files go, but for an empty one that keeps the sequence rising. */
+  /**
+   * Stops the actor. If all data is in segments, deletes the files, leaving one empty file to preserve the sequence
+   * number.
+   */
   #close(journal: Journal<Address>): void {
     this.#draining = false;
     const [first, ...rest] = journal.empty ? journal.files.names.toReversed() : [];
@@ -327,7 +331,10 @@ class JournalActor implements Actor<Inbox> {
   }
 }
 
-/** Journal file and number of files that suit an arena: what is journaled is pinned there, with room left for frames and readers. */
+/**
+ * Sizes the journal for an arena. Journaled batches stay pinned in the arena, which also has to hold requests and
+ * reads.
+ */
 export function journalSize(
   arenaBytes: number,
 ): Pick<StorageInit, 'journalFileBytes' | 'journalFilesMax' | 'journalBesideBytesMin'> {

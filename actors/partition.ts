@@ -1,6 +1,6 @@
 /**
- * A partition: owns its segment files, gives out offsets, serves reads. Kind `partition`, key = partition id, on demand.
- * What others may ask of it stands in partition/contract.ts.
+ * The partition actor: owns the segment files, assigns offsets and serves reads. Its messages are defined in
+ * partition/contract.ts. Kind `partition`, keyed by partition id, started on demand.
  * Lives on: shard `id % shards`. View: one partition.
  */
 import type { Actor, Address, Context, Down, Drain } from '../runtime/actor.ts';
@@ -46,38 +46,38 @@ type Inbox =
   | Continuation;
 
 /**
- * `starting`: requests wait. `listing`: they wait until the sidecar names what a replay found in segments. `ready`: serves.
- * `draining`: finishes what it has. `gone`: its topic was deleted.
+ * Requests are queued during `starting` (recovery) and `listing` (indexing the batches that recovery found in
+ * segments), and served when `ready`. `draining` is a clean shutdown; `gone` means that the topic was deleted.
  */
 type State = 'starting' | 'listing' | 'ready' | 'draining' | 'gone';
 
-/** Requests that wait for the start; whoever comes later hears UNAVAILABLE. */
-const EARLY_MAX = 10_000;
-/** The directory is asked again who this is, ms. */
-const ASK_MS = 2_000;
+/** Maximum requests queued during startup. Further requests get UNAVAILABLE. */
+const STARTUP_QUEUE_MAX = 10_000;
+/** Retry interval for the partition's metadata lookup. */
+const LOOKUP_RETRY_MS = 2_000;
 
 class PartitionActor implements Actor<Inbox> {
   readonly #context: Context<Inbox>;
   readonly #partition: PartitionId;
   readonly #init: StorageInit;
   #state: State = 'starting';
-  /** As the directory said; the node's own logs have no such place. */
-  #known: Known | null = null;
+  /** Topic and partition index from the metadata cache; null for internal logs. */
+  #identity: Known | null = null;
   #log: PartitionLog | null = null;
   #recovery: PartitionRecovery | null = null;
   #parts: Parts | null = null;
-  readonly #early: HeldRequests;
+  readonly #startupQueue: HeldRequests;
   readonly #claim: JournalClaim;
-  #drainAsked = false;
+  #drainRequested = false;
 
   constructor(context: Context<Inbox>, partition: PartitionId, init: StorageInit) {
     this.#context = context;
     this.#partition = partition;
     this.#init = init;
-    this.#early = new HeldRequests(init.starving);
+    this.#startupQueue = new HeldRequests(init.starving);
     this.#claim = new JournalClaim(context, partition);
     if (partition < FIRST_USER_PARTITION) this.#configure(INTERNAL_SETTINGS);
-    else this.#whoAmI();
+    else this.#lookUpMetadata();
   }
 
   receive(message: Inbox, from: Address): void {
@@ -86,11 +86,11 @@ class PartitionActor implements Actor<Inbox> {
         message.run();
         break;
       case 'configure':
-        this.#known ??= { topic: message.topic, index: message.partition };
+        this.#identity ??= { topic: message.topic, index: message.partition };
         this.#configure(message.settings);
         break;
       case 'gone':
-        this.#gone();
+        this.#onDeleted();
         break;
       case 'tail':
         if (this.#recovery === null) message.lease.release();
@@ -118,7 +118,7 @@ class PartitionActor implements Actor<Inbox> {
         this.#down(message.address);
         break;
       case 'drain':
-        this.#drainAsked = true;
+        this.#drainRequested = true;
         break;
       default:
         this.#request(message, from);
@@ -132,7 +132,7 @@ class PartitionActor implements Actor<Inbox> {
   stopped(): void {
     if (this.#log?.inMemory === true && this.#state !== 'gone')
       this.#init.memoryEnds.set(this.#partition, this.#log.logEndOffset);
-    this.#early.take();
+    this.#startupQueue.take();
     this.#parts?.appends.ended();
     this.#parts?.upkeep.ended();
     this.#parts?.answers.reader.ended();
@@ -146,33 +146,33 @@ class PartitionActor implements Actor<Inbox> {
     return { state: this.#state, begin, end, durable, committed, segments: segments.length, chunks: chunks.length };
   }
 
-  // ---- who am I
+  // ---- configuration
 
-  #whoAmI(): void {
+  #lookUpMetadata(): void {
     const { node, shard } = this.#context;
-    const directory = metadataCacheAddress(node, shard);
-    this.#context.watch(directory);
-    // A mailbox that is full, or a directory that starts anew, is asked again.
-    this.#context.send(directory, { type: 'whoAmI', partition: this.#partition });
+    const cache = metadataCacheAddress(node, shard);
+    this.#context.watch(cache);
+    // The timer retries if the metadata cache is restarting or its mailbox is full.
+    this.#context.send(cache, { type: 'whoAmI', partition: this.#partition });
     this.#context.after(
-      ASK_MS,
+      LOOKUP_RETRY_MS,
       resume(() => {
-        if (this.#log === null && this.#state === 'starting') this.#whoAmI();
+        if (this.#log === null && this.#state === 'starting') this.#lookUpMetadata();
       }),
     );
   }
 
   #down(address: Address): void {
     if (address.name.startsWith('metadata-cache/')) {
-      if (this.#state !== 'gone') this.#whoAmI();
-    } else if (address.name.startsWith('journal/')) throw new Error('the journal that has this partition went down');
+      if (this.#state !== 'gone') this.#lookUpMetadata();
+    } else if (address.name.startsWith('journal/')) throw new Error('the journal of this partition terminated');
     else this.#parts?.answers.down(address);
   }
 
   #configure(settings: TopicSettings): void {
     if (this.#state === 'gone') return;
     if (this.#log !== null) {
-      // The engine is chosen once: what is on disk does not move to memory, nor the other way.
+      // The storage engine is fixed at creation: data never moves between disk and memory.
       this.#log.settings = { ...settings, engine: this.#log.settings.engine };
       return;
     }
@@ -201,7 +201,7 @@ class PartitionActor implements Actor<Inbox> {
     this.#claim.limit(log);
     const flushing = new Flushing(log, manifest, this.#init.unlisted);
     flushing.want(log.toList);
-    const appends = new PartitionAppends(this.#context, log, this.#known, producers, this.#init.starving, {
+    const appends = new PartitionAppends(this.#context, log, this.#identity, producers, this.#init.starving, {
       prefixNeeded: () => readPrefix(this.#context, log, answers.reader, () => appends.goOn()),
     });
     const writer = new PartitionWriter(this.#context, log, flushing, () => producers, this.#init.pace, {
@@ -221,20 +221,20 @@ class PartitionActor implements Actor<Inbox> {
     this.#advance();
   }
 
-  #listed(parts: Parts): void {
+  #serveOnceIndexed(parts: Parts): void {
     if (!parts.flushing.reached(parts.log.toList)) return;
     parts.log.dropBare();
     this.#state = 'ready';
-    for (const { message, from } of this.#early.take()) this.#serve(parts, message, from);
+    for (const { message, from } of this.#startupQueue.take()) this.#serve(parts, message, from);
     parts.upkeep.begin();
   }
 
-  /** The topic was deleted: the folder goes, and the journal may forget what it has. */
-  #gone(): void {
+  /** Handles topic deletion: rejects pending requests, releases journaled data and deletes the directory. */
+  #onDeleted(): void {
     if (this.#state === 'gone') return;
     this.#state = 'gone';
     this.#init.memoryEnds.delete(this.#partition);
-    for (const { message, from } of this.#early.take()) this.#refuse(message, from, unknown(this.#partition));
+    for (const { message, from } of this.#startupQueue.take()) this.#refuse(message, from, unknown(this.#partition));
     this.#parts?.appends.refuseAll(unknown(this.#partition));
     this.#parts?.upkeep.refuseAll(unknown(this.#partition));
     this.#parts?.upkeep.compaction.stop();
@@ -242,7 +242,7 @@ class PartitionActor implements Actor<Inbox> {
     this.#removeFolder();
   }
 
-  /** Once nothing is written any more. What is left after a failure is found again by the janitor. */
+  /** Waits for in-flight writes first. If the deletion fails, the janitor finds the directory later. */
   #removeFolder(): void {
     const { writer, upkeep } = this.#parts ?? {};
     if (writer?.idle === false || upkeep?.compaction.idle === false || this.#recovery !== null) {
@@ -262,13 +262,13 @@ class PartitionActor implements Actor<Inbox> {
     this.#parts?.upkeep.used();
     if (this.#state === 'gone') this.#refuse(message, from, unknown(this.#partition));
     else if (this.#parts !== null && this.#state !== 'listing') this.#serve(this.#parts, message, from);
-    else if (this.#early.length >= EARLY_MAX)
+    else if (this.#startupQueue.length >= STARTUP_QUEUE_MAX)
       this.#refuse(message, from, fault('UNAVAILABLE', 'the partition is starting'));
-    else if (this.#mayWait(message)) this.#early.add({ message, from });
-    else this.#refuse(message, from, fault('OVERLOADED', 'too many batches wait for partitions that are starting'));
+    else if (this.#mayWait(message)) this.#startupQueue.add({ message, from });
+    else this.#refuse(message, from, fault('OVERLOADED', 'too many batches are queued for starting partitions'));
   }
 
-  /** A start needs memory, the journal's above all: those who wait for it must not hold all there is. */
+  /** Queued appends must not pin all memory, because partition and journal recovery need some to finish. */
   #mayWait(message: PartitionRequest): boolean {
     return message.type !== 'append' || message.lease === undefined || !this.#init.starving.isFull;
   }
@@ -327,27 +327,27 @@ class PartitionActor implements Actor<Inbox> {
     this.#context.reply(from, { type: 'refused', request: message.request, fault: reason } as PartitionAnswer);
   }
 
-  // ---- what goes on by itself
+  // ---- background work
 
-  /** After what came in a turn: tells who waits, writes what is to be written, reports to the journal. */
+  /** Runs after each turn: completes waiting requests, starts writes and reports flush progress to the journal. */
   #advance(): void {
     const parts = this.#parts;
     if (parts === null || this.#state === 'gone') {
-      if (this.#drainAsked && this.#state === 'starting') this.#context.stop();
+      if (this.#drainRequested && this.#state === 'starting') this.#context.stop();
       return;
     }
     parts.flushing.want(this.#claim.wanted);
-    if (this.#state === 'listing') this.#listed(parts);
+    if (this.#state === 'listing') this.#serveOnceIndexed(parts);
     parts.appends.committed();
     parts.answers.committed();
     parts.upkeep.look();
     parts.writer.pump();
     parts.upkeep.tellTrimmed();
     this.#claim.settle(parts.log, parts.flushing, parts.writer, () => this.#advance());
-    if (this.#drainAsked && this.#state !== 'listing') this.#drain(parts);
+    if (this.#drainRequested && this.#state !== 'listing') this.#drain(parts);
   }
 
-  /** Clean stop: everything to the segments, then the manifest says so. */
+  /** Clean shutdown: flushes all data to segments, then marks the manifest clean. */
   #drain(parts: Parts): void {
     this.#state = 'draining';
     const { log, flushing, appends, writer, upkeep } = parts;
@@ -380,7 +380,7 @@ interface Parts {
 }
 
 const unknown = (partition: PartitionId): Fault =>
-  fault('UNKNOWN_PARTITION', `partition ${partition} is gone with its topic`);
+  fault('UNKNOWN_PARTITION', `the topic of partition ${partition} was deleted`);
 
 export function makePartition(context: Context<Inbox>, key: string, init: unknown): Actor<Inbox> {
   return new PartitionActor(context, id(Number(key)), init as StorageInit);

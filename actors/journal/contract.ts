@@ -1,4 +1,4 @@
-/** What everybody may ask of a shard's journal, and what it answers: the contract between actors/journal.ts and the rest. */
+/** The messages that the journal actor accepts and sends. `→` names the reply. */
 import type { Address, Lease } from '../../runtime/actor.ts';
 import type { FlushPace } from '../../src/log/partition/flush-pace.ts';
 import type { TailBatch } from '../../src/log/partition/replay.ts';
@@ -12,9 +12,12 @@ import type { PageCachePolicy } from '../partition/read/page-cache-policy.ts';
 import type { ReadAheadBudget } from '../partition/read/read-ahead.ts';
 import type { PendingAppendBudget } from '../partition/starving-room.ts';
 
-/** From partitions of the same shard; from its janitor `refuse`; from the journals of other shards `released`. */
+/** Sent by the shard's partitions, except `refuse` (by the janitor) and `released` (by other shards' journals). */
 export type JournalRequest =
-  /** `bytes` is the batch, null where it goes to its segment directly → `stored`, or `storeFailed` for the whole era. */
+  /**
+   * Journals a batch; `bytes` is absent if the batch is written directly to its segment. `era` is the partition's write
+   * epoch. → `stored`, or `storeFailed` for the whole epoch.
+   */
   | {
       readonly type: 'store';
       readonly partition: PartitionId;
@@ -24,66 +27,65 @@ export type JournalRequest =
       readonly lease?: Lease;
       readonly flushIntervalMs: number;
     }
-  /** What is there of the partition → `tail` …, each answered by `tailTaken`, then `recovered` */
+  /** Replays the partition's batches → any number of `tail`, each acknowledged by `tailTaken`, then `recovered`. */
   | { readonly type: 'recover'; readonly partition: PartitionId }
   | { readonly type: 'tailTaken'; readonly partition: PartitionId }
-  /** The partition cannot keep what it stored in this era and was not told to be durable → `storeFailed` */
+  /** Discards the batches of this write epoch that were not yet reported durable → `storeFailed`. */
   | { readonly type: 'abandon'; readonly partition: PartitionId; readonly era: number; readonly fault: Fault }
-  /** After `storeFailed` or a crash: what the partition had acked and stores again ends there; 0: there is nothing. Nobody waits for more. */
+  /**
+   * After `storeFailed` or a crash: the partition will resend acknowledged batches below `upTo`, or none if it is 0.
+   */
   | { readonly type: 'owes'; readonly partition: PartitionId; readonly upTo: number }
-  /** After a start and `storeFailed`: the partition ends there, and what the journal has of it behind that was given up. */
+  /** Reports the log end offset after a start or `storeFailed`. Journaled batches beyond it were truncated. */
   | { readonly type: 'ends'; readonly partition: PartitionId; readonly at: Offset }
-  /** The journal may forget what it has of the partition below `upTo`; infinite when the partition is gone. */
+  /** The partition's batches below `upTo` may be discarded. `upTo` is infinite if the partition was deleted. */
   | { readonly type: 'flushed'; readonly partition: PartitionId; readonly upTo: number }
-  /** Memory is short: everybody is to move to segments what the journal has. */
+  /** Memory is low: forces all partitions to flush their journaled batches to segments. */
   | { readonly type: 'hurry' }
-  /** User partitions are refused with this until the next `refuse`; null: no longer. */
+  /** Rejects writes to user partitions with this fault until the next `refuse`. Null accepts writes again. */
   | { readonly type: 'refuse'; readonly fault: Fault | null }
-  /** That shard needs nothing more of the journal file `name`, which was written by another number of shards. */
+  /** `shard` no longer needs the file `name`, which was written with a different shard count. */
   | { readonly type: 'released'; readonly name: string; readonly shard: number };
 
 export type JournalAnswer =
   | { readonly type: 'stored'; readonly era: number; readonly upTo: Offset; readonly durable: boolean }
   | { readonly type: 'storeFailed'; readonly era: number; readonly fault: Fault }
-  /** `durable`: the highest durable offset that the journal knows of the partition. The batches lie in `lease`. */
+  /** Replayed batches, backed by `lease`. `durable` is the partition's highest durable offset known to the journal. */
   | {
       readonly type: 'tail';
-      /** The journal's. */
+      /** Name of the journal file. */
       readonly file: string;
       readonly batches: readonly TailBatch[];
       readonly durable: Offset;
       readonly lease: Lease;
     }
-  /** `era`: what the partition's log goes on with. `lostFrom`: what it was given from there on is to be stored again. */
+  /** `era` is the partition's new write epoch. Replayed batches from `lostFrom` onward must be journaled again. */
   | { readonly type: 'recovered'; readonly era: number; readonly lostFrom?: Offset | undefined }
-  /** → `flushed`. `keepBytes`: what may stay in memory of what is on disk. */
+  /** Asks a partition to flush to its segments → `flushed`. Up to `keepBytes` of flushed data may stay cached. */
   | { readonly type: 'flush'; readonly upTo: Offset; readonly keepBytes: number };
 
-/** What actors of the log get from whoever composes the shard. */
+/** Settings and budgets shared by a shard's journal, partitions and janitor. */
 export interface StorageInit {
   readonly crc32c: Crc32c;
-  /** Of partitions in memory: another one with each start of the node. */
+  /** Epoch of in-memory partitions; changes on every node start. */
   readonly memoryEpoch: Epoch;
-  /** Where partitions in memory of a shard ended whose actors have crashed: their offsets are not given again. */
+  /** Log end offsets of crashed in-memory partitions, so that a restart does not reuse offsets. */
   readonly memoryEnds: Map<PartitionId, Offset>;
-  /** Bytes of a journal file, and how many of them may wait for partitions; together well below the shard's arena. */
+  /** Size of a journal file and maximum number of unflushed files. Their product must be well below the arena size. */
   readonly journalFileBytes: number;
   readonly journalFilesMax: number;
-  /** Bytes that are worth a write beside another one. */
+  /** Minimum pending bytes to start a write while another is in flight. */
   readonly journalBesideBytesMin: number;
-  /** Writes are refused below: bytes free, and part of the disk. */
+  /** Writes are rejected when free disk space falls below these limits: in bytes, and as a fraction of the disk. */
   readonly freeBytesMin: number;
   readonly freeRatioMin: number;
-  /** For the partitions of a shard. */
   readonly compactions: CompactionLock;
   readonly unlisted: UnindexedBudget;
-  /** At which partitions move what the journal has to their segments. */
+  /** Throttles background flushes from the journal to segments. */
   readonly pace: FlushPace;
   readonly starving: PendingAppendBudget;
   readonly producers: ProducerBudget;
-  /** What partitions may hold that they have read ahead. */
   readonly readAhead: ReadAheadBudget;
-  /** What of theirs is read by way of the operating system's cache. */
   readonly rereads: PageCachePolicy;
 }
 

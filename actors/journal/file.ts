@@ -1,7 +1,6 @@
 /**
- * The journal's file that is being written, and the next one that is made ready meanwhile: opened under its name, filled,
- * written, fsynced, closed. It is open twice, because groups that nobody waits to be durable would pay for a durable write.
- * A plain class inside the journal's actor; when to do what, src/log decides.
+ * File I/O for the journal actor: writes the current file and preallocates the next. Each file is opened twice, with
+ * and without synchronous writes, so that only write groups that need durability pay for it.
  */
 
 import type { Context, Lease } from '../../runtime/actor.ts';
@@ -19,7 +18,7 @@ interface Handles {
   readonly durable: DiskFile;
 }
 
-/** A new file is filled in pieces, so that the writes of the current one need not wait for long. */
+/** Preallocation writes in small pieces so that it does not stall writes to the current file. */
 const PIECE_BYTES = 256 * KIB;
 
 export class JournalFile {
@@ -32,14 +31,14 @@ export class JournalFile {
     this.#context = context;
   }
 
-  /** Makes the next file ready: a free one of the name `recycle` or a new one. Its name is durable before it is used. */
+  /** Creates the next file, or reuses the file named `recycle`. Its directory entry is fsynced before use. */
   prepare({ name, recycle, fillBytes }: Preparation, done: OnDisk): void {
     const { disk } = this.#context;
     const path = `${JOURNAL_FOLDER}/${name}`;
     const then =
       (next: () => void, left = path): OnDisk =>
       (error) =>
-        error === null ? next() : this.#unready(left, error, done);
+        error === null ? next() : this.#discardNext(left, error, done);
     const nameIt = (): void => disk.syncFolder(JOURNAL_FOLDER, (error) => resume(() => then(() => done(null))(error)));
     const fill = (): void => this.#fill(fillBytes, then(nameIt));
     const open = (): void => this.#open(path, then(fill));
@@ -50,26 +49,29 @@ export class JournalFile {
     }
   }
 
-  /** The file that was made ready is written from now on. */
+  /** Switches to the prepared file. */
   use(): void {
-    assert(this.#handles === null && this.#next !== null, 'the file before is closed, the next one is ready');
+    assert(this.#handles === null && this.#next !== null, 'the previous journal file must be closed and the next one prepared');
     this.#handles = this.#next;
     this.#next = null;
   }
 
   write(bytes: Uint8Array, position: number, durable: boolean, done: OnDisk): void {
-    assert(this.#handles !== null, 'the journal writes into a file');
+    assert(this.#handles !== null, 'a journal file must be open for a write');
     const file = durable ? this.#handles.durable : this.#handles.plain;
     this.#context.disk.write(file, [bytes], position, (error) => resume(() => done(error)));
   }
 
-  /** Also what was written without being durable. */
+  /** Makes all earlier writes durable. */
   sync(done: OnDisk): void {
-    assert(this.#handles !== null, 'the journal syncs a file');
+    assert(this.#handles !== null, 'a journal file must be open for an fsync');
     this.#context.disk.sync(this.#handles.plain, (error) => resume(() => done(error)));
   }
 
-  /** Where it cannot be cut off, a start may take what follows for damage. One that has failed stays open for {@link cutFailed}. */
+  /**
+   * Truncates and closes the current file. If truncation fails, recovery may report the leftover bytes as damage. A
+   * file with a failed write stays open for {@link cutFailed}.
+   */
   close({ cutAt, replacedFrom }: Ending): void {
     const handles = this.#handles;
     this.#handles = null;
@@ -82,7 +84,7 @@ export class JournalFile {
     else this.#context.disk.truncate(handles.plain, cutAt, () => resume(done));
   }
 
-  /** What the file that has failed lost is in the next one, or was refused. */
+  /** Truncates the failed file once its lost batches have been rewritten to the next file or rejected. */
   cutFailed(): void {
     if (this.#failed === null) return;
     const { handles, from } = this.#failed;
@@ -92,11 +94,11 @@ export class JournalFile {
     disk.truncate(handles.plain, from, () => resume(() => disk.sync(handles.plain, () => close)));
   }
 
-  /** A file whose name may not be durable is not used, and leaves nothing `left` on a disk that may be full. */
-  #unready(left: string, error: DiskError, done: OnDisk): void {
+  /** Deletes a partly prepared file: its directory entry may not be durable, and the disk may be full. */
+  #discardNext(path: string, error: DiskError, done: OnDisk): void {
     this.#closeBoth(this.#next);
     this.#next = null;
-    this.#context.disk.remove(left, () => resume(() => done(error)));
+    this.#context.disk.remove(path, () => resume(() => done(error)));
   }
 
   #open(path: string, done: OnDisk): void {
@@ -116,7 +118,7 @@ export class JournalFile {
     );
   }
 
-  /** Without memory the file grows by its groups. */
+  /** Preallocates the file with zeros. Skipped if no buffer is available; the file then grows with each write. */
   #fill(bytes: number, done: OnDisk): void {
     const lease = bytes === 0 ? null : this.#context.lease(PIECE_BYTES);
     if (lease === null) {
@@ -132,7 +134,7 @@ export class JournalFile {
 
   #fillFrom(position: number, end: number, lease: Lease, done: OnDisk): void {
     const { disk } = this.#context;
-    assert(this.#next !== null, 'the file that is filled is open');
+    assert(this.#next !== null, 'the next journal file must be open for preallocation');
     const { plain } = this.#next;
     if (position >= end) {
       disk.sync(plain, (error) => resume(() => done(error)));

@@ -1,6 +1,6 @@
 /**
- * Gives partitions that start what the journal has of them: all that ask meanwhile are served by one pass over the files,
- * window by window; the next window comes when everybody has taken the last. A plain class inside the journal's actor.
+ * Replays the journal to starting partitions. One pass over the files serves all waiting partitions. Files are read in
+ * windows, and the next window is read once every partition has consumed the current one.
  */
 import type { Address, Context, Lease } from '../../runtime/actor.ts';
 import { parseJournalName } from '../../src/log/format/paths.ts';
@@ -14,14 +14,14 @@ import type { Continuation } from '../continuation.ts';
 import type { JournalAnswer } from './contract.ts';
 import { JournalScanner } from './scanner.ts';
 
-interface Asker {
+interface Requester {
   readonly address: Address;
-  /** Where its batches are, by the names of files. */
+  /** Location of the partition's batches, by file name. */
   files: ReadonlyMap<string, Holding>;
   era: number;
-  /** Behind what was acked and then lost with a file that still has it; 0: nothing was. */
+  /** End offset of acknowledged batches that exist only in a failed journal file; 0 if there are none. */
   owed: Offset;
-  /** Where the first batch begins that it was given of that. */
+  /** Base offset of the first such batch that was replayed. */
   lostFrom: Offset | undefined;
 }
 
@@ -31,10 +31,10 @@ export class JournalRecovery {
   readonly #context: Context<Continuation>;
   readonly #crc32c: Crc32c;
   readonly #scanner: JournalScanner;
-  /** For the next pass, and of the present one. */
-  #asking = new Map<PartitionId, Asker>();
-  #serving = new Map<PartitionId, Asker>();
-  /** Those that have the present window, and what follows when none is left. */
+  /** Partitions waiting for the next pass, and those served by the current one. */
+  #waiting = new Map<PartitionId, Requester>();
+  #serving = new Map<PartitionId, Requester>();
+  /** Partitions still using the current window. `#next` runs when the last one finishes. */
   readonly #holders = new Set<PartitionId>();
   #next: (() => void) | null = null;
   #running = false;
@@ -46,16 +46,16 @@ export class JournalRecovery {
   }
 
   get asked(): boolean {
-    return this.#asking.size > 0;
+    return this.#waiting.size > 0;
   }
 
   ask(partition: PartitionId, address: Address): void {
     this.#drop(partition);
     this.#context.watch(address);
-    this.#asking.set(partition, { address, files: new Map(), era: 0, owed: 0 as Offset, lostFrom: undefined });
+    this.#waiting.set(partition, { address, files: new Map(), era: 0, owed: 0 as Offset, lostFrom: undefined });
   }
 
-  /** The journal stands still. One pass at a time; it may go on writing while the pass reads. */
+  /** Called while journal writes are paused. Starts a pass unless one is running, then resumes writes. */
   run(journal: Journal<Address>): void {
     if (!this.#running && this.asked) this.#begin(journal);
     journal.release();
@@ -63,32 +63,32 @@ export class JournalRecovery {
 
   #begin(journal: Journal<Address>): void {
     this.#running = true;
-    this.#serving = this.#asking;
-    this.#asking = new Map();
+    this.#serving = this.#waiting;
+    this.#waiting = new Map();
     const names = new Map<string, number>();
     const { lost } = journal.files;
-    for (const [partition, asker] of this.#serving) {
+    for (const [partition, requester] of this.#serving) {
       const { era, owed } = journal.forget(partition);
       const files = new Map(journal.files.holding(partition));
       if (lost !== null && owed > 0)
         files.set(lost.name, { behind: lost.behind, upTo: files.get(lost.name)?.upTo ?? (0 as Offset) });
-      Object.assign(asker, { era, owed, files } satisfies Partial<Asker>);
+      Object.assign(requester, { era, owed, files } satisfies Partial<Requester>);
       for (const name of files.keys()) names.set(name, parseJournalName(name)?.sequence ?? 0);
     }
     const ordered = [...names].sort((a, b) => a[1] - b[1]);
-    const goOn = (index: number): void => {
+    const scanFile = (index: number): void => {
       const file = ordered[index];
       if (file === undefined) this.#end(journal);
       else {
         const [name, sequence] = file;
-        const next = (): void => goOn(index + 1);
+        const next = (): void => scanFile(index + 1);
         const lostAt = name === lost?.name ? lost.from : Number.POSITIVE_INFINITY;
         const take = this.#window(name, journal, lostAt);
-        // The one that has failed goes when the journal has waited long enough for partitions.
+        // The failed file may be missing: the journal deletes it if partitions do not resend their batches in time.
         this.#scanner.scan(name, new FileScan(sequence, this.#crc32c), take, next, name === lost?.name ? next : null);
       }
     };
-    goOn(0);
+    scanFile(0);
   }
 
   #end(journal: Journal<Address>): void {
@@ -101,16 +101,16 @@ export class JournalRecovery {
     if (this.asked) journal.hold();
   }
 
-  /** @param lostAt number of the first group that was lost. */
+  /** @param lostAt number of the first lost write group. */
   #window(name: string, journal: Journal<Address>, lostAt: number) {
     return (groups: readonly FoundGroup[], lease: Lease, next: () => void): void => {
-      for (const [partition, asker] of this.#serving) {
-        const { behind, upTo } = asker.files.get(name) ?? NOTHING;
+      for (const [partition, requester] of this.#serving) {
+        const { behind, upTo } = requester.files.get(name) ?? NOTHING;
         const lost = batchesOf(groups, partition, lostAt, behind).filter(
-          // Behind what was acked there is what was refused.
-          ({ entry, damaged }) => entry.next <= asker.owed && !damaged,
+          // Batches beyond the acknowledged offset were rejected and must not be replayed.
+          ({ entry, damaged }) => entry.next <= requester.owed && !damaged,
         );
-        asker.lostFrom ??= lost[0]?.entry.base;
+        requester.lostFrom ??= lost[0]?.entry.base;
         const kept = batchesOf(groups, partition, 0, Math.min(behind, lostAt)).filter(
           ({ entry }) => entry.next <= upTo,
         );
@@ -119,33 +119,33 @@ export class JournalRecovery {
         const durable = journal.durable.get(partition) ?? (0 as Offset);
         this.#holders.add(partition);
         const tail: JournalAnswer = { type: 'tail', file: name, batches, durable, lease: lease.retain() };
-        this.#context.reply(asker.address, tail);
+        this.#context.reply(requester.address, tail);
       }
       this.#next = next;
-      this.#moveOn();
+      this.#advance();
     };
   }
 
   taken(partition: PartitionId): void {
     this.#holders.delete(partition);
-    this.#moveOn();
+    this.#advance();
   }
 
-  /** A partition that asked is gone: nobody waits for it. */
+  /** Stops waiting for a partition that has terminated. */
   down(address: Address): void {
-    for (const asked of [this.#asking, this.#serving])
-      for (const [partition, asker] of asked)
-        if (asker.address.name === address.name && asker.address.incarnation === address.incarnation)
+    for (const asked of [this.#waiting, this.#serving])
+      for (const [partition, requester] of asked)
+        if (requester.address.name === address.name && requester.address.incarnation === address.incarnation)
           this.#drop(partition);
   }
 
   #drop(partition: PartitionId): void {
-    this.#asking.delete(partition);
+    this.#waiting.delete(partition);
     this.#serving.delete(partition);
     this.taken(partition);
   }
 
-  #moveOn(): void {
+  #advance(): void {
     if (this.#holders.size > 0) return;
     const next = this.#next;
     this.#next = null;
@@ -153,7 +153,10 @@ export class JournalRecovery {
   }
 }
 
-/** Also what its segments have: it tells which of the others were given up, and their offsets given to it. */
+/**
+ * Includes batches that are already in segments: they reveal which earlier batches were truncated and had their offsets
+ * reused.
+ */
 function batchesOf(
   groups: readonly FoundGroup[],
   partition: PartitionId,

@@ -1,7 +1,4 @@
-/**
- * Reads journal files for the journal's actor, window by window: at start all that concern this shard, later those that
- * hold what a partition lost with its last life. A plain class inside the actor, not an actor. Never writes.
- */
+/** Reads journal files one window at a time, both at startup and to replay them to a restarted partition. */
 import type { Context, Lease } from '../../runtime/actor.ts';
 import type { DiskError, DiskFile } from '../../runtime/ports.ts';
 import { JOURNAL_FOLDER } from '../../src/log/format/paths.ts';
@@ -17,8 +14,8 @@ import {
 import type { Crc32c } from '../../src/model/crc.ts';
 import { type Continuation, resume } from '../continuation.ts';
 
-/** Gets the groups of one window and calls `next` when it needs the window no more; with `false` the file is not read on. */
-type TakeWindow = (groups: readonly FoundGroup[], lease: Lease, next: (goOn?: boolean) => void) => void;
+/** Receives the write groups of one window. Calling `next` releases the window; `next(false)` also ends the scan. */
+type TakeWindow = (groups: readonly FoundGroup[], lease: Lease, next: (proceed?: boolean) => void) => void;
 
 export class JournalScanner {
   readonly #context: Context<Continuation>;
@@ -29,7 +26,7 @@ export class JournalScanner {
     this.#crc32c = crc32c;
   }
 
-  /** Scans one file and tells what groups it has. Stops early when `skip` says so of the first. */
+  /** Summarizes the write groups of a file. Stops early if `skip` returns true for the first group. */
   report(
     name: string,
     sequence: number,
@@ -52,21 +49,22 @@ export class JournalScanner {
     };
     const scan = new FileScan(sequence, this.#crc32c);
     const report = (): void => done({ name, sequence, shard, shards, groups, unfinished: scan.unfinished });
-    // Another shard has begun already and let go of it. What this one needs waits for it: nothing of that was in there.
+    // A missing file was deleted by a shard that started earlier. That is safe: files that this shard needs are kept
+    // until it releases them.
     this.scan(name, scan, take, report, report);
   }
 
   /**
-   * Scans a file to its end; throws what the disk says, so that the supervisor tries again.
-   * @param gone what to do when the file is not there; it throws for a file that must be.
+   * Scans a whole file. Throws on disk errors so that the supervisor retries.
+   * @param onMissing called if the file is missing; without it, a missing file is an error.
    */
-  scan(name: string, scan: FileScan, take: TakeWindow, done: () => void, gone: (() => void) | null = null): void {
+  scan(name: string, scan: FileScan, take: TakeWindow, done: () => void, onMissing: (() => void) | null = null): void {
     const path = `${JOURNAL_FOLDER}/${name}`;
     const { disk } = this.#context;
     disk.open(path, { mode: 'read', direct: true }, (error, file) =>
       resume(() => {
-        if (error?.code === 'ENOENT' && gone !== null) {
-          gone();
+        if (error?.code === 'ENOENT' && onMissing !== null) {
+          onMissing();
           return;
         }
         const opened = expect(error, file, path);
@@ -90,12 +88,12 @@ export class JournalScanner {
       resume(() => {
         const length = expect(error, count, file.path);
         const window = lease.bytes.subarray(0, length);
-        // The journal of another shard may have cut the file's torn tail since its size was asked.
+        // Another shard may have truncated the file's torn tail after we read its size.
         const whole = position + length >= size || length < lease.bytes.length;
         const found = scan.scan(window, position, whole);
-        take(found.groups, lease, (goOn = true) => {
+        take(found.groups, lease, (proceed = true) => {
           lease.release();
-          if (found.ended || !goOn) done();
+          if (found.ended || !proceed) done();
           else this.#windows(file, size, scan, found.next, take, done);
         });
       }),
@@ -104,6 +102,6 @@ export class JournalScanner {
 }
 
 function expect<T>(error: DiskError | null, value: T | undefined, path: string): T {
-  if (error !== null || value === undefined) throw new Error(`${path}: ${error?.message ?? 'nothing was answered'}`);
+  if (error !== null || value === undefined) throw new Error(`${path}: ${error?.message ?? 'no result'}`);
   return value;
 }

@@ -1,6 +1,6 @@
 /**
- * What the journal's actor finds at start: reads the journal files of its own shard and those that another number of
- * shards left behind, has them judged, cuts torn tails and makes sure that what is left is durable. Plain functions.
+ * Journal startup. Scans this shard's files and any written with a different shard count, validates them, truncates
+ * torn tails and makes the remaining data durable.
  */
 import type { Context } from '../../runtime/actor.ts';
 import type { DiskEntry, DiskError } from '../../runtime/ports.ts';
@@ -15,27 +15,27 @@ import { JournalScanner } from './scanner.ts';
 export interface StartFile {
   readonly name: string;
   readonly needs: ReadonlyMap<PartitionId, Offset>;
-  /** Groups with this number and later ones do not count. */
+  /** Write groups from this number onward are ignored. */
   readonly behind: number;
   readonly recycle: boolean;
 }
 export interface JournalStart {
   readonly nextNumber: number;
   readonly nextSequence: number;
-  /** In the order in which they were written. */
+  /** In write order. */
   readonly files: readonly StartFile[];
-  /** Highest durable offset known of each partition. */
+  /** Highest known durable offset of each partition. */
   readonly durable: ReadonlyMap<PartitionId, Offset>;
   readonly damaged: ReadonlySet<string>;
-  /** Of partitions whose last large batches are not known to be fsynced in their segments: behind the last of them. */
+  /** End offset, per partition, of directly written batches that may not have been fsynced in their segments. */
   readonly unproven: ReadonlyMap<PartitionId, Offset>;
-  /** Files of another layout: all shards read them, shard 0 removes them. */
+  /** Files written with a different shard count. Every shard reads them and shard 0 deletes them. */
   readonly shared: ReadonlySet<string>;
 }
 
 /**
- * A file that is used again still has what clients once sent. So that nobody can send what would pass for a group of it,
- * nobody can guess its sequence.
+ * Sequence numbers jump by a random step at startup. A recycled file still contains old client data, so a client that
+ * could predict the sequence could forge a write group.
  */
 const SEQUENCE_STEP_MAX = 2 ** 28;
 
@@ -60,14 +60,14 @@ class Start {
     this.#done = done;
   }
 
-  /** Both folders of the log are made here, and their names durable, before anything is written into them. */
+  /** Creates the journal and partitions directories and makes them durable before anything is written to them. */
   begin(): void {
     const { disk } = this.#context;
     const list = (): void =>
       disk.list(JOURNAL_FOLDER, (error, entries) => resume(() => this.#listed(error, entries ?? [])));
     const then = (next: () => void) => (error: DiskError | null) =>
       resume(() => {
-        must(error);
+        throwOnError(error);
         next();
       });
     const sync = (): void => disk.syncFolder('.', then(list));
@@ -76,7 +76,7 @@ class Start {
   }
 
   #listed(error: DiskError | null, entries: readonly DiskEntry[]): void {
-    must(error);
+    throwOnError(error);
     for (const { name } of entries) {
       const parsed = parseJournalName(name);
       if (parsed !== null) this.#names.push({ name, ...parsed });
@@ -85,11 +85,11 @@ class Start {
     this.#scan(0);
   }
 
-  /** One file after the other: their order is the order of what is in them. */
+  /** Scans the files one at a time, in write order. */
   #scan(index: number): void {
     const file = this.#names[index];
     if (file === undefined) {
-      this.#judge();
+      this.#validate();
       return;
     }
     const { shard, shards } = this.#context;
@@ -106,45 +106,45 @@ class Start {
     return shard === this.#context.shard || (shard >= this.#context.shards && this.#context.shard === 0);
   }
 
-  #judge(): void {
+  #validate(): void {
     const series = new Map<string, FileReport[]>();
     for (const report of this.#reports) {
       const key = report.groups.length === 0 ? `empty ${report.name}` : `${report.shards}/${report.shard}`;
       series.set(key, [...(series.get(key) ?? []), report]);
     }
-    const judgements = [...series.values()].flatMap((files) => judge(files));
-    judgements.sort((a, b) => a.file.sequence - b.file.sequence || (a.file.name < b.file.name ? -1 : 1));
-    this.#settle(judgements, 0, this.#result(judgements));
+    const verdicts = [...series.values()].flatMap((files) => judge(files));
+    verdicts.sort((a, b) => a.file.sequence - b.file.sequence || (a.file.name < b.file.name ? -1 : 1));
+    this.#repair(verdicts, 0, this.#result(verdicts));
   }
 
-  /** Cuts what is torn and makes the rest durable: only then may anybody see it. */
-  #settle(judgements: readonly FileJudgement[], index: number, start: JournalStart): void {
-    const judgement = judgements[index];
-    if (judgement === undefined) {
+  /** Truncates torn tails and fsyncs the rest. No data is replayed before that. */
+  #repair(verdicts: readonly FileJudgement[], index: number, start: JournalStart): void {
+    const verdict = verdicts[index];
+    if (verdict === undefined) {
       this.#done(start);
       return;
     }
-    const path = `${JOURNAL_FOLDER}/${judgement.file.name}`;
-    this.#tell(judgement, path);
-    const next = (): void => this.#settle(judgements, index + 1, start);
-    const prove = (): void => {
-      const from = judgement.unprovenFrom ?? Number.POSITIVE_INFINITY;
+    const path = `${JOURNAL_FOLDER}/${verdict.file.name}`;
+    this.#logFindings(verdict, path);
+    const next = (): void => this.#repair(verdicts, index + 1, start);
+    const makeDurable = (): void => {
+      const from = verdict.unprovenFrom ?? Number.POSITIVE_INFINITY;
       rewrite(this.#context, { path, direct: true, from, to: Number.POSITIVE_INFINITY }, next);
     };
-    const cutAt = judgement.cutAt ?? voidFrom(judgement);
-    if (cutAt === null) prove();
-    else this.#cut(path, cutAt, prove);
+    const cutAt = verdict.cutAt ?? discardedFrom(verdict);
+    if (cutAt === null) makeDurable();
+    else this.#truncate(path, cutAt, makeDurable);
   }
 
-  #cut(path: string, position: number, done: () => void): void {
+  #truncate(path: string, position: number, done: () => void): void {
     const { disk } = this.#context;
     disk.open(path, { mode: 'write', direct: true }, (error, file) =>
       resume(() => {
-        must(error);
+        throwOnError(error);
         if (file === undefined) return;
         disk.truncate(file, position, (failure) =>
           resume(() => {
-            must(failure);
+            throwOnError(failure);
             disk.close(file, () => resume(done));
           }),
         );
@@ -152,16 +152,16 @@ class Start {
     );
   }
 
-  #tell({ cutAt, damaged, file }: FileJudgement, path: string): void {
+  #logFindings({ cutAt, damaged, file }: FileJudgement, path: string): void {
     if (cutAt !== null) {
       const unfinished = file.unfinished === null ? 0 : 1;
       const cut = file.groups.filter((group) => group.position >= cutAt).length + unfinished;
-      this.#context.log.warn({ file: path, position: cutAt, groups: cut }, 'a torn tail was cut off the journal');
+      this.#context.log.warn({ file: path, position: cutAt, groups: cut }, 'truncated a torn tail of the journal');
     }
     if (damaged.length > 0) this.#context.log.error({ file: path, groups: damaged }, 'the journal is damaged');
   }
 
-  #result(judgements: readonly FileJudgement[]): JournalStart {
+  #result(verdicts: readonly FileJudgement[]): JournalStart {
     const { shard, shards } = this.#context;
     const files: StartFile[] = [];
     const durable = new Map<PartitionId, Offset>();
@@ -169,13 +169,13 @@ class Start {
     const damaged = new Set<string>();
     const shared = new Set<string>();
     let nextNumber = 1;
-    for (const judgement of judgements) {
-      const { file, numbers } = judgement;
+    for (const verdict of verdicts) {
+      const { file, numbers } = verdict;
       const isOwn = file.groups.length === 0 || (file.shards === shards && file.shard === shard);
       if (isOwn) nextNumber = Math.max(nextNumber, numbers[1]);
       else shared.add(file.name);
-      if (judgement.damaged.length > 0) damaged.add(file.name);
-      const needs = needsOf(judgement, (partition) => partition % shards === shard, durable, direct);
+      if (verdict.damaged.length > 0) damaged.add(file.name);
+      const needs = needsOf(verdict, (partition) => partition % shards === shard, durable, direct);
       files.push({ name: file.name, needs, behind: numbers[1], recycle: false });
     }
     const last = Math.max(0, ...this.#names.map((name) => name.sequence));
@@ -185,8 +185,11 @@ class Start {
   }
 }
 
-/** Where groups begin that were given up when the file failed: only the next file tells, which may go before this one. */
-function voidFrom({ file, numbers, damaged }: FileJudgement): number | null {
+/**
+ * Position of the first write group discarded after a write failure. These groups must be truncated: only the next file
+ * marks them invalid, and it may be deleted first.
+ */
+function discardedFrom({ file, numbers, damaged }: FileJudgement): number | null {
   const last = file.unfinished === null ? [] : [file.unfinished];
   const first = [...file.groups, ...last].find(({ number }) => number >= numbers[1]);
   return damaged.length > 0 ? null : (first?.position ?? null);
@@ -211,7 +214,7 @@ function needsOf(
   return needs;
 }
 
-/** Without its journal a shard can do nothing: the supervisor tries again. */
-function must(error: DiskError | null): void {
-  if (error !== null) throw new Error(`the journal could not be read: ${error.message}`);
+/** A shard cannot run without its journal, so errors throw and the supervisor retries. */
+function throwOnError(error: DiskError | null): void {
+  if (error !== null) throw new Error(`failed to read the journal: ${error.message}`);
 }

@@ -1,5 +1,6 @@
 /**
- * What everybody may ask of a partition, and what it answers: the contract between actors/partition.ts and the rest.
+ * The messages that a partition actor accepts and sends. `→` names the reply. In replies, `begin` is the log start
+ * offset and `end` is the high watermark (`records`) or the last stable offset (`measured`, `described`).
  */
 import type { Address, Lease } from '../../runtime/actor.ts';
 import type { Aborted } from '../../src/log/producers/transactions.ts';
@@ -9,33 +10,39 @@ import { MIB } from '../../src/model/limits.ts';
 import { TOPIC_DEFAULTS, type TopicSettings } from '../../src/model/topic.ts';
 import type { ProducerReport } from '../../src/protocols/transactions.ts';
 
-/** Readers see what is committed and belongs to no open transaction, unless they want that too. */
-interface Sight {
+/** Reads stop at the last stable offset, or at the high watermark if `uncommitted` is set. */
+interface Isolation {
   readonly uncommitted?: boolean;
 }
 
-/** Number of an append without acks whose sender wants to hear that it was refused, and nothing else. */
+/** Request number for an acks=0 append whose sender wants a reply only on failure. */
 export const REFUSALS_ONLY = -1;
 
-/** Nobody waits for an answer to this append, not even for a refusal. */
+/** True if the append gets no reply, even on failure. */
 export const isSilent = ({ acks, request }: { readonly acks: 'none' | 'all'; readonly request: number }): boolean =>
   acks === 'none' && request !== REFUSALS_ONLY;
 
-/** What everybody may ask of a partition. Every request is answered once, by `refused` or by the answer named. */
+/** A request gets one reply: `refused` or the one named below. */
 export type PartitionRequest =
-  /** One batch whose checksum was verified by the sender → `appended`, once committed (`acks: 'none'`: see {@link isSilent}). */
+  /**
+   * Appends a batch whose CRC the sender has verified → `appended`, once committed. For acks=0 see {@link isSilent}.
+   */
   | {
       readonly type: 'append';
       readonly request: number;
       readonly acks: 'none' | 'all';
       readonly bytes: Uint8Array;
       readonly lease?: Lease;
-      /** Of a transactional batch; `joins`: its first one here makes the partition part of the transaction. */
+      /**
+       * Set for transactional batches. With `joins`, the first batch adds the partition to the transaction (KIP-890).
+       */
       readonly transaction?: { readonly id: string; readonly joins: boolean };
-      /** Its producer began here with a batch before this one, of which the sender has not heard that it is stored. */
+      /** The producer's first batch for this partition was sent earlier and is not acknowledged yet. */
       readonly follows?: true;
     }
-  /** How a producer's transaction ended → `appended`, once that is committed; at once where it has none open here. */
+  /**
+   * Writes a transaction marker → `appended`, once committed, or immediately if the producer has no open transaction.
+   */
   | {
       readonly type: 'mark';
       readonly request: number;
@@ -43,27 +50,27 @@ export type PartitionRequest =
       readonly epoch: number;
       readonly commit: boolean;
       readonly coordinatorEpoch: number;
-      /** Refused where the transaction that is open has the same epoch: this end is of one before. */
+      /** Rejects the marker if the open transaction has the same epoch, since the marker belongs to an earlier one. */
       readonly anew?: boolean;
     }
-  /** Whole batches from the one that holds `offset`, below what the reader sees → `records`. Empty at the end. */
-  | ({ readonly type: 'read'; readonly request: number; readonly offset: Offset; readonly bytesMax: number } & Sight)
-  /** Records that were given are on their way to the client: a good time to read what comes next. Nobody has to tell. */
+  /** Reads whole batches, starting with the one containing `offset` → `records`, empty at the end of the log. */
+  | ({ readonly type: 'read'; readonly request: number; readonly offset: Offset; readonly bytesMax: number } & Isolation)
+  /** Optional hint that fetched records were written to the socket, so read-ahead can continue. No reply. */
   | { readonly type: 'taken'; readonly request: number }
-  /** → `ready` once something can be read at or above `offset`. One at a time for each sender and request. */
-  | ({ readonly type: 'watch'; readonly request: number; readonly offset: Offset } & Sight)
+  /** → `ready` once data at or above `offset` is readable. At most one watch per sender and request number. */
+  | ({ readonly type: 'watch'; readonly request: number; readonly offset: Offset } & Isolation)
   | { readonly type: 'unwatch'; readonly request: number }
-  /** → `found` */
-  | ({ readonly type: 'find'; readonly request: number; readonly at: 'begin' | 'end' | 'newest' | Timestamp } & Sight)
-  /** Producers that are known here → `producers` */
+  /** Looks up an offset by position or timestamp → `found`. */
+  | ({ readonly type: 'find'; readonly request: number; readonly at: 'begin' | 'end' | 'newest' | Timestamp } & Isolation)
+  /** Lists the producer states → `producers`. */
   | { readonly type: 'producers'; readonly request: number }
-  /** Bytes from an offset on and the time of its record, for lag; outside of begin..end the nearer one counts → `measured` */
+  /** Measures consumer lag in bytes and time from `offset`, which is clamped to the log's range → `measured`. */
   | { readonly type: 'measure'; readonly request: number; readonly offset: Offset }
   /** → `described` */
   | { readonly type: 'describe'; readonly request: number }
-  /** From the janitor: reads and checks all sealed segments, slowly → `scrubbed` */
+  /** Verifies all sealed segments at a throttled rate; sent by the janitor → `scrubbed`. */
   | { readonly type: 'scrub'; readonly request: number }
-  /** Forgets what lies before `offset`, which is committed → `trimmed`, once that is on disk */
+  /** Advances the log start offset, at most to the high watermark → `trimmed`, once durable. */
   | { readonly type: 'trim'; readonly request: number; readonly offset: Offset };
 
 export type PartitionAnswer =
@@ -74,11 +81,11 @@ export type PartitionAnswer =
       readonly request: number;
       readonly begin: Offset;
       readonly end: Offset;
-      /** Behind what belongs to no open transaction. */
+      /** Last stable offset. */
       readonly stable: Offset;
-      /** Whose records among these were taken back, and from which offset on. Absent: none, or nobody asked. */
+      /** Aborted transactions that overlap these records. Absent if there are none or the read is uncommitted. */
       readonly aborted?: readonly Aborted[];
-      /** Offset behind the last batch given; the offset asked for when there was none. */
+      /** Offset after the last returned batch, or the requested offset if the result is empty. */
       readonly next: Offset;
       readonly bytes: Uint8Array;
       readonly lease?: Lease;
@@ -92,7 +99,7 @@ export type PartitionAnswer =
       readonly end: Offset;
       /** Bytes of the batches from `offset` to the end. */
       readonly sizeBytes: number;
-      /** Newest timestamp of the batch that holds `offset`; -1 at the end. */
+      /** Maximum timestamp of the batch containing `offset`; -1 at the end of the log. */
       readonly timestamp: number;
     }
   | {
@@ -102,7 +109,7 @@ export type PartitionAnswer =
       readonly end: Offset;
       readonly durable: Offset;
       readonly appended: Offset;
-      /** Where the log ended when the partition was started. */
+      /** Log end offset when the actor started. */
       readonly opened: Offset;
       readonly sizeBytes: number;
       readonly segments: number;
@@ -112,7 +119,7 @@ export type PartitionAnswer =
   | { readonly type: 'trimmed'; readonly request: number; readonly begin: Offset }
   | { readonly type: 'refused'; readonly request: number; readonly fault: Fault };
 
-/** What the directory of its shard tells a partition: first answer to its own `describe`, then at every change. */
+/** Sent by the metadata cache in reply to `whoAmI`, and again on every change. */
 export type PartitionConfiguration =
   | {
       readonly type: 'configure';
@@ -121,10 +128,10 @@ export type PartitionConfiguration =
       readonly partition: PartitionIndex;
       readonly settings: TopicSettings;
     }
-  /** The topic is gone, or never was: free the files, refuse everything with UNKNOWN_PARTITION, stop. */
+  /** The topic does not exist. The partition deletes its files, rejects requests with UNKNOWN_PARTITION and stops. */
   | { readonly type: 'gone' };
 
-/** The partition as people know it; the node's own logs have no such place. */
+/** The client-visible identity of a partition. Internal logs have none. */
 export interface Known {
   readonly topic: TopicId;
   readonly index: PartitionIndex;
@@ -136,7 +143,7 @@ export const partitionAddress = (node: Address['node'], id: PartitionId): Addres
   incarnation: 0,
 });
 
-/** The node's own logs: never gone by age, always fsynced; their owners trim them. */
+/** Internal logs are always fsynced and have no time retention; their owners delete old records. */
 export const INTERNAL_SETTINGS: TopicSettings = {
   ...TOPIC_DEFAULTS,
   retentionMs: -1,

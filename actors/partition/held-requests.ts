@@ -1,6 +1,6 @@
 /**
- * Requests that a partition cannot serve yet, in the order in which they came, with the memory that their batches take of
- * what all partitions of a shard may hold so. Serves none, and bounds none.
+ * A FIFO queue of requests that a partition cannot serve yet, and the shard-wide memory budget for their batches.
+ * Callers enforce the limits.
  */
 import type { Address } from '../../runtime/actor.ts';
 import type { PartitionRequest } from './contract.ts';
@@ -12,13 +12,13 @@ export interface Held<R extends PartitionRequest = PartitionRequest> {
 }
 
 export class HeldRequests<R extends PartitionRequest = PartitionRequest> {
-  readonly #room: PendingAppendBudget;
+  readonly #budget: PendingAppendBudget;
   #held: Held<R>[] = [];
-  /** Of batches in leased memory. */
+  /** Total size of the queued batches that pin arena memory. */
   #bytes = 0;
 
-  constructor(room: PendingAppendBudget) {
-    this.#room = room;
+  constructor(budget: PendingAppendBudget) {
+    this.#budget = budget;
   }
 
   get length(): number {
@@ -30,15 +30,15 @@ export class HeldRequests<R extends PartitionRequest = PartitionRequest> {
     this.#held.push(held);
     if (message.type !== 'append' || message.lease === undefined) return;
     this.#bytes += message.bytes.length;
-    this.#room.note(this, this.#bytes);
+    this.#budget.note(this, this.#bytes);
   }
 
-  /** All of them; none is held any more. */
+  /** Removes and returns all queued requests. */
   take(): readonly Held<R>[] {
     const held = this.#held;
     this.#held = [];
     this.#bytes = 0;
-    this.#room.note(this, 0);
+    this.#budget.note(this, 0);
     return held;
   }
 }

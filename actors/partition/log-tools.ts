@@ -18,7 +18,7 @@ export function logTools(
   { crc32c, journalFileBytes }: Pick<StorageInit, 'crc32c' | 'journalFileBytes'>,
 ): LogTools {
   if (engine !== 'memory') return { crc32c, lease: (length) => context.lease(length) };
-  // A log in memory gives nothing back before its records are too old: it takes none of the last room for a file of the journal.
+  // An in-memory log frees memory only through retention, so it must leave one journal file's worth of the arena free.
   const lease = (length: number): Lease | null => {
     const spare = context.lease(journalFileBytes);
     const chunk = spare === null ? null : context.lease(length);

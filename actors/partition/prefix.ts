@@ -4,10 +4,13 @@ import type { PartitionLog } from '../../src/log/partition/partition-log.ts';
 import { type Continuation, resume } from '../continuation.ts';
 import type { PartitionReader } from './read/reader.ts';
 
-/** Where no memory was free. By the clock: all of it may be free again by then, and nobody would tell. */
+/**
+ * Retry delay when memory is exhausted. Uses a timer: memory may already be free again, and then no notification would
+ * come.
+ */
 const RETRY_MS = 20;
 
-/** @param done is called once the log has it. */
+/** Loads the log's partial tail block, which the next append continues, then calls `done`. */
 export function readPrefix(
   context: Context<Continuation>,
   log: PartitionLog,
@@ -22,9 +25,9 @@ export function readPrefix(
         RETRY_MS,
         resume(() => readPrefix(context, log, reader, done)),
       );
-    else if (problem !== null && problem.code !== 'DATA_DAMAGED') throw new Error(`no prefix: ${problem.message}`);
+    else if (problem !== null && problem.code !== 'DATA_DAMAGED') throw new Error(`failed to read the tail block: ${problem.message}`);
     else {
-      // Of a file that has lost its end: damage, told to those who read it.
+      // Pad a truncated file with zeros. Reads of that range will report the damage.
       log.givePrefix(bytes ?? new Uint8Array(segment.bytes - at));
       done();
     }

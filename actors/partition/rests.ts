@@ -6,35 +6,35 @@ import { type Continuation, resume } from '../continuation.ts';
 export class Rests {
   readonly #context: Context<Continuation>;
   readonly #pace: FlushPace;
-  readonly #over: () => void;
-  #resting = false;
+  readonly #onResume: () => void;
+  #paused = false;
   #ended = false;
 
-  /** @param over a rest is over. */
-  constructor(context: Context<Continuation>, pace: FlushPace, over: () => void) {
+  /** @param onResume called when a pause ends. */
+  constructor(context: Context<Continuation>, pace: FlushPace, onResume: () => void) {
     this.#context = context;
     this.#pace = pace;
-    this.#over = over;
+    this.#onResume = onResume;
   }
 
   get now(): boolean {
-    return this.#resting && !this.#ended;
+    return this.#paused && !this.#ended;
   }
 
   begin(): void {
     const ms = this.#pace.restMs;
-    if (ms === 0 || this.#resting) return;
-    this.#resting = true;
+    if (ms === 0 || this.#paused) return;
+    this.#paused = true;
     this.#context.after(
       ms,
       resume(() => {
-        this.#resting = false;
-        this.#over();
+        this.#paused = false;
+        this.#onResume();
       }),
     );
   }
 
-  /** The partition ends: there are no more. */
+  /** Disables pauses for shutdown. */
   end(): void {
     this.#ended = true;
   }

@@ -4,16 +4,18 @@
  */
 import { Shares } from '../../src/log/budgets.ts';
 
-/** Of an arena. */
-const SHARE = 1 / 8;
+const ARENA_SHARE = 1 / 8;
 
-/** Shares in bytes. */
+/**
+ * Limits the memory held by a shard's pending appends to 1/8 of its arena. A pending batch pins its request buffer.
+ * Without a limit, these buffers could fill the arena and leave the log no memory to append them.
+ */
 export class PendingAppendBudget extends Shares {
   readonly #bytesMax: number;
 
   constructor(arenaBytes: number) {
     super();
-    this.#bytesMax = arenaBytes * SHARE;
+    this.#bytesMax = arenaBytes * ARENA_SHARE;
   }
 
   get isFull(): boolean {

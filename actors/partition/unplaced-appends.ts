@@ -9,41 +9,41 @@ import { type Held, HeldRequests } from './held-requests.ts';
 import type { PendingAppendBudget } from './starving-room.ts';
 import type { Append } from './write/appends.ts';
 
-const HELD_MAX = 1_000;
-/** What finds no memory is refused after this, ms: until then the disk may only be slow. */
-const STARVED_MS_MAX = 1_000;
+const PENDING_MAX = 1_000;
+/** How long an append waits for memory before it is rejected. A shorter shortage may just be a slow disk. */
+const MEMORY_WAIT_MS_MAX = 1_000;
 
 export class UnplacedAppends {
   readonly #context: Context<Continuation>;
-  readonly #room: PendingAppendBudget;
+  readonly #budget: PendingAppendBudget;
   readonly #journal: Address<JournalRequest>;
-  readonly #goOn: () => void;
+  readonly #retry: () => void;
   readonly #held: HeldRequests<Append>;
-  /** The first of them waits for memory. */
-  #isStarving = false;
-  /** Since when none was placed for want of memory. */
-  #starvedAt: number | null = null;
-  /** Ends it. One at a time, as the next: each try that finds no memory would ask for one more. */
-  #patience: Timer | null = null;
-  /** There will be word of memory. */
-  #isToldOfMemory = false;
+  /** Whether the first queued append is waiting for memory. */
+  #needsMemory = false;
+  /** When the current memory shortage began. */
+  #shortageSince: number | null = null;
+  /** Ends the wait for memory. Only one is kept, so that failed attempts do not accumulate timers. */
+  #timeout: Timer | null = null;
+  /** Whether a `whenLeasable` notification is pending. */
+  #notificationPending = false;
 
-  /** @param goOn called when there may be memory: takes all and places what it can. */
-  constructor(context: Context<Continuation>, room: PendingAppendBudget, goOn: () => void) {
+  /** @param retry called when memory may be available, to retry all queued appends. */
+  constructor(context: Context<Continuation>, budget: PendingAppendBudget, retry: () => void) {
     this.#context = context;
-    this.#room = room;
-    this.#held = new HeldRequests(room);
+    this.#budget = budget;
+    this.#held = new HeldRequests(budget);
     this.#journal = journalAddress(context.node, context.shard);
-    this.#goOn = goOn;
+    this.#retry = retry;
   }
 
   get length(): number {
     return this.#held.length;
   }
 
-  /** Behind others that wait. @returns false when there are too many. */
+  /** Queues an append behind the others. Returns false if the queue or the budget is full. */
   add(held: Held<Append>): boolean {
-    if (this.#held.length >= HELD_MAX || (this.#isStarving && this.#room.isFull)) return false;
+    if (this.#held.length >= PENDING_MAX || (this.#needsMemory && this.#budget.isFull)) return false;
     this.keep(held);
     return true;
   }
@@ -53,42 +53,45 @@ export class UnplacedAppends {
   }
 
   take(): readonly Held<Append>[] {
-    this.#isStarving = false;
+    this.#needsMemory = false;
     return this.#held.take();
   }
 
   placed(): void {
-    this.#starvedAt = null;
+    this.#shortageSince = null;
   }
 
-  /** Memory is short: what the journal pins is to get to the segments, and the batch waits for that. @returns false when it is to wait no longer. */
+  /**
+   * Queues an append that found no memory and forces a flush to free some. Returns false if the wait has timed out or
+   * the budget is full.
+   */
   starve(held: Held<Append>): boolean {
     const now = this.#context.monotonic();
-    if (this.#room.isFull || now - (this.#starvedAt ?? now) >= STARVED_MS_MAX) return false;
+    if (this.#budget.isFull || now - (this.#shortageSince ?? now) >= MEMORY_WAIT_MS_MAX) return false;
     this.#context.send(this.#journal, { type: 'hurry' });
     this.keep(held);
-    this.#isStarving = true;
-    if (this.#starvedAt === null) {
-      this.#starvedAt = now;
-      this.#patience?.cancel();
+    this.#needsMemory = true;
+    if (this.#shortageSince === null) {
+      this.#shortageSince = now;
+      this.#timeout?.cancel();
       const over = resume(() => this.#tryAgain());
-      this.#patience = this.#context.after(STARVED_MS_MAX, over);
+      this.#timeout = this.#context.after(MEMORY_WAIT_MS_MAX, over);
     }
-    if (!this.#isToldOfMemory) this.#awaitMemory();
+    if (!this.#notificationPending) this.#awaitMemory();
     return true;
   }
 
   #awaitMemory(): void {
-    this.#isToldOfMemory = true;
-    const told = resume(() => {
-      this.#isToldOfMemory = false;
+    this.#notificationPending = true;
+    const onMemory = resume(() => {
+      this.#notificationPending = false;
       this.#tryAgain();
     });
-    this.#context.whenLeasable(told);
+    this.#context.whenLeasable(onMemory);
   }
 
-  /** What waits may wait for a block by now, which is told when it is there. */
+  /** The queue may now be waiting for the tail block instead, which triggers its own retry. */
   #tryAgain(): void {
-    if (this.#isStarving) this.#goOn();
+    if (this.#needsMemory) this.#retry();
   }
 }

@@ -1,16 +1,16 @@
-/** Lets one partition of a shard compact at a time: each needs memory for its keys, and disk time that others want too. */
+/** Allows one compaction per shard at a time, to bound offset map memory and disk load. */
 export class CompactionLock {
   #holder: object | null = null;
 
-  /** @returns false while another is at it. */
-  enter(who: object): boolean {
+  /** @returns false if the lock is held. */
+  enter(owner: object): boolean {
     if (this.#holder !== null) return false;
-    this.#holder = who;
+    this.#holder = owner;
     return true;
   }
 
-  /** Nothing happens where `who` is not in. */
-  leave(who: object): void {
-    if (this.#holder === who) this.#holder = null;
+  /** Does nothing unless `owner` holds the lock. */
+  leave(owner: object): void {
+    if (this.#holder === owner) this.#holder = null;
   }
 }

@@ -1,8 +1,7 @@
 /**
- * Compacts a partition: notes the newest offset of each key of what was not compacted yet, then writes the segments anew,
- * group by group, without what was replaced. The bytes go through a job thread piece by piece; what is there at any
- * moment is one piece, its result, and the table of keys. A plain class inside the partition's actor; what is compacted,
- * and what takes whose place, src/log/compaction/plan.ts decides. Whatever fails is tried again another time.
+ * Runs log compaction as planned by src/log/compaction/plan.ts. Builds a map of each key's latest offset from the dirty
+ * range, then rewrites groups of segments without the superseded records. A job thread processes one piece at a time,
+ * so memory holds only that piece, its output and the map. A failed run is retried later.
  */
 import type { Context, Lease } from '../../../runtime/actor.ts';
 import type { DiskError } from '../../../runtime/ports.ts';
@@ -39,26 +38,26 @@ export interface Compacting {
   readonly reader: PartitionReader;
   readonly room: CompactionLock;
   readonly producers: Producers;
-  /** These segments were taken off the log. */
+  /** Called with the segments that were removed from the log. */
   forget(gone: readonly Segment[]): void;
 }
 
-/** One piece of a segment, and the pause behind it: others want the disk too, ms. */
+/** Segments are read in pieces, with a pause after each to leave disk bandwidth for other work. */
 const PIECE_BYTES = MIB;
 const PAUSE_MS = 5;
 const OUTPUT_BYTES = MIB;
 const TABLE_BYTES_MIN = 64 * KIB;
 const TABLE_BYTES_MAX = 8 * MIB;
-/** A record takes ten bytes at least, its key a third of a hundred in the table. */
+/** Offset map bytes per dirty byte: a record takes at least 10 bytes, and its key about 32 in the map. */
 const TABLE_BYTES_PER_BYTE = 3.2;
 
-/** One run through the partition. */
+/** State of one compaction pass. */
 interface Run {
   readonly plan: CompactionPlan;
   readonly table: Lease;
   readonly output: Lease;
   keys: number;
-  /** Keys are noted below. */
+  /** The offset map covers records below this offset. */
   to: Offset;
   /** See {@link FilterPiece}. */
   open: readonly number[];
@@ -66,8 +65,8 @@ interface Run {
   bytesBefore: number;
   bytesAfter: number;
 }
-const NOTHING_YET = { keys: 0, open: [], sealed: false, bytesBefore: 0, bytesAfter: 0 };
-/** The segment that is written anew, and what goes into it. */
+const INITIAL_PROGRESS = { keys: 0, open: [], sealed: false, bytesBefore: 0, bytesAfter: 0 };
+/** A group of segments and the replacement being written for it. */
 interface Rewriting {
   readonly run: Run;
   readonly group: readonly Segment[];
@@ -82,35 +81,37 @@ interface Rewriting {
 
 export class PartitionCompaction {
   readonly #context: Context<Continuation>;
-  readonly #compacting: Compacting;
+  readonly #parts: Compacting;
   #busy = false;
   #stopped = false;
-  /** What a crash has left in the folder was removed. */
+  /** Whether files left by a crash have been removed. */
   #swept = false;
 
-  constructor(context: Context<Continuation>, compacting: Compacting) {
+  constructor(context: Context<Continuation>, parts: Compacting) {
     this.#context = context;
-    this.#compacting = compacting;
+    this.#parts = parts;
   }
 
-  /** Nothing of it is in flight. */
   get idle(): boolean {
     return !this.#busy;
   }
 
-  /** Begins no more, and ends with the step that it is at. */
+  /** Ends the current run after its present step and prevents new runs. */
   stop(): void {
     this.#stopped = true;
   }
 
-  /** The actor is gone, in whatever way. */
+  /** Releases the lock when the actor stops or crashes. */
   ended(): void {
-    this.#compacting.room.leave(this);
+    this.#parts.room.leave(this);
   }
 
-  /** Removes what a crash has left, once in a life and while nothing of it could be wanted; then, or else at once, `done`. */
+  /**
+   * Removes files left by a crash, once per incarnation and only while no file changes are pending. Always calls
+   * `done`.
+   */
   sweep(done: () => void): void {
-    const { log, flushing } = this.#compacting;
+    const { log, flushing } = this.#parts;
     if (this.#swept || this.#busy || this.#stopped || log.inMemory || !flushing.settled) {
       done();
       return;
@@ -120,14 +121,14 @@ export class PartitionCompaction {
       this.#busy = false;
       this.#swept = error === null;
       const fields = { partition: log.partition, error: error?.message };
-      if (error !== null) this.#context.log.warn(fields, 'what a crash may have left could not be looked for');
+      if (error !== null) this.#context.log.warn(fields, 'failed to scan for files left by a crash');
       done();
     });
   }
 
-  /** Compacts if there is something to do. */
+  /** Starts a compaction if one is due. */
   look(): void {
-    const { log, flushing, room, producers } = this.#compacting;
+    const { log, flushing, room, producers } = this.#parts;
     if (this.#busy || this.#stopped || !this.#swept || !flushing.settled) return;
     const plan = planCompaction(log, producers.transactions.stable(log.highWatermark), this.#context.now());
     if (plan === null || !room.enter(this)) return;
@@ -139,20 +140,20 @@ export class PartitionCompaction {
     run?.table.release();
     run?.output.release();
     this.#busy = false;
-    this.#compacting.room.leave(this);
+    this.#parts.room.leave(this);
   }
 
   #failed(run: Run | null, what: string, error: DiskError | string | null): void {
-    const { partition } = this.#compacting.log;
+    const { partition } = this.#parts.log;
     const reason = typeof error === 'string' ? error : (error?.message ?? '');
-    this.#context.log.warn({ partition, error: reason }, `compaction was put off: ${what}`);
+    this.#context.log.warn({ partition, error: reason }, `compaction postponed: ${what}`);
     this.#end(run);
   }
 
-  /** What a start would learn of producers from batches that are gone is to be on disk before. */
+  /** Persists producer state first, because recovery cannot rebuild it from batches that compaction removed. */
   #snapshot(plan: CompactionPlan): void {
-    this.#compacting.writer.snapshot((isThere) => {
-      if (!isThere) this.#failed(null, 'the state of producers could not be written', null);
+    this.#parts.writer.snapshot((written) => {
+      if (!written) this.#failed(null, 'failed to write the producer snapshot', null);
       else this.#begin(plan);
     });
   }
@@ -165,11 +166,11 @@ export class PartitionCompaction {
     const output = table === null ? null : this.#context.lease(OUTPUT_BYTES);
     if (table === null || output === null) {
       table?.release();
-      this.#failed(null, 'no memory is free for it', null);
+      this.#failed(null, 'not enough free memory', null);
       return;
     }
     table.bytes.fill(0);
-    this.#noteKeys({ plan, table, output, to: plan.from, ...NOTHING_YET });
+    this.#buildOffsetMap({ plan, table, output, to: plan.from, ...INITIAL_PROGRESS });
   }
 
   #leaseTable(bytes: number): Lease | null {
@@ -179,28 +180,28 @@ export class PartitionCompaction {
       : this.#leaseTable(Math.max(TABLE_BYTES_MIN, floorBlock(bytes / 2)));
   }
 
-  // ---- keys
+  // ---- building the offset map
 
-  #noteKeys(run: Run): void {
-    const { log, reader } = this.#compacting;
+  #buildOffsetMap(run: Run): void {
+    const { log, reader } = this.#parts;
     const segment = run.plan.segments.find(({ end }) => end > run.to);
     if (this.#stopped) this.#end(run);
     else if (segment === undefined) this.#rewrite(run);
     else if (hasDamage(log, segment)) {
       run.to = segment.end;
-      this.#noteKeys(run);
+      this.#buildOffsetMap(run);
     } else
       reader.piece(segment, Math.max(run.to, segment.base) as Offset, PIECE_BYTES, (piece) => {
         if (piece === null) this.#failed(run, `segment ${segment.base} could not be read`, null);
-        else this.#notePiece(run, piece);
+        else this.#mapPiece(run, piece);
       });
   }
 
   #abortedIn({ from, to }: Piece['plan'], sidecar: Piece['sidecar']): readonly AbortedRange[] {
-    return this.#compacting.producers.transactions.abortedRanges(sidecar.entry(from).base, sidecar.entry(to - 1).next);
+    return this.#parts.producers.transactions.abortedRanges(sidecar.entry(from).base, sidecar.entry(to - 1).next);
   }
 
-  #notePiece(run: Run, { sidecar, plan, bytes, lease }: Piece): void {
+  #mapPiece(run: Run, { sidecar, plan, bytes, lease }: Piece): void {
     const entries = sidecar.bytes.slice(plan.from * ENTRY_BYTES, plan.to * ENTRY_BYTES);
     const end = sidecar.entry(plan.to - 1).next;
     const piece: KeysPiece = {
@@ -214,27 +215,27 @@ export class PartitionCompaction {
     this.#context.run('noteSegmentKeys', piece, (error, result) =>
       resume(() => {
         lease.release();
-        if (error !== null) this.#failed(run, 'keys could not be noted', error);
-        else this.#noted(run, result as KeysNoted, entries, end);
+        if (error !== null) this.#failed(run, 'failed to build the offset map', error);
+        else this.#onMapped(run, result as KeysNoted, entries, end);
       }),
     );
   }
 
-  #noted(run: Run, { bad, count, to }: KeysNoted, entries: Uint8Array, end: Offset): void {
+  #onMapped(run: Run, { bad, count, to }: KeysNoted, entries: Uint8Array, end: Offset): void {
     if (this.#foundDamage(run, bad, entries)) return;
     run.keys = count;
     run.to = to;
-    // The table is full: what follows is for the next run.
+    // The map is full; the next run handles the remaining records.
     if (to < end) this.#rewrite(run);
-    else this.#later(() => this.#noteKeys(run));
+    else this.#later(() => this.#buildOffsetMap(run));
   }
 
   #foundDamage(run: Run, bad: readonly number[], entries: Uint8Array): boolean {
     for (const index of bad)
-      this.#compacting.reader.noteDamage(
+      this.#parts.reader.noteDamage(
         entries,
         index,
-        'compaction found that the segment does not match its sidecar',
+        'compaction found that the segment does not match its index',
       );
     if (bad.length > 0) this.#failed(run, 'records are damaged', null);
     return bad.length > 0;
@@ -244,15 +245,15 @@ export class PartitionCompaction {
     this.#context.after(PAUSE_MS, resume(run));
   }
 
-  // ---- segments
+  // ---- rewriting segments
 
   #rewrite(run: Run): void {
-    this.#nextGroup(run, groupsOf(this.#compacting.log, run.plan.segments, run.to));
+    this.#nextGroup(run, groupsOf(this.#parts.log, run.plan.segments, run.to));
   }
 
   #nextGroup(run: Run, groups: readonly (readonly Segment[])[]): void {
     const [group, ...others] = groups;
-    const { log, flushing } = this.#compacting;
+    const { log, flushing } = this.#parts;
     if (this.#stopped) this.#end(run);
     else if (group === undefined) {
       const { partition } = log;
@@ -265,38 +266,38 @@ export class PartitionCompaction {
   }
 
   #writeGroup(run: Run, group: readonly Segment[], done: () => void): void {
-    const { partition } = this.#compacting.log;
+    const { partition } = this.#parts.log;
     const generation = generationOf(group);
     const base = (group[0] as Segment).base;
     const output = new SegmentOutput(this.#context, { partition, base, generation }, run.output);
     const counts = { entries: 0, maxTimestamp: -1, tombstonesUntil: -1, removed: 0, markers: [] };
     const rewriting: Rewriting = { run, group, generation, output, ...counts };
     output.begin((error) => {
-      if (error !== null) this.#giveUp(rewriting, 'a segment could not be created', error);
+      if (error !== null) this.#abort(rewriting, 'a segment could not be created', error);
       else this.#nextPiece(rewriting, base, done);
     });
   }
 
-  #giveUp({ run, output }: Rewriting, what: string, error: DiskError | string | null): void {
+  #abort({ run, output }: Rewriting, what: string, error: DiskError | string | null): void {
     output.discard(() => (this.#stopped ? this.#end(run) : this.#failed(run, what, error)));
   }
 
   #nextPiece(rewriting: Rewriting, offset: Offset, done: () => void): void {
     const { group } = rewriting;
-    const { log, reader } = this.#compacting;
+    const { log, reader } = this.#parts;
     const segment = group.find(({ end }) => end > offset);
-    if (this.#stopped || !stillThere(log, group)) this.#giveUp(rewriting, 'its segments went meanwhile', null);
+    if (this.#stopped || !stillThere(log, group)) this.#abort(rewriting, 'its segments were deleted', null);
     else if (segment === undefined) this.#finish(rewriting, done);
     else
       reader.piece(segment, offset, PIECE_BYTES, (piece) => {
-        if (piece === null) this.#giveUp(rewriting, `segment ${segment.base} could not be read`, null);
+        if (piece === null) this.#abort(rewriting, `segment ${segment.base} could not be read`, null);
         else this.#filter(rewriting, piece, done);
       });
   }
 
   #filter(rewriting: Rewriting, { sidecar, plan, bytes, lease }: Piece, done: () => void): void {
     const { run, group, output } = rewriting;
-    const { log, producers } = this.#compacting;
+    const { log, producers } = this.#parts;
     const { partition, settings } = log;
     const end = (group.at(-1) as Segment).end;
     const entries = sidecar.bytes.slice(plan.from * ENTRY_BYTES, plan.to * ENTRY_BYTES);
@@ -321,7 +322,7 @@ export class PartitionCompaction {
       resume(() => {
         lease.release();
         const filtered = result as Filtered;
-        if (error !== null) this.#giveUp(rewriting, 'a segment could not be filtered', error);
+        if (error !== null) this.#abort(rewriting, 'a segment could not be filtered', error);
         else if (filtered.bad.length > 0) output.discard(() => this.#foundDamage(run, filtered.bad, entries));
         else this.#add(rewriting, filtered, () => this.#later(() => this.#nextPiece(rewriting, next, done)));
       }),
@@ -339,7 +340,7 @@ export class PartitionCompaction {
     rewriting.tombstonesUntil = times.length === 0 ? -1 : Math.min(...times);
     rewriting.output.add(filtered.bytes, filtered.entries, (error) => {
       if (error === null) done();
-      else this.#giveUp(rewriting, 'a segment could not be written', error);
+      else this.#abort(rewriting, 'a segment could not be written', error);
     });
   }
 
@@ -347,37 +348,40 @@ export class PartitionCompaction {
     const { run, group, output, removed, tombstonesUntil } = rewriting;
     const before = group.reduce((sum, { bytes }) => sum + bytes, 0);
     run.bytesBefore += before;
-    // One that would be written as it was stays where it is.
+    // Keep the original segment if nothing changed.
     if (group.length === 1 && removed === 0 && tombstonesUntil === group[0]?.tombstonesUntil) {
       run.bytesAfter += before;
       output.discard(done);
       return;
     }
     output.finish((error) => {
-      if (error !== null) this.#giveUp(rewriting, 'a segment could not be written', error);
+      if (error !== null) this.#abort(rewriting, 'a segment could not be written', error);
       else this.#forgetMarkers(rewriting, () => this.#replace(rewriting, done));
     });
   }
 
-  /** Who is told of an aborted transaction waits for its marker: that nobody is told any more is on disk before it goes. */
+  /**
+   * A consumer that is told about an aborted transaction waits for its marker. The transaction must therefore be
+   * durably removed from the aborted list before the marker is deleted.
+   */
   #forgetMarkers(rewriting: Rewriting, then: () => void): void {
-    const { producers, writer } = this.#compacting;
+    const { producers, writer } = this.#parts;
     if (rewriting.markers.length === 0) {
       then();
       return;
     }
     producers.transactions.forget(rewriting.markers);
-    writer.snapshot((isThere) => {
-      if (isThere) then();
-      else this.#giveUp(rewriting, 'the state of producers could not be written', null);
+    writer.snapshot((written) => {
+      if (written) then();
+      else this.#abort(rewriting, 'failed to write the producer snapshot', null);
     }, true);
   }
 
   #replace(rewriting: Rewriting, done: () => void): void {
-    const { log, forget } = this.#compacting;
+    const { log, forget } = this.#parts;
     const { run, group, output, generation, entries, maxTimestamp, tombstonesUntil } = rewriting;
     if (this.#stopped || !stillThere(log, group)) {
-      this.#giveUp(rewriting, 'its segments went meanwhile', null);
+      this.#abort(rewriting, 'its segments were deleted', null);
       return;
     }
     const { bytes } = output;

@@ -1,6 +1,6 @@
 /**
- * What a partition does by itself: takes segments whose time is over, lets go of memory and files that nobody uses, has
- * older bytes checked when the janitor asks. A plain class inside the partition's actor; what may go, src/log decides.
+ * Schedules a partition's background work: retention, compaction, record deletion, scrubbing, and releasing idle memory
+ * and file handles.
  */
 import type { Address, Context } from '../../../runtime/actor.ts';
 import type { Flushing } from '../../../src/log/partition/flushing.ts';
@@ -28,34 +28,34 @@ export interface Kept {
   readonly init: StorageInit;
 }
 
-/** Without appends and reads for so long, memory and files are let go, ms. */
+/** Caches and file handles are released after this long without requests. */
 const IDLE_MS = 5_000;
-/** Retention by age looks at the log so often at most and at least, ms. */
+/** Bounds of the retention check interval. */
 const RETENTION_MS_MIN = 1_000;
 const RETENTION_MS_MAX = 300_000;
-/** Trims that wait for the disk; who comes later is refused. */
+/** Maximum `trim` requests waiting for the manifest write. Further ones are rejected. */
 const TRIMS_MAX = 1_000;
-/** A compacted partition is looked at so often at least, ms. */
+/** Maximum interval between compaction checks. */
 const COMPACTION_MS_MAX = 15_000;
 
 export class PartitionMaintenance {
   readonly compaction: PartitionCompaction;
   readonly #context: Context<Continuation>;
-  readonly #kept: Kept;
-  /** Segments when retention last looked: it looks again when one was opened. */
+  readonly #parts: Kept;
+  /** Segment count at the last retention check. A segment roll triggers another check. */
   #segmentsSeen = 0;
   #producersSeen = 0;
-  /** Who had the log trimmed and waits until that is on disk, in order; begins only rise. */
+  /** `trim` requests waiting for the manifest write, in ascending order of log start offset. */
   #trims: { readonly request: number; readonly from: Address; readonly begin: Offset }[] = [];
   #used = false;
-  /** Where the log ended when that was looked at last. */
+  /** Log end offset at the last idle check. */
   #endSeen = -1;
   #idleTimer = false;
 
-  constructor(context: Context<Continuation>, kept: Kept) {
+  constructor(context: Context<Continuation>, parts: Kept) {
     this.#context = context;
-    this.#kept = kept;
-    const { log, flushing, writer, answers, producers, init } = kept;
+    this.#parts = parts;
+    const { log, flushing, writer, answers, producers, init } = parts;
     this.compaction = new PartitionCompaction(context, {
       ...{ log, flushing, writer, reader: answers.reader, producers, room: init.compactions },
       forget: (gone) => this.#forget(gone),
@@ -67,64 +67,64 @@ export class PartitionMaintenance {
     this.#retainLater();
   }
 
-  /** Somebody asked for something: memory and files are let go a while after the last time. */
+  /** Records activity, which postpones the release of caches and file handles. */
   used(): void {
     this.#used = true;
     if (this.#idleTimer) return;
-    this.#lookLater();
+    this.#scheduleIdleCheck();
   }
 
-  #rest(): void {
+  #checkIdle(): void {
     this.#idleTimer = false;
-    const { log, writer, answers } = this.#kept;
+    const { log, writer, answers } = this.#parts;
     if (this.#used) {
       this.#used = false;
-      // Those who wait for more ask again and again, and need neither the memory nor the files.
+      // Caught-up consumers keep polling, but need neither the write buffers nor the open files.
       if (log.logEndOffset === this.#endSeen) {
         log.rest(true);
         writer.closeFiles();
       }
       this.#endSeen = log.logEndOffset;
       answers.reader.restUnused();
-      this.#lookLater();
+      this.#scheduleIdleCheck();
       return;
     }
     log.rest();
     answers.reader.rest();
-    if (!writer.closeFiles()) this.#lookLater();
+    if (!writer.closeFiles()) this.#scheduleIdleCheck();
   }
 
-  #lookLater(): void {
+  #scheduleIdleCheck(): void {
     this.#idleTimer = true;
     this.#context.after(
       IDLE_MS,
-      resume(() => this.#rest()),
+      resume(() => this.#checkIdle()),
     );
   }
 
-  /** After every turn: a segment that was opened may have made another too many. */
+  /** Runs after each turn: enforces retention after a segment roll, and the limit on producer states. */
   look(): void {
-    if (this.#kept.log.segments.length > this.#segmentsSeen) this.#retain();
-    if (this.#kept.producers.size !== this.#producersSeen) this.#boundProducers();
+    if (this.#parts.log.segments.length > this.#segmentsSeen) this.#retain();
+    if (this.#parts.producers.size !== this.#producersSeen) this.#boundProducers();
   }
 
-  /** Those that were not heard of for longest go, where all partitions together remember too many. */
+  /** Evicts the least recently active producers when the shared producer budget is exceeded. */
   #boundProducers(): void {
-    const { producers, init } = this.#kept;
+    const { producers, init } = this.#parts;
     init.producers.note(this, producers.size);
     producers.bound(init.producers.each);
     this.#producersSeen = producers.size;
     init.producers.note(this, this.#producersSeen);
   }
 
-  /** The actor is gone, in whatever way. */
+  /** Releases shared budgets when the actor stops or crashes. */
   ended(): void {
     this.compaction.ended();
-    this.#kept.init.producers.note(this, 0);
+    this.#parts.init.producers.note(this, 0);
   }
 
   #retainLater(): void {
-    const { settings } = this.#kept.log;
+    const { settings } = this.#parts.log;
     const quarter = settings.retentionMs < 0 ? RETENTION_MS_MAX : Math.floor(settings.retentionMs / 4);
     const most = isCompacted(settings) ? Math.min(COMPACTION_MS_MAX, segmentMsOf(settings)) : RETENTION_MS_MAX;
     this.#context.after(
@@ -141,26 +141,26 @@ export class PartitionMaintenance {
   }
 
   #retain(): void {
-    const { log } = this.#kept;
+    const { log } = this.#parts;
     this.#forget(retain(log, this.#context.now()));
     this.#segmentsSeen = log.segments.length;
   }
 
-  /** Segments were taken off the log: their files go. */
+  /** Schedules file deletion for segments that were removed from the log. */
   #forget(gone: readonly Segment[]): void {
-    const { flushing, answers } = this.#kept;
+    const { flushing, answers } = this.#parts;
     answers.reader.removed(gone);
     flushing.remove(gone);
   }
 
-  /** Readers begin at `offset` from now on; answered once the manifest says so, which no crash takes back. */
+  /** Advances the log start offset. Replies once the manifest with the new offset is durable. */
   trim({ request, offset }: PartitionRequest & { readonly type: 'trim' }, from: Address): void {
-    const { log, flushing } = this.#kept;
+    const { log, flushing } = this.#parts;
     if (offset > log.highWatermark) {
-      const reason = fault('OFFSET_OUT_OF_RANGE', `offset ${offset} is behind the end, ${log.highWatermark}`);
+      const reason = fault('OFFSET_OUT_OF_RANGE', `offset ${offset} is beyond the high watermark ${log.highWatermark}`);
       this.#context.reply(from, { type: 'refused', request, fault: reason } as PartitionAnswer);
     } else if (this.#trims.length === TRIMS_MAX) {
-      const reason = fault('OVERLOADED', 'many wait for the manifest of the partition');
+      const reason = fault('OVERLOADED', 'too many record deletions are pending for this partition');
       this.#context.reply(from, { type: 'refused', request, fault: reason } as PartitionAnswer);
     } else {
       this.#forget(trim(log, offset));
@@ -169,9 +169,9 @@ export class PartitionMaintenance {
     }
   }
 
-  /** After every turn: the manifest may be on disk that those wait for who had the log trimmed. */
+  /** Replies to the `trim` requests whose log start offset is now durable. */
   tellTrimmed(): void {
-    const { log, flushing } = this.#kept;
+    const { log, flushing } = this.#parts;
     for (let first = this.#trims[0]; first !== undefined; first = this.#trims[0]) {
       const { request, from, begin } = first;
       if (!log.inMemory && flushing.beginOnDisk < begin) return;
@@ -180,15 +180,15 @@ export class PartitionMaintenance {
     }
   }
 
-  /** The partition is gone with its topic: nobody writes its manifest any more. */
+  /** Rejects pending `trim` requests after topic deletion, since the manifest will not be written again. */
   refuseAll(reason: Fault): void {
     for (const { request, from } of this.#trims.splice(0))
       this.#context.reply(from, { type: 'refused', request, fault: reason } as PartitionAnswer);
   }
 
-  /** Compares all sealed segments with their sidecars; answers when it is through. */
+  /** Verifies all sealed segments against their indexes, then replies. */
   scrub(request: number, from: Address): void {
-    const { log, answers } = this.#kept;
+    const { log, answers } = this.#parts;
     const done = (): void => this.#context.reply(from, { type: 'scrubbed', request } as PartitionAnswer);
     new PartitionScrub(this.#context, log, answers.reader, done).run();
   }

@@ -1,6 +1,6 @@
 /**
- * Reads a partition's sealed segments piece by piece, slowly, and has a job thread compare every batch with its entry:
- * damage is found while it is news. A plain class inside the partition's actor; changes nothing but the list of damage.
+ * Detects corruption early by reading sealed segments at a throttled rate and verifying each batch against its index
+ * entry on a job thread. Records damaged ranges but does not repair them.
  */
 import type { Context } from '../../../runtime/actor.ts';
 import { ENTRY_BYTES } from '../../../src/log/format/entry.ts';
@@ -11,7 +11,7 @@ import { MIB } from '../../../src/model/limits.ts';
 import { type Continuation, resume } from '../../continuation.ts';
 import type { PartitionReader } from '../read/reader.ts';
 
-/** One piece, and the pause behind it: at most 10 MiB/s. */
+/** Read size and pause between reads, which limit scrubbing to 10 MiB/s. */
 const PIECE_BYTES = MIB;
 const PAUSE_MS = 100;
 
@@ -30,7 +30,7 @@ export class PartitionScrub {
     this.#next = log.logStartOffset;
   }
 
-  /** Goes on behind the last piece. */
+  /** Verifies the next piece and schedules the one after it. */
   run(): void {
     const segment = this.#log.segments.find((one) => isSealed(one) && one.end > this.#next);
     if (segment === undefined || this.#log.inMemory) {
@@ -40,7 +40,7 @@ export class PartitionScrub {
     const from = Math.max(this.#next, segment.base) as Offset;
     this.#reader.piece(segment, from, PIECE_BYTES, (piece) => {
       if (piece === null) {
-        this.#goOn(segment.end);
+        this.#continueAt(segment.end);
         return;
       }
       const { sidecar, plan, bytes, lease } = piece;
@@ -51,14 +51,14 @@ export class PartitionScrub {
           lease.release();
           if (error !== null) this.#context.log.warn({ error }, 'a segment could not be scanned');
           for (const index of Array.isArray(result) ? (result as number[]) : [])
-            this.#reader.noteDamage(entries, index, 'a scan found that the segment does not match its sidecar');
-          this.#goOn(next);
+            this.#reader.noteDamage(entries, index, 'a scan found that the segment does not match its index');
+          this.#continueAt(next);
         }),
       );
     });
   }
 
-  #goOn(next: Offset): void {
+  #continueAt(next: Offset): void {
     this.#next = next;
     this.#context.after(
       PAUSE_MS,

@@ -1,6 +1,6 @@
 /**
- * Writes one segment anew, in place of others: its bytes in whole blocks, fsynced, then its sidecar, which is put into
- * place whole. A plain class inside the partition's actor; nothing finds the files before the manifest names them.
+ * Writes a compacted segment: first the data, in whole blocks and fsynced, then the index, atomically. The files are
+ * not used until the manifest lists them.
  */
 import type { Context, Lease } from '../../../runtime/actor.ts';
 import type { DiskError, DiskFile } from '../../../runtime/ports.ts';
@@ -15,10 +15,10 @@ type OnDisk = (error: DiskError | null) => void;
 export class SegmentOutput {
   readonly #context: Context<Continuation>;
   readonly #paths: readonly [segment: string, sidecar: string];
-  /** Whole blocks, filled before they are written. */
+  /** Block-aligned write buffer. */
   readonly #lease: Lease;
   #file: DiskFile | null = null;
-  /** Where the lease's bytes go. */
+  /** File position of the buffer's first byte. */
   #start = 0;
   #used = 0;
   readonly #entries: Uint8Array[] = [];
@@ -34,12 +34,12 @@ export class SegmentOutput {
     this.#lease = lease;
   }
 
-  /** Bytes so far. */
+  /** Segment size so far, including buffered bytes. */
   get bytes(): number {
     return this.#start + this.#used;
   }
 
-  /** A try before may have left a longer file. */
+  /** Opens and truncates the file, since an earlier attempt may have left a longer one. */
   begin(done: OnDisk): void {
     const { disk } = this.#context;
     disk.open(this.#paths[0], { mode: 'write', direct: true }, (error, file) =>
@@ -82,7 +82,7 @@ export class SegmentOutput {
     return this.#file;
   }
 
-  /** All of it is on disk when `done` is told so: the folder is fsynced with the sidecar. */
+  /** Makes the segment and its index durable. Writing the index also fsyncs the directory. */
   finish(done: OnDisk): void {
     const { disk } = this.#context;
     const last = this.#lease.bytes.subarray(0, ceilBlock(this.#used));
@@ -106,7 +106,7 @@ export class SegmentOutput {
     else this.#context.disk.close(file, (failure) => resume(() => done(error ?? failure)));
   }
 
-  /** It is not wanted: its files go. The sidecar first, by which a lost manifest would find it. */
+  /** Deletes both files. The index goes first, because a manifest rebuild finds segments by their indexes. */
   discard(done: () => void): void {
     const { disk } = this.#context;
     const [segment, sidecar] = this.#paths;

@@ -1,6 +1,6 @@
 /**
- * Removes what a crash has left in a partition's folder: files of a compaction that did not come to its end, or of segments
- * that were replaced, deleted or too old. Never what the log names, nor the newest segment.
+ * Deletes files that a crash left in a partition's directory: unfinished compaction output and obsolete segments. Never
+ * deletes a segment that the log references, or the newest one.
  */
 import type { Context } from '../../../runtime/actor.ts';
 import type { DiskError } from '../../../runtime/ports.ts';
@@ -9,14 +9,15 @@ import type { PartitionLog } from '../../../src/log/partition/partition-log.ts';
 import { isCompacted } from '../../../src/model/topic.ts';
 import { type Continuation, resume } from '../../continuation.ts';
 
-/** @param done gets the error where the folder could not be listed. */
+/** @param done receives an error if the directory could not be listed. */
 export function sweep(
   context: Context<Continuation>,
   log: PartitionLog,
   done: (error: DiskError | null) => void,
 ): void {
   const folder = partitionFolder(log.partition);
-  // Without compaction a log goes at its beginning alone: what else it does not name, a lost sidecar may have named.
+  // An uncompacted log only deletes from its start. An unreferenced segment further on may be live data whose index was
+  // lost, so keep it.
   const last = (isCompacted(log.settings) ? log.active : log.segments[0])?.base ?? 0;
   const named = new Set(log.segments.map(({ base, generation }) => `${base} ${generation}`));
   const isLeft = (name: string): boolean => {
@@ -27,7 +28,7 @@ export function sweep(
   context.disk.list(folder, (error, entries) =>
     resume(() => {
       const left = (entries ?? []).map(({ name }) => name).filter(isLeft);
-      // Sidecars come first, by which a lost manifest would find what is half gone.
+      // Sorting puts indexes first, so a manifest rebuild cannot find a half-deleted segment.
       const paths = left.sort().map((name) => `${folder}/${name}`);
       removeAll(context, paths, () => done(error?.code === 'ENOENT' ? null : error));
     }),

@@ -1,21 +1,21 @@
 /**
- * Which segments are read again and again: those are read by way of the operating system's cache, all others past it. One
- * who reads a log once would only put out of the cache what others come for, and filling it costs several times what the
- * reading does. Knows no file and reads nothing. Lives on: its shard. View: the partitions there.
+ * Chooses between the OS page cache, for segments that are read repeatedly, and direct I/O for the rest. A one-time
+ * scan would evict useful pages, and filling the cache costs several times as much as a direct read.
+ * Lives on: its shard. View: the partitions there.
  */
 import type { Segment } from '../../../src/log/partition/segment.ts';
 
-/** What nobody has read for so long makes room for others, ms. */
+/** A segment that has not been read for this long may be evicted. */
 const STALE_MS = 600_000;
-/** So many segments are remembered, those read last. */
+/** Maximum number of recently read segments to track. */
 const SEGMENTS_MAX = 1_000;
 
 interface Seen {
-  /** Read since it was seen first, or refused last. */
+  /** Bytes read since tracking began or admission was last denied. */
   bytes: number;
-  /** What it counts for in the cache; 0: it is not to be there. */
+  /** Bytes charged to the cache budget; 0 if the segment is not admitted. */
   cached: number;
-  /** When it was read last, ms. */
+  /** Time of the last read, in ms. */
   at: number;
 }
 
@@ -25,7 +25,7 @@ export class PageCachePolicy {
   /** Least recently read first. */
   readonly #seen = new Map<Segment, Seen>();
 
-  /** @param bytesMax of all segments that the cache is to have. */
+  /** @param bytesMax limit on the total size of admitted segments. */
   constructor(bytesMax: number) {
     this.#bytesMax = bytesMax;
   }
@@ -38,7 +38,7 @@ export class PageCachePolicy {
     return (this.#seen.get(segment)?.cached ?? 0) > 0;
   }
 
-  /** A segment that was read through once is worth it from now on: most of those are read by many, or for ever again. */
+  /** Records a read. A segment qualifies after one full read, since such segments are usually read again. */
   read(segment: Segment, bytes: number, now: number): void {
     const seen = this.#seen.get(segment) ?? { bytes: 0, cached: 0, at: now };
     this.#seen.delete(segment);
@@ -50,13 +50,13 @@ export class PageCachePolicy {
     if (this.#seen.size > SEGMENTS_MAX && oldest !== undefined) this.forget(oldest);
   }
 
-  /** It is gone, or what the cache had was not what was written. */
+  /** Called when a segment is deleted or its cached pages turn out to be stale. */
   forget(segment: Segment): void {
     this.#bytesCached -= this.#seen.get(segment)?.cached ?? 0;
     this.#seen.delete(segment);
   }
 
-  /** Those that are still read are never put out: of a log that is larger than the cache, a part stays there. */
+  /** Evicts only stale segments, so a log larger than the cache stays partly cached instead of thrashing. */
   #cache(segment: Segment, seen: Seen): void {
     for (const [other, { cached, at }] of this.#seen) {
       if (this.#bytesCached + segment.bytes <= this.#bytesMax || seen.at - at < STALE_MS) break;

@@ -1,7 +1,6 @@
 /**
- * What readers in sequence will ask for next, read while the answers before are on their way: ranges of whole, checked
- * batches in leased memory, which readers at the same place share. Decides where to read ahead and what is held for how long;
- * reads nothing itself. A plain class inside the partition's actor.
+ * Read-ahead cache for sequential consumers. Holds ranges of verified batches, which consumers at the same position
+ * share. Decides what to prefetch and evict; reader.ts does the I/O.
  */
 import type { Context, Lease } from '../../../runtime/actor.ts';
 import type { PartitionLog } from '../../../src/log/partition/partition-log.ts';
@@ -19,10 +18,10 @@ export interface ReadBytes {
   readonly next: Offset;
 }
 
-/** A range has no more; longer runs of memory are hard to get. */
+/** Kept small because large contiguous arena allocations often fail. */
 export const RANGE_BYTES_MAX = MIB;
 
-/** How many ranges the partitions of a shard may hold together. Counts alone. */
+/** Limits the number of prefetched ranges across a shard's partitions. */
 export class ReadAheadBudget {
   readonly #rangesMax: number;
   #ranges = 0;
@@ -35,7 +34,7 @@ export class ReadAheadBudget {
     return this.#ranges;
   }
 
-  /** False: not now. */
+  /** Reserves one range; returns false if the budget is exhausted. */
   take(): boolean {
     if (this.#ranges >= this.#rangesMax) return false;
     this.#ranges++;
@@ -47,12 +46,12 @@ export class ReadAheadBudget {
   }
 }
 
-/** An eighth of the arena. */
+/** Allows read-ahead to use one eighth of the arena. */
 export function readAheadBudget(arenaBytes: number): ReadAheadBudget {
   return new ReadAheadBudget(Math.floor(arenaBytes / 8 / RANGE_BYTES_MAX));
 }
 
-/** What the partitions of a shard share out among their readers. */
+/** Read resources shared by a shard's partitions. */
 export interface ReadBudget {
   readonly readAhead: ReadAheadBudget;
   readonly rereads: PageCachePolicy;
@@ -64,67 +63,67 @@ export interface ReadPosition {
 }
 interface Range extends ReadPosition {
   readonly read: ReadBytes;
-  /** The damage that was known when it was checked: more of it may lie in here. */
+  /** The log's damage list when the range was verified. The range is invalid once that list changes. */
   readonly damaged: PartitionLog['damaged'];
-  /** Where the batch begins that follows what was given last, and its offset. */
+  /** Byte position and offset of the batch after the last one served. */
   at: number;
   atOffset: Offset;
-  /** Somebody has read it to its end. */
+  /** Whether a consumer has read the range to its end. */
   used: boolean;
-  /** Read since {@link ReadAhead} last looked. */
+  /** Whether the range was read since the last expiry check. */
   touched: boolean;
 }
 
 /** A range that is being read. */
 export interface Reading extends ReadPosition {
-  /** The offset behind it; null: not known yet. */
+  /** Exclusive end offset; null if not yet known. */
   readonly next: Offset | null;
-  /** Readers who came for it meanwhile. */
+  /** Reads waiting for this range. */
   readonly waiters: (() => void)[];
 }
 
-/** So many readers at different places are read ahead for. */
+/** Maximum number of distinct consumer positions to prefetch for. */
 const READERS_MAX = 4;
-/** So far ahead of a reader: one range waits for him while others come, however long the disk's answers take. */
+/** Prefetch depth per consumer: one range ready while the following ones load. */
 const AHEAD_RANGES_MAX = 3;
-/** Where the operating system's cache has it: to touch more memory in turns costs more than any wait. */
+/** Prefetch depth for page-cached segments, where cycling through more buffers costs more than it saves. */
 const CACHED_AHEAD_RANGES_MAX = 1;
-/** At a time: a second one keeps the disk busy while the first is checked; more bring nothing. */
+/** Concurrent prefetches. A second keeps the disk busy while the first is verified; more do not help. */
 const READING_MAX = 2;
-/** Of one partition, those being read included. */
+/** Per partition, including ranges being read. */
 const RANGES_MAX = 8;
-/** So many places where a read has ended are remembered: a reader who begins there reads in sequence. */
+/** Number of recent read end offsets to track. A read that starts at one of them counts as sequential. */
 const ENDS_MAX = 8;
-/** What nobody has read for so long, and at most twice as long, is let go, ms. */
+/** Expiry check interval. An unused range is dropped after one to two intervals. */
 const HELD_MS = 500;
 
 export class ReadAhead {
   readonly #context: Context<Continuation>;
   readonly #log: PartitionLog;
-  readonly #room: ReadAheadBudget;
+  readonly #budget: ReadAheadBudget;
   readonly #rereads: PageCachePolicy;
-  /** Where the last reads have ended. */
+  /** End offsets of recent reads. */
   readonly #ends: Offset[] = [];
-  /** Where readers in sequence will go on. */
+  /** Next positions of sequential consumers. */
   readonly #wanted: ReadPosition[] = [];
   readonly #ranges: Range[] = [];
   readonly #reading: Reading[] = [];
-  #looking = false;
+  #expiryScheduled = false;
 
   constructor(context: Context<Continuation>, log: PartitionLog, { readAhead, rereads }: ReadBudget) {
     this.#context = context;
     this.#log = log;
-    this.#room = readAhead;
+    this.#budget = readAhead;
     this.#rereads = rereads;
   }
 
-  /** Batches from the one that holds `offset`, below `upTo`, where they are held. */
+  /** Returns cached batches from the one containing `offset` up to `upTo`, or null on a miss. */
   take(segment: Segment, offset: Offset, bytesMax: number, upTo: Offset): ReadBytes | null {
     const range = this.#holder(segment, offset);
-    return range === undefined ? null : give(range, offset, bytesMax, upTo);
+    return range === undefined ? null : sliceRange(range, offset, bytesMax, upTo);
   }
 
-  /** Is the batch that holds `offset` being read? If so, `again` is called when it is there, or could not be read. */
+  /** Returns true if `offset` is being prefetched, and then calls `again` when the prefetch completes or fails. */
   awaits(segment: Segment, offset: Offset, again: () => void): boolean {
     const reading = this.#reading.find(
       (one) => one.segment === segment && (one.offset === offset || (one.offset < offset && offset < (one.next ?? 0))),
@@ -133,7 +132,7 @@ export class ReadAhead {
     return reading !== undefined;
   }
 
-  /** A read of `segment` was answered. */
+  /** Records a completed read, to detect sequential access. */
   answered(segment: Segment, offset: Offset, next: Offset): void {
     const end = this.#ends.indexOf(offset);
     if (end >= 0) {
@@ -146,34 +145,34 @@ export class ReadAhead {
     this.#ends.push(next);
   }
 
-  /** Where to read ahead now, if anywhere. */
+  /** The next position to prefetch, if any. */
   get next(): ReadPosition | null {
     if (this.#reading.length === READING_MAX || this.#reading.some(({ next }) => next === null)) return null;
     for (let reader = this.#wanted[0]; reader !== undefined; reader = this.#wanted[0]) {
-      const place = this.#frontier(reader);
-      if (place !== null && this.#isWorthIt(place)) return place;
+      const position = this.#frontier(reader);
+      if (position !== null && this.#shouldPrefetch(position)) return position;
       this.#wanted.shift();
     }
     return null;
   }
 
   /**
-   * {@link end} follows, unless there is no room: null.
-   * @param next the offset behind what will be read, where it is known.
+   * Registers a prefetch, which the caller completes with {@link end}. Returns null if the budget is exhausted.
+   * @param next exclusive end offset, if known.
    */
   begin({ segment, offset }: ReadPosition, next: Offset | null): Reading | null {
-    if (!this.#makeRoom(this.#rereads.isCached(segment))) return null;
+    if (!this.#reserve(this.#rereads.isCached(segment))) return null;
     const reading: Reading = { segment, offset, next, waiters: [] };
     this.#reading.push(reading);
     return reading;
   }
 
-  /** Nothing is read ahead now, until a reader in sequence comes again. */
+  /** Suspends prefetching until the next sequential read. */
   giveUp(): void {
     this.#wanted.length = 0;
   }
 
-  /** What was read; null: nothing could be. */
+  /** Completes a prefetch; `read` is null if it failed. */
   end(reading: Reading, read: ReadBytes | null): void {
     this.#reading.splice(this.#reading.indexOf(reading), 1);
     if (read === null) this.giveUp();
@@ -184,23 +183,23 @@ export class ReadAhead {
   #keep({ segment, offset }: Reading, read: ReadBytes | null): void {
     if (read === null || !this.#log.segments.includes(segment)) {
       read?.lease.release();
-      this.#room.give();
+      this.#budget.give();
       return;
     }
     const { damaged } = this.#log;
     this.#ranges.push({ segment, offset, read, damaged, at: 0, atOffset: offset, used: false, touched: true });
-    if (!this.#looking) this.#lookLater();
+    if (!this.#expiryScheduled) this.#scheduleExpiry();
   }
 
-  /** The segments are gone, or memory is short. */
+  /** Drops the ranges of the given segments, or all ranges. */
   forget(segments?: readonly Segment[]): void {
     for (const range of [...this.#ranges]) if (segments?.includes(range.segment) ?? true) this.#drop(range);
   }
 
-  /** The actor has ended, and all leases with it. */
+  /** Returns the budget when the actor terminates. The runtime reclaims the leases. */
   ended(): void {
-    for (const _range of this.#ranges.splice(0)) this.#room.give();
-    for (const _reading of this.#reading.splice(0)) this.#room.give();
+    for (const _range of this.#ranges.splice(0)) this.#budget.give();
+    for (const _reading of this.#reading.splice(0)) this.#budget.give();
   }
 
   #holder(segment: Segment, offset: Offset): Range | undefined {
@@ -213,7 +212,7 @@ export class ReadAhead {
     );
   }
 
-  /** Behind what is held, or being read, for a reader at that place; null: that is enough. */
+  /** The first position ahead of a consumer that is neither cached nor loading; null at full prefetch depth. */
   #frontier({ segment, offset }: ReadPosition): ReadPosition | null {
     const rangesMax = this.#rereads.isCached(segment) ? CACHED_AHEAD_RANGES_MAX : AHEAD_RANGES_MAX;
     let at = offset;
@@ -229,52 +228,55 @@ export class ReadAhead {
     return this.#reading.find((one) => one.segment === segment && one.offset === offset)?.next ?? undefined;
   }
 
-  /** On disk alone, and named by the sidecar. */
-  #isWorthIt({ segment, offset }: ReadPosition): boolean {
+  /** True if the data is committed, indexed and not already in memory. */
+  #shouldPrefetch({ segment, offset }: ReadPosition): boolean {
     const inMemory = this.#log.chunks[0]?.first ?? Number.POSITIVE_INFINITY;
     return (
       offset < Math.min(segment.listedTo, this.#log.highWatermark, inMemory) && this.#log.segments.includes(segment)
     );
   }
 
-  /** One range that was read to its end stays for readers who follow closely, unless it is easily had again. */
-  #makeRoom(cached: boolean): boolean {
+  /**
+   * Reserves budget by evicting consumed ranges. Tries to keep one for consumers close behind, unless the segment is
+   * page-cached.
+   */
+  #reserve(cached: boolean): boolean {
     const used = this.#ranges.filter((range) => range.used);
     const kept = cached ? 0 : 1;
     for (const range of used.splice(0, used.length - kept)) this.#drop(range);
-    if (this.#ranges.length + this.#reading.length < RANGES_MAX && this.#room.take()) return true;
+    if (this.#ranges.length + this.#reading.length < RANGES_MAX && this.#budget.take()) return true;
     const last = used.at(-1);
     if (last === undefined) return false;
     this.#drop(last);
-    return this.#room.take();
+    return this.#budget.take();
   }
 
   #drop(range: Range): void {
     this.#ranges.splice(this.#ranges.indexOf(range), 1);
     range.read.lease.release();
-    this.#room.give();
+    this.#budget.give();
   }
 
-  #lookLater(): void {
-    this.#looking = true;
+  #scheduleExpiry(): void {
+    this.#expiryScheduled = true;
     this.#context.after(
       HELD_MS,
-      resume(() => this.#look()),
+      resume(() => this.#expire()),
     );
   }
 
-  #look(): void {
-    this.#looking = false;
+  #expire(): void {
+    this.#expiryScheduled = false;
     for (const range of [...this.#ranges]) {
       if (!range.touched) this.#drop(range);
       range.touched = false;
     }
-    if (this.#ranges.length > 0) this.#lookLater();
+    if (this.#ranges.length > 0) this.#scheduleExpiry();
   }
 }
 
-/** Whole batches of the range, at least one unless it ends behind `upTo`. */
-function give(range: Range, offset: Offset, bytesMax: number, upTo: Offset): ReadBytes | null {
+/** Returns whole batches below `upTo` from the range. The first batch may exceed `bytesMax`. */
+function sliceRange(range: Range, offset: Offset, bytesMax: number, upTo: Offset): ReadBytes | null {
   const { bytes, lease } = range.read;
   let from = offset < range.atOffset ? 0 : range.at;
   while (readNextOffset(bytes, from) <= offset) from = batchEnd(bytes, from);

@@ -1,7 +1,4 @@
-/**
- * What a partition answers to readers: batches from memory by lease or from disk, look-ups by time, who waits for more.
- * A plain class inside the partition's actor; what may be seen, src/log decides. Never changes the log.
- */
+/** Serves a partition's read-only requests: fetches from memory or disk, timestamp lookups and long-poll watches. */
 import type { Address, Context, Lease } from '../../../runtime/actor.ts';
 import type { PartitionLog } from '../../../src/log/partition/partition-log.ts';
 import {
@@ -37,14 +34,14 @@ interface Watcher {
   readonly offset: Offset;
   readonly uncommitted: boolean;
 }
-/** A look-up by time, and who is told. */
+/** Callbacks of a timestamp lookup. */
 interface Search {
   found(offset: Offset, timestamp: number): void;
   refuse(fault: Fault): void;
-  /** From its beginning: what was found meanwhile may have been replaced, or lie before the begin. */
+  /** Restarts the lookup after a segment was replaced or the log start offset moved. */
   again(): void;
 }
-/** Who waits for more, beyond it `watch` is refused. */
+/** Maximum pending watches. Further ones are rejected. */
 const WATCHERS_MAX = 100_000;
 const NONE_ABORTED: readonly Aborted[] = [];
 const NO_BYTES = new Uint8Array(0);
@@ -55,86 +52,86 @@ export class ReadHandler {
   readonly #context: Context<Continuation>;
   readonly #log: PartitionLog;
   readonly #transactions: PartitionTransactions;
-  /** In the order they came. */
+  /** In arrival order. */
   #watchers: Watcher[] = [];
-  /** Who has watched and lives, by name: the incarnation. Most come back with the next batch. */
+  /** Incarnations of monitored readers, by actor name. Kept after a watch fires because most readers watch again. */
   readonly #readers = new Map<string, number>();
 
   constructor(
     context: Context<Continuation>,
     log: PartitionLog,
     transactions: PartitionTransactions,
-    room: ReadBudget,
+    budget: ReadBudget,
   ) {
     this.#context = context;
     this.#log = log;
     this.#transactions = transactions;
-    this.reader = new PartitionReader(context, log, room);
+    this.reader = new PartitionReader(context, log, budget);
     this.#opened = log.logEndOffset;
   }
 
-  /** Readers of committed records see what lies below. */
+  /** The last stable offset. */
   get #stable(): Offset {
     return Math.max(this.#transactions.stable(this.#log.highWatermark), this.#log.logStartOffset) as Offset;
   }
 
-  /** What a reader sees lies below. */
-  #seenBy({ uncommitted = false }: { readonly uncommitted?: boolean }): Offset {
+  /** The exclusive read limit for an isolation level. */
+  #readLimit({ uncommitted = false }: { readonly uncommitted?: boolean }): Offset {
     return uncommitted ? this.#log.highWatermark : this.#stable;
   }
 
-  #answer(to: Address, answer: PartitionAnswer): void {
-    this.#context.reply(to, answer);
+  #reply(to: Address, response: PartitionAnswer): void {
+    this.#context.reply(to, response);
   }
 
   #refuse(to: Address, request: number, reason: Fault): void {
-    this.#answer(to, { type: 'refused', request, fault: reason });
+    this.#reply(to, { type: 'refused', request, fault: reason });
   }
 
   // ---- read
 
   read(message: Request<'read'>, from: Address): void {
     const { request, offset, bytesMax } = message;
-    const located = locate(this.#log, offset, bytesMax, this.#seenBy(message));
+    const located = locate(this.#log, offset, bytesMax, this.#readLimit(message));
     if (!located.ok) {
       this.#refuse(from, request, located.fault);
       return;
     }
-    const place = located.value;
-    if (place.kind === 'end') this.#give(message, from, { bytes: NO_BYTES, next: offset });
-    else if (place.kind === 'segment') this.#readSegment(place.segment, message, from);
+    const location = located.value;
+    if (location.kind === 'end') this.#replyRecords(message, from, { bytes: NO_BYTES, next: offset });
+    else if (location.kind === 'segment') this.#readSegment(location.segment, message, from);
     else {
-      const { chunk, from: first, to } = place;
+      const { chunk, from: first, to } = location;
       const at = chunk.positionAt(first) - chunk.start;
       const bytes = chunk.memory.bytes.subarray(at, chunk.endAt(to - 1) - chunk.start);
       const lease = chunk.memory.retain();
-      this.#give(message, from, { bytes, lease, next: chunk.nextAt(to - 1) });
+      this.#replyRecords(message, from, { bytes, lease, next: chunk.nextAt(to - 1) });
     }
   }
 
-  #give(
+  #replyRecords(
     { request, offset, uncommitted = false }: Request<'read'>,
     from: Address,
     read: { readonly bytes: Uint8Array; readonly next: Offset; readonly lease?: Lease },
   ): void {
     const { logStartOffset: begin, highWatermark: end } = this.#log;
     const aborted = uncommitted ? NONE_ABORTED : this.#transactions.aborted(offset, read.next);
-    const told = aborted.length === 0 ? read : { ...read, aborted };
-    this.#answer(from, { type: 'records', request, begin, end, stable: this.#stable, ...told });
+    const result = aborted.length === 0 ? read : { ...read, aborted };
+    this.#reply(from, { type: 'records', request, begin, end, stable: this.#stable, ...result });
   }
 
   #readSegment(segment: Segment, message: Request<'read'>, from: Address): void {
     const { request, offset, bytesMax } = message;
-    this.reader.read(segment, offset, bytesMax, this.#seenBy(message), (problem, read) => {
-      if (problem === null) this.#give(message, from, read ?? { bytes: NO_BYTES, next: offset });
+    this.reader.read(segment, offset, bytesMax, this.#readLimit(message), (problem, read) => {
+      if (problem === null) this.#replyRecords(message, from, read ?? { bytes: NO_BYTES, next: offset });
       else if (this.#isGone(segment)) this.read(message, from);
       else this.#refuse(from, request, problem);
     });
   }
 
   /**
-   * Retention, a trim or compaction took it off the log while it was read. That its files are missing is no damage then: what
-   * was asked for lies in another segment, or before the begin.
+   * True if retention, record deletion or compaction removed the segment during a read. Missing files are then
+   * expected: the offset is now in another segment or below the log start offset.
    */
   #isGone(segment: Segment): boolean {
     return !this.#log.segments.includes(segment);
@@ -143,12 +140,12 @@ export class ReadHandler {
   // ---- watch
 
   watch({ request, offset, uncommitted = false }: Request<'watch'>, from: Address): void {
-    if (offset < this.#seenBy({ uncommitted })) {
-      this.#answer(from, { type: 'ready', request });
+    if (offset < this.#readLimit({ uncommitted })) {
+      this.#reply(from, { type: 'ready', request });
       return;
     }
     if (this.#watchers.length >= WATCHERS_MAX) {
-      this.#refuse(from, request, failed('OVERLOADED', 'too many readers wait for this partition').fault);
+      this.#refuse(from, request, failed('OVERLOADED', 'too many readers are waiting for this partition').fault);
       return;
     }
     if (this.#readers.get(from.name) !== from.incarnation) {
@@ -163,14 +160,14 @@ export class ReadHandler {
     if (at >= 0) this.#watchers.splice(at, 1);
   }
 
-  /** A reader is gone. */
+  /** Drops the watches of a terminated reader. */
   down(address: Address): void {
     if (this.#readers.get(address.name) !== address.incarnation) return;
     this.#readers.delete(address.name);
     this.#watchers = this.#watchers.filter(({ from }) => !isSame(from, address));
   }
 
-  /** The committed offset may have moved. */
+  /** Notifies the watchers whose offset has become readable. */
   committed(): void {
     if (this.#watchers.length === 0) return;
     const { highWatermark: committed } = this.#log;
@@ -178,20 +175,20 @@ export class ReadHandler {
     let kept = 0;
     for (const watcher of this.#watchers) {
       const { from, request, offset, uncommitted } = watcher;
-      if (offset < (uncommitted ? committed : stable)) this.#answer(from, { type: 'ready', request });
+      if (offset < (uncommitted ? committed : stable)) this.#reply(from, { type: 'ready', request });
       else this.#watchers[kept++] = watcher;
     }
     this.#watchers.length = kept;
   }
 
-  // ---- look-ups
+  // ---- lookups
 
   find(message: Request<'find'>, from: Address): void {
     const { request, at } = message;
-    const seen = this.#seenBy(message);
+    const seen = this.#readLimit(message);
     const found = (offset: Offset, timestamp: number): void => {
       const isSeen = offset < seen;
-      this.#answer(from, {
+      this.#reply(from, {
         type: 'found',
         request,
         offset: isSeen ? offset : seen,
@@ -232,7 +229,7 @@ export class ReadHandler {
     }
     const first = Math.max(segment.base, this.#log.logStartOffset) as Offset;
     const inBatch = (base: Offset | null): void => {
-      // Of the first segment the one that is so new may lie before the begin.
+      // In the first segment, the matching record may be below the log start offset; try the next segment.
       if (base === null) this.#findTime(time, search, segment.end);
       else if (base >= this.#log.highWatermark) found(this.#log.highWatermark, -1);
       else this.#findInBatch(base, time, search);
@@ -254,7 +251,7 @@ export class ReadHandler {
 
   #findInBatch(base: Offset, time: number, search: Search): void {
     const { found, refuse, again } = search;
-    const look = (batch: Uint8Array, lease: Lease): void => this.#lookIntoBatch(batch, lease, time, search);
+    const look = (batch: Uint8Array, lease: Lease): void => this.#searchBatch(batch, lease, time, search);
     const located = locate(this.#log, Math.max(base, this.#log.logStartOffset) as Offset, 1);
     if (!located.ok) refuse(located.fault);
     else if (located.value.kind === 'chunk') {
@@ -273,22 +270,25 @@ export class ReadHandler {
     } else found(this.#log.highWatermark, -1);
   }
 
-  /** What is compressed is opened by a job thread; more than it has room for hear so. Takes over the lease. */
-  #lookIntoBatch(bytes: Uint8Array, lease: Lease, time: number, { found, refuse }: Search): void {
+  /**
+   * Finds the record within a batch and releases the lease. Compressed batches go to a job thread; a full job queue
+   * yields OVERLOADED.
+   */
+  #searchBatch(bytes: Uint8Array, lease: Lease, time: number, { found, refuse }: Search): void {
     const batch = bytes.subarray(0, readBatchBytes(bytes));
     const piece: TimePiece = { batch, time, from: this.#log.logStartOffset };
-    const tell = ({ offset, timestamp }: TimeFound): void => {
+    const finish = ({ offset, timestamp }: TimeFound): void => {
       lease.release();
       found(Math.max(offset, this.#log.logStartOffset) as Offset, timestamp);
     };
-    if (isOpenForTime(batch)) tell(firstOfTime(piece, NO_CODECS));
+    if (isOpenForTime(batch)) finish(firstOfTime(piece, NO_CODECS));
     else
       this.#context.run('findTime', piece, (error, result) =>
         resume(() => {
-          if (error === null) tell(result as TimeFound);
+          if (error === null) finish(result as TimeFound);
           else {
             lease.release();
-            refuse(fault('OVERLOADED', `no thread was free to look into a batch: ${error}`));
+            refuse(fault('OVERLOADED', `failed to search a compressed batch on a job thread: ${error}`));
           }
         }),
       );
@@ -300,7 +300,7 @@ export class ReadHandler {
     const end = this.#stable;
     const sizeBytes = bytesFrom(this.#log, offset);
     const done = (timestamp: number): void =>
-      this.#answer(from, { type: 'measured', request, begin, end, sizeBytes, timestamp });
+      this.#reply(from, { type: 'measured', request, begin, end, sizeBytes, timestamp });
     const at = Math.max(offset, begin) as Offset;
     const located = at < end ? locate(this.#log, at, 1) : null;
     if (located?.ok !== true || located.value.kind === 'end') done(-1);
@@ -318,7 +318,7 @@ export class ReadHandler {
   describe(request: number, from: Address): void {
     const { logStartOffset: begin, durable, logEndOffset: appended, sizeBytes, segments, damaged } = this.#log;
     const end = this.#stable;
-    this.#answer(from, {
+    this.#reply(from, {
       type: 'described',
       request,
       begin,
@@ -336,5 +336,5 @@ export class ReadHandler {
 const isSame = (a: Address, b: Address): boolean =>
   a.incarnation === b.incarnation && a.name === b.name && a.node === b.node;
 
-/** For what is not compressed. */
+/** Pass-through codecs for uncompressed batches. */
 const NO_CODECS: Codecs = { decompress: (_codec, bytes) => ok(bytes), compress: (_codec, bytes) => bytes };

@@ -1,7 +1,6 @@
 /**
- * Reads a partition's segments for readers behind the tail: the sidecar tells where, the bytes go to leased memory past
- * the page cache, and every batch is checked against its entry before it is answered. One read at a time, in order, and
- * beside them what comes next for readers in sequence. A plain class inside the partition's actor.
+ * Reads segment data that is no longer in memory. Locates batches through the segment index and verifies each against
+ * its index entry. Requested reads run one at a time, in order; prefetches run alongside them.
  */
 import type { Context, Lease } from '../../../runtime/actor.ts';
 import { ENTRY_BYTES, readEntry } from '../../../src/log/format/entry.ts';
@@ -18,7 +17,7 @@ import type { PageCachePolicy } from './page-cache-policy.ts';
 import { RANGE_BYTES_MAX, ReadAhead, type ReadBudget, type ReadBytes, type ReadPosition } from './read-ahead.ts';
 import { type Leasing, type OnSegmentIndex, SegmentFiles } from './segment-files.ts';
 
-/** What a scan compares. The receiver releases the lease. */
+/** Unverified segment bytes with their index. The receiver releases the lease. */
 export interface Piece {
   readonly sidecar: SegmentIndex;
   readonly plan: ReadPlan;
@@ -26,9 +25,9 @@ export interface Piece {
   readonly lease: Lease;
 }
 type OnRead = (fault: Fault | null, read: ReadBytes | null) => void;
-/** One read: more comes with the next. Longer runs of memory are hard to get. */
+/** Limit per read, because large contiguous arena allocations often fail. */
 const READ_BYTES_MAX = MIB;
-/** Reads that wait for their turn; whoever comes later hears OVERLOADED. */
+/** Maximum queued reads. Further ones get OVERLOADED. */
 const QUEUE_MAX = 1_000;
 
 export class PartitionReader {
@@ -36,47 +35,47 @@ export class PartitionReader {
   readonly #log: PartitionLog;
   readonly #queue: (() => void)[] = [];
   #busy = false;
-  /** Since {@link restUnused} was called last. */
+  /** Whether there was a read since the last idle check. */
   #isUsed = false;
-  /** Somebody was given what was read ahead, and nothing was read ahead since. */
-  #isOwed = false;
+  /** Prefetched data was served and the next prefetch has not started yet. */
+  #prefetchDeferred = false;
   readonly #files: SegmentFiles;
   readonly #ahead: ReadAhead;
   readonly #rereads: PageCachePolicy;
 
-  constructor(context: Context<Continuation>, log: PartitionLog, room: ReadBudget) {
+  constructor(context: Context<Continuation>, log: PartitionLog, budget: ReadBudget) {
     this.#context = context;
     this.#log = log;
     this.#files = new SegmentFiles(context, log, (first, behind, why) => this.#damaged(first, behind, why));
-    this.#ahead = new ReadAhead(context, log, room);
-    this.#rereads = room.rereads;
+    this.#ahead = new ReadAhead(context, log, budget);
+    this.#rereads = budget.rereads;
   }
 
   /**
-   * Batches from the one that holds `offset`, up to `upTo`; null at the end of what the segment names. Where the log lets go of
-   * the segment meanwhile its files may be gone: whoever asked looks anew where the offset lies.
+   * Reads batches from the one containing `offset` up to `upTo`; yields null past the last indexed batch. If the
+   * segment is removed during the read, the caller must locate the offset again.
    */
   read(segment: Segment, offset: Offset, bytesMax: number, upTo: Offset, done: OnRead): void {
-    const answer: OnRead = (problem, read) => {
+    const respond: OnRead = (problem, read) => {
       if (read !== null) this.#ahead.answered(segment, offset, read.next);
       done(problem, read);
     };
     this.#isUsed = true;
     const held = this.#ahead.take(segment, offset, bytesMax, upTo);
     if (held !== null) {
-      answer(null, held);
-      this.#owe();
+      respond(null, held);
+      this.#deferPrefetch();
       return;
     }
     if (this.#ahead.awaits(segment, offset, () => this.read(segment, offset, bytesMax, upTo, done))) return;
     this.#enqueue(
-      (next) => this.#readNow(segment, offset, bytesMax, upTo, (problem, read) => next(() => answer(problem, read))),
+      (next) => this.#readNow(segment, offset, bytesMax, upTo, (problem, read) => next(() => respond(problem, read))),
       (refusal) => done(refusal, null),
     );
   }
 
   #readNow(segment: Segment, offset: Offset, bytesMax: number, upTo: Offset, done: OnRead): void {
-    // It may have been read ahead while this waited for its turn.
+    // The data may have been prefetched while this read was queued.
     const held = this.#ahead.take(segment, offset, bytesMax, upTo);
     if (held !== null) {
       done(null, held);
@@ -95,38 +94,38 @@ export class PartitionReader {
   }
 
   /**
-   * Beside whatever else is read where the files are at hand, alone where they are not. What goes wrong here is told by
-   * the read that comes for it.
+   * Prefetches concurrently with other reads if the index and file are open, otherwise exclusively. Errors are left for
+   * the consumer's own read to report.
    */
   #readAhead(): void {
-    for (let place = this.#ahead.next; place !== null; place = this.#ahead.next) {
-      const sidecar = this.#files.atHand(place.segment, place.offset, this.#rereads.isCached(place.segment));
-      if (sidecar !== null) this.#readBeside(place, sidecar);
+    for (let position = this.#ahead.next; position !== null; position = this.#ahead.next) {
+      const sidecar = this.#files.atHand(position.segment, position.offset, this.#rereads.isCached(position.segment));
+      if (sidecar !== null) this.#prefetchConcurrently(position, sidecar);
       else {
-        if (!this.#busy) this.#readAlone(place);
+        if (!this.#busy) this.#prefetchExclusively(position);
         return;
       }
     }
   }
 
-  #readBeside(place: ReadPosition, sidecar: SegmentIndex): void {
-    const plan = planAhead(this.#log, sidecar, place.offset);
-    const reading = plan === null ? null : this.#ahead.begin(place, sidecar.entry(plan.to - 1).next);
+  #prefetchConcurrently(position: ReadPosition, sidecar: SegmentIndex): void {
+    const plan = planAhead(this.#log, sidecar, position.offset);
+    const reading = plan === null ? null : this.#ahead.begin(position, sidecar.entry(plan.to - 1).next);
     if (plan === null || reading === null) {
       this.#ahead.giveUp();
       return;
     }
-    // Whoever reads beside may have the sidecar make way for another.
-    const hold = this.#files.hold(place.segment);
-    this.#readPlan(place.segment, sidecar, plan, this.#spareLease, (_problem, read) => {
+    // Pin the index, which a concurrent read could evict.
+    const hold = this.#files.hold(position.segment);
+    this.#readPlan(position.segment, sidecar, plan, this.#spareLease, (_problem, read) => {
       hold?.release();
       this.#ahead.end(reading, read);
       this.#advance();
     });
   }
 
-  #readAlone(place: ReadPosition): void {
-    const reading = this.#ahead.begin(place, null);
+  #prefetchExclusively(position: ReadPosition): void {
+    const reading = this.#ahead.begin(position, null);
     if (reading === null) {
       this.#ahead.giveUp();
       return;
@@ -137,7 +136,7 @@ export class PartitionReader {
       this.#ahead.end(reading, read);
       this.#advance();
     };
-    const { segment, offset } = place;
+    const { segment, offset } = position;
     this.#files.withSidecar(segment, offset, this.#spareLease, (_failure, sidecar) => {
       const plan = sidecar === null ? null : planAhead(this.#log, sidecar, offset);
       if (sidecar === null || plan === null) end(null);
@@ -145,7 +144,7 @@ export class PartitionReader {
     });
   }
 
-  /** Batches from `offset` on, unchecked and also where they are known as damaged; null where none can be read. */
+  /** Reads batches from `offset` without verifying them; yields null if none can be read. */
   piece(segment: Segment, offset: Offset, bytesMax: number, done: (piece: Piece | null) => void): void {
     this.#enqueue(
       (next) =>
@@ -167,13 +166,13 @@ export class PartitionReader {
     );
   }
 
-  /** The batch of this entry does not match it. */
+  /** Records that a batch does not match its index entry. */
   noteDamage(entries: Uint8Array, index: number, why: string): void {
     const { base, next } = readEntry(entries, index * ENTRY_BYTES);
     this.#damaged(base, next, why);
   }
 
-  /** The sidecar of a segment, for look-ups; only during the call of `done`. */
+  /** Loads a segment's index, which is valid only during `done`. */
   sidecar(segment: Segment, offset: Offset, done: OnSegmentIndex): void {
     this.#enqueue(
       (next) =>
@@ -182,7 +181,7 @@ export class PartitionReader {
     );
   }
 
-  /** Some bytes of a segment as they are, unchecked; only during the call of `done`. */
+  /** Reads raw, unverified bytes, which are valid only during `done`. */
   block(
     segment: Segment,
     position: number,
@@ -201,20 +200,20 @@ export class PartitionReader {
     );
   }
 
-  /** Lets go of memory and files that no read is using. */
+  /** Releases caches and file handles that no read is using. */
   rest(): void {
     this.#ahead.forget();
     if (this.#busy) return;
     this.#files.forgetAll();
   }
 
-  /** The same, unless something was read since the last call. */
+  /** Releases caches and file handles if there was no read since the last call. */
   restUnused(): void {
     if (!this.#isUsed) this.rest();
     this.#isUsed = false;
   }
 
-  /** The segment is gone from the log. */
+  /** Drops cached state for segments that were removed from the log. */
   removed(segments: readonly Segment[]): void {
     this.#ahead.forget(segments);
     for (const segment of segments) this.#rereads.forget(segment);
@@ -222,21 +221,21 @@ export class PartitionReader {
     for (const segment of segments) this.#files.forget(segment);
   }
 
-  /** The actor has ended. */
+  /** Releases shared budgets when the actor terminates. */
   ended(): void {
     this.#ahead.ended();
   }
 
-  #enqueue(run: (next: (answer: () => void) => void) => void, refuse: (fault: Fault) => void): void {
+  #enqueue(run: (next: (respond: () => void) => void) => void, refuse: (fault: Fault) => void): void {
     this.#isUsed = true;
     if (this.#queue.length >= QUEUE_MAX) {
       refuse(fault('OVERLOADED', 'too many reads of this partition are waiting'));
       return;
     }
     this.#queue.push(() =>
-      run((answer) => {
+      run((respond) => {
         this.#busy = false;
-        answer();
+        respond();
         this.#advance();
       }),
     );
@@ -244,22 +243,22 @@ export class PartitionReader {
   }
 
   /**
-   * To read and to check takes the time in which the answer is to be written to the socket: it waits until that is done, for
-   * then the client has something to do, too. Where nobody tells so it waits until the next one is given something.
+   * Defers the next prefetch until the response is on the socket, so that it overlaps with the client's work instead of
+   * delaying the response. Without a `taken` hint, the next cache hit triggers it.
    */
-  #owe(): void {
-    if (this.#isOwed) this.#advanceSoon();
-    this.#isOwed = true;
+  #deferPrefetch(): void {
+    if (this.#prefetchDeferred) this.#advanceSoon();
+    this.#prefetchDeferred = true;
   }
 
-  /** What was given is written to its socket. */
+  /** Starts the deferred prefetch once the response has been written to the socket. */
   taken(): void {
-    if (!this.#isOwed) return;
-    this.#isOwed = false;
+    if (!this.#prefetchDeferred) return;
+    this.#prefetchDeferred = false;
     this.#advance();
   }
 
-  /** Behind the answer. */
+  /** Continues through the mailbox, so that the response is handled first. */
   #advanceSoon(): void {
     const behind = resume(() => this.#advance());
     if (this.#context.send(this.#context.self, behind) === 'full') behind.run();
@@ -276,7 +275,7 @@ export class PartitionReader {
     this.#readAhead();
   }
 
-  /** Where memory is short, what is kept for readers near the tail goes first, and all partitions are to let go of some. */
+  /** Allocates a read buffer. If memory is low, evicts this partition's caches, then asks all partitions to flush. */
   readonly #lease = (length: number): Lease | null => {
     const first = this.#context.lease(length);
     if (first !== null) return first;
@@ -287,7 +286,7 @@ export class PartitionReader {
     return second;
   };
 
-  /** What is read ahead takes nothing from anybody. */
+  /** Allocates a prefetch buffer without evicting anything. */
   readonly #spareLease = (length: number): Lease | null => this.#context.lease(length);
 
   #damaged(first: Offset, behind: Offset, why: string): void {
@@ -306,25 +305,25 @@ export class PartitionReader {
       }
       const found = checkRead(this.#log, sidecar, plan, bytes);
       if (found.wrong !== null && cached) {
-        // What the cache has may be older than what was written past it: the disk says what is damaged.
+        // Cached pages can be stale after a direct write. Reread from disk before reporting damage.
         lease.release();
         this.#rereads.forget(segment);
         this.#readPlan(segment, sidecar, plan, leasing, done);
         return;
       }
       this.#rereads.read(segment, bytes.length, this.#context.monotonic());
-      this.#give(found, bytes, lease, done);
+      this.#deliver(found, bytes, lease, done);
     });
   }
 
-  #give({ length, next, wrong }: ReturnType<typeof checkRead>, bytes: Uint8Array, lease: Lease, done: OnRead): void {
+  #deliver({ length, next, wrong }: ReturnType<typeof checkRead>, bytes: Uint8Array, lease: Lease, done: OnRead): void {
     if (wrong !== null && length > 0) noteDamage(this.#log, wrong.base, wrong.next);
     if (wrong === null || length > 0) {
       done(null, { bytes: bytes.subarray(0, length), lease, next });
       return;
     }
     lease.release();
-    this.#damaged(wrong.base, wrong.next, 'the segment does not match its sidecar');
+    this.#damaged(wrong.base, wrong.next, 'the segment does not match its index');
     done(fault('DATA_DAMAGED', `offsets ${wrong.base} to ${wrong.next - 1} do not match their checksums`), null);
   }
 }

@@ -1,6 +1,6 @@
 /**
- * The files of a partition's segments that are at hand for reads: a few sidecars in leased memory, one file. Opens, loads and
- * lets go of them; whoever has a read under way keeps what it uses. Checks no batch. A plain class inside the partition's actor.
+ * Caches a few segment indexes and one open segment file for a partition's reads. Resources used by an in-flight read
+ * stay valid after eviction.
  */
 import type { Context, Lease } from '../../../runtime/actor.ts';
 import type { DiskError, DiskFile } from '../../../runtime/ports.ts';
@@ -15,87 +15,89 @@ import type { Offset } from '../../../src/model/ids.ts';
 import { type Continuation, resume } from '../../continuation.ts';
 
 export type OnSegmentIndex = (fault: Fault | null, sidecar: SegmentIndex | null) => void;
-/** The lease goes with the bytes. */
+/** The receiver releases the lease. */
 export type OnBytes = (fault: Fault | null, bytes: Uint8Array | null, lease: Lease | null) => void;
 
-/** Where memory for a read comes from. */
+/** Allocates a read buffer, or returns null if memory is exhausted. */
 export type Leasing = (length: number) => Lease | null;
-/** Of a segment's file. */
+/** A byte range of a segment file. */
 export interface Part {
   readonly segment: Segment;
   readonly position: number;
   readonly length: number;
-  /** By way of the operating system's cache, or past it. */
+  /** True to use the page cache, false for direct I/O. */
   readonly cached: boolean;
 }
 
-interface OpenSidecar {
+interface CachedIndex {
   readonly sidecar: SegmentIndex;
   readonly lease: Lease;
 }
 interface OpenFile {
   readonly segment: Segment;
-  /** It is read by way of the operating system's cache. */
+  /** Whether the file was opened to use the page cache. */
   readonly cached: boolean;
   readonly file: DiskFile;
-  /** Reads under way: it is not closed before they have ended. */
+  /** In-flight reads; the file stays open until they finish. */
   reads: number;
 }
-/** Readers at different places of the log share so many sidecars of up to 4 MiB. */
-const SIDECARS_MAX = 2;
+/** Cached indexes per partition. Each takes up to 4 MiB. */
+const INDEXES_MAX = 2;
 
 export class SegmentFiles {
   readonly #context: Context<Continuation>;
   readonly #log: PartitionLog;
-  readonly #damaged: (first: Offset, behind: Offset, why: string) => void;
+  readonly #damaged: (first: Offset, end: Offset, why: string) => void;
   /** By segment, least recently used first. */
-  readonly #sidecars = new Map<Segment, OpenSidecar>();
+  readonly #indexes = new Map<Segment, CachedIndex>();
   #file: OpenFile | null = null;
 
-  /** @param damaged is told what a sidecar that does not hold was to name. */
+  /** @param damaged called with each offset range whose index entries are corrupt. */
   constructor(
     context: Context<Continuation>,
     log: PartitionLog,
-    damaged: (first: Offset, behind: Offset, why: string) => void,
+    damaged: (first: Offset, end: Offset, why: string) => void,
   ) {
     this.#context = context;
     this.#log = log;
     this.#damaged = damaged;
   }
 
-  /** The sidecar of a segment where a read of `offset` needs nothing but it and the open file. */
+  /** Returns the cached index if it covers `offset` and the segment file is already open. */
   atHand(segment: Segment, offset: Offset, cached: boolean): SegmentIndex | null {
-    const known = this.#sidecars.get(segment)?.sidecar;
+    const known = this.#indexes.get(segment)?.sidecar;
     if (known === undefined || !this.#isOpen(segment, cached)) return null;
     return known.indexOf(offset) < known.count ? known : null;
   }
 
-  /** The memory of a sidecar that is there stays until the lease is released. */
+  /** Pins a cached index until the returned lease is released. */
   hold(segment: Segment): Lease | null {
-    return this.#sidecars.get(segment)?.lease.retain() ?? null;
+    return this.#indexes.get(segment)?.lease.retain() ?? null;
   }
 
   forget(segment: Segment): void {
-    this.#forgetSidecar(segment);
-    if (this.#file?.segment === segment) this.#letFileGo();
+    this.#evictIndex(segment);
+    if (this.#file?.segment === segment) this.#releaseFile();
   }
 
   forgetAll(): void {
-    for (const segment of [...this.#sidecars.keys()]) this.#forgetSidecar(segment);
-    this.#letFileGo();
+    for (const segment of [...this.#indexes.keys()]) this.#evictIndex(segment);
+    this.#releaseFile();
   }
 
-  /** One that covers `offset` where there is such a one; one at a time. */
+  /**
+   * Provides the segment's index, reloading it if the cached copy is too old to cover `offset`. Calls must not overlap.
+   */
   withSidecar(segment: Segment, offset: Offset, leasing: Leasing, done: OnSegmentIndex): void {
-    const known = this.#sidecars.get(segment);
+    const known = this.#indexes.get(segment);
     const covers = known !== undefined && known.sidecar.indexOf(offset) < known.sidecar.count;
     if (known !== undefined && (covers || known.sidecar.count === segment.listed)) {
-      this.#sidecars.delete(segment);
-      this.#sidecars.set(segment, known);
+      this.#indexes.delete(segment);
+      this.#indexes.set(segment, known);
       done(null, known.sidecar);
       return;
     }
-    this.#forgetSidecar(segment);
+    this.#evictIndex(segment);
     const lease = leasing(Math.max(segment.listed * ENTRY_BYTES, 1));
     if (lease === null) {
       done(fault('OVERLOADED', 'no memory is free for a read'), null);
@@ -104,14 +106,14 @@ export class SegmentFiles {
     this.#load(segment, lease, done);
   }
 
-  #forgetSidecar(segment: Segment): void {
-    this.#sidecars.get(segment)?.lease.release();
-    this.#sidecars.delete(segment);
+  #evictIndex(segment: Segment): void {
+    this.#indexes.get(segment)?.lease.release();
+    this.#indexes.delete(segment);
   }
 
   #load(segment: Segment, lease: Lease, done: OnSegmentIndex): void {
     const { disk } = this.#context;
-    // The sidecar may grow while it is read: what was named by now is to be there.
+    // The index may grow during the read, so only the entries written by now are required.
     const end = segment.listedTo;
     const path = segmentIndexPath(this.#log.partition, segment.base, segment.generation);
     disk.open(path, { mode: 'read' }, (error, file) =>
@@ -138,16 +140,16 @@ export class SegmentFiles {
   #keep(segment: Segment, end: Offset, lease: Lease, count: number): SegmentIndex {
     const place = { partition: this.#log.partition, base: segment.base, end };
     const sidecar = new SegmentIndex(lease.bytes.subarray(0, count), place, this.#log.tools.crc32c);
-    for (const [first, behind] of sidecar.damaged) this.#damaged(first, behind, 'its sidecar does not hold');
-    for (const oldest of this.#sidecars.keys()) {
-      if (this.#sidecars.size < SIDECARS_MAX) break;
-      this.#forgetSidecar(oldest);
+    for (const [first, behind] of sidecar.damaged) this.#damaged(first, behind, 'the segment index is corrupt');
+    for (const oldest of this.#indexes.keys()) {
+      if (this.#indexes.size < INDEXES_MAX) break;
+      this.#evictIndex(oldest);
     }
-    this.#sidecars.set(segment, { sidecar, lease });
+    this.#indexes.set(segment, { sidecar, lease });
     return sidecar;
   }
 
-  /** At most `length` bytes: fewer where the file ends. */
+  /** Reads up to `length` bytes, fewer at the end of the file. */
   readBytes(part: Part, leasing: Leasing, done: OnBytes): void {
     const { position, length } = part;
     const from = floorBlock(position);
@@ -180,7 +182,7 @@ export class SegmentFiles {
     });
   }
 
-  /** The file of a segment that is gone may have been written over while it was read. */
+  /** A removed segment's file may have been recycled and overwritten during the read. */
   #lost(segment: Segment): Fault | null {
     if (this.#log.segments.includes(segment)) return null;
     return fault('DATA_DAMAGED', 'the segment was removed while it was read');
@@ -195,7 +197,7 @@ export class SegmentFiles {
       done(null, this.#file);
       return;
     }
-    this.#letFileGo();
+    this.#releaseFile();
     const path = segmentPath(this.#log.partition, segment.base, segment.generation);
     this.#context.disk.open(path, { mode: 'read', direct: !cached }, (error, file) =>
       resume(() => {
@@ -203,15 +205,15 @@ export class SegmentFiles {
           done(readFault(path, error), null);
           return;
         }
-        // Another one may have been opened meanwhile.
-        this.#letFileGo();
+        // Another read may have opened a file in the meantime.
+        this.#releaseFile();
         this.#file = { segment, cached, file, reads: 0 };
         done(null, this.#file);
       }),
     );
   }
 
-  #letFileGo(): void {
+  #releaseFile(): void {
     const open = this.#file;
     this.#file = null;
     if (open !== null) this.#closeUnused(open);
@@ -224,5 +226,5 @@ export class SegmentFiles {
 
 function readFault(path: string, error: DiskError | null): Fault {
   if (error?.code === 'ENOENT') return fault('DATA_DAMAGED', `${path} is missing`);
-  return fault('STORAGE_FAILED', `${path} could not be read: ${error?.message ?? 'no answer'}`);
+  return fault('STORAGE_FAILED', `${path} could not be read: ${error?.message ?? 'no result'}`);
 }

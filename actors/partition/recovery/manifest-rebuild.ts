@@ -1,8 +1,7 @@
 /**
- * A partition whose manifest does not hold comes back all the same: the sidecars say which segments there are and what is
- * in them. Only where the log was cut within a batch or a segment is lost with it: what was removed and is still there
- * comes back.
- * Reads the folder, changes nothing; what of a sidecar is damaged shows when it is read.
+ * Reconstructs a corrupt manifest from the segment indexes, without writing anything. A log start offset inside a
+ * segment cannot be recovered, so deleted records that are still on disk reappear. Index corruption is reported later,
+ * by reads.
  */
 import type { Context } from '../../../runtime/actor.ts';
 import type { DiskError } from '../../../runtime/ports.ts';
@@ -20,7 +19,7 @@ import type { Crc32c } from '../../../src/model/crc.ts';
 import { id, type Offset, type PartitionId } from '../../../src/model/ids.ts';
 import { type Continuation, resume } from '../../continuation.ts';
 
-/** @param done gets null where no sidecar is there: everything the partition has is in the journal. */
+/** @param done receives null if there are no indexes, which means that all data is in the journal. */
 export function rebuildManifest(
   context: Context<Continuation>,
   partition: PartitionId,
@@ -37,7 +36,7 @@ export function rebuildManifest(
     }
     const { base, generation } = name;
     const path = segmentIndexPath(partition, base, generation);
-    // Compaction has put several segments into one, and was about to remove this one.
+    // Skip a segment that compaction had merged into the previous one but not yet deleted.
     if (base < (records.at(-1)?.end ?? 0)) read(others);
     else
       context.disk.readAll(path, (error, bytes) =>
@@ -71,18 +70,24 @@ export function rebuildManifest(
       maxTimestamp,
       openedAt: context.now(),
       sealed: true,
-      // Told by its next compaction.
+      // The next compaction recomputes this.
       tombstonesUntil: -1,
     };
   }
 }
 
-/** What lay before the first batch was removed before that was written. Compaction leaves out what readers are to pass over. */
+/**
+ * The log starts at the first indexed batch; earlier records were deleted before they were flushed. A compacted segment
+ * starts at its base, since gaps are normal there.
+ */
 function beginOf(sidecar: SegmentIndex, { base, generation }: SegmentName): Offset {
   return sidecar.count === 0 || generation > 0 ? base : sidecar.entry(0).base;
 }
 
-/** The log is asked for producers where their file is missing. Each segment ends where the next begins, whatever of its sidecar still says so; the last one is open. */
+/**
+ * Builds the manifest. Each segment ends where the next begins, regardless of its index, and the last is active.
+ * `producers: true` forces a rebuild of producer state if the snapshot is missing.
+ */
 function joined(partition: PartitionId, begin: Offset, records: readonly SegmentRecord[]): Manifest | null {
   if (records.length === 0) return null;
   const segments = records.map((record, index) => {
@@ -93,6 +98,6 @@ function joined(partition: PartitionId, begin: Offset, records: readonly Segment
 }
 
 function must<T>(path: string, error: DiskError | null, value: T | undefined): T {
-  if (value === undefined) throw new Error(`${path} could not be read: ${error?.message ?? 'no answer'}`);
+  if (value === undefined) throw new Error(`${path} could not be read: ${error?.message ?? 'no result'}`);
   return value;
 }

@@ -1,8 +1,7 @@
 /**
- * A partition whose state of producers does not hold, is missing, or is older than what the journal still has, comes back
- * all the same: the headers of its batches and its markers say who wrote what, which transactions are open and which were taken
- * back. Reads what sidecars name, a piece at a time; batches that do not match their entries are left out. Only what
- * compaction has taken out is not known again.
+ * Recovers producer and transaction state. If the snapshot is corrupt, missing or too old for the journal, the state is
+ * rebuilt from batch headers and transaction markers in the segments. Corrupt batches are skipped, and batches removed
+ * by compaction cannot be recovered.
  */
 import type { Context } from '../../../runtime/actor.ts';
 import { type Entry, mismatch } from '../../../src/log/format/entry.ts';
@@ -19,34 +18,34 @@ import { ReadAheadBudget } from '../read/read-ahead.ts';
 import { PartitionReader, type Piece } from '../read/reader.ts';
 
 const PIECE_BYTES = MIB;
-/** Memory may be short while all partitions start: so often, so long apart, a piece is tried again, ms. */
+/** Reads are retried because memory can be scarce while all partitions start. */
 const TRIES_MAX = 100;
-const AGAIN_MS = 50;
+const RETRY_MS = 50;
 
-/** What the file has: all batches below `upTo`. `old`: it may be a state before the last one. */
-interface KeptProducers {
+/** A snapshot covering the batches below `upTo`. `old` means that a newer snapshot may have been lost. */
+interface RestoredSnapshot {
   readonly producers: Producers;
   readonly upTo: Offset;
   readonly old: boolean;
 }
 
 /**
- * The state of producers while a partition comes back: from its file, then from what the journal has beyond. That may be
- * something that was given up, while it has forgotten what took its place; and it may lack what only the segments were
- * synced with. Wherever it does not go on from batch to batch, all that the segments have beyond the file is read instead.
+ * Loads the snapshot, then applies the journal's batches. The journal may hold truncated batches without their
+ * replacements, or lack batches that were fsynced only in segments. On any discontinuity, the segments are replayed
+ * from the snapshot offset instead.
  */
 export class ProducersRecovery {
   readonly #context: Context<Continuation>;
   readonly #log: PartitionLog;
   producers = new Producers();
-  /** The state did not hold or was missing, and is to be written anew. */
+  /** The snapshot was corrupt or missing and must be rewritten. */
   rebuilt = false;
   #file: Uint8Array | undefined;
-  /** Behind what the file has. Without one no producer wrote what the journal has forgotten: where that begins. */
+  /** The snapshot offset. Without a snapshot, the first journaled offset: earlier batches have no producer state. */
   #from: Offset | null = null;
-  /** Everything below was fed to the state. */
+  /** Batches below this offset have been applied. */
   #fedTo = id<Offset>(0);
-  /** What the segments have was read. */
+  /** Whether the segments have been replayed. */
   #isRead = false;
 
   constructor(context: Context<Continuation>, log: PartitionLog) {
@@ -54,14 +53,14 @@ export class ProducersRecovery {
     this.#log = log;
   }
 
-  /** @param bytes of the file, where there is one. */
+  /** @param bytes contents of the snapshot file, if it exists. */
   restore(bytes: Uint8Array | undefined, done: () => void): void {
     const { log } = this.#context;
     const file = producersPath(this.#log.partition);
     this.#file = bytes;
-    const kept = restoreProducers(bytes, this.#log);
-    if (typeof kept === 'string') {
-      log.error({ file }, `the state of producers is ${kept}: it is read from the log anew`);
+    const snapshot = restoreProducers(bytes, this.#log);
+    if (typeof snapshot === 'string') {
+      log.error({ file }, `the producer snapshot is ${snapshot}; rebuilding it from the log`);
       this.rebuilt = true;
       this.#from = id(0);
       this.#read(() => {
@@ -70,30 +69,30 @@ export class ProducersRecovery {
       });
       return;
     }
-    if (kept.old)
-      log.warn({ file }, 'a state of producers does not hold: what the one before lacks is read from the log');
-    this.rebuilt = kept.old;
-    this.producers = kept.producers;
-    if (bytes !== undefined) this.#from = kept.upTo;
-    this.#fedTo = kept.upTo;
+    if (snapshot.old)
+      log.warn({ file }, 'a producer snapshot is corrupt; recovering from the other copy and the log');
+    this.rebuilt = snapshot.old;
+    this.producers = snapshot.producers;
+    if (bytes !== undefined) this.#from = snapshot.upTo;
+    this.#fedTo = snapshot.upTo;
     done();
   }
 
   /**
-   * @param to where the journal goes on, or the log ends. @returns false when the log has to be read first: `resume` is called
-   * then.
+   * @param to the next journaled offset, or the log end offset.
+   * @returns false if the segments must be replayed first; `resume` is called afterwards.
    */
   closeGap(to: Offset, resume: () => void): boolean {
-    if (this.#goesOn(to)) return true;
+    if (this.#isContiguous(to)) return true;
     this.#read(resume);
     return false;
   }
 
-  /** Does the journal go on at `to` where the state ends, or with what the state has already? */
-  #goesOn(to: Offset): boolean {
-    const listedTo = this.#log.indexedTo();
+  /** True if journal replay can continue at `to` without leaving a gap in the state. */
+  #isContiguous(to: Offset): boolean {
+    const indexedTo = this.#log.indexedTo();
     if (this.#from === null) {
-      this.#from = Math.min(to, listedTo) as Offset;
+      this.#from = Math.min(to, indexedTo) as Offset;
       this.#fedTo = this.#from;
       return true;
     }
@@ -101,29 +100,30 @@ export class ProducersRecovery {
       this.#from = to;
       return false;
     }
-    if (to >= listedTo) return this.#fedTo >= listedTo;
+    if (to >= indexedTo) return this.#fedTo >= indexedTo;
     return this.#isRead || to < this.#from || to === this.#fedTo;
   }
 
-  /** Is there anything to learn of a batch that the segments have? */
+  /** True if a batch that is already in a segment still has to be applied. */
   wants(entry: Entry): boolean {
     return !this.#isRead && entry.base >= (this.#from ?? 0) && entry.next <= this.#log.indexedTo();
   }
 
-  /** The state follows the log; what was cut off again takes its part of the state along. */
+  /** Applies a batch, first rolling back the state of any truncated batches at or above its offset. */
   feed(entry: Entry, batch: Uint8Array): void {
     this.producers.truncate(entry.base);
     this.producers.append(batch);
     this.#fedTo = entry.next;
   }
 
-  /** Begins again with the file, and goes on with what the segments have. */
+  /** Resets the state to the snapshot and replays the segments. */
   #read(done: () => void): void {
-    const kept = restoreProducers(this.#file, this.#log);
+    const snapshot = restoreProducers(this.#file, this.#log);
     const begin = this.#log.segments[0]?.base ?? this.#log.indexedTo();
-    // Of whom everything was deleted may go on anywhere, and has nothing open.
-    const isKnown = typeof kept !== 'string' && kept.upTo >= begin;
-    this.producers = isKnown ? kept.producers : new Producers();
+    // Discard a snapshot older than the first segment. A producer whose batches were all deleted may resume at any
+    // sequence and has no open transaction.
+    const isKnown = typeof snapshot !== 'string' && snapshot.upTo >= begin;
+    this.producers = isKnown ? snapshot.producers : new Producers();
     const from = Math.max(this.#from ?? 0, begin) as Offset;
     readProducers(this.#context, this.#log, this.producers, from, () => {
       this.#fedTo = this.#log.indexedTo();
@@ -133,8 +133,8 @@ export class ProducersRecovery {
   }
 }
 
-/** @returns the state by its file, or what is wrong with that. */
-function restoreProducers(bytes: Uint8Array | undefined, log: PartitionLog): KeptProducers | string {
+/** @returns the decoded snapshot, or 'missing' or 'damaged'. */
+function restoreProducers(bytes: Uint8Array | undefined, log: PartitionLog): RestoredSnapshot | string {
   if (bytes === undefined)
     return log.keepsProducers ? 'missing' : { producers: new Producers(), upTo: id<Offset>(0), old: false };
   const { state, faults } = readSlots(bytes, log.partition, log.tools.crc32c);
@@ -143,7 +143,7 @@ function restoreProducers(bytes: Uint8Array | undefined, log: PartitionLog): Kep
   return { producers: restored.value, upTo: (state as ProducersSnapshot).upTo as Offset, old: faults.length > 0 };
 }
 
-/** Has the state take in the batches from `from` on, as far as the log has them on disk. */
+/** Applies all indexed batches starting at `from` to the producer state. */
 function readProducers(
   context: Context<Continuation>,
   log: PartitionLog,
@@ -156,26 +156,26 @@ function readProducers(
     readAhead: new ReadAheadBudget(0),
     rereads: new PageCachePolicy(0),
   });
-  const goOn = (offset: Offset, tries = 0): void => {
+  const readFrom = (offset: Offset, tries = 0): void => {
     const segment = log.segments.find(({ end }) => end > offset);
     const damage = damageAt(log, offset);
     if (segment === undefined || offset >= to) {
       reader.rest();
       done();
-    } else if (damage !== null) goOn(damage[1]);
+    } else if (damage !== null) readFrom(damage[1]);
     else
       reader.piece(segment, Math.max(offset, segment.base) as Offset, PIECE_BYTES, (piece) => {
-        if (piece !== null) goOn(feed(piece));
-        else if (damageAt(log, offset) !== null) goOn(offset);
-        else if (tries === TRIES_MAX) throw new Error(`segment ${segment.base} could not be read for its producers`);
+        if (piece !== null) readFrom(feed(piece));
+        else if (damageAt(log, offset) !== null) readFrom(offset);
+        else if (tries === TRIES_MAX) throw new Error(`failed to read segment ${segment.base} to rebuild producer state`);
         else
           context.after(
-            AGAIN_MS,
-            resume(() => goOn(offset, tries + 1)),
+            RETRY_MS,
+            resume(() => readFrom(offset, tries + 1)),
           );
       });
   };
-  goOn(from);
+  readFrom(from);
 
   function feed({ sidecar, plan, bytes, lease }: Piece): Offset {
     let at = 0;

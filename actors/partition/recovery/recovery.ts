@@ -1,6 +1,6 @@
 /**
- * Brings a partition back: manifest, sidecar of the open segment, producers' state, then what the journal has beyond. The
- * same steps after a crash of the actor, of its thread and of the node. A plain class inside the partition's actor.
+ * Recovers a partition: loads the manifest, the active segment's index and the producer snapshot, then replays the
+ * journal. The steps are the same after an actor, thread or node crash.
  */
 import type { Context } from '../../../runtime/actor.ts';
 import type { DiskError } from '../../../runtime/ports.ts';
@@ -35,10 +35,10 @@ import { ProducersRecovery } from './producers-rebuild.ts';
 
 type Tail = JournalAnswer & { type: 'tail' };
 type Recovered = JournalAnswer & { type: 'recovered' };
-type Place = Pick<Segment, 'base' | 'generation'>;
+type SegmentId = Pick<Segment, 'base' | 'generation'>;
 
-/** Entries at the end of a sidecar that do not hold. `recorded`: the end that the manifest knew. */
-interface Lost {
+/** An index whose last entries are corrupt. `recorded` is the segment's end offset according to the manifest. */
+interface LostEntries {
   readonly segment: Segment;
   readonly sidecar: SegmentIndex;
   readonly recorded: Offset;
@@ -49,22 +49,22 @@ export class PartitionRecovery {
   readonly #log: PartitionLog;
   readonly #done: (manifest: Manifest | null) => void;
   readonly producers: ProducersRecovery;
-  /** The manifest did not hold, and is to be written anew. */
+  /** The manifest was corrupt and must be rewritten. */
   rebuilt = false;
   #manifest: Manifest | null = null;
-  /** The last batch that the segments have. */
+  /** The last indexed batch. */
   #last: Entry | null = null;
   #replay: Replay | null = null;
-  #life: Omit<Recovered, 'type'> = { era: 0 };
+  #recovered: Omit<Recovered, 'type'> = { era: 0 };
   #tails: Tail[] = [];
-  /** Of the batch that is next, in the first of the tails. */
+  /** Index of the next batch in `#tails[0]`. */
   #index = 0;
   #busy = false;
   #ended = false;
-  #doubt: (Lost & { readonly end: Offset }) | null = null;
-  #lost: Lost | null = null;
-  /** Large batches that were found in their segments but are not known to be fsynced. */
-  readonly #unproven: { readonly segment: Segment; readonly from: number; readonly to: number }[] = [];
+  #suspectIndex: (LostEntries & { readonly end: Offset }) | null = null;
+  #lost: LostEntries | null = null;
+  /** Directly written batches that were found in their segments but may not be fsynced. */
+  readonly #unsynced: { readonly segment: Segment; readonly from: number; readonly to: number }[] = [];
 
   constructor(context: Context<Continuation>, log: PartitionLog, done: (manifest: Manifest | null) => void) {
     this.#context = context;
@@ -77,7 +77,7 @@ export class PartitionRecovery {
     const path = manifestPath(this.#log.partition);
     this.#context.disk.readAll(path, (error, bytes) =>
       resume(() => {
-        if (error?.code === 'ENOENT') this.#sidecar(null);
+        if (error?.code === 'ENOENT') this.#loadIndex(null);
         else if (bytes === undefined) this.#fail(path, error);
         else this.#decode(path, bytes);
       }),
@@ -93,34 +93,37 @@ export class PartitionRecovery {
     }
     this.#context.log.error(
       { file: path, reason: manifest },
-      'the manifest is damaged: the sidecars tell what there is',
+      'the manifest is damaged; rebuilding it from the segment indexes',
     );
     rebuildManifest(this.#context, partition, tools.crc32c, (rebuilt) => {
       this.rebuilt = true;
-      this.#sidecar(rebuilt);
+      this.#loadIndex(rebuilt);
     });
   }
 
-  /** What is read here may be gone after a power cut: its name was perhaps given by a node that could not sync the folder. */
+  /**
+   * Fsyncs the directory after an unclean stop. The manifest's rename may not be durable yet, and a power failure could
+   * undo it.
+   */
   #syncName(manifest: Manifest): void {
     if (manifest.clean) {
-      this.#sidecar(manifest);
+      this.#loadIndex(manifest);
       return;
     }
     const folder = partitionFolder(this.#log.partition);
     this.#context.disk.syncFolder(folder, (error) =>
       resume(() => {
         if (error !== null) throw new Error(`${folder} could not be synced: ${error.message}`);
-        this.#sidecar(manifest);
+        this.#loadIndex(manifest);
       }),
     );
   }
 
   #fail(path: string, error: DiskError | null): never {
-    throw new Error(`${path} could not be read: ${error?.message ?? 'no answer'}`);
+    throw new Error(`${path} could not be read: ${error?.message ?? 'no result'}`);
   }
 
-  #sidecar(manifest: Manifest | null): void {
+  #loadIndex(manifest: Manifest | null): void {
     this.#manifest = manifest;
     const open = manifest === null ? null : restoreManifest(this.#log, manifest);
     if (open === null) {
@@ -139,8 +142,8 @@ export class PartitionRecovery {
   }
 
   /**
-   * An append to the sidecar that a power cut has torn leaves entries that do not hold, and perhaps some behind them that
-   * do: the journal has all of their batches. First only what comes before is believed, see {@link #settleDoubt}.
+   * Restores the index up to its first invalid entry. A torn write can leave valid entries after invalid ones, but the
+   * journal then has all their batches. {@link #resolveSuspectIndex} decides about the rest.
    */
   #restore(open: Segment, bytes: Uint8Array): void {
     const { partition, tools } = this.#log;
@@ -151,26 +154,29 @@ export class PartitionRecovery {
     this.#last = restoreSegmentIndex(this.#log, open, before);
     const { end } = open;
     if (sidecar.prefix < sidecar.count || sidecar.lostAtEnd > 0 || end < recorded)
-      this.#doubt = { segment: open, sidecar, recorded, end };
+      this.#suspectIndex = { segment: open, sidecar, recorded, end };
   }
 
-  /** The journal goes on where the sidecar stops to hold: torn. It does not: damage, and what holds behind it counts. */
-  #settleDoubt(first: Entry | null): void {
-    const doubt = this.#doubt;
-    if (doubt === null || (first !== null && first.next <= doubt.end)) return;
-    this.#doubt = null;
-    if (first !== null && first.base <= doubt.end) return;
-    restoreSegmentIndex(this.#log, doubt.segment, doubt.sidecar);
-    for (const [from, behind] of doubt.sidecar.damaged) this.#tellDamage(from, behind);
+  /**
+   * If the journal continues where the valid entries end, the index write was torn. Otherwise the index is corrupt, and
+   * its later valid entries are restored.
+   */
+  #resolveSuspectIndex(first: Entry | null): void {
+    const suspect = this.#suspectIndex;
+    if (suspect === null || (first !== null && first.next <= suspect.end)) return;
+    this.#suspectIndex = null;
+    if (first !== null && first.base <= suspect.end) return;
+    restoreSegmentIndex(this.#log, suspect.segment, suspect.sidecar);
+    for (const [from, behind] of suspect.sidecar.damaged) this.#logDamage(from, behind);
     this.#replay = new Replay(this.#log);
-    if (doubt.sidecar.lostAtEnd > 0 || doubt.segment.end < doubt.recorded) this.#lost = doubt;
+    if (suspect.sidecar.lostAtEnd > 0 || suspect.segment.end < suspect.recorded) this.#lost = suspect;
   }
 
-  #tellDamage(first: Offset, behind: Offset): void {
+  #logDamage(first: Offset, behind: Offset): void {
     const { partition } = this.#log;
     this.#context.log.error(
       { partition, from: first, to: behind - 1 },
-      'records are damaged: the sidecar does not hold',
+      'records are damaged: the segment index is corrupt',
     );
   }
 
@@ -180,32 +186,32 @@ export class PartitionRecovery {
       resume(() => {
         if (bytes === undefined && error?.code !== 'ENOENT') this.#fail(path, error);
         this.#replay = new Replay(this.#log, this.#last);
-        this.producers.restore(bytes, () => this.#askJournal());
+        this.producers.restore(bytes, () => this.#requestReplay());
       }),
     );
   }
 
-  // ---- the journal's part
+  // ---- journal replay
 
-  #askJournal(): void {
+  #requestReplay(): void {
     const { node, shard } = this.#context;
     const { partition } = this.#log;
     const journal = journalAddress(node, shard);
     if (this.#context.send(journal, { type: 'recover', partition }) === 'full')
       this.#context.whenWritable(
         journal,
-        resume(() => this.#askJournal()),
+        resume(() => this.#requestReplay()),
       );
   }
 
-  /** What the journal answers, in its order. The memory is let go when the journal may use it again. */
+  /** Queues a window of replayed batches. Its lease is released once they have been applied. */
   tail(message: Tail): void {
     this.#tails.push(message);
     this.#advance();
   }
 
-  recovered(life: Recovered): void {
-    this.#life = life;
+  recovered(recovered: Recovered): void {
+    this.#recovered = recovered;
     this.#ended = true;
     this.#advance();
   }
@@ -215,16 +221,16 @@ export class PartitionRecovery {
     for (let tail = this.#tails[0]; tail !== undefined; tail = this.#tails[0]) {
       while (this.#index < tail.batches.length) {
         const batch = tail.batches[this.#index] as TailBatch;
-        this.#settleDoubt(batch.entry);
+        this.#resolveSuspectIndex(batch.entry);
         if (!this.#closeGap(batch.entry.base) || !this.#take(this.#replay, batch, tail)) return;
         this.#index++;
       }
       this.#index = 0;
       this.#tails.shift();
       tail.lease.release();
-      this.#tellTaken();
+      this.#acknowledgeTail();
     }
-    if (this.#ended) this.#settleLost();
+    if (this.#ended) this.#resolveLostEntries();
   }
 
   #closeGap(to: Offset): boolean {
@@ -234,17 +240,17 @@ export class PartitionRecovery {
     return isClosed;
   }
 
-  #tellTaken(): void {
+  #acknowledgeTail(): void {
     const { node, shard } = this.#context;
     const journal = journalAddress(node, shard);
     if (this.#context.send(journal, { type: 'tailTaken', partition: this.#log.partition }) === 'full')
       this.#context.whenWritable(
         journal,
-        resume(() => this.#tellTaken()),
+        resume(() => this.#acknowledgeTail()),
       );
   }
 
-  /** @returns false when the batch has to wait: {@link #advance} comes back to it, or to the next one. */
+  /** @returns false if replay must wait for I/O or memory; {@link #advance} is called again afterwards. */
   #take(replay: Replay, batch: TailBatch, { file, durable }: Tail): boolean {
     const { entry, body, damaged } = batch;
     const wanted = replay.wants(entry, file);
@@ -255,7 +261,7 @@ export class PartitionRecovery {
     }
     if (wanted) {
       const taken = replay.take(batch, this.#context.now());
-      if (taken === PREFIX_NEEDED) this.#readPrefix();
+      if (taken === PREFIX_NEEDED) this.#readTailBlock();
       if (taken === 'no memory') this.#await(() => this.#context.whenLeasable(resume(() => this.#resume())));
       if (taken !== 'taken') return false;
     }
@@ -273,30 +279,30 @@ export class PartitionRecovery {
     this.#advance();
   }
 
-  #readPrefix(): void {
+  #readTailBlock(): void {
     const segment = this.#log.active as Segment;
     const at = this.#log.prefixAt;
     this.#readSegment(segment, at, segment.bytes - at, (bytes) => {
-      // Behind a large batch that is missing there may be no file, and a file may have lost its end: what the block held is
-      // damage, told to those who read it, and what follows has its place behind it.
+      // The file may be missing or short after a lost direct write. Pad the block with zeros so that later batches keep
+      // their positions; reads of the padding report damage.
       this.#log.givePrefix(bytes ?? new Uint8Array(segment.bytes - at));
     });
   }
 
-  /** A large batch is where its entry says, or it is not. */
+  /** Checks whether a directly written batch reached the segment position in its journal entry. */
   #readDirect(replay: Replay, entry: Entry, durable: Offset, wanted: boolean): void {
     const place = wanted ? replay.placeOf(entry) : this.#log.segments.find(({ base }) => base === entry.segment);
-    const judge = (bytes: Uint8Array | null): void => {
-      const holds = bytes !== null && mismatch(entry, bytes, 0, this.#log.tools.crc32c) === null;
+    const verify = (bytes: Uint8Array | null): void => {
+      const isValid = bytes !== null && mismatch(entry, bytes, 0, this.#log.tools.crc32c) === null;
       const from = place?.synced ?? 0;
-      if (wanted) replay.readDirect(entry, holds, durable, this.#context.now());
-      if (wanted && holds && entry.next > durable) this.#prove(from, ceilBlock(entry.position + entry.length));
-      if (holds && bytes !== null) this.producers.feed(entry, bytes);
+      if (wanted) replay.readDirect(entry, isValid, durable, this.#context.now());
+      if (wanted && isValid && entry.next > durable) this.#markUnsynced(from, ceilBlock(entry.position + entry.length));
+      if (isValid && bytes !== null) this.producers.feed(entry, bytes);
       this.#index++;
     };
-    if (place) this.#readSegment(place, entry.position, entry.length, judge);
+    if (place) this.#readSegment(place, entry.position, entry.length, verify);
     else {
-      judge(null);
+      verify(null);
       this.#context.after(
         0,
         resume(() => this.#resume()),
@@ -305,12 +311,12 @@ export class PartitionRecovery {
     this.#busy = true;
   }
 
-  #prove(from: number, to: number): void {
-    this.#unproven.push({ segment: this.#log.active as Segment, from, to });
+  #markUnsynced(from: number, to: number): void {
+    this.#unsynced.push({ segment: this.#log.active as Segment, from, to });
   }
 
-  /** Gives `length` bytes at `position` of the segment, null where there are not so many; then goes on. */
-  #readSegment(segment: Place, position: number, length: number, done: (bytes: Uint8Array | null) => void): void {
+  /** Reads a byte range, passing null if the file is missing or too short, then resumes replay. */
+  #readSegment(segment: SegmentId, position: number, length: number, done: (bytes: Uint8Array | null) => void): void {
     this.#busy = true;
     const from = floorBlock(position);
     const lease = this.#context.lease(ceilBlock(position + length) - from);
@@ -345,29 +351,29 @@ export class PartitionRecovery {
     );
   }
 
-  // ---- the end of it
+  // ---- completion
 
-  /** The sidecar's last entries did not hold. Where the journal has their batches they were a torn tail and are there now. */
-  #settleLost(): void {
-    this.#settleDoubt(null);
+  /** Handles invalid entries at the end of the index. If replay restored their batches, nothing was lost. */
+  #resolveLostEntries(): void {
+    this.#resolveSuspectIndex(null);
     if (!this.#closeGap(this.#log.logEndOffset)) return;
     this.#ended = false;
     const lost = this.#lost;
     this.#lost = null;
-    if (lost === null || this.#log.logEndOffset > lost.segment.listedTo) this.#proveSegments();
+    if (lost === null || this.#log.logEndOffset > lost.segment.listedTo) this.#syncSegments();
     else this.#walk(lost, lost.segment.bytes, Math.max(0, lost.sidecar.lostAtEnd));
   }
 
-  /** Finds out from the segment itself which offsets the lost entries stood for. */
-  #walk(lost: Lost, position: number, left: number, end = lost.segment.end): void {
+  /** Walks the batch headers in the segment to find the offsets that the lost index entries covered. */
+  #walk(lost: LostEntries, position: number, left: number, end = lost.segment.end): void {
     const settle = (): void => {
       const behind = Math.max(end + left, lost.recorded) as Offset;
       if (behind > lost.segment.end) {
-        this.#tellDamage(lost.segment.end, behind);
+        this.#logDamage(lost.segment.end, behind);
         sealLost(this.#log, lost.segment, behind, lost.sidecar);
         this.#replay = new Replay(this.#log);
       }
-      this.#proveSegments();
+      this.#syncSegments();
     };
     if (left === 0) {
       settle();
@@ -382,11 +388,11 @@ export class PartitionRecovery {
   }
 
   /**
-   * Large batches were found in their segments, which does not prove that they would survive a power cut, nor that the
-   * small ones before them are there, which the same write was to bring: all are written once more, and fsynced.
+   * Rewrites and fsyncs directly written batches. Being readable does not prove that they are durable, or that the
+   * small batches before them in the same write reached the disk.
    */
-  #proveSegments(): void {
-    const next = this.#unproven.shift();
+  #syncSegments(): void {
+    const next = this.#unsynced.shift();
     if (next === undefined) {
       this.#finish();
       return;
@@ -396,18 +402,18 @@ export class PartitionRecovery {
     const amend = (bytes: Uint8Array, at: number): void => {
       for (const chunk of this.#log.chunks) if (chunk.segment === segment) chunk.copyInto(bytes, at);
     };
-    rewrite(this.#context, { path, direct: true, from, to, amend }, () => this.#proveSegments());
+    rewrite(this.#context, { path, direct: true, from, to, amend }, () => this.#syncSegments());
   }
 
   #finish(): void {
     const { partition } = this.#log;
     const torn = this.#replay?.tornBatches ?? 0;
     if (torn > 0)
-      this.#context.log.warn({ partition, batches: torn, end: this.#log.logEndOffset }, 'a torn tail was cut off');
-    settleEnd(this.#log, this.#context.now(), this.#life.lostFrom);
+      this.#context.log.warn({ partition, batches: torn, end: this.#log.logEndOffset }, 'truncated a torn tail of the log');
+    settleEnd(this.#log, this.#context.now(), this.#recovered.lostFrom);
     this.producers.producers.truncate(this.#log.logEndOffset);
     this.producers.producers.commit(this.#log.logEndOffset);
-    this.#log.writeEpoch = this.#life.era;
+    this.#log.writeEpoch = this.#recovered.era;
     this.#done(this.#manifest);
   }
 }

@@ -1,6 +1,6 @@
 /**
- * What a partition does with batches to append: `append → commit → reply`. Gives each its place, hands it to the journal,
- * and answers once it is committed. A plain class inside the partition's actor; where offsets stand, src/log decides.
+ * A partition's append path: validates producer state, appends each batch to the log, sends it to the journal and
+ * replies once it is committed.
  */
 import type { Address, Context } from '../../../runtime/actor.ts';
 import type { DiskError } from '../../../runtime/ports.ts';
@@ -26,15 +26,15 @@ export type Append = PartitionRequest & { readonly type: 'append' };
 type Mark = PartitionRequest & { readonly type: 'mark' };
 
 export interface AppendEvents {
-  /** The block before the end is to be read, then `goOn`. */
+  /** Asks the owner to load the partial tail block and then retry the pending appends. */
   prefixNeeded(): void;
 }
 
-/** After the disk was full, appends are refused for so long before one tries again, ms. */
+/** How long appends are rejected after a disk-full error. */
 const FULL_MS = 500;
-/** What readers have seen is stored again after a failure: after so long first, then twice as long each time, ms. */
-const AGAIN_MS_MIN = 10;
-const AGAIN_MS_MAX = 1_000;
+/** Bounds of the exponential backoff for resending committed batches after a journal failure. */
+const RETRY_MS_MIN = 10;
+const RETRY_MS_MAX = 1_000;
 
 export class PartitionAppends {
   readonly #context: Context<Continuation>;
@@ -42,29 +42,29 @@ export class PartitionAppends {
   readonly #producers: Producers;
   readonly #events: AppendEvents;
   readonly #journal: Address<JournalRequest>;
-  readonly #known: Known | null;
-  /** Batches whose transaction is not known to be theirs yet. */
+  readonly #identity: Known | null;
+  /** Batches waiting for the transaction coordinator's verification. */
   readonly #verifications: Verifications<Held<Append>>;
-  #questions = 0;
+  #lastRequest = 0;
   readonly #waiters: Waiters;
-  readonly #unplaced: UnplacedAppends;
-  /** The journal was given everything below. */
+  readonly #pending: UnplacedAppends;
+  /** Batches below this offset have been sent to the journal. */
   #storedTo: Offset;
   #blocked = false;
-  #againMs = AGAIN_MS_MIN;
+  #retryMs = RETRY_MS_MIN;
   #refusal: { readonly fault: Fault; readonly until: number } | null = null;
 
   constructor(
     context: Context<Continuation>,
     log: PartitionLog,
-    known: Known | null,
+    identity: Known | null,
     producers: Producers,
-    room: PendingAppendBudget,
+    budget: PendingAppendBudget,
     events: AppendEvents,
   ) {
     this.#context = context;
-    this.#known = known;
-    this.#verifications = new Verifications(context as unknown as Context<never>, () => ++this.#questions, {
+    this.#identity = identity;
+    this.#verifications = new Verifications(context as unknown as Context<never>, () => ++this.#lastRequest, {
       granted: (held) => this.#granted(held),
       refused: ({ message, from }, reason) => this.#refuse(message, from, reason),
     });
@@ -74,14 +74,14 @@ export class PartitionAppends {
     this.#events = events;
     this.#storedTo = Math.min(log.logEndOffset, log.journalDurable) as Offset;
     this.#journal = journalAddress(context.node, context.shard);
-    this.#unplaced = new UnplacedAppends(context, room, () => this.goOn());
+    this.#pending = new UnplacedAppends(context, budget, () => this.goOn());
     if (log.writeEpoch > 1) this.#storeAgain();
   }
 
-  /** Nobody waits, and everything appended is committed. */
+  /** True if no append is pending and the whole log is committed. */
   get idle(): boolean {
     return (
-      this.#unplaced.length === 0 &&
+      this.#pending.length === 0 &&
       !this.#verifications.busy &&
       this.#log.highWatermark === this.#log.logEndOffset &&
       this.#waiters.idle
@@ -89,25 +89,25 @@ export class PartitionAppends {
   }
 
   append(message: Append, from: Address): void {
-    if (this.#unplaced.length > 0) this.#wait(message, from);
+    if (this.#pending.length > 0) this.#wait(message, from);
     else this.#append(message, from);
   }
 
   #wait(message: Append, from: Address): void {
-    if (!this.#unplaced.add({ message, from }))
-      this.#refuse(message, from, fault('OVERLOADED', 'too many batches wait for this partition'));
+    if (!this.#pending.add({ message, from }))
+      this.#refuse(message, from, fault('OVERLOADED', 'too many batches are queued for this partition'));
   }
 
-  /** The block that was asked for is there, or there may be memory. */
+  /** Retries pending appends after the tail block was loaded or memory was freed. */
   goOn(): void {
-    for (const { message, from } of this.#unplaced.take()) this.append(message, from);
+    for (const { message, from } of this.#pending.take()) this.append(message, from);
   }
 
   ended(): void {
-    this.#unplaced.take();
+    this.#pending.take();
   }
 
-  /** @param granted its transaction's coordinator knows that the partition is part of it. */
+  /** @param granted the coordinator has confirmed that the partition is part of the transaction. */
   #append(message: Append, from: Address, granted = false): void {
     const refusal = this.#refusalNow();
     if (refusal !== null) {
@@ -115,7 +115,7 @@ export class PartitionAppends {
       return;
     }
     if (this.#verifications.busy && !granted && this.#held(message, from)) return;
-    // With protocol 2 a transaction has an epoch of its own.
+    // In transaction protocol version 2 (KIP-890), each transaction has its own epoch.
     const anew = message.follows === true || (granted && message.transaction?.joins === true);
     const verdict = this.#producers.check(message.bytes, 0, anew);
     if (verdict.kind === 'fault') this.#refuse(message, from, verdict.fault);
@@ -127,7 +127,7 @@ export class PartitionAppends {
 
   // ---- transactions
 
-  /** How a transaction ended, as a batch of its own. */
+  /** Appends a commit or abort marker. */
   mark({ request, producer, epoch, commit, coordinatorEpoch, anew }: Mark, from: Address): void {
     this.#verifications.ended(producer);
     const at = this.#context.now();
@@ -135,7 +135,7 @@ export class PartitionAppends {
     this.append({ type: 'append', request, acks: 'all', bytes, ...(anew === true ? { follows: anew } : {}) }, from);
   }
 
-  /** What follows a batch whose transaction is not known yet waits behind it; markers do not. */
+  /** Queues a batch behind its producer's pending verification, if there is one. Markers bypass the queue. */
   #held(message: Append, from: Address): boolean {
     const { bytes } = message;
     if (isControl(bytes)) return false;
@@ -144,34 +144,34 @@ export class PartitionAppends {
 
   #verify(message: Append, from: Address): void {
     const { bytes, transaction } = message;
-    if (transaction === undefined || this.#known === null) {
-      this.#refuse(message, from, fault('INVALID_TRANSACTION_STATE', 'a transactional batch came without its id'));
+    if (transaction === undefined || this.#identity === null) {
+      this.#refuse(message, from, fault('INVALID_TRANSACTION_STATE', 'a transactional batch requires a transactional id'));
       return;
     }
     const { id: name, joins } = transaction;
     const { partition } = this.#log;
-    const { topic, index } = this.#known;
-    const who = { producer: readProducerId(bytes), epoch: readProducerEpoch(bytes) };
+    const { topic, index } = this.#identity;
+    const writer = { producer: readProducerId(bytes), epoch: readProducerEpoch(bytes) };
     const places = [[partition, topic, index] as const];
-    this.#verifications.ask({ transaction: name, ...who, places, groups: [], verify: !joins }, { message, from });
+    this.#verifications.ask({ transaction: name, ...writer, places, groups: [], verify: !joins }, { message, from });
     this.#context.after(
       VERIFY_MS_MAX,
       resume(() => this.#verifications.tick()),
     );
   }
 
-  verified(answer: TransactionsAnswer): void {
-    this.#verifications.answered(answer);
+  verified(response: TransactionsAnswer): void {
+    this.#verifications.answered(response);
   }
 
-  /** The node stops: nobody answers any more. */
+  /** Rejects batches awaiting verification during shutdown, when the coordinator no longer replies. */
   refuseHeld(reason: Fault): void {
     this.#verifications.refuseAll(reason);
   }
 
   #granted(held: readonly Held<Append>[]): void {
     held.forEach(({ message, from }, index) => {
-      if (this.#unplaced.length > 0) this.#wait(message, from);
+      if (this.#pending.length > 0) this.#wait(message, from);
       else this.#append(message, from, index === 0);
     });
   }
@@ -191,17 +191,17 @@ export class PartitionAppends {
   #place(message: Append, from: Address): void {
     const placed = this.#log.append(message.bytes, this.#context.now());
     if (placed === PREFIX_NEEDED) {
-      this.#unplaced.keep({ message, from });
+      this.#pending.keep({ message, from });
       this.#events.prefixNeeded();
       return;
     }
     if (!placed.ok) {
-      // What is in memory for good frees none.
+      // Flushing cannot free the memory of an in-memory log, so waiting would not help.
       const mayWait = placed.fault.code === 'OVERLOADED' && !this.#log.inMemory;
-      if (!mayWait || !this.#unplaced.starve({ message, from })) this.#refuse(message, from, placed.fault);
+      if (!mayWait || !this.#pending.starve({ message, from })) this.#refuse(message, from, placed.fault);
       return;
     }
-    this.#unplaced.placed();
+    this.#pending.placed();
     const { chunk, index, entry } = placed.value;
     this.#producers.append(chunk.batchAt(index));
     if (message.acks !== 'none') this.#waiters.placed(waiterOf(message, from, entry.base, entry.next));
@@ -215,9 +215,9 @@ export class PartitionAppends {
     this.#context.reply(from, { type: 'refused', request: message.request, fault: reason } satisfies PartitionAnswer);
   }
 
-  // ---- to the journal
+  // ---- journaling
 
-  /** Gives the journal what it does not have, as far as its mailbox has room. */
+  /** Sends unsent batches to the journal until its mailbox is full. */
   store(): void {
     if (this.#log.inMemory) {
       this.committed();
@@ -235,12 +235,12 @@ export class PartitionAppends {
     const isDirect = (readEntryFlags(chunk.entries, index * ENTRY_BYTES) & DIRECT_FLAG) !== 0;
     const { durability, flushIntervalMs } = this.#log.settings;
     const body = isDirect ? null : chunk.batchAt(index);
-    const isPromised = durability === 'fsync' || (body !== null && isControl(body));
+    const needsFsync = durability === 'fsync' || (body !== null && isControl(body));
     const { partition, writeEpoch: era } = this.#log;
-    const within = isPromised ? 0 : flushIntervalMs;
+    const within = needsFsync ? 0 : flushIntervalMs;
     const entry = chunk.entryBytes(index);
     const lease = body === null ? null : chunk.memory.retain();
-    // Written out: to spread one into the other would cost more than to send it.
+    // Two literals, because an object spread would cost more than the send.
     const message: JournalRequest =
       body === null || lease === null
         ? { type: 'store', partition, era, entry, flushIntervalMs: within }
@@ -261,55 +261,60 @@ export class PartitionAppends {
     return true;
   }
 
-  stored(answer: JournalAnswer & { type: 'stored' }): void {
-    if (answer.era !== this.#log.writeEpoch) return;
-    this.#log.journaled(answer.upTo, answer.durable);
-    if (answer.durable) this.#againMs = AGAIN_MS_MIN;
+  stored(response: JournalAnswer & { type: 'stored' }): void {
+    if (response.era !== this.#log.writeEpoch) return;
+    this.#log.journaled(response.upTo, response.durable);
+    if (response.durable) this.#retryMs = RETRY_MS_MIN;
     this.committed();
   }
 
-  /** Nothing that is not durable is kept: who waits for it hears why. What readers may have seen is stored again. */
-  storeFailed(answer: JournalAnswer & { type: 'storeFailed' }): void {
-    if (answer.era !== this.#log.writeEpoch) return;
+  /**
+   * Truncates uncommitted batches and rejects their appends. Batches that consumers may have seen are journaled again.
+   */
+  storeFailed(response: JournalAnswer & { type: 'storeFailed' }): void {
+    if (response.era !== this.#log.writeEpoch) return;
     this.#log.cutBack();
     this.#producers.truncate(this.#log.logEndOffset);
     this.#storedTo = this.#log.journalDurable;
-    if (answer.fault.code === 'DISK_FULL')
-      this.#refusal = { fault: answer.fault, until: this.#context.monotonic() + FULL_MS };
-    this.#waiters.cutBack(answer.fault);
+    if (response.fault.code === 'DISK_FULL')
+      this.#refusal = { fault: response.fault, until: this.#context.monotonic() + FULL_MS };
+    this.#waiters.cutBack(response.fault);
     this.#storeAgain();
   }
 
-  /** What was acked and lost; memory lets go of it only when it is in the segments. Where its mailbox is full the journal waits for a while. */
+  /**
+   * Resends acknowledged batches that the journal lost; they stay in memory until flushed to segments. If `owes` cannot
+   * be delivered, the journal stops waiting after a timeout.
+   */
   #storeAgain(): void {
     const { next } = this.#log.chunks.at(-1) ?? { next: 0 };
-    const isOwing = this.#storedTo < next;
-    this.#context.send(this.#journal, { type: 'owes', partition: this.#log.partition, upTo: isOwing ? next : 0 });
-    if (isOwing && !this.#blocked) this.#storeLater();
+    const mustResend = this.#storedTo < next;
+    this.#context.send(this.#journal, { type: 'owes', partition: this.#log.partition, upTo: mustResend ? next : 0 });
+    if (mustResend && !this.#blocked) this.#storeLater();
   }
 
-  /** A disk that has just failed would fail again at once. What is appended meanwhile waits behind it. */
+  /** Backs off, since an immediate retry would probably fail too. New appends queue behind the retry. */
   #storeLater(): void {
     this.#blocked = true;
     this.#context.after(
-      this.#againMs,
+      this.#retryMs,
       resume(() => {
         this.#blocked = false;
         if (this.#log.chunks.length === 0) this.#storeAgain();
         this.store();
       }),
     );
-    this.#againMs = Math.min(2 * this.#againMs, AGAIN_MS_MAX);
+    this.#retryMs = Math.min(2 * this.#retryMs, RETRY_MS_MAX);
   }
 
-  /** The topic is gone: whoever waits hears it. */
+  /** Rejects all pending appends after topic deletion. */
   refuseAll(reason: Fault): void {
     this.#verifications.refuseAll(reason);
     this.#waiters.refuseAll(reason);
-    for (const { message, from } of this.#unplaced.take()) this.#refuse(message, from, reason);
+    for (const { message, from } of this.#pending.take()) this.#refuse(message, from, reason);
   }
 
-  /** A segment cannot take what it was to take: the journal is asked to give it up, too. */
+  /** After a failed segment write, asks the journal to discard the batches that are not durable. */
   abandon(error: DiskError): void {
     const code = error.code === 'ENOSPC' ? 'DISK_FULL' : 'STORAGE_FAILED';
     const reason = fault(code, `the segment could not be written: ${error.message}`);
@@ -322,7 +327,7 @@ export class PartitionAppends {
       );
   }
 
-  /** Step `reply`: the committed offset may have moved. */
+  /** Updates producer state and acknowledges appends up to the high watermark. */
   committed(): void {
     this.#producers.commit(this.#log.highWatermark);
     this.#producers.transactions.trim(this.#log.logStartOffset);

@@ -1,6 +1,6 @@
 /**
- * What the journal still has of a partition, and wants in its segments before it uses the file again: takes the request,
- * and tells when it is done. Flushes nothing itself.
+ * Tracks the journal's flush request to a partition and reports its completion, so that the journal can recycle its
+ * files.
  */
 import type { Context } from '../../../runtime/actor.ts';
 import type { Flushing } from '../../../src/log/partition/flushing.ts';
@@ -13,9 +13,9 @@ import type { PartitionWriter } from './writer.ts';
 export class JournalClaim {
   readonly #context: Context<Continuation>;
   readonly #partition: PartitionId;
-  /** What is to be flushed, up to this offset; 0: nothing. */
+  /** The offset to flush up to; 0 if no flush is requested. */
   wanted = 0;
-  /** The state of producers is being written, which the journal has, too. */
+  /** True while writing the producer snapshot, which must be durable before the journal discards batches. */
   busy = false;
 
   constructor(context: Context<Continuation>, partition: PartitionId) {
@@ -23,20 +23,23 @@ export class JournalClaim {
     this.#partition = partition;
   }
 
-  /** After a start, and once the end was cut back: the journal may wait for what was given up, and what comes next for the journal. */
+  /**
+   * Reports the log end offset after a start or truncation. Otherwise the journal could wait forever for truncated
+   * batches to be flushed, blocking new appends.
+   */
   limit({ logEndOffset: end, inMemory }: PartitionLog): void {
     this.wanted = Math.min(this.wanted, end);
     if (!inMemory) this.#send({ type: 'ends', partition: this.#partition, at: end });
   }
 
-  /** Tells of a flush that is done. @param then called when it has taken time. */
+  /** Once the requested flush is complete, snapshots producer state, notifies the journal and calls `then`. */
   settle(log: PartitionLog, flushing: Flushing, writer: PartitionWriter, then: () => void): void {
     const upTo = this.wanted;
     if (upTo === 0 || this.busy || !flushing.reached(upTo)) return;
     log.evict(log.cacheBytesMax);
     this.#snapshot(writer, (done) => {
       if (!done) return;
-      // What was appended meanwhile may lie below, too: the journal can ask for more than the log had.
+      // Check again: `upTo` can exceed the log end offset, so it may cover batches appended during the snapshot.
       if (flushing.reached(upTo)) {
         if (this.wanted === upTo) this.wanted = 0;
         this.release(upTo);
@@ -45,16 +48,16 @@ export class JournalClaim {
     });
   }
 
-  /** Everything below `end` is in the segments, and the partition ends. */
+  /** Releases the journaled data at shutdown, once everything below `end` is in segments. */
   leave(writer: PartitionWriter, end: number, then: () => void): void {
     this.#snapshot(writer, (done) => {
-      // Without the snapshot the journal keeps what it has, and the next start reads it.
+      // If the snapshot failed, the journal keeps the batches for the next start to replay.
       if (done) this.release(end);
       then();
     });
   }
 
-  /** The journal may forget what is below `upTo`; `Infinity`: the partition is gone. */
+  /** Lets the journal discard batches below `upTo`, which is `Infinity` for a deleted partition. */
   release(upTo: number): void {
     this.#send({ type: 'flushed', partition: this.#partition, upTo });
   }

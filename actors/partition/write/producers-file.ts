@@ -1,7 +1,6 @@
 /**
- * The file of a partition's producers' state: made anew by its first write after each start and when its slots no longer
- * suit, written in place otherwise, which is one durable write. One write at a time, in the order of their calls. A
- * plain class inside the partition's actor; when to write, others decide.
+ * Writes a partition's producer snapshots, one at a time and in call order. The file is replaced on the first write
+ * after a start and when its slot size changes. Otherwise one slot is overwritten with a single durable write.
  */
 import type { Context } from '../../../runtime/actor.ts';
 import type { DiskError, DiskFile } from '../../../runtime/ports.ts';
@@ -18,7 +17,7 @@ export class ProducersFile {
   readonly #context: Context<Continuation>;
   readonly #partition: PartitionId;
   readonly #crc32c: Crc32c;
-  /** Null: what the file holds may be in a cache alone, or is not to be believed; the next write makes it anew. */
+  /** Null if the file's contents may be invalid or not durable; the next write then replaces the file. */
   #place: SlotPlace | null = null;
   #file: DiskFile | null = null;
   #busy = false;
@@ -34,11 +33,11 @@ export class ProducersFile {
     return !this.#busy;
   }
 
-  /** The state may come back that was written before this one, if a bit flips in it; it may not where `alone`. */
-  write(state: ProducersSnapshot, alone: boolean, done: OnDisk): void {
+  /** Recovery falls back to the previous snapshot if this one is corrupt, unless `discardPrevious` is set. */
+  write(state: ProducersSnapshot, discardPrevious: boolean, done: OnDisk): void {
     const run = (): void => {
       this.#busy = true;
-      this.#write(state, alone, (error, place) => {
+      this.#write(state, discardPrevious, (error, place) => {
         this.#busy = false;
         this.#place = place;
         if (error !== null) this.close();
@@ -52,10 +51,10 @@ export class ProducersFile {
 
   #write(
     state: ProducersSnapshot,
-    alone: boolean,
+    discardPrevious: boolean,
     done: (error: DiskError | null, place: SlotPlace | null) => void,
   ): void {
-    const place = alone ? null : this.#place;
+    const place = discardPrevious ? null : this.#place;
     const next = place === null ? null : nextSlot(place, this.#partition, state, this.#crc32c);
     const write = next ?? firstSlots(this.#partition, state, this.#crc32c);
     const { slotBytes, sequence } = write;

@@ -1,8 +1,8 @@
 /**
- * The file of a segment that was removed, kept for a moment: the log's next segment is written over it. Durable writes into
- * space that a file has already take about half as long as into new space, for which the file system must write, too. What
- * the new segment does not reach stays behind its end: to cut it off could hit what is being written. One for a partition at
- * most; none of a compacted log, whose removed segments may still be read. A plain class inside the partition's actor.
+ * Recycles a deleted segment's file for the next segment. Durable writes to allocated space take about half as long,
+ * because the file system has no metadata to update. Stale bytes past the new segment's end remain, since truncating
+ * could race with writes. A partition keeps at most one spare. Compacted logs keep none, because their removed segments
+ * may still be read.
  */
 import type { Context } from '../../../runtime/actor.ts';
 import { sparePath } from '../../../src/log/format/paths.ts';
@@ -12,13 +12,15 @@ import type { Offset } from '../../../src/model/ids.ts';
 import { isCompacted } from '../../../src/model/topic.ts';
 import { type Continuation, resume } from '../../continuation.ts';
 
-/** A log that fills no segment in so long gives the room back, ms. */
+/** An unused spare file is deleted after this long. */
 const KEPT_MS = 30_000;
 
 export class SpareSegment {
   readonly #context: Context<Continuation>;
   readonly #log: PartitionLog;
-  /** Where the log ended when it was put aside: what begins there or behind has no file yet. Null: there is none. */
+  /**
+   * Log end offset when the spare was created; segments from this offset onward have no file yet. Null without a spare.
+   */
   #from: Offset | null = null;
   #busy = false;
 
@@ -27,12 +29,12 @@ export class SpareSegment {
     this.#log = log;
   }
 
-  /** No file is being put aside. */
+  /** True unless a file is being renamed to become the spare. */
   get idle(): boolean {
     return !this.#busy;
   }
 
-  /** Takes the file at `path`, which nobody names any more: puts it aside or removes it. */
+  /** Keeps the unreferenced file at `path` as the spare, or deletes it. */
   keep(path: string, isWanted: boolean): void {
     const { disk } = this.#context;
     if (!isWanted || this.#busy || this.#from !== null || isCompacted(this.#log.settings)) {
@@ -62,7 +64,7 @@ export class SpareSegment {
     );
   }
 
-  /** Puts the file at `path`, where there is none yet, for a segment that nothing was written of; then `done`, with or without one. */
+  /** Renames the spare, if any, to `path` for a segment that has no file yet. Always calls `done`. */
   give(segment: Segment, path: string, done: () => void): void {
     if (this.#from === null || segment.base < this.#from) {
       done();

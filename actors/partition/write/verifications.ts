@@ -1,7 +1,7 @@
 /**
- * Before a transaction begins in a partition or in a group, its coordinator is asked whether it is part of it. Until the
- * answer comes, what its producer sends is held here, in order. An end that is told meanwhile makes the answer void, and it
- * is asked for again: so nothing that comes late begins what nobody would end. A plain class inside the actor that asks.
+ * Verifies with the coordinator that a partition or group is part of a transaction before its first write (KIP-890).
+ * The producer's requests are queued in order until the reply. A marker that arrives in the meantime forces a new
+ * verification, so that a late write cannot open a hanging transaction.
  */
 import type { Context } from '../../../runtime/actor.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
@@ -9,12 +9,12 @@ import type { Join } from '../../../src/transaction/decide.ts';
 import { transactionsOf } from '../../../src/transaction/hash.ts';
 import { type TransactionsAnswer, transactionsAddress } from '../../transactions/contract.ts';
 
-/** A coordinator that does not answer in this time has gone down, ms. */
+/** Timeout for the coordinator's reply. */
 export const VERIFY_MS_MAX = 5_000;
-/** Held for one producer: more than its connection may have in flight. */
+/** Queue limit per producer; larger than a connection's in-flight limit. */
 const HELD_MAX = 1_000;
 
-interface Asked<Held> {
+interface Pending<Held> {
   readonly join: Join;
   readonly held: Held[];
   readonly deadline: number;
@@ -23,7 +23,7 @@ interface Asked<Held> {
 }
 
 export interface VerificationEvents<Held> {
-  /** The first begins the transaction; the others go on behind it. */
+  /** Receives the queued requests in order. The first one opens the transaction. */
   granted(held: readonly Held[]): void;
   refused(held: Held, reason: Fault): void;
 }
@@ -32,8 +32,8 @@ export class Verifications<Held> {
   readonly #context: Context<never>;
   readonly #nextRequest: () => number;
   readonly #events: VerificationEvents<Held>;
-  /** By producer and epoch: what becomes of a fenced instance is no answer to the one after it. */
-  readonly #byWriter = new Map<string, Asked<Held>>();
+  /** Keyed by producer id and epoch, so that a fenced producer's result does not apply to its successor. */
+  readonly #byWriter = new Map<string, Pending<Held>>();
 
   constructor(context: Context<never>, nextRequest: () => number, events: VerificationEvents<Held>) {
     this.#context = context;
@@ -41,67 +41,67 @@ export class Verifications<Held> {
     this.#events = events;
   }
 
-  /** Somebody waits: `tick` is to be called. */
+  /** True while verifications are pending; the owner must then call `tick` to expire them. */
   get busy(): boolean {
     return this.#byWriter.size > 0;
   }
 
-  /** Puts what a producer sends behind what it has waiting; false: nothing of it waits. */
+  /** Queues a request behind the producer's pending verification. Returns false if there is none. */
   hold(producer: number, epoch: number, held: Held): boolean {
-    const asked = this.#byWriter.get(keyOf({ producer, epoch }));
-    if (asked === undefined) return false;
-    if (asked.held.length < HELD_MAX) asked.held.push(held);
-    else this.#events.refused(held, fault('OVERLOADED', `too much of producer ${producer} waits for its coordinator`));
+    const pending = this.#byWriter.get(keyOf({ producer, epoch }));
+    if (pending === undefined) return false;
+    if (pending.held.length < HELD_MAX) pending.held.push(held);
+    else this.#events.refused(held, fault('OVERLOADED', `too many requests of producer ${producer} await verification`));
     return true;
   }
 
   ask(join: Join, held: Held): void {
     const deadline = this.#context.monotonic() + VERIFY_MS_MAX;
-    const asked: Asked<Held> = { join, held: [held], deadline, request: 0, isVoid: false };
-    this.#byWriter.set(keyOf(join), asked);
-    this.#send(asked);
+    const pending: Pending<Held> = { join, held: [held], deadline, request: 0, isVoid: false };
+    this.#byWriter.set(keyOf(join), pending);
+    this.#send(pending);
   }
 
-  #send(asked: Asked<Held>): void {
-    const { join } = asked;
-    asked.isVoid = false;
-    asked.request = this.#nextRequest();
+  #send(pending: Pending<Held>): void {
+    const { join } = pending;
+    pending.isVoid = false;
+    pending.request = this.#nextRequest();
     const to = transactionsAddress(this.#context.node, transactionsOf(join.transaction));
-    const message = { type: 'transact', request: asked.request, ask: { call: 'join', ...join } } as const;
+    const message = { type: 'transact', request: pending.request, ask: { call: 'join', ...join } } as const;
     if (this.#context.send(to, message) === 'full')
-      this.#refuse(asked, fault('OVERLOADED', 'the coordinator of the transaction has no room for more questions'));
+      this.#refuse(pending, fault('OVERLOADED', 'the transaction coordinator has too many pending requests'));
   }
 
-  /** A transaction of the producer was ended here. */
+  /** Invalidates the producer's pending verifications when one of its transactions ends. */
   ended(producer: number): void {
-    for (const asked of this.#byWriter.values()) if (asked.join.producer === producer) asked.isVoid = true;
+    for (const pending of this.#byWriter.values()) if (pending.join.producer === producer) pending.isVoid = true;
   }
 
   answered({ request, result }: TransactionsAnswer): void {
-    const asked = [...this.#byWriter.values()].find((one) => one.request === request);
-    if (asked === undefined) return;
-    if (!result.ok) this.#refuse(asked, result.fault);
-    else if (asked.isVoid) this.#send(asked);
+    const pending = [...this.#byWriter.values()].find((one) => one.request === request);
+    if (pending === undefined) return;
+    if (!result.ok) this.#refuse(pending, result.fault);
+    else if (pending.isVoid) this.#send(pending);
     else if (result.value.call === 'join' && result.value.all) {
-      this.#byWriter.delete(keyOf(asked.join));
-      this.#events.granted(asked.held);
-    } else this.#refuse(asked, fault('TRANSACTION_ABORTABLE', 'this has not joined the transaction'));
+      this.#byWriter.delete(keyOf(pending.join));
+      this.#events.granted(pending.held);
+    } else this.#refuse(pending, fault('TRANSACTION_ABORTABLE', 'the partition or group was not added to the transaction'));
   }
 
   tick(): void {
     const now = this.#context.monotonic();
-    for (const asked of [...this.#byWriter.values()])
-      if (now >= asked.deadline)
-        this.#refuse(asked, fault('UNAVAILABLE', 'the coordinator of the transaction does not answer'));
+    for (const pending of [...this.#byWriter.values()])
+      if (now >= pending.deadline)
+        this.#refuse(pending, fault('UNAVAILABLE', 'the transaction coordinator did not respond'));
   }
 
   refuseAll(reason: Fault): void {
-    for (const asked of [...this.#byWriter.values()]) this.#refuse(asked, reason);
+    for (const pending of [...this.#byWriter.values()]) this.#refuse(pending, reason);
   }
 
-  #refuse(asked: Asked<Held>, reason: Fault): void {
-    this.#byWriter.delete(keyOf(asked.join));
-    for (const held of asked.held) this.#events.refused(held, reason);
+  #refuse(pending: Pending<Held>, reason: Fault): void {
+    this.#byWriter.delete(keyOf(pending.join));
+    for (const held of pending.held) this.#events.refused(held, reason);
   }
 }
 

@@ -1,7 +1,4 @@
-/**
- * Who waits to hear that a batch is committed, or what has become of it instead. A part of the partition's actor; what is
- * committed, the log says.
- */
+/** Tracks appends that await acknowledgement, and replies when their batches are committed or truncated. */
 import type { Address, Context } from '../../../runtime/actor.ts';
 import type { PartitionLog } from '../../../src/log/partition/partition-log.ts';
 import type { Fault } from '../../../src/model/faults.ts';
@@ -14,49 +11,49 @@ export interface Waiter {
   readonly request: number;
   readonly base: Offset;
   readonly next: Offset;
-  /** Of a marker: whoever hears that it is there never tells of it again, so that no power cut may take it. */
+  /** Set for transaction markers. The coordinator never resends an acknowledged marker, so it must be durable first. */
   readonly durably: boolean;
 }
 
-/** Those who were answered stay in the list until there are so many, or nobody else is in it. */
+/** Completed waiters are removed in bulk: above this count, or when no others remain. */
 const ANSWERED_MAX = 1_024;
 
 export class Waiters {
   readonly #context: Context<Continuation>;
   readonly #log: PartitionLog;
-  /** In the order of their offsets; the first `#answered` are done. */
+  /** Sorted by offset; the first `#answered` entries are complete. */
   #inOrder: Waiter[] = [];
   #answered = 0;
   /** Retries of batches that are not committed yet, and markers that are not durable yet. */
-  #beside: Waiter[] = [];
+  #outOfOrder: Waiter[] = [];
 
   constructor(context: Context<Continuation>, log: PartitionLog) {
     this.#context = context;
     this.#log = log;
   }
 
-  /** Nobody waits but those who wait beside others. */
+  /** True if no ordinary append is waiting. Ignores retries and markers. */
   get idle(): boolean {
     return this.#inOrder.length === this.#answered;
   }
 
-  /** Its batch was appended just now. */
+  /** Registers a newly appended batch. */
   placed(waiter: Waiter): void {
-    (waiter.durably ? this.#beside : this.#inOrder).push(waiter);
+    (waiter.durably ? this.#outOfOrder : this.#inOrder).push(waiter);
   }
 
-  /** Its batch was there already. */
+  /** Registers a duplicate of a batch that is already in the log. */
   repeated(waiter: Waiter): void {
-    if (this.#holds(waiter)) this.#answer(waiter);
-    else this.#beside.push(waiter);
+    if (this.#isComplete(waiter)) this.#acknowledge(waiter);
+    else this.#outOfOrder.push(waiter);
   }
 
-  /** The committed offset may have moved. */
+  /** Acknowledges the appends that are now committed. */
   committed(): void {
     const { highWatermark: committed } = this.#log;
     let waiter = this.#inOrder[this.#answered];
     while (waiter !== undefined && waiter.next <= committed) {
-      this.#answer(waiter);
+      this.#acknowledge(waiter);
       this.#answered++;
       waiter = this.#inOrder[this.#answered];
     }
@@ -64,12 +61,12 @@ export class Waiters {
       this.#inOrder = this.#inOrder.slice(this.#answered);
       this.#answered = 0;
     }
-    if (this.#beside.length === 0) return;
-    for (const waiter of this.#beside) if (this.#holds(waiter)) this.#answer(waiter);
-    this.#beside = this.#beside.filter((waiter) => !this.#holds(waiter));
+    if (this.#outOfOrder.length === 0) return;
+    for (const waiter of this.#outOfOrder) if (this.#isComplete(waiter)) this.#acknowledge(waiter);
+    this.#outOfOrder = this.#outOfOrder.filter((waiter) => !this.#isComplete(waiter));
   }
 
-  /** The log ends earlier than it did: whoever waits for what is gone hears why. */
+  /** Rejects the appends whose batches were truncated. */
   cutBack(reason: Fault): void {
     const isKept = (waiter: Waiter): boolean => {
       if (waiter.next <= this.#log.logEndOffset) return true;
@@ -78,24 +75,24 @@ export class Waiters {
     };
     this.#inOrder = this.#inOrder.slice(this.#answered).filter(isKept);
     this.#answered = 0;
-    this.#beside = this.#beside.filter(isKept);
+    this.#outOfOrder = this.#outOfOrder.filter(isKept);
   }
 
   refuseAll(reason: Fault): void {
     for (const waiter of this.#inOrder.slice(this.#answered)) this.#refuse(waiter, reason);
-    for (const waiter of this.#beside) this.#refuse(waiter, reason);
+    for (const waiter of this.#outOfOrder) this.#refuse(waiter, reason);
     this.#inOrder = [];
     this.#answered = 0;
-    this.#beside = [];
+    this.#outOfOrder = [];
   }
 
-  #holds({ next, durably }: Waiter): boolean {
+  #isComplete({ next, durably }: Waiter): boolean {
     return next <= (durably ? this.#log.durable : this.#log.highWatermark);
   }
 
-  #answer({ from, request, base }: Waiter): void {
-    const answer: PartitionAnswer = { type: 'appended', request, baseOffset: base, begin: this.#log.logStartOffset };
-    this.#context.reply(from, answer);
+  #acknowledge({ from, request, base }: Waiter): void {
+    const response: PartitionAnswer = { type: 'appended', request, baseOffset: base, begin: this.#log.logStartOffset };
+    this.#context.reply(from, response);
   }
 
   #refuse({ from, request }: Waiter, reason: Fault): void {

@@ -1,7 +1,7 @@
 /**
- * Carries out what a partition's log wants written: segments by whole blocks, sidecars, the manifest, and by
- * producers-file.ts the producers' state; removes what is no longer named. One piece of work of each lane at a time. A plain class inside the partition's actor; decides
- * nothing about order, src/log/partition/flushing.ts does.
+ * Performs a partition's disk writes: segments, indexes, the manifest and producer snapshots. Also deletes obsolete
+ * segments. src/log/partition/flushing.ts decides the order. At most one segment write and one sync, index or manifest
+ * operation are in flight.
  */
 import type { Context } from '../../../runtime/actor.ts';
 import type { DiskError, DiskFile } from '../../../runtime/ports.ts';
@@ -24,17 +24,16 @@ import { Rests } from '../rests.ts';
 import { ProducersFile } from './producers-file.ts';
 import { SpareSegment } from './spare-segment.ts';
 
-/** What the writer tells its partition. */
 export interface WriterEvents {
-  /** A piece of work is done: offsets may have moved, and more may be to do. */
+  /** An operation finished, so offsets may have advanced and more work may be ready. */
   progressed(): void;
-  /** Nothing more can be written to the segment now: what is not durable is to be given up. */
+  /** A segment write or fsync failed; batches that are not durable must be abandoned. */
   failed(error: DiskError): void;
 }
 
 type OnDisk = (error: DiskError | null) => void;
 
-/** A segment is open twice: what nobody waits to be durable would pay for a durable write. */
+/** A segment is opened with and without synchronous writes, so that only writes that need durability pay for it. */
 const FILE_KINDS = ['log', 'durable log', 'entries'] as const;
 type FileKind = (typeof FILE_KINDS)[number];
 
@@ -43,7 +42,7 @@ interface OpenFile {
   readonly segment: Segment;
 }
 
-/** After the disk was full, the next try comes so much later, ms. */
+/** Backoff after a retriable disk error, such as a full disk. */
 const RETRY_MS = 1_000;
 
 export class PartitionWriter {
@@ -54,14 +53,14 @@ export class PartitionWriter {
   readonly #producersFile: ProducersFile;
   readonly #spare: SpareSegment;
   readonly #events: WriterEvents;
-  readonly #rests: Rests;
+  readonly #pauses: Rests;
   #isWriting = false;
-  #isProving = false;
-  #resting = false;
-  /** The next fsync that was promised to come in time. */
-  readonly #promised: FirstDeadline;
+  #isSyncing = false;
+  #backingOff = false;
+  /** Deadline of the next fsync for `interval` durability. */
+  readonly #syncDeadline: FirstDeadline;
   #folder = false;
-  /** Whose segment files will be found after a power cut. */
+  /** Segments whose directory entries are durable. */
   readonly #named = new WeakSet<Segment>();
   /** The newest segments' files, open while they are in use. */
   readonly #files = new Map<string, OpenFile>();
@@ -81,58 +80,61 @@ export class PartitionWriter {
     this.#producers = producers;
     this.#producersFile = new ProducersFile(context, log.partition, log.tools.crc32c);
     this.#spare = new SpareSegment(context, log);
-    this.#rests = new Rests(context, pace, () => events.progressed());
+    this.#pauses = new Rests(context, pace, () => events.progressed());
     this.#events = events;
-    this.#promised = new FirstDeadline(context, () => {
+    this.#syncDeadline = new FirstDeadline(context, () => {
       flushing.syncDue();
       events.progressed();
     });
   }
 
   get idle(): boolean {
-    return !this.#isWriting && !this.#isProving && this.#spare.idle;
+    return !this.#isWriting && !this.#isSyncing && this.#spare.idle;
   }
 
-  /** The partition ends: from now on nothing rests. */
+  /** Disables flush throttling for shutdown. */
   hurry(): void {
-    this.#rests.end();
+    this.#pauses.end();
   }
 
-  /** Does the next pieces of work, if there are some. */
+  /** Starts the next operations, if any are ready. */
   pump(): void {
-    if (!this.#resting && !this.#isProving) this.#prove();
-    if (!this.#resting && !this.#isWriting) this.#fill();
+    if (!this.#backingOff && !this.#isSyncing) this.#startSync();
+    if (!this.#backingOff && !this.#isWriting) this.#startWrite();
   }
 
-  #prove(): void {
+  #startSync(): void {
     if (this.#flushing.over && this.#log.segments.length > 0) {
-      if (this.#isAlone) return;
+      if (this.#hasOnlyCopy) return;
       throw new Error('a segment has failed and was sealed');
     }
     const work = this.#flushing.nextProof();
     if (work === null) return;
-    this.#isProving = true;
+    this.#isSyncing = true;
     this.#perform(work, (error) => {
-      this.#isProving = false;
+      this.#isSyncing = false;
       this.#ended(work, error);
     });
   }
 
-  /** Was something promised that only memory has, because the journal has lost it? The partition must not end before that is stored again. */
-  get #isAlone(): boolean {
+  /**
+   * True if acknowledged data exists only in memory because the journal lost it. The actor must not restart until it is
+   * stored again.
+   */
+  get #hasOnlyCopy(): boolean {
     const { highWatermark: committed, durable, journalWritten } = this.#log;
     return committed > Math.max(durable, journalWritten);
   }
 
-  #fill(): void {
+  #startWrite(): void {
     const isWaitedFor = this.#log.direct.next !== null;
-    if (this.#rests.now && !isWaitedFor) return;
+    if (this.#pauses.now && !isWaitedFor) return;
     const work = this.#flushing.nextWrite();
     if (work === null) return;
     this.#isWriting = true;
     this.#perform(work, (error) => {
       this.#isWriting = false;
-      if (!isWaitedFor) this.#rests.begin();
+      if (!isWaitedFor) this.#pauses.begin();
       this.#ended(work, error);
     });
   }
@@ -144,37 +146,37 @@ export class PartitionWriter {
     this.#events.progressed();
   }
 
-  /** What was acknowledged when it was written is fsynced within the time that its topic promises. */
+  /** Schedules an fsync within the topic's flush interval for acknowledged direct writes. */
   #syncLater(): void {
     if (this.#log.direct.nextToSync === null) return;
-    this.#promised.within(this.#log.settings.flushIntervalMs);
+    this.#syncDeadline.within(this.#log.settings.flushIntervalMs);
   }
 
   #failed(work: Work, error: DiskError): void {
     const fields = { partition: this.#log.partition, code: error.code, error: error.message };
-    this.#context.log.error(fields, `the ${work.kind} could not be written`);
+    this.#context.log.error(fields, `partition write failed (${work.kind === 'sidecar' ? 'index' : work.kind})`);
     if (this.#flushing.over) {
-      if (this.#isAlone) return;
+      if (this.#hasOnlyCopy) return;
       throw new Error(`after a failed segment the manifest could not be written: ${error.message}`);
     }
     const ofSegment = work.kind === 'segment' || work.kind === 'sync';
     const owed = ofSegment && this.#log.owes(work.segment);
     if (ofSegment && error.code !== 'ENOSPC' && !owed) this.#flushing.fail(work.segment);
     else {
-      // What a failed fsync was to save may be lost, and the next one would not tell.
+      // A failed fsync may drop dirty pages and a second fsync would still succeed, so write the data again.
       if (owed || work.kind === 'sync') this.#flushing.again(work.segment);
       if (work.kind === 'manifest') this.#flushing.manifestFailed(work);
-      this.#rest();
+      this.#backOff();
     }
     if (ofSegment) this.#events.failed(error);
   }
 
-  #rest(): void {
-    this.#resting = true;
+  #backOff(): void {
+    this.#backingOff = true;
     this.#context.after(
       RETRY_MS,
       resume(() => {
-        this.#resting = false;
+        this.#backingOff = false;
         this.#events.progressed();
       }),
     );
@@ -197,7 +199,7 @@ export class PartitionWriter {
     }
   }
 
-  /** The memory is held until the write is over, whatever becomes of the chunks. */
+  /** Pins the buffers until the write completes, even if their chunks are evicted. */
   #writeSegment(work: Work & { kind: 'segment' }, done: OnDisk): void {
     const holds = work.memories.map((memory) => memory.retain());
     this.#context.count(
@@ -227,7 +229,10 @@ export class PartitionWriter {
     });
   }
 
-  /** Opens a file of the segment. Where it is new, its name is durable before anything in it counts, or a manifest tells of it. */
+  /**
+   * Opens a segment or index file. A new file's directory entry is fsynced before its contents are relied on or the
+   * manifest lists it.
+   */
   #open(segment: Segment, kind: FileKind, done: (error: DiskError | null, file: DiskFile | null) => void): void {
     const { partition } = this.#log;
     const key = keyOf(kind, segment);
@@ -252,11 +257,12 @@ export class PartitionWriter {
             if (error !== null || file === undefined || isNamed) done(error, file ?? null);
             else
               disk.syncFolder(partitionFolder(partition), (failure) =>
-                resume(() => this.#nameTold(kind, key, failure, done)),
+                resume(() => this.#onFolderSynced(kind, key, failure, done)),
               );
           }),
         );
-      // A power cut may have left a longer sidecar without its manifest: the next start would believe its end.
+      // A power failure may have left a longer index that no manifest lists. Delete it, or recovery would trust its
+      // stale entries.
       if (kind === 'entries' && !segment.created)
         disk.remove(path, (error) => resume(() => (error && error.code !== 'ENOENT' ? done(error, null) : open())));
       else if (kind !== 'entries' && this.#isFresh(segment)) this.#spare.give(segment, path, open);
@@ -264,13 +270,16 @@ export class PartitionWriter {
     });
   }
 
-  /** It has no file yet: one that took the place of another under a name that is told would not be found by it after a power cut. */
+  /**
+   * True if the segment has no file yet. Only then can it use the spare: renaming over an already fsynced name could be
+   * undone by a power failure.
+   */
   #isFresh(segment: Segment): boolean {
     const isOpen = FILE_KINDS.some((kind) => this.#files.has(keyOf(kind, segment)));
     return segment.written === 0 && !segment.created && !this.#named.has(segment) && !isOpen;
   }
 
-  #nameTold(
+  #onFolderSynced(
     kind: FileKind,
     key: string,
     error: DiskError | null,
@@ -284,7 +293,7 @@ export class PartitionWriter {
     done(error, open?.file ?? null);
   }
 
-  /** The partition's folder and its name, once. */
+  /** Creates the partition's directory and makes it durable, once. */
   #makeFolder(done: OnDisk): void {
     if (this.#folder) {
       done(null);
@@ -319,18 +328,18 @@ export class PartitionWriter {
     });
   }
 
-  /** What a crash leaves of it is found after the next start, see sweep.ts: the manifest names it no more. */
+  /** Deletes a segment that the manifest no longer lists. After a crash, sweep.ts removes any leftovers. */
   #remove(segment: Segment): void {
     const { disk } = this.#context;
     const { partition } = this.#log;
     const { base, generation } = segment;
     const files = FILE_KINDS.flatMap((kind) => this.#take(keyOf(kind, segment)) ?? []);
     let open = files.length;
-    // Where segments are to be smaller now, each would keep the length of an old one for ever.
+    // Do not recycle an oversized file, or lowering the segment size would never free the space.
     const suits = segment.bytes <= this.#log.settings.segmentBytes;
     const remove = (): void => {
       disk.remove(segmentIndexPath(partition, base, generation), () => resume(() => {}));
-      this.#spare.keep(segmentPath(partition, base, generation), suits && !this.#resting);
+      this.#spare.keep(segmentPath(partition, base, generation), suits && !this.#backingOff);
     };
     const closed = (): void => {
       open--;
@@ -340,7 +349,7 @@ export class PartitionWriter {
     if (files.length === 0) remove();
   }
 
-  /** A log that never pauses would keep the files of all its segments open. */
+  /** Without this, a log that is never idle would keep all its segment files open. */
   #closeSealed(): void {
     for (const [key, { file, segment }] of this.#files) {
       if (!isSealed(segment)) continue;
@@ -356,14 +365,15 @@ export class PartitionWriter {
   }
 
   /**
-   * Brings the producers' state to disk, as of the end of what the segments have: the journal may forget what is below.
-   * @param done is told whether that is so; if not, the journal keeps what it has and asks again.
-   * @param changed although the end is where it was: what was on disk before is not to come back.
+   * Persists producer state as of the last indexed offset, so that the journal can discard earlier batches.
+   * @param done receives false on failure; the journal then keeps the batches and asks again.
+   * @param changed forces a write at an unchanged offset, and discards the previous snapshot.
    */
   snapshot(done: (done: boolean) => void, changed = false): void {
     const upTo = this.#log.indexedTo();
     const producers = this.#producers();
-    // Without a file a start learns of producers from the journal alone, which may still have what was given up.
+    // After a truncation even an empty snapshot is needed. Without one, recovery relies on the journal, which may still
+    // hold the truncated batches.
     const isNeedless = producers.isEmpty && !this.#log.keepsProducers && this.#log.writeEpoch === 1;
     if (!changed && (isNeedless || upTo <= this.#snapshotTo)) {
       done(true);
@@ -374,23 +384,23 @@ export class PartitionWriter {
       if (folderError !== null) done(false);
       else
         this.#producersFile.write(state, changed, (error) => {
-          if (error === null) this.#kept(upTo);
+          if (error === null) this.#onSnapshotWritten(upTo);
           done(error === null);
         });
     });
   }
 
-  /** From the first one on the manifest says that there is such a file: one that is missing is noticed. */
-  #kept(upTo: number): void {
+  /** Records in the manifest that a snapshot exists, so that recovery can detect a missing one. */
+  #onSnapshotWritten(upTo: number): void {
     this.#snapshotTo = upTo;
     if (this.#log.keepsProducers) return;
     this.#log.keepsProducers = true;
     this.#flushing.manifestDue();
   }
 
-  /** Closes files that are not in use. @returns false when it has to be tried again. */
+  /** Closes all files. Returns false if they are in use and the caller should retry. */
   closeFiles(): boolean {
-    if (!this.idle || this.#promised.isSet || !this.#producersFile.idle) return false;
+    if (!this.idle || this.#syncDeadline.isSet || !this.#producersFile.idle) return false;
     this.#producersFile.close();
     for (const { file } of this.#files.values()) this.#context.disk.close(file, () => resume(() => {}));
     this.#files.clear();
