@@ -8,3 +8,6 @@ export interface Continuation {
 }
 
 export const resume = (run: () => void): Continuation => ({ type: 'resume', run });
+
+/** Completion callback for best-effort I/O, such as closing a file, whose outcome does not matter. */
+export const IGNORE_RESULT = (): Continuation => resume(() => {});

@@ -14,7 +14,7 @@ import { unreachable } from '../src/model/assert.ts';
 import { type Fault, fault } from '../src/model/faults.ts';
 import type { Offset, PartitionId } from '../src/model/ids.ts';
 import { KIB, MIB } from '../src/model/limits.ts';
-import { type Continuation, resume } from './continuation.ts';
+import { type Continuation, IGNORE_RESULT, resume } from './continuation.ts';
 import { FirstDeadline } from './first-deadline.ts';
 import { type JournalAnswer, type JournalRequest, journalAddress, type StorageInit } from './journal/contract.ts';
 import { JournalFile } from './journal/file.ts';
@@ -285,8 +285,8 @@ class JournalActor implements Actor<Inbox> {
       else this.#notifyReleased(name);
     } else if (this.#damaged.has(name)) {
       this.#context.log.warn({ file: path }, 'renaming a damaged journal file for inspection');
-      disk.rename(path, `${path}.damaged`, () => resume(() => {}));
-    } else disk.remove(path, () => resume(() => {}));
+      disk.rename(path, `${path}.damaged`, IGNORE_RESULT);
+    } else disk.remove(path, IGNORE_RESULT);
   }
 
   /** Retries if the mailbox is full: a lost notification would leave the file on disk until the next start. */
@@ -306,8 +306,8 @@ class JournalActor implements Actor<Inbox> {
     if (released.size < this.#context.shards) return;
     this.#released.delete(name);
     const path = `${JOURNAL_FOLDER}/${name}`;
-    if (this.#damaged.has(name)) this.#context.disk.rename(path, `${path}.damaged`, () => resume(() => {}));
-    else this.#context.disk.remove(path, () => resume(() => {}));
+    if (this.#damaged.has(name)) this.#context.disk.rename(path, `${path}.damaged`, IGNORE_RESULT);
+    else this.#context.disk.remove(path, IGNORE_RESULT);
   }
 
   /**

@@ -3,7 +3,7 @@
  * partition/contract.ts. Kind `partition`, keyed by partition id, started on demand.
  * Lives on: shard `id % shards`. View: one partition.
  */
-import type { Actor, Address, Context, Down, Drain } from '../runtime/actor.ts';
+import type { Actor, Address, Context, Down, Drain, Lease } from '../runtime/actor.ts';
 import type { Manifest } from '../src/log/format/manifest.ts';
 import { partitionFolder } from '../src/log/format/paths.ts';
 import { Flushing } from '../src/log/partition/flushing.ts';
@@ -11,9 +11,10 @@ import { PartitionLog } from '../src/log/partition/partition-log.ts';
 import { settleEnd } from '../src/log/partition/replay.ts';
 import { Producers } from '../src/log/producers/producers.ts';
 import { unreachable } from '../src/model/assert.ts';
+import type { Crc32c } from '../src/model/crc.ts';
 import { type Fault, fault } from '../src/model/faults.ts';
 import { FIRST_USER_PARTITION, id, type PartitionId } from '../src/model/ids.ts';
-import type { TopicSettings } from '../src/model/topic.ts';
+import type { Engine, TopicSettings } from '../src/model/topic.ts';
 import { type Continuation, resume } from './continuation.ts';
 import { type JournalAnswer, journalAddress, type StorageInit } from './journal/contract.ts';
 import { metadataCacheAddress } from './metadata-cache/contract.ts';
@@ -26,10 +27,9 @@ import {
   type PartitionRequest,
 } from './partition/contract.ts';
 import { HeldRequests } from './partition/held-requests.ts';
-import { logTools } from './partition/log-tools.ts';
 import { PartitionMaintenance } from './partition/maintenance/maintenance.ts';
-import { readPrefix } from './partition/prefix.ts';
 import { ReadHandler } from './partition/read/read-handler.ts';
+import { readTailBlock } from './partition/read/reader.ts';
 import { PartitionRecovery } from './partition/recovery/recovery.ts';
 import { PartitionAppends } from './partition/write/appends.ts';
 import { JournalClaim } from './partition/write/journal-claim.ts';
@@ -134,8 +134,8 @@ class PartitionActor implements Actor<Inbox> {
       this.#init.memoryEnds.set(this.#partition, this.#log.logEndOffset);
     this.#startupQueue.take();
     this.#parts?.appends.ended();
-    this.#parts?.upkeep.ended();
-    this.#parts?.answers.reader.ended();
+    this.#parts?.maintenance.ended();
+    this.#parts?.reads.reader.ended();
     this.#parts?.flushing.ended();
   }
 
@@ -166,7 +166,7 @@ class PartitionActor implements Actor<Inbox> {
     if (address.name.startsWith('metadata-cache/')) {
       if (this.#state !== 'gone') this.#lookUpMetadata();
     } else if (address.name.startsWith('journal/')) throw new Error('the journal of this partition terminated');
-    else this.#parts?.answers.down(address);
+    else this.#parts?.reads.down(address);
   }
 
   #configure(settings: TopicSettings): void {
@@ -202,22 +202,22 @@ class PartitionActor implements Actor<Inbox> {
     const flushing = new Flushing(log, manifest, this.#init.unlisted);
     flushing.want(log.toList);
     const appends = new PartitionAppends(this.#context, log, this.#identity, producers, this.#init.starving, {
-      prefixNeeded: () => readPrefix(this.#context, log, answers.reader, () => appends.goOn()),
+      tailBlockNeeded: () => readTailBlock(this.#context, log, reads.reader, () => appends.goOn()),
     });
     const writer = new PartitionWriter(this.#context, log, flushing, () => producers, this.#init.pace, {
       progressed: () => this.#advance(),
       failed: (error) => appends.abandon(error),
     });
-    const answers = new ReadHandler(this.#context, log, producers.transactions, this.#init);
-    const upkeep = new PartitionMaintenance(this.#context, {
+    const reads = new ReadHandler(this.#context, log, producers.transactions, this.#init);
+    const maintenance = new PartitionMaintenance(this.#context, {
       log,
       flushing,
       writer,
-      answers,
+      reads,
       producers,
       init: this.#init,
     });
-    this.#parts = { log, producers, flushing, appends, writer, answers, upkeep };
+    this.#parts = { log, producers, flushing, appends, writer, reads, maintenance };
     this.#advance();
   }
 
@@ -226,7 +226,7 @@ class PartitionActor implements Actor<Inbox> {
     parts.log.dropBare();
     this.#state = 'ready';
     for (const { message, from } of this.#startupQueue.take()) this.#serve(parts, message, from);
-    parts.upkeep.begin();
+    parts.maintenance.begin();
   }
 
   /** Handles topic deletion: rejects pending requests, releases journaled data and deletes the directory. */
@@ -236,16 +236,16 @@ class PartitionActor implements Actor<Inbox> {
     this.#init.memoryEnds.delete(this.#partition);
     for (const { message, from } of this.#startupQueue.take()) this.#refuse(message, from, unknown(this.#partition));
     this.#parts?.appends.refuseAll(unknown(this.#partition));
-    this.#parts?.upkeep.refuseAll(unknown(this.#partition));
-    this.#parts?.upkeep.compaction.stop();
+    this.#parts?.maintenance.refuseAll(unknown(this.#partition));
+    this.#parts?.maintenance.compaction.stop();
     this.#claim.release(Number.POSITIVE_INFINITY);
     this.#removeFolder();
   }
 
   /** Waits for in-flight writes first. If the deletion fails, the janitor finds the directory later. */
   #removeFolder(): void {
-    const { writer, upkeep } = this.#parts ?? {};
-    if (writer?.idle === false || upkeep?.compaction.idle === false || this.#recovery !== null) {
+    const { writer, maintenance } = this.#parts ?? {};
+    if (writer?.idle === false || maintenance?.compaction.idle === false || this.#recovery !== null) {
       this.#context.after(
         50,
         resume(() => this.#removeFolder()),
@@ -259,7 +259,7 @@ class PartitionActor implements Actor<Inbox> {
   // ---- requests
 
   #request(message: PartitionRequest, from: Address): void {
-    this.#parts?.upkeep.used();
+    this.#parts?.maintenance.used();
     if (this.#state === 'gone') this.#refuse(message, from, unknown(this.#partition));
     else if (this.#parts !== null && this.#state !== 'listing') this.#serve(this.#parts, message, from);
     else if (this.#startupQueue.length >= STARTUP_QUEUE_MAX)
@@ -273,7 +273,7 @@ class PartitionActor implements Actor<Inbox> {
     return message.type !== 'append' || message.lease === undefined || !this.#init.starving.isFull;
   }
 
-  #serve({ producers, appends, answers, upkeep }: Parts, message: PartitionRequest, from: Address): void {
+  #serve({ producers, appends, reads, maintenance }: Parts, message: PartitionRequest, from: Address): void {
     switch (message.type) {
       case 'append':
         if (this.#state === 'draining') this.#refuse(message, from, fault('SHUTTING_DOWN', 'the node is stopping'));
@@ -289,31 +289,31 @@ class PartitionActor implements Actor<Inbox> {
         break;
       }
       case 'read':
-        answers.read(message, from);
+        reads.read(message, from);
         break;
       case 'taken':
-        answers.reader.taken();
+        reads.reader.taken();
         break;
       case 'watch':
-        answers.watch(message, from);
+        reads.watch(message, from);
         break;
       case 'unwatch':
-        answers.unwatch(message.request, from);
+        reads.unwatch(message.request, from);
         break;
       case 'find':
-        answers.find(message, from);
+        reads.find(message, from);
         break;
       case 'measure':
-        answers.measure(message, from);
+        reads.measure(message, from);
         break;
       case 'describe':
-        answers.describe(message.request, from);
+        reads.describe(message.request, from);
         break;
       case 'scrub':
-        upkeep.scrub(message.request, from);
+        maintenance.scrub(message.request, from);
         break;
       case 'trim':
-        upkeep.trim(message, from);
+        maintenance.trim(message, from);
         break;
       default:
         unreachable(message);
@@ -339,10 +339,10 @@ class PartitionActor implements Actor<Inbox> {
     parts.flushing.want(this.#claim.wanted);
     if (this.#state === 'listing') this.#serveOnceIndexed(parts);
     parts.appends.committed();
-    parts.answers.committed();
-    parts.upkeep.look();
+    parts.reads.committed();
+    parts.maintenance.look();
     parts.writer.pump();
-    parts.upkeep.tellTrimmed();
+    parts.maintenance.tellTrimmed();
     this.#claim.settle(parts.log, parts.flushing, parts.writer, () => this.#advance());
     if (this.#drainRequested && this.#state !== 'listing') this.#drain(parts);
   }
@@ -350,15 +350,15 @@ class PartitionActor implements Actor<Inbox> {
   /** Clean shutdown: flushes all data to segments, then marks the manifest clean. */
   #drain(parts: Parts): void {
     this.#state = 'draining';
-    const { log, flushing, appends, writer, upkeep } = parts;
+    const { log, flushing, appends, writer, maintenance } = parts;
     writer.hurry();
     appends.refuseHeld(fault('SHUTTING_DOWN', 'the node is stopping'));
     if (log.inMemory) {
       this.#context.stop();
       return;
     }
-    upkeep.compaction.stop();
-    if (!appends.idle || !writer.idle || !upkeep.compaction.idle || this.#claim.busy) return;
+    maintenance.compaction.stop();
+    if (!appends.idle || !writer.idle || !maintenance.compaction.idle || this.#claim.busy) return;
     if (!flushing.reached(log.logEndOffset)) {
       flushing.want(log.logEndOffset);
       writer.pump();
@@ -375,8 +375,8 @@ interface Parts {
   readonly flushing: Flushing;
   readonly appends: PartitionAppends;
   readonly writer: PartitionWriter;
-  readonly answers: ReadHandler;
-  readonly upkeep: PartitionMaintenance;
+  readonly reads: ReadHandler;
+  readonly maintenance: PartitionMaintenance;
 }
 
 const unknown = (partition: PartitionId): Fault =>
@@ -384,4 +384,26 @@ const unknown = (partition: PartitionId): Fault =>
 
 export function makePartition(context: Context<Inbox>, key: string, init: unknown): Actor<Inbox> {
   return new PartitionActor(context, id(Number(key)), init as StorageInit);
+}
+
+interface LogTools {
+  readonly crc32c: Crc32c;
+  lease(length: number): Lease | null;
+}
+
+/** Gives a log its checksum function and an allocator backed by the shard's arena. */
+function logTools(
+  context: Pick<Context<never>, 'lease'>,
+  engine: Engine,
+  { crc32c, journalFileBytes }: Pick<StorageInit, 'crc32c' | 'journalFileBytes'>,
+): LogTools {
+  if (engine !== 'memory') return { crc32c, lease: (length) => context.lease(length) };
+  // An in-memory log frees memory only through retention, so it must leave one journal file's worth of the arena free.
+  const lease = (length: number): Lease | null => {
+    const spare = context.lease(journalFileBytes);
+    const chunk = spare === null ? null : context.lease(length);
+    spare?.release();
+    return chunk;
+  };
+  return { crc32c, lease };
 }

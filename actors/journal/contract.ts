@@ -7,10 +7,10 @@ import type { UnindexedBudget } from '../../src/log/unlisted.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { Epoch, Offset, PartitionId } from '../../src/model/ids.ts';
+import type { PendingAppendBudget } from '../partition/held-requests.ts';
 import type { CompactionLock } from '../partition/maintenance/compaction-lock.ts';
 import type { PageCachePolicy } from '../partition/read/page-cache-policy.ts';
 import type { ReadAheadBudget } from '../partition/read/read-ahead.ts';
-import type { PendingAppendBudget } from '../partition/starving-room.ts';
 
 /** Sent by the shard's partitions, except `refuse` (by the janitor) and `released` (by other shards' journals). */
 export type JournalRequest =

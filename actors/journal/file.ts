@@ -9,7 +9,7 @@ import { JOURNAL_FOLDER } from '../../src/log/format/paths.ts';
 import type { Ending, Preparation } from '../../src/log/journal/files.ts';
 import { assert } from '../../src/model/assert.ts';
 import { KIB } from '../../src/model/limits.ts';
-import { type Continuation, resume } from '../continuation.ts';
+import { type Continuation, IGNORE_RESULT, resume } from '../continuation.ts';
 
 type OnDisk = (error: DiskError | null) => void;
 
@@ -33,25 +33,36 @@ export class JournalFile {
 
   /** Creates the next file, or reuses the file named `recycle`. Its directory entry is fsynced before use. */
   prepare({ name, recycle, fillBytes }: Preparation, done: OnDisk): void {
-    const { disk } = this.#context;
     const path = `${JOURNAL_FOLDER}/${name}`;
-    const then =
-      (next: () => void, left = path): OnDisk =>
-      (error) =>
-        error === null ? next() : this.#discardNext(left, error, done);
-    const nameIt = (): void => disk.syncFolder(JOURNAL_FOLDER, (error) => resume(() => then(() => done(null))(error)));
-    const fill = (): void => this.#fill(fillBytes, then(nameIt));
-    const open = (): void => this.#open(path, then(fill));
-    if (recycle === null) open();
-    else {
-      const free = `${JOURNAL_FOLDER}/${recycle}`;
-      disk.rename(free, path, (error) => resume(() => then(open, free)(error)));
-    }
+    if (recycle === null) this.#create(path, fillBytes, done);
+    else this.#recycle(`${JOURNAL_FOLDER}/${recycle}`, path, fillBytes, done);
+  }
+
+  #recycle(oldPath: string, path: string, fillBytes: number, done: OnDisk): void {
+    this.#context.disk.rename(oldPath, path, (error) =>
+      resume(() => {
+        if (error === null) this.#create(path, fillBytes, done);
+        else this.#discardNext(oldPath, error, done);
+      }),
+    );
+  }
+
+  #create(path: string, fillBytes: number, done: OnDisk): void {
+    const finish: OnDisk = (error) => (error === null ? done(null) : this.#discardNext(path, error, done));
+    const filled: OnDisk = (error) => (error === null ? this.#syncFolder(finish) : finish(error));
+    this.#open(path, (error) => (error === null ? this.#fill(fillBytes, filled) : finish(error)));
+  }
+
+  #syncFolder(done: OnDisk): void {
+    this.#context.disk.syncFolder(JOURNAL_FOLDER, (error) => resume(() => done(error)));
   }
 
   /** Switches to the prepared file. */
   use(): void {
-    assert(this.#handles === null && this.#next !== null, 'the previous journal file must be closed and the next one prepared');
+    assert(
+      this.#handles === null && this.#next !== null,
+      'the previous journal file must be closed and the next one prepared',
+    );
     this.#handles = this.#next;
     this.#next = null;
   }
@@ -102,18 +113,17 @@ export class JournalFile {
   }
 
   #open(path: string, done: OnDisk): void {
-    const { disk } = this.#context;
-    disk.open(path, { mode: 'write', direct: true }, (error, plain) =>
+    this.#context.disk.open(path, { mode: 'write', direct: true }, (error, plain) =>
+      resume(() => (plain === undefined ? done(error) : this.#openDurable(path, plain, done))),
+    );
+  }
+
+  #openDurable(path: string, plain: DiskFile, done: OnDisk): void {
+    this.#context.disk.open(path, { mode: 'write', direct: true, durable: true }, (error, durable) =>
       resume(() => {
-        if (plain === undefined) done(error);
-        else
-          disk.open(path, { mode: 'write', direct: true, durable: true }, (failure, durable) =>
-            resume(() => {
-              if (durable === undefined) this.#closeOne(plain);
-              else this.#next = { plain, durable };
-              done(failure);
-            }),
-          );
+        if (durable === undefined) this.#closeOne(plain);
+        else this.#next = { plain, durable };
+        done(error);
       }),
     );
   }
@@ -156,6 +166,6 @@ export class JournalFile {
   }
 
   #closeOne(file: DiskFile): void {
-    this.#context.disk.close(file, () => resume(() => {}));
+    this.#context.disk.close(file, IGNORE_RESULT);
   }
 }

@@ -54,14 +54,23 @@ export type PartitionRequest =
       readonly anew?: boolean;
     }
   /** Reads whole batches, starting with the one containing `offset` → `records`, empty at the end of the log. */
-  | ({ readonly type: 'read'; readonly request: number; readonly offset: Offset; readonly bytesMax: number } & Isolation)
+  | ({
+      readonly type: 'read';
+      readonly request: number;
+      readonly offset: Offset;
+      readonly bytesMax: number;
+    } & Isolation)
   /** Optional hint that fetched records were written to the socket, so read-ahead can continue. No reply. */
   | { readonly type: 'taken'; readonly request: number }
   /** → `ready` once data at or above `offset` is readable. At most one watch per sender and request number. */
   | ({ readonly type: 'watch'; readonly request: number; readonly offset: Offset } & Isolation)
   | { readonly type: 'unwatch'; readonly request: number }
   /** Looks up an offset by position or timestamp → `found`. */
-  | ({ readonly type: 'find'; readonly request: number; readonly at: 'begin' | 'end' | 'newest' | Timestamp } & Isolation)
+  | ({
+      readonly type: 'find';
+      readonly request: number;
+      readonly at: 'begin' | 'end' | 'newest' | Timestamp;
+    } & Isolation)
   /** Lists the producer states → `producers`. */
   | { readonly type: 'producers'; readonly request: number }
   /** Measures consumer lag in bytes and time from `offset`, which is clamped to the log's range → `measured`. */

@@ -3,8 +3,8 @@
  * Callers enforce the limits.
  */
 import type { Address } from '../../runtime/actor.ts';
+import { Shares } from '../../src/log/budgets.ts';
 import type { PartitionRequest } from './contract.ts';
-import type { PendingAppendBudget } from './starving-room.ts';
 
 export interface Held<R extends PartitionRequest = PartitionRequest> {
   readonly message: R;
@@ -40,5 +40,24 @@ export class HeldRequests<R extends PartitionRequest = PartitionRequest> {
     this.#bytes = 0;
     this.#budget.note(this, 0);
     return held;
+  }
+}
+
+const ARENA_SHARE = 1 / 8;
+
+/**
+ * Limits the memory held by a shard's pending appends to 1/8 of its arena. A pending batch pins its request buffer.
+ * Without a limit, these buffers could fill the arena and leave the log no memory to append them.
+ */
+export class PendingAppendBudget extends Shares {
+  readonly #bytesMax: number;
+
+  constructor(arenaBytes: number) {
+    super();
+    this.#bytesMax = arenaBytes * ARENA_SHARE;
+  }
+
+  get isFull(): boolean {
+    return this.total >= this.#bytesMax;
   }
 }

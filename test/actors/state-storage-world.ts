@@ -5,9 +5,9 @@ import { type CoordinatorAnswer, coordinatorAddress, type GroupRequest } from '.
 import { makeCoordinator } from '../../actors/coordinator.ts';
 import { makeJournal } from '../../actors/journal.ts';
 import { makeMetadataCache } from '../../actors/metadata-cache.ts';
+import { PendingAppendBudget } from '../../actors/partition/held-requests.ts';
 import { CompactionLock } from '../../actors/partition/maintenance/compaction-lock.ts';
 import { PageCachePolicy } from '../../actors/partition/read/page-cache-policy.ts';
-import { PendingAppendBudget } from '../../actors/partition/starving-room.ts';
 import { makePartition } from '../../actors/partition.ts';
 import type { Address, Context, Message, Supervision } from '../../runtime/actor.ts';
 import { deadLetters } from '../../runtime/dead-letters.ts';

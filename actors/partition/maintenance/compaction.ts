@@ -36,7 +36,7 @@ export interface Compacting {
   readonly flushing: Flushing;
   readonly writer: PartitionWriter;
   readonly reader: PartitionReader;
-  readonly room: CompactionLock;
+  readonly lock: CompactionLock;
   readonly producers: Producers;
   /** Called with the segments that were removed from the log. */
   forget(gone: readonly Segment[]): void;
@@ -103,7 +103,7 @@ export class PartitionCompaction {
 
   /** Releases the lock when the actor stops or crashes. */
   ended(): void {
-    this.#parts.room.leave(this);
+    this.#parts.lock.leave(this);
   }
 
   /**
@@ -128,10 +128,10 @@ export class PartitionCompaction {
 
   /** Starts a compaction if one is due. */
   look(): void {
-    const { log, flushing, room, producers } = this.#parts;
+    const { log, flushing, lock, producers } = this.#parts;
     if (this.#busy || this.#stopped || !this.#swept || !flushing.settled) return;
     const plan = planCompaction(log, producers.transactions.stable(log.highWatermark), this.#context.now());
-    if (plan === null || !room.enter(this)) return;
+    if (plan === null || !lock.enter(this)) return;
     this.#busy = true;
     this.#snapshot(plan);
   }
@@ -140,7 +140,7 @@ export class PartitionCompaction {
     run?.table.release();
     run?.output.release();
     this.#busy = false;
-    this.#parts.room.leave(this);
+    this.#parts.lock.leave(this);
   }
 
   #failed(run: Run | null, what: string, error: DiskError | string | null): void {
@@ -197,20 +197,23 @@ export class PartitionCompaction {
       });
   }
 
-  #abortedIn({ from, to }: Piece['plan'], sidecar: Piece['sidecar']): readonly AbortedRange[] {
-    return this.#parts.producers.transactions.abortedRanges(sidecar.entry(from).base, sidecar.entry(to - 1).next);
+  #abortedIn({ from, to }: Piece['plan'], segmentIndex: Piece['segmentIndex']): readonly AbortedRange[] {
+    return this.#parts.producers.transactions.abortedRanges(
+      segmentIndex.entry(from).base,
+      segmentIndex.entry(to - 1).next,
+    );
   }
 
-  #mapPiece(run: Run, { sidecar, plan, bytes, lease }: Piece): void {
-    const entries = sidecar.bytes.slice(plan.from * ENTRY_BYTES, plan.to * ENTRY_BYTES);
-    const end = sidecar.entry(plan.to - 1).next;
+  #mapPiece(run: Run, { segmentIndex, plan, bytes, lease }: Piece): void {
+    const entries = segmentIndex.bytes.slice(plan.from * ENTRY_BYTES, plan.to * ENTRY_BYTES);
+    const end = segmentIndex.entry(plan.to - 1).next;
     const piece: KeysPiece = {
       entries,
       bytes,
       table: run.table.bytes,
       count: run.keys,
       from: run.plan.from,
-      aborted: this.#abortedIn(plan, sidecar),
+      aborted: this.#abortedIn(plan, segmentIndex),
     };
     this.#context.run('noteSegmentKeys', piece, (error, result) =>
       resume(() => {
@@ -232,11 +235,7 @@ export class PartitionCompaction {
 
   #foundDamage(run: Run, bad: readonly number[], entries: Uint8Array): boolean {
     for (const index of bad)
-      this.#parts.reader.noteDamage(
-        entries,
-        index,
-        'compaction found that the segment does not match its index',
-      );
+      this.#parts.reader.noteDamage(entries, index, 'compaction found that the segment does not match its index');
     if (bad.length > 0) this.#failed(run, 'records are damaged', null);
     return bad.length > 0;
   }
@@ -295,18 +294,18 @@ export class PartitionCompaction {
       });
   }
 
-  #filter(rewriting: Rewriting, { sidecar, plan, bytes, lease }: Piece, done: () => void): void {
+  #filter(rewriting: Rewriting, { segmentIndex, plan, bytes, lease }: Piece, done: () => void): void {
     const { run, group, output } = rewriting;
     const { log, producers } = this.#parts;
     const { partition, settings } = log;
     const end = (group.at(-1) as Segment).end;
-    const entries = sidecar.bytes.slice(plan.from * ENTRY_BYTES, plan.to * ENTRY_BYTES);
-    const next = sidecar.entry(plan.to - 1).next;
+    const entries = segmentIndex.bytes.slice(plan.from * ENTRY_BYTES, plan.to * ENTRY_BYTES);
+    const next = segmentIndex.entry(plan.to - 1).next;
     const piece: FilterPiece = {
       entries,
       bytes,
       table: run.table.bytes,
-      aborted: this.#abortedIn(plan, sidecar),
+      aborted: this.#abortedIn(plan, segmentIndex),
       partition,
       segment: (group[0] as Segment).base,
       position: output.bytes,
@@ -316,7 +315,7 @@ export class PartitionCompaction {
       tombstonesMayGo: !hasDamageBefore(log, end),
       open: run.open,
       sealed: run.sealed,
-      last: producers.lastOnes(sidecar.entry(plan.from).base, next),
+      last: producers.lastOnes(segmentIndex.entry(plan.from).base, next),
     };
     this.#context.run('filterSegment', piece, (error, result) =>
       resume(() => {

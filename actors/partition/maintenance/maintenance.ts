@@ -23,7 +23,7 @@ export interface Kept {
   readonly log: PartitionLog;
   readonly flushing: Flushing;
   readonly writer: PartitionWriter;
-  readonly answers: ReadHandler;
+  readonly reads: ReadHandler;
   readonly producers: Producers;
   readonly init: StorageInit;
 }
@@ -55,9 +55,9 @@ export class PartitionMaintenance {
   constructor(context: Context<Continuation>, parts: Kept) {
     this.#context = context;
     this.#parts = parts;
-    const { log, flushing, writer, answers, producers, init } = parts;
+    const { log, flushing, writer, reads, producers, init } = parts;
     this.compaction = new PartitionCompaction(context, {
-      ...{ log, flushing, writer, reader: answers.reader, producers, room: init.compactions },
+      ...{ log, flushing, writer, reader: reads.reader, producers, lock: init.compactions },
       forget: (gone) => this.#forget(gone),
     });
   }
@@ -76,7 +76,7 @@ export class PartitionMaintenance {
 
   #checkIdle(): void {
     this.#idleTimer = false;
-    const { log, writer, answers } = this.#parts;
+    const { log, writer, reads } = this.#parts;
     if (this.#used) {
       this.#used = false;
       // Caught-up consumers keep polling, but need neither the write buffers nor the open files.
@@ -85,12 +85,12 @@ export class PartitionMaintenance {
         writer.closeFiles();
       }
       this.#endSeen = log.logEndOffset;
-      answers.reader.restUnused();
+      reads.reader.restUnused();
       this.#scheduleIdleCheck();
       return;
     }
     log.rest();
-    answers.reader.rest();
+    reads.reader.rest();
     if (!writer.closeFiles()) this.#scheduleIdleCheck();
   }
 
@@ -148,8 +148,8 @@ export class PartitionMaintenance {
 
   /** Schedules file deletion for segments that were removed from the log. */
   #forget(gone: readonly Segment[]): void {
-    const { flushing, answers } = this.#parts;
-    answers.reader.removed(gone);
+    const { flushing, reads } = this.#parts;
+    reads.reader.removed(gone);
     flushing.remove(gone);
   }
 
@@ -188,8 +188,8 @@ export class PartitionMaintenance {
 
   /** Verifies all sealed segments against their indexes, then replies. */
   scrub(request: number, from: Address): void {
-    const { log, answers } = this.#parts;
+    const { log, reads } = this.#parts;
     const done = (): void => this.#context.reply(from, { type: 'scrubbed', request } as PartitionAnswer);
-    new PartitionScrub(this.#context, log, answers.reader, done).run();
+    new PartitionScrub(this.#context, log, reads.reader, done).run();
   }
 }

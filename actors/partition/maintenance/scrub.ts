@@ -43,9 +43,9 @@ export class PartitionScrub {
         this.#continueAt(segment.end);
         return;
       }
-      const { sidecar, plan, bytes, lease } = piece;
-      const entries = sidecar.bytes.slice(plan.from * ENTRY_BYTES, plan.to * ENTRY_BYTES);
-      const next = sidecar.entry(plan.to - 1).next;
+      const { segmentIndex, plan, bytes, lease } = piece;
+      const entries = segmentIndex.bytes.slice(plan.from * ENTRY_BYTES, plan.to * ENTRY_BYTES);
+      const next = segmentIndex.entry(plan.to - 1).next;
       this.#context.run('scanSegment', { entries, bytes }, (error, result) =>
         resume(() => {
           lease.release();

@@ -14,7 +14,7 @@ type OnDisk = (error: DiskError | null) => void;
 
 export class SegmentOutput {
   readonly #context: Context<Continuation>;
-  readonly #paths: readonly [segment: string, sidecar: string];
+  readonly #paths: readonly [segment: string, segmentIndex: string];
   /** Block-aligned write buffer. */
   readonly #lease: Lease;
   #file: DiskFile | null = null;
@@ -109,7 +109,7 @@ export class SegmentOutput {
   /** Deletes both files. The index goes first, because a manifest rebuild finds segments by their indexes. */
   discard(done: () => void): void {
     const { disk } = this.#context;
-    const [segment, sidecar] = this.#paths;
-    this.#close(null, () => disk.remove(sidecar, () => resume(() => disk.remove(segment, () => resume(done)))));
+    const [segment, segmentIndex] = this.#paths;
+    this.#close(null, () => disk.remove(segmentIndex, () => resume(() => disk.remove(segment, () => resume(done)))));
   }
 }

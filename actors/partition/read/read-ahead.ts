@@ -101,7 +101,7 @@ export class ReadAhead {
   readonly #context: Context<Continuation>;
   readonly #log: PartitionLog;
   readonly #budget: ReadAheadBudget;
-  readonly #rereads: PageCachePolicy;
+  readonly #cachePolicy: PageCachePolicy;
   /** End offsets of recent reads. */
   readonly #ends: Offset[] = [];
   /** Next positions of sequential consumers. */
@@ -114,7 +114,7 @@ export class ReadAhead {
     this.#context = context;
     this.#log = log;
     this.#budget = readAhead;
-    this.#rereads = rereads;
+    this.#cachePolicy = rereads;
   }
 
   /** Returns cached batches from the one containing `offset` up to `upTo`, or null on a miss. */
@@ -161,7 +161,7 @@ export class ReadAhead {
    * @param next exclusive end offset, if known.
    */
   begin({ segment, offset }: ReadPosition, next: Offset | null): Reading | null {
-    if (!this.#reserve(this.#rereads.isCached(segment))) return null;
+    if (!this.#reserve(this.#cachePolicy.isCached(segment))) return null;
     const reading: Reading = { segment, offset, next, waiters: [] };
     this.#reading.push(reading);
     return reading;
@@ -214,7 +214,7 @@ export class ReadAhead {
 
   /** The first position ahead of a consumer that is neither cached nor loading; null at full prefetch depth. */
   #frontier({ segment, offset }: ReadPosition): ReadPosition | null {
-    const rangesMax = this.#rereads.isCached(segment) ? CACHED_AHEAD_RANGES_MAX : AHEAD_RANGES_MAX;
+    const rangesMax = this.#cachePolicy.isCached(segment) ? CACHED_AHEAD_RANGES_MAX : AHEAD_RANGES_MAX;
     let at = offset;
     for (let ranges = 0; ranges < rangesMax; ranges++) {
       const behind = this.#holder(segment, at)?.read.next ?? this.#readingAt(segment, at);

@@ -213,9 +213,9 @@ export class ReadHandler {
     };
     if (first === null || first.base === begin || first.listedTo <= begin) findFrom(-1);
     else
-      this.reader.sidecar(first, begin, (problem, sidecar) => {
+      this.reader.segmentIndex(first, begin, (problem, segmentIndex) => {
         if (this.#isGone(first) || begin < this.#log.logStartOffset) search.again();
-        else if (sidecar !== null) findFrom(sidecar.newestFrom(sidecar.indexOf(begin)));
+        else if (segmentIndex !== null) findFrom(segmentIndex.newestFrom(segmentIndex.indexOf(begin)));
         else if (problem !== null) search.refuse(problem);
       });
   }
@@ -240,11 +240,11 @@ export class ReadHandler {
       return;
     }
     const { logStartOffset: begin } = this.#log;
-    this.reader.sidecar(segment, first, (problem, sidecar) => {
+    this.reader.segmentIndex(segment, first, (problem, segmentIndex) => {
       if (this.#isGone(segment) || begin < this.#log.logStartOffset) again();
-      else if (sidecar !== null) {
-        const index = sidecar.indexOfTime(time, sidecar.indexOf(first));
-        inBatch(index < sidecar.count ? sidecar.entry(index).base : timeInChunks(this.#log, segment, time));
+      else if (segmentIndex !== null) {
+        const index = segmentIndex.indexOfTime(time, segmentIndex.indexOf(first));
+        inBatch(index < segmentIndex.count ? segmentIndex.entry(index).base : timeInChunks(this.#log, segment, time));
       } else if (problem !== null) refuse(problem);
     });
   }
@@ -307,10 +307,10 @@ export class ReadHandler {
     else if (located.value.kind === 'chunk') done(readMaxTimestamp(located.value.chunk.batchAt(located.value.from)));
     else {
       const { segment } = located.value;
-      this.reader.sidecar(segment, at, (_problem, sidecar) => {
-        const index = sidecar?.indexOf(at) ?? 0;
+      this.reader.segmentIndex(segment, at, (_problem, segmentIndex) => {
+        const index = segmentIndex?.indexOf(at) ?? 0;
         if (this.#isGone(segment)) this.measure(message, from);
-        else done(sidecar !== null && index < sidecar.count ? sidecar.entry(index).maxTimestamp : -1);
+        else done(segmentIndex !== null && index < segmentIndex.count ? segmentIndex.entry(index).maxTimestamp : -1);
       });
     }
   }

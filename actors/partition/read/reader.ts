@@ -19,7 +19,7 @@ import { type Leasing, type OnSegmentIndex, SegmentFiles } from './segment-files
 
 /** Unverified segment bytes with their index. The receiver releases the lease. */
 export interface Piece {
-  readonly sidecar: SegmentIndex;
+  readonly segmentIndex: SegmentIndex;
   readonly plan: ReadPlan;
   readonly bytes: Uint8Array;
   readonly lease: Lease;
@@ -41,14 +41,14 @@ export class PartitionReader {
   #prefetchDeferred = false;
   readonly #files: SegmentFiles;
   readonly #ahead: ReadAhead;
-  readonly #rereads: PageCachePolicy;
+  readonly #cachePolicy: PageCachePolicy;
 
   constructor(context: Context<Continuation>, log: PartitionLog, budget: ReadBudget) {
     this.#context = context;
     this.#log = log;
     this.#files = new SegmentFiles(context, log, (first, behind, why) => this.#damaged(first, behind, why));
     this.#ahead = new ReadAhead(context, log, budget);
-    this.#rereads = budget.rereads;
+    this.#cachePolicy = budget.rereads;
   }
 
   /**
@@ -81,15 +81,15 @@ export class PartitionReader {
       done(null, held);
       return;
     }
-    this.#files.withSidecar(segment, offset, this.#lease, (failure, sidecar) => {
-      if (sidecar === null) {
+    this.#files.withSidecar(segment, offset, this.#lease, (failure, segmentIndex) => {
+      if (segmentIndex === null) {
         done(failure, null);
         return;
       }
-      const plan = planRead(this.#log, sidecar, offset, Math.min(bytesMax, READ_BYTES_MAX), upTo);
+      const plan = planRead(this.#log, segmentIndex, offset, Math.min(bytesMax, READ_BYTES_MAX), upTo);
       if (!plan.ok) done(plan.fault, null);
       else if (plan.value === null) done(null, null);
-      else this.#readPlan(segment, sidecar, plan.value, this.#lease, done);
+      else this.#readPlan(segment, segmentIndex, plan.value, this.#lease, done);
     });
   }
 
@@ -99,8 +99,12 @@ export class PartitionReader {
    */
   #readAhead(): void {
     for (let position = this.#ahead.next; position !== null; position = this.#ahead.next) {
-      const sidecar = this.#files.atHand(position.segment, position.offset, this.#rereads.isCached(position.segment));
-      if (sidecar !== null) this.#prefetchConcurrently(position, sidecar);
+      const segmentIndex = this.#files.atHand(
+        position.segment,
+        position.offset,
+        this.#cachePolicy.isCached(position.segment),
+      );
+      if (segmentIndex !== null) this.#prefetchConcurrently(position, segmentIndex);
       else {
         if (!this.#busy) this.#prefetchExclusively(position);
         return;
@@ -108,16 +112,16 @@ export class PartitionReader {
     }
   }
 
-  #prefetchConcurrently(position: ReadPosition, sidecar: SegmentIndex): void {
-    const plan = planAhead(this.#log, sidecar, position.offset);
-    const reading = plan === null ? null : this.#ahead.begin(position, sidecar.entry(plan.to - 1).next);
+  #prefetchConcurrently(position: ReadPosition, segmentIndex: SegmentIndex): void {
+    const plan = planAhead(this.#log, segmentIndex, position.offset);
+    const reading = plan === null ? null : this.#ahead.begin(position, segmentIndex.entry(plan.to - 1).next);
     if (plan === null || reading === null) {
       this.#ahead.giveUp();
       return;
     }
     // Pin the index, which a concurrent read could evict.
     const hold = this.#files.hold(position.segment);
-    this.#readPlan(position.segment, sidecar, plan, this.#spareLease, (_problem, read) => {
+    this.#readPlan(position.segment, segmentIndex, plan, this.#spareLease, (_problem, read) => {
       hold?.release();
       this.#ahead.end(reading, read);
       this.#advance();
@@ -137,10 +141,10 @@ export class PartitionReader {
       this.#advance();
     };
     const { segment, offset } = position;
-    this.#files.withSidecar(segment, offset, this.#spareLease, (_failure, sidecar) => {
-      const plan = sidecar === null ? null : planAhead(this.#log, sidecar, offset);
-      if (sidecar === null || plan === null) end(null);
-      else this.#readPlan(segment, sidecar, plan, this.#spareLease, (_problem, read) => end(read));
+    this.#files.withSidecar(segment, offset, this.#spareLease, (_failure, segmentIndex) => {
+      const plan = segmentIndex === null ? null : planAhead(this.#log, segmentIndex, offset);
+      if (segmentIndex === null || plan === null) end(null);
+      else this.#readPlan(segment, segmentIndex, plan, this.#spareLease, (_problem, read) => end(read));
     });
   }
 
@@ -148,9 +152,9 @@ export class PartitionReader {
   piece(segment: Segment, offset: Offset, bytesMax: number, done: (piece: Piece | null) => void): void {
     this.#enqueue(
       (next) =>
-        this.#files.withSidecar(segment, offset, this.#lease, (_failure, sidecar) => {
-          const plan = sidecar === null ? null : planRead(this.#log, sidecar, offset, bytesMax);
-          if (sidecar === null || plan?.ok !== true || plan.value === null) {
+        this.#files.withSidecar(segment, offset, this.#lease, (_failure, segmentIndex) => {
+          const plan = segmentIndex === null ? null : planRead(this.#log, segmentIndex, offset, bytesMax);
+          if (segmentIndex === null || plan?.ok !== true || plan.value === null) {
             next(() => done(null));
             return;
           }
@@ -159,7 +163,7 @@ export class PartitionReader {
             { segment, position: found.position, length: found.length, cached: false },
             this.#lease,
             (_problem, bytes, lease) =>
-              next(() => done(bytes === null || lease === null ? null : { sidecar, plan: found, bytes, lease })),
+              next(() => done(bytes === null || lease === null ? null : { segmentIndex, plan: found, bytes, lease })),
           );
         }),
       () => done(null),
@@ -173,10 +177,12 @@ export class PartitionReader {
   }
 
   /** Loads a segment's index, which is valid only during `done`. */
-  sidecar(segment: Segment, offset: Offset, done: OnSegmentIndex): void {
+  segmentIndex(segment: Segment, offset: Offset, done: OnSegmentIndex): void {
     this.#enqueue(
       (next) =>
-        this.#files.withSidecar(segment, offset, this.#lease, (failure, sidecar) => next(() => done(failure, sidecar))),
+        this.#files.withSidecar(segment, offset, this.#lease, (failure, segmentIndex) =>
+          next(() => done(failure, segmentIndex)),
+        ),
       (refusal) => done(refusal, null),
     );
   }
@@ -216,7 +222,7 @@ export class PartitionReader {
   /** Drops cached state for segments that were removed from the log. */
   removed(segments: readonly Segment[]): void {
     this.#ahead.forget(segments);
-    for (const segment of segments) this.#rereads.forget(segment);
+    for (const segment of segments) this.#cachePolicy.forget(segment);
     if (this.#busy) return;
     for (const segment of segments) this.#files.forget(segment);
   }
@@ -295,23 +301,23 @@ export class PartitionReader {
     this.#context.log.error({ partition, from: first, to: behind - 1 }, `records are damaged: ${why}`);
   }
 
-  #readPlan(segment: Segment, sidecar: SegmentIndex, plan: ReadPlan, leasing: Leasing, done: OnRead): void {
+  #readPlan(segment: Segment, segmentIndex: SegmentIndex, plan: ReadPlan, leasing: Leasing, done: OnRead): void {
     const { position, length } = plan;
-    const cached = this.#rereads.isCached(segment);
+    const cached = this.#cachePolicy.isCached(segment);
     this.#files.readBytes({ segment, position, length, cached }, leasing, (failure, bytes, lease) => {
       if (bytes === null || lease === null) {
         done(failure, null);
         return;
       }
-      const found = checkRead(this.#log, sidecar, plan, bytes);
+      const found = checkRead(this.#log, segmentIndex, plan, bytes);
       if (found.wrong !== null && cached) {
         // Cached pages can be stale after a direct write. Reread from disk before reporting damage.
         lease.release();
-        this.#rereads.forget(segment);
-        this.#readPlan(segment, sidecar, plan, leasing, done);
+        this.#cachePolicy.forget(segment);
+        this.#readPlan(segment, segmentIndex, plan, leasing, done);
         return;
       }
-      this.#rereads.read(segment, bytes.length, this.#context.monotonic());
+      this.#cachePolicy.read(segment, bytes.length, this.#context.monotonic());
       this.#deliver(found, bytes, lease, done);
     });
   }
@@ -328,7 +334,38 @@ export class PartitionReader {
   }
 }
 
-function planAhead(log: PartitionLog, sidecar: SegmentIndex, offset: Offset): ReadPlan | null {
-  const plan = planRead(log, sidecar, offset, RANGE_BYTES_MAX);
+function planAhead(log: PartitionLog, segmentIndex: SegmentIndex, offset: Offset): ReadPlan | null {
+  const plan = planRead(log, segmentIndex, offset, RANGE_BYTES_MAX);
   return plan.ok && plan.value !== null && plan.value.length <= RANGE_BYTES_MAX ? plan.value : null;
+}
+
+/**
+ * Retry delay when memory is exhausted. Uses a timer: memory may already be free again, and then no notification would
+ * come.
+ */
+const RETRY_MS = 20;
+
+/** Loads the log's partial tail block, which the next append continues, then calls `done`. */
+export function readTailBlock(
+  context: Context<Continuation>,
+  log: PartitionLog,
+  reader: PartitionReader,
+  done: () => void,
+): void {
+  const [segment, at] = [log.active, log.prefixAt];
+  if (segment === undefined) return;
+  reader.block(segment, at, segment.bytes - at, (problem, bytes) => {
+    if (problem?.code === 'OVERLOADED')
+      context.after(
+        RETRY_MS,
+        resume(() => readTailBlock(context, log, reader, done)),
+      );
+    else if (problem !== null && problem.code !== 'DATA_DAMAGED')
+      throw new Error(`failed to read the tail block: ${problem.message}`);
+    else {
+      // Pad a truncated file with zeros. Reads of that range will report the damage.
+      log.givePrefix(bytes ?? new Uint8Array(segment.bytes - at));
+      done();
+    }
+  });
 }

@@ -12,9 +12,9 @@ import type { PartitionLog } from '../../../src/log/partition/partition-log.ts';
 import type { Segment } from '../../../src/log/partition/segment.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
 import type { Offset } from '../../../src/model/ids.ts';
-import { type Continuation, resume } from '../../continuation.ts';
+import { type Continuation, IGNORE_RESULT, resume } from '../../continuation.ts';
 
-export type OnSegmentIndex = (fault: Fault | null, sidecar: SegmentIndex | null) => void;
+export type OnSegmentIndex = (fault: Fault | null, segmentIndex: SegmentIndex | null) => void;
 /** The receiver releases the lease. */
 export type OnBytes = (fault: Fault | null, bytes: Uint8Array | null, lease: Lease | null) => void;
 
@@ -30,7 +30,7 @@ export interface Part {
 }
 
 interface CachedIndex {
-  readonly sidecar: SegmentIndex;
+  readonly segmentIndex: SegmentIndex;
   readonly lease: Lease;
 }
 interface OpenFile {
@@ -65,7 +65,7 @@ export class SegmentFiles {
 
   /** Returns the cached index if it covers `offset` and the segment file is already open. */
   atHand(segment: Segment, offset: Offset, cached: boolean): SegmentIndex | null {
-    const known = this.#indexes.get(segment)?.sidecar;
+    const known = this.#indexes.get(segment)?.segmentIndex;
     if (known === undefined || !this.#isOpen(segment, cached)) return null;
     return known.indexOf(offset) < known.count ? known : null;
   }
@@ -90,11 +90,11 @@ export class SegmentFiles {
    */
   withSidecar(segment: Segment, offset: Offset, leasing: Leasing, done: OnSegmentIndex): void {
     const known = this.#indexes.get(segment);
-    const covers = known !== undefined && known.sidecar.indexOf(offset) < known.sidecar.count;
-    if (known !== undefined && (covers || known.sidecar.count === segment.listed)) {
+    const covers = known !== undefined && known.segmentIndex.indexOf(offset) < known.segmentIndex.count;
+    if (known !== undefined && (covers || known.segmentIndex.count === segment.listed)) {
       this.#indexes.delete(segment);
       this.#indexes.set(segment, known);
-      done(null, known.sidecar);
+      done(null, known.segmentIndex);
       return;
     }
     this.#evictIndex(segment);
@@ -125,7 +125,7 @@ export class SegmentFiles {
         }
         disk.read(file, lease.bytes, 0, (failure, count) =>
           resume(() => {
-            disk.close(file, () => resume(() => {}));
+            disk.close(file, IGNORE_RESULT);
             if (failure === null) done(null, this.#keep(segment, end, lease, count ?? 0));
             else {
               lease.release();
@@ -139,14 +139,14 @@ export class SegmentFiles {
 
   #keep(segment: Segment, end: Offset, lease: Lease, count: number): SegmentIndex {
     const place = { partition: this.#log.partition, base: segment.base, end };
-    const sidecar = new SegmentIndex(lease.bytes.subarray(0, count), place, this.#log.tools.crc32c);
-    for (const [first, behind] of sidecar.damaged) this.#damaged(first, behind, 'the segment index is corrupt');
+    const segmentIndex = new SegmentIndex(lease.bytes.subarray(0, count), place, this.#log.tools.crc32c);
+    for (const [first, behind] of segmentIndex.damaged) this.#damaged(first, behind, 'the segment index is corrupt');
     for (const oldest of this.#indexes.keys()) {
       if (this.#indexes.size < INDEXES_MAX) break;
       this.#evictIndex(oldest);
     }
-    this.#indexes.set(segment, { sidecar, lease });
-    return sidecar;
+    this.#indexes.set(segment, { segmentIndex, lease });
+    return segmentIndex;
   }
 
   /** Reads up to `length` bytes, fewer at the end of the file. */
@@ -220,7 +220,7 @@ export class SegmentFiles {
   }
 
   #closeUnused({ file, reads }: OpenFile): void {
-    if (reads === 0) this.#context.disk.close(file, () => resume(() => {}));
+    if (reads === 0) this.#context.disk.close(file, IGNORE_RESULT);
   }
 }
 

@@ -41,9 +41,13 @@ export function rebuildManifest(
     else
       context.disk.readAll(path, (error, bytes) =>
         resume(() => {
-          const sidecar = new SegmentIndex(must(path, error, bytes).slice(), { partition, base, end: null }, crc32c);
-          if (records.length === 0) begin = beginOf(sidecar, name);
-          records.push(recordOf(sidecar, name));
+          const segmentIndex = new SegmentIndex(
+            must(path, error, bytes).slice(),
+            { partition, base, end: null },
+            crc32c,
+          );
+          if (records.length === 0) begin = beginOf(segmentIndex, name);
+          records.push(recordOf(segmentIndex, name));
           read(others);
         }),
       );
@@ -56,17 +60,17 @@ export function rebuildManifest(
     }),
   );
 
-  function recordOf(sidecar: SegmentIndex, { base, generation }: SegmentName): SegmentRecord {
-    const last = sidecar.count === 0 ? null : sidecar.entry(sidecar.count - 1);
+  function recordOf(segmentIndex: SegmentIndex, { base, generation }: SegmentName): SegmentRecord {
+    const last = segmentIndex.count === 0 ? null : segmentIndex.entry(segmentIndex.count - 1);
     let maxTimestamp = -1;
-    for (let index = 0; index < sidecar.count; index++)
-      maxTimestamp = Math.max(maxTimestamp, sidecar.entry(index).maxTimestamp);
+    for (let index = 0; index < segmentIndex.count; index++)
+      maxTimestamp = Math.max(maxTimestamp, segmentIndex.entry(index).maxTimestamp);
     return {
       base,
       generation,
       end: last?.next ?? base,
       bytes: last === null ? 0 : last.position + last.length,
-      entries: Math.floor(sidecar.bytes.length / ENTRY_BYTES),
+      entries: Math.floor(segmentIndex.bytes.length / ENTRY_BYTES),
       maxTimestamp,
       openedAt: context.now(),
       sealed: true,
@@ -80,8 +84,8 @@ export function rebuildManifest(
  * The log starts at the first indexed batch; earlier records were deleted before they were flushed. A compacted segment
  * starts at its base, since gaps are normal there.
  */
-function beginOf(sidecar: SegmentIndex, { base, generation }: SegmentName): Offset {
-  return sidecar.count === 0 || generation > 0 ? base : sidecar.entry(0).base;
+function beginOf(segmentIndex: SegmentIndex, { base, generation }: SegmentName): Offset {
+  return segmentIndex.count === 0 || generation > 0 ? base : segmentIndex.entry(0).base;
 }
 
 /**

@@ -69,8 +69,7 @@ export class ProducersRecovery {
       });
       return;
     }
-    if (snapshot.old)
-      log.warn({ file }, 'a producer snapshot is corrupt; recovering from the other copy and the log');
+    if (snapshot.old) log.warn({ file }, 'a producer snapshot is corrupt; recovering from the other copy and the log');
     this.rebuilt = snapshot.old;
     this.producers = snapshot.producers;
     if (bytes !== undefined) this.#from = snapshot.upTo;
@@ -167,7 +166,8 @@ function readProducers(
       reader.piece(segment, Math.max(offset, segment.base) as Offset, PIECE_BYTES, (piece) => {
         if (piece !== null) readFrom(feed(piece));
         else if (damageAt(log, offset) !== null) readFrom(offset);
-        else if (tries === TRIES_MAX) throw new Error(`failed to read segment ${segment.base} to rebuild producer state`);
+        else if (tries === TRIES_MAX)
+          throw new Error(`failed to read segment ${segment.base} to rebuild producer state`);
         else
           context.after(
             RETRY_MS,
@@ -177,16 +177,16 @@ function readProducers(
   };
   readFrom(from);
 
-  function feed({ sidecar, plan, bytes, lease }: Piece): Offset {
+  function feed({ segmentIndex, plan, bytes, lease }: Piece): Offset {
     let at = 0;
     for (let index = plan.from; index < plan.to; index++) {
-      const entry = sidecar.entry(index);
+      const entry = segmentIndex.entry(index);
       const batch = bytes.subarray(at, at + entry.length);
       if (mismatch(entry, batch, 0, log.tools.crc32c) === null) producers.append(batch);
       at += entry.length;
     }
     lease.release();
-    const { next } = sidecar.entry(plan.to - 1);
+    const { next } = segmentIndex.entry(plan.to - 1);
     producers.commit(next);
     return next;
   }

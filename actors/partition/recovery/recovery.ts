@@ -27,7 +27,7 @@ import {
 import type { Segment } from '../../../src/log/partition/segment.ts';
 import { BATCH_HEADER_BYTES, readBaseOffset, readBatchBytes, readNextOffset } from '../../../src/model/batch.ts';
 import type { Offset } from '../../../src/model/ids.ts';
-import { type Continuation, resume } from '../../continuation.ts';
+import { type Continuation, IGNORE_RESULT, resume } from '../../continuation.ts';
 import { type JournalAnswer, journalAddress } from '../../journal/contract.ts';
 import { rewrite } from '../../rewrite.ts';
 import { rebuildManifest } from './manifest-rebuild.ts';
@@ -40,7 +40,7 @@ type SegmentId = Pick<Segment, 'base' | 'generation'>;
 /** An index whose last entries are corrupt. `recorded` is the segment's end offset according to the manifest. */
 interface LostEntries {
   readonly segment: Segment;
-  readonly sidecar: SegmentIndex;
+  readonly segmentIndex: SegmentIndex;
   readonly recorded: Offset;
 }
 
@@ -149,12 +149,12 @@ export class PartitionRecovery {
     const { partition, tools } = this.#log;
     const recorded = open.end;
     const place = { partition, base: open.base, end: null };
-    const sidecar = new SegmentIndex(bytes.slice(), place, tools.crc32c);
-    const before = new SegmentIndex(bytes.slice(0, sidecar.prefix * ENTRY_BYTES), place, tools.crc32c);
+    const segmentIndex = new SegmentIndex(bytes.slice(), place, tools.crc32c);
+    const before = new SegmentIndex(bytes.slice(0, segmentIndex.prefix * ENTRY_BYTES), place, tools.crc32c);
     this.#last = restoreSegmentIndex(this.#log, open, before);
     const { end } = open;
-    if (sidecar.prefix < sidecar.count || sidecar.lostAtEnd > 0 || end < recorded)
-      this.#suspectIndex = { segment: open, sidecar, recorded, end };
+    if (segmentIndex.prefix < segmentIndex.count || segmentIndex.lostAtEnd > 0 || end < recorded)
+      this.#suspectIndex = { segment: open, segmentIndex, recorded, end };
   }
 
   /**
@@ -166,10 +166,10 @@ export class PartitionRecovery {
     if (suspect === null || (first !== null && first.next <= suspect.end)) return;
     this.#suspectIndex = null;
     if (first !== null && first.base <= suspect.end) return;
-    restoreSegmentIndex(this.#log, suspect.segment, suspect.sidecar);
-    for (const [from, behind] of suspect.sidecar.damaged) this.#logDamage(from, behind);
+    restoreSegmentIndex(this.#log, suspect.segment, suspect.segmentIndex);
+    for (const [from, behind] of suspect.segmentIndex.damaged) this.#logDamage(from, behind);
     this.#replay = new Replay(this.#log);
-    if (suspect.sidecar.lostAtEnd > 0 || suspect.segment.end < suspect.recorded) this.#lost = suspect;
+    if (suspect.segmentIndex.lostAtEnd > 0 || suspect.segment.end < suspect.recorded) this.#lost = suspect;
   }
 
   #logDamage(first: Offset, behind: Offset): void {
@@ -340,7 +340,7 @@ export class PartitionRecovery {
         }
         disk.read(file, lease.bytes, from, (failure, count) =>
           resume(() => {
-            disk.close(file, () => resume(() => {}));
+            disk.close(file, IGNORE_RESULT);
             if (failure !== null) this.#fail(path, failure);
             const begins = position - from;
             const whole = (count ?? 0) >= begins + length;
@@ -361,7 +361,7 @@ export class PartitionRecovery {
     const lost = this.#lost;
     this.#lost = null;
     if (lost === null || this.#log.logEndOffset > lost.segment.listedTo) this.#syncSegments();
-    else this.#walk(lost, lost.segment.bytes, Math.max(0, lost.sidecar.lostAtEnd));
+    else this.#walk(lost, lost.segment.bytes, Math.max(0, lost.segmentIndex.lostAtEnd));
   }
 
   /** Walks the batch headers in the segment to find the offsets that the lost index entries covered. */
@@ -370,7 +370,7 @@ export class PartitionRecovery {
       const behind = Math.max(end + left, lost.recorded) as Offset;
       if (behind > lost.segment.end) {
         this.#logDamage(lost.segment.end, behind);
-        sealLost(this.#log, lost.segment, behind, lost.sidecar);
+        sealLost(this.#log, lost.segment, behind, lost.segmentIndex);
         this.#replay = new Replay(this.#log);
       }
       this.#syncSegments();
@@ -409,7 +409,10 @@ export class PartitionRecovery {
     const { partition } = this.#log;
     const torn = this.#replay?.tornBatches ?? 0;
     if (torn > 0)
-      this.#context.log.warn({ partition, batches: torn, end: this.#log.logEndOffset }, 'truncated a torn tail of the log');
+      this.#context.log.warn(
+        { partition, batches: torn, end: this.#log.logEndOffset },
+        'truncated a torn tail of the log',
+      );
     settleEnd(this.#log, this.#context.now(), this.#recovered.lostFrom);
     this.producers.producers.truncate(this.#log.logEndOffset);
     this.producers.producers.commit(this.#log.logEndOffset);

@@ -2,7 +2,7 @@
  * A partition's append path: validates producer state, appends each batch to the log, sends it to the journal and
  * replies once it is committed.
  */
-import type { Address, Context } from '../../../runtime/actor.ts';
+import type { Address, Context, Timer } from '../../../runtime/actor.ts';
 import type { DiskError } from '../../../runtime/ports.ts';
 import { DIRECT_FLAG, ENTRY_BYTES, readEntryFlags } from '../../../src/log/format/entry.ts';
 import type { Chunk } from '../../../src/log/partition/chunk.ts';
@@ -16,9 +16,7 @@ import { type Continuation, resume } from '../../continuation.ts';
 import { type JournalAnswer, type JournalRequest, journalAddress } from '../../journal/contract.ts';
 import type { TransactionsAnswer } from '../../transactions/contract.ts';
 import { isSilent, type Known, type PartitionAnswer, type PartitionRequest } from '../contract.ts';
-import type { Held } from '../held-requests.ts';
-import type { PendingAppendBudget } from '../starving-room.ts';
-import { UnplacedAppends } from '../unplaced-appends.ts';
+import { type Held, HeldRequests, type PendingAppendBudget } from '../held-requests.ts';
 import { VERIFY_MS_MAX, Verifications } from './verifications.ts';
 import { type Waiter, Waiters } from './waiters.ts';
 
@@ -27,7 +25,7 @@ type Mark = PartitionRequest & { readonly type: 'mark' };
 
 export interface AppendEvents {
   /** Asks the owner to load the partial tail block and then retry the pending appends. */
-  prefixNeeded(): void;
+  tailBlockNeeded(): void;
 }
 
 /** How long appends are rejected after a disk-full error. */
@@ -47,7 +45,7 @@ export class PartitionAppends {
   readonly #verifications: Verifications<Held<Append>>;
   #lastRequest = 0;
   readonly #waiters: Waiters;
-  readonly #pending: UnplacedAppends;
+  readonly #pending: PendingAppends;
   /** Batches below this offset have been sent to the journal. */
   #storedTo: Offset;
   #blocked = false;
@@ -74,7 +72,7 @@ export class PartitionAppends {
     this.#events = events;
     this.#storedTo = Math.min(log.logEndOffset, log.journalDurable) as Offset;
     this.#journal = journalAddress(context.node, context.shard);
-    this.#pending = new UnplacedAppends(context, budget, () => this.goOn());
+    this.#pending = new PendingAppends(context, budget, () => this.goOn());
     if (log.writeEpoch > 1) this.#storeAgain();
   }
 
@@ -145,7 +143,11 @@ export class PartitionAppends {
   #verify(message: Append, from: Address): void {
     const { bytes, transaction } = message;
     if (transaction === undefined || this.#identity === null) {
-      this.#refuse(message, from, fault('INVALID_TRANSACTION_STATE', 'a transactional batch requires a transactional id'));
+      this.#refuse(
+        message,
+        from,
+        fault('INVALID_TRANSACTION_STATE', 'a transactional batch requires a transactional id'),
+      );
       return;
     }
     const { id: name, joins } = transaction;
@@ -192,13 +194,13 @@ export class PartitionAppends {
     const placed = this.#log.append(message.bytes, this.#context.now());
     if (placed === PREFIX_NEEDED) {
       this.#pending.keep({ message, from });
-      this.#events.prefixNeeded();
+      this.#events.tailBlockNeeded();
       return;
     }
     if (!placed.ok) {
       // Flushing cannot free the memory of an in-memory log, so waiting would not help.
       const mayWait = placed.fault.code === 'OVERLOADED' && !this.#log.inMemory;
-      if (!mayWait || !this.#pending.starve({ message, from })) this.#refuse(message, from, placed.fault);
+      if (!mayWait || !this.#pending.waitForMemory({ message, from })) this.#refuse(message, from, placed.fault);
       return;
     }
     this.#pending.placed();
@@ -337,4 +339,92 @@ export class PartitionAppends {
 
 function waiterOf({ request, bytes }: Append, from: Address, base: Offset, next: Offset): Waiter {
   return { from, request, base, next, durably: isControl(bytes) };
+}
+
+const PENDING_MAX = 1_000;
+/** How long an append waits for memory before it is rejected. A shorter shortage may just be a slow disk. */
+const MEMORY_WAIT_MS_MAX = 1_000;
+
+/** A bounded queue of appends that are waiting for memory or for the partial tail block to be read. */
+class PendingAppends {
+  readonly #context: Context<Continuation>;
+  readonly #budget: PendingAppendBudget;
+  readonly #journal: Address<JournalRequest>;
+  readonly #retry: () => void;
+  readonly #held: HeldRequests<Append>;
+  /** Whether the first queued append is waiting for memory. */
+  #needsMemory = false;
+  /** When the current memory shortage began. */
+  #shortageSince: number | null = null;
+  /** Ends the wait for memory. Only one is kept, so that failed attempts do not accumulate timers. */
+  #timeout: Timer | null = null;
+  /** Whether a `whenLeasable` notification is pending. */
+  #notificationPending = false;
+
+  /** @param retry called when memory may be available, to retry all queued appends. */
+  constructor(context: Context<Continuation>, budget: PendingAppendBudget, retry: () => void) {
+    this.#context = context;
+    this.#budget = budget;
+    this.#held = new HeldRequests(budget);
+    this.#journal = journalAddress(context.node, context.shard);
+    this.#retry = retry;
+  }
+
+  get length(): number {
+    return this.#held.length;
+  }
+
+  /** Queues an append behind the others. Returns false if the queue or the budget is full. */
+  add(held: Held<Append>): boolean {
+    if (this.#held.length >= PENDING_MAX || (this.#needsMemory && this.#budget.isFull)) return false;
+    this.keep(held);
+    return true;
+  }
+
+  keep(held: Held<Append>): void {
+    this.#held.add(held);
+  }
+
+  take(): readonly Held<Append>[] {
+    this.#needsMemory = false;
+    return this.#held.take();
+  }
+
+  placed(): void {
+    this.#shortageSince = null;
+  }
+
+  /**
+   * Queues an append that found no memory and forces a flush to free some. Returns false if the wait has timed out or
+   * the budget is full.
+   */
+  waitForMemory(held: Held<Append>): boolean {
+    const now = this.#context.monotonic();
+    if (this.#budget.isFull || now - (this.#shortageSince ?? now) >= MEMORY_WAIT_MS_MAX) return false;
+    this.#context.send(this.#journal, { type: 'hurry' });
+    this.keep(held);
+    this.#needsMemory = true;
+    if (this.#shortageSince === null) {
+      this.#shortageSince = now;
+      this.#timeout?.cancel();
+      const over = resume(() => this.#tryAgain());
+      this.#timeout = this.#context.after(MEMORY_WAIT_MS_MAX, over);
+    }
+    if (!this.#notificationPending) this.#awaitMemory();
+    return true;
+  }
+
+  #awaitMemory(): void {
+    this.#notificationPending = true;
+    const onMemory = resume(() => {
+      this.#notificationPending = false;
+      this.#tryAgain();
+    });
+    this.#context.whenLeasable(onMemory);
+  }
+
+  /** The queue may now be waiting for the tail block instead, which triggers its own retry. */
+  #tryAgain(): void {
+    if (this.#needsMemory) this.#retry();
+  }
 }

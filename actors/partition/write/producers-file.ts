@@ -9,7 +9,7 @@ import { firstSlots, nextSlot, type SlotPlace, type SlotWrite } from '../../../s
 import type { ProducersSnapshot } from '../../../src/log/producers/producers.ts';
 import type { Crc32c } from '../../../src/model/crc.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
-import { type Continuation, resume } from '../../continuation.ts';
+import { type Continuation, IGNORE_RESULT, resume } from '../../continuation.ts';
 
 type OnDisk = (error: DiskError | null) => void;
 
@@ -87,7 +87,7 @@ export class ProducersFile {
   }
 
   close(): void {
-    if (this.#file !== null) this.#context.disk.close(this.#file, () => resume(() => {}));
+    if (this.#file !== null) this.#context.disk.close(this.#file, IGNORE_RESULT);
     this.#file = null;
   }
 }

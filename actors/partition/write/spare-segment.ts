@@ -10,7 +10,7 @@ import type { PartitionLog } from '../../../src/log/partition/partition-log.ts';
 import type { Segment } from '../../../src/log/partition/segment.ts';
 import type { Offset } from '../../../src/model/ids.ts';
 import { isCompacted } from '../../../src/model/topic.ts';
-import { type Continuation, resume } from '../../continuation.ts';
+import { type Continuation, IGNORE_RESULT, resume } from '../../continuation.ts';
 
 /** An unused spare file is deleted after this long. */
 const KEPT_MS = 30_000;
@@ -38,7 +38,7 @@ export class SpareSegment {
   keep(path: string, isWanted: boolean): void {
     const { disk } = this.#context;
     if (!isWanted || this.#busy || this.#from !== null || isCompacted(this.#log.settings)) {
-      disk.remove(path, () => resume(() => {}));
+      disk.remove(path, IGNORE_RESULT);
       return;
     }
     const { logEndOffset: end, partition } = this.#log;
@@ -46,7 +46,7 @@ export class SpareSegment {
     disk.rename(path, sparePath(partition), (error) =>
       resume(() => {
         this.#busy = false;
-        if (error !== null) disk.remove(path, () => resume(() => {}));
+        if (error !== null) disk.remove(path, IGNORE_RESULT);
         else this.#await(end);
       }),
     );
@@ -59,7 +59,7 @@ export class SpareSegment {
       resume(() => {
         if (this.#from !== end) return;
         this.#from = null;
-        this.#context.disk.remove(sparePath(this.#log.partition), () => resume(() => {}));
+        this.#context.disk.remove(sparePath(this.#log.partition), IGNORE_RESULT);
       }),
     );
   }

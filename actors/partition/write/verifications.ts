@@ -19,7 +19,7 @@ interface Pending<Held> {
   readonly held: Held[];
   readonly deadline: number;
   request: number;
-  isVoid: boolean;
+  isStale: boolean;
 }
 
 export interface VerificationEvents<Held> {
@@ -51,20 +51,21 @@ export class Verifications<Held> {
     const pending = this.#byWriter.get(keyOf({ producer, epoch }));
     if (pending === undefined) return false;
     if (pending.held.length < HELD_MAX) pending.held.push(held);
-    else this.#events.refused(held, fault('OVERLOADED', `too many requests of producer ${producer} await verification`));
+    else
+      this.#events.refused(held, fault('OVERLOADED', `too many requests of producer ${producer} await verification`));
     return true;
   }
 
   ask(join: Join, held: Held): void {
     const deadline = this.#context.monotonic() + VERIFY_MS_MAX;
-    const pending: Pending<Held> = { join, held: [held], deadline, request: 0, isVoid: false };
+    const pending: Pending<Held> = { join, held: [held], deadline, request: 0, isStale: false };
     this.#byWriter.set(keyOf(join), pending);
     this.#send(pending);
   }
 
   #send(pending: Pending<Held>): void {
     const { join } = pending;
-    pending.isVoid = false;
+    pending.isStale = false;
     pending.request = this.#nextRequest();
     const to = transactionsAddress(this.#context.node, transactionsOf(join.transaction));
     const message = { type: 'transact', request: pending.request, ask: { call: 'join', ...join } } as const;
@@ -74,18 +75,19 @@ export class Verifications<Held> {
 
   /** Invalidates the producer's pending verifications when one of its transactions ends. */
   ended(producer: number): void {
-    for (const pending of this.#byWriter.values()) if (pending.join.producer === producer) pending.isVoid = true;
+    for (const pending of this.#byWriter.values()) if (pending.join.producer === producer) pending.isStale = true;
   }
 
   answered({ request, result }: TransactionsAnswer): void {
     const pending = [...this.#byWriter.values()].find((one) => one.request === request);
     if (pending === undefined) return;
     if (!result.ok) this.#refuse(pending, result.fault);
-    else if (pending.isVoid) this.#send(pending);
+    else if (pending.isStale) this.#send(pending);
     else if (result.value.call === 'join' && result.value.all) {
       this.#byWriter.delete(keyOf(pending.join));
       this.#events.granted(pending.held);
-    } else this.#refuse(pending, fault('TRANSACTION_ABORTABLE', 'the partition or group was not added to the transaction'));
+    } else
+      this.#refuse(pending, fault('TRANSACTION_ABORTABLE', 'the partition or group was not added to the transaction'));
   }
 
   tick(): void {

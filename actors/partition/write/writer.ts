@@ -18,9 +18,8 @@ import type { PartitionLog } from '../../../src/log/partition/partition-log.ts';
 import { isSealed, type Segment } from '../../../src/log/partition/segment.ts';
 import type { Producers } from '../../../src/log/producers/producers.ts';
 import type { Offset, PartitionId } from '../../../src/model/ids.ts';
-import { type Continuation, resume } from '../../continuation.ts';
+import { type Continuation, IGNORE_RESULT, resume } from '../../continuation.ts';
 import { FirstDeadline } from '../../first-deadline.ts';
-import { Rests } from '../rests.ts';
 import { ProducersFile } from './producers-file.ts';
 import { SpareSegment } from './spare-segment.ts';
 
@@ -53,7 +52,7 @@ export class PartitionWriter {
   readonly #producersFile: ProducersFile;
   readonly #spare: SpareSegment;
   readonly #events: WriterEvents;
-  readonly #pauses: Rests;
+  readonly #pauses: FlushPauses;
   #isWriting = false;
   #isSyncing = false;
   #backingOff = false;
@@ -80,7 +79,7 @@ export class PartitionWriter {
     this.#producers = producers;
     this.#producersFile = new ProducersFile(context, log.partition, log.tools.crc32c);
     this.#spare = new SpareSegment(context, log);
-    this.#pauses = new Rests(context, pace, () => events.progressed());
+    this.#pauses = new FlushPauses(context, pace, () => events.progressed());
     this.#events = events;
     this.#syncDeadline = new FirstDeadline(context, () => {
       flushing.syncDue();
@@ -128,7 +127,7 @@ export class PartitionWriter {
 
   #startWrite(): void {
     const isWaitedFor = this.#log.direct.next !== null;
-    if (this.#pauses.now && !isWaitedFor) return;
+    if (this.#pauses.active && !isWaitedFor) return;
     const work = this.#flushing.nextWrite();
     if (work === null) return;
     this.#isWriting = true;
@@ -288,7 +287,7 @@ export class PartitionWriter {
     const open = this.#files.get(key);
     if (open !== undefined && error !== null) {
       this.#files.delete(key);
-      this.#context.disk.close(open.file, () => resume(() => {}));
+      this.#context.disk.close(open.file, IGNORE_RESULT);
     } else if (open !== undefined && kind !== 'entries') this.#named.add(open.segment);
     done(error, open?.file ?? null);
   }
@@ -338,7 +337,7 @@ export class PartitionWriter {
     // Do not recycle an oversized file, or lowering the segment size would never free the space.
     const suits = segment.bytes <= this.#log.settings.segmentBytes;
     const remove = (): void => {
-      disk.remove(segmentIndexPath(partition, base, generation), () => resume(() => {}));
+      disk.remove(segmentIndexPath(partition, base, generation), IGNORE_RESULT);
       this.#spare.keep(segmentPath(partition, base, generation), suits && !this.#backingOff);
     };
     const closed = (): void => {
@@ -354,7 +353,7 @@ export class PartitionWriter {
     for (const [key, { file, segment }] of this.#files) {
       if (!isSealed(segment)) continue;
       this.#files.delete(key);
-      this.#context.disk.close(file, () => resume(() => {}));
+      this.#context.disk.close(file, IGNORE_RESULT);
     }
   }
 
@@ -402,7 +401,7 @@ export class PartitionWriter {
   closeFiles(): boolean {
     if (!this.idle || this.#syncDeadline.isSet || !this.#producersFile.idle) return false;
     this.#producersFile.close();
-    for (const { file } of this.#files.values()) this.#context.disk.close(file, () => resume(() => {}));
+    for (const { file } of this.#files.values()) this.#context.disk.close(file, IGNORE_RESULT);
     this.#files.clear();
     return true;
   }
@@ -413,4 +412,42 @@ const keyOf = (kind: FileKind, segment: Segment): string => `${kind} ${segment.b
 function pathOf(kind: FileKind, partition: PartitionId, segment: Segment): string {
   const { base, generation } = segment;
   return kind === 'entries' ? segmentIndexPath(partition, base, generation) : segmentPath(partition, base, generation);
+}
+
+/** Pauses between background segment writes, for as long as {@link FlushPace} specifies. */
+class FlushPauses {
+  readonly #context: Context<Continuation>;
+  readonly #pace: FlushPace;
+  readonly #onResume: () => void;
+  #paused = false;
+  #ended = false;
+
+  /** @param onResume called when a pause ends. */
+  constructor(context: Context<Continuation>, pace: FlushPace, onResume: () => void) {
+    this.#context = context;
+    this.#pace = pace;
+    this.#onResume = onResume;
+  }
+
+  get active(): boolean {
+    return this.#paused && !this.#ended;
+  }
+
+  begin(): void {
+    const ms = this.#pace.restMs;
+    if (ms === 0 || this.#paused) return;
+    this.#paused = true;
+    this.#context.after(
+      ms,
+      resume(() => {
+        this.#paused = false;
+        this.#onResume();
+      }),
+    );
+  }
+
+  /** Disables pauses for shutdown. */
+  end(): void {
+    this.#ended = true;
+  }
 }
