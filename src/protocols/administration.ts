@@ -1,12 +1,12 @@
 /**
- * The common language's part on what administrators set for a whole node: quotas of clients, and defaults of topics; and on
- * the log that both lie in. What is set for one topic or group stands with those.
+ * Internal request API for node-wide administration: client quotas, topic defaults, and the catalog log that stores
+ * both.
  */
 import type { Offset, Timestamp } from '../model/ids.ts';
 import type { Quota, QuotaChange } from '../model/quota.ts';
 import type { AlteredDefaults, DefaultsChange } from '../model/topic-defaults.ts';
 
-// ---- quotas of clients
+// ---- client quotas
 
 export interface QuotasRequest {
   readonly call: 'quotas';
@@ -18,23 +18,23 @@ export interface QuotasReply {
 export interface AlterQuotaRequest {
   readonly call: 'alterQuota';
   readonly change: QuotaChange;
-  /** Says what would come of it. */
+  /** Validate the change without applying it. */
   readonly validateOnly: boolean;
 }
 export interface AlterQuotaReply {
   readonly call: 'alterQuota';
 }
-/** Before an answer: the time that the client's requests took is charged. */
+/** Sent before each response to charge the request's processing time to the client's quota. */
 export interface ThrottleRequest {
   readonly call: 'throttle';
 }
 export interface ThrottleReply {
   readonly call: 'throttle';
-  /** For so long the client is to be quiet; 0: it need not. */
+  /** How long the client must back off; 0 if it is within its quota. */
   readonly throttleMs: number;
 }
 
-// ---- defaults of topics
+// ---- topic defaults
 
 export interface DefaultsRequest {
   readonly call: 'defaults';
@@ -46,25 +46,25 @@ export interface DefaultsReply {
 export interface AlterDefaultsRequest {
   readonly call: 'alterDefaults';
   readonly change: DefaultsChange;
-  /** Says what would come of it. */
+  /** Validate the change without applying it. */
   readonly validateOnly: boolean;
 }
 export interface AlterDefaultsReply {
   readonly call: 'alterDefaults';
 }
 
-// ---- the catalog's log
+// ---- catalog log
 
 export interface CatalogLogRequest {
   readonly call: 'catalogLog';
 }
 export interface CatalogLogReply {
   readonly call: 'catalogLog';
-  /** Behind all that is committed. */
+  /** High watermark. */
   readonly end: Offset;
-  /** Behind all that is appended. */
+  /** Log end offset. */
   readonly appended: Offset;
-  /** When that was so. */
+  /** When the offsets were sampled. */
   readonly at: Timestamp;
 }
 

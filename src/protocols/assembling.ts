@@ -1,45 +1,45 @@
 /**
- * Socket chunks → frames in memory of their own: the first of the two copies of a produced byte. A frame's length is
- * known and checked before memory is taken for it. Where there is no room the rest of the chunk is kept and nothing
- * more is wanted until `resume`. Knows no dialect: it is told how to measure. Never looks into a frame.
+ * Reassembles socket chunks into frames, for any protocol. This is the first of the two copies of a produced byte. A
+ * frame's length is validated before memory is leased for it. If no memory is available, the rest of the chunk is
+ * buffered and the caller must stop reading until `resume` succeeds.
  */
 import { copyBytes, join } from '../model/copy.ts';
 import type { Fault, Result } from '../model/faults.ts';
 import { SHORT_FRAME_BYTES_MAX } from '../model/limits.ts';
 
-/** A counted hold on shared memory, as the kernel leases it. */
+/** A reference-counted lease on shared memory. */
 export interface Memory {
   readonly bytes: Uint8Array;
   release(): void;
 }
 
-/** Makes several frames of one that is too long. */
+/** Splits an oversized frame into several smaller frames. */
 export interface Cutter {
   /**
-   * Takes what comes, from the first byte of the frame on. @returns what is to be taken in its place: behind the end of the
-   * frame that is the chunk itself.
+   * Consumes the next chunk, starting at the frame's first byte.
+   * @returns the bytes to assemble instead. Bytes past the end of the frame are passed through unchanged.
    */
   cut(chunk: Uint8Array): Result<readonly Uint8Array[]>;
-  /** The frame has come to its end. */
+  /** True once the whole oversized frame has been consumed. */
   readonly over: boolean;
 }
 
-/** What the assembler asks of its owner. */
+/** Callbacks through which the assembler measures, allocates and delivers frames. */
 export interface FrameTaker<M extends Memory> {
   measure(head: Uint8Array): Result<number>;
-  /** For a frame that could not be measured; null: there is no help. */
+  /** Returns a splitter for a frame that `measure` rejected, or null if the frame cannot be split. */
   cutter?(head: Uint8Array): Cutter | null;
-  /** `null`: no room now. */
+  /** Returns null if no memory is available. */
   lease(length: number): M | null;
-  /** As `lease`, for a short frame that is all there: without room it gets private memory. */
+  /** Like `lease`, for a short, fully received frame. On null, the assembler allocates from the heap instead. */
   leaseShort(length: number): M | null;
-  /** A whole frame; those in private memory have no lease. False: not now, it stays here. */
+  /** Delivers a complete frame (heap frames have no lease). On false, the assembler keeps it until `resume`. */
   take(frame: Uint8Array, lease: M | undefined): boolean;
 }
 
 export type Progress =
   | { readonly type: 'open' }
-  /** `memory`: a lease is wanted; `taker`: the frame was not taken. */
+  /** `memory`: waiting for a lease. `taker`: the consumer declined the frame. */
   | { readonly type: 'blocked'; readonly by: 'memory' | 'taker' }
   | { readonly type: 'broken'; readonly fault: Fault; readonly head: Uint8Array };
 
@@ -51,16 +51,16 @@ const NOTHING = new Uint8Array(0);
 export class Assembler<M extends Memory> {
   readonly #taker: FrameTaker<M>;
   readonly #headBytes: number;
-  /** Of a frame whose first bytes came in pieces, or found no memory: made when first needed, as is all of a connection. */
+  /** Buffers a header that spans several chunks. Allocated lazily to keep idle connections small. */
   #head: Uint8Array = NOTHING;
   #headFilled = 0;
-  /** Memory of the frame that has begun; complete when filled to its end. */
+  /** The frame being assembled. */
   #frame: Uint8Array | null = null;
   #lease: M | undefined;
   #filled = 0;
-  /** What came while there was no room; at most what the socket gave before it was paused. */
+  /** Bytes received while blocked; bounded by what the socket delivered before it was paused. */
   #kept: Uint8Array = NOTHING;
-  /** Of the frame that is coming, if it is too long. */
+  /** Set while an oversized frame is being split. */
   #cutter: Cutter | null = null;
   #framesTaken = 0;
 
@@ -69,34 +69,34 @@ export class Assembler<M extends Memory> {
     this.#headBytes = headBytes;
   }
 
-  /** Has a frame begun that is not whole? */
+  /** True if a frame has been partly received. */
   get midFrame(): boolean {
     return this.#headFilled > 0 || this.#frame !== null || this.#cutter !== null;
   }
 
-  /** Frames handed over so far: tells one unfinished frame from the next. */
+  /** Number of frames delivered. Lets the caller tell one partial frame from the next. */
   get framesTaken(): number {
     return this.#framesTaken;
   }
 
-  /** Bytes of the unfinished frame that have come. */
+  /** Bytes received of the current frame. */
   get filled(): number {
     return this.#filled;
   }
 
-  /** Takes a chunk; what it does not use at once it copies. */
+  /** Consumes a chunk. Unused bytes are copied, so the caller may reuse the buffer. */
   push(chunk: Uint8Array): Progress {
     return this.#cutter === null ? this.#add(chunk) : this.#cut(this.#cutter, chunk);
   }
 
-  /** Tries again where it was blocked. */
+  /** Retries after a `blocked` result. */
   resume(): Progress {
     const kept = this.#kept;
     this.#kept = NOTHING;
     return this.#run(kept);
   }
 
-  /** Gives back what it holds; nothing may be pushed after. */
+  /** Frees the buffers. `push` must not be called afterwards. */
   release(): void {
     this.#lease?.release();
     this.#lease = undefined;
@@ -125,7 +125,7 @@ export class Assembler<M extends Memory> {
     return progress;
   }
 
-  /** Begins to cut a frame that is too long, if its owner knows how to. */
+  /** Starts splitting an oversized frame, if the protocol supports that. */
   #cutFrom(broken: Progress & { readonly type: 'broken' }, rest: Uint8Array): Progress {
     const cutter = this.#taker.cutter?.(broken.head) ?? null;
     if (cutter === null) return broken;
@@ -142,7 +142,7 @@ export class Assembler<M extends Memory> {
         at += isWhole ? this.#headBytes : this.#fillHead(chunk, at);
         const head = isWhole ? chunk.subarray(from, at) : this.#head.subarray(0, this.#headFilled);
         const opened = this.#open(head, chunk.length - at);
-        // From the head's first byte: it is measured again when there is room.
+        // Keep the header too: it is measured again once memory is available.
         if (opened === NO_MEMORY) this.#keep(chunk, isWhole ? from : at);
         if (opened.type === 'broken') return this.#cutFrom(opened, chunk.subarray(at));
         if (opened !== OPEN) return opened;
@@ -166,7 +166,9 @@ export class Assembler<M extends Memory> {
     return length;
   }
 
-  /** Takes memory for the frame once its head is whole. @param there bytes that have come behind the head. */
+  /**
+   * Allocates the frame once its header is complete. The second argument counts the bytes received after the header.
+   */
   #open(head: Uint8Array, there: number): Progress {
     const length = this.#taker.measure(head);
     if (!length.ok) return { type: 'broken', fault: length.fault, head };
@@ -181,7 +183,7 @@ export class Assembler<M extends Memory> {
     return OPEN;
   }
 
-  /** Short ones share memory: who sends one piece by piece must not hold that of others. */
+  /** Short frames share a memory block. A partial frame gets no lease, so that a slow sender cannot pin the block. */
   #leaseShort(length: number, there: number): M | null {
     return there < length ? null : this.#taker.leaseShort(length);
   }

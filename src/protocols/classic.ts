@@ -1,74 +1,74 @@
 /**
- * The common language's part on groups whose members wait for each other: all join, one of them assigns, all are told. It
- * shares groups, offsets and coordinators with the native calls. Metadata and assignments are the members' own bytes, which
- * the node hands on; what the dialect read in them stands beside them, for groups in which the node takes over.
+ * Internal request API for classic (JoinGroup/SyncGroup) groups, which share coordinators and offsets with KIP-848
+ * groups. Member metadata and assignments are forwarded as opaque bytes. Their parsed form travels with them, so that
+ * the coordinator can migrate a group to server-side assignment.
  */
 import type { Fault } from '../model/faults.ts';
 import type { Offset, PartitionIndex, TopicId } from '../model/ids.ts';
 
-/** Partitions as members name them that assign by themselves. */
+/** Partitions identified by topic name, as in the classic consumer protocol. */
 export interface NamedPartitions {
   readonly topic: string;
   readonly partitions: readonly number[];
 }
 
-/** A way of assigning that a member knows, with what it tells the one who assigns. */
+/** An assignment strategy that a member supports, with its metadata for the group leader. */
 export interface MemberProtocol {
   readonly name: string;
   readonly metadata: Uint8Array;
-  /** Names of topics that the metadata subscribes to, where the dialect could tell. */
+  /** Subscribed topic names, if the metadata could be parsed. */
   readonly topics: readonly string[];
-  /** What it holds, as the metadata says; null: it is no subscription that the dialect can read. */
+  /** Partitions that the member owns; null if the metadata is not a valid consumer subscription. */
   readonly owned: readonly NamedPartitions[] | null;
 }
 
-/** Answered when everybody has joined who is expected, or when the time for that is over. */
+/** Completes when all expected members have joined or the rebalance timeout expires. */
 export interface JoinGroupRequest {
   readonly call: 'joinGroup';
   readonly group: string;
-  /** Empty: a new member, who is given its id. */
+  /** Empty for a new member; the coordinator assigns the id. */
   readonly member: string;
   readonly instance?: string;
-  /** Kind of the group's members: all have the same. */
+  /** For example `consumer` or `connect`. Must be the same for all members. */
   readonly protocolType: string;
-  /** In the order in which the member likes them. */
+  /** In order of preference. */
   readonly protocols: readonly MemberProtocol[];
   readonly sessionMs: number;
   readonly rebalanceMs: number;
-  /** A new member without instance id is only told its id, and joins when it comes back with it. */
+  /** A new dynamic member first gets MEMBER_ID_REQUIRED and must rejoin with the assigned id (KIP-394). */
   readonly twoSteps: boolean;
-  /** The client understands that a leader does not have to assign anew. */
+  /** The client supports SkipAssignment (KIP-814). */
   readonly maySkip: boolean;
 }
 export interface JoinGroupReply {
   readonly call: 'joinGroup';
   readonly member: string;
-  /** MEMBER_ID_REQUIRED: come back with `member`. */
+  /** On MEMBER_ID_REQUIRED, the client must rejoin with the id in `member`. */
   readonly fault?: Fault;
   readonly generation: number;
   readonly protocolType: string;
   readonly protocol: string;
   readonly leader: string;
-  /** The leader: the assignment of this generation stands, nothing is to be sent. */
+  /** Tells the leader that the current assignment is still valid and need not be recomputed. */
   readonly skip: boolean;
-  /** For the leader: everybody. */
+  /** All members of the group. Sent only to the leader. */
   readonly members: readonly { readonly member: string; readonly instance?: string; readonly metadata: Uint8Array }[];
 }
 
-/** Who speaks, as every call behind the join says it. */
+/** Identifies the member and its generation in every request after JoinGroup. */
 export interface InGeneration {
   readonly group: string;
   readonly member: string;
   readonly instance?: string;
   readonly generation: number;
 }
-/** Answered when the leader has assigned. */
+/** Completes when the leader has sent the assignment. */
 export interface SyncGroupRequest extends InGeneration {
   readonly call: 'syncGroup';
-  /** Absent: taken for the group's. */
+  /** If absent, it is assumed to match the group's. */
   readonly protocolType?: string;
   readonly protocol?: string;
-  /** From the leader. `places`: what it comes to; null: the dialect can't read it. */
+  /** Sent by the leader. `places` is the parsed assignment, or null if it could not be parsed. */
   readonly assignments: readonly {
     readonly member: string;
     readonly assignment: Uint8Array;
@@ -80,11 +80,11 @@ export interface SyncGroupReply {
   readonly protocolType: string;
   readonly protocol: string;
   readonly assignment: Uint8Array;
-  /** In place of `assignment`, where the node assigns. */
+  /** Replaces `assignment` when the coordinator computed the assignment. */
   readonly places?: readonly NamedPartitions[];
 }
 
-/** REBALANCE_IN_PROGRESS: join again. */
+/** Classic heartbeat. REBALANCE_IN_PROGRESS tells the member to rejoin. */
 export interface KeepAliveRequest extends InGeneration {
   readonly call: 'keepAlive';
 }
@@ -95,7 +95,7 @@ export interface KeepAliveReply {
 export interface LeaveGroupRequest {
   readonly call: 'leaveGroup';
   readonly group: string;
-  /** By member id, or with an empty one by instance id alone. */
+  /** Identified by member id, or by instance id if the member id is empty. */
   readonly members: readonly { readonly member: string; readonly instance?: string }[];
 }
 export interface LeaveGroupReply {
@@ -103,14 +103,14 @@ export interface LeaveGroupReply {
   readonly members: readonly { readonly member: string; readonly instance?: string; readonly fault?: Fault }[];
 }
 
-/** Unlike the native `commit` it may go back: who seeks and commits means it. */
+/** Unlike the native `commit`, this may move an offset backwards, as a consumer does after a seek. */
 export interface CommitOffsetsRequest extends InGeneration {
   readonly call: 'commitOffsets';
   readonly offsets: readonly {
     readonly topic: TopicId;
     readonly partition: PartitionIndex;
     readonly offset: Offset;
-    /** Of the record before the offset; -1 when unknown. */
+    /** Leader epoch of the last consumed record; -1 if unknown. */
     readonly leaderEpoch: number;
     readonly metadata: string;
   }[];
@@ -120,7 +120,7 @@ export interface CommitOffsetsReply {
   readonly parts: readonly { readonly topic: TopicId; readonly partition: PartitionIndex; readonly fault?: Fault }[];
 }
 
-/** Drops committed offsets of topics that nobody in the group is subscribed to. */
+/** Deletes committed offsets of topics that no member subscribes to. */
 export interface DropOffsetsRequest {
   readonly call: 'dropOffsets';
   readonly group: string;
@@ -131,12 +131,12 @@ export interface DropOffsetsReply {
   readonly parts: readonly { readonly topic: TopicId; readonly partition: PartitionIndex; readonly fault?: Fault }[];
 }
 
-/** Members without lag: asks no partition. */
+/** Describes the members without computing lag, so no partition is queried. */
 export interface InspectGroupRequest {
   readonly call: 'inspectGroup';
   readonly group: string;
 }
-/** What members are by: `consumer` have partitions assigned by the node, `classic` by one of themselves. */
+/** Partitions are assigned by the coordinator in a `consumer` group, and by the group leader in a `classic` group. */
 export type GroupKind = 'consumer' | 'classic';
 export type ClassicState = 'preparing' | 'completing' | 'stable' | 'empty';
 export interface InspectedPartitions {
@@ -162,7 +162,7 @@ export interface ConsumerReport {
   readonly kind: 'consumer';
   readonly state: 'empty' | 'assigning' | 'reconciling' | 'stable';
   readonly epoch: number;
-  /** Of the target. */
+  /** Epoch of the target assignment. */
   readonly targetEpoch: number;
   readonly assignor: string;
   readonly members: readonly {
@@ -174,7 +174,7 @@ export interface ConsumerReport {
     readonly epoch: number;
     readonly topics: readonly string[];
     readonly pattern?: string;
-    /** Speaks the protocol of those who assign by themselves. */
+    /** The member uses the classic protocol. */
     readonly classic: boolean;
     readonly owned: readonly InspectedPartitions[];
     readonly target: readonly InspectedPartitions[];

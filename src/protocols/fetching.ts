@@ -1,7 +1,7 @@
 /**
- * An incremental fetch session: which partitions a consumer follows, how far it is in each, and what one fetch is
- * answered with. Idle partitions cost one watch each and nothing a fetch; those that have something take turns. Values
- * in, effects out: it reads nothing, knows no time and copies no record.
+ * State machine of an incremental fetch session. It tracks a consumer's position in each partition and builds the
+ * responses. Partitions with data are read round-robin; an idle partition costs one watch and no work per fetch. I/O is
+ * requested through effects, and records are never copied.
  */
 import { assert } from '../model/assert.ts';
 import type { Fault } from '../model/faults.ts';
@@ -9,36 +9,36 @@ import { id, type Offset, type PartitionId, type PartitionIndex, type TopicId } 
 import type { AbortedRecords, FetchReply, FetchRequest } from './request.ts';
 import type { TopicIdPartition } from './topic-id-partition.ts';
 
-/** Reads of one session at a time. */
+/** Maximum concurrent reads per session. */
 const READS_MAX = 4;
 const NO_BYTES = new Uint8Array(0);
 
-/** One partition of a session. Effects name it, and what is told about it names it again. */
+/** Per-partition session state. Also the handle that links an effect to its result. */
 export class FetchPartition implements TopicIdPartition {
   readonly topic: TopicId;
   readonly partition: PartitionIndex;
   readonly bytesMax: number;
-  /** Where the next read begins. */
+  /** Offset of the next read. */
   next: Offset;
   /**
-   * `locating`: its id is not known. `ready`: may have records. `reading`. `watched`: has none beyond `next`, and will
-   * say when it has. `gone`: left the session; what still comes for it is dropped.
+   * `locating`: the partition id is being resolved. `ready`: may have records. `reading`: a read is in flight.
+   * `watched`: caught up and waiting for an append. `gone`: removed from the session; late results are dropped.
    */
   state: 'locating' | 'ready' | 'reading' | 'watched' | 'gone' = 'locating';
   id: PartitionId | undefined;
   begin: Offset = id(0);
   end: Offset = id(0);
   stable: Offset = id(0);
-  /** `begin` and `end` are known. */
+  /** True after the first read, when `begin` and `end` become valid. */
   looked = false;
-  /** Bytes given in the fetch of that number. */
+  /** Bytes returned in the fetch with the sequence number below. */
   given = 0;
   givenIn = 0;
-  /** Bytes that the read in flight may bring. */
+  /** Response bytes reserved for the read in flight. */
   reserved = 0;
-  /** Did not fit into the last answer. */
+  /** The partition's records did not fit in the previous response. */
   isLate = false;
-  /** Of whoever carries out the effects: number of the watch at the partition. */
+  /** Id of the watch registered with the partition. Managed by the caller that runs the effects. */
   watch: number | undefined;
 
   constructor(place: TopicIdPartition, next: Offset, bytesMax: number) {
@@ -49,7 +49,7 @@ export class FetchPartition implements TopicIdPartition {
   }
 }
 
-/** `Hold` keeps the memory of records in place, until the answer has been written or `release`. */
+/** A `Hold` pins the memory of records until the response is written or a `release` effect frees it. */
 export type FetchEffect<Hold> =
   | { readonly type: 'locate'; readonly of: FetchPartition }
   | {
@@ -74,23 +74,23 @@ export interface Records {
   readonly end: Offset;
   readonly stable: Offset;
   readonly aborted?: readonly AbortedRecords[];
-  /** Behind the last batch given. */
+  /** Offset after the last returned batch. */
   readonly next: Offset;
   readonly bytes: Uint8Array;
 }
 
 type Part = FetchReply['parts'][number];
 
-/** The fetch that is being answered. */
+/** The fetch in progress. */
 interface Fetch<Hold> {
   readonly token: number;
   readonly bytesMin: number;
   readonly bytesMax: number;
-  /** Tells also of those that have given nothing. */
+  /** Which partitions without records to include in the response. */
   readonly ends: FetchRequest['ends'];
-  /** Waits no longer for more. */
+  /** The maximum wait has elapsed. */
   expired: boolean;
-  /** Reads no more: it is answered with what it has. */
+  /** Start no more reads, and respond with the records collected so far. */
   cut: boolean;
   bytes: number;
   readonly parts: Part[];
@@ -98,44 +98,44 @@ interface Fetch<Hold> {
 }
 
 export class FetchSession<Hold> {
-  /** What is to be done, in order; whoever does it empties it. */
+  /** Pending effects, in order. The caller drains the array. */
   readonly effects: FetchEffect<Hold>[] = [];
   readonly #followed = new Map<string, FetchPartition>();
   /**
-   * In the order of their turns; those that are gone are passed over. A set would lay itself anew every few of them, and
-   * each of its tables that has grown old keeps the next one alive.
+   * Round-robin queue; removed partitions are skipped. Not a Set: under this churn V8 rehashes a Set constantly, and
+   * each old-generation table keeps its successor alive.
    */
   readonly #ready: FetchPartition[] = [];
-  /** Have more, but have given all that one answer takes from them. */
+  /** Partitions that have more data but reached their byte limit for this response. */
   readonly #spent = new Set<FetchPartition>();
-  /** Looked at for the first time, since the last answer. */
+  /** Partitions first read since the previous response. */
   readonly #seen: FetchPartition[] = [];
-  /** Faults of partitions that failed while no fetch was there to tell. */
+  /** Partition errors that occurred between fetches, to report in the next response. */
   #untold: Part[] = [];
   #fetch: Fetch<Hold> | null = null;
-  /** Comes as soon as the present one is answered, which it hurries. */
+  /** The next fetch. Queuing it expires the current one. */
   #queued: { readonly token: number; readonly request: FetchRequest } | null = null;
-  /** Of the present fetch, rising. */
+  /** Sequence number of the current fetch. */
   #number = 0;
   #reads = 0;
   #reserved = 0;
   #locating = 0;
-  /** The client reads what is not committed, too. */
+  /** The isolation level is read_uncommitted. */
   #uncommitted = false;
 
-  /** Partitions followed. */
+  /** Number of partitions in the session. */
   get size(): number {
     return this.#followed.size;
   }
 
-  /** Those, and what the queued fetch will add. */
+  /** Number of partitions, including those that the queued fetch will add. */
   get wanted(): number {
     return this.#followed.size + (this.#queued?.request.add.length ?? 0);
   }
 
   /**
-   * Starts a fetch; `token` comes back with its answer. One that waits is answered at once with what it has. False:
-   * another one waits for that already.
+   * Starts a fetch; its response carries `token`. A fetch that is still waiting completes at once with what it has.
+   * Returns false if another fetch is already queued.
    */
   fetch(token: number, request: FetchRequest): boolean {
     if (this.#fetch === null) {
@@ -148,7 +148,7 @@ export class FetchSession<Hold> {
     return true;
   }
 
-  /** The time of the fetch is over. */
+  /** Called when the fetch's maximum wait has elapsed. */
   expire(token: number): void {
     if (this.#fetch === null || this.#fetch.token !== token) return;
     this.#fetch.expired = true;
@@ -164,7 +164,7 @@ export class FetchSession<Hold> {
     this.#go();
   }
 
-  /** A watched partition has something. */
+  /** Called when a watched partition has new records. */
   ready(of: FetchPartition): void {
     if (of.state !== 'watched') return;
     of.state = 'ready';
@@ -173,8 +173,9 @@ export class FetchSession<Hold> {
   }
 
   /**
-   * The first batch of an answer may exceed it, others come first in the next: there are clients that take no longer one.
-   * @returns whether the records are in the answer.
+   * Handles a completed read. Only the first batch of a response may exceed the size limit, because some clients reject
+   * larger responses. Records that do not fit are deferred to the start of the next response.
+   * @returns whether the records were added to the response.
    */
   records(of: FetchPartition, read: Records, hold: Hold | undefined): boolean {
     this.#readEnds(of);
@@ -196,7 +197,7 @@ export class FetchSession<Hold> {
 
   #give(fetch: Fetch<Hold>, of: FetchPartition, read: Records, hold: Hold | undefined): void {
     const { begin, end, stable, aborted, next, bytes } = read;
-    assert(next > of.next, 'a read that gives records goes forward');
+    assert(next > of.next, 'a non-empty read must advance the offset');
     const part = { topic: of.topic, partition: of.partition, begin, end, stable, bytes };
     fetch.parts.push(aborted === undefined ? part : { ...part, aborted });
     if (hold !== undefined) fetch.holds.push(hold);
@@ -212,8 +213,8 @@ export class FetchSession<Hold> {
   }
 
   /**
-   * There is no room for the read before the client has taken more of what it was given. Where the fetch has something it is
-   * answered with that and the read comes with a later one; else it is to wait: false.
+   * Called when a read must wait for the client to drain earlier responses. If the fetch already has records, it
+   * completes and the read is deferred. Otherwise returns false, and the caller keeps the read waiting.
    */
   crowded(of: FetchPartition): boolean {
     if (of.state !== 'gone') {
@@ -225,7 +226,7 @@ export class FetchSession<Hold> {
     return true;
   }
 
-  /** The partition leaves the session, and the client hears why. */
+  /** Removes the partition from the session and reports the error to the client. */
   failed(of: FetchPartition, why: Fault): void {
     if (of.state === 'reading' || of.reserved > 0) this.#readEnds(of);
     if (of.state !== 'gone') {
@@ -245,7 +246,7 @@ export class FetchSession<Hold> {
     this.#go();
   }
 
-  /** Answers what waits, follows nothing any more. */
+  /** Completes pending fetches and removes all partitions. */
   close(): void {
     for (const of of this.#followed.values()) this.#leave(of);
     this.#followed.clear();
@@ -275,7 +276,7 @@ export class FetchSession<Hold> {
     this.#go();
   }
 
-  /** Those that wait for something to see look anew. */
+  /** On a change of isolation level, watched partitions are read again, because the visible end offset differs. */
   #see(uncommitted: boolean): void {
     if (uncommitted === this.#uncommitted) return;
     this.#uncommitted = uncommitted;
@@ -297,7 +298,7 @@ export class FetchSession<Hold> {
     this.effects.push({ type: 'locate', of });
   }
 
-  /** Reads while there is room in the answer, then answers when there is enough, or nothing more to wait for. */
+  /** Starts reads while the response has space, and responds once it has enough data or cannot wait longer. */
   #go(): void {
     const fetch = this.#fetch;
     if (fetch === null) return;
@@ -318,7 +319,7 @@ export class FetchSession<Hold> {
     if (full || fetch.cut || fetch.expired || fetch.parts.some((part) => part.fault !== undefined)) this.#answer(fetch);
   }
 
-  /** One that is late is read alone, so that no other takes its place again. */
+  /** A deferred partition reserves all remaining space, so that no other partition can displace it again. */
   #read(of: FetchPartition, bytesMax: number, room: number): void {
     of.state = 'reading';
     of.reserved = of.isLate ? room : bytesMax;
@@ -332,7 +333,7 @@ export class FetchSession<Hold> {
     this.#reads--;
     this.#reserved -= of.reserved;
     of.reserved = 0;
-    assert(this.#reads >= 0 && this.#reserved >= 0, 'reads end once');
+    assert(this.#reads >= 0 && this.#reserved >= 0, 'a read completed twice');
   }
 
   #goOnBehind(of: FetchPartition, { end, stable, next, bytes }: Records): void {
@@ -380,8 +381,8 @@ export class FetchSession<Hold> {
 }
 
 /**
- * Batches are given whole: one more would often be beyond what was asked for, in an answer that needs two writes where
- * one would do. So half of it is enough, unless the fetch waits for more.
+ * Batches are returned whole, so another read would often overshoot the limit and be wasted. Half of the partition's
+ * limit therefore counts as enough, unless the fetch is still below its minimum size.
  */
 function hasGivenEnough(
   { given, bytesMax }: FetchPartition,
@@ -390,7 +391,9 @@ function hasGivenEnough(
   return given >= bytesMax || (2 * given > bytesMax && fetch.bytes >= fetch.bytesMin);
 }
 
-/** The next partition would often bring more than there is room for, and be read again. */
+/**
+ * True if the response is over half full and the next partition's records might not fit, which would waste the read.
+ */
 const hasEnough = ({ bytes, bytesMin, bytesMax }: Fetch<unknown>, more: number): boolean =>
   bytes + more > bytesMax && 2 * bytes > bytesMax && bytes >= bytesMin;
 

@@ -1,6 +1,7 @@
 /**
- * The common language of all dialects: what a client may ask a node, and what it is told. A dialect turns its frames
- * into these values and back; actors/connection.ts carries them out. Names stand in dialects, ids in here.
+ * The internal request API. Every protocol translates its frames to and from these values, and actors/connection.ts
+ * executes them. Protocols resolve topic names to ids first. The property names are also the native protocol's wire
+ * keys.
  */
 
 import type { Fault } from '../model/faults.ts';
@@ -46,7 +47,10 @@ import type { TransactionReply, TransactionRequest } from './transactions.ts';
 export type * from './administration.ts';
 export type * from './groups.ts';
 
-/** `none`: no answer. `leader`: durable by the topic's promise on the leader. `all`: committed. */
+/**
+ * `none`: no response. `leader`: respond once the leader meets the topic's durability setting. `all`: respond once
+ * committed.
+ */
 export type Acks = 'none' | 'leader' | 'all';
 
 // ---- produce: `validate → append → replicate → commit → reply`
@@ -54,11 +58,11 @@ export type Acks = 'none' | 'leader' | 'all';
 export interface ProduceRequest {
   readonly call: 'produce';
   readonly acks: Acks;
-  /** After this the answer is TIMED_OUT; 1..WAIT_MS_MAX. */
+  /** The request fails with TIMED_OUT after this time; 1 to WAIT_MS_MAX. */
   readonly timeoutMs: number;
-  /** Without acks there is an answer all the same where a part is refused at once: the dialect's clients are to notice. */
+  /** Reply even with acks `none` if a batch is rejected immediately, so that the protocol can signal the error. */
   readonly tellRefused?: boolean;
-  /** Of transactional batches. `joins`: partitions become part of the transaction by their first one. */
+  /** Set for transactional batches. With `joins`, a partition's first batch adds it to the transaction (KIP-890). */
   readonly transaction?: { readonly id: string; readonly joins: boolean };
   /** At most one part for each partition. */
   readonly parts: readonly (TopicIdPartition & {
@@ -68,14 +72,14 @@ export interface ProduceRequest {
 }
 export interface ProduceReply {
   readonly call: 'produce';
-  /** For so long the client is to be quiet: it is ahead of its quota. Absent: it need not. */
+  /** How long the client must back off; absent if it is within its quota. */
   readonly throttleMs?: number;
   readonly parts: readonly (TopicIdPartition &
     (
       | {
           readonly baseOffset: Offset;
           readonly beginOffset: Offset;
-          /** Time that the node gave the records, where the topic wants that. */
+          /** The log append time, if the topic uses broker timestamps. */
           readonly appendedAt?: Timestamp;
         }
       | { readonly fault: Fault }
@@ -86,40 +90,43 @@ export interface ProduceReply {
 
 export interface FetchRequest {
   readonly call: 'fetch';
-  /** 0 opens a session; its number comes with the answer. One fetch at a time in each session. */
+  /** 0 opens a session, whose id is returned in the reply. A session runs one fetch at a time. */
   readonly session: number;
-  /** Partitions that join the session, or go on from another offset. */
+  /** Partitions to add to the session, or to move to another offset. */
   readonly add: readonly (TopicIdPartition & { readonly offset: Offset; readonly bytesMax: number })[];
   readonly drop: readonly TopicIdPartition[];
-  /** Answer when there are this many bytes, or after `waitMs` with what there is. 0 answers at once. */
+  /** Respond once this many bytes are available or `waitMs` has elapsed; 0 responds at once. */
   readonly bytesMin: number;
-  /** Stop adding partitions beyond this; a single batch that is larger is given all the same, so that it can't block. */
+  /** Response size limit. The first batch may exceed it, so that the consumer always makes progress. */
   readonly bytesMax: number;
   readonly waitMs: number;
-  /** Tell also of partitions without records, as far as they were looked at: of all, or of those that have just been added. */
+  /** Also report the offsets of partitions that were read but had no records: all of them, or only newly added ones. */
   readonly ends?: 'all' | 'added';
-  /** Records of open transactions too, and nothing about which were taken back. */
+  /** Use read_uncommitted: include open transactions and omit the list of aborted ones. */
   readonly uncommitted?: boolean;
-  /** Ends the session; the answer is empty. */
+  /** Closes the session and returns an empty reply. */
   readonly close?: boolean;
 }
 export interface FetchReply {
   readonly call: 'fetch';
-  /** For so long the client is to be quiet: it is ahead of its quota, and is given nothing. Absent: it need not. */
+  /** How long the client must back off; if set, the reply has no records. */
   readonly throttleMs?: number;
   readonly session: number;
-  /** Only partitions with records or with a fault, and with `ends` others too. The session goes on behind the last batch given. */
+  /**
+   * Partitions with records or an error, plus those requested by `ends`. The session advances past the returned
+   * batches.
+   */
   readonly parts: readonly (TopicIdPartition & {
     readonly fault?: Fault;
-    /** First offset kept. */
+    /** Log start offset. */
     readonly begin: Offset;
-    /** Behind all that is committed here, of open transactions or not: the offset that the next record gets. */
+    /** High watermark. */
     readonly end: Offset;
-    /** End of what readers of committed records see: before the first open transaction. Absent: the same. */
+    /** Last stable offset; equals `end` if absent. */
     readonly stable?: Offset;
-    /** Whose transactional records among these were taken back, from which offset on and up to its next marker. */
+    /** Aborted transactions in this range. Each extends from its first offset to the producer's next marker. */
     readonly aborted?: readonly AbortedRecords[];
-    /** Whole record batches, one after the other. The first may begin before the offset asked for: skip those records. */
+    /** Complete record batches. The first may start before the requested offset; the client skips those records. */
     readonly bytes: Uint8Array;
   })[];
 }
@@ -130,19 +137,22 @@ export type AbortedRecords = readonly [producerId: number, first: number];
 
 export interface OffsetsRequest {
   readonly call: 'offsets';
-  /** Sees records of open transactions too. */
+  /** Use read_uncommitted. */
   readonly uncommitted?: boolean;
-  /** `newest`: the first record with the latest timestamp that there is. */
+  /** `newest` selects the first record with the maximum timestamp. */
   readonly parts: readonly (TopicIdPartition & { readonly at: OffsetAt | 'newest' })[];
 }
 export interface OffsetsReply {
   readonly call: 'offsets';
-  /** By time: the first record with that timestamp or a later one; the end when there is none. `timestamp` is that record's, else -1. */
+  /**
+   * A time lookup returns the first record at or after that time, or the end offset. `timestamp` is that record's, or
+   * -1.
+   */
   readonly parts: readonly (TopicIdPartition &
     ({ readonly offset: Offset; readonly timestamp: number } | { readonly fault: Fault }))[];
 }
 
-/** Forgets what lies before an offset, for good; readers begin there from now on. */
+/** Permanently deletes the records before an offset by advancing the log start offset. */
 export interface DeleteRecordsRequest {
   readonly call: 'deleteRecords';
   readonly parts: readonly (TopicIdPartition & { readonly before: Offset })[];
@@ -154,11 +164,11 @@ export interface DeleteRecordsReply {
 
 // ---- topics
 
-/** Looks up topics by name, or by id where a dialect's clients have ids; creates what is missing where `create` and the node's setting say so. */
+/** Looks up topics by name or id. `create` creates missing topics if auto-creation is enabled. */
 export interface ResolveRequest {
   readonly call: 'resolve';
   readonly names: readonly string[];
-  /** Answered behind the names; never created. */
+  /** Their results follow those of `names`. Unknown ids are never created. */
   readonly ids?: readonly TopicId[];
   readonly create: boolean;
 }
@@ -176,21 +186,21 @@ export interface TopicsReply {
 export interface CreateTopicRequest {
   readonly call: 'createTopic';
   readonly name: string;
-  /** Absent: the node's default. */
+  /** Defaults to the node's setting. */
   readonly partitions?: number;
   readonly settings: Partial<TopicSettings>;
-  /** Nothing is changed: what would become of it, or why it can't be done. */
+  /** Validate the request and return the result without applying it. */
   readonly validateOnly?: boolean;
 }
 export interface AlterTopicRequest {
   readonly call: 'alterTopic';
   readonly name: string;
-  /** Only ever more than now. */
+  /** The new partition count, which can only increase. */
   readonly partitions?: number;
   readonly settings: Partial<TopicSettings>;
-  /** From now on as they are by default. */
+  /** Settings to reset to their defaults. */
   readonly byDefault?: readonly (keyof TopicSettings)[];
-  /** As of {@link CreateTopicRequest}. */
+  /** Validate the request and return the result without applying it. */
   readonly validateOnly?: boolean;
 }
 export interface DeleteTopicRequest {
@@ -199,7 +209,7 @@ export interface DeleteTopicRequest {
 }
 export interface TopicReply<C extends TopicChange = TopicChange> {
   readonly call: C;
-  /** As it is now; as it was, when it was deleted. */
+  /** The topic after the change, or its last state if it was deleted. */
   readonly topic: Topic;
 }
 export type TopicChange = 'createTopic' | 'alterTopic' | 'deleteTopic';
@@ -211,15 +221,15 @@ export interface PartitionReport {
   readonly partition: PartitionIndex;
   readonly id: PartitionId;
   readonly begin: Offset;
-  /** What readers see. */
+  /** Last stable offset. */
   readonly end: Offset;
-  /** Fsynced here. */
+  /** Records before this offset are fsynced on this node. */
   readonly durable: Offset;
-  /** Appended. */
+  /** Log end offset. */
   readonly appended: Offset;
   readonly bytes: number;
   readonly segments: number;
-  /** Ranges that are damaged on disk, first to last offset. */
+  /** Inclusive offset ranges that are corrupt on disk. */
   readonly damaged: readonly (readonly [Offset, Offset])[];
 }
 export interface DescribeTopicReply {
@@ -241,7 +251,7 @@ export interface ProducerReply {
 
 // ---- node
 
-/** An id for a client that has none. */
+/** Generates a random client instance id. */
 export interface FreshIdRequest {
   readonly call: 'freshId';
 }
@@ -276,13 +286,13 @@ export interface NodeReply {
   };
 }
 
-/** A request that could not be carried out at all. */
+/** The reply to a request that failed as a whole. */
 export interface RefusedReply {
   readonly call: 'refused';
   readonly fault: Fault;
 }
 
-/** What the coordinator of a group is asked. */
+/** Requests handled by the group coordinator. */
 export type GroupRequest =
   | ClassicRequest
   | HeartbeatRequest
@@ -348,9 +358,8 @@ export type Reply =
   | NodeReply
   | RefusedReply;
 
-/** Name of a call. */
 export type CallName = Request['call'];
-/** Calls that the native protocol has frames for; the others are asked by other dialects alone. */
+/** The calls that the native protocol exposes. */
 export type NativeCallName = Exclude<
   CallName,
   | ClassicRequest['call']
@@ -364,5 +373,5 @@ export type NativeCallName = Exclude<
   | 'freshId'
 >;
 export type RequestOf<C extends CallName> = Extract<Request, { readonly call: C }>;
-/** What answers a call when it is not refused. */
+/** The successful reply type of call `C`. */
 export type ReplyOf<C extends CallName> = Extract<Reply, { readonly call: C }>;

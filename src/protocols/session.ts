@@ -1,16 +1,16 @@
 /**
- * One conversation in a dialect, as actors/connection.ts holds it: frames in, requests and frames out. What it wants done
- * it says as moves; it knows no time, no sockets and nobody who carries out its requests.
+ * The interface between actors/connection.ts and a protocol. A session consumes frames and replies, and returns actions
+ * for the connection to perform. It has no access to the clock or the socket.
  */
 import type { Fault, Result } from '../model/faults.ts';
 import type { Cutter } from './assembling.ts';
 import type { Reply, Request } from './request.ts';
 
-/** What a conversation wants done, in this order. `frame` is the number that {@link ProtocolSession.take} was given. */
+/** An action for the connection, performed in order. `frame` is the number passed to {@link ProtocolSession.take}. */
 export type SessionAction =
   /**
-   * Carry this out; the reply comes to {@link Conversation.reply} with `ask`. `last`: of the frame only this request's
-   * batches are still read. A produce is always the last.
+   * Execute a request and pass its reply, with `ask`, to {@link ProtocolSession.reply}. `last` means that the frame's
+   * memory is no longer needed, except for this request's batches. It is always set for a produce.
    */
   | {
       readonly type: 'ask';
@@ -19,34 +19,36 @@ export type SessionAction =
       readonly request: Request;
       readonly last: boolean;
     }
-  /** The frame's answer, with which its business ends. No views: the client wants none. */
+  /** Send the response and finish the frame. `views` is empty if the client expects no response. */
   | { readonly type: 'answer'; readonly frame: number; readonly views: readonly Uint8Array[] }
-  /** As an answer, and the last one: nothing behind the frame could be understood. */
+  /** Send a final error response and close the connection. */
   | { readonly type: 'end'; readonly frame: number; readonly fault: Fault; readonly views: readonly Uint8Array[] };
 
-/** One frame may lead to several requests, one after the other; the dialect decides which answers keep their order. */
+/** A frame may produce several internal requests. The protocol decides the order of responses. */
 export interface ProtocolSession {
-  /** Bytes of a frame that {@link ProtocolSession.measure} wants to see. */
+  /** Number of header bytes that {@link ProtocolSession.measure} needs. */
   readonly headBytes: number;
-  /** Client id, for people. */
+  /** Client id, for logs and group descriptions. */
   readonly client: string;
-  /** Answers have room to say for how long the client is to be quiet. */
+  /** Whether responses can carry a throttle time. */
   readonly tellsThrottle: boolean;
-  /** The client has shown that it speaks the dialect, and may be silent for longer from here on. */
+  /** True once the client has sent a valid request. The longer idle timeout applies from then on. */
   readonly begun: boolean;
-  /** How long the frame is that starts with `head`; 0 while that is not known. A fault ends the conversation. */
+  /** Returns the frame's size, or 0 if more bytes are needed. A fault closes the connection. */
   measure(head: Uint8Array): Result<number>;
-  /** For a frame that is too long, where the dialect can do with several in its place. */
+  /** Returns a splitter for an oversized frame, if the protocol can process it in parts. */
   cutter?(head: Uint8Array): Cutter | null;
   /**
-   * A whole frame, whose bytes stay in place until its business is over or its last request was asked. `counted`: the time
-   * that the client's requests take is, and a dialect that tells of it asks `throttle` before it answers.
+   * Handles a complete frame, whose bytes stay valid until it is finished or its `last` request is issued. `counted`
+   * means that a request-time quota applies: a protocol that reports throttling issues `throttle` before responding.
    */
   take(frame: Uint8Array, number: number, counted: boolean): readonly SessionAction[];
-  /** What came of a request: null where it was said that nobody wants to know. Its views stay in place until the frame's answer is written. */
+  /**
+   * Handles a reply, which is null for a produce without acks. Its buffers stay valid until the response is written.
+   */
   reply(frame: number, ask: number, reply: Reply | null): readonly SessionAction[];
-  /** Nothing is under way and nothing has come for a while: what can be made anew is given back. */
+  /** Frees caches when the connection is idle. */
   rest(): void;
-  /** Last words about a frame that {@link ProtocolSession.measure} refused. */
+  /** Encodes the final error response for a frame that {@link ProtocolSession.measure} rejected. */
   refuse(head: Uint8Array, fault: Fault): readonly Uint8Array[];
 }

@@ -1,11 +1,10 @@
-/** Where records lie, as all requests name it. */
+/** How internal requests identify partitions and positions. */
 import type { PartitionIndex, Timestamp, TopicId } from '../model/ids.ts';
 
-/** One partition, as clients name it. */
 export interface TopicIdPartition {
   readonly topic: TopicId;
   readonly partition: PartitionIndex;
 }
 
-/** A place in a partition, as clients name it who know no offset. */
+/** A symbolic position in a partition, to be resolved to an offset. */
 export type OffsetAt = 'begin' | 'end' | { readonly timestamp: Timestamp };

@@ -1,7 +1,4 @@
-/**
- * The common language's part on transactions: what is written under a transactional id becomes visible as a whole, or not
- * at all. Who writes is a producer id and an epoch; -1 stands for none.
- */
+/** Internal request API for transactions. A producer is identified by its id and epoch; -1 means none. */
 import type { Fault } from '../model/faults.ts';
 import type { PartitionIndex, TopicId } from '../model/ids.ts';
 
@@ -15,26 +12,26 @@ interface Writer {
 }
 type Judged = Place & { readonly fault?: Fault };
 
-/** An instance of a producer begins: fences the one before, and aborts what that had open. */
+/** Starts a producer instance: fences the previous one and aborts its open transaction. */
 export interface OpenProducerRequest {
   readonly call: 'openProducer';
   readonly transaction: string;
   readonly timeoutMs: number;
-  /** What it had before, for one that goes on after a loss; both -1: it begins. */
+  /** The current id and epoch of a producer that is recovering from an error; both -1 for a new instance. */
   readonly before: Writer;
 }
 export interface OpenProducerReply extends Writer {
   readonly call: 'openProducer';
 }
 
-/** The transaction begins with what joins it first. */
+/** Adds partitions or groups to a transaction. The first such request starts the transaction. */
 export interface JoinTransactionRequest extends Writer {
   readonly call: 'joinTransaction';
   readonly transaction: string;
   readonly places: readonly Place[];
-  /** Names of groups whose offsets it is going to commit. */
+  /** Groups whose offsets the transaction will commit. */
   readonly groups: readonly string[];
-  /** Only asks whether they are in it. */
+  /** Only check that they are already in the transaction. */
   readonly verify: boolean;
 }
 export interface JoinTransactionReply {
@@ -42,12 +39,12 @@ export interface JoinTransactionReply {
   readonly parts: readonly Judged[];
 }
 
-/** Answered once all partitions and groups of the transaction know how it ended. */
+/** Completes once all partitions and groups in the transaction have applied the outcome. */
 export interface EndTransactionRequest extends Writer {
   readonly call: 'endTransaction';
   readonly transaction: string;
   readonly commit: boolean;
-  /** 2: the answer has the next transaction's epoch, and maybe another producer id. */
+  /** With protocol 2 (KIP-890), the reply carries the next epoch and possibly a new producer id. */
   readonly protocol: 1 | 2;
 }
 export interface EndTransactionReply extends Writer {
@@ -58,9 +55,9 @@ export type TransactionState = 'empty' | 'ongoing' | 'committing' | 'aborting' |
 export interface TransactionSummary extends Writer {
   readonly transaction: string;
   readonly state: TransactionState;
-  /** When the one that is open began; -1: none is. */
+  /** Start time of the open transaction; -1 if none is open. */
   readonly startedAt: number;
-  /** For how long it has been open; -1: none is. */
+  /** Age of the open transaction; -1 if none is open. */
   readonly openMs: number;
 }
 export interface InspectTransactionRequest {
@@ -74,7 +71,7 @@ export interface InspectTransactionReply extends TransactionSummary {
 }
 export interface TransactionsRequest {
   readonly call: 'transactions';
-  /** Only those whose whole transactional id it fits. */
+  /** A regex that the whole transactional id must match. */
   readonly pattern?: string;
 }
 export interface TransactionsReply {
@@ -82,12 +79,12 @@ export interface TransactionsReply {
   readonly transactions: readonly TransactionSummary[];
 }
 
-/** By an admin: ends what a producer has open in partitions, whatever its coordinator knows of it. */
+/** Admin request that writes transaction markers directly, bypassing the coordinator. */
 export interface MarkTransactionRequest extends Writer {
   readonly call: 'markTransaction';
   readonly commit: boolean;
   readonly coordinatorEpoch: number;
-  /** With protocol 2 an end has an epoch of its own: one of the transaction's own epoch is of another, and late. */
+  /** Protocol 2 markers carry a bumped epoch, so a marker with the open transaction's own epoch is stale. */
   readonly protocol: 1 | 2;
   readonly places: readonly Place[];
 }
@@ -96,17 +93,17 @@ export interface MarkTransactionReply {
   readonly parts: readonly Judged[];
 }
 
-/** Producers that partitions remember. */
+/** Lists the active producers of partitions. */
 export interface DescribeProducersRequest {
   readonly call: 'describeProducers';
   readonly places: readonly Place[];
 }
 export interface ProducerReport extends Writer {
-  /** -1: none since its last transaction began with a new epoch. */
+  /** -1 if the producer has written nothing since its epoch was bumped. */
   readonly lastSequence: number;
-  /** Of the newest record of its last batch or marker, ms since 1970; -1: none was given. */
+  /** Maximum timestamp of the producer's last batch or marker, in Unix ms; -1 if it had none. */
   readonly lastTimestamp: number;
-  /** First offset of the transaction that it has open here; -1: none. */
+  /** First offset of the producer's open transaction in this partition; -1 if none is open. */
   readonly openSince: number;
 }
 export interface DescribeProducersReply {

@@ -1,23 +1,23 @@
-/** What holds for every topic and the whole node as Kafka's clients see them, while there is one node and no accounts. */
+/** Values reported to Kafka clients that are constant on a single node without authorization. */
 import type { Epoch } from '../../model/ids.ts';
 import { type ErrorCode, errors } from './faults.ts';
 
-/** Of what is on disk: there has been one leader, and it is this node. What is in memory has another with each start. */
+/** Leader epoch of on-disk partitions, whose leader never changes. In-memory topics get a new epoch on each start. */
 export const LEADER_EPOCH = 0 as Epoch;
 
-/** What is wrong with the epoch that a client takes for the leader's; it asks for metadata then. Negative: it names none. */
+/** Validates the client's leader epoch; an error makes it refresh its metadata. A negative epoch skips the check. */
 export function judgeEpoch(named: number, epoch: Epoch): ErrorCode | null {
   if (named < 0 || named === epoch) return null;
   return named < epoch ? errors.FENCED_LEADER_EPOCH : errors.UNKNOWN_LEADER_EPOCH;
 }
 
-/** What Kafka says of access rules where nobody minds them. */
+/** Kafka's response to ACL requests when no authorizer is configured. */
 export const NO_AUTHORIZER = {
   errorCode: errors.SECURITY_DISABLED,
   errorMessage: 'No Authorizer is configured.',
 } as const;
 
-/** Kafka's numbers for what has settings. */
+/** Kafka's ConfigResource.Type ids. */
 export const resourceTypes = { topic: 2, node: 4, group: 32 } as const;
 
 const operations = {
@@ -35,7 +35,7 @@ const operations = {
 const bits = (...names: readonly (keyof typeof operations)[]): number =>
   names.reduce((sum, name) => sum | (1 << operations[name]), 0);
 
-/** Everybody may do everything: there are no accounts. */
+/** Authorized-operations bit masks. Without authorization, every operation is allowed. */
 export const TOPIC_OPERATIONS: number = bits(
   'read',
   'write',

@@ -1,11 +1,10 @@
 /**
- * Kafka's error codes, and which of them a client gets for a fault: one table, closed by its type. A fault says more than
- * a code; its message goes along where an answer has room for one. Which codes clients treat as passing decides here:
- * the Java consumer stops at codes that its fetches do not expect, librdkafka gives up on those it does not know.
+ * Maps every internal fault to a Kafka error code. The choice depends on which codes clients retry: the Java consumer
+ * throws on unexpected fetch errors, and librdkafka gives up on unknown codes.
  */
 import type { FaultCode } from '../../model/faults.ts';
 
-/** All that a node may answer, by Kafka's names. */
+/** The Kafka error codes that the broker can return. */
 export const errors = {
   UNKNOWN_SERVER_ERROR: -1,
   NONE: 0,
@@ -127,10 +126,10 @@ const table = {
   INVALID_TIMESTAMP: 'INVALID_TIMESTAMP',
   BATCH_TOO_LARGE: 'MESSAGE_TOO_LARGE',
   OFFSET_OUT_OF_RANGE: 'OFFSET_OUT_OF_RANGE',
-  // Consumers stop and say where; a storage error they would try again for ever.
+  // Consumers stop and report the offset. They would retry KAFKA_STORAGE_ERROR forever.
   DATA_DAMAGED: 'CORRUPT_MESSAGE',
   UNKNOWN_PRODUCER: 'UNKNOWN_PRODUCER_ID',
-  // PRODUCER_FENCED is what transaction coordinators say; of partitions producers expect this (KIP-588).
+  // Only the transaction coordinator returns PRODUCER_FENCED; partitions return this code (KIP-588).
   PRODUCER_FENCED: 'INVALID_PRODUCER_EPOCH',
   OUT_OF_ORDER_SEQUENCE: 'OUT_OF_ORDER_SEQUENCE_NUMBER',
   UNKNOWN_TRANSACTION: 'TRANSACTIONAL_ID_NOT_FOUND',
@@ -154,10 +153,10 @@ const table = {
   INVALID_PATTERN: 'INVALID_REGULAR_EXPRESSION',
   TOPIC_SUBSCRIBED: 'GROUP_SUBSCRIBED_TO_TOPIC',
   METADATA_TOO_LARGE: 'OFFSET_METADATA_TOO_LARGE',
-  // Final for all clients; where a coordinator is said to be busy they try again for ever.
+  // Non-retriable in all clients. They would retry COORDINATOR_LOAD_IN_PROGRESS forever.
   OFFSETS_FULL: 'INVALID_COMMIT_OFFSET_SIZE',
   GROUP_FULL: 'GROUP_MAX_SIZE_REACHED',
-  // What every client tries again, after a look at the metadata; Kafka has no code for a node that is too busy.
+  // Kafka has no code for overload. Every client retries this one after refreshing its metadata.
   UNAVAILABLE: 'NOT_LEADER_OR_FOLLOWER',
   OVERLOADED: 'NOT_LEADER_OR_FOLLOWER',
   TIMED_OUT: 'REQUEST_TIMED_OUT',
@@ -167,7 +166,7 @@ const table = {
   INTERNAL: 'UNKNOWN_SERVER_ERROR',
 } as const satisfies Record<FaultCode, ErrorName>;
 
-/** Where a call about groups or transactions gets another code: clients look for the coordinator, not for a leader. */
+/** Overrides for group and transaction APIs, where clients must rediscover the coordinator, not a leader. */
 const coordinatorTable: Partial<Record<FaultCode, ErrorName>> = {
   INVALID_NAME: 'INVALID_GROUP_ID',
   PRODUCER_FENCED: 'PRODUCER_FENCED',
@@ -179,15 +178,15 @@ const coordinatorTable: Partial<Record<FaultCode, ErrorName>> = {
   STORAGE_FAILED: 'COORDINATOR_NOT_AVAILABLE',
 };
 
-/** For calls about topics and partitions. */
+/** The error code for topic and partition APIs. */
 export const errorOf = (code: FaultCode): ErrorCode => errors[table[code]];
 
-/** For calls that a coordinator answers. */
+/** The error code for group and transaction APIs. */
 export const coordinatorErrorOf = (code: FaultCode): ErrorCode => errors[coordinatorTable[code] ?? table[code]];
 
 /**
- * For calls after which some clients end when they hear that the coordinator is not available: older consumers where they
- * fetch offsets, sarama where it joins. When it is another one all look for it, and come again.
+ * Replaces COORDINATOR_NOT_AVAILABLE with NOT_COORDINATOR, which all clients retry. The former is fatal to older
+ * consumers in OffsetFetch and to sarama in JoinGroup.
  */
 export function movedErrorOf(code: FaultCode): ErrorCode {
   const error = coordinatorErrorOf(code);

@@ -1,8 +1,7 @@
 /**
- * What one connection fetches: the client's session (KIP-227) on one side, one session of the node on the other. Whatever
- * way a client asks, whole or only what changed, the node hears only of partitions that are not where the client wants
- * them: so a client without sessions that asks for the same thousand partitions again costs no more than one that has them.
- * A client that was given records and does not go on behind them gets them again.
+ * Maps a connection's Kafka fetch session (KIP-227) onto one internal fetch session. Only partitions whose position
+ * differs are forwarded, so a repeated full fetch costs the partitions no more than an incremental one. A client that
+ * does not advance its fetch offset receives the same records again.
  */
 import { batchEnd, readNextOffset } from '../../model/batch.ts';
 import { id, type Offset, type PartitionIndex, type TopicId } from '../../model/ids.ts';
@@ -14,30 +13,30 @@ import type { FetchRequest as KafkaFetch } from './calls/fetch.ts';
 import { type ErrorCode, errors } from './faults.ts';
 import type { Named } from './topic-names.ts';
 
-/** Of a request: asks for everything that it wants, and opens no session. */
+/** Session epoch of a full fetch that creates no session. */
 const FINAL_EPOCH = -1;
-/** Of a request: asks for everything that it wants, and opens a session. */
+/** Session epoch of a full fetch that creates a session. */
 const INITIAL_EPOCH = 0;
 const EPOCH_MAX = 0x7fff_ffff;
 
 type Asked = KafkaFetch['topics'][number]['partitions'][number];
 
-/** A partition that the client wants. */
+/** A partition that the client is fetching. */
 export class Wanted {
   readonly topic: Named;
   readonly partition: number;
-  /** Where the client is, and how much it takes. */
+  /** The client's fetch offset. */
   offset = 0;
   bytesMax = 0;
   leaderEpoch = -1;
-  /** Of the last record that it has. */
+  /** Leader epoch of the last record that the client fetched. */
   lastFetchedEpoch = -1;
-  /** The topic's number, once it was found, and the epoch of its leader. */
+  /** Internal topic id, once resolved. */
   number: TopicId | undefined;
   epoch = LEADER_EPOCH;
-  /** Where the node's session is; -1: it does not follow this partition. */
+  /** Position of the internal session; -1 if the partition is not in it. */
   next = -1;
-  /** What the node follows it with. */
+  /** The byte limit last sent to the internal session. */
   followedBytesMax = 0;
 
   constructor(topic: Named, partition: number) {
@@ -49,31 +48,31 @@ export class Wanted {
     return this.number === undefined ? undefined : { topic: this.number, partition: this.partition as PartitionIndex };
   }
 
-  /** Is the node's session where the client is? */
+  /** Whether the internal session matches the client's offset and byte limit. */
   get settled(): boolean {
     return this.next === this.offset && this.followedBytesMax === this.bytesMax;
   }
 }
 
 export class KafkaFetchSession {
-  /** By {@link keyOf}: all that the client wants. */
+  /** All partitions in the client's session, keyed by {@link keyOf}. */
   #wanted = new Map<string, Wanted>();
-  /** Those that the node's session follows, by their place. */
+  /** Partitions in the internal session, keyed by topic id and index. */
   readonly #followed = new Map<string, Wanted>();
-  /** Not, or perhaps not, where the client wants them. */
+  /** Partitions whose internal position may differ from the client's. */
   readonly #unsettled = new Set<Wanted>();
-  /** Out of {@link #unsettled} until the next request. */
+  /** Partitions rejected in this request; they are validated again in the next. */
   readonly #refused: Wanted[] = [];
   readonly #drop: TopicIdPartition[] = [];
-  /** Of the node; 0: none yet. */
+  /** Internal session id; 0 until one is opened. */
   #nodeSession = 0;
-  /** Of the client; 0: none. */
+  /** Kafka session id; 0 if the client has none. */
   #session = 0;
   #sessionsOpened = 0;
   #epoch = 0;
   #byId = false;
 
-  /** The client's session, as its answer says. */
+  /** The session id to put in the response. */
   get session(): number {
     return this.#session;
   }
@@ -87,8 +86,8 @@ export class KafkaFetchSession {
   }
 
   /**
-   * Takes in what a request says.
-   * @returns `whole`: the answer tells of all partitions. An error: the request is about no session that there is.
+   * Applies a Fetch request to the session.
+   * @returns `whole` for a full fetch, `changes` for an incremental one, or a session error code.
    */
   take(request: KafkaFetch, byId: boolean): 'whole' | 'changes' | ErrorCode {
     const { sessionId, sessionEpoch } = request;
@@ -108,12 +107,12 @@ export class KafkaFetchSession {
     return 'changes';
   }
 
-  /** Those whose topic must be found before the node can follow them. */
+  /** Partitions whose topic has not been resolved yet. */
   unfound(): readonly Wanted[] {
     return [...this.#unsettled].filter((one) => one.number === undefined);
   }
 
-  /** What the node must hear, so that it follows what the client wants. */
+  /** Builds the internal fetch, which also syncs the internal session with the client's positions. */
   request(fetch: Pick<FetchRequest, 'bytesMin' | 'bytesMax' | 'waitMs' | 'uncommitted'>, whole: boolean): FetchRequest {
     const add: FetchRequest['add'][number][] = [];
     for (const one of this.#unsettled) {
@@ -130,14 +129,14 @@ export class KafkaFetchSession {
     return { call: 'fetch', session: this.#nodeSession, add, drop, ...fetch, ends: whole ? 'all' : 'added' };
   }
 
-  /** The node can't follow it now: what stands in the way is looked at again with the next request. */
+  /** Excludes a partition from this fetch. It is validated again on the next request. */
   refuse(one: Wanted): void {
     this.#unfollow(one);
     this.#unsettled.delete(one);
     this.#refused.push(one);
   }
 
-  /** Takes in an answer. */
+  /** Advances the positions past the records in an internal reply. */
   answered({ session, parts }: FetchReply): void {
     this.#nodeSession = session;
     for (const part of parts) {
@@ -152,8 +151,8 @@ export class KafkaFetchSession {
   }
 
   /**
-   * The node has refused a request: what it follows is not known any more.
-   * @returns what ends its session, where it has one; the next request opens another.
+   * Resets after a failed internal fetch, which leaves the internal session's state unknown.
+   * @returns a request that closes that session, if there is one. The next fetch opens a new session.
    */
   lost(): FetchRequest | undefined {
     const session = this.#nodeSession;
@@ -172,7 +171,7 @@ export class KafkaFetchSession {
     return this.#followed.get(keyOfPlace(place));
   }
 
-  /** The node has dropped it by itself. */
+  /** Records that the internal session dropped the partition after an error. */
   #failed(one: Wanted, topicGone: boolean): void {
     const { place } = one;
     if (place !== undefined) this.#followed.delete(keyOfPlace(place));
@@ -222,7 +221,7 @@ export class KafkaFetchSession {
     this.#unsettled.add(one);
   }
 
-  /** All that may not be where the client wants it, for checks of what the client said. */
+  /** Partitions whose offset and epochs need validation before the next fetch. */
   get unsettled(): Iterable<Wanted> {
     return this.#unsettled;
   }
@@ -232,11 +231,11 @@ const nameOf = (topic: { readonly topic: string; readonly topicId: string }): Na
   name: topic.topic,
   id: topic.topicId,
 });
-/** One of the two is the same for all. */
+/** A request sets either the name or the id; the other has its default value. */
 const keyOf = ({ name, id: digits }: Named, partition: number): string => `${name}/${digits}/${partition}`;
 const keyOfPlace = ({ topic, partition }: TopicIdPartition): string => `${topic}/${partition}`;
 
-/** Offset behind the last of whole batches. */
+/** Returns the offset after the last batch in `bytes`. */
 function behind(bytes: Uint8Array): Offset {
   let last = 0;
   for (let end = batchEnd(bytes, 0); end > 0 && end < bytes.length; end = batchEnd(bytes, end)) last = end;

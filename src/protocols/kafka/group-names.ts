@@ -1,18 +1,18 @@
 /**
- * Names of groups as Kafka's clients give them: any text, where Callboard's own are narrower. What would move a terminal's
- * cursor, or is longer than any name, is refused.
+ * Validates Kafka group ids. Unlike native group names they may be any text, but they are limited in length and must be
+ * safe to print on a terminal.
  */
 import { type Fault, fault } from '../../model/faults.ts';
 import { CLIENT_ID_CHARS_MAX } from '../../model/limits.ts';
 
-/** Control characters, and those that turn the direction of a line or break it. */
+/** Control characters, format characters (such as bidi overrides) and line separators. */
 const UNSEEN = /[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/u;
 
 export function checkGroup(name: string): Fault | null {
   if (name !== '' && name.length <= CLIENT_ID_CHARS_MAX && !UNSEEN.test(name)) return null;
-  return fault('INVALID_NAME', `a group's name has 1 to ${CLIENT_ID_CHARS_MAX} characters, all of them to be seen`);
+  return fault('INVALID_NAME', `group id must be 1 to ${CLIENT_ID_CHARS_MAX} printable characters`);
 }
 
-/** An optional field, left out where Kafka has null. */
+/** Converts a nullable group instance id to an optional property. */
 export const named = (instance: string | null): { readonly instance?: string } =>
   instance === null ? {} : { instance };

@@ -1,7 +1,7 @@
 /**
- * A produce that is longer than a frame may be, as the shorter ones that could have been sent in its place: one for each of
- * its batches, and an empty one behind them, with which all are answered. Kafka takes 100 MiB, and clients that write to many
- * partitions make use of it. A batch that no frame has room for is stepped over, and refused. Holds no batch.
+ * Splits a Produce request that exceeds the frame limit, without buffering its batches. Kafka accepts 100 MiB requests,
+ * and producers with many partitions send them. Each batch becomes a request of its own, and a final empty request
+ * triggers the combined response. A batch too large for any frame is skipped and rejected.
  */
 import { readInt16, readInt32, writeInt16, writeInt32 } from '../../model/bytes.ts';
 import { join } from '../../model/copy.ts';
@@ -11,30 +11,30 @@ import type { Cutter } from '../assembling.ts';
 import { type ProduceResponse, produce } from './calls/produce.ts';
 import { Reader } from './codec/reader.ts';
 
-/** Kafka's socket.request.max.bytes: no client sends more. */
+/** Kafka's default socket.request.max.bytes. */
 const LONG_BYTES_MAX = 100 * MIB;
-/** Fields up to the next batch have to be whole before it: who sends it, the name of a topic, some numbers. */
+/** Limit on the buffered fields that precede a batch: client id, topic name and counts. */
 const FIELDS_TO_NEXT_MAX = 8 * KIB;
-/** Length and key: each part has its own. */
+/** Size of the length prefix and API key, which are rewritten for each part. */
 const OWN_BYTES = 6;
 const TRANSACTIONAL_SINCE = 3;
 const BY_ID_SINCE = 13;
 const UUID_BYTES = 16;
-/** Of a partition. */
+/** Size of a partition index. */
 const INDEX_BYTES = 4;
 const NOTHING = new Uint8Array(0);
 
-/** Stand in the heads of parts where the call's key does. No call has such a key. */
+/** Pseudo API keys that mark the parts. Real keys are never negative. */
 export const partKeys = { batch: -1, tooLong: -2, end: -3 } as const;
 
-/** As they are written. */
+/** Pre-encoded constants, which differ between flexible and older versions. */
 interface Words {
-  /** Counts of arrays. */
+  /** Array lengths 1 and 0. */
   readonly one: Uint8Array;
   readonly empty: Uint8Array;
-  /** No batch. */
+  /** A null records field. */
   readonly none: Uint8Array;
-  /** Of a partition, its topic and the request: they have no tagged fields. */
+  /** The empty tagged-field sections that close a partition, its topic and the request. */
   readonly ends: Uint8Array;
 }
 const PLAIN: Words = {
@@ -50,33 +50,33 @@ const COMPACT: Words = {
   ends: Uint8Array.of(0, 0, 0),
 };
 
-/** Where in the request one is. */
+/** The parser's position in the request. */
 interface Place {
-  /** From the version to the time-out: what all parts have in common, as it came. */
+  /** Raw bytes from the API version through the timeout, repeated in every part. */
   readonly who: Uint8Array;
-  /** Behind the present one. */
+  /** Topics remaining after the current one. */
   readonly topics: number;
-  /** Name or id of the present one, as it came; null before the first. */
+  /** Raw name or id of the current topic; null before the first. */
   readonly topic: Uint8Array | null;
-  /** Of the present one, still to come. */
+  /** Partitions remaining in the current topic. */
   readonly partitions: number;
 }
 
 export class LongProduce implements Cutter {
   readonly #frameBytesMax: number;
   readonly #onPart: () => void;
-  /** Bytes of the frame that were not taken. */
+  /** Bytes of the frame not yet consumed. */
   #left: number;
-  /** Fields that are not whole yet. */
+  /** Partly received fields. */
   #pending: Uint8Array = NOTHING;
   #version = 0;
   #place: Place | null = null;
-  /** Bytes still to come of a batch, or of what is stepped over. */
+  /** Bytes remaining in the section being forwarded or skipped. */
   #passing = 0;
   #stepsOver = false;
   /** There are no more batches. */
   #ended = false;
-  /** Of all parts: what is repeated in them must not become many times what was sent. */
+  /** Total header bytes generated. Capped so that repeating the header cannot amplify a request. */
   #fieldsBytes = 0;
 
   private constructor(length: number, frameBytesMax: number, onPart: () => void) {
@@ -85,7 +85,11 @@ export class LongProduce implements Cutter {
     this.#onPart = onPart;
   }
 
-  /** @param head of a frame, its length at least. @param onPart is called for each part. @returns null for what no client sends. */
+  /**
+   * Returns a splitter, or null if the frame's length is outside the range that can be split.
+   * @param head at least the frame's length prefix.
+   * @param onPart called for each generated part.
+   */
   static of(head: Uint8Array, frameBytesMax: number, onPart: () => void): LongProduce | null {
     const length = readInt32(head, 0) + 4;
     const isLong = length > frameBytesMax && length <= LONG_BYTES_MAX;
@@ -108,9 +112,12 @@ export class LongProduce implements Cutter {
       const there = bytes.subarray(at, at + this.#left);
       const taken = this.#next(there, parts);
       if (this.#fieldsBytes > FIELDS_BYTES_MAX)
-        return failed('FRAME_TOO_LARGE', 'a long produce has too many partitions, or too long names');
+        return failed(
+          'FRAME_TOO_LARGE',
+          'oversized Produce request has too many partitions, or names that are too long',
+        );
       if (taken < 0 && (there.length === this.#left || there.length > FIELDS_TO_NEXT_MAX))
-        return failed('BAD_FRAME', 'a long produce does not match its fields');
+        return failed('BAD_FRAME', 'malformed oversized Produce request');
       if (taken < 0) break;
       at += taken;
       this.#left -= taken;
@@ -128,7 +135,7 @@ export class LongProduce implements Cutter {
     return this.#isCompact ? COMPACT : PLAIN;
   }
 
-  /** Of a batch, or of what is stepped over, as much as there is. @returns bytes taken. */
+  /** Forwards or skips the available bytes of the current section, and returns how many it consumed. */
   #pass(there: Uint8Array, parts: Uint8Array[]): number {
     const bytes = there.subarray(0, this.#passing);
     if (bytes.length === 0) return 0;
@@ -140,7 +147,7 @@ export class LongProduce implements Cutter {
     return bytes.length;
   }
 
-  /** Up to the next batch, or behind the last one. @returns bytes taken; -1: the fields are not whole. */
+  /** Parses up to the next batch or the end of the request. Returns the bytes consumed, or -1 if more are needed. */
   #next(there: Uint8Array, parts: Uint8Array[]): number {
     const reading = new Reader(there);
     const place = this.#walk(reading);
@@ -148,7 +155,7 @@ export class LongProduce implements Cutter {
     if (!reading.failed && place.partitions === 0) {
       this.#place = place;
       this.#ended = true;
-      // What is behind the last field is left alone.
+      // Ignore trailing bytes.
       this.#passing = this.#left - from;
       this.#stepsOver = true;
       return from;
@@ -202,7 +209,7 @@ export class LongProduce implements Cutter {
     return count < 0 ? reading.fail() : count;
   }
 
-  /** Begins the part of a batch. @param partition its index and the length of the batch, as they came. */
+  /** Emits the header of a batch's part. `partition` holds the raw partition index and batch length. */
   #open({ who, topic }: Place, partition: Uint8Array, length: number, parts: Uint8Array[]): void {
     const { one, none, ends } = this.#words;
     const fields = join([who, one, topic ?? NOTHING, one, partition]);
@@ -223,7 +230,7 @@ export class LongProduce implements Cutter {
     return [this.#part(partKeys.end, join([this.#place?.who ?? NOTHING, empty]), end.length), end];
   }
 
-  /** The begin of a part; `more` bytes follow. */
+  /** Builds the header of a part, which `more` bytes will follow. */
   #part(key: number, fields: Uint8Array, more: number): Uint8Array {
     const bytes = new Uint8Array(OWN_BYTES + fields.length);
     writeInt32(bytes, 0, bytes.length + more - 4);
@@ -237,7 +244,7 @@ export class LongProduce implements Cutter {
 
 type Answers = ProduceResponse['responses'];
 
-/** What came of the parts of a long produce, as one answer. */
+/** Merges the responses to the parts of a split Produce request. */
 export class LongAnswer {
   readonly #topics: {
     name: string;
@@ -246,7 +253,7 @@ export class LongAnswer {
   }[] = [];
   #throttleTimeMs = 0;
 
-  /** Those of the same topic follow each other. */
+  /** Parts of the same topic arrive consecutively and share one topic entry. */
   add({ responses, throttleTimeMs = 0 }: ProduceResponse): void {
     this.#throttleTimeMs = Math.max(this.#throttleTimeMs, throttleTimeMs);
     for (const { name, topicId, partitionResponses } of responses) {

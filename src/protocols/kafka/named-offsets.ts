@@ -1,6 +1,6 @@
 /**
- * The offsets of a commit as Kafka's clients name them, within a transaction and without: which of them go to the group,
- * and what the others are answered. Decides nothing about the group.
+ * Shared by OffsetCommit and TxnOffsetCommit: resolves topics, selects the offsets to send to the coordinator, and
+ * builds the per-partition response.
  */
 import type { Fault } from '../../model/faults.ts';
 import type { Offset, PartitionIndex, TopicId } from '../../model/ids.ts';
@@ -26,21 +26,21 @@ interface Answer {
 }
 type GroupOffset = CommitOffsetsRequest['offsets'][number];
 
-/** What came of the commit: of each offset in the order of {@link NamedOffsets.offsets}, or of all. */
+/** The coordinator's result: one entry per submitted offset, or a single fault for all. */
 type Outcome =
   | { readonly ok: true; readonly value: { readonly parts: readonly { readonly fault?: Fault }[] } }
   | { readonly ok: false; readonly fault: Fault };
 
 export interface NamedOffsets {
-  /** Those whose topic is known. */
+  /** The offsets whose topic was resolved. */
   readonly offsets: readonly GroupOffset[];
-  /** The answer. Those of {@link offsets} stand there as done until {@link settle} says otherwise. */
+  /** The response. Submitted offsets show success until {@link settle} records their errors. */
   readonly topics: readonly {
     readonly name: string;
     readonly topicId: string;
     readonly partitions: readonly Answer[];
   }[];
-  /** @param codeOf the error of a fault that is not about a topic. */
+  /** @param codeOf maps faults other than UNKNOWN_TOPIC to error codes. */
   settle(outcome: Outcome, codeOf: (why: Fault) => number): void;
 }
 
@@ -74,7 +74,7 @@ export function* nameOffsets(asked: readonly Topic[], peer: Peer, byId: boolean)
   return { offsets, topics, settle };
 }
 
-/** Clients come again after the errors of a coordinator; one that a partition would give ends them. */
+/** Retriable lookup failures map to coordinator errors, because clients treat partition errors on a commit as fatal. */
 function unnamed(why: Fault, topic: { readonly name: string; readonly id: string }, peer: Peer, byId: boolean): number {
   return why.retryable ? coordinatorErrorOf(why.code) : peer.topics.errorOf(why, topic, byId);
 }

@@ -1,10 +1,10 @@
-/** Records of a batch that were refused, in the words in which Kafka's brokers tell of them. */
+/** Builds the per-record errors of a Produce response (KIP-467), with Kafka's exact wording. */
 import type { Fault, RecordFault, RecordFaults } from '../../model/faults.ts';
 import { errors } from './faults.ts';
 
-/** So many stand in the message of the batch. */
+/** Number of record errors quoted in the batch's error message. */
 const SHOWN = 3;
-/** A bound that is none. */
+/** Printed for an unbounded timestamp range. */
 const [INT64_LEAST, INT64_MOST] = ['-9223372036854775808', '9223372036854775807'];
 
 interface RecordError {
@@ -12,7 +12,7 @@ interface RecordError {
   readonly batchIndexErrorMessage: string;
 }
 
-/** @param place topic and partition, as Kafka writes them. */
+/** The last argument names the partition as `topic-index`. */
 export function recordErrorsOf({ code, message }: Fault, { count, named }: RecordFaults, place: string) {
   const recordErrors = named.map((one) => ({
     batchIndex: one.at,
@@ -22,7 +22,7 @@ export function recordErrorsOf({ code, message }: Fault, { count, named }: Recor
     const errorMessage = 'One or more records have been rejected due to invalid timestamp';
     return { errorCode: errors.INVALID_TIMESTAMP, errorMessage, recordErrors };
   }
-  // Whatever is wrong with a record: no other try would help, which CORRUPT_MESSAGE would make clients believe.
+  // Use INVALID_RECORD: a retry cannot succeed, and clients would retry CORRUPT_MESSAGE.
   const shown = recordErrors.slice(0, SHOWN).map(shownOf).join(', ');
   const errorMessage = `One or more records have been rejected due to ${count} record errors in total, and only showing the first three errors at most: [${shown}]`;
   return { errorCode: errors.INVALID_RECORD, errorMessage, recordErrors };

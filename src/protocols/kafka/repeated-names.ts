@@ -1,6 +1,8 @@
-/** What a request names more than once: where an answer has room for one of them only, all of them are wrong. */
+/**
+ * Detects duplicates in a request. A response has one entry per key, so handlers reject all entries of a repeated key.
+ */
 
-/** Those that come up more than once. */
+/** Returns the keys that occur more than once. */
 export function namedTwice<K>(keys: Iterable<K>): ReadonlySet<K> {
   const seen = new Set<K>();
   const twice = new Set<K>();
@@ -8,7 +10,7 @@ export function namedTwice<K>(keys: Iterable<K>): ReadonlySet<K> {
   return twice;
 }
 
-/** The first of each key, in their order. */
+/** Keeps the first item for each key, preserving order. */
 export function firsts<T>(all: readonly T[], keyOf: (one: T) => unknown): readonly T[] {
   const seen = new Set<unknown>();
   return all.filter((one) => {

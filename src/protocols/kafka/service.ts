@@ -1,7 +1,6 @@
 /**
- * How a call is served: a generator that asks the node in the common language, step by step, and makes the answer. What it
- * yields is a set of requests that may run at once; it goes on with their replies, in the same order. It knows the peer,
- * and neither frames nor the order of answers, which are the session's.
+ * Defines Kafka request handlers and their context. A handler is a generator that yields internal requests and returns
+ * the response. Framing and response order are left to the session.
  */
 
 import type { Fault } from '../../model/faults.ts';
@@ -14,29 +13,29 @@ import type { Members, ReadOf, WriteOf } from './codec/schema.ts';
 import type { KafkaFetchSession } from './fetch-session.ts';
 import type { TopicNames } from './topic-names.ts';
 
-/** What the node says of itself to Kafka's clients. */
+/** The broker's identity and configuration, as reported to Kafka clients. */
 export interface Broker {
   readonly node: number;
   readonly cluster: string;
   readonly version: string;
-  /** Where this client finds the node. */
+  /** The address advertised to this client. */
   readonly host: string;
   readonly port: number;
-  /** What topics get where nothing was asked for. */
+  /** Static defaults for new topics. */
   readonly defaults: { readonly partitions: number; readonly settings: TopicSettings };
   /** Topics are created when they are first used. */
   readonly autoCreate: boolean;
-  /** How long committed offsets are kept that nobody needs, ms. */
+  /** Retention time of unused committed offsets. */
   readonly offsetRetentionMs: number;
-  /** Which way groups may change while members are in them, in Kafka's words, which are the node's. */
+  /** The value of group.consumer.migration.policy. */
   readonly migration: string;
-  /** Times of members that leave them to their group. */
+  /** Defaults and bounds for KIP-848 session timeouts and heartbeat intervals. */
   readonly groupBounds: GroupBounds;
-  /** Leader epoch of topics in memory, which begin anew with the node: rises with each start. */
+  /** Leader epoch of in-memory topics. It increases on every start, because their logs restart empty. */
   readonly memoryEpoch: Epoch;
 }
 
-/** Who asks, and what its connection remembers. */
+/** Per-connection state available to handlers. */
 export interface Peer {
   readonly broker: Broker;
   /** Client id of the request. */
@@ -45,7 +44,7 @@ export interface Peer {
   readonly follower: KafkaFetchSession;
 }
 
-/** In place of an answer: the connection ends, which is all that a client notices who wants no answers. */
+/** Returned by a handler to close the connection when no response can carry the error, as with acks=0. */
 export class Ending {
   readonly fault: Fault;
 
@@ -56,11 +55,11 @@ export class Ending {
 
 export interface Service {
   readonly call: AnyCall;
-  /** First and last version that is served. */
+  /** Lowest and highest supported version. */
   readonly versions: readonly [number, number];
   /**
-   * Batches in the request are views of its frame, which stays until they were asked to be appended. All other bytes
-   * must be copied before the first step.
+   * Keeps the frame's memory valid until its batches are submitted for append. Other handlers must copy any bytes that
+   * they need before their first yield.
    */
   readonly readsFrame: boolean;
   serve(request: unknown, peer: Peer, version: number): Steps;
@@ -71,17 +70,17 @@ export function service<Q extends Members, S extends Members>(
   serve: (request: ReadOf<Q>, peer: Peer, version: number) => Serving<WriteOf<S> | Ending | null>,
   { versions = call.versions, readsFrame = false }: Partial<Pick<Service, 'versions' | 'readsFrame'>> = {},
 ): Service {
-  // The session hands over what the call's own codec has read.
+  // The cast is safe: the session decodes the request with this API's codec.
   return { call, versions, readsFrame, serve: serve as Service['serve'] };
 }
 
-/** A call that is answered out of what is known. */
+/** Defines a handler that responds immediately, without internal requests. */
 export function known<Q extends Members, S extends Members>(
   call: Call<Q, S>,
   answer: (request: ReadOf<Q>, peer: Peer, version: number) => WriteOf<S> | Ending,
 ): Service {
   const serve: Service['serve'] = (request, peer, version) => {
-    // The session hands over what the call's own codec has read.
+    // The cast is safe: the session decodes the request with this API's codec.
     const value = answer(request as ReadOf<Q>, peer, version);
     return { next: () => ({ done: true, value }) };
   };

@@ -1,7 +1,6 @@
 /**
- * One connection's conversation with a Kafka client. Calls run one after the other and are answered in their order, as
- * Kafka does it; a produce makes room for the next call as soon as its batches were handed over, so that produces follow
- * each other without a wait. Sees neither the socket nor the clock; what a call asks and answers is its service's.
+ * Protocol state of one Kafka connection, free of I/O. As in Kafka, requests run one at a time and responses keep their
+ * order. Produce requests are pipelined: the next request starts as soon as the batches have been submitted.
  */
 import { assert } from '../../model/assert.ts';
 import { type Fault, fault, type Result } from '../../model/faults.ts';
@@ -22,24 +21,24 @@ import { partServices } from './serve/produce-parts.ts';
 import { type Broker, Ending, type Peer, type Service } from './service.ts';
 import { TopicNames } from './topic-names.ts';
 
-/** A frame from its turn to its answer. */
+/** A request that has started and whose response has not been sent. */
 interface Running {
   readonly frame: number;
   readonly head: Head;
-  /** None: it was judged by its head. */
+  /** Undefined if the request was rejected before reaching a handler. */
   readonly call: { readonly service: Service; readonly serving: Steps } | undefined;
   replies: (Reply | undefined)[];
   missing: number;
-  /** The client is to hear in the answer for how long it has to be quiet. */
+  /** A request-time quota applies, so the response needs a throttle time. */
   readonly counted: boolean;
-  /** The answer, while it waits for that. */
+  /** The response, held until the throttle time is known. */
   value: unknown;
-  /** Nothing more will be asked: the next call may begin. */
+  /** The request no longer blocks the next one from starting. */
   handedOver: boolean;
-  /** Once it is known; waits for those before it. */
+  /** Set on completion, and sent after all earlier responses. */
   outcome: Outcome | undefined;
 }
-/** A frame before its turn. */
+/** A request that has not started yet. */
 interface Waiting {
   readonly frame: number;
   readonly bytes: Uint8Array;
@@ -47,12 +46,12 @@ interface Waiting {
 }
 type Outcome =
   | { readonly type: 'answer'; readonly views: readonly Uint8Array[] }
-  /** Of a long produce: told with the last one. Null: the client wants no answer. */
+  /** Result of one part of a split Produce request, sent with the last part. Null with acks=0. */
   | { readonly type: 'part'; readonly value: ProduceResponse | null }
   | { readonly type: 'end'; readonly fault: Fault };
 
 const NOTHING: readonly Uint8Array[] = [];
-/** Stands for the reply that a client without acks does not want. */
+/** Placeholder reply for a produce with acks=0. */
 const NO_REPLY: Reply = { call: 'produce', parts: [] };
 const THROTTLE: Request = { call: 'throttle' };
 const CONTROL_CHARACTERS = /\p{Cc}/gu;
@@ -63,12 +62,13 @@ export class KafkaSession implements ProtocolSession {
   readonly #frameBytesMax: number;
   readonly #writing = new Writer();
   readonly #peer: ConnectedPeer;
-  /** Frames whose calls have not begun. */
   readonly #waiting: Waiting[] = [];
-  /** Calls that have begun and are not answered, in order. */
+  /** In request order. */
   readonly #running: Running[] = [];
   #begun = false;
-  /** Of long produces, on their way here: no client says by itself that something is a part. */
+  /**
+   * Parts emitted by the splitter and not yet processed. Prevents clients from using the pseudo API keys themselves.
+   */
   #partsDue = 0;
   #longAnswer: LongAnswer | null = null;
 
@@ -95,7 +95,7 @@ export class KafkaSession implements ProtocolSession {
     });
   }
 
-  /** Kafka has no words for it: the connection just ends. */
+  /** Kafka has no response for an invalid frame; the connection just closes. */
   refuse(): readonly Uint8Array[] {
     return NOTHING;
   }
@@ -113,7 +113,7 @@ export class KafkaSession implements ProtocolSession {
 
   reply(frame: number, index: number, reply: Reply | null): readonly SessionAction[] {
     const running = this.#running.find((one) => one.frame === frame);
-    assert(running !== undefined && running.missing > 0, 'a reply comes to a call that waits for it');
+    assert(running !== undefined && running.missing > 0, 'received a reply that no request is waiting for');
     running.replies[index] = reply ?? NO_REPLY;
     if (--running.missing > 0) return [];
     const moves: SessionAction[] = [];
@@ -123,7 +123,7 @@ export class KafkaSession implements ProtocolSession {
     return moves;
   }
 
-  /** Answers what is next in order, and begins calls while there is room. */
+  /** Sends completed responses in order, and starts waiting requests until one blocks. */
   #goOn(moves: SessionAction[]): void {
     for (;;) {
       this.#answer(moves);
@@ -145,7 +145,7 @@ export class KafkaSession implements ProtocolSession {
     }
   }
 
-  /** The answer to a long produce, once all its parts are there. */
+  /** Accumulates the results of a split Produce request, and encodes the response after the last part. */
   #gather(head: Head, value: ProduceResponse | null): readonly Uint8Array[] {
     this.#longAnswer ??= new LongAnswer();
     const answer = this.#longAnswer;
@@ -159,7 +159,7 @@ export class KafkaSession implements ProtocolSession {
     const { frame } = next;
     const head = readHead(next.bytes);
     const service = head.key < 0 ? this.#partService(head.key) : serviceOf(head.key);
-    if (service === undefined) this.#end(frame, head, fault('UNKNOWN_CALL', `call ${head.key} is not served`));
+    if (service === undefined) this.#end(frame, head, fault('UNKNOWN_CALL', `unsupported API key ${head.key}`));
     else if (head.version < service.versions[0] || head.version > service.versions[1])
       this.#wrongVersion(frame, head, service);
     else this.#open(next, head, service, moves);
@@ -180,27 +180,30 @@ export class KafkaSession implements ProtocolSession {
     this.#begun = true;
     this.#introduce(opened.value.client);
     const serving = service.serve(opened.value.request, this.#peer, head.version);
-    // A fetch is charged before it is served: who is ahead is given nothing.
+    // Fetch is throttled before it runs, so that a client over its quota gets no records.
     const tells = counted && service.call !== fetch;
     this.#step(this.#push({ frame, head, call: { service, serving }, outcome: undefined }, tells), moves);
   }
 
   /**
-   * Who asks for versions learns which there are. Others hear the error in the nearest version, whose answer they are the
-   * likeliest to read; they end where it has errors for topics, groups and the like alone: which, only the request says,
-   * and nobody here can read it.
+   * Handles an unsupported version. ApiVersions returns the supported ranges. Other APIs return the error in the
+   * nearest supported version. If that version has no top-level error code, the connection closes, because per-item
+   * errors would require decoding the request.
    */
   #wrongVersion(frame: number, { key, version, correlation }: Head, { call, versions: [first, last] }: Service): void {
     const asksVersions = call.key === apiVersions.key;
     const nearest = asksVersions || version < first ? first : last;
-    const why = fault('UNSUPPORTED_VERSION', `${call.name} version ${version} is not served, ${first} to ${last} are`);
+    const why = fault(
+      'UNSUPPORTED_VERSION',
+      `unsupported ${call.name} version ${version}; supported: ${first} to ${last}`,
+    );
     const head = { key, version: nearest, correlation };
     if (!call.hasError(nearest)) {
       this.#end(frame, head, why);
       return;
     }
     const refusal = asksVersions ? tooNew() : { errorCode: errorOf(why.code), errorMessage: why.message };
-    // Fields that are left out are nothing, and a message is written where there is room for one.
+    // Omitted fields get their defaults. The message is encoded only if the version has that field.
     const views = buildResponse(this.#writing, call, head, refusal as never);
     this.#push({ frame, head, call: undefined, outcome: { type: 'answer', views } });
   }
@@ -215,10 +218,10 @@ export class KafkaSession implements ProtocolSession {
     return running;
   }
 
-  /** From one set of requests to the next, or to the answer. */
+  /** Resumes the handler until it yields more requests or returns its response. */
   #step(running: Running, moves: SessionAction[]): void {
     const { call } = running;
-    assert(call !== undefined, 'what has no call asks for nothing');
+    assert(call !== undefined, 'cannot resume a request that has no handler');
     let step = call.serving.next(running.replies as readonly Reply[]);
     while (step.done !== true && step.value.length === 0) step = call.serving.next([]);
     if (step.done === true) this.#served(running, step.value, moves);
@@ -246,7 +249,7 @@ export class KafkaSession implements ProtocolSession {
     }
   }
 
-  /** The longer time holds: of the bytes that it sent, or of the time that its requests took. */
+  /** Completes a response with the larger of the byte-rate and request-time throttles. */
   #settled(running: Running, reply: Reply | null): void {
     const value = running.value as { readonly throttleTimeMs?: number } | null;
     const throttleMs = reply?.call === 'throttle' ? reply.throttleMs : 0;
@@ -256,7 +259,7 @@ export class KafkaSession implements ProtocolSession {
 
   #conclude(running: Running, value: unknown): void {
     const { call, head } = running;
-    assert(call !== undefined, 'what has no call has its answer already');
+    assert(call !== undefined, 'cannot complete a request that has no handler');
     if (head.key < 0) {
       running.outcome = { type: 'part', value: value as ProduceResponse | null };
       return;
@@ -265,14 +268,16 @@ export class KafkaSession implements ProtocolSession {
     running.outcome = { type: 'answer', views };
   }
 
-  /** Shown to people: bounded, and without what moves a terminal's cursor. */
+  /**
+   * Stores the client id, truncated and with control characters replaced, because it appears in logs and CLI output.
+   */
   #introduce(client: string): void {
     if (client !== this.#peer.client)
       this.#peer.client = client.slice(0, CLIENT_ID_CHARS_MAX).replaceAll(CONTROL_CHARACTERS, '?');
   }
 }
 
-/** What only those need who name topics, or fetch, is made for them. */
+/** Creates the topic cache and fetch session lazily, to keep idle connections small. */
 class ConnectedPeer implements Peer {
   readonly broker: Broker;
   client = '';

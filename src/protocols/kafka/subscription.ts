@@ -1,10 +1,9 @@
 /**
- * What consumers of classic groups tell their leader, and it tells them, as far as the node wants to know it: the topics
- * that they are subscribed to, the partitions that they hold, those that they are given. The rest is their own business.
+ * Parses the classic consumer protocol: subscribed topics, owned partitions and assignments. Other fields are ignored.
  *
- *     subscription: | version int16 | topics: count int32, each | length int16 | UTF-8 | | user data | from version 1: places | ... |
- *     assignment:   | version int16 | places | user data |
- *     places:       | count int32, each | length int16 | UTF-8 | partitions: count int32, each int32 | |
+ *     subscription: | version int16 | topics: count int32, each | length int16 | UTF-8 | | user data | from version 1: partitions | ... |
+ *     assignment:   | version int16 | partitions | user data |
+ *     partitions:   | count int32, each | length int16 | UTF-8 | partitions: count int32, each int32 | |
  *     user data:    | length int32, -1: null | bytes |
  */
 import { writeInt16, writeInt32 } from '../../model/bytes.ts';
@@ -13,21 +12,21 @@ import { utf8Bytes, writeUtf8 } from '../../model/text.ts';
 import type { NamedPartitions } from '../classic.ts';
 import { Reader } from './codec/reader.ts';
 
-/** What consumers call themselves. */
+/** The protocol type of consumer groups. */
 export const CONSUMER = 'consumer';
-/** From here on subscriptions say what their member holds. */
+/** First subscription version that includes owned partitions. */
 const OWNED_SINCE = 1;
 
 interface Subscribed {
   readonly topics: readonly string[];
-  /** Null: the metadata is no subscription. */
+  /** Null if the metadata is not a valid subscription. */
   readonly owned: readonly NamedPartitions[] | null;
 }
 const NO_SUBSCRIPTION: Subscribed = { topics: [], owned: null };
 
 const decoder = new TextDecoder('utf-8', { ignoreBOM: true });
 
-/** What is behind the topics counts only where all of it can be read. */
+/** Parses a subscription. If only the fields after the topic list are malformed, the topics are still returned. */
 export function subscribed(protocolType: string, metadata: Uint8Array): Subscribed {
   if (protocolType !== CONSUMER) return NO_SUBSCRIPTION;
   const reading = new Reader(metadata);
@@ -37,17 +36,17 @@ export function subscribed(protocolType: string, metadata: Uint8Array): Subscrib
   for (let n = 0; n < count; n++) {
     const name = readName(reading);
     if (name === null) return NO_SUBSCRIPTION;
-    // No topic has a longer name.
+    // Skip names that are too long to belong to any topic.
     if (name !== '') topics.push(name);
   }
   if (reading.failed || count < 0) return NO_SUBSCRIPTION;
   skipUserData(reading);
-  // Some say version 1 and leave it at the topics.
+  // Some clients declare version 1 but omit the owned partitions.
   const owned = version >= OWNED_SINCE && reading.left > 0 ? readPlaces(reading) : [];
   return { topics, owned: reading.failed || version < 0 ? null : owned };
 }
 
-/** Null: it is no assignment of partitions. A leader that has nothing for a member sends no bytes. */
+/** Parses an assignment, or returns null if it is malformed. Zero bytes mean an empty assignment. */
 export function readAssignment(bytes: Uint8Array): readonly NamedPartitions[] | null {
   if (bytes.length === 0) return [];
   const reading = new Reader(bytes);
@@ -56,7 +55,7 @@ export function readAssignment(bytes: Uint8Array): readonly NamedPartitions[] | 
   return reading.failed || version < 0 ? null : places;
 }
 
-/** Of version 0, which all of them read; later ones add nothing. */
+/** Encodes version 0, which all clients can read. Later versions add no fields. */
 export function writeAssignment(places: readonly NamedPartitions[]): Uint8Array {
   const lengths = places.map(({ topic }) => utf8Bytes(topic));
   const sizes = places.map(({ partitions }, index) => 2 + (lengths[index] ?? 0) + 4 + 4 * partitions.length);
@@ -75,7 +74,7 @@ export function writeAssignment(places: readonly NamedPartitions[]): Uint8Array 
   return bytes;
 }
 
-/** Null: there is none; empty: it is longer than that of any topic. */
+/** Returns null if the name is malformed, and '' if it exceeds the topic name limit. */
 function readName(reading: Reader): string | null {
   const length = reading.stringLength(false);
   if (reading.failed || length < 0 || length > reading.left) return null;

@@ -1,14 +1,13 @@
 /**
- * Topics as Kafka's clients number them: 32 hexadecimal digits, made of the cluster's id and the topic's number, and back.
- * Pure: nothing is remembered, the same topic has the same digits on every connection and after every restart.
+ * Converts between internal topic ids and Kafka topic UUIDs. A UUID is a hash of the cluster id followed by the
+ * internal id, so it is stable across connections and restarts without being stored.
  */
 import type { TopicId } from '../../model/ids.ts';
 
-/** Digits of the number: 2^53 has 14. The others tell one cluster's topics from another's. */
+/** Hex digits for the internal id, enough for 2^53. The remaining digits identify the cluster. */
 const NUMBER_DIGITS = 14;
 const DIGITS = 32;
 
-/** For the topics of one cluster. */
 export class TopicIds {
   readonly #prefix: string;
 
@@ -23,7 +22,7 @@ export class TopicIds {
     return this.#prefix + topic.toString(16).padStart(NUMBER_DIGITS, '0');
   }
 
-  /** `undefined` for what is no topic of this cluster. */
+  /** Returns undefined if the UUID does not belong to this cluster. */
   topicOf(digits: string): TopicId | undefined {
     if (!digits.startsWith(this.#prefix)) return undefined;
     const number = Number.parseInt(digits.slice(this.#prefix.length), 16);
@@ -31,7 +30,7 @@ export class TopicIds {
   }
 }
 
-/** FNV-1a from `seed`, with the bits mixed once more: eight digits. */
+/** Seeded FNV-1a with a final mixing step, as eight hex digits. */
 function hash(text: string, seed: number): string {
   let value = seed;
   for (let index = 0; index < text.length; index++) value = Math.imul(value ^ text.charCodeAt(index), 0x01000193);

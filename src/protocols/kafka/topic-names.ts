@@ -1,6 +1,6 @@
 /**
- * Names and ids of topics as one connection has met them, so that a request that names its topics needs no look-up of its
- * own. A name is forgotten when its topic is not found any more: it may have been deleted and made anew.
+ * Per-connection cache of topic ids by name, which saves a lookup per request. An entry is evicted on UNKNOWN_TOPIC,
+ * because the topic may have been deleted and recreated with a new id.
  */
 import { type Fault, failed, fault, ok, type Result } from '../../model/faults.ts';
 import type { Epoch, TopicId } from '../../model/ids.ts';
@@ -11,13 +11,13 @@ import { type ErrorCode, errorOf, errors } from './faults.ts';
 import { lookUp, lookUpIds } from './look-up.ts';
 import { TopicIds } from './topic-ids.ts';
 
-/** Beyond, all are forgotten and looked up again. */
+/** The cache is cleared when it reaches this size. */
 const NAMES_MAX = 10_000;
 
-/** A topic as a request has it: by name up to some version, by id from then on. */
+/** A topic reference in a request: a name in older versions, a UUID in newer ones. */
 export interface Named {
   readonly name: string;
-  /** Digits; those of no topic where the name counts. */
+  /** The UUID in hex; ignored in versions that use names. */
   readonly id: string;
 }
 
@@ -31,7 +31,7 @@ export class TopicNames {
   readonly ids: TopicIds;
   readonly #memoryEpoch: Epoch;
   readonly #known = new Map<string, TopicId>();
-  /** A topic stays in memory, or on disk, as long as it lives. */
+  /** Never stale, because a topic's storage engine cannot change. */
   readonly #epochs = new Map<TopicId, Epoch>();
 
   constructor(cluster: string, memoryEpoch: Epoch) {
@@ -43,7 +43,7 @@ export class TopicNames {
     return settings.engine === 'memory' ? this.#memoryEpoch : LEADER_EPOCH;
   }
 
-  /** Without asking. */
+  /** Returns the cached id without a lookup. */
   known(name: string): TopicId | undefined {
     return this.#known.get(name);
   }
@@ -59,7 +59,7 @@ export class TopicNames {
     this.#known.delete(name);
   }
 
-  /** Ids of topics by name, asked for where they are not known. */
+  /** Resolves names to ids, looking up those that are not cached. */
   *resolve(names: Iterable<string>, create: boolean): Serving<ReadonlyMap<string, Result<TopicId>>> {
     const found = new Map<string, Result<TopicId>>();
     const unknown: string[] = [];
@@ -71,7 +71,7 @@ export class TopicNames {
     if (unknown.length === 0) return found;
     const topics = yield* lookUp(unknown, create);
     unknown.forEach((name, index) => {
-      found.set(name, this.#take(topics[index] ?? failed('INTERNAL', 'a topic was not answered')));
+      found.set(name, this.#take(topics[index] ?? failed('INTERNAL', 'topic lookup returned no result')));
     });
     return found;
   }
@@ -83,8 +83,8 @@ export class TopicNames {
   }
 
   /**
-   * Ids of topics that a request names or numbers, in its order.
-   * @param anew asks for known names, too: where the answer would not show that a topic was deleted and made anew.
+   * Resolves topic references to internal ids, in order. The last argument bypasses the cache, for requests in which
+   * the stale id of a recreated topic would go unnoticed.
    */
   *locate(topics: readonly Named[], byId: boolean, anew = false): Serving<readonly Result<TopicId>[]> {
     if (byId) return topics.map(({ id }) => this.#ofDigits(id));
@@ -95,10 +95,10 @@ export class TopicNames {
       topics.map(({ name }) => name),
       false,
     );
-    return topics.map(({ name }) => found.get(name) ?? failed('INTERNAL', 'a topic was not answered'));
+    return topics.map(({ name }) => found.get(name) ?? failed('INTERNAL', 'topic lookup returned no result'));
   }
 
-  /** Likewise, for calls whose clients say which epoch they know: one more look-up where a topic is new to the connection. */
+  /** Like `locate`, but also returns leader epochs. Costs an extra lookup for topics that are not cached. */
   *locateLed(topics: readonly Named[], byId: boolean): Serving<readonly Result<Led>[]> {
     const found = yield* this.locate(topics, byId);
     const epochs = new Map<TopicId, Result<Epoch>>();
@@ -117,27 +117,27 @@ export class TopicNames {
     });
     return found.map((topic) => {
       if (!topic.ok) return topic;
-      const epoch = epochs.get(topic.value) ?? failed('INTERNAL', 'a topic was not answered');
+      const epoch = epochs.get(topic.value) ?? failed('INTERNAL', 'topic lookup returned no result');
       return epoch.ok ? ok({ id: topic.value, epoch: epoch.value }) : epoch;
     });
   }
 
-  /** Topics by their digits, in that order, as they are now. */
+  /** Looks up topics by UUID, in order, bypassing the cache. */
   *byDigits(all: readonly string[]): Serving<readonly Result<Topic>[]> {
     const numbers = all.map((digits) => this.#ofDigits(digits));
     const found = yield* lookUpIds(numbers.flatMap((number) => (number.ok ? [number.value] : [])));
     let next = 0;
     return numbers.map((number) =>
-      number.ok ? (found[next++] ?? failed('INTERNAL', 'a topic was not answered')) : number,
+      number.ok ? (found[next++] ?? failed('INTERNAL', 'topic lookup returned no result')) : number,
     );
   }
 
   #ofDigits(digits: string): Result<TopicId> {
     const topic = this.ids.topicOf(digits);
-    return topic === undefined ? failed('UNKNOWN_TOPIC', 'no topic has that id') : { ok: true, value: topic };
+    return topic === undefined ? failed('UNKNOWN_TOPIC', 'unknown topic id') : { ok: true, value: topic };
   }
 
-  /** The error code of a fault that one topic of a request met; a name that is wrong by now is forgotten. */
+  /** Maps a topic's fault to an error code, and evicts the name if the topic no longer exists. */
   errorOf(why: Fault, { name }: Named, byId: boolean): ErrorCode {
     if (why.code !== 'UNKNOWN_TOPIC') return errorOf(why.code);
     if (byId) return errors.UNKNOWN_TOPIC_ID;
@@ -146,11 +146,10 @@ export class TopicNames {
   }
 }
 
-/** For calls that tell a name that no topic can have from one that none has. */
+/** For APIs that distinguish an invalid topic name from an unknown topic. */
 export function errorOfNamed({ code }: Pick<Fault, 'code'>, name: string): ErrorCode {
   const isNone = code === 'UNKNOWN_TOPIC' && !checkName('topic', name).ok;
   return isNone ? errors.INVALID_TOPIC_EXCEPTION : errorOf(code);
 }
 
-/** For what a dialect finds wrong by itself. */
 export const invalid = (message: string): Fault => fault('INVALID_REQUEST', message);

@@ -1,4 +1,4 @@
-/** What the calls about transactions share: error codes by version, and their requests' topics as the node's places. */
+/** Helpers for the transaction APIs: version-dependent error codes and partition resolution. */
 import type { Fault, Result } from '../../model/faults.ts';
 import type { PartitionIndex, TopicId } from '../../model/ids.ts';
 import type { TopicIdPartition } from '../topic-id-partition.ts';
@@ -7,12 +7,12 @@ import { coordinatorErrorOf, type ErrorCode, errors } from './faults.ts';
 import type { Peer } from './service.ts';
 import type { Named } from './topic-names.ts';
 
-/** @param knowsFenced clients of older versions know only that their epoch is wrong (KIP-588). */
+/** @param knowsFenced false for older clients, which know only INVALID_PRODUCER_EPOCH (KIP-588). */
 export function transactionError({ code }: Fault, knowsFenced: boolean): ErrorCode {
   return code === 'PRODUCER_FENCED' && !knowsFenced ? errors.INVALID_PRODUCER_EPOCH : coordinatorErrorOf(code);
 }
 
-/** Partitions that a request names: those that are found are asked about, the others have their error. */
+/** Collects the partitions of a request that could be resolved, and tracks their response entries. */
 export class NamedPlaces {
   readonly places: TopicIdPartition[] = [];
   readonly #open: { readonly topic: Named; readonly answer: { errorCode: number } }[] = [];
@@ -22,7 +22,7 @@ export class NamedPlaces {
     this.#peer = peer;
   }
 
-  /** Answers of one topic's partitions, in their order; what is wrong already stands in them. `at`: index of the place. */
+  /** Returns a topic's response entries, with lookup errors filled in. `at` is the index into {@link places}, or -1. */
   add(name: string, found: Result<TopicId> | undefined, partitions: readonly number[]) {
     const topic = { name, id: '' };
     return partitions.map((partition) => {
@@ -38,7 +38,7 @@ export class NamedPlaces {
     });
   }
 
-  /** Puts the outcome of each place, in the order of {@link places}, where its answer is. */
+  /** Copies the outcome of each of {@link places} into its response entry. */
   settle(outcome: (index: number) => { readonly code: Fault } | null, knowsFenced: boolean): void {
     this.#open.forEach(({ topic, answer }, index) => {
       const why = outcome(index)?.code;
@@ -55,7 +55,7 @@ export class NamedPlaces {
 
 type PlaceAnswer = ReturnType<NamedPlaces['add']>[number];
 
-/** Finds the partitions of a request by their names: an answer for each, in their order. */
+/** Resolves a request's partitions and creates their response entries, in request order. */
 export function* namePlaces(
   topics: readonly { readonly name: string; readonly partitions: readonly number[] }[],
   peer: Peer,

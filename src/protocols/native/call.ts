@@ -1,17 +1,17 @@
-/** What a call's file says of it: its kind, and how request and answer become fields and raw bytes, and back. */
+/** Defines a native call: its kind number, and how its request and response map to msgpack fields and raw bytes. */
 import type { NativeCallName, ReplyOf, RequestOf } from '../request.ts';
 import type { Reading, Shape } from './shape.ts';
 
-/** A value as it goes into a frame. */
+/** A message ready to be framed. */
 export interface Written {
   readonly fields: unknown;
-  /** Follow the fields, untouched. */
+  /** Appended unchanged after the fields. */
   readonly raw: readonly Uint8Array[];
 }
 
 export interface Direction<T> {
   write(value: T): Written;
-  /** Fields as decoded and raw bytes as received; `undefined` when they are wrong, and `reading` says why. */
+  /** Validates a decoded message. On failure, records the error in the context and returns undefined. */
   read(fields: unknown, raw: Uint8Array, reading: Reading): T | undefined;
 }
 
@@ -23,7 +23,7 @@ export interface Call<C extends NativeCallName> {
 
 const NO_RAW: readonly Uint8Array[] = [];
 
-/** All of the value but `call` goes into fields of the same names; no raw bytes. */
+/** A message without raw bytes, in which every property except `call` is a field of the same name. */
 export function plain<C extends NativeCallName, T extends { readonly call: C }>(
   call: C,
   shape: Shape<Omit<T, 'call'>>,
@@ -33,14 +33,14 @@ export function plain<C extends NativeCallName, T extends { readonly call: C }>(
       return { fields, raw: NO_RAW };
     },
     read(fields, raw, reading) {
-      if (raw.length > 0) return reading.refuse(`${raw.length} raw bytes, where the call has none`);
+      if (raw.length > 0) return reading.refuse(`this call takes no raw bytes, got ${raw.length}`);
       const value = shape.read(fields, reading);
       return value === undefined ? undefined : ({ call, ...value } as unknown as T);
     },
   };
 }
 
-/** Parts whose bytes stand behind the fields, one after the other: in the fields there is the length of each. */
+/** Splits a frame's raw bytes among the parts, according to each part's `length`. */
 export function splitRaw<P extends { readonly length: number }, Q>(
   parts: readonly P[],
   raw: Uint8Array,

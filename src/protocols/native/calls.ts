@@ -1,4 +1,4 @@
-/** The table of calls: every call of the common language has a kind of its own in this dialect. */
+/** The table of native protocol calls. */
 import type { NativeCallName } from '../request.ts';
 import type { Call } from './call.ts';
 import { alterTopic } from './calls/alter-topic.ts';
@@ -45,7 +45,7 @@ const byKind: ReadonlyMap<number, NativeCallName> = new Map(
   (Object.keys(calls) as NativeCallName[]).map((name) => [calls[name].kind, name]),
 );
 
-/** The call of a request's kind; `undefined` when there is none. */
+/** Returns the call name for a frame kind, or undefined if the kind is unknown. */
 export function callOfKind(kind: number): NativeCallName | undefined {
   return byKind.get(kind);
 }

@@ -1,6 +1,6 @@
 /**
- * Requests and answers ↔ frames, for both sides: the node reads requests and writes answers, the client the other way
- * round. Keeps nothing between two calls; who may say what when is session.ts's.
+ * Stateless encoding and decoding of native requests and responses, for both client and broker. Ordering rules are in
+ * session.ts.
  */
 import { type Fault, failed, ok, type Result } from '../../model/faults.ts';
 import type { NativeCallName, Reply, ReplyOf, Request, RequestOf } from '../request.ts';
@@ -12,16 +12,16 @@ import { ANSWER_BIT, buildFrame, type FieldsCodec, type Frame, REFUSED_KIND } fr
 import { isPlainMap } from './scan.ts';
 import { faultShape, Reading, type Shape } from './shape.ts';
 
-/** What a client's frame says. */
+/** A decoded client frame. */
 export type Incoming =
   | { readonly type: 'hello'; readonly hello: Hello }
   | { readonly type: 'request'; readonly request: Request };
-/** What a node's frame says. */
+/** A decoded broker frame. */
 export type Answer =
   | { readonly type: 'hello'; readonly hello: HelloAnswer }
   | { readonly type: 'reply'; readonly reply: Reply };
 
-// ---- the client's side: requests out, answers in
+// ---- client side
 
 export function encodeHello(codec: FieldsCodec, correlation: number, value: Hello): readonly Uint8Array[] {
   return buildFrame(HELLO_KIND, correlation, codec.encode(value), []);
@@ -33,7 +33,7 @@ export function encodeRequest(codec: FieldsCodec, correlation: number, request: 
   return buildFrame(call.kind, correlation, codec.encode(fields), raw);
 }
 
-/** Raw bytes of the answer are views on the frame. A fault means that the node broke the protocol. */
+/** Decodes a response; its raw bytes are views into the frame. A fault means that the broker violated the protocol. */
 export function decodeAnswer(codec: FieldsCodec, frame: Frame): Result<Answer> {
   const fields = codec.decode(frame.fields);
   if (frame.kind === (HELLO_KIND | ANSWER_BIT)) {
@@ -45,29 +45,30 @@ export function decodeAnswer(codec: FieldsCodec, frame: Frame): Result<Answer> {
     return value.ok ? ok({ type: 'reply', reply: { call: 'refused', fault: value.value } }) : value;
   }
   const name = (frame.kind & ANSWER_BIT) === 0 ? undefined : callOfKind(frame.kind & ~ANSWER_BIT);
-  if (name === undefined) return failed('BAD_FRAME', `answer of unknown kind ${frame.kind}`);
+  if (name === undefined) return failed('BAD_FRAME', `unknown response kind ${frame.kind}`);
   const reading = new Reading(false);
   const direction: Direction<Reply> = calls[name].reply as never;
   const reply = direction.read(fields, frame.raw, reading);
   return reply === undefined ? { ok: false, fault: reading.fault() } : ok({ type: 'reply', reply });
 }
 
-// ---- the node's side: requests in, answers out
+// ---- broker side
 
 /**
- * Reads what a client says. BAD_FRAME: the connection can't go on. Any other fault is the answer to this request alone.
- * Raw bytes of the request are views on the frame.
+ * Decodes a request; its raw bytes are views into the frame. BAD_FRAME is fatal to the connection, while other faults
+ * fail only this request.
  */
 export function decodeRequest(codec: FieldsCodec, frame: Frame): Result<Incoming> {
   const name = callOfKind(frame.kind);
-  if (name === undefined && frame.kind !== HELLO_KIND) return failed('UNKNOWN_CALL', `no call has kind ${frame.kind}`);
+  if (name === undefined && frame.kind !== HELLO_KIND)
+    return failed('UNKNOWN_CALL', `unknown request kind ${frame.kind}`);
   const usual = name === 'produce' ? readUsualProduce(frame.fields, frame.raw) : undefined;
   if (usual !== undefined) return ok({ type: 'request', request: usual });
-  if (!isPlainMap(frame.fields)) return failed('BAD_FRAME', 'fields are not one plain msgpack map');
+  if (!isPlainMap(frame.fields)) return failed('BAD_FRAME', 'fields must be a single plain msgpack map');
   const fields = codec.decode(frame.fields);
   if (fields === undefined) return failed('BAD_FRAME', 'fields are not msgpack');
   if (name === undefined) {
-    if (frame.raw.length > 0) return failed('INVALID_REQUEST', 'hello has no raw bytes');
+    if (frame.raw.length > 0) return failed('INVALID_REQUEST', 'hello must not have raw bytes');
     const value = readWhole(hello, fields, true);
     return value.ok ? ok({ type: 'hello', hello: value.value }) : value;
   }
@@ -81,7 +82,7 @@ export function encodeHelloAnswer(codec: FieldsCodec, correlation: number, value
   return buildFrame(HELLO_KIND | ANSWER_BIT, correlation, codec.encode(value), []);
 }
 
-/** Views to write in order; those behind the first are the reply's own bytes, where they lie. */
+/** Returns buffers to write in order: the header and fields, then the reply's batches, which are not copied. */
 export function encodeReply(codec: FieldsCodec, correlation: number, reply: Reply): readonly Uint8Array[] {
   if (reply.call === 'refused') return encodeFault(codec, correlation, reply.fault);
   const call: Call<NativeCallName> = calls[reply.call as NativeCallName] as never;

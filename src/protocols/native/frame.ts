@@ -1,12 +1,11 @@
 /**
- * Bytes ↔ frames. Knows the header and nothing of calls; decides how many bytes a frame needs before anybody leases
- * memory for it. Never copies raw bytes.
+ * Native protocol framing. A frame's size is validated before memory is leased for it, and raw bytes are never copied.
  *
  *     u32 length          of what follows this field
  *     u8  version         1
- *     u8  kind            the call; 0x80 added in its answer; 0xff: refused
+ *     u8  kind            the call; 0x80 added in its response; 0xff: error
  *     u16 flags           0
- *     u32 correlation     chosen by the client, repeated in the answer
+ *     u32 correlation     chosen by the client, repeated in the response
  *     u32 fields length
  *     …   fields          one msgpack map
  *     …   raw bytes       record batches, one after the other
@@ -18,11 +17,11 @@ import { FIELDS_BYTES_MAX } from '../../model/limits.ts';
 
 export const FRAME_VERSION = 1;
 export const HEADER_BYTES = 16;
-/** What `length` counts of the header. */
+/** Header bytes included in the length prefix. */
 const COUNTED_HEADER_BYTES = HEADER_BYTES - 4;
-/** Set in the kind of every answer. */
+/** Set in the kind of every response. */
 export const ANSWER_BIT = 0x80;
-/** Kind of the answer to a request that was not carried out; its fields are a fault. */
+/** Kind of an error response, whose fields are a `Fault`. */
 export const REFUSED_KIND = 0xff;
 
 export interface Frame {
@@ -33,17 +32,17 @@ export interface Frame {
   readonly raw: Uint8Array;
 }
 
-/** Turns msgpack into values and back; handed in, so that nothing here depends on a package. */
+/** The msgpack implementation, injected so that this layer depends on no package. */
 export interface FieldsCodec {
-  /** The answer may lie in memory that the next call uses again. */
+  /** The returned buffer may be overwritten by the next call. */
   encode(value: unknown): Uint8Array;
-  /** `undefined` for what is no msgpack value, or has bytes behind it. Never throws. */
+  /** Returns undefined for invalid msgpack or trailing bytes. Never throws. */
   decode(bytes: Uint8Array): unknown;
 }
 
 /**
- * How long the frame that starts with `head` is, as soon as that is known: 0 while fewer than four bytes are there.
- * Everything wrong that the bytes so far show is a fault, after which the connection can't go on.
+ * Returns the frame's size, or 0 if fewer than four bytes have arrived. Also validates the header bytes received so
+ * far; a fault is fatal to the connection.
  */
 export function measure(head: Uint8Array, frameBytesMax: number): Result<number> {
   if (head.length < 4) return ok(0);
@@ -60,9 +59,9 @@ function checkHeader(head: Uint8Array, counted: number): Fault | null {
   if (head.length >= 5 && head[4] !== FRAME_VERSION)
     return fault(
       'UNSUPPORTED_VERSION',
-      `frame of version ${head[4]}; this port speaks ${FRAME_VERSION}, and not Kafka's protocol`,
+      `unsupported frame version ${head[4]}; this port serves native protocol ${FRAME_VERSION}, not Kafka's protocol`,
     );
-  if (head.length >= 8 && (head[6] !== 0 || head[7] !== 0)) return fault('BAD_FRAME', 'flags are not 0');
+  if (head.length >= 8 && (head[6] !== 0 || head[7] !== 0)) return fault('BAD_FRAME', 'flags must be 0');
   if (head.length < HEADER_BYTES) return null;
   const fields = u32(head, 12);
   if (fields > counted - COUNTED_HEADER_BYTES)
@@ -72,12 +71,12 @@ function checkHeader(head: Uint8Array, counted: number): Fault | null {
   return null;
 }
 
-/** Opens a whole frame, as long as {@link measure} said. The parts are views on `bytes`. */
+/** Splits a complete frame into its sections, which are views into `bytes`. */
 export function openFrame(bytes: Uint8Array): Result<Frame> {
   const length = measure(bytes, Number.MAX_SAFE_INTEGER);
   if (!length.ok) return length;
   if (bytes.length < HEADER_BYTES || length.value !== bytes.length)
-    return failed('BAD_FRAME', `frame of ${bytes.length} bytes says ${length.value}`);
+    return failed('BAD_FRAME', `frame has ${bytes.length} bytes but declares ${length.value}`);
   const fieldsEnd = HEADER_BYTES + u32(bytes, 12);
   return ok({
     kind: bytes[5] ?? 0,
@@ -87,7 +86,7 @@ export function openFrame(bytes: Uint8Array): Result<Frame> {
   });
 }
 
-/** The frame as views to write one after the other: header with fields, then the raw bytes where they lie. */
+/** Returns buffers to write in order: the header and fields, then the raw bytes, which are not copied. */
 export function buildFrame(
   kind: number,
   correlation: number,
@@ -96,7 +95,7 @@ export function buildFrame(
 ): readonly Uint8Array[] {
   let rawBytes = 0;
   for (const part of raw) rawBytes += part.length;
-  // From Node's pool: an array of its own would have to be registered with the collector, which costs more than all else.
+  // Use Node's buffer pool: the GC bookkeeping for a separate ArrayBuffer would dominate the cost of a frame.
   const head = Buffer.allocUnsafe(HEADER_BYTES + fields.length);
   putU32(head, 0, COUNTED_HEADER_BYTES + fields.length + rawBytes);
   head[4] = FRAME_VERSION;
@@ -109,7 +108,7 @@ export function buildFrame(
   return [head, ...raw];
 }
 
-/** Correlation of a frame whose start is bad, for the answer that says so: 0 where it has not come. */
+/** The correlation id for the error response to a bad header; 0 if it has not been received. */
 export function correlationOf(head: Uint8Array): number {
   return head.length >= 12 ? u32(head, 8) : 0;
 }

@@ -1,4 +1,4 @@
-/** Shapes of the nouns that several calls share: places, offsets, topics, members' partitions. */
+/** Schemas shared by several native calls: partitions, offsets, topics and assignments. */
 import { CODECS } from '../../model/batch.ts';
 import type { Fault } from '../../model/faults.ts';
 import type { PartitionIndex } from '../../model/ids.ts';
@@ -22,7 +22,7 @@ import {
   textOrMap,
 } from './shape.ts';
 
-/** Fields of a place, to be spread into the shapes of what stands there. */
+/** The fields that identify a partition, for spreading into other schemas. */
 export const placeFields: ShapesOf<TopicIdPartition> = {
   topic: natural(),
   partition: integer<PartitionIndex>(0, PARTITIONS_PER_TOPIC_MAX - 1),
@@ -30,10 +30,10 @@ export const placeFields: ShapesOf<TopicIdPartition> = {
 export const place = struct<TopicIdPartition>(placeFields);
 export const places = list(place, PARTITIONS_PER_REQUEST_MAX);
 
-/** A place where something went wrong. */
+/** A per-partition error. */
 export const placeFault = struct<TopicIdPartition & { readonly fault: Fault }>({ ...placeFields, fault: faultShape });
 
-/** One part for each place that a request names. */
+/** A list with one entry per requested partition. */
 export const parts = <T>(part: Shape<T>): Shape<readonly T[]> => list(part, PARTITIONS_PER_REQUEST_MAX);
 
 /** An offset, or -1 for none. */
@@ -52,10 +52,9 @@ export const groupPlaces = list(
   PARTITIONS_PER_REQUEST_MAX,
 );
 
-/** How many partitions a topic is asked to have. */
 export const partitionCount = integer(1, PARTITIONS_PER_TOPIC_MAX);
 
-/** All settings, as the node answers them. */
+/** The complete topic settings, as returned in responses. */
 const settings = struct<TopicSettings>({
   engine: oneOf('local', 'memory'),
   durability: oneOf('fsync', 'interval'),
@@ -76,7 +75,7 @@ const settings = struct<TopicSettings>({
   compression: oneOf('producer', ...CODECS),
 });
 
-/** What it was given itself is told besides, and asked for by nobody here. */
+/** Responses also carry `own`, the list of overridden settings, which clients ignore. */
 export const topic: Shape<Topic> = struct<Omit<Topic, 'own'>>({
   id: natural(),
   name: prose,
@@ -85,7 +84,7 @@ export const topic: Shape<Topic> = struct<Omit<Topic, 'own'>>({
   settings,
   version: natural(),
 });
-/** `topic: { … }`, the answer to every change. */
+/** The response to createTopic, alterTopic and deleteTopic. */
 export const topicAnswer = struct<{ readonly topic: Topic }>({ topic });
 export const topicName = name('topic');
 export const groupName = name('group');

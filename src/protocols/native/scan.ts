@@ -1,27 +1,29 @@
 /**
- * Walks msgpack bytes from outside before they are decoded, so that decoding can't cost more than a small multiple of
- * what was received: no array larger than its bytes, no deep nesting, no more objects or different keys than any call has,
- * no keys but strings, nothing behind the value. Linear in the bytes, allocates nothing per value, decodes nothing.
+ * Validates untrusted msgpack before decoding, so that the decoding cost stays proportional to the input size. It
+ * bounds array lengths, nesting, object count and distinct keys, and rejects non-string keys and trailing bytes. Runs
+ * in linear time with no allocation per value.
  */
 
-/** The deepest call nests 5. */
+/** The deepest valid request nests 5 levels. */
 const DEPTH_MAX = 8;
-/** Strings, arrays and maps in all, each of which may be made of a single byte: 20,000 places with their keys need 80,000. */
+/**
+ * Limit on strings, arrays and maps, each of which can be a single byte. 20,000 partitions with their keys need 80,000.
+ */
 const OBJECTS_MAX = 100_000;
 
-/** Different keys: all calls together have fewer. A decoder takes 0.1 s for a hundred thousand that it has never seen. */
+/** Limit on distinct map keys; more than all calls use together. Decoding 100,000 new keys would take 0.1 s. */
 const KEYS_MAX = 64;
-/** Where in the fields at hand each of them stands first, by its hash; 0: nowhere. */
+/** Open-addressing hash table of the positions of the keys seen in this scan; 0 marks an empty slot. */
 const keys = new Uint32Array(256);
-/** So far behind its place a key is looked for; those that calls have are nearer. */
+/** Maximum probe length. The keys of valid requests need fewer probes. */
 const KEY_STEPS_MAX = 8;
 
-/** Bytes behind the format byte, for formats 0xc0..0xdf whose length is fixed; -1: not allowed (never used, bin, ext). */
+/** Payload size of the fixed-size formats 0xc0 to 0xdf; -1 for forbidden formats (reserved, bin, ext). */
 const FIXED_BYTES: readonly number[] = [
   0, -1, 0, 0, -1, -1, -1, -1, -1, -1, 4, 8, 1, 2, 4, 8, 1, 2, 4, 8, -1, -1, -1, -1, -1, 0, 0, 0, 0, 0, 0, 0,
 ];
 
-/** Is this exactly one msgpack map out of nil, booleans, numbers, strings, arrays and maps with string keys? */
+/** Whether `bytes` is exactly one msgpack map that contains only JSON-like values. */
 export function isPlainMap(bytes: Uint8Array): boolean {
   const first = bytes[0] ?? 0xc1;
   if ((first & 0xf0) !== 0x80 && first !== 0xde && first !== 0xdf) return false;
@@ -54,7 +56,7 @@ class Walk {
     return length >= 0 && this.#skip(length);
   }
 
-  /** Formats whose length follows: strings, arrays, maps. */
+  /** Skips a length-prefixed string, array or map. */
   #sized(format: number, depth: number): boolean {
     if (format === 0xd9) return this.#skip(this.#number(1));
     if (format === 0xda) return this.#skip(this.#number(2));
@@ -80,7 +82,7 @@ class Walk {
     return true;
   }
 
-  /** The key that begins at `from` and ends here was there before, or is among the first that were not. */
+  /** Records the key just scanned, which starts at `from`. Returns false if there are too many distinct keys. */
   #isOneOfFew(from: number): boolean {
     let hash = 0;
     for (let at = from; at < this.at; at++) hash = (Math.imul(hash, 31) + (this.#bytes[at] ?? 0)) | 0;
@@ -95,7 +97,7 @@ class Walk {
     return false;
   }
 
-  /** Its length stands at its beginning. */
+  /** Compares two encoded keys. The encoding starts with the length, so a prefix cannot match. */
   #isSame(known: number, from: number): boolean {
     for (let at = from; at < this.at; at++) if (this.#bytes[at] !== this.#bytes[known + at - from]) return false;
     return true;

@@ -1,6 +1,6 @@
 /**
- * One connection's conversation: hello first, then requests in any number, each answered by its correlation id. Decides
- * what a frame leads to and which faults end the connection; sees neither the socket nor the clock.
+ * Protocol state of one native connection, free of I/O. After the hello, requests run concurrently and responses are
+ * matched by correlation id. Also decides which faults close the connection.
  */
 import { type Fault, fault, type Result } from '../../model/faults.ts';
 import { FRAME_BYTES_BEFORE_HELLO_MAX } from '../../model/limits.ts';
@@ -18,7 +18,7 @@ import {
   openFrame,
 } from './frame.ts';
 
-/** What the node says of itself to everybody. */
+/** The node information sent in every hello response. */
 export type About = Omit<HelloAnswer, 'version'>;
 
 export class NativeSession implements ProtocolSession {
@@ -26,7 +26,7 @@ export class NativeSession implements ProtocolSession {
   readonly tellsThrottle = false;
   readonly #codec: FieldsCodec;
   readonly #about: About;
-  /** As its hello says. */
+  /** Client id; undefined until the hello arrives. */
   #client: string | undefined;
 
   constructor(codec: FieldsCodec, about: About) {
@@ -55,16 +55,16 @@ export class NativeSession implements ProtocolSession {
     if (!said.ok) return this.#refused(number, frame.value, said.fault);
     if (said.value.type === 'hello') return this.#greet(number, correlation, said.value.hello);
     if (this.#client === undefined)
-      return this.#end(number, correlation, fault('HELLO_REQUIRED', 'the first frame is no hello'));
+      return this.#end(number, correlation, fault('HELLO_REQUIRED', 'the first frame must be a hello'));
     return [{ type: 'ask', frame: number, ask: correlation, request: said.value.request, last: true }];
   }
 
-  /** Each request is asked under its correlation id, and answered whenever its reply comes. */
+  /** Sends each response as soon as it is ready, regardless of request order. */
   reply(number: number, correlation: number, reply: Reply | null): readonly SessionAction[] {
     return answer(number, reply === null ? [] : encodeReply(this.#codec, correlation, reply));
   }
 
-  /** It keeps nothing. */
+  /** A native session has no caches to free. */
   rest(): void {}
 
   refuse(head: Uint8Array, why: Fault): readonly Uint8Array[] {
@@ -73,12 +73,15 @@ export class NativeSession implements ProtocolSession {
 
   #greet(number: number, correlation: number, hello: Hello): readonly SessionAction[] {
     if (this.#client !== undefined)
-      return answer(number, encodeFault(this.#codec, correlation, fault('INVALID_REQUEST', 'hello was said before')));
+      return answer(number, encodeFault(this.#codec, correlation, fault('INVALID_REQUEST', 'duplicate hello')));
     if (!hello.versions.includes(FRAME_VERSION))
       return this.#end(
         number,
         correlation,
-        fault('UNSUPPORTED_VERSION', `versions ${hello.versions.join(', ')}; this node speaks ${FRAME_VERSION}`),
+        fault(
+          'UNSUPPORTED_VERSION',
+          `unsupported versions ${hello.versions.join(', ')}; this node supports ${FRAME_VERSION}`,
+        ),
       );
     this.#client = hello.client;
     const features = this.#about.features.filter((feature) => hello.features.includes(feature));
@@ -88,7 +91,7 @@ export class NativeSession implements ProtocolSession {
     );
   }
 
-  /** Before hello every fault is the last word: who can't say hello speaks another protocol. */
+  /** Before the hello, any fault closes the connection, because the peer probably uses another protocol. */
   #refused(number: number, { correlation }: Frame, why: Fault): readonly SessionAction[] {
     if (why.code === 'BAD_FRAME' || this.#client === undefined) return this.#end(number, correlation, why);
     return answer(number, encodeFault(this.#codec, correlation, why));

@@ -1,14 +1,14 @@
 /**
- * What stands in the fields of a call, as data: each shape checks a decoded value and answers a copy that holds only
- * what is known. Requests are read strictly (an unknown field is named and refused), answers leniently (nodes may say
- * more than a client knows). Never throws, never keeps a decoded object.
+ * Schema validators for native messages. Each checks a decoded value and returns a copy with only the known fields,
+ * without throwing. Unknown fields are rejected in requests, but ignored in responses so that newer brokers can add
+ * them.
  */
 
 import type { Fault, FaultCode } from '../../model/faults.ts';
 import { fault, isFaultCode } from '../../model/faults.ts';
 import { checkName, checkTopicSettings, type TopicSettings } from '../../model/topic.ts';
 
-/** One reading of one frame: what is wrong, and where. */
+/** Validation state for one frame: the error and the path of the invalid field. */
 export class Reading {
   readonly strict: boolean;
   #code: FaultCode = 'INVALID_REQUEST';
@@ -19,7 +19,7 @@ export class Reading {
     this.strict = strict;
   }
 
-  /** Notes what is wrong; answers `undefined`, so that shapes can return it. */
+  /** Records an error. Returns undefined so that a validator can return the call's result. */
   refuse(text: string, code: FaultCode = 'INVALID_REQUEST'): undefined {
     this.#text = text;
     this.#code = code;
@@ -27,7 +27,7 @@ export class Reading {
     return undefined;
   }
 
-  /** On the way out of a failed reading: puts one step in front of the path. */
+  /** Prepends a segment to the error path while a failure unwinds. */
   inside(step: string | number): undefined {
     const joint = this.#path === '' || this.#path.startsWith('[') ? '' : '.';
     this.#path = `${typeof step === 'number' ? `[${step}]` : step}${joint}${this.#path}`;
@@ -40,14 +40,14 @@ export class Reading {
 }
 
 export interface Shape<T> {
-  /** The value checked and copied; `undefined` when it isn't one, and `reading` says why. */
+  /** Returns a validated copy. On failure, records the error in the context and returns undefined. */
   read(value: unknown, reading: Reading): T | undefined;
 }
 /** A field that may be missing. */
 export interface OptionalShape<T> {
   readonly optional: Shape<T>;
 }
-/** One shape for each field of `T`, so that the type checker finds a field that the wire forgot. */
+/** Requires a validator for every field of `T`, so that a missing one is a type error. */
 export type ShapesOf<T> = {
   readonly [K in keyof T]-?: Record<never, never> extends Pick<T, K>
     ? OptionalShape<Exclude<T[K], undefined>>
@@ -103,35 +103,37 @@ export function list<T>(item: Shape<T>, countMax: number): Shape<readonly T[]> {
   return { read };
 }
 
-/** A whole number; `T` is its type on our side of the wall. */
+/** An integer in an inclusive range. `T` is its branded type. */
 export function integer<T extends number = number>(least: number, most: number): Shape<T> {
   const read = (value: unknown, reading: Reading): T | undefined => {
     if (!Number.isSafeInteger(value) || (value as number) < least || (value as number) > most)
       return reading.refuse(`not a whole number from ${least} to ${most}`);
-    return ((value as number) + 0) as T; // + 0 makes 0 of -0
+    return ((value as number) + 0) as T; // + 0 turns -0 into 0
   };
   return { read };
 }
 
-/** Any safe integer from 0: ids, offsets, counts, times. */
+/** A non-negative safe integer. */
 export const natural = <T extends number = number>(): Shape<T> => integer<T>(0, Number.MAX_SAFE_INTEGER);
 
-/** A finite number from 0, fractions allowed. */
+/** A non-negative finite number. */
 export const amount: Shape<number> = {
   read: (value, reading) =>
-    typeof value === 'number' && Number.isFinite(value) && value >= 0 ? value : reading.refuse('not a number from 0'),
+    typeof value === 'number' && Number.isFinite(value) && value >= 0
+      ? value
+      : reading.refuse('must be a non-negative number'),
 };
 
 export const flag: Shape<boolean> = {
   read: (value, reading) => (typeof value === 'boolean' ? value : reading.refuse('not true or false')),
 };
 
-/** Well-formed text without control characters: what ends in logs and on terminals. */
+/** Well-formed text without control characters, safe for logs and terminals. */
 export function text(charsMin: number, charsMax: number): Shape<string> {
   const read = (value: unknown, reading: Reading): string | undefined => {
     if (typeof value !== 'string') return reading.refuse('not a string');
     if (value.length < charsMin || value.length > charsMax)
-      return reading.refuse(`${value.length} characters; allowed are ${charsMin} to ${charsMax}`);
+      return reading.refuse(`must be ${charsMin} to ${charsMax} characters long, got ${value.length}`);
     if (hasControls(value) || !value.isWellFormed())
       return reading.refuse('has control characters or is not well-formed');
     return value;
@@ -147,14 +149,15 @@ function hasControls(value: string): boolean {
   return false;
 }
 
-/** What the node says to people, as long as it likes. */
+/** Any string. For text sent by the broker, which is trusted. */
 export const prose: Shape<string> = {
   read: (value, reading) => (typeof value === 'string' ? value : reading.refuse('not a string')),
 };
 
 export function oneOf<const T extends string>(...allowed: readonly T[]): Shape<T> {
   const read = (value: unknown, reading: Reading): T | undefined =>
-    allowed.find((name) => name === value) ?? reading.refuse(`${shown(value)} is none of ${allowed.join(', ')}`);
+    allowed.find((name) => name === value) ??
+    reading.refuse(`must be one of ${allowed.join(', ')}, got ${shown(value)}`);
   return { read };
 }
 
@@ -174,21 +177,21 @@ export const topicSettings: Shape<Partial<TopicSettings>> = {
   },
 };
 
-/** A map with `field` is read as the one, any other as the other. */
+/** A union whose variant is selected by the presence of `field`. */
 export function byField<A, B>(field: string, withField: Shape<A>, without: Shape<B>): Shape<A | B> {
   const read = (value: unknown, reading: Reading): A | B | undefined =>
     isMap(value) && Object.hasOwn(value, field) ? withField.read(value, reading) : without.read(value, reading);
   return { read };
 }
 
-/** A string stands for itself, a map for something larger. */
+/** A union of a string and a map. */
 export function textOrMap<A extends string, B>(asText: Shape<A>, asMap: Shape<B>): Shape<A | B> {
   const read = (value: unknown, reading: Reading): A | B | undefined =>
     typeof value === 'string' ? asText.read(value, reading) : asMap.read(value, reading);
   return { read };
 }
 
-/** A fault as a map. A code that a newer node has is INTERNAL here, and keeps what it says of itself. */
+/** A `Fault`. An unknown code from a newer broker becomes INTERNAL, with the original code kept in the message. */
 export const faultShape: Shape<Fault> = {
   read(value, reading) {
     const given = faultFields.read(value, reading);

@@ -1,4 +1,4 @@
-/** AddOffsetsToTxn: the group whose offsets a transaction is going to commit. */
+/** AddOffsetsToTxn: adds a consumer group to a transaction. */
 import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
 import { int16, int32, int64, or, string } from '../codec/schema.ts';
 

@@ -1,4 +1,4 @@
-/** AddPartitionsToTxn: partitions that a transaction is going to write to. */
+/** AddPartitionsToTxn: adds partitions to a transaction. */
 import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
 import { array, arrayOf, boolean, int16, int32, int64, or, since, string, until } from '../codec/schema.ts';
 

@@ -1,4 +1,4 @@
-/** AlterConfigs: all settings of a resource at once; what is not named goes back to its default. */
+/** AlterConfigs: replaces all configs of a resource; omitted configs revert to their defaults. */
 import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
 import { array, boolean, int8, int16, int32, message, nullable, or, string } from '../codec/schema.ts';
 

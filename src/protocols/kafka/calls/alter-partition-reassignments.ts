@@ -1,4 +1,4 @@
-/** AlterPartitionReassignments: sends partitions to other replicas, or calls them back. */
+/** AlterPartitionReassignments: starts or cancels replica reassignments. */
 import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
 import { array, arrayOf, boolean, int16, int32, message, nullable, or, since, string } from '../codec/schema.ts';
 

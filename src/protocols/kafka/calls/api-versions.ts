@@ -1,4 +1,6 @@
-/** ApiVersions: which calls in which versions the node serves. Asked first, and answered in version 0 where the asker is too new. */
+/**
+ * ApiVersions: lists the supported APIs and versions. A request with an unsupported version gets a version 0 response.
+ */
 import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
 import { array, boolean, int16, int32, int64, nullable, since, string, tag } from '../codec/schema.ts';
 

@@ -1,4 +1,4 @@
-/** ConsumerGroupHeartbeat: a member of a consumer group joins, stays, and learns its partitions (KIP-848). */
+/** ConsumerGroupHeartbeat: maintains group membership and delivers assignments (KIP-848). */
 import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
 import { array, arrayOf, int16, int32, message, nullable, or, since, string, struct, uuid } from '../codec/schema.ts';
 

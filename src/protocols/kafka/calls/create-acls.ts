@@ -1,4 +1,4 @@
-/** CreateAcls: more rules of who may do what. */
+/** CreateAcls: creates ACL bindings. */
 import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
 import { array, int8, int16, int32, message, nullable, or, string } from '../codec/schema.ts';
 

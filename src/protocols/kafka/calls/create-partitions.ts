@@ -1,4 +1,4 @@
-/** CreatePartitions: more partitions for topics. */
+/** CreatePartitions: adds partitions to topics. */
 import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
 import { array, arrayOf, boolean, int16, int32, message, nullable, or, string } from '../codec/schema.ts';
 

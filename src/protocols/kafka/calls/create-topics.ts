@@ -1,4 +1,4 @@
-/** CreateTopics: new topics, or with validateOnly what would become of them. */
+/** CreateTopics: creates topics, or only validates the request. */
 import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
 import {
   array,

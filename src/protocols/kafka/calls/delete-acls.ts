@@ -1,4 +1,4 @@
-/** DeleteAcls: no more of the rules that match. */
+/** DeleteAcls: deletes the ACL bindings that match the filters. */
 import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
 import { array, int8, int16, int32, message, nullable, or, string } from '../codec/schema.ts';
 

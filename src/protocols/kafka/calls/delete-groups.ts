@@ -1,4 +1,4 @@
-/** DeleteGroups: forgets groups without members. */
+/** DeleteGroups: deletes empty groups. */
 import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
 import { array, arrayOf, int16, int32, message, nullable, or, since, string } from '../codec/schema.ts';
 

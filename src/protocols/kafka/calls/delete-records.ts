@@ -1,4 +1,4 @@
-/** DeleteRecords: moves the begin of partitions forward. */
+/** DeleteRecords: advances the log start offset of partitions. */
 import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
 import { array, int16, int32, int64, or, string } from '../codec/schema.ts';
 

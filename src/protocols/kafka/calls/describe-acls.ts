@@ -1,4 +1,4 @@
-/** DescribeAcls: who may do what. */
+/** DescribeAcls: lists the ACL bindings that match a filter. */
 import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
 import { array, int8, int16, int32, message, nullable, or, string } from '../codec/schema.ts';
 

@@ -1,4 +1,4 @@
-/** DescribeLogDirs: the folders of a broker, and how much each partition takes there. */
+/** DescribeLogDirs: lists a broker's log directories and partition sizes. */
 import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
 import { array, arrayOf, boolean, int16, int32, int64, nullable, or, since, string } from '../codec/schema.ts';
 

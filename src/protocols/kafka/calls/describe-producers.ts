@@ -1,4 +1,4 @@
-/** DescribeProducers: producers that partitions remember. */
+/** DescribeProducers: lists the active producers of partitions. */
 import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
 import { array, arrayOf, int16, int32, int64, message, nullable, or, string } from '../codec/schema.ts';
 

@@ -1,4 +1,4 @@
-/** DescribeQuorum: who leads the log of the cluster's metadata, who votes, and how far each has come. */
+/** DescribeQuorum: reports the metadata quorum's leader, voters and their offsets. */
 import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
 import { NO_UUID } from '../codec/reader.ts';
 import { array, int16, int32, int64, message, nullable, since, string, uint16, uuid } from '../codec/schema.ts';

@@ -1,4 +1,4 @@
-/** DescribeUserScramCredentials: with which mechanisms users may prove their passwords. */
+/** DescribeUserScramCredentials: lists the SCRAM mechanisms configured for users. */
 import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
 import { array, int8, int16, int32, message, nullable, or, string } from '../codec/schema.ts';
 

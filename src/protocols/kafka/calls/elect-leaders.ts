@@ -1,4 +1,4 @@
-/** ElectLeaders: other leaders for partitions, the preferred ones or any that are left. */
+/** ElectLeaders: triggers preferred or unclean leader elections. */
 import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
 import { array, arrayOf, int8, int16, int32, message, nullable, or, since, string } from '../codec/schema.ts';
 

@@ -1,4 +1,4 @@
-/** Fetch: record batches to read, in sessions that name only what changed (KIP-227). */
+/** Fetch: reads record batches, optionally in an incremental session (KIP-227). */
 import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
 import { NO_UUID } from '../codec/reader.ts';
 import {

@@ -1,4 +1,4 @@
-/** FindCoordinator: which broker looks after a group or a transaction. */
+/** FindCoordinator: locates the coordinator of a group or transactional id. */
 import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
 import {
   array,

@@ -1,4 +1,4 @@
-/** Heartbeat: a member of a classic group is alive. */
+/** Heartbeat: keeps a classic group member's session alive. */
 import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
 import { int16, int32, nullable, since, string } from '../codec/schema.ts';
 

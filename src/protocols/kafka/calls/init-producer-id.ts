@@ -1,4 +1,4 @@
-/** InitProducerId: an identity for an idempotent or transactional producer. */
+/** InitProducerId: allocates a producer id and epoch. */
 import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
 import { int16, int32, int64, nullable, or, since, string } from '../codec/schema.ts';
 

@@ -1,4 +1,4 @@
-/** JoinGroup: a member of a classic group joins, and waits until all have. */
+/** JoinGroup: joins a classic group and waits for the other members. */
 import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
 import { array, boolean, bytes, int16, int32, nullable, since, string } from '../codec/schema.ts';
 

@@ -1,4 +1,4 @@
-/** LeaveGroup: members of a classic group go, by themselves or removed by an admin. */
+/** LeaveGroup: removes members from a classic group. */
 import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
 import { array, int16, int32, nullable, or, since, string, until } from '../codec/schema.ts';
 

@@ -1,4 +1,4 @@
-/** ListConfigResources: what has settings of its own. */
+/** ListConfigResources: lists the resources that have configs. */
 import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
 import { array, arrayOf, int8, int16, int32, or, since, string } from '../codec/schema.ts';
 

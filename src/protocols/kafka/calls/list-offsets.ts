@@ -1,4 +1,4 @@
-/** ListOffsets: where a partition begins, ends, or reaches a point in time. */
+/** ListOffsets: looks up a partition's earliest or latest offset, or the offset of a timestamp. */
 import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
 import { array, int8, int16, int32, int64, since, string, time64 } from '../codec/schema.ts';
 

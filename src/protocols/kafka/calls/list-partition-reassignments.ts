@@ -1,4 +1,4 @@
-/** ListPartitionReassignments: partitions that are on their way to other replicas. */
+/** ListPartitionReassignments: lists the reassignments in progress. */
 import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
 import { array, arrayOf, int16, int32, message, nullable, or, string } from '../codec/schema.ts';
 

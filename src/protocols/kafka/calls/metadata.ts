@@ -1,4 +1,4 @@
-/** Metadata: brokers, topics and who leads their partitions. */
+/** Metadata: lists brokers, topics and partition leaders. */
 import { call, NO_OPERATIONS, type RequestOf, type ResponseOf } from '../codec/call.ts';
 import { array, arrayOf, boolean, int16, int32, nullable, range, since, string, uuid } from '../codec/schema.ts';
 

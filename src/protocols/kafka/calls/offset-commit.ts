@@ -1,4 +1,4 @@
-/** OffsetCommit: how far a group has read. */
+/** OffsetCommit: stores a group's consumed offsets. */
 import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
 import { array, int16, int32, int64, nullable, or, since, string, until, uuid } from '../codec/schema.ts';
 

@@ -1,4 +1,4 @@
-/** OffsetDelete: forgets committed offsets of a group. */
+/** OffsetDelete: deletes a group's committed offsets. */
 import { call, NEVER, type RequestOf, type ResponseOf } from '../codec/call.ts';
 import { array, int16, int32, or, string } from '../codec/schema.ts';
 

@@ -1,4 +1,4 @@
-/** OffsetFetch: how far groups have read. */
+/** OffsetFetch: returns the committed offsets of groups. */
 import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
 import {
   array,

@@ -1,4 +1,4 @@
-/** OffsetForLeaderEpoch: where a leader epoch ended, so that a consumer finds out what was cut off. */
+/** OffsetForLeaderEpoch: returns a leader epoch's end offset, which consumers use to detect truncation. */
 import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
 import { array, int16, int32, int64, or, since, string } from '../codec/schema.ts';
 

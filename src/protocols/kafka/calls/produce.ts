@@ -1,6 +1,6 @@
 /**
- * Produce: record batches to append, several partitions in one request. Versions 0 to 2 end with Kafka 3; they stand here
- * because librdkafka up to 2.10 at least compresses only for brokers that list them; what it sends is a later one.
+ * Produce: appends record batches. Kafka 4 dropped versions 0 to 2. They are still advertised because librdkafka (at
+ * least up to 2.10) disables compression otherwise, although it sends a later version.
  */
 import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
 import {

@@ -1,4 +1,4 @@
-/** SyncGroup: the leader of a classic group tells who gets what, and everybody learns it. */
+/** SyncGroup: distributes the leader's assignment to the members of a classic group. */
 import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
 import { array, bytes, int16, int32, nullable, since, string } from '../codec/schema.ts';
 

@@ -1,4 +1,4 @@
-/** TxnOffsetCommit: offsets that count once their transaction is committed. */
+/** TxnOffsetCommit: commits offsets as part of a transaction. */
 import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
 import { array, int16, int32, int64, nullable, or, since, string, until, uuid } from '../codec/schema.ts';
 

@@ -1,4 +1,4 @@
-/** WriteTxnMarkers: the end of transactions in their partitions; admins end hanging ones by it. */
+/** WriteTxnMarkers: writes commit or abort markers. Admin tools use it to abort hanging transactions. */
 import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
 import { array, arrayOf, boolean, int8, int16, int32, int64, since, string } from '../codec/schema.ts';
 

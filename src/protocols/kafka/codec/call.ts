@@ -1,41 +1,41 @@
-/** What a call is: a number, a name, the versions in use, and the fields of both directions. Knows nothing of who answers. */
+/** Defines a Kafka API: its key, name, version range, and request and response schemas. */
 import { type Codec, type Member, type Members, type ReadOf, struct, type WriteOf } from './schema.ts';
 import { isIn } from './struct.ts';
 
-/** For calls that ended before flexible versions began. */
+/** The `flexible` value of an API that has no flexible versions. */
 export const NEVER: number = Number.POSITIVE_INFINITY;
 
-/** Stands for "the operations that are allowed were not asked for". */
+/** Value of an authorized-operations field that the client did not request. */
 export const NO_OPERATIONS = -2_147_483_648;
 
-/** One direction of a call. */
+/** The request or the response of an API. */
 export interface Message<R, W> {
-  /** The codec of `version`, one of the call's; put together when it is first wanted. */
+  /** Returns the codec of a supported version, compiling it on first use. */
   at(version: number): Codec<R, W>;
 }
 
 export interface Call<Q extends Members = Members, S extends Members = Members> {
   readonly key: number;
   readonly name: string;
-  /** First and last, both in use. */
+  /** Lowest and highest supported version, inclusive. */
   readonly versions: readonly [number, number];
   /** From this version on lengths are compact and structs have tagged fields. */
   readonly flexible: number;
   readonly request: Message<ReadOf<Q>, WriteOf<Q>>;
   readonly response: Message<ReadOf<S>, WriteOf<S>>;
-  /** Whether an answer of `version` has an error for the whole of what was asked, not for its parts alone. */
+  /** Whether this response version has a top-level error code. */
   hasError(version: number): boolean;
 }
 
-/** Any call, where only its frame matters. */
+/** An API with its message types erased. */
 export type AnyCall = Omit<Call, 'request' | 'response'> & {
   readonly request: Message<unknown, never>;
   readonly response: Message<unknown, never>;
 };
 
-/** What a client asked: as it is read. */
+/** The decoded request type of an API. */
 export type RequestOf<C> = C extends { readonly request: Message<infer R, never> } ? R : never;
-/** What it is answered: as it is written, so that defaults may be left out. */
+/** The response type to encode; fields with defaults are optional. */
 export type ResponseOf<C> = C extends { readonly response: { at(version: number): Codec<unknown, infer W> } }
   ? W
   : never;

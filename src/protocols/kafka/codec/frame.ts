@@ -1,16 +1,15 @@
 /**
- * Bytes ↔ frames: the length in front and the headers. Knows calls by what they say of themselves, and does not decide
- * which of them are served.
+ * Kafka framing: the length prefix and the request and response headers. A request is laid out as:
  *
  *     int32 length          of what follows this field
- *     int16 key             of the call
+ *     int16 key             API key
  *     int16 version
- *     int32 correlation     chosen by the client, repeated in the answer
+ *     int32 correlation     chosen by the client, repeated in the response
  *     nullable_string       client id; its length is never compact
  *     tagged fields         in flexible versions
  *     …     body
  *
- * An answer has length, correlation and, in flexible versions of all calls but ApiVersions, tagged fields.
+ * A response has length, correlation and, in flexible versions of all calls but ApiVersions, tagged fields.
  */
 import { failed, ok, type Result } from '../../../model/faults.ts';
 import type { AnyCall, RequestOf, ResponseOf } from './call.ts';
@@ -18,14 +17,14 @@ import { Reader } from './reader.ts';
 import type { Codec } from './schema.ts';
 import type { Writer } from './writer.ts';
 
-/** Length, key, version, correlation: what says which call it is. */
+/** Size of the length, API key, version and correlation id. */
 export const HEAD_BYTES = 12;
-/** What `length` counts of these. */
+/** Smallest valid value of the length prefix. */
 const LEAST_BYTES = 8;
-/** Its answers never have tagged fields in the header: who asks for versions knows none yet. */
+/** ApiVersions response headers never have tagged fields, because no version has been negotiated yet. */
 export const API_VERSIONS_KEY = 18;
 
-/** How long the frame that starts with `head` is, length included; 0 while fewer than four bytes are there. */
+/** Returns the frame's size including its length prefix, or 0 if fewer than four bytes have arrived. */
 export function measure(head: Uint8Array, frameBytesMax: number): Result<number> {
   if (head.length < 4) return ok(0);
   const counted = new Reader(head).int32();
@@ -34,9 +33,10 @@ export function measure(head: Uint8Array, frameBytesMax: number): Result<number>
   return ok(counted + 4);
 }
 
-/** A handshake of TLS begins with 22 and 3: who reads the log looks for a large frame otherwise. */
+/** A TLS handshake starts with 0x16 0x03 and looks like a huge length, so it gets a more helpful message. */
 function tooLong(counted: number, frameBytesMax: number): string {
-  if (counted >>> 16 === 0x1603) return 'the client wants TLS (security.protocol), which is not served';
+  if (counted >>> 16 === 0x1603)
+    return 'the client started a TLS handshake on a plaintext listener; check security.protocol';
   return `frame of ${counted + 4} bytes; the limit is ${frameBytesMax}`;
 }
 
@@ -47,21 +47,19 @@ export interface Head {
   readonly correlation: number;
 }
 
-/** `frame` is as long as {@link measure} said. */
+/** `frame` must be complete, with the size that {@link measure} returned. */
 export function readHead(frame: Uint8Array): Head {
   const reading = new Reader(frame, 4);
   return { key: reading.int16(), version: reading.int16(), correlation: reading.int32() };
 }
 
-/** A request's fields. What is bytes or records in them is a view of the frame. */
+/** A decoded request. Its bytes and records fields are views into the frame. */
 export interface Opened<R> {
   readonly client: string;
   readonly request: R;
 }
 
-/**
- * Opens a frame whose head names a version of `call`. Bytes behind the last field are left alone, as Kafka does.
- */
+/** Decodes a request of a supported version. Trailing bytes are ignored, as in Kafka. */
 export function openRequest<C extends AnyCall>(
   call: C,
   version: number,
@@ -73,11 +71,11 @@ export function openRequest<C extends AnyCall>(
   if (version >= call.flexible) reading.tagged([], {});
   const codec = call.request.at(version) as Codec<RequestOf<C>, never>;
   const request = codec.read(reading);
-  if (reading.failed) return failed('BAD_FRAME', `${call.name} version ${version} does not match its fields`);
+  if (reading.failed) return failed('BAD_FRAME', `malformed ${call.name} request (version ${version})`);
   return ok({ client, request });
 }
 
-/** The answer's frame, as views to be sent one after the other. */
+/** Encodes a response frame as a list of buffers to write in order. */
 export function buildResponse<C extends AnyCall>(
   writing: Writer,
   call: C,

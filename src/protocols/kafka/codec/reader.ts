@@ -1,25 +1,25 @@
 /**
- * A cursor over the bytes of one message, in Kafka's primitive types. Never throws on bad input and never reads or
- * allocates beyond the bytes that are there: it remembers that it failed, and answers zeros and empty things from then on.
+ * Reads Kafka's primitive types from one message. Malformed input never causes a throw or an oversized allocation: the
+ * reader sets `failed` and returns zeros and empty values from then on.
  */
 import { readInt16, readInt32, readInt64 } from '../../../model/bytes.ts';
 import { utf8Bytes, writeUtf8 } from '../../../model/text.ts';
 import type { Part, Values } from './struct.ts';
 
-/** Also of compact strings, whose length would have room for more: as Kafka's own readers. */
+/** As in Kafka, the limit also applies to compact strings, whose length prefix could express more. */
 export const STRING_BYTES_MAX = 0x7fff;
 /**
- * Elements of all arrays of one message: an empty struct takes two bytes on the wire and a hundred in memory. Room for
- * ten elements for each of the partitions that a request may name.
+ * Limit on array elements per message, because a 2-byte struct on the wire takes about 100 bytes of heap. Allows ten
+ * elements for each partition that a request may name.
  */
 export const ELEMENTS_MAX = 100_000;
-/** A topic id that is not known. */
+/** The zero UUID, which means "no id". */
 export const NO_UUID = '00000000000000000000000000000000';
 
-/** Strings up to this many bytes are put together from their characters, longer ones by the decoder. */
+/** ASCII strings up to this size are decoded inline; longer ones use TextDecoder. */
 const SHORT_STRING_BYTES = 32;
 const NOTHING = new Uint8Array(0);
-/** Characters of the string that is being put together. */
+/** Scratch buffer for character codes. */
 const codes: number[] = [];
 const decoder = new TextDecoder('utf-8', { ignoreBOM: true });
 const scratch = new DataView(new ArrayBuffer(8));
@@ -28,7 +28,7 @@ export class Reader {
   readonly bytes: Uint8Array;
   position: number;
   end: number;
-  /** Something did not fit: what was read since means nothing. */
+  /** The input was malformed, and values read since then are meaningless. */
   failed = false;
   #elements = 0;
 
@@ -42,7 +42,7 @@ export class Reader {
     return this.end - this.position;
   }
 
-  /** For callers that find what was read impossible. */
+  /** Marks the input as malformed and skips the rest of it. */
   fail(): number {
     this.failed = true;
     this.position = this.end;
@@ -91,7 +91,7 @@ export class Reader {
     return this.failed ? 0 : scratch.getFloat64(0);
   }
 
-  /** Unsigned, 32 bits in at most 5 bytes, 7 bits each, lowest first. */
+  /** Reads an unsigned 32-bit varint (at most 5 bytes). */
   varint(): number {
     let value = 0;
     for (let shift = 0; shift < 35; shift += 7) {
@@ -107,18 +107,18 @@ export class Reader {
     return this.fail();
   }
 
-  /** Length of a string, or -1 for null: two bytes, or compact as a varint of one more than it is. */
+  /** Reads a string length (int16, or a varint of length + 1 if compact); -1 means null. */
   stringLength(compact: boolean): number {
     const length = compact ? this.varint() - 1 : this.int16();
     return length > STRING_BYTES_MAX ? this.fail() : length;
   }
 
-  /** Length of bytes or count of an array, or -1 for null: four bytes, or compact as a varint of one more than it is. */
+  /** Reads a bytes or array length (int32, or a varint of length + 1 if compact); -1 means null. */
   length(compact: boolean): number {
     return compact ? this.varint() - 1 : this.int32();
   }
 
-  /** Count of an array each of whose elements takes at least `least` bytes, or -1 for null. */
+  /** Reads an array length (-1 means null) and checks that as many elements of the given minimum size can follow. */
   count(compact: boolean, least: number): number {
     const count = this.length(compact);
     if (count <= 0) return count;
@@ -127,7 +127,7 @@ export class Reader {
     return count;
   }
 
-  /** Views the next `length` bytes where they lie. */
+  /** Returns the next `length` bytes without copying. */
   view(length: number): Uint8Array {
     const at = this.position;
     if (length < 0 || length > this.end - at) {
@@ -138,7 +138,9 @@ export class Reader {
     return this.bytes.subarray(at, at + length);
   }
 
-  /** UTF-8; fails where it is malformed, so that no two names become one, and none gets longer when it is sent back. */
+  /**
+   * Reads UTF-8. Malformed input fails, because replacement characters could merge distinct names or grow when echoed.
+   */
   text(length: number): string {
     const at = this.position;
     if (length < 0 || length > this.end - at) {
@@ -167,11 +169,11 @@ export class Reader {
     return String.fromCharCode.apply(null, codes);
   }
 
-  /** The tagged fields behind a struct: puts those that are `known` into `values`, steps over the others. Tags rise. */
+  /** Reads a struct's tagged fields into `values`, skipping unknown ones. Tags must be ascending. */
   tagged(known: readonly Part[], values: Values): void {
     const count = this.varint();
     if (count === 0) return;
-    // Each takes two bytes at least.
+    // A tagged field takes at least two bytes.
     if (count * 2 > this.left) this.fail();
     let last = -1;
     for (let left = count; left > 0 && !this.failed; left--) {
@@ -183,7 +185,7 @@ export class Reader {
     }
   }
 
-  /** A tagged field fills its size exactly, and sees nothing behind it. */
+  /** Reads one tagged field, which must consume exactly its declared size. */
   #sized(size: number, known: readonly Part[], tag: number, values: Values): void {
     const { end } = this;
     const next = this.position + size;
@@ -199,7 +201,7 @@ export class Reader {
   }
 
   #decode(at: number, length: number): string {
-    // A copy: decoders take no views of shared memory.
+    // Copy first: TextDecoder rejects views of shared memory.
     const bytes = this.bytes.slice(at, at + length);
     const text = decoder.decode(bytes);
     if (text.includes('\ufffd') && !isEncoded(text, bytes)) this.fail();
@@ -207,7 +209,7 @@ export class Reader {
   }
 }
 
-/** '' where a byte is not ASCII. */
+/** Returns '' if any byte is not ASCII. */
 function asciiText(bytes: Uint8Array, at: number, length: number): string {
   codes.length = length;
   for (let index = 0; index < length; index++) {
@@ -221,7 +223,7 @@ function asciiText(bytes: Uint8Array, at: number, length: number): string {
 /** Character code of a digit below 16: `0` to `9`, `a` to `f`. */
 const hexDigit = (digit: number): number => digit + (digit < 10 ? 0x30 : 0x57);
 
-/** Do `bytes` hold exactly `text`? A replacement character may have been sent, or stand for what was malformed. */
+/** Whether `text` encodes back to `bytes`. Distinguishes a literal U+FFFD from one that replaced malformed input. */
 function isEncoded(text: string, bytes: Uint8Array): boolean {
   const length = utf8Bytes(text);
   if (length !== bytes.length) return false;

@@ -1,10 +1,7 @@
 /**
- * The words in which calls are written down: types of fields, and beside a field the versions that have it. TypeScript
- * infers the values' types from them; for each version a reader and a writer are put together once, of closures that
- * look at no version any more. Names of fields come from the calls alone, never from the wire.
- *
- * A field that states its default may be left out when writing; reading gives the default where the version has no
- * such field. Flexible versions have compact lengths, and tagged fields behind every struct.
+ * A schema language for Kafka messages, from which TypeScript infers the value types. Each version is compiled once
+ * into read and write closures with no version checks. Property names come only from schemas, never from the wire. A
+ * field with a default is optional when writing, and reads as that default in versions that lack it.
  */
 import { assert } from '../../../model/assert.ts';
 import { NO_UUID, type Reader } from './reader.ts';
@@ -13,33 +10,33 @@ import type { Writer } from './writer.ts';
 
 /** One version's reader and writer. */
 export interface Codec<R, W = R> {
-  /** Bytes that any value takes: bounds the counts of arrays. */
+  /** Minimum encoded size in bytes, used to validate array lengths. */
   readonly least: number;
   read(reading: Reader): R;
   write(writing: Writer, value: W): void;
 }
 
-/** What a codec is put together for. */
+/** The options that a codec is compiled for. */
 export interface Edition {
   readonly version: number;
   readonly flexible: boolean;
   readonly nullable: boolean;
 }
 
-/** `R` is what reading gives, `W` what writing takes. */
+/** A wire type that decodes to `R` and encodes from `W`. */
 export interface Type<R, W = R> {
-  /** What reading gives where a version has no such field and no default is stated. */
+  /** Value of a field that is absent from a version and has no explicit default. */
   readonly zero: R;
   compile(edition: Edition): Codec<R, W>;
 }
 
-/** A type that has a null on the wire. */
+/** A type whose encoding can represent null. */
 export interface Nullable<R, W = R> extends Type<R, W> {
-  /** With {@link Edition.nullable} it reads and writes null. */
+  /** The codec handles null when compiled with `nullable`. */
   readonly canBeNull: true;
 }
 
-/** A type in some versions. */
+/** A type together with the version range in which the field exists. */
 export interface Field<R, W = R, Left extends boolean = boolean> {
   readonly type: Type<R, W>;
   readonly from: number;
@@ -47,7 +44,7 @@ export interface Field<R, W = R, Left extends boolean = boolean> {
   /** Has a default, and so may be left out when writing. */
   readonly optional: Left;
   readonly default: R;
-  /** Number of a tagged field; -1 for others. */
+  /** Tag number, or -1 for an untagged field. */
   readonly tag: number;
 }
 
@@ -66,11 +63,11 @@ export type WriteOf<F extends Members> = {
   readonly [K in Exclude<keyof F, MayBeLeftOut<F>>]: WriteOfMember<F[K]>;
 } & { readonly [K in MayBeLeftOut<F>]?: WriteOfMember<F[K]> };
 
-// ---- versions beside fields
+// ---- version ranges
 
 const ALWAYS = Number.POSITIVE_INFINITY;
 
-/** In the versions from `from` to `to`. */
+/** A field present in versions `from` to `to`, inclusive. */
 export function range<R, W>(from: number, to: number, type: Type<R, W>): Field<R, W, false>;
 export function range<R, W>(from: number, to: number, type: Type<R, W>, absent: NoInfer<R>): Field<R, W, true>;
 export function range<R, W>(from: number, to: number, type: Type<R, W>, absent?: R): Field<R, W> {
@@ -78,33 +75,33 @@ export function range<R, W>(from: number, to: number, type: Type<R, W>, absent?:
   return { type, from, to, optional, default: optional ? absent : type.zero, tag: -1 };
 }
 
-/** From version `from` on. */
+/** A field added in version `from`. */
 export function since<R, W>(from: number, type: Type<R, W>): Field<R, W, false>;
 export function since<R, W>(from: number, type: Type<R, W>, absent: NoInfer<R>): Field<R, W, true>;
 export function since<R, W>(from: number, type: Type<R, W>, absent?: R): Field<R, W> {
   return absent === undefined ? range(from, ALWAYS, type) : range(from, ALWAYS, type, absent);
 }
 
-/** Up to version `to`. */
+/** A field removed after version `to`. */
 export function until<R, W>(to: number, type: Type<R, W>): Field<R, W, false>;
 export function until<R, W>(to: number, type: Type<R, W>, absent: NoInfer<R>): Field<R, W, true>;
 export function until<R, W>(to: number, type: Type<R, W>, absent?: R): Field<R, W> {
   return absent === undefined ? range(0, to, type) : range(0, to, type, absent);
 }
 
-/** In every version, and `absent` where it is left out when writing. */
+/** A field present in all versions, with `absent` as its default. */
 export const or = <R, W>(type: Type<R, W>, absent: NoInfer<R>): Field<R, W, true> => range(0, ALWAYS, type, absent);
 
-/** Tagged field `tag`, in the flexible versions that `field` says: on the wire only where it is given. */
+/** A tagged field, which is encoded only if it differs from its default. */
 export const tag = <R, W>(tag: number, field: Field<R, W, true>): Field<R, W, true> => ({ ...field, tag });
 
-/** Null besides, from version `from` on. */
+/** Makes a type nullable, starting at version `from`. */
 export function nullable<R, W>(type: Nullable<R, W>, from = 0): Type<R | null, W | null> {
   return {
     zero: from === 0 ? null : type.zero,
     compile: (edition) => {
       const codec = type.compile({ ...edition, nullable: edition.version >= from });
-      // A codec of a nullable edition knows null.
+      // The cast is safe: a codec compiled as nullable handles null.
       return codec as Codec<R | null, W | null>;
     },
   };
@@ -180,9 +177,9 @@ export const uuid: Type<string> = primitive(
   (w, value) => w.uuid(value),
 );
 
-// ---- types with a length in front; a length of -1 is null
+// ---- length-prefixed types; a length of -1 means null
 
-/** Puts null around a codec's body, whose length was read; a null where there can't be one fails. */
+/** Builds a length-prefixed type and adds null handling. Reading null from a non-nullable field fails. */
 function lengthed<R, W>(
   zero: R,
   least: (flexible: boolean) => number,
@@ -206,7 +203,7 @@ function lengthed<R, W>(
       },
       write(writing, value) {
         if (value !== null) return write(writing, value);
-        assert(nullable, 'null where the version has none');
+        assert(nullable, 'field is not nullable in this version');
         writeNull(writing);
       },
     };
@@ -225,9 +222,9 @@ export const string: Nullable<string> = lengthed(
   }),
 );
 
-/** Longer ones are cut: they are for people, and quote what was sent. */
+/** Error messages are truncated to this length, because they may quote client input. */
 const MESSAGE_CHARS_MAX = 1_000;
-/** A string that tells people what went wrong. */
+/** A human-readable error message. */
 export const message: Nullable<string> = {
   ...string,
   compile: (edition) => {
@@ -240,7 +237,7 @@ export const message: Nullable<string> = {
 
 const NOTHING = new Uint8Array(0);
 
-/** A view of the message; copied when written. */
+/** Read as a view into the message; copied when written. */
 export const bytes: Nullable<Uint8Array> = lengthed(
   NOTHING,
   (flexible) => (flexible ? 1 : 4),
@@ -255,7 +252,7 @@ export const bytes: Nullable<Uint8Array> = lengthed(
   }),
 );
 
-/** Record batches, one after the other: a view of the message, and sent as the views that are given. */
+/** Concatenated record batches. Neither reading nor writing copies them. */
 export const records: Nullable<Uint8Array, Uint8Array | readonly Uint8Array[]> = lengthed<
   Uint8Array,
   Uint8Array | readonly Uint8Array[]
@@ -276,7 +273,7 @@ export const records: Nullable<Uint8Array, Uint8Array | readonly Uint8Array[]> =
   }),
 );
 
-// ---- types made of others
+// ---- composite types
 
 export function arrayOf<R, W>(type: Type<R, W>): Nullable<readonly R[], readonly W[]> {
   return lengthed<readonly R[], readonly W[]>(
@@ -302,7 +299,7 @@ export function arrayOf<R, W>(type: Type<R, W>): Nullable<readonly R[], readonly
   );
 }
 
-/** Where it can be null a byte in front says whether it is: 1, or -1 for null. */
+/** A nullable struct is prefixed with one byte: 1 if present, -1 if null. */
 export function struct<F extends Members>(members: F): Nullable<ReadOf<F>, WriteOf<F>> {
   const zero = Object.freeze(
     Object.fromEntries(Object.entries(members).map(([name, one]) => [name, 'tag' in one ? one.default : one.zero])),

@@ -1,15 +1,12 @@
 /**
- * Puts together the reader and the writer of one struct in one version: its fields in their order, then, in flexible
- * versions, its tagged fields. Tagged fields that are not known are stepped over.
- *
- *     fields …
- *     tagged count varint, { tag varint, size varint, size bytes }*     flexible versions; tags rise
+ * Compiles the codec of a struct for one version. Fields are encoded in order. Flexible versions then add a varint
+ * count of tagged fields, each with a varint tag, a varint size and its data. Unknown tags are skipped.
  */
 import type { Reader } from './reader.ts';
 import type { Codec, Edition, Field, Member, Members } from './schema.ts';
 import type { Writer } from './writer.ts';
 
-/** One field in one version. */
+/** A field compiled for one version. */
 export interface Part {
   readonly name: string;
   readonly codec: Codec<unknown, unknown>;
@@ -31,7 +28,7 @@ export function compileStruct<R, W>(members: Members, edition: Edition): Codec<R
       return { name, codec, default: field.default, tag: field.tag };
     });
   const plain = parts.filter(({ tag }) => tag < 0);
-  // Copied for every value, so that all have one layout in memory, with what the version does not have.
+  // Every decoded value starts as a copy of this, so all share one V8 shape and absent fields have their defaults.
   const template: Values = Object.fromEntries(fields.map(([name, field]) => [name, field.default]));
   const tagged = parts.filter(({ tag }) => tag >= 0).sort((one, other) => one.tag - other.tag);
   return {
@@ -41,14 +38,14 @@ export function compileStruct<R, W>(members: Members, edition: Edition): Codec<R
   };
 }
 
-/** Does a message of that version have the member? */
+/** Whether the field exists in the given version. */
 export function isIn(member: Member, version: number): boolean {
   const { from, to } = fieldOf(member);
   return from <= version && version <= to;
 }
 
 function fieldOf(member: Member): Field<unknown, unknown> {
-  // Writers take what the types of the struct allow, which the caller holds.
+  // The casts are safe: the struct's write type already constrains the values.
   if ('tag' in member) return member as Field<unknown, unknown>;
   const type = member as Field<unknown, unknown>['type'];
   return { type, from: 0, to: Number.POSITIVE_INFINITY, optional: false, default: type.zero, tag: -1 };
@@ -97,6 +94,6 @@ function writeTagged(writing: Writer, known: readonly Part[], values: Readonly<V
   }
 }
 
-/** As Kafka's own writers, which leave out what is the default. An empty array is one, whoever made it. */
+/** As in Kafka, a tagged field at its default is omitted. Any empty array counts as the default. */
 const isGiven = (part: Part, value: unknown): boolean =>
   value !== undefined && value !== part.default && !(Array.isArray(value) && value.length === 0);

@@ -1,14 +1,15 @@
 /**
- * Writes one message after the other, in Kafka's primitive types. Fields go into blocks that are handed out piece by
- * piece and never used again, so that an answer may wait for its socket; records stay where they are, and are views
- * between the pieces. Never copies records.
+ * Encodes successive messages in Kafka's primitive types. Fields go into blocks that are never overwritten, so a
+ * response can safely wait for the socket. Records are not copied: they are emitted as views between slices of a block.
  */
 import { assert } from '../../../model/assert.ts';
 import { writeInt16, writeInt32, writeInt64 } from '../../../model/bytes.ts';
 import { utf8Bytes, writeUtf8 } from '../../../model/text.ts';
 import { STRING_BYTES_MAX } from './reader.ts';
 
-/** A block serves some hundred small answers: one allocation for them all. Each is twice the last: most clients ask little. */
+/**
+ * One block holds hundreds of small responses. Blocks start small and double, because most clients send few requests.
+ */
 const BLOCK_BYTES_MAX = 16 * 1024;
 const BLOCK_BYTES_FIRST = 512;
 const NOTHING = new Uint8Array(0);
@@ -17,13 +18,13 @@ const scratch = new DataView(new ArrayBuffer(8));
 export class Writer {
   #bytes: Uint8Array = NOTHING;
   #position = 0;
-  /** Where the message begins, and then where the piece that is not yet in {@link #views} begins. */
+  /** Start of the message, and of the slice not yet added to {@link #views}. */
   #start = 0;
   #pieceStart = 0;
   #views: Uint8Array[] = [];
   #viewBytes = 0;
 
-  /** Starts a message with room for its length, four bytes. */
+  /** Starts a message, reserving four bytes for its length. */
   begin(): void {
     this.#start = this.#position;
     this.#pieceStart = this.#position;
@@ -33,7 +34,7 @@ export class Writer {
     this.#position += 4;
   }
 
-  /** Ends the message: its length goes in front, and it is given as views to be sent one after the other. */
+  /** Fills in the length prefix and returns the message as buffers to write in order. */
   finish(): readonly Uint8Array[] {
     const head = this.#views[0];
     const views = this.#views;
@@ -44,7 +45,7 @@ export class Writer {
     return views;
   }
 
-  /** Between two messages: gives back the block, of which the next one would have used the rest. */
+  /** Frees the current block of an idle connection. Call only between messages. */
   rest(): void {
     this.#bytes = NOTHING;
     this.#position = 0;
@@ -80,7 +81,7 @@ export class Writer {
     this.int32(scratch.getInt32(4));
   }
 
-  /** Unsigned, 32 bits. */
+  /** Writes an unsigned 32-bit varint. */
   varint(value: number): void {
     this.#need(5);
     let rest = value;
@@ -89,12 +90,12 @@ export class Writer {
   }
 
   stringLength(compact: boolean, length: number): void {
-    assert(length <= STRING_BYTES_MAX, 'a string is too long for the wire');
+    assert(length <= STRING_BYTES_MAX, 'string exceeds the Kafka length limit');
     if (compact) this.varint(length + 1);
     else this.int16(length);
   }
 
-  /** Of bytes and arrays; -1 is null. */
+  /** Writes a bytes or array length; -1 means null. */
   length(compact: boolean, length: number): void {
     if (compact) this.varint(length + 1);
     else this.int32(length);
@@ -109,18 +110,18 @@ export class Writer {
 
   /** 32 hexadecimal digits. */
   uuid(digits: string): void {
-    assert(digits.length === 32, 'a UUID is 32 digits');
+    assert(digits.length === 32, 'a UUID must have 32 digits');
     for (let at = 0; at < 32; at += 8) this.int32(Number.parseInt(digits.slice(at, at + 8), 16));
   }
 
-  /** Copied: of group members' metadata and the like. */
+  /** Copies small values, such as group member metadata. */
   bytes(value: Uint8Array): void {
     this.#need(value.length);
     this.#bytes.set(value, this.#position);
     this.#position += value.length;
   }
 
-  /** Stays where it is: sent as a view between what stands before and behind it. */
+  /** Adds `value` to the output by reference, without copying. */
   view(value: Uint8Array): void {
     if (value.length === 0) return;
     const piece = this.#bytes.subarray(this.#pieceStart, this.#position);
@@ -130,15 +131,15 @@ export class Writer {
     this.#pieceStart = this.#position;
   }
 
-  /** Where a tagged field's data begins, in the piece being written; {@link endSized} puts its size in front. */
+  /** Marks the start of a tagged field's data. Pass the result to {@link endSized}. */
   beginSized(): number {
     return this.#position - this.#pieceStart;
   }
 
-  /** No records may have come since {@link beginSized}: they would have ended the piece. */
+  /** Inserts the size before a tagged field's data. {@link view} must not have been called since {@link beginSized}. */
   endSized(from: number): void {
     const length = this.#position - this.#pieceStart - from;
-    assert(length >= 0, 'records in a tagged field');
+    assert(length >= 0, 'a tagged field cannot contain records');
     this.varint(length);
     const start = this.#pieceStart + from;
     const sizeBytes = this.#position - start - length;
@@ -148,7 +149,7 @@ export class Writer {
     this.#position = start + sizeBytes + length;
   }
 
-  /** Room for `length` bytes behind the position. The piece that is not yet a view moves along to a new block. */
+  /** Ensures space for `length` more bytes, moving the unfinished slice to a new block if necessary. */
   #need(length: number): void {
     if (this.#position + length <= this.#bytes.length) return;
     const piece = this.#bytes.subarray(this.#pieceStart, this.#position);

@@ -1,6 +1,6 @@
 /**
- * What topics have by default, by Kafka's names: of a topic's setting, and of the same setting of the node, one table. Where
- * a value comes from, and what may be altered while the node runs. Everything else of a node is in its own file.
+ * Maps topic configs to the broker configs that supply their defaults, resolves each value's source and synonyms, and
+ * parses dynamic changes to those defaults.
  */
 import { failed, ok, type Result } from '../../../model/faults.ts';
 import { TOPIC_DEFAULTS, type Topic, type TopicSettings } from '../../../model/topic.ts';
@@ -15,7 +15,7 @@ import { ask, type Serving } from '../asking.ts';
 import type { Broker } from '../service.ts';
 import { type Config, configSources, type Given, type ShownConfig, shown, topicConfigs } from './configs.ts';
 
-/** Of a topic → of the node. */
+/** Topic config name → broker config name. */
 const nodeNames: Readonly<Record<string, string>> = {
   'retention.ms': 'log.retention.ms',
   'retention.bytes': 'log.retention.bytes',
@@ -41,17 +41,17 @@ const nodeConfigs: ReadonlyMap<string, Config> = new Map(
   }),
 );
 
-/** Kafka's names of what a node may be given while it runs. */
+/** Broker configs that can be altered at runtime. */
 export const nodeConfigNames: readonly string[] = [...nodeConfigs.keys()];
 
 export interface Defaults {
-  /** As the node's own settings say, where what was altered leaves it. */
+  /** The node's static defaults, adjusted to be compatible with the dynamic overrides. */
   readonly set: TopicSettings;
   readonly altered: AlteredDefaults;
   readonly inForce: TopicSettings;
 }
 
-/** As they are now. */
+/** Fetches the current topic defaults from the catalog. */
 export function* askDefaults({ defaults: { settings: set } }: Broker): Serving<Result<Defaults>> {
   const told = yield* ask<'defaults'>({ call: 'defaults' });
   if (!told.ok) return told;
@@ -59,7 +59,10 @@ export function* askDefaults({ defaults: { settings: set } }: Broker): Serving<R
   return ok({ set: leftBy(altered, set), altered, inForce: defaultsInForce(set, altered) });
 }
 
-/** Of a topic: its own where it was given it, or where it is not the default that is in force now. */
+/**
+ * Describes a topic's configs. A value counts as a topic override if it was set explicitly or differs from the current
+ * default.
+ */
 export function showConfigs(
   { settings, own = [] }: Pick<Topic, 'settings' | 'own'>,
   defaults: Defaults,
@@ -73,12 +76,12 @@ export function showConfigs(
   });
 }
 
-/** Of the node, whether altered or not. */
+/** Describes the broker configs that act as topic defaults. */
 export function showDefaults(defaults: Defaults): ShownConfig[] {
   return [...nodeConfigs].map(([name, config]) => show(name, config, synonymsOf(name, config, defaults)));
 }
 
-/** Of all nodes: what was altered for them. */
+/** Describes the cluster-wide dynamic defaults. */
 export function showAlteredForAll({ altered: { all }, inForce }: Defaults): ShownConfig[] {
   return [...nodeConfigs].flatMap(([name, config]) =>
     isIn(all, config)
@@ -94,7 +97,7 @@ function show(name: string, { type, about }: Config, synonyms: readonly Synonym[
   return { name, value, source, synonyms, type, about };
 }
 
-/** The first counts; the last is what a node has that was told nothing. */
+/** Lists a config's values in order of precedence, ending with the built-in default. */
 function synonymsOf(name: string, config: Config, { set, altered: { all, node } }: Defaults): Synonym[] {
   const written = (settings: TopicSettings): string => config.show(settings);
   const synonyms: Synonym[] = [];
@@ -109,13 +112,15 @@ function synonymsOf(name: string, config: Config, { set, altered: { all, node } 
 const isIn = (settings: Partial<TopicSettings>, { setting }: Config): boolean =>
   setting !== null && settings[setting] !== undefined;
 
-/** Which of the two a name means; no fault is told apart from another: Kafka has one code for all of them. */
+/** Parses a broker resource name: empty for the whole cluster, or this node's id. */
 export function scopeOf(resourceName: string, { node }: Broker): Result<DefaultsScope> {
   if (resourceName === '') return ok('all');
-  return resourceName === String(node) ? ok('node') : failed('INVALID_REQUEST', `this is node ${node}`);
+  return resourceName === String(node)
+    ? ok('node')
+    : failed('INVALID_REQUEST', `broker resource name must be empty or ${node}, got ${shown(resourceName)}`);
 }
 
-/** Kafka says INVALID_REQUEST of settings of a node, whatever is wrong with them. */
+/** Parses a change of broker configs. As in Kafka, every error is INVALID_REQUEST. */
 export function defaultsChangeOf(given: readonly Given[], scope: DefaultsScope): Result<DefaultsChange> {
   let settings: DefaultsChange['settings'] = {};
   for (const { name, value } of given) {
@@ -123,11 +128,11 @@ export function defaultsChangeOf(given: readonly Given[], scope: DefaultsScope):
     if (config === undefined || config.setting === null)
       return failed(
         'INVALID_REQUEST',
-        `${shown(name)} can't be altered while the node runs; what can: ${nodeConfigNames.join(', ')}`,
+        `${shown(name)} cannot be altered at runtime; dynamic configs: ${nodeConfigNames.join(', ')}`,
       );
     const parsed = value === null ? { [config.setting]: null } : config.parse(value);
     if (parsed === undefined)
-      return failed('INVALID_REQUEST', `${name} must be ${config.allowed}; it is ${shown(value ?? '')}`);
+      return failed('INVALID_REQUEST', `${name} must be ${config.allowed}, got ${shown(value ?? '')}`);
     settings = { ...settings, ...parsed };
   }
   return ok({ scope, settings });

@@ -1,6 +1,6 @@
 /**
- * Kafka's settings of one consumer group ↔ Callboard's, one table. They are the group's own where it was given some, else
- * the node's. Those of groups that there are not (share, streams) are refused, because nobody should believe that they work.
+ * Maps Kafka's consumer group configs to group settings, which default to the node's. Configs of share and streams
+ * groups are rejected, because those group types are not implemented.
  */
 import { failed, ok, type Result } from '../../../model/faults.ts';
 import {
@@ -14,14 +14,14 @@ import {
 import type { GroupSettingsReply } from '../../groups.ts';
 import { configSources, configTypes, type Given, type ShownConfig } from './configs.ts';
 
-/** Kafka's names, of a group and of the node for all groups. */
+/** Group config names. The matching broker configs add the prefix `group.`. */
 const names = {
   sessionMs: 'consumer.session.timeout.ms',
   heartbeatMs: 'consumer.heartbeat.interval.ms',
 } as const satisfies Record<GroupTime, string>;
 const about: Readonly<Record<GroupTime, string>> = {
-  sessionMs: 'A member that is silent for so long is out.',
-  heartbeatMs: 'So often a member is to be heard of.',
+  sessionMs: 'Session timeout for consumers that use the KIP-848 protocol.',
+  heartbeatMs: 'Heartbeat interval for consumers that use the KIP-848 protocol.',
 };
 const times = new Map<string, GroupTime>(GROUP_TIMES.map((time) => [names[time], time]));
 
@@ -40,7 +40,7 @@ export function showGroupConfigs(
   });
 }
 
-/** Of the node, for all groups, as it is set and as it comes. */
+/** The broker-level values of a group config: the configured one, if it differs, then the built-in default. */
 function synonymsOf(time: GroupTime, bounds: GroupBounds): NonNullable<ShownConfig['synonyms']>[number][] {
   const name = `group.${names[time]}`;
   const [set, byDefault] = [bounds[time].default, GROUP_BOUNDS[time].default];
@@ -48,15 +48,15 @@ function synonymsOf(time: GroupTime, bounds: GroupBounds): NonNullable<ShownConf
   return set === byDefault ? [asItComes] : [{ name, value: `${set}`, source: configSources.node }, asItComes];
 }
 
-/** The same settings of the node, with their bounds, by Kafka's names. */
+/** The broker configs for the default, minimum and maximum of each group config. */
 export function showGroupBounds(bounds: GroupBounds): (readonly [name: string, value: number, about: string])[] {
   return [...times].flatMap(([name, time]) => {
     const { least, most, default: byDefault } = bounds[time];
     const bounded = (word: string): string => `group.${name.replace('.', `.${word}.`)}`;
     return [
       [`group.${name}`, byDefault, about[time]] as const,
-      [bounded('min'), least, 'Least that a group may be given of its own.'] as const,
-      [bounded('max'), most, 'Most that a group may be given of its own.'] as const,
+      [bounded('min'), least, 'Minimum for the per-group override.'] as const,
+      [bounded('max'), most, 'Maximum for the per-group override.'] as const,
     ];
   });
 }
@@ -66,7 +66,7 @@ export function groupChangeOf(given: readonly Given[], bounds: GroupBounds): Res
   for (const { name, value } of given) {
     const time = times.get(name);
     if (time === undefined)
-      return failed('INVALID_SETTING', `unknown setting of groups; known are ${groupConfigNames.join(', ')}`);
+      return failed('INVALID_SETTING', `unknown group config ${name}; supported: ${groupConfigNames.join(', ')}`);
     const text = value?.trim() ?? null;
     if (text !== null && !/^\d{1,10}$/.test(text)) return failed('INVALID_SETTING', `${name} must be a whole number`);
     change = { ...change, [time]: text === null ? null : Number(text) };

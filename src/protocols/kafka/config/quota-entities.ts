@@ -1,26 +1,26 @@
-/** Who a quota is for, in Kafka's words, and the keys of its values: of clients by their id alone, while there are no accounts. */
+/** Kafka's quota entities and keys. Only client-id quotas are supported. */
 import { failed, ok, type Result } from '../../../model/faults.ts';
 
 export const CLIENT = 'client-id';
-/** Those that Kafka knows; of the others nobody here has a quota. */
+/** All entity types that Kafka defines. Filters on `user` or `ip` are valid but match nothing. */
 export const ENTITY_TYPES: ReadonlySet<string> = new Set([CLIENT, 'user', 'ip']);
 
 export interface Entity {
   readonly entityType: string;
-  /** Null: of all that have none of their own. */
+  /** Null selects the default entity. */
   readonly entityName: string | null;
 }
 
-/** The client that an entity is; null: all others. */
+/** Returns the entity's client id, or null for the default client quota. */
 export function clientOf(entity: readonly Entity[]): Result<string | null> {
   const [first] = entity;
   if (first === undefined || entity.length > 1 || first.entityType !== CLIENT)
-    return failed('INVALID_REQUEST', `quotas are of clients (${CLIENT}); there are no accounts, and none of addresses`);
-  if (first.entityName === '') return failed('INVALID_REQUEST', 'a client id is not empty');
+    return failed('INVALID_REQUEST', `only ${CLIENT} quotas are supported, not user or ip quotas`);
+  if (first.entityName === '') return failed('INVALID_REQUEST', 'client-id must not be empty');
   return ok(first.entityName);
 }
 
-/** Kafka's keys that are kept and enforced. */
+/** The supported quota keys and their internal names. */
 export const quotaKeys = {
   producer_byte_rate: 'produceRate',
   consumer_byte_rate: 'fetchRate',
@@ -29,9 +29,10 @@ export const quotaKeys = {
 
 export const isQuotaKey = (key: string): key is keyof typeof quotaKeys => Object.hasOwn(quotaKeys, key);
 
-/** What is wrong with a value; null: nothing. */
+/** Returns an error message, or null if the value is valid. */
 export function judgeQuota(key: keyof typeof quotaKeys, value: number): string | null {
-  if (key === 'request_percentage') return Number.isFinite(value) && value > 0 ? null : `${key} is a number above 0`;
+  if (key === 'request_percentage')
+    return Number.isFinite(value) && value > 0 ? null : `${key} must be greater than 0, got ${value}`;
   const isSound = Number.isSafeInteger(value) && value >= 1;
-  return isSound ? null : `${key} is a whole number of bytes a second, at least 1`;
+  return isSound ? null : `${key} must be a positive integer (bytes per second), got ${value}`;
 }

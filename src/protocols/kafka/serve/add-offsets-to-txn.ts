@@ -1,4 +1,4 @@
-/** AddOffsetsToTxn: a group joins a transaction, which is going to commit offsets of it (protocol 1). */
+/** AddOffsetsToTxn: adds a group to a transaction before its offsets are committed (transaction protocol 1). */
 
 import { ask } from '../asking.ts';
 import { addOffsetsToTxn } from '../calls/add-offsets-to-txn.ts';

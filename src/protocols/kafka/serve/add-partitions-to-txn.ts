@@ -1,6 +1,6 @@
 /**
- * AddPartitionsToTxn: partitions join a transaction before anything is written to them (protocol 1), of one transaction or
- * of several; or is asked whether they have. One partition that cannot join keeps out all of its transaction.
+ * AddPartitionsToTxn: adds partitions to transactions (transaction protocol 1), or verifies that they were added. If
+ * one partition fails, none is added to that transaction.
  */
 
 import { ask, type Serving } from '../asking.ts';
@@ -52,7 +52,7 @@ function* join(one: Transaction, peer: Peer, version: number): Serving<TopicResu
       return code === undefined ? null : { code };
     }, version >= FENCED_SINCE);
   }
-  // Where one is not there, no other has joined.
+  // If any partition is unknown, none of the others was added.
   if (all.some(({ errorCode }) => errorCode === errors.UNKNOWN_TOPIC_OR_PARTITION))
     for (const answer of all)
       if (answer.errorCode !== errors.UNKNOWN_TOPIC_OR_PARTITION) answer.errorCode = errors.OPERATION_NOT_ATTEMPTED;

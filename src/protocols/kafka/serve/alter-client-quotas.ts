@@ -1,4 +1,7 @@
-/** AlterClientQuotas: what clients may send, fetch and take of the node's time, by their id. Other quotas are refused: nothing would enforce them. */
+/**
+ * AlterClientQuotas: sets produce, fetch and request-time quotas by client id. Other quotas are rejected, because they
+ * would not be enforced.
+ */
 import { failed, ok, type Result } from '../../../model/faults.ts';
 import type { QuotaChange } from '../../../model/quota.ts';
 import { resultOf } from '../asking.ts';
@@ -28,7 +31,7 @@ export const serveAlterClientQuotas = service(alterClientQuotas, function* ({ en
   };
 });
 
-const NAMED_TWICE = failed('INVALID_REQUEST', 'an entity stands in a request once');
+const NAMED_TWICE = failed('INVALID_REQUEST', 'duplicate entity in the request');
 const keyOf = ({ entity }: Entry): string =>
   JSON.stringify(entity.map(({ entityType, entityName }) => [entityType, entityName]).sort());
 
@@ -38,9 +41,9 @@ function changeOf({ entity, ops }: Entry): Result<QuotaChange> {
   const change: { -readonly [K in keyof QuotaChange]: QuotaChange[K] } = { client: client.value };
   for (const { key, value, remove } of ops) {
     if (!isQuotaKey(key))
-      return failed('INVALID_REQUEST', `${key} is not enforced; ${Object.keys(quotaKeys).join(', ')} are`);
+      return failed('INVALID_REQUEST', `unsupported quota key ${key}; supported: ${Object.keys(quotaKeys).join(', ')}`);
     const name = quotaKeys[key];
-    if (change[name] !== undefined) return failed('INVALID_REQUEST', `${key} stands there twice`);
+    if (change[name] !== undefined) return failed('INVALID_REQUEST', `duplicate quota key ${key}`);
     const wrong = remove ? null : judgeQuota(key, value);
     if (wrong !== null) return failed('INVALID_REQUEST', wrong);
     change[name] = remove ? null : value;

@@ -1,7 +1,4 @@
-/**
- * AlterConfigs and IncrementalAlterConfigs: settings of topics, of groups, and those of the node that topics have by
- * default, all at once or one by one.
- */
+/** AlterConfigs and IncrementalAlterConfigs, for topics, groups and the broker's topic defaults. */
 import { type Fault, failed, ok, type Result } from '../../../model/faults.ts';
 import type { GroupSettingsChange } from '../../../model/group-settings.ts';
 import type { DefaultsChange } from '../../../model/topic-defaults.ts';
@@ -19,22 +16,22 @@ import { namedTwice } from '../repeated-names.ts';
 import { type Peer, service } from '../service.ts';
 import { errorOfNamed } from '../topic-names.ts';
 
-/** How one value of IncrementalAlterConfigs changes what is there. */
+/** IncrementalAlterConfigs operation types. */
 const SET = 0;
 const DELETE = 1;
 const APPEND = 2;
 const SUBTRACT = 3;
-/** The one setting that is a list, of topics and of the node. */
+/** Configs that support APPEND and SUBTRACT. */
 const LISTS: readonly string[] = ['cleanup.policy', 'log.cleanup.policy'];
-/** Of the node. Kafka's tool for moving partitions deletes them whenever it has looked. */
+/** Broker throttle configs, which `kafka-reassign-partitions --verify` always deletes. */
 const THROTTLES = /^(leader|follower)\.replication\.throttled\.rate$|^replica\.alter\.log\.dirs\.io\.max/;
-/** Stays as a topic was created. */
+/** Fixed at topic creation, so AlterConfigs does not reset it. */
 const ENGINE = 'callboard.engine';
 
 interface Change {
   readonly resourceType: number;
   readonly resourceName: string;
-  /** A fault: it can't be carried out. */
+  /** The new values, or the reason why the change is invalid. */
   readonly given: Result<readonly Given[]>;
 }
 interface Answer {
@@ -73,7 +70,7 @@ export const serveIncrementalAlterConfigs = service(
   },
 );
 
-/** What is set back to its default where it is not given. */
+/** The configs that AlterConfigs resets when the request omits them. */
 function namesOf(resourceType: number): readonly string[] {
   if (resourceType === resourceTypes.topic) return configNames;
   if (resourceType === resourceTypes.node) return nodeConfigNames;
@@ -81,8 +78,8 @@ function namesOf(resourceType: number): readonly string[] {
 }
 
 /**
- * Nobody can set it, so that there is nothing to delete. MirrorMaker deletes of its copies whatever their topics in Kafka have
- * by default, and nothing else of the request would count.
+ * Deleting a config that cannot be set is a no-op. MirrorMaker deletes every config that is at its default in the
+ * source cluster, and an error would fail the whole change.
  */
 const isNeverSet = (resourceType: number, name: string): boolean =>
   resourceType === resourceTypes.topic ? !configNames.includes(name) : THROTTLES.test(name);
@@ -92,27 +89,27 @@ type Failure = ReturnType<typeof failed>;
 
 function checkOnce(configs: readonly { readonly name: string }[]): Failure | null {
   const isTwice = namedTwice(configs.map(({ name }) => name)).size > 0;
-  return isTwice ? failed('INVALID_REQUEST', 'a setting stands in a request once') : null;
+  return isTwice ? failed('INVALID_REQUEST', 'duplicate config name in the request') : null;
 }
 
 function checkValues(configs: readonly Given[]): Failure | null {
   const empty = configs.find(({ value }) => value === null);
-  return empty === undefined ? null : failed('INVALID_REQUEST', `${empty.name} has no value`);
+  return empty === undefined ? null : failed('INVALID_REQUEST', `${empty.name} must not be null`);
 }
 
 type Resource = Pick<Change, 'resourceType' | 'resourceName'>;
 const keyOf = ({ resourceType, resourceName }: Resource): string => `${resourceType} ${resourceName}`;
 
-/** Which of several changes of the same resource would come last, nobody could tell. */
+/** Rejects repeated resources, because the order of their changes would be undefined. */
 function eachOnce(changes: readonly Change[]): readonly Change[] {
   const twice = namedTwice(changes.map(keyOf));
-  const given = failed('INVALID_REQUEST', 'a resource stands in a request once');
+  const given = failed('INVALID_REQUEST', 'duplicate resource in the request');
   return changes.map((change) => (twice.has(keyOf(change)) ? { ...change, given } : change));
 }
 
 type List = Result<readonly string[]>;
 
-/** Lists that are to be added to, or taken from, as they are now; none of topics that are not there. */
+/** Loads the current values for APPEND and SUBTRACT operations. Unknown topics are omitted. */
 function* listsOf(
   resources: IncrementalAlterConfigsRequest['resources'],
   peer: Peer,
@@ -137,7 +134,7 @@ function* listsOfTopics(asked: readonly Resource[]): Serving<(readonly [string, 
     const topic = found[index];
     if (topic === undefined) return [];
     if (topic.ok) return [[keyOf(one), ok(topic.value.settings.cleanup.split(','))]];
-    // That there is no such topic is found where it would be altered. What is not known now is not empty.
+    // An unknown topic is reported by the alter step. Other failures must not be mistaken for an empty list.
     return topic.fault.code === 'UNKNOWN_TOPIC' ? [] : [[keyOf(one), topic]];
   });
 }
@@ -149,14 +146,15 @@ function listOfNode({ resourceName }: Resource, defaults: Result<Defaults>): Lis
   return ok(cleanup.split(','));
 }
 
-/** Null: its default. */
+/** Returns the config's value after the operation; null resets it to the default. */
 function valueGiven({ name, configOperation, value }: Operation, list: List): Result<string | null> {
   if (configOperation === DELETE) return ok(null);
-  if (value === null) return failed('INVALID_REQUEST', `${name} has no value`);
+  if (value === null) return failed('INVALID_REQUEST', `${name} must not be null`);
   if (configOperation === SET) return ok(value);
   if (configOperation !== APPEND && configOperation !== SUBTRACT)
-    return failed('INVALID_REQUEST', `${name}: there is no operation ${configOperation}`);
-  if (!LISTS.includes(name)) return failed('INVALID_SETTING', `${name} is no list to add to or to take from`);
+    return failed('INVALID_REQUEST', `${name}: unknown config operation ${configOperation}`);
+  if (!LISTS.includes(name))
+    return failed('INVALID_SETTING', `${name} is not a list, so APPEND and SUBTRACT do not apply`);
   const named = value.split(',').map((one) => one.trim());
   if (!list.ok) return list;
   const left = list.value.filter((one) => !named.includes(one));
@@ -183,10 +181,14 @@ function plan(change: Change, { broker }: Peer): Sound | Answer {
   const { resourceType, resourceName, given } = change;
   const refused = ({ code, message }: Fault): Answer => answer(change, errorOf(code), message);
   if (!ALTERABLE.includes(resourceType))
-    return answer(change, errors.INVALID_REQUEST, 'topics, groups and the node can be altered');
+    return answer(change, errors.INVALID_REQUEST, 'resource type must be topic, group or broker');
   if (!given.ok) return refused(given.fault);
   if (resourceType === resourceTypes.topic && resourceName === '')
-    return answer(change, errors.INVALID_REQUEST, 'a topic has a name; defaults of topics are settings of the node');
+    return answer(
+      change,
+      errors.INVALID_REQUEST,
+      'topic name must not be empty; set topic defaults on the broker resource',
+    );
   if (resourceType === resourceTypes.topic) {
     const parsed = settingsOf(given.value);
     return parsed.ok ? { call: 'alterTopic', name: resourceName, ...parsed.value } : refused(parsed.fault);
@@ -203,7 +205,7 @@ function plan(change: Change, { broker }: Peer): Sound | Answer {
   return { call: 'alterGroup', group: resourceName, change: altered.value };
 }
 
-/** What the node is asked for. */
+/** A validated change, as an internal request. */
 type Sound =
   | ({ readonly call: 'alterTopic'; readonly name: string } & ParsedSettings)
   | { readonly call: 'alterDefaults'; readonly change: DefaultsChange }

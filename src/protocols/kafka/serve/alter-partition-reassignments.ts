@@ -1,4 +1,4 @@
-/** AlterPartitionReassignments: there is one node, and every partition is on it; whoever sends it there changes nothing. */
+/** AlterPartitionReassignments: on a single node, the only valid reassignment is a no-op. */
 import type { Result } from '../../../model/faults.ts';
 import type { Topic } from '../../../model/topic.ts';
 import {
@@ -37,6 +37,6 @@ function judge({ partitionIndex, replicas }: Asked, topic: Result<Topic> | undef
     return answer(errors.UNKNOWN_TOPIC_OR_PARTITION, `${name} has ${partitions.length} partitions`);
   if (replicas === null) return answer(errors.NO_REASSIGNMENT_IN_PROGRESS, null);
   if (replicas.length !== 1 || replicas[0] !== node)
-    return answer(errors.INVALID_REPLICA_ASSIGNMENT, `each partition is on node ${node} alone`);
+    return answer(errors.INVALID_REPLICA_ASSIGNMENT, `replicas must be [${node}], the only broker`);
   return answer(errors.NONE, null);
 }

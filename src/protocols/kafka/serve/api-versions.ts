@@ -1,19 +1,19 @@
-/** ApiVersions: says exactly which calls in which versions are served. */
+/** ApiVersions: reports the supported APIs, versions and features. */
 import { type ApiVersionsResponse, apiVersions } from '../calls/api-versions.ts';
 import { errors } from '../faults.ts';
 import { known, type Service } from '../service.ts';
 
-/** Clients name themselves so that people can tell them apart; a name that is none is refused (KIP-511). */
+/** Valid client software names and versions (KIP-511). */
 const SOFTWARE = /^[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?$/;
 
-/** @param services all that are served, itself among them, by the time it is asked. */
+/** @param services returns all handlers. Evaluated lazily, because the list includes this one. */
 export function apiVersionsOf(services: () => Iterable<Service>): Service {
   let apiKeys: ApiVersionsResponse['apiKeys'] | undefined;
   return known(apiVersions, ({ clientSoftwareName, clientSoftwareVersion, clusterId, nodeId }, { broker }, version) => {
     const refused = (errorCode: number): ApiVersionsResponse => ({ errorCode, apiKeys: [] });
     if (version >= 3 && !(SOFTWARE.test(clientSoftwareName) && SOFTWARE.test(clientSoftwareVersion)))
       return refused(errors.INVALID_REQUEST);
-    // Who says where it meant to come to says both, or nothing.
+    // The expected cluster id and node id must be given together or not at all.
     if ((clusterId === null) !== (nodeId === -1)) return refused(errors.INVALID_REQUEST);
     if (clusterId !== null && (clusterId !== broker.cluster || nodeId !== broker.node))
       return refused(errors.REBOOTSTRAP_REQUIRED);
@@ -23,13 +23,13 @@ export function apiVersionsOf(services: () => Iterable<Service>): Service {
 }
 
 const FEATURES = [
-  /** The node may assign the partitions of a group (KIP-848). */
+  /** Server-side assignment (KIP-848). */
   { name: 'group.version', level: 1 },
-  /** Every end of a transaction may take an epoch, and partitions join by what is written to them (KIP-890). */
+  /** An epoch bump per transaction, and partitions added implicitly by Produce (KIP-890). */
   { name: 'transaction.version', level: 2 },
 ];
 
-/** Clients of version 3 do not understand a feature that may be at level 0. */
+/** Version 3 clients cannot parse a feature whose minimum version is 0. */
 function featuresOf(version: number): Partial<ApiVersionsResponse> {
   const minVersion = version >= 4 ? 0 : 1;
   return {

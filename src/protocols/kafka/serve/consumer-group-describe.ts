@@ -1,4 +1,6 @@
-/** ConsumerGroupDescribe (KIP-848): groups whose partitions the node assigns, those of Callboard's own clients among them. */
+/**
+ * ConsumerGroupDescribe (KIP-848): describes groups with server-side assignment, including groups of native clients.
+ */
 import type { Result } from '../../../model/faults.ts';
 import type { ConsumerReport, InspectedPartitions, InspectGroupReply } from '../../classic.ts';
 import { resultOf } from '../asking.ts';
@@ -15,7 +17,7 @@ export const CONSUMER_STATES: Readonly<Record<ConsumerReport['state'], string>> 
   stable: 'Stable',
 };
 
-/** Kafka's numbers for members of the classic protocol, and of this one. */
+/** Values of the MemberType field. */
 const CLASSIC_MEMBER = 0;
 const CONSUMER_MEMBER = 1;
 
@@ -35,7 +37,7 @@ export const serveConsumerGroupDescribe = service(consumerGroupDescribe, functio
 });
 
 function answer(groupId: string, found: Result<InspectGroupReply>, peer: Peer): Answer {
-  if (groupId === '') return refused(groupId, errors.INVALID_GROUP_ID, 'a group has a name');
+  if (groupId === '') return refused(groupId, errors.INVALID_GROUP_ID, 'GroupId must not be empty');
   if (!found.ok) return refused(groupId, coordinatorErrorOf(found.fault.code), found.fault.message);
   const { report } = found.value;
   if (report.kind !== 'consumer') return refused(groupId, errors.GROUP_ID_NOT_FOUND, `${groupId} is a classic group`);

@@ -1,6 +1,6 @@
 /**
- * ConsumerGroupHeartbeat (KIP-848): the native heartbeat under other names. Kafka's `uniform` is `sticky`, which spreads
- * partitions as evenly and moves as few; session and heartbeat interval are those of its group.
+ * ConsumerGroupHeartbeat (KIP-848), translated to the internal heartbeat. Kafka's `uniform` assignor maps to `sticky`,
+ * which is equally balanced and stable. The session timeout and heartbeat interval come from the group's settings.
  */
 import { type Fault, fault, type Result } from '../../../model/faults.ts';
 import type { PartitionIndex } from '../../../model/ids.ts';
@@ -16,19 +16,21 @@ import { coordinatorErrorOf, errors } from '../faults.ts';
 import { checkGroup, named } from '../group-names.ts';
 import { type Peer, service } from '../service.ts';
 
-/** What the group machine takes, ms; clients that may take for ever say so with the largest number there is. */
+/**
+ * The coordinator's range for rebalance timeouts. Values are clamped, because clients send INT32_MAX for "no limit".
+ */
 const REBALANCE_MS = { least: 1_000, most: 3_600_000 };
 
 type Asked = ConsumerGroupHeartbeatRequest;
-/** Before, the node gives members their ids (KIP-1082). */
+/** First version in which clients generate their own member id (KIP-1082). */
 const OWN_ID_SINCE = 1;
 const JOIN = 0;
-/** A static member that comes back. */
+/** Member epoch of a static member that leaves temporarily. */
 const AWAY = -2;
 
 export const serveConsumerGroupHeartbeat = service(consumerGroupHeartbeat, function* (request, peer, version) {
   if (version >= OWN_ID_SINCE && request.memberId === '')
-    return refused(fault('INVALID_REQUEST', 'a member gives itself an id'));
+    return refused(fault('INVALID_REQUEST', 'MemberId must not be empty'));
   const beat = beatOf(request, peer);
   if (!beat.ok) return refused(beat.fault);
   const beaten = yield* ask<'heartbeat'>(beat.value);
@@ -50,7 +52,7 @@ function beatOf(request: Asked, peer: Peer): Result<HeartbeatRequest> {
   if (wrong !== null) return { ok: false, fault: wrong };
   const assignor = request.serverAssignor === 'uniform' ? 'sticky' : request.serverAssignor;
   if (assignor !== null && assignor !== 'sticky' && assignor !== 'range')
-    return { ok: false, fault: fault('UNKNOWN_ASSIGNOR', 'assignors are uniform and range') };
+    return { ok: false, fault: fault('UNKNOWN_ASSIGNOR', `ServerAssignor must be uniform or range, got ${assignor}`) };
   const beat = { call: 'heartbeat', group, member, epoch, waitMs: 0, ...named(request.instanceId) } as const;
   const value: HeartbeatRequest = {
     ...beat,
@@ -66,22 +68,22 @@ function beatOf(request: Asked, peer: Peer): Result<HeartbeatRequest> {
 
 function checkTopics(names: readonly string[] | null): Fault | null {
   if (names === null || names.every((name) => name !== '' && name.length <= NAME_CHARS_MAX)) return null;
-  return fault('INVALID_REQUEST', `topics have 1 to ${NAME_CHARS_MAX} characters`);
+  return fault('INVALID_REQUEST', `topic names must be 1 to ${NAME_CHARS_MAX} characters long`);
 }
 
 function checkJoin({ memberEpoch, topicPartitions, rebalanceTimeoutMs, instanceId, rackId }: Asked): Fault | null {
-  if (rackId === '') return fault('INVALID_REQUEST', 'a rack has a name');
+  if (rackId === '') return fault('INVALID_REQUEST', 'RackId must not be empty');
   if (memberEpoch === AWAY && instanceId === null)
-    return fault('INVALID_REQUEST', 'who leaves for a while is a static member');
+    return fault('INVALID_REQUEST', 'InstanceId is required when MemberEpoch is -2');
   if (memberEpoch !== JOIN) return null;
-  if (rebalanceTimeoutMs < 0) return fault('INVALID_REQUEST', 'a rebalance time-out must be given with epoch 0');
+  if (rebalanceTimeoutMs < 0) return fault('INVALID_REQUEST', 'RebalanceTimeoutMs is required when MemberEpoch is 0');
   if (topicPartitions?.length === 0) return null;
-  return fault('INVALID_REQUEST', 'who joins holds no partitions, and says so');
+  return fault('INVALID_REQUEST', 'TopicPartitions must be empty when MemberEpoch is 0');
 }
 
 const bounded = (ms: number): number => Math.max(REBALANCE_MS.least, Math.min(REBALANCE_MS.most, ms));
 
-/** What is no topic of this cluster, or no partition, nobody can hold. */
+/** Converts the owned partitions, ignoring foreign topic ids and negative indexes. */
 function placesOf(held: NonNullable<Asked['topicPartitions']>, { topics }: Peer): GroupPartitions[] {
   return held.flatMap(({ topicId, partitions }) => {
     const topic = topics.ids.topicOf(topicId);
@@ -98,7 +100,7 @@ function placesFor(
 }
 
 function refused(why: Fault): ConsumerGroupHeartbeatResponse {
-  // Members that assign by themselves make it another kind of group, and there is none of this kind by that name.
+  // As in Kafka, a classic group that cannot be migrated is reported as GROUP_ID_NOT_FOUND.
   const errorCode =
     why.code === 'INCONSISTENT_PROTOCOL'
       ? errors.GROUP_ID_NOT_FOUND

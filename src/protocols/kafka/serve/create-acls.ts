@@ -1,4 +1,4 @@
-/** CreateAcls: refused, rule by rule, in the words of a Kafka without an authorizer. */
+/** CreateAcls: returns SECURITY_DISABLED for each binding, like Kafka without an authorizer. */
 
 import { NO_AUTHORIZER } from '../broker-constants.ts';
 import { createAcls } from '../calls/create-acls.ts';

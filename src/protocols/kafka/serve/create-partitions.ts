@@ -1,4 +1,4 @@
-/** CreatePartitions: more partitions for topics. A topic that a request names twice is refused, and answered once. */
+/** CreatePartitions: adds partitions to topics. A repeated topic gets a single error entry. */
 import type { Fault, Result } from '../../../model/faults.ts';
 import { PARTITIONS_PER_TOPIC_MAX } from '../../../model/limits.ts';
 import type { Topic } from '../../../model/topic.ts';
@@ -26,7 +26,7 @@ export const serveCreatePartitions = service(createPartitions, function* (reques
   );
   const results = topics.map((asked, index) =>
     twice.has(asked.name)
-      ? refused(asked.name, errors.INVALID_REQUEST, 'the request names this topic twice')
+      ? refused(asked.name, errors.INVALID_REQUEST, 'duplicate topic in the request')
       : judge(asked, found[index], peer),
   );
   const sound = topics.filter((_asked, index) => results[index]?.errorCode === errors.NONE);
@@ -50,12 +50,24 @@ function judge({ name, count, assignments }: Asked, topic: Result<Topic> | undef
     return topic === undefined ? refused(name, errors.UNKNOWN_SERVER_ERROR, null) : ofFault(name, topic.fault);
   const had = topic.value.partitions.length;
   if (count <= had)
-    return refused(name, errors.INVALID_PARTITIONS, `${name} has ${had} partitions, and can only get more`);
+    return refused(
+      name,
+      errors.INVALID_PARTITIONS,
+      `${name} has ${had} partitions; the new count must be higher, got ${count}`,
+    );
   if (count > PARTITIONS_PER_TOPIC_MAX)
-    return refused(name, errors.INVALID_PARTITIONS, `a topic has 1 to ${PARTITIONS_PER_TOPIC_MAX} partitions`);
+    return refused(
+      name,
+      errors.INVALID_PARTITIONS,
+      `partition count must be 1 to ${PARTITIONS_PER_TOPIC_MAX}, got ${count}`,
+    );
   const here = assignments?.every(({ brokerIds }) => brokerIds.length === 1 && brokerIds[0] === broker.node) ?? true;
   if (!here || (assignments !== null && assignments.length !== count - had))
-    return refused(name, errors.INVALID_REPLICA_ASSIGNMENT, `each new partition is on node ${broker.node} alone`);
+    return refused(
+      name,
+      errors.INVALID_REPLICA_ASSIGNMENT,
+      `each new partition must be assigned to broker ${broker.node} only`,
+    );
   return { name, errorCode: errors.NONE };
 }
 

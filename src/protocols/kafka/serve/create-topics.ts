@@ -1,4 +1,4 @@
-/** CreateTopics: new topics, or with validateOnly what would become of them. */
+/** CreateTopics: creates topics, or only validates the request. */
 import { type Fault, fault, ok, type Result } from '../../../model/faults.ts';
 import { PARTITIONS_PER_TOPIC_MAX } from '../../../model/limits.ts';
 import { checkName, type Topic } from '../../../model/topic.ts';
@@ -15,7 +15,7 @@ import { type Peer, service } from '../service.ts';
 type Asked = CreateTopicsRequest['topics'][number];
 type Answer = CreateTopicsResponse['topics'][number];
 
-/** Where Kafka has a code that the common faults do not tell apart. */
+/** Carries a Kafka error code that is more specific than any internal fault. */
 class Refusal {
   readonly code: number;
   readonly message: string;
@@ -31,7 +31,7 @@ export const serveCreateTopics = service(createTopics, function* ({ topics: aske
   const twice = namedTwice(asked.map(({ name }) => name));
   const topics = firsts(asked, ({ name }) => name);
   const plans = topics.map((one) =>
-    twice.has(one.name) ? refusal('INVALID_REQUEST', 'the request names this topic twice') : plan(one, peer),
+    twice.has(one.name) ? refusal('INVALID_REQUEST', 'duplicate topic in the request') : plan(one, peer),
   );
   const defaults = yield* askDefaults(peer.broker);
   const made = defaults.ok ? yield* create(plans, validateOnly) : plans.map(() => defaults);
@@ -53,35 +53,41 @@ function plan(asked: Asked, { broker }: Peer): CreateTopicRequest | Refusal {
   const count = assignments.length > 0 ? assigned(asked, broker.node) : counted(numPartitions, replicationFactor);
   if (count instanceof Refusal) return count;
   const empty = configs.find(({ value }) => value === null);
-  if (empty !== undefined) return refusal('INVALID_CONFIG', `${empty.name} has no value`);
+  if (empty !== undefined) return refusal('INVALID_CONFIG', `${empty.name} must not be null`);
   const parsed = settingsOf(configs);
   if (!parsed.ok) return ofFault(parsed.fault);
   const { settings } = parsed.value;
   return { call: 'createTopic', name, settings, ...(count === undefined ? {} : { partitions: count }) };
 }
 
-/** -1: as the node has it. */
+/** Validates the partition count and replication factor; -1 selects the default. */
 function counted(numPartitions: number, replicationFactor: number): number | undefined | Refusal {
   if (replicationFactor !== -1 && replicationFactor !== 1)
     return refusal(
       'INVALID_REPLICATION_FACTOR',
-      `there is one node, so that replication factor ${replicationFactor} can't be had`,
+      `replication factor must be 1 on a single node, got ${replicationFactor}`,
     );
   if (numPartitions === -1) return undefined;
   if (numPartitions < 1 || numPartitions > PARTITIONS_PER_TOPIC_MAX)
-    return refusal('INVALID_PARTITIONS', `a topic has 1 to ${PARTITIONS_PER_TOPIC_MAX} partitions`);
+    return refusal(
+      'INVALID_PARTITIONS',
+      `partition count must be 1 to ${PARTITIONS_PER_TOPIC_MAX}, got ${numPartitions}`,
+    );
   return numPartitions;
 }
 
-/** Who assigns replicas by hand can only give all of them to this node. */
+/** Validates a manual replica assignment and returns the partition count. */
 function assigned({ assignments, numPartitions, replicationFactor }: Asked, node: number): number | Refusal {
   if (numPartitions !== -1 || replicationFactor !== -1)
-    return refusal('INVALID_REQUEST', 'with assignments, number of partitions and replication factor must be -1');
+    return refusal('INVALID_REQUEST', 'NumPartitions and ReplicationFactor must be -1 when Assignments is set');
   const numbers = assignments.map(({ partitionIndex }) => partitionIndex).sort((one, other) => one - other);
   const dense = numbers.every((number, index) => number === index);
   const here = assignments.every(({ brokerIds }) => brokerIds.length === 1 && brokerIds[0] === node);
   if (!dense || !here)
-    return refusal('INVALID_REPLICA_ASSIGNMENT', `partitions count from 0, each on node ${node} alone`);
+    return refusal(
+      'INVALID_REPLICA_ASSIGNMENT',
+      `partitions must be consecutive from 0 and assigned to broker ${node} only`,
+    );
   return numbers.length;
 }
 
@@ -98,8 +104,8 @@ function* create(
 }
 
 function refused(name: string, why: Refusal | undefined): Answer {
-  const { code, message } = why ?? ofFault(fault('INTERNAL', 'a topic was not answered'));
-  // None, and not nothing: there are clients that go through them before they look at the error.
+  const { code, message } = why ?? ofFault(fault('INTERNAL', 'topic creation returned no result'));
+  // `configs` is empty, not null: some clients iterate over it before checking the error.
   return { name, topicId: NO_UUID, errorCode: code, errorMessage: message, configs: [] };
 }
 

@@ -1,4 +1,4 @@
-/** DeleteAcls: refused, filter by filter, in the words of a Kafka without an authorizer. */
+/** DeleteAcls: returns SECURITY_DISABLED for each filter, like Kafka without an authorizer. */
 
 import { NO_AUTHORIZER } from '../broker-constants.ts';
 import { deleteAcls } from '../calls/delete-acls.ts';

@@ -1,4 +1,4 @@
-/** DeleteGroups: groups without members, with all that they have committed. One that is named twice goes once. */
+/** DeleteGroups: deletes empty groups and their committed offsets. Repeated names are deduplicated. */
 
 import { resultOf } from '../asking.ts';
 import { deleteGroups } from '../calls/delete-groups.ts';

@@ -1,6 +1,5 @@
 /**
- * DeleteRecords: moves the begin of partitions forward, to an offset or to their end. Of what a request says of one
- * partition the last counts, and it is answered once.
+ * DeleteRecords: advances log start offsets. If a partition is repeated, its last entry wins and it gets one response.
  */
 import { id, type Offset, type PartitionIndex } from '../../../model/ids.ts';
 import type { Topic } from '../../../model/topic.ts';
@@ -19,7 +18,7 @@ import { type Peer, service } from '../service.ts';
 type Answer = DeleteRecordsResponse['topics'][number]['partitions'][number];
 type Part = DeleteRecordsRequest['parts'][number];
 
-/** Stands for the end as it is now. */
+/** Requests deletion up to the high watermark. */
 const TO_END = -1;
 
 /** One partition of a request. */
@@ -55,7 +54,7 @@ export const serveDeleteRecords = service(deleteRecords, function* (request, pee
 
 type Lasts = ReadonlyMap<string, ReadonlyMap<number, number>>;
 
-/** Offsets by partition by topic. */
+/** Groups the offsets by topic and partition, keeping the last of any duplicates. */
 function lasts(topics: Asked['topics']): Lasts {
   const all = new Map<string, Map<number, number>>();
   for (const { name, partitions } of topics) {
@@ -80,14 +79,14 @@ function* find(asked: Lasts): Serving<readonly Wanted[]> {
   });
 }
 
-/** What compaction is to keep goes with nothing but its key. */
+/** As in Kafka, records cannot be deleted by offset from a compact-only topic. */
 function judge({ settings }: Topic, index: number, before: number): ErrorCode {
   if (index < 0) return errors.UNKNOWN_TOPIC_OR_PARTITION;
   if (settings.cleanup === 'compact') return errors.POLICY_VIOLATION;
   return before < TO_END ? errors.OFFSET_OUT_OF_RANGE : errors.NONE;
 }
 
-/** Where each partition is to begin; ends are asked for first. */
+/** Computes each partition's new log start offset, looking up the high watermark where needed. */
 function* boundsOf(all: readonly Wanted[], peer: Peer): Serving<ReadonlyMap<Wanted, Part>> {
   const parts = new Map<Wanted, Part>();
   const toEnd: Wanted[] = [];

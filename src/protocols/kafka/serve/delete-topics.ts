@@ -1,6 +1,5 @@
 /**
- * DeleteTopics: by name, or by id where the version has one. What a request names twice is refused, and answered once;
- * a topic that it means by name and by id is refused by id.
+ * DeleteTopics: deletes topics by name or id. A topic that appears twice, in either form, gets a single error entry.
  */
 import { failed, ok, type Result } from '../../../model/faults.ts';
 import type { Topic } from '../../../model/topic.ts';
@@ -20,7 +19,8 @@ interface Asked {
 export const serveDeleteTopics = service(deleteTopics, function* (request, peer) {
   const all: readonly Asked[] = [...request.topicNames.map((name) => ({ name, topicId: NO_UUID })), ...request.topics];
   const names = yield* namesOf(all, peer);
-  const nameOf = (one: Asked): Result<string> => names.get(one) ?? failed('INTERNAL', 'a topic was not answered');
+  const nameOf = (one: Asked): Result<string> =>
+    names.get(one) ?? failed('INTERNAL', 'topic lookup returned no result');
   const meant = (one: Asked): string => {
     const name = nameOf(one);
     return name.ok ? name.value : `#${one.topicId}`;
@@ -36,7 +36,7 @@ export const serveDeleteTopics = service(deleteTopics, function* (request, peer)
   return { responses };
 });
 
-/** The name of what is to go, or why nothing is. */
+/** The name of the topic to delete, or the error response. */
 type Plan = { readonly asked: Asked } & (
   | { readonly name: string; readonly wrong?: never }
   | { readonly name?: never; readonly wrong: Answer }
@@ -45,10 +45,10 @@ type Plan = { readonly asked: Asked } & (
 function plan(asked: Asked, name: Result<string>, isTwice: boolean, { topics }: Peer): Plan {
   const wrong = (code: number, message: string): Plan => ({ asked, wrong: refused(asked, code, message) });
   if (asked.name !== null && asked.topicId !== NO_UUID)
-    return wrong(errors.INVALID_REQUEST, 'a topic is named or numbered, not both');
+    return wrong(errors.INVALID_REQUEST, 'specify a topic name or a topic id, not both');
   if (asked.name === null && asked.topicId === NO_UUID)
-    return wrong(errors.INVALID_REQUEST, 'a topic is named or numbered');
-  if (isTwice) return wrong(errors.INVALID_REQUEST, 'the request names this topic twice');
+    return wrong(errors.INVALID_REQUEST, 'a topic name or a topic id is required');
+  if (isTwice) return wrong(errors.INVALID_REQUEST, 'duplicate topic in the request');
   if (name.ok) return { asked, name: name.value };
   return wrong(topics.errorOf(name.fault, { name: '', id: asked.topicId }, true), name.fault.message);
 }
@@ -63,7 +63,7 @@ function refused({ name, topicId }: Asked, errorCode: number, errorMessage: stri
   return { name, topicId, errorCode, errorMessage };
 }
 
-/** Names of what is to be deleted. */
+/** Resolves each entry to a topic name. */
 function* namesOf(asked: readonly Asked[], { topics }: Peer): Serving<ReadonlyMap<Asked, Result<string>>> {
   const numbered = asked.filter(({ name }) => name === null);
   const found = yield* topics.byDigits(numbered.map(({ topicId }) => topicId));

@@ -1,4 +1,4 @@
-/** DescribeAcls: answered as by a Kafka without an authorizer. MirrorMaker and others go on after that, and after nothing else. */
+/** DescribeAcls: returns SECURITY_DISABLED, like Kafka without an authorizer. MirrorMaker tolerates no other error. */
 
 import { NO_AUTHORIZER } from '../broker-constants.ts';
 import { describeAcls } from '../calls/describe-acls.ts';

@@ -1,4 +1,4 @@
-/** DescribeClientQuotas: quotas of clients, by id, the default one, or all. */
+/** DescribeClientQuotas: lists the client-id quotas that match a filter. */
 import type { Quota } from '../../../model/quota.ts';
 import { ask } from '../asking.ts';
 import { type DescribeClientQuotasRequest, describeClientQuotas } from '../calls/describe-client-quotas.ts';
@@ -6,7 +6,7 @@ import { CLIENT, ENTITY_TYPES, quotaKeys } from '../config/quota-entities.ts';
 import { errorOf, errors } from '../faults.ts';
 import { service } from '../service.ts';
 
-/** How a component is to match. */
+/** Values of the MatchType field. */
 const EXACT = 0;
 const DEFAULT = 1;
 const ANY = 2;
@@ -16,7 +16,11 @@ export const serveDescribeClientQuotas = service(describeClientQuotas, function*
   if (wrong !== null) return { errorCode: errors.INVALID_REQUEST, errorMessage: wrong, entries: null };
   const unknown = request.components.find(({ entityType }) => !ENTITY_TYPES.has(entityType));
   if (unknown !== undefined)
-    return { errorCode: errors.UNSUPPORTED_VERSION, errorMessage: 'there is no such type of entity', entries: null };
+    return {
+      errorCode: errors.UNSUPPORTED_VERSION,
+      errorMessage: `unknown entity type ${unknown.entityType}`,
+      entries: null,
+    };
   const told = yield* ask<'quotas'>({ call: 'quotas' });
   if (!told.ok) return { errorCode: errorOf(told.fault.code), errorMessage: told.fault.message, entries: null };
   const entries = told.value.quotas.filter((quota) => matches(quota, request)).map(entryOf);
@@ -25,16 +29,16 @@ export const serveDescribeClientQuotas = service(describeClientQuotas, function*
 
 function judge({ components }: DescribeClientQuotasRequest): string | null {
   const types = new Set(components.map(({ entityType }) => entityType));
-  if (types.has('')) return 'a type of entity has a name';
-  if (types.size < components.length) return 'a type of entity stands in a filter once';
-  if (types.has('ip') && types.size > 1) return 'addresses stand in a filter alone';
+  if (types.has('')) return 'entity type must not be empty';
+  if (types.size < components.length) return 'duplicate entity type in the filter';
+  if (types.has('ip') && types.size > 1) return 'an ip filter cannot be combined with other entity types';
   const wrong = components.find(
     ({ matchType, match }) => matchType < EXACT || matchType > ANY || (matchType === EXACT) !== (match !== null),
   );
-  return wrong === undefined ? null : `the match of ${wrong.entityType} is none`;
+  return wrong === undefined ? null : `invalid MatchType or Match for ${wrong.entityType}`;
 }
 
-/** Every component is to match; strictly, there is to be one for each part of the entity. */
+/** Every filter component must match. A strict filter must also cover every part of the entity. */
 function matches({ client }: Quota, { components, strict }: DescribeClientQuotasRequest): boolean {
   if (strict && components.length === 0) return false;
   return components.every(({ entityType, matchType, match }) => {

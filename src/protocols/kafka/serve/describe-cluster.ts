@@ -5,7 +5,7 @@ import { describeCluster } from '../calls/describe-cluster.ts';
 import { type ErrorCode, errors } from '../faults.ts';
 import { known } from '../service.ts';
 
-/** Whoever asks for controllers asks the wrong port: clients talk to brokers alone. */
+/** Values of the EndpointType field. This listener is a broker endpoint. */
 const BROKERS = 1;
 const CONTROLLERS = 2;
 const ENDPOINTS_SINCE = 1;
@@ -15,7 +15,7 @@ export const serveDescribeCluster = known(describeCluster, (request, { broker },
   if (request.endpointType !== BROKERS)
     return {
       errorCode: wrongEndpoint(request.endpointType, version),
-      errorMessage: 'brokers are described here, no controllers',
+      errorMessage: 'EndpointType must be 1 (brokers)',
       clusterId: cluster,
       controllerId: -1,
       brokers: [],

@@ -1,4 +1,4 @@
-/** DescribeConfigs: settings of topics, of groups and of the node, by Kafka's names. */
+/** DescribeConfigs, for topics, groups and the broker. */
 
 import type { Result } from '../../../model/faults.ts';
 import { resultOf, type Serving } from '../asking.ts';
@@ -75,7 +75,7 @@ function known(defaults: Result<Defaults>, show: (defaults: Defaults) => readonl
   return { errorCode: errors.NONE, errorMessage: null, configs: show(defaults.value) };
 }
 
-/** A group has settings before anybody has heard of it. */
+/** A group's configs can be described before the group exists. */
 function* describeGroups(asked: readonly Asked[], { broker }: Peer): Serving<ReadonlyMap<Asked, Described>> {
   const described = new Map<Asked, Described>();
   const sound = asked.filter((one) => {
@@ -103,17 +103,19 @@ function describeOther(
   broker: Broker,
 ): Described {
   if (resourceType !== resourceTypes.node || defaults === null)
-    return refused(errors.INVALID_REQUEST, `resources of type ${resourceType} have no settings here`);
+    return refused(errors.INVALID_REQUEST, `resource type must be topic, group or broker, got ${resourceType}`);
   const scope = scopeOf(resourceName, broker);
   if (!scope.ok) return refused(errorOf(scope.fault.code), scope.fault.message);
   if (scope.value === 'all') return known(defaults, showAlteredForAll);
   return known(defaults, (inForce) => [...nodeConfigs(broker), ...showDefaults(inForce)]);
 }
 
-/** Kafka's own brokers said it up to 3.9; tools still look here for what they may ask for, and take who says nothing for a 1.0. */
+/**
+ * Kafka 4 removed inter.broker.protocol.version, but tools still use it to detect features and assume 1.0 without it.
+ */
 const LIKE_KAFKA = '4.0-IV3';
 
-/** What clients and tools ask of a broker; set in the node's own file. */
+/** Read-only broker configs that clients and tools look up. */
 function nodeConfigs({ node, defaults, autoCreate, offsetRetentionMs, migration, groupBounds }: Broker): ShownConfig[] {
   const { partitions } = defaults;
   const { int, boolean, string } = configTypes;
@@ -126,15 +128,15 @@ function nodeConfigs({ node, defaults, autoCreate, offsetRetentionMs, migration,
     readOnly: true,
   });
   return [
-    config('node.id', node, int, 'Number of the node.'),
-    config('broker.id', node, int, 'Number of the node.'),
-    config('inter.broker.protocol.version', LIKE_KAFKA, string, 'Of the Kafka whose calls are understood, at least.'),
-    config('num.partitions', partitions, int, 'Partitions of a topic that is created without a number.'),
-    config('default.replication.factor', 1, int, 'There is one node.'),
-    config('min.insync.replicas', 1, int, 'There is one node.'),
+    config('node.id', node, int, 'Id of this node.'),
+    config('broker.id', node, int, 'Id of this node.'),
+    config('inter.broker.protocol.version', LIKE_KAFKA, string, 'Kafka version that this broker is compatible with.'),
+    config('num.partitions', partitions, int, 'Default partition count of new topics.'),
+    config('default.replication.factor', 1, int, 'Always 1 on a single node.'),
+    config('min.insync.replicas', 1, int, 'Always 1 on a single node.'),
     config('auto.create.topics.enable', autoCreate, boolean, 'Create a topic when it is first used.'),
     config('offsets.retention.minutes', Math.ceil(offsetRetentionMs / 60_000), int, 'How long offsets are kept.'),
-    config('group.consumer.migration.policy', migration, string, 'Which way groups may change while they run.'),
+    config('group.consumer.migration.policy', migration, string, 'Allowed online migrations between group protocols.'),
     ...showGroupBounds(groupBounds).map(([name, value, what]) => config(name, value, int, what)),
   ];
 }

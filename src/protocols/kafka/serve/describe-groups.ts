@@ -1,4 +1,4 @@
-/** DescribeGroups: classic groups. What is none is dead, as Kafka's older clients expect it, or from version 6 on an error. */
+/** DescribeGroups: describes classic groups. Any other group is reported as Dead, with an error from version 6. */
 import type { Result } from '../../../model/faults.ts';
 import type { ClassicReport, ClassicState, InspectGroupReply } from '../../classic.ts';
 import { resultOf } from '../asking.ts';
@@ -8,7 +8,7 @@ import { NO_OPERATIONS } from '../codec/call.ts';
 import { coordinatorErrorOf, errors } from '../faults.ts';
 import { service } from '../service.ts';
 
-/** From here on a group that is not there is an error. */
+/** First version that returns GROUP_ID_NOT_FOUND. */
 const NOT_FOUND_SINCE = 6;
 
 export const CLASSIC_STATES: Readonly<Record<ClassicState, string>> = {
@@ -35,7 +35,7 @@ export const serveDescribeGroups = service(describeGroups, function* (request, _
 function answer(group: string, found: Result<InspectGroupReply>, version: number): Answer {
   if (found.ok && found.value.report.kind === 'classic') return described(group, found.value.report);
   if (found.ok || found.fault.code === 'UNKNOWN_GROUP') {
-    const why = found.ok ? `${group} is no classic group` : found.fault.message;
+    const why = found.ok ? `${group} is not a classic group` : found.fault.message;
     return version >= NOT_FOUND_SINCE ? dead(group, errors.GROUP_ID_NOT_FOUND, why) : dead(group, errors.NONE, null);
   }
   return dead(group, coordinatorErrorOf(found.fault.code), found.fault.message);

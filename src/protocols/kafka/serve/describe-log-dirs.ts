@@ -1,4 +1,4 @@
-/** DescribeLogDirs: the data folder, and what each partition takes there. */
+/** DescribeLogDirs: reports the data directory and the size of each partition. */
 import { type Fault, ok, type Result } from '../../../model/faults.ts';
 import type { DescribeTopicReply } from '../../request.ts';
 import { ask, resultOf, type Serving } from '../asking.ts';
@@ -25,12 +25,15 @@ export const serveDescribeLogDirs = service(describeLogDirs, function* ({ topics
   return { results: [{ errorCode: errors.NONE, logDir: folder, topics, totalBytes, usableBytes: freeBytes }] };
 });
 
-/** Before there was an error for the whole, nothing would mean that the node has no folder. */
+/**
+ * Old versions have no top-level error code, and an empty result would mean "no log directories", so disconnect
+ * instead.
+ */
 function refuse(why: Fault, version: number): Ending | { errorCode: ErrorCode; results: [] } {
   return version < ERROR_SINCE ? new Ending(why) : { errorCode: errorOf(why.code), results: [] };
 }
 
-/** Topics that are not there are left out, as Kafka does. */
+/** Unknown topics are omitted, as in Kafka. */
 function* describeAll(wanted: DescribeLogDirsRequest['topics']): Serving<Result<readonly DescribeTopicReply[]>> {
   const names = wanted === null ? yield* everyName() : ok(wanted.map(({ topic }) => topic));
   if (!names.ok) return names;

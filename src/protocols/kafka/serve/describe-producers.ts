@@ -1,4 +1,4 @@
-/** DescribeProducers: the producers that partitions remember, and since when they have a transaction open there. */
+/** DescribeProducers: lists each partition's active producers and the start offsets of their open transactions. */
 
 import { ask } from '../asking.ts';
 import { describeProducers } from '../calls/describe-producers.ts';
@@ -7,7 +7,7 @@ import { service } from '../service.ts';
 import { errorOfNamed } from '../topic-names.ts';
 import { namePlaces } from '../transactional.ts';
 
-/** There has been one coordinator of every transaction. */
+/** The transaction coordinator never moves on a single node. */
 const COORDINATOR_EPOCH = 0;
 
 export const serveDescribeProducers = service(describeProducers, function* ({ topics }, peer) {

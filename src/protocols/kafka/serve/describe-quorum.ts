@@ -1,6 +1,6 @@
 /**
- * DescribeQuorum: one node, which leads the log of its catalog, and votes alone. Kafka's clients know that log by the name
- * of Kafka's own, which is no topic here.
+ * DescribeQuorum: reports the catalog log as Kafka's `__cluster_metadata` partition, with this node as leader and only
+ * voter.
  */
 import { ask } from '../asking.ts';
 import { LEADER_EPOCH } from '../broker-constants.ts';
@@ -31,12 +31,12 @@ export const serveDescribeQuorum = service(describeQuorum, function* ({ topics }
   return {
     errorCode: errors.NONE,
     topics: [{ topicName: METADATA_TOPIC, partitions: [partition] }],
-    // A voter alone listens to no others.
+    // A single voter has no controller listener.
     nodes: [{ nodeId: node, listeners: [] }],
   };
 });
 
-/** As in Kafka, whoever asks for more besides is told of nothing. */
+/** As in Kafka, the request must name the metadata partition and nothing else. */
 function isOfMetadata(topics: DescribeQuorumRequest['topics']): boolean {
   const [topic] = topics;
   if (topics.length !== 1 || topic?.topicName !== METADATA_TOPIC) return false;

@@ -17,7 +17,7 @@ import { errorOfNamed } from '../topic-names.ts';
 type Answer = DescribeTopicPartitionsResponse['topics'][number];
 type Cursor = NonNullable<DescribeTopicPartitionsRequest['cursor']>;
 
-/** Of one page, however many were asked for; as Kafka's. */
+/** Maximum partitions per page; the same as Kafka's default. */
 const PARTITIONS_MAX = 2_000;
 
 export const serveDescribeTopicPartitions = service(describeTopicPartitions, function* (request, peer) {
@@ -25,7 +25,7 @@ export const serveDescribeTopicPartitions = service(describeTopicPartitions, fun
   if (cursor !== null && !isAmong(wanted, cursor))
     return { topics: wanted.map(({ name }) => missing(name, errors.INVALID_REQUEST)), nextCursor: null };
   const found = yield* find(wanted.map(({ name }) => name));
-  // There is no error for the whole, and no topics would mean that there are none.
+  // The response has no top-level error code, and an empty list would mean "no topics", so disconnect instead.
   if (!found.ok) return new Ending(found.fault);
   let left = Math.min(Math.max(responsePartitionLimit, 1), PARTITIONS_MAX);
   const topics: Answer[] = [];
@@ -52,14 +52,14 @@ export const serveDescribeTopicPartitions = service(describeTopicPartitions, fun
   return { topics, nextCursor };
 });
 
-/** A page begins at a partition of a topic that was asked for. */
+/** A cursor must point into one of the requested topics. */
 function isAmong(wanted: DescribeTopicPartitionsRequest['topics'], { topicName, partitionIndex }: Cursor): boolean {
   return partitionIndex >= 0 && (wanted.length === 0 || wanted.some(({ name }) => name === topicName));
 }
 
 type Found = readonly (readonly [name: string, topic: Result<Topic>])[];
 
-/** By name; without names all. */
+/** Looks up the named topics, or all topics if none is named, sorted by name. */
 function* find(names: readonly string[]): Serving<Result<Found>> {
   if (names.length === 0) {
     const listed = yield* ask<'topics'>({ call: 'topics' });

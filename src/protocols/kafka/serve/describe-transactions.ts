@@ -1,4 +1,4 @@
-/** DescribeTransactions: the state of transactional ids, with the partitions of what is open. */
+/** DescribeTransactions: reports the state of transactional ids and the partitions of their open transactions. */
 import type { TopicId } from '../../../model/ids.ts';
 import type { InspectTransactionReply } from '../../transactions.ts';
 import { ask, resultOf } from '../asking.ts';
@@ -7,7 +7,7 @@ import { coordinatorErrorOf, errors } from '../faults.ts';
 import { service } from '../service.ts';
 import { stateNames } from './list-transactions.ts';
 
-/** Told of a transaction of which nothing can be told. */
+/** Placeholder fields for an error entry. */
 const NOTHING = {
   ...{ transactionState: '', transactionTimeoutMs: 0, transactionStartTimeMs: -1, topics: [] },
   ...{ producerId: -1, producerEpoch: -1 },

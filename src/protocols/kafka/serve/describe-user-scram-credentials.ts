@@ -1,4 +1,4 @@
-/** DescribeUserScramCredentials: there are no accounts, so that no user has any. */
+/** DescribeUserScramCredentials: the broker has no user accounts, so no credentials are found. */
 import { describeUserScramCredentials } from '../calls/describe-user-scram-credentials.ts';
 import { errors } from '../faults.ts';
 import { namedTwice } from '../repeated-names.ts';
@@ -10,7 +10,7 @@ export const serveDescribeUserScramCredentials = known(describeUserScramCredenti
   const results = [...new Set(names)].map((user) => ({
     user,
     errorCode: twice.has(user) ? errors.DUPLICATE_RESOURCE : errors.RESOURCE_NOT_FOUND,
-    errorMessage: twice.has(user) ? 'the request names this user twice' : 'there are no accounts',
+    errorMessage: twice.has(user) ? 'duplicate user in the request' : 'the user has no SCRAM credentials',
     credentialInfos: [],
   }));
   return { errorCode: errors.NONE, results };

@@ -1,4 +1,4 @@
-/** ElectLeaders: there is one node, which leads every partition; so none needs another leader. */
+/** ElectLeaders: a single node leads every partition, so no election is ever needed. */
 import type { Result } from '../../../model/faults.ts';
 import type { Topic } from '../../../model/topic.ts';
 import { type ElectLeadersResponse, electLeaders } from '../calls/elect-leaders.ts';
@@ -8,13 +8,13 @@ import { service } from '../service.ts';
 
 type Answer = ElectLeadersResponse['replicaElectionResults'][number]['partitionResult'][number];
 
-/** Kafka's numbers: the preferred replica, and any that is left. */
+/** Election types: preferred and unclean. */
 const ELECTIONS: readonly number[] = [0, 1];
 
 export const serveElectLeaders = service(electLeaders, function* ({ electionType, topicPartitions }) {
   const isKnown = ELECTIONS.includes(electionType);
   const errorCode = isKnown ? errors.NONE : errors.INVALID_REQUEST;
-  // Who asks for all partitions is told of those that got another leader.
+  // A request for all partitions lists only those whose leader changed.
   if (topicPartitions === null) return { errorCode, replicaElectionResults: [] };
   const names = [...new Set(topicPartitions.map(({ topic }) => topic))];
   const found = isKnown ? yield* lookUp(names, false) : [];
@@ -24,7 +24,7 @@ export const serveElectLeaders = service(electLeaders, function* ({ electionType
     partitionResult: partitions.map((partition) =>
       isKnown
         ? judge(partition, topics.get(topic))
-        : refused(partition, errors.INVALID_REQUEST, `there is no election of type ${electionType}`),
+        : refused(partition, errors.INVALID_REQUEST, `ElectionType must be 0 or 1, got ${electionType}`),
     ),
   }));
   return { errorCode, replicaElectionResults };
@@ -36,7 +36,7 @@ function judge(partition: number, topic: Result<Topic> | undefined): Answer {
   const { name, partitions } = topic.value;
   if (partitions[partition] === undefined)
     return refused(partition, errors.UNKNOWN_TOPIC_OR_PARTITION, `${name} has ${partitions.length} partitions`);
-  return refused(partition, errors.ELECTION_NOT_NEEDED, 'there is one node, which leads it');
+  return refused(partition, errors.ELECTION_NOT_NEEDED, 'the only replica is already the leader');
 }
 
 function refused(partitionId: number, errorCode: number, errorMessage: string | null): Answer {

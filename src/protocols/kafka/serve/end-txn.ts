@@ -1,7 +1,7 @@
 /**
- * EndTxn: commits or aborts. Answered once every partition and group of the transaction knows: readers of committed
- * records see it then, and the producer's next transaction meets nothing of this one. From version 5 on the end takes an
- * epoch of its own, and the answer has the one of the next transaction (KIP-890).
+ * EndTxn: commits or aborts a transaction. It responds only after all partitions and groups have applied the outcome,
+ * so read_committed consumers see it and the next transaction cannot overlap it. From version 5, it also bumps the
+ * producer epoch and returns the new one (KIP-890).
  */
 
 import { ask } from '../asking.ts';

@@ -1,4 +1,4 @@
-/** Fetch: record batches as they are stored, from the partitions that the connection follows. Copies no batch. */
+/** Fetch: returns record batches as stored, without copying them. */
 import { type Fault, ok, type Result } from '../../../model/faults.ts';
 import type { Offset } from '../../../model/ids.ts';
 import { FETCH_BYTES_MAX, WAIT_MS_MAX } from '../../../model/limits.ts';
@@ -25,13 +25,14 @@ export const serveFetch = service(fetch, function* (request, peer, version) {
   const { follower } = peer;
   const refuse = (code: ErrorCode): FetchResponse => refuseAll(code, request, version);
   const byId = version >= FIRST_BY_ID;
-  // Only another broker may say that it is a replica, and there is none.
+  // Only a follower broker may send a replica id, and there are no followers.
   if (request.replicaId >= 0 || request.replicaState.replicaId >= 0) return refuse(errors.CLUSTER_AUTHORIZATION_FAILED);
   const taken = follower.take(request, byId);
   if (taken !== 'whole' && taken !== 'changes') return refuse(taken);
   const whole = taken === 'whole';
   const { refused, parted } = yield* prepare(peer, byId);
-  // Who ends a session asks for nothing, with the time that it has for others; the Java client closes when it is answered.
+  // A request that closes a session has no partitions but the usual max wait. Respond at once: Java's close() blocks on
+  // it.
   const limits = limitsOf(request, refused.size + parted.size > 0 || follower.wantsNothing);
   const [reply] = yield [
     follower.request({ ...limits, uncommitted: request.isolationLevel !== READ_COMMITTED }, whole),
@@ -53,7 +54,7 @@ export const serveFetch = service(fetch, function* (request, peer, version) {
   return { errorCode: errors.NONE, sessionId: follower.session, responses: answers.responses };
 });
 
-/** Who is ahead of its quota is given nothing, and no session is opened for it (KIP-219): it asks again the same way. */
+/** A throttled client gets an empty response and no new session (KIP-219), so it repeats the same request. */
 function throttled(reply: FetchReply, follower: KafkaFetchSession, whole: boolean): FetchResponse {
   follower.answered(reply);
   const sessionId = whole ? 0 : follower.session;
@@ -61,8 +62,8 @@ function throttled(reply: FetchReply, follower: KafkaFetchSession, whole: boolea
 }
 
 /**
- * Where the log ends for those who say of which epoch their last record was, and are beyond the end: another log had that
- * record, and they are told where theirs goes another way (KIP-595).
+ * Finds the log end offset of partitions fetched past their end with a LastFetchedEpoch. The client's log has diverged,
+ * and the response tells it where (KIP-595).
  */
 function* divergingEnds(follower: KafkaFetchSession, parts: readonly Part[]): Serving<ReadonlyMap<Wanted, Offset>> {
   const ends = new Map<Wanted, Offset>();
@@ -80,7 +81,7 @@ function* divergingEnds(follower: KafkaFetchSession, parts: readonly Part[]): Se
   return ends;
 }
 
-/** Before there was an error for the whole, each partition has it: none at all would look like nothing new. */
+/** Before version 7 there is no top-level error code, so each partition carries the error. */
 function refuseAll(errorCode: ErrorCode, { topics }: FetchRequest, version: number): FetchResponse {
   if (version >= ERROR_SINCE) return { errorCode, sessionId: 0, responses: [] };
   const nothing = { errorCode, highWatermark: -1, abortedTransactions: null, records: null };
@@ -91,7 +92,7 @@ function refuseAll(errorCode: ErrorCode, { topics }: FetchRequest, version: numb
   return { responses };
 }
 
-/** What can't wait waits for nothing. */
+/** Clamps the request's limits. `atOnce` disables waiting. */
 function limitsOf({ maxWaitMs, minBytes, maxBytes }: FetchRequest, atOnce: boolean) {
   return {
     waitMs: atOnce ? 0 : Math.min(Math.max(maxWaitMs, 0), WAIT_MS_MAX),
@@ -102,11 +103,11 @@ function limitsOf({ maxWaitMs, minBytes, maxBytes }: FetchRequest, atOnce: boole
 
 interface Prepared {
   readonly refused: ReadonlyMap<Wanted, ErrorCode>;
-  /** Their last record was of an epoch before, and the log begins anew below where they are: there. */
+  /** Divergence offsets of partitions whose log restarted, in a newer epoch, below the client's fetch offset. */
   readonly parted: ReadonlyMap<Wanted, Offset>;
 }
 
-/** Finds topics, and takes out what the node can't follow. */
+/** Resolves topics and excludes invalid or diverged partitions from the fetch. */
 function* prepare({ follower, topics }: Peer, byId: boolean): Serving<Prepared> {
   const refused = new Map<Wanted, ErrorCode>();
   const unfound = follower.unfound();
@@ -147,7 +148,7 @@ function* beginsOf(all: readonly Wanted[]): Serving<readonly Result<Offset>[]> {
   return found.value.parts.map((part) => ('fault' in part ? { ok: false, fault: part.fault } : ok(part.offset)));
 }
 
-/** Consumers do not expect that a partition is late: the Java client's throws what it does not expect. */
+/** The Java consumer throws on a partition-level REQUEST_TIMED_OUT, so a timeout maps to a code that it retries. */
 function errorIn(topics: Peer['topics'], why: Fault, { topic }: Wanted, byId: boolean): ErrorCode {
   return why.code === 'TIMED_OUT' ? errors.KAFKA_STORAGE_ERROR : topics.errorOf(why, topic, byId);
 }
@@ -156,12 +157,12 @@ function judge({ offset, partition, leaderEpoch, lastFetchedEpoch, epoch }: Want
   if (partition < 0) return errors.UNKNOWN_TOPIC_OR_PARTITION;
   const wrong = judgeEpoch(leaderEpoch, epoch);
   if (wrong !== null) return wrong;
-  // Records of a later epoch were never here.
+  // This log has never held records of a later epoch.
   if (lastFetchedEpoch > epoch) return errors.OFFSET_OUT_OF_RANGE;
   return offset < 0 ? errors.OFFSET_OUT_OF_RANGE : null;
 }
 
-/** The answers of a fetch, one for each partition, in the order in which they came up. */
+/** Builds a Fetch response with one entry per partition, in order of first appearance. */
 class Answers {
   readonly responses: { topic: string; topicId: string; partitions: Answer[] }[] = [];
   readonly #byTopic = new Map<string, Answer[]>();
@@ -182,7 +183,7 @@ class Answers {
     this.#add(one, { errorCode, highWatermark: -1, logStartOffset: -1 });
   }
 
-  /** @param ends of logs that go another way. */
+  /** @param ends end offsets of the diverged partitions. */
   give(part: Part, ends: ReadonlyMap<Wanted, Offset>): void {
     const one = this.#follower.at(part);
     if (one === undefined) return;
@@ -196,7 +197,7 @@ class Answers {
     }
   }
 
-  /** Nothing is known of it beyond that it is followed. */
+  /** Adds an empty entry with unknown offsets, unless the partition already has an entry. */
   mention(one: Wanted): void {
     if (!this.#given.has(one)) this.#add(one, { errorCode: errors.NONE, highWatermark: -1, logStartOffset: -1 });
   }
@@ -228,7 +229,7 @@ class Answers {
       lastStableOffset,
       abortedTransactions: this.#committed ? aborted : null,
       records: [] as Uint8Array[],
-      // The same one may reach over several pieces.
+      // An aborted transaction may span several reads; list it once.
       abort(producerId: number, firstOffset: number): void {
         const isKnown = aborted.some((other) => other.producerId === producerId && other.firstOffset === firstOffset);
         if (!isKnown) aborted.push({ producerId, firstOffset });

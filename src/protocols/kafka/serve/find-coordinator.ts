@@ -1,4 +1,4 @@
-/** FindCoordinator: this node looks after every group and every transactional id. */
+/** FindCoordinator: this node coordinates every group and transactional id. */
 import { findCoordinator } from '../calls/find-coordinator.ts';
 import { errors } from '../faults.ts';
 import { checkGroup } from '../group-names.ts';
@@ -18,7 +18,7 @@ function find(key: string, type: number, { broker: { node, host, port } }: Peer)
   if (type === TRANSACTION && key !== '')
     return { nodeId: node, host, port, errorCode: errors.NONE, errorMessage: null };
   if (type !== GROUP) {
-    const errorMessage = 'this node has coordinators for groups and transactional ids';
+    const errorMessage = 'the key must be a group id or a non-empty transactional id';
     return { ...NOWHERE, errorCode: errors.INVALID_REQUEST, errorMessage };
   }
   const wrong = checkGroup(key);

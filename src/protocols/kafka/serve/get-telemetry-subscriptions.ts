@@ -1,4 +1,4 @@
-/** GetTelemetrySubscriptions: the node wants none of its clients' metrics. Who has no instance id is given one all the same. */
+/** GetTelemetrySubscriptions: requests no metrics, but assigns an instance id to a client that has none. */
 import { ask } from '../asking.ts';
 import { getTelemetrySubscriptions } from '../calls/get-telemetry-subscriptions.ts';
 import { NO_UUID } from '../codec/reader.ts';
@@ -6,7 +6,7 @@ import { errorOf, errors } from '../faults.ts';
 import { service } from '../service.ts';
 import { TELEMETRY_BYTES_MAX } from './push-telemetry.ts';
 
-/** When a client is to ask again, ms. */
+/** How long the client waits before checking its subscription again. */
 const ASK_AGAIN_MS = 300_000;
 const NO_SUBSCRIPTION = 0;
 

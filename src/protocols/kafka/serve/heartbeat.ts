@@ -1,4 +1,4 @@
-/** Heartbeat: a member of a classic group is alive, and hears whether it has to join again. */
+/** Heartbeat: renews a classic member's session and tells it when to rejoin. */
 
 import { ask } from '../asking.ts';
 import { heartbeat } from '../calls/heartbeat.ts';

@@ -1,4 +1,4 @@
-/** The calls that are served: what stands here is what ApiVersions says. */
+/** The table of Kafka request handlers, from which the ApiVersions response is derived. */
 import type { ApiVersionsResponse } from '../calls/api-versions.ts';
 import { errors } from '../faults.ts';
 import type { Service } from '../service.ts';
@@ -109,12 +109,12 @@ const services: readonly Service[] = [
 
 const byKey: ReadonlyMap<number, Service> = new Map(services.map((one) => [one.call.key, one]));
 
-/** `undefined`: no such call is served. */
+/** Returns undefined for an unsupported API key. */
 export function serviceOf(key: number): Service | undefined {
   return byKey.get(key);
 }
 
-/** What a client hears in version 0 that asks for versions in one that is not served. */
+/** The version 0 response to an ApiVersions request of an unsupported version. */
 export function tooNew(): ApiVersionsResponse {
   return { errorCode: errors.UNSUPPORTED_VERSION, apiKeys: keysOf(services) };
 }

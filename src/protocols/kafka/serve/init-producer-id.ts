@@ -1,6 +1,6 @@
 /**
- * InitProducerId: an identity for a producer. An idempotent one gets a new id whatever it had before: it raises its epoch
- * after a loss by itself (KIP-360). One with a transactional id gets the next epoch of its id, which fences the one before.
+ * InitProducerId. An idempotent producer always gets a new id; it bumps its own epoch after an error (KIP-360). A
+ * transactional producer gets the next epoch of its transactional id, which fences the previous instance.
  */
 import type { OpenProducerRequest } from '../../transactions.ts';
 import { ask } from '../asking.ts';
@@ -17,7 +17,7 @@ export const serveInitProducerId = service(initProducerId, function* (request, _
   if (before.producer < 0 !== before.epoch < 0) return refuse(errors.INVALID_REQUEST);
   if (transaction !== null) return yield* open({ call: 'openProducer', transaction, timeoutMs, before }, version);
   const made = yield* ask<'producer'>({ call: 'producer' });
-  // There is no coordinator that it could look for, and older ones take a leader that is gone for the end.
+  // An idempotent producer has no coordinator to rediscover, and older clients treat leader errors here as fatal.
   if (!made.ok) return refuse(made.fault.retryable ? errors.COORDINATOR_LOAD_IN_PROGRESS : errorOf(made.fault.code));
   return { errorCode: errors.NONE, producerId: made.value.producerId, producerEpoch: made.value.epoch };
 });

@@ -1,4 +1,4 @@
-/** JoinGroup: the coordinator holds the answer until everybody has joined. */
+/** JoinGroup: the coordinator delays the response until all members have joined. */
 import type { Fault } from '../../../model/faults.ts';
 import { ask } from '../asking.ts';
 import { type JoinGroupRequest, type JoinGroupResponse, joinGroup } from '../calls/join-group.ts';
@@ -7,11 +7,11 @@ import { checkGroup, named } from '../group-names.ts';
 import { service } from '../service.ts';
 import { subscribed } from '../subscription.ts';
 
-/** From here on a new member is told its id first, and comes back with it (KIP-394). */
+/** First version in which a new member must rejoin with its assigned id (KIP-394). */
 const TWO_STEPS_SINCE = 4;
-/** From here on a leader can be told that it has nothing to assign (KIP-814). */
+/** First version with SkipAssignment (KIP-814). */
 const SKIPS_SINCE = 9;
-/** From here on the name of the way of assigning may be null. */
+/** First version in which ProtocolName is nullable. */
 const NO_PROTOCOL_SINCE = 7;
 
 export const serveJoinGroup = service(joinGroup, function* (request, _peer, version) {

@@ -29,7 +29,7 @@ export const serveLeaveGroup = service(leaveGroup, function* (request, _peer, ve
     : { errorCode: answers[0]?.errorCode ?? errors.NONE, members: [] };
 });
 
-/** Of a group that is not there nobody is a member; what is wrong with the whole is told of the whole. */
+/** An unknown group yields UNKNOWN_MEMBER_ID for each member. Other faults become the top-level error. */
 function refused(why: Fault, members: LeaveGroupRequest['members']): LeaveGroupResponse {
   const errorCode = coordinatorErrorOf(why.code);
   if (why.code !== 'UNKNOWN_MEMBER' || members.length === 0) return { errorCode, members: [] };

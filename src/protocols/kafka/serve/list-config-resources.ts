@@ -1,4 +1,4 @@
-/** ListConfigResources: topics, the node, and groups that were given settings of their own. Other resources have none here. */
+/** ListConfigResources: lists topics, the broker, and groups with config overrides. */
 
 import { ask } from '../asking.ts';
 import { resourceTypes } from '../broker-constants.ts';
@@ -6,12 +6,12 @@ import { listConfigResources } from '../calls/list-config-resources.ts';
 import { coordinatorErrorOf, errorOf, errors } from '../faults.ts';
 import { service } from '../service.ts';
 
-/** Kafka's numbers for what has settings there and none here: loggers of a broker, subscriptions to metrics. */
+/** Valid resource types that have no instances here: broker loggers and client metrics. */
 const WITHOUT = [8, 16];
 const KNOWN: readonly number[] = [...Object.values(resourceTypes), ...WITHOUT];
 
 export const serveListConfigResources = service(listConfigResources, function* (request, { broker }, version) {
-  // Version 0 asks for subscriptions to metrics alone, of which there are none.
+  // Version 0 lists only client metrics subscriptions, and there are none.
   if (version === 0) return { errorCode: errors.NONE, configResources: [] };
   if (!request.resourceTypes.every((type) => KNOWN.includes(type)))
     return { errorCode: errors.UNSUPPORTED_VERSION, configResources: [] };

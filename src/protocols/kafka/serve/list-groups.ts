@@ -1,4 +1,4 @@
-/** ListGroups: groups of both kinds, those of Callboard's own clients among them. */
+/** ListGroups: lists classic and consumer groups, including groups of native clients. */
 import type { GroupState, GroupSummary } from '../../groups.ts';
 import { ask } from '../asking.ts';
 import { listGroups } from '../calls/list-groups.ts';

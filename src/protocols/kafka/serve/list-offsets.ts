@@ -1,6 +1,6 @@
 /**
- * ListOffsets: where partitions begin and end, and where a time is. A partition that a request names twice is refused and
- * answered once, since clients look answers up by their partition.
+ * ListOffsets: looks up earliest, latest and timestamp offsets. A repeated partition gets a single error entry, because
+ * clients index the response by partition.
  */
 import type { Fault } from '../../../model/faults.ts';
 import type { Epoch, PartitionIndex, Timestamp } from '../../../model/ids.ts';
@@ -22,15 +22,15 @@ const NEWEST = -3;
 
 type At = Part['at'] | 'tiered';
 
-/** What stands for times that are none. `tiered`: of records that were moved away, and there are none. */
+/** Kafka's sentinel timestamps. Those marked `tiered` refer to tiered storage and find no offset. */
 const specials: Readonly<Record<number, { readonly at: At; readonly since: number }>> = {
   [-1]: { at: 'end', since: 0 },
   [-2]: { at: 'begin', since: 0 },
   [NEWEST]: { at: 'newest', since: 7 },
-  // Nothing is moved away: what is here begins where everything begins.
+  // EARLIEST_LOCAL: equals the log start offset, because all data is local.
   [-4]: { at: 'begin', since: 8 },
   [-5]: { at: 'tiered', since: 9 },
-  // The first that is still to be moved.
+  // EARLIEST_PENDING_UPLOAD.
   [-6]: { at: 'tiered', since: 11 },
 };
 
@@ -64,7 +64,7 @@ interface Open {
   readonly at: number;
 }
 
-/** Questions to partitions, and where their answers go. */
+/** Collects offset lookups, runs them as one request, and fills in their response entries. */
 class LookUps {
   readonly #peer: Peer;
   readonly #uncommitted: boolean;
@@ -99,7 +99,7 @@ class LookUps {
 
   #answer({ name, asked, epoch }: Open, part: OffsetsReply['parts'][number] | { readonly fault: Fault }): Answer {
     if ('fault' in part) return failure(asked, this.#peer.topics.errorOf(part.fault, { name, id: '' }, false));
-    // No record is that young, or there is none at all.
+    // No record is at or after the timestamp, or the log is empty.
     if ((asked.timestamp >= 0 || asked.timestamp === NEWEST) && part.timestamp < 0) return nowhere(asked);
     const { timestamp, offset } = part;
     return {

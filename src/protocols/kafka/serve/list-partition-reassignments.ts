@@ -1,4 +1,4 @@
-/** ListPartitionReassignments: there is one node, so that no partition is on its way to another. */
+/** ListPartitionReassignments: always empty on a single node. */
 import { listPartitionReassignments } from '../calls/list-partition-reassignments.ts';
 import { errors } from '../faults.ts';
 import { known } from '../service.ts';

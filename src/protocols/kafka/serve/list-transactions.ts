@@ -1,11 +1,11 @@
-/** ListTransactions: all transactional ids, by state, producer, age and a pattern that their names fit as a whole. */
+/** ListTransactions: lists transactional ids, filtered by state, producer id, duration and id pattern. */
 import type { TransactionState, TransactionSummary } from '../../transactions.ts';
 import { ask } from '../asking.ts';
 import { listTransactions } from '../calls/list-transactions.ts';
 import { coordinatorErrorOf, errors } from '../faults.ts';
 import { service } from '../service.ts';
 
-/** Kafka's names. */
+/** Kafka's names for the transaction states. */
 export const stateNames: Readonly<Record<TransactionState, string>> = {
   empty: 'Empty',
   ongoing: 'Ongoing',

@@ -1,4 +1,4 @@
-/** Metadata: the broker and its topics, made on demand where the client and the node's setting say so. */
+/** Metadata: describes the broker and its topics. Missing topics are created if both client and broker allow it. */
 import { ok, type Result } from '../../../model/faults.ts';
 import type { Topic } from '../../../model/topic.ts';
 import { ask, type Serving } from '../asking.ts';
@@ -18,10 +18,10 @@ const ERROR_SINCE = 13;
 export const serveMetadata = service(metadata, function* (request, peer, version) {
   const { broker } = peer;
   const { topics: wanted } = request;
-  // Version 0 has no null: no topics means all.
+  // In version 0 the list is not nullable, and an empty list means all topics.
   const all = wanted === null || (version === 0 && wanted.length === 0);
   const found = all ? yield* everyTopic(peer) : yield* someTopics(peer, wanted, request.allowAutoTopicCreation);
-  // Before there was an error for the whole, no topics would mean that there are none.
+  // Old versions have no top-level error code, and an empty list would mean "no topics", so disconnect instead.
   if (!found.ok && version < ERROR_SINCE) return new Ending(found.fault);
   const topics = found.ok ? found.value : [];
   return {
@@ -39,7 +39,7 @@ function* everyTopic(peer: Peer): Serving<Result<readonly Described[]>> {
   return listed.ok ? ok(listed.value.topics.map((topic) => describe(topic, peer))) : listed;
 }
 
-/** Each name and each id once, however often it was asked for. */
+/** Describes each distinct name and id once. */
 function* someTopics(peer: Peer, wanted: readonly Wanted[], create: boolean): Serving<Result<readonly Described[]>> {
   const names = [...new Set(wanted.flatMap(({ topicId, name }) => (topicId === NO_UUID ? [name ?? ''] : [])))];
   const ids = [...new Set(wanted.flatMap(({ topicId }) => (topicId === NO_UUID ? [] : [topicId])))];

@@ -1,4 +1,4 @@
-/** OffsetCommit: by members of either kind of group, and by anybody while a group has none. */
+/** OffsetCommit: accepts commits from group members, and from any client while the group is empty. */
 
 import { ask } from '../asking.ts';
 import { offsetCommit } from '../calls/offset-commit.ts';

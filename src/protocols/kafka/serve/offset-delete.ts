@@ -1,4 +1,4 @@
-/** OffsetDelete: forgets what a group has committed, of topics that nobody in it is subscribed to. */
+/** OffsetDelete: deletes a group's committed offsets for topics that no member subscribes to. */
 import type { Fault } from '../../../model/faults.ts';
 import type { PartitionIndex } from '../../../model/ids.ts';
 import type { DropOffsetsRequest } from '../../classic.ts';

@@ -1,6 +1,6 @@
 /**
- * OffsetFetch: what groups have committed, of the topics that are named or of all. Who wants stable offsets
- * hears where a transaction is about to commit another one.
+ * OffsetFetch: returns committed offsets. With RequireStable, a partition that has a pending transactional commit
+ * returns UNSTABLE_OFFSET_COMMIT.
  */
 import { type Fault, type FaultCode, ok, type Result } from '../../../model/faults.ts';
 import type { PartitionIndex, TopicId } from '../../../model/ids.ts';
@@ -12,7 +12,7 @@ import { type ErrorCode, errors, movedErrorOf } from '../faults.ts';
 import { checkGroup } from '../group-names.ts';
 import { type Peer, service } from '../service.ts';
 
-/** What is wrong with a name, or an id: nobody has committed anything there. */
+/** Lookup faults that mean the topic does not exist, and so has no committed offsets. */
 const OF_NAMES: readonly FaultCode[] = ['UNKNOWN_TOPIC', 'INVALID_NAME'];
 const ERROR_SINCE = 2;
 const SEVERAL_SINCE = 8;
@@ -36,7 +36,7 @@ export const serveOffsetFetch = service(offsetFetch, function* (request, peer, v
   return { topics, errorCode };
 });
 
-/** Before there was an error for the whole: who hears of no offset begins anew. */
+/** Version 1 has no top-level error code. Each partition carries the error, or the client would reset its position. */
 function refuseEach({ topics }: OffsetFetchRequest, errorCode: number): NonNullable<OffsetFetchResponse['topics']> {
   return (topics ?? []).map(({ name, partitionIndexes }) => ({
     name,
@@ -44,7 +44,7 @@ function refuseEach({ topics }: OffsetFetchRequest, errorCode: number): NonNulla
   }));
 }
 
-/** How one group was asked for before there could be several. */
+/** Converts a single-group request (before version 8) to the batched form. */
 function single({ groupId, topics }: OffsetFetchRequest): Group {
   const all = topics?.map(({ name, partitionIndexes }) => ({ name, topicId: NO_UUID, partitionIndexes })) ?? null;
   return { groupId, memberId: null, memberEpoch: -1, topics: all };
@@ -104,7 +104,9 @@ function* namesOfAll(): Serving<Result<ReadonlyMap<TopicId, string>>> {
   return listed.ok ? ok(new Map(listed.value.topics.map(({ id, name }) => [id, name]))) : listed;
 }
 
-/** Why it cannot be told now which topics are meant: whoever hears of no offset then begins where it never was. */
+/**
+ * Returns any transient topic lookup failure. Reporting "no offset" instead would make the client reset its position.
+ */
 function unnamed(
   topics: Group['topics'],
   names: Result<ReadonlyMap<TopicId, string>>,
@@ -115,7 +117,7 @@ function unnamed(
   return failures.find(({ fault }) => !OF_NAMES.includes(fault.code))?.fault ?? null;
 }
 
-/** Topics that were deleted a moment ago are left out: nobody can ask for them any more. */
+/** Builds the response for all topics, omitting those that were just deleted. */
 function all(parts: readonly Committed[], names: ReadonlyMap<TopicId, string>, { topics }: Peer): TopicAnswer[] {
   const answers = new Map<TopicId, TopicAnswer & { readonly partitions: PartitionAnswer[] }>();
   for (const part of parts) {
@@ -128,7 +130,7 @@ function all(parts: readonly Committed[], names: ReadonlyMap<TopicId, string>, {
   return [...answers.values()];
 }
 
-/** In the order in which they were asked for. */
+/** Builds the response for the requested topics, in request order. */
 function asked(
   topics: readonly Topic[],
   located: ReadonlyMap<Topic, Result<TopicId>>,
@@ -140,7 +142,7 @@ function asked(
   return topics.map((topic) => {
     const result = located.get(topic);
     const { name, topicId } = topic;
-    // By name nobody has committed anything for what is not there; an id that is not there is an error.
+    // An unknown topic name just has no offsets, but an unknown topic id is an error.
     const unknown: ErrorCode = byId ? errors.UNKNOWN_TOPIC_ID : errors.NONE;
     if (result !== undefined && !result.ok) peer.topics.errorOf(result.fault, { name, id: topicId }, byId);
     const partitions = topic.partitionIndexes.map((index) => {

@@ -1,6 +1,6 @@
 /**
- * OffsetForLeaderEpoch: the epoch that is now ends where the partition ends. One before it was of records in memory that went
- * with the node: it ends where the log begins now, as in Kafka, and who was behind that reads on from there.
+ * OffsetForLeaderEpoch. The current epoch ends at the end of the log. Earlier epochs exist only for in-memory topics,
+ * whose records were lost in a restart; as in Kafka, they end at the log start offset, where consumers resume.
  */
 import type { Epoch, PartitionIndex } from '../../../model/ids.ts';
 import type { OffsetsRequest } from '../../request.ts';
@@ -38,7 +38,7 @@ export const serveOffsetForLeaderEpoch = service(offsetForLeaderEpoch, function*
       const end = ends?.ok === true ? ends.value.parts[next++] : undefined;
       if (end === undefined) return failure(asked, errors.NOT_LEADER_OR_FOLLOWER);
       if ('fault' in end) return failure(asked, topics.errorOf(end.fault, { name, id: '' }, false));
-      // An epoch that never was has no end.
+      // An unknown epoch has no end offset.
       const { partition, leaderEpoch } = asked;
       if (leaderEpoch < 0 || leaderEpoch > epoch) return failure(asked, errors.NONE);
       return { errorCode: errors.NONE, partition, leaderEpoch, endOffset: end.offset };

@@ -1,4 +1,4 @@
-/** Parts of a produce that was longer than a frame may be: served like any other, but for a batch that no frame has room for. */
+/** Handlers for the parts of a split Produce request. A batch that exceeds the frame limit is rejected. */
 import { produce } from '../calls/produce.ts';
 import { errors } from '../faults.ts';
 import { partKeys } from '../long-produce.ts';
@@ -6,7 +6,7 @@ import { Ending, known, type Service } from '../service.ts';
 import { invalid } from '../topic-names.ts';
 import { refuseAll, serveProduce } from './produce.ts';
 
-const TOO_LONG = 'the batch is longer than a frame may be';
+const TOO_LONG = 'the batch exceeds the maximum frame size';
 
 export const partServices: ReadonlyMap<number, Service> = new Map([
   [partKeys.batch, serveProduce],

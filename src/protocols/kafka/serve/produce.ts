@@ -1,6 +1,6 @@
 /**
- * Produce: appends batches as they came, one for each partition. What no Kafka broker takes is refused here with Kafka's
- * code; all other checks are those that every dialect's batches meet. Copies no batch.
+ * Produce: appends one batch per partition without copying it. Only Kafka-specific checks happen here; batch validation
+ * is shared by all protocols.
  */
 import { batchEnd, CODEC_MASK, readAttributes, readMagic } from '../../../model/batch.ts';
 import { isTransactional } from '../../../model/control.ts';
@@ -27,9 +27,9 @@ const FIRST_WITH_ZSTD = 7;
 const JOINS_SINCE = 12;
 const ABORTABLE_SINCE = 11;
 const ZSTD = 4;
-/** Time for a disk, however little a client gives, ms. */
+/** Minimum produce timeout, which leaves time for the disk write. */
 const DISK_MS_MIN = 1_000;
-/** From here on magic is read, in whatever version of the format. */
+/** Bytes needed to read the magic byte, in every message format. */
 const MAGIC_END = 17;
 const ACKS: Readonly<Record<number, Acks>> = { 0: 'none', 1: 'leader', [-1]: 'all' };
 
@@ -38,9 +38,9 @@ export const serveProduce = service(
   function* (request, peer, version) {
     const { topicData, timeoutMs } = request;
     const acks = ACKS[request.acks];
-    if (acks === undefined) return refuseAll(topicData, errors.INVALID_REQUIRED_ACKS, 'acks is 0, 1 or -1');
+    if (acks === undefined) return refuseAll(topicData, errors.INVALID_REQUIRED_ACKS, 'acks must be 0, 1 or -1');
     if (request.transactionalId !== null && acks === 'none')
-      return new Ending(invalid('what belongs to a transaction is written with acks'));
+      return new Ending(invalid('a transactional produce cannot use acks=0'));
     const transaction = transactionOf(request.transactionalId, version);
     let throttleTimeMs = 0;
     const order = yield* arrange(topicData, peer, version, request.transactionalId !== null);
@@ -57,7 +57,7 @@ export const serveProduce = service(
   { readsFrame: true },
 );
 
-/** Names of topics that records were refused for: people are told them, also where the request has ids. */
+/** Looks up the names of topics with rejected records. Error messages need them even if the request used ids. */
 function* namesOf(outcome: ProduceReply['parts'] | Fault): Serving<ReadonlyMap<TopicId, string>> {
   const names = new Map<TopicId, string>();
   if ('code' in outcome) return names;
@@ -68,20 +68,20 @@ function* namesOf(outcome: ProduceReply['parts'] | Fault): Serving<ReadonlyMap<T
   return names;
 }
 
-/** Newer clients add no partitions before they write to them (KIP-890). */
+/** Newer clients add a partition to the transaction implicitly, by producing to it (KIP-890). */
 function transactionOf(id: string | null, version: number): Pick<ProduceRequest, 'transaction'> {
   return id === null ? {} : { transaction: { id, joins: version >= JOINS_SINCE } };
 }
 
-/** The client's time is for other replicas; for its own disk a broker waits in any case. */
+/** In Kafka the timeout covers only replication, so a tiny value must not fail the local write. */
 const clamp = (timeoutMs: number): number => Math.min(Math.max(timeoutMs, DISK_MS_MIN), WAIT_MS_MAX);
 
-/** Nobody is told; but a client one of whose batches was refused is to learn that something is wrong. */
+/** With acks=0 there is no response, so a rejected batch is signalled by closing the connection. */
 function withoutAcks({ refused }: Order): Ending | null {
-  return refused === undefined ? null : new Ending(invalid(`a batch without acks was refused: ${refused}`));
+  return refused === undefined ? null : new Ending(invalid(`a batch sent with acks=0 was rejected: ${refused}`));
 }
 
-/** A request in the node's words, and where each part's answer goes. */
+/** The batches to append, and the response entry that belongs to each. */
 class Order {
   readonly parts: Part[] = [];
   readonly responses: { name: string; topicId: string; partitionResponses: Answer[] }[] = [];
@@ -90,7 +90,7 @@ class Order {
   readonly #version: number;
   readonly #byId: boolean;
 
-  /** Why the first part was refused that was. */
+  /** The first error message, if any batch was rejected. */
   get refused(): string | undefined {
     for (const { partitionResponses } of this.responses)
       for (const { errorCode, errorMessage } of partitionResponses)
@@ -104,10 +104,10 @@ class Order {
     this.#byId = version >= FIRST_BY_ID;
   }
 
-  /** Room for the answer of a part, in the order of the request. */
+  /** Adds a batch and reserves its response entry, in request order. */
   open(topic: Named, answers: Answer[], part: Part): void {
     this.#open.push({ answers, at: answers.length, topic });
-    // Without acks nothing is told of parts that went well.
+    // Default to success: with acks=0, successful appends get no reply.
     answers.push({ index: part.partition, errorCode: errors.NONE, baseOffset: -1 });
     this.parts.push(part);
   }
@@ -170,7 +170,7 @@ function* arrange(topicData: Topics, peer: Peer, version: number, transactional:
 const keyOf = (topic: string, partition: number): string => `${topic}/${partition}`;
 const NONE_TWICE: ReadonlySet<string> = new Set();
 
-/** An answer has room for one of them: were the other stored, or dropped, nobody would be told. */
+/** Finds repeated partitions. They are rejected, because the response could report only one batch's outcome. */
 function partitionsTwice(topicData: Topics, byId: boolean): ReadonlySet<string> {
   const [first] = topicData;
   if (topicData.length === 1 && first !== undefined && areOnce(first.partitionData)) return NONE_TWICE;
@@ -181,10 +181,10 @@ function partitionsTwice(topicData: Topics, byId: boolean): ReadonlySet<string> 
   );
 }
 
-/** Of so many at most each is compared with each, which is cheaper than a name for each of them. */
+/** Up to this many partitions, pairwise comparison is cheaper than building string keys. */
 const COMPARED_MAX = 16;
 
-/** Is it known without much ado that each is named once? */
+/** Fast path: true if the list is short and has no repeated partition. */
 function areOnce(partitionData: Topics[number]['partitionData']): boolean {
   if (partitionData.length > COMPARED_MAX) return false;
   return partitionData.every(({ index }, at) => {
@@ -193,7 +193,7 @@ function areOnce(partitionData: Topics[number]['partitionData']): boolean {
   });
 }
 
-/** What Kafka refuses with codes of its own, before the batch is looked into. */
+/** Checks on the batch header for which Kafka has specific error codes. */
 function judge(
   partition: number,
   records: Uint8Array | null,
@@ -212,14 +212,16 @@ function judge(
 }
 
 const reasons = new Map<ErrorCode | null, string>([
-  [errors.UNKNOWN_TOPIC_OR_PARTITION, 'partitions are counted from 0'],
-  [errors.INVALID_RECORD, 'a produce has exactly one record batch for each partition, whole and of version 2'],
-  [errors.UNSUPPORTED_COMPRESSION_TYPE, 'zstd takes version 7 of Produce'],
-  [errors.INVALID_REQUEST, 'the request names this partition twice'],
-  [errors.TRANSACTIONAL_ID_AUTHORIZATION_FAILED, 'who writes to a transaction names its id'],
+  [errors.UNKNOWN_TOPIC_OR_PARTITION, 'partition index must not be negative'],
+  [errors.INVALID_RECORD, 'each partition must have exactly one complete record batch of version 2'],
+  [errors.UNSUPPORTED_COMPRESSION_TYPE, 'zstd requires Produce version 7 or later'],
+  [errors.INVALID_REQUEST, 'duplicate partition in the request'],
+  [errors.TRANSACTIONAL_ID_AUTHORIZATION_FAILED, 'a transactional batch requires a transactional id'],
 ]);
 
-/** What older clients do not know, they hear in words that they do; who comes too early tries again. */
+/**
+ * Maps transaction faults to codes that the client knows. CONCURRENT_TRANSACTIONS becomes a code that producers retry.
+ */
 function transactional({ code }: Fault, version: number): ErrorCode | null {
   if (code === 'TRANSACTION_ABORTABLE' && version < ABORTABLE_SINCE) return errors.INVALID_TXN_STATE;
   return code === 'CONCURRENT_TRANSACTIONS' ? errors.NOT_ENOUGH_REPLICAS : null;

@@ -1,10 +1,10 @@
-/** PushTelemetry: nobody was asked for metrics, so none are taken, nor unpacked. */
+/** PushTelemetry: there are no subscriptions, so every push is rejected without being decompressed. */
 import { pushTelemetry } from '../calls/push-telemetry.ts';
 import { NO_UUID } from '../codec/reader.ts';
 import { errors } from '../faults.ts';
 import { known } from '../service.ts';
 
-/** Of one push, as it comes. */
+/** Maximum size of one push, as sent. */
 export const TELEMETRY_BYTES_MAX = 1_048_576;
 
 export const servePushTelemetry = known(pushTelemetry, ({ clientInstanceId, metrics }) => {

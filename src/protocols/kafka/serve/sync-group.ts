@@ -1,4 +1,4 @@
-/** SyncGroup: the coordinator holds the answer until the leader has assigned. */
+/** SyncGroup: the coordinator delays the response until the leader has sent the assignment. */
 
 import type { Fault } from '../../../model/faults.ts';
 import { ask } from '../asking.ts';
@@ -8,7 +8,7 @@ import { checkGroup, named } from '../group-names.ts';
 import { service } from '../service.ts';
 import { readAssignment, writeAssignment } from '../subscription.ts';
 
-/** From here on members say what kind of group they take it for. */
+/** First version that requires ProtocolType and ProtocolName. */
 const SAYS_KIND_SINCE = 5;
 
 export const serveSyncGroup = service(syncGroup, function* (request, _peer, version) {
@@ -33,7 +33,7 @@ export const serveSyncGroup = service(syncGroup, function* (request, _peer, vers
   return { errorCode: errors.NONE, protocolType: synced.value.protocolType, protocolName: protocol, assignment };
 });
 
-/** That a coordinator is busy members know when they join, not here. */
+/** Clients handle COORDINATOR_LOAD_IN_PROGRESS in JoinGroup but not in SyncGroup, so overload makes them rejoin. */
 function errorIn({ code }: Fault): ErrorCode {
   return code === 'OVERLOADED' ? errors.REBALANCE_IN_PROGRESS : movedErrorOf(code);
 }

@@ -1,6 +1,6 @@
 /**
- * TxnOffsetCommit: offsets that a group has once the transaction is committed. From version 5 on the group becomes part of
- * the transaction by it (KIP-890); before, AddOffsetsToTxn has to have come.
+ * TxnOffsetCommit: stores offsets that take effect when the transaction commits. From version 5 it adds the group to
+ * the transaction implicitly (KIP-890); earlier versions need AddOffsetsToTxn first.
  */
 
 import type { Fault } from '../../../model/faults.ts';
@@ -32,8 +32,8 @@ export const serveTxnOffsetCommit = service(txnOffsetCommit, function* (request,
 });
 
 /**
- * A group's coordinator knows of epochs that are wrong, and of none that is fenced. Older producers know no epochs of members:
- * what is no generation to them ends them for good, where they could abort and go on.
+ * A group coordinator returns INVALID_PRODUCER_EPOCH, never PRODUCER_FENCED. Older producers treat STALE_MEMBER_EPOCH
+ * as fatal, so they get ILLEGAL_GENERATION, after which they can abort and continue.
  */
 function errorIn(why: Fault, version: number): ErrorCode {
   if (why.code === 'STALE_MEMBER_EPOCH' && version < EPOCHS_SINCE) return errors.ILLEGAL_GENERATION;

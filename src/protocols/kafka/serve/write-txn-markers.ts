@@ -1,4 +1,4 @@
-/** WriteTxnMarkers: ends what producers have open in partitions; the node writes its own markers, admins end hanging ones. */
+/** WriteTxnMarkers: lets admin tools end hanging transactions. The coordinator writes its own markers internally. */
 
 import { ask } from '../asking.ts';
 import { writeTxnMarkers } from '../calls/write-txn-markers.ts';

@@ -1,4 +1,4 @@
-/** alterTopic: the settings named, and more partitions. */
+/** alterTopic: changes a topic's settings or adds partitions. */
 import type { AlterTopicRequest, TopicReply } from '../../request.ts';
 import { type Call, plain } from '../call.ts';
 import { partitionCount, topicAnswer, topicName } from '../nouns.ts';

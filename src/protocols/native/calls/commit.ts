@@ -1,4 +1,4 @@
-/** commit: how far a group has come. */
+/** commit: stores a group's consumed offsets. */
 import type { Fault } from '../../../model/faults.ts';
 import { CLIENT_ID_CHARS_MAX, COMMIT_METADATA_CHARS_MAX } from '../../../model/limits.ts';
 import type { CommitReply, CommitRequest } from '../../request.ts';

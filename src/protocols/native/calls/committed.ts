@@ -1,4 +1,4 @@
-/** committed: how far a group has come, as it has told. */
+/** committed: returns a group's committed offsets. */
 import type { CommittedReply, CommittedRequest } from '../../request.ts';
 import { type Call, plain } from '../call.ts';
 import { clientId, groupName, placeFields, places } from '../nouns.ts';

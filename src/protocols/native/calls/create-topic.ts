@@ -1,4 +1,4 @@
-/** createTopic: answered once every part of the node can use it. */
+/** createTopic: creates a topic, and responds once every shard can use it. */
 import type { CreateTopicRequest, TopicReply } from '../../request.ts';
 import { type Call, plain } from '../call.ts';
 import { partitionCount, topicAnswer, topicName } from '../nouns.ts';

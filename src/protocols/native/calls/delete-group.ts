@@ -1,4 +1,4 @@
-/** deleteGroup: a group without members, and its committed offsets. */
+/** deleteGroup: deletes an empty group and its committed offsets. */
 import type { DeleteGroupReply, DeleteGroupRequest } from '../../request.ts';
 import { type Call, plain } from '../call.ts';
 import { groupName } from '../nouns.ts';

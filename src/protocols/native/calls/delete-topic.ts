@@ -1,4 +1,4 @@
-/** deleteTopic: the topic and its records; it does not come back. */
+/** deleteTopic: permanently deletes a topic and its records. */
 import type { DeleteTopicRequest, TopicReply } from '../../request.ts';
 import { type Call, plain } from '../call.ts';
 import { topicAnswer, topicName } from '../nouns.ts';

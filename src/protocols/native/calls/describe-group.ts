@@ -1,4 +1,4 @@
-/** describeGroup: members, what each holds and should hold, committed offsets and lag. */
+/** describeGroup: returns members, their current and target assignments, committed offsets and lag. */
 import type { DescribeGroupReply, DescribeGroupRequest, Lag } from '../../request.ts';
 import { type Call, plain } from '../call.ts';
 import { groupName, groupPlaces, offsetOrNone, placeFields } from '../nouns.ts';

@@ -1,4 +1,4 @@
-/** describeTopic: a topic and how far each of its partitions is. */
+/** describeTopic: returns a topic with the offsets and size of each partition. */
 import type { Fault } from '../../../model/faults.ts';
 import type { Offset, PartitionIndex } from '../../../model/ids.ts';
 import { PARTITIONS_PER_TOPIC_MAX } from '../../../model/limits.ts';
@@ -13,7 +13,7 @@ const range: Shape<readonly [Offset, Offset]> = {
     const pair = offsetPair.read(value, reading);
     if (pair === undefined) return undefined;
     const [first, last] = pair;
-    return first === undefined || last === undefined ? reading.refuse('not two offsets') : [first, last];
+    return first === undefined || last === undefined ? reading.refuse('expected two offsets') : [first, last];
   },
 };
 const report = struct<PartitionReport>({

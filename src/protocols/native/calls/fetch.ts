@@ -1,4 +1,6 @@
-/** fetch: records of several partitions, in incremental sessions. The answer's raw bytes are the parts' batches, in their order. */
+/**
+ * fetch: reads partitions in an incremental session. The response's raw bytes are the batches, in the order of `parts`.
+ */
 import type { Fault } from '../../../model/faults.ts';
 import type { Offset } from '../../../model/ids.ts';
 import { ANSWER_BYTES_MAX, FETCH_BYTES_MAX, WAIT_MS_MAX } from '../../../model/limits.ts';
@@ -34,7 +36,7 @@ const aborted: Shape<AbortedRecords> = {
     const numbers = pair.read(value, reading);
     if (numbers === undefined) return undefined;
     const [producer, first] = numbers;
-    return producer === undefined || first === undefined ? reading.refuse('not two numbers') : [producer, first];
+    return producer === undefined || first === undefined ? reading.refuse('expected two numbers') : [producer, first];
   },
 };
 const replyFields = struct<{ readonly session: number; readonly parts: readonly Part[] }>({
@@ -51,7 +53,7 @@ const replyFields = struct<{ readonly session: number; readonly parts: readonly 
   ),
 });
 
-/** Clients see what is committed: for them the log ends there. */
+/** Native clients always use read_committed, so `end` is the last stable offset. */
 function fieldsOf({ bytes, stable, end, ...rest }: FetchReply['parts'][number]) {
   return { ...rest, end: stable ?? end, length: bytes.length };
 }

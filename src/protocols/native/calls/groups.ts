@@ -1,4 +1,4 @@
-/** groups: all groups. */
+/** groups: lists all groups. */
 import type { GroupState, GroupSummary, GroupsReply, GroupsRequest } from '../../request.ts';
 import { type Call, plain } from '../call.ts';
 import { nothing } from '../nouns.ts';

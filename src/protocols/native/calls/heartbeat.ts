@@ -1,4 +1,4 @@
-/** heartbeat: joins a group, stays in it, learns what to hold, says what is held, leaves. */
+/** heartbeat: joins or leaves a group, renews the session, and exchanges assigned and owned partitions. */
 import { CLIENT_ID_CHARS_MAX, PATTERN_CHARS_MAX, SUBSCRIPTIONS_MAX, WAIT_MS_MAX } from '../../../model/limits.ts';
 import type { HeartbeatReply, HeartbeatRequest } from '../../request.ts';
 import { type Call, plain } from '../call.ts';

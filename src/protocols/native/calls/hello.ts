@@ -1,36 +1,38 @@
-/** hello: the first frame of a connection. Agrees on the version, says who is there and what the limits are. */
+/**
+ * hello: the first frame of a connection. Negotiates the version, identifies both sides and reports the node's limits.
+ */
 import { CLIENT_ID_CHARS_MAX } from '../../../model/limits.ts';
 import { integer, list, natural, optional, prose, struct, text } from '../shape.ts';
 
 export const HELLO_KIND = 0;
 
 export interface Hello {
-  /** Versions of the protocol that the client speaks. */
+  /** Protocol versions that the client supports. */
   readonly versions: readonly number[];
-  /** Client id, for people: logs and group descriptions. May be empty. */
+  /** Client id, shown in logs and group descriptions. May be empty. */
   readonly client: string;
-  /** Features that the client would like to use; those in the answer are in force. */
+  /** Requested features. The response lists those that are enabled. */
   readonly features: readonly string[];
 }
 export interface HelloAnswer {
-  /** The version in force on this connection. */
+  /** The negotiated protocol version. */
   readonly version: number;
   /** Version of the node's software. */
   readonly software: string;
   readonly node: number;
   readonly cluster: string;
-  /** When the node was started, ms since 1970: topics in memory begin anew with it. */
+  /** Node start time in Unix ms. A change tells the client that in-memory topics were reset. */
   readonly startedAt?: number;
   readonly features: readonly string[];
   readonly limits: {
-    /** Longest frame that the node takes. */
+    /** Maximum request frame size. */
     readonly frameBytes: number;
-    /** Requests without answer, beyond which the node stops reading. */
+    /** The node stops reading from the connection at this many outstanding requests. */
     readonly requestsInFlight: number;
     readonly fetchSessions: number;
     readonly fetchBytes: number;
     readonly waitMs: number;
-    /** A connection on which nothing comes for so long, and nothing is waited for, is closed. */
+    /** A connection with no traffic and no pending request is closed after this time. */
     readonly idleMs: number;
   };
 }

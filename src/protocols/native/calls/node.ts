@@ -1,4 +1,4 @@
-/** node: what the node is, its shards and its storage. */
+/** node: returns the node's identity, shards and storage status. */
 import type { NodeReply, NodeRequest } from '../../request.ts';
 import { type Call, plain } from '../call.ts';
 import { nothing } from '../nouns.ts';

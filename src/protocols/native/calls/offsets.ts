@@ -1,4 +1,4 @@
-/** offsets: the first, the next or a time's offset of partitions. */
+/** offsets: looks up a partition's start offset, end offset, or the offset of a timestamp. */
 import type { Fault } from '../../../model/faults.ts';
 import type { Offset } from '../../../model/ids.ts';
 import type { OffsetsReply, OffsetsRequest } from '../../request.ts';

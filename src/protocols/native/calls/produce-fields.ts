@@ -1,8 +1,7 @@
 /**
- * The fields of a produce request read straight from their bytes, where they are written as this codec writes them. There
- * is one such request for each batch, and a map that is decoded, checked and copied costs more than all else that a
- * small one needs before its checksum. Whatever is written in another order or form, or is wrong in any way, is left to
- * the general reading, which says why; nothing is taken here that it would refuse.
+ * Fast path that parses a produce request directly from its msgpack bytes, because generic decoding dominates the cost
+ * of a small batch. It handles only the layout that our encoder writes. Anything else falls back to the generic
+ * decoder, and the fast path never accepts a request that the generic decoder would reject.
  */
 import { id, type PartitionIndex, type TopicId } from '../../../model/ids.ts';
 import {
@@ -15,7 +14,7 @@ import type { Acks, ProduceRequest } from '../../request.ts';
 
 type Part = ProduceRequest['parts'][number];
 
-/** msgpack: a map of so many fields, a string, and what else begins a value here. */
+/** msgpack encodings of the expected tokens. */
 const mapOf = (fields: number): number => 0x80 | fields;
 const text = (ascii: string): readonly number[] => [0xa0 | ascii.length, ...Array.from(ascii, (c) => c.charCodeAt(0))];
 const FIXED_ARRAY = 0x90;
@@ -36,7 +35,7 @@ const BEFORE_TOPIC = [mapOf(3), ...text('topic')];
 const BEFORE_PARTITION = text('partition');
 const BEFORE_LENGTH = text('length');
 
-/** @returns undefined for the general reading to find out. */
+/** @returns undefined if the request needs the generic decoder. */
 export function readUsualProduce(fields: Uint8Array, raw: Uint8Array): ProduceRequest | undefined {
   const cursor = new Cursor(fields);
   if (!cursor.passes(BEFORE_ACKS)) return undefined;
@@ -48,7 +47,7 @@ export function readUsualProduce(fields: Uint8Array, raw: Uint8Array): ProduceRe
   return parts === undefined || !cursor.ended ? undefined : { call: 'produce', acks, timeoutMs, parts };
 }
 
-/** Few: with many the places must be compared, and the fields are no longer what costs. */
+/** Handles at most 15 parts: the duplicate check is quadratic, and decoding matters less in larger requests. */
 function readParts(cursor: Cursor, raw: Uint8Array): readonly Part[] | undefined {
   const count = cursor.arrayLength();
   if (count < 0 || count > Math.min(FIXED_ARRAY_MAX, PARTITIONS_PER_REQUEST_MAX)) return undefined;
@@ -80,14 +79,14 @@ class Cursor {
     return this.#at === this.#bytes.length;
   }
 
-  /** Steps over exactly these bytes; stays where others stand. */
+  /** Consumes `expected` if it comes next; otherwise leaves the position unchanged. */
   passes(expected: readonly number[]): boolean {
     for (let i = 0; i < expected.length; i++) if (this.#bytes[this.#at + i] !== expected[i]) return false;
     this.#at += expected.length;
     return true;
   }
 
-  /** A whole number from 0 below 2³², -1 for anything else. */
+  /** Reads an unsigned integer of up to 32 bits; returns -1 for any other value. */
   natural(): number {
     const first = this.#bytes[this.#at++] ?? 0xff;
     if (first < 0x80) return first;
@@ -98,7 +97,7 @@ class Cursor {
     return value;
   }
 
-  /** -1 for anything but a short array. */
+  /** Reads a fixarray's length; returns -1 for any other value. */
   arrayLength(): number {
     const first = this.#bytes[this.#at++] ?? 0xff;
     return (first & 0xf0) === FIXED_ARRAY ? first & 0x0f : -1;

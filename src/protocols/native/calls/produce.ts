@@ -19,7 +19,7 @@ const requestFields = struct<RequestFields>({
   parts: parts(struct<RequestFields['parts'][number]>({ ...placeFields, length: integer(1, FRAME_BYTES_MAX) })),
 });
 
-/** Two batches of one partition in one request would have no order that a retry keeps. */
+/** Repeated partitions are rejected, because a retry could not preserve the order of their batches. */
 function namesTwice(places: readonly TopicIdPartition[]): boolean {
   if (places.length < 2) return false;
   const seen = new Set<string>();
@@ -56,7 +56,7 @@ export const produce: Call<'produce'> = {
     read(fields, raw, reading) {
       const value = requestFields.read(fields, reading);
       if (value === undefined) return undefined;
-      if (namesTwice(value.parts)) return reading.refuse('parts: a partition stands there twice');
+      if (namesTwice(value.parts)) return reading.refuse('parts: duplicate partition');
       const joined = splitRaw(value.parts, raw, reading, ({ topic, partition }, batch) => ({
         topic,
         partition,

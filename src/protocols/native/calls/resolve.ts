@@ -1,4 +1,4 @@
-/** resolve: topics by name, created on the way where asked and allowed. */
+/** resolve: looks up topics by name, creating missing ones if requested and allowed. */
 import type { Fault } from '../../../model/faults.ts';
 import { NAMES_PER_REQUEST_MAX } from '../../../model/limits.ts';
 import type { ResolveReply, ResolveRequest } from '../../request.ts';

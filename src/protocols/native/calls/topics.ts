@@ -1,4 +1,4 @@
-/** topics: all topics. */
+/** topics: lists all topics. */
 import type { TopicsReply, TopicsRequest } from '../../request.ts';
 import { type Call, plain } from '../call.ts';
 import { nothing, topic } from '../nouns.ts';
