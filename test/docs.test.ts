@@ -1,110 +1,94 @@
-/** Judges READMEs against what they describe: folders against the map, settings and files against their tables. */
-import { readFileSync } from 'node:fs';
-import { join } from 'node:path';
+/** Checks the documentation against the code: the folder map, settings, file paths, links and npm scripts. */
+import { existsSync, readFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
 import test from 'ava';
-import { settingDescriptions } from '../src/settings.ts';
+import { configurationPage } from './docs/configuration.ts';
 import { root, tree } from './source.ts';
 
-/** Folders of the map: the first code block under "## Folder map", children indented by two blanks, then the caption. */
-function readMap(readme: string): Map<string, string> {
-  const section = readme.split(/^## /m).find((text) => text.startsWith('Folder map\n')) ?? '';
-  const block = /^```\w*\n([\s\S]*?)^```/m.exec(section)?.[1] ?? '';
-  const captions = new Map<string, string>();
-  const above: string[] = [];
-  for (const line of block.split('\n')) {
-    const [, indent = '', name, caption] = /^( *)([\w.-]+\/)(?: +(.*))?$/.exec(line) ?? [];
-    if (name === undefined) continue;
-    above.length = indent.length / 2;
-    captions.set(above.join('') + name, caption ?? '');
-    above.push(name);
-  }
-  return captions;
+const read = (path: string): string => readFileSync(join(root, path), 'utf8');
+const files = tree().filter((path) => !path.endsWith('/'));
+const pages = files.filter((path) => /^(README|docs\/.*)\.md$/.test(path));
+
+/** Returns the first capture group of every match in every page. */
+const findAll = (pattern: RegExp): { page: string; found: string }[] =>
+  pages.flatMap((page) => [...read(page).matchAll(pattern)].map(([, found = '']) => ({ page, found })));
+
+/** Returns the folders that have a description in the "Folder map" section. Subfolders are indented by two spaces. */
+function mappedFolders(page: string): string[] {
+  const section = page.split(/^## /m).find((text) => text.startsWith('Folder map\n')) ?? '';
+  let parent = '';
+  return [...section.matchAll(/^( {2})?([\w.-]+\/) +\S.{9,}$/gm)].map(([, indent, name = '']) => {
+    if (indent !== undefined) return parent + name;
+    parent = name;
+    return name;
+  });
 }
 
-/** Folders under test/ that mirror a folder of the code need no caption: they have its name. */
-const needsCaption = (folder: string, folders: readonly string[]): boolean =>
-  !folders.some((other) => `test/${other}` === folder) && !folder.includes('/fixtures/');
-
-/** `folders` as tree() gives them, ending with a slash. */
-function judgeMap(captions: ReadonlyMap<string, string>, folders: readonly string[]): string[] {
-  const code = folders.map((folder) => folder.replace(/^src\//, ''));
+/** Compares the top two folder levels with the map. Test folders that mirror a source folder need no entry. */
+function mapProblems(mapped: readonly string[], paths: readonly string[]): string[] {
+  const folders = new Set(paths.flatMap((path) => /^([^/]+\/)(?:[^/]+\/)?/.exec(path) ?? []));
+  const mirrors = [...folders].map((folder) => `test/${folder.replace(/^src\//, '')}`);
+  const unlisted = [...folders].filter((folder) => !mapped.includes(folder) && !mirrors.includes(folder));
   return [
-    ...[...captions.keys()].filter((one) => !folders.includes(one)).map((one) => `${one} is on the map and not there`),
-    ...folders
-      .filter((one) => !captions.has(one) && needsCaption(one, [...code, ...folders]))
-      .map((one) => `${one} is there and not on the map`),
-    ...[...captions].filter(([, caption]) => caption.length < 10).map(([one]) => `${one} has no caption`),
+    ...mapped.filter((folder) => !folders.has(folder)).map((folder) => `${folder} does not exist`),
+    ...unlisted.map((folder) => `${folder} is not described`),
   ];
 }
 
-test('the folder map of the README shows the folders there are', (t) => {
-  const captions = readMap(readFileSync(join(root, 'README.md'), 'utf8'));
-  t.true(captions.size > 5);
-  const folders = tree().filter(
-    (path, _index, all) => path.endsWith('/') && all.some((one) => one.startsWith(path) && !one.endsWith('/')),
-  );
-  t.deepEqual(judgeMap(captions, folders), []);
+test('the folder map in docs/architecture.md matches the top two folder levels', (t) => {
+  t.deepEqual(mapProblems(mappedFolders(read('docs/architecture.md')), files), []);
 });
 
-test('the judge sees a folder without caption, a caption without folder, and an empty caption', (t) => {
-  const readme = (map: string): string => `# X\n\n## Folder map\n\nText.\n\n\`\`\`text\n${map}\`\`\`\n\n## Next\n`;
-  const map = readme(
-    'src/      Decides what happens.\n  model/  Nouns that all share.\n  notes.ts  A file.\ntest/     Judges all of it.\n',
-  );
-  const folders = ['src/', 'src/model/', 'test/', 'test/model/'];
-  t.deepEqual(judgeMap(readMap(map), folders), []);
-  t.deepEqual(judgeMap(readMap(map), [...folders, 'src/log/', 'attic/', 'test/bench/']), [
-    'src/log/ is there and not on the map',
-    'attic/ is there and not on the map',
-    'test/bench/ is there and not on the map',
+test('the folder map check reports stale, missing and empty entries', (t) => {
+  const mapped = mappedFolders('## Folder map\nsrc/  Broker logic.\n  old/  Removed code.\n  log/\n');
+  t.deepEqual(mapProblems(mapped, ['src/log/format/a.ts', 'test/log/a.ts', 'attic/a.ts']), [
+    'src/old/ does not exist',
+    'src/log/ is not described',
+    'attic/ is not described',
   ]);
-  t.deepEqual(judgeMap(readMap(map), ['src/', 'test/']), ['src/model/ is on the map and not there']);
-  t.deepEqual(judgeMap(readMap(readme('src/\n')), ['src/']), ['src/ has no caption']);
-  t.is(readMap('# X\n').size, 0);
 });
 
-test('the README lists every setting with its default', (t) => {
-  const readme = readFileSync(join(root, 'README.md'), 'utf8');
-  const rows = [...readme.matchAll(/^\| `([\w.]+)` \| (.*) \| (.*) \|$/gm)].map(([, ...cells]) => cells.join(' | '));
-  const expected = settingDescriptions.map(({ key, defaultText, description }) =>
-    [key, defaultText, description].join(' | '),
-  );
-  t.deepEqual(rows, expected);
+test('docs/configuration.md is up to date', (t) => {
+  t.is(read('docs/configuration.md'), configurationPage(), 'run "npm run docs:settings"');
 });
 
-test('every file that the README names is there, and every stop of the journey has its function', (t) => {
-  const readme = readFileSync(join(root, 'README.md'), 'utf8');
-  const files = new Set(tree());
-  const named = [...readme.matchAll(/`((?:src|actors|runtime|test)\/[\w./-]+\.ts)`/g)].map(([, path]) => path ?? '');
-  t.true(named.length > 15);
+test('every source path in the documentation exists', (t) => {
+  const paths = findAll(/`((?:src|actors|runtime|test|deploy)\/[\w./-]+)`/g);
+  t.true(paths.length > 15);
   t.deepEqual(
-    named.filter((path) => !files.has(path)),
+    paths.filter(({ found }) => !existsSync(join(root, found))),
     [],
   );
-  const stops = [...readme.matchAll(/^\| \d+ \| `([^`]+)` \| `(\w+)` \|/gm)];
-  t.true(stops.length > 10);
-  const missing = stops.filter(([, path = '', name = '']) => {
-    const method = new RegExp(`^  #?${name}(<[^>]*>)?\\(`, 'm');
-    return !method.test(readFileSync(join(root, path), 'utf8'));
+});
+
+test('every relative link points to an existing file and heading', (t) => {
+  const broken = findAll(/\]\((?!https?:)([^)\s]+)\)/g).filter(({ page, found }) => {
+    const [file, anchor] = found.split('#');
+    const target = file ? join(dirname(page), file) : page;
+    if (!existsSync(join(root, target))) return true;
+    if (anchor === undefined) return false;
+    const headings =
+      read(target)
+        .toLowerCase()
+        .match(/(?<=^#+ ).*/gm) ?? [];
+    return !headings.some((heading) => heading.replace(/[^\w -]/g, '').replaceAll(' ', '-') === anchor);
   });
+  t.deepEqual(broken, []);
+});
+
+test('every npm script in the documentation exists', (t) => {
+  const { scripts } = JSON.parse(read('package.json'));
   t.deepEqual(
-    missing.map(([row]) => row),
+    findAll(/npm run ([\w:-]+)/g).filter(({ found }) => !(found in scripts)),
     [],
   );
 });
 
-test('where the README of a folder lists its files, it names all of them', (t) => {
-  const paths = tree();
-  const lists = paths
-    .filter((path) => /^(src|actors|runtime)\/.*README\.md$/.test(path))
-    .map((path) => ({ folder: path.slice(0, -'README.md'.length), text: readFileSync(join(root, path), 'utf8') }))
-    .filter(({ text }) => /^\| file /m.test(text));
-  t.true(lists.length > 3);
-  const unnamed = lists.flatMap(({ folder, text }) =>
-    paths.filter((path) => {
-      const name = path.slice(folder.length);
-      return path.startsWith(folder) && /^[^/]+(\.ts|\/)$/.test(name) && !text.includes(`\`${name}`);
-    }),
+test('the README has at most 130 lines and links to every page', (t) => {
+  const readme = read('README.md');
+  t.true(readme.trimEnd().split('\n').length <= 130);
+  t.deepEqual(
+    pages.filter((page) => dirname(page) === 'docs' && !readme.includes(`(${page})`)),
+    [],
   );
-  t.deepEqual(unnamed, []);
 });

@@ -16,7 +16,7 @@ import { nodeConfigNames, showConfigs } from '../../../src/protocols/kafka/confi
 import { coordinatorErrorOf, type ErrorCode, errorOf, errors } from '../../../src/protocols/kafka/faults.ts';
 import { batchOf, type PlainRecord } from '../../model/batches.ts';
 
-const page = readFileSync(new URL('../../../src/protocols/kafka/README.md', import.meta.url), 'utf8');
+const page = readFileSync(new URL('../../../docs/kafka-compatibility.md', import.meta.url), 'utf8');
 
 /** Cells of the table between two marks, without its head. */
 function tableOf(mark: string): string[][] {

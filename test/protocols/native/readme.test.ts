@@ -7,7 +7,7 @@ import { calls } from '../../../src/protocols/native/calls.ts';
 import type { NativeCallName, Request } from '../../../src/protocols/request.ts';
 import { anyRequest } from './values.ts';
 
-const page = readFileSync(new URL('../../../src/protocols/native/README.md', import.meta.url), 'utf8');
+const page = readFileSync(new URL('../../../docs/native-protocol.md', import.meta.url), 'utf8');
 
 test('every call is there with its kind', (t) => {
   for (const [name, { kind }] of Object.entries(calls)) t.true(page.includes(`${name} (${kind})`), `${name} (${kind})`);
