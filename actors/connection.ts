@@ -1,7 +1,7 @@
 /**
- * One client's connection: frames in, requests carried out, answers out in whatever order they come. Kind `connection`,
- * key `<shard>.<listener's incarnation>.<n>`, spawned by its listener with the socket. Bounds what the client may have in
- * flight, leave unread or leave unsaid; interprets no record.
+ * One client connection: reads frames, executes requests and writes responses. Enforces limits on in-flight requests,
+ * unread responses and idle time. Kind `connection`, key `<shard>.<listener's incarnation>.<n>`, spawned by the
+ * listener.
  * Lives on: the shard that accepted it. View: one client.
  */
 import type { Actor, Context, Drain, Lease, Timer } from '../runtime/actor.ts';
@@ -36,29 +36,32 @@ export interface ConnectionInit {
   readonly frameRoom: FrameBudget;
 }
 
-/** After its last words a connection waits so long for the client to close, so that they are not lost; in a stop as long for it to read, ms. */
+/**
+ * How long to wait for the client to close after the final response, so that a reset cannot discard it. Also the write
+ * timeout during shutdown.
+ */
 const LINGER_MS_MAX = 3_000;
-/** Between two attempts to get room for a frame, ms. */
-const ROOM_RETRY_MS = 250;
-/** Requests in flight get so long after the client has gone, ms. */
+/** Retry interval while the frame budget is exhausted. */
+const BUDGET_RETRY_MS = 250;
+/** Grace period for in-flight requests after the client disconnects. */
 const ORPHANS_MS_MAX = 5_000;
-/** Between two looks at a connection in use: when nothing came in between, it gives back what it can make anew, ms. */
-const LOOK_MS = 5_000;
+/** Idle check interval. A connection without activity since the last check frees its caches. */
+const IDLE_CHECK_MS = 5_000;
 const NEVER = Number.POSITIVE_INFINITY;
 const TICK: Inbox = { type: 'tick' };
 
 /**
- * `open`: reads and answers. `draining`: answers what is in flight, then speaks no more. `ending`: writes its last words,
- * then waits for the other side to close. `gone`: nobody listens.
+ * `open`: serving. `draining`: completing in-flight requests only. `ending`: writing the final response, then waiting
+ * for the client to close. `gone`: disconnected.
  */
 type State = 'open' | 'draining' | 'ending' | 'gone';
 
-/** The business of one frame, up to its answer. */
+/** The state of one request frame until its response is queued. */
 interface Exchange {
   readonly frameBytes: number;
-  /** Keeps the frame in place; none for small frames, and once nobody reads it any more. */
+  /** Pins the frame's buffer. Absent for small frames and after ownership passed to the request. */
   lease: Lease | undefined;
-  /** Keep the views of its replies in place. */
+  /** Pins the buffers that the response refers to. */
   holds: readonly Lease[];
 }
 
@@ -68,46 +71,46 @@ class Connection implements Actor<Inbox>, Writer {
   readonly #conversation: ProtocolSession;
   readonly #services: RequestServices;
   readonly #openedAt: number;
-  /** Made with the first request after a rest: many a connection idles. */
+  /** Created lazily and freed when idle, to keep idle connections small. */
   #requests: Requests | null = null;
-  /** By those that were: an answer that comes late must meet no later question. */
-  #questionsAsked = 0;
-  readonly #outbox: ResponseWriter;
-  readonly #intake: FrameReader;
+  /** Request numbering survives idle periods, so that a late reply cannot match a newer request. */
+  #lastRequest = 0;
+  readonly #writer: ResponseWriter;
+  readonly #reader: FrameReader;
   #state: State = 'open';
-  /** By number of their frame. Made with the first one after a rest. */
+  /** Keyed by frame number. Created lazily and freed when idle. */
   #exchanges: NumberMap<Exchange> | null = null;
   #lastFrame = 0;
-  /** Moves to be made; one that leads to others at once puts them behind. */
-  readonly #moves: SessionAction[] = [];
-  #moving = false;
+  /** Pending session actions. Actions triggered synchronously are queued to avoid reentrancy. */
+  readonly #actions: SessionAction[] = [];
+  #performing = false;
   #retrying = false;
-  /** The client's end has been sent. */
+  /** Whether our side of the socket has been closed. */
   #finished = false;
   #timer: Timer | null = null;
   #wakesAt = NEVER;
-  /** When time is over, ms on the monotonic clock: for hello or the next request, the frame begun, the write, the ending. */
-  #lookAt: number;
+  /** Time of the next handshake or idle check. All deadlines are in monotonic ms. */
+  #idleCheckAt: number;
   #framesSeen = 0;
-  /** As of the last look nothing was under way, and what could be made anew was given back. */
-  #resting = false;
+  /** Whether the last check found the connection idle and freed its caches. */
+  #idle = false;
   readonly #frameWatch = new FrameWatch();
   #writeAt = NEVER;
-  #patienceMs = WRITE_MS_MAX;
+  #writeTimeoutMs = WRITE_MS_MAX;
   #endAt = NEVER;
-  /** Until then nothing is taken from the client. */
+  /** End of quota throttling; no frames are read before it. */
   #muteEndsAt = NEVER;
 
   constructor(context: Context<Inbox>, { socket, conversation, services, frameRoom }: ConnectionInit) {
     this.#context = context;
     this.#socket = socket;
     this.#conversation = conversation;
-    this.#outbox = new ResponseWriter(this);
+    this.#writer = new ResponseWriter(this);
     this.#services = services;
     this.#openedAt = context.now();
-    this.#lookAt = context.monotonic() + HELLO_MS_MAX;
-    this.#intake = new FrameReader(context, socket, conversation, frameRoom, this.#outbox);
-    context.network.attach(socket, this.#intake);
+    this.#idleCheckAt = context.monotonic() + HELLO_MS_MAX;
+    this.#reader = new FrameReader(context, socket, conversation, frameRoom, this.#writer);
+    context.network.attach(socket, this.#reader);
     this.#arm();
   }
 
@@ -122,22 +125,22 @@ class Connection implements Actor<Inbox>, Writer {
         this.#frame(message.bytes, message.lease);
         break;
       case 'broken':
-        this.#lastWords(message.fault, this.#conversation.refuse(Uint8Array.from(message.head), message.fault));
+        this.#endWithError(message.fault, this.#conversation.refuse(Uint8Array.from(message.head), message.fault));
         break;
       case 'unfinished':
-        this.#frameWatch.begin(this.#intake, this.#context.monotonic());
+        this.#frameWatch.begin(this.#reader, this.#context.monotonic());
         break;
       case 'starved':
-        if (message.of === 'memory') this.#hurryJournal();
-        else this.#askForRoomAgain();
+        if (message.of === 'memory') this.#forceFlush();
+        else this.#scheduleBudgetRetry();
         break;
       case 'retry':
         this.#retrying = false;
-        this.#intake.leasable();
+        this.#reader.leasable();
         break;
       case 'roomy':
       case 'leasable':
-        this.#intake.leasable();
+        this.#reader.leasable();
         break;
       case 'closed':
         this.#clientGone();
@@ -157,19 +160,19 @@ class Connection implements Actor<Inbox>, Writer {
     }
   }
 
-  /** What the messages may have made possible. */
+  /** Flushes responses, advances shutdown and resumes reading. */
   afterTurn(): void {
-    this.#outbox.flush();
+    this.#writer.flush();
     if (this.#state === 'gone') {
-      if (this.#inFlight === 0 && !this.#outbox.writing) this.#context.stop();
+      if (this.#inFlight === 0 && !this.#writer.writing) this.#context.stop();
     } else if (this.#state !== 'open') this.#finish();
-    this.#intake.resume();
+    this.#reader.resume();
     this.#arm();
   }
 
-  /** However it ends: what it claimed, for a frame that did not come and for itself, is for others. */
+  /** Returns the frame and heap budgets when the actor stops or crashes. */
   stopped(): void {
-    this.#intake.end();
+    this.#reader.end();
     this.#requests?.end();
     this.#services.heapRoom.give(CONNECTION_BYTES);
   }
@@ -184,69 +187,69 @@ class Connection implements Actor<Inbox>, Writer {
       client: this.#conversation.client,
       state: this.#state,
       inFlight: this.#inFlight,
-      unsentBytes: this.#outbox.bytes,
+      unsentBytes: this.#writer.bytes,
     };
   }
 
-  // ---- frames in, answers out
+  // ---- requests and responses
 
-  /** What the journal alone has is held in memory, and nobody need write who would find that it is short. */
-  #hurryJournal(): void {
+  /** Forces a flush to free the memory pinned by journaled batches. There may be no producer to notice the shortage. */
+  #forceFlush(): void {
     this.#context.send(journalAddress(this.#context.node, this.#context.shard), { type: 'hurry' });
   }
 
-  /** The room tells when there is some; asking makes it shed who holds it without need. */
-  #askForRoomAgain(): void {
+  /** The budget notifies its waiters, but only a new request makes it evict slow senders. */
+  #scheduleBudgetRetry(): void {
     if (this.#retrying) return;
     this.#retrying = true;
-    this.#context.after(ROOM_RETRY_MS, { type: 'retry' });
+    this.#context.after(BUDGET_RETRY_MS, { type: 'retry' });
   }
 
   #frame(bytes: Uint8Array, lease: Lease | undefined): void {
     if (this.#state === 'ending' || this.#state === 'gone') {
       lease?.release();
-      this.#intake.finished(bytes.length);
+      this.#reader.finished(bytes.length);
       return;
     }
     const number = ++this.#lastFrame;
     this.#exchanges ??= new NumberMap();
     this.#exchanges.set(number, { frameBytes: bytes.length, lease, holds: NO_HOLDS });
-    this.#follow(this.#conversation.take(bytes, number, this.#requests?.counted === true));
+    this.#performAll(this.#conversation.take(bytes, number, this.#requests?.counted === true));
   }
 
-  #follow(moves: readonly SessionAction[]): void {
-    for (const move of moves) this.#moves.push(move);
-    if (this.#moving) return;
-    this.#moving = true;
-    for (let next = 0; next < this.#moves.length; next++) this.#make(this.#moves[next] as SessionAction);
-    this.#moves.length = 0;
-    this.#moving = false;
+  #performAll(actions: readonly SessionAction[]): void {
+    for (const action of actions) this.#actions.push(action);
+    if (this.#performing) return;
+    this.#performing = true;
+    for (let next = 0; next < this.#actions.length; next++) this.#perform(this.#actions[next] as SessionAction);
+    this.#actions.length = 0;
+    this.#performing = false;
   }
 
-  #make(move: SessionAction): void {
-    const exchange = this.#exchanges?.get(move.frame);
-    assert(exchange !== undefined, 'a frame is answered once, and asks for nothing after');
-    if (move.type === 'ask') {
-      this.#ask(exchange, move);
+  #perform(action: SessionAction): void {
+    const exchange = this.#exchanges?.get(action.frame);
+    assert(exchange !== undefined, 'action for a frame that already has a response');
+    if (action.type === 'ask') {
+      this.#dispatch(exchange, action);
       return;
     }
-    this.#exchanges?.take(move.frame);
-    // Many a client says hello and no more for a long time.
+    this.#exchanges?.take(action.frame);
+    // Many clients stay idle for a long time after the handshake.
     if (this.#requests === null && this.#inFlight === 0) this.#exchanges = null;
     exchange.lease?.release();
-    this.#intake.finished(exchange.frameBytes);
-    if (move.type === 'end') this.#lastWords(move.fault, move.views);
-    else if (move.views.length > 0) this.#outbox.send(move.views, exchange.holds);
-    else assert(exchange.holds.length === 0, 'nothing is held for no answer');
+    this.#reader.finished(exchange.frameBytes);
+    if (action.type === 'end') this.#endWithError(action.fault, action.views);
+    else if (action.views.length > 0) this.#writer.send(action.views, exchange.holds);
+    else assert(exchange.holds.length === 0, 'an empty response must not hold buffers');
     if (!this.#conversation.tellsThrottle) this.#requests?.settle();
   }
 
-  #ask(exchange: Exchange, { frame, ask, request, last }: SessionAction & { readonly type: 'ask' }): void {
-    assert(last || request.call !== 'produce', 'a produce takes the frame over');
+  #dispatch(exchange: Exchange, { frame, ask, request, last }: SessionAction & { readonly type: 'ask' }): void {
+    assert(last || request.call !== 'produce', 'a produce request must be the last user of its frame');
     const reply = (reply: Reply | null, holds: readonly Lease[]): void => {
       if (reply?.call === 'refused') this.#context.count('requests_refused', 1);
       if (holds.length > 0) exchange.holds = exchange.holds.length === 0 ? holds : [...exchange.holds, ...holds];
-      this.#follow(this.#conversation.reply(frame, ask, reply));
+      this.#performAll(this.#conversation.reply(frame, ask, reply));
     };
     if (this.#state === 'draining') {
       reply({ call: 'refused', fault: fault('SHUTTING_DOWN', 'the node is stopping') }, NO_HOLDS);
@@ -260,55 +263,56 @@ class Connection implements Actor<Inbox>, Writer {
   }
 
   #makeRequests(): Requests {
-    return new Requests(this.#context, this.#questionsAsked, this.#services, {
+    return new Requests(this.#context, this.#lastRequest, this.#services, {
       host: this.#socket.remote.replace(/:\d+$/, ''),
       openedAt: this.#openedAt,
       client: () => this.#conversation.client,
-      unsentBytes: () => this.#outbox.bytes,
+      unsentBytes: () => this.#writer.bytes,
       mute: (ms) => this.#mute(ms),
-      end: (why) => this.#lastWords(why, []),
+      end: (why) => this.#endWithError(why, []),
     });
   }
 
-  /** For the outbox. */
+  /** Starts a socket write and its timeout. */
   write(views: readonly Uint8Array[]): void {
-    this.#writeAt = Math.min(this.#writeAt, this.#context.monotonic() + this.#patienceMs);
+    this.#writeAt = Math.min(this.#writeAt, this.#context.monotonic() + this.#writeTimeoutMs);
     this.#context.network.write(this.#socket, views, (error) => ({ type: 'written', error }));
   }
 
   #written(error: DiskError | null): void {
-    if (error !== null) this.#outbox.close();
-    this.#outbox.written();
-    if (this.#patienceMs === WRITE_MS_MAX || this.#outbox.bytes === 0) this.#writeAt = NEVER;
+    if (error !== null) this.#writer.close();
+    this.#writer.written();
+    if (this.#writeTimeoutMs === WRITE_MS_MAX || this.#writer.bytes === 0) this.#writeAt = NEVER;
     this.#requests?.written();
   }
 
-  // ---- ends
+  // ---- closing
 
-  /** What comes behind can't be understood: says why, and waits until that has been read. */
-  #lastWords(why: Fault, views: readonly Uint8Array[]): void {
+  /** Stops reading after a fatal error and sends a final error response before closing. */
+  #endWithError(why: Fault, views: readonly Uint8Array[]): void {
     if (this.#state === 'ending' || this.#state === 'gone') return;
-    this.#context.log.info({ remote: this.#socket.remote, code: why.code, reason: why.message }, 'connection ends');
+    this.#context.log.info({ remote: this.#socket.remote, code: why.code, reason: why.message }, 'closing the connection after an error');
     this.#requests?.giveUpWaiting();
-    this.#outbox.send(views, []);
+    this.#writer.send(views, []);
     this.#state = 'ending';
-    this.#intake.end();
+    this.#reader.end();
   }
 
   #drain(): void {
-    // Who reads slowly must not use up the time that partitions and journals have: all there is counts as one write.
-    this.#patienceMs = LINGER_MS_MAX;
-    if (this.#outbox.writing) this.#writeAt = Math.min(this.#writeAt, this.#context.monotonic() + LINGER_MS_MAX);
+    // All remaining writes share one short timeout, so that a slow client cannot use up the shutdown time that storage
+    // needs.
+    this.#writeTimeoutMs = LINGER_MS_MAX;
+    if (this.#writer.writing) this.#writeAt = Math.min(this.#writeAt, this.#context.monotonic() + LINGER_MS_MAX);
     if (this.#state !== 'open') return;
     this.#state = 'draining';
     this.#requests?.giveUpWaiting();
-    this.#intake.end();
+    this.#reader.end();
   }
 
   #clientGone(): void {
     if (this.#state === 'gone') return;
     this.#state = 'gone';
-    this.#outbox.close();
+    this.#writer.close();
     this.#requests?.giveUpWaiting();
     this.#endAt = this.#context.monotonic() + ORPHANS_MS_MAX;
   }
@@ -319,31 +323,31 @@ class Connection implements Actor<Inbox>, Writer {
     this.#clientGone();
   }
 
-  /** Ends the socket once all has been said. */
+  /** Half-closes the socket once all responses are written. */
   #finish(): void {
     const answered = this.#state === 'ending' || this.#inFlight === 0;
-    if (this.#finished || !answered || this.#outbox.bytes > 0 || this.#outbox.writing) return;
+    if (this.#finished || !answered || this.#writer.bytes > 0 || this.#writer.writing) return;
     this.#finished = true;
-    this.#outbox.close();
+    this.#writer.close();
     this.#state = 'ending';
     this.#socket.end();
     this.#endAt = this.#context.monotonic() + LINGER_MS_MAX;
   }
 
-  // ---- time
+  // ---- timeouts
 
-  /** The client is ahead of its quota; what it sends meanwhile stays in its socket. */
+  /** Throttles a client that exceeded its quota by not reading from its socket. */
   #mute(ms: number): void {
     const endsAt = this.#context.monotonic() + ms;
     if (this.#muteEndsAt === NEVER || endsAt > this.#muteEndsAt) this.#muteEndsAt = endsAt;
-    this.#intake.muted = true;
+    this.#reader.muted = true;
   }
 
   #tick(): void {
     const now = this.#context.monotonic();
     if (now >= this.#muteEndsAt) {
       this.#muteEndsAt = NEVER;
-      this.#intake.muted = false;
+      this.#reader.muted = false;
     }
     this.#timer?.cancel();
     this.#wakesAt = NEVER;
@@ -355,41 +359,41 @@ class Connection implements Actor<Inbox>, Writer {
   }
 
   #checkClient(now: number): void {
-    if (now >= this.#writeAt) this.#close('the client does not read its answers');
-    else if (this.#frameWatch.isLate(this.#intake, now)) this.#close(`a frame was not whole after ${FRAME_MS_MAX} ms`);
-    else if (now >= this.#lookAt) this.#look(now);
+    if (now >= this.#writeAt) this.#close('the client is not reading its responses');
+    else if (this.#frameWatch.isLate(this.#reader, now)) this.#close(`a frame was still incomplete after ${FRAME_MS_MAX} ms`);
+    else if (now >= this.#idleCheckAt) this.#checkIdle(now);
   }
 
-  /** Who is quiet rests first, and is closed when it goes on. */
-  #look(now: number): void {
-    const { framesTaken } = this.#intake;
+  /** An idle connection first frees its caches, and is closed if it stays idle. */
+  #checkIdle(now: number): void {
+    const { framesTaken } = this.#reader;
     const isBusy = this.#inFlight > 0 || framesTaken !== this.#framesSeen;
     this.#framesSeen = framesTaken;
     if (!this.#conversation.begun) this.#close(`no hello within ${HELLO_MS_MAX} ms`);
-    else if (!isBusy && this.#resting) this.#close(`no request for ${IDLE_MS_MAX} ms`);
+    else if (!isBusy && this.#idle) this.#close(`no request for ${IDLE_MS_MAX} ms`);
     else {
-      this.#resting = !isBusy;
-      this.#lookAt = now + (isBusy ? LOOK_MS : IDLE_MS_MAX - LOOK_MS);
-      if (!isBusy) this.#rest();
+      this.#idle = !isBusy;
+      this.#idleCheckAt = now + (isBusy ? IDLE_CHECK_MS : IDLE_MS_MAX - IDLE_CHECK_MS);
+      if (!isBusy) this.#freeCaches();
     }
   }
 
-  #rest(): void {
+  #freeCaches(): void {
     this.#exchanges = null;
     this.#conversation.rest();
     if (this.#requests?.idle !== true) return;
-    this.#questionsAsked = this.#requests.end();
+    this.#lastRequest = this.#requests.end();
     this.#requests = null;
   }
 
-  /** One timer, for whatever comes first. */
+  /** Sets a single timer for the earliest deadline. */
   #arm(): void {
-    const answersAt = this.#requests?.nextDeadline ?? NEVER;
-    const next = Math.min(answersAt, this.#lookAt, this.#frameWatch.at, this.#writeAt, this.#endAt, this.#muteEndsAt);
+    const responsesAt = this.#requests?.nextDeadline ?? NEVER;
+    const next = Math.min(responsesAt, this.#idleCheckAt, this.#frameWatch.at, this.#writeAt, this.#endAt, this.#muteEndsAt);
     if (next >= this.#wakesAt) return;
     this.#timer?.cancel();
     this.#wakesAt = next;
-    // Whole milliseconds: the rest of one can be too small to move the clock, and the tick would come too early for ever.
+    // Round up: a tiny fraction may not advance the clock, and the timer would then fire early forever.
     const waitMs = Math.max(1, Math.ceil(next - this.#context.monotonic()));
     this.#timer = this.#context.after(waitMs, TICK);
   }

@@ -1,6 +1,6 @@
 /**
- * A disk answer as a message to self that says itself how to go on: long sequences of small operations (open, write,
- * fsync, …) would otherwise need a message type for each. Never sent to another actor.
+ * A callback that an actor sends to itself to continue after I/O or a timer. It saves a message type for each step of a
+ * sequence such as open, write, fsync. Never sent to another actor.
  */
 export interface Continuation {
   readonly type: 'resume';

@@ -1,37 +1,34 @@
 /**
- * What the actors count, beside the kernel. A file of its own, because main shows the counters and knows none of the
- * actors. Counts nothing itself.
+ * Definitions of the actors' metrics. Kept separate so that the main thread can export them without loading any actor.
  */
 
-/** What the node speaks, each on a port of its own; `outside`: Kafka's once more, for those who find the node elsewhere. */
+/** One listener port each. `outside` is a second Kafka listener with its own advertised address. */
 export const PROTOCOLS = ['native', 'kafka', 'outside'] as const;
 export type ProtocolName = (typeof PROTOCOLS)[number];
 
-/** Connections and listeners. */
 const connectionCounters = [
   { name: 'listeners', kind: 'gauge', help: 'Listeners that accept connections.' },
-  ...perDialect('connections', 'gauge', 'Connections that are open.'),
-  ...perDialect('connections_accepted', 'counter', 'Connections accepted.'),
-  ...perDialect('connections_refused', 'counter', 'Connections refused because there were too many.'),
-  { name: 'requests', kind: 'counter', help: 'Requests that were understood.' },
-  { name: 'requests_refused', kind: 'counter', help: 'Requests that were answered by a fault alone.' },
+  ...perProtocol('connections', 'gauge', 'Connections that are open.'),
+  ...perProtocol('connections_accepted', 'counter', 'Connections accepted.'),
+  ...perProtocol('connections_refused', 'counter', 'Connections refused because there were too many.'),
+  { name: 'requests', kind: 'counter', help: 'Requests decoded and dispatched.' },
+  { name: 'requests_refused', kind: 'counter', help: 'Requests rejected as a whole with an error.' },
 ] as const;
 
-/** The log. */
 const storageCounters = [
-  { name: 'journal_writes', kind: 'counter', help: 'Groups written to the journal.' },
+  { name: 'journal_writes', kind: 'counter', help: 'Write groups written to the journal.' },
   { name: 'journal_bytes', kind: 'counter', help: 'Bytes written to the journal.' },
   { name: 'journal_syncs', kind: 'counter', help: 'Fsyncs of the journal.' },
   { name: 'segment_bytes', kind: 'counter', help: 'Bytes written to segments.' },
   {
     name: 'disk_free_bytes',
     kind: 'gauge',
-    help: 'Bytes free on the disk of the data folder, as each shard saw it last.',
+    help: 'Free bytes on the data disk, as last measured by each shard.',
   },
 ] as const;
 
-/** One metric, told apart by its dialect. */
-function perDialect(metric: string, kind: 'gauge' | 'counter', help: string) {
+/** Defines one series per protocol. The label name `dialect` is public. */
+function perProtocol(metric: string, kind: 'gauge' | 'counter', help: string) {
   return PROTOCOLS.map((dialect) => ({ name: `${metric}.${dialect}`, metric, labels: { dialect }, kind, help }));
 }
 

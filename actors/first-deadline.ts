@@ -1,4 +1,4 @@
-/** One timer for several deadlines: the first of them counts, and serves the others too. */
+/** Coalesces several deadlines into one timer that fires once, at the earliest. */
 import type { Context, Timer } from '../runtime/actor.ts';
 import { type Continuation, resume } from './continuation.ts';
 
@@ -16,7 +16,7 @@ export class FirstDeadline {
     return this.#next !== null;
   }
 
-  /** Runs in `ms` at the latest. */
+  /** Ensures that the callback runs within `ms`. */
   within(ms: number): void {
     const at = this.#context.monotonic() + ms;
     if (this.#next !== null && this.#next.at <= at) return;

@@ -1,15 +1,14 @@
 /**
- * How much of a shard's heap clients may make it remember: open connections and what they follow, counted by what each
- * costs at most. Beyond it they are refused; without it a crowd would end the thread, and with it everybody's work.
- * Counts alone: holds no memory itself.
+ * Limits the heap that connections, fetch sessions and requests use on a shard, based on worst-case size estimates.
+ * Without it, many clients could exhaust the heap and crash the thread.
  */
 import { KIB } from '../src/model/limits.ts';
 
-/** An open connection: its actor, its socket and its conversation, with a few requests in flight. */
+/** Cost of a connection: its actor, socket, protocol session and a few in-flight requests. */
 export const CONNECTION_BYTES = 10 * KIB;
-/** A partition that a fetch session follows: its place there, and the watch on it, here and at the partition. */
+/** Cost of one partition in a fetch session, including its watch at the partition actor. */
 export const FOLLOWED_BYTES = 2 * KIB;
-/** A question to a partition until it is answered, here and there. */
+/** Cost of one in-flight partition request, at both sender and receiver. */
 export const QUESTION_BYTES = KIB;
 
 export class HeapBudget {
@@ -24,7 +23,7 @@ export class HeapBudget {
     return this.#bytes;
   }
 
-  /** False: not now; nothing is taken then. */
+  /** Reserves `bytes`, or returns false and reserves nothing. */
   take(bytes: number): boolean {
     if (this.#bytes + bytes > this.#bytesMax) return false;
     this.#bytes += bytes;

@@ -1,8 +1,8 @@
 /**
- * Looks after what nobody asks for: wakes the partitions that have files, so that retention and deletion reach them and
- * older bytes are checked; tells the journal to refuse writes before the disk is full. Removes nothing itself but the reserve.
- * Kind `janitor`, key = shard, at start.
- * Lives on: every shard. View: the folders of its shard's partitions, and the disk.
+ * Periodically starts and scrubs every partition on disk, so that retention and topic deletion also reach unused ones.
+ * Monitors free space and makes the journal reject writes before the disk fills. Kind `janitor`, keyed by shard,
+ * started with the node.
+ * Lives on: every shard. View: the directories of its shard's partitions, and the disk.
  */
 import type { Actor, Context, Down, Drain } from '../runtime/actor.ts';
 import type { DiskEntry, DiskError, DiskSpace } from '../runtime/ports.ts';
@@ -18,37 +18,40 @@ import { shardStatusAddress } from './shard-status.ts';
 
 type Inbox = PartitionAnswer | Down | Drain | Continuation;
 
-/** The disk is asked how full it is, ms. */
+/** Interval between free space checks. */
 const SPACE_MS = 2_000;
-/** From the end of one round through the partitions to the next, ms. */
+/** Pause between two rounds over all partitions. */
 const ROUND_MS = 24 * 3_600_000;
-/** Before the first round: a start belongs to those who wait for it, ms. */
+/** Delay of the first round, so that it does not slow startup. */
 const FIRST_ROUND_MS = 10_000;
-/** Between two partitions of a round, ms. */
+/** Pause between two partitions in a round. */
 const NEXT_MS = 20;
-/** Writes are allowed again when more is free than the watermark asks for, by this part of what may be used: no flapping. */
+/**
+ * To avoid flapping, writes resume only above the threshold plus a margin: this fraction of the threshold or of the
+ * usable space, whichever is smaller.
+ */
 const HYSTERESIS = 0.1;
 /**
- * Records are deleted by a new manifest, which needs room before it frees some: so much is kept for it, and given back once
- * less than so much is free.
+ * Deleting records needs a manifest write, even on a full disk. A reserve file of this size is deleted to make room
+ * when free space falls below it.
  */
 const RESERVE_BYTES = MIB;
-/** So much must be free for the reserve to be written. */
+/** Minimum free space for creating the reserve file. */
 const RESERVE_FROM_BYTES = 64 * MIB;
 
 class Janitor implements Actor<Inbox> {
   readonly #context: Context<Inbox>;
   readonly #init: StorageInit;
   #refusing: Fault | null = null;
-  /** There is a reserve, as far as is known; each round looks for it anew. */
+  /** Whether the reserve file is assumed to exist; rechecked every round. */
   #reserved = true;
-  /** Partitions of this round that were not visited yet; the first is being checked. */
+  /** Partitions remaining in this round; the first is being scrubbed. */
   #round: PartitionId[] = [];
 
   constructor(context: Context<Inbox>, init: StorageInit) {
     this.#context = context;
     this.#init = init;
-    this.#lookAtDisk();
+    this.#checkSpace();
     context.after(
       FIRST_ROUND_MS,
       resume(() => this.#begin()),
@@ -78,7 +81,7 @@ class Janitor implements Actor<Inbox> {
       case 'described':
       case 'trimmed':
       case 'producers':
-        throw new Error(`the janitor did not ask for ${message.type}`);
+        throw new Error(`the janitor received an unexpected ${message.type} reply`);
       default:
         unreachable(message);
     }
@@ -88,31 +91,31 @@ class Janitor implements Actor<Inbox> {
     return { refusing: this.#refusing?.message ?? null, toVisit: this.#round.length };
   }
 
-  // ---- watermarks
+  // ---- free space
 
-  #lookAtDisk(): void {
-    this.#context.disk.space((error, space) => resume(() => this.#judge(error, space)));
+  #checkSpace(): void {
+    this.#context.disk.space((error, space) => resume(() => this.#onSpace(error, space)));
   }
 
-  #judge(error: DiskError | null, space: DiskSpace | undefined): void {
-    if (space !== undefined) this.#weigh(space);
-    else this.#context.log.warn({ error: error?.message ?? '' }, 'the disk does not say how full it is');
+  #onSpace(error: DiskError | null, space: DiskSpace | undefined): void {
+    if (space !== undefined) this.#applyThreshold(space);
+    else this.#context.log.warn({ error: error?.message ?? '' }, 'failed to read free disk space');
     this.#context.after(
       SPACE_MS,
-      resume(() => this.#lookAtDisk()),
+      resume(() => this.#checkSpace()),
     );
   }
 
-  #weigh({ freeBytes, totalBytes }: DiskSpace): void {
+  #applyThreshold({ freeBytes, totalBytes }: DiskSpace): void {
     const least = Math.max(this.#init.freeBytesMin, this.#init.freeRatioMin * totalBytes);
     this.#context.gauge('disk_free_bytes', freeBytes);
     const margin = HYSTERESIS * Math.max(0, Math.min(least, totalBytes - least));
     const wanted = this.#refusing === null ? least : least + margin;
-    const refusing = freeBytes >= wanted ? null : fault('DISK_FULL', `${freeBytes} bytes are free, ${least} must be`);
+    const refusing = freeBytes >= wanted ? null : fault('DISK_FULL', `${freeBytes} bytes are free; at least ${least} are required`);
     const changed = (refusing === null) !== (this.#refusing === null);
     this.#refusing = refusing;
     const { node, shard } = this.#context;
-    // Told every time: a journal that was started anew does not know.
+    // Sent on every check, because a restarted journal has lost this state.
     this.#context.send(journalAddress(node, shard), { type: 'refuse', fault: refusing });
     this.#context.send(shardStatusAddress(node, shard), { type: 'writes', refused: refusing !== null });
     if (shard === 0) this.#keepReserve(freeBytes);
@@ -162,7 +165,7 @@ class Janitor implements Actor<Inbox> {
     this.#visit();
   }
 
-  /** A partition that starts looks at its own retention from then on, and finds out that its topic is gone. */
+  /** Scrubs the next partition. This also starts it, which schedules its retention and detects a deleted topic. */
   #visit(): void {
     const partition = this.#round[0];
     if (partition === undefined) {
@@ -181,7 +184,7 @@ class Janitor implements Actor<Inbox> {
       );
   }
 
-  /** By its answer, or by its end: the other one may come, too, while the next one is checked. */
+  /** Called on a partition's reply or termination. Both may arrive, so the second is ignored. */
   #visited(number: number): void {
     const partition = this.#round[0];
     if (partition === undefined || partition !== number) return;

@@ -1,7 +1,7 @@
 /**
- * Accepts the connections of one dialect on one shard and spawns an actor for each. Kind `listener`, key
- * `<shard>.<dialect>`, at start. Bounds their number; never reads a byte.
- * Lives on: every shard. View: the port, as far as this shard accepts on it.
+ * Accepts connections for one protocol, up to a limit, and spawns an actor for each. Kind `listener`, key
+ * `<shard>.<protocol>`, started with the node.
+ * Lives on: every shard. View: the connections that this shard accepts on the port.
  */
 import type { Actor, Context, Down, Drain } from '../runtime/actor.ts';
 import type { Listening, ListenOptions, Socket } from '../runtime/ports.ts';
@@ -20,35 +20,35 @@ import type { ProtocolName } from './counters.ts';
 import { CONNECTION_BYTES } from './heap-budget.ts';
 import type { RequestServices } from './requests/requests.ts';
 
-/** Begins a conversation with whoever has just connected. */
+/** Creates the protocol session for a new connection. */
 export type SessionFactory = (socket: Socket) => ProtocolSession;
-/** Gives what speaks a dialect, at once or when it is loaded; else why it could not be loaded now. */
-export type LoadProtocol = (done: (greeterOf: GreeterOf | Error) => void) => void;
-type GreeterOf = (init: ListenerInit, node: number) => SessionFactory;
+/** Loads a protocol module and passes it, or the load error, to `done`. May complete synchronously. */
+export type LoadProtocol = (done: (greeterOf: ProtocolSetup | Error) => void) => void;
+type ProtocolSetup = (init: ListenerInit, node: number) => SessionFactory;
 
 export interface ListenerInit {
-  /** Of the dialects that are spoken. */
+  /** Listen addresses of the enabled protocols. */
   readonly listeners: Readonly<Partial<Record<ProtocolName, ListenOptions>>>;
   readonly dialects: Readonly<Record<ProtocolName, LoadProtocol>>;
-  /** Where Kafka clients are told to find the node; an empty host: where they came to. */
+  /** Address advertised to Kafka clients. With an empty host, the connection's local address is used. */
   readonly advertised: HostPort;
-  /** Likewise, for those who come to the second port. */
+  /** Address advertised on the second Kafka listener. */
   readonly outside: HostPort;
-  /** Connections of one dialect on one shard. */
+  /** Per protocol and shard. */
   readonly connectionsMax: number;
-  /** Longest frame after hello, bytes. */
+  /** Maximum frame size after the handshake. */
   readonly frameBytesMax: number;
-  /** Memory that frames may hold on one shard while they are not whole, bytes. */
+  /** Memory budget for partly received frames, per listener. */
   readonly frameRoomBytes: number;
   readonly fields: FieldsCodec;
-  /** What topics get where nothing was asked for. */
+  /** Defaults for new topics. */
   readonly defaults: TopicDefaults;
   readonly autoCreate: boolean;
-  /** How long committed offsets are kept that nobody needs, ms. */
+  /** Retention of unused committed offsets. */
   readonly offsetRetentionMs: number;
   readonly migration: Migration;
   readonly groupBounds: GroupBounds;
-  /** Of partitions in memory: another one with each start of the node. */
+  /** Epoch of in-memory partitions; changes on every node start. */
   readonly memoryEpoch: Epoch;
   readonly requests: RequestServices;
 }
@@ -57,23 +57,25 @@ type Inbox =
   | { readonly type: 'listening'; readonly error: string | null; readonly listening: Listening | undefined }
   | { readonly type: 'accepted'; readonly socket: Socket }
   | { readonly type: 'load' }
-  | { readonly type: 'loaded'; readonly greeterOf: GreeterOf | Error }
+  | { readonly type: 'loaded'; readonly greeterOf: ProtocolSetup | Error }
   | { readonly type: 'closed' }
   | Down
   | Drain;
 
-/** By then a start is over, and what is loaded must not wait until there are no descriptors left to load it with. */
+/**
+ * The protocol module is loaded soon after startup even without clients, because file descriptors may run out later.
+ */
 const LOAD_AFTER_MS = 1_000;
 
 class Listener implements Actor<Inbox> {
   readonly #context: Context<Inbox>;
-  readonly #dialect: ProtocolName;
+  readonly #protocol: ProtocolName;
   readonly #init: ListenerInit;
-  /** Null until the dialect is loaded: with the first connection, or a moment after the start. */
-  #greet: SessionFactory | null = null;
+  /** Null until the protocol module is loaded. */
+  #createSession: SessionFactory | null = null;
   #loading = false;
-  /** Came before. */
-  #early: Socket[] = [];
+  /** Connections accepted while the protocol module is loading. */
+  #waiting: Socket[] = [];
   readonly #frameRoom: FrameBudget;
   #listening: Listening | null = null;
   #draining = false;
@@ -81,14 +83,14 @@ class Listener implements Actor<Inbox> {
   #connections = 0;
 
   constructor(context: Context<Inbox>, key: string, init: ListenerInit) {
-    const dialect = key.slice(key.indexOf('.') + 1);
-    assert(Object.hasOwn(init.dialects, dialect), `no dialect is named ${dialect}`);
+    const protocol = key.slice(key.indexOf('.') + 1);
+    assert(Object.hasOwn(init.dialects, protocol), `unknown protocol ${protocol}`);
     this.#context = context;
-    this.#dialect = dialect as ProtocolName;
+    this.#protocol = protocol as ProtocolName;
     this.#init = init;
     this.#frameRoom = new FrameBudget(init.frameRoomBytes, () => context.monotonic());
-    const options = init.listeners[this.#dialect];
-    assert(options !== undefined, `${dialect} is not spoken`);
+    const options = init.listeners[this.#protocol];
+    assert(options !== undefined, `protocol ${protocol} is not enabled`);
     context.network.listen(
       options,
       (socket) => ({ type: 'accepted', socket }),
@@ -100,7 +102,7 @@ class Listener implements Actor<Inbox> {
   receive(message: Inbox): void {
     switch (message.type) {
       case 'listening':
-        assert(message.listening !== undefined, `${this.#dialect}: can't listen: ${message.error}`);
+        assert(message.listening !== undefined, `${this.#protocol}: can't listen: ${message.error}`);
         this.#listening = message.listening;
         this.#context.count('listeners', 1);
         if (this.#draining) this.#close(message.listening);
@@ -113,8 +115,8 @@ class Listener implements Actor<Inbox> {
         break;
       case 'loaded':
         if (message.greeterOf instanceof Error) this.#notLoaded(message.greeterOf);
-        else this.#greet = message.greeterOf(this.#init, this.#context.node);
-        for (const socket of this.#early.splice(0)) this.#accept(socket);
+        else this.#createSession = message.greeterOf(this.#init, this.#context.node);
+        for (const socket of this.#waiting.splice(0)) this.#accept(socket);
         break;
       case 'down':
         this.#connections--;
@@ -142,56 +144,59 @@ class Listener implements Actor<Inbox> {
   #load(): void {
     if (this.#loading) return;
     this.#loading = true;
-    this.#context.when(this.#init.dialects[this.#dialect], (greeterOf) => ({ type: 'loaded', greeterOf }));
+    this.#context.when(this.#init.dialects[this.#protocol], (greeterOf) => ({ type: 'loaded', greeterOf }));
   }
 
-  /** Most likely those who wait have the last descriptors: they let go of them, and the next to come has it tried again. */
+  /**
+   * The likely cause is a lack of file descriptors. Closing the waiting sockets frees some, and the next connection
+   * retries the load.
+   */
   #notLoaded({ message }: Error): void {
-    this.#context.log.warn({ error: message }, 'what speaks to clients could not be loaded: they are turned away');
-    for (const socket of this.#early.splice(0)) socket.destroy();
+    this.#context.log.warn({ error: message }, 'failed to load the protocol module; refusing connections');
+    for (const socket of this.#waiting.splice(0)) socket.destroy();
     this.#loading = false;
   }
 
-  /** Bounded as those that are open. */
+  /** Queues a socket until the protocol is loaded, subject to the connection limit. */
   #wait(socket: Socket): void {
-    if (this.#early.length < this.#init.connectionsMax) this.#early.push(socket);
+    if (this.#waiting.length < this.#init.connectionsMax) this.#waiting.push(socket);
     else socket.destroy();
     this.#load();
   }
 
   #accept(socket: Socket): void {
-    if (this.#greet === null) {
+    if (this.#createSession === null) {
       this.#wait(socket);
       return;
     }
-    const conversation = this.#greet(socket);
+    const conversation = this.#createSession(socket);
     const full = this.#connections >= this.#init.connectionsMax;
     if (this.#draining || full || !this.#init.requests.heapRoom.take(CONNECTION_BYTES)) {
       this.#refuse(socket, conversation);
       return;
     }
     this.#connections++;
-    this.#context.count(`connections_accepted.${this.#dialect}`, 1);
+    this.#context.count(`connections_accepted.${this.#protocol}`, 1);
     this.#gauge();
     const frameRoom = this.#frameRoom;
     const init: ConnectionInit = { socket, conversation, services: this.#init.requests, frameRoom };
-    // Connections outlive their listener: its next incarnation counts anew, and so does another dialect's.
+    // The incarnation keeps keys unique: connections outlive their listener, and every listener counts from 1.
     const key = `${this.#context.shard}.${this.#context.self.incarnation}.${++this.#number}`;
     this.#context.watch(this.#context.spawn('connection', key, init));
   }
 
   #refuse(socket: Socket, conversation: ProtocolSession): void {
-    this.#context.count(`connections_refused.${this.#dialect}`, 1);
+    this.#context.count(`connections_refused.${this.#protocol}`, 1);
     const why = this.#draining
       ? fault('SHUTTING_DOWN', 'the node is stopping')
-      : fault('OVERLOADED', `${this.#connections} connections are open here already`);
-    // Nobody waits for the end of the write: `end` sends what was written first.
+      : fault('OVERLOADED', `connection limit reached: ${this.#connections} are open on this shard`);
+    // No need to wait for the write: `end` flushes it first.
     socket.write(conversation.refuse(new Uint8Array(0), why), () => undefined);
     socket.end();
   }
 
   #gauge(): void {
-    this.#context.gauge(`connections.${this.#dialect}`, this.#connections);
+    this.#context.gauge(`connections.${this.#protocol}`, this.#connections);
   }
 
   #close(listening: Listening): void {

@@ -1,7 +1,4 @@
-/**
- * The whole node as one literal: which actors there are, where they live, what happens when they crash, in which order
- * they stop. Nothing is started here; the kernel reads it.
- */
+/** The node's supervision tree as data: every actor kind with its placement, crash policy and shutdown phase. */
 import type { Kind, Supervision, Tree } from '../runtime/actor.ts';
 import { deadLetters } from '../runtime/dead-letters.ts';
 import { FIRST_TRANSACTION_PARTITION, TRANSACTION_PARTITIONS } from '../src/model/ids.ts';
@@ -19,7 +16,7 @@ import { makeShardStatus } from './shard-status.ts';
 import type { TransactionsInit } from './transactions/contract.ts';
 import { makeTransactions } from './transactions.ts';
 
-/** What every actor that begins at start or on demand is handed. */
+/** Passed to every actor that starts with the node or on demand. */
 export type NodeInit = CatalogInit &
   CoordinatorInit &
   MetadataCacheInit &
@@ -28,8 +25,8 @@ export type NodeInit = CatalogInit &
   TransactionsInit;
 
 /**
- * Its state is in a log: a new incarnation has all of it. One that fails each time, such as for a file that the disk does not
- * give, would do so on a new shard, too, and must not take the others of its shard with it.
+ * For actors that recover their state from a log. They restart without limit: a persistent failure, such as an
+ * unreadable file, would recur on a new shard, so escalating would only harm other actors.
  */
 const fromLog: Supervision = {
   directive: 'restart',
@@ -37,9 +34,9 @@ const fromLog: Supervision = {
   windowMs: 60_000,
   backoffMs: [20, 2_000],
 };
-/** All of its shard hang on it: when restarts do not help, the shard is thrown away. */
+/** For actors that the whole shard depends on. Repeated crashes replace the shard. */
 const vital: Supervision = { directive: 'restart', crashesMax: 5, windowMs: 60_000, backoffMs: [20, 2_000] };
-/** Belongs to one client, who connects again. */
+/** For per-client actors. They are not restarted; the client reconnects. */
 const oneClient: Supervision = { directive: 'stop', crashesMax: 0, windowMs: 1, backoffMs: [1, 1] };
 
 const everyShard = (shards: number): string[] => Array.from({ length: shards }, (_, shard) => String(shard));
@@ -53,12 +50,12 @@ const transactionKeys = Array.from({ length: TRANSACTION_PARTITIONS }, (_, index
 const connection: Kind = { make: makeConnection, supervision: oneClient, begins: 'spawn', mailboxMax: 1_024, stops: 1 };
 
 /**
- * @param acceptingShards how many shards accept connections: all, where the platform lets them share a port.
- * @param dialects those that are spoken.
+ * @param acceptingShards how many shards accept connections: all of them if the platform supports port sharing.
+ * @param protocols the enabled protocols.
  */
-export function nodeTree(acceptingShards: (shards: number) => number, dialects: readonly ProtocolName[]): Tree {
+export function nodeTree(acceptingShards: (shards: number) => number, protocols: readonly ProtocolName[]): Tree {
   const listenerKeys = (shards: number): string[] =>
-    everyShard(acceptingShards(shards)).flatMap((shard) => dialects.map((dialect) => `${shard}.${dialect}`));
+    everyShard(acceptingShards(shards)).flatMap((shard) => protocols.map((protocol) => `${shard}.${protocol}`));
   return {
     'dead-letters': deadLetters,
     journal: {

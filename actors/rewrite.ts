@@ -1,7 +1,7 @@
 /**
- * Writes a part of a file once more as it is, and fsyncs it. After a failed fsync bytes may stand in a cache alone, where
- * every read finds them, and the next fsync would not tell: what a start is to believe is written again. Used by the
- * journal's and the partitions' starts; an error is a throw, so that the supervisor tries again.
+ * Rewrites a file range and fsyncs it during recovery. After a failed fsync, data can be readable from the page cache
+ * without being on disk, and another fsync would still succeed; only writing it again makes it durable. Throws on
+ * errors so that the supervisor retries.
  */
 import type { Context, Lease } from '../runtime/actor.ts';
 import type { DiskError, DiskFile } from '../runtime/ports.ts';
@@ -15,9 +15,9 @@ export interface FilePart {
   readonly path: string;
   readonly direct: boolean;
   readonly from: number;
-  /** To the end of the file where it is infinite. */
+  /** Exclusive; `Infinity` means the end of the file. */
   readonly to: number;
-  /** Corrects what was read from position `at` on, before it is written. */
+  /** Patches the bytes read from position `at` before they are written back. */
   readonly amend?: (bytes: Uint8Array, at: number) => void;
 }
 
@@ -85,5 +85,5 @@ function pieces(rewriting: Rewriting, at: number, to: number, done: () => void):
 }
 
 function failure(path: string, error: DiskError | null): Error {
-  return new Error(`${path} could not be written once more: ${error?.message ?? 'no answer'}`);
+  return new Error(`failed to rewrite ${path}: ${error?.message ?? 'no result'}`);
 }

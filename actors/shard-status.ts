@@ -1,5 +1,5 @@
 /**
- * Says that its shard is alive, and how its storage is. Kind `census`, key = shard, at start. Decides nothing.
+ * Reports a shard's liveness and storage status. Kind `shard-status`, keyed by shard, started with the node.
  * Lives on: every shard. View: the shard.
  */
 import type { Actor, Address, Context } from '../runtime/actor.ts';
@@ -7,17 +7,17 @@ import type { DiskError, DiskSpace } from '../runtime/ports.ts';
 import { failed, ok, type Result } from '../src/model/faults.ts';
 
 export type ShardStatusRequest =
-  /** → `counted` */
+  /** Requests the status; the reply is `counted`. */
   | { readonly type: 'count'; readonly request: number }
-  /** From whoever decides on writes (watermarks, a full disk): are they refused on this shard now? */
+  /** From the janitor: whether the shard is rejecting writes for lack of disk space. */
   | { readonly type: 'writes'; readonly refused: boolean };
 
 export interface Counted {
   readonly type: 'counted';
   readonly request: number;
-  /** Rises with every start of the shard. */
+  /** Increases with every restart of the shard. */
   readonly incarnation: number;
-  /** A fault when the disk does not say how full it is. */
+  /** A fault if free space could not be measured. */
   readonly space: Result<DiskSpace>;
   readonly refusingWrites: boolean;
 }
@@ -38,7 +38,7 @@ export const shardStatusAddress = (node: Address['node'], shard: number): Addres
   incarnation: 0,
 });
 
-class Census implements Actor<Inbox> {
+class ShardStatusActor implements Actor<Inbox> {
   readonly #context: Context<Inbox>;
   #refusingWrites = false;
 
@@ -57,12 +57,12 @@ class Census implements Actor<Inbox> {
         break;
       }
       case 'space':
-        this.#answer(message);
+        this.#reply(message);
         break;
     }
   }
 
-  #answer({ request, from, error, space }: Extract<Inbox, { readonly type: 'space' }>): void {
+  #reply({ request, from, error, space }: Extract<Inbox, { readonly type: 'space' }>): void {
     const counted: Counted = {
       type: 'counted',
       request,
@@ -78,5 +78,5 @@ class Census implements Actor<Inbox> {
 }
 
 export function makeShardStatus(context: Context<Inbox>): Actor<Inbox> {
-  return new Census(context);
+  return new ShardStatusActor(context);
 }

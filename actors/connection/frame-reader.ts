@@ -1,7 +1,6 @@
 /**
- * The reading half of a connection: socket data → frames in leased memory → messages to the connection's actor. Runs in
- * the socket's callback, so it only copies, counts and enqueues; it decides nothing about what a frame says. Pauses the
- * socket when there is no memory, too much in flight, or the actor says so.
+ * Assembles socket data into frames and delivers them to the connection actor. Runs in the socket callback, so it only
+ * copies, counts and enqueues. Pauses the socket when memory is low, too much is in flight or the client is throttled.
  */
 import type { Context, Lease } from '../../runtime/actor.ts';
 import type { Socket, SocketHandlers } from '../../runtime/ports.ts';
@@ -13,32 +12,31 @@ import type { FrameBudget, Unfinished } from './frame-budget.ts';
 import type { ResponseWriter } from './response-writer.ts';
 
 export type FrameReaderMessage =
-  /** A whole frame; counted as in flight until {@link Intake.finished}. */
+  /** A complete frame; counts as in flight until {@link FrameReader.finished}. */
   | { readonly type: 'frame'; readonly bytes: Uint8Array; readonly lease?: Lease }
-  /** Bytes that are no frame: the conversation is over. */
+  /** A framing error, which ends the session. */
   | { readonly type: 'broken'; readonly fault: Fault; readonly head: readonly number[] }
-  /** Part of a frame has come: it must be whole in time. */
+  /** A frame is partly received; starts the frame timeout. */
   | { readonly type: 'unfinished' }
-  /** Memory is wanted: `leasable` comes when there may be some. `room`: unfinished frames hold as much as they may. */
+  /** Reading is blocked by a full arena (`memory`, followed by `leasable`) or by the frame budget (`budget`). */
   | { readonly type: 'starved'; readonly of: 'memory' | 'room' }
   | { readonly type: 'leasable' }
-  /** There may be room for the frame that found none. */
+  /** The frame budget may have capacity again. */
   | { readonly type: 'roomy' }
   | { readonly type: 'closed'; readonly reason: string };
 
-/** What it asks of the connection's own context. */
-type Desk = Pick<Context<FrameReaderMessage>, 'lease' | 'whenLeasable' | 'network'>;
+type ReaderContext = Pick<Context<FrameReaderMessage>, 'lease' | 'whenLeasable' | 'network'>;
 
 export class FrameReader implements SocketHandlers, Unfinished, FrameTaker<Lease> {
-  readonly #desk: Desk;
+  readonly #context: ReaderContext;
   readonly #socket: Socket;
   readonly #conversation: ProtocolSession;
   readonly #assembler: Assembler<Lease>;
-  readonly #room: FrameBudget;
-  readonly #outbox: ResponseWriter;
-  /** News that found the mailbox full; goes out first. */
+  readonly #budget: FrameBudget;
+  readonly #writer: ResponseWriter;
+  /** Events waiting for mailbox capacity, in order. */
   #undelivered: FrameReaderMessage[] | null = null;
-  /** The client is to be quiet: nothing is taken from it. */
+  /** Set while the client is throttled; no frames are accepted. */
   muted = false;
   #lacks: 'memory' | 'room' = 'memory';
   #blockedBy: 'memory' | 'taker' | null = null;
@@ -47,22 +45,22 @@ export class FrameReader implements SocketHandlers, Unfinished, FrameTaker<Lease
   #requests = 0;
   #bytes = 0;
 
-  /** @param outbox nothing is taken while the client leaves too much of it unread. */
-  constructor(desk: Desk, socket: Socket, conversation: ProtocolSession, room: FrameBudget, outbox: ResponseWriter) {
-    this.#desk = desk;
+  /** @param writer reading pauses while it holds too many unsent bytes. */
+  constructor(context: ReaderContext, socket: Socket, conversation: ProtocolSession, budget: FrameBudget, writer: ResponseWriter) {
+    this.#context = context;
     this.#socket = socket;
     this.#conversation = conversation;
-    this.#room = room;
-    this.#outbox = outbox;
+    this.#budget = budget;
+    this.#writer = writer;
     this.#assembler = new Assembler<Lease>(this, conversation.headBytes);
   }
 
-  /** Frames taken that are not finished. */
+  /** Number of accepted frames that are still being processed. */
   get inFlight(): number {
     return this.#requests;
   }
 
-  /** Has a frame begun that the client has not ended, while nothing here keeps it from doing so? */
+  /** True if a frame is incomplete because of the client, not because of our back-pressure. */
   get clientOwesBytes(): boolean {
     return this.#assembler.midFrame && this.#blockedBy === null && !this.#ended;
   }
@@ -75,14 +73,14 @@ export class FrameReader implements SocketHandlers, Unfinished, FrameTaker<Lease
     return this.#assembler.filled;
   }
 
-  /** Others have no memory, and the frame that has begun comes too slowly. */
+  /** Ends the session because its frame is arriving too slowly under memory pressure. */
   shed(): void {
     this.end();
-    this.#tell({ type: 'broken', fault: fault('OVERLOADED', 'memory is short and a frame came too slowly'), head: [] });
+    this.#notify({ type: 'broken', fault: fault('OVERLOADED', 'memory is low and a frame is arriving too slowly'), head: [] });
   }
 
   roomy(): void {
-    this.#tell({ type: 'roomy' });
+    this.#notify({ type: 'roomy' });
   }
 
   data(chunk: Uint8Array): void {
@@ -91,37 +89,37 @@ export class FrameReader implements SocketHandlers, Unfinished, FrameTaker<Lease
 
   closed(reason: string): void {
     this.end();
-    this.#tell({ type: 'closed', reason });
+    this.#notify({ type: 'closed', reason });
   }
 
-  /** One frame has been answered, or needs no answer. */
+  /** Marks one in-flight frame as complete. */
   finished(frameBytes: number): void {
     this.#requests--;
     this.#bytes -= frameBytes;
   }
 
-  /** Goes on where it was blocked, if it may. The actor calls it after whatever may have made room. */
+  /** Resumes reading if back-pressure has eased. Called after each turn. */
   resume(): void {
-    if (this.#undelivered !== null) this.#tellAgain(this.#undelivered);
+    if (this.#undelivered !== null) this.#redeliver(this.#undelivered);
     if (this.#blockedBy === 'taker' && this.#admits) this.#tryAgain();
   }
 
-  /** There may be memory again. */
+  /** Retries a frame that was waiting for memory. */
   leasable(): void {
     if (this.#blockedBy === 'memory') this.#tryAgain();
   }
 
-  /** The next unfinished frame is news again. */
+  /** Re-enables the `unfinished` event for the next partial frame. */
   unwatchFrame(): void {
     this.#frameWatched = false;
   }
 
-  /** Takes no more frames; what still comes is thrown away, so that the other side's end is seen. */
+  /** Stops accepting frames. Further data is read and discarded, so that the client's close is detected. */
   end(): void {
     if (this.#ended) return;
     this.#ended = true;
     this.#assembler.release();
-    this.#room.give(this);
+    this.#budget.give(this);
     if (this.#blockedBy !== null) this.#socket.resume();
   }
 
@@ -134,10 +132,10 @@ export class FrameReader implements SocketHandlers, Unfinished, FrameTaker<Lease
 
   get #admits(): boolean {
     const hasRoom = this.#requests < REQUESTS_IN_FLIGHT_MAX && this.#bytes < REQUEST_BYTES_IN_FLIGHT_MAX;
-    return hasRoom && !this.muted && this.#outbox.bytes < OUTBOX_BYTES_MAX;
+    return hasRoom && !this.muted && this.#writer.bytes < OUTBOX_BYTES_MAX;
   }
 
-  // ---- what the assembler asks
+  // ---- assembler callbacks
 
   measure(head: Uint8Array): Result<number> {
     return this.#conversation.measure(head);
@@ -149,56 +147,56 @@ export class FrameReader implements SocketHandlers, Unfinished, FrameTaker<Lease
 
   lease(length: number): Lease | null {
     this.#lacks = 'room';
-    if (!this.#room.take(this, length)) return null;
+    if (!this.#budget.take(this, length)) return null;
     this.#lacks = 'memory';
-    const lease = this.#desk.lease(length);
-    if (lease === null) this.#room.give(this);
+    const lease = this.#context.lease(length);
+    if (lease === null) this.#budget.give(this);
     return lease;
   }
 
-  /** Not for a frame that has to wait: it would keep the memory that it shares. */
+  /** Returns null if the frame would have to wait, because it would pin a shared buffer meanwhile. */
   leaseShort(length: number): Lease | null {
-    return this.#admits ? this.#desk.lease(length) : null;
+    return this.#admits ? this.#context.lease(length) : null;
   }
 
   take(frame: Uint8Array, lease: Lease | undefined): boolean {
-    // Whole: from here on the client can't hold it by being slow.
-    if (lease !== undefined) this.#room.give(this);
+    // A complete frame leaves the budget, since a slow client can no longer pin it.
+    if (lease !== undefined) this.#budget.give(this);
     if (!this.#admits) return false;
     const message: FrameReaderMessage =
       lease === undefined ? { type: 'frame', bytes: frame } : { type: 'frame', bytes: frame, lease };
-    if (this.#desk.network.deliver(message) === 'full') return false;
+    if (this.#context.network.deliver(message) === 'full') return false;
     this.#requests++;
     this.#bytes += frame.length;
     return true;
   }
 
-  // ---- news for the actor
+  // ---- events for the actor
 
   #after(progress: Progress): void {
     if (progress.type === 'broken') {
       this.end();
-      this.#tell({ type: 'broken', fault: progress.fault, head: [...progress.head] });
+      this.#notify({ type: 'broken', fault: progress.fault, head: [...progress.head] });
     } else if (progress.type === 'blocked') {
       this.#blockedBy = progress.by;
       this.#socket.pause();
       if (progress.by !== 'memory') return;
-      // At once: until the actor hears of it, the last who holds any may have let go, and nobody would tell later.
-      if (this.#lacks === 'memory') this.#desk.whenLeasable({ type: 'leasable' });
-      this.#tell({ type: 'starved', of: this.#lacks });
+      // Register now. Memory could be freed before the actor handles `starved`, and the wakeup would be lost.
+      if (this.#lacks === 'memory') this.#context.whenLeasable({ type: 'leasable' });
+      this.#notify({ type: 'starved', of: this.#lacks });
     } else if (this.#assembler.midFrame && !this.#frameWatched) {
       this.#frameWatched = true;
-      this.#tell({ type: 'unfinished' });
+      this.#notify({ type: 'unfinished' });
     }
   }
 
-  #tell(news: FrameReaderMessage): void {
-    if (this.#undelivered !== null) this.#undelivered.push(news);
-    else if (this.#desk.network.deliver(news) === 'full') this.#undelivered = [news];
+  #notify(pending: FrameReaderMessage): void {
+    if (this.#undelivered !== null) this.#undelivered.push(pending);
+    else if (this.#context.network.deliver(pending) === 'full') this.#undelivered = [pending];
   }
 
-  #tellAgain(news: FrameReaderMessage[]): void {
-    while (news[0] !== undefined && this.#desk.network.deliver(news[0]) === 'sent') news.shift();
-    if (news.length === 0) this.#undelivered = null;
+  #redeliver(pending: FrameReaderMessage[]): void {
+    while (pending[0] !== undefined && this.#context.network.deliver(pending[0]) === 'sent') pending.shift();
+    if (pending.length === 0) this.#undelivered = null;
   }
 }

@@ -3,7 +3,7 @@ import { FRAME_MS_MAX } from '../../src/model/limits.ts';
 import type { FrameReader } from './frame-reader.ts';
 
 export class FrameWatch {
-  /** When there is something to look at, ms on the monotonic clock. */
+  /** Deadline in monotonic ms. */
   at = Number.POSITIVE_INFINITY;
   #number = 0;
 
@@ -12,13 +12,13 @@ export class FrameWatch {
     this.#number = framesTaken;
   }
 
-  /** Is the frame that was begun still not whole? Where it is, the one that has begun since is watched from here on. */
-  isLate(intake: FrameReader, now: number): boolean {
+  /** True if the watched frame timed out. If it completed in time, starts watching the current partial frame. */
+  isLate(reader: FrameReader, now: number): boolean {
     if (now < this.at) return false;
     this.at = Number.POSITIVE_INFINITY;
-    if (!intake.clientOwesBytes) intake.unwatchFrame();
-    else if (intake.framesTaken === this.#number) return true;
-    else this.begin(intake, now);
+    if (!reader.clientOwesBytes) reader.unwatchFrame();
+    else if (reader.framesTaken === this.#number) return true;
+    else this.begin(reader, now);
     return false;
   }
 }

@@ -1,20 +1,20 @@
 /**
- * The writing half of a connection: answers as views, written in order, one write at a time, each of a bounded length,
- * so that whatever gathers in a turn or during a write goes out together. Holds what the views lie in until it is written. Copies nothing.
+ * Writes a connection's responses in order, without copying. One bounded write is in flight at a time, and responses
+ * queued meanwhile are combined into the next. Buffers stay pinned until written.
  */
 import type { Lease } from '../../runtime/actor.ts';
 import { WRITE_BYTES_MAX } from '../../src/model/limits.ts';
 
 interface Piece {
   readonly view: Uint8Array;
-  /** Released when this piece is written: it is the last of its answer. */
+  /** Set on the last piece of a response, and released once it is written. */
   readonly holds: readonly Lease[];
 }
 
 const NO_HOLDS: readonly Lease[] = [];
 const NOTHING: readonly Piece[] = [];
 
-/** Begins a write; its end is told by {@link ResponseWriter.written}. */
+/** Starts a write. The owner calls {@link ResponseWriter.written} on completion. */
 export interface Writer {
   write(views: readonly Uint8Array[]): void;
 }
@@ -30,12 +30,11 @@ export class ResponseWriter {
     this.#writer = writer;
   }
 
-  /** Bytes not yet with the operating system. */
+  /** Bytes not yet handed to the operating system. */
   get bytes(): number {
     return this.#bytes;
   }
 
-  /** Is a write under way? */
   get writing(): boolean {
     return this.#writing.length > 0;
   }
@@ -50,12 +49,12 @@ export class ResponseWriter {
       this.#enqueue(views[index] as Uint8Array, index === last ? holds : NO_HOLDS);
   }
 
-  /** Begins the next write, unless one is under way. */
+  /** Starts the next write unless one is in flight. */
   flush(): void {
     if (!this.writing && this.#queue.length > 0) this.#writeNext();
   }
 
-  /** The write under way has ended. */
+  /** Releases the buffers of the completed write. */
   written(): void {
     for (const { view, holds } of this.#writing) {
       this.#bytes -= view.length;
@@ -64,7 +63,7 @@ export class ResponseWriter {
     this.#writing = NOTHING;
   }
 
-  /** Nobody reads any more: what is not being written is dropped. */
+  /** Discards queued and future responses. An in-flight write is unaffected. */
   close(): void {
     this.#closed = true;
     for (const { view, holds } of this.#queue.splice(0)) {
@@ -73,7 +72,7 @@ export class ResponseWriter {
     }
   }
 
-  /** In pieces, so that one write is never longer than it should be. */
+  /** Splits a view so that no write exceeds `WRITE_BYTES_MAX`. */
   #enqueue(view: Uint8Array, holds: readonly Lease[]): void {
     let at = 0;
     for (; view.length - at > WRITE_BYTES_MAX; at += WRITE_BYTES_MAX)

@@ -1,4 +1,4 @@
-/** How Kafka's clients are greeted: a third of a shard's code hangs on it, and is loaded with it. Reads no byte. */
+/** Creates Kafka protocol sessions. Loaded lazily, because it imports about a third of a shard's code. */
 import { type HostPort, parseHostPort } from '../../src/model/host-port.ts';
 import { KafkaSession } from '../../src/protocols/kafka/session.ts';
 import type { ListenerInit, SessionFactory } from '../listener.ts';
@@ -16,5 +16,5 @@ export function greetKafka(init: ListenerInit, node: number, advertised = init.a
   };
 }
 
-/** Where the client came to, but for what is advertised. */
-const withoutEmpty = (place: HostPort): Partial<HostPort> => (place.host === '' ? {} : place);
+/** An advertised address overrides the socket's local address only if it has a host. */
+const withoutEmpty = (address: HostPort): Partial<HostPort> => (address.host === '' ? {} : address);

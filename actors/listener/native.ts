@@ -1,4 +1,4 @@
-/** How clients of the native protocol are greeted. Reads no byte. */
+/** Creates native protocol sessions. */
 import {
   FETCH_BYTES_MAX,
   FETCH_SESSIONS_MAX,

@@ -6,29 +6,29 @@
 import { NO_PRODUCER, readBaseSequence, readProducerId } from '../../src/model/batch.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 
-/** Beyond, all are forgotten: what follows them is taken as it comes. */
-const BEGINNINGS_MAX = 1_024;
+/** Above this size the tracker is cleared, and later batches are sent without `follows`. */
+const NEW_PRODUCERS_MAX = 1_024;
 
 export class NewProducerTracker {
-  /** Made for the first one: most connections idle, or only read. */
+  /** Created lazily, because most connections are idle or only consume. */
   #producers: Map<PartitionId, number> | null = null;
 
-  /** A batch is about to be sent. @returns its producer where that has only begun, else NO_PRODUCER. */
+  /** Call before sending a batch. Returns its producer id if that producer is still new, otherwise NO_PRODUCER. */
   sending(partition: PartitionId, batch: Uint8Array): number {
     if (readBaseSequence(batch) === 0) return this.#begin(partition, readProducerId(batch));
-    const beginner = this.#producers?.get(partition);
-    return beginner !== undefined && beginner === readProducerId(batch) ? beginner : NO_PRODUCER;
+    const newProducer = this.#producers?.get(partition);
+    return newProducer !== undefined && newProducer === readProducerId(batch) ? newProducer : NO_PRODUCER;
   }
 
   #begin(partition: PartitionId, producer: number): number {
     if (producer === NO_PRODUCER) return NO_PRODUCER;
     this.#producers ??= new Map();
-    if (this.#producers.size >= BEGINNINGS_MAX) this.#producers.clear();
+    if (this.#producers.size >= NEW_PRODUCERS_MAX) this.#producers.clear();
     this.#producers.set(partition, producer);
     return producer;
   }
 
-  /** A batch of one that had only begun was stored: the partition knows it. */
+  /** Stops tracking a producer once the partition has stored one of its batches. */
   stored(partition: PartitionId, producer: number): void {
     if (this.#producers?.get(partition) === producer) this.#producers.delete(partition);
   }

@@ -1,4 +1,4 @@
-/** Topics and producer ids: what is asked of the directory and the catalog. */
+/** Handles requests for topics, topic defaults and producer ids through the metadata cache and the catalog. */
 import type {
   AlterTopicRequest,
   CreateTopicRequest,
@@ -34,7 +34,6 @@ export function topics(desk: RequestContext, done: Done): void {
   });
 }
 
-/** createTopic, alterTopic, deleteTopic. */
 export function changeTopic(
   desk: RequestContext,
   request: CreateTopicRequest | AlterTopicRequest | DeleteTopicRequest,
@@ -45,7 +44,7 @@ export function changeTopic(
     catalogAddress(desk.node),
     (number) => changeOf(request, number),
     (answer) => {
-      // Each member of the union has its own name of the call.
+      // The cast is needed because each reply type has its own literal `call`.
       if (answer.type === 'changed') done({ call, topic: answer.topic } as Reply, NO_HOLDS);
       else refuse(done, answer.fault);
     },

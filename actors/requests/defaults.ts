@@ -9,7 +9,7 @@ type Defaults = Extract<CatalogAnswer, { readonly type: 'defaults' }>;
 export function defaultsCall(desk: RequestContext, asked: DefaultsRequest | AlterDefaultsRequest, done: Done): void {
   desk.asker.ask<CatalogRequest, Defaults>(
     catalogAddress(desk.node),
-    (request) => questionOf(asked, request),
+    (request) => defaultsMessage(asked, request),
     (answer) => {
       if (answer.type === 'refused') refuse(done, answer.fault);
       else if (asked.call === 'defaults') done({ call: 'defaults', altered: answer.altered }, NO_HOLDS);
@@ -19,7 +19,7 @@ export function defaultsCall(desk: RequestContext, asked: DefaultsRequest | Alte
   );
 }
 
-function questionOf(asked: DefaultsRequest | AlterDefaultsRequest, request: number): CatalogRequest & Numbered {
+function defaultsMessage(asked: DefaultsRequest | AlterDefaultsRequest, request: number): CatalogRequest & Numbered {
   if (asked.call === 'defaults') return { type: 'defaults', request };
   return { type: 'alterDefaults', request, change: asked.change, validateOnly: asked.validateOnly };
 }

@@ -1,6 +1,6 @@
 /**
- * fetch: the sessions of one connection, and the effects of their machine as questions to partitions. Records go from
- * the partition's memory to the socket by lease; none is copied here.
+ * Runs a connection's fetch sessions and turns their effects into partition requests. Records pass from partition
+ * memory to the socket without a copy.
  */
 import type { Lease } from '../../runtime/actor.ts';
 import { assert, unreachable } from '../../src/model/assert.ts';
@@ -16,9 +16,9 @@ import { ANSWER_MS_MAX, type Done, NO_HOLDS, type RequestContext, refuse } from 
 type Records = Extract<PartitionAnswer, { readonly type: 'records' }>;
 type Ready = Extract<PartitionAnswer, { readonly type: 'ready' }>;
 
-/** So many are told that what they gave was taken: a client that does not read makes nobody remember more. */
-const GIVERS_MAX = 1_024;
-/** Nobody answers it. */
+/** Limit on pending `taken` hints, which accumulate while a client is not reading. */
+const HINTS_MAX = 1_024;
+/** A read-ahead hint; it has no reply. */
 const TAKEN: PartitionRequest = { type: 'taken', request: 0 };
 
 interface Waiting {
@@ -26,14 +26,14 @@ interface Waiting {
   readonly alarm: number;
 }
 
-/** A session, and what is under way for it. */
-class Following {
+/** A fetch session and its pending requests. */
+class OpenSession {
   readonly number: number;
   readonly machine = new FetchSession<Lease>();
-  /** Fetches by token: the one being answered and the one queued behind it. */
+  /** Keyed by token: the active fetch and at most one queued behind it. */
   readonly waiting = new NumberMap<Waiting>();
   busy = false;
-  /** Bytes of the shard's room that it has taken for what it follows, or is about to. */
+  /** Heap budget reserved for the session's partitions, including those being added. */
   roomTaken = 0;
 
   constructor(number: number) {
@@ -46,13 +46,13 @@ type Watch = Extract<FetchEffect<Lease>, { readonly type: 'watch' }>;
 
 export class Fetches {
   readonly #desk: RequestContext;
-  /** Reads that wait until the client has taken what it was given. */
-  readonly #readsWaiting: { readonly session: Following; readonly read: Read }[] = [];
-  /** Bytes that reads in flight may bring, and of records read and not answered. */
+  /** Reads delayed until the client consumes earlier responses. */
+  readonly #readsWaiting: { readonly session: OpenSession; readonly read: Read }[] = [];
+  /** Bytes reserved for in-flight reads, plus records that are not yet part of a response. */
   #bytesHeld = 0;
-  /** Partitions, by id, that have given records since the client had taken all that there was. */
-  readonly #givers = new NumberMap<FetchPartition>();
-  readonly #sessions = new Map<number, Following>();
+  /** Partitions that returned records since the output queue was last empty, by id. */
+  readonly #pendingHints = new NumberMap<FetchPartition>();
+  readonly #sessions = new Map<number, OpenSession>();
   #lastSession = 0;
   #token = 0;
 
@@ -60,7 +60,6 @@ export class Fetches {
     this.#desk = desk;
   }
 
-  /** Nothing is followed. */
   get idle(): boolean {
     return this.#sessions.size === 0;
   }
@@ -82,79 +81,79 @@ export class Fetches {
       if (session.machine.fetch(token, request)) return;
       this.#desk.asker.forget(alarm);
       session.waiting.take(token);
-      refuse(done, fault('TOO_MANY_REQUESTS', `two fetches of session ${session.number} wait already`));
+      refuse(done, fault('TOO_MANY_REQUESTS', `fetch session ${session.number} already has two pending fetches`));
     });
   }
 
-  /** Answers every fetch with what it has and ends the sessions. */
+  /** Completes pending fetches with the data read so far and closes all sessions. */
   closeAll(): void {
     for (const session of this.#sessions.values()) this.#close(session);
   }
 
-  /** Finds or opens the session, or refuses. */
-  #session(request: FetchRequest, done: Done): Following | undefined {
+  /** Finds or creates the session. Rejects the request and returns undefined on failure. */
+  #session(request: FetchRequest, done: Done): OpenSession | undefined {
     const session = this.#sessions.get(request.session);
     if (session === undefined && request.session !== 0) {
       refuse(done, fault('INVALID_REQUEST', `session: there is no session ${request.session}`));
       return undefined;
     }
     if ((session?.machine.size ?? 0) + request.add.length - request.drop.length > PARTITIONS_PER_REQUEST_MAX) {
-      refuse(done, fault('INVALID_REQUEST', `add: a session follows ${PARTITIONS_PER_REQUEST_MAX} partitions at most`));
+      refuse(done, fault('INVALID_REQUEST', `add: a session can hold at most ${PARTITIONS_PER_REQUEST_MAX} partitions`));
       return undefined;
     }
-    if (session !== undefined) return this.#takeRoom(request, done) ? session : undefined;
+    if (session !== undefined) return this.#reserveBudget(request, done) ? session : undefined;
     if (this.#sessions.size >= FETCH_SESSIONS_MAX) {
       refuse(done, fault('TOO_MANY_REQUESTS', `this connection has ${FETCH_SESSIONS_MAX} fetch sessions; close one`));
       return undefined;
     }
-    if (!this.#takeRoom(request, done)) return undefined;
-    const opened = new Following(++this.#lastSession);
+    if (!this.#reserveBudget(request, done)) return undefined;
+    const opened = new OpenSession(++this.#lastSession);
     this.#sessions.set(opened.number, opened);
     return opened;
   }
 
-  #takeRoom({ add }: FetchRequest, done: Done): boolean {
+  #reserveBudget({ add }: FetchRequest, done: Done): boolean {
     if (this.#desk.heapRoom.take(add.length * FOLLOWED_BYTES)) return true;
-    refuse(done, fault('OVERLOADED', `clients follow too many partitions here for ${add.length} more; drop some`));
+    refuse(done, fault('OVERLOADED', `too many partitions in fetch sessions to add ${add.length} more; drop some`));
     return false;
   }
 
-  /** Gives back what was taken for partitions that were followed already, are dropped or have failed. */
-  #giveRoom(session: Following): void {
+  /** Releases the budget reserved for duplicate, dropped or failed partitions. */
+  #releaseBudget(session: OpenSession): void {
     const bytes = session.machine.wanted * FOLLOWED_BYTES;
     if (bytes >= session.roomTaken) return;
     this.#desk.heapRoom.give(session.roomTaken - bytes);
     session.roomTaken = bytes;
   }
 
-  /** Nothing is carried out any more: only the room goes back. */
+  /** Discards all sessions without responding, and releases their budget. */
   forfeit(): void {
     for (const session of this.#sessions.values()) this.#desk.heapRoom.give(session.roomTaken);
     this.#sessions.clear();
   }
 
-  #close(session: Following): void {
+  #close(session: OpenSession): void {
     this.#sessions.delete(session.number);
     this.#step(session, () => session.machine.close());
   }
 
-  /** One input to the machine, then its effects; an effect that leads to another input at once is put behind. */
-  #step(session: Following, input: () => void): void {
+  /** Applies an input to the state machine and runs its effects. Reentrant calls only queue their effects. */
+  #step(session: OpenSession, input: () => void): void {
     input();
     if (session.busy) return;
     session.busy = true;
     const effects = session.machine.effects;
     for (let next = 0; next < effects.length; next++) {
       const effect = effects[next];
-      assert(effect !== undefined, 'effects are dense');
+      assert(effect !== undefined, 'the effect list must have no holes');
       this.#perform(session, effect);
     }
     effects.length = 0;
     session.busy = false;
-    this.#giveRoom(session);
+    this.#releaseBudget(session);
   }
 
-  #perform(session: Following, effect: FetchEffect<Lease>): void {
+  #perform(session: OpenSession, effect: FetchEffect<Lease>): void {
     switch (effect.type) {
       case 'locate':
         this.#locate(session, effect.of);
@@ -173,14 +172,14 @@ export class Fetches {
         effect.hold.release();
         break;
       case 'answer':
-        this.#answer(session, effect);
+        this.#respond(session, effect);
         break;
       default:
         unreachable(effect);
     }
   }
 
-  #locate(session: Following, of: FetchPartition): void {
+  #locate(session: OpenSession, of: FetchPartition): void {
     this.#desk.topics.locate(of, (where) => {
       this.#step(session, () => {
         if (where.ok) session.machine.located(of, where.value);
@@ -189,18 +188,18 @@ export class Fetches {
     });
   }
 
-  /** The client has taken answers. */
+  /** Called after a socket write: sends read-ahead hints and resumes delayed reads. */
   written(): void {
-    if (this.#givers.size > 0 && this.#desk.unsentBytes() === 0) {
-      for (const of of this.#givers.values()) this.#desk.asker.tell<PartitionRequest>(this.#address(of), TAKEN);
-      this.#givers.clear();
+    if (this.#pendingHints.size > 0 && this.#desk.unsentBytes() === 0) {
+      for (const of of this.#pendingHints.values()) this.#desk.asker.tell<PartitionRequest>(this.#address(of), TAKEN);
+      this.#pendingHints.clear();
     }
     this.readOn();
   }
 
   /**
-   * Begins the reads that there is room for, in order. What takes the room is being read, being written, or is answered now:
-   * were it kept for a larger answer, those who have something would wait for each other.
+   * Starts queued reads, in order, up to the response memory limit. At the limit, fetches respond early with partial
+   * data; otherwise they could each hold memory while waiting for the others to free it.
    */
   readOn(): void {
     for (let first = this.#readsWaiting[0]; first !== undefined; first = this.#readsWaiting[0]) {
@@ -209,10 +208,10 @@ export class Fetches {
       this.#readsWaiting.shift();
       this.#read(first.session, first.read);
     }
-    if (this.#readsWaiting.length > 0) this.#cutShort();
+    if (this.#readsWaiting.length > 0) this.#respondEarly();
   }
 
-  #cutShort(): void {
+  #respondEarly(): void {
     for (const waiting of [...this.#readsWaiting]) {
       this.#step(waiting.session, () => {
         const at = this.#readsWaiting.indexOf(waiting);
@@ -221,18 +220,18 @@ export class Fetches {
     }
   }
 
-  #read(session: Following, { of, offset, bytesMax, uncommitted }: Read): void {
+  #read(session: OpenSession, { of, offset, bytesMax, uncommitted }: Read): void {
     this.#bytesHeld += bytesMax;
     this.#desk.asker.ask<PartitionRequest, Records>(
       this.#address(of),
       (request) => ({ type: 'read', request, offset, bytesMax, uncommitted }),
-      (answer) => {
+      (response) => {
         this.#bytesHeld -= bytesMax;
         this.#step(session, () => {
-          if (answer.type === 'refused') session.machine.failed(of, answer.fault);
-          else if (session.machine.records(of, answer, answer.lease)) {
-            this.#bytesHeld += answer.bytes.length;
-            this.#gave(of);
+          if (response.type === 'refused') session.machine.failed(of, response.fault);
+          else if (session.machine.records(of, response, response.lease)) {
+            this.#bytesHeld += response.bytes.length;
+            this.#queueHint(of);
           }
         });
         this.readOn();
@@ -241,20 +240,20 @@ export class Fetches {
     );
   }
 
-  #gave(of: FetchPartition): void {
-    if (of.id !== undefined && this.#givers.size < GIVERS_MAX) this.#givers.set(of.id, of);
+  #queueHint(of: FetchPartition): void {
+    if (of.id !== undefined && this.#pendingHints.size < HINTS_MAX) this.#pendingHints.set(of.id, of);
   }
 
-  #watch(session: Following, { of, offset, uncommitted }: Watch): void {
+  #watch(session: OpenSession, { of, offset, uncommitted }: Watch): void {
     of.watch = this.#desk.asker.ask<PartitionRequest, Ready>(
       this.#address(of),
       (request) => ({ type: 'watch', request, offset, uncommitted }),
-      (answer) => {
+      (response) => {
         of.watch = undefined;
-        // A partition that went down is read again, which starts it or tells why not.
-        if (answer.type === 'ready' || answer.fault.code === 'UNAVAILABLE')
+        // If the partition terminated, read again: that either restarts it or returns the error.
+        if (response.type === 'ready' || response.fault.code === 'UNAVAILABLE')
           this.#step(session, () => session.machine.ready(of));
-        else this.#step(session, () => session.machine.failed(of, answer.fault));
+        else this.#step(session, () => session.machine.failed(of, response.fault));
       },
       Number.POSITIVE_INFINITY,
     );
@@ -268,16 +267,16 @@ export class Fetches {
     this.#desk.asker.tell<PartitionRequest>(this.#address(of), { type: 'unwatch', request: number });
   }
 
-  #answer(session: Following, effect: Extract<FetchEffect<Lease>, { readonly type: 'answer' }>): void {
+  #respond(session: OpenSession, effect: Extract<FetchEffect<Lease>, { readonly type: 'answer' }>): void {
     const waiting = session.waiting.take(effect.token);
-    assert(waiting !== undefined, 'a fetch is answered once');
+    assert(waiting !== undefined, 'a fetch must get exactly one response');
     this.#desk.asker.forget(waiting.alarm);
     for (const part of effect.parts) this.#bytesHeld -= part.bytes.length;
     waiting.done({ call: 'fetch', session: session.number, parts: effect.parts }, effect.holds);
   }
 
   #address(of: FetchPartition) {
-    assert(of.id !== undefined, 'located before it is asked');
+    assert(of.id !== undefined, 'the partition id must be resolved before use');
     return this.#desk.topics.addressOf(of.id);
   }
 }

@@ -1,4 +1,4 @@
-/** Consumer groups: each call goes to the coordinator of its group; lists ask all of them. */
+/** Routes consumer group requests to the group's coordinator, and list requests to all coordinators. */
 import { coordinatorOf } from '../../src/group/hash.ts';
 import type { Result } from '../../src/model/faults.ts';
 import { GROUP_PARTITIONS } from '../../src/model/ids.ts';
@@ -13,8 +13,8 @@ import { ANSWER_MS_MAX, type Done, gatherWhole, NO_HOLDS, type RequestContext, r
 
 type Answered = Extract<CoordinatorAnswer, { readonly type: 'answered' }>;
 
-/** Asked of every coordinator. */
-type OfAll = Extract<GroupRequest, { readonly call: 'groups' | 'alteredGroups' }>;
+/** Requests that go to every coordinator. */
+type ListRequest = Extract<GroupRequest, { readonly call: 'groups' | 'alteredGroups' }>;
 
 export function groupCall(desk: RequestContext, request: GroupRequest, done: Done): void {
   if (request.call === 'groups' || request.call === 'alteredGroups') {
@@ -27,15 +27,15 @@ export function groupCall(desk: RequestContext, request: GroupRequest, done: Don
   });
 }
 
-/** Members that wait for each other wait as long as the slowest of them may take; the coordinator sees to it. */
-const BARRIER_MS_MAX = 2 ** 31;
+/** JoinGroup and SyncGroup have no effective timeout here; the coordinator enforces the rebalance timeout. */
+const REBALANCE_MS_MAX = 2 ** 31;
 
 function waitOf(request: GroupRequest): number {
-  if (request.call === 'joinGroup' || request.call === 'syncGroup') return BARRIER_MS_MAX;
+  if (request.call === 'joinGroup' || request.call === 'syncGroup') return REBALANCE_MS_MAX;
   return request.call === 'heartbeat' ? request.waitMs : 0;
 }
 
-function list(desk: RequestContext, request: OfAll, done: Done): void {
+function list(desk: RequestContext, request: ListRequest, done: Done): void {
   const settle = gatherWhole<GroupReply>(GROUP_PARTITIONS, done, (replies) => {
     if (request.call === 'groups') {
       const groups = replies.flatMap((reply) => (reply.call === 'groups' ? reply.groups : []));

@@ -1,8 +1,8 @@
-/** Jobs in threads of their own that a connection waits for: each is settled once, by its result or by a fault. */
+/** Tracks a connection's jobs in the worker pool. Each completes once, with a result or a fault. */
 import type { Context, Message } from '../../runtime/actor.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
 
-/** The answer of a thread, to be handed back to {@link Jobs.receive}. */
+/** A job's outcome, which the actor passes to {@link Jobs.receive}. */
 export interface JobDone extends Message {
   readonly type: 'jobDone';
   readonly job: number;
@@ -30,7 +30,7 @@ export class Jobs {
     this.#context.run(name, argument, (error, result) => ({ type: 'jobDone', job, error, result }));
   }
 
-  /** More jobs than the threads have room for are refused by them, and so is who asked. */
+  /** Pool errors, such as a full job queue, are reported as OVERLOADED. */
   receive({ job, error, result }: JobDone): void {
     const then = this.#waiting.get(job);
     this.#waiting.delete(job);

@@ -1,7 +1,7 @@
 /**
- * Requests of one connection whose answers are as long as what the node has: one is carried out at a time, since each may take
- * several times its length until it is sent, and none while the client leaves too much unread. The others stand in line, in order.
- * Short answers never do.
+ * Serializes a connection's requests whose response size grows with the broker's state, such as topic lists. Building
+ * one can take several times its size in memory, so they run one at a time, in order, and pause while the client is not
+ * reading.
  */
 import { OUTBOX_BYTES_MAX } from '../../src/model/limits.ts';
 import type { Request } from '../../src/protocols/request.ts';
@@ -35,17 +35,17 @@ export function hasLongAnswer(request: Request): boolean {
 
 export class LargeResponses {
   readonly #unsentBytes: () => number;
-  readonly #line: (() => void)[] = [];
+  readonly #queue: (() => void)[] = [];
   #running = false;
 
-  /** @param unsentBytes of answers that the client has not taken yet. */
+  /** @param unsentBytes returns the size of the connection's output queue. */
   constructor(unsentBytes: () => number) {
     this.#unsentBytes = unsentBytes;
   }
 
-  /** Calls `run` in its turn; whoever is behind waits until it is done. */
+  /** Queues `run`. The next request starts after this one has responded. */
   start(run: (done: Done) => void, done: Done): void {
-    this.#line.push(() =>
+    this.#queue.push(() =>
       run((reply, holds) => {
         this.#running = false;
         done(reply, holds);
@@ -55,10 +55,10 @@ export class LargeResponses {
     this.advance();
   }
 
-  /** An answer was given, or the client has read some. */
+  /** Starts the next request if possible. Called after each response and socket write. */
   advance(): void {
     if (this.#running || this.#unsentBytes() >= OUTBOX_BYTES_MAX) return;
-    const next = this.#line.shift();
+    const next = this.#queue.shift();
     this.#running = next !== undefined;
     next?.();
   }

@@ -1,4 +1,7 @@
-/** node: what the node is, asked of the census of every shard; a shard whose census is away is starting. */
+/**
+ * Handles the `node` request by collecting the status of all shards. A shard that does not reply is reported as
+ * starting.
+ */
 import { failed, ok, type Result } from '../../src/model/faults.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import type { NodeReply } from '../../src/protocols/request.ts';
@@ -28,11 +31,13 @@ function countShards(desk: RequestContext, topics: readonly Topic[], done: Done)
     );
 }
 
-/** All shards share one disk: the first that knows its space speaks for it, each for its own writes. */
+/**
+ * Shards share one disk, so any shard's space measurement will do. Writes count as refused if any shard refuses them.
+ */
 function storageOf({ facts }: RequestContext, answers: readonly (Counted | Refused)[]): Result<NodeReply['storage']> {
   const counted = answers.filter((answer) => answer.type === 'counted');
   const space = (counted.find((answer) => answer.space.ok) ?? counted[0])?.space;
-  if (space === undefined) return failed('UNAVAILABLE', 'no shard says how its storage is');
+  if (space === undefined) return failed('UNAVAILABLE', 'no shard reported its storage status');
   if (!space.ok) return space;
   const { freeBytes, totalBytes } = space.value;
   const refusingWrites = counted.some((answer) => answer.refusingWrites);

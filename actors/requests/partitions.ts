@@ -1,6 +1,6 @@
 /**
- * What is asked of partitions themselves: where offsets and times lie, to forget records, how much is there, which producers
- * they know, and to end what one of these has open. Each answers for itself; one that is refused keeps out no other.
+ * Handles requests that fan out to partitions: offset lookups, record deletion, descriptions and transaction markers.
+ * Each partition succeeds or fails independently.
  */
 import type { Fault, Result } from '../../src/model/faults.ts';
 import { CATALOG_PARTITION, id, type PartitionId, type PartitionIndex } from '../../src/model/ids.ts';
@@ -20,14 +20,14 @@ import { tooManyQuestions } from './question-room.ts';
 import { ANSWER_MS_MAX, type Done, gather, NO_HOLDS, type RequestContext, refuse } from './request-context.ts';
 import type { Numbered, Refused } from './request-tracker.ts';
 
-type Given = Exclude<PartitionAnswer, Refused>;
+type Success = Exclude<PartitionAnswer, Refused>;
 type Found = Extract<PartitionAnswer, { readonly type: 'found' }>;
 type Trimmed = Extract<PartitionAnswer, { readonly type: 'trimmed' }>;
 type Appended = Extract<PartitionAnswer, { readonly type: 'appended' }>;
 type Producers = Extract<PartitionAnswer, { readonly type: 'producers' }>;
 type Described = Extract<PartitionAnswer, { readonly type: 'described' }>;
 
-type Asked =
+type PartitionCall =
   | OffsetsRequest
   | DeleteRecordsRequest
   | DescribeTopicRequest
@@ -35,7 +35,7 @@ type Asked =
   | MarkTransactionRequest
   | DescribeProducersRequest;
 
-export function partitionCall(desk: RequestContext, request: Asked, done: Done): void {
+export function partitionCall(desk: RequestContext, request: PartitionCall, done: Done): void {
   switch (request.call) {
     case 'offsets':
       offsets(desk, request, done);
@@ -58,22 +58,22 @@ export function partitionCall(desk: RequestContext, request: Asked, done: Done):
   }
 }
 
-/** What a partition said, or why it did not. */
-type Part<Told> = TopicIdPartition & (Told | { readonly fault: Fault });
+/** One partition's result or error. */
+type Part<Fields> = TopicIdPartition & (Fields | { readonly fault: Fault });
 
 /**
- * Asks the partition of each place.
- * @param told what of an answer counts
- * @param then runs once, with all parts in the order of their places
+ * Sends a request to each partition.
+ * @param extract selects the result fields from a reply.
+ * @param then called once, with the results in request order.
  */
-function askEach<P extends TopicIdPartition, A extends Given, Told extends object>(
+function askEach<P extends TopicIdPartition, A extends Success, Fields extends object>(
   desk: RequestContext,
   places: readonly P[],
   make: (request: number, place: P) => PartitionRequest & Numbered,
-  told: (answer: A) => Told,
-  then: (parts: readonly Part<Told>[]) => void,
+  extract: (answer: A) => Fields,
+  then: (parts: readonly Part<Fields>[]) => void,
 ): void {
-  const settle = gather<Part<Told>>(places.length, then);
+  const settle = gather<Part<Fields>>(places.length, then);
   places.forEach((place, index) => {
     const { topic, partition } = place;
     desk.topics.locate(place, (where) => {
@@ -86,7 +86,7 @@ function askEach<P extends TopicIdPartition, A extends Given, Told extends objec
         (request) => make(request, place),
         (answer) => {
           if (answer.type === 'refused') settle(index, { topic, partition, fault: answer.fault });
-          else settle(index, { topic, partition, ...told(answer) });
+          else settle(index, { topic, partition, ...extract(answer) });
         },
         desk.monotonic() + ANSWER_MS_MAX,
       );
@@ -114,7 +114,7 @@ function deleteRecords(desk: RequestContext, { parts: asked }: DeleteRecordsRequ
   );
 }
 
-/** By an admin: the coordinator of the transaction hears nothing of it. */
+/** Writes markers for an administrator, bypassing the transaction coordinator. */
 function markTransaction(desk: RequestContext, asked: MarkTransactionRequest, done: Done): void {
   const { places, producer, epoch, commit, coordinatorEpoch, protocol } = asked;
   const anew = protocol === 2;
@@ -137,7 +137,7 @@ function describeProducers(desk: RequestContext, { places }: DescribeProducersRe
   );
 }
 
-/** Told by the log's partition, which knows it while the catalog still reads. */
+/** Queries the catalog's partition directly, which works even while the catalog is replaying it. */
 function catalogLog(desk: RequestContext, done: Done): void {
   desk.asker.ask<PartitionRequest, Described>(
     desk.topics.addressOf(CATALOG_PARTITION),

@@ -1,6 +1,6 @@
 /**
- * produce: `validate` each batch, `append` it at its partition, gather the answers. Requests of one connection reach a
- * partition in the order in which they came, also when a topic must be looked up first. Copies no batch.
+ * Handles produce requests: validates each batch, sends it to its partition and collects the replies. A connection's
+ * batches reach a partition in arrival order, even if a topic lookup is needed first.
  */
 import type { Lease } from '../../runtime/actor.ts';
 import { BATCH_HEADER_BYTES, NO_PRODUCER, readBaseSequence } from '../../src/model/batch.ts';
@@ -26,48 +26,48 @@ import type { Refused } from './request-tracker.ts';
 import { partitionAt } from './topics.ts';
 
 type Part = ProduceRequest['parts'][number];
-type Answer = ProduceReply['parts'][number];
+type PartResult = ProduceReply['parts'][number];
 type Append = Extract<PartitionRequest, { readonly type: 'append' }>;
 type Appended = Extract<PartitionAnswer, { readonly type: 'appended' }>;
 
 type Prepared = Result<'as it came' | Written>;
-/** A batch, and the memory that it lies in where that is not private. */
+/** A batch, with its lease if it is in arena memory. */
 interface Written {
   readonly bytes: Uint8Array;
   readonly lease: Lease | undefined;
 }
 
-/** A request on its way to its partitions. */
+/** A produce request that has not been dispatched yet. */
 interface Entry {
   readonly request: ProduceRequest;
-  /** The frame that the batches lie in; none for small frames, which lie in private memory. */
+  /** Pins the request frame. Absent for small frames, which are outside the arena. */
   readonly lease: Lease | undefined;
   readonly deadline: number;
   readonly done: Done;
-  /** Topics that had to be looked up; null while there is none. */
+  /** Results of topic lookups; null if none was needed. */
   found: Map<TopicId, Result<Topic>> | null;
-  /** What it waits for: first topics that are being looked up, then batches that a job thread has. */
+  /** Outstanding operations: first topic lookups, then validation jobs. */
   missing: number;
-  /** By part: found right, written anew or refused, where its topic wants more than a sound batch. */
+  /** Outcome per batch (accepted, rewritten or rejected) for topics with a batch policy. */
   prepared: Map<Part, Prepared> | null;
   isPrepared: boolean;
 }
 
-function isAnswered({ acks, tellRefused }: ProduceRequest, parts: readonly Answer[]): boolean {
+function needsResponse({ acks, tellRefused }: ProduceRequest, parts: readonly PartResult[]): boolean {
   return acks !== 'none' || (tellRefused === true && parts.some((part) => 'fault' in part));
 }
 
-/** The requests of one connection in their order. */
+/** Dispatches one connection's produce requests in order. */
 export class ProduceHandler {
   readonly #desk: RequestContext;
   readonly #waiting: Entry[] = [];
-  readonly #beginnings = new NewProducerTracker();
+  readonly #newProducers = new NewProducerTracker();
 
   constructor(desk: RequestContext) {
     this.#desk = desk;
   }
 
-  /** Takes over the lease. */
+  /** Takes ownership of the lease. */
   start(request: ProduceRequest, lease: Lease | undefined, done: Done): void {
     const deadline = this.#desk.monotonic() + request.timeoutMs;
     const entry: Entry = {
@@ -104,7 +104,7 @@ export class ProduceHandler {
     }
   }
 
-  /** What must be opened goes through a job thread; the order of the connection's batches is kept, and so they wait. */
+  /** Applies the topics' batch policies. Decompression runs on a job thread; later requests wait, to preserve order. */
   #prepare(entry: Entry): void {
     entry.isPrepared = true;
     for (const part of entry.request.parts) {
@@ -127,7 +127,7 @@ export class ProduceHandler {
     }
   }
 
-  /** What a job thread has written goes on as all batches do: in leased memory. */
+  /** Copies a batch that a job rewrote into arena memory. */
   #keep(met: Result<Met>): Prepared {
     if (!met.ok) return met;
     const bytes = met.value;
@@ -140,14 +140,14 @@ export class ProduceHandler {
 
   #append(entry: Entry): void {
     const { request, lease, done } = entry;
-    const settle = gather<Answer>(request.parts.length, (parts) =>
-      done(isAnswered(request, parts) ? { call: 'produce', parts } : null, NO_HOLDS),
+    const settle = gather<PartResult>(request.parts.length, (parts) =>
+      done(needsResponse(request, parts) ? { call: 'produce', parts } : null, NO_HOLDS),
     );
     request.parts.forEach((part, index) => {
       const { topic, partition } = part;
       const where = this.#locate(part, entry.found);
       const prepared = entry.prepared?.get(part);
-      const wrong = where.ok ? this.#judge(part, prepared) : where.fault;
+      const wrong = where.ok ? this.#validate(part, prepared) : where.fault;
       const written = prepared?.ok === true && prepared.value !== 'as it came' ? prepared.value : null;
       if (!where.ok || wrong !== null) {
         written?.lease?.release();
@@ -168,12 +168,12 @@ export class ProduceHandler {
     lease?.release();
   }
 
-  #judge({ batch }: Part, prepared: Prepared | undefined): Fault | null {
+  #validate({ batch }: Part, prepared: Prepared | undefined): Fault | null {
     if (prepared === undefined) return checkBatch(batch, this.#desk.crc32c);
     return prepared.ok ? null : prepared.fault;
   }
 
-  /** Where the topic wants the node's time the batch gets it. @returns that time. */
+  /** Stamps the batch and returns the time if the topic uses LogAppendTime; otherwise returns null. */
   #stamp(part: Part, { found }: Entry, batch: Uint8Array): Timestamp | null {
     if (this.#topic(part, found)?.settings.timestamps !== 'append') return null;
     const now = this.#desk.now();
@@ -181,7 +181,7 @@ export class ProduceHandler {
     return id<Timestamp>(now);
   }
 
-  /** A hold on its memory goes with each batch. */
+  /** Sends a batch to its partition, which takes over the lease. */
   #send(
     { request, deadline }: Entry,
     { bytes, lease }: Written,
@@ -193,24 +193,24 @@ export class ProduceHandler {
     if (request.acks === 'none') {
       const heard = request.tellRefused === true ? REFUSALS_ONLY : 0;
       const message = appendOf({ request: heard, acks: 'none', bytes }, lease, request.transaction);
-      // In flight until it has left, so that what finds no room stays with the client.
+      // The request stays in flight until the mailbox accepts it, which applies back-pressure to acks=0 clients.
       asker.tell<PartitionRequest>(to, message, () => settle({ type: 'appended', baseOffset: id(0), begin: id(0) }));
       return;
     }
     const make = (number: number): Append =>
       appendOf({ request: number, acks: 'all', bytes }, lease, request.transaction);
-    const beginner = this.#beginnings.sending(partition, bytes);
-    if (beginner === NO_PRODUCER) {
+    const newProducer = this.#newProducers.sending(partition, bytes);
+    if (newProducer === NO_PRODUCER) {
       asker.ask<PartitionRequest, Appended>(to, make, settle, deadline);
       return;
     }
     const follows = readBaseSequence(bytes) > 0;
     const heard = (answer: Appended | Refused): void => {
-      if (answer.type === 'appended') this.#beginnings.stored(partition, beginner);
+      if (answer.type === 'appended') this.#newProducers.stored(partition, newProducer);
       settle(answer);
     };
-    const makeTold = (number: number): Append => (follows ? { ...make(number), follows } : make(number));
-    asker.ask<PartitionRequest, Appended>(to, makeTold, heard, deadline);
+    const makeFlagged = (number: number): Append => (follows ? { ...make(number), follows } : make(number));
+    asker.ask<PartitionRequest, Appended>(to, makeFlagged, heard, deadline);
   }
 
   #topic(place: TopicIdPartition, found: Entry['found']): Topic | undefined {
@@ -227,7 +227,7 @@ export class ProduceHandler {
   }
 }
 
-/** Written out: to spread objects into it would cost more than to send it. */
+/** Uses literals on the common path, because an object spread would cost more than the send. */
 function appendOf(
   { request, acks, bytes }: Pick<Append, 'request' | 'acks' | 'bytes'>,
   lease: Lease | undefined,

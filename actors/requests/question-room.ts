@@ -9,14 +9,14 @@ import type { Done } from './request-context.ts';
 
 export const FEW_PLACES = 16;
 
-/** Partitions that a request names. */
+/** Number of partitions in a request. */
 export function placesOf(request: Request): number {
   if ('parts' in request) return request.parts.length;
   return 'places' in request ? (request.places?.length ?? 0) : 0;
 }
 
 export const tooManyQuestions = (places: number): Fault =>
-  fault('OVERLOADED', `clients ask about too many partitions here; ${places} more do not fit now`);
+  fault('OVERLOADED', `too many partition requests are in flight to accept ${places} more`);
 
 export class InFlightBudget {
   readonly #heapRoom: HeapBudget;
@@ -26,7 +26,7 @@ export class InFlightBudget {
     this.#heapRoom = heapRoom;
   }
 
-  /** @returns what gives the room back and answers; null when there is none. */
+  /** Reserves budget and returns a wrapper of `done` that releases it, or null if the budget is exhausted. */
   take(places: number, done: Done): Done | null {
     if (places <= FEW_PLACES) return done;
     const bytes = places * QUESTION_BYTES;
@@ -39,7 +39,7 @@ export class InFlightBudget {
     };
   }
 
-  /** Nothing is asked any more. */
+  /** Releases all reservations. */
   end(): void {
     this.#heapRoom.give(this.#bytes);
     this.#bytes = 0;

@@ -1,8 +1,7 @@
 /**
- * Quotas of one connection's client: whether it has any, looked up anew now and then; what it uses is told to the catalog,
- * which counts for all connections together and says how long the client is to be quiet. Who has no quota costs nothing.
- * Time is that of the connection's actor: reading requests, checking and asking, making answers. What partitions and
- * groups do for them, and the socket, is not in it.
+ * Enforces client quotas on one connection. Usage is reported to the catalog, which sums it across connections and
+ * returns the throttle time; clients without quotas report nothing. Request time counts only work in the connection
+ * actor, not in partitions, coordinators or the socket.
  */
 import { failed } from '../../src/model/faults.ts';
 import type { QuotaKind, QuotaLimits } from '../../src/model/quota.ts';
@@ -14,7 +13,7 @@ type Limits = Extract<CatalogAnswer, { readonly type: 'limits' }>;
 type Charged = Extract<CatalogAnswer, { readonly type: 'charged' }>;
 type Quotas = Extract<CatalogAnswer, { readonly type: 'quotas' }>;
 
-/** A change of quotas is noticed after so long, ms. */
+/** Refresh interval for the cached limits. */
 const LOOK_UP_MS = 1_000;
 const NONE: QuotaLimits = { produce: null, fetch: null, request: null };
 
@@ -23,20 +22,20 @@ export class ClientQuotas {
   #client: string | null = null;
   #limits = NONE;
   #lookUpAt = 0;
-  #asking = false;
-  /** Of the time that is not charged yet, ms. */
+  #refreshing = false;
+  /** Processing time that has not been charged yet. */
   #spentMs = 0;
 
   constructor(desk: RequestContext) {
     this.#desk = desk;
   }
 
-  /** As far as they are known by now. */
+  /** The most recently fetched limits. */
   get limits(): QuotaLimits {
     return this.#limits;
   }
 
-  /** A request begins: are there quotas, if that has not been asked for a while? */
+  /** Called for each request; refreshes the limits if they are stale or the client id changed. */
   lookUp(): void {
     const client = this.#desk.client();
     if (client !== this.#client) {
@@ -45,31 +44,31 @@ export class ClientQuotas {
       this.#lookUpAt = 0;
     }
     const now = this.#desk.monotonic();
-    if (now >= this.#lookUpAt && !this.#asking) this.#lookUp(client, now);
+    if (now >= this.#lookUpAt && !this.#refreshing) this.#lookUp(client, now);
   }
 
   #lookUp(client: string, now: number): void {
-    this.#asking = true;
+    this.#refreshing = true;
     this.#lookUpAt = now + LOOK_UP_MS;
     this.#desk.asker.ask<CatalogRequest, Limits>(
       catalogAddress(this.#desk.node),
       (request) => ({ type: 'limits', request, client }),
       (answer) => {
-        this.#asking = false;
+        this.#refreshing = false;
         if (answer.type === 'limits' && client === this.#client) this.#limits = answer.limits;
       },
       now + ANSWER_MS_MAX,
     );
   }
 
-  /** Counts the time, where there is a quota of it. */
+  /** Runs `run` and counts its duration toward the request quota. */
   timed(run: () => void): void {
     const begunAt = this.#desk.monotonic();
     run();
     this.#spentMs += this.#desk.monotonic() - begunAt;
   }
 
-  /** Charges the time since it was charged last. */
+  /** Charges the accumulated processing time. */
   settle(then: (throttleMs: number) => void): void {
     const spentMs = this.#spentMs;
     this.#spentMs = 0;
@@ -77,30 +76,30 @@ export class ClientQuotas {
     else this.charge('request', spentMs, then);
   }
 
-  /** Of bytes and of time, the longer one, without charging for what has not been given. */
+  /** Gets a fetch's throttle time, the larger of the time and byte throttles, without charging any bytes yet. */
   admit(then: (throttleMs: number) => void): void {
     this.settle((byTimeMs) => this.charge('fetch', 0, (byBytesMs) => then(Math.max(byTimeMs, byBytesMs))));
   }
 
-  /** One answer is not larger than what the client may have in a second: others may be given theirs at the same time. */
+  /** Caps a response at one second's quota, because the client's other connections may fetch at the same time. */
   get fetchBytesMax(): number {
     return this.#limits.fetch ?? Number.POSITIVE_INFINITY;
   }
 
-  /** Calls `then` with the time that the client is to be quiet, once the connection is. */
+  /** Charges usage, mutes the connection if needed, and passes the throttle time to `then`. */
   charge(kind: QuotaKind, amount: number, then: (throttleMs: number) => void): void {
-    this.#tell(kind, amount, (throttleMs) => {
+    this.#report(kind, amount, (throttleMs) => {
       if (throttleMs > 0) this.#desk.mute(throttleMs);
       then(throttleMs);
     });
   }
 
-  /** What was given: the next fetch hears of it. */
+  /** Charges fetched bytes. Any throttling applies to the next fetch. */
   gave(sizeBytes: number): void {
-    this.#tell('fetch', sizeBytes, () => undefined);
+    this.#report('fetch', sizeBytes, () => undefined);
   }
 
-  #tell(kind: QuotaKind, amount: number, then: (throttleMs: number) => void): void {
+  #report(kind: QuotaKind, amount: number, then: (throttleMs: number) => void): void {
     const client = this.#desk.client();
     this.#desk.asker.ask<CatalogRequest, Charged>(
       catalogAddress(this.#desk.node),
@@ -134,7 +133,7 @@ function alterQuota(desk: RequestContext, { change, validateOnly }: AlterQuotaRe
     (request) => ({ type: 'alterQuota', request, change, validateOnly }),
     (answer) => {
       if (answer.type === 'quotas') done({ call: 'alterQuota' }, NO_HOLDS);
-      else refuse(done, answer.type === 'refused' ? answer.fault : failed('INTERNAL', 'another answer').fault);
+      else refuse(done, answer.type === 'refused' ? answer.fault : failed('INTERNAL', 'unexpected reply').fault);
     },
     desk.monotonic() + ANSWER_MS_MAX,
   );

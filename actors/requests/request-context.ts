@@ -1,4 +1,4 @@
-/** What carrying out a request needs, gathered for one connection; and the way an answer goes back. */
+/** The per-connection context of request handlers, with helpers for budgeting requests and assembling responses. */
 import type { Address, Lease } from '../../runtime/actor.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
 import type { Fault, Result } from '../../src/model/faults.ts';
@@ -9,14 +9,14 @@ import type { InFlightBudget } from './question-room.ts';
 import type { RequestTracker } from './request-tracker.ts';
 import type { Topics } from './topics.ts';
 
-/** What a node says of itself, as far as it does not change. */
+/** Node properties that are fixed at startup. */
 export interface NodeFacts {
   readonly version: string;
   readonly cluster: string;
   readonly startedAt: NodeReply['startedAt'];
-  /** Data folder, for people. */
+  /** Path of the data directory, for display. */
   readonly folder: string;
-  /** Direct I/O works on that folder. */
+  /** Whether the data directory supports direct I/O. */
   readonly direct: boolean;
 }
 
@@ -30,50 +30,47 @@ export interface RequestContext {
   readonly facts: NodeFacts;
   readonly heapRoom: HeapBudget;
   readonly questionRoom: InFlightBudget;
-  /** Questions that are held open on purpose, to be given up when the connection ends. */
+  /** Numbers of long-polling requests, which are cancelled when the connection closes. */
   readonly longPolls: Set<number>;
-  /** Bytes of answers that the client has not taken yet. */
+  /** Response bytes not yet written to the socket. */
   unsentBytes(): number;
-  /** Takes nothing from the client for so long, ms. */
+  /** Stops reading from the client for `ms`. */
   mute(ms: number): void;
-  /** Ends the connection: what it was not to be told of has failed. */
+  /** Closes the connection, which is how a failed acks=0 produce is reported. */
   end(why: Fault): void;
   /** When the connection was opened, ms since 1970. */
   readonly openedAt: number;
-  /** Where the client is, for people. */
+  /** The client's address, for display. */
   readonly host: string;
   /** Client id of the connection. */
   client(): string;
   readonly jobs: Jobs;
-  /** Null: none is free now. */
+  /** Allocates arena memory; returns null if none is free. */
   lease(length: number): Lease | null;
-  /** Ms; never goes back. */
+  /** Monotonic clock, ms. */
   monotonic(): number;
   /** Wall clock, ms. */
   now(): number;
-  /** A UUID that nobody had before. */
+  /** Generates a random UUID. */
   freshId(): string;
 }
 
 /**
- * The answer to a request, exactly once; null where the client wants none. Views of the reply lie in `holds`, which the
- * receiver releases after writing.
+ * Completes a request, exactly once. `reply` is null if the client expects no response. `holds` pins the reply's
+ * buffers; the receiver releases them after writing.
  */
 export type Done = (reply: Reply | null, holds: readonly Lease[]) => void;
 
 export const NO_HOLDS: readonly Lease[] = [];
 
-/** Calls other than produce and fetch get this long, ms. */
+/** Timeout for requests to other actors. Produce uses the client's timeout instead. */
 export const ANSWER_MS_MAX = 30_000;
 
 export function refuse(done: Done, fault: Fault): void {
   done({ call: 'refused', fault }, NO_HOLDS);
 }
 
-/**
- * Counts answers that come one by one: `then` runs with all of them, in the order of the questions. With none to wait
- * for it runs at once.
- */
+/** Collects `count` results by index and passes them to `then`, immediately if `count` is 0. */
 export function gather<T>(count: number, then: (results: readonly T[]) => void): (index: number, result: T) => void {
   const results = new Array<T>(count);
   let left = count;
@@ -84,10 +81,7 @@ export function gather<T>(count: number, then: (results: readonly T[]) => void):
   };
 }
 
-/**
- * The same for one list of what several have. One that does not answer fails the whole: a list with holes would look
- * complete.
- */
+/** Like {@link gather}, but any failure rejects the whole request, because a partial list would look complete. */
 export function gatherWhole<T>(
   count: number,
   done: Done,

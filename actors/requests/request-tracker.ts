@@ -1,13 +1,12 @@
 /**
- * Questions to other actors and the answers to them: numbers each question, keeps those that found a full mailbox in
- * order until there is room, and sees to it that each is settled once: by an answer, by `refused` when the one asked
- * went down, or when its time is over. A helper inside one actor: it lives and dies with it.
+ * Request-reply messaging between actors. Numbers each request, queues it in order while the target's mailbox is full,
+ * and completes it exactly once: with the reply, or with `refused` on timeout or when the target terminates.
  */
 import type { Address, Context, Down, Message } from '../../runtime/actor.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
 import { NumberMap } from '../../src/model/number-map.ts';
 
-/** Questions and answers carry the number that joins them. */
+/** Carries the correlation number shared by a request and its reply. */
 export interface Numbered {
   readonly request: number;
 }
@@ -16,19 +15,19 @@ export interface Refused {
   readonly request: number;
   readonly fault: Fault;
 }
-/** Anything that may answer: told apart by `request`. */
+/** Any reply message. */
 export interface Answer extends Message, Numbered {}
 
-/** What the actor must hand back to {@link RequestTracker.receive}. */
+/** Messages that the owning actor must pass to {@link RequestTracker.receive}. */
 export type RequestTrackerMessage = { readonly type: 'writable'; readonly name: string } | Down;
 
-/** An actor that is asked, while there is business with it. */
+/** State kept for one target actor. */
 interface Peer {
   readonly address: Address;
-  /** Found no room yet, in order. */
+  /** Messages waiting for mailbox capacity, in order. */
   readonly held: { readonly message: Message; readonly answered: boolean; readonly left?: (() => void) | undefined }[];
   watched: boolean;
-  /** Questions open, and held messages that nobody answers. */
+  /** Number of pending requests and queued one-way messages. */
   open: number;
 }
 
@@ -39,7 +38,7 @@ interface Open {
   readonly settle: (answer: Answer) => void;
 }
 
-/** Peers without business that stay watched, so that a steady customer does not watch and unwatch for each question. */
+/** Up to this many idle peers stay watched, to avoid a watch and unwatch for every request. */
 const IDLE_PEERS_MAX = 1_024;
 
 export class RequestTracker {
@@ -50,33 +49,33 @@ export class RequestTracker {
   #idlePeers = 0;
   #next = Number.POSITIVE_INFINITY;
 
-  /** @param number of the last question that was asked before, by another one in the same actor. */
+  /** @param number the last request number used by this actor's previous tracker. */
   constructor(context: Context<RequestTrackerMessage>, number = 0) {
     this.#context = context;
     this.#number = number;
   }
 
-  /** Nothing is under way. */
+  /** True if no request, alarm or queued message is pending. */
   get idle(): boolean {
     return this.#open.size === 0 && this.#idlePeers === this.#peers.size;
   }
 
-  /** @returns the number of the last question. */
+  /** Unwatches idle peers and returns the last request number. */
   end(): number {
     this.#forgetIdle();
     return this.#number;
   }
 
-  /** When {@link RequestTracker.tick} has something to do, ms on the monotonic clock; early at times, never late. */
+  /** When {@link RequestTracker.tick} is next due, in monotonic ms. May be early, never late. */
   get nextDeadline(): number {
     return this.#next;
   }
 
   /**
-   * @param make the question with its number
-   * @param settle called once, later: with an answer of the one asked, or with `refused`
-   * @param deadline on the monotonic clock, ms
-   * @returns the number, for {@link RequestTracker.forget}
+   * @param make builds the request from its number.
+   * @param settle called once, asynchronously, with the reply or `refused`.
+   * @param deadline in monotonic ms.
+   * @returns the request number, for {@link RequestTracker.forget}.
    */
   ask<To extends Message, A extends Answer>(
     to: Address<To>,
@@ -87,34 +86,34 @@ export class RequestTracker {
     const request = ++this.#number;
     const peer = this.#peer(to as unknown as Address);
     this.#open.set(request, { peer, deadline, settle: settle as (answer: Answer) => void });
-    this.#hurry(deadline);
+    this.#noteDeadline(deadline);
     this.#watch(peer);
     this.#post(peer, make(request), true);
     return request;
   }
 
   /**
-   * Sends what nobody answers; held like a question where there is no room, dropped with who it was for.
-   * @param left called once it is held no more.
+   * Sends a one-way message. It is queued if the mailbox is full, and dropped if a watched target terminates.
+   * @param left called once the message is sent or dropped.
    */
   tell<To extends Message>(to: Address<To>, message: To, left?: () => void): void {
     this.#post(this.#peer(to as unknown as Address), message, false, left);
   }
 
-  /** Calls `run` at the deadline, unless forgotten before. */
+  /** Calls `run` at the deadline unless cancelled with {@link RequestTracker.forget}. */
   alarm(deadline: number, run: () => void): number {
     const request = ++this.#number;
     this.#open.set(request, { peer: null, deadline, settle: run });
-    this.#hurry(deadline);
+    this.#noteDeadline(deadline);
     return request;
   }
 
-  /** An answer that still comes is dropped. */
+  /** Cancels a request or alarm without calling back. A late reply is ignored. */
   forget(request: number): void {
     this.#take(request);
   }
 
-  /** An answer: false when nobody waits for it any more; then its lease is the caller's to release. */
+  /** Delivers a reply. Returns false if the request is no longer pending; the caller must then release any lease. */
   answered(answer: Answer): boolean {
     const open = this.#take(answer.request);
     open?.settle(answer);
@@ -129,23 +128,23 @@ export class RequestTracker {
     }
   }
 
-  /** Settles what is over its time. */
+  /** Times out overdue requests and fires due alarms. */
   tick(now: number): void {
     if (now < this.#next) return;
     this.#next = Number.POSITIVE_INFINITY;
-    const late = this.#askedBy(({ deadline }) => {
-      if (deadline > now) this.#hurry(deadline);
+    const late = this.#pendingWhere(({ deadline }) => {
+      if (deadline > now) this.#noteDeadline(deadline);
       return deadline <= now;
     });
     for (const request of late) this.#refuse(request, null);
   }
 
-  /** Messages that nobody answers are held no longer for whoever is away, or goes away from now on. */
+  /** Watches the targets of queued one-way messages, so that those are dropped if the target is or goes down. */
   watchHeld(): void {
     for (const peer of this.#peers.values()) if (peer.held.length > 0) this.#watch(peer);
   }
 
-  /** Settles a question before its answer; that is dropped when it comes. */
+  /** Fails a pending request immediately. A late reply is ignored. */
   giveUp(request: number, why: Fault): void {
     this.#refuse(request, why);
   }
@@ -167,7 +166,7 @@ export class RequestTracker {
       lost.lease?.release();
       if (!answered) this.#leave(peer);
     }
-    const asked = this.#askedBy((open) => open.peer === peer);
+    const asked = this.#pendingWhere((open) => open.peer === peer);
     const settles = asked.map((request) => this.#take(request)?.settle);
     const why = fault('UNAVAILABLE', `${message.address.name}: ${message.reason}`);
     for (let i = 0; i < asked.length; i++) settles[i]?.(refused(asked[i] ?? 0, why));
@@ -181,7 +180,7 @@ export class RequestTracker {
       return;
     }
     peer.held.push({ message, answered, left });
-    if (peer.held.length === 1) this.#waitForRoom(peer);
+    if (peer.held.length === 1) this.#awaitWritable(peer);
   }
 
   #flush(peer: Peer): void {
@@ -192,7 +191,7 @@ export class RequestTracker {
       if (!answered) this.#leave(peer);
     }
     const gone = peer.held.splice(0, sent);
-    if (peer.held.length > 0) this.#waitForRoom(peer);
+    if (peer.held.length > 0) this.#awaitWritable(peer);
     for (const { left } of gone) left?.();
   }
 
@@ -202,17 +201,17 @@ export class RequestTracker {
     this.#context.watch(peer.address);
   }
 
-  #waitForRoom(peer: Peer): void {
+  #awaitWritable(peer: Peer): void {
     this.#context.whenWritable(peer.address, { type: 'writable', name: peer.address.name });
   }
 
-  #hurry(deadline: number): void {
+  #noteDeadline(deadline: number): void {
     if (deadline < this.#next) this.#next = deadline;
   }
 
-  /** Questions that are meant, in the order in which they were asked. */
-  #askedBy(isMeant: (open: Open) => boolean): number[] {
-    return this.#open.keys().filter((request) => isMeant(this.#open.get(request) as Open));
+  /** Numbers of the matching pending requests, oldest first. */
+  #pendingWhere(matches: (open: Open) => boolean): number[] {
+    return this.#open.keys().filter((request) => matches(this.#open.get(request) as Open));
   }
 
   #take(request: number): Open | undefined {
@@ -253,11 +252,11 @@ function refused(request: number, why: Fault): Refused {
 
 function lateFault(sent: boolean, name: string): Fault {
   return sent
-    ? fault('TIMED_OUT', `${name} did not answer in time`)
-    : fault('OVERLOADED', `${name} had no room for the request in time`);
+    ? fault('TIMED_OUT', `${name} did not respond in time`)
+    : fault('OVERLOADED', `the mailbox of ${name} stayed full until the request timed out`);
 }
 
-/** Takes a held question back, with its lease. */
+/** Removes an unsent request from the queue and releases its lease. Returns false if it was already sent. */
 function dropHeld(peer: Peer, request: number): boolean {
   const at = peer.held.findIndex(
     ({ message, answered }) => answered && (message as Message & Numbered).request === request,

@@ -1,7 +1,6 @@
 /**
- * Carries out the requests of one connection, whatever its dialect: `validate → append → replicate → commit → reply` for
- * produce, sessions for fetch, a question to whoever knows for the rest. Every request is answered once. Knows neither
- * frames nor sockets.
+ * Dispatches one connection's decoded requests to their handlers, for any protocol, and applies quotas and memory
+ * budgets. Every request completes exactly once.
  */
 import type { Address, Context, Down, Lease } from '../../runtime/actor.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
@@ -30,47 +29,45 @@ import { RequestTracker, type RequestTrackerMessage } from './request-tracker.ts
 import { Topics } from './topics.ts';
 import { transactionCall } from './transactions.ts';
 
-/** What a request needs that is no actor; the same for every connection of a shard. */
+/** Dependencies shared by all connections of a shard. */
 export interface RequestServices {
   readonly crc32c: Crc32c;
   readonly facts: NodeFacts;
-  /** What clients make the shard remember. */
   readonly heapRoom: HeapBudget;
 }
 
-type DirectoryNews = Extract<MetadataResponse, { readonly type: 'topicChanged' | 'topicGone' }>;
-/** Answers that belong to a question. */
+type MetadataChange = Extract<MetadataResponse, { readonly type: 'topicChanged' | 'topicGone' }>;
+/** Replies that carry a request number. */
 export type NumberedAnswer = Extract<
   PartitionAnswer | MetadataResponse | CatalogAnswer | CoordinatorAnswer | TransactionsAnswer,
   { readonly request: number }
 >;
-/** What the actor must hand back to {@link Requests.receive}. */
-export type RequestsMessage = NumberedAnswer | DirectoryNews | RequestTrackerMessage | JobDone;
+/** Messages that the owning actor must pass to {@link Requests.receive}. */
+export type RequestsMessage = NumberedAnswer | MetadataChange | RequestTrackerMessage | JobDone;
 
-/** All but records in and out. */
-type Asked = Exclude<Request, { readonly call: 'produce' | 'fetch' }>;
+type ControlRequest = Exclude<Request, { readonly call: 'produce' | 'fetch' }>;
 
 export class Requests {
   readonly #desk: RequestContext;
   readonly #questionRoom: InFlightBudget;
-  readonly #longAnswers: LargeResponses;
+  readonly #largeResponses: LargeResponses;
   readonly #produces: ProduceHandler;
   readonly #fetches: Fetches;
   readonly #quotas: ClientQuotas;
-  /** The connection waits for nothing any more. */
-  #hurried = false;
+  /** Set when the connection is closing; fetches then no longer wait for data. */
+  #closing = false;
 
-  /** @param asked how many questions another one has asked before, in the same actor. */
+  /** @param lastRequest the last request number used by this actor's previous instance. */
   constructor(
     context: Context<RequestTrackerMessage | JobDone>,
-    asked: number,
+    lastRequest: number,
     services: RequestServices,
     connection: Pick<RequestContext, 'host' | 'openedAt' | 'client' | 'unsentBytes' | 'mute' | 'end'>,
   ) {
-    const asker = new RequestTracker(context, asked);
+    const asker = new RequestTracker(context, lastRequest);
     const monotonic = (): number => context.monotonic();
     this.#questionRoom = new InFlightBudget(services.heapRoom);
-    this.#longAnswers = new LargeResponses(connection.unsentBytes);
+    this.#largeResponses = new LargeResponses(connection.unsentBytes);
     this.#desk = {
       ...services,
       ...connection,
@@ -92,7 +89,7 @@ export class Requests {
     this.#quotas = new ClientQuotas(this.#desk);
   }
 
-  /** When {@link Requests.tick} has something to do, ms on the monotonic clock. */
+  /** When {@link Requests.tick} is next due, in monotonic ms. */
   get nextDeadline(): number {
     return this.#desk.asker.nextDeadline;
   }
@@ -101,7 +98,7 @@ export class Requests {
     this.#desk.asker.tick(now);
   }
 
-  /** Carries out one request; `lease` holds the frame that its batches lie in, and is taken over. */
+  /** Executes a request and takes ownership of `lease`, which pins its frame. */
   start(request: Request, lease: Lease | undefined, done: Done): void {
     this.#quotas.lookUp();
     if (request.call === 'produce') {
@@ -115,9 +112,9 @@ export class Requests {
 
   #produce(request: ProduceRequest, lease: Lease | undefined, done: Done): void {
     const places = request.parts.length;
-    const answer = this.#questionRoom.take(places, this.#charged(request, done));
-    if (answer !== null) {
-      this.#produces.start(request, lease, answer);
+    const respond = this.#questionRoom.take(places, this.#charged(request, done));
+    if (respond !== null) {
+      this.#produces.start(request, lease, respond);
       return;
     }
     lease?.release();
@@ -125,34 +122,34 @@ export class Requests {
     else refuse(done, tooManyQuestions(places));
   }
 
-  /** Counted before its turn: in memory a request is many times as large as in its frame. */
-  #ask(request: Asked, done: Done): void {
+  /** Reserves budget before queueing, because a decoded request is many times larger than its frame. */
+  #ask(request: ControlRequest, done: Done): void {
     const places = placesOf(request);
-    const answer = this.#questionRoom.take(places, done);
-    if (answer === null) refuse(done, tooManyQuestions(places));
-    else if (hasLongAnswer(request)) this.#longAnswers.start((then) => this.#forward(request, then), answer);
-    else this.#forward(request, answer);
+    const respond = this.#questionRoom.take(places, done);
+    if (respond === null) refuse(done, tooManyQuestions(places));
+    else if (hasLongAnswer(request)) this.#largeResponses.start((then) => this.#forward(request, then), respond);
+    else this.#forward(request, respond);
   }
 
-  /** The time that requests take is counted. */
+  /** Whether the client has a request time quota. */
   get counted(): boolean {
     return this.#quotas.limits.request !== null;
   }
 
-  /** Something for the client's requests. */
+  /** Runs `run` and counts its duration toward the request quota. */
   timed(run: () => void): void {
     this.#quotas.timed(run);
   }
 
-  /** The client has its answer, which could not say for how long it is to be quiet. */
+  /** Charges request time after a response that has no throttle time field. */
   settle(): void {
     if (this.counted) this.#quotas.settle(() => undefined);
   }
 
-  /** Where the client has a quota, the answer waits for the count of what it sent, and says how long it is to be quiet. */
+  /** With a produce quota, delays the response until the bytes are charged, and adds the throttle time to it. */
   #charged(request: ProduceRequest, done: Done): Done {
     if (this.#quotas.limits.produce === null) return done;
-    const sent = sentBy(request);
+    const sent = producedBytes(request);
     return (reply, holds) => {
       this.#quotas.charge('produce', sent, (throttleMs) => {
         done(reply?.call === 'produce' && throttleMs > 0 ? { ...reply, throttleMs } : reply, holds);
@@ -160,7 +157,7 @@ export class Requests {
     };
   }
 
-  /** Who is ahead of its quota is given nothing, at once; what it wants to follow is taken in all the same. */
+  /** A throttled client gets an empty response immediately, but its session changes still apply. */
   #fetch(request: FetchRequest, done: Done): void {
     const { fetch, request: time } = this.#quotas.limits;
     if (fetch === null && time === null) {
@@ -174,9 +171,9 @@ export class Requests {
         );
       else {
         const bytesMax = Math.min(request.bytesMax, this.#quotas.fetchBytesMax);
-        const waitMs = this.#hurried ? 0 : request.waitMs;
+        const waitMs = this.#closing ? 0 : request.waitMs;
         this.#fetches.start({ ...request, bytesMax, waitMs }, (reply, holds) => {
-          this.#quotas.gave(givenBy(reply));
+          this.#quotas.gave(fetchedBytes(reply));
           done(reply, holds);
         });
       }
@@ -206,30 +203,30 @@ export class Requests {
     }
   }
 
-  /** The client has taken answers: there may be room for more. */
+  /** Resumes work that was waiting for the output queue to shrink. */
   written(): void {
     this.#fetches.written();
-    this.#longAnswers.advance();
+    this.#largeResponses.advance();
   }
 
-  /** Answers at once what waits for something to happen, and follows nothing any more. */
+  /** Completes all long polls immediately and closes the fetch sessions. */
   giveUpWaiting(): void {
-    this.#hurried = true;
+    this.#closing = true;
     this.#fetches.closeAll();
     this.#desk.asker.watchHeld();
     const why = fault('SHUTTING_DOWN', 'the connection is being closed');
     for (const request of [...this.#desk.longPolls]) this.#desk.asker.giveUp(request, why);
   }
 
-  /** Nothing is asked, waited for or followed: what is kept could be found out again. */
+  /** True if only caches remain, so that this object can be discarded. */
   get idle(): boolean {
     const { asker, jobs } = this.#desk;
     return asker.idle && jobs.idle && this.#fetches.idle;
   }
 
   /**
-   * Carries nothing out any more: what it held of the shard's room is given back.
-   * @returns how many questions were asked.
+   * Releases all heap budget.
+   * @returns the last request number.
    */
   end(): number {
     this.#fetches.forfeit();
@@ -238,15 +235,15 @@ export class Requests {
   }
 
   #down(message: Down): void {
-    if (message.address.name === this.#directory.name) this.#desk.topics.forgetAll();
+    if (message.address.name === this.#metadataCache.name) this.#desk.topics.forgetAll();
     this.#desk.asker.receive(message);
   }
 
-  get #directory(): Address<never> {
+  get #metadataCache(): Address<never> {
     return metadataCacheAddress(this.#desk.node, this.#desk.shard) as Address<never>;
   }
 
-  #forward(request: Asked, done: Done): void {
+  #forward(request: ControlRequest, done: Done): void {
     const desk = this.#desk;
     switch (request.call) {
       case 'offsets':
@@ -301,10 +298,10 @@ export class Requests {
   }
 }
 
-function sentBy({ parts }: ProduceRequest): number {
+function producedBytes({ parts }: ProduceRequest): number {
   return parts.reduce((sum, { batch }) => sum + batch.length, 0);
 }
 
-function givenBy(reply: Reply | null): number {
+function fetchedBytes(reply: Reply | null): number {
   return reply?.call === 'fetch' ? reply.parts.reduce((sum, { bytes }) => sum + bytes.length, 0) : 0;
 }

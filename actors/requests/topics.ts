@@ -1,6 +1,6 @@
 /**
- * Topics by id as the shard's directory tells them, remembered for one connection until they change. Answers at once
- * what it knows; asks once for what it does not, however many wait. Never guesses a partition.
+ * A per-connection topic cache, kept current by the shard's metadata cache. Concurrent lookups of one topic id share a
+ * request.
  */
 import type { Address } from '../../runtime/actor.ts';
 import { failed, type Result } from '../../src/model/faults.ts';
@@ -11,10 +11,10 @@ import { type MetadataRequest, type MetadataResponse, metadataCacheAddress } fro
 import { type PartitionRequest, partitionAddress } from '../partition/contract.ts';
 import type { RequestTracker } from './request-tracker.ts';
 
-/** Remembered at most; beyond, all are forgotten and asked for again. */
+/** The cache is cleared when it reaches this size. */
 const TOPICS_KEPT_MAX = 10_000;
 const LOOK_UP_MS_MAX = 30_000;
-/** Addresses of partitions likewise: to make one for each question would cost more than to ask it. */
+/** Partition addresses are cached too, because building one costs more than sending a request. */
 const ADDRESSES_KEPT_MAX = 1_024;
 
 type Resolved = Extract<MetadataResponse, { readonly type: 'resolved' }>;
@@ -23,7 +23,7 @@ type Listed = Extract<MetadataResponse, { readonly type: 'topics' }>;
 export class Topics {
   readonly #asker: RequestTracker;
   readonly #node: Address['node'];
-  readonly #directory: Address<MetadataRequest>;
+  readonly #metadataCache: Address<MetadataRequest>;
   readonly #monotonic: () => number;
   readonly #known = new Map<TopicId, Topic>();
   readonly #waiting = new Map<TopicId, ((topic: Result<Topic>) => void)[]>();
@@ -32,16 +32,16 @@ export class Topics {
   constructor(asker: RequestTracker, node: Address['node'], shard: number, monotonic: () => number) {
     this.#asker = asker;
     this.#node = node;
-    this.#directory = metadataCacheAddress(node, shard);
+    this.#metadataCache = metadataCacheAddress(node, shard);
     this.#monotonic = monotonic;
   }
 
-  /** What is known without asking. */
+  /** Returns the topic if it is cached. */
   known(topic: TopicId): Topic | undefined {
     return this.#known.get(topic);
   }
 
-  /** Calls `then` once: at once when the topic is known. */
+  /** Calls `then` once, synchronously on a cache hit. */
   lookUp(topic: TopicId, then: (topic: Result<Topic>) => void): void {
     const known = this.#known.get(topic);
     const waiting = this.#waiting.get(topic);
@@ -50,7 +50,7 @@ export class Topics {
     else this.#ask(topic, then);
   }
 
-  /** The partition of a place, or why there is none; calls `then` like {@link Topics.lookUp}. */
+  /** Resolves a topic and partition index to a partition id; calls `then` like {@link Topics.lookUp}. */
   locate(place: TopicIdPartition, then: (partition: Result<PartitionId>) => void): void {
     this.lookUp(place.topic, (topic) => then(topic.ok ? partitionAt(topic.value, place) : topic));
   }
@@ -64,10 +64,10 @@ export class Topics {
     });
   }
 
-  /** Always asks the directory; by name or id. */
+  /** Looks up a topic by name or id, bypassing the local cache. */
   byName(topic: string | TopicId, create: boolean, then: (topic: Result<Topic>) => void): void {
     this.#asker.ask<MetadataRequest, Resolved>(
-      this.#directory,
+      this.#metadataCache,
       (request) => ({ type: 'resolve', request, topic, create }),
       (answer) => {
         if (answer.type === 'resolved') this.#keep(answer.topic);
@@ -79,7 +79,7 @@ export class Topics {
 
   list(then: (topics: Result<readonly Topic[]>) => void): void {
     this.#asker.ask<MetadataRequest, Listed>(
-      this.#directory,
+      this.#metadataCache,
       (request) => ({ type: 'list', request }),
       (answer) =>
         then(answer.type === 'topics' ? { ok: true, value: answer.topics } : { ok: false, fault: answer.fault }),
@@ -95,7 +95,7 @@ export class Topics {
     this.#known.delete(topic);
   }
 
-  /** The directory went down: what it would have told of changes may be lost. */
+  /** Called when the metadata cache terminates, because change notifications may have been lost. */
   forgetAll(): void {
     this.#known.clear();
   }
@@ -115,13 +115,13 @@ export class Topics {
   }
 }
 
-/** The id of a place's partition, or why there is none. */
+/** Returns the partition id for an index, or UNKNOWN_PARTITION. */
 export function partitionAt(topic: Topic, place: TopicIdPartition): Result<PartitionId> {
   const id = topic.partitions[place.partition];
   if (id !== undefined) return { ok: true, value: id };
   const count = topic.partitions.length;
   return failed(
     'UNKNOWN_PARTITION',
-    `topic ${topic.name} has ${count} partitions, none with number ${place.partition}`,
+    `topic ${topic.name} has ${count} partitions; partition ${place.partition} does not exist`,
   );
 }

@@ -1,6 +1,6 @@
 /**
- * Transactions: each call goes to the coordinator of its transactional id, `transactions` to all of them. Partitions are
- * found here, by topic and index.
+ * Routes transaction requests to the coordinator of their transactional id, and list requests to all coordinators.
+ * Resolves partition ids first.
  */
 import { Pattern, TOO_MUCH } from '../../src/group/pattern.ts';
 import { type Fault, failed, type Result } from '../../src/model/faults.ts';
@@ -31,10 +31,10 @@ import {
   refuse,
 } from './request-context.ts';
 
-/** All but what an admin wants of partitions themselves. */
-type Asked = Exclude<TransactionRequest, { readonly call: 'markTransaction' | 'describeProducers' }>;
+/** Excludes the admin requests that go directly to partitions. */
+type CoordinatorCall = Exclude<TransactionRequest, { readonly call: 'markTransaction' | 'describeProducers' }>;
 
-export function transactionCall(desk: RequestContext, request: Asked, done: Done): void {
+export function transactionCall(desk: RequestContext, request: CoordinatorCall, done: Done): void {
   const { openedAt } = desk;
   switch (request.call) {
     case 'openProducer': {
@@ -103,7 +103,7 @@ function transactions(desk: RequestContext, text: string, done: Done): void {
     ask(desk, FIRST_TRANSACTION_PARTITION + index, { call: 'list' }, (result) => settle(index, result));
 }
 
-/** What is not there keeps the others out, too: a transaction that lacks a part is not the one that was asked for. */
+/** Adds partitions atomically: if one does not exist, none is added. */
 function joinTransaction(desk: RequestContext, request: JoinTransactionRequest, done: Done): void {
   const { call: _, places, ...asked } = request;
   const { openedAt } = desk;
@@ -114,7 +114,7 @@ function joinTransaction(desk: RequestContext, request: JoinTransactionRequest, 
       return where?.ok === true ? [[where.value, topic, partition]] : [];
     });
     if (lost) {
-      answerJoin(places, found, () => failed('TRANSACTION_ABORTABLE', 'another partition does not exist').fault, done);
+      respondToJoin(places, found, () => failed('TRANSACTION_ABORTABLE', 'another partition does not exist').fault, done);
       return;
     }
     ask(desk, transactionsOf(asked.transaction), { ...asked, call: 'join', places: packed, openedAt }, (result) => {
@@ -124,21 +124,21 @@ function joinTransaction(desk: RequestContext, request: JoinTransactionRequest, 
         const missing = new Set(all ? [] : result.value.missing);
         const wrong = (partition: PartitionId): Fault | null =>
           missing.has(partition) ? failed('TRANSACTION_ABORTABLE', 'not part of the transaction').fault : null;
-        answerJoin(places, found, wrong, done);
+        respondToJoin(places, found, wrong, done);
       }
     });
   });
 }
 
-function answerJoin(
+function respondToJoin(
   places: readonly TopicIdPartition[],
   found: readonly Result<PartitionId>[],
-  judge: (partition: PartitionId) => Fault | null,
+  faultOf: (partition: PartitionId) => Fault | null,
   done: Done,
 ): void {
   const parts = places.map(({ topic, partition }, index): JoinTransactionReply['parts'][number] => {
     const where = found[index];
-    const wrong = where?.ok === true ? judge(where.value) : (where?.fault ?? null);
+    const wrong = where?.ok === true ? faultOf(where.value) : (where?.fault ?? null);
     return wrong === null ? { topic, partition } : { topic, partition, fault: wrong };
   });
   done({ call: 'joinTransaction', parts }, NO_HOLDS);
