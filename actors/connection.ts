@@ -13,8 +13,7 @@ import { NumberMap } from '../src/model/number-map.ts';
 import type { Reply } from '../src/protocols/request.ts';
 import type { ProtocolSession, SessionAction } from '../src/protocols/session.ts';
 import type { FrameBudget } from './connection/frame-budget.ts';
-import { FrameReader, type FrameReaderMessage } from './connection/frame-reader.ts';
-import { FrameWatch } from './connection/frame-watch.ts';
+import { FrameReader, type FrameReaderMessage, FrameWatch } from './connection/frame-reader.ts';
 import { ResponseWriter, type Writer } from './connection/response-writer.ts';
 import { CONNECTION_BYTES } from './heap-budget.ts';
 import { journalAddress } from './journal/contract.ts';
@@ -31,9 +30,9 @@ export type Inbox =
 
 export interface ConnectionInit {
   readonly socket: Socket;
-  readonly conversation: ProtocolSession;
+  readonly session: ProtocolSession;
   readonly services: RequestServices;
-  readonly frameRoom: FrameBudget;
+  readonly frameBudget: FrameBudget;
 }
 
 /**
@@ -68,7 +67,7 @@ interface Exchange {
 class Connection implements Actor<Inbox>, Writer {
   readonly #context: Context<Inbox>;
   readonly #socket: Socket;
-  readonly #conversation: ProtocolSession;
+  readonly #session: ProtocolSession;
   readonly #services: RequestServices;
   readonly #openedAt: number;
   /** Created lazily and freed when idle, to keep idle connections small. */
@@ -101,15 +100,15 @@ class Connection implements Actor<Inbox>, Writer {
   /** End of quota throttling; no frames are read before it. */
   #muteEndsAt = NEVER;
 
-  constructor(context: Context<Inbox>, { socket, conversation, services, frameRoom }: ConnectionInit) {
+  constructor(context: Context<Inbox>, { socket, session, services, frameBudget }: ConnectionInit) {
     this.#context = context;
     this.#socket = socket;
-    this.#conversation = conversation;
+    this.#session = session;
     this.#writer = new ResponseWriter(this);
     this.#services = services;
     this.#openedAt = context.now();
     this.#idleCheckAt = context.monotonic() + HELLO_MS_MAX;
-    this.#reader = new FrameReader(context, socket, conversation, frameRoom, this.#writer);
+    this.#reader = new FrameReader(context, socket, session, frameBudget, this.#writer);
     context.network.attach(socket, this.#reader);
     this.#arm();
   }
@@ -125,7 +124,7 @@ class Connection implements Actor<Inbox>, Writer {
         this.#frame(message.bytes, message.lease);
         break;
       case 'broken':
-        this.#endWithError(message.fault, this.#conversation.refuse(Uint8Array.from(message.head), message.fault));
+        this.#endWithError(message.fault, this.#session.refuse(Uint8Array.from(message.head), message.fault));
         break;
       case 'unfinished':
         this.#frameWatch.begin(this.#reader, this.#context.monotonic());
@@ -138,7 +137,7 @@ class Connection implements Actor<Inbox>, Writer {
         this.#retrying = false;
         this.#reader.leasable();
         break;
-      case 'roomy':
+      case 'budgetAvailable':
       case 'leasable':
         this.#reader.leasable();
         break;
@@ -184,7 +183,7 @@ class Connection implements Actor<Inbox>, Writer {
   inspect(): unknown {
     return {
       remote: this.#socket.remote,
-      client: this.#conversation.client,
+      client: this.#session.client,
       state: this.#state,
       inFlight: this.#inFlight,
       unsentBytes: this.#writer.bytes,
@@ -214,7 +213,7 @@ class Connection implements Actor<Inbox>, Writer {
     const number = ++this.#lastFrame;
     this.#exchanges ??= new NumberMap();
     this.#exchanges.set(number, { frameBytes: bytes.length, lease, holds: NO_HOLDS });
-    this.#performAll(this.#conversation.take(bytes, number, this.#requests?.counted === true));
+    this.#performAll(this.#session.take(bytes, number, this.#requests?.counted === true));
   }
 
   #performAll(actions: readonly SessionAction[]): void {
@@ -241,7 +240,7 @@ class Connection implements Actor<Inbox>, Writer {
     if (action.type === 'end') this.#endWithError(action.fault, action.views);
     else if (action.views.length > 0) this.#writer.send(action.views, exchange.holds);
     else assert(exchange.holds.length === 0, 'an empty response must not hold buffers');
-    if (!this.#conversation.tellsThrottle) this.#requests?.settle();
+    if (!this.#session.tellsThrottle) this.#requests?.settle();
   }
 
   #dispatch(exchange: Exchange, { frame, ask, request, last }: SessionAction & { readonly type: 'ask' }): void {
@@ -249,7 +248,7 @@ class Connection implements Actor<Inbox>, Writer {
     const reply = (reply: Reply | null, holds: readonly Lease[]): void => {
       if (reply?.call === 'refused') this.#context.count('requests_refused', 1);
       if (holds.length > 0) exchange.holds = exchange.holds.length === 0 ? holds : [...exchange.holds, ...holds];
-      this.#performAll(this.#conversation.reply(frame, ask, reply));
+      this.#performAll(this.#session.reply(frame, ask, reply));
     };
     if (this.#state === 'draining') {
       reply({ call: 'refused', fault: fault('SHUTTING_DOWN', 'the node is stopping') }, NO_HOLDS);
@@ -266,7 +265,7 @@ class Connection implements Actor<Inbox>, Writer {
     return new Requests(this.#context, this.#lastRequest, this.#services, {
       host: this.#socket.remote.replace(/:\d+$/, ''),
       openedAt: this.#openedAt,
-      client: () => this.#conversation.client,
+      client: () => this.#session.client,
       unsentBytes: () => this.#writer.bytes,
       mute: (ms) => this.#mute(ms),
       end: (why) => this.#endWithError(why, []),
@@ -291,7 +290,10 @@ class Connection implements Actor<Inbox>, Writer {
   /** Stops reading after a fatal error and sends a final error response before closing. */
   #endWithError(why: Fault, views: readonly Uint8Array[]): void {
     if (this.#state === 'ending' || this.#state === 'gone') return;
-    this.#context.log.info({ remote: this.#socket.remote, code: why.code, reason: why.message }, 'closing the connection after an error');
+    this.#context.log.info(
+      { remote: this.#socket.remote, code: why.code, reason: why.message },
+      'closing the connection after an error',
+    );
     this.#requests?.giveUpWaiting();
     this.#writer.send(views, []);
     this.#state = 'ending';
@@ -360,7 +362,8 @@ class Connection implements Actor<Inbox>, Writer {
 
   #checkClient(now: number): void {
     if (now >= this.#writeAt) this.#close('the client is not reading its responses');
-    else if (this.#frameWatch.isLate(this.#reader, now)) this.#close(`a frame was still incomplete after ${FRAME_MS_MAX} ms`);
+    else if (this.#frameWatch.isLate(this.#reader, now))
+      this.#close(`a frame was still incomplete after ${FRAME_MS_MAX} ms`);
     else if (now >= this.#idleCheckAt) this.#checkIdle(now);
   }
 
@@ -369,7 +372,7 @@ class Connection implements Actor<Inbox>, Writer {
     const { framesTaken } = this.#reader;
     const isBusy = this.#inFlight > 0 || framesTaken !== this.#framesSeen;
     this.#framesSeen = framesTaken;
-    if (!this.#conversation.begun) this.#close(`no hello within ${HELLO_MS_MAX} ms`);
+    if (!this.#session.begun) this.#close(`no hello within ${HELLO_MS_MAX} ms`);
     else if (!isBusy && this.#idle) this.#close(`no request for ${IDLE_MS_MAX} ms`);
     else {
       this.#idle = !isBusy;
@@ -380,7 +383,7 @@ class Connection implements Actor<Inbox>, Writer {
 
   #freeCaches(): void {
     this.#exchanges = null;
-    this.#conversation.rest();
+    this.#session.rest();
     if (this.#requests?.idle !== true) return;
     this.#lastRequest = this.#requests.end();
     this.#requests = null;
@@ -389,7 +392,14 @@ class Connection implements Actor<Inbox>, Writer {
   /** Sets a single timer for the earliest deadline. */
   #arm(): void {
     const responsesAt = this.#requests?.nextDeadline ?? NEVER;
-    const next = Math.min(responsesAt, this.#idleCheckAt, this.#frameWatch.at, this.#writeAt, this.#endAt, this.#muteEndsAt);
+    const next = Math.min(
+      responsesAt,
+      this.#idleCheckAt,
+      this.#frameWatch.at,
+      this.#writeAt,
+      this.#endAt,
+      this.#muteEndsAt,
+    );
     if (next >= this.#wakesAt) return;
     this.#timer?.cancel();
     this.#wakesAt = next;

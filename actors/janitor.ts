@@ -11,7 +11,7 @@ import { unreachable } from '../src/model/assert.ts';
 import { type Fault, fault } from '../src/model/faults.ts';
 import type { PartitionId } from '../src/model/ids.ts';
 import { MIB } from '../src/model/limits.ts';
-import { type Continuation, resume } from './continuation.ts';
+import { type Continuation, IGNORE_RESULT, resume } from './continuation.ts';
 import { journalAddress, type StorageInit } from './journal/contract.ts';
 import { type PartitionAnswer, partitionAddress } from './partition/contract.ts';
 import { shardStatusAddress } from './shard-status.ts';
@@ -111,7 +111,8 @@ class Janitor implements Actor<Inbox> {
     this.#context.gauge('disk_free_bytes', freeBytes);
     const margin = HYSTERESIS * Math.max(0, Math.min(least, totalBytes - least));
     const wanted = this.#refusing === null ? least : least + margin;
-    const refusing = freeBytes >= wanted ? null : fault('DISK_FULL', `${freeBytes} bytes are free; at least ${least} are required`);
+    const refusing =
+      freeBytes >= wanted ? null : fault('DISK_FULL', `${freeBytes} bytes are free; at least ${least} are required`);
     const changed = (refusing === null) !== (this.#refusing === null);
     this.#refusing = refusing;
     const { node, shard } = this.#context;
@@ -128,12 +129,12 @@ class Janitor implements Actor<Inbox> {
     const { disk } = this.#context;
     if (freeBytes < RESERVE_BYTES) {
       this.#reserved = false;
-      disk.remove(RESERVE_PATH, () => resume(() => {}));
+      disk.remove(RESERVE_PATH, IGNORE_RESULT);
     } else if (!this.#reserved && this.#refusing === null && freeBytes >= RESERVE_FROM_BYTES) {
       this.#reserved = true;
       disk.open(RESERVE_PATH, { mode: 'read' }, (error, file) =>
         resume(() => {
-          if (file !== undefined) disk.close(file, () => resume(() => {}));
+          if (file !== undefined) disk.close(file, IGNORE_RESULT);
           else if (error?.code === 'ENOENT') this.#reserve();
         }),
       );

@@ -23,7 +23,7 @@ import type { RequestServices } from './requests/requests.ts';
 /** Creates the protocol session for a new connection. */
 export type SessionFactory = (socket: Socket) => ProtocolSession;
 /** Loads a protocol module and passes it, or the load error, to `done`. May complete synchronously. */
-export type LoadProtocol = (done: (greeterOf: ProtocolSetup | Error) => void) => void;
+export type LoadProtocol = (done: (setup: ProtocolSetup | Error) => void) => void;
 type ProtocolSetup = (init: ListenerInit, node: number) => SessionFactory;
 
 export interface ListenerInit {
@@ -57,7 +57,7 @@ type Inbox =
   | { readonly type: 'listening'; readonly error: string | null; readonly listening: Listening | undefined }
   | { readonly type: 'accepted'; readonly socket: Socket }
   | { readonly type: 'load' }
-  | { readonly type: 'loaded'; readonly greeterOf: ProtocolSetup | Error }
+  | { readonly type: 'loaded'; readonly setup: ProtocolSetup | Error }
   | { readonly type: 'closed' }
   | Down
   | Drain;
@@ -76,7 +76,7 @@ class Listener implements Actor<Inbox> {
   #loading = false;
   /** Connections accepted while the protocol module is loading. */
   #waiting: Socket[] = [];
-  readonly #frameRoom: FrameBudget;
+  readonly #frameBudget: FrameBudget;
   #listening: Listening | null = null;
   #draining = false;
   #number = 0;
@@ -88,7 +88,7 @@ class Listener implements Actor<Inbox> {
     this.#context = context;
     this.#protocol = protocol as ProtocolName;
     this.#init = init;
-    this.#frameRoom = new FrameBudget(init.frameRoomBytes, () => context.monotonic());
+    this.#frameBudget = new FrameBudget(init.frameRoomBytes, () => context.monotonic());
     const options = init.listeners[this.#protocol];
     assert(options !== undefined, `protocol ${protocol} is not enabled`);
     context.network.listen(
@@ -114,8 +114,8 @@ class Listener implements Actor<Inbox> {
         this.#load();
         break;
       case 'loaded':
-        if (message.greeterOf instanceof Error) this.#notLoaded(message.greeterOf);
-        else this.#createSession = message.greeterOf(this.#init, this.#context.node);
+        if (message.setup instanceof Error) this.#notLoaded(message.setup);
+        else this.#createSession = message.setup(this.#init, this.#context.node);
         for (const socket of this.#waiting.splice(0)) this.#accept(socket);
         break;
       case 'down':
@@ -144,7 +144,7 @@ class Listener implements Actor<Inbox> {
   #load(): void {
     if (this.#loading) return;
     this.#loading = true;
-    this.#context.when(this.#init.dialects[this.#protocol], (greeterOf) => ({ type: 'loaded', greeterOf }));
+    this.#context.when(this.#init.dialects[this.#protocol], (setup) => ({ type: 'loaded', setup }));
   }
 
   /**
@@ -169,29 +169,29 @@ class Listener implements Actor<Inbox> {
       this.#wait(socket);
       return;
     }
-    const conversation = this.#createSession(socket);
+    const session = this.#createSession(socket);
     const full = this.#connections >= this.#init.connectionsMax;
     if (this.#draining || full || !this.#init.requests.heapRoom.take(CONNECTION_BYTES)) {
-      this.#refuse(socket, conversation);
+      this.#refuse(socket, session);
       return;
     }
     this.#connections++;
     this.#context.count(`connections_accepted.${this.#protocol}`, 1);
     this.#gauge();
-    const frameRoom = this.#frameRoom;
-    const init: ConnectionInit = { socket, conversation, services: this.#init.requests, frameRoom };
+    const frameBudget = this.#frameBudget;
+    const init: ConnectionInit = { socket, session, services: this.#init.requests, frameBudget };
     // The incarnation keeps keys unique: connections outlive their listener, and every listener counts from 1.
     const key = `${this.#context.shard}.${this.#context.self.incarnation}.${++this.#number}`;
     this.#context.watch(this.#context.spawn('connection', key, init));
   }
 
-  #refuse(socket: Socket, conversation: ProtocolSession): void {
+  #refuse(socket: Socket, session: ProtocolSession): void {
     this.#context.count(`connections_refused.${this.#protocol}`, 1);
     const why = this.#draining
       ? fault('SHUTTING_DOWN', 'the node is stopping')
       : fault('OVERLOADED', `connection limit reached: ${this.#connections} are open on this shard`);
     // No need to wait for the write: `end` flushes it first.
-    socket.write(conversation.refuse(new Uint8Array(0), why), () => undefined);
+    socket.write(session.refuse(new Uint8Array(0), why), () => undefined);
     socket.end();
   }
 

@@ -11,7 +11,7 @@ export interface Unfinished {
   /** Closes the connection to free the frame's memory. */
   shed(): void;
   /** Signals that a failed reservation may now succeed. */
-  roomy(): void;
+  budgetAvailable(): void;
 }
 
 /** Minimum age of a frame before it can be evicted as slow. */
@@ -72,11 +72,11 @@ export class FrameBudget {
   /** Wakes one waiter. Its successful reservation wakes the next. */
   #wakeNext(): void {
     // A small frame stays queued until it retries, so that a large one cannot overtake it.
-    if (this.#shortWaiting.size > 0) first(this.#shortWaiting)?.roomy();
+    if (this.#shortWaiting.size > 0) first(this.#shortWaiting)?.budgetAvailable();
     else if (this.#longWaiting.size > 0) {
       const next = first(this.#longWaiting);
       if (next !== undefined) this.#longWaiting.delete(next);
-      next?.roomy();
+      next?.budgetAvailable();
     }
   }
 

@@ -5,7 +5,12 @@
 import type { Context, Lease } from '../../runtime/actor.ts';
 import type { Socket, SocketHandlers } from '../../runtime/ports.ts';
 import { type Fault, fault, type Result } from '../../src/model/faults.ts';
-import { OUTBOX_BYTES_MAX, REQUEST_BYTES_IN_FLIGHT_MAX, REQUESTS_IN_FLIGHT_MAX } from '../../src/model/limits.ts';
+import {
+  FRAME_MS_MAX,
+  OUTBOX_BYTES_MAX,
+  REQUEST_BYTES_IN_FLIGHT_MAX,
+  REQUESTS_IN_FLIGHT_MAX,
+} from '../../src/model/limits.ts';
 import { Assembler, type Cutter, type FrameTaker, type Progress } from '../../src/protocols/assembling.ts';
 import type { ProtocolSession } from '../../src/protocols/session.ts';
 import type { FrameBudget, Unfinished } from './frame-budget.ts';
@@ -19,10 +24,10 @@ export type FrameReaderMessage =
   /** A frame is partly received; starts the frame timeout. */
   | { readonly type: 'unfinished' }
   /** Reading is blocked by a full arena (`memory`, followed by `leasable`) or by the frame budget (`budget`). */
-  | { readonly type: 'starved'; readonly of: 'memory' | 'room' }
+  | { readonly type: 'starved'; readonly of: 'memory' | 'budget' }
   | { readonly type: 'leasable' }
   /** The frame budget may have capacity again. */
-  | { readonly type: 'roomy' }
+  | { readonly type: 'budgetAvailable' }
   | { readonly type: 'closed'; readonly reason: string };
 
 type ReaderContext = Pick<Context<FrameReaderMessage>, 'lease' | 'whenLeasable' | 'network'>;
@@ -30,7 +35,7 @@ type ReaderContext = Pick<Context<FrameReaderMessage>, 'lease' | 'whenLeasable' 
 export class FrameReader implements SocketHandlers, Unfinished, FrameTaker<Lease> {
   readonly #context: ReaderContext;
   readonly #socket: Socket;
-  readonly #conversation: ProtocolSession;
+  readonly #session: ProtocolSession;
   readonly #assembler: Assembler<Lease>;
   readonly #budget: FrameBudget;
   readonly #writer: ResponseWriter;
@@ -38,7 +43,7 @@ export class FrameReader implements SocketHandlers, Unfinished, FrameTaker<Lease
   #undelivered: FrameReaderMessage[] | null = null;
   /** Set while the client is throttled; no frames are accepted. */
   muted = false;
-  #lacks: 'memory' | 'room' = 'memory';
+  #lacks: 'memory' | 'budget' = 'memory';
   #blockedBy: 'memory' | 'taker' | null = null;
   #ended = false;
   #frameWatched = false;
@@ -46,13 +51,19 @@ export class FrameReader implements SocketHandlers, Unfinished, FrameTaker<Lease
   #bytes = 0;
 
   /** @param writer reading pauses while it holds too many unsent bytes. */
-  constructor(context: ReaderContext, socket: Socket, conversation: ProtocolSession, budget: FrameBudget, writer: ResponseWriter) {
+  constructor(
+    context: ReaderContext,
+    socket: Socket,
+    session: ProtocolSession,
+    budget: FrameBudget,
+    writer: ResponseWriter,
+  ) {
     this.#context = context;
     this.#socket = socket;
-    this.#conversation = conversation;
+    this.#session = session;
     this.#budget = budget;
     this.#writer = writer;
-    this.#assembler = new Assembler<Lease>(this, conversation.headBytes);
+    this.#assembler = new Assembler<Lease>(this, session.headBytes);
   }
 
   /** Number of accepted frames that are still being processed. */
@@ -76,11 +87,15 @@ export class FrameReader implements SocketHandlers, Unfinished, FrameTaker<Lease
   /** Ends the session because its frame is arriving too slowly under memory pressure. */
   shed(): void {
     this.end();
-    this.#notify({ type: 'broken', fault: fault('OVERLOADED', 'memory is low and a frame is arriving too slowly'), head: [] });
+    this.#notify({
+      type: 'broken',
+      fault: fault('OVERLOADED', 'memory is low and a frame is arriving too slowly'),
+      head: [],
+    });
   }
 
-  roomy(): void {
-    this.#notify({ type: 'roomy' });
+  budgetAvailable(): void {
+    this.#notify({ type: 'budgetAvailable' });
   }
 
   data(chunk: Uint8Array): void {
@@ -138,15 +153,15 @@ export class FrameReader implements SocketHandlers, Unfinished, FrameTaker<Lease
   // ---- assembler callbacks
 
   measure(head: Uint8Array): Result<number> {
-    return this.#conversation.measure(head);
+    return this.#session.measure(head);
   }
 
   cutter(head: Uint8Array): Cutter | null {
-    return this.#conversation.cutter?.(head) ?? null;
+    return this.#session.cutter?.(head) ?? null;
   }
 
   lease(length: number): Lease | null {
-    this.#lacks = 'room';
+    this.#lacks = 'budget';
     if (!this.#budget.take(this, length)) return null;
     this.#lacks = 'memory';
     const lease = this.#context.lease(length);
@@ -198,5 +213,27 @@ export class FrameReader implements SocketHandlers, Unfinished, FrameTaker<Lease
   #redeliver(pending: FrameReaderMessage[]): void {
     while (pending[0] !== undefined && this.#context.network.deliver(pending[0]) === 'sent') pending.shift();
     if (pending.length === 0) this.#undelivered = null;
+  }
+}
+
+/** Detects a client that takes too long to finish sending a frame. */
+export class FrameWatch {
+  /** Deadline in monotonic ms. */
+  at = Number.POSITIVE_INFINITY;
+  #number = 0;
+
+  begin({ framesTaken }: FrameReader, now: number): void {
+    this.at = now + FRAME_MS_MAX;
+    this.#number = framesTaken;
+  }
+
+  /** True if the watched frame timed out. If it completed in time, starts watching the current partial frame. */
+  isLate(reader: FrameReader, now: number): boolean {
+    if (now < this.at) return false;
+    this.at = Number.POSITIVE_INFINITY;
+    if (!reader.clientOwesBytes) reader.unwatchFrame();
+    else if (reader.framesTaken === this.#number) return true;
+    else this.begin(reader, now);
+    return false;
   }
 }

@@ -1,7 +1,9 @@
 /** Handles requests for topics, topic defaults and producer ids through the metadata cache and the catalog. */
 import type {
+  AlterDefaultsRequest,
   AlterTopicRequest,
   CreateTopicRequest,
+  DefaultsRequest,
   DeleteTopicRequest,
   Reply,
   ResolveReply,
@@ -15,40 +17,40 @@ import type { Numbered } from './request-tracker.ts';
 type Changed = Extract<CatalogAnswer, { readonly type: 'changed' }>;
 type Producer = Extract<CatalogAnswer, { readonly type: 'producer' }>;
 
-export function resolve(desk: RequestContext, { names, ids = [], create }: ResolveRequest, done: Done): void {
+export function resolve(context: RequestContext, { names, ids = [], create }: ResolveRequest, done: Done): void {
   const asked = [...names, ...ids];
   const settle = gather<ResolveReply['topics'][number]>(asked.length, (topics) =>
     done({ call: 'resolve', topics }, NO_HOLDS),
   );
   asked.forEach((topic, index) => {
-    desk.topics.byName(topic, create, (found) =>
+    context.topics.byName(topic, create, (found) =>
       settle(index, found.ok ? { topic: found.value } : { name: String(topic), fault: found.fault }),
     );
   });
 }
 
-export function topics(desk: RequestContext, done: Done): void {
-  desk.topics.list((found) => {
+export function topics(context: RequestContext, done: Done): void {
+  context.topics.list((found) => {
     if (found.ok) done({ call: 'topics', topics: found.value }, NO_HOLDS);
     else refuse(done, found.fault);
   });
 }
 
 export function changeTopic(
-  desk: RequestContext,
+  context: RequestContext,
   request: CreateTopicRequest | AlterTopicRequest | DeleteTopicRequest,
   done: Done,
 ): void {
   const call: TopicChange = request.call;
-  desk.asker.ask<CatalogRequest, Changed>(
-    catalogAddress(desk.node),
+  context.tracker.ask<CatalogRequest, Changed>(
+    catalogAddress(context.node),
     (number) => changeOf(request, number),
-    (answer) => {
+    (response) => {
       // The cast is needed because each reply type has its own literal `call`.
-      if (answer.type === 'changed') done({ call, topic: answer.topic } as Reply, NO_HOLDS);
-      else refuse(done, answer.fault);
+      if (response.type === 'changed') done({ call, topic: response.topic } as Reply, NO_HOLDS);
+      else refuse(done, response.fault);
     },
-    desk.monotonic() + ANSWER_MS_MAX,
+    context.monotonic() + ANSWER_MS_MAX,
   );
 }
 
@@ -67,14 +69,35 @@ function changeOf(
   }
 }
 
-export function producer(desk: RequestContext, done: Done): void {
-  desk.asker.ask<CatalogRequest, Producer>(
-    catalogAddress(desk.node),
+export function producer(context: RequestContext, done: Done): void {
+  context.tracker.ask<CatalogRequest, Producer>(
+    catalogAddress(context.node),
     (request) => ({ type: 'producer', request }),
-    (answer) => {
-      if (answer.type === 'refused') refuse(done, answer.fault);
-      else done({ call: 'producer', producerId: answer.producerId, epoch: answer.epoch }, NO_HOLDS);
+    (response) => {
+      if (response.type === 'refused') refuse(done, response.fault);
+      else done({ call: 'producer', producerId: response.producerId, epoch: response.epoch }, NO_HOLDS);
     },
-    desk.monotonic() + ANSWER_MS_MAX,
+    context.monotonic() + ANSWER_MS_MAX,
   );
+}
+
+type Defaults = Extract<CatalogAnswer, { readonly type: 'defaults' }>;
+
+/** Reads or alters topic defaults. They are not cached, so every call goes to the catalog. */
+export function defaultsCall(context: RequestContext, asked: DefaultsRequest | AlterDefaultsRequest, done: Done): void {
+  context.tracker.ask<CatalogRequest, Defaults>(
+    catalogAddress(context.node),
+    (request) => defaultsMessage(asked, request),
+    (response) => {
+      if (response.type === 'refused') refuse(done, response.fault);
+      else if (asked.call === 'defaults') done({ call: 'defaults', altered: response.altered }, NO_HOLDS);
+      else done({ call: 'alterDefaults' }, NO_HOLDS);
+    },
+    context.monotonic() + ANSWER_MS_MAX,
+  );
+}
+
+function defaultsMessage(asked: DefaultsRequest | AlterDefaultsRequest, request: number): CatalogRequest & Numbered {
+  if (asked.call === 'defaults') return { type: 'defaults', request };
+  return { type: 'alterDefaults', request, change: asked.change, validateOnly: asked.validateOnly };
 }

@@ -34,7 +34,7 @@ class OpenSession {
   readonly waiting = new NumberMap<Waiting>();
   busy = false;
   /** Heap budget reserved for the session's partitions, including those being added. */
-  roomTaken = 0;
+  reservedBytes = 0;
 
   constructor(number: number) {
     this.number = number;
@@ -45,7 +45,7 @@ type Read = Extract<FetchEffect<Lease>, { readonly type: 'read' }>;
 type Watch = Extract<FetchEffect<Lease>, { readonly type: 'watch' }>;
 
 export class Fetches {
-  readonly #desk: RequestContext;
+  readonly #context: RequestContext;
   /** Reads delayed until the client consumes earlier responses. */
   readonly #readsWaiting: { readonly session: OpenSession; readonly read: Read }[] = [];
   /** Bytes reserved for in-flight reads, plus records that are not yet part of a response. */
@@ -56,8 +56,8 @@ export class Fetches {
   #lastSession = 0;
   #token = 0;
 
-  constructor(desk: RequestContext) {
-    this.#desk = desk;
+  constructor(context: RequestContext) {
+    this.#context = context;
   }
 
   get idle(): boolean {
@@ -67,19 +67,19 @@ export class Fetches {
   start(request: FetchRequest, done: Done): void {
     const session = this.#session(request, done);
     if (session === undefined) return;
-    session.roomTaken += request.add.length * FOLLOWED_BYTES;
+    session.reservedBytes += request.add.length * FOLLOWED_BYTES;
     if (request.close === true) {
       this.#close(session);
       done({ call: 'fetch', session: session.number, parts: [] }, NO_HOLDS);
       return;
     }
     const token = ++this.#token;
-    const until = this.#desk.monotonic() + request.waitMs;
-    const alarm = this.#desk.asker.alarm(until, () => this.#step(session, () => session.machine.expire(token)));
+    const until = this.#context.monotonic() + request.waitMs;
+    const alarm = this.#context.tracker.alarm(until, () => this.#step(session, () => session.machine.expire(token)));
     session.waiting.set(token, { done, alarm });
     this.#step(session, () => {
       if (session.machine.fetch(token, request)) return;
-      this.#desk.asker.forget(alarm);
+      this.#context.tracker.forget(alarm);
       session.waiting.take(token);
       refuse(done, fault('TOO_MANY_REQUESTS', `fetch session ${session.number} already has two pending fetches`));
     });
@@ -98,7 +98,10 @@ export class Fetches {
       return undefined;
     }
     if ((session?.machine.size ?? 0) + request.add.length - request.drop.length > PARTITIONS_PER_REQUEST_MAX) {
-      refuse(done, fault('INVALID_REQUEST', `add: a session can hold at most ${PARTITIONS_PER_REQUEST_MAX} partitions`));
+      refuse(
+        done,
+        fault('INVALID_REQUEST', `add: a session can hold at most ${PARTITIONS_PER_REQUEST_MAX} partitions`),
+      );
       return undefined;
     }
     if (session !== undefined) return this.#reserveBudget(request, done) ? session : undefined;
@@ -113,7 +116,7 @@ export class Fetches {
   }
 
   #reserveBudget({ add }: FetchRequest, done: Done): boolean {
-    if (this.#desk.heapRoom.take(add.length * FOLLOWED_BYTES)) return true;
+    if (this.#context.heapRoom.take(add.length * FOLLOWED_BYTES)) return true;
     refuse(done, fault('OVERLOADED', `too many partitions in fetch sessions to add ${add.length} more; drop some`));
     return false;
   }
@@ -121,14 +124,14 @@ export class Fetches {
   /** Releases the budget reserved for duplicate, dropped or failed partitions. */
   #releaseBudget(session: OpenSession): void {
     const bytes = session.machine.wanted * FOLLOWED_BYTES;
-    if (bytes >= session.roomTaken) return;
-    this.#desk.heapRoom.give(session.roomTaken - bytes);
-    session.roomTaken = bytes;
+    if (bytes >= session.reservedBytes) return;
+    this.#context.heapRoom.give(session.reservedBytes - bytes);
+    session.reservedBytes = bytes;
   }
 
   /** Discards all sessions without responding, and releases their budget. */
   forfeit(): void {
-    for (const session of this.#sessions.values()) this.#desk.heapRoom.give(session.roomTaken);
+    for (const session of this.#sessions.values()) this.#context.heapRoom.give(session.reservedBytes);
     this.#sessions.clear();
   }
 
@@ -180,7 +183,7 @@ export class Fetches {
   }
 
   #locate(session: OpenSession, of: FetchPartition): void {
-    this.#desk.topics.locate(of, (where) => {
+    this.#context.topics.locate(of, (where) => {
       this.#step(session, () => {
         if (where.ok) session.machine.located(of, where.value);
         else session.machine.failed(of, where.fault);
@@ -190,8 +193,9 @@ export class Fetches {
 
   /** Called after a socket write: sends read-ahead hints and resumes delayed reads. */
   written(): void {
-    if (this.#pendingHints.size > 0 && this.#desk.unsentBytes() === 0) {
-      for (const of of this.#pendingHints.values()) this.#desk.asker.tell<PartitionRequest>(this.#address(of), TAKEN);
+    if (this.#pendingHints.size > 0 && this.#context.unsentBytes() === 0) {
+      for (const of of this.#pendingHints.values())
+        this.#context.tracker.tell<PartitionRequest>(this.#address(of), TAKEN);
       this.#pendingHints.clear();
     }
     this.readOn();
@@ -203,7 +207,7 @@ export class Fetches {
    */
   readOn(): void {
     for (let first = this.#readsWaiting[0]; first !== undefined; first = this.#readsWaiting[0]) {
-      const bytes = this.#bytesHeld + this.#desk.unsentBytes();
+      const bytes = this.#bytesHeld + this.#context.unsentBytes();
       if (bytes > 0 && bytes + first.read.bytesMax > OUTBOX_BYTES_MAX) break;
       this.#readsWaiting.shift();
       this.#read(first.session, first.read);
@@ -222,7 +226,7 @@ export class Fetches {
 
   #read(session: OpenSession, { of, offset, bytesMax, uncommitted }: Read): void {
     this.#bytesHeld += bytesMax;
-    this.#desk.asker.ask<PartitionRequest, Records>(
+    this.#context.tracker.ask<PartitionRequest, Records>(
       this.#address(of),
       (request) => ({ type: 'read', request, offset, bytesMax, uncommitted }),
       (response) => {
@@ -236,7 +240,7 @@ export class Fetches {
         });
         this.readOn();
       },
-      this.#desk.monotonic() + ANSWER_MS_MAX,
+      this.#context.monotonic() + ANSWER_MS_MAX,
     );
   }
 
@@ -245,7 +249,7 @@ export class Fetches {
   }
 
   #watch(session: OpenSession, { of, offset, uncommitted }: Watch): void {
-    of.watch = this.#desk.asker.ask<PartitionRequest, Ready>(
+    of.watch = this.#context.tracker.ask<PartitionRequest, Ready>(
       this.#address(of),
       (request) => ({ type: 'watch', request, offset, uncommitted }),
       (response) => {
@@ -263,20 +267,20 @@ export class Fetches {
     const number = of.watch;
     if (number === undefined) return;
     of.watch = undefined;
-    this.#desk.asker.forget(number);
-    this.#desk.asker.tell<PartitionRequest>(this.#address(of), { type: 'unwatch', request: number });
+    this.#context.tracker.forget(number);
+    this.#context.tracker.tell<PartitionRequest>(this.#address(of), { type: 'unwatch', request: number });
   }
 
   #respond(session: OpenSession, effect: Extract<FetchEffect<Lease>, { readonly type: 'answer' }>): void {
     const waiting = session.waiting.take(effect.token);
     assert(waiting !== undefined, 'a fetch must get exactly one response');
-    this.#desk.asker.forget(waiting.alarm);
+    this.#context.tracker.forget(waiting.alarm);
     for (const part of effect.parts) this.#bytesHeld -= part.bytes.length;
     waiting.done({ call: 'fetch', session: session.number, parts: effect.parts }, effect.holds);
   }
 
   #address(of: FetchPartition) {
     assert(of.id !== undefined, 'the partition id must be resolved before use');
-    return this.#desk.topics.addressOf(of.id);
+    return this.#context.topics.addressOf(of.id);
   }
 }

@@ -16,14 +16,14 @@ type Answered = Extract<CoordinatorAnswer, { readonly type: 'answered' }>;
 /** Requests that go to every coordinator. */
 type ListRequest = Extract<GroupRequest, { readonly call: 'groups' | 'alteredGroups' }>;
 
-export function groupCall(desk: RequestContext, request: GroupRequest, done: Done): void {
+export function groupCall(context: RequestContext, request: GroupRequest, done: Done): void {
   if (request.call === 'groups' || request.call === 'alteredGroups') {
-    list(desk, request, done);
+    list(context, request, done);
     return;
   }
-  ask(desk, coordinatorOf(request.group), request, waitOf(request), (answer) => {
-    if (answer.ok) done(answer.value, NO_HOLDS);
-    else refuse(done, answer.fault);
+  ask(context, coordinatorOf(request.group), request, waitOf(request), (response) => {
+    if (response.ok) done(response.value, NO_HOLDS);
+    else refuse(done, response.fault);
   });
 }
 
@@ -35,7 +35,7 @@ function waitOf(request: GroupRequest): number {
   return request.call === 'heartbeat' ? request.waitMs : 0;
 }
 
-function list(desk: RequestContext, request: ListRequest, done: Done): void {
+function list(context: RequestContext, request: ListRequest, done: Done): void {
   const settle = gatherWhole<GroupReply>(GROUP_PARTITIONS, done, (replies) => {
     if (request.call === 'groups') {
       const groups = replies.flatMap((reply) => (reply.call === 'groups' ? reply.groups : []));
@@ -45,31 +45,32 @@ function list(desk: RequestContext, request: ListRequest, done: Done): void {
       done({ call: 'alteredGroups', groups: groups.sort() }, NO_HOLDS);
     }
   });
-  for (let key = 1; key <= GROUP_PARTITIONS; key++) ask(desk, key, request, 0, (answer) => settle(key - 1, answer));
+  for (let key = 1; key <= GROUP_PARTITIONS; key++)
+    ask(context, key, request, 0, (response) => settle(key - 1, response));
 }
 
 function ask(
-  desk: RequestContext,
+  context: RequestContext,
   coordinator: number,
   request: GroupRequest,
   waitMs: number,
-  then: (answer: Result<GroupReply>) => void,
+  then: (response: Result<GroupReply>) => void,
 ): void {
-  const number = desk.asker.ask<CoordinatorRequest, Answered>(
-    coordinatorAddress(desk.node, coordinator),
+  const number = context.tracker.ask<CoordinatorRequest, Answered>(
+    coordinatorAddress(context.node, coordinator),
     (asked) => ({
       type: 'ask',
       request: asked,
-      client: desk.client(),
-      host: desk.host,
-      openedAt: desk.openedAt,
+      client: context.client(),
+      host: context.host,
+      openedAt: context.openedAt,
       ask: request,
     }),
-    (answer) => {
-      desk.longPolls.delete(number);
-      then(answer.type === 'answered' ? { ok: true, value: answer.reply } : { ok: false, fault: answer.fault });
+    (response) => {
+      context.longPolls.delete(number);
+      then(response.type === 'answered' ? { ok: true, value: response.reply } : { ok: false, fault: response.fault });
     },
-    desk.monotonic() + waitMs + ANSWER_MS_MAX,
+    context.monotonic() + waitMs + ANSWER_MS_MAX,
   );
-  if (waitMs > 0) desk.longPolls.add(number);
+  if (waitMs > 0) context.longPolls.add(number);
 }

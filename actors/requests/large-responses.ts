@@ -5,10 +5,9 @@
  */
 import { OUTBOX_BYTES_MAX } from '../../src/model/limits.ts';
 import type { Request } from '../../src/protocols/request.ts';
-import { FEW_PLACES } from './question-room.ts';
-import type { Done } from './request-context.ts';
+import { type Done, FEW_PARTITIONS } from './request-context.ts';
 
-export function hasLongAnswer(request: Request): boolean {
+export function hasLargeResponse(request: Request): boolean {
   switch (request.call) {
     case 'topics':
     case 'describeTopic':
@@ -21,13 +20,13 @@ export function hasLongAnswer(request: Request): boolean {
       // A topic may have very many partitions.
       return request.names.length + (request.ids?.length ?? 0) > 1;
     case 'committed':
-      return request.places === undefined || request.places.length > FEW_PLACES;
+      return request.places === undefined || request.places.length > FEW_PARTITIONS;
     case 'offsets':
     case 'deleteRecords':
-      return request.parts.length > FEW_PLACES;
+      return request.parts.length > FEW_PARTITIONS;
     case 'describeProducers':
     case 'markTransaction':
-      return request.places.length > FEW_PLACES;
+      return request.places.length > FEW_PARTITIONS;
     default:
       return false;
   }

@@ -9,52 +9,52 @@ import { type Counted, type ShardStatusRequest, shardStatusAddress } from '../sh
 import { ANSWER_MS_MAX, type Done, gather, NO_HOLDS, type RequestContext, refuse } from './request-context.ts';
 import type { Refused } from './request-tracker.ts';
 
-export function node(desk: RequestContext, done: Done): void {
-  desk.topics.list((topics) => {
-    if (topics.ok) countShards(desk, topics.value, done);
+export function node(context: RequestContext, done: Done): void {
+  context.topics.list((topics) => {
+    if (topics.ok) countShards(context, topics.value, done);
     else refuse(done, topics.fault);
   });
 }
 
-function countShards(desk: RequestContext, topics: readonly Topic[], done: Done): void {
-  const settle = gather<Counted | Refused>(desk.shards, (answers) => {
-    const storage = storageOf(desk, answers);
-    if (storage.ok) done(replyOf(desk, topics, answers, storage.value), NO_HOLDS);
+function countShards(context: RequestContext, topics: readonly Topic[], done: Done): void {
+  const settle = gather<Counted | Refused>(context.shards, (responses) => {
+    const storage = storageOf(context, responses);
+    if (storage.ok) done(replyOf(context, topics, responses, storage.value), NO_HOLDS);
     else refuse(done, storage.fault);
   });
-  for (let shard = 0; shard < desk.shards; shard++)
-    desk.asker.ask<ShardStatusRequest, Counted>(
-      shardStatusAddress(desk.node, shard),
+  for (let shard = 0; shard < context.shards; shard++)
+    context.tracker.ask<ShardStatusRequest, Counted>(
+      shardStatusAddress(context.node, shard),
       (request) => ({ type: 'count', request }),
-      (answer) => settle(shard, answer),
-      desk.monotonic() + ANSWER_MS_MAX,
+      (response) => settle(shard, response),
+      context.monotonic() + ANSWER_MS_MAX,
     );
 }
 
 /**
  * Shards share one disk, so any shard's space measurement will do. Writes count as refused if any shard refuses them.
  */
-function storageOf({ facts }: RequestContext, answers: readonly (Counted | Refused)[]): Result<NodeReply['storage']> {
-  const counted = answers.filter((answer) => answer.type === 'counted');
-  const space = (counted.find((answer) => answer.space.ok) ?? counted[0])?.space;
+function storageOf({ facts }: RequestContext, responses: readonly (Counted | Refused)[]): Result<NodeReply['storage']> {
+  const counted = responses.filter((response) => response.type === 'counted');
+  const space = (counted.find((response) => response.space.ok) ?? counted[0])?.space;
   if (space === undefined) return failed('UNAVAILABLE', 'no shard reported its storage status');
   if (!space.ok) return space;
   const { freeBytes, totalBytes } = space.value;
-  const refusingWrites = counted.some((answer) => answer.refusingWrites);
+  const refusingWrites = counted.some((response) => response.refusingWrites);
   return ok({ folder: facts.folder, direct: facts.direct, freeBytes, totalBytes, refusingWrites });
 }
 
 function replyOf(
   { node: number, facts: { version, cluster, startedAt } }: RequestContext,
   topics: readonly Topic[],
-  answers: readonly (Counted | Refused)[],
+  responses: readonly (Counted | Refused)[],
   storage: NodeReply['storage'],
 ): NodeReply {
   let partitions = 0;
   for (const topic of topics) partitions += topic.partitions.length;
-  const shards = answers.map((answer, shard) =>
-    answer.type === 'counted'
-      ? { shard, incarnation: answer.incarnation, state: 'running' as const }
+  const shards = responses.map((response, shard) =>
+    response.type === 'counted'
+      ? { shard, incarnation: response.incarnation, state: 'running' as const }
       : { shard, incarnation: 0, state: 'starting' as const },
   );
   return {

@@ -16,8 +16,15 @@ import type {
 import type { TopicIdPartition } from '../../src/protocols/topic-id-partition.ts';
 import type { DescribeProducersRequest, MarkTransactionRequest } from '../../src/protocols/transactions.ts';
 import type { PartitionAnswer, PartitionRequest } from '../partition/contract.ts';
-import { tooManyQuestions } from './question-room.ts';
-import { ANSWER_MS_MAX, type Done, gather, NO_HOLDS, type RequestContext, refuse } from './request-context.ts';
+import {
+  ANSWER_MS_MAX,
+  type Done,
+  gather,
+  NO_HOLDS,
+  type RequestContext,
+  refuse,
+  tooManyInFlight,
+} from './request-context.ts';
 import type { Numbered, Refused } from './request-tracker.ts';
 
 type Success = Exclude<PartitionAnswer, Refused>;
@@ -35,25 +42,25 @@ type PartitionCall =
   | MarkTransactionRequest
   | DescribeProducersRequest;
 
-export function partitionCall(desk: RequestContext, request: PartitionCall, done: Done): void {
+export function partitionCall(context: RequestContext, request: PartitionCall, done: Done): void {
   switch (request.call) {
     case 'offsets':
-      offsets(desk, request, done);
+      offsets(context, request, done);
       break;
     case 'deleteRecords':
-      deleteRecords(desk, request, done);
+      deleteRecords(context, request, done);
       break;
     case 'describeTopic':
-      describeTopic(desk, request.name, done);
+      describeTopic(context, request.name, done);
       break;
     case 'catalogLog':
-      catalogLog(desk, done);
+      catalogLog(context, done);
       break;
     case 'markTransaction':
-      markTransaction(desk, request, done);
+      markTransaction(context, request, done);
       break;
     case 'describeProducers':
-      describeProducers(desk, request, done);
+      describeProducers(context, request, done);
       break;
   }
 }
@@ -67,36 +74,36 @@ type Part<Fields> = TopicIdPartition & (Fields | { readonly fault: Fault });
  * @param then called once, with the results in request order.
  */
 function askEach<P extends TopicIdPartition, A extends Success, Fields extends object>(
-  desk: RequestContext,
+  context: RequestContext,
   places: readonly P[],
   make: (request: number, place: P) => PartitionRequest & Numbered,
-  extract: (answer: A) => Fields,
+  extract: (response: A) => Fields,
   then: (parts: readonly Part<Fields>[]) => void,
 ): void {
   const settle = gather<Part<Fields>>(places.length, then);
   places.forEach((place, index) => {
     const { topic, partition } = place;
-    desk.topics.locate(place, (where) => {
+    context.topics.locate(place, (where) => {
       if (!where.ok) {
         settle(index, { topic, partition, fault: where.fault });
         return;
       }
-      desk.asker.ask<PartitionRequest, A>(
-        desk.topics.addressOf(where.value),
+      context.tracker.ask<PartitionRequest, A>(
+        context.topics.addressOf(where.value),
         (request) => make(request, place),
-        (answer) => {
-          if (answer.type === 'refused') settle(index, { topic, partition, fault: answer.fault });
-          else settle(index, { topic, partition, ...extract(answer) });
+        (response) => {
+          if (response.type === 'refused') settle(index, { topic, partition, fault: response.fault });
+          else settle(index, { topic, partition, ...extract(response) });
         },
-        desk.monotonic() + ANSWER_MS_MAX,
+        context.monotonic() + ANSWER_MS_MAX,
       );
     });
   });
 }
 
-function offsets(desk: RequestContext, { parts: asked, uncommitted = false }: OffsetsRequest, done: Done): void {
+function offsets(context: RequestContext, { parts: asked, uncommitted = false }: OffsetsRequest, done: Done): void {
   askEach(
-    desk,
+    context,
     asked,
     (request, { at }) => ({ type: 'find', request, at: typeof at === 'string' ? at : at.timestamp, uncommitted }),
     ({ offset, timestamp }: Found) => ({ offset, timestamp }),
@@ -104,9 +111,9 @@ function offsets(desk: RequestContext, { parts: asked, uncommitted = false }: Of
   );
 }
 
-function deleteRecords(desk: RequestContext, { parts: asked }: DeleteRecordsRequest, done: Done): void {
+function deleteRecords(context: RequestContext, { parts: asked }: DeleteRecordsRequest, done: Done): void {
   askEach(
-    desk,
+    context,
     asked,
     (request, { before }) => ({ type: 'trim', request, offset: before }),
     ({ begin }: Trimmed) => ({ begin }),
@@ -115,11 +122,11 @@ function deleteRecords(desk: RequestContext, { parts: asked }: DeleteRecordsRequ
 }
 
 /** Writes markers for an administrator, bypassing the transaction coordinator. */
-function markTransaction(desk: RequestContext, asked: MarkTransactionRequest, done: Done): void {
+function markTransaction(context: RequestContext, asked: MarkTransactionRequest, done: Done): void {
   const { places, producer, epoch, commit, coordinatorEpoch, protocol } = asked;
   const anew = protocol === 2;
   askEach(
-    desk,
+    context,
     places,
     (request) => ({ type: 'mark', request, producer, epoch, commit, coordinatorEpoch, anew }),
     (_: Appended) => ({}),
@@ -127,9 +134,9 @@ function markTransaction(desk: RequestContext, asked: MarkTransactionRequest, do
   );
 }
 
-function describeProducers(desk: RequestContext, { places }: DescribeProducersRequest, done: Done): void {
+function describeProducers(context: RequestContext, { places }: DescribeProducersRequest, done: Done): void {
   askEach(
-    desk,
+    context,
     places,
     (request) => ({ type: 'producers', request }),
     ({ producers }: Producers) => ({ producers }),
@@ -138,29 +145,30 @@ function describeProducers(desk: RequestContext, { places }: DescribeProducersRe
 }
 
 /** Queries the catalog's partition directly, which works even while the catalog is replaying it. */
-function catalogLog(desk: RequestContext, done: Done): void {
-  desk.asker.ask<PartitionRequest, Described>(
-    desk.topics.addressOf(CATALOG_PARTITION),
+function catalogLog(context: RequestContext, done: Done): void {
+  context.tracker.ask<PartitionRequest, Described>(
+    context.topics.addressOf(CATALOG_PARTITION),
     (request) => ({ type: 'describe', request }),
-    (answer) => {
-      if (answer.type === 'refused') refuse(done, answer.fault);
-      else done({ call: 'catalogLog', end: answer.end, appended: answer.appended, at: id(desk.now()) }, NO_HOLDS);
+    (response) => {
+      if (response.type === 'refused') refuse(done, response.fault);
+      else
+        done({ call: 'catalogLog', end: response.end, appended: response.appended, at: id(context.now()) }, NO_HOLDS);
     },
-    desk.monotonic() + ANSWER_MS_MAX,
+    context.monotonic() + ANSWER_MS_MAX,
   );
 }
 
-function describeTopic(desk: RequestContext, name: string, done: Done): void {
-  desk.topics.byName(name, false, (topic: Result<Topic>) => {
-    if (topic.ok) describePartitions(desk, topic.value, done);
+function describeTopic(context: RequestContext, name: string, done: Done): void {
+  context.topics.byName(name, false, (topic: Result<Topic>) => {
+    if (topic.ok) describePartitions(context, topic.value, done);
     else refuse(done, topic.fault);
   });
 }
 
-function describePartitions(desk: RequestContext, topic: Topic, then: Done): void {
-  const done = desk.questionRoom.take(topic.partitions.length, then);
+function describePartitions(context: RequestContext, topic: Topic, then: Done): void {
+  const done = context.inFlightBudget.take(topic.partitions.length, then);
   if (done === null) {
-    refuse(then, tooManyQuestions(topic.partitions.length));
+    refuse(then, tooManyInFlight(topic.partitions.length));
     return;
   }
   const settle = gather<DescribeTopicReply['partitions'][number]>(topic.partitions.length, (partitions) =>
@@ -168,16 +176,16 @@ function describePartitions(desk: RequestContext, topic: Topic, then: Done): voi
   );
   topic.partitions.forEach((id, index) => {
     const partition = index as PartitionIndex;
-    desk.asker.ask<PartitionRequest, Described>(
-      desk.topics.addressOf(id),
+    context.tracker.ask<PartitionRequest, Described>(
+      context.topics.addressOf(id),
       (request) => ({ type: 'describe', request }),
-      (answer) => {
+      (response) => {
         settle(
           index,
-          answer.type === 'described' ? reportOf(partition, id, answer) : { partition, fault: answer.fault },
+          response.type === 'described' ? reportOf(partition, id, response) : { partition, fault: response.fault },
         );
       },
-      desk.monotonic() + ANSWER_MS_MAX,
+      context.monotonic() + ANSWER_MS_MAX,
     );
   });
 }

@@ -3,7 +3,7 @@
  * batches reach a partition in arrival order, even if a topic lookup is needed first.
  */
 import type { Lease } from '../../runtime/actor.ts';
-import { BATCH_HEADER_BYTES, NO_PRODUCER, readBaseSequence } from '../../src/model/batch.ts';
+import { BATCH_HEADER_BYTES, NO_PRODUCER, readBaseSequence, readProducerId } from '../../src/model/batch.ts';
 import { checkBatch } from '../../src/model/batch-check.ts';
 import {
   checkBatchPolicy,
@@ -20,7 +20,6 @@ import type { Topic } from '../../src/model/topic.ts';
 import type { ProduceReply, ProduceRequest } from '../../src/protocols/request.ts';
 import type { TopicIdPartition } from '../../src/protocols/topic-id-partition.ts';
 import { type PartitionAnswer, type PartitionRequest, REFUSALS_ONLY } from '../partition/contract.ts';
-import { NewProducerTracker } from './beginnings.ts';
 import { type Done, gather, NO_HOLDS, type RequestContext } from './request-context.ts';
 import type { Refused } from './request-tracker.ts';
 import { partitionAt } from './topics.ts';
@@ -59,17 +58,17 @@ function needsResponse({ acks, tellRefused }: ProduceRequest, parts: readonly Pa
 
 /** Dispatches one connection's produce requests in order. */
 export class ProduceHandler {
-  readonly #desk: RequestContext;
+  readonly #context: RequestContext;
   readonly #waiting: Entry[] = [];
   readonly #newProducers = new NewProducerTracker();
 
-  constructor(desk: RequestContext) {
-    this.#desk = desk;
+  constructor(context: RequestContext) {
+    this.#context = context;
   }
 
   /** Takes ownership of the lease. */
   start(request: ProduceRequest, lease: Lease | undefined, done: Done): void {
-    const deadline = this.#desk.monotonic() + request.timeoutMs;
+    const deadline = this.#context.monotonic() + request.timeoutMs;
     const entry: Entry = {
       request,
       lease,
@@ -82,11 +81,11 @@ export class ProduceHandler {
     };
     this.#waiting.push(entry);
     for (const { topic } of request.parts) {
-      if (this.#desk.topics.known(topic) !== undefined || entry.found?.has(topic) === true) continue;
+      if (this.#context.topics.known(topic) !== undefined || entry.found?.has(topic) === true) continue;
       entry.found ??= new Map();
       entry.found.set(topic, { ok: false, fault: fault('UNAVAILABLE', `topic ${topic} is being looked up`) });
       entry.missing++;
-      this.#desk.topics.lookUp(topic, (found) => {
+      this.#context.topics.lookUp(topic, (found) => {
         entry.found?.set(topic, found);
         entry.missing--;
         this.#advance();
@@ -109,8 +108,9 @@ export class ProduceHandler {
     entry.isPrepared = true;
     for (const part of entry.request.parts) {
       const settings = this.#topic(part, entry.found)?.settings;
-      const demands = settings === undefined ? null : demandsOf(settings, this.#desk.now(), entry.request.parts.length);
-      if (demands === null || checkBatch(part.batch, this.#desk.crc32c) !== null) continue;
+      const demands =
+        settings === undefined ? null : demandsOf(settings, this.#context.now(), entry.request.parts.length);
+      if (demands === null || checkBatch(part.batch, this.#context.crc32c) !== null) continue;
       entry.prepared ??= new Map();
       if (!needsJob(part.batch, demands)) {
         const records = part.batch.subarray(BATCH_HEADER_BYTES);
@@ -119,7 +119,7 @@ export class ProduceHandler {
         continue;
       }
       entry.missing++;
-      this.#desk.jobs.run('prepareBatch', { batch: part.batch, demands }, (failure, result) => {
+      this.#context.jobs.run('prepareBatch', { batch: part.batch, demands }, (failure, result) => {
         entry.prepared?.set(part, failure === null ? this.#keep(result as Result<Met>) : { ok: false, fault: failure });
         entry.missing--;
         this.#advance();
@@ -132,7 +132,7 @@ export class ProduceHandler {
     if (!met.ok) return met;
     const bytes = met.value;
     if (bytes === 'as it came') return { ok: true, value: bytes };
-    const lease = this.#desk.lease(bytes.length);
+    const lease = this.#context.lease(bytes.length);
     if (lease === null) return { ok: false, fault: fault('OVERLOADED', 'no memory is free for a batch') };
     copyBytes(lease.bytes, 0, bytes);
     return { ok: true, value: { bytes: lease.bytes, lease } };
@@ -155,10 +155,10 @@ export class ProduceHandler {
       } else {
         const batch = written ?? { bytes: part.batch, lease: lease?.retain() };
         const appendedAt = this.#stamp(part, entry, batch.bytes);
-        this.#send(entry, batch, where.value, (answer) => {
-          if (answer.type === 'refused') settle(index, { topic, partition, fault: answer.fault });
+        this.#send(entry, batch, where.value, (response) => {
+          if (response.type === 'refused') settle(index, { topic, partition, fault: response.fault });
           else {
-            const { baseOffset, begin: beginOffset } = answer;
+            const { baseOffset, begin: beginOffset } = response;
             const appended = { topic, partition, baseOffset, beginOffset };
             settle(index, appendedAt === null ? appended : { ...appended, appendedAt });
           }
@@ -169,15 +169,15 @@ export class ProduceHandler {
   }
 
   #validate({ batch }: Part, prepared: Prepared | undefined): Fault | null {
-    if (prepared === undefined) return checkBatch(batch, this.#desk.crc32c);
+    if (prepared === undefined) return checkBatch(batch, this.#context.crc32c);
     return prepared.ok ? null : prepared.fault;
   }
 
   /** Stamps the batch and returns the time if the topic uses LogAppendTime; otherwise returns null. */
   #stamp(part: Part, { found }: Entry, batch: Uint8Array): Timestamp | null {
     if (this.#topic(part, found)?.settings.timestamps !== 'append') return null;
-    const now = this.#desk.now();
-    stampTime(batch, now, this.#desk.crc32c);
+    const now = this.#context.now();
+    stampTime(batch, now, this.#context.crc32c);
     return id<Timestamp>(now);
   }
 
@@ -186,40 +186,40 @@ export class ProduceHandler {
     { request, deadline }: Entry,
     { bytes, lease }: Written,
     partition: PartitionId,
-    settle: (answer: Pick<Appended, 'type' | 'baseOffset' | 'begin'> | Refused) => void,
+    settle: (response: Pick<Appended, 'type' | 'baseOffset' | 'begin'> | Refused) => void,
   ): void {
-    const { asker, topics } = this.#desk;
+    const { tracker, topics } = this.#context;
     const to = topics.addressOf(partition);
     if (request.acks === 'none') {
       const heard = request.tellRefused === true ? REFUSALS_ONLY : 0;
       const message = appendOf({ request: heard, acks: 'none', bytes }, lease, request.transaction);
       // The request stays in flight until the mailbox accepts it, which applies back-pressure to acks=0 clients.
-      asker.tell<PartitionRequest>(to, message, () => settle({ type: 'appended', baseOffset: id(0), begin: id(0) }));
+      tracker.tell<PartitionRequest>(to, message, () => settle({ type: 'appended', baseOffset: id(0), begin: id(0) }));
       return;
     }
     const make = (number: number): Append =>
       appendOf({ request: number, acks: 'all', bytes }, lease, request.transaction);
     const newProducer = this.#newProducers.sending(partition, bytes);
     if (newProducer === NO_PRODUCER) {
-      asker.ask<PartitionRequest, Appended>(to, make, settle, deadline);
+      tracker.ask<PartitionRequest, Appended>(to, make, settle, deadline);
       return;
     }
     const follows = readBaseSequence(bytes) > 0;
-    const heard = (answer: Appended | Refused): void => {
-      if (answer.type === 'appended') this.#newProducers.stored(partition, newProducer);
-      settle(answer);
+    const heard = (response: Appended | Refused): void => {
+      if (response.type === 'appended') this.#newProducers.stored(partition, newProducer);
+      settle(response);
     };
     const makeFlagged = (number: number): Append => (follows ? { ...make(number), follows } : make(number));
-    asker.ask<PartitionRequest, Appended>(to, makeFlagged, heard, deadline);
+    tracker.ask<PartitionRequest, Appended>(to, makeFlagged, heard, deadline);
   }
 
   #topic(place: TopicIdPartition, found: Entry['found']): Topic | undefined {
     const topic = found?.get(place.topic);
-    return this.#desk.topics.known(place.topic) ?? (topic?.ok === true ? topic.value : undefined);
+    return this.#context.topics.known(place.topic) ?? (topic?.ok === true ? topic.value : undefined);
   }
 
   #locate(place: TopicIdPartition, found: Entry['found']): Result<PartitionId> {
-    const known = this.#desk.topics.known(place.topic);
+    const known = this.#context.topics.known(place.topic);
     if (known !== undefined) return partitionAt(known, place);
     const topic = found?.get(place.topic);
     if (topic === undefined) return { ok: false, fault: fault('UNAVAILABLE', `topic ${place.topic} has just changed`) };
@@ -239,4 +239,36 @@ function appendOf(
   }
   if (lease === undefined) return { type: 'append', request, acks, bytes };
   return { type: 'append', request, acks, bytes, lease };
+}
+
+/** Above this size the tracker is cleared, and later batches are sent without `follows`. */
+const NEW_PRODUCERS_MAX = 1_024;
+
+/**
+ * Tracks producers whose first batch to a partition is not acknowledged yet. A partition accepts an unknown producer at
+ * any sequence, so later batches are flagged with `follows`. Otherwise they could overtake a lost or rejected first one.
+ */
+class NewProducerTracker {
+  /** Created lazily, because most connections are idle or only consume. */
+  #producers: Map<PartitionId, number> | null = null;
+
+  /** Call before sending a batch. Returns its producer id if that producer is still new, otherwise NO_PRODUCER. */
+  sending(partition: PartitionId, batch: Uint8Array): number {
+    if (readBaseSequence(batch) === 0) return this.#begin(partition, readProducerId(batch));
+    const newProducer = this.#producers?.get(partition);
+    return newProducer !== undefined && newProducer === readProducerId(batch) ? newProducer : NO_PRODUCER;
+  }
+
+  #begin(partition: PartitionId, producer: number): number {
+    if (producer === NO_PRODUCER) return NO_PRODUCER;
+    this.#producers ??= new Map();
+    if (this.#producers.size >= NEW_PRODUCERS_MAX) this.#producers.clear();
+    this.#producers.set(partition, producer);
+    return producer;
+  }
+
+  /** Stops tracking a producer once the partition has stored one of its batches. */
+  stored(partition: PartitionId, producer: number): void {
+    if (this.#producers?.get(partition) === producer) this.#producers.delete(partition);
+  }
 }

@@ -18,7 +18,7 @@ const LOOK_UP_MS = 1_000;
 const NONE: QuotaLimits = { produce: null, fetch: null, request: null };
 
 export class ClientQuotas {
-  readonly #desk: RequestContext;
+  readonly #context: RequestContext;
   #client: string | null = null;
   #limits = NONE;
   #lookUpAt = 0;
@@ -26,8 +26,8 @@ export class ClientQuotas {
   /** Processing time that has not been charged yet. */
   #spentMs = 0;
 
-  constructor(desk: RequestContext) {
-    this.#desk = desk;
+  constructor(context: RequestContext) {
+    this.#context = context;
   }
 
   /** The most recently fetched limits. */
@@ -37,25 +37,25 @@ export class ClientQuotas {
 
   /** Called for each request; refreshes the limits if they are stale or the client id changed. */
   lookUp(): void {
-    const client = this.#desk.client();
+    const client = this.#context.client();
     if (client !== this.#client) {
       this.#client = client;
       this.#limits = NONE;
       this.#lookUpAt = 0;
     }
-    const now = this.#desk.monotonic();
+    const now = this.#context.monotonic();
     if (now >= this.#lookUpAt && !this.#refreshing) this.#lookUp(client, now);
   }
 
   #lookUp(client: string, now: number): void {
     this.#refreshing = true;
     this.#lookUpAt = now + LOOK_UP_MS;
-    this.#desk.asker.ask<CatalogRequest, Limits>(
-      catalogAddress(this.#desk.node),
+    this.#context.tracker.ask<CatalogRequest, Limits>(
+      catalogAddress(this.#context.node),
       (request) => ({ type: 'limits', request, client }),
-      (answer) => {
+      (response) => {
         this.#refreshing = false;
-        if (answer.type === 'limits' && client === this.#client) this.#limits = answer.limits;
+        if (response.type === 'limits' && client === this.#client) this.#limits = response.limits;
       },
       now + ANSWER_MS_MAX,
     );
@@ -63,9 +63,9 @@ export class ClientQuotas {
 
   /** Runs `run` and counts its duration toward the request quota. */
   timed(run: () => void): void {
-    const begunAt = this.#desk.monotonic();
+    const begunAt = this.#context.monotonic();
     run();
-    this.#spentMs += this.#desk.monotonic() - begunAt;
+    this.#spentMs += this.#context.monotonic() - begunAt;
   }
 
   /** Charges the accumulated processing time. */
@@ -89,7 +89,7 @@ export class ClientQuotas {
   /** Charges usage, mutes the connection if needed, and passes the throttle time to `then`. */
   charge(kind: QuotaKind, amount: number, then: (throttleMs: number) => void): void {
     this.#report(kind, amount, (throttleMs) => {
-      if (throttleMs > 0) this.#desk.mute(throttleMs);
+      if (throttleMs > 0) this.#context.mute(throttleMs);
       then(throttleMs);
     });
   }
@@ -100,41 +100,41 @@ export class ClientQuotas {
   }
 
   #report(kind: QuotaKind, amount: number, then: (throttleMs: number) => void): void {
-    const client = this.#desk.client();
-    this.#desk.asker.ask<CatalogRequest, Charged>(
-      catalogAddress(this.#desk.node),
+    const client = this.#context.client();
+    this.#context.tracker.ask<CatalogRequest, Charged>(
+      catalogAddress(this.#context.node),
       (request) => ({ type: 'charge', request, client, kind, amount }),
-      (answer) => then(answer.type === 'charged' ? answer.throttleMs : 0),
-      this.#desk.monotonic() + ANSWER_MS_MAX,
+      (response) => then(response.type === 'charged' ? response.throttleMs : 0),
+      this.#context.monotonic() + ANSWER_MS_MAX,
     );
   }
 }
 
-export function quotaCall(desk: RequestContext, request: QuotasRequest | AlterQuotaRequest, done: Done): void {
-  if (request.call === 'quotas') quotas(desk, done);
-  else alterQuota(desk, request, done);
+export function quotaCall(context: RequestContext, request: QuotasRequest | AlterQuotaRequest, done: Done): void {
+  if (request.call === 'quotas') quotas(context, done);
+  else alterQuota(context, request, done);
 }
 
-function quotas(desk: RequestContext, done: Done): void {
-  desk.asker.ask<CatalogRequest, Quotas>(
-    catalogAddress(desk.node),
+function quotas(context: RequestContext, done: Done): void {
+  context.tracker.ask<CatalogRequest, Quotas>(
+    catalogAddress(context.node),
     (request) => ({ type: 'quotas', request }),
-    (answer) => {
-      if (answer.type === 'quotas') done({ call: 'quotas', quotas: answer.quotas }, NO_HOLDS);
-      else refuse(done, answer.fault);
+    (response) => {
+      if (response.type === 'quotas') done({ call: 'quotas', quotas: response.quotas }, NO_HOLDS);
+      else refuse(done, response.fault);
     },
-    desk.monotonic() + ANSWER_MS_MAX,
+    context.monotonic() + ANSWER_MS_MAX,
   );
 }
 
-function alterQuota(desk: RequestContext, { change, validateOnly }: AlterQuotaRequest, done: Done): void {
-  desk.asker.ask<CatalogRequest, Quotas>(
-    catalogAddress(desk.node),
+function alterQuota(context: RequestContext, { change, validateOnly }: AlterQuotaRequest, done: Done): void {
+  context.tracker.ask<CatalogRequest, Quotas>(
+    catalogAddress(context.node),
     (request) => ({ type: 'alterQuota', request, change, validateOnly }),
-    (answer) => {
-      if (answer.type === 'quotas') done({ call: 'alterQuota' }, NO_HOLDS);
-      else refuse(done, answer.type === 'refused' ? answer.fault : failed('INTERNAL', 'unexpected reply').fault);
+    (response) => {
+      if (response.type === 'quotas') done({ call: 'alterQuota' }, NO_HOLDS);
+      else refuse(done, response.type === 'refused' ? response.fault : failed('INTERNAL', 'unexpected reply').fault);
     },
-    desk.monotonic() + ANSWER_MS_MAX,
+    context.monotonic() + ANSWER_MS_MAX,
   );
 }

@@ -1,11 +1,10 @@
 /** The per-connection context of request handlers, with helpers for budgeting requests and assembling responses. */
 import type { Address, Lease } from '../../runtime/actor.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
-import type { Fault, Result } from '../../src/model/faults.ts';
-import type { NodeReply, Reply } from '../../src/protocols/request.ts';
-import type { HeapBudget } from '../heap-budget.ts';
+import { type Fault, fault, type Result } from '../../src/model/faults.ts';
+import type { NodeReply, Reply, Request } from '../../src/protocols/request.ts';
+import { type HeapBudget, QUESTION_BYTES } from '../heap-budget.ts';
 import type { Jobs } from './jobs.ts';
-import type { InFlightBudget } from './question-room.ts';
 import type { RequestTracker } from './request-tracker.ts';
 import type { Topics } from './topics.ts';
 
@@ -24,12 +23,12 @@ export interface RequestContext {
   readonly node: Address['node'];
   readonly shard: number;
   readonly shards: number;
-  readonly asker: RequestTracker;
+  readonly tracker: RequestTracker;
   readonly topics: Topics;
   readonly crc32c: Crc32c;
   readonly facts: NodeFacts;
   readonly heapRoom: HeapBudget;
-  readonly questionRoom: InFlightBudget;
+  readonly inFlightBudget: InFlightBudget;
   /** Numbers of long-polling requests, which are cancelled when the connection closes. */
   readonly longPolls: Set<number>;
   /** Response bytes not yet written to the socket. */
@@ -98,4 +97,45 @@ export function gatherWhole<T>(
     }
     then(values);
   });
+}
+
+/** Requests with up to this many partitions are covered by the connection's fixed cost. */
+export const FEW_PARTITIONS = 16;
+
+/** Number of partitions in a request. */
+export function partitionCountOf(request: Request): number {
+  if ('parts' in request) return request.parts.length;
+  return 'places' in request ? (request.places?.length ?? 0) : 0;
+}
+
+export const tooManyInFlight = (places: number): Fault =>
+  fault('OVERLOADED', `too many partition requests are in flight to accept ${places} more`);
+
+/** Charges a connection's in-flight requests to the shard's heap budget, per partition. */
+export class InFlightBudget {
+  readonly #heapRoom: HeapBudget;
+  #bytes = 0;
+
+  constructor(heapRoom: HeapBudget) {
+    this.#heapRoom = heapRoom;
+  }
+
+  /** Reserves budget and returns a wrapper of `done` that releases it, or null if the budget is exhausted. */
+  take(places: number, done: Done): Done | null {
+    if (places <= FEW_PARTITIONS) return done;
+    const bytes = places * QUESTION_BYTES;
+    if (!this.#heapRoom.take(bytes)) return null;
+    this.#bytes += bytes;
+    return (reply, holds) => {
+      this.#bytes -= bytes;
+      this.#heapRoom.give(bytes);
+      done(reply, holds);
+    };
+  }
+
+  /** Releases all reservations. */
+  end(): void {
+    this.#heapRoom.give(this.#bytes);
+    this.#bytes = 0;
+  }
 }

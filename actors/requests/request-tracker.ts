@@ -35,7 +35,7 @@ interface Open {
   readonly peer: Peer | null;
   /** On the monotonic clock, ms. */
   readonly deadline: number;
-  readonly settle: (answer: Answer) => void;
+  readonly settle: (response: Answer) => void;
 }
 
 /** Up to this many idle peers stay watched, to avoid a watch and unwatch for every request. */
@@ -80,12 +80,12 @@ export class RequestTracker {
   ask<To extends Message, A extends Answer>(
     to: Address<To>,
     make: (request: number) => To & Numbered,
-    settle: (answer: A | Refused) => void,
+    settle: (response: A | Refused) => void,
     deadline: number,
   ): number {
     const request = ++this.#number;
     const peer = this.#peer(to as unknown as Address);
-    this.#open.set(request, { peer, deadline, settle: settle as (answer: Answer) => void });
+    this.#open.set(request, { peer, deadline, settle: settle as (response: Answer) => void });
     this.#noteDeadline(deadline);
     this.#watch(peer);
     this.#post(peer, make(request), true);
@@ -114,9 +114,9 @@ export class RequestTracker {
   }
 
   /** Delivers a reply. Returns false if the request is no longer pending; the caller must then release any lease. */
-  answered(answer: Answer): boolean {
-    const open = this.#take(answer.request);
-    open?.settle(answer);
+  answered(response: Answer): boolean {
+    const open = this.#take(response.request);
+    open?.settle(response);
     return open !== undefined;
   }
 

@@ -13,18 +13,25 @@ import { type MetadataResponse, metadataCacheAddress } from '../metadata-cache/c
 import { type PartitionAnswer, REFUSALS_ONLY } from '../partition/contract.ts';
 import type { TransactionsAnswer } from '../transactions/contract.ts';
 import { freshUuid } from '../uuid.ts';
-import { changeTopic, producer, resolve, topics } from './catalog.ts';
-import { defaultsCall } from './defaults.ts';
+import { changeTopic, defaultsCall, producer, resolve, topics } from './catalog.ts';
 import { Fetches } from './fetches.ts';
 import { groupCall } from './groups.ts';
 import { type JobDone, Jobs } from './jobs.ts';
-import { hasLongAnswer, LargeResponses } from './large-responses.ts';
+import { hasLargeResponse, LargeResponses } from './large-responses.ts';
 import { node } from './node.ts';
 import { partitionCall } from './partitions.ts';
 import { ProduceHandler } from './produce.ts';
-import { InFlightBudget, placesOf, tooManyQuestions } from './question-room.ts';
 import { ClientQuotas, quotaCall } from './quotas.ts';
-import { type Done, NO_HOLDS, type NodeFacts, type RequestContext, refuse } from './request-context.ts';
+import {
+  type Done,
+  InFlightBudget,
+  NO_HOLDS,
+  type NodeFacts,
+  partitionCountOf,
+  type RequestContext,
+  refuse,
+  tooManyInFlight,
+} from './request-context.ts';
 import { RequestTracker, type RequestTrackerMessage } from './request-tracker.ts';
 import { Topics } from './topics.ts';
 import { transactionCall } from './transactions.ts';
@@ -48,8 +55,8 @@ export type RequestsMessage = NumberedAnswer | MetadataChange | RequestTrackerMe
 type ControlRequest = Exclude<Request, { readonly call: 'produce' | 'fetch' }>;
 
 export class Requests {
-  readonly #desk: RequestContext;
-  readonly #questionRoom: InFlightBudget;
+  readonly #context: RequestContext;
+  readonly #inFlightBudget: InFlightBudget;
   readonly #largeResponses: LargeResponses;
   readonly #produces: ProduceHandler;
   readonly #fetches: Fetches;
@@ -64,38 +71,38 @@ export class Requests {
     services: RequestServices,
     connection: Pick<RequestContext, 'host' | 'openedAt' | 'client' | 'unsentBytes' | 'mute' | 'end'>,
   ) {
-    const asker = new RequestTracker(context, lastRequest);
+    const tracker = new RequestTracker(context, lastRequest);
     const monotonic = (): number => context.monotonic();
-    this.#questionRoom = new InFlightBudget(services.heapRoom);
+    this.#inFlightBudget = new InFlightBudget(services.heapRoom);
     this.#largeResponses = new LargeResponses(connection.unsentBytes);
-    this.#desk = {
+    this.#context = {
       ...services,
       ...connection,
       node: context.node,
       shard: context.shard,
       shards: context.shards,
-      asker,
-      topics: new Topics(asker, context.node, context.shard, monotonic),
+      tracker,
+      topics: new Topics(tracker, context.node, context.shard, monotonic),
       longPolls: new Set(),
       jobs: new Jobs(context),
       lease: (length) => context.lease(length),
-      questionRoom: this.#questionRoom,
+      inFlightBudget: this.#inFlightBudget,
       monotonic,
       now: () => context.now(),
       freshId: () => freshUuid(context.random),
     };
-    this.#produces = new ProduceHandler(this.#desk);
-    this.#fetches = new Fetches(this.#desk);
-    this.#quotas = new ClientQuotas(this.#desk);
+    this.#produces = new ProduceHandler(this.#context);
+    this.#fetches = new Fetches(this.#context);
+    this.#quotas = new ClientQuotas(this.#context);
   }
 
   /** When {@link Requests.tick} is next due, in monotonic ms. */
   get nextDeadline(): number {
-    return this.#desk.asker.nextDeadline;
+    return this.#context.tracker.nextDeadline;
   }
 
   tick(now: number): void {
-    this.#desk.asker.tick(now);
+    this.#context.tracker.tick(now);
   }
 
   /** Executes a request and takes ownership of `lease`, which pins its frame. */
@@ -112,22 +119,22 @@ export class Requests {
 
   #produce(request: ProduceRequest, lease: Lease | undefined, done: Done): void {
     const places = request.parts.length;
-    const respond = this.#questionRoom.take(places, this.#charged(request, done));
+    const respond = this.#inFlightBudget.take(places, this.#charged(request, done));
     if (respond !== null) {
       this.#produces.start(request, lease, respond);
       return;
     }
     lease?.release();
     if (request.acks === 'none' && request.tellRefused !== true) done(null, NO_HOLDS);
-    else refuse(done, tooManyQuestions(places));
+    else refuse(done, tooManyInFlight(places));
   }
 
   /** Reserves budget before queueing, because a decoded request is many times larger than its frame. */
   #ask(request: ControlRequest, done: Done): void {
-    const places = placesOf(request);
-    const respond = this.#questionRoom.take(places, done);
-    if (respond === null) refuse(done, tooManyQuestions(places));
-    else if (hasLongAnswer(request)) this.#largeResponses.start((then) => this.#forward(request, then), respond);
+    const places = partitionCountOf(request);
+    const respond = this.#inFlightBudget.take(places, done);
+    if (respond === null) refuse(done, tooManyInFlight(places));
+    else if (hasLargeResponse(request)) this.#largeResponses.start((then) => this.#forward(request, then), respond);
     else this.#forward(request, respond);
   }
 
@@ -183,23 +190,23 @@ export class Requests {
   receive(message: RequestsMessage): void {
     switch (message.type) {
       case 'topicChanged':
-        this.#desk.topics.changed(message.topic);
+        this.#context.topics.changed(message.topic);
         break;
       case 'topicGone':
-        this.#desk.topics.gone(message.topic);
+        this.#context.topics.gone(message.topic);
         break;
       case 'jobDone':
-        this.#desk.jobs.receive(message);
+        this.#context.jobs.receive(message);
         break;
       case 'down':
         this.#down(message);
         break;
       case 'writable':
-        this.#desk.asker.receive(message);
+        this.#context.tracker.receive(message);
         break;
       default:
-        if (message.type === 'refused' && message.request === REFUSALS_ONLY) this.#desk.end(message.fault);
-        else if (!this.#desk.asker.answered(message) && message.type === 'records') message.lease?.release();
+        if (message.type === 'refused' && message.request === REFUSALS_ONLY) this.#context.end(message.fault);
+        else if (!this.#context.tracker.answered(message) && message.type === 'records') message.lease?.release();
     }
   }
 
@@ -213,15 +220,15 @@ export class Requests {
   giveUpWaiting(): void {
     this.#closing = true;
     this.#fetches.closeAll();
-    this.#desk.asker.watchHeld();
+    this.#context.tracker.watchHeld();
     const why = fault('SHUTTING_DOWN', 'the connection is being closed');
-    for (const request of [...this.#desk.longPolls]) this.#desk.asker.giveUp(request, why);
+    for (const request of [...this.#context.longPolls]) this.#context.tracker.giveUp(request, why);
   }
 
   /** True if only caches remain, so that this object can be discarded. */
   get idle(): boolean {
-    const { asker, jobs } = this.#desk;
-    return asker.idle && jobs.idle && this.#fetches.idle;
+    const { tracker, jobs } = this.#context;
+    return tracker.idle && jobs.idle && this.#fetches.idle;
   }
 
   /**
@@ -230,21 +237,21 @@ export class Requests {
    */
   end(): number {
     this.#fetches.forfeit();
-    this.#questionRoom.end();
-    return this.#desk.asker.end();
+    this.#inFlightBudget.end();
+    return this.#context.tracker.end();
   }
 
   #down(message: Down): void {
-    if (message.address.name === this.#metadataCache.name) this.#desk.topics.forgetAll();
-    this.#desk.asker.receive(message);
+    if (message.address.name === this.#metadataCache.name) this.#context.topics.forgetAll();
+    this.#context.tracker.receive(message);
   }
 
   get #metadataCache(): Address<never> {
-    return metadataCacheAddress(this.#desk.node, this.#desk.shard) as Address<never>;
+    return metadataCacheAddress(this.#context.node, this.#context.shard) as Address<never>;
   }
 
   #forward(request: ControlRequest, done: Done): void {
-    const desk = this.#desk;
+    const context = this.#context;
     switch (request.call) {
       case 'offsets':
       case 'deleteRecords':
@@ -252,48 +259,48 @@ export class Requests {
       case 'catalogLog':
       case 'markTransaction':
       case 'describeProducers':
-        partitionCall(desk, request, done);
+        partitionCall(context, request, done);
         break;
       case 'resolve':
-        resolve(desk, request, done);
+        resolve(context, request, done);
         break;
       case 'topics':
-        topics(desk, done);
+        topics(context, done);
         break;
       case 'createTopic':
       case 'alterTopic':
       case 'deleteTopic':
-        changeTopic(desk, request, done);
+        changeTopic(context, request, done);
         break;
       case 'producer':
-        producer(desk, done);
+        producer(context, done);
         break;
       case 'openProducer':
       case 'joinTransaction':
       case 'endTransaction':
       case 'inspectTransaction':
       case 'transactions':
-        transactionCall(desk, request, done);
+        transactionCall(context, request, done);
         break;
       case 'quotas':
       case 'alterQuota':
-        quotaCall(desk, request, done);
+        quotaCall(context, request, done);
         break;
       case 'defaults':
       case 'alterDefaults':
-        defaultsCall(desk, request, done);
+        defaultsCall(context, request, done);
         break;
       case 'throttle':
         this.#quotas.settle((throttleMs) => done({ call: 'throttle', throttleMs }, NO_HOLDS));
         break;
       case 'freshId':
-        done({ call: 'freshId', id: desk.freshId() }, NO_HOLDS);
+        done({ call: 'freshId', id: context.freshId() }, NO_HOLDS);
         break;
       case 'node':
-        node(desk, done);
+        node(context, done);
         break;
       default:
-        groupCall(desk, request, done);
+        groupCall(context, request, done);
     }
   }
 }

@@ -21,7 +21,7 @@ type Resolved = Extract<MetadataResponse, { readonly type: 'resolved' }>;
 type Listed = Extract<MetadataResponse, { readonly type: 'topics' }>;
 
 export class Topics {
-  readonly #asker: RequestTracker;
+  readonly #tracker: RequestTracker;
   readonly #node: Address['node'];
   readonly #metadataCache: Address<MetadataRequest>;
   readonly #monotonic: () => number;
@@ -29,8 +29,8 @@ export class Topics {
   readonly #waiting = new Map<TopicId, ((topic: Result<Topic>) => void)[]>();
   readonly #addresses = new Map<PartitionId, Address<PartitionRequest>>();
 
-  constructor(asker: RequestTracker, node: Address['node'], shard: number, monotonic: () => number) {
-    this.#asker = asker;
+  constructor(tracker: RequestTracker, node: Address['node'], shard: number, monotonic: () => number) {
+    this.#tracker = tracker;
     this.#node = node;
     this.#metadataCache = metadataCacheAddress(node, shard);
     this.#monotonic = monotonic;
@@ -66,23 +66,23 @@ export class Topics {
 
   /** Looks up a topic by name or id, bypassing the local cache. */
   byName(topic: string | TopicId, create: boolean, then: (topic: Result<Topic>) => void): void {
-    this.#asker.ask<MetadataRequest, Resolved>(
+    this.#tracker.ask<MetadataRequest, Resolved>(
       this.#metadataCache,
       (request) => ({ type: 'resolve', request, topic, create }),
-      (answer) => {
-        if (answer.type === 'resolved') this.#keep(answer.topic);
-        then(answer.type === 'resolved' ? { ok: true, value: answer.topic } : { ok: false, fault: answer.fault });
+      (response) => {
+        if (response.type === 'resolved') this.#keep(response.topic);
+        then(response.type === 'resolved' ? { ok: true, value: response.topic } : { ok: false, fault: response.fault });
       },
       this.#monotonic() + LOOK_UP_MS_MAX,
     );
   }
 
   list(then: (topics: Result<readonly Topic[]>) => void): void {
-    this.#asker.ask<MetadataRequest, Listed>(
+    this.#tracker.ask<MetadataRequest, Listed>(
       this.#metadataCache,
       (request) => ({ type: 'list', request }),
-      (answer) =>
-        then(answer.type === 'topics' ? { ok: true, value: answer.topics } : { ok: false, fault: answer.fault }),
+      (response) =>
+        then(response.type === 'topics' ? { ok: true, value: response.topics } : { ok: false, fault: response.fault }),
       this.#monotonic() + LOOK_UP_MS_MAX,
     );
   }

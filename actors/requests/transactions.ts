@@ -34,12 +34,12 @@ import {
 /** Excludes the admin requests that go directly to partitions. */
 type CoordinatorCall = Exclude<TransactionRequest, { readonly call: 'markTransaction' | 'describeProducers' }>;
 
-export function transactionCall(desk: RequestContext, request: CoordinatorCall, done: Done): void {
-  const { openedAt } = desk;
+export function transactionCall(context: RequestContext, request: CoordinatorCall, done: Done): void {
+  const { openedAt } = context;
   switch (request.call) {
     case 'openProducer': {
       const { call: _, ...asked } = request;
-      ask(desk, transactionsOf(asked.transaction), { ...asked, call: 'open', openedAt }, (result) => {
+      ask(context, transactionsOf(asked.transaction), { ...asked, call: 'open', openedAt }, (result) => {
         if (!result.ok) refuse(done, result.fault);
         else if (result.value.call === 'open') done({ ...result.value, call: 'openProducer' }, NO_HOLDS);
       });
@@ -47,7 +47,7 @@ export function transactionCall(desk: RequestContext, request: CoordinatorCall, 
     }
     case 'endTransaction': {
       const { call: _, ...asked } = request;
-      ask(desk, transactionsOf(asked.transaction), { ...asked, call: 'end', openedAt }, (result) => {
+      ask(context, transactionsOf(asked.transaction), { ...asked, call: 'end', openedAt }, (result) => {
         if (!result.ok) refuse(done, result.fault);
         else if (result.value.call === 'end') done({ ...result.value, call: 'endTransaction' }, NO_HOLDS);
       });
@@ -55,7 +55,7 @@ export function transactionCall(desk: RequestContext, request: CoordinatorCall, 
     }
     case 'inspectTransaction':
       ask(
-        desk,
+        context,
         transactionsOf(request.transaction),
         { call: 'inspect', transaction: request.transaction },
         (result) => {
@@ -65,29 +65,29 @@ export function transactionCall(desk: RequestContext, request: CoordinatorCall, 
       );
       break;
     case 'joinTransaction':
-      joinTransaction(desk, request, done);
+      joinTransaction(context, request, done);
       break;
     case 'transactions':
-      transactions(desk, request.pattern ?? '', done);
+      transactions(context, request.pattern ?? '', done);
       break;
   }
 }
 
 function ask(
-  desk: RequestContext,
+  context: RequestContext,
   coordinator: number,
   asked: TransactionsAsk,
   then: (result: Result<TransactionsReply>) => void,
 ): void {
-  desk.asker.ask<TransactionsRequest, TransactionsAnswer>(
-    transactionsAddress(desk.node, coordinator),
+  context.tracker.ask<TransactionsRequest, TransactionsAnswer>(
+    transactionsAddress(context.node, coordinator),
     (request) => ({ type: 'transact', request, ask: asked }),
-    (answer) => then(answer.type === 'transacted' ? answer.result : { ok: false, fault: answer.fault }),
-    desk.monotonic() + ANSWER_MS_MAX,
+    (response) => then(response.type === 'transacted' ? response.result : { ok: false, fault: response.fault }),
+    context.monotonic() + ANSWER_MS_MAX,
   );
 }
 
-function transactions(desk: RequestContext, text: string, done: Done): void {
+function transactions(context: RequestContext, text: string, done: Done): void {
   const pattern = Pattern.compile(text);
   if (!pattern.ok) {
     refuse(done, pattern.fault);
@@ -100,24 +100,29 @@ function transactions(desk: RequestContext, text: string, done: Done): void {
     else done({ call: 'transactions', transactions: all }, NO_HOLDS);
   });
   for (let index = 0; index < TRANSACTION_PARTITIONS; index++)
-    ask(desk, FIRST_TRANSACTION_PARTITION + index, { call: 'list' }, (result) => settle(index, result));
+    ask(context, FIRST_TRANSACTION_PARTITION + index, { call: 'list' }, (result) => settle(index, result));
 }
 
 /** Adds partitions atomically: if one does not exist, none is added. */
-function joinTransaction(desk: RequestContext, request: JoinTransactionRequest, done: Done): void {
+function joinTransaction(context: RequestContext, request: JoinTransactionRequest, done: Done): void {
   const { call: _, places, ...asked } = request;
-  const { openedAt } = desk;
-  locate(desk, places, (found) => {
+  const { openedAt } = context;
+  locate(context, places, (found) => {
     const lost = found.some((where) => !where.ok);
     const packed = places.flatMap(({ topic, partition }, index): PackedPlace[] => {
       const where = found[index];
       return where?.ok === true ? [[where.value, topic, partition]] : [];
     });
     if (lost) {
-      respondToJoin(places, found, () => failed('TRANSACTION_ABORTABLE', 'another partition does not exist').fault, done);
+      respondToJoin(
+        places,
+        found,
+        () => failed('TRANSACTION_ABORTABLE', 'another partition does not exist').fault,
+        done,
+      );
       return;
     }
-    ask(desk, transactionsOf(asked.transaction), { ...asked, call: 'join', places: packed, openedAt }, (result) => {
+    ask(context, transactionsOf(asked.transaction), { ...asked, call: 'join', places: packed, openedAt }, (result) => {
       if (!result.ok) refuse(done, result.fault);
       else if (result.value.call === 'join') {
         const { all } = result.value;
@@ -145,12 +150,12 @@ function respondToJoin(
 }
 
 function locate(
-  desk: RequestContext,
+  context: RequestContext,
   places: readonly TopicIdPartition[],
   then: (found: readonly Result<PartitionId>[]) => void,
 ): void {
   const settle = gather<Result<PartitionId>>(places.length, then);
   places.forEach((place, index) => {
-    desk.topics.locate(place, (where) => settle(index, where));
+    context.topics.locate(place, (where) => settle(index, where));
   });
 }

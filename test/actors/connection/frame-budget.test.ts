@@ -10,7 +10,7 @@ class Frame implements Unfinished {
   shed(): void {
     this.sheds++;
   }
-  roomy(): void {
+  budgetAvailable(): void {
     this.told++;
   }
 }
