@@ -1,4 +1,7 @@
-/** The door of the job threads: every CPU-heavy job by its name, with the checksum, the hash and the codecs that src/log may not import. */
+/**
+ * Entry point of the job threads. Exports each CPU-heavy job and supplies the checksum, hash and codecs that src/log
+ * may not import.
+ */
 import { hash } from 'node:crypto';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
@@ -20,12 +23,14 @@ import { applyBatchPolicy, type BatchPolicy, type Met } from './model/batch-poli
 import type { Result } from './model/faults.ts';
 import { MIB } from './model/limits.ts';
 
-/** Bytes that codecs have brought and a thread may leave lying until it collects them: its collector does not count them. */
+/**
+ * Codec output after which a garbage collection is forced. V8 does not count this memory, so it would collect too late.
+ */
 const BROUGHT_BYTES_KEPT = 8 * MIB;
 let broughtBytes = 0;
 let collect: (() => void) | null = null;
 
-/** Batches that have become large must not stay in memory, neither beside the next one nor behind the job. */
+/** Frees large decompressed buffers before the next batch and at the end of a job. */
 function tidy(): void {
   if (broughtBytes < BROUGHT_BYTES_KEPT) return;
   broughtBytes = 0;
@@ -66,12 +71,12 @@ export function noteSegmentKeys(piece: KeysPiece): KeysNoted {
   return tidied(noteKeys(piece, tools));
 }
 
-/** A batch on its way in that must be opened, or written with another codec. */
+/** Validates a produced batch that must be decompressed or recompressed. */
 export function prepareBatch({ batch, demands }: { batch: Uint8Array; demands: BatchPolicy }): Result<Met> {
   return tidied(applyBatchPolicy(batch, demands, tools, crc32c));
 }
 
-/** A record by its time, in a batch that is compressed. */
+/** Looks up a timestamp inside a compressed batch. */
 export function findTime(piece: TimePiece): TimeFound {
   return tidied(firstOfTime(piece, tools));
 }

@@ -1,7 +1,7 @@
 /**
- * The four codecs of record batches, both ways, as Kafka's clients write and read them: gzip, snappy (framed as
- * snappy-java's streams do it; raw accepted), lz4 frames, zstd. Output is bounded before or while it is produced. The
- * packages for snappy and lz4 are loaded when first used; zstd is there from Node 22.15 on.
+ * Kafka's four batch codecs: gzip, snappy (xerial framing, or raw on input), LZ4 frames and zstd. Decompression
+ * enforces its size limit before or while producing output. The snappy and LZ4 packages load on first use; zstd needs
+ * Node 22.15.
  */
 import { createRequire } from 'node:module';
 import * as zlib from 'node:zlib';
@@ -17,14 +17,13 @@ export type Compress = (bytes: Uint8Array) => Uint8Array;
 
 const require = createRequire(import.meta.url);
 
-/** The compressor of a codec, or why this process has none: asked once, when a producer is made. */
+/** Returns the codec's compressor, or a fault if it is unavailable in this process. */
 export function compressorFor(codec: CompressionCodec): Result<Compress> {
   const missing = missingCodec(codec);
   if (missing !== null) return failed('UNSUPPORTED_BATCH', missing);
   return ok((bytes) => compress(codec, bytes));
 }
 
-/** Undoes a codec; see {@link Decompress}. */
 export const decompress: Decompress = (codec, bytes, bytesMax) => {
   if (codec === 'none') return ok(bytes);
   const missing = missingCodec(codec);
@@ -38,7 +37,7 @@ export const decompress: Decompress = (codec, bytes, bytesMax) => {
   }
 };
 
-/** Why a codec cannot be used in this process; null when it can. */
+/** Returns the reason why the codec is unavailable, or null. */
 function missingCodec(codec: CompressionCodec): string | null {
   if (codec === 'zstd' && typeof zlib.zstdCompressSync !== 'function')
     return `zstd needs Node 22.15 or newer; this is ${process.version}`;
@@ -55,7 +54,7 @@ function missingCodec(codec: CompressionCodec): string | null {
 const snappy = (): typeof import('snappy') => require('snappy');
 const lz4 = (): typeof import('lz4-napi') => require('lz4-napi');
 
-/** @throws when this process has no such codec. */
+/** @throws if the codec is unavailable in this process. */
 export function compress(codec: CompressionCodec, bytes: Uint8Array): Uint8Array {
   switch (codec) {
     case 'gzip':
@@ -77,7 +76,7 @@ function decompressWith(codec: CompressionCodec, bytes: Uint8Array, bytesMax: nu
       return unframeSnappy(bytes, bytesMax, (block) => snappy().uncompressSync(block, { asBuffer: true }) as Buffer);
     case 'lz4': {
       const length = lz4FrameContentBytes(bytes, bytesMax);
-      if (length < 0) return failed('CORRUPT_BATCH', 'lz4: not a whole frame');
+      if (length < 0) return failed('CORRUPT_BATCH', 'lz4: malformed or truncated frame');
       return length > bytesMax ? tooLarge(codec, bytesMax) : ok(lz4().decompressFrameSync(bufferOf(bytes)));
     }
     case 'zstd':
@@ -85,14 +84,14 @@ function decompressWith(codec: CompressionCodec, bytes: Uint8Array, bytesMax: nu
   }
 }
 
-/** Output comes in pieces: of large ones larger than zlib's 16 KiB, for fewer calls, and fewer holes in memory behind them. */
+/** Bounds on zlib's output chunk size. Chunks above its 16 KiB default mean fewer calls and less fragmentation. */
 const PIECE_BYTES_MAX = 128 * KIB;
 const PIECE_BYTES_MIN = 4 * KIB;
-/** A small batch gets a piece that it fills: what stays empty of a piece is held as long as what is in it. */
+/** Assumed compression ratio. An oversized output chunk stays allocated as long as the result does. */
 const GROWTH = 4;
 
 const bounded = (bytes: Uint8Array, bytesMax: number) => ({
-  // zlib knows no bound of 0.
+  // zlib rejects a limit of 0.
   maxOutputLength: Math.max(bytesMax, 1),
   chunkSize: Math.min(PIECE_BYTES_MAX, Math.max(PIECE_BYTES_MIN, GROWTH * bytes.length)),
 });
@@ -105,7 +104,7 @@ function isTooLarge(error: unknown): boolean {
   return error instanceof RangeError && 'code' in error && error.code === 'ERR_BUFFER_TOO_LARGE';
 }
 
-/** The same memory: the package for lz4 takes Buffers only. */
+/** Wraps the bytes without copying, because the LZ4 package only accepts Buffers. */
 function bufferOf(bytes: Uint8Array): Buffer {
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 }

@@ -1,11 +1,12 @@
 /**
- * LZ4 frames. How many bytes one would decompress to is found by walking its blocks without decompressing: the bound
- * against bombs has to hold before the package is asked, which knows none. And a decompressor that owns its memory: what the
- * package gives back is only let go of by the event loop, which a job that opens many batches does not see. Never checks checksums.
+ * Measures and decodes LZ4 frames, without verifying their checksums. `lz4-napi` cannot limit its output, so frames are
+ * measured first. It also frees its output only from the event loop, which a long job never reaches, so jobs use the
+ * decoder here.
  *
  * ```
  * magic u32le = 0x184D2204 | FLG u8 | BD u8 | content size u64le? | dictionary id u32le? | header checksum u8
- * | { block size u32le (high bit: stored as it is), block, block checksum u32le? }* | end mark u32le = 0 | content checksum u32le?
+ * | { block size u32le (high bit: uncompressed), block, block checksum u32le? }*
+ * | end mark u32le = 0 | content checksum u32le?
  * ```
  */
 import { failed, ok, type Result } from '../model/faults.ts';
@@ -17,12 +18,12 @@ const BLOCK_CHECKSUM_FLAG = 0x10;
 const CONTENT_SIZE_FLAG = 0x08;
 const DICTIONARY_FLAG = 0x01;
 const STORED_FLAG = 0x8000_0000;
-/** A length nibble or byte at its most goes on in the next byte. */
+/** A length nibble or byte with its maximum value continues in the next byte. */
 const NIBBLE_MORE = 15;
 const BYTE_MORE = 255;
 const SHORTEST_MATCH_BYTES = 4;
 
-/** Decompressed size of the frame at the beginning of `bytes`; -1 when it is none; stops early beyond `bytesMax`. */
+/** Returns the frame's decompressed size, or -1 if it is malformed. Stops counting once past `bytesMax`. */
 export function lz4FrameContentBytes(bytes: Uint8Array, bytesMax: number): number {
   const flags = bytes[4] ?? 0;
   if (bytes.length < 7 || readUint32Le(bytes, 0) !== MAGIC || (flags & VERSION_MASK) !== VERSION_1) return -1;
@@ -46,10 +47,10 @@ export function lz4FrameContentBytes(bytes: Uint8Array, bytesMax: number): numbe
 
 const blocksAt = (flags: number): number => ((flags & CONTENT_SIZE_FLAG) === 0 ? 7 : 15);
 
-/** Decompresses the frame at the beginning of `bytes`, in memory of its own. */
+/** Decompresses the frame at the start of `bytes` into a new array. */
 export function openLz4Frame(bytes: Uint8Array, bytesMax: number): Result<Uint8Array> {
   const length = lz4FrameContentBytes(bytes, bytesMax);
-  if (length < 0) return failed('CORRUPT_BATCH', 'lz4: not a whole frame');
+  if (length < 0) return failed('CORRUPT_BATCH', 'lz4: malformed or truncated frame');
   if (length > bytesMax) return failed('BATCH_TOO_LARGE', `lz4: more than ${bytesMax} bytes when decompressed`);
   const content = new Uint8Array(length);
   const flags = bytes[4] ?? 0;
@@ -64,10 +65,12 @@ export function openLz4Frame(bytes: Uint8Array, bytesMax: number): Result<Uint8A
     } else to = openBlock(bytes.subarray(at + 4, end), content, to);
     at = end + ((flags & BLOCK_CHECKSUM_FLAG) === 0 ? 0 : 4);
   }
-  return to === length ? ok(content) : failed('CORRUPT_BATCH', 'lz4: a match goes back beyond the beginning');
+  return to === length
+    ? ok(content)
+    : failed('CORRUPT_BATCH', 'lz4: a match refers to data before the start of the output');
 }
 
-/** @returns where the content goes on behind the block, which was walked before; -1 where it refers to what is not there. */
+/** Decodes a block that was already measured. Returns the new output position, or -1 for an invalid match offset. */
 function openBlock(block: Uint8Array, content: Uint8Array, start: number): number {
   let to = start;
   for (let at = 0; at < block.length; ) {
@@ -91,7 +94,7 @@ function openBlock(block: Uint8Array, content: Uint8Array, start: number): numbe
   return to;
 }
 
-/** Repeats what begins `back` bytes before `to`, in pieces that double: a match may reach into itself. */
+/** Copies a match from `back` bytes earlier. It may overlap its own output, so it is copied in doubling steps. */
 function copyBack(content: Uint8Array, to: number, back: number, length: number): void {
   let copied = 0;
   while (copied < length) {
@@ -101,7 +104,7 @@ function copyBack(content: Uint8Array, to: number, back: number, length: number)
   }
 }
 
-/** Adds up the literals and matches of one block's sequences; each step goes forward, so that the walk is linear. */
+/** Sums a block's literal and match lengths in linear time. Returns -1 if it is malformed. */
 function blockContentBytes(bytes: Uint8Array, from: number, to: number): number {
   let content = 0;
   let at = from;

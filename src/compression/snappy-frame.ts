@@ -1,6 +1,6 @@
 /**
- * Snappy as Kafka's Java client writes it: the stream format of snappy-java (by xerial), blocks of raw snappy behind a
- * header. Clients in C write raw snappy, so both are read. Compression itself is handed in.
+ * The xerial (snappy-java) stream format that Kafka's Java client writes. C clients write raw snappy, so both are
+ * accepted on input.
  *
  * ```
  * 0x82 "SNAPPY" 0x00 | version i32 = 1 | oldest compatible version i32 = 1 | { length i32, raw snappy }*
@@ -36,7 +36,7 @@ export function frameSnappy(bytes: Uint8Array, compress: (block: Uint8Array) => 
   return framed;
 }
 
-/** Decompresses framed or raw snappy into at most `bytesMax` bytes. `uncompress` throws on bytes that are no snappy. */
+/** Decompresses framed or raw snappy into at most `bytesMax` bytes. `uncompress` throws on malformed input. */
 export function unframeSnappy(
   bytes: Uint8Array,
   bytesMax: number,
@@ -75,7 +75,7 @@ function blocksOf(bytes: Uint8Array): Uint8Array[] | null {
   return blocks;
 }
 
-/** Raw snappy begins with its decompressed length, 7 bits a byte, lowest first. What is no length counts as too long. */
+/** Reads the varint length that starts a raw block. Returns Infinity if it is malformed. */
 function contentBytes(block: Uint8Array): number {
   let length = 0;
   for (let index = 0; index < 5; index++) {

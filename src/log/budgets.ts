@@ -1,10 +1,9 @@
-/** What the partitions of a shard hold of one thing, each and all together. Bounds nothing itself. */
+/** Tracks each partition's use of a resource and the shard's total. Subclasses add the limit. */
 export class Shares {
-  /** By whoever holds some. */
   readonly #of = new Map<object, number>();
   #total = 0;
 
-  /** `who` holds `amount` now. With none it is forgotten. */
+  /** Sets a holder's current usage. Zero removes the holder. */
   note(who: object, amount: number): void {
     this.#total += amount - (this.#of.get(who) ?? 0);
     if (amount === 0) this.#of.delete(who);

@@ -1,26 +1,25 @@
-/**
- * How many producers the partitions of a shard remember together. Each client that begins anew is another one, and has soon
- * written to all partitions of a topic: what is enough for one partition would fill the heap with many. Forgets nobody itself.
- */
 import { KIB, PRODUCERS_PER_PARTITION_MAX } from '../model/limits.ts';
 import { Shares } from './budgets.ts';
 
-/** Of one producer with all that is kept of it. Measured: 900. */
+/** Heap per tracked producer; measured at 900 bytes. */
 const PRODUCER_BYTES = KIB;
-/** Every partition may remember so many, however many partitions there are: those that write now. */
+/** Producers that a partition may always track, so that active ones are not evicted. */
 const EACH_LEAST = 100;
 
-/** Shares in producers. */
+/**
+ * Limits the producers tracked by all partitions of a shard. Every client restart creates a producer that soon writes
+ * to every partition, so a per-partition limit alone would not protect the heap.
+ */
 export class ProducerBudget extends Shares {
   readonly #most: number;
 
-  /** @param heapBytes what all of them may take. */
+  /** @param heapBytes heap available for the shard's producer state. */
   constructor(heapBytes: number) {
     super();
     this.#most = heapBytes / PRODUCER_BYTES;
   }
 
-  /** So many may a partition remember as things are. */
+  /** The current limit per partition. */
   get each(): number {
     if (this.total <= this.#most) return PRODUCERS_PER_PARTITION_MAX;
     const share = Math.floor(this.#most / this.holders);

@@ -1,23 +1,21 @@
-/**
- * How much the partitions of a shard have in their segments that no sidecar names yet, all together: it is held in memory
- * until one does. To name it costs an fsync or two that every other write of the disk waits for, so that it is done
- * rarely while there is memory. Names nothing itself.
- */
 import { MIB } from '../model/limits.ts';
 import type { TopicSettings } from '../model/topic.ts';
 import { Shares } from './budgets.ts';
 
-/** Everybody may have so much, however many they are. */
+/** Unindexed bytes that a partition may always have. */
 const BYTES_FREE = 8 * MIB;
-/** More brings nothing, and would be read by a start after a crash. */
+/** A higher limit gains no throughput and lengthens crash recovery. */
 const BYTES_MAX = 32 * MIB;
-/** Of an arena. Twice as much is 3 % faster with six partitions, and takes a node 60 MiB more. */
+/** Fraction of the arena. Doubling it is 3 % faster with six partitions but costs 60 MiB. */
 const SHARE = 1 / 8;
-/** The same with `interval`: an fsync comes first, which every other write of the disk waits for. */
+/** Limits for `interval` topics are higher, because indexing them needs an extra segment fsync. */
 const UNSYNCED_BYTES_MAX = 64 * MIB;
 const UNSYNCED_SHARE = 3 / 8;
 
-/** Shares in bytes. */
+/**
+ * Limits the bytes that a shard has written to segments but not yet indexed, which stay in memory. Indexing costs one
+ * or two fsyncs that delay all other writes, so it is deferred while memory allows.
+ */
 export class UnindexedBudget extends Shares {
   readonly #arenaBytes: number;
 
@@ -26,7 +24,7 @@ export class UnindexedBudget extends Shares {
     this.#arenaBytes = arenaBytes;
   }
 
-  /** May a partition that has `bytes` go on without naming them? */
+  /** Whether a partition with this many unindexed bytes may keep deferring. */
   admits(bytes: number, durability: TopicSettings['durability']): boolean {
     if (bytes < BYTES_FREE) return true;
     const [most, share] = durability === 'fsync' ? [BYTES_MAX, SHARE] : [UNSYNCED_BYTES_MAX, UNSYNCED_SHARE];

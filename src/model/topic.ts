@@ -143,7 +143,7 @@ export function checkTogether(settings: TopicSettings): Fault | null {
   if (most >= 0 && least > most)
     return fault('INVALID_SETTING', `compactionLagMsMin is ${least}, above compactionLagMsMax, ${most}`);
   if (settings.engine !== 'memory' || !isCompacted(settings)) return null;
-  return fault('INVALID_SETTING', 'the memory engine does not support compaction: cleanup must be "delete"');
+  return fault('INVALID_SETTING', 'engine memory does not support compaction: cleanup must be "delete"');
 }
 
 const NAME = /^[a-zA-Z0-9._-]+$/;

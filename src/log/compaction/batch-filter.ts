@@ -1,7 +1,6 @@
 /**
- * One batch without some of its records, for compaction: what stays keeps its offset, and the batch its range of offsets.
- * Decompresses and compresses by what is handed in. A batch that cannot be opened stays as it is. Decides nothing about
- * keys: whoever calls says of each record whether it stays.
+ * Rewrites a batch without the records that compaction removes. Remaining records keep their offsets, and the batch
+ * keeps its offset range.
  */
 import {
   BATCH_CHECKED_FROM,
@@ -23,7 +22,7 @@ import { OPENED_BATCH_BYTES_MAX } from '../../model/limits.ts';
 import { skipNullable } from '../../model/record.ts';
 import { VarintReader, varintBytes, writeVarint } from '../../model/varint.ts';
 
-/** One record of an opened batch; the object is used again for the next. */
+/** The record being visited. The object is reused for the next record. */
 export interface RawRecord {
   offsetDelta: number;
   timestampDelta: number;
@@ -31,7 +30,7 @@ export interface RawRecord {
   isTombstone: boolean;
 }
 
-/** The records of a batch as bytes. */
+/** A batch with its records decompressed. */
 export class OpenBatch {
   readonly header: Uint8Array;
   readonly #body: Uint8Array;
@@ -42,7 +41,7 @@ export class OpenBatch {
     this.#body = body;
   }
 
-  /** `null` when the records are not what the header says, or cannot be decompressed. */
+  /** Returns null if the records cannot be decompressed or do not match the header. */
   static open(batch: Uint8Array, codecs: Codecs): OpenBatch | null {
     const codec = codecOf(readAttributes(batch));
     const packed = batch.subarray(BATCH_HEADER_BYTES);
@@ -56,7 +55,7 @@ export class OpenBatch {
     return open.each(() => {}) ? open : null;
   }
 
-  /** @returns false when the bytes are not exactly the records that the header counts. */
+  /** Visits each record. Returns false if one is malformed or the count disagrees with the header. */
   each(visit: (record: RawRecord, bytes: Uint8Array) => void): boolean {
     const body = this.#body;
     const reader = this.#reader.over(body, 0, body.length);
@@ -91,11 +90,13 @@ export class OpenBatch {
 
 export interface Rewritten {
   readonly stays: (record: RawRecord) => boolean;
-  /** When its tombstones may go, ms since 1970; -1: as the batch says so far. */
+  /** Delete horizon to set, in ms since the Unix epoch; -1 leaves it unchanged. */
   readonly horizon: number;
 }
 
-/** The batch with the records that stay; of no records it is a header alone, which keeps the range of offsets. */
+/**
+ * Returns the batch with only the retained records. If there are none, the header remains to preserve the offset range.
+ */
 export function rewriteBatch(
   batch: OpenBatch,
   { stays, horizon }: Rewritten,
@@ -105,7 +106,7 @@ export function rewriteBatch(
   const { header } = batch;
   const attributes = readAttributes(header);
   const oldBase = readBaseTimestamp(header);
-  // A batch whose tombstones have a time says it where others have their first timestamp (KIP-534).
+  // The delete horizon replaces the base timestamp (KIP-534).
   const base = horizon < 0 ? oldBase : horizon;
   const kept: Uint8Array[] = [];
   let bytes = 0;
@@ -124,7 +125,7 @@ export function rewriteBatch(
   written.set(header.subarray(0, BATCH_HEADER_BYTES));
   written.set(body, BATCH_HEADER_BYTES);
   writeInt32(written, 8, written.length - 12);
-  // Of no records it has nothing to compress, and belongs to no transaction that would have to end.
+  // An empty batch is uncompressed and non-transactional, so it needs no marker.
   const flags =
     (horizon < 0 ? attributes : attributes | DELETE_HORIZON_FLAG) &
     (kept.length === 0 ? ~(CODEC_MASK | TRANSACTIONAL_FLAG) : -1);
@@ -137,7 +138,7 @@ export function rewriteBatch(
   return written;
 }
 
-/** The same record, so much behind another base timestamp. */
+/** Re-encodes a record with a new timestamp delta. */
 function withTimestampDelta(raw: Uint8Array, delta: number): Uint8Array {
   const reader = new VarintReader().over(raw, 0, raw.length);
   const length = reader.varint();

@@ -1,12 +1,10 @@
 /**
- * Compaction's work on the bytes, as jobs for a thread of its own: notes the newest offset of each key of a piece of a
- * segment, and writes a piece anew without what newer records have replaced. Reads and writes no file; which pieces, and
- * what becomes of the results, compaction.ts and actors/partition/maintenance/compaction.ts decide.
+ * The CPU-heavy part of compaction, run in job threads on one piece of a segment at a time: building the offset map,
+ * and filtering out superseded records. The partition actor does the I/O.
  *
- * A tombstone (a record without value) goes once nothing older of its key is left and readers had their time: the batch
- * is given that time when it is first written anew with all its tombstones noted, and they go when it has passed.
- * Batches that cannot be opened stay as they are, with all tombstones behind them, and so do control batches until nothing is
- * left of their transaction.
+ * Tombstones are removed in two passes (KIP-534). A batch gets a delete horizon once all its tombstones are in the
+ * offset map, and a pass after that time removes them. A batch that cannot be decoded is kept, along with all later
+ * tombstones. A transaction marker is kept while any batch of its transaction remains.
  */
 import {
   CONTROL_FLAG,
@@ -31,29 +29,29 @@ import { type ScanPiece, scanPiece } from '../inspect/checksum-scan.ts';
 import { OpenBatch, type RawRecord, rewriteBatch } from './batch-filter.ts';
 import { type HashKey, keysMax, OffsetMap } from './offset-map.ts';
 
-/** What a job thread brings along. */
+/** Functions supplied by the job thread. */
 export interface CompactionTools extends Codecs {
   readonly crc32c: Crc32c;
   readonly hash: HashKey;
 }
 
-/** Offsets of a producer whose transaction was aborted: [first, last]. Its records are no records. */
+/** The inclusive offset range of an aborted transaction. */
 export type AbortedRange = readonly [producer: number, first: number, last: number];
 
 export interface KeysPiece extends ScanPiece {
-  /** A {@link OffsetMap}, in shared memory. */
+  /** Shared memory of an {@link OffsetMap}. */
   readonly table: Uint8Array;
-  /** Keys in it. */
+  /** Number of keys already in the map. */
   readonly count: number;
-  /** Only records from here on. */
+  /** Records below this offset are ignored. */
   readonly from: Offset;
   readonly aborted: readonly AbortedRange[];
 }
 export interface KeysNoted {
-  /** Indexes of batches that do not match their entries: then nothing was noted. */
+  /** Indexes of corrupt batches. If there are any, the map was not changed. */
   readonly bad: readonly number[];
   readonly count: number;
-  /** Behind the last batch whose keys are all in the table: it is full where that is not the end of the piece. */
+  /** End offset of the last batch processed. It falls short of the piece's end if the map is full. */
   readonly to: Offset;
 }
 
@@ -67,7 +65,7 @@ export function noteKeys(piece: KeysPiece, tools: CompactionTools): KeysNoted {
   for (const batch of batchesOf(piece.bytes)) {
     const open = isPlain(batch) && !isAborted(batch, piece.aborted) ? OpenBatch.open(batch, tools) : null;
     const hashes = open === null ? [] : hashesOf(open, piece.from, tools.hash);
-    // A batch that no table of this size could take is passed over: what it would replace stays, and its tombstones too.
+    // Skip a batch that would overflow even an empty map. Its tombstones and the records it supersedes are kept.
     const fits = count + hashes.length <= max;
     if (!fits && count > 0) return { bad, count, to };
     if (fits) for (const { hash, offset } of hashes) if (table.set(hash, offset)) count++;
@@ -93,38 +91,38 @@ export interface FilterPiece extends ScanPiece {
   readonly table: Uint8Array;
   readonly aborted: readonly AbortedRange[];
   readonly partition: PartitionId;
-  /** Base offset of the segment that is written, and the position in it where this piece begins. */
+  /** Base offset of the output segment. `position` is where this piece goes in it. */
   readonly segment: Offset;
   readonly position: number;
-  /** Offset behind the segment: its last batch stays, so that the range is known from the bytes alone. */
+  /** End offset of the segment. Its last batch is always kept, so that the range can be recovered from the files. */
   readonly end: Offset;
-  /** Ms since 1970. */
+  /** In ms since the Unix epoch. */
   readonly now: number;
   readonly tombstoneRetentionMs: number;
-  /** False: what they take out may lie where nobody could look, and they stay; markers too. */
+  /** False if a damaged earlier segment may hold deleted keys. Tombstones and markers are then kept. */
   readonly tombstonesMayGo: boolean;
-  /** Producers of whose transaction, which began before this piece and has not ended there, batches are left. */
+  /** Producers that have retained batches in a transaction still open at the start of this piece. */
   readonly open: readonly number[];
-  /** Before this piece there is a batch that cannot be opened: what tombstones take out may lie there, and they stay. */
+  /** True if an earlier batch could not be decoded. It may hold deleted keys, so tombstones are kept. */
   readonly sealed: boolean;
-  /** Base offsets of the batches that say what a producer has sent last: of these at least the header stays. */
+  /** Base offsets of each producer's latest batches. Their headers are kept so that producer state can be rebuilt. */
   readonly last: readonly number[];
 }
 export interface Filtered {
-  /** Indexes of batches that do not match their entries: then nothing was written. */
+  /** Indexes of corrupt batches. If there are any, the output is empty. */
   readonly bad: readonly number[];
   readonly bytes: Uint8Array;
-  /** Entries of its batches. */
+  /** Index entries of the output batches. */
   readonly entries: Uint8Array;
   readonly maxTimestamp: number;
-  /** When the first of its tombstones may go; -1: there are none that were given a time. */
+  /** Earliest delete horizon in the output, or -1. */
   readonly tombstonesUntil: number;
-  /** Records that went, and batches that lost what made them part of a transaction. */
+  /** Number of records and markers removed. */
   readonly removed: number;
-  /** As they were given, behind this piece. */
+  /** Carried over to the next {@link FilterPiece}, as is the field below. */
   readonly open: readonly number[];
   readonly sealed: boolean;
-  /** Offsets of the markers that went. */
+  /** Offsets of the removed transaction markers. */
   readonly markers: readonly number[];
 }
 
@@ -156,22 +154,22 @@ export function filterPiece(piece: FilterPiece, tools: CompactionTools): Filtere
   return { bad, ...pack(kept, piece, tools.crc32c), tombstonesUntil, removed, open: [...open], sealed, markers };
 }
 
-/** When what is given its time now may go. -1: never, where records could not tell their distance from it. */
+/** The delete horizon to assign now, or -1 (never) if timestamp deltas from it could overflow. */
 function horizonOf({ now, tombstoneRetentionMs }: FilterPiece): number {
   const horizon = now + tombstoneRetentionMs;
   return horizon < Number.MAX_SAFE_INTEGER ? horizon : -1;
 }
 
 interface FilteredBatch {
-  /** Null: nothing of it is left. */
+  /** Null if the whole batch was removed. */
   readonly batch: Uint8Array | null;
   readonly until: number;
   readonly removed: number;
 }
 
 /**
- * A marker goes as tombstones do: once nothing is left of its transaction it is given the time at which it may go, and the
- * next time that it is looked at behind that, it goes.
+ * Treats a marker like a tombstone: it gets a delete horizon once its transaction has no batches left, and a later pass
+ * removes it.
  */
 function filterMarker(marker: OpenBatch, piece: FilterPiece, open: Set<number>, tools: CompactionTools): FilteredBatch {
   const batch = marker.header;
@@ -207,14 +205,14 @@ function filterBatch(open: OpenBatch, piece: FilterPiece, table: OffsetMap, tool
   return { batch: rewriteBatch(open, { stays, horizon }, tools, tools.crc32c), until, removed: judge.removed };
 }
 
-/** Goes through the records of one batch and says which of them stay. */
+/** Decides which records of one batch are retained. */
 class Judge {
   readonly verdicts: boolean[] = [];
   kept = 0;
   removed = 0;
-  /** That stay. */
+  /** Number of retained tombstones. */
   tombstones = 0;
-  /** Of each of these the table knows that nothing newer has its key, and so whatever is older goes. */
+  /** True if every retained tombstone is in the offset map, so this run removes all older records of its key. */
   allNoted: boolean;
   readonly #base: number;
   readonly #aborted: boolean;
@@ -240,7 +238,7 @@ class Judge {
 
   look({ key, offsetDelta, isTombstone }: RawRecord): void {
     const offset = this.#base + offsetDelta;
-    // Without a key a record replaces nothing; it came before the topic was compacted.
+    // A keyless record predates the compact policy and is never superseded.
     const newest = key === null ? -1 : this.#table.newest(this.#hash(key));
     const isTomb = isTombstone && key !== null;
     const stays = !this.#aborted && offset >= newest && !(isTomb && this.#isOver);
@@ -267,7 +265,7 @@ function* batchesOf(bytes: Uint8Array): Generator<Uint8Array, void, undefined> {
     yield bytes.subarray(at, at + readBatchBytes(bytes, at));
 }
 
-/** One behind the other, with their entries. */
+/** Concatenates the batches and builds their index entries. */
 function pack(
   batches: readonly Uint8Array[],
   { partition, segment, position }: FilterPiece,

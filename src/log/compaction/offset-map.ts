@@ -1,6 +1,6 @@
 /**
- * The newest offset of each key, in memory that was handed in and never grows: what compaction keeps by. Keys stand as 128
- * bits of a hash that nobody can find a second key for. Shared by whoever has the memory, one at a time; never forgets.
+ * Compaction's map from key to latest offset: a fixed-size, insert-only hash table in caller-supplied memory, used by
+ * one thread at a time. Keys are represented by 128 bits of a collision-resistant hash.
  *
  * ```
  * slot: hash 16 bytes | offset + 1 i64 (0: free)
@@ -10,26 +10,26 @@ import { readInt64, writeInt64 } from '../../model/bytes.ts';
 
 export const HASH_BYTES = 16;
 const SLOT_BYTES = 24;
-/** Beyond it look-ups get long. */
+/** Maximum load factor. Above it, probe sequences get long. */
 const FILL_MAX = 0.75;
 
-/** At least {@link HASH_BYTES}, of a hash that keeps what it is given secret from nobody but has no known collisions. */
+/** A collision-resistant hash of at least {@link HASH_BYTES} bytes. */
 export type HashKey = (key: Uint8Array) => Uint8Array;
 
-/** Keys that a table in so many bytes takes. */
+/** Capacity of a map of the given size. */
 export const keysMax = (bytes: number): number => Math.floor(Math.floor(bytes / SLOT_BYTES) * FILL_MAX);
 
 export class OffsetMap {
   readonly #bytes: Uint8Array;
   readonly #slots: number;
 
-  /** @param bytes zeros, or a table. */
+  /** @param bytes zeroed memory, or an existing map. */
   constructor(bytes: Uint8Array) {
     this.#bytes = bytes;
     this.#slots = Math.floor(bytes.length / SLOT_BYTES);
   }
 
-  /** Notes that `hash` stands at `offset` too. @returns whether it is new; the caller counts, see {@link keysMax}. */
+  /** Records an offset for a key and returns whether the key is new. The caller must enforce {@link keysMax}. */
   set(hash: Uint8Array, offset: number): boolean {
     const at = this.#find(hash);
     const known = readInt64(this.#bytes, at + HASH_BYTES);
@@ -38,12 +38,12 @@ export class OffsetMap {
     return known === 0;
   }
 
-  /** -1: the key is not in the table. */
+  /** Returns the key's latest offset, or -1 if it is absent. */
   newest(hash: Uint8Array): number {
     return readInt64(this.#bytes, this.#find(hash) + HASH_BYTES) - 1;
   }
 
-  /** Where the slot of `hash` begins, or the free one that it would get. */
+  /** Returns the position of the key's slot, or of the free slot where it belongs. */
   #find(hash: Uint8Array): number {
     const start = (((hash[0] ?? 0) << 24) | ((hash[1] ?? 0) << 16) | ((hash[2] ?? 0) << 8) | (hash[3] ?? 0)) >>> 0;
     for (let slot = start % this.#slots; ; slot = (slot + 1) % this.#slots) {

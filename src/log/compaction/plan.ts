@@ -1,11 +1,10 @@
 /**
- * Which segments of a partition are to be compacted, and which of them become one. Only what is sealed on disk and
- * committed to its end; never what is written, what is too young, or what has damage: its bytes stay for those who look
- * into them. Decides only; the bytes are compacting.ts's affair.
+ * Chooses the segments to compact and merge. They must be sealed, below the last stable offset and older than the
+ * minimum lag. Damaged segments are left untouched for inspection.
  *
- * Order is the invariant: the new segment is fsynced, then its sidecar put into place whole, then the manifest names it
- * in place of the old ones, and only then these are removed. Groups are replaced from the oldest to the newest, so that a
- * tombstone never goes before what it takes out.
+ * Crash safety depends on this order: fsync the new segment, install its index atomically, update the manifest, then
+ * delete the old files. Groups are replaced oldest first, so a tombstone never disappears before the records that it
+ * deletes.
  */
 import type { Offset } from '../../model/ids.ts';
 import { isCompacted } from '../../model/topic.ts';
@@ -13,13 +12,13 @@ import { type PartitionLog, SEGMENT_ENTRIES_MAX } from '../partition/partition-l
 import { fromRecord, isSealed, type Segment } from '../partition/segment.ts';
 
 export interface CompactionPlan {
-  /** The newest offset of each key is looked for from here on. */
+  /** First offset to add to the offset map. */
   readonly from: Offset;
-  /** All that may be written anew, from the oldest on. */
+  /** Segments that may be rewritten, oldest first. */
   readonly segments: readonly Segment[];
 }
 
-/** @param stable offset below which nothing belongs to an open transaction. Null: nothing is to be done now. */
+/** Returns null if no compaction is due. `stable` is the last stable offset. */
 export function planCompaction(log: PartitionLog, stable: Offset, now: number): CompactionPlan | null {
   if (log.inMemory || !isCompacted(log.settings)) return null;
   const segments = compactable(log, stable, now);
@@ -56,12 +55,12 @@ export function hasDamage(log: PartitionLog, segment: Segment): boolean {
   return log.damaged.some(([first, behind]) => first < segment.end && segment.base < behind);
 }
 
-/** An older record of a key may lie in a segment that is not written anew: its tombstone must stay. */
+/** Damaged segments are not rewritten and may hold deleted keys, so later tombstones must be kept. */
 export function hasDamageBefore(log: PartitionLog, offset: Offset): boolean {
   return log.damaged.some(([first]) => first < offset);
 }
 
-/** Neighbours that fit into one segment, even if nothing goes. Those that have damage are in no group. */
+/** Groups adjacent segments that fit into one even if no record is removed. Damaged segments are left out. */
 export function groupsOf(log: PartitionLog, segments: readonly Segment[], to: Offset): Segment[][] {
   const groups: Segment[][] = [];
   let bytes = 0;
@@ -83,7 +82,7 @@ export function groupsOf(log: PartitionLog, segments: readonly Segment[], to: Of
   return groups;
 }
 
-/** What was written in place of a group. */
+/** Describes the segment that replaces a group. */
 export interface Compacted {
   readonly generation: number;
   readonly bytes: number;
@@ -92,22 +91,22 @@ export interface Compacted {
   readonly tombstonesUntil: number;
 }
 
-/** Of the segment that takes the place of `group`: none of these names a file that is there already. */
+/** Generation for the group's replacement, chosen so that its file names are unused. */
 export function generationOf(group: readonly Segment[]): number {
   return 1 + Math.max(...group.map(({ generation }) => generation));
 }
 
-/** Is every segment of the group still there? Retention may have taken some meanwhile. */
+/** Whether all the group's segments are still present and intact. Retention may have deleted some. */
 export function stillThere(log: PartitionLog, group: readonly Segment[]): boolean {
   return group.every((segment) => log.segments.includes(segment) && !hasDamage(log, segment));
 }
 
-/** The compacted segment is on disk: readers find it from now on. */
+/** Switches readers to the compacted segment, which must already be on disk. */
 export function replaceGroup(log: PartitionLog, group: readonly Segment[], compacted: Compacted): void {
   const [first, last] = [group[0] as Segment, group.at(-1) as Segment];
   const { base, openedAt } = first;
   const segment = fromRecord({ base, openedAt, end: last.end, sealed: true, ...compacted });
   log.segments.splice(log.segments.indexOf(first), group.length, segment);
-  // What is kept for readers near the tail is the old bytes.
+  // Cached chunks still hold the uncompacted bytes.
   while (log.chunks[0] !== undefined && log.chunks[0].segment.base <= last.base) log.dropFirstChunk();
 }

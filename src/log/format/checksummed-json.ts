@@ -1,10 +1,7 @@
-/**
- * Small files that are replaced whole: one line of JSON (for people with nothing but `cat`), then one line with its
- * CRC-32C in eight hexadecimal digits. Knows nothing of what the values mean.
- */
+/** Format of small metadata files: one line of JSON, then its CRC-32C as a line of eight hex digits. */
 import type { Crc32c } from '../../model/crc.ts';
 
-/** Of the line with the checksum. */
+/** Length of the checksum line. */
 export const CHECK_BYTES = 9;
 const NEWLINE = 0x0a;
 
@@ -16,12 +13,12 @@ export function encodeChecked(value: unknown, crc32c: Crc32c): Uint8Array {
   return bytes;
 }
 
-/** @returns the value, or why there is none: a bit has changed, or bytes are missing. */
+/** Returns the value, or an error message if the bytes are corrupt or truncated. */
 export function decodeChecked(bytes: Uint8Array, crc32c: Crc32c): { readonly value: unknown } | string {
   const lineEnd = bytes.length - CHECK_BYTES;
-  if (lineEnd <= 0 || bytes[lineEnd - 1] !== NEWLINE || bytes[bytes.length - 1] !== NEWLINE) return 'it is not whole';
+  if (lineEnd <= 0 || bytes[lineEnd - 1] !== NEWLINE || bytes[bytes.length - 1] !== NEWLINE) return 'it is truncated';
   const line = bytes.subarray(0, lineEnd);
-  if (new TextDecoder().decode(bytes.subarray(lineEnd)) !== checkOf(line, crc32c)) return 'its checksum does not hold';
+  if (new TextDecoder().decode(bytes.subarray(lineEnd)) !== checkOf(line, crc32c)) return 'checksum mismatch';
   return { value: JSON.parse(new TextDecoder().decode(line)) };
 }
 

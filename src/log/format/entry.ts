@@ -1,17 +1,17 @@
 /**
- * The entry of a batch: 64 bytes that bind it to its place. A batch's own checksum covers neither its offset nor its
- * partition, so a misdirected write or a recycled file would pass without it. Entries stand in the journal's groups first
- * and in one sidecar a segment later. This file lays them out; it never judges whether a batch matches (see {@link mismatch}
- * for the one comparison) and never decides what a bad one means.
+ * The 64-byte index entry that ties a batch to its location. A batch's own checksum covers neither offset nor
+ * partition, so it cannot detect a misdirected write or stale data in a recycled file. Entries go to the journal first
+ * and to the segment index later.
  *
  * ```
  * 0  partition i64 | 8 base offset i64 | 16 segment's base offset i64 | 24 max timestamp i64
  * 32 durable offset of the partition when the entry was made i64 | 40 position in the segment u32
- * 44 flags u8 | 45 batch bytes u24 | 48 last offset delta u32 | 52 leader epoch u32 | 56 the batch's CRC-32C u32
- * 60 CRC-32C u32 over bytes 0 to 59, begun with the seed of the place
+ * 44 bits 24-27 of the batch length u4, flags u4 | 45 bits 0-23 of the batch length u24
+ * 48 last offset delta u32 | 52 leader epoch u32 | 56 the batch's CRC-32C u32
+ * 60 seeded CRC-32C u32 of bytes 0 to 59
  * ```
- * The seed is {@link SIDECAR_SEED} in a sidecar; in the journal it comes from the file's sequence and the group's number,
- * so that an entry left over in a recycled file never passes.
+ * A segment index uses {@link INDEX_SEED}. The journal derives the seed from the file sequence and write group number,
+ * so leftovers in a recycled file fail the check.
  */
 import {
   BATCH_MAGIC,
@@ -31,34 +31,34 @@ export const ENTRY_BYTES = 64;
 const CHECKED_BYTES = 60;
 export const SIDECAR_SEED = 0;
 
-/** The batch lies in its segment already and not in the journal. */
+/** The batch was written directly to its segment; the journal has only the entry. */
 export const DIRECT_FLAG = 1;
-/** The bytes did not match when they were moved: kept as they were found, never served. */
+/** The batch was corrupt when replayed from the journal. Its bytes are preserved but never served. */
 export const DAMAGED_FLAG = 2;
-/** Compaction wrote it: offsets that are missing before it, up to the batch before or the segment's begin, are gone on purpose. */
+/** Written by compaction: an offset gap before this batch is intentional. */
 export const COMPACTED_FLAG = 4;
 
 export interface Entry {
   readonly partition: PartitionId;
   readonly base: Offset;
-  /** Offset behind the batch. */
+  /** Offset after the batch's last record. */
   readonly next: Offset;
   /** Base offset of the segment that the batch belongs to. */
   readonly segment: Offset;
   /** Byte position in the segment. */
   readonly position: number;
-  /** Bytes of the batch. */
+  /** Size of the batch in bytes. */
   readonly length: number;
   readonly epoch: Epoch;
-  /** Milliseconds since 1970; -1 where the producer gave none. */
+  /** In ms since the Unix epoch; -1 if the records have no timestamp. */
   readonly maxTimestamp: number;
   readonly crc: number;
-  /** Everything of the partition below this was durable when the entry was made. */
+  /** The partition's durable offset when the entry was created. */
   readonly durable: Offset;
   readonly flags: number;
 }
 
-/** Writes `entry` at `at`, sealed with `seed`. */
+/** Writes `entry` at `at`, with a checksum seeded by `seed`. */
 export function writeEntry(into: Uint8Array, at: number, entry: Entry, seed: number, crc32c: Crc32c): void {
   writeInt64(into, at, entry.partition);
   writeInt64(into, at + 8, entry.base);
@@ -73,12 +73,12 @@ export function writeEntry(into: Uint8Array, at: number, entry: Entry, seed: num
   sealEntry(into, at, seed, crc32c);
 }
 
-/** Gives the entry at `at` the checksum of another place: sidecar entries become journal entries and back. */
+/** Recomputes the checksum with `seed`, to move an entry between the journal and a segment index. */
 export function sealEntry(bytes: Uint8Array, at: number, seed: number, crc32c: Crc32c): void {
   writeInt32(bytes, at + CHECKED_BYTES, crc32c(bytes.subarray(at, at + CHECKED_BYTES), seed));
 }
 
-/** Does the checksum of the entry at `at` hold? */
+/** Verifies the checksum of the entry at `at`. */
 export function entryHolds(bytes: Uint8Array, at: number, seed: number, crc32c: Crc32c): boolean {
   return crc32c(bytes.subarray(at, at + CHECKED_BYTES), seed) === readUint32(bytes, at + CHECKED_BYTES);
 }
@@ -93,7 +93,7 @@ export const readEntryPosition = (bytes: Uint8Array, at: number): number => read
 export const readEntryLength = (bytes: Uint8Array, at: number): number => readInt32(bytes, at + 44) & 0xff_ffff;
 export const readEntryFlags = (bytes: Uint8Array, at: number): number => bytes[at + 44] ?? 0;
 
-/** All fields of the entry at `at`, whose checksum was found to hold. */
+/** Decodes an entry whose checksum was already verified. */
 export function readEntry(bytes: Uint8Array, at: number): Entry {
   return {
     partition: readEntryPartition(bytes, at),
@@ -110,7 +110,7 @@ export function readEntry(bytes: Uint8Array, at: number): Entry {
   };
 }
 
-/** What of the batch at `at` contradicts its entry, in words; null when all of its bytes are as they were written. */
+/** Compares the batch at `at` with its entry. Returns the name of the first mismatch, or null if it is intact. */
 export function mismatch(entry: Entry, bytes: Uint8Array, at: number, crc32c: Crc32c): string | null {
   if (bytes.length - at < entry.length) return 'bytes are missing';
   if (readBatchBytes(bytes, at) !== entry.length) return 'length';

@@ -1,6 +1,6 @@
 /**
- * What a partition's folder holds, as one small file that is replaced whole: which segments there are and where the log
- * starts. It is never the authority on the end of the log: sidecars and the journal are.
+ * A partition's manifest lists its segments and its log start offset, and is replaced atomically. The log end offset
+ * comes from the segment indexes and the journal instead.
  */
 import type { Crc32c } from '../../model/crc.ts';
 import type { Offset, PartitionId } from '../../model/ids.ts';
@@ -10,30 +10,30 @@ export const MANIFEST_VERSION = 2;
 
 export interface SegmentRecord {
   readonly base: Offset;
-  /** How often compaction has written it anew; its files are named by it. */
+  /** Incremented by each compaction, and part of the file names. */
   readonly generation: number;
-  /** Of a sealed segment: the offset behind it, its bytes and entries. Of the last one: what was flushed when this was written. */
+  /** Exclusive end offset. For the open segment, only as far as it was indexed when the manifest was written. */
   readonly end: Offset;
   readonly bytes: number;
   readonly entries: number;
   readonly maxTimestamp: number;
-  /** When its first batch came, ms since 1970. */
+  /** When the segment was opened, in ms since the Unix epoch. */
   readonly openedAt: number;
-  /** Nothing is appended to it any more. */
+  /** Closed to appends and fully indexed. */
   readonly sealed: boolean;
-  /** When the first of its tombstones may go, ms since 1970; -1: none was given its time yet. */
+  /** Earliest delete horizon in the segment, or -1. */
   readonly tombstonesUntil: number;
 }
 
 export interface Manifest {
   readonly partition: PartitionId;
-  /** First offset kept; what lies before may be in the files still. */
+  /** Log start offset. Earlier records may still be in the files. */
   readonly begin: Offset;
-  /** Written by a clean stop: nothing of the partition is in a journal. The first flush afterwards takes it back. */
+  /** Set by a clean shutdown: no journal holds data of the partition. Cleared before the next flush. */
   readonly clean: boolean;
-  /** Compaction has seen all keys below. */
+  /** First offset that has not been compacted. */
   readonly cleanedTo: Offset;
-  /** There is a file of the producers' state. */
+  /** Whether a producer state file exists. */
   readonly producers: boolean;
   /** Ascending and without gaps; only the last one may be open. */
   readonly segments: readonly SegmentRecord[];
@@ -43,11 +43,11 @@ export function encodeManifest(manifest: Manifest, crc32c: Crc32c): Uint8Array {
   return encodeChecked({ version: MANIFEST_VERSION, ...manifest }, crc32c);
 }
 
-/** @returns the manifest, or in words why the bytes are none. */
+/** Returns the manifest, or an error message. */
 export function decodeManifest(bytes: Uint8Array, crc32c: Crc32c): Manifest | string {
   const decoded = decodeChecked(bytes, crc32c);
   if (typeof decoded === 'string') return decoded;
-  // What the checksum covers was written by encodeManifest.
+  // The checksum matched, so the value has the shape that encodeManifest wrote.
   const { version, partition, begin, clean, cleanedTo, producers, segments } = decoded.value as Manifest & {
     readonly version: number;
   };

@@ -1,6 +1,6 @@
 /**
- * A segment's sidecar in memory: one entry a batch, looked up by offset and by time. Finds entries that do not hold and
- * replaces them, in memory alone, by what their neighbours prove: which offsets are lost. Never reads or writes a file.
+ * A loaded segment index: one entry per batch, searchable by offset and timestamp. Corrupt entries are replaced in
+ * memory by placeholders for the offset range between their intact neighbours.
  */
 import type { Crc32c } from '../../model/crc.ts';
 import type { Offset, PartitionId } from '../../model/ids.ts';
@@ -21,21 +21,21 @@ import {
 export interface SegmentIndexPosition {
   readonly partition: PartitionId;
   readonly base: Offset;
-  /** Offset behind the segment's last batch, null where only the sidecar could tell. */
+  /** The segment's end offset, or null if it must be derived from the index. */
   readonly end: Offset | null;
 }
 
 export class SegmentIndex {
   readonly bytes: Uint8Array;
   readonly count: number;
-  /** Offsets of batches whose entry is lost or says that the bytes are damaged, ascending. */
+  /** Offset ranges whose entries are corrupt or flagged as damaged, ascending. */
   readonly damaged: (readonly [Offset, Offset])[] = [];
-  /** Entries before the first one that does not hold. */
+  /** Number of valid entries before the first corrupt one. */
   readonly prefix: number;
-  /** Entries at the end that do not hold and whose offsets nobody can tell: they are not counted. */
+  /** Number of corrupt trailing entries. Their offsets are unknown, and `count` excludes them. */
   readonly lostAtEnd: number;
 
-  /** @param bytes of whole entries; changed in place where entries do not hold. */
+  /** @param bytes the index file. Corrupt entries are overwritten in place. */
   constructor(bytes: Uint8Array, place: SegmentIndexPosition, crc32c: Crc32c) {
     this.bytes = bytes;
     const holds = (index: number): Entry | null => {
@@ -51,7 +51,7 @@ export class SegmentIndex {
     let prefix = -1;
     for (let index = 0; index < whole; index++) {
       const entry = holds(index);
-      // Entries go on where the last ended; whatever is missing between two that hold is damage.
+      // Offsets and positions must increase. A gap between two valid entries counts as damage.
       if (entry === null || entry.base < next || entry.position < position) {
         if (prefix < 0) prefix = index;
         continue;
@@ -70,7 +70,7 @@ export class SegmentIndex {
     this.count = count;
   }
 
-  /** Entries `from` to `to` are lost: each of them stands for the whole range, of no bytes. */
+  /** Replaces the corrupt entries [from, to) with empty placeholders that each span the whole lost range. */
   #fill(from: number, to: number, base: Offset, behind: Entry, crc32c: Crc32c): void {
     this.damaged.push([base, behind.base]);
     for (let index = from; index < to; index++) {
@@ -87,7 +87,7 @@ export class SegmentIndex {
     return (readEntryFlags(this.bytes, index * ENTRY_BYTES) & DAMAGED_FLAG) !== 0;
   }
 
-  /** Index of the batch that holds `offset`, or of the first behind it; `count` when there is none. */
+  /** Index of the batch that contains or follows `offset`; `count` if there is none. */
   indexOf(offset: number): number {
     return findEntry(this.bytes, this.count, offset);
   }
@@ -97,7 +97,7 @@ export class SegmentIndex {
     return findTime(this.bytes, this.count, timestamp, index);
   }
 
-  /** The latest timestamp of the batches from `index` on; -1 where none has one. */
+  /** Largest timestamp of the batches from `index` on, or -1. */
   newestFrom(index: number): number {
     let newest = -1;
     for (let at = index; at < this.count; at++)
@@ -106,7 +106,7 @@ export class SegmentIndex {
   }
 }
 
-/** Batches are in the order of offsets, not of time: every entry is looked at. */
+/** Finds the first entry that reaches `timestamp`. The search is linear because timestamps are unordered. */
 export function findTime(entries: Uint8Array, count: number, timestamp: number, from: number): number {
   for (let index = from; index < count; index++)
     if (readEntryMaxTimestamp(entries, index * ENTRY_BYTES) >= timestamp) return index;

@@ -1,7 +1,6 @@
 /**
- * A state that is written again and again, in a file of two slots: each write takes the slot of the older state, in place,
- * so that what a crash cuts short leaves the other one whole. The state with the higher number is the one that counts. A
- * slot is one checked line (checked.ts), then zeros to its end. Knows nothing of what the states mean.
+ * A two-slot file for frequently rewritten state. Each write overwrites the older slot, so a torn write leaves the
+ * other intact; the higher sequence number wins. A slot is checksummed JSON padded with zeros.
  */
 import type { Crc32c } from '../../model/crc.ts';
 import type { PartitionId } from '../../model/ids.ts';
@@ -10,31 +9,31 @@ import { CHECK_BYTES, decodeChecked, encodeChecked } from './checksummed-json.ts
 
 const SLOTS = 2;
 const NEWLINE = 0x0a;
-/** A slot that has become so many times what it holds is a waste to write. */
+/** The file is recreated when a slot is this many times larger than its content. */
 const SHRINK_FACTOR = 8;
 
-/** Where the newest state stands: in slot `sequence % 2`. */
+/** Location of the newest state, which is in slot `sequence % 2`. */
 export interface SlotPlace {
   readonly slotBytes: number;
   readonly sequence: number;
 }
 
-/** What is to be written, whole slots of it, and where. */
+/** A write of one or both slots. */
 export interface SlotWrite extends SlotPlace {
   readonly bytes: Uint8Array;
   readonly position: number;
 }
 
 export interface SlotFault {
-  /** Byte in the file where the slot begins. */
+  /** File position of the slot. */
   readonly position: number;
   readonly what: string;
-  /** The other slot holds: a crash may have cut a write of this one short. */
+  /** The other slot is valid, so this one may be a torn write. */
   readonly perhapsTorn: boolean;
 }
 
 export interface SlotsFound {
-  /** The newest state that holds. */
+  /** The newest valid state. */
   readonly state?: unknown;
   readonly faults: readonly SlotFault[];
 }
@@ -45,7 +44,7 @@ interface Line {
   readonly state: unknown;
 }
 
-/** A file that has this state and no other, with room for it to grow. */
+/** Builds a new file with this state in the first slot and space for it to grow. */
 export function firstSlots(partition: PartitionId, state: unknown, crc32c: Crc32c): SlotWrite {
   const line = encodeChecked({ partition, sequence: 0, state } satisfies Line, crc32c);
   let slotBytes = BLOCK_BYTES;
@@ -55,7 +54,7 @@ export function firstSlots(partition: PartitionId, state: unknown, crc32c: Crc32
   return { bytes, position: 0, slotBytes, sequence: 0 };
 }
 
-/** The slot that is next, or null when slots of that size no longer suit the state. */
+/** Builds the next write, or returns null if the file must be recreated with another slot size. */
 export function nextSlot(place: SlotPlace, partition: PartitionId, state: unknown, crc32c: Crc32c): SlotWrite | null {
   const { slotBytes } = place;
   const sequence = place.sequence + 1;
@@ -67,10 +66,10 @@ export function nextSlot(place: SlotPlace, partition: PartitionId, state: unknow
   return { bytes, position: (sequence % SLOTS) * slotBytes, slotBytes, sequence };
 }
 
-/** Reads what was on disk: nothing about its shape is taken for granted. */
+/** Parses and validates a slot file. */
 export function readSlots(bytes: Uint8Array, partition: PartitionId, crc32c: Crc32c): SlotsFound {
   if (bytes.length === 0 || bytes.length % (SLOTS * BLOCK_BYTES) !== 0)
-    return { faults: [{ position: 0, what: 'it is not whole', perhapsTorn: false }] };
+    return { faults: [{ position: 0, what: 'it is truncated', perhapsTorn: false }] };
   const slotBytes = bytes.length / SLOTS;
   const slots = [0, 1].map((index) => {
     const slot = bytes.subarray(index * slotBytes, (index + 1) * slotBytes);
@@ -85,7 +84,7 @@ export function readSlots(bytes: Uint8Array, partition: PartitionId, crc32c: Crc
   return newest === undefined ? { faults } : { state: newest.state, faults };
 }
 
-/** The second slot of a file that was made anew is empty. */
+/** The second slot may be empty, as it is in a new file. */
 function readSlot(
   slot: Uint8Array,
   index: number,
@@ -99,14 +98,14 @@ function readSlot(
   return { line, what: isZero(slot.subarray(lineEnd)) ? null : 'padding is not zero' };
 }
 
-/** The line, or in words why there is none. */
+/** Returns the slot's content, or an error message. */
 function lineOf(bytes: Uint8Array, index: number, partition: PartitionId, crc32c: Crc32c): Line | string {
   const decoded = decodeChecked(bytes, crc32c);
   if (typeof decoded === 'string') return decoded;
-  // What the checksum covers was written by this file.
+  // The checksum matched, so the value has the shape that this module wrote.
   const line = decoded.value as Line;
   if (line.partition !== partition) return `it belongs to partition ${line.partition}`;
-  return line.sequence % SLOTS === index ? line : 'it stands in the place of another';
+  return line.sequence % SLOTS === index ? line : 'it is in the wrong slot';
 }
 
 function isZero(bytes: Uint8Array): boolean {

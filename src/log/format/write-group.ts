@@ -1,15 +1,15 @@
 /**
- * One write of the journal: what arrived from all partitions of a shard while the write before was in flight. Lays a
- * group out and takes it apart; never decides whether a bad one is a torn tail or damage (journal-scan.ts does).
+ * Encodes and decodes a write group: one journal write, with the batches that a shard's partitions submitted during the
+ * previous write.
  *
  * ```
- * header 64 | entries, 64 each | bodies of the entries without DIRECT_FLAG, in order | the entries once more | zeros
- * … up to a whole block, whose last 64 bytes are the header once more
+ * header 64 | entries, 64 each | bodies of the entries without DIRECT_FLAG, in order | copy of the entries
+ * | zeros up to a block boundary, except for a copy of the header in the last 64 bytes
  *
- * header: 0 magic "CBJ1" u32 | 4 shard u16 | 6 shards u16 | 8 sequence of the file i64 | 16 group number i64
- *         24 number up to which groups are durable i64 | 32 entries u32 | 36 bytes of bodies u32 | 40 continued u32 | 44 zeros | 60 CRC-32C u32
+ * header: 0 magic "CBJ1" u32 | 4 shard u16 | 6 shards u16 | 8 file sequence i64 | 16 group number i64
+ * 24 last durable group i64 | 32 entries u32 | 36 body bytes u32 | 40 continued u32 | 44 zeros | 60 CRC-32C u32
  * ```
- * Header and entries stand twice, so that one flipped bit never hides whose batch it hit.
+ * The header and entries are stored twice, so that after a bit flip the affected batch can still be identified.
  */
 import { readInt64, readUint32, writeInt32, writeInt64 } from '../../model/bytes.ts';
 import { copyBytes } from '../../model/copy.ts';
@@ -27,13 +27,13 @@ export interface GroupHeader {
   readonly shards: number;
   /** Sequence of the journal's file. */
   readonly sequence: number;
-  /** Rises by one with every group, across files, for ever. */
+  /** Increases by one per write group, across files and restarts. */
   readonly number: number;
   /** Every group up to this one was durable before this one was written. */
   readonly durable: number;
   readonly count: number;
   readonly bodyBytes: number;
-  /** It counts only where the next one does: together they take the place of what was lost with the file before. */
+  /** Valid only together with the next group. Such a chain atomically replaces data lost with a failed file. */
   readonly continued: boolean;
 }
 
@@ -43,16 +43,15 @@ export function groupBytes(count: number, bodyBytes: number): number {
   return Math.ceil(used / BLOCK_BYTES) * BLOCK_BYTES;
 }
 
-/** What the checksums of a group's entries begin with. */
+/** Checksum seed for a write group's entries. */
 export function groupSeed(sequence: number, number: number, crc32c: Crc32c): number {
   writeInt64(seedBytes, 0, sequence);
   writeInt64(seedBytes, 8, number);
   return crc32c(seedBytes);
 }
-/** Used again by each call. */
 const seedBytes = new Uint8Array(16);
 
-/** Puts one group together in memory that is used again for every group. */
+/** Builds write groups in a reusable buffer. */
 export class GroupWriter {
   readonly #crc32c: Crc32c;
   readonly #memory: Uint8Array;
@@ -65,14 +64,14 @@ export class GroupWriter {
     this.#crc32c = crc32c;
   }
 
-  /** The table comes before the bodies, so its size must be known first. `entries` times {@link copyIntoGroup}, then `finish`. */
+  /** Starts a group. The entry table precedes the bodies, so the number of entries must be known up front. */
   begin(entries: number): void {
     this.#entriesMax = entries;
     this.#count = 0;
     this.#bodies = 0;
   }
 
-  /** One of the named copies of payload: chunk → journal. `body` is null for an entry with DIRECT_FLAG. */
+  /** Copies a batch from its chunk into the group. `body` is null for an entry with DIRECT_FLAG. */
   copyIntoGroup(entry: Uint8Array, body: Uint8Array | null): void {
     this.#memory.set(entry, GROUP_HEADER_BYTES + this.#count * ENTRY_BYTES);
     this.#count++;
@@ -110,7 +109,7 @@ function writeHeader(into: Uint8Array, header: GroupHeader, crc32c: Crc32c): voi
   writeInt32(into, CHECKED_BYTES, crc32c(into.subarray(0, CHECKED_BYTES)));
 }
 
-/** The header at `at`, or null when there is none that holds. */
+/** Returns the header at `at`, or null if it is missing or corrupt. */
 export function readHeader(bytes: Uint8Array, at: number, crc32c: Crc32c): GroupHeader | null {
   if (at < 0 || bytes.length - at < GROUP_HEADER_BYTES || readUint32(bytes, at) !== GROUP_MAGIC) return null;
   if (crc32c(bytes.subarray(at, at + CHECKED_BYTES)) !== readUint32(bytes, at + CHECKED_BYTES)) return null;
@@ -127,17 +126,17 @@ export function readHeader(bytes: Uint8Array, at: number, crc32c: Crc32c): Group
   };
 }
 
-/** Where the parts of one entry lie in a group. */
+/** Location of one entry and its batch in a write group. */
 export interface GroupEntry {
-  /** Position of the entry's better copy in the bytes given; -1 when both are bad. */
+  /** Position of a valid copy of the entry; -1 if both are corrupt. */
   readonly entryAt: number;
   /** Position of the body; -1 for entries with DIRECT_FLAG, and where it cannot be known. */
   readonly bodyAt: number;
-  /** Both copies of the entry hold and are the same. */
+  /** Both copies of the entry are valid. */
   readonly clean: boolean;
 }
 
-/** Takes the group at `at` apart, whose `header` was found to hold and whose bytes are all there. Judges no bodies. */
+/** Locates the entries of a complete group with a valid header. Does not verify the batches. */
 export function readEntries(bytes: Uint8Array, at: number, header: GroupHeader, crc32c: Crc32c): GroupEntry[] {
   const seed = groupSeed(header.sequence, header.number, crc32c);
   const table = at + GROUP_HEADER_BYTES;
@@ -151,14 +150,14 @@ export function readEntries(bytes: Uint8Array, at: number, header: GroupHeader, 
     const entryAt = first ? table + i * ENTRY_BYTES : second ? mirror + i * ENTRY_BYTES : -1;
     const journaled = entryAt >= 0 && (readEntryFlags(bytes, entryAt) & DIRECT_FLAG) === 0;
     found.push({ entryAt, bodyAt: journaled && bodyAt >= 0 ? bodyAt : -1, clean: first && second });
-    // Behind an entry that is lost in both copies nobody knows where the bodies go on.
+    // If both copies of an entry are lost, so is its length, and later bodies cannot be located.
     if (entryAt < 0) bodyAt = -1;
     else if (journaled && bodyAt >= 0) bodyAt += readEntryLength(bytes, entryAt);
   }
   return found;
 }
 
-/** Are the bytes between the mirrored entries and the mirrored header all zero? They carry nothing, but no bit may hide. */
+/** Checks the padding, which no checksum covers. */
 export function paddingIsZero(bytes: Uint8Array, at: number, header: GroupHeader): boolean {
   const from = at + GROUP_HEADER_BYTES + 2 * header.count * ENTRY_BYTES + header.bodyBytes;
   const to = at + groupBytes(header.count, header.bodyBytes) - GROUP_HEADER_BYTES;
@@ -166,7 +165,7 @@ export function paddingIsZero(bytes: Uint8Array, at: number, header: GroupHeader
   return true;
 }
 
-/** Do the two copies of the group's header agree, bit for bit? */
+/** Whether the two copies of the header are identical. */
 export function headersAgree(bytes: Uint8Array, at: number, header: GroupHeader): boolean {
   const second = at + groupBytes(header.count, header.bodyBytes) - GROUP_HEADER_BYTES;
   for (let i = 0; i < GROUP_HEADER_BYTES; i++) if (bytes[at + i] !== bytes[second + i]) return false;

@@ -1,14 +1,11 @@
-/**
- * The checksum scan of older bytes, as a job for a thread of its own: which batches of a piece of a segment do not match
- * their entries. Only compares; reads no file.
- */
+/** Verifies part of a segment against its index entries. Runs in a job thread. */
 import type { Crc32c } from '../../model/crc.ts';
 import { ENTRY_BYTES, mismatch, readEntry } from '../format/entry.ts';
 
 export interface ScanPiece {
-  /** Entries whose checksums hold, one behind the other. */
+  /** Consecutive index entries, already verified. */
   readonly entries: Uint8Array;
-  /** Their batches, without gaps; in shared memory, so that they are not copied. */
+  /** The corresponding batches, contiguous and in shared memory to avoid a copy. */
   readonly bytes: Uint8Array;
 }
 

@@ -1,7 +1,6 @@
 /**
- * What can be said about a journal file by looking at it: finds the groups one behind the other, also behind one that is
- * damaged, and compares headers, entries, bodies and padding. For the inspection tools: reports, repairs nothing, and
- * tells a torn tail from damage only as far as the bytes do.
+ * Read-only journal checks for `log dump` and `log verify`. Finds write groups, including those after a damaged one,
+ * and verifies headers, entries, batches and padding.
  */
 import type { Crc32c } from '../../model/crc.ts';
 import type { Offset, PartitionId } from '../../model/ids.ts';
@@ -19,29 +18,29 @@ import {
 } from '../format/write-group.ts';
 import type { Range } from './inspect.ts';
 
-/** A group of a journal file, whole or not. */
+/** A write group, possibly damaged. */
 export interface GroupView {
-  /** Position in the file, and behind it. */
+  /** File position of the group; `end` is exclusive. */
   readonly at: number;
   readonly end: number;
   readonly header: GroupHeader;
   readonly entries: readonly GroupEntry[];
 }
 
-/** What does not match in a group; `entry` where it is known whose records are hit. */
+/** Corruption in a write group. `entry` identifies the affected batch, if known. */
 export interface GroupFault {
   readonly position: number;
   readonly entry?: Entry;
   readonly what: string;
 }
 
-/** One stretch of a journal file: a group, bytes between groups that are none, or the end of what belongs to the file. */
+/** A region of a journal file: a write group, unreadable bytes between groups, or the unused remainder. */
 export type Stretch =
   | { readonly kind: 'group'; readonly group: GroupView }
   | { readonly kind: 'lost'; readonly at: number; readonly end: number }
   | { readonly kind: 'rest'; readonly at: number };
 
-/** Walks a journal file of that sequence from its beginning. The rest, older groups or zeros, is the last stretch. */
+/** Yields the regions of a journal file in order. The last is the remainder, which holds zeros or recycled data. */
 export function* stretchesOf(bytes: Uint8Array, sequence: number, crc32c: Crc32c): Generator<Stretch, void, undefined> {
   let at = 0;
   for (;;) {
@@ -59,7 +58,7 @@ export function* stretchesOf(bytes: Uint8Array, sequence: number, crc32c: Crc32c
   yield { kind: 'rest', at };
 }
 
-/** The group that begins at `at`, by its header or by the copy of it at its end. */
+/** Reads the group that starts at `at`, using either copy of its header. */
 function groupAt(bytes: Uint8Array, at: number, sequence: number, crc32c: Crc32c): GroupView | null {
   if (at >= bytes.length) return null;
   const header = ownHeader(bytes, at, sequence, crc32c) ?? headerAtEnd(bytes, at, sequence, crc32c);
@@ -74,7 +73,7 @@ function ownHeader(bytes: Uint8Array, at: number, sequence: number, crc32c: Crc3
   return header?.sequence === sequence ? header : null;
 }
 
-/** The first header of this file that ends a block behind `at`, when it is the one of a group that begins at `at`. */
+/** Finds the next trailing header copy, and returns it if its group starts at `at`. */
 function headerAtEnd(bytes: Uint8Array, at: number, sequence: number, crc32c: Crc32c): GroupHeader | null {
   for (let end = at + BLOCK_BYTES; end <= bytes.length; end += BLOCK_BYTES) {
     const header = ownHeader(bytes, end - GROUP_HEADER_BYTES, sequence, crc32c);
@@ -84,7 +83,7 @@ function headerAtEnd(bytes: Uint8Array, at: number, sequence: number, crc32c: Cr
   return null;
 }
 
-/** Where the next group behind `at` begins that can be read; -1 when there is none. */
+/** Position of the next readable group after `at`, or -1. */
 function nextGroup(bytes: Uint8Array, at: number, sequence: number, crc32c: Crc32c): number {
   for (let next = at + BLOCK_BYTES; next < bytes.length; next += BLOCK_BYTES) {
     const header = ownHeader(bytes, next, sequence, crc32c);
@@ -93,7 +92,7 @@ function nextGroup(bytes: Uint8Array, at: number, sequence: number, crc32c: Crc3
   return -1;
 }
 
-/** Everything of a group that is not as it was written, in the order of the file. */
+/** Lists all corruption in a write group, in file order. */
 export function inspectGroup(bytes: Uint8Array, group: GroupView, crc32c: Crc32c): GroupFault[] {
   const faults: GroupFault[] = [];
   const { at, end, header } = group;
@@ -113,7 +112,7 @@ export function inspectGroup(bytes: Uint8Array, group: GroupView, crc32c: Crc32c
   return faults;
 }
 
-/** What the journal of a folder holds of its partitions: gathered group by group, asked when segments are inspected. */
+/** Summarizes the journal's contents per partition, for use when verifying segments. */
 export class Journaled {
   readonly #ranges = new Map<PartitionId, [Offset, Offset][]>();
   readonly #direct = new Map<PartitionId, Entry[]>();
@@ -124,7 +123,7 @@ export class Journaled {
     const ranges = this.#ranges.get(partition) ?? [];
     this.#ranges.set(partition, ranges);
     const last = ranges.at(-1);
-    // Entries of a partition come in order: most of them only make the last range longer.
+    // A partition's entries are in order, so most just extend the last range.
     if (last !== undefined && last[0] <= base && base <= last[1]) last[1] = Math.max(last[1], next) as Offset;
     else ranges.push([base, next]);
     this.#durable.set(partition, Math.max(durable, this.durable(partition)) as Offset);
@@ -138,7 +137,7 @@ export class Journaled {
     return [...this.#ranges.keys()];
   }
 
-  /** Offsets that the journal has entries of. */
+  /** Offset ranges that the journal has entries for. */
   ranges(partition: PartitionId): readonly Range[] {
     return this.#ranges.get(partition) ?? [];
   }
@@ -148,7 +147,7 @@ export class Journaled {
     return this.#direct.get(partition) ?? [];
   }
 
-  /** Everything of the partition below this was durable when its newest entry was made. */
+  /** Highest durable offset recorded in the partition's entries. */
   durable(partition: PartitionId): Offset {
     return this.#durable.get(partition) ?? (0 as Offset);
   }

@@ -1,7 +1,6 @@
 /**
- * What can be said about the bytes of a partition's folder by looking at them: does every batch match its entry, does every
- * entry hold, is what carries nothing zero, do segments and manifest agree. For the inspection tools and for nobody else:
- * reads what it is handed, reports what it finds, repairs nothing. The journal's part is inspect-journal.ts.
+ * Read-only partition checks for `log dump` and `log verify`: index entries, batches, padding, and agreement with the
+ * manifest.
  */
 import type { Crc32c } from '../../model/crc.ts';
 import type { Offset, PartitionId } from '../../model/ids.ts';
@@ -19,26 +18,25 @@ import type { SegmentRecord } from '../format/manifest.ts';
 
 export interface Finding {
   /**
-   * `damage`: bytes are not as they were written. `torn`: the end of what was written last, as a crash leaves it; nothing
-   * acked is in it. `unclear`: nothing tells which of the two it is; the node takes it for torn when it starts. `note`:
-   * nothing is wrong with it, but somebody should know.
+   * `damage`: corrupt bytes. `torn`: an unacknowledged write interrupted by a crash. `unclear`: either of these;
+   * recovery treats it as torn. `note`: informational.
    */
   readonly kind: 'damage' | 'torn' | 'unclear' | 'note';
-  /** Path below the data folder. */
+  /** Path relative to the data directory. */
   readonly file: string;
-  /** Byte in the file where the unit that does not match begins. */
+  /** File position of the affected structure. */
   readonly position: number;
-  /** Whose records are hit, and which: first offset, and the one behind the last where it is known. */
+  /** The affected partition and offset range [offset, next), if known. */
   readonly partition?: PartitionId;
   readonly offset?: Offset;
   readonly next?: Offset;
   readonly what: string;
 }
-/** What follows the fault of a finding that is `unclear`. */
+/** Appended to the description of an `unclear` finding. */
 export const UNCLEAR = 'cannot tell whether a crash cut it short or it was acknowledged and damaged later';
 export type Report = (finding: Finding) => void;
 
-/** A file of one partition, and its checksum function. */
+/** Context for inspecting one file. */
 export interface Inspected {
   readonly file: string;
   readonly partition: PartitionId;
@@ -48,7 +46,7 @@ export interface Inspected {
   readonly report: Report;
 }
 
-/** The entries of a sidecar that hold, in order. Those that do not hold are reported and left out. */
+/** Returns the valid entries of a segment index and reports the others. */
 export function inspectSegmentIndex(bytes: Uint8Array, sidecar: Inspected): Entry[] {
   const { file, partition, base, report } = sidecar;
   const entries: Entry[] = [];
@@ -63,7 +61,7 @@ export function inspectSegmentIndex(bytes: Uint8Array, sidecar: Inspected): Entr
     lost = lost || wrong !== null;
     if (wrong !== null) continue;
     const entry = readEntry(bytes, at);
-    // Behind an entry that is lost the offsets may jump: that was reported.
+    // A gap after a corrupt entry has already been reported.
     if (entry.base > expected && !lost && !isCompacted(entry))
       reportGap(expected, entry.base, { ...sidecar, position: at });
     lost = false;
@@ -73,10 +71,10 @@ export function inspectSegmentIndex(bytes: Uint8Array, sidecar: Inspected): Entr
   return entries;
 }
 
-/** Compaction may have taken what would lie before it. */
+/** Whether compaction may have left an offset gap before this entry. */
 export const isCompacted = (entry: Entry): boolean => (entry.flags & COMPACTED_FLAG) !== 0;
 
-/** Reports offsets that nothing on disk holds, though what lies around them is there. */
+/** Reports a range of offsets missing from the middle of the log. */
 export function reportGap(
   offset: Offset,
   next: Offset,
@@ -86,7 +84,7 @@ export function reportGap(
   report({ kind: 'damage', file, position, partition, offset, next, what: 'no batch holds these offsets' });
 }
 
-/** Length up to the last byte that is not zero, in whole entries: a file may be written in blocks. */
+/** Length without trailing zero padding, rounded up to whole entries. */
 function usedBytes(bytes: Uint8Array): number {
   let used = bytes.length;
   while (used > 0 && bytes[used - 1] === 0) used--;
@@ -94,8 +92,8 @@ function usedBytes(bytes: Uint8Array): number {
 }
 
 function entryFault(bytes: Uint8Array, at: number, previous: Entry | null, sidecar: Inspected): string | null {
-  if (at + ENTRY_BYTES > bytes.length) return 'it is cut short';
-  if (!entryHolds(bytes, at, SIDECAR_SEED, sidecar.crc32c)) return 'its checksum does not hold';
+  if (at + ENTRY_BYTES > bytes.length) return 'it is truncated';
+  if (!entryHolds(bytes, at, SIDECAR_SEED, sidecar.crc32c)) return 'checksum mismatch';
   const entry = readEntry(bytes, at);
   if (entry.partition !== sidecar.partition) return `it belongs to partition ${entry.partition}`;
   if (entry.segment !== sidecar.base) return `it belongs to segment ${entry.segment}`;
@@ -104,21 +102,21 @@ function entryFault(bytes: Uint8Array, at: number, previous: Entry | null, sidec
   return entry.position < end ? `its position ${entry.position} does not follow the one before` : null;
 }
 
-/** Where the last batch that was compared ended; no offset where its bytes were lost: what follows them is not known either. */
+/** End of the last batch verified. `offset` is null after a damaged batch, whose true extent is unknown. */
 export interface Reached {
   readonly position: number;
   readonly offset: Offset | null;
 }
 
 /**
- * Compares the batches of `entries` with `bytes`, which lie in the segment's file from `from.position` on and reach to the
- * end of the last one. Holes between batches are to be zero.
+ * Verifies batches against their entries, and that gaps between them are zero. `bytes` covers the segment from
+ * `from.position` to the end of the last batch.
  */
 export function inspectBatches(entries: readonly Entry[], bytes: Uint8Array, from: Reached, segment: Inspected): void {
   let reached = from;
   for (const entry of entries) {
     const at = entry.position - from.position;
-    // Where an entry is lost its batch lies in between, and nothing can be said about its bytes.
+    // Skip the gap if an entry is missing, because the gap then contains that entry's batch.
     if (entry.base === reached.offset || (reached.offset !== null && isCompacted(entry)))
       inspectZeros(bytes.subarray(reached.position - from.position, at), reached.position, segment, entry.base);
     const wrong = mismatch(entry, bytes, at, segment.crc32c);
@@ -133,7 +131,6 @@ export function reachedBehind(entry: Entry): Reached {
   return { position: entry.position + entry.length, offset: flagged ? null : entry.next };
 }
 
-/** Reports the batch that does not match its entry. */
 export function reportBatch(entry: Entry, wrong: string, segment: Inspected): void {
   segment.report({
     kind: 'damage',
@@ -146,7 +143,7 @@ export function reportBatch(entry: Entry, wrong: string, segment: Inspected): vo
   });
 }
 
-/** Reports the first byte that was written as zero and is not. `start`: where `bytes` lie in the file; `offset`: what follows them. */
+/** Reports the first non-zero padding byte. `start` is the padding's file position and `offset` the next record. */
 export function inspectZeros(bytes: Uint8Array, start: number, place: Inspected, offset: Offset): void {
   const at = firstNonZero(bytes);
   if (at < 0) return;
@@ -161,8 +158,8 @@ export function firstNonZero(bytes: Uint8Array): number {
 }
 
 /**
- * Compares a segment's record in the manifest with the entries that were found. The record of an open segment says what
- * its sidecar named when it was written: there may be more by now, and its bytes run ahead of the sidecar.
+ * Compares the manifest's record of a segment with its index. An open segment may have grown since the manifest was
+ * written, and its recorded size may include unindexed bytes.
  */
 export function inspectRecord(record: SegmentRecord, entries: readonly Entry[], sidecar: Inspected): void {
   const end = entries.at(-1)?.next ?? record.base;
@@ -181,14 +178,14 @@ export function inspectRecord(record: SegmentRecord, entries: readonly Entry[], 
     position,
     partition,
     offset: end,
-    what: `the manifest tells ${told}, found ${found}`,
+    what: `the manifest lists ${told}, found ${found}`,
   });
 }
 
-/** Offsets that follow each other: [first, behind the last). */
+/** A half-open offset range. */
 export type Range = readonly [Offset, Offset];
 
-/** What lies between `begin` and the end of the last range, in none of them. */
+/** Returns the gaps between `begin` and the end of the last range. */
 export function gapsIn(ranges: readonly Range[], begin: Offset): Range[] {
   const gaps: Range[] = [];
   let reached = begin;

@@ -1,4 +1,4 @@
-/** What goes into a shard's journal and what it asks for: values only, see journal.ts. */
+/** Inputs, effects and options of the journal state machine in journal.ts. */
 import type { Crc32c } from '../../model/crc.ts';
 import { type Fault, fault } from '../../model/faults.ts';
 import type { Offset, PartitionId } from '../../model/ids.ts';
@@ -7,15 +7,15 @@ import type { Ending, Preparation } from './files.ts';
 
 export interface Store<Client> {
   readonly partition: PartitionId;
-  /** Of the partition's log: rises when it gave appended batches up. */
+  /** The partition's write epoch, incremented whenever it discards appended batches. */
   readonly era: number;
-  /** 64 bytes, sealed for the sidecar. */
+  /** The batch's index entry, checksummed for the segment index. */
   readonly entry: Uint8Array;
   /** Null for a batch that goes to its segment directly. */
   readonly body: Uint8Array | null;
-  /** What `body` and `entry` lie in. */
+  /** The lease that keeps `body` valid. */
   readonly memory: Memory | null;
-  /** 0: fsync with the write. Else ms within which it is to be fsynced. */
+  /** Maximum delay before the fsync; 0 syncs with the write. */
   readonly flushIntervalMs: number;
   readonly client: Client;
 }
@@ -26,8 +26,8 @@ export function release<Client>(request: Store<Client>): void {
 
 export type JournalEffect<Client> =
   /**
-   * Write the group `number`, `bytes`, at `position` of the current file; `durable`: so that it is, once it is answered.
-   * Several may be asked for at a time. → `written`
+   * Write a group to the current file, synchronously if `durable`, then call `written`. Several writes may be in
+   * flight.
    */
   | {
       readonly kind: 'write';
@@ -36,25 +36,25 @@ export type JournalEffect<Client> =
       readonly position: number;
       readonly durable: boolean;
     }
-  /** Fsync the current file. → `synced` */
+  /** Fsync the current file, then call `synced`. */
   | { readonly kind: 'sync' }
-  /** Call `syncDue` after so many ms, if it is not to be called before. */
+  /** Call `syncDue` after `ms`, unless an earlier call is scheduled. */
   | { readonly kind: 'syncLater'; readonly ms: number }
-  /** Make a file ready to be written, while the current one may still be. → `prepared` */
+  /** Prepare the next file, possibly while the current one is in use, then call `prepared`. */
   | ({ readonly kind: 'prepare' } & Preparation)
-  /** The file that was made ready is the current one. */
+  /** Switch to the prepared file. */
   | { readonly kind: 'use' }
-  /** The current file is not written any more. */
+  /** Stop writing to the current file. */
   | ({ readonly kind: 'retire' } & Ending)
-  /** The next file has its first group: the one that had failed is cut off as its `retire` said. */
+  /** The failed file's successor has its first group. Truncate the failed file as its `retire` effect specified. */
   | { readonly kind: 'replaced' }
-  /** Everything of the partition below `upTo` is to get to its segments, and at most `keepBytes` of it to stay in memory. → `flushed` */
+  /** Ask the partition to flush to its segments up to `upTo` and cache at most `keepBytes`, then call `flushed`. */
   | { readonly kind: 'flush'; readonly partition: PartitionId; readonly upTo: Offset; readonly keepBytes: number }
-  /** Everything written is durable, and nothing is written until `release`. */
+  /** All writes are durable, and the journal is paused until `release`. */
   | { readonly kind: 'held' }
-  /** The file has nothing that is needed; it is not kept for use again. */
+  /** Delete a file that is neither needed nor reusable. */
   | { readonly kind: 'remove'; readonly name: string }
-  /** The journal has everything of the client's era below `upTo`. */
+  /** Tell the partition that its batches below `upTo` in this write epoch are stored. */
   | {
       readonly kind: 'stored';
       readonly client: Client;
@@ -63,7 +63,7 @@ export type JournalEffect<Client> =
       readonly upTo: Offset;
       readonly durable: boolean;
     }
-  /** Nothing of the client's era that was not answered is stored, nor will be. */
+  /** Tell the partition that its unconfirmed batches in this write epoch will never be stored. */
   | {
       readonly kind: 'failed';
       readonly client: Client;
@@ -72,10 +72,10 @@ export type JournalEffect<Client> =
       readonly fault: Fault;
     };
 
-/** `full`: the disk has no room; else the disk's own error. */
+/** An I/O error. `full` means that the disk is out of space. */
 export type JournalError = { readonly full: boolean; readonly message: string };
 
-/** What those hear of it whose batches it hit. */
+/** Converts an I/O error to the fault that producers receive. */
 export function storageFault(error: JournalError): Fault {
   return error.full
     ? fault('DISK_FULL', `the journal could not be written: ${error.message}`)
@@ -85,15 +85,15 @@ export function storageFault(error: JournalError): Fault {
 export interface JournalOptions {
   readonly shard: number;
   readonly shards: number;
-  /** A file is changed when it has grown to this. */
+  /** Size at which the journal switches files. */
   readonly fileBytes: number;
   readonly filesMax: number;
-  /** Where so many bytes wait their group goes beside the one before: smaller ones cost more than the time that they save. */
+  /** Queued bytes needed to start a second concurrent write. Smaller writes cost more than they save. */
   readonly besideBytesMin: number;
   readonly crc32c: Crc32c;
-  /** GROUP_BYTES_MAX bytes each, page-aligned: one for each group that may be on its way to disk. */
+  /** One page-aligned buffer of GROUP_BYTES_MAX per concurrent write. */
   readonly memories: readonly Uint8Array[];
-  /** Number that the next group gets, and sequence that the next file gets. */
+  /** Number of the next write group. */
   readonly nextNumber: number;
   readonly nextSequence: number;
   /** Highest durable offset known of each partition. */

@@ -1,13 +1,13 @@
 /**
- * The lives of partitions as their journal sees them: each stores in an era of its own. What still comes of one that was
- * broken is refused: it would leave a hole behind what was given up.
+ * Tracks each partition's write epoch. After a failure the epoch is fenced: storing its remaining batches would leave a
+ * hole after the discarded ones.
  */
 import type { PartitionId } from '../../model/ids.ts';
 
 export class WriteEpochs {
-  /** The last ones that something was to be stored in. */
+  /** Epoch of each partition's latest store request. */
   readonly #last = new Map<PartitionId, number>();
-  /** The last ones that were told that they failed: perhaps before anything was stored in them. */
+  /** Highest fenced epoch, which may never have stored anything. */
   readonly #broken = new Map<PartitionId, number>();
 
   knows(partition: PartitionId): boolean {
@@ -26,7 +26,7 @@ export class WriteEpochs {
     if (!this.isBroken(partition, era)) this.#broken.set(partition, era);
   }
 
-  /** Breaks what there was. @returns the era that the partition's next life begins with. */
+  /** Fences all known epochs and returns the first epoch for the restarted partition. */
   renew(partition: PartitionId): number {
     const era = Math.max(this.#last.get(partition) ?? 0, this.#broken.get(partition) ?? 0);
     this.break(partition, era);

@@ -1,6 +1,6 @@
 /**
- * Which files a shard's journal has: the one that is written, older ones that partitions still need, free ones that are
- * used again. Keeps count of who needs what; decides nothing about what is written.
+ * Tracks a shard's journal files: the current one, retired ones with data that partitions have yet to flush, and free
+ * ones for reuse.
  */
 import { assert } from '../../model/assert.ts';
 import type { Offset, PartitionId } from '../../model/ids.ts';
@@ -8,62 +8,62 @@ import { MIB } from '../../model/limits.ts';
 import { NumberMap } from '../../model/number-map.ts';
 
 /**
- * Partitions that are asked to flush at a time, by the number of files that wait for them: their writes compete with the
- * journal's, so there is no haste until it could run out of files.
+ * Concurrent partition flushes, indexed by the number of retired files. Flushes compete with journal writes, so they
+ * are throttled until files run short.
  */
 const FLUSHES_MAX = [1, 1, 4] as const;
 const FLUSHES_IN_HASTE_MAX = 32;
-/** Free files kept for use again: overwriting costs no change of metadata. */
+/** Free files kept for reuse. Overwriting a file avoids file system metadata updates. */
 const FREE_MAX = 2;
-/** Readers near the tail of one partition are served from so much memory at most. */
+/** Maximum tail cache per partition. */
 const KEEP_BYTES_MAX = 4 * MIB;
-/** Large batches lie in their segments, but must be read at a start while the journal alone names them. */
+/** Directly written bytes per journal file. Recovery must read these batches until they are indexed. */
 const DIRECT_BYTES_MAX = 256 * MIB;
 
 interface JournalFile {
   readonly name: string;
-  /** Groups with this number and later ones do not count: they were given up, or are on their way. */
+  /** Exclusive upper bound of the valid group numbers. Later groups were discarded or are in flight. */
   behind: number;
-  /** Of each partition in it: the offset behind its last batch there. Emptied by `flushed`. */
+  /** End offset of each partition's unflushed data in this file. */
   readonly needs: Map<PartitionId, Offset>;
   /**
-   * `remove`: of another layout, with damage, or after a write or fsync that failed: not used again. `replace`: the same,
-   * once the next file has begun with what was acked before its fsync, and is stored again.
+   * What happens once the file is flushed. `remove` is for damaged or failed files and those from another shard count.
+   * `replace` also waits until the next file holds the data that was acknowledged but not fsynced.
    */
   keep: 'recycle' | 'remove' | 'replace';
-  /** Of one that has failed: groups with lower numbers were written. */
+  /** For a failed file, the exclusive upper bound of the groups written. */
   writtenTo?: number;
 }
 
-/** What a file has of a partition: in groups with numbers before `behind`, batches that end at `upTo` or before. The others were given up. */
+/** A partition's valid data in a file: batches up to offset `upTo`, in groups numbered below `behind`. */
 export interface Holding {
   readonly behind: number;
   readonly upTo: Offset;
 }
 
-/** Groups with numbers from `from` to before `behind` are still in the file, though an fsync has failed to keep them. */
+/** Groups [from, behind) whose fsync failed but which can still be read from the file. */
 export interface LostGroups {
   readonly name: string;
   readonly from: number;
   readonly behind: number;
 }
 
-/** A file to be made ready: under `name`, out of the free file `recycle` where there is one. */
+/** A file to create, by renaming the free file `recycle` if there is one. */
 export interface Preparation {
   readonly name: string;
   readonly sequence: number;
   readonly recycle: string | null;
-  /** Bytes that a new file is to have from the beginning: a durable write that makes its file longer costs twice. */
+  /** Bytes to preallocate. A synchronous write costs twice as much if it extends the file. */
   readonly fillBytes: number;
 }
 
-/** Where a file that is not written any more is to be cut off; null: nowhere. */
+/** Where to truncate a retired file. Null means no truncation. */
 export interface Ending {
-  /** At once: what follows was given up, and a start would take it for damage. */
+  /** Truncate here immediately. Recovery would mistake the discarded groups that follow for damage. */
   readonly cutAt: number | null;
   /**
-   * Once the next file has its first group: what follows was lost with a failed fsync, and only that group tells. It may go
-   * before this file, and a start would count what follows.
+   * Truncate here once the next file has its first group. Only that group shows that the data after the failed fsync is
+   * void, and its file may be deleted first.
    */
   readonly replacedFrom: number | null;
 }
@@ -75,14 +75,14 @@ export class JournalFiles {
   #current: JournalFile | null = null;
   #sequence = -1;
   #position = 0;
-  /** Where it was at its last fsync. */
+  /** Write position at the last fsync. */
   #syncedPosition = 0;
   #directBytes = 0;
-  /** What came while the last file was written, large batches in segments with it. */
+  /** Bytes appended while the last retired file was current, including direct writes. */
   retiredBytes = 0;
-  /** Groups that were given up behind the end of the current file, where they may be in part. The next one covers the first. */
+  /** Discarded groups that may be partly written past the write position. The next write overwrites only the first. */
   #givenUp = 0;
-  /** What the current file's `needs` were at its last fsync, for partitions whose later batches are not fsynced; 0: none. */
+  /** For partitions with unsynced batches, their `needs` value at the last fsync, or 0. */
   readonly #syncedNeeds = new NumberMap<number>();
   #old: JournalFile[] = [];
   #free: string[] = [];
@@ -107,23 +107,23 @@ export class JournalFiles {
   get room(): number {
     return this.#bytesMax - this.#position;
   }
-  /** More stands behind the end of the current file than the next group covers. */
+  /** True if the next write would not overwrite all discarded groups. */
   get isSpoilt(): boolean {
     return this.#givenUp > 1;
   }
-  /** Number of files that are not written any more and still needed. */
+  /** Number of retired files that are still needed. */
   get old(): number {
     return this.#old.length;
   }
-  /** Those that have groups or are to have some, oldest first. */
+  /** The retired files and the current one, oldest first. */
   get #written(): readonly JournalFile[] {
     return this.#current === null ? this.#old : [...this.#old, this.#current];
   }
-  /** Nobody needs anything of any file. */
+  /** True if no file has unflushed data. */
   get empty(): boolean {
     return this.#written.every(({ needs }) => needs.size === 0);
   }
-  /** Every file of this shard's own, needed or not. */
+  /** All of this shard's files, including free ones. */
   get names(): readonly string[] {
     const current = this.#current === null ? [] : [this.#current.name];
     const ready = this.#ready === null ? [] : [this.#ready.name];
@@ -139,7 +139,7 @@ export class JournalFiles {
   get isReady(): boolean {
     return this.#ready !== null;
   }
-  /** The current file is half full, and nobody has begun to make the next one ready. */
+  /** True if the current file is half full and the next is not being prepared yet. */
   get wantsNext(): boolean {
     if (this.#current === null || this.#preparing !== null || this.#ready !== null) return false;
     return 2 * this.#position >= this.#bytesMax || 2 * this.#directBytes >= DIRECT_BYTES_MAX;
@@ -154,13 +154,13 @@ export class JournalFiles {
     return holding;
   }
 
-  /** Null once the next file has what was acked among them. */
+  /** The groups lost to a failed fsync, or null once their acknowledged data is in the next file. */
   get lost(): LostGroups | null {
     const file = this.#old.find(({ keep }) => keep === 'replace');
     return file === undefined ? null : { name: file.name, from: file.behind, behind: file.writtenTo ?? 0 };
   }
 
-  /** A file that was found at start. */
+  /** Registers a file found during recovery. */
   adopt(name: string, needs: ReadonlyMap<PartitionId, Offset>, behind: number, keep: 'recycle' | 'remove'): void {
     this.#old.push({ name, needs: new Map(needs), behind, keep });
   }
@@ -173,7 +173,7 @@ export class JournalFiles {
     this.#givenUp += groups;
   }
 
-  /** The current file is not written any more. @returns false when there is none, and where to cut it off. */
+  /** Retires the current file and returns where to truncate it, or false if there is none. */
   retire(behind: number): false | Ending {
     const current = this.#current;
     if (current === null) return false;
@@ -182,24 +182,24 @@ export class JournalFiles {
     this.retiredBytes = this.#position + this.#directBytes;
     this.#syncedNeeds.clear();
     current.behind = behind;
-    // It is longer than others may be, and would stay so.
+    // Do not recycle an oversized file, which would never shrink.
     if (current.keep === 'recycle' && this.room < 0) current.keep = 'remove';
     this.#old.push(current);
     if (this.#givenUp === 0) return { cutAt: null, replacedFrom };
-    // It would be written anew while it is being cut.
+    // Do not recycle it either if reuse could race with the truncation.
     if (current.keep === 'recycle') current.keep = 'remove';
     return { cutAt: this.#position, replacedFrom };
   }
 
-  /** All of the current file is fsynced. */
+  /** Records a successful fsync of the current file. */
   synced(): void {
     this.#syncedPosition = this.#position;
     this.#syncedNeeds.clear();
   }
 
   /**
-   * The current file has failed: what came after its last fsync does not count, so nobody needs it, and those offsets are
-   * given to other batches, which wait for the next file.
+   * Marks the current file as failed and forgets what it gained since the last fsync. Those offsets may be reassigned
+   * to batches in the next file.
    */
   failed(): void {
     const current = this.#current;
@@ -214,7 +214,7 @@ export class JournalFiles {
     this.#asked.clear();
   }
 
-  /** What the next file is to be made of; null while there are as many as may be, and all are needed. */
+  /** Plans the next file. Returns null if the file limit is reached and none is free. */
   prepare(): Preparation | null {
     const isAhead = this.#current !== null;
     const recycle = this.#free.shift() ?? null;
@@ -225,16 +225,16 @@ export class JournalFiles {
     return this.#preparing;
   }
 
-  /** @param done false: there is no such file, and the free one that was to be used is gone. */
+  /** @param done false if preparation failed, which also loses the file being recycled. */
   prepared(done: boolean): void {
     if (done) this.#ready = this.#preparing;
     this.#preparing = null;
   }
 
-  /** The file that is ready is written from now on. */
+  /** Makes the prepared file current. */
   use(): void {
     const ready = this.#ready;
-    assert(ready !== null && this.#current === null, 'the file before was retired, the next one is ready');
+    assert(ready !== null && this.#current === null, 'switching files requires a prepared file and no current one');
     this.#ready = null;
     this.#current = { name: ready.name, needs: new Map(), behind: 0, keep: 'recycle' };
     this.#sequence = ready.sequence;
@@ -252,8 +252,8 @@ export class JournalFiles {
   }
 
   /**
-   * A group of so many bytes was written; `next`: the number of the one behind it. @returns true where it is the first that
-   * counts behind a file that had failed.
+   * Records a written group; `next` is the following group number. Returns true if it completes the replacement of a
+   * failed file.
    */
   advance(bytes: number, next: number, isContinued = false): boolean {
     this.#position += bytes;
@@ -265,21 +265,21 @@ export class JournalFiles {
     return replaced.length > 0;
   }
 
-  /** The partition needs nothing below `upTo` any more. */
+  /** Records that the partition has flushed everything below `upTo`. */
   flushed(partition: PartitionId, upTo: number): void {
     this.#asked.delete(partition);
     for (const file of this.#written)
       if ((file.needs.get(partition) ?? Number.POSITIVE_INFINITY) <= upTo) file.needs.delete(partition);
   }
 
-  /** What files have of the partition from there on was given up: it will never be in its segments. */
+  /** Records that the partition discarded its data from `end` on, so no flush will reach it. */
   endsAt(partition: PartitionId, end: Offset): void {
     for (const { needs } of this.#written)
       if (end === 0) needs.delete(partition);
       else if ((needs.get(partition) ?? 0) > end) needs.set(partition, end);
   }
 
-  /** Sorts out files that nobody needs. @returns those to be removed. */
+  /** Recycles fully flushed files and returns those to delete instead. */
   collect(): readonly string[] {
     const remove: string[] = [];
     const isNeeded = ({ needs, keep }: JournalFile): boolean => needs.size > 0 || keep === 'replace';
@@ -292,7 +292,7 @@ export class JournalFiles {
     return remove;
   }
 
-  /** Partitions that are to be asked now to flush, oldest file first, a bounded number at a time. */
+  /** Returns the partitions to flush next, oldest file first, within the concurrency limit. */
   toFlush(inHaste: boolean): readonly (readonly [PartitionId, Offset])[] {
     const asks: [PartitionId, Offset][] = [];
     const most = (inHaste ? undefined : FLUSHES_MAX[this.#old.length]) ?? FLUSHES_IN_HASTE_MAX;
@@ -308,13 +308,13 @@ export class JournalFiles {
     return asks;
   }
 
-  /** What all the old files have of it gets to its segments at once: each flush costs several fsyncs, however little it moves. */
+  /** The partition's end offset across all retired files. Flushing them together saves several fsyncs per file. */
   #neededTo(partition: PartitionId): Offset {
     const last = this.#old.findLast(({ needs }) => needs.has(partition));
     return last?.needs.get(partition) ?? (0 as Offset);
   }
 
-  /** What each partition may keep in memory of what it has on disk: one file's worth for all that are in use. */
+  /** Tail cache per partition: one file's size divided among the active partitions. */
   get keepBytes(): number {
     let most = 1;
     for (const file of this.#old) most = Math.max(most, file.needs.size);

@@ -1,16 +1,19 @@
 /**
- * Groups of a journal that are on their way to its file, oldest first. One that is written counts when all before it do.
- * Keeps their memory and what they hold; when to write another, journal.ts decides.
+ * Tracks in-flight journal writes and their buffers. Writes may finish in any order but take effect in submission
+ * order.
  */
 import { assert } from '../../model/assert.ts';
 import type { Crc32c } from '../../model/crc.ts';
 import { type GroupHeader, GroupWriter } from '../format/write-group.ts';
 import type { JournalError, Store } from './effect.ts';
 
-/** Groups that are written at a time. A disk that has one write alone to do is idle while that is asked for and told. */
+/** Concurrent journal writes. With only one, the disk idles between completion and the next submission. */
 export const GROUPS_IN_FLIGHT = 2;
 
-/** What makes a group durable: its write, an fsync at once, or one in time. `next`: it counts only with the next group. */
+/**
+ * How a group becomes durable: by a synchronous write, an immediate fsync, a deferred fsync, or together with the next
+ * group.
+ */
 export type SyncMode = 'write' | 'sync' | 'later' | 'next';
 
 export interface Flight<Client> {
@@ -21,7 +24,7 @@ export interface Flight<Client> {
 type GroupPlace = Omit<GroupHeader, 'count' | 'bodyBytes' | 'continued'>;
 interface Flying<Client> extends Flight<Client> {
   readonly writer: GroupWriter;
-  /** Undefined until the write is over. */
+  /** Undefined while in flight; null on success. */
   outcome: JournalError | null | undefined;
 }
 
@@ -29,7 +32,7 @@ export class GroupsInFlight<Client> {
   readonly #writers: GroupWriter[];
   #flying: Flying<Client>[] = [];
 
-  /** @param memories as in {@link JournalOptions}: there are never more groups than these. */
+  /** @param memories one buffer per concurrent write. */
   constructor(memories: readonly Uint8Array[], crc32c: Crc32c) {
     this.#writers = memories.map((memory) => new GroupWriter(memory, crc32c));
   }
@@ -42,20 +45,23 @@ export class GroupsInFlight<Client> {
     return this.#flying.reduce((sum, { bytes }) => sum + bytes, 0);
   }
 
-  /** Another one may go: there is memory, and none has failed. */
+  /** True if a buffer is free and no in-flight write has failed. */
   get admits(): boolean {
     return this.#writers.length > 0 && this.#flying.every(({ outcome }) => outcome === undefined || outcome === null);
   }
 
-  /** Could a group with that proof go beside them? A durable write says nothing of what only an fsync proves. */
+  /**
+   * Whether a group with this mode may run concurrently. Modes must match: a synchronous write does not flush other
+   * writes.
+   */
   suits(proof: SyncMode): boolean {
     return this.#flying.every((before) => before.proof === proof && proof !== 'sync');
   }
 
-  /** Puts a group together. @returns what is to be written of it. */
+  /** Builds a group and returns the bytes to write. */
   begin(requests: readonly Store<Client>[], proof: SyncMode, place: GroupPlace): Uint8Array {
     const writer = this.#writers.pop();
-    assert(writer !== undefined, 'there is memory for a group that may go');
+    assert(writer !== undefined, 'no free buffer for the write group');
     writer.begin(requests.length);
     for (const request of requests) writer.copyIntoGroup(request.entry, request.body);
     const bytes = writer.finish({ ...place, continued: proof === 'next' });
@@ -63,14 +69,14 @@ export class GroupsInFlight<Client> {
     return bytes;
   }
 
-  /** The write of the group at `index` is over. */
+  /** Records the completion of the write at `index`. */
   over(index: number, error: JournalError | null): void {
     const group = this.#flying[index];
     assert(group !== undefined && group.outcome === undefined, 'the group was being written');
     group.outcome = error;
   }
 
-  /** Lets go of the oldest group when it is written. */
+  /** Removes and returns the oldest group if it was written successfully. */
   takeWritten(): Flight<Client> | undefined {
     const first = this.#flying[0];
     if (first?.outcome !== null) return undefined;
@@ -79,13 +85,13 @@ export class GroupsInFlight<Client> {
     return first;
   }
 
-  /** Why the oldest group failed; null while it has not, and while others are still on their way to the same file. */
+  /** The oldest group's error, once all in-flight writes have finished; otherwise null. */
   get failure(): JournalError | null {
     if (this.#flying.some(({ outcome }) => outcome === undefined)) return null;
     return this.#flying[0]?.outcome ?? null;
   }
 
-  /** Lets go of all. @returns what was in them. */
+  /** Discards all groups and returns their requests. */
   giveUp(): readonly Store<Client>[] {
     const groups = this.#flying;
     this.#flying = [];

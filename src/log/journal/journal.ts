@@ -1,8 +1,7 @@
 /**
- * A shard's journal as a machine: everything that arrives while a write is in flight forms the next group, one write and
- * one fsync for all partitions of the shard; where much has come by then, it goes without waiting for the one before.
- * Decides when to write, sync, change files, what to answer and whom to ask to flush; never touches a disk and never looks
- * into a batch. `Client` is whatever the answers are sent to.
+ * State machine of a shard's journal, a write-ahead log with group commit. Batches that arrive during a write form the
+ * next write group, so all partitions share one write and one fsync. It decides when to write, sync, switch files and
+ * flush partitions, and emits effects instead of doing I/O. `Client` is the address type for responses.
  */
 import { assert } from '../../model/assert.ts';
 import { type Fault, fault } from '../../model/faults.ts';
@@ -24,7 +23,7 @@ import { JournalQueue } from './queue.ts';
 import { JournalReuse } from './reuse.ts';
 import { JournalUnsynced, type Whose } from './unsynced.ts';
 
-/** One write. Larger ones would keep the small ones of other partitions waiting. */
+/** Maximum size of one write. Larger writes would delay other partitions' small batches. */
 export const GROUP_BYTES_MAX = MIB / 2;
 
 export class Journal<Client> {
@@ -32,27 +31,27 @@ export class Journal<Client> {
   readonly files: JournalFiles;
   readonly #options: JournalOptions;
   readonly #queue = new JournalQueue<Client>();
-  /** What is in the file but not fsynced; groups in flight come to it once they were written, in their order. */
+  /** Data that is written but not yet fsynced. */
   readonly #unsynced = new JournalUnsynced<Client>();
-  /** Of what counts together some is written, and the rest is not. */
+  /** True while an atomic chain of groups is partly written. */
   #isContinued = false;
   readonly #flying: GroupsInFlight<Client>;
-  /** Of the oldest group in flight, or the next. */
+  /** Number of the oldest in-flight group, or of the next group if none is in flight. */
   #number: number;
   #durableNumber: number;
   #syncing = false;
-  /** The next file could not be made ready ahead of time: that is tried again when it is needed. */
+  /** Preparing the next file in advance failed; retry only when it is needed. */
   #isLate = false;
   #syncWanted = false;
   #holding = false;
   readonly #eras = new WriteEpochs();
-  /** Highest durable offset that a partition has told with a batch. */
+  /** The latest durable offset reported by each partition. */
   readonly durable: Map<PartitionId, Offset>;
   readonly #reuse: JournalReuse<Client>;
   /** The current file is to be retired as soon as it can be. */
   #hurrying = false;
   #refusing: Fault | null = null;
-  /** To be told once all that is on its way is settled, see {@link #refuse}. */
+  /** Rejections to deliver once in-flight writes have settled; see {@link #refuse}. */
   #refused: [Whose<Client>, Fault][] = [];
 
   constructor(options: JournalOptions) {
@@ -70,17 +69,19 @@ export class Journal<Client> {
     return isStill && this.#queue.length === 0 && this.#unsynced.size === 0;
   }
 
-  /** No file has anything that is needed, or that is still to be in the next one. */
+  /** True if nothing remains to be flushed or stored again. */
   get empty(): boolean {
     return this.files.empty && !this.#unsynced.isOwed;
   }
 
-  /** Disk watermark: user partitions are refused while set; the node's own logs may still write, to make room. */
+  /**
+   * Rejects writes to user partitions while disk space is low. Internal logs stay writable, so topics can be deleted.
+   */
   refuse(reason: Fault | null): void {
     this.#refusing = reason;
   }
 
-  /** Takes a batch for the next group, which {@link goOn} begins. It is answered by `stored`, or by `failed` for its era. */
+  /** Queues a batch for the next write group. The outcome is a `stored` or `failed` effect. */
   store(request: Store<Client>): void {
     if (this.#eras.isBroken(request.partition, request.era)) {
       release(request);
@@ -97,8 +98,8 @@ export class Journal<Client> {
   }
 
   /**
-   * Nothing of the partition's era is stored from here on but what is on its way. That is settled before the partition hears
-   * of it: what it takes for refused and gives others the offsets of would be found again by a start.
+   * Fences the partitions' write epochs. They are told only after in-flight writes settle; otherwise they could reuse
+   * offsets of batches that recovery would still find.
    */
   #refuse(all: readonly Whose<Client>[], reason: Fault): void {
     for (const whose of all) {
@@ -116,7 +117,7 @@ export class Journal<Client> {
     return fault('OVERLOADED', 'the journal has too many batches waiting');
   }
 
-  /** The same where nothing of it is on its way any more. */
+  /** Fences the write epoch and reports the failure at once. None of its writes may be in flight. */
   #fail({ client, partition, era }: Whose<Client>, reason: Fault): void {
     this.#eras.break(partition, era);
     this.outbox.push({ kind: 'failed', client, partition, era, fault: reason });
@@ -129,11 +130,11 @@ export class Journal<Client> {
     }
   }
 
-  // ---- groups are written, or the file is synced; files are made ready meanwhile
+  // ---- writing, syncing and switching files
 
   /**
-   * Does what is next, once all was taken that came together: a group that began with the first of it would make two
-   * writes of one request's batches.
+   * Starts the next operation. Call it after queuing all available batches, so that one request is not split over two
+   * writes.
    */
   goOn(): void {
     if (this.#syncing) return;
@@ -165,7 +166,7 @@ export class Journal<Client> {
   }
 
   #changeFile(): void {
-    // The first group of the next file says that everything before it is durable.
+    // Sync first: the next file's first group declares all earlier groups durable.
     if (this.#unsynced.size > 0) {
       this.#sync();
       return;
@@ -194,10 +195,10 @@ export class Journal<Client> {
   #writeGroup(): void {
     const { files } = this;
     const ahead = this.#flying.bytes;
-    // What counts together is in one file, however long that gets.
+    // An atomic chain stays in one file, even past the size limit.
     const room = this.#isContinued || this.#queue.together > 0 ? GROUP_BYTES_MAX : files.room - ahead;
     const count = this.#queue.fitting(Math.min(GROUP_BYTES_MAX, room));
-    assert(count > 0 || this.#isContinued, 'a group has something, or ends those that count together');
+    assert(count > 0 || this.#isContinued, 'an empty write group must end an atomic chain');
     const proof = this.#proofOf(count);
     if (!this.#flying.suits(proof)) return;
     const { shard, shards } = this.#options;
@@ -208,7 +209,7 @@ export class Journal<Client> {
     this.outbox.push({ kind: 'write', number, bytes, position: files.position + ahead, durable: proof === 'write' });
   }
 
-  /** A durable write says nothing about what was written before it: what still waits for an fsync needs a real one. */
+  /** Chooses the sync mode. A synchronous write does not cover earlier unsynced groups, which need an fsync. */
   #proofOf(count: number): SyncMode {
     if (this.#queue.together > count) return 'next';
     if (this.#isContinued) return 'sync';
@@ -216,7 +217,7 @@ export class Journal<Client> {
     return this.#durableNumber === this.#number - 1 ? 'write' : 'sync';
   }
 
-  /** The write of the group `number` is over; {@link goOn} begins the next. */
+  /** Handles the completion of a write. The caller then advances the journal. */
   written(error: JournalError | null, number: number): void {
     this.#flying.over(number - this.#number, error);
     for (let next = this.#flying.takeWritten(); next !== undefined; next = this.#flying.takeWritten())
@@ -250,7 +251,7 @@ export class Journal<Client> {
     this.outbox.push({ kind: 'syncLater', ms: intervalMs });
   }
 
-  /** The time of the first `syncLater` has come. */
+  /** Handles the `syncLater` timer. */
   syncDue(): void {
     this.#syncWanted = true;
     this.goOn();
@@ -269,7 +270,7 @@ export class Journal<Client> {
     else this.#settle();
   }
 
-  /** Everything written is durable. */
+  /** Marks all written groups as durable and notifies their partitions. */
   #settle(): void {
     this.#durableNumber = this.#number - 1;
     for (const { client, partition, era, upTo } of this.#unsynced.settle())
@@ -288,8 +289,8 @@ export class Journal<Client> {
   // ---- failures
 
   /**
-   * There is no room for them; what was written before is as good as it was. Where it was one alone, the next goes to its
-   * place. What was written behind it would be found there again: the next goes to another file.
+   * Rejects the in-flight groups after ENOSPC; earlier groups remain valid. A single failed group is overwritten by the
+   * next. Several force a new file, because recovery could find the later ones.
    */
   #refuseGroups(error: JournalError): void {
     this.files.giveUp(this.#flying.count);
@@ -298,7 +299,7 @@ export class Journal<Client> {
     for (const request of requests) release(request);
   }
 
-  /** Final for the file: nothing since the last fsync counts, and the numbers of those groups are given again. */
+  /** Abandons the file after an I/O error. Groups since the last fsync are void, and their numbers are reused. */
   #failFile(error: JournalError): void {
     const reason = storageFault(error);
     for (const written of this.#unsynced.lose()) this.#fail(written, reason);
@@ -316,37 +317,40 @@ export class Journal<Client> {
     this.#unsynced.demandAll();
   }
 
-  /** Batches behind a refused one of the same partition would leave a hole. */
+  /** Drops queued batches of fenced epochs, which would leave a hole in the log. */
   #dropBroken(): void {
     this.#queue.dropIf(({ partition, era }) => this.#eras.isBroken(partition, era));
   }
 
-  // ---- partitions that come back
+  // ---- partition restarts
 
-  /** Is there, or may there be on its way, anything of the partition? */
+  /** Whether the journal may have stored or in-flight data for the partition. */
   knows(partition: PartitionId): boolean {
     return this.#eras.knows(partition) || this.files.holding(partition).size > 0;
   }
 
-  /** Waits until nothing is in flight → `held`. */
+  /** Pauses writing, and emits `held` once all writes are durable. */
   hold(): void {
     this.#holding = true;
     this.goOn();
   }
 
-  /** Goes on writing. */
+  /** Resumes writing after {@link hold}. */
   release(): void {
     this.#holding = false;
     this.goOn();
   }
 
-  /** The partition itself gives up what it has on its way: a segment has failed. → `failed` */
+  /** Fences a write epoch at the partition's request, after a segment failure. Results in a `failed` effect. */
   abandon(partition: PartitionId, era: number, reason: Fault, client: Client): void {
     if (this.#eras.isBroken(partition, era)) return;
     this.#refuse([{ client, partition, era }], reason);
   }
 
-  /** What the partition's last life had on its way is given up. @returns the era of its next one, which stores again what was acked below `owed`. */
+  /**
+   * Drops a restarted partition's queued batches. Returns its new write epoch, and the offset up to which it must store
+   * acknowledged data again.
+   */
   forget(partition: PartitionId): { readonly era: number; readonly owed: Offset } {
     const era = this.#eras.renew(partition);
     const owed = this.#unsynced.demand(partition);
@@ -354,19 +358,19 @@ export class Journal<Client> {
     return { era, owed };
   }
 
-  /** The partition stores again what ends at `upTo` or before, and had acked no more of what was lost; 0: nothing. */
+  /** Lowers the offset up to which the partition must store lost data again; 0 means none. */
   owes(partition: PartitionId, upTo: number): void {
     this.#unsynced.limit(partition, upTo);
   }
 
-  // ---- files that are no longer written
+  // ---- retired files
 
-  /** Sorts out files that nobody needs, such as one that a full disk has left empty: there may be only so many. */
+  /** Frees unneeded files, such as one left empty by a full disk, so that they do not count against the file limit. */
   collect(): void {
     this.#reuse.collect();
   }
 
-  /** The partition has everything below `upTo` in its segments; `Infinity` when it is gone for good. */
+  /** Records that the partition has flushed up to `upTo`. Infinity means that it was deleted. */
   flushed(partition: PartitionId, upTo: number): void {
     this.files.flushed(partition, upTo);
     this.#unsynced.forgive(partition, upTo);
@@ -378,14 +382,14 @@ export class Journal<Client> {
     this.goOn();
   }
 
-  /** Memory is short: what is journaled is to get to its segments soon. */
+  /** Forces partitions to flush because memory is short. */
   hurry(): void {
     this.#hurrying = this.files.old === 0;
     this.#reuse.hurry();
     this.goOn();
   }
 
-  /** Asks again: an answer may have been lost with its partition. */
+  /** Repeats flush requests, in case a partition crashed before responding. */
   remind(): void {
     this.#reuse.remind();
     this.#unsynced.remind();

@@ -1,17 +1,20 @@
-/** What waits for the next groups of a journal, in the order in which it came. Decides nothing. */
+/** FIFO queue of batches waiting for a journal write. */
 import { groupBytes } from '../format/write-group.ts';
 import { release, type Store } from './effect.ts';
 
-/** Entries that wait for the next groups; whoever comes later hears OVERLOADED. */
+/** Further batches are rejected with OVERLOADED. */
 const QUEUE_MAX = 65_536;
 
 const bodyBytes = <Client>({ body }: Store<Client>): number => body?.length ?? 0;
 
 export class JournalQueue<Client> {
   #waiting: Store<Client>[] = [];
-  /** Bytes of the batches alone. */
+  /** Total size of the queued batch bodies. */
   bytes = 0;
-  /** The first so many count together: what a file that failed had of them was acked. */
+  /**
+   * Number of leading batches that must be stored atomically, because they replace acknowledged data from a failed
+   * file.
+   */
   together = 0;
 
   get length(): number {
@@ -22,20 +25,20 @@ export class JournalQueue<Client> {
     return this.#waiting.length >= QUEUE_MAX;
   }
 
-  /** Bytes that the next group has at least; 0 when nothing waits. */
+  /** Minimum size of the next write group; 0 if the queue is empty. */
   get nextGroupBytes(): number {
     const first = this.#waiting[0];
     return first === undefined ? 0 : groupBytes(1, bodyBytes(first));
   }
 
-  /** @param isOwed it counts together with all that came before it. */
+  /** @param isOwed the batch replaces lost data, and must be stored atomically with all those queued before it. */
   add(request: Store<Client>, isOwed: boolean): void {
     this.#waiting.push(request);
     if (isOwed) this.together = this.#waiting.length;
     this.bytes += bodyBytes(request);
   }
 
-  /** How many of those that came first fit into a group of so many bytes. */
+  /** Number of leading batches that fit in a write group of the given size. */
   fitting(room: number): number {
     let count = 0;
     let bodies = 0;
@@ -47,7 +50,7 @@ export class JournalQueue<Client> {
     return count;
   }
 
-  /** Does anybody wait for an fsync of the first `count`? */
+  /** Whether any of the first `count` batches needs an immediate fsync. */
   isUrgent(count: number): boolean {
     for (let index = 0; index < count; index++) if (this.#waiting[index]?.flushIntervalMs === 0) return true;
     return false;
@@ -60,7 +63,7 @@ export class JournalQueue<Client> {
     return taken;
   }
 
-  /** Lets go of whatever `isMeant`. */
+  /** Removes and releases the matching batches. */
   dropIf(isMeant: (request: Store<Client>) => boolean): void {
     const dropped: Store<Client>[] = [];
     const kept: Store<Client>[] = [];

@@ -1,14 +1,11 @@
-/**
- * Has journal files that are no longer written used again: asks for what they hold to be flushed to its segments, and sorts
- * out those that nobody needs. A part of the journal's machine, whose effects it adds to; never touches a disk.
- */
+/** Reclaims retired journal files: asks partitions to flush their data, then recycles or deletes the files. */
 import type { JournalEffect } from './effect.ts';
 import type { JournalFiles } from './files.ts';
 
 export class JournalReuse<Client> {
   readonly #files: JournalFiles;
   readonly #outbox: JournalEffect<Client>[];
-  /** Memory is short: who flushes keeps nothing. */
+  /** Under memory pressure, partitions drop their tail cache when they flush. */
   #isShort = false;
 
   constructor(files: JournalFiles, outbox: JournalEffect<Client>[]) {
@@ -16,7 +13,7 @@ export class JournalReuse<Client> {
     this.#outbox = outbox;
   }
 
-  /** A file was retired, or something of one was flushed. */
+  /** Call after a file is retired or a partition has flushed. */
   goOn(): void {
     this.collect();
     this.#askToFlush();
@@ -30,7 +27,7 @@ export class JournalReuse<Client> {
     this.#isShort = true;
   }
 
-  /** Asks everybody again. */
+  /** Repeats all outstanding flush requests. */
   remind(): void {
     this.#files.forgetAsked();
     this.#askToFlush();

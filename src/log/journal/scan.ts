@@ -1,6 +1,6 @@
 /**
- * Reads journal files back, window by window: finds groups, also behind a bad one, and then judges a whole series of files
- * (one shard of one layout): what is whole, what is a torn tail and is cut, what is damage and stays. Reads nothing itself.
+ * Journal recovery. Parses files one window at a time, skipping past corrupt groups, then classifies a shard's series
+ * of files: a torn tail is truncated, and damage is preserved and reported.
  */
 import type { Crc32c } from '../../model/crc.ts';
 import type { Offset, PartitionId } from '../../model/ids.ts';
@@ -18,9 +18,9 @@ import {
 import type { TailBatch } from '../partition/replay.ts';
 import { GROUP_BYTES_MAX } from './journal.ts';
 
-/** A window holds a whole group wherever it begins, and whatever shows that a bad one has a successor. */
+/** A window must fit a whole group at any position, plus the successor of a corrupt one. */
 export const WINDOW_BYTES_MIN = 3 * GROUP_BYTES_MAX;
-/** Two groups' worth at the end of a window are read once more with the next one: of a longer window that is less. */
+/** Consecutive windows overlap by two groups, so a larger window rereads less. */
 export const WINDOW_BYTES = 16 * GROUP_BYTES_MAX;
 
 export interface FoundGroup {
@@ -28,10 +28,10 @@ export interface FoundGroup {
   /** File position. */
   readonly position: number;
   readonly batches: readonly TailBatch[];
-  /** Every bit is as it was written. */
+  /** True if no corruption was found. */
   readonly clean: boolean;
 }
-/** `groups` of the window in order; go on with a window from `next`, or stop there where `ended`. */
+/** The groups in a window. Unless `ended`, the scan continues at file position `next`. */
 export interface ScannedWindow {
   readonly groups: readonly FoundGroup[];
   readonly next: number;
@@ -42,7 +42,7 @@ export class FileScan {
   readonly #sequence: number;
   readonly #crc32c: Crc32c;
   #last = 0;
-  /** A group that began at the end of the file and is not whole. */
+  /** An incomplete group at the end of the file. */
   unfinished: { readonly number: number; readonly position: number } | null = null;
 
   constructor(sequence: number, crc32c: Crc32c) {
@@ -50,7 +50,7 @@ export class FileScan {
     this.#crc32c = crc32c;
   }
 
-  /** @param position file position of the window's first byte; `whole`: the file ends with the window. */
+  /** Scans a window that starts at file `position`. `whole` means that it reaches the end of the file. */
   scan(window: Uint8Array, position: number, whole: boolean): ScannedWindow {
     const groups: FoundGroup[] = [];
     let at = 0;
@@ -69,7 +69,7 @@ export class FileScan {
     }
   }
 
-  /** The group at `at`, or the first behind it when that one cannot be told; null when none follows. */
+  /** Finds the first readable group at or after `at`, or null. */
   #nextGroup(window: Uint8Array, at: number): { at: number; header: GroupHeader } | null {
     const to = Math.min(window.length, at + 2 * GROUP_BYTES_MAX);
     for (let block = at; block < to; block += BLOCK_BYTES) {
@@ -84,7 +84,7 @@ export class FileScan {
     return null;
   }
 
-  /** A header of this file that comes after what was found so far: what a recycled file held before never passes. */
+  /** Reads a header, rejecting leftovers in a recycled file by their sequence and group number. */
   #header(window: Uint8Array, at: number): GroupHeader | null {
     const header = readHeader(window, at, this.#crc32c);
     return header !== null && header.sequence === this.#sequence && header.number > this.#last ? header : null;
@@ -112,11 +112,11 @@ function fits(window: Uint8Array, at: number, header: GroupHeader): boolean {
   return groupBytes(header.count, header.bodyBytes) <= window.length - at;
 }
 
-/** What is known of one file after its scan. */
+/** The result of scanning one file. */
 export interface FileReport {
   readonly name: string;
   readonly sequence: number;
-  /** Of the first group; 0 when the file has none. */
+  /** Taken from the first group; 0 if the file is empty. */
   readonly shard: number;
   readonly shards: number;
   readonly groups: readonly GroupReport[];
@@ -134,7 +134,7 @@ interface PartitionReport {
   readonly partition: PartitionId;
   next: Offset;
   durable: Offset;
-  /** Behind its last batch that lies in a segment; 0 when it has none. */
+  /** End offset of the last directly written batch, or 0. */
   directTo: Offset;
 }
 
@@ -156,23 +156,23 @@ export function reportGroup(group: FoundGroup): GroupReport {
   return { number, durable, position, clean, continued, partitions: [...partitions.values()] };
 }
 
-/** What is to be done with one file of a series. */
+/** The recovery action for one file. */
 export interface FileJudgement {
   readonly file: FileReport;
-  /** Groups with these numbers count: from, behind the last. */
+  /** Half-open range of valid group numbers. */
   readonly numbers: readonly [number, number];
-  /** The file is to be cut here: what follows was not acknowledged. */
+  /** Position at which to truncate an unacknowledged tail. */
   readonly cutAt: number | null;
   /**
-   * From here on nothing proves that an fsync has succeeded: what is read may stand in a cache alone, and the next fsync
-   * would not tell. It is to be written once more.
+   * Position from which to rewrite the file. After a failed fsync, data may exist only in the page cache, and another
+   * fsync would not report that.
    */
   readonly unprovenFrom: number | null;
-  /** Numbers of groups that were acknowledged and are not as they were written. */
+  /** Numbers of acknowledged groups that are corrupt or missing. */
   readonly damaged: readonly number[];
 }
 
-/** Judges the files of one series, ascending by sequence. */
+/** Decides how to recover one shard's files, given in sequence order. */
 export function judge(series: readonly FileReport[]): readonly FileJudgement[] {
   let durable = 0;
   for (const file of series) for (const group of file.groups) durable = Math.max(durable, group.durable);
@@ -182,9 +182,9 @@ export function judge(series: readonly FileReport[]): readonly FileJudgement[] {
   let torn = false;
   let expected = 0;
   for (const [index, file] of files.entries()) {
-    // One that was between them was needed no more.
+    // A gap in sequences is a file that was flushed and freed.
     if (file.sequence !== (files[index - 1]?.sequence ?? 0) + 1) expected = 0;
-    // A later file that begins with a lower number took over there: its predecessor had failed.
+    // If a later file reuses group numbers, this file failed and the later one wins.
     const behind = files.slice(index + 1).find((later) => later.groups.length > 0)?.groups[0]?.number;
     const judged = judgeFile(file, durable, behind ?? Number.POSITIVE_INFINITY, torn, expected);
     if (file.groups.length > 0) expected = judged.numbers[1];
@@ -196,7 +196,7 @@ export function judge(series: readonly FileReport[]): readonly FileJudgement[] {
   return [...judgements, ...left.map(begun)];
 }
 
-/** It was to take the place of one that had failed, and has not got to it: what that one has counts. */
+/** Whether the file is an incomplete replacement of a failed file, whose contents then remain valid. */
 function isBegun({ groups }: FileReport, durable: number, before: readonly FileReport[]): boolean {
   const [first] = groups;
   if (first === undefined) return false;
@@ -204,7 +204,7 @@ function isBegun({ groups }: FileReport, durable: number, before: readonly FileR
   return (first.continued || replaces) && !isWhole(groups, first.durable + 1, durable);
 }
 
-/** Are all there that count together with the first group, whose number is `expected`? */
+/** Whether the atomic chain that starts with group `expected` is complete. */
 function isWhole(groups: readonly GroupReport[], expected: number, durable: number): boolean {
   for (const [index, { number, clean, continued }] of groups.entries()) {
     if (number > durable && !(clean && number === expected + index)) return false;
@@ -218,7 +218,7 @@ function begun(file: FileReport): FileJudgement {
   return { file, numbers: [first, first], cutAt: 0, unprovenFrom: null, damaged: [] };
 }
 
-/** @param expectedFirst number that follows the last group of the file before; 0 when there is none. */
+/** @param expectedFirst the group number that follows the previous file, or 0 if unknown. */
 function judgeFile(
   file: FileReport,
   durable: number,
@@ -228,7 +228,7 @@ function judgeFile(
 ): Omit<FileJudgement, 'unprovenFrom'> {
   const first = file.groups[0]?.number ?? 0;
   const damaged: number[] = [];
-  // The first group of a file says that the one before it is durable: where it says less, the first is missing.
+  // A file's first group declares its predecessor durable. A lower value means that the true first group is missing.
   const begins = expectedFirst === 0 ? (file.groups[0]?.durable ?? 0) + 1 : expectedFirst;
   let expected = Math.min(first, begins);
   if (tornBefore) return { file, numbers: [first, first], cutAt: 0, damaged };

@@ -1,6 +1,6 @@
 /**
- * What a journal has written and not fsynced, by partition. Some of it is acked by then, which the topic promises: where
- * the file fails, its partitions have the only other copy, and owe it to the next file. Writes nothing itself.
+ * Tracks journal data that is written but not fsynced. `interval` topics have already acknowledged some of it. If the
+ * file fails, their partitions hold the only copy and must store it again in the next file.
  */
 import type { Offset, PartitionId } from '../../model/ids.ts';
 import { NumberMap } from '../../model/number-map.ts';
@@ -9,20 +9,20 @@ import type { Store } from './effect.ts';
 
 export type Whose<Client> = Pick<Store<Client>, 'client' | 'partition' | 'era'>;
 export interface Written<Client> extends Whose<Client> {
-  /** Behind the last batch. */
+  /** End offset of the written batches. */
   upTo: Offset;
-  /** Behind the last one that was acked; 0: none. */
+  /** End offset of the acknowledged batches, or 0. */
   acked: Offset;
 }
 
-/** Reminders that pass before nobody waits any longer for a partition that does not store again what it owes. */
+/** Reminder ticks after which the journal stops waiting for a partition to resubmit lost data. */
 const REMINDERS_MAX = 2;
 
 export class JournalUnsynced<Client> {
   readonly #written = new NumberMap<Written<Client>>();
-  /** What was acked and lost with a file, until it is durable: behind the last batch. */
+  /** End offset of each partition's acknowledged data that was lost with a file and is not yet durable again. */
   readonly #owed = new Map<PartitionId, Offset>();
-  /** Those who have not stored it again. */
+  /** Partitions that have yet to resubmit that data. */
   readonly #awaited = new Set<PartitionId>();
   #reminders = 0;
 
@@ -30,11 +30,11 @@ export class JournalUnsynced<Client> {
   get size(): number {
     return this.#written.size;
   }
-  /** Something that was acked and lost is not durable yet. */
+  /** True while acknowledged data from a failed file is not durable. */
   get isOwed(): boolean {
     return this.#owed.size > 0;
   }
-  /** A group that was written now would take the place of what is nowhere else. */
+  /** True while writes must wait: a new group would supersede lost data that has not been resubmitted. */
   get isAwaiting(): boolean {
     return this.#awaited.size > 0;
   }
@@ -46,7 +46,7 @@ export class JournalUnsynced<Client> {
     else this.#written.set(partition, { client, partition, era, upTo, acked: 0 as Offset });
   }
 
-  /** Those whose batches are in a group that need not be fsynced to be acked. */
+  /** Marks a written group as acknowledged before its fsync, and returns the partitions to notify. */
   ack(requests: readonly Store<Client>[]): Iterable<Written<Client>> {
     const told = new Set<Written<Client>>();
     for (const { partition } of requests) {
@@ -58,7 +58,7 @@ export class JournalUnsynced<Client> {
     return told;
   }
 
-  /** All of it is durable. */
+  /** Handles a successful fsync and returns the data that became durable. */
   settle(): readonly Written<Client>[] {
     const settled = this.#written.values();
     this.#written.clear();
@@ -66,7 +66,7 @@ export class JournalUnsynced<Client> {
     return settled;
   }
 
-  /** All of it is lost with its file. */
+  /** Handles a file failure and returns the data that was lost. */
   lose(): readonly Written<Client>[] {
     const lost = this.#written.values();
     this.#written.clear();
@@ -76,7 +76,7 @@ export class JournalUnsynced<Client> {
     return lost;
   }
 
-  /** What the partition has stored of late comes once more: there was no place for it. @returns where that ends; 0: nothing comes. */
+  /** Waits for the partition to resubmit its lost data. Returns that data's end offset, or 0 if there is none. */
   demand(partition: PartitionId): Offset {
     const owed = this.#owed.get(partition);
     if (owed === undefined) return 0 as Offset;
@@ -85,31 +85,36 @@ export class JournalUnsynced<Client> {
     return owed;
   }
 
-  /** There is no file at all: who has come back in vain has as long as before. */
+  /** Waits for all lost data again, with a fresh timeout, after the queue was dropped for lack of a file. */
   demandAll(): void {
     this.#reminders = 0;
     for (const partition of this.#owed.keys()) this.#awaited.add(partition);
   }
 
-  /** One whose next batch is refused gives up all that is not written, also what it has stored again. */
+  /**
+   * Whether the partition has lost data pending. Rejecting one of its batches would discard the resubmitted ones too.
+   */
   owes(partition: PartitionId): boolean {
     return this.#owed.has(partition);
   }
 
-  /** Small batches behind a large one are acked only once that is in its segment, which nobody here knows. */
+  /**
+   * Lowers the expected offset. Only the partition knows whether a pending direct write held back later
+   * acknowledgements.
+   */
   limit(partition: PartitionId, upTo: number): void {
     if (upTo === 0) this.forgive(partition);
     else if (upTo < (this.#owed.get(partition) ?? 0)) this.#owed.set(partition, upTo as Offset);
   }
 
-  /** @returns whether the batch is one that was owed. */
+  /** Records a submitted batch and returns whether it is a resubmission of lost data. */
   returned({ partition, entry }: Store<Client>): boolean {
     if (!this.#awaited.has(partition)) return false;
     if (readEntryNext(entry, 0) >= (this.#owed.get(partition) ?? 0)) this.#awaited.delete(partition);
     return true;
   }
 
-  /** Everything of the partition below `upTo` is durable here or in its segments, or it will not come back with it. */
+  /** Stops tracking the partition's lost data if `upTo` covers it: it is durable now, or will never be resubmitted. */
   forgive(partition: PartitionId, upTo = Number.POSITIVE_INFINITY): void {
     if (upTo < (this.#owed.get(partition) ?? 0)) return;
     this.#owed.delete(partition);

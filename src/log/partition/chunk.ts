@@ -1,7 +1,6 @@
 /**
- * A piece of a partition's newest bytes in memory: batches one behind the other, as they will lie (or lie) in the segment,
- * with their entries. It starts on a block of the file and repeats what the block held before its first batch, so that
- * whole blocks can be written directly. A batch never spans two chunks. Never decides when it is written or let go.
+ * An in-memory piece of a segment's tail, with the index entries of its batches. A chunk starts on a block boundary and
+ * repeats that block's earlier bytes, so it can be written with O_DIRECT. A batch never spans chunks.
  */
 import { assert } from '../../model/assert.ts';
 import { stampBatch } from '../../model/batch.ts';
@@ -22,43 +21,43 @@ import {
 } from '../format/entry.ts';
 import type { Segment } from './segment.ts';
 
-/** Page-aligned memory with counted holds, as arenas lease it. */
+/** Page-aligned, reference-counted memory leased from an arena. */
 export interface Memory {
   readonly bytes: Uint8Array;
   retain(): Memory;
   release(): void;
 }
-/** Of a chunk without bytes. */
+/** Placeholder for a chunk that has only index entries. */
 export const NO_MEMORY: Memory = { bytes: new Uint8Array(0), retain: () => NO_MEMORY, release: () => {} };
-/** `null` when there is no room now. */
+/** Returns null if no memory is available. */
 export type LeaseMemory = (length: number) => Memory | null;
 
 export const floorBlock = (position: number): number => position - (position % BLOCK_BYTES);
 export const ceilBlock = (position: number): number => floorBlock(position + BLOCK_BYTES - 1);
 
-/** Entries that a fresh chunk has room for; the table doubles when it is full. */
+/** Initial capacity of the entry table, which doubles when full. */
 const ENTRIES_FIRST = 4;
 
 export class Chunk {
   readonly segment: Segment;
   readonly memory: Memory;
-  /** File position of the memory's first byte: on a block. */
+  /** Block-aligned file position of the chunk's first byte. */
   readonly start: number;
   /** File position where its batches begin. */
   readonly #from: number;
-  /** File position behind the last batch. */
+  /** File position after the last batch. */
   used: number;
-  /** Offset of the first batch, and the one behind the last. */
+  /** The chunk covers offsets [first, next). */
   readonly first: Offset;
   next: Offset;
   count = 0;
-  /** Something was cut off: the disk may still read what stood there, so nothing takes its place in this memory. */
+  /** Set by truncation. An in-flight write may still read the removed bytes, so they must not be overwritten. */
   #isClosed = false;
   entries = new Uint8Array(ENTRIES_FIRST * ENTRY_BYTES);
 
   /**
-   * @param memory whole blocks: one more than the batches need, see {@link copyOfLastBlock}.
-   * @param prefix what the block at the end of the segment holds so far; shorter than a block. None without memory.
+   * @param memory whole blocks, including a spare one for {@link copyOfLastBlock}.
+   * @param prefix the segment's partial tail block; empty for a chunk without memory.
    */
   constructor(segment: Segment, memory: Memory, first: Offset, prefix: Uint8Array) {
     this.segment = segment;
@@ -71,24 +70,24 @@ export class Chunk {
     memory.bytes.set(prefix);
   }
 
-  /** Only entries: the batches lie in the segment and were not read into memory. */
+  /** True if the chunk has only index entries, and its batches are on disk. */
   get bare(): boolean {
     return this.memory.bytes.length === 0;
   }
 
-  /** The memory's last block is kept for {@link copyOfLastBlock}. */
+  /** Free bytes, excluding the spare block. */
   get room(): number {
     return this.#isClosed ? 0 : this.start + this.memory.bytes.length - BLOCK_BYTES - this.used;
   }
 
-  /** What the last, partial block holds: the next chunk begins with it. */
+  /** The partial tail block, which the next chunk starts with. */
   get lastBlock(): Uint8Array {
     return this.memory.bytes.subarray(floorBlock(this.used) - this.start, this.used - this.start);
   }
 
   /**
-   * The last, partial block as a whole one, of zeros behind the last batch: in the block that the memory has to spare, since
-   * batches go on in the other one while the disk reads this. For one write at a time.
+   * Copies the partial tail block, zero-padded, into the spare block, so that appends can continue during the write.
+   * Only one such write may be in flight.
    */
   copyOfLastBlock(): Uint8Array {
     const spare = this.memory.bytes.subarray(this.memory.bytes.length - BLOCK_BYTES);
@@ -97,10 +96,7 @@ export class Chunk {
     return spare.fill(0, lastBlock.length);
   }
 
-  /**
-   * One of the named copies of payload: frame (or journal) → chunk. Gives the batch its offset and epoch.
-   * `entry.position` is at or behind `used`: what lies between is a hole, of zeros.
-   */
+  /** Copies a batch in and sets its base offset and leader epoch. Any gap before `entry.position` is zeroed. */
   copyIntoChunk(batch: Uint8Array, entry: Entry, crc32c: Crc32c): void {
     const bytes = this.memory.bytes;
     const at = entry.position - this.start;
@@ -111,7 +107,7 @@ export class Chunk {
     this.note(entry, crc32c);
   }
 
-  /** The entry of a batch whose bytes are in place. */
+  /** Adds the index entry of a batch whose bytes are already in place. */
   note(entry: Entry, crc32c: Crc32c): void {
     if (this.entries.length === this.count * ENTRY_BYTES) {
       const larger = new Uint8Array(2 * this.entries.length);
@@ -141,7 +137,7 @@ export class Chunk {
     return readEntryPosition(this.entries, index * ENTRY_BYTES);
   }
 
-  /** File position behind the batch. */
+  /** File position after the batch. */
   endAt(index: number): number {
     const at = index * ENTRY_BYTES;
     return readEntryPosition(this.entries, at) + readEntryLength(this.entries, at);
@@ -152,12 +148,12 @@ export class Chunk {
     return this.memory.bytes.subarray(at, at + readEntryLength(this.entries, index * ENTRY_BYTES));
   }
 
-  /** Index of the first entry that ends behind `offset`; `count` when there is none. */
+  /** Index of the first entry that ends after `offset`; `count` if there is none. */
   indexOf(offset: number): number {
     return findEntry(this.entries, this.count, offset);
   }
 
-  /** Puts the batches it has into `bytes`, a piece of the segment's file from position `at`. */
+  /** Copies the overlapping part of the chunk into `bytes`, which represents the segment from position `at`. */
   copyInto(bytes: Uint8Array, at: number): void {
     if (this.bare || this.count === 0) return;
     const from = Math.max(at, this.positionAt(0));
@@ -165,7 +161,7 @@ export class Chunk {
     if (from < to) bytes.set(this.memory.bytes.subarray(from - this.start, to - this.start), from - at);
   }
 
-  /** Forgets the batches from `offset` on, and any gap before them. */
+  /** Removes the batches from `offset` on, and any gap before them. */
   cut(offset: Offset): void {
     while (this.count > 0 && this.baseAt(this.count - 1) >= offset) this.count--;
     this.used = this.count === 0 ? this.#from : this.endAt(this.count - 1);
@@ -174,7 +170,7 @@ export class Chunk {
   }
 }
 
-/** Index of the first of `count` ascending entries that ends behind `offset`; `count` when there is none. */
+/** Binary search for the first entry that ends after `offset`. Returns `count` if there is none. */
 export function findEntry(entries: Uint8Array, count: number, offset: number): number {
   let low = 0;
   let high = count;

@@ -1,14 +1,11 @@
-/**
- * Large batches on their way past the journal: placed, then written into their segment, then fsynced there. Says from which
- * offset on that is still missing; writes nothing and answers nobody.
- */
+/** Tracks large batches that bypass the journal until they are written and fsynced in their segment. */
 import type { Offset } from '../../model/ids.ts';
 import { JOURNALED_BATCH_BYTES_MAX, KIB } from '../../model/limits.ts';
 import type { Segment } from './segment.ts';
 
-/** What only the journal has before a large batch, as a multiple of its length, from which on the journal takes the batch, too. */
+/** A large batch is journaled anyway if the segment's unwritten backlog is this many times its size. */
 const BEHIND_FACTOR = 2;
-/** Of at most this length, and no more than so many in a row: the journal is for small ones. */
+/** Limits on the size and number of consecutive large batches that are journaled. */
 const BEHIND_BYTES_MAX = 256 * KIB;
 const BEHIND_IN_A_ROW_MAX = 8;
 
@@ -19,15 +16,14 @@ interface DirectBatch {
 }
 
 export class DirectBatches {
-  /** Both ascending; all of the written ones come before the others. */
+  /** Both lists are in offset order, and all unsynced batches precede the unwritten ones. */
   #unwritten: DirectBatch[] = [];
   #unsynced: DirectBatch[] = [];
   #largeInARow = 0;
 
   /**
-   * Is the next batch of the segment to go past the journal? A large one is durable there only after all that is before it,
-   * and much of that only the journal may have: clients that send small ones make large ones of what gathered while the
-   * disk was slow, and would find it slower still.
+   * Decides whether the next batch bypasses the journal. A direct write must first write the segment's backlog. Clients
+   * send larger batches after a disk stall, and making those wait for the backlog would prolong the stall.
    */
   wants(length: number, segment: Segment): boolean {
     if (length < JOURNALED_BATCH_BYTES_MAX) {
@@ -39,32 +35,32 @@ export class DirectBatches {
     return segment.bytes - segment.written < BEHIND_FACTOR * length;
   }
 
-  /** `endsAt`: position behind it in the segment's file. */
+  /** @param endsAt the batch's end position in the segment. */
   add(base: Offset, segment: Segment, endsAt: number): void {
     this.#unwritten.push({ base, segment, endsAt });
   }
 
-  /** The segment that waits to be written, null when none does. */
+  /** The next segment that needs a write, or null. */
   get next(): Segment | null {
     return this.#unwritten[0]?.segment ?? null;
   }
 
-  /** The segment that waits to be fsynced, null when none does. */
+  /** The next segment that needs an fsync, or null. */
   get nextToSync(): Segment | null {
     return this.#unsynced[0]?.segment ?? null;
   }
 
-  /** Everything below was handed to the operating system; null: all was. */
+  /** Base offset of the first unwritten batch, or null. */
   get writtenTo(): Offset | null {
     return this.#unwritten[0]?.base ?? null;
   }
 
-  /** Everything below is fsynced; null: all is. */
+  /** Base offset of the first batch that is not fsynced, or null. */
   get syncedTo(): Offset | null {
     return this.#unsynced[0]?.base ?? this.writtenTo;
   }
 
-  /** Segments were written or fsynced further. */
+  /** Updates the lists after a segment write or fsync. */
   settle(): void {
     let first = this.#unwritten[0];
     while (first !== undefined && first.segment.written >= first.endsAt) {
@@ -79,13 +75,13 @@ export class DirectBatches {
     }
   }
 
-  /** What is not fsynced is to be written once more. */
+  /** Marks all unsynced batches as unwritten. */
   restart(): void {
     this.#unwritten = [...this.#unsynced, ...this.#unwritten];
     this.#unsynced = [];
   }
 
-  /** Batches from `offset` on were given up. */
+  /** Drops the batches from `offset` on. */
   cut(offset: Offset): void {
     this.#unwritten = this.#unwritten.filter(({ base }) => base < offset);
     this.#unsynced = this.#unsynced.filter(({ base }) => base < offset);

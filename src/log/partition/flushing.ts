@@ -1,7 +1,9 @@
 /**
- * What of a partition is to be written next, and what it means once it was. Bytes are one lane, and what proves them (fsync,
- * sidecar, manifest) another; one piece of work of each is in flight at a time. The order is the invariant: bytes written in
- * the segment, then fsynced, then named by the fsynced sidecar, then the manifest, and only then may the journal forget them. Names the work as values; never touches a disk.
+ * Plans a partition's disk operations. One segment write and one metadata operation (fsync, index or manifest) may be
+ * in flight at a time.
+ *
+ * Crash safety depends on this order: write the segment, fsync it, write and fsync the index, update the manifest. Only
+ * then may the journal drop the data.
  */
 import { assert } from '../../model/assert.ts';
 import { join } from '../../model/copy.ts';
@@ -15,12 +17,12 @@ import type { PartitionLog } from './partition-log.ts';
 import { isSealed, type Segment, toRecord } from './segment.ts';
 
 export type Work =
-  /** Write whole blocks at `position` of the segment file; `durable`: so that they are, once it is answered. */
+  /** Write whole blocks to the segment at `position`, synchronously if `durable`. */
   | {
       readonly kind: 'segment';
       readonly segment: Segment;
       readonly views: readonly Uint8Array[];
-      /** What the views lie in: to be held until the write is over. */
+      /** The leases backing `views`, to be held until the write completes. */
       readonly memories: readonly Memory[];
       readonly position: number;
       readonly durable: boolean;
@@ -36,7 +38,7 @@ export type Work =
       readonly era: number;
       readonly attempt: number;
     }
-  /** Write entries at `position` of the sidecar, then fsync it. */
+  /** Write entries to the segment index at `position`, then fsync it. */
   | {
       readonly kind: 'sidecar';
       readonly segment: Segment;
@@ -57,22 +59,22 @@ export type Work =
 export class Flushing {
   readonly #log: PartitionLog;
   readonly #room: UnindexedBudget;
-  /** Everything committed below this is wanted in the segments. */
+  /** Offset up to which committed data should be flushed. */
   #wanted = 0;
   #manifestDue = false;
   #manifestInFlight = false;
-  /** What the manifest on disk says about itself. */
+  /** The `clean` flag of the manifest on disk. */
   #cleanOnDisk = false;
   #beginOnDisk: number;
   #cleanWanted = false;
   #removed: Segment[] = [];
-  /** To be fsynced because the time has come that was promised for it. */
+  /** Segments whose flush interval has elapsed. */
   #due: Segment[] = [];
-  /** Rises when what was written is not believed: see {@link again}. */
+  /** Incremented by {@link again} to invalidate in-flight writes. */
   #attempt = 0;
-  /** Its file has failed: what is fsynced of it is named and it is sealed there; the rest comes back from the journal. */
+  /** A segment whose file failed. It is indexed and sealed at its last fsync; the rest is replayed from the journal. */
   #failed: Segment | null = null;
-  /** The manifest seals the failed segment: the partition is to be started anew. */
+  /** True once the manifest that seals the failed segment is issued. The partition must then restart. */
   over = false;
 
   constructor(log: PartitionLog, manifest: Manifest | null, room: UnindexedBudget) {
@@ -82,14 +84,13 @@ export class Flushing {
     this.#beginOnDisk = manifest?.begin ?? 0;
   }
 
-  /** Asks for everything below `offset` to be moved to the segments. */
+  /** Requests a flush of everything below `offset`. */
   want(offset: number): void {
     if (offset > this.#wanted) this.#wanted = offset;
   }
 
   /**
-   * Everything below `offset` is on disk and named: batches by a sidecar, its segment by the manifest. A start finds no
-   * segment that the manifest does not name.
+   * Whether everything below `offset` is indexed and its segments are in the manifest, where recovery looks for them.
    */
   reached(offset: number): boolean {
     return this.settled && this.#log.indexedTo() >= Math.min(offset, this.#log.logEndOffset);
@@ -99,59 +100,59 @@ export class Flushing {
     this.#manifestDue = true;
   }
 
-  /** The manifest on disk names the segments that the log has, and no others. */
+  /** True if the manifest on disk is up to date. */
   get settled(): boolean {
     return !this.#manifestDue && !this.#manifestInFlight;
   }
 
-  /** The time has come that was promised for what is written: it is to be fsynced. */
+  /** Schedules an fsync of all written data when the flush interval elapses. */
   syncDue(): void {
     this.#due = this.#log.unsealed().filter((segment) => segment.synced < segment.written);
   }
 
-  /** The manifest on disk says that no journal has anything of the partition. */
+  /** True if the manifest on disk records a clean shutdown. */
   get clean(): boolean {
     return this.#cleanOnDisk;
   }
 
-  /** Where the log begins by the manifest on disk. */
+  /** The log start offset in the manifest on disk. */
   get beginOnDisk(): number {
     return this.#beginOnDisk;
   }
 
-  /** The partition stops: its manifest is to say that no journal has anything of it. */
+  /** Schedules a manifest that records a clean shutdown. */
   wantClean(): void {
     this.#cleanWanted = true;
     this.#manifestDue = true;
   }
 
-  /** These segments went from the log: their files go once the manifest no longer names them. */
+  /** Schedules the segments' files for deletion after the next manifest write. */
   remove(segments: readonly Segment[]): void {
     if (this.#log.inMemory || segments.length === 0) return;
     this.#removed.push(...segments);
     this.#manifestDue = true;
   }
 
-  /** A write or an fsync of the segment's file has failed, which is final for it. */
+  /** Abandons a segment after a failed write or fsync. */
   fail(segment: Segment): void {
     this.#failed = segment;
   }
 
-  /** The same where the segment and memory have the only copies of what was promised: all of it is written once more. */
+  /** Rewrites a segment's unsynced data after a failure. Used when the journal has no copy of acknowledged batches. */
   again(segment: Segment): void {
     this.#attempt++;
     this.#log.unwrite(segment);
   }
 
-  /** The next bytes for a segment, or null when there are none now. */
+  /** Returns the next segment write, or null. */
   nextWrite(): Work | null {
-    // Before the first byte is written the manifest must stop to say that the partition rests.
+    // The manifest's clean flag must be cleared before the first write.
     if (this.#log.inMemory || this.over || this.#failed !== null || this.#cleanOnDisk) return null;
     const segment = this.#segmentToWrite();
     return segment === null ? null : this.#segmentWork(segment);
   }
 
-  /** What is to be fsynced, named or told next, or null when there is nothing now. */
+  /** Returns the next fsync, index write or manifest write, or null. */
   nextProof(): Work | null {
     if (this.#log.inMemory || this.over) return null;
     if (this.#failed !== null) return this.#nextOfFailed(this.#failed);
@@ -168,12 +169,12 @@ export class Flushing {
     return this.#manifest(false);
   }
 
-  /** Large batches, which somebody waits for, come before what the journal has. */
+  /** Direct batches go first, because producers are waiting for them. */
   #segmentToWrite(): Segment | null {
     const direct = this.#log.direct.next;
     const unsealed = this.#log.unsealed();
     const first = unsealed[0];
-    // A producer of large batches that never pauses would keep the memory of a closed segment held for ever.
+    // Finish a rolled segment first, or a steady stream of direct batches would pin its memory forever.
     if (direct !== null) return first?.rolled === true && first.written < first.bytes ? first : direct;
     for (const segment of unsealed) {
       if (segment.listedTo === segment.end) continue;
@@ -183,12 +184,12 @@ export class Flushing {
     return null;
   }
 
-  /** The oldest segment that has more than its sidecar names. */
+  /** The oldest segment with unindexed batches. */
   #firstUnlisted(): Segment | undefined {
     return this.#log.unsealed().find(({ listedTo, end }) => listedTo < end);
   }
 
-  /** The oldest segment that is to be named further. */
+  /** The next index write or fsync for the oldest segment being flushed. */
   #nextOfFlush(): Work | null {
     const segment = this.#firstUnlisted();
     if (segment === undefined || !this.#isWanted(segment)) return null;
@@ -210,12 +211,12 @@ export class Flushing {
     return segment.rolled || !this.#room.admits(this.#unlistedOf(segment), this.#log.settings.durability);
   }
 
-  /** Large batches lie in their segment long before the journal wants them flushed. */
+  /** Bytes written but not indexed. Direct batches accumulate here until the journal requests a flush. */
   #unlistedOf(segment: Segment): number {
     return Math.max(0, segment.written - this.#positionOf(segment, segment.listedTo));
   }
 
-  /** The partition's life ends: others may have the memory. */
+  /** Releases the partition's share of the budget when its actor stops. */
   ended(): void {
     this.#room.note(this, 0);
   }
@@ -224,13 +225,13 @@ export class Flushing {
     return segment.listedTo < Math.min(this.#wanted, this.#log.highWatermark) || this.#isOverdue(segment);
   }
 
-  /** How far the segment is to be written and fsynced before more of it is named. */
+  /** Position up to which the segment must be fsynced before the next index write. */
   #target(segment: Segment): number {
     const wanted = Math.min(this.#wanted, this.#log.highWatermark);
     return segment.rolled ? segment.bytes : this.#positionOf(segment, wanted);
   }
 
-  /** Position in the segment behind all batches that end at `offset` or before; what is not in memory lies before. */
+  /** Position after the last batch that ends at or before `offset`. Evicted batches always precede it. */
   #positionOf(segment: Segment, offset: number): number {
     let position = 0;
     for (const chunk of this.#log.chunks) {
@@ -241,7 +242,7 @@ export class Flushing {
     return segment.bytes;
   }
 
-  /** What is placed in the segment and not written there, in whole blocks; null when there is nothing of it in memory. */
+  /** Builds a block-aligned write of the segment's unwritten bytes, or null if none are in memory. */
   #segmentWork(segment: Segment): Work | null {
     const isWaitedFor = this.#log.direct.next !== null;
     const limit = isWaitedFor ? Number.POSITIVE_INFINITY : floorBlock(segment.written) + PIECE_BYTES_MAX;
@@ -249,7 +250,7 @@ export class Flushing {
       (chunk) => chunk.segment === segment && chunk.used > segment.written && chunk.start < limit,
     );
     while (chunks[0]?.bare === true) {
-      // A large batch that is missing from the segment: damage, and nothing to write.
+      // Recovery found this direct batch damaged, so there is nothing to write.
       this.#log.synced(segment, chunks[0].used);
       chunks = chunks.slice(1);
     }
@@ -257,7 +258,7 @@ export class Flushing {
     if (gap > 0) chunks = chunks.slice(0, gap);
     const [first, last] = [chunks[0], chunks.at(-1)];
     if (first === undefined || last === undefined) return null;
-    assert(first.start <= floorBlock(segment.written), 'what is not on disk is in memory');
+    assert(first.start <= floorBlock(segment.written), 'unwritten data must be in memory');
     const writtenTo = Math.min(last.used, limit);
     const proves = isWaitedFor ? this.#log.settings.durability === 'fsync' : writtenTo >= this.#target(segment);
     return {
@@ -266,7 +267,7 @@ export class Flushing {
       views: chunks.flatMap((chunk, index) => blocksOf(chunk, segment.written, chunks[index + 1]?.start ?? limit)),
       memories: chunks.map((chunk) => chunk.memory),
       position: Math.max(first.start, floorBlock(segment.written)),
-      // A durable write says nothing about what was written before it: what still waits for an fsync needs a real one.
+      // A synchronous write does not cover earlier unsynced bytes, which need an fsync.
       durable: proves && segment.synced === segment.written,
       writtenTo,
       era: this.#log.writeEpoch,
@@ -278,7 +279,7 @@ export class Flushing {
     return { kind: 'sync', segment, syncedTo: segment.written, era: this.#log.writeEpoch, attempt: this.#attempt };
   }
 
-  /** Entries of batches that are committed and fsynced in the segment. */
+  /** Builds an index write for the batches that are committed and fsynced. */
   #sidecarWork(segment: Segment): Work | null {
     const parts: Uint8Array[] = [];
     let count = 0;
@@ -315,8 +316,8 @@ export class Flushing {
   }
 
   /**
-   * Those that have files. Where one has failed, only up to the first that is not named to its end: what a sealed segment
-   * behind it seems to have, a start would not ask the journal for.
+   * Segments to list in the manifest. After a failure the list ends at the first partly indexed one, because recovery
+   * does not replay offsets below a sealed segment.
    */
   #named(): readonly Segment[] {
     const created = this.#log.segments.filter((segment) => segment.created);
@@ -324,7 +325,7 @@ export class Flushing {
     return last === undefined ? created : created.filter(({ base }) => base <= last.base);
   }
 
-  /** The last segment may have more than its sidecar names: the manifest tells what is on disk. */
+  /** The manifest records only the indexed part of a segment. */
   #record(segment: Segment): SegmentRecord {
     const record = toRecord(segment);
     const listed = { end: segment.listedTo, entries: segment.listed };
@@ -332,14 +333,14 @@ export class Flushing {
     return { ...record, ...listed, bytes: this.#positionOf(segment, segment.listedTo), sealed: true };
   }
 
-  /** The manifest is still to be written, and what it no longer names still to be removed. */
+  /** Reschedules a failed manifest write and its deletions. */
   manifestFailed(work: Work & { kind: 'manifest' }): void {
     this.#manifestDue = true;
     this.#manifestInFlight = false;
     this.#removed.push(...work.remove);
   }
 
-  /** The work was done and is durable. */
+  /** Applies the result of a successful operation. */
   done(work: Work): void {
     this.#take(work);
     if (work.kind !== 'segment' && work.kind !== 'sidecar') return;
@@ -368,7 +369,9 @@ export class Flushing {
     }
   }
 
-  /** Bytes that were cut off meanwhile may have been written, and others are in their place now. */
+  /**
+   * Whether a completed operation is still valid. A truncation or retry may have replaced the bytes that it covered.
+   */
   #counts({ era, attempt }: { readonly era: number; readonly attempt: number }): boolean {
     return era === this.#log.writeEpoch && attempt === this.#attempt;
   }
@@ -383,7 +386,7 @@ export class Flushing {
   }
 }
 
-/** The blocks of `chunk` from `from` to before `to`, both positions in the file; the next chunk may begin with its last block. */
+/** The chunk's blocks for file positions [from, to). Its partial tail block is omitted if the next chunk repeats it. */
 function blocksOf(chunk: Chunk, from: number, to: number): Uint8Array[] {
   const first = Math.max(chunk.start, floorBlock(from)) - chunk.start;
   const isWhole = to > floorBlock(chunk.used);

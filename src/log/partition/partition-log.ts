@@ -1,8 +1,7 @@
 /**
- * One partition's log as a machine: gives out offsets, keeps the newest bytes in chunks, and knows how far they were
- * appended, made durable and committed. Values in, values out: what is to be written it only names (flushing.ts), and the
- * memory it fills was leased for it. Its neighbours in this folder work on the same state: flushing.ts decides what goes to
- * the segments, reading.ts where an offset lies, retention.ts what may go, replay.ts how it comes back after a crash.
+ * In-memory state of one partition's log. Assigns offsets, caches the tail in chunks, and tracks the log end offset,
+ * durable offset and high watermark. It does no I/O. flushing.ts, reading.ts, retention.ts and replay.ts operate on
+ * this state.
  */
 import { assert } from '../../model/assert.ts';
 import { readCrc, readLastOffsetDelta, readMaxTimestamp } from '../../model/batch.ts';
@@ -16,14 +15,14 @@ import { Chunk, ceilBlock, floorBlock, type LeaseMemory } from './chunk.ts';
 import { DirectBatches } from './direct.ts';
 import { isSealed, openSegment, type Segment } from './segment.ts';
 
-/** A partition that has written one batch holds no more than this; chunks double with use. */
+/** Chunks start small, so that quiet partitions use little memory, and then double. */
 const CHUNK_BYTES_FIRST = 16 * KIB;
 const CHUNK_BYTES_MAX = 2 * MIB;
-/** Chunks that are on disk too and are kept for readers near the tail, until the journal says how much memory there is. */
+/** Tail cache size until the journal assigns one. */
 const CACHE_BYTES_FIRST = 4 * MIB;
-/** The memory engine forgets whole segments: small ones, so that little more is kept than was asked for. */
+/** The memory engine deletes whole segments, so small ones keep it close to its retention limit. */
 const MEMORY_SEGMENT_BYTES_MAX = CHUNK_BYTES_MAX;
-/** Sidecars stay small enough to be read whole: 4 MiB. */
+/** Keeps a segment index within 4 MiB, so that it can be loaded whole. */
 export const SEGMENT_ENTRIES_MAX = 65_536;
 
 export interface Tools {
@@ -31,14 +30,14 @@ export interface Tools {
   readonly lease: LeaseMemory;
 }
 
-/** A batch that was given its place. */
+/** The location of an appended batch. */
 export interface Placed {
   readonly entry: Entry;
   readonly chunk: Chunk;
-  /** Of the batch in its chunk. */
+  /** Index of the batch in its chunk. */
   readonly index: number;
 }
-/** The block at the end of the segment must be read first, see {@link PartitionLog.givePrefix}. */
+/** The segment's partial tail block must be read from disk before the append can proceed. */
 export const PREFIX_NEEDED = 'prefix needed';
 
 const NO_BYTES = new Uint8Array(0);
@@ -48,36 +47,37 @@ export class PartitionLog {
   readonly tools: Tools;
   settings: TopicSettings;
   epoch = 0 as Epoch;
-  /** Ascending, without gaps in offsets; batches are placed in the last one. */
+  /** Contiguous and in offset order. The last one receives appends. */
   segments: Segment[] = [];
-  /** Ascending; always the end of the log, but not all of it. */
+  /** The cached tail of the log, in offset order. */
   chunks: Chunk[] = [];
-  /** First offset kept. */
   logStartOffset = 0 as Offset;
-  /** Compaction has seen all keys below. */
+  /** First offset that has not been compacted. */
   cleanedTo = 0 as Offset;
-  /** A replay has moved batches below to another segment than the journal says, where the next start would not look for others. */
+  /**
+   * End of the batches that replay put in a different segment than the journal records. They must be indexed before new
+   * appends.
+   */
   movedTo = 0 as Offset;
-  /** There is a file of the producers' state. */
+  /** Whether a producer state file exists. */
   keepsProducers = false;
   /** Offset of the next record. */
   logEndOffset = 0 as Offset;
-  /** The journal has written, and made durable, everything of this partition below. */
+  /** Offsets up to which the journal has written and fsynced this partition's batches. */
   journalWritten = 0 as Offset;
   journalDurable = 0 as Offset;
-  /** Fsynced here by one way or the other. */
+  /** Everything below this offset is fsynced, in the journal or a segment. */
   durable = 0 as Offset;
-  /** What readers may see: the promise of the topic holds. */
+  /** Records below this offset meet the topic's durability guarantee and are visible to consumers. */
   highWatermark = 0 as Offset;
-  /** Large batches on their way to the segment. */
   readonly direct = new DirectBatches();
-  /** Ranges that do not match their checksums, ascending: [first, behind the last). */
+  /** Half-open offset ranges that failed their checksums, ascending. */
   damaged: (readonly [Offset, Offset])[] = [];
-  /** Rises when appended batches were given up: what the journal says about older ones is void. */
+  /** Incremented when appended batches are discarded, so that late journal responses can be ignored. */
   writeEpoch = 1;
   cacheBytesMax = CACHE_BYTES_FIRST;
   #chunkBytes = CHUNK_BYTES_FIRST;
-  /** The last, partial block of a segment whose chunk is not in memory: what is there when the segment has `end` bytes. */
+  /** The partial tail block after its chunk was evicted. Valid while the segment is `end` bytes long. */
   #prefix: { readonly end: number; readonly bytes: Uint8Array } | null = null;
 
   constructor(partition: PartitionId, settings: TopicSettings, tools: Tools) {
@@ -94,7 +94,7 @@ export class PartitionLog {
     return this.segments.at(-1);
   }
 
-  /** Bytes of all segments, appended ones included. */
+  /** Total size of all segments, including unflushed bytes. */
   get sizeBytes(): number {
     let bytes = 0;
     for (const segment of this.segments) bytes += segment.bytes;
@@ -103,7 +103,7 @@ export class PartitionLog {
 
   // ---- append
 
-  /** Step `append`: gives the batch its offsets and copies it behind the others. The checksum was verified before. */
+  /** Assigns offsets to a validated batch and copies it to the end of the log. */
   append(batch: Uint8Array, now: number): Result<Placed> | typeof PREFIX_NEEDED {
     if (batch.length > this.settings.batchBytesMax)
       return failed('BATCH_TOO_LARGE', `batch has ${batch.length} bytes, ${this.settings.batchBytesMax} are allowed`);
@@ -133,7 +133,7 @@ export class PartitionLog {
     return ok({ entry, chunk, index: chunk.count - 1 });
   }
 
-  /** Copies a batch with its place into `chunk`, at or behind the end of its segment. */
+  /** Copies a batch into `chunk` at the position in `entry`, and extends the log. */
   place(chunk: Chunk, batch: Uint8Array, entry: Entry): void {
     chunk.copyIntoChunk(batch, entry, this.tools.crc32c);
     this.grow(chunk.segment, entry);
@@ -148,7 +148,7 @@ export class PartitionLog {
     this.logEndOffset = entry.next;
   }
 
-  /** Closes the segment at the end when `length` more bytes, one more entry or its age are too much for it. */
+  /** Rolls the active segment if it has reached its size, entry or age limit. */
   #rollWhenFull(length: number, now: number): void {
     const active = this.active;
     if (active === undefined || active.entries === 0) return;
@@ -159,7 +159,7 @@ export class PartitionLog {
     if (full || active.rolled || now - active.openedAt >= segmentMsOf(this.settings)) this.roll(this.logEndOffset, now);
   }
 
-  /** What is placed from now on goes to a new segment. */
+  /** Closes the active segment and opens a new one. */
   roll(base: Offset, now: number): Segment {
     if (this.active !== undefined) this.active.rolled = true;
     this.#prefix = null;
@@ -172,24 +172,24 @@ export class PartitionLog {
     return segment;
   }
 
-  /** Memory for a batch: the last chunk when `length` more bytes fit, or a new one; null when there is no memory. */
+  /** Returns a chunk with `length` free bytes, opening one if needed. Returns null if memory is exhausted. */
   room(segment: Segment, length: number): Chunk | null | typeof PREFIX_NEEDED {
     const last = this.chunks.at(-1);
     if (last?.segment === segment && last.room >= length) return last;
     const fits = last?.segment === segment && !last.bare;
-    // Known at one end of the segment: a replay goes on behind it with batches that it leaves on disk.
+    // The saved tail block is stale if replay has since added direct batches.
     const known = this.#prefix?.end === segment.bytes ? this.#prefix.bytes : null;
     const prefix = segment.bytes % BLOCK_BYTES === 0 ? NO_BYTES : fits ? last.lastBlock : known;
     if (prefix === null) return PREFIX_NEEDED;
     const chunk = this.openChunk(segment, length, prefix);
-    // Without memory it is tried again, and need not be read again.
+    // Keep the tail block if allocation failed, so that the retry need not read it again.
     if (chunk !== null) this.#prefix = null;
     return chunk;
   }
 
   openChunk(segment: Segment, length: number, prefix: Uint8Array): Chunk | null {
     const least = ceilBlock(prefix.length + length) + BLOCK_BYTES;
-    // The last one is not let go while it is filled: it is no longer than what the partition may keep.
+    // The last chunk cannot be evicted, so it must not exceed the cache limit.
     const most = Math.max(CHUNK_BYTES_FIRST, floorBlock(Math.min(this.cacheBytesMax, CHUNK_BYTES_MAX)));
     this.#chunkBytes = Math.min(this.chunks.length > 0 ? 2 * this.#chunkBytes : this.#chunkBytes, most);
     const memory = this.#leaseSome(Math.max(least, this.#chunkBytes), least);
@@ -207,54 +207,54 @@ export class PartitionLog {
     return this.tools.lease(least);
   }
 
-  /** File position of the block that {@link givePrefix} needs. */
+  /** File position of the active segment's partial tail block. */
   get prefixAt(): number {
     return floorBlock(this.active?.bytes ?? 0);
   }
 
-  /** The block at the end of the last segment, as read from the file. */
+  /** Supplies the partial tail block, as read from disk. */
   givePrefix(block: Uint8Array): void {
     const end = this.active?.bytes ?? 0;
     this.#prefix = { end: end, bytes: block.slice(0, end % BLOCK_BYTES) };
   }
 
-  // ---- durable, committed
+  // ---- durable offset and high watermark
 
-  /** The journal has everything of this partition below `upTo`: written, or fsynced too. */
+  /** Records that the journal has written everything below `upTo`, and fsynced it if `durable`. */
   journaled(upTo: Offset, durable: boolean): void {
-    assert(upTo <= this.logEndOffset, 'the journal has what was appended');
+    assert(upTo <= this.logEndOffset, 'the journal confirmed an offset past the log end');
     if (upTo > this.journalWritten) this.journalWritten = upTo;
     if (durable && upTo > this.journalDurable) this.journalDurable = upTo;
     this.advanceHighWatermark();
   }
 
-  /** The operating system has the bytes below `position` of the segment's file. */
+  /** Records that the segment is written up to `position`. */
   written(segment: Segment, position: number): void {
     if (position > segment.written) segment.written = position;
     this.direct.settle();
     this.advanceHighWatermark();
   }
 
-  /** Bytes below `position` are fsynced in the segment's file. */
+  /** Records that the segment is fsynced up to `position`. */
   synced(segment: Segment, position: number): void {
     if (position > segment.synced) segment.synced = position;
     this.written(segment, position);
   }
 
-  /** Nothing is believed of what was written into the segment and not fsynced: it is written once more. */
+  /** Marks the segment's unsynced bytes as unwritten after an I/O error. */
   unwrite(segment: Segment): void {
     segment.written = segment.synced;
     this.direct.restart();
     this.direct.settle();
   }
 
-  /** Has somebody been promised what lies nowhere but in memory and, not fsynced, in the segment? */
+  /** Whether the segment has acknowledged direct batches that are not durable. */
   owes(segment: Segment): boolean {
     const { syncedTo } = this.direct;
     return syncedTo !== null && syncedTo < this.highWatermark && syncedTo < segment.end;
   }
 
-  /** Step `commit`: moves the durable and the committed offset as far as the topic's promise holds. Never back. */
+  /** Advances the durable offset, and the high watermark according to the topic's durability. Neither moves back. */
   advanceHighWatermark(): void {
     const { syncedTo, writtenTo } = this.direct;
     const durable = Math.max(this.indexedTo(), Math.min(this.journalDurable, syncedTo ?? this.logEndOffset)) as Offset;
@@ -271,7 +271,7 @@ export class PartitionLog {
     this.journalDurable = this.logEndOffset;
   }
 
-  /** Everything below is in fsynced segments and named by fsynced sidecars: no journal is needed for it. */
+  /** Offset below which all batches are fsynced and indexed, and no longer need the journal. */
   indexedTo(): Offset {
     let to = this.logEndOffset;
     for (let index = this.segments.length - 1; index >= 0; index--) {
@@ -282,7 +282,7 @@ export class PartitionLog {
     return to;
   }
 
-  /** Segments that are not wholly on disk yet, ascending: always the last ones. */
+  /** The trailing segments that are still open or not fully indexed. */
   unsealed(): readonly Segment[] {
     let first = this.segments.length;
     while (first > 0 && !isSealed(this.segments[first - 1] as Segment)) first--;
@@ -290,30 +290,30 @@ export class PartitionLog {
   }
 
   /**
-   * What was appended but not promised to anybody is given up: the journal or a segment has failed. What readers may
-   * have seen stays; where it is not durable, its entries are to be stored again from `journalDurable` on.
+   * Discards unacknowledged batches after a journal or segment failure. Batches below the high watermark stay, and
+   * those past `journalDurable` must be journaled again.
    */
   cutBack(): void {
     const to = Math.max(this.durable, this.highWatermark) as Offset;
     this.truncate(to);
-    // The journal may have the entry of a large batch whose bytes are nowhere: what takes its place is not there yet.
+    // The journal may have the entry of a discarded direct batch, which must not count for the batch that replaces it.
     this.journalDurable = Math.min(this.journalDurable, this.logEndOffset) as Offset;
     this.journalWritten = Math.min(this.journalWritten, this.journalDurable) as Offset;
     this.writeEpoch++;
   }
 
-  /** Takes the batches from `offset` on off the end. They are in memory: nothing else is ever cut. */
+  /** Removes the batches from `offset` on. They must be unindexed, and therefore in memory. */
   truncate(offset: Offset): void {
-    assert(this.indexedTo() <= offset, 'what a sidecar names is never cut');
+    assert(this.indexedTo() <= offset, 'cannot truncate indexed batches');
     while (this.logEndOffset > offset) {
       const chunk = this.chunks.at(-1);
       const segment = this.active;
-      assert(chunk !== undefined && segment !== undefined, 'what is cut is in memory');
+      assert(chunk !== undefined && segment !== undefined, 'truncated batches must be in memory');
       if (segment.base >= offset && segment !== this.segments[0]) this.#dropSegment(segment);
       else this.#cutSegment(segment, chunk, offset);
     }
     this.direct.cut(offset);
-    // What was cut is closed: a disk that fails again and again would leave large chunks with a batch in each.
+    // Truncation closes a chunk. Start small again, or repeated failures would leave many large, nearly empty chunks.
     this.#chunkBytes = CHUNK_BYTES_FIRST;
   }
 
@@ -337,7 +337,7 @@ export class PartitionLog {
     this.segments.pop();
     const active = this.active;
     assert(active !== undefined, 'the first segment stays');
-    // Its manifest may say that it ends here: a start would not look for what comes behind.
+    // A sealed segment stays closed: the manifest may record its end, and recovery would ignore later batches.
     active.rolled = isSealed(active);
     this.logEndOffset = active.end;
   }
@@ -348,7 +348,7 @@ export class PartitionLog {
 
   // ---- memory
 
-  /** Lets go of chunks that are on disk too, oldest first, until at most `keepBytes` of them are left. */
+  /** Evicts flushed chunks, oldest first, until at most `keepBytes` of them remain. */
   evict(keepBytes: number): void {
     if (this.inMemory) return;
     let kept = 0;
@@ -361,7 +361,7 @@ export class PartitionLog {
     }
   }
 
-  /** Lets go of everything that is on disk too; the next append begins small again, and finds its prefix if it `mayCome`. */
+  /** Frees all flushed chunks of an idle partition. Keeps the partial tail block if more appends are expected. */
   rest(mayCome = false): void {
     this.evict(0);
     const last = this.chunks[0];
@@ -373,7 +373,7 @@ export class PartitionLog {
     if (this.chunks.length === 0) this.#chunkBytes = CHUNK_BYTES_FIRST;
   }
 
-  /** Behind the last batch that a replay left in its segment, or moved to another: to be listed before anything is read or appended. */
+  /** End of the batches that replay left on disk or relocated. They must be indexed before any read or append. */
   get toList(): Offset {
     return Math.min(
       this.logEndOffset,
@@ -381,9 +381,9 @@ export class PartitionLog {
     ) as Offset;
   }
 
-  /** The sidecar names those batches now: reads find them on disk. */
+  /** Drops entry-only chunks once they are indexed, so that reads go to disk. */
   dropBare(): void {
-    assert(this.toList <= this.indexedTo(), 'batches without bytes in memory are named by a sidecar');
+    assert(this.toList <= this.indexedTo(), 'entry-only chunks must be indexed before they are dropped');
     while (this.chunks.some((chunk) => chunk.bare)) this.dropFirstChunk();
   }
 
@@ -391,7 +391,7 @@ export class PartitionLog {
     this.chunks.shift()?.memory.release();
   }
 
-  /** On disk as a whole, and not the one that is filled. */
+  /** A chunk can be evicted once it is fully indexed, unless it is the last. */
   #evictable(chunk: Chunk): boolean {
     return chunk !== this.chunks.at(-1) && chunk.next <= chunk.segment.listedTo;
   }

@@ -1,7 +1,4 @@
-/**
- * Where an offset lies: in a chunk, in a segment on disk, or nowhere. Decides which batches a reader gets: whole ones,
- * below the committed offset, never one that is damaged. Reads nothing itself.
- */
+/** Plans reads and timestamp lookups. Consumers get only whole, undamaged batches below the high watermark. */
 import { failed, ok, type Result } from '../../model/faults.ts';
 import type { Offset } from '../../model/ids.ts';
 import { COMPACTED_FLAG, ENTRY_BYTES, type Entry, mismatch, readEntryMaxTimestamp } from '../format/entry.ts';
@@ -14,10 +11,10 @@ export type Located =
   | { readonly kind: 'end' }
   /** The batches `from` to `to` (exclusive) of the chunk. */
   | { readonly kind: 'chunk'; readonly chunk: Chunk; readonly from: number; readonly to: number }
-  /** To be read from disk, by the segment's sidecar. */
+  /** The offset must be read from disk through the segment index. */
   | { readonly kind: 'segment'; readonly segment: Segment };
 
-/** Step one of a read: what is to be given to a reader that asks for `offset` and sees what lies below `upTo`. */
+/** Locates `offset` in memory or on disk, for a consumer that may see offsets below `upTo`. */
 export function locate(
   log: PartitionLog,
   offset: Offset,
@@ -41,7 +38,7 @@ export function locate(
   return segment === null ? damagedFault(offset, nextBase(log, offset)) : ok({ kind: 'segment', segment });
 }
 
-/** Nothing has the offset: that must not be, and readers are told, because they would ask for it for ever. */
+/** End of a gap between segments. Such a gap is reported as damage, or consumers would retry it forever. */
 function nextBase(log: PartitionLog, offset: Offset): Offset {
   return log.segments.find(({ base }) => base > offset)?.base ?? log.logEndOffset;
 }
@@ -86,7 +83,7 @@ export function noteDamage(log: PartitionLog, first: Offset, behind: Offset): vo
   log.damaged.sort((a, b) => a[0] - b[0]);
 }
 
-/** Batches of one segment to be read from disk: entries `from` to `to` (exclusive) of its sidecar. */
+/** A disk read covering index entries [from, to) of one segment. */
 export interface ReadPlan {
   readonly from: number;
   readonly to: number;
@@ -94,7 +91,7 @@ export interface ReadPlan {
   readonly length: number;
 }
 
-/** Step two of a read from disk, when the sidecar is there. */
+/** Chooses the batches to read from disk once the segment index is loaded. */
 export function planRead(
   log: PartitionLog,
   sidecar: SegmentIndex,
@@ -123,8 +120,8 @@ export function planRead(
 }
 
 /**
- * Step three: are the bytes what the entries say? `bytes` are those of the plan.
- * @returns how many bytes may be served, the offset behind them, and the first batch that does not hold.
+ * Verifies the bytes read for `plan` against the index.
+ * @returns the length and end offset of the valid batches, and the first corrupt entry, if any.
  */
 export function checkRead(
   log: PartitionLog,
@@ -158,10 +155,7 @@ export function timeInChunks(log: PartitionLog, segment: Segment, timestamp: num
   return null;
 }
 
-/**
- * The latest timestamp that readers may see; -1 where there is none. A segment that is not committed to its end, or in which
- * the log begins, counts as far as it is in memory.
- */
+/** The largest timestamp visible to consumers, or -1. For a partly visible segment, only its cached batches count. */
 export function newestTime(log: PartitionLog): number {
   let newest = -1;
   for (const segment of log.segments)
@@ -177,7 +171,9 @@ export function newestTime(log: PartitionLog): number {
   return newest;
 }
 
-/** Bytes of the batches from `offset` to the committed end, as far as memory tells; segments count in proportion. */
+/**
+ * Bytes from `offset` to the end of the log. Exact if the offset is cached, otherwise interpolated within its segment.
+ */
 export function bytesFrom(log: PartitionLog, offset: Offset): number {
   let bytes = 0;
   for (const segment of log.segments) {

@@ -1,7 +1,6 @@
 /**
- * How a partition comes back: from its manifest, the sidecar of its last segment, and what the journal has beyond. The
- * same path after a crash of the actor, of its thread and of the node. Decides what is taken, what was a torn tail and
- * what is damage; reads nothing itself.
+ * Rebuilds a partition's log from its manifest, the last segment's index and the journal, distinguishing torn tails
+ * from damage. The same code runs after an actor, thread or process crash.
  */
 import { assert } from '../../model/assert.ts';
 import type { Offset } from '../../model/ids.ts';
@@ -13,19 +12,19 @@ import { type PartitionLog, PREFIX_NEEDED } from './partition-log.ts';
 import { damageAt, noteDamage } from './reading.ts';
 import { fromRecord, isSealed, type Segment } from './segment.ts';
 
-/** A batch that the journal has. */
+/** A batch read from the journal. */
 export interface TailBatch {
   readonly entry: Entry;
-  /** Null where the batch lies in its segment, and where the journal's bytes of it are lost. */
+  /** Null for a direct batch, or if the journal's copy is lost. */
   readonly body: Uint8Array | null;
   /** The body does not match its entry, and was acknowledged. */
   readonly damaged: boolean;
 }
 
-/** `no memory`: the same batch again, later. */
+/** After any result but `taken`, the caller retries the same batch. */
 export type Taken = 'taken' | 'no memory' | typeof PREFIX_NEEDED;
 
-/** The segments of the manifest. The last one, when it is open, still needs its sidecar. */
+/** Restores the segment list. Returns the last segment if it is open, because its index must be loaded next. */
 export function restoreManifest(log: PartitionLog, manifest: Manifest): Segment | null {
   log.segments = manifest.segments.map(fromRecord);
   log.logStartOffset = manifest.begin;
@@ -36,7 +35,10 @@ export function restoreManifest(log: PartitionLog, manifest: Manifest): Segment 
   return last === undefined || isSealed(last) ? null : last;
 }
 
-/** The open segment goes as far as its sidecar names batches. @returns the last of them, as the journal had it; null: not known. */
+/**
+ * Restores the open segment from its index. Returns the last entry, or null if it cannot be compared with the
+ * journal's.
+ */
 export function restoreSegmentIndex(log: PartitionLog, segment: Segment, sidecar: SegmentIndex): Entry | null {
   segment.entries = sidecar.count;
   segment.listed = sidecar.count;
@@ -55,8 +57,8 @@ export function restoreSegmentIndex(log: PartitionLog, segment: Segment, sidecar
 }
 
 /**
- * The last entries of the sidecar are lost, and the journal has forgotten their batches: the offsets up to `end` are
- * damage. The segment ends there with its files as they are.
+ * Seals a segment whose last index entries are lost and no longer in the journal. Offsets up to `end` are marked as
+ * damaged, and the files are left unchanged.
  */
 export function sealLost(log: PartitionLog, segment: Segment, end: Offset, sidecar: SegmentIndex): void {
   noteDamage(log, segment.end, end);
@@ -69,39 +71,39 @@ export function sealLost(log: PartitionLog, segment: Segment, end: Offset, sidec
 }
 
 /**
- * Everything that is left is there: what is appended next gets a place of its own, behind what is gone.
- * @param lostFrom from there on the journal has lost what it gave, which was acked: memory alone has it.
+ * Completes recovery and prepares the log for appends.
+ * @param lostFrom start of the acknowledged batches that came from a failed journal file and are not durable.
  */
 export function settleEnd(log: PartitionLog, now: number, lostFrom = log.logEndOffset): void {
   const { active } = log;
   log.durable = Math.min(log.durable, Math.max(lostFrom, log.indexedTo())) as Offset;
   log.journalDurable = Math.min(log.journalDurable, log.durable) as Offset;
   log.journalWritten = log.journalDurable;
-  // Nothing goes on in a block that cannot be read.
+  // Roll instead of appending to a damaged block.
   if (active !== undefined && damageAt(log, (log.logEndOffset - 1) as Offset) !== null) active.rolled = true;
   if (log.logEndOffset >= log.logStartOffset) return;
-  // A power cut took records that had been deleted before they were durable: their offsets are not given again.
+  // A power failure lost records that were deleted before they became durable. Do not reuse their offsets.
   log.roll(log.logStartOffset, now);
   log.logEndOffset = log.logStartOffset;
   log.journaled(log.logEndOffset, true);
 }
 
-/** Takes in what the journal has of the partition, in the journal's order. */
+/** Applies a partition's journal entries in order. */
 export class Replay {
   readonly #log: PartitionLog;
-  /** A batch that nobody was told of is missing here: what follows it was not acknowledged either. */
+  /** An unacknowledged batch is missing, so the batches after it were not acknowledged either. */
   #torn = false;
-  /** Behind the last batch that was found to have been given up, and whatever came behind it; and the journal's file that has it. */
+  /** End offset and journal file of the current run of discarded batches. */
   #givenUpTo: Offset | null = null;
   #givenUpIn = '';
-  /** See {@link restoreSegmentIndex}. */
+  /** The last indexed entry, from {@link restoreSegmentIndex}. */
   readonly #last: Entry | null;
-  /** The last segment that there was before, and how much of it its sidecar names. */
+  /** The active segment and its indexed size before replay. */
   readonly #listed: Segment | undefined;
   readonly #listedBytes: number;
-  /** It goes on. What was given up may have closed it. */
+  /** Whether that segment was open. Replaying a batch that is later superseded may roll it. */
   readonly #isOpen: boolean;
-  /** Batches that were cut, for the report. */
+  /** Number of batches dropped as a torn tail. */
   tornBatches = 0;
 
   constructor(log: PartitionLog, last: Entry | null = null) {
@@ -115,9 +117,12 @@ export class Replay {
     log.advanceHighWatermark();
   }
 
-  /** Is there anything to do for this batch of the journal's `file`? False for what the segments have, for what was given up, and behind a torn one. */
+  /**
+   * Whether to replay this entry from journal `file`. False if it is already indexed, was discarded, or follows a torn
+   * batch.
+   */
   wants(entry: Entry, file: string): boolean {
-    assert(entry.partition === this.#log.partition, 'the journal gives a partition what is its own');
+    assert(entry.partition === this.#log.partition, 'the journal entry belongs to another partition');
     if (!this.#log.segments.some(({ created }) => created)) {
       if (entry.next <= this.#log.logStartOffset) return false;
       if (entry.base <= this.#log.logStartOffset) this.#beginAt(entry.base);
@@ -125,7 +130,7 @@ export class Replay {
     const listedTo = this.#log.indexedTo();
     if (entry.base < this.#log.logEndOffset && this.#log.logEndOffset > listedTo)
       this.#supersede(Math.max(entry.base, listedTo) as Offset);
-    // Where the segments end, a batch ends. One that goes on was given up before they were written; what followed it, too.
+    // Indexed data ends on a batch boundary. A batch that straddles it was discarded, along with its successors.
     const isGivenUp =
       (entry.base < listedTo && listedTo < entry.next) ||
       this.#isReplaced(entry, listedTo) ||
@@ -138,23 +143,23 @@ export class Replay {
     return !this.#torn && entry.base >= this.#log.logEndOffset;
   }
 
-  /** Another batch is in its place at the end of the segments. */
+  /** Whether a different batch is indexed with the same end offset. */
   #isReplaced({ base, next, crc }: Entry, listedTo: Offset): boolean {
     const last = this.#last;
     return next === listedTo && last?.next === listedTo && (last.base !== base || last.crc !== crc);
   }
 
   /**
-   * Where the segments end, what was stored behind them begins, too. It is in a later file than what was given up, unless the
-   * batch before it is there as well.
+   * Whether the entry continues a discarded run. A valid batch can also start exactly at the indexed end, but it is
+   * then in a later file or follows its valid predecessor.
    */
   #followsGivenUp({ base }: Entry, file: string, listedTo: Offset): boolean {
     return base === this.#givenUpTo && (base > listedTo || file === this.#givenUpIn);
   }
 
   /**
-   * No segment has anything: the log begins with the batch that has its first record, which may be in the middle of it. What
-   * was taken before was given up.
+   * Restarts a log without segment files at the batch that contains the log start offset. Batches replayed so far had
+   * been discarded.
    */
   #beginAt(base: Offset): void {
     const first = this.#log.chunks[0]?.first;
@@ -163,7 +168,7 @@ export class Replay {
     this.#log.logEndOffset = base;
   }
 
-  /** The later group wins: what it replaces was given up by the partition before it came. */
+  /** Rolls back to `base`. When the journal has an offset twice, the partition discarded the earlier batch. */
   #supersede(base: Offset): void {
     this.#log.durable = Math.min(this.#log.durable, base) as Offset;
     this.#log.highWatermark = Math.min(this.#log.highWatermark, base) as Offset;
@@ -175,7 +180,7 @@ export class Replay {
     this.#unprove();
   }
 
-  /** What was given up proves no more that what lies before it is on disk: large batches do that are left, and sidecars. */
+  /** After a rollback, only the index and the remaining direct batches show how much of the segment is on disk. */
   #unprove(): void {
     const { active, chunks } = this.#log;
     if (active === undefined) return;
@@ -185,7 +190,7 @@ export class Replay {
     active.synced = Math.min(active.synced, proven);
   }
 
-  /** A batch from the journal, which is wanted. */
+  /** Replays a journaled batch that {@link wants} accepted. */
   take(batch: TailBatch, now: number): Taken {
     const { entry, body, damaged } = batch;
     const lost = damaged || body === null;
@@ -206,8 +211,8 @@ export class Replay {
   }
 
   /**
-   * The segment that a batch with DIRECT_FLAG must lie in, which may not be known yet; it is to be read there. Null when it
-   * cannot be there.
+   * Returns the segment from which to read a direct batch, which may not be in the log yet. Null if the entry's
+   * location is impossible.
    */
   placeOf(entry: Entry): Pick<Segment, 'base' | 'generation' | 'synced'> | null {
     const segment = this.#goesOnFor(entry) ?? { base: this.#baseFor(entry), generation: 0, synced: 0, bytes: 0 };
@@ -215,8 +220,8 @@ export class Replay {
   }
 
   /**
-   * A batch with DIRECT_FLAG was read and holds, or not. `durable`: the highest durable offset that the journal knows: a
-   * batch above it was never acknowledged, so that its absence is a torn tail.
+   * Replays a direct batch after verifying it on disk. An invalid batch above `durable`, the highest durable offset in
+   * the journal, is a torn tail instead of damage.
    */
   readDirect(entry: Entry, holds: boolean, durable: Offset, now: number): void {
     if (!holds && entry.next > durable) {
@@ -235,7 +240,7 @@ export class Replay {
     chunk.note(noted, this.#log.tools.crc32c);
     this.#log.chunks.push(chunk);
     this.#log.grow(segment, noted);
-    // One write brought it and everything before it to the segment.
+    // A direct write includes all earlier bytes of the segment.
     if (holds) {
       segment.written = segment.bytes;
       segment.synced = segment.bytes;
@@ -247,21 +252,21 @@ export class Replay {
     return this.#goesOnFor(entry) ?? this.#log.roll(this.#baseFor(entry), now);
   }
 
-  /** The active segment, where it goes on with the batch. */
+  /** Returns the active segment if the batch belongs in it. */
   #goesOnFor(entry: Entry): Segment | null {
     const { active } = this.#log;
     return active === undefined || active.rolled || entry.segment > active.base ? null : active;
   }
 
-  /** Of the segment that begins with the batch. */
+  /** Base offset for a new segment that starts with this batch. */
   #baseFor(entry: Entry): Offset {
     const { active, logEndOffset: end } = this.#log;
     if (active === undefined) return entry.segment;
-    // The segment that it was placed in may be gone: it was sealed before it, and compacted into the active one.
+    // The original segment may have been sealed before this batch and then merged by compaction.
     return entry.segment > active.base ? (Math.max(entry.segment, end) as Offset) : entry.base;
   }
 
-  /** What was deleted before its first batch is not missing in the segment. */
+  /** Marks a gap before a segment's first batch as intentional if those records were deleted. */
   #flagsOf({ base, entries }: Segment, entry: Entry): number {
     return entries === 0 && entry.base > base && entry.base === this.#log.logEndOffset ? COMPACTED_FLAG : 0;
   }
@@ -270,7 +275,7 @@ export class Replay {
     if (base > this.#log.logEndOffset) noteDamage(this.#log, this.#log.logEndOffset, base);
   }
 
-  /** What the journal gives was made durable before. */
+  /** Replayed batches are already durable in the journal. */
   #settle(): void {
     this.#log.journalWritten = this.#log.logEndOffset;
     this.#log.journalDurable = this.#log.logEndOffset;

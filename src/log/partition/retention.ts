@@ -1,6 +1,6 @@
 /**
- * What of a partition may go: whole segments from its beginning, by age and by size, and what its owner trimmed. Decides
- * only; never the segment that is written, and never what is not sealed on disk (or, for the memory engine, rolled).
+ * Removes whole segments from the start of a log by age, by size or after DeleteRecords. Only sealed segments qualify
+ * (rolled ones for the memory engine), never the active one.
  */
 import type { Offset } from '../../model/ids.ts';
 import { mayExpire, segmentMsOf } from '../../model/topic.ts';
@@ -9,7 +9,7 @@ import { isSealed, type Segment } from './segment.ts';
 
 const KEPT = { retentionMs: -1, retentionBytes: -1 };
 
-/** Takes segments off the log whose time is over, that are too many, or whose records were all deleted. @returns those whose files are to go. */
+/** Removes expired, excess and fully deleted segments, and returns them so that their files can be deleted. */
 export function retain(log: PartitionLog, now: number): readonly Segment[] {
   closeOld(log, now);
   const { retentionMs, retentionBytes } = mayExpire(log.settings) ? log.settings : KEPT;
@@ -26,7 +26,7 @@ export function retain(log: PartitionLog, now: number): readonly Segment[] {
   return take(log, gone);
 }
 
-/** Forgets what lies before the batch that holds `offset`. @returns segments whose files are to go. */
+/** Advances the log start offset and returns the segments that this removes. */
 export function trim(log: PartitionLog, offset: Offset): readonly Segment[] {
   const to = Math.min(offset, log.highWatermark) as Offset;
   const gone: Segment[] = [];
@@ -38,7 +38,7 @@ export function trim(log: PartitionLog, offset: Offset): readonly Segment[] {
   return take(log, gone);
 }
 
-/** A segment that is full of age ends here, so that it can be sealed and go later. */
+/** Rolls the active segment if it has expired or reached its maximum age, so that it can be deleted later. */
 function closeOld(log: PartitionLog, now: number): void {
   const active = log.active;
   if (active === undefined || active.entries === 0 || active.rolled) return;
@@ -47,7 +47,6 @@ function closeOld(log: PartitionLog, now: number): void {
   if (outlived || now - active.openedAt >= segmentMsOf(log.settings)) log.roll(log.logEndOffset, now);
 }
 
-/** Newest timestamp of the segment's records; when it was opened where they have none. */
 function newest(segment: Segment): number {
   return segment.maxTimestamp >= 0 ? segment.maxTimestamp : segment.openedAt;
 }

@@ -1,34 +1,34 @@
-/** One segment of a partition, as it is known in memory: how far it was filled, written, fsynced, and named by its sidecar. Decides nothing. */
+/** In-memory state of a segment: how far it is appended, written, fsynced and indexed. */
 import type { Offset } from '../../model/ids.ts';
 import type { SegmentRecord } from '../format/manifest.ts';
 
 export interface Segment {
   readonly base: Offset;
-  /** How often compaction has written it anew: then there may be gaps between its offsets. */
+  /** Incremented by each compaction. A compacted segment may have offset gaps. */
   readonly generation: number;
-  /** When its first batch came, ms since 1970. */
+  /** When the segment was opened, in ms since the Unix epoch. */
   readonly openedAt: number;
 
-  // filled: in memory at least
-  /** Offset behind the last batch placed in it. */
+  // Appended state, which may be only in memory.
+  /** Exclusive end offset. */
   end: Offset;
   bytes: number;
   entries: number;
   /** Newest timestamp of its records; -1 when none has one. */
   maxTimestamp: number;
-  /** Nothing is placed in it any more. */
+  /** Closed to appends. */
   rolled: boolean;
-  /** When the first of its tombstones may go, ms since 1970; -1: none was given its time yet. */
+  /** Earliest delete horizon in the segment, or -1. */
   readonly tombstonesUntil: number;
 
-  // on disk
-  /** Both files are there and so are their names. */
+  // State on disk.
+  /** The segment and index files exist durably. */
   created: boolean;
-  /** Bytes from its beginning that the operating system has of the segment file. */
+  /** Bytes written to the file. */
   written: number;
-  /** Bytes from its beginning that are fsynced there. */
+  /** Bytes fsynced. */
   synced: number;
-  /** Offset up to which the fsynced sidecar names its batches, and how many these are. Such batches are not needed elsewhere. */
+  /** End offset and entry count of the fsynced index. These batches no longer need the journal. */
   listedTo: Offset;
   listed: number;
 }
@@ -52,7 +52,7 @@ export function openSegment(base: Offset, now: number): Segment {
   };
 }
 
-/** Full and wholly on disk: only reads and retention touch it. */
+/** A sealed segment is rolled and fully indexed. */
 export function isSealed(segment: Segment): boolean {
   return segment.rolled && segment.listedTo === segment.end;
 }

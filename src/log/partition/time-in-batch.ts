@@ -1,7 +1,4 @@
-/**
- * The first record of a time in one batch, for look-ups by time: to the record also where it is compressed, which a job
- * thread opens. Decides nothing about which batch that is.
- */
+/** Finds the first record at or after a timestamp within one batch, for ListOffsets. */
 import {
   codecOf,
   LOG_APPEND_TIME_FLAG,
@@ -16,9 +13,9 @@ import { OpenBatch } from '../compaction/batch-filter.ts';
 
 export interface TimePiece {
   readonly batch: Uint8Array;
-  /** Ms since 1970. */
+  /** In ms since the Unix epoch. */
   readonly time: number;
-  /** Records before are none: the log begins here. */
+  /** The log start offset. Earlier records are ignored. */
   readonly from: Offset;
 }
 export interface TimeFound {
@@ -26,13 +23,15 @@ export interface TimeFound {
   readonly timestamp: number;
 }
 
-/** Where all records have the same time, or can be read as they lie, nobody has to be asked. */
+/** Whether the lookup needs no decompression, and so no job thread. */
 export function isOpenForTime(batch: Uint8Array): boolean {
   const attributes = readAttributes(batch);
   return codecOf(attributes) === 'none' || (attributes & LOG_APPEND_TIME_FLAG) !== 0;
 }
 
-/** Of a batch that cannot be opened, or is too large to be, itself: its first records may be older. */
+/**
+ * Falls back to the start of the batch if it cannot be decoded, so the result may be early but never skips a record.
+ */
 export function firstOfTime({ batch, time, from }: TimePiece, codecs: Codecs): TimeFound {
   const base = readBaseOffset(batch);
   const whole = { offset: Math.max(base, from) as Offset, timestamp: readMaxTimestamp(batch) };

@@ -1,15 +1,11 @@
 /**
- * Idempotent producers of one partition: which sequence each may send next, and where its last batches are, so that a
- * retry is answered and not stored again. Speculative above the committed offset: `truncate` rolls it back with the tail.
- * Rebuilt by feeding it the headers of the log in order, or from a snapshot and what follows. Never writes, never waits.
+ * Idempotent producer state of one partition: each producer's next sequence and latest batches, for detecting retries.
+ * State above the high watermark is speculative and rolls back with the log. It is rebuilt from a snapshot and later
+ * batch headers.
  *
- * A transaction is open from its first batch here to its marker, which carries its producer's epoch or a later one; with
- * that, batches of older epochs are fenced. Only {@link PartitionTransactions} knows which transactions are open.
- *
- * Sequences and epochs follow Kafka 4 (KIP-98, KIP-360): a batch goes on where the producer's last one ended, from
- * 2^31 - 1 to 0; a new epoch starts at sequence 0; an older epoch is fenced. A producer that is not known (its state went
- * with the least recently used, or it is new here) may begin at any sequence: the client cannot know what was forgotten,
- * so UNKNOWN_PRODUCER is never answered.
+ * The rules follow Kafka 4 (KIP-98, KIP-360): sequences are consecutive and wrap at 2^31, a new epoch starts at 0, and
+ * older epochs are fenced, also by a transaction marker. An unknown producer may start at any sequence, because it
+ * cannot know that it was evicted; UNKNOWN_PRODUCER is never returned.
  */
 import {
   lastSequence,
@@ -31,20 +27,20 @@ import { PartitionTransactions, type TransactionsSnapshot } from './transactions
 
 export type Verdict =
   | { readonly kind: 'accept' }
-  /** Would begin a transaction here: its coordinator is to be asked first. */
+  /** The batch would open a transaction, which the coordinator must verify first. */
   | { readonly kind: 'begin' }
-  /** Stored before: to be answered once what lies below `nextOffset` is committed. */
+  /** A retry. Respond once the high watermark reaches `nextOffset`. */
   | { readonly kind: 'duplicate'; readonly baseOffset: Offset; readonly nextOffset: Offset }
   | { readonly kind: 'fault'; readonly fault: Fault };
 
-/** Plain values, for any codec: `[producer id, [epoch, first sequence, last sequence, base offset, next offset, timestamp]...]`. */
+/** Serialized producer state. Part of the storage format. */
 export interface ProducersSnapshot extends TransactionsSnapshot {
   /** All batches below it are in the snapshot. */
   readonly upTo: number;
   /** Least recently used first. */
   readonly producers: readonly (readonly [producerId: number, ...batches: readonly SnapshotBatch[]])[];
 }
-/** Markers stand among the batches: they have no first sequence, and as last one that of the batch before, none, or unknown. */
+/** A marker is stored as a batch with no first sequence. Its last sequence is the previous batch's, NONE or UNKNOWN. */
 type SnapshotBatch = readonly [
   epoch: number,
   firstSequence: number,
@@ -60,16 +56,16 @@ interface Batch {
   readonly lastSequence: number;
   readonly baseOffset: Offset;
   readonly nextOffset: Offset;
-  /** Of its newest record, ms since 1970; -1: none was given. */
+  /** The batch's max timestamp, or -1 if it is missing or negative. */
   readonly timestamp: number;
 }
 
-/** Of one producer: more than its connection may have in flight, so that only a replay gets there. */
+/** Batches tracked per producer. Exceeds the in-flight request limit, so only replay reaches it. */
 const SPECULATIVE_BATCHES_MAX = REQUESTS_IN_FLIGHT_MAX + PRODUCER_BATCHES_KEPT;
 
-/** Of sequences and timestamps that there are none of. */
+/** An absent sequence or timestamp. */
 const NONE = -1;
-/** Last sequence of a producer of whom only a marker is known: its batches were deleted. Any may follow. */
+/** Last sequence of a producer whose batches were deleted, leaving only a marker. Any sequence may follow. */
 const UNKNOWN = -2;
 const ACCEPT: Verdict = { kind: 'accept' };
 const BEGIN: Verdict = { kind: 'begin' };
@@ -77,10 +73,10 @@ const BEGIN: Verdict = { kind: 'begin' };
 export class Producers {
   /** By producer id, in the order of their last append. Batches oldest first, at least one each. */
   readonly #producers = new Map<number, Batch[]>();
-  /** Whose append was the last, while it stands last there. */
+  /** The most recently used producer, to avoid reinserting it on every append. */
   #newest = NO_PRODUCER;
   #committed = 0 as Offset;
-  /** Behind the last batch taken in: a roll back to there or beyond has nothing to do. */
+  /** End offset of the last batch tracked. */
   #end = 0 as Offset;
   #producersMax: number;
   #transactions = new PartitionTransactions();
@@ -89,7 +85,6 @@ export class Producers {
     this.#producersMax = producersMax;
   }
 
-  /** Producers known. */
   get size(): number {
     return this.#producers.size;
   }
@@ -98,15 +93,15 @@ export class Producers {
     return this.#transactions;
   }
 
-  /** Nothing is known that would have to be kept. */
+  /** True if there is no state to persist. */
   get isEmpty(): boolean {
     return this.#producers.size === 0 && this.#transactions.size === 0;
   }
 
   /**
-   * May the batch whose header is at `at` be appended next? Its fields were checked at the door.
-   * @param anew its epoch has only begun: where the producer is not known, a batch before this one was refused or lost, and
-   * comes again; a marker that ends a transaction of an epoch before.
+   * Decides whether the validated batch at `at` may be appended.
+   * @param isNewEpoch the epoch has just started. An unknown producer must then begin at sequence 0, and a marker may
+   * only end a transaction of an earlier epoch.
    */
   check(header: Uint8Array, at = 0, anew = false): Verdict {
     const producerId = readProducerId(header, at);
@@ -119,14 +114,21 @@ export class Producers {
     return this.#checkTransaction(producerId, readProducerEpoch(header, at), isTransactional(header, at));
   }
 
-  /** A marker without a transaction is a repeated one: answered once that one is there, or everything where it is not known. */
+  /**
+   * A marker without an open transaction is a duplicate. It waits for the original to commit, or for all batches if the
+   * original is unknown.
+   */
   #checkMarker(producerId: number, epoch: number, anew: boolean): Verdict {
     const open = this.#transactions.epochOf(producerId);
     const before = this.#producers.get(producerId)?.at(-1);
     const last = Math.max(open, before?.epoch ?? -1);
     if (epoch < last) return refuse('PRODUCER_FENCED', producerId, `marker of epoch ${epoch} is older than ${last}`);
     if (anew && epoch === open)
-      return refuse('PRODUCER_FENCED', producerId, `marker of epoch ${epoch} is not of the transaction that has it`);
+      return refuse(
+        'PRODUCER_FENCED',
+        producerId,
+        `marker of epoch ${epoch} cannot end a transaction that began in that epoch`,
+      );
     if (open >= 0) return ACCEPT;
     const nextOffset = before?.firstSequence === NONE ? before.nextOffset : this.#end;
     return { kind: 'duplicate', baseOffset: nextOffset, nextOffset };
@@ -136,7 +138,7 @@ export class Producers {
     const open = this.#transactions.epochOf(producerId);
     if (open < 0) return transactional ? BEGIN : ACCEPT;
     if (transactional && open === epoch) return ACCEPT;
-    return refuse('INVALID_TRANSACTION_STATE', producerId, `its transaction of epoch ${open} is not over`);
+    return refuse('INVALID_TRANSACTION_STATE', producerId, `its transaction of epoch ${open} is still open`);
   }
 
   #checkSequence(producerId: number, header: Uint8Array, at: number): Verdict {
@@ -155,10 +157,10 @@ export class Producers {
     if (first === expected) return ACCEPT;
     const known = findDuplicate(batches, epoch, first, lastSequence(first, readLastOffsetDelta(header, at)));
     if (known !== null) return { kind: 'duplicate', baseOffset: known.baseOffset, nextOffset: known.nextOffset };
-    return refuse('OUT_OF_ORDER_SEQUENCE', producerId, `sequence ${first} came, ${expected} was expected`);
+    return refuse('OUT_OF_ORDER_SEQUENCE', producerId, `got sequence ${first}, expected ${expected}`);
   }
 
-  /** Takes in the batch at `at`, which carries its offset: it was accepted, or read from the log at start. */
+  /** Records an appended or replayed batch. Its base offset must be set. */
   append(header: Uint8Array, at = 0): void {
     const producerId = readProducerId(header, at);
     if (producerId === NO_PRODUCER) return;
@@ -172,13 +174,13 @@ export class Producers {
     if (this.#producers.size > this.#producersMax) this.#forgetOldest();
   }
 
-  /** Remembers at most so many from now on, those that were used last. */
+  /** Sets the producer limit and evicts the least recently used. */
   bound(producersMax: number): void {
     this.#producersMax = producersMax;
     this.#forgetOldest();
   }
 
-  /** Deleted and set again, the producer is the most recently used: the map keeps the order of insertion. */
+  /** Reinserts the producer, because the map's insertion order is the LRU order. */
   #setNewest(producerId: number, batches: Batch[]): void {
     this.#producers.delete(producerId);
     this.#producers.set(producerId, batches);
@@ -192,7 +194,7 @@ export class Producers {
     } else if (isTransactional(header, at)) this.#transactions.add(producerId, epoch, baseOffset);
   }
 
-  /** All that are known, for people. */
+  /** Lists the producers for DescribeProducers. */
   report(): { producer: number; epoch: number; lastSequence: number; lastTimestamp: number; openSince: number }[] {
     return [...this.#producers].map(([producer, batches]) => {
       const { epoch = 0, lastSequence: last = NONE, timestamp: lastTimestamp = NONE } = batches.at(-1) ?? {};
@@ -206,7 +208,7 @@ export class Producers {
     });
   }
 
-  /** Of the batches from `from` to before `to` those that say what a producer has sent last: base offsets. */
+  /** Base offsets in [from, to) of each producer's latest data batch and marker, which compaction must keep. */
   lastOnes(from: Offset, to: Offset): number[] {
     const found: number[] = [];
     for (const batches of this.#producers.values()) {
@@ -218,13 +220,13 @@ export class Producers {
     return found;
   }
 
-  /** What lies below `offset` is never rolled back. */
+  /** Advances the high watermark, below which state is never rolled back. */
   commit(offset: Offset): void {
     if (offset > this.#committed) this.#committed = offset;
     if (this.#transactions.size > 0) this.#transactions.commit(offset);
   }
 
-  /** Rolls back to `offset`: the batches from there on were cut off the log. At or above the committed offset. */
+  /** Rolls back after the log was truncated to `offset`, which is at or above the high watermark. */
   truncate(offset: Offset): void {
     if (offset >= this.#end) return;
     this.#end = offset;
@@ -236,7 +238,7 @@ export class Producers {
     }
   }
 
-  /** State of all that lies below `upTo`, the end of a batch. */
+  /** Returns the state as of `upTo`, a batch boundary. */
   snapshot(upTo: Offset): ProducersSnapshot {
     const producers: [number, ...SnapshotBatch[]][] = [];
     for (const [producerId, batches] of this.#producers) {
@@ -246,10 +248,10 @@ export class Producers {
     return { upTo, producers, ...this.#transactions.snapshot(upTo) };
   }
 
-  /** Reads what `snapshot` gave, after it was on disk: nothing about its shape is taken for granted. */
+  /** Validates and restores a snapshot read from disk. */
   static restore(snapshot: unknown, producersMax = PRODUCERS_PER_PARTITION_MAX): Result<Producers> {
     const restored = new Producers(producersMax);
-    if (typeof snapshot !== 'object' || snapshot === null) return badSnapshot('it is no map');
+    if (typeof snapshot !== 'object' || snapshot === null) return badSnapshot('it is not an object');
     const { upTo, producers, open, aborted } = snapshot as { [field: string]: unknown };
     const transactions = PartitionTransactions.restore(open, aborted);
     if (transactions === null) return badSnapshot('its transactions are wrong');
@@ -273,7 +275,7 @@ export class Producers {
     return ok(restored);
   }
 
-  /** Keeps the last batches, and before them those that count once more when the ones behind are rolled back. */
+  /** Drops old batches, keeping enough committed ones to detect duplicates after a rollback. */
   #forgetBatches(batches: Batch[]): void {
     while (
       batches.length > SPECULATIVE_BATCHES_MAX ||
@@ -290,7 +292,7 @@ export class Producers {
   }
 }
 
-/** The batch of the same epoch that has exactly these sequences, among all kept. */
+/** Finds a tracked batch with the same epoch and sequence range. */
 function findDuplicate(batches: readonly Batch[], epoch: number, first: number, last: number): Batch | null {
   for (let index = batches.length - 1; index >= 0; index--) {
     const batch = batches[index];
@@ -328,7 +330,7 @@ function batchOf(header: Uint8Array, at: number): Batch {
   };
 }
 
-/** A marker takes no sequence; of a new epoch, the next batch has the first one. */
+/** A marker consumes no sequence number. If it bumps the epoch, the next batch starts at 0. */
 function markerOf(header: Uint8Array, at: number, before: Batch | undefined): Batch {
   const epoch = readProducerEpoch(header, at);
   const newEpoch = before !== undefined && before.epoch !== epoch;

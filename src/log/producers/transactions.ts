@@ -1,26 +1,25 @@
 /**
- * The transactions of one partition: which are open, how far readers of committed records may go, and which records were
- * taken back. Fed by the batches of the log in their order, markers included, like the producers beside it (producers.ts),
- * and rolled back with them. Decides nothing about who may write.
+ * Tracks one partition's open and aborted transactions and its last stable offset. It is updated and rolled back
+ * together with the producer state.
  */
 import type { Offset } from '../../model/ids.ts';
 
-/** Records of a producer that were taken back: `[producer id, first offset]`, up to its next marker. */
+/** An aborted transaction, as listed in a fetch response. It extends to the producer's next marker. */
 export type Aborted = readonly [producerId: number, first: number];
 
-/** Plain values: `[producer id, epoch, first offset]`, and `[producer id, first offset, its marker, stable]`. */
+/** Serialized transaction state. Part of the storage format. */
 export interface TransactionsSnapshot {
   readonly open: readonly (readonly [producerId: number, epoch: number, first: number])[];
   readonly aborted: readonly AbortedEntry[];
 }
-/** `stable`: none that ended behind the marker had begun before it. */
+/** `stable` is the last stable offset after the marker: no transaction that ends later starts below it. */
 type AbortedEntry = readonly [producerId: number, first: number, marker: number, stable: number];
 
 interface Open {
   readonly producerId: number;
   readonly epoch: number;
   readonly first: number;
-  /** Offset of its marker; -1: there is none. */
+  /** Offset of the transaction's marker, or -1. */
   marker: number;
   commits: boolean;
 }
@@ -28,18 +27,18 @@ interface Open {
 const NONE: readonly Aborted[] = [];
 
 export class PartitionTransactions {
-  /** In the order in which they began: open, or ended by a marker that is not known to be listed. */
+  /** Transactions without a marker below the high watermark, in start order. */
   readonly #open = new Set<Open>();
-  /** Those without a marker. */
+  /** Transactions without any marker. */
   readonly #byProducer = new Map<number, Open>();
-  /** With a marker that is not committed, in the order of markers. */
+  /** Transactions whose marker is above the high watermark, in marker order. */
   #deciding: Open[] = [];
-  /** Ended, their markers committed, not yet in a snapshot: one of an earlier offset needs them as open. */
+  /** Completed transactions, kept because a snapshot at an earlier offset must list them as open. */
   #ended: Open[] = [];
-  /** Ascending by marker. */
+  /** Sorted by marker offset. */
   #aborted: AbortedEntry[] = [];
 
-  /** What there is to keep. */
+  /** Number of transactions tracked. */
   get size(): number {
     return this.#open.size + this.#ended.length + this.#aborted.length;
   }
@@ -54,7 +53,7 @@ export class PartitionTransactions {
     return this.#byProducer.get(producerId)?.first ?? -1;
   }
 
-  /** A batch of a transaction was appended at `first`. */
+  /** Records a transactional batch, opening a transaction if the producer has none. */
   add(producerId: number, epoch: number, first: number): void {
     if (this.#byProducer.has(producerId)) return;
     const open: Open = { producerId, epoch, first, marker: -1, commits: false };
@@ -62,7 +61,7 @@ export class PartitionTransactions {
     this.#byProducer.set(producerId, open);
   }
 
-  /** A marker was appended at `marker`. */
+  /** Records a commit or abort marker at offset `marker`. */
   end(producerId: number, commits: boolean, marker: number): void {
     const open = this.#byProducer.get(producerId);
     if (open === undefined) return;
@@ -78,7 +77,7 @@ export class PartitionTransactions {
     return otherwise;
   }
 
-  /** What lies below `offset` is committed. */
+  /** Advances the high watermark. */
   commit(offset: number): void {
     let count = 0;
     for (let next = this.#deciding[0]; next !== undefined && next.marker < offset; next = this.#deciding[count]) {
@@ -89,20 +88,20 @@ export class PartitionTransactions {
     if (count > 0) this.#deciding = this.#deciding.slice(count);
   }
 
-  /** Readers of committed records see what lies below. */
+  /** Returns the last stable offset, given the high watermark. */
   stable(committed: Offset): Offset {
     if (this.#open.size === 0) return committed;
     for (const { first } of this.#open) return Math.min(first, committed) as Offset;
     return committed;
   }
 
-  /** What was taken back of the records from `from` to before `to`. */
+  /** Returns the aborted transactions that overlap [from, to). */
   aborted(from: number, to: number): readonly Aborted[] {
     if (this.#aborted.length === 0) return NONE;
     return this.#abortedIn(from, to).map(([producerId, first]) => [producerId, first] as const);
   }
 
-  /** As {@link aborted}, each up to its marker: `[producer id, first offset, marker]`. */
+  /** Like {@link aborted}, with each marker's offset. */
   abortedRanges(from: number, to: number): readonly (readonly [producerId: number, first: number, marker: number])[] {
     return this.#abortedIn(from, to).map(([producerId, first, marker]) => [producerId, first, marker] as const);
   }
@@ -117,7 +116,7 @@ export class PartitionTransactions {
     return found;
   }
 
-  /** Index of the first entry whose marker is at `offset` or behind. */
+  /** Index of the first aborted transaction whose marker is at or after `offset`. */
   #markedFrom(offset: number): number {
     let low = 0;
     let high = this.#aborted.length;
@@ -129,7 +128,7 @@ export class PartitionTransactions {
     return low;
   }
 
-  /** Rolls back to `offset`, which is at or above what is committed. */
+  /** Rolls back to `offset`, which is at or above the high watermark. */
   truncate(offset: number): void {
     for (const open of [...this.#deciding, ...this.#byProducer.values()]) {
       if (open.first >= offset) {
@@ -144,19 +143,22 @@ export class PartitionTransactions {
     while ((this.#aborted.at(-1)?.[2] ?? -1) >= offset) this.#aborted.pop();
   }
 
-  /** These markers go, of whose transactions nothing is left: nobody is to be told of what they would end. */
+  /**
+   * Drops aborted transactions whose markers compaction is removing. A consumer told about one would wait for its
+   * marker.
+   */
   forget(markers: readonly number[]): void {
     const gone = new Set(markers);
     this.#aborted = this.#aborted.filter(([, , marker]) => !gone.has(marker));
   }
 
-  /** The log begins at `begin` now: what was taken back before it is of no interest. */
+  /** Drops aborted transactions that ended before the log start offset. */
   trim(begin: number): void {
     if ((this.#aborted[0]?.[2] ?? begin) >= begin) return;
     this.#aborted = this.#aborted.filter(([, , marker]) => marker >= begin);
   }
 
-  /** State of all that lies below `upTo`, at or below what is committed; what is asked for later is not below it. */
+  /** Returns the state as of `upTo`, which must not exceed the high watermark or decrease between calls. */
   snapshot(upTo: number): TransactionsSnapshot {
     this.#ended = this.#ended.filter(({ marker }) => marker >= upTo);
     const open = [...this.#ended, ...this.#open].filter(({ first }) => first < upTo);
@@ -167,7 +169,7 @@ export class PartitionTransactions {
     };
   }
 
-  /** Reads what `snapshot` gave, after it was on disk; null where it is not that. */
+  /** Restores a snapshot read from disk, or returns null if it is malformed. */
   static restore(open: unknown, aborted: unknown): PartitionTransactions | null {
     if (!isTable(open, 3) || !isTable(aborted, 4)) return null;
     const restored = new PartitionTransactions();
