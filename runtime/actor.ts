@@ -1,6 +1,6 @@
 /**
- * What an actor is and what it may ask of the kernel. An actor handles one message at a time, synchronously; disk,
- * network and timers answer later with a message. A throw is a crash: the supervisor decides, the ledger cleans up.
+ * The actor API. An actor handles one message at a time, synchronously; disk, network and timer results arrive as later
+ * messages. A handler that throws crashes its actor: the kernel frees its resources and applies its supervision policy.
  */
 import type { NodeId, ShardId } from '../src/model/ids.ts';
 import type {
@@ -20,14 +20,14 @@ import type {
 /** A member of a discriminated union, declared as `Inbox` at the top of its actor's file. */
 export interface Message {
   readonly type: string;
-  /** Bytes that go untouched behind the msgpack fields. Private to the receiver, or inside `lease` where there is one. */
+  /** Raw payload, sent after the msgpack-encoded fields. It lies inside `lease`, or else the receiver owns it. */
   readonly bytes?: Uint8Array;
-  /** Memory that `bytes` lies in. Moves with the message: the receiver releases it, exactly once. */
+  /** The shared memory that holds `bytes`. Ownership passes to the receiver, which must release it exactly once. */
   readonly lease?: Lease;
 }
 
 declare const inbox: unique symbol;
-/** Where to send: node, name, incarnation. A name outlives a restart, an incarnation does not; 0 means whichever is alive. */
+/** Identifies an actor. A restart keeps the name and changes the incarnation. Incarnation 0 matches any incarnation. */
 export interface Address<In extends Message = Message> {
   readonly node: NodeId;
   readonly name: string;
@@ -35,11 +35,11 @@ export interface Address<In extends Message = Message> {
   readonly [inbox]?: (message: In) => void;
 }
 
-/** Counted hold on a slot of an arena (shared memory). The slot is used again after the last hold has gone. */
+/** A counted reference to a slot of shared memory. The slot is reused after its last reference is released. */
 export interface Lease {
-  /** Exactly as long as asked for; starts on a block ({@link BLOCK_BYTES}) for lengths of a block or more. */
+  /** Has exactly the requested length. Aligned to {@link BLOCK_BYTES} if it is at least one block long. */
   readonly bytes: Uint8Array;
-  /** One more hold, for another message or another writer. */
+  /** Returns another reference to the same memory, which must be released separately. */
   retain(): Lease;
   /** @throws AssertionError when released twice. */
   release(): void;
@@ -47,7 +47,7 @@ export interface Lease {
 
 export type Sent = 'sent' | 'full';
 
-/** Answered to watchers when an actor has stopped, crashed, or its shard has died. `address` has the incarnation that ended. */
+/** Tells a watcher that an actor stopped, crashed or lost its shard. `address` names the incarnation that ended. */
 export interface Down extends Message {
   readonly type: 'down';
   readonly address: Address;
@@ -55,8 +55,8 @@ export interface Down extends Message {
 }
 
 /**
- * Clean stop, once the phases before {@link Kind.stops} of the actor's kind are over on every shard: finish what is in
- * flight, then `context.stop()`. Comes over the reply lane; who is not done by the deadline is stopped as it is.
+ * Asks an actor to finish its pending work and call `context.stop()`. Sent on the reply lane during graceful shutdown,
+ * after every shard has completed the phases before {@link Kind.stops}. Actors that miss the deadline are terminated.
  */
 export interface Drain extends Message {
   readonly type: 'drain';
@@ -64,11 +64,11 @@ export interface Drain extends Message {
 
 export interface Actor<In extends Message = Message> {
   receive(message: In, from: Address): void;
-  /** Behind the messages that it was given in one go: what is cheaper done once for all of them. May do what `receive` may. */
+  /** Called after each run of messages, for work that is cheaper in batches. May do anything that `receive` may. */
   afterTurn?(): void;
-  /** Last call, in order or after a crash: cancel what the ledger does not know. Must not send requests. */
+  /** Called after a stop or a crash, to free resources that the kernel does not track. Must not send requests. */
   stopped?(): void;
-  /** What people should see of it in `inspect`: small, structured-cloneable. Called between messages. */
+  /** Returns a small, structured-cloneable snapshot for diagnostics. Called between messages. */
   inspect?(): unknown;
 }
 export type ActorFactory<In extends Message = Message> = (
@@ -78,7 +78,7 @@ export type ActorFactory<In extends Message = Message> = (
 ) => Actor<In>;
 
 export interface Timer {
-  /** A message that is in the mailbox already still comes. */
+  /** If the timer has already fired, its message is still delivered. */
   cancel(): void;
 }
 
@@ -91,48 +91,53 @@ export interface Context<In extends Message = Message> {
   readonly log: Logger;
   /** Wall clock, ms. */
   now(): number;
-  /** Never goes back, ms. */
+  /** Monotonic clock, ms. */
   monotonic(): number;
 
   /**
-   * Enqueues, also on the same shard; never runs the receiver. `full` when its mailbox or the ring to it has no room:
-   * the message (and its lease) stays the sender's, who tries again later or says no to whoever asked.
+   * Enqueues a request; the receiver never runs inside this call. Returns `full` if its mailbox or the ring to its
+   * shard is full. The sender then still owns the message and its lease, and must retry or reject the work.
    */
   send<To extends Message>(to: Address<To>, message: To): Sent;
-  /** Answers over the reply lane, which is bounded by the requests outstanding; to an incarnation that is gone it is a dead letter. */
+  /**
+   * Sends a response on the reply lane, which is never full because outstanding requests bound its size. A response to
+   * an incarnation that has ended becomes a dead letter.
+   */
   reply<Answer extends Message>(to: Address<never>, message: Answer): void;
-  /** Delivers `message` to self once a `full` receiver may have room again. */
+  /** After `send` returned `full`, delivers `message` to this actor when a retry may succeed. */
   whenWritable(to: Address<never>, message: In): void;
-  /** Sends `message` to self after at least `ms`. Gone with the actor. */
+  /** Delivers `message` to this actor after at least `ms`. The timer is cancelled when the actor ends. */
   after(ms: number, message: In): Timer;
   /**
-   * `down` comes once when that incarnation (with 0: the present or, after a crash, the coming one) ends; at once with
-   * `unknown` when there is none, with `shard died` when its shard is away. A message that was sent and then found no room
-   * before the coming one began counts as an end. Starts kinds on `demand`, as a message would.
-   * Twice is once. Costs a ring record on another shard: watch for as long as there is business, not for each message.
+   * Requests one {@link Down} message when the target ends. Incarnation 0 means the current incarnation, or the next
+   * one if a restart is pending. `down` arrives immediately if the target does not exist (`unknown`) or its shard is
+   * down (`shard died`). It also arrives if a request from this actor overflows the mailbox of a restarting target.
+   *
+   * Watching is idempotent and starts an on-demand actor. A cross-shard watch costs a message, so keep it across
+   * requests.
    */
   watch(address: Address<never>): void;
-  /** A `down` that is on its way still comes. */
+  /** A `down` message that is already in flight is still delivered. */
   unwatch(address: Address<never>): void;
   /**
-   * Starts a child on this shard, under the supervision that the tree states for `kind`: one of this kind's `children`
-   * (ends with this actor), or one at the top of the tree that begins by `spawn` (outlives it).
+   * Starts an actor on this shard. `kind` is either one of this kind's `children`, which ends with this actor, or a
+   * top-level kind with `begins: 'spawn'`, which outlives it.
    */
   spawn<Child extends Message>(kind: string, key: string, init: unknown): Address<Child>;
-  /** Stops this actor after the present message. */
+  /** Stops this actor after the current message. */
   stop(): void;
 
-  /** Shared, page-aligned memory of this shard. `null` when the arena has no room now. */
+  /** Allocates shared memory from this shard's arena. Returns null if the arena is full. */
   lease(length: number): Lease | null;
-  /** Delivers `message` to self once the arena may have room again. */
+  /** After `lease` returned null, delivers `message` to this actor when a retry may succeed. */
   whenLeasable(message: In): void;
 
   readonly disk: ActorDisk<In>;
   readonly network: ActorNetwork<In>;
-  /** Runs a CPU-heavy job in the pool; the answer is the message that `answer` makes. */
-  run(job: string, argument: unknown, answer: (error: string | null, result: unknown) => In): void;
-  /** Begins what calls back once, at any time, and hears of it by a message. */
-  when<T>(begin: (done: (value: T) => void) => void, answer: (value: T) => In): void;
+  /** Runs a CPU-heavy job in the thread pool. The callback converts the result into a message to this actor. */
+  run(job: string, argument: unknown, toMessage: (error: string | null, result: unknown) => In): void;
+  /** Starts an operation that calls back exactly once, and delivers its result to this actor as a message. */
+  when<T>(begin: (done: (value: T) => void) => void, toMessage: (value: T) => In): void;
   count(counter: string, by: number): void;
   gauge(counter: string, value: number): void;
 }
@@ -140,89 +145,96 @@ export interface Context<In extends Message = Message> {
 type Answer<In> = (error: DiskError | null) => In;
 type AnswerWith<T, In> = (error: DiskError | null, value: T | undefined) => In;
 /**
- * The disk port, with answers as messages to self (over the reply lane). Open files and I/O in flight are in the
- * ledger: when the actor crashes, its I/O is waited for and its files are closed before it starts again.
+ * The disk port, with results delivered as messages on the reply lane. If the actor crashes, the kernel waits for its
+ * pending I/O and closes its files before restarting it.
  */
 export interface ActorDisk<In extends Message> {
-  open(path: string, options: OpenOptions, answer: AnswerWith<DiskFile, In>): void;
-  close(file: DiskFile, answer: Answer<In>): void;
-  write(file: DiskFile, views: readonly Uint8Array[], position: number, answer: Answer<In>): void;
-  read(file: DiskFile, into: Uint8Array, position: number, answer: AnswerWith<number, In>): void;
-  sync(file: DiskFile, answer: Answer<In>): void;
-  size(file: DiskFile, answer: AnswerWith<number, In>): void;
-  truncate(file: DiskFile, length: number, answer: Answer<In>): void;
-  makeFolder(path: string, answer: Answer<In>): void;
-  syncFolder(path: string, answer: Answer<In>): void;
-  rename(from: string, to: string, answer: Answer<In>): void;
-  remove(path: string, answer: Answer<In>): void;
-  list(path: string, answer: AnswerWith<readonly DiskEntry[], In>): void;
-  readAll(path: string, answer: AnswerWith<Uint8Array, In>): void;
-  replace(path: string, bytes: Uint8Array, answer: Answer<In>): void;
-  space(answer: AnswerWith<DiskSpace, In>): void;
+  open(path: string, options: OpenOptions, toMessage: AnswerWith<DiskFile, In>): void;
+  close(file: DiskFile, toMessage: Answer<In>): void;
+  write(file: DiskFile, views: readonly Uint8Array[], position: number, toMessage: Answer<In>): void;
+  read(file: DiskFile, into: Uint8Array, position: number, toMessage: AnswerWith<number, In>): void;
+  sync(file: DiskFile, toMessage: Answer<In>): void;
+  size(file: DiskFile, toMessage: AnswerWith<number, In>): void;
+  truncate(file: DiskFile, length: number, toMessage: Answer<In>): void;
+  makeFolder(path: string, toMessage: Answer<In>): void;
+  syncFolder(path: string, toMessage: Answer<In>): void;
+  rename(from: string, to: string, toMessage: Answer<In>): void;
+  remove(path: string, toMessage: Answer<In>): void;
+  list(path: string, toMessage: AnswerWith<readonly DiskEntry[], In>): void;
+  readAll(path: string, toMessage: AnswerWith<Uint8Array, In>): void;
+  replace(path: string, bytes: Uint8Array, toMessage: Answer<In>): void;
+  space(toMessage: AnswerWith<DiskSpace, In>): void;
 }
 
-/** The network port, with answers as messages to self. Sockets and listeners are in the ledger: closed with their actor. */
+/** The network port, with results delivered as messages. Sockets and listeners close when their actor ends. */
 export interface ActorNetwork<In extends Message> {
   /**
-   * Each connection comes as the message that `accept` makes (when the mailbox is full it is closed at once), paused and
-   * without handlers, until this actor or the one it hands the socket to (in the `init` of `spawn`) attaches to it.
+   * Delivers each new connection as the message that `accept` builds, or closes it if the mailbox is full. The socket
+   * stays paused until an actor attaches to it: this one, or one that receives the socket in the `init` of `spawn`.
    */
   listen(
     options: ListenOptions,
     accept: (socket: Socket) => In,
-    answer: (error: string | null, listening: Listening | undefined) => In,
+    toMessage: (error: string | null, listening: Listening | undefined) => In,
   ): void;
-  /** No new connections; answers once the port is free. */
-  close(listening: Listening, answer: (error: null) => In): void;
+  /** Stops accepting connections. Completes when the port is free. */
+  close(listening: Listening, toMessage: (error: null) => In): void;
   /**
-   * Takes the socket over and lets data arrive. The handlers run outside the actor, in the socket's callback: they copy
-   * the chunk (into memory of `lease`, which may be called there), may pause the socket, and {@link deliver} a message to
-   * self. A throw in them is a crash of the actor.
+   * Takes ownership of the socket and starts reading. The handlers run in the socket's callback, outside `receive`.
+   * They must copy the chunk, and may call `lease`, pause the socket and {@link deliver} a message. If they throw, the
+   * actor crashes.
    */
   attach(socket: Socket, handlers: SocketHandlers): void;
-  /** To self, from a socket's handler, as a request. `full`: keep it, pause, and go on with the actor's next message. */
+  /** Sends a request to this actor from a socket handler. On `full`, pause the socket and retry at the next message. */
   deliver(message: In): Sent;
-  /** As {@link Socket.write}: views and their leases must stay until the answer; a crash waits for it before it releases them. */
-  write(socket: Socket, views: readonly Uint8Array[], answer: Answer<In>): void;
+  /**
+   * See {@link Socket.write}. The views and their leases must stay valid until the write completes. After a crash, the
+   * kernel waits for the write before releasing them.
+   */
+  write(socket: Socket, views: readonly Uint8Array[], toMessage: Answer<In>): void;
 }
 
-// ---- supervision, as data
+// ---- supervision
 
-/** What happens after a crash: go on with the same state, start anew, end, or crash the parent in turn. */
+/** What follows a crash: continue with the same state, restart, stop for good, or crash the parent. */
 export type Directive = 'resume' | 'restart' | 'stop' | 'escalate';
 export interface Supervision {
   readonly directive: Directive;
-  /** More crashes than this within the window escalate; `stop` never does. */
+  /** More crashes than this within `windowMs` escalate, unless the directive is `stop`. */
   readonly crashesMax: number;
   readonly windowMs: number;
-  /** Wait before a restart: doubles from the first to the most. */
+  /** Initial and maximum restart delay. The delay doubles with each crash. */
   readonly backoffMs: readonly [first: number, most: number];
 }
-/** One kind of actor in the tree. Names are `kind` or `kind/key`. */
+/** An actor type in the supervision tree. Its actors are named `kind` or `kind/key`. */
 export interface Kind {
-  /** An {@link ActorFactory}; declared as a method, so that one of any inbox will do. */
+  /** An {@link ActorFactory}. Declared as a method so that TypeScript accepts a factory for any inbox type. */
   make(context: Context<never>, key: string, init: unknown): Actor<never>;
   readonly supervision: Supervision;
   /**
-   * The shard that `key` lives on. Absent: on the shard that spawned it, and the name says which:
-   * keys of such kinds start with `<shard>.`.
+   * Maps a key to its shard. If absent, the actor runs on the shard that spawned it and its key starts with `<shard>.`.
    */
   readonly place?: (key: string, shards: number) => number;
-  /** `start`: one on its shard from the beginning, per key in `keys`. `demand`: with the first message to it. `spawn`: by its parent. */
+  /**
+   * When actors are created: at shard `start` (one per key in `keys`), on `demand` by the first message, or by `spawn`.
+   */
   readonly begins: 'start' | 'demand' | 'spawn';
-  /** Keys of kinds that begin at start. */
+  /** The keys of the actors to create when `begins` is `start`. */
   readonly keys?: (shards: number) => readonly string[];
-  /** Mailbox bound, in messages; the reply lane is beside it. */
+  /** Maximum number of queued requests. Replies do not count. */
   readonly mailboxMax: number;
-  /** Its actors run when the others have done what they can in a turn, and so find all of it at once. */
+  /** Schedules these actors last in each turn, so that they can batch the requests of the other actors. */
   readonly gathers?: true;
   /**
-   * Phase of a clean stop in which actors of this kind get {@link Drain}: 0 listeners, 1 connections, 3 coordinators and
-   * catalog, 5 partitions, 9 journals. From then on none of the kind starts. Absent: stopped after all phases, unasked.
+   * The shutdown phase in which these actors receive {@link Drain}: 0 listeners, 1 connections, 3 coordinators and
+   * catalog, 5 partitions, 9 journals. None is started from that phase on. If absent, they are terminated after the
+   * last phase.
    */
   readonly stops?: number;
-  /** Children by kind, names unique in the whole tree: they end with their parent, and it crashes when they escalate. */
+  /**
+   * Child kinds, with names unique in the tree. A child ends with its parent, and crashes the parent if it escalates.
+   */
   readonly children?: Readonly<Record<string, Kind>>;
 }
-/** The whole node: actors/node.ts holds the one literal of it. */
+/** A supervision tree. The broker's tree is defined in actors/node.ts. */
 export type Tree = Readonly<Record<string, Kind>>;

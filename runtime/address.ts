@@ -1,21 +1,21 @@
 /**
- * Names of actors and where they live: `kind` or `kind/key`, placed by the tree alone, so that every shard finds the same
- * shard for a name without asking. It never knows whether an actor is alive.
+ * Maps an actor name (`kind` or `kind/key`) to its shard. The result depends only on the supervision tree, so all
+ * shards agree without coordination. It does not tell whether the actor is running.
  */
 import type { Kind, Tree } from './actor.ts';
 
-/** Names looked up lately; forgotten together when there are too many (connections come and go). */
-const REMEMBERED_MAX = 16_384;
+/** The lookup cache is cleared at this size, because every connection adds a name. */
+const CACHE_ENTRIES_MAX = 16_384;
 
 export interface Placement {
   readonly kindName: string;
   readonly kind: Kind;
-  /** Empty for a name without one. */
+  /** Empty if the name has no key. */
   readonly key: string;
   readonly shard: number;
 }
 
-/** The place a key of a kind without `place` names at its front: `<shard>.`. @returns -1 when it names none. */
+/** Parses the `<shard>.` prefix of a key. Returns -1 if there is none. */
 function shardInKey(key: string): number {
   const dot = key.indexOf('.');
   return dot > 0 ? Number(key.slice(0, dot)) : -1;
@@ -24,24 +24,24 @@ function shardInKey(key: string): number {
 export class Placements {
   readonly kinds = new Map<string, Kind>();
   readonly #shards: number;
-  readonly #remembered = new Map<string, Placement | null>();
+  readonly #cache = new Map<string, Placement | null>();
 
   constructor(tree: Tree, shards: number) {
     this.#shards = shards;
-    this.#gather(tree);
+    this.#registerKinds(tree);
   }
 
-  /** @returns null for a kind that the tree does not have, or a key that is on no shard. */
+  /** Returns null if the kind is unknown or the key maps to no shard. */
   find(name: string): Placement | null {
-    const known = this.#remembered.get(name);
+    const known = this.#cache.get(name);
     if (known !== undefined) return known;
     const place = this.#locate(name);
-    if (this.#remembered.size >= REMEMBERED_MAX) this.#remembered.clear();
-    this.#remembered.set(name, place);
+    if (this.#cache.size >= CACHE_ENTRIES_MAX) this.#cache.clear();
+    this.#cache.set(name, place);
     return place;
   }
 
-  /** Names of kinds that begin at start, on one shard. */
+  /** Yields the names of the actors that `shard` creates at startup. */
   *atStart(shard: number): Generator<string> {
     for (const [kindName, kind] of this.kinds) {
       if (kind.begins !== 'start') continue;
@@ -63,11 +63,11 @@ export class Placements {
     return { kindName, kind, key, shard };
   }
 
-  #gather(kinds: Tree): void {
+  #registerKinds(kinds: Tree): void {
     for (const [kindName, kind] of Object.entries(kinds)) {
-      if (this.kinds.has(kindName)) throw new Error(`the tree names the kind ${kindName} twice`);
+      if (this.kinds.has(kindName)) throw new Error(`the supervision tree defines the kind ${kindName} twice`);
       this.kinds.set(kindName, kind);
-      if (kind.children !== undefined) this.#gather(kind.children);
+      if (kind.children !== undefined) this.#registerKinds(kind.children);
     }
   }
 }

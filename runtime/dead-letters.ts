@@ -1,16 +1,16 @@
 /**
- * Where undeliverable messages end: an ordinary actor that counts them by receiver's kind, type and reason, and logs the
- * first of each, the rest in numbers. It never sends them on. What is for an incarnation that has ended is no fault, and no news: every
- * client that is cut off leaves some.
+ * Counts undeliverable messages by message type, receiver kind and reason. Logs the first of each category and then
+ * periodic totals. Messages to an actor that has ended are logged at debug level only, since any disconnect causes
+ * some.
  *
- * Lives on: every shard. View: what its own shard could not deliver.
+ * Lives on: every shard. View: the messages that its shard could not deliver.
  */
 import type { NodeId } from '../src/model/ids.ts';
 import type { Actor, Address, Context, Kind, Message } from './actor.ts';
 
 export const DEAD_LETTERS = 'dead-letters';
 
-/** Why a message is not delivered: the incarnation that it was for has ended. */
+/** Dead-letter reason: the target incarnation has ended. */
 export const GONE = 'gone';
 
 export interface DeadLetter extends Message {
@@ -23,14 +23,13 @@ export interface DeadLetter extends Message {
 }
 type Inbox = DeadLetter | { readonly type: 'report' };
 
-/** What `inspect` shows. */
 export interface DeadLettersView {
   readonly total: number;
   readonly kinds: readonly { readonly what: string; readonly count: number }[];
 }
 
 const REPORT_EVERY_MS = 60_000;
-/** Kinds told apart; the rest is counted together. */
+/** Categories beyond this limit are counted together as `others`. */
 const KINDS_MAX = 1_000;
 
 export const deadLettersAddress = (node: NodeId, shard: number): Address<DeadLetter> => ({
@@ -42,7 +41,7 @@ export const deadLettersAddress = (node: NodeId, shard: number): Address<DeadLet
 class DeadLetters implements Actor<Inbox> {
   readonly #context: Context<Inbox>;
   readonly #counts = new Map<string, number>();
-  /** Since the last report. */
+  /** Dead letters since the last logged total. */
   #unreported = 0;
 
   constructor(context: Context<Inbox>) {
@@ -74,7 +73,7 @@ class DeadLetters implements Actor<Inbox> {
       this.#counts.set(what, 1);
       const { log } = this.#context;
       const fields = { letter, to: to.name, from: from.name, reason };
-      if (reason === GONE) log.debug(fields, 'who a message was for has gone');
+      if (reason === GONE) log.debug(fields, 'dropped a message for an actor that has ended');
       else log.warn(fields, 'a message could not be delivered');
       return;
     }
@@ -84,7 +83,6 @@ class DeadLetters implements Actor<Inbox> {
   }
 }
 
-/** For the tree. */
 export const deadLetters: Kind = {
   make: (context: Context<Inbox>) => new DeadLetters(context),
   supervision: { directive: 'restart', crashesMax: 10, windowMs: 60_000, backoffMs: [100, 10_000] },

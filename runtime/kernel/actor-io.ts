@@ -1,6 +1,6 @@
 /**
- * The ports as an actor sees them: every completion becomes a message to self, every file, socket and operation stands in
- * the ledger. An answer for an incarnation that is gone is dropped, and what came with it is closed by the ledger.
+ * Adapts the disk and network ports for actors. Each completion becomes a message, and each file, socket and pending
+ * operation is tracked. If the actor has ended, the completion is dropped and anything it opened is closed.
  */
 import { assert } from '../../src/model/assert.ts';
 import type { ActorDisk, ActorNetwork, Message, Sent } from '../actor.ts';
@@ -21,138 +21,138 @@ import type {
 } from '../ports.ts';
 import type { ResourceTracker } from './resource-tracker.ts';
 
-type Answer = (error: DiskError | null) => Message;
-type AnswerWith<T> = (error: DiskError | null, value: T | undefined) => Message;
+type ToMessage = (error: DiskError | null) => Message;
+type ValueToMessage<T> = (error: DiskError | null, value: T | undefined) => Message;
 
-/** The incarnation that the answers are for. */
+/** The actor incarnation that started the I/O. */
 export interface IoOwner {
-  readonly ledger: ResourceTracker;
+  readonly resources: ResourceTracker;
   readonly ports: Ports;
-  /** Enqueues what `make` answers on the reply lane; a throw in it is a crash. */
-  answer(make: () => Message): void;
-  /** Runs the actor's code outside of its turn; a throw in it is a crash. */
-  outside(run: () => void): void;
+  /** Enqueues the result of `make` on the reply lane. If `make` throws, the actor crashes. */
+  complete(make: () => Message): void;
+  /** Runs actor code from an I/O callback. If it throws, the actor crashes. */
+  runGuarded(run: () => void): void;
   deliver(message: Message): Sent;
 }
 
-function done(asker: IoOwner, answer: Answer): Done {
-  asker.ledger.begin();
+function done(owner: IoOwner, toMessage: ToMessage): Done {
+  owner.resources.begin();
   return (error) => {
-    if (asker.ledger.finish()) asker.answer(() => answer(error));
+    if (owner.resources.finish()) owner.complete(() => toMessage(error));
   };
 }
 
-function doneWith<T>(asker: IoOwner, answer: AnswerWith<T>): DoneWith<T> {
-  asker.ledger.begin();
+function doneWith<T>(owner: IoOwner, toMessage: ValueToMessage<T>): DoneWith<T> {
+  owner.resources.begin();
   return (error, value) => {
-    if (asker.ledger.finish()) asker.answer(() => answer(error, value));
+    if (owner.resources.finish()) owner.complete(() => toMessage(error, value));
   };
 }
 
-export class DiskOfActor implements ActorDisk<Message> {
-  readonly #asker: IoOwner;
+export class TrackedDisk implements ActorDisk<Message> {
+  readonly #owner: IoOwner;
   readonly #disk: Disk;
 
-  constructor(asker: IoOwner) {
-    this.#asker = asker;
-    this.#disk = asker.ports.disk;
+  constructor(owner: IoOwner) {
+    this.#owner = owner;
+    this.#disk = owner.ports.disk;
   }
 
-  open(path: string, options: OpenOptions, answer: AnswerWith<DiskFile>): void {
-    const opened = doneWith(this.#asker, answer);
+  open(path: string, options: OpenOptions, toMessage: ValueToMessage<DiskFile>): void {
+    const opened = doneWith(this.#owner, toMessage);
     this.#disk.open(path, options, (error, file) => {
-      if (file !== undefined) this.#asker.ledger.addFile(file);
+      if (file !== undefined) this.#owner.resources.addFile(file);
       opened(error, file);
     });
   }
 
-  close(file: DiskFile, answer: Answer): void {
-    this.#asker.ledger.removeFile(file);
-    this.#disk.close(file, done(this.#asker, answer));
+  close(file: DiskFile, toMessage: ToMessage): void {
+    this.#owner.resources.removeFile(file);
+    this.#disk.close(file, done(this.#owner, toMessage));
   }
 
-  write(file: DiskFile, views: readonly Uint8Array[], position: number, answer: Answer): void {
-    this.#disk.write(file, views, position, done(this.#asker, answer));
+  write(file: DiskFile, views: readonly Uint8Array[], position: number, toMessage: ToMessage): void {
+    this.#disk.write(file, views, position, done(this.#owner, toMessage));
   }
 
-  read(file: DiskFile, into: Uint8Array, position: number, answer: AnswerWith<number>): void {
-    this.#disk.read(file, into, position, doneWith(this.#asker, answer));
+  read(file: DiskFile, into: Uint8Array, position: number, toMessage: ValueToMessage<number>): void {
+    this.#disk.read(file, into, position, doneWith(this.#owner, toMessage));
   }
 
-  sync(file: DiskFile, answer: Answer): void {
-    this.#disk.sync(file, done(this.#asker, answer));
+  sync(file: DiskFile, toMessage: ToMessage): void {
+    this.#disk.sync(file, done(this.#owner, toMessage));
   }
 
-  size(file: DiskFile, answer: AnswerWith<number>): void {
-    this.#disk.size(file, doneWith(this.#asker, answer));
+  size(file: DiskFile, toMessage: ValueToMessage<number>): void {
+    this.#disk.size(file, doneWith(this.#owner, toMessage));
   }
 
-  truncate(file: DiskFile, length: number, answer: Answer): void {
-    this.#disk.truncate(file, length, done(this.#asker, answer));
+  truncate(file: DiskFile, length: number, toMessage: ToMessage): void {
+    this.#disk.truncate(file, length, done(this.#owner, toMessage));
   }
 
-  makeFolder(path: string, answer: Answer): void {
-    this.#disk.makeFolder(path, done(this.#asker, answer));
+  makeFolder(path: string, toMessage: ToMessage): void {
+    this.#disk.makeFolder(path, done(this.#owner, toMessage));
   }
 
-  syncFolder(path: string, answer: Answer): void {
-    this.#disk.syncFolder(path, done(this.#asker, answer));
+  syncFolder(path: string, toMessage: ToMessage): void {
+    this.#disk.syncFolder(path, done(this.#owner, toMessage));
   }
 
-  rename(from: string, to: string, answer: Answer): void {
-    this.#disk.rename(from, to, done(this.#asker, answer));
+  rename(from: string, to: string, toMessage: ToMessage): void {
+    this.#disk.rename(from, to, done(this.#owner, toMessage));
   }
 
-  remove(path: string, answer: Answer): void {
-    this.#disk.remove(path, done(this.#asker, answer));
+  remove(path: string, toMessage: ToMessage): void {
+    this.#disk.remove(path, done(this.#owner, toMessage));
   }
 
-  list(path: string, answer: AnswerWith<readonly DiskEntry[]>): void {
-    this.#disk.list(path, doneWith(this.#asker, answer));
+  list(path: string, toMessage: ValueToMessage<readonly DiskEntry[]>): void {
+    this.#disk.list(path, doneWith(this.#owner, toMessage));
   }
 
-  readAll(path: string, answer: AnswerWith<Uint8Array>): void {
-    this.#disk.readAll(path, doneWith(this.#asker, answer));
+  readAll(path: string, toMessage: ValueToMessage<Uint8Array>): void {
+    this.#disk.readAll(path, doneWith(this.#owner, toMessage));
   }
 
-  replace(path: string, bytes: Uint8Array, answer: Answer): void {
-    this.#disk.replace(path, bytes, done(this.#asker, answer));
+  replace(path: string, bytes: Uint8Array, toMessage: ToMessage): void {
+    this.#disk.replace(path, bytes, done(this.#owner, toMessage));
   }
 
-  space(answer: AnswerWith<DiskSpace>): void {
-    this.#disk.space(doneWith(this.#asker, answer));
+  space(toMessage: ValueToMessage<DiskSpace>): void {
+    this.#disk.space(doneWith(this.#owner, toMessage));
   }
 }
 
-/** A socket from its accept on: whose it is, and what to call. */
-class Accepted implements SocketHandlers {
+/** Tracks which actor owns an accepted socket, and forwards socket events to that actor's handlers. */
+class AcceptedSocket implements SocketHandlers {
   readonly socket: Socket;
   #owner: IoOwner;
   #handlers: SocketHandlers | null = null;
-  /** It was closed before anybody attached to it. */
+  /** The close reason, kept in case the socket closes before an actor attaches. */
   #closed: string | null = null;
 
   constructor(socket: Socket, owner: IoOwner) {
     this.socket = socket;
     this.#owner = owner;
-    owner.ledger.addSocket(socket);
+    owner.resources.addSocket(socket);
   }
 
   takeOver(owner: IoOwner, handlers: SocketHandlers): void {
-    assert(this.#handlers === null, 'attached twice');
-    this.#owner.ledger.removeSocket(this.socket);
+    assert(this.#handlers === null, 'the socket is already attached');
+    this.#owner.resources.removeSocket(this.socket);
     this.#owner = owner;
     this.#handlers = handlers;
     const reason = this.#closed;
     if (reason === null) {
-      owner.ledger.addSocket(this.socket);
+      owner.resources.addSocket(this.socket);
       this.socket.resume();
     } else owner.ports.clock.soon(() => this.#call(() => handlers.closed(reason)));
   }
 
   data(chunk: Uint8Array): void {
     const handlers = this.#handlers;
-    // Nobody attached: it was refused, and what the other side still sends is thrown away.
+    // A socket without handlers was rejected, so its data is discarded.
     if (handlers !== null) this.#call(() => handlers.data(chunk));
   }
 
@@ -160,79 +160,79 @@ class Accepted implements SocketHandlers {
     const handlers = this.#handlers;
     this.#closed = reason;
     if (handlers !== null) this.#call(() => handlers.closed(reason));
-    this.#owner.ledger.removeSocket(this.socket);
+    this.#owner.resources.removeSocket(this.socket);
   }
 
   #call(run: () => void): void {
-    if (!this.#owner.ledger.ended) this.#owner.outside(run);
+    if (!this.#owner.resources.ended) this.#owner.runGuarded(run);
   }
 }
 
-/** Sockets are handed from actor to actor as they are; this is how attach() finds the rest. */
-const accepted = new WeakMap<Socket, Accepted>();
+/** Actors pass bare sockets to each other; `attach` looks up their ownership state here. */
+const accepted = new WeakMap<Socket, AcceptedSocket>();
 
-export class NetworkOfActor implements ActorNetwork<Message> {
-  readonly #asker: IoOwner;
+export class TrackedNetwork implements ActorNetwork<Message> {
+  readonly #owner: IoOwner;
 
-  constructor(asker: IoOwner) {
-    this.#asker = asker;
+  constructor(owner: IoOwner) {
+    this.#owner = owner;
   }
 
   listen(
     options: ListenOptions,
     accept: (socket: Socket) => Message,
-    answer: (error: string | null, listening: Listening | undefined) => Message,
+    toMessage: (error: string | null, listening: Listening | undefined) => Message,
   ): void {
-    const asker = this.#asker;
-    asker.ledger.begin();
-    asker.ports.network.listen(
+    const owner = this.#owner;
+    owner.resources.begin();
+    owner.ports.network.listen(
       options,
       (socket) => this.#accept(socket, accept),
       (error, listening) => {
-        if (listening !== undefined) asker.ledger.addListening(listening);
-        if (asker.ledger.finish()) asker.answer(() => answer(error, listening));
+        if (listening !== undefined) owner.resources.addListening(listening);
+        if (owner.resources.finish()) owner.complete(() => toMessage(error, listening));
       },
     );
   }
 
-  close(listening: Listening, answer: (error: null) => Message): void {
-    const asker = this.#asker;
-    asker.ledger.removeListening(listening);
-    asker.ledger.begin();
+  close(listening: Listening, toMessage: (error: null) => Message): void {
+    const owner = this.#owner;
+    owner.resources.removeListening(listening);
+    owner.resources.begin();
     listening.close(() => {
-      if (asker.ledger.finish()) asker.answer(() => answer(null));
+      if (owner.resources.finish()) owner.complete(() => toMessage(null));
     });
   }
 
   attach(socket: Socket, handlers: SocketHandlers): void {
     const known = accepted.get(socket);
     assert(known !== undefined, 'attached to a socket that was not accepted');
-    known.takeOver(this.#asker, handlers);
+    known.takeOver(this.#owner, handlers);
   }
 
   deliver(message: Message): Sent {
-    return this.#asker.deliver(message);
+    return this.#owner.deliver(message);
   }
 
-  write(socket: Socket, views: readonly Uint8Array[], answer: Answer): void {
-    socket.write(views, done(this.#asker, answer));
+  write(socket: Socket, views: readonly Uint8Array[], toMessage: ToMessage): void {
+    socket.write(views, done(this.#owner, toMessage));
   }
 
   #accept(socket: Socket, accept: (socket: Socket) => Message): SocketHandlers {
-    const asker = this.#asker;
+    const owner = this.#owner;
     socket.pause();
-    if (asker.ledger.ended) {
+    if (owner.resources.ended) {
       socket.destroy();
       return refusedSocket;
     }
-    const known = new Accepted(socket, asker);
+    const known = new AcceptedSocket(socket, owner);
     accepted.set(socket, known);
-    asker.outside(() => {
-      if (asker.deliver(accept(socket)) === 'full') socket.destroy();
+    owner.runGuarded(() => {
+      if (owner.deliver(accept(socket)) === 'full') socket.destroy();
     });
     return known;
   }
 }
 
-/** A connection that came while its listener was closing. */
+/** Handlers for a connection that arrives while its listener is closing. */
 const refusedSocket: SocketHandlers = { data() {}, closed() {} };

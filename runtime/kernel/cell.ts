@@ -1,46 +1,21 @@
 /**
- * One actor's place on its shard: its name, its mailbox, its incarnations one after the other, its children and those who
- * watch it. Carries out what supervision decides. A crash ends the incarnation and what waits in its mailbox; what comes
- * afterwards waits for the next one, which begins once the ledger of the last has settled.
+ * A cell holds the state of an actor that survives restarts (name, mailbox, children, watchers) and applies
+ * supervision. A crash discards the queued messages. Later messages wait for the next incarnation, which starts after
+ * the previous one's resources have been released (`settling`) and the backoff has passed (`resting`).
  *
- *     fresh ─▶ running ─▶ settling ─▶ resting (back-off) ─▶ fresh …
+ *     fresh ─▶ running ─▶ settling ─▶ resting ─▶ fresh …
  *                             └────▶ gone
  */
 import { assert } from '../../src/model/assert.ts';
-import type { NodeId, ShardId } from '../../src/model/ids.ts';
-import type { Actor, Address, Down, Drain, Kind, Lease, Message } from '../actor.ts';
-import type { Arena } from '../memory/arena.ts';
-import { ArenaLease } from '../memory/arena-lease.ts';
-import type { Ports, TimerHandle } from '../ports.ts';
+import type { Actor, Address, Down, Drain, Kind, Message } from '../actor.ts';
+import { asArenaLease } from '../memory/arena-lease.ts';
+import type { TimerHandle } from '../ports.ts';
 import { ActorContext } from './context.ts';
+import type { Host, KernelCell, KernelContext } from './host.ts';
 import { Mailbox } from './mailbox.ts';
 import type { Held } from './resource-tracker.ts';
-import type { Router } from './router.ts';
 import { CrashHistory } from './supervision.ts';
 import type { Watchers } from './watchers.ts';
-
-/** What a cell needs of its shard. */
-export interface Host {
-  readonly node: NodeId;
-  readonly shard: ShardId;
-  readonly shards: number;
-  readonly ports: Ports;
-  readonly arena: Arena;
-  readonly post: Router;
-  nextIncarnation(): number;
-  /** Runs the cell in this turn or the next. */
-  ready(cell: Cell): void;
-  /** False from the phase on in which its kind stops. */
-  starts(kind: Kind): boolean;
-  spawn(parent: Cell, kind: string, key: string, init: unknown): Address;
-  whenLeasable(context: ActorContext, message: Message): void;
-  /** Its thread is as good as gone. */
-  readonly dead: boolean;
-  /** The name is free. */
-  gone(cell: Cell): void;
-  /** The top of the tree was asked to decide: the shard ends. */
-  failed(error: Error): void;
-}
 
 type State = 'fresh' | 'running' | 'settling' | 'resting' | 'gone';
 
@@ -57,18 +32,18 @@ export interface CellView {
 const DRAIN: Drain = { type: 'drain' };
 const NOTHING_HELD: Held = { leases: 0, timers: 0, files: 0, sockets: 0, operations: 0 };
 
-export class Cell {
+export class Cell implements KernelCell {
   readonly name: string;
   readonly kind: Kind;
   readonly mailbox: Mailbox;
-  /** Of the present incarnation, or the coming one. */
+  /** The address of the current incarnation, or of the next one during a restart. */
   address: Address;
   parent: Cell | null;
   children: Set<Cell> | null = null;
   watchers: Watchers | null = null;
-  /** Who found the mailbox full. */
-  writers: { readonly context: ActorContext; readonly message: Message }[] | null = null;
-  /** Stands in the shard's queue. */
+  /** Senders to notify when the full mailbox has space again. */
+  blockedSenders: { readonly context: KernelContext; readonly message: Message }[] | null = null;
+  /** True while the cell is in the shard's run queue. */
   queued = false;
   readonly #host: Host;
   readonly #key: string;
@@ -76,11 +51,11 @@ export class Cell {
   #state: State = 'fresh';
   #context: ActorContext | null = null;
   #actor: Actor<never> | null = null;
-  #stopAsked = false;
+  #stopRequested = false;
   #crashes: CrashHistory | null = null;
-  /** After settling: another incarnation follows, not before this (monotonic, ms); null: the end. */
-  #againAt: number | null = null;
-  #rest: TimerHandle | null = null;
+  /** Earliest restart time (monotonic, ms), or null if no restart is planned. */
+  #restartAt: number | null = null;
+  #backoffTimer: TimerHandle | null = null;
 
   constructor(host: Host, name: string, key: string, kind: Kind, parent: Cell | null, init: unknown) {
     this.#host = host;
@@ -97,14 +72,14 @@ export class Cell {
     return this.#context;
   }
 
-  /** Messages to it will be handled, now or by its next incarnation. */
+  /** True if the current or the next incarnation will handle a message sent now. */
   get expected(): boolean {
     if (this.#state === 'settling')
-      return this.#againAt !== null || (this.kind.begins === 'demand' && this.#host.starts(this.kind));
+      return this.#restartAt !== null || (this.kind.begins === 'demand' && this.#host.starts(this.kind));
     return this.#state !== 'gone';
   }
 
-  /** Its mailbox empties by itself; otherwise it may take long. */
+  /** True if the mailbox is being processed; false while the actor stops or waits to restart. */
   get active(): boolean {
     return this.#state === 'running' || this.#state === 'fresh';
   }
@@ -121,9 +96,9 @@ export class Cell {
     if (this.active) this.#host.ready(this);
   }
 
-  /** Handles up to `messagesMax` messages. @returns how many. */
+  /** Handles up to `messagesMax` messages and returns how many it handled. */
   run(messagesMax: number): number {
-    if (this.#state === 'fresh') this.#begin();
+    if (this.#state === 'fresh') this.#start();
     let handled = 0;
     while (handled < messagesMax && this.#state === 'running' && this.mailbox.take()) {
       handled += 1;
@@ -131,19 +106,19 @@ export class Cell {
     }
     if (handled > 0 && this.#state === 'running') this.#afterTurn();
     if (this.#state === 'running' && this.mailbox.length > 0) this.#host.ready(this);
-    if (this.writers !== null && this.mailbox.roomy) this.#tellWriters();
+    if (this.blockedSenders !== null && this.mailbox.roomy) this.#wakeBlockedSenders();
     return handled;
   }
 
   #handle(message: Message, from: Address): void {
     const context = this.#context as ActorContext;
-    if (message.lease !== undefined) held(message.lease).moveTo(context.ledger);
+    if (message.lease !== undefined) asArenaLease(message.lease).moveTo(context.resources);
     try {
       (this.#actor as Actor).receive(message, from);
     } catch (error) {
       this.crashed(asError(error), message.type);
     }
-    if (this.#stopAsked) this.#end('stopped', null);
+    if (this.#stopRequested) this.#end('stopped', null);
   }
 
   #afterTurn(): void {
@@ -152,11 +127,11 @@ export class Cell {
     } catch (error) {
       this.crashed(asError(error), 'after a turn');
     }
-    if (this.#stopAsked) this.#end('stopped', null);
+    if (this.#stopRequested) this.#end('stopped', null);
   }
 
-  /** Code of the actor that runs in a callback of the machine. */
-  outside(context: ActorContext, run: () => void): void {
+  /** Runs actor code from an I/O callback, unless that incarnation has ended. */
+  runGuarded(context: KernelContext, run: () => void): void {
     if (this.#context !== context || this.#host.dead) return;
     try {
       run();
@@ -165,15 +140,15 @@ export class Cell {
     }
   }
 
-  #tellWriters(): void {
-    const writers = this.writers ?? [];
-    this.writers = null;
-    for (const { context, message } of writers) context.tell(message);
+  #wakeBlockedSenders(): void {
+    const blockedSenders = this.blockedSenders ?? [];
+    this.blockedSenders = null;
+    for (const { context, message } of blockedSenders) context.tell(message);
   }
 
-  // ---- beginning
+  // ---- starting
 
-  #begin(): void {
+  #start(): void {
     if (!this.#host.starts(this.kind)) {
       this.#end('stopped', null);
       return;
@@ -186,44 +161,44 @@ export class Cell {
     } catch (error) {
       this.crashed(asError(error), 'start');
     }
-    if (this.#stopAsked) this.#end('stopped', null);
+    if (this.#stopRequested) this.#end('stopped', null);
   }
 
-  /** Somebody spawns it while its last incarnation still settles. */
+  /** Handles a spawn that arrives while the previous incarnation is still releasing its resources. */
   respawn(parent: Cell | null, init: unknown): void {
-    assert(this.#state === 'settling' && this.#againAt === null, `${this.name} is there already`);
+    assert(this.#state === 'settling' && this.#restartAt === null, `actor ${this.name} already exists`);
     this.parent = parent;
     this.#init = init;
-    this.#againAt = 0;
+    this.#restartAt = 0;
   }
 
-  /** It is watched: a kind on demand begins as with a message. */
+  /** Starts an on-demand actor because another actor watches it. */
   demand(): void {
     if (this.#state === 'fresh') this.#host.ready(this);
-    if (this.#state === 'settling' && this.#againAt === null && this.expected) this.#againAt = 0;
+    if (this.#state === 'settling' && this.#restartAt === null && this.expected) this.#restartAt = 0;
   }
 
-  // ---- the end of an incarnation
+  // ---- stopping
 
-  stopSoon(context: ActorContext): void {
-    if (this.#context === context) this.#stopAsked = true;
+  stopSoon(context: KernelContext): void {
+    if (this.#context === context) this.#stopRequested = true;
   }
 
-  /** Clean stop: it is asked to finish, or does not begin again. */
+  /** Graceful shutdown: asks a running actor to finish, and cancels any pending restart. */
   drain(): void {
-    this.#againAt = null;
+    this.#restartAt = null;
     if (this.#state === 'running') this.enqueueReply(DRAIN, this.address);
     else this.terminate();
   }
 
-  /** Ends it as it is, for good. */
+  /** Stops the actor immediately, without a restart. */
   terminate(): void {
-    this.#againAt = null;
+    this.#restartAt = null;
     if (this.#state === 'running' || this.#state === 'fresh') this.#end('stopped', null);
-    else if (this.#state === 'resting') this.#leave();
+    else if (this.#state === 'resting') this.#remove();
   }
 
-  /** An incarnation has thrown, or a child of it escalates. */
+  /** Applies the supervision policy after the actor threw or one of its children escalated. */
   crashed(error: Error, during: string): void {
     if (this.#state !== 'running') return;
     const { ports } = this.#host;
@@ -237,77 +212,77 @@ export class Cell {
       'crashed',
     );
     if (directive === 'resume' && this.#actor !== null) return;
-    const again = directive === 'restart' || directive === 'resume';
-    this.#end('crashed', again && this.#host.starts(this.kind) ? now + verdict.waitMs : null);
+    const restarts = directive === 'restart' || directive === 'resume';
+    this.#end('crashed', restarts && this.#host.starts(this.kind) ? now + verdict.waitMs : null);
     if (directive !== 'escalate') return;
     const escalation = new Error(`${this.name} escalated: ${error.message}`, { cause: error });
     if (this.parent === null) this.#host.failed(escalation);
     else this.parent.crashed(escalation, 'escalation');
   }
 
-  #end(reason: Down['reason'], againAt: number | null): void {
+  #end(reason: Down['reason'], restartAt: number | null): void {
     const context = this.#context;
     const ended = this.address;
     try {
       this.#actor?.stopped?.();
     } catch (error) {
-      this.#host.ports.logger.error({ actor: this.name, error: asError(error) }, 'threw while it was stopped');
+      this.#host.ports.logger.error({ actor: this.name, error: asError(error) }, 'actor threw in its stopped() hook');
     }
     this.#state = 'settling';
     this.#actor = null;
     this.#context = null;
-    this.#stopAsked = false;
-    this.#againAt = againAt;
+    this.#stopRequested = false;
+    this.#restartAt = restartAt;
     this.address = { ...ended, incarnation: this.#host.nextIncarnation() };
     this.#drop(ended, reason);
     for (const child of this.children ?? []) child.terminate();
-    if (context !== null) this.#host.post.forget(context);
-    this.#host.post.tellWatchers(this, ended, reason);
+    if (context !== null) this.#host.router.forget(context);
+    this.#host.router.notifyWatchers(this, ended, reason);
     if (context === null) this.#settled();
-    else context.ledger.end(this.#host.ports, reason === 'stopped', () => this.#settled());
+    else context.resources.end(this.#host.ports, reason === 'stopped', () => this.#settled());
   }
 
-  /** What waits in the mailbox was for the incarnation that ended. */
+  /** Turns the queued messages into dead letters, since their target incarnation has ended. */
   #drop(to: Address, reason: string): void {
     while (this.mailbox.take())
-      this.#host.post.deadLetter(this.mailbox.message as Message, to, this.mailbox.sender as Address, reason);
-    this.#tellWriters();
+      this.#host.router.deadLetter(this.mailbox.message as Message, to, this.mailbox.sender as Address, reason);
+    this.#wakeBlockedSenders();
   }
 
   #settled(): void {
-    assert(this.#state === 'settling', 'settles once');
+    assert(this.#state === 'settling', 'the cell must be in the settling state');
     const wanted = this.mailbox.length > 0 && this.kind.begins === 'demand';
     const { clock } = this.#host.ports;
-    const waitMs = this.#againAt === null ? 0 : this.#againAt - clock.monotonic();
-    if (!this.#host.starts(this.kind) || (this.#againAt === null && !wanted)) this.#leave();
-    else if (waitMs <= 0) this.#freshen();
+    const waitMs = this.#restartAt === null ? 0 : this.#restartAt - clock.monotonic();
+    if (!this.#host.starts(this.kind) || (this.#restartAt === null && !wanted)) this.#remove();
+    else if (waitMs <= 0) this.#restart();
     else {
       this.#state = 'resting';
-      this.#rest = clock.after(waitMs, () => this.#freshen());
+      this.#backoffTimer = clock.after(waitMs, () => this.#restart());
     }
   }
 
-  #freshen(): void {
+  #restart(): void {
     this.#state = 'fresh';
-    this.#rest = null;
-    this.#againAt = null;
+    this.#backoffTimer = null;
+    this.#restartAt = null;
     this.#host.ports.counters.add('actor_restarts', 1);
     this.#host.ready(this);
   }
 
-  #leave(): void {
-    this.#rest?.cancel();
+  #remove(): void {
+    this.#backoffTimer?.cancel();
     this.#state = 'gone';
     this.#drop(this.address, 'gone');
-    this.#host.post.tellWatchers(this, this.address, 'stopped');
+    this.#host.router.notifyWatchers(this, this.address, 'stopped');
     this.parent?.children?.delete(this);
     this.#host.gone(this);
   }
 
-  // ---- for people, and for a shard that died
+  // ---- inspection
 
-  holdsOf(arena: number): boolean {
-    return this.#context?.ledger.holdsOf(arena) ?? false;
+  holdsLeaseOn(arena: number): boolean {
+    return this.#context?.resources.holdsLeaseOn(arena) ?? false;
   }
 
   inspect(): CellView {
@@ -317,16 +292,10 @@ export class Cell {
       state: this.#state,
       mailbox: this.mailbox.length,
       crashes: this.#crashes?.recent ?? 0,
-      held: this.#context?.ledger.held ?? NOTHING_HELD,
+      held: this.#context?.resources.held ?? NOTHING_HELD,
       view: this.#actor?.inspect?.(),
     };
   }
-}
-
-/** Only leases of an arena travel in messages. */
-export function held(lease: Lease): ArenaLease {
-  assert(lease instanceof ArenaLease, 'a lease in a message is one of an arena');
-  return lease;
 }
 
 function asError(thrown: unknown): Error {

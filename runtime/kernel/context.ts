@@ -1,34 +1,24 @@
-/**
- * The kernel as one incarnation of an actor sees it. Ends with the incarnation: from then on it refuses everything, and
- * what the incarnation held is settled by the ledger.
- */
+/** Implements `Context` for one incarnation of an actor. It cannot be used after that incarnation ends. */
 import { assert } from '../../src/model/assert.ts';
 import type { NodeId, ShardId } from '../../src/model/ids.ts';
-import type { ActorDisk, ActorNetwork, Address, Context, Lease, Message, Sent, Timer } from '../actor.ts';
+import type { ActorDisk, ActorNetwork, Address, Lease, Message, Sent, Timer } from '../actor.ts';
 import type { Logger, Ports, Random } from '../ports.ts';
-import { DiskOfActor, type IoOwner, NetworkOfActor } from './actor-io.ts';
-import type { Cell, Host } from './cell.ts';
+import { type IoOwner, TrackedDisk, TrackedNetwork } from './actor-io.ts';
+import type { Host, KernelCell, KernelContext, Watch } from './host.ts';
 import { ResourceTracker } from './resource-tracker.ts';
 
-/** A watch on an actor of any shard. */
-export interface Watch {
-  readonly target: Address;
-  /** Which watch an answer belongs to. */
-  readonly number: number;
-}
-
-export class ActorContext implements Context<Message>, IoOwner {
+export class ActorContext implements KernelContext, IoOwner {
   readonly self: Address;
-  readonly ledger = new ResourceTracker();
+  readonly resources = new ResourceTracker();
   readonly #host: Host;
-  readonly #cell: Cell;
+  readonly #cell: KernelCell;
   #disk: ActorDisk<Message> | null = null;
   #network: ActorNetwork<Message> | null = null;
   #log: Logger | null = null;
-  /** By the name that is watched. */
+  /** Active watches, by target name. */
   watches: Map<string, Watch> | null = null;
 
-  constructor(host: Host, cell: Cell, self: Address) {
+  constructor(host: Host, cell: KernelCell, self: Address) {
     this.#host = host;
     this.#cell = cell;
     this.self = self;
@@ -54,11 +44,11 @@ export class ActorContext implements Context<Message>, IoOwner {
     return this.#log;
   }
   get disk(): ActorDisk<Message> {
-    this.#disk ??= new DiskOfActor(this);
+    this.#disk ??= new TrackedDisk(this);
     return this.#disk;
   }
   get network(): ActorNetwork<Message> {
-    this.#network ??= new NetworkOfActor(this);
+    this.#network ??= new TrackedNetwork(this);
     return this.#network;
   }
 
@@ -71,32 +61,32 @@ export class ActorContext implements Context<Message>, IoOwner {
 
   send<To extends Message>(to: Address<To>, message: To): Sent {
     this.#assertAlive();
-    return this.#host.post.send(to as Address, message, this.self);
+    return this.#host.router.send(to as Address, message, this.self);
   }
 
   reply(to: Address, message: Message): void {
     this.#assertAlive();
-    this.#host.post.reply(to, message, this.self);
+    this.#host.router.reply(to, message, this.self);
   }
 
   whenWritable(to: Address, message: Message): void {
     this.#assertAlive();
-    this.#host.post.whenWritable(to, this, message);
+    this.#host.router.whenWritable(to, this, message);
   }
 
   after(ms: number, message: Message): Timer {
     this.#assertAlive();
-    return this.ledger.startTimer(this.#host.ports.clock, ms, this, message);
+    return this.resources.startTimer(this.#host.ports.clock, ms, this, message);
   }
 
   watch(address: Address): void {
     this.#assertAlive();
-    this.#host.post.watch(this, address);
+    this.#host.router.watch(this, address);
   }
 
   unwatch(address: Address): void {
     this.#assertAlive();
-    this.#host.post.unwatch(this, address.name);
+    this.#host.router.unwatch(this, address.name);
   }
 
   spawn<Child extends Message>(kind: string, key: string, init: unknown): Address<Child> {
@@ -111,7 +101,7 @@ export class ActorContext implements Context<Message>, IoOwner {
   lease(length: number): Lease | null {
     this.#assertAlive();
     const lease = this.#host.arena.lease(length);
-    lease?.moveTo(this.ledger);
+    lease?.moveTo(this.resources);
     return lease;
   }
 
@@ -120,17 +110,17 @@ export class ActorContext implements Context<Message>, IoOwner {
     this.#host.whenLeasable(this, message);
   }
 
-  run(job: string, argument: unknown, answer: (error: string | null, result: unknown) => Message): void {
-    this.ledger.begin();
+  run(job: string, argument: unknown, toMessage: (error: string | null, result: unknown) => Message): void {
+    this.resources.begin();
     this.#host.ports.pool.run(job, argument, (error, result) => {
-      if (this.ledger.finish()) this.answer(() => answer(error, result));
+      if (this.resources.finish()) this.complete(() => toMessage(error, result));
     });
   }
 
-  when<T>(begin: (done: (value: T) => void) => void, answer: (value: T) => Message): void {
-    this.ledger.begin();
+  when<T>(begin: (done: (value: T) => void) => void, toMessage: (value: T) => Message): void {
+    this.resources.begin();
     begin((value) => {
-      if (this.ledger.finish()) this.answer(() => answer(value));
+      if (this.resources.finish()) this.complete(() => toMessage(value));
     });
   }
 
@@ -142,32 +132,32 @@ export class ActorContext implements Context<Message>, IoOwner {
     this.#host.ports.counters.set(counter, value);
   }
 
-  // ---- for the kernel
+  // ---- kernel-only methods
 
-  /** A message to self over the reply lane. */
+  /** Delivers a message to this actor on the reply lane. */
   tell(message: Message): void {
-    if (!this.ledger.ended) this.#cell.enqueueReply(message, this.self);
+    if (!this.resources.ended) this.#cell.enqueueReply(message, this.self);
   }
 
-  answer(make: () => Message): void {
-    this.outside(() => this.tell(make()));
+  complete(make: () => Message): void {
+    this.runGuarded(() => this.tell(make()));
   }
 
-  outside(run: () => void): void {
-    this.#cell.outside(this, run);
+  runGuarded(run: () => void): void {
+    this.#cell.runGuarded(this, run);
   }
 
   deliver(message: Message): Sent {
     this.#assertAlive();
-    return this.#host.post.send(this.self, message, this.self);
+    return this.#host.router.send(this.self, message, this.self);
   }
 
   #assertAlive(): void {
-    assert(!this.ledger.ended, `${this.self.name}: this incarnation has ended`);
+    assert(!this.resources.ended, `${this.self.name}: this incarnation has ended`);
   }
 }
 
-/** Puts the actor's name on every line. */
+/** Adds the actor's name to every log line. */
 class ActorLog implements Logger {
   readonly #logger: Logger;
   readonly #actor: string;

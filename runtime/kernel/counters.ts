@@ -1,41 +1,49 @@
 /**
- * Counters and gauges in shared memory: a row a shard, a slot a name, every slot with one writer. Main adds the rows up
- * when somebody asks for metrics. Rows outlive their worker, so that a counter never goes back when a shard is replaced.
+ * Counters and gauges in shared memory. Each shard writes its own row, with one slot per name, and the main thread sums
+ * the rows for metrics. Rows outlive their worker, so replacing a shard never decreases a counter.
  *
- * A slot is a float64: exact up to 2^53, and written in one piece by the 64-bit machines that Node runs on.
+ * A slot is a float64: exact up to 2^53, and written without tearing on 64-bit CPUs.
  */
 import { assert } from '../../src/model/assert.ts';
 import type { Counters } from '../ports.ts';
 
 export interface CounterDefinition {
   readonly name: string;
-  /** A counter only rises; a gauge goes both ways, and is gone with its shard. */
+  /** A counter only increases. A gauge can also decrease, and is reset when its shard is replaced. */
   readonly kind: 'counter' | 'gauge';
   readonly help: string;
-  /** Several counters can be one metric, told apart by labels: then its name stands here. */
+  /** The exported metric name, if several counters share one metric and differ in their labels. */
   readonly metric?: string;
   readonly labels?: Readonly<Record<string, string>>;
 }
 
+/** Counters that the kernel maintains on every shard, in addition to those of the actors. */
+export const kernelCounters: readonly CounterDefinition[] = [
+  { name: 'actor_messages', kind: 'counter', help: 'Messages handled by actors.' },
+  { name: 'actor_crashes', kind: 'counter', help: 'Actor handlers that threw an exception.' },
+  { name: 'actor_restarts', kind: 'counter', help: 'Actor restarts.' },
+  { name: 'dead_letters', kind: 'counter', help: 'Messages that could not be delivered.' },
+];
+
 const SLOT_BYTES = 8;
-/** A row starts on a cache line of its own: two shards never write to the same one. */
+/** Rows are aligned to cache lines to avoid false sharing between shards. */
 const SLOTS_PER_LINE = 8;
 
 function slotsPerRow(names: number): number {
   return Math.ceil(Math.max(1, names) / SLOTS_PER_LINE) * SLOTS_PER_LINE;
 }
 
-/** Goes to every shard with the same definitions. */
+/** All shards must use this memory with the same definitions. */
 export function createCounterMemory(definitions: readonly CounterDefinition[], shards: number): SharedArrayBuffer {
   return new SharedArrayBuffer(slotsPerRow(definitions.length) * shards * SLOT_BYTES);
 }
 
-/** What one shard writes. */
+/** Writes one shard's row. */
 export class ShardCounters implements Counters {
   readonly #slots = new Map<string, number>();
   readonly #row: Float64Array;
 
-  /** Takes over what an earlier worker of the shard has counted; its gauges describe nothing any more. */
+  /** Keeps the counter values of the shard's previous worker and resets its gauges. */
   constructor(definitions: readonly CounterDefinition[], memory: SharedArrayBuffer, shard: number) {
     const slots = slotsPerRow(definitions.length);
     this.#row = new Float64Array(memory, shard * slots * SLOT_BYTES, slots);
@@ -62,7 +70,7 @@ export class ShardCounters implements Counters {
   }
 }
 
-/** Reads what all shards have written. */
+/** Reads the rows of all shards. */
 export class CounterBoard {
   readonly definitions: readonly CounterDefinition[];
   readonly #slots: Float64Array;
@@ -76,7 +84,7 @@ export class CounterBoard {
     this.#shards = shards;
   }
 
-  /** One value a shard, by shard. */
+  /** Returns the counter's values, indexed by shard. */
   values(name: string): number[] {
     const slot = this.definitions.findIndex((definition) => definition.name === name);
     assert(slot >= 0, `no counter is named ${name}`);

@@ -1,12 +1,12 @@
 /**
- * What waits for one actor: requests, bounded, and beside them the reply lane, which is bounded by what the actor itself
- * asked for. Replies come first. It allocates nothing for a message: each lies in a circular array, its sender behind it.
+ * An actor's two message queues (lanes). The request lane has a fixed limit. The reply lane has priority and is bounded
+ * by the actor's own outstanding requests. Both are circular arrays, so there is no allocation per message.
  */
 import { assert } from '../../src/model/assert.ts';
 import type { Address, Message } from '../actor.ts';
 
 const SLOTS_FIRST = 4;
-/** An emptied queue that has grown beyond this is given back: most actors idle most of the time. */
+/** A queue larger than this frees its array when it empties, to keep idle actors small. */
 const SLOTS_KEPT = 256;
 
 /** A queue in a circular array, whose capacity is a power of two. */
@@ -47,19 +47,19 @@ export class Fifo<T> {
   }
 }
 
-/** A message and its sender by turns. */
+/** Entries alternate: a message, then its sender. */
 type Lane = Fifo<Message | Address>;
 
 export class Mailbox {
   readonly #requestsMax: number;
   readonly #requests: Lane = new Fifo();
   readonly #replies: Lane = new Fifo();
-  /** What {@link take} took. */
+  /** Set by {@link take}. */
   message: Message | undefined;
   sender: Address | undefined;
 
   constructor(requestsMax: number) {
-    assert(requestsMax > 0, 'a mailbox has room for one message at least');
+    assert(requestsMax > 0, 'mailbox capacity must be at least 1');
     this.#requestsMax = requestsMax;
   }
 
@@ -71,13 +71,13 @@ export class Mailbox {
     return this.#requests.length >= 2 * this.#requestsMax;
   }
 
-  /** Half of it is free: those who found it full may try again. */
+  /** True if the request lane is at most half full, so blocked senders may retry. */
   get roomy(): boolean {
     return this.#requests.length <= this.#requestsMax;
   }
 
   pushRequest(message: Message, sender: Address): void {
-    assert(!this.full, 'the sender looks before it sends');
+    assert(!this.full, 'the mailbox is full');
     this.#requests.push(message);
     this.#requests.push(sender);
   }

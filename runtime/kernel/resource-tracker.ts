@@ -1,18 +1,17 @@
 /**
- * What one incarnation of an actor holds of the machine: leases, timers, open files, sockets, listeners, operations in
- * flight. When it ends everything is waited for or taken back, in this order: timers, sockets and listeners at once;
- * memory and files once nothing is in flight that could still touch them. It never decides what happens next.
+ * Tracks the leases, timers, files, sockets, listeners and pending operations of one actor incarnation. When it ends,
+ * timers, sockets and listeners are closed immediately. Memory and files are released after all pending I/O completes.
  */
 import { assert } from '../../src/model/assert.ts';
 import type { Message, Timer } from '../actor.ts';
 import type { ArenaLease, LeaseKeeper } from '../memory/arena-lease.ts';
 import type { Clock, DiskFile, Listening, Ports, Socket, TimerHandle } from '../ports.ts';
 
-/** An orderly end lets the other side read what was sent; one that does not is cut off after this. Longer than the socket's own patience. */
+/** Time a peer gets to read remaining data after a graceful close. Must exceed the socket's own linger time. */
 const LINGER_MS = 3_000;
 
-/** Who is told when a timer fires. */
-interface Hearer {
+/** Receives a timer's message. */
+interface TimerTarget {
   tell(message: Message): void;
 }
 
@@ -25,16 +24,16 @@ export interface Held {
 }
 
 export class ResourceTracker implements LeaseKeeper {
-  /** First of a list through the leases themselves: each message with memory comes and goes here, on both sides. */
+  /** Head of an intrusive linked list, which is cheap to update for every message that carries a lease. */
   #leases: ArenaLease | null = null;
   #leaseCount = 0;
-  // Made when first needed: most actors hold nothing most of the time.
+  // The sets below are created lazily, because most actors never need them.
   readonly #timers = new TimerList();
   #files: Set<DiskFile> | null = null;
-  /** The only one, which is all that a connection has; all of them, once there are more. */
+  /** A connection actor has one socket, stored here. `#sockets` is used instead when there are several. */
   #socket: Socket | null = null;
   #sockets: Set<Socket> | null = null;
-  #listenings: Set<Listening> | null = null;
+  #listeners: Set<Listening> | null = null;
   #operations = 0;
   #ports: Ports | null = null;
   #settled: (() => void) | null = null;
@@ -58,7 +57,7 @@ export class ResourceTracker implements LeaseKeeper {
   // ---- leases
 
   keep(lease: ArenaLease): void {
-    assert(!this.#released, 'a lease for an actor that is gone');
+    assert(!this.#released, 'cannot track a lease after the actor has ended');
     lease.previous = null;
     lease.next = this.#leases;
     if (this.#leases !== null) this.#leases.previous = lease;
@@ -66,7 +65,7 @@ export class ResourceTracker implements LeaseKeeper {
     this.#leaseCount += 1;
   }
 
-  /** Of a lease that is kept here. */
+  /** The lease must belong to this tracker. */
   forget(lease: ArenaLease): void {
     if (lease.previous === null) this.#leases = lease.next;
     else lease.previous.next = lease.next;
@@ -76,7 +75,7 @@ export class ResourceTracker implements LeaseKeeper {
     this.#leaseCount -= 1;
   }
 
-  holdsOf(arena: number): boolean {
+  holdsLeaseOn(arena: number): boolean {
     for (let lease = this.#leases; lease !== null; lease = lease.next) if (lease.home.index === arena) return true;
     return false;
   }
@@ -84,13 +83,13 @@ export class ResourceTracker implements LeaseKeeper {
   // ---- operations
 
   begin(): void {
-    assert(!this.#released, 'an operation of an actor that is gone');
+    assert(!this.#released, 'cannot start an operation after the actor has ended');
     this.#operations += 1;
   }
 
-  /** @returns false when the actor has ended meanwhile: nobody wants the answer. */
+  /** Completes an operation. Returns false if the actor has ended and the result must be dropped. */
   finish(): boolean {
-    assert(this.#operations > 0, 'finished what was not begun');
+    assert(this.#operations > 0, 'no operation is pending');
     this.#operations -= 1;
     if (!this.ended) return true;
     this.#settle();
@@ -99,7 +98,7 @@ export class ResourceTracker implements LeaseKeeper {
 
   // ---- timers, files, sockets
 
-  startTimer(clock: Clock, ms: number, to: Hearer, message: Message): Timer {
+  startTimer(clock: Clock, ms: number, to: TimerTarget, message: Message): Timer {
     const timer = new ActorTimer(this.#timers, to, message);
     this.#timers.add(timer);
     timer.handle = clock.after(ms, timer.fire);
@@ -125,7 +124,7 @@ export class ResourceTracker implements LeaseKeeper {
     }
   }
 
-  /** Its connection is over, or it belongs to somebody else now. */
+  /** Called when the socket closes or passes to another actor. */
   removeSocket(socket: Socket): void {
     if (this.#socket === socket) this.#socket = null;
     else this.#sockets?.delete(socket);
@@ -133,28 +132,28 @@ export class ResourceTracker implements LeaseKeeper {
   }
 
   addListening(listening: Listening): void {
-    this.#listenings ??= new Set();
-    this.#listenings.add(listening);
-    if (this.ended) this.#closeListenings();
+    this.#listeners ??= new Set();
+    this.#listeners.add(listening);
+    if (this.ended) this.#closeListeners();
   }
 
   removeListening(listening: Listening): void {
-    this.#listenings?.delete(listening);
+    this.#listeners?.delete(listening);
   }
 
-  // ---- the end
+  // ---- cleanup
 
   /**
-   * The actor has ended.
-   * @param orderly what was written to sockets is still sent; otherwise they are cut.
-   * @param settled called once, perhaps before this returns, when nothing is held any more.
+   * Releases the resources of an actor that has ended.
+   * @param orderly if true, sockets flush their pending writes; otherwise they are destroyed.
+   * @param settled called once, possibly synchronously, when everything has been released.
    */
   end(ports: Ports, orderly: boolean, settled: () => void): void {
     assert(!this.ended, 'ended twice');
     this.#ports = ports;
     this.#settled = settled;
     this.#timers.cancelAll();
-    this.#closeListenings();
+    this.#closeListeners();
     this.#closeSockets(ports.clock, orderly);
     this.#settle();
   }
@@ -163,17 +162,17 @@ export class ResourceTracker implements LeaseKeeper {
     return this.#socket === null ? (this.#sockets?.size ?? 0) : 1;
   }
 
-  #closeListenings(): void {
-    for (const listening of this.#listenings ?? []) {
+  #closeListeners(): void {
+    for (const listening of this.#listeners ?? []) {
       this.begin();
       listening.close(() => this.finish());
     }
-    this.#listenings = null;
+    this.#listeners = null;
   }
 
   #closeSockets(clock: Clock, orderly: boolean): void {
     if (this.#socketCount === 0) return;
-    // A copy: some are gone before destroy() has returned.
+    // Copy the set, because destroy() may remove entries synchronously.
     const sockets = this.#socket === null ? [...(this.#sockets ?? [])] : [this.#socket];
     for (const socket of sockets) {
       if (orderly) socket.end();
@@ -194,17 +193,18 @@ export class ResourceTracker implements LeaseKeeper {
     settled?.();
   }
 
-  /** Nothing is in flight: what it could have touched is given back. */
+  /** Releases memory and files. No I/O may be pending. */
   #release(): void {
     const ports = this.#ports;
-    assert(ports !== null, 'releases only at the end');
+    assert(ports !== null, 'cannot release resources before the actor has ended');
     this.#released = true;
     this.#linger?.cancel();
     while (this.#leases !== null) this.#leases.release();
     for (const file of this.#files ?? []) {
       this.#operations += 1;
       ports.disk.close(file, (error) => {
-        if (error !== null) ports.logger.warn({ path: file.path, error }, 'a file left open was not closed cleanly');
+        if (error !== null)
+          ports.logger.warn({ path: file.path, error }, 'failed to close a file that an actor left open');
         this.finish();
       });
     }
@@ -212,7 +212,7 @@ export class ResourceTracker implements LeaseKeeper {
   }
 }
 
-/** Timers that run, linked to each other: a set would cost more than the one timer that most actors have. */
+/** An intrusive list of pending timers. Most actors have one timer, for which a Set would waste memory. */
 class TimerList {
   #first: ActorTimer | null = null;
   size = 0;
@@ -239,34 +239,34 @@ class TimerList {
 }
 
 class ActorTimer implements Timer {
-  readonly #among: TimerList;
-  readonly #to: Hearer;
+  readonly #list: TimerList;
+  readonly #to: TimerTarget;
   readonly #message: Message;
   #running = true;
   handle: TimerHandle | null = null;
   previous: ActorTimer | null = null;
   next: ActorTimer | null = null;
 
-  constructor(among: TimerList, to: Hearer, message: Message) {
-    this.#among = among;
+  constructor(list: TimerList, to: TimerTarget, message: Message) {
+    this.#list = list;
     this.#to = to;
     this.#message = message;
   }
 
   readonly fire = (): void => {
-    this.#leave();
+    this.#unlink();
     this.#to.tell(this.#message);
   };
 
   cancel(): void {
-    if (this.#leave()) this.handle?.cancel();
+    if (this.#unlink()) this.handle?.cancel();
   }
 
-  /** False when it has fired or was cancelled. */
-  #leave(): boolean {
+  /** Removes the timer from its list. Returns false if it has already fired or been cancelled. */
+  #unlink(): boolean {
     if (!this.#running) return false;
     this.#running = false;
-    this.#among.remove(this);
+    this.#list.remove(this);
     return true;
   }
 }

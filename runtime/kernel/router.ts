@@ -1,139 +1,141 @@
 /**
- * The post office of a shard: finds who a message is for, here or over a link, keeps the death watch, and hands what
- * cannot be delivered to the dead letters. It never runs a receiver.
+ * Routes a shard's messages to local mailboxes or to links to other shards. Also manages watches and reports
+ * undeliverable messages as dead letters. It only enqueues; the shard runs the receivers.
  */
 import type { NodeId, ShardId } from '../../src/model/ids.ts';
 import type { Address, Down, Kind, Message, Sent } from '../actor.ts';
 import type { Placement, Placements } from '../address.ts';
 import { DEAD_LETTERS, type DeadLetter, deadLettersAddress, GONE } from '../dead-letters.ts';
+import { asArenaLease } from '../memory/arena-lease.ts';
 import type { Counters } from '../ports.ts';
 import type { Envelope } from '../transport/envelope.ts';
 import { DOWN, type Link, REPLY, REQUEST, UNWATCH, WATCH } from '../transport/link.ts';
-import { type Cell, held } from './cell.ts';
-import type { ActorContext, Watch } from './context.ts';
+import type { Cell } from './cell.ts';
+import type { KernelContext, KernelRouter, Watch } from './host.ts';
 import { type Watcher, Watchers } from './watchers.ts';
 
-export interface PostParts {
+export interface RouterOptions {
   readonly node: NodeId;
   readonly shard: ShardId;
   readonly places: Placements;
-  /** By shard; null at its own place. */
+  /** Indexed by shard; null for this shard. */
   readonly links: readonly (Link | null)[];
   readonly counters: Counters;
-  /** Begins an actor on demand. @returns null when its kind does not begin so, or not any more. */
-  begin(name: string, place: Placement): Cell | null;
-  /** False: the shard is stopping, and actors of this kind were asked to finish. */
+  /** Starts an on-demand actor. Returns null if the kind is not on-demand or is shutting down. */
+  begin(name: string, placement: Placement): Cell | null;
+  /** Returns false once shutdown has reached this kind's phase. */
   starts(kind: Kind): boolean;
 }
 
-/** Of a `down` for whoever watches, whichever watch it is; others do not hear of it. */
+/** A `down` with this number matches any watch on the target, and is dropped if the receiver has none. */
 const ANY_WATCH = 0;
-/** Until a long request that found no memory is tried again. */
+/** Retry delay for a request whose large fields did not fit in the arena. */
 const STARVED_RETRY_MS = 5;
 
-interface Writer {
-  readonly context: ActorContext;
+interface BlockedSender {
+  readonly context: KernelContext;
   readonly message: Message;
 }
 
-export class Router {
+export class Router implements KernelRouter {
   readonly cells = new Map<string, Cell>();
-  readonly #parts: PostParts;
-  /** By shard: who found the link to it full. */
-  readonly #writers: Writer[][];
+  readonly #options: RouterOptions;
+  /** Senders blocked on a full link, indexed by target shard. */
+  readonly #blockedSenders: BlockedSender[][];
   #watchNumber = 0;
 
-  constructor(parts: PostParts) {
-    this.#parts = parts;
-    this.#writers = parts.links.map(() => []);
+  constructor(options: RouterOptions) {
+    this.#options = options;
+    this.#blockedSenders = options.links.map(() => []);
   }
 
   // ---- messages
 
   send(to: Address, message: Message, from: Address): Sent {
     const cell = this.cells.get(to.name);
-    if (cell !== undefined) return this.#sendHere(cell, to, message, from);
-    const place = to.node === this.#parts.node ? this.#parts.places.find(to.name) : null;
-    const link = place === null ? null : this.#parts.links[place.shard];
+    if (cell !== undefined) return this.#sendLocal(cell, to, message, from);
+    const placement = to.node === this.#options.node ? this.#options.places.find(to.name) : null;
+    const link = placement === null ? null : this.#options.links[placement.shard];
     if (link) return link.request(to, from, message) ? 'sent' : 'full';
-    const begun = place !== null && to.incarnation === 0 ? this.#parts.begin(to.name, place) : null;
-    if (begun !== null) return this.#sendHere(begun, to, message, from);
+    const begun = placement !== null && to.incarnation === 0 ? this.#options.begin(to.name, placement) : null;
+    if (begun !== null) return this.#sendLocal(begun, to, message, from);
     this.deadLetter(message, to, from, 'not there');
     return 'sent';
   }
 
   reply(to: Address, message: Message, from: Address): void {
     const cell = this.cells.get(to.name);
-    const place = to.node === this.#parts.node ? this.#parts.places.find(to.name) : null;
-    const link = place === null ? null : this.#parts.links[place.shard];
+    const placement = to.node === this.#options.node ? this.#options.places.find(to.name) : null;
+    const link = placement === null ? null : this.#options.links[placement.shard];
     if (!link) {
-      this.#replyHere(cell, to, message, from);
+      this.#replyLocal(cell, to, message, from);
       return;
     }
-    // What waits for the ring belongs to the link; the sender answers for it no more.
-    if (message.lease !== undefined) held(message.lease).moveTo(null);
+    // The link may queue the reply, so the lease must survive a crash of the sender.
+    if (message.lease !== undefined) asArenaLease(message.lease).moveTo(null);
     if (!link.reply(REPLY, to, from, message)) this.deadLetter(message, to, from, 'shard away');
   }
 
-  whenWritable(to: Address, context: ActorContext, message: Message): void {
+  whenWritable(to: Address, context: KernelContext, message: Message): void {
     const cell = this.cells.get(to.name);
     const writer = { context, message };
     if (cell?.mailbox.full) {
-      cell.writers ??= [];
-      cell.writers.push(writer);
+      cell.blockedSenders ??= [];
+      cell.blockedSenders.push(writer);
       return;
     }
     const shard = this.#shardOf(to.name);
-    const link = this.#parts.links[shard];
-    if (link && !link.writable) this.#writers[shard]?.push(writer);
-    // The ring has room, so at once would be again and again. Nor wait for memory: the sender may hold it for what comes next.
+    const link = this.#options.links[shard];
+    if (link && !link.writable) this.#blockedSenders[shard]?.push(writer);
+    // The arena is full but the ring is not. An immediate retry would spin, and waiting for memory could deadlock
+    // because the sender may hold it, so retry on a timer.
     else if (link && link.starvedSender === context.self) context.after(STARVED_RETRY_MS, message);
     else context.tell(message);
   }
 
-  /** Once a turn: who waited for a link that has room again. */
-  tellWriters(): void {
-    for (let shard = 0; shard < this.#writers.length; shard++) {
-      const writers = this.#writers[shard] as Writer[];
-      if (writers.length === 0 || !this.#parts.links[shard]?.writable) continue;
-      this.#writers[shard] = [];
-      for (const { context, message } of writers) context.tell(message);
+  /** Notifies blocked senders whose link is writable again. Called every turn. */
+  wakeBlockedSenders(): void {
+    for (let shard = 0; shard < this.#blockedSenders.length; shard++) {
+      const blockedSenders = this.#blockedSenders[shard] as BlockedSender[];
+      if (blockedSenders.length === 0 || !this.#options.links[shard]?.writable) continue;
+      this.#blockedSenders[shard] = [];
+      for (const { context, message } of blockedSenders) context.tell(message);
     }
   }
 
-  #sendHere(cell: Cell, to: Address, message: Message, from: Address): Sent {
-    if (!takes(cell, to)) {
+  #sendLocal(cell: Cell, to: Address, message: Message, from: Address): Sent {
+    if (!isAddressedBy(cell, to)) {
       this.deadLetter(message, to, from, GONE);
       return 'sent';
     }
     if (cell.mailbox.full) return 'full';
-    if (message.lease !== undefined) held(message.lease).moveTo(null);
+    if (message.lease !== undefined) asArenaLease(message.lease).moveTo(null);
     cell.enqueueRequest(message, from);
     return 'sent';
   }
 
-  #replyHere(cell: Cell | undefined, to: Address, message: Message, from: Address): void {
-    if (cell === undefined || !takes(cell, to)) {
-      const kind = this.#parts.places.find(to.name)?.kind;
-      // It has finished because the node stops: an answer that comes now is nobody's loss.
-      if (kind !== undefined && !this.#parts.starts(kind)) message.lease?.release();
+  #replyLocal(cell: Cell | undefined, to: Address, message: Message, from: Address): void {
+    if (cell === undefined || !isAddressedBy(cell, to)) {
+      const kind = this.#options.places.find(to.name)?.kind;
+      // Late replies are expected during shutdown and do not count as dead letters.
+      if (kind !== undefined && !this.#options.starts(kind)) message.lease?.release();
       else this.deadLetter(message, to, from, GONE);
       return;
     }
-    if (message.lease !== undefined) held(message.lease).moveTo(null);
+    if (message.lease !== undefined) asArenaLease(message.lease).moveTo(null);
     cell.enqueueReply(message, from);
   }
 
-  // ---- what comes from other shards
+  // ---- messages from other shards
 
-  /** @returns false when the receiver's mailbox is full and will have room again: offer it once more. */
+  /** Returns false if the receiver's mailbox is temporarily full; the caller must offer the envelope again. */
   accept(envelope: Envelope): boolean {
     const { kind, target, sender, message } = envelope;
     switch (kind) {
       case REQUEST:
         return message === null || this.#acceptRequest(target, sender, message);
       case REPLY:
-        if (message !== null) this.#replyHere(this.cells.get(target.name), target, message, sender);
+        if (message !== null) this.#replyLocal(this.cells.get(target.name), target, message, sender);
         return true;
       case WATCH:
         this.#register(target, { address: sender, number: (message as NumberedMessage).number });
@@ -142,32 +144,32 @@ export class Router {
         this.cells.get(target.name)?.watchers?.remove(sender);
         return true;
       case DOWN:
-        this.#downHere(target, message as NumberedDown);
+        this.#deliverDown(target, message as NumberedDown);
         return true;
       default:
-        throw new Error(`an envelope of kind ${kind}`);
+        throw new Error(`unknown envelope kind ${kind}`);
     }
   }
 
   #acceptRequest(target: Address, sender: Address, message: Message): boolean {
     if (this.send(target, message, sender) === 'sent') return true;
     if (this.cells.get(target.name)?.active) return false;
-    // Its next incarnation may be long in coming; others must not wait behind this one.
+    // The receiver is waiting to restart. Drop the request so that it does not block the link.
     this.deadLetter(message, target, sender, 'mailbox full');
-    // Who asked waits for an answer or for an end, and would hear of neither.
-    this.#tellDown({ address: sender, number: ANY_WATCH }, target, 'crashed');
+    // Without this, the sender would wait forever for a reply or a `down`.
+    this.#sendDown({ address: sender, number: ANY_WATCH }, target, 'crashed');
     return true;
   }
 
   // ---- dead letters
 
-  /** Ends a message: its memory is given back, and the shard's dead letters hear of it. */
+  /** Releases the message's lease and reports the message to the shard's dead-letter actor. */
   deadLetter(message: Message, to: Address, from: Address, reason: string): void {
     message.lease?.release();
-    // Answers of the machine to an actor that is gone, and the kernel's own notices, are nobody's loss.
+    // An actor's own I/O completions and `down` notifications are dropped silently.
     if (to.name === from.name || message.type === 'down') return;
-    this.#parts.counters.add('dead_letters', 1);
-    const cell = this.cells.get(deadLettersAddress(this.#parts.node, this.#parts.shard).name);
+    this.#options.counters.add('dead_letters', 1);
+    const cell = this.cells.get(deadLettersAddress(this.#options.node, this.#options.shard).name);
     if (cell === undefined || cell.mailbox.full || to.name.startsWith(DEAD_LETTERS)) return;
     const letter: DeadLetter = { type: 'deadLetter', letter: message.type, to, from, reason };
     cell.enqueueRequest(letter, from);
@@ -175,79 +177,80 @@ export class Router {
 
   // ---- death watch
 
-  watch(context: ActorContext, target: Address): void {
+  watch(context: KernelContext, target: Address): void {
     context.watches ??= new Map();
     const known = context.watches.get(target.name);
     if (known !== undefined && known.target.incarnation === target.incarnation) return;
     const watch: Watch = { target, number: ++this.#watchNumber };
     context.watches.set(target.name, watch);
-    const place = this.#parts.places.find(target.name);
-    const link = place === null ? null : this.#parts.links[place.shard];
+    const placement = this.#options.places.find(target.name);
+    const link = placement === null ? null : this.#options.links[placement.shard];
     const watcher = { address: context.self, number: watch.number };
     if (!link) this.#register(target, watcher);
     else if (!link.reply(WATCH, target, context.self, numbered('watch', watch.number)))
-      this.#tellDown(watcher, target, 'shard died');
+      this.#sendDown(watcher, target, 'shard died');
   }
 
-  unwatch(context: ActorContext, name: string): void {
+  unwatch(context: KernelContext, name: string): void {
     const watch = context.watches?.get(name);
     if (watch === undefined) return;
     context.watches?.delete(name);
-    const place = this.#parts.places.find(name);
-    const link = place === null ? null : this.#parts.links[place.shard];
+    const placement = this.#options.places.find(name);
+    const link = placement === null ? null : this.#options.links[placement.shard];
     if (link) link.reply(UNWATCH, watch.target, context.self, numbered('unwatch', watch.number));
     else this.cells.get(name)?.watchers?.remove(context.self);
   }
 
-  /** An incarnation has ended: it watches nobody any more. */
-  forget(context: ActorContext): void {
+  /** Removes all watches held by an incarnation that has ended. */
+  forget(context: KernelContext): void {
     for (const name of [...(context.watches?.keys() ?? [])]) this.unwatch(context, name);
   }
 
-  tellWatchers(cell: Cell, ended: Address, reason: Down['reason']): void {
+  notifyWatchers(cell: Cell, ended: Address, reason: Down['reason']): void {
     const watchers = cell.watchers;
     cell.watchers = null;
-    for (const watcher of watchers?.all() ?? []) this.#tellDown(watcher, ended, reason);
+    for (const watcher of watchers?.all() ?? []) this.#sendDown(watcher, ended, reason);
   }
 
-  /** All that was on a shard is down, and nobody there watches any more. */
+  /** Sends `down` for every watched actor of the dead shard, and removes the watches that its actors held. */
   shardDied(shard: number): void {
     for (const cell of this.cells.values()) {
       for (const { address } of cell.watchers?.all() ?? [])
         if (this.#shardOf(address.name) === shard) cell.watchers?.remove(address);
       for (const { target, number } of [...(cell.context?.watches?.values() ?? [])])
         if (this.#shardOf(target.name) === shard)
-          this.#tellDown({ address: cell.address, number }, target, 'shard died');
+          this.#sendDown({ address: cell.address, number }, target, 'shard died');
     }
   }
 
   #shardOf(name: string): number {
-    return this.#parts.places.find(name)?.shard ?? -1;
+    return this.#options.places.find(name)?.shard ?? -1;
   }
 
-  /** Somebody watches an actor of this shard. */
+  /** Registers a watcher of a local actor. */
   #register(target: Address, watcher: Watcher): void {
     let cell = this.cells.get(target.name) ?? null;
-    const place = this.#parts.places.find(target.name);
-    if (cell === null && place !== null && target.incarnation === 0) cell = this.#parts.begin(target.name, place);
+    const placement = this.#options.places.find(target.name);
+    if (cell === null && placement !== null && target.incarnation === 0)
+      cell = this.#options.begin(target.name, placement);
     cell?.demand();
-    if (cell === null || !takes(cell, target)) {
-      this.#tellDown(watcher, target, 'unknown');
+    if (cell === null || !isAddressedBy(cell, target)) {
+      this.#sendDown(watcher, target, 'unknown');
       return;
     }
     cell.watchers ??= new Watchers();
     cell.watchers.add(watcher);
   }
 
-  #tellDown(watcher: Watcher, address: Address, reason: Down['reason']): void {
+  #sendDown(watcher: Watcher, address: Address, reason: Down['reason']): void {
     const down: NumberedDown = { type: 'down', address, reason, number: watcher.number };
     const shard = this.#shardOf(watcher.address.name);
-    const link = this.#parts.links[shard];
+    const link = this.#options.links[shard];
     if (link) link.reply(DOWN, watcher.address, address, down);
-    else this.#downHere(watcher.address, down);
+    else this.#deliverDown(watcher.address, down);
   }
 
-  #downHere(watcher: Address, { address, reason, number }: NumberedDown): void {
+  #deliverDown(watcher: Address, { address, reason, number }: NumberedDown): void {
     const cell = this.cells.get(watcher.name);
     if (cell === undefined || cell.context?.self.incarnation !== watcher.incarnation) return;
     const { watches } = cell.context;
@@ -269,7 +272,7 @@ type NumberedDown = Down & NumberedMessage;
 
 const numbered = (type: string, number: number): NumberedMessage => ({ type, number });
 
-/** Is it, or will it be, the one that is meant? */
-function takes(cell: Cell, to: Address): boolean {
+/** True if `to` addresses the cell's current or upcoming incarnation. */
+function isAddressedBy(cell: Cell, to: Address): boolean {
   return cell.expected && (to.incarnation === 0 || to.incarnation === cell.address.incarnation);
 }

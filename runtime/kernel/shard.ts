@@ -1,9 +1,9 @@
 /**
- * A shard: runs the actors of its part of the tree, one message at a time, in turns of the event loop. A turn takes in
- * what came over the links, runs who has mail, sends what is to go, and then sleeps until somebody rings. It does not know
- * whether it is a worker thread, the caller's thread or one of many in a simulated world.
+ * The scheduler for one shard's actors. Each turn reads the links from other shards, runs the actors that have messages
+ * and flushes the links. The shard then sleeps until it has local work or another shard rings its doorbell. The same
+ * code runs in a worker thread, the caller's thread and the simulator.
  *
- * Callbacks of the machine only enqueue; nothing but a turn runs a handler. A ring of the bell is a turn.
+ * I/O callbacks only enqueue messages; `receive` always runs inside a turn.
  */
 import { assert } from '../../src/model/assert.ts';
 import type { NodeId, ShardId } from '../../src/model/ids.ts';
@@ -13,21 +13,21 @@ import type { Arena } from '../memory/arena.ts';
 import type { ArenaMap } from '../memory/arena-map.ts';
 import type { Ports, TimerHandle } from '../ports.ts';
 import { Link, type LinkEnds } from '../transport/link.ts';
-import { Cell, type CellView, type Host } from './cell.ts';
-import type { ActorContext } from './context.ts';
+import { Cell, type CellView } from './cell.ts';
+import type { Host, KernelContext } from './host.ts';
 import { Fifo } from './mailbox.ts';
 import { Router } from './router.ts';
 
-/** Messages handled in one turn, and its length: the machine's callbacks and the other shards wait no longer. */
+/** Message and time limits per turn. They bound the delay for I/O callbacks and other shards. */
 const MESSAGES_PER_TURN = 1_024;
 const TURN_MS_MAX = 4;
-/** Messages one actor handles before the next has its turn. */
+/** An actor yields to the next one after this many messages. */
 const MESSAGES_PER_ACTOR = 64;
-/** An actor that holds memory of a dead shard for longer than this crashes, so that the shard can come back. */
+/** An actor that holds a dead shard's memory for longer than this is crashed, so that the shard can be replaced. */
 const FOREIGN_LEASES_WAIT_MS = 2_000;
-const FOREIGN_LEASES_LOOK_MS = 5;
+const FOREIGN_LEASES_POLL_MS = 5;
 
-/** Wakes this shard when others have something for it. */
+/** Lets other shards wake this one. */
 export interface ShardDoorbell {
   arm(wake: () => void): void;
   disarm(): void;
@@ -38,17 +38,17 @@ export interface ShardParts {
   readonly shard: ShardId;
   readonly shards: number;
   readonly tree: Tree;
-  /** Handed to actors that begin at start or on demand. */
+  /** Passed to actors that are created at startup or on demand. */
   readonly init: unknown;
   readonly ports: Ports;
-  /** Unique on this shard, also after it was replaced. */
+  /** Returns a number that is unique on this shard, even across replacements of its thread. */
   readonly nextIncarnation: () => number;
   readonly arena: Arena;
   readonly arenas: ArenaMap;
-  /** By shard; null at its own place. */
+  /** Indexed by shard; null for this shard. */
   readonly links: readonly (LinkEnds | null)[];
   readonly bell: ShardDoorbell;
-  /** The shard cannot go on: it is to be thrown away and replaced. */
+  /** Called on a fatal error. The shard must be replaced. */
   readonly failed: (error: Error) => void;
 }
 
@@ -58,8 +58,8 @@ export interface ShardView {
   readonly bytesLeased: number;
 }
 
-/** Actors that are to be gone, by a deadline. */
-interface Leaving {
+/** The actors that the current shutdown phase is waiting for, and its deadline timer. */
+interface PendingShutdown {
   readonly cells: Set<Cell>;
   readonly timer: TimerHandle;
   readonly done: (left: string[]) => void;
@@ -71,22 +71,22 @@ export class Shard implements Host {
   readonly shards: number;
   readonly ports: Ports;
   readonly arena: Arena;
-  readonly post: Router;
+  readonly router: Router;
   readonly #parts: ShardParts;
-  readonly #places: Placements;
+  readonly #placements: Placements;
   readonly #links: readonly (Link | null)[];
   readonly #ready = new Fifo<Cell>();
-  /** Ready, too, but of kinds that gather. */
+  /** Run queue for kinds with `gathers` set, which run last in a turn. */
   readonly #gathering = new Fifo<Cell>();
-  #leaseWaiters: { readonly context: ActorContext; readonly message: Message }[] = [];
+  #leaseWaiters: { readonly context: KernelContext; readonly message: Message }[] = [];
   #scheduled = false;
   #inTurn = false;
   #asleep = false;
-  /** It failed, or was abandoned: no handler runs any more. */
+  /** Set when the shard fails or is abandoned. No handler runs afterwards. */
   #dead = false;
-  /** Kinds that stop in this phase or before begin no more. */
+  /** The current shutdown phase. Kinds that stop in this or an earlier phase are no longer started. */
   #phase = -1;
-  #leaving: Leaving | null = null;
+  #shutdown: PendingShutdown | null = null;
 
   constructor(parts: ShardParts) {
     this.#parts = parts;
@@ -95,43 +95,43 @@ export class Shard implements Host {
     this.shards = parts.shards;
     this.ports = parts.ports;
     this.arena = parts.arena;
-    this.#places = new Placements(parts.tree, parts.shards);
+    this.#placements = new Placements(parts.tree, parts.shards);
     this.#links = parts.links.map((ends, to) =>
       ends === null ? null : new Link(to, ends, parts.arenas, this.#published),
     );
     const { node, shard } = parts;
-    const begin = (name: string, place: Placement) => this.#demand(name, place);
-    this.post = new Router({
+    const begin = (name: string, placement: Placement) => this.#demand(name, placement);
+    this.router = new Router({
       node,
       shard,
-      places: this.#places,
+      places: this.#placements,
       links: this.#links,
       counters: parts.ports.counters,
       begin,
       starts: (kind) => this.starts(kind),
     });
     parts.arena.onRoom = () => {
-      this.#tellLeaseWaiters();
+      this.#wakeLeaseWaiters();
       for (const link of this.#links) if (link?.tellRoom()) this.#schedule();
     };
   }
 
-  /** Begins the actors that are there from the start. */
+  /** Creates the actors whose kind has `begins: 'start'`. */
   start(): void {
-    for (const name of this.#places.atStart(this.shard)) this.ready(this.#make(name, null, this.#parts.init));
+    for (const name of this.#placements.atStart(this.shard)) this.ready(this.#make(name, null, this.#parts.init));
     this.#schedule();
   }
 
-  /** Phases that the kinds of the tree stop in, in order. */
+  /** The shutdown phases used in the tree, in ascending order. */
   get phases(): number[] {
     const phases = new Set<number>();
-    for (const { stops } of this.#places.kinds.values()) if (stops !== undefined) phases.add(stops);
+    for (const { stops } of this.#placements.kinds.values()) if (stops !== undefined) phases.add(stops);
     return [...phases].sort((a, b) => a - b);
   }
 
   // ---- turns
 
-  /** Something came from outside: look in a later turn of the event loop. */
+  /** Schedules a turn, unless one is already scheduled. */
   #schedule(): void {
     if (this.#scheduled || this.#dead) return;
     this.#scheduled = true;
@@ -147,7 +147,7 @@ export class Shard implements Host {
     if (this.#dead) return;
     this.#inTurn = true;
     try {
-      this.#takeIn();
+      this.#readLinks();
       const handled = this.#runReady();
       for (const link of this.#links) link?.flush();
       if (handled > 0) this.ports.counters.add('actor_messages', handled);
@@ -160,18 +160,18 @@ export class Shard implements Host {
     this.#sleep();
   };
 
-  /** Code of an actor that runs in a callback of the machine may send, too: a turn is to flush it. */
+  /** A message sent from an I/O callback needs a turn to flush its link. */
   readonly #published = (): void => {
     if (!this.#inTurn) this.#schedule();
   };
 
-  #takeIn(): void {
+  #readLinks(): void {
     this.arena.collect();
     for (const link of this.#links) link?.receive(this.#accept);
-    this.post.tellWriters();
+    this.router.wakeBlockedSenders();
   }
 
-  readonly #accept = (envelope: Parameters<Router['accept']>[0]): boolean => this.post.accept(envelope);
+  readonly #accept = (envelope: Parameters<Router['accept']>[0]): boolean => this.router.accept(envelope);
 
   #runReady(): number {
     let handled = 0;
@@ -182,7 +182,7 @@ export class Shard implements Host {
       else if (this.#gathering.length > 0) handled += this.#runGathering();
       else return handled;
     }
-    // However busy the others are, those who gather have their share of every turn.
+    // Batching actors run even if the others used up the turn, so that they cannot starve.
     return handled + this.#runGathering();
   }
 
@@ -198,17 +198,17 @@ export class Shard implements Host {
     return cell.run(messagesMax);
   }
 
-  /** Arms the bell first and looks for work afterwards: a record published in between is seen by one of the two. */
+  /** Arms the doorbell before the final check for work, so that no wake-up is lost. */
   #sleep(): void {
     if (this.#scheduled) return;
     this.#asleep = true;
     this.#parts.bell.arm(this.#wake);
     this.arena.collect();
-    this.post.tellWriters();
+    this.router.wakeBlockedSenders();
     if (this.#ready.length + this.#gathering.length > 0 || this.#links.some((link) => link?.busy)) this.#schedule();
   }
 
-  /** Somebody rang. That is a callback of its own already: the turn need not wait for another. */
+  /** The doorbell callback is already asynchronous, so it runs the turn directly. */
   readonly #wake = (): void => {
     if (this.#scheduled || this.#dead) return;
     this.#asleep = false;
@@ -216,7 +216,7 @@ export class Shard implements Host {
     this.#turn();
   };
 
-  // ---- what cells ask for
+  // ---- Host implementation
 
   nextIncarnation(): number {
     return this.#parts.nextIncarnation();
@@ -236,11 +236,11 @@ export class Shard implements Host {
 
   spawn(parent: Cell, kindName: string, key: string, init: unknown): Address {
     const name = nameOf(kindName, key);
-    const place = this.#places.find(name);
-    assert(place !== null && place.shard === this.shard, `${name} has no place on shard ${this.shard}`);
+    const placement = this.#placements.find(name);
+    assert(placement !== null && placement.shard === this.shard, `${name} does not belong on shard ${this.shard}`);
     const isChild = parent.kind.children !== undefined && Object.hasOwn(parent.kind.children, kindName);
     assert(isChild || this.#parts.tree[kindName]?.begins === 'spawn', `${parent.name} may not spawn ${name}`);
-    const known = this.post.cells.get(name);
+    const known = this.router.cells.get(name);
     if (known === undefined) {
       const cell = this.#make(name, isChild ? parent : null, init);
       this.ready(cell);
@@ -250,15 +250,15 @@ export class Shard implements Host {
     return known.address;
   }
 
-  whenLeasable(context: ActorContext, message: Message): void {
+  whenLeasable(context: KernelContext, message: Message): void {
     this.#leaseWaiters.push({ context, message });
     if (this.#leaseWaiters.length === 1) this.arena.awaitRoom();
   }
 
   gone(cell: Cell): void {
-    this.post.cells.delete(cell.name);
-    const leaving = this.#leaving;
-    if (leaving?.cells.delete(cell) && leaving.cells.size === 0) this.#haveLeft(leaving);
+    this.router.cells.delete(cell.name);
+    const shutdown = this.#shutdown;
+    if (shutdown?.cells.delete(cell) && shutdown.cells.size === 0) this.#finishPhase(shutdown);
   }
 
   failed(error: Error): void {
@@ -271,29 +271,29 @@ export class Shard implements Host {
     return this.#dead;
   }
 
-  /** As if its thread had died: nothing of it runs any more. */
+  /** Stops all processing immediately, as if the thread had died. */
   abandon(): void {
     this.#dead = true;
     this.#parts.bell.disarm();
   }
 
-  #tellLeaseWaiters(): void {
+  #wakeLeaseWaiters(): void {
     const waiters = this.#leaseWaiters;
     this.#leaseWaiters = [];
     for (const { context, message } of waiters) context.tell(message);
   }
 
-  #demand(name: string, place: Placement): Cell | null {
-    if (place.kind.begins !== 'demand' || !this.starts(place.kind)) return null;
+  #demand(name: string, placement: Placement): Cell | null {
+    if (placement.kind.begins !== 'demand' || !this.starts(placement.kind)) return null;
     const cell = this.#make(name, null, this.#parts.init);
     this.ready(cell);
     return cell;
   }
 
   #make(name: string, parent: Cell | null, init: unknown): Cell {
-    const place = this.#places.find(name) as Placement;
-    const cell = new Cell(this, name, place.key, place.kind, parent, init);
-    this.post.cells.set(name, cell);
+    const placement = this.#placements.find(name) as Placement;
+    const cell = new Cell(this, name, placement.key, placement.kind, parent, init);
+    this.router.cells.set(name, cell);
     if (parent !== null) {
       parent.children ??= new Set();
       parent.children.add(cell);
@@ -301,65 +301,69 @@ export class Shard implements Host {
     return cell;
   }
 
-  // ---- clean stop
+  // ---- graceful shutdown
 
   /**
-   * Asks the kinds of one phase to finish. From now on none of them begins.
-   * @param done gets the names of those that were not done after `deadlineMs` and were stopped as they were.
+   * Asks the actors of one shutdown phase to finish, and prevents new ones from starting.
+   * @param done receives the names of the actors that were terminated because they missed `deadlineMs`.
    */
   drain(phase: number, deadlineMs: number, done: (left: string[]) => void): void {
-    assert(phase > this.#phase, 'phases rise');
+    assert(phase > this.#phase, 'shutdown phases must increase');
     this.#phase = phase;
-    const cells = [...this.post.cells.values()].filter((cell) => cell.kind.stops === phase);
+    const cells = [...this.router.cells.values()].filter((cell) => cell.kind.stops === phase);
     this.#whenGone(cells, deadlineMs, done);
     for (const cell of cells) cell.drain();
   }
 
-  /** Ends all that is left. */
+  /** Terminates all remaining actors. */
   stop(deadlineMs: number, done: (left: string[]) => void): void {
     this.#phase = Number.POSITIVE_INFINITY;
-    const cells = [...this.post.cells.values()];
+    const cells = [...this.router.cells.values()];
     this.#whenGone(cells, deadlineMs, done);
     for (const cell of cells) cell.terminate();
   }
 
   #whenGone(cells: readonly Cell[], deadlineMs: number, done: (left: string[]) => void): void {
-    // A shard that fails in the middle of a phase goes on to its end at once.
-    if (this.#leaving !== null) this.#haveLeft(this.#leaving);
+    // If the shard fails during a phase, that phase is cut short.
+    if (this.#shutdown !== null) this.#finishPhase(this.#shutdown);
     if (cells.length === 0) {
       this.ports.clock.soon(() => done([]));
       return;
     }
-    const timer = this.ports.clock.after(deadlineMs, () => this.#haveLeft(leaving));
-    const leaving: Leaving = { cells: new Set(cells), timer, done };
-    this.#leaving = leaving;
+    const timer = this.ports.clock.after(deadlineMs, () => this.#finishPhase(shutdown));
+    const shutdown: PendingShutdown = { cells: new Set(cells), timer, done };
+    this.#shutdown = shutdown;
   }
 
-  /** All are gone, or it is time. */
-  #haveLeft({ cells, timer, done }: Leaving): void {
-    this.#leaving = null;
+  /** Ends the shutdown phase and terminates the actors that have not finished. */
+  #finishPhase({ cells, timer, done }: PendingShutdown): void {
+    this.#shutdown = null;
     timer.cancel();
     const left = [...cells];
     for (const cell of left) cell.terminate();
     done(left.map((cell) => cell.name));
   }
 
-  // ---- another shard's death
+  // ---- failure of another shard
 
   /**
-   * Takes in what a dead shard had published, tells its watchers, and waits until nobody here holds memory of it.
-   * @param done its rings and its arena may be laid anew.
+   * Reads the dead shard's remaining messages, notifies watchers, and waits for local leases on its arena to be
+   * released.
+   * @param done called when this shard no longer uses the dead shard's rings and arena.
    */
   shardDied(shard: number, done: () => void): void {
     const link = this.#links[shard];
-    assert(link, 'a link to another shard');
+    assert(link, `no link to shard ${shard}`);
     for (const { message } of link.leave(this.#accept)) message.lease?.release();
-    this.post.shardDied(shard);
+    this.router.shardDied(shard);
     this.#schedule();
     this.#awaitForeignLeases(shard, this.ports.clock.monotonic() + FOREIGN_LEASES_WAIT_MS, done);
   }
 
-  /** All shards know of its death by now, so nothing is on its way there any more: what it held of this arena is free. */
+  /**
+   * Reconnects to a replaced shard and frees the local memory that it held. This is safe because every shard has seen
+   * the failure by now, so no lease is still in transit to it.
+   */
   shardCameBack(shard: number, ends: LinkEnds): void {
     this.arena.takeBackFrom(shard);
     this.#links[shard]?.comeBack(ends);
@@ -372,17 +376,18 @@ export class Shard implements Host {
       return;
     }
     if (this.ports.clock.monotonic() > deadline) {
-      for (const cell of [...this.post.cells.values()])
-        if (cell.holdsOf(shard)) cell.crashed(new Error(`holds memory of shard ${shard}, which died`), 'shard died');
+      for (const cell of [...this.router.cells.values()])
+        if (cell.holdsLeaseOn(shard))
+          cell.crashed(new Error(`holds memory of shard ${shard}, which died`), 'shard died');
     }
-    this.ports.clock.after(FOREIGN_LEASES_LOOK_MS, () => this.#awaitForeignLeases(shard, deadline, done));
+    this.ports.clock.after(FOREIGN_LEASES_POLL_MS, () => this.#awaitForeignLeases(shard, deadline, done));
   }
 
-  // ---- for people
+  // ---- inspection
 
   inspect(): ShardView {
     this.arena.collect();
-    const actors = [...this.post.cells.values()].map((cell) => cell.inspect());
+    const actors = [...this.router.cells.values()].map((cell) => cell.inspect());
     return { shard: this.shard, actors, bytesLeased: this.arena.bytesLeased };
   }
 }

@@ -1,7 +1,4 @@
-/**
- * Supervision decided: from the data in the tree and the crashes so far, what follows one more crash. It never acts;
- * cell.ts does.
- */
+/** Decides what follows a crash, from the supervision policy and recent crashes. cell.ts applies the decision. */
 import type { Directive, Supervision } from '../actor.ts';
 
 export interface Verdict {
@@ -14,15 +11,12 @@ export interface Verdict {
 export class CrashHistory {
   #times: number[] = [];
 
-  /** Crashes within the window of the last one judged. */
+  /** The number of crashes in the window that ends at the latest crash. */
   get recent(): number {
     return this.#times.length;
   }
 
-  /**
-   * One more crash, at `now` (monotonic, ms). More than the budget within the window escalates, but for `stop`: what ends
-   * for good has no budget.
-   */
+  /** Records a crash at `now` (monotonic, ms). Exceeding `crashesMax` escalates, unless the directive is `stop`. */
   judge(supervision: Supervision, now: number): Verdict {
     const { directive, crashesMax, windowMs, backoffMs } = supervision;
     this.#times = this.#times.filter((time) => now - time < windowMs);

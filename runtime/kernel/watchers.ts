@@ -1,12 +1,11 @@
 /**
- * Who watches one actor. One watcher is all that most actors ever have, and a map with its key would cost more than the
- * rest of an idle actor's place: so it is made for the second. Tells nobody anything.
+ * The set of watchers of one actor. Most actors have at most one, so the Map is only allocated for a second watcher.
  */
 import type { Address } from '../actor.ts';
 
 export interface Watcher {
   readonly address: Address;
-  /** Which watch of its own it is. */
+  /** Distinguishes this watch from earlier ones by the same watcher. */
   readonly number: number;
 }
 
@@ -16,7 +15,7 @@ export class Watchers {
   #only: Watcher | null = null;
   #many: Map<string, Watcher> | null = null;
 
-  /** An incarnation's watch takes the place of its former one. */
+  /** Replaces any earlier watch by the same incarnation. */
   add(watcher: Watcher): void {
     if (this.#many === null && (this.#only === null || isSame(this.#only.address, watcher.address))) {
       this.#only = watcher;
@@ -33,7 +32,7 @@ export class Watchers {
     this.#many?.delete(keyOf(address));
   }
 
-  /** In the order in which they came; stays as it is while watchers come and go. */
+  /** Returns a copy, in registration order. */
   all(): readonly Watcher[] {
     return this.#only === null ? [...(this.#many?.values() ?? [])] : [this.#only];
   }

@@ -63,3 +63,9 @@ export interface Home {
   /** The hold left this shard for another inside a descriptor. */
   departed(slot: number, to: number): void;
 }
+
+/** Narrows the lease of a message to the kernel's implementation. */
+export function asArenaLease(lease: Lease): ArenaLease {
+  assert(lease instanceof ArenaLease, 'a lease in a message must come from an arena');
+  return lease;
+}

@@ -1,7 +1,7 @@
 /**
- * Doorbells: wakes a shard that sleeps, and costs nothing for one that is awake. One word a shard in shared memory.
- * A sleeper arms its bell first and looks into its rings afterwards; a writer publishes first and rings afterwards: so
- * one of the two always sees the other.
+ * Wakes a sleeping shard through one word of shared memory. If the shard is awake, ringing costs one atomic load. A
+ * reader arms the doorbell and then checks its rings; a writer publishes and then rings. This order prevents lost
+ * wake-ups.
  */
 
 const AWAKE = 0;
@@ -16,9 +16,11 @@ export function createDoorbells(shards: number): SharedArrayBuffer {
 export class Doorbell {
   readonly #words: Int32Array;
   readonly #index: number;
-  /** Called when somebody rings; null while the shard is awake. */
+  /** The wake-up callback; null while the shard is awake. */
   #wake: (() => void) | null = null;
-  /** It stays when the shard wakes up by itself, for the next sleep: to take it back costs as much as to be woken. */
+  /**
+   * True while an `Atomics.waitAsync` is pending. The next sleep reuses it, as cancelling costs as much as a wake-up.
+   */
   #hasWaiter = false;
 
   constructor(memory: SharedArrayBuffer, shard: number) {
@@ -26,7 +28,7 @@ export class Doorbell {
     this.#index = shard * WORDS_APART;
   }
 
-  /** Wakes the shard if it sleeps. From any thread. */
+  /** Wakes the shard if it is asleep. Safe to call from any thread. */
   ring(): void {
     if (Atomics.load(this.#words, this.#index) !== ASLEEP) return;
     if (Atomics.compareExchange(this.#words, this.#index, ASLEEP, AWAKE) !== ASLEEP) return;
@@ -34,8 +36,8 @@ export class Doorbell {
   }
 
   /**
-   * Goes to sleep; only by the shard itself. Afterwards it looks for work once more and disarms where it finds some.
-   * @param wake called in a later turn when somebody rang; at times also when nobody did.
+   * Marks the calling shard as asleep. It must then check for work once more, and call `disarm` if there is any.
+   * @param wake called asynchronously after a ring. Spurious calls are possible.
    */
   arm(wake: () => void): void {
     this.#wake = wake;
@@ -47,15 +49,15 @@ export class Doorbell {
     else queueMicrotask(this.#rung);
   }
 
-  /** Wakes up by itself: `wake` is not called any more. */
+  /** Marks the shard as awake and cancels the `wake` callback. */
   disarm(): void {
     this.#wake = null;
     Atomics.store(this.#words, this.#index, AWAKE);
   }
 
   /**
-   * The waiter is used up. It may have been rung for a sleep that ended by itself, and a later sleep may rely on it: a
-   * ring in between found no waiter, so that sleep ends now, whoever it was.
+   * Handles the end of the wait. It wakes the shard even if the notification was meant for an earlier sleep, because a
+   * ring for the current sleep may have found no waiter in the meantime.
    */
   readonly #rung = (): void => {
     this.#hasWaiter = false;

@@ -1,15 +1,15 @@
 /**
- * A message as bytes, for a ring record or a peer: fixed binary header, names, msgpack fields, then the message's own
- * bytes untouched. The only file of the node that knows msgpack. It judges nothing: a target that is gone is the
- * receiver's business.
+ * Serializes actor messages for another shard or node. This is the broker's only msgpack import. The fields and the raw
+ * body are each either inline or "described": left in shared memory and referenced by a descriptor.
  *
  *     | kind u8 | body u8 | target name length u16 | sender name length u16 | fields u16: 0 inline, 1 described |
- *     | target node u32 | target incarnation u32 | sender node u32 | sender incarnation u32 | fields length u32 | body length u32 |
- *     | arena u32 | arena incarnation u32 | slot u32 | offset u32 |      only when the body is described
- *     | arena u32 | arena incarnation u32 | slot u32 | offset u32 |      only when the fields are described
- *     | target name | sender name | fields (msgpack) | body |            fields and body only when they are inline
+ *     | target node u32 | target incarnation u32 | sender node u32 | sender incarnation u32 |
+ *     | fields length u32 | body length u32 |
+ *     | arena u32 | arena incarnation u32 | slot u32 | offset u32 |      if the body is described
+ *     | arena u32 | arena incarnation u32 | slot u32 | offset u32 |      if the fields are described
+ *     | target name | sender name | fields (msgpack) | body |            fields and body only if inline
  *
- * Little-endian: it never leaves machines of one kind.
+ * Integers are little-endian.
  */
 import { Decoder, Encoder } from '@msgpack/msgpack';
 import { assert } from '../../src/model/assert.ts';
@@ -28,13 +28,13 @@ type Body = typeof NO_BODY | typeof INLINE | typeof DESCRIBED;
 
 const HEADER_BYTES = 32;
 const DESCRIPTOR_BYTES = 16;
-/** Longer fields (lists of many places, say) go through an arena: a record must fit half a ring, and few are so long. */
+/** Larger fields, such as long partition lists, go through the arena because a record must fit in half a ring. */
 const INLINE_FIELDS_BYTES_MAX = 64 * KIB;
 
-/** An encoder grows to twice its longest value. One that has done so is let go of: no memory of a node stays outside its plan. */
+/** An encoder's buffer never shrinks, so the encoder is replaced after a value above this size to bound memory. */
 const ENCODER_BYTES_KEPT = 256 * KIB;
 
-/** Encodes into memory that the next call uses again. */
+/** The returned bytes are only valid until the next call. */
 class SharedEncoder {
   #encoder = new Encoder({ ignoreUndefined: true });
 
@@ -48,7 +48,7 @@ class SharedEncoder {
 const encoder = new SharedEncoder();
 const decoder = new Decoder();
 
-/** For state kept as msgpack: catalog, groups. Fields that are undefined are left out. */
+/** Encodes stored state (catalog, groups) as msgpack. Undefined fields are omitted. */
 export function encodeValue(value: unknown): Uint8Array {
   return encoder.encode(value).slice();
 }
@@ -56,35 +56,35 @@ export function decodeValue(bytes: Uint8Array): unknown {
   return decoder.decode(bytes);
 }
 
-/** Of its own: what it answers stays until it is used again, while envelopes come and go. */
+/** A separate encoder, so that sending an actor message does not overwrite its last result. */
 const fieldsEncoder = new SharedEncoder();
-/** For the fields of frames from clients, whose bytes are nobody's fault but theirs. */
+/** The msgpack codec for native protocol frames. Its input is untrusted. */
 export const fieldsCodec = {
-  /** Lies in memory that the next call uses again. */
+  /** The returned bytes are only valid until the next call. */
   encode(value: unknown): Uint8Array {
     return fieldsEncoder.encode(value);
   },
-  /** `undefined` for what is no msgpack value. Decodes a copy: the text decoder refuses shared memory. */
+  /** Returns undefined for invalid msgpack. Copies the input because TextDecoder rejects shared memory. */
   decode(bytes: Uint8Array): unknown {
     try {
       return decoder.decode(bytes.slice());
     } catch {
-      // Whoever asked answers for it.
+      // The caller reports the malformed frame.
       return undefined;
     }
   },
 };
 
 export interface Envelope {
-  /** What the record is: the kernel's own numbers; 0 is a message over the request lane. */
+  /** One of the constants in link.ts, such as `REQUEST` or `REPLY`. */
   readonly kind: number;
   readonly target: Address;
   readonly sender: Address;
-  /** Null when its bytes lay in an arena that has been laid anew since: it is lost, as if its sender had died a moment earlier. */
+  /** Null if the message was lost because it referred to the arena of a shard that has since died. */
   readonly message: Message | null;
 }
 
-/** Prepares one message at a time: `prepare` tells how long it will be, `write` puts it where there is room. */
+/** Encodes one message at a time: `prepare` computes the length, then `write` fills the space reserved for it. */
 export class EnvelopeWriter {
   readonly #arenas: ArenaMap | null;
   readonly #to: number;
@@ -93,22 +93,24 @@ export class EnvelopeWriter {
   #sender: Address | undefined;
   #message: Message | undefined;
   #fields: Uint8Array = new Uint8Array(0);
-  /** What long fields were copied into; let go of when the record was not written after all. */
+  /** Holds fields too large to inline. The next `prepare` releases it if the record was never written. */
   #fieldsLease: ArenaLease | null = null;
   #body: Body = NO_BODY;
   #inline: Uint8Array | undefined;
 
-  /** @param arenas null where memory is not shared (another node): all bytes travel inline.
-   * @param to the shard that reads what is written. */
+  /**
+   * @param arenas null if the receiver shares no memory with the sender, in which case everything is inline.
+   * @param to the receiving shard.
+   */
   constructor(arenas: ArenaMap | null, to: number) {
     this.#arenas = arenas;
     this.#to = to;
   }
 
-  /** @returns the length of the record in bytes; -1 when long fields find no memory now. Nothing has been given away yet. */
+  /** Returns the record length in bytes, or -1 if large fields do not fit in the arena. The sender keeps its lease. */
   prepare(kind: number, target: Address, sender: Address, message: Message): number {
     const { bytes, lease, ...fields } = message;
-    assert(lease === undefined || bytes !== undefined, 'a lease without bytes');
+    assert(lease === undefined || bytes !== undefined, 'a message with a lease must have bytes');
     this.#kind = kind;
     this.#target = target;
     this.#sender = sender;
@@ -134,7 +136,7 @@ export class EnvelopeWriter {
     return true;
   }
 
-  /** Writes what was prepared and takes the lease from the sender: into the descriptor, or released once copied. */
+  /** Writes the prepared record and consumes the message's lease: it moves into the descriptor or is released. */
   write(into: Uint8Array, at: number): void {
     const target = this.#target as Address;
     const sender = this.#sender as Address;
@@ -176,7 +178,7 @@ export class EnvelopeWriter {
   }
 
   #describe(view: DataView, at: number, lease: Lease, bytes: Uint8Array): void {
-    assert(this.#arenas !== null, 'described bytes lie in an arena');
+    assert(this.#arenas !== null, 'a lease descriptor requires shared memory');
     const place = this.#arenas.describe(lease, bytes, this.#to);
     view.setUint32(at, place.arena, true);
     view.setUint32(at + 4, place.incarnation, true);
@@ -185,7 +187,7 @@ export class EnvelopeWriter {
   }
 }
 
-/** Reads a record; what it answers shares no memory with it. */
+/** Decodes a record. The result does not point into `from`. */
 export function readEnvelope(from: Uint8Array, at: number, length: number, arenas: ArenaMap | null): Envelope {
   const view = new DataView(from.buffer, from.byteOffset + at, length);
   const kind = view.getUint8(0);
@@ -207,7 +209,7 @@ export function readEnvelope(from: Uint8Array, at: number, length: number, arena
     lease?.release();
     return { kind, target, sender, message: null };
   }
-  // A copy: binary fields of msgpack would point into the ring, and its text decoder refuses shared memory.
+  // Copy first: decoded binary fields would point into the ring, and TextDecoder rejects shared memory.
   const fields = decoder.decode(long?.bytes.slice() ?? from.slice(fieldsAt, fieldsAt + fieldsLength)) as Message;
   long?.release();
   if (lease !== null) return { kind, target, sender, message: { ...fields, bytes: lease.bytes, lease } };
@@ -217,7 +219,7 @@ export function readEnvelope(from: Uint8Array, at: number, length: number, arena
 }
 
 function adopt(arenas: ArenaMap | null, place: LeaseDescriptor): ArenaLease | null {
-  assert(arenas !== null, 'described bytes between nodes');
+  assert(arenas !== null, 'received a lease descriptor without shared memory');
   return arenas.adopt(place);
 }
 
@@ -235,7 +237,7 @@ function descriptor(view: DataView, at: number, length: number): LeaseDescriptor
   };
 }
 
-/** Names of actors are ASCII: they are made by the node, never by clients. */
+/** Actor names are generated by the broker and are always ASCII. */
 function writeName(into: Uint8Array, at: number, name: string): number {
   for (let i = 0; i < name.length; i++) into[at + i] = name.charCodeAt(i);
   return at + name.length;

@@ -1,27 +1,27 @@
 /**
- * The way to one other shard and back: a lane for requests, which may be full, and one for replies, which never refuses:
- * what does not fit waits here, bounded by what was asked. It moves envelopes and decides nothing about them.
+ * A two-way connection to another shard, with separate rings for requests and replies. A full request ring rejects the
+ * message. Replies that do not fit are queued here; the number of outstanding requests bounds that queue.
  */
 import type { Address, Message } from '../actor.ts';
 import { Fifo } from '../kernel/mailbox.ts';
 import type { ArenaMap } from '../memory/arena-map.ts';
 import { type Envelope, EnvelopeWriter, readEnvelope } from './envelope.ts';
 
-/** What an envelope is; its `kind`. All but requests go over the reply lane. */
+/** Envelope kinds. All except `REQUEST` use the reply ring. */
 export const REQUEST = 0;
 export const REPLY = 1;
 export const WATCH = 2;
 export const UNWATCH = 3;
 export const DOWN = 4;
 
-/** Taken from one shard in one turn, so that it does not starve the others. */
+/** Limits the requests read from one shard per turn, so that it cannot starve the others. */
 const REQUESTS_PER_TURN = 512;
 
-/** A ring's writing end, or the same on one thread. */
+/** The writing end of a ring or an in-process pipe. */
 export interface RecordWriter {
   readonly bytes: Uint8Array;
   readonly recordBytesMax: number;
-  /** From a refused claim until the reader has made room. */
+  /** True after a failed `claim`, until the reader has freed space. */
   readonly waits: boolean;
   claim(length: number): number;
   publish(): void;
@@ -40,10 +40,10 @@ export interface LinkEnds {
   ring(): void;
 }
 
-/** `full`: the ring has no room. `starved`: the arena has none for long fields. */
+/** `full`: the ring has no space. `starved`: the arena has no space for the message's large fields. */
 type Outcome = 'written' | 'full' | 'starved';
 
-interface Waiting {
+interface QueuedReply {
   readonly kind: number;
   readonly target: Address;
   readonly sender: Address;
@@ -57,20 +57,20 @@ export class Link {
   #ends: LinkEnds;
   /** The other shard is dead and not replaced yet. */
   #away = false;
-  readonly #replies = new Fifo<Waiting>();
-  /** Replies whose long fields found no memory, and those behind them for the same actors: all others pass them by. */
-  #starved: Waiting[] = [];
-  /** There has been memory since they were tried. */
+  readonly #replies = new Fifo<QueuedReply>();
+  /** Replies waiting for arena memory, and later replies to the same actors. Replies to other actors overtake them. */
+  #starved: QueuedReply[] = [];
+  /** True if arena memory was freed since the starved replies were last tried. */
   #mayFit = false;
-  /** Whose request was the last to find no memory for its long fields. */
+  /** The sender of the latest request that failed for lack of arena memory. */
   starvedSender: Address | null = null;
-  /** Requests taken from the ring whose receiver's mailbox was full: the ring is not read beyond. */
+  /** Received requests whose target mailbox was full. The request ring is not read until they are delivered. */
   #held: Envelope[] = [];
   #published = false;
 
   /**
    * @param to the other shard.
-   * @param changed told when there is something to flush.
+   * @param changed called when the link needs a flush.
    */
   constructor(to: number, ends: LinkEnds, arenas: ArenaMap, changed: () => void) {
     this.#ends = ends;
@@ -83,12 +83,12 @@ export class Link {
     return this.#away;
   }
 
-  /** Somebody who found it full may try again. */
+  /** True if a blocked sender may retry. */
   get writable(): boolean {
     return !this.#away && this.#replies.length === 0 && !this.#ends.requestsOut.waits;
   }
 
-  /** Something to do that does not come with a ring of the bell. */
+  /** True if the link has pending work, so the shard must not sleep. */
   get busy(): boolean {
     if (this.#held.length > 0) return true;
     if (this.#away) return false;
@@ -96,15 +96,15 @@ export class Link {
     return !repliesIn.empty || !requestsIn.empty || ((this.#replies.length > 0 || this.#mayFit) && !repliesOut.waits);
   }
 
-  /** The arena has memory again. @returns whether anything waits for it. */
+  /** Called when arena memory is freed. Returns true if replies are waiting for it. */
   tellRoom(): boolean {
     this.#mayFit = this.#starved.length > 0;
     return this.#mayFit;
   }
 
   /**
-   * Never before the replies that wait: among them may be the watch that guards this question.
-   * @returns false when there is no room: nothing was taken.
+   * Sends a request. It must not overtake queued replies, which may include the sender's watch on the target.
+   * @returns false if the request was not sent; the caller still owns it.
    */
   request(target: Address, sender: Address, message: Message): boolean {
     if (this.#away || this.#replies.length > 0) return false;
@@ -113,7 +113,7 @@ export class Link {
     return outcome === 'written';
   }
 
-  /** @returns false when the other shard is away: nothing was taken. */
+  /** Returns false if the other shard is down; the caller then still owns the message. */
   reply(kind: number, target: Address, sender: Address, message: Message): boolean {
     if (this.#away) return false;
     const outcome = this.#replies.length > 0 ? 'full' : this.#post(kind, target, sender, message);
@@ -122,7 +122,7 @@ export class Link {
     return true;
   }
 
-  /** Sends what waits, and wakes the other side if there is anything new for it. Once a turn. */
+  /** Writes queued replies and wakes the other shard if anything was published. Called once per turn. */
   flush(): void {
     if (this.#away) return;
     if (this.#mayFit) this.#tryStarved();
@@ -136,23 +136,23 @@ export class Link {
   }
 
   /**
-   * Hands over what has come.
-   * @param accept false for a request whose receiver has no room: it is kept and offered again.
+   * Delivers incoming envelopes.
+   * @param accept returns false if the target mailbox is full; the request is then offered again later.
    */
   receive(accept: (envelope: Envelope) => boolean): void {
     this.#offerHeld(accept);
     if (this.#held.length === 0) this.#drain(this.#ends.requestsIn, accept, REQUESTS_PER_TURN);
-    // Behind the requests, and all there are: who watches and then asks is a watcher before the question is handled.
+    // Read all replies after the requests, so that a watch sent before a request is registered before it is handled.
     this.#drain(this.#ends.repliesIn, accept, Number.POSITIVE_INFINITY);
   }
 
   /**
-   * The other shard has died: takes in all it had published, and is away from now on.
-   * @returns replies that never left.
+   * Handles the other shard's death: delivers everything it published and marks the link as down.
+   * @returns the replies that were never sent.
    */
-  leave(accept: (envelope: Envelope) => boolean): Waiting[] {
+  leave(accept: (envelope: Envelope) => boolean): QueuedReply[] {
     this.#drain(this.#ends.repliesIn, accept, Number.POSITIVE_INFINITY);
-    // Ahead of those still in the ring: their receivers may have room by now.
+    // Deliver the deferred requests before those still in the ring, to preserve their order.
     this.#offerHeld(accept);
     this.#drain(this.#ends.requestsIn, accept, Number.POSITIVE_INFINITY);
     this.#away = true;
@@ -162,7 +162,7 @@ export class Link {
     return left;
   }
 
-  /** Its replacement starts, on rings laid anew. */
+  /** Reconnects to the replacement shard after the rings have been reset. */
   comeBack(ends: LinkEnds): void {
     this.#ends = ends;
     this.#away = false;
@@ -177,13 +177,13 @@ export class Link {
     return this.#starved.some(({ target }) => target.name === name);
   }
 
-  #starve(reply: Waiting): void {
+  #starve(reply: QueuedReply): void {
     this.#starved.push(reply);
     this.#arenas.awaitRoom();
   }
 
   /** @returns false when the ring is full. */
-  #postAgain(reply: Waiting): boolean {
+  #postAgain(reply: QueuedReply): boolean {
     const outcome = this.#post(reply.kind, reply.target, reply.sender, reply.message);
     if (outcome === 'starved') this.#starve(reply);
     return outcome !== 'full';

@@ -1,13 +1,10 @@
-/**
- * A ring between two shards on one thread: records, in order, whole, once; bounded, and full says so. For worlds of several
- * shards in one thread; between threads it is ring.ts.
- */
+/** A single-threaded stand-in for ring.ts with the same ordering and back-pressure, for tests and the simulator. */
 import { assert } from '../../src/model/assert.ts';
 import { Fifo } from '../kernel/mailbox.ts';
 import type { RecordReader, RecordWriter } from './link.ts';
 
 export class Pipe implements RecordWriter, RecordReader {
-  /** Where a claimed record is filled in. */
+  /** The buffer in which the writer fills a claimed record. */
   readonly bytes: Uint8Array;
   readonly recordBytesMax: number;
   readonly #capacity: number;
@@ -16,7 +13,7 @@ export class Pipe implements RecordWriter, RecordReader {
   #claimed = -1;
   waits = false;
 
-  /** @param capacityBytes the longest record has half of it. */
+  /** @param capacityBytes a record may use up to half of this. */
   constructor(capacityBytes: number) {
     this.#capacity = capacityBytes;
     this.recordBytesMax = capacityBytes >> 1;
@@ -36,7 +33,7 @@ export class Pipe implements RecordWriter, RecordReader {
   }
 
   publish(): void {
-    assert(this.#claimed >= 0, 'nothing claimed');
+    assert(this.#claimed >= 0, 'publish() requires a successful claim()');
     this.#records.push(this.bytes.slice(0, this.#claimed));
     this.#fill += this.#claimed;
     this.#claimed = -1;

@@ -1,12 +1,12 @@
 /**
- * One-writer one-reader ring of byte records in shared memory: how two threads talk. Records are contiguous and come out
- * in order, whole, once. It never blocks: a full ring says so and, once half of it is free again, the reader is told that
- * the writer waits. It knows nothing of who is awake: that is bell.ts.
+ * A non-blocking single-producer, single-consumer ring buffer in shared memory. Records are contiguous and are
+ * delivered once, in order. A writer that finds it full sets a flag, and the reader wakes the writer (see doorbell.ts)
+ * once half of the ring is free.
  *
- *     control words (a cache line each): written | read | writer waits
- *     data: | length u32 | 4 bytes unused | record, padded to 8 | …      length 0xffffffff: go on at the start
+ *     control words (one cache line each): written | read | writer waits
+ *     data: | length u32 | 4 bytes unused | record, padded to 8 | …      length 0xffffffff: wrap around
  *
- * Positions count bytes for ever, modulo 2^32; the capacity is a power of two, so their difference is the fill.
+ * Positions are byte counts modulo 2^32. The capacity is a power of two, so their difference is the space in use.
  */
 import { assert } from '../../src/model/assert.ts';
 
@@ -20,15 +20,18 @@ const SKIP = 0xffffffff;
 const padded = (length: number): number => PREFIX_BYTES + ((length + 7) & ~7);
 
 /**
- * Memory for a ring.
- * @param capacityBytes a power of two from 64; the longest record has a bit less than half of it.
+ * Allocates the shared memory for a ring.
+ * @param capacityBytes a power of two, at least 64. A record may use slightly less than half of it.
  */
 export function createRing(capacityBytes: number): SharedArrayBuffer {
-  assert(capacityBytes >= 64 && (capacityBytes & (capacityBytes - 1)) === 0, 'capacity of a ring is a power of two');
+  assert(
+    capacityBytes >= 64 && (capacityBytes & (capacityBytes - 1)) === 0,
+    'ring capacity must be a power of two, at least 64',
+  );
   return new SharedArrayBuffer(CONTROL_BYTES + capacityBytes);
 }
 
-/** Empties a ring whose two ends are both gone. */
+/** Empties a ring. Neither end may be in use. */
 export function resetRing(memory: SharedArrayBuffer): void {
   new Int32Array(memory, 0, CONTROL_BYTES / 4).fill(0);
 }
@@ -37,7 +40,7 @@ class RingEnd {
   protected readonly control: Int32Array;
   protected readonly lengths: Uint32Array;
   protected readonly capacity: number;
-  /** The data of the ring; records lie in here. */
+  /** The data area, without the control words. */
   readonly bytes: Uint8Array;
 
   constructor(memory: SharedArrayBuffer) {
@@ -52,7 +55,7 @@ class RingEnd {
 export class RingWriter extends RingEnd {
   readonly #recordMax: number;
   #written: number;
-  /** Last seen position of the reader: looked up again only when the ring seems full. */
+  /** Cached reader position, refreshed only when the ring appears full. */
   #read: number;
   #claimed = -1;
 
@@ -68,9 +71,9 @@ export class RingWriter extends RingEnd {
   }
 
   /**
-   * Room for one record of `length` bytes, to be filled and then published. The next claim takes the place of one that was
-   * not: whoever filled it in has thrown.
-   * @returns where in `bytes` it begins; -1 when the ring is full: from now on the reader will say when to try again.
+   * Reserves `length` bytes for a record that the caller fills and publishes. An unpublished claim, left by a caller
+   * that threw, is overwritten.
+   * @returns the offset in `bytes`, or -1 if the ring is full. The reader then signals when to retry.
    */
   claim(length: number): number {
     assert(length <= this.#recordMax, `a record of ${length} bytes does not fit the ring`);
@@ -78,7 +81,7 @@ export class RingWriter extends RingEnd {
     const position = this.#written & (this.capacity - 1);
     const toEnd = this.capacity - position;
     const skipped = toEnd < size ? toEnd : 0;
-    if (!this.#hasRoom(size + skipped)) return -1;
+    if (!this.#hasSpace(size + skipped)) return -1;
     if (skipped > 0) this.lengths[position >> 2] = SKIP;
     const at = skipped > 0 ? 0 : position;
     this.lengths[at >> 2] = length;
@@ -87,26 +90,26 @@ export class RingWriter extends RingEnd {
   }
 
   /**
-   * Still waiting for the reader to make room? A shard that goes to sleep after a full ring arms its bell first and looks
-   * here afterwards: the reader may have rung before it was armed.
+   * True until the reader has freed space. A blocked shard must check this after arming its doorbell, because the
+   * reader may have rung just before.
    */
   get waits(): boolean {
     return Atomics.load(this.control, WAITS) === 1;
   }
 
-  /** Hands the claimed record to the reader. */
+  /** Makes the claimed record visible to the reader. */
   publish(): void {
-    assert(this.#claimed >= 0, 'nothing claimed');
+    assert(this.#claimed >= 0, 'publish() requires a successful claim()');
     this.#written = (this.#written + this.#claimed) >>> 0;
     this.#claimed = -1;
     Atomics.store(this.control, WRITTEN, this.#written | 0);
   }
 
-  #hasRoom(size: number): boolean {
+  #hasSpace(size: number): boolean {
     if (this.#free() >= size) return true;
     this.#read = Atomics.load(this.control, READ) >>> 0;
     if (this.#free() >= size) return true;
-    // Say that we wait, then look once more: the reader may have made room before it could see the flag.
+    // Set the flag and check again: the reader may have freed space before it could see the flag.
     Atomics.store(this.control, WAITS, 1);
     this.#read = Atomics.load(this.control, READ) >>> 0;
     if (this.#free() < size) return false;
@@ -133,9 +136,8 @@ export class RingReader extends RingEnd {
   }
 
   /**
-   * Takes up to `recordsMax` records in order.
-   * @param take gets the ring's bytes and where the record lies in them; they are the record's only until it returns.
-   * @returns how many there were.
+   * Consumes up to `recordsMax` records in order and returns their number.
+   * @param take receives each record's location. The bytes are only valid during the call.
    */
   drain(recordsMax: number, take: (bytes: Uint8Array, at: number, length: number) => void): number {
     const written = Atomics.load(this.control, WRITTEN) >>> 0;
@@ -158,7 +160,7 @@ export class RingReader extends RingEnd {
     return taken;
   }
 
-  /** True once after the writer found the ring full and half of it is free again: ring its bell. */
+  /** Returns true once when a blocked writer should be woken because half of the ring is free. */
   writerWaits(): boolean {
     if (Atomics.load(this.control, WAITS) === 0) return false;
     const fill = ((Atomics.load(this.control, WRITTEN) >>> 0) - this.#read) >>> 0;

@@ -240,7 +240,7 @@ test('close answers once the port is free; open connections stay', (t) => {
   const { world, events } = serving();
   const socket = world.network.connect();
   world.clock.settle();
-  world.shards.shard(0).post.send(address('listener/0'), { type: 'close' }, address('listener/0'));
+  world.shards.shard(0).router.send(address('listener/0'), { type: 'close' }, address('listener/0'));
   world.clock.settle();
   t.deepEqual(events, ['port free']);
   t.false(world.network.listening);

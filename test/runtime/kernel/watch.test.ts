@@ -264,7 +264,7 @@ test('who watched from a shard that died is forgotten', (t) => {
   world.shards.kill(1, () => {});
   world.clock.settle();
   const before = world.counters.get('dead_letters') ?? 0;
-  world.shards.shard(0).post.send(address('target/0'), { type: 'stop' }, address('target/0'));
+  world.shards.shard(0).router.send(address('target/0'), { type: 'stop' }, address('target/0'));
   world.clock.settle();
   t.deepEqual(world.alive(0), [], 'it could stop without anybody to tell');
   t.is(world.counters.get('dead_letters') ?? 0, before);

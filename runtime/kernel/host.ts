@@ -1,0 +1,60 @@
+/** The interfaces through which the shard, its router, its cells and their contexts call each other. */
+import type { NodeId, ShardId } from '../../src/model/ids.ts';
+import type { Address, Context, Down, Kind, Message, Sent } from '../actor.ts';
+import type { Arena } from '../memory/arena.ts';
+import type { Ports } from '../ports.ts';
+
+/** One actor's watch on another, which may be on any shard. */
+export interface Watch {
+  readonly target: Address;
+  /** Matches a `down` message to the watch that caused it. */
+  readonly number: number;
+}
+
+/** An actor's context, with the members that only the kernel uses. Implemented in context.ts. */
+export interface KernelContext extends Context<Message> {
+  watches: Map<string, Watch> | null;
+  tell(message: Message): void;
+}
+
+/** The cell operations that a context needs. Implemented in cell.ts. */
+export interface KernelCell {
+  enqueueReply(message: Message, from: Address): void;
+  runGuarded(context: KernelContext, run: () => void): void;
+  stopSoon(context: KernelContext): void;
+}
+
+/** The routing operations that cells and contexts need. Implemented in router.ts. */
+export interface KernelRouter {
+  send(to: Address, message: Message, from: Address): Sent;
+  reply(to: Address, message: Message, from: Address): void;
+  whenWritable(to: Address, context: KernelContext, message: Message): void;
+  deadLetter(message: Message, to: Address, from: Address, reason: string): void;
+  watch(context: KernelContext, target: Address): void;
+  unwatch(context: KernelContext, name: string): void;
+  forget(context: KernelContext): void;
+  notifyWatchers(cell: KernelCell, ended: Address, reason: Down['reason']): void;
+}
+
+/** The shard services that cells and contexts need. Implemented in shard.ts. */
+export interface Host {
+  readonly node: NodeId;
+  readonly shard: ShardId;
+  readonly shards: number;
+  readonly ports: Ports;
+  readonly arena: Arena;
+  readonly router: KernelRouter;
+  /** True after the shard has failed or been abandoned. */
+  readonly dead: boolean;
+  nextIncarnation(): number;
+  /** Adds the cell to the run queue. */
+  ready(cell: KernelCell): void;
+  /** Returns false once shutdown has reached this kind's phase. */
+  starts(kind: Kind): boolean;
+  spawn(parent: KernelCell, kind: string, key: string, init: unknown): Address;
+  whenLeasable(context: KernelContext, message: Message): void;
+  /** Unregisters a cell that will not restart, which frees its name. */
+  gone(cell: KernelCell): void;
+  /** Fails the whole shard. Called when a top-level actor escalates. */
+  failed(error: Error): void;
+}
