@@ -22,6 +22,8 @@ export interface NodeOptions {
   readonly data?: string;
   /** Address of a module that every thread of it loads first. */
   readonly preload?: string;
+  /** Path of the CLI to run, for testing another release. */
+  readonly bin?: string;
 }
 
 export interface Finished {
@@ -33,10 +35,10 @@ export interface Finished {
 /** Runs the command to its end. */
 export async function callboard(
   args: readonly string[],
-  options: { readonly input?: string; readonly server?: string } = {},
+  options: { readonly input?: string; readonly server?: string; readonly bin?: string } = {},
 ): Promise<Finished> {
   const env = options.server === undefined ? process.env : { ...process.env, CALLBOARD_SERVER: options.server };
-  const child = spawn(process.execPath, [BIN, ...args], { stdio: ['pipe', 'pipe', 'pipe'], env });
+  const child = spawn(process.execPath, [options.bin ?? BIN, ...args], { stdio: ['pipe', 'pipe', 'pipe'], env });
   child.stdin.on('error', () => child.stdin.destroy());
   child.stdin.end(options.input ?? '');
   const [stdout, stderr] = [gather(child.stdout), gather(child.stderr)];
@@ -87,7 +89,7 @@ export class TestNode {
   readonly kafkaPort: number;
   readonly adminPort: number;
   readonly #flags: readonly string[];
-  readonly #nodeFlags: readonly string[];
+  readonly #nodeArgs: readonly string[];
   #child: ChildProcess | null = null;
   #exited: Promise<number | null> = Promise.resolve(null);
   #output: () => string = () => '';
@@ -97,10 +99,10 @@ export class TestNode {
     data: string,
     ports: readonly [number, number, number],
     flags: readonly string[],
-    nodeFlags: readonly string[],
+    nodeArgs: readonly string[],
   ) {
     this.data = data;
-    this.#nodeFlags = nodeFlags;
+    this.#nodeArgs = nodeArgs;
     [this.port, this.kafkaPort, this.adminPort] = ports;
     this.#flags = flags;
   }
@@ -112,8 +114,8 @@ export class TestNode {
       ...(options.shards === undefined ? [] : ['--shards', String(options.shards)]),
       ...(options.flags ?? []),
     ];
-    const nodeFlags = options.preload === undefined ? [] : ['--import', options.preload];
-    const node = new TestNode(data, [await freePort(), await freePort(), await freePort()], flags, nodeFlags);
+    const nodeArgs = [...(options.preload === undefined ? [] : ['--import', options.preload]), options.bin ?? BIN];
+    const node = new TestNode(data, [await freePort(), await freePort(), await freePort()], flags, nodeArgs);
     await node.startAgain();
     return node;
   }
@@ -137,7 +139,7 @@ export class TestNode {
   async startAgain(flags: readonly string[] = this.#flags): Promise<void> {
     const ports = { native: this.port, kafka: this.kafkaPort, admin: this.adminPort };
     const portFlags = Object.entries(ports).flatMap(([name, port]) => [`--${name}-port`, String(port)]);
-    const args = [...this.#nodeFlags, BIN, 'start', '--data', this.data, ...portFlags, ...flags];
+    const args = [...this.#nodeArgs, 'start', '--data', this.data, ...portFlags, ...flags];
     const child = spawn(process.execPath, args, { stdio: ['ignore', 'pipe', 'pipe'] });
     this.#child = child;
     this.#output = gather(child.stdout);

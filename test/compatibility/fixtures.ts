@@ -1,0 +1,56 @@
+/** Reads and writes the fixtures recorded from release 0.1.0, including its compressed data folder. */
+import * as fs from 'node:fs';
+import { tmpdir } from 'node:os';
+import { dirname, join } from 'node:path';
+import { brotliCompressSync, brotliDecompressSync } from 'node:zlib';
+import { decode, encode } from '@msgpack/msgpack';
+import { TestNode } from '../node/harness.ts';
+
+const pathOf = (name: string): string => join(import.meta.dirname, 'fixtures', name);
+const ARCHIVE = pathOf('data-folder.msgpack.br');
+const CENTURY_MS = 100 * 365 * 86_400_000;
+
+/** Nothing in the recorded folder may expire, however old the recording is. */
+export const NODE_FLAGS = [
+  '--shards=1',
+  '--topics-retention-ms=-1',
+  `--groups-offset-retention-ms=${CENTURY_MS}`,
+  `--transactions-id-retention-ms=${CENTURY_MS}`,
+  '--groups-initial-rebalance-ms=0',
+  '--log-format=json',
+  '--json',
+];
+
+export const readFixture = <T>(name: string): T => JSON.parse(fs.readFileSync(pathOf(`${name}.json`), 'utf8'));
+
+export const writeFixture = (name: string, value: unknown): void =>
+  fs.writeFileSync(pathOf(`${name}.json`), JSON.stringify(value));
+
+/** `bytes` omits the trailing zeros of a preallocated file. */
+type ArchivedFile = [path: string, size: number, bytes: Uint8Array];
+
+export function archiveFolder(folder: string): void {
+  const files = fs
+    .readdirSync(folder, { recursive: true, encoding: 'utf8' })
+    .filter((path) => fs.lstatSync(join(folder, path)).isFile())
+    .map((path): ArchivedFile => {
+      const bytes = fs.readFileSync(join(folder, path));
+      return [path, bytes.length, bytes.subarray(0, bytes.findLastIndex((byte) => byte !== 0) + 1)];
+    });
+  fs.writeFileSync(ARCHIVE, brotliCompressSync(encode(files)));
+}
+
+/** Unpacks the recorded data folder into a new temporary folder, which the caller removes. */
+export function restoreFolder(): string {
+  const folder = fs.mkdtempSync(join(tmpdir(), 'callboard-'));
+  for (const [path, size, bytes] of decode(brotliDecompressSync(fs.readFileSync(ARCHIVE))) as ArchivedFile[]) {
+    const file = join(folder, path);
+    fs.mkdirSync(dirname(file), { recursive: true });
+    fs.writeFileSync(file, bytes);
+    fs.truncateSync(file, size);
+  }
+  return folder;
+}
+
+export const startOnRecordedFolder = (bin: string): Promise<TestNode> =>
+  TestNode.start({ bin, data: restoreFolder(), flags: NODE_FLAGS });
