@@ -1,4 +1,4 @@
-/** Connections over real sockets: requests carried out across shards, bounds kept, bad clients turned away. */
+/** Connections over real sockets: cross-shard requests, limits and misbehaving clients. */
 
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
@@ -60,7 +60,7 @@ async function inWorld(run: (world: ConnectionWorld) => Promise<void>, options =
   }
 }
 
-test('what is produced on two shards is fetched from them, small and large', async (t) => {
+test('small and large batches produced to two shards can be fetched', async (t) => {
   await inWorld(async (world) => {
     const client = await world.client();
     const made = await client.ask<ProduceReply>(produce([0, batchOf(3)], [1, batchOf(2, 100_000)]));
@@ -97,7 +97,7 @@ test('pipelined batches of one partition keep their order, also when the topic m
   });
 });
 
-test('acks none: stored, never answered', async (t) => {
+test('acks=0 stores the batch without a response', async (t) => {
   await inWorld(async (world) => {
     const client = await world.client();
     client.send({ ...produce([0, batchOf(1)], [1, batchOf(1, 20_000)]), acks: 'none' });
@@ -108,7 +108,7 @@ test('acks none: stored, never answered', async (t) => {
   });
 });
 
-test('each part of a produce has its own fate', async (t) => {
+test('each partition of a produce request succeeds or fails independently', async (t) => {
   await inWorld(async (world) => {
     const client = await world.client();
     const corrupt = batchOf(1);
@@ -122,7 +122,7 @@ test('each part of a produce has its own fate', async (t) => {
   });
 });
 
-test('a partition that does not answer costs the request its time and no more', async (t) => {
+test('a request to an unresponsive partition times out without blocking others', async (t) => {
   await inWorld(async (world) => {
     const client = await world.client();
     const began = Date.now();
@@ -135,7 +135,7 @@ test('a partition that does not answer costs the request its time and no more', 
   });
 });
 
-test('a fetch waits for records and is woken by them; an answer per fetch', async (t) => {
+test('a long-polling fetch responds once, when records arrive or it times out', async (t) => {
   await inWorld(async (world) => {
     const [reader, writer] = [await world.client(0), await world.client(1)];
     const opened = await reader.ask<FetchReply>(fetchOf({ add: [add(0), add(1)], waitMs: 0 }));
@@ -161,7 +161,7 @@ test('a fetch waits for records and is woken by them; an answer per fetch', asyn
   });
 });
 
-test('a partition that crashes under a watch is followed again', async (t) => {
+test('a waiting fetch survives a partition crash', async (t) => {
   await inWorld(async (world) => {
     const client = await world.client();
     const { session } = await client.ask<FetchReply>(fetchOf({ add: [{ ...add(0), ...place(0, 3) }], waitMs: 0 }));
@@ -180,7 +180,7 @@ test('a partition that crashes under a watch is followed again', async (t) => {
   });
 });
 
-test('the other calls reach who can answer them', async (t) => {
+test('metadata and admin requests are routed to the right actors', async (t) => {
   await inWorld(async (world) => {
     const client = await world.client();
     const resolved = await client.ask<ResolveReply>({ call: 'resolve', names: ['orders', 'nothing'], create: false });
@@ -240,7 +240,7 @@ test('group calls go to one coordinator with the name of the client', async (t) 
   });
 });
 
-test('drain: what waits is answered, what is in flight is answered, then the connection ends', async (t) => {
+test('draining completes long polls and in-flight requests, then closes the connection', async (t) => {
   await inWorld(async (world) => {
     const client = await world.client();
     const { session } = await client.ask<FetchReply>(fetchOf({ add: [add(0)], waitMs: 0 }));
@@ -266,7 +266,7 @@ test('drain: what waits is answered, what is in flight is answered, then the con
   });
 });
 
-test('garbage, another protocol and frames before hello: told why, and closed; others notice nothing', async (t) => {
+test('an invalid first frame gets an error and closes only its own connection', async (t) => {
   await inWorld(async (world) => {
     const honest = await world.client();
     const first = async (...views: readonly Uint8Array[]): Promise<string> => {
@@ -292,7 +292,7 @@ test('garbage, another protocol and frames before hello: told why, and closed; o
   });
 });
 
-test('more connections than allowed are refused by name', async (t) => {
+test('connections above the limit are rejected with OVERLOADED', async (t) => {
   await inWorld(
     async (world) => {
       const honest = await world.client();
@@ -311,7 +311,7 @@ test('more connections than allowed are refused by name', async (t) => {
   );
 });
 
-test('requests beyond the bound wait in the socket, and all are answered', async (t) => {
+test('requests above the in-flight limit are delayed, not dropped', async (t) => {
   await inWorld(async (world) => {
     const client = await world.client();
     const log = world.logOf(64);
@@ -340,7 +340,7 @@ test('when memory is short frames wait for it instead of being refused', async (
   );
 });
 
-test('a client that does not read its answers is not served beyond the bound', async (t) => {
+test('unsent responses stay bounded when a client does not read', async (t) => {
   await inWorld(
     async (world) => {
       const client = await world.client();
@@ -361,7 +361,7 @@ test('a client that does not read its answers is not served beyond the bound', a
   );
 });
 
-test('fetches that gather more together than a client may have unread do not wait for each other', async (t) => {
+test('fetches that together exceed the response memory limit do not deadlock', async (t) => {
   await inWorld(
     async (world) => {
       const client = await world.client();
@@ -379,7 +379,7 @@ test('fetches that gather more together than a client may have unread do not wai
   );
 });
 
-test('a client that goes away in the middle leaves nothing behind', async (t) => {
+test('a disconnect in the middle of a request leaks no actors or memory', async (t) => {
   await inWorld(async (world) => {
     for (let n = 0; n < 10; n++) {
       const client = await world.client();
@@ -392,7 +392,7 @@ test('a client that goes away in the middle leaves nothing behind', async (t) =>
     }
     const honest = await world.client();
     await eventually(() => world.connections() === 1);
-    // What small leases share stays.
+    // The buffer shared by small leases stays allocated.
     await eventually(() => world.shards.shard(0).inspect().bytesLeased <= 65_536);
     t.pass();
     await honest.ask({ call: 'topics' });

@@ -1,6 +1,6 @@
 /**
- * A partition in memory for tests of what stands on it: answers as the real one, holds appends back or refuses them when
- * told, keeps its batches when its actor crashes. Batches only; no disk, no durability.
+ * An in-memory fake of the partition actor. Tests can make it delay or reject appends. Its batches survive actor
+ * crashes.
  */
 
 import type { PartitionAnswer, PartitionRequest } from '../../actors/partition/contract.ts';
@@ -17,28 +17,28 @@ interface Batch {
   readonly bytes: Uint8Array;
 }
 
-/** What lies "on disk", and the switches of the test. */
+/** The fake's persistent data and fault switches. */
 export class FakeLog {
   batches: Batch[] = [];
   begin = 0;
-  /** Readers see what is below. */
+  /** The high watermark. */
   committed = 0;
   end = 0;
   /** Appends stay uncommitted and unanswered until `release`. */
   hold = false;
-  /** Every append is refused with it. */
+  /** If set, every append is rejected with this fault. */
   refuse: Fault | null = null;
-  /** Does not answer questions for lag, and how it is. */
+  /** If set, `measure` and `describe` get no reply. */
   silent = false;
-  /** Where it ended when its actor began. */
+  /** Log end offset when the actor started. */
   opened = 0;
-  /** What was told of transactions, and what is said to it. */
+  /** Transaction markers received. `marking` selects the reply. */
   readonly marks: { readonly producer: number; readonly epoch: number; readonly commit: boolean }[] = [];
   marking: 'answers' | 'silent' | FaultCode = 'answers';
-  /** A read gives no more at a time, however much was asked for. */
+  /** Caps each read regardless of the requested size. */
   readBytesMax = Number.POSITIVE_INFINITY;
   appends = 0;
-  /** Of each append: was it said to follow a batch that may not be stored? */
+  /** The `follows` flag of each append. */
   readonly following: boolean[] = [];
   reads = 0;
   #held: (() => void)[] = [];
@@ -75,10 +75,10 @@ export class FakeLog {
     if (this.marking === 'answers')
       answer({ type: 'appended', request, baseOffset: id(this.end), begin: id(this.begin) });
     else if (this.marking !== 'silent')
-      answer({ type: 'refused', request, fault: fault(this.marking, 'as the test wants it') });
+      answer({ type: 'refused', request, fault: fault(this.marking, 'injected failure') });
   }
 
-  /** Commits what was held, from the next turn on: the test has to settle the world. */
+  /** Commits the held appends. The test must then run the world to deliver the replies. */
   release(): void {
     this.hold = false;
     for (const commit of this.#held.splice(0)) commit();
@@ -128,17 +128,16 @@ export class FakeLog {
     return { type: 'described', request, ...offsets, ...rest };
   }
 
-  /** Bytes of all batches, for tests that compare. */
   get sizeBytes(): number {
     return this.batches.reduce((sum, { bytes }) => sum + bytes.length, 0);
   }
 }
 
-/** To the fake alone: throw. */
+/** Makes the fake actor throw. */
 export type Crash = { readonly type: 'crash' };
 
 export function fakePartition(log: FakeLog, context: Context): Actor<PartitionRequest | Crash> {
-  // What was held when the actor ended may still be committed; its answer has nobody left to send it.
+  // A held append can commit after the actor has terminated; its reply is then dropped.
   let alive = true;
   log.opened = log.end;
   return {

@@ -1,4 +1,4 @@
-/** What clients make a shard remember is bounded: those beyond are refused, and whoever leaves gives back what it took. */
+/** Connections, fetch sessions and large requests reserve heap budget, are rejected without it, and release it. */
 import test from 'ava';
 import { CONNECTION_BYTES, FOLLOWED_BYTES, QUESTION_BYTES } from '../../actors/heap-budget.ts';
 import { id } from '../../src/model/ids.ts';
@@ -35,7 +35,7 @@ async function inWorld(heapRoomBytes: number, run: (world: ConnectionWorld) => P
   }
 }
 
-test('a session that would follow too much is refused; what is dropped, closed or left makes room', async (t) => {
+test('fetch partitions above the budget are rejected until others are released', async (t) => {
   await inWorld(2 * CONNECTION_BYTES + 2 * FOLLOWED_BYTES, async (world) => {
     const first = await world.client();
     const second = await world.client();
@@ -44,7 +44,7 @@ test('a session that would follow too much is refused; what is dropped, closed o
     t.is(world.heapRoom.bytes, 2 * CONNECTION_BYTES + 2 * FOLLOWED_BYTES);
     const refused = await second.ask<RefusedReply>(fetchOf({ add: [add(0)] }));
     t.like(refused, { call: 'refused', fault: { code: 'OVERLOADED' } });
-    t.regex(refused.fault.message, /clients follow too many partitions here/);
+    t.regex(refused.fault.message, /too many partitions in fetch sessions/);
 
     await first.ask(fetchOf({ session: both.session, drop: [place(1)] }));
     const one = await second.ask<FetchReply>(fetchOf({ add: [add(0)] }));
@@ -62,7 +62,7 @@ test('a session that would follow too much is refused; what is dropped, closed o
   });
 });
 
-test('what fails or is followed twice takes no room', async (t) => {
+test('failed and duplicate fetch partitions use no budget', async (t) => {
   await inWorld(CONNECTION_BYTES + 4 * FOLLOWED_BYTES, async (world) => {
     const client = await world.client();
     const nowhere = { ...add(0), topic: id<never>(99) };
@@ -75,7 +75,7 @@ test('what fails or is followed twice takes no room', async (t) => {
   });
 });
 
-test('questions about many partitions take room until they are answered, and are refused where there is none', async (t) => {
+test('requests for many partitions reserve budget while in flight', async (t) => {
   await inWorld(2 * CONNECTION_BYTES + 100 * QUESTION_BYTES, async (world) => {
     const first = await world.client();
     const second = await world.client();
@@ -104,7 +104,7 @@ test('questions about many partitions take room until they are answered, and are
   });
 });
 
-test('a connection that finds no room is refused, and room comes with the end of another', async (t) => {
+test('a connection above the budget is rejected until another closes', async (t) => {
   await inWorld(CONNECTION_BYTES, async (world) => {
     const first = await world.client();
     const second = await world.stranger();

@@ -1,15 +1,15 @@
-/** The janitor's round through the partitions, with stand-ins for these. */
+/** The janitor's scrub round, with fake partitions. */
 import test from 'ava';
 import { makeJanitor } from '../../actors/janitor.ts';
 import type { Context } from '../../runtime/actor.ts';
 import { kind, World } from '../runtime/kernel/kernel-world.ts';
 
-test('a partition that crashes once it has answered costs the next one nothing', (t) => {
+test('a partition that crashes after replying does not make the round skip the next', (t) => {
   const visited: string[] = [];
   const partition = kind(({ request }, context, from) => {
     visited.push(context.self.name);
     context.reply(from, { type: 'scrubbed', request } as never);
-    if (request === 64) throw new Error('as the test wants it');
+    if (request === 64) throw new Error('injected failure');
   });
   const make = (context: Context) =>
     makeJanitor(context as never, '0', { freeBytesMin: 0, freeRatioMin: 0 }) as ReturnType<typeof partition.make>;

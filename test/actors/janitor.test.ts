@@ -1,4 +1,4 @@
-/** The janitor: refuses writes before the disk is full, wakes partitions for retention and deletion, has old bytes checked. */
+/** The janitor's free space threshold, reserve file, retention of unused partitions and scrubbing. */
 import test from 'ava';
 import { id } from '../../src/model/ids.ts';
 import { GIB, KIB, MIB } from '../../src/model/limits.ts';
@@ -20,7 +20,7 @@ test('writes are refused below the watermark and accepted again above it, withou
   t.is(world.appended(P + 1, batch(['a'])), 0);
 });
 
-test('records can be deleted on a disk without a byte left, which frees their room, and so again later', (t) => {
+test('records can repeatedly be deleted on a completely full disk', (t) => {
   const world = new StorageWorld({ settings: { segmentBytes: 100 * KIB } });
   for (const [first, to] of [
     [0, 95],
@@ -30,7 +30,7 @@ test('records can be deleted on a disk without a byte left, which frees their ro
     world.run(15_000);
     const before = world.disk.usedBytes;
     world.disk.resize(before);
-    // Others wait for room, too.
+    // Other partitions compete for the freed space.
     for (let other = 1; other < 20; other++) world.append(P + other, batch(['L'.repeat(200 * KIB)]));
     t.is(world.ask(P, { type: 'trim', offset: id(to) }, 30_000).type, 'trimmed');
     world.run(5_000);
@@ -40,7 +40,7 @@ test('records can be deleted on a disk without a byte left, which frees their ro
   }
 });
 
-test('partitions with files are woken after a start: old segments go and deleted topics leave nothing', (t) => {
+test('retention and topic deletion reach partitions that are unused after a restart', (t) => {
   const world = new StorageWorld({ settings: { segmentBytes: 20 * KIB } });
   const now = world.world.clock.now();
   for (let i = 0; i < 30; i++) world.appended(P, batch([`${i} ${'x'.repeat(2_000)}`], now));
@@ -69,7 +69,7 @@ test('damage in a sealed segment is found without a reader', (t) => {
   );
 });
 
-test('a shard that dies and is replaced has everything that was acknowledged', (t) => {
+test('a replaced shard keeps all acknowledged records', (t) => {
   const world = new StorageWorld({ shards: 2 });
   const kept: [number, string][] = [];
   for (let i = 0; i < 20; i++) {

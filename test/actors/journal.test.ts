@@ -1,4 +1,4 @@
-/** Judges a shard's journal on a disk: its files, its fsyncs, and what it takes for its own. */
+/** The journal actor on a simulated disk: file recycling, fsync scheduling and recovery. */
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import { makeJournal } from '../../actors/journal.ts';
@@ -18,10 +18,10 @@ function fillFile(world: StorageWorld, partition = P): void {
   for (let sent = 0; sent < 85; sent++) world.appended(partition, batch(['x'.repeat(50 * KIB)]));
 }
 
-/** One block that looks like a group of the journal's file `sequence`, with a record for the victim. */
+/** Builds a forged write group for journal file `sequence`, containing a record for the victim partition. */
 function forged(sequence: number): Uint8Array {
   const body = batch(['never sent by anybody']);
-  body[7] = 1; // its offset
+  body[7] = 1; // base offset
   const entry = new Uint8Array(ENTRY_BYTES);
   const place: Entry = {
     partition: id(VICTIM),
@@ -43,7 +43,7 @@ function forged(sequence: number): Uint8Array {
   return writer.finish({ shard: 0, shards: 1, sequence, number: 2_000, durable: 2_000, continued: false });
 }
 
-/** A record whose value is full of such blocks, each where a block of the journal's file will be. */
+/** Builds a batch whose value contains forged groups aligned to the journal's blocks. */
 function poison(sequences: readonly number[]): Uint8Array {
   const value = new Uint8Array(62_000);
   const build = (): Uint8Array => {
@@ -52,14 +52,14 @@ function poison(sequences: readonly number[]): Uint8Array {
     return builder.finish(crc32c, {});
   };
   const valueAt = build().length - value.length - 1;
-  // behind the group's header and one entry
+  // The batch follows the group header and one entry.
   let at = BLOCK_BYTES - 2 * ENTRY_BYTES - valueAt;
   for (let block = 0; at + BLOCK_BYTES <= value.length; block++, at += BLOCK_BYTES)
     value.set(forged(sequences[block % sequences.length] ?? 0), at);
   return build();
 }
 
-test('a value that looks like a group of the journal is never taken for one, if its sender cannot guess', (t) => {
+test('a write group forged in a record value is ignored unless it has the right sequence', (t) => {
   for (const guesses of ['right', 'wrong']) {
     const world = new StorageWorld();
     t.is(world.appended(VICTIM, batch(['mine'])), 0);
@@ -69,24 +69,24 @@ test('a value that looks like a group of the journal is never taken for one, if 
     world.restart('process');
     const found = world.readAll(VICTIM);
     if (guesses === 'wrong') t.deepEqual(found, [[0, 'mine']]);
-    else t.notDeepEqual(found, [[0, 'mine']], 'the attack is one');
+    else t.notDeepEqual(found, [[0, 'mine']], 'the forgery must work with the right sequence');
   }
 });
 
-test('files that were needed no more and used again are missed by nobody', (t) => {
+test('a sequence gap left by a recycled file is not reported as damage', (t) => {
   const world = new StorageWorld({ init: { journalFilesMax: 4 } });
   t.is(world.appended(P, batch(['a'])), 0);
   const effect = { kind: 'slow', ms: 20_000 } as const;
   world.disk.faults.add({ operations: ['write'], path: (path) => path.startsWith('partitions/64/'), effect });
   for (let file = 0; file < 4; file++) fillFile(world, VICTIM);
   const sequences = world.journals().map((path) => parseJournalName(path.slice('journal/'.length))?.sequence ?? 0);
-  t.true((sequences[1] ?? 0) > (sequences[0] ?? 0) + 1, 'one between them was used again');
+  t.true((sequences[1] ?? 0) > (sequences[0] ?? 0) + 1, 'a file in between was recycled');
   world.restart('process');
   t.deepEqual(world.readAll(P), [[0, 'a']]);
   t.deepEqual(world.logged, []);
 });
 
-test('a file that could not be made ready leaves nothing on the disk', (t) => {
+test('a journal file is deleted if preparing it fails', (t) => {
   for (const operation of ['rename', 'syncFolder'] as const) {
     const world = new StorageWorld();
     for (let file = 0; file < 8; file++) {
@@ -100,7 +100,7 @@ test('a file that could not be made ready leaves nothing on the disk', (t) => {
   }
 });
 
-test('of topics that are fsynced in time, the one that promises it soonest counts', (t) => {
+test('the shortest flush interval determines the next fsync', (t) => {
   const world = new StorageWorld({ settings: { durability: 'interval', flushIntervalMs: 60_000 } });
   t.is(world.appended(P, batch(['a'])), 0);
   world.settings = { ...world.settings, flushIntervalMs: 100 };
@@ -110,7 +110,7 @@ test('of topics that are fsynced in time, the one that promises it soonest count
   t.like(world.described(VICTIM), { durable: 1 });
 });
 
-test('a partition whose first flush failed, and then its first append, is served again', (t) => {
+test('a partition recovers after a failed flush followed by a failed append', (t) => {
   const world = new StorageWorld();
   t.is(world.appended(P, batch(['a'])), 0);
   world.crash('process');
@@ -122,14 +122,14 @@ test('a partition whose first flush failed, and then its first append, is served
   world.start();
   t.deepEqual(world.readAll(P), [[0, 'a']]);
   world.run(15_000);
-  // The append needs the segment's last block, which cannot be read: the partition starts anew.
+  // Reading the tail block for the append fails, which restarts the partition.
   fail('read', 'EIO');
   world.append(P, batch(['b']));
   world.run(60_000);
   t.is(world.appended(P, batch(['c'])), 1);
 });
 
-test('a file of the journal with damage is set aside as it is when the rest of it is in the segments', (t) => {
+test('a damaged journal file is preserved once its valid batches are flushed', (t) => {
   const world = new StorageWorld();
   for (let at = 0; at < 6; at++) t.is(world.appended(P, batch(['x'.repeat(100)])), at);
   world.crash('process');
@@ -142,7 +142,7 @@ test('a file of the journal with damage is set aside as it is when the rest of i
   t.deepEqual(world.disk.peek(`${journal}.damaged`), before);
 });
 
-test('of two first groups of a file one is lost with the power: the other was never acked, and counts for no damage', (t) => {
+test('losing the first of two concurrent writes in a power failure is not damage', (t) => {
   const effect = { kind: 'slow', ms: 3_000 } as const;
   for (let seed = 1; seed < 12; seed++) {
     const world = new StorageWorld({ seed });
@@ -160,7 +160,7 @@ test('of two first groups of a file one is lost with the power: the other was ne
   }
 });
 
-test('a file that several shards have read goes though the first one had no room to hear of it at once', (t) => {
+test('a file shared by several shards is deleted even if the mailbox of shard 0 was full', (t) => {
   let full = 3;
   const world = new StorageWorld({
     arenaBytes: 32 * MIB,

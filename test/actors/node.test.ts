@@ -1,4 +1,4 @@
-/** The tree of a node: what a defect may take with it. */
+/** Crash isolation in the node's supervision tree. */
 import test from 'ava';
 import { nodeTree } from '../../actors/node.ts';
 import { CrashHistory } from '../../runtime/kernel/supervision.ts';
@@ -6,7 +6,7 @@ import { CrashHistory } from '../../runtime/kernel/supervision.ts';
 const tree = nodeTree((shards) => shards, ['native', 'kafka']);
 
 for (const kind of ['partition', 'coordinator', 'transactions', 'catalog', 'metadata-cache', 'janitor'])
-  test(`a ${kind} that fails each time leaves its shard to the others`, (t) => {
+  test(`a crash-looping ${kind} does not bring down its shard`, (t) => {
     const { supervision } = tree[kind] ?? {};
     if (supervision === undefined) return t.fail('not in the tree');
     const crashes = new CrashHistory();

@@ -1,4 +1,4 @@
-/** Partitions and their journal: what was acknowledged is there, whatever ends, and nothing else is promised. */
+/** Partitions with their journal: appends, reads, lookups, retention and restarts. */
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import { compress } from '../../src/compression/compression.ts';
@@ -23,7 +23,7 @@ test('a batch is acknowledged with its offset and read back', (t) => {
 });
 
 for (const kind of ['process', 'power'] as const) {
-  test(`what was acknowledged survives the end of the ${kind}`, (t) => {
+  test(`acknowledged records survive a ${kind} failure`, (t) => {
     const world = new StorageWorld();
     for (let i = 0; i < 20; i++) t.is(world.appended(P + (i % 3), batch([`v${i}`])), Math.floor(i / 3));
     world.restart(kind);
@@ -39,7 +39,7 @@ for (const kind of ['process', 'power'] as const) {
 
 const large = (i: number, bytes = 100 * KIB): string => `${i} ${'L'.repeat(bytes)}`;
 
-/** Appends batches of one record; @returns what a reader is to find. */
+/** Appends single-record batches and returns the expected offsets and values. */
 function fill(world: StorageWorld, partition: number, count: number, bytes: number): [number, string][] {
   const from = Number(world.described(partition).appended);
   return Array.from({ length: count }, (_, i) => {
@@ -50,7 +50,7 @@ function fill(world: StorageWorld, partition: number, count: number, bytes: numb
   });
 }
 
-test('large batches go straight to the segment, small ones between them through the journal, in one order', (t) => {
+test('directly written and journaled batches keep their order', (t) => {
   const world = new StorageWorld();
   const values = Array.from({ length: 20 }, (_, i) => (i % 3 === 0 ? large(i) : `${i} small`));
   const requests = values.map((value) => world.append(P, batch([value])));
@@ -61,7 +61,7 @@ test('large batches go straight to the segment, small ones between them through 
   t.deepEqual(world.readAll(P), expected);
 });
 
-test('records are read from disk once they left memory, in pieces as large as asked for', (t) => {
+test('records are read from disk within the requested size', (t) => {
   const world = new StorageWorld();
   const kept = fill(world, P, 60, 2_000);
   world.stop();
@@ -73,7 +73,7 @@ test('records are read from disk once they left memory, in pieces as large as as
   t.is(Number(one.next), 4);
 });
 
-test('reads go on while everything is flushed, rolled and recycled beneath them', (t) => {
+test('reads stay correct across flushes, segment rolls and journal recycling', (t) => {
   const world = new StorageWorld({ settings: { segmentBytes: 200 * KIB }, init: { journalFileBytes: 1100 * KIB } });
   const kept: [number, string][] = [];
   for (let round = 0; round < 6; round++) {
@@ -103,7 +103,7 @@ test('batches beyond the limit of the topic are refused', (t) => {
   t.is(world.appended(P, batch(['x'])), 0);
 });
 
-test('acks none is stored in order and never answered', (t) => {
+test('acks=0 appends are stored in order without a reply', (t) => {
   const world = new StorageWorld();
   const first = world.append(P, batch(['a']), 'none');
   t.is(world.appended(P, batch(['b'])), 1);
@@ -114,7 +114,7 @@ test('acks none is stored in order and never answered', (t) => {
   ]);
 });
 
-test('a watch is answered once something is committed at its offset, an unwatched one never', (t) => {
+test('a watch fires once its offset is committed', (t) => {
   const world = new StorageWorld();
   const now = world.send(P, { type: 'watch', offset: id<Offset>(0) });
   const later = world.send(P, { type: 'watch', offset: id<Offset>(1) });
@@ -128,7 +128,7 @@ test('a watch is answered once something is committed at its offset, an unwatche
   t.is(world.answer(later)?.type, 'ready');
 });
 
-test('the record of a time is found in memory and on disk', (t) => {
+test('timestamp lookups work in memory and on disk', (t) => {
   const world = new StorageWorld({ settings: { segmentBytes: 4 * KIB } });
   for (let i = 0; i < 30; i++) world.appended(P, batch([`a${i}`, `b${i}`], 10_000 + i * 10));
   const find = (time: number): [number, number] => {
@@ -147,7 +147,7 @@ test('the record of a time is found in memory and on disk', (t) => {
   t.is(Number(world.ask<'found'>(P, { type: 'find', at: 'end' }).offset), 60);
 });
 
-test('the record of a time is found in compressed batches too, from the begin of the log on', (t) => {
+test('timestamp lookups search compressed batches and respect the log start offset', (t) => {
   const world = new StorageWorld({ settings: { segmentBytes: 4 * KIB } });
   for (let i = 0; i < 40; i++) {
     const codec = CODECS[i % CODECS.length] ?? 'none';
@@ -175,7 +175,7 @@ test('the record of a time is found in compressed batches too, from the begin of
   t.deepEqual(find(0), [6, 10_016]);
 });
 
-test('what was deleted hides no record of a time behind it, be it in its segment or in a later one', (t) => {
+test('a deleted record does not hide later matches of a timestamp lookup', (t) => {
   const world = new StorageWorld({ settings: { segmentBytes: 4 * KIB } });
   const times = [50_000, 10_000, 20_000, 15_000, 30_000, 40_000];
   for (const time of times) world.appended(P, batch(['v'.repeat(1_200)], time));
@@ -205,7 +205,7 @@ const pack =
   (bytes: Uint8Array): Uint8Array =>
     compress(codec, bytes);
 
-test('retention by size and by age takes whole old segments, never the one that is written', (t) => {
+test('size and time retention delete whole old segments', (t) => {
   const world = new StorageWorld({
     settings: { segmentBytes: 20 * KIB, retentionBytes: 60 * KIB, retentionMs: 60_000 },
   });
@@ -236,7 +236,7 @@ test('trimmed records are gone after a restart, their segments with them', (t) =
 });
 
 for (const kind of ['process', 'power'] as const) {
-  test(`records that were trimmed do not come back after a crash in the same moment: ${kind}`, (t) => {
+  test(`deleted records do not reappear after an immediate ${kind} failure`, (t) => {
     for (const [count, to] of [
       [5, 5],
       [50, 33],
@@ -294,7 +294,7 @@ test('the memory engine never touches the disk, is bounded by retention, and is 
   t.like(world.described(P), { begin: 0, end: 0 });
 });
 
-test('memory that is short is an answer, and what waits for the segments is moved there', (t) => {
+test('low memory forces flushes and fails appends only with OVERLOADED', (t) => {
   const world = new StorageWorld({ arenaBytes: 12 * MIB, init: { journalFileBytes: 4 * MIB, journalFilesMax: 2 } });
   let appended = 0;
   let refused = 0;
@@ -335,7 +335,7 @@ test('an idempotent producer is recognised after every kind of restart', (t) => 
   }
 });
 
-test('a partition whose topic is gone refuses, frees its folder and the journal, and stops', (t) => {
+test('a partition of a deleted topic rejects requests and removes its files', (t) => {
   const world = new StorageWorld();
   fill(world, P, 5, 100);
   fill(world, P + 1, 5, 100);
@@ -348,7 +348,7 @@ test('a partition whose topic is gone refuses, frees its folder and the journal,
   t.notThrows(() => world.disk.peek('partitions/65/manifest'));
 });
 
-test('a clean stop leaves nothing in the journal and is remembered', (t) => {
+test('a clean stop empties the journal and marks the manifest clean', (t) => {
   const world = new StorageWorld();
   const kept = fill(world, P, 5, 100);
   t.deepEqual(world.stop(), []);

@@ -1,4 +1,4 @@
-/** Runs a random test seed by seed, and tells of each that fails by which command it is seen with every step. Draws nothing. */
+/** Runs a randomized test for a range of seeds and prints the command that reproduces each failure. */
 import type { ExecutionContext } from 'ava';
 
 interface SeededRun {
@@ -9,13 +9,13 @@ interface SeededRun {
 }
 
 export interface SeededTest {
-  /** Names the seeds in the environment: `7`, or `1-5000`. */
+  /** Environment variable that selects the seeds: `7` or `1-5000`. */
   readonly variable: string;
-  /** Seeds from 1 where it names none. */
+  /** Number of seeds to run if the variable is unset. */
   readonly count: number;
-  /** From the root of the project. */
+  /** Path of the test file, relative to the project root. */
   readonly file: string;
-  /** Batches that a seed has acknowledged on average; where they are fewer, the runs show little. */
+  /** Minimum average of acknowledged batches per seed, to guard against vacuous runs. */
   readonly acksLeast: number;
   readonly make: (seed: number) => SeededRun;
 }
@@ -35,5 +35,5 @@ export function runSeeds(t: ExecutionContext, { variable, count, file, acksLeast
     acks += run.acks;
   }
   t.deepEqual(failures, []);
-  t.true(acks > acksLeast * (last - first), `only ${acks} batches were acknowledged: the runs show little`);
+  t.true(acks > acksLeast * (last - first), `only ${acks} batches were acknowledged, too few for a meaningful test`);
 }

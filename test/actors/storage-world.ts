@@ -1,6 +1,6 @@
 /**
- * Partitions and journals on the real kernel and the simulated disk, in one thread on a clock that moves when told: what a
- * producer and a reader see of them, through crashes of actor, thread, process and power. Nothing here touches the machine.
+ * Test harness that runs partitions and journals on the real kernel, with a simulated disk and a manual clock. It can
+ * inject actor, thread, process and power failures.
  */
 import { crc32c } from '@node-rs/crc32';
 import { makeJanitor } from '../../actors/janitor.ts';
@@ -69,10 +69,10 @@ export class StorageWorld {
   readonly world: World;
   readonly logged: string[] = [];
   settings: TopicSettings;
-  /** Of partitions that have others than {@link settings}. */
+  /** Per-partition overrides of {@link settings}. */
   readonly ownSettings = new Map<number, TopicSettings>();
   shards = 0;
-  /** What the coordinator of transactions says to partitions that ask, and how often they did. */
+  /** How the fake transaction coordinator replies to verifications; `asked` counts them. */
   coordinator: 'grants' | 'denies' | 'silent' = 'grants';
   asked = 0;
   readonly unanswered: ((all: boolean) => void)[] = [];
@@ -86,7 +86,7 @@ export class StorageWorld {
 
   constructor(options: StorageOptions = {}) {
     this.#options = options;
-    // The records of tests are old by their timestamps.
+    // Disable time retention, because test records have old timestamps.
     this.settings = { ...TOPIC_DEFAULTS, retentionMs: -1, ...options.settings };
     const jobs = { scanSegment, noteSegmentKeys, filterSegment, findTime };
     this.world = new World({ seed: options.seed ?? 1, jobs });
@@ -106,7 +106,7 @@ export class StorageWorld {
     return this.world.disk(HOST);
   }
 
-  /** Paths of the journals' files, oldest first; nobody can guess their names. */
+  /** Lists the journal files, oldest first. Their sequence numbers are random. */
   journals(): string[] {
     const found: { path: string; sequence: number }[] = [];
     this.disk.list('journal', (_error, entries = []) => {
@@ -141,7 +141,7 @@ export class StorageWorld {
     this.run(1);
   }
 
-  /** The node ends in one moment. */
+  /** Kills the node instantly. */
   crash(kind: CrashKind): void {
     for (let shard = 0; shard < this.shards; shard++) this.system.shard(shard).abandon();
     this.#system = null;
@@ -153,7 +153,7 @@ export class StorageWorld {
     this.start(shards);
   }
 
-  /** A clean stop, phase by phase, and the machine goes off or stays on. @returns actors that were not done. */
+  /** Stops cleanly, then cuts the power or only exits the process. Returns the actors that did not finish. */
   stop(kind: CrashKind = 'power'): string[] {
     const left: string[] = [];
     for (const phase of [4, 5, 9]) {
@@ -195,7 +195,7 @@ export class StorageWorld {
     return {
       'dead-letters': deadLetters,
       journal: { make: this.#options.makeJournal ?? makeJournal, ...onShard, ...perShard, keys, stops: 9 },
-      'metadata-cache': { make: (context: Context) => this.#directory(context), ...onShard, ...perShard, keys },
+      'metadata-cache': { make: (context: Context) => this.#metadataCache(context), ...onShard, ...perShard, keys },
       partition: {
         make: makePartition,
         ...onShard,
@@ -215,7 +215,7 @@ export class StorageWorld {
     };
   }
 
-  #directory(context: Context): Actor {
+  #metadataCache(context: Context): Actor {
     const receive = (message: Message, from: Address): void => {
       const known = message as { type: string; partition?: PartitionId };
       if (known.type !== 'whoAmI') return;
@@ -226,7 +226,7 @@ export class StorageWorld {
     return { receive };
   }
 
-  /** Of transactions: says what the test says, at once or when it is released. */
+  /** A fake transaction coordinator, controlled by {@link coordinator}. */
   #coordinator(context: Context): Actor {
     const receive = (message: Message, from: Address): void => {
       const { request } = message as TransactionsRequest;
@@ -261,22 +261,22 @@ export class StorageWorld {
     this.#answers.set(message.request, copied as unknown as PartitionAnswer);
   }
 
-  /** The thread of a shard ends and is replaced, as soon as the others hold nothing of it. */
+  /** Kills a shard and replaces it once the other shards have released its memory. */
   replaceShard(shard: number): void {
     let dead = false;
     this.system.kill(shard, () => {
       dead = true;
     });
-    if (!this.until(() => dead)) throw new Error('somebody holds memory of the dead shard');
+    if (!this.until(() => dead)) throw new Error('memory of the dead shard is still leased');
     this.system.replace(shard);
   }
 
-  /** Lets time pass. */
+  /** Advances the clock. */
   run(ms: number): void {
     this.world.clock.advance(ms);
   }
 
-  /** Lets time pass until something is so; @returns false when it did not come to that. */
+  /** Advances the clock until `done` is true; returns false on timeout. */
   until(done: () => boolean, ms = 10_000): boolean {
     for (let passed = 0; passed < ms && !done(); passed += 5) this.run(5);
     return done();
@@ -291,7 +291,7 @@ export class StorageWorld {
     return number;
   }
 
-  /** The topic's settings were changed. */
+  /** Sends new topic settings to a partition. */
   configure(to: number, settings: TopicSettings): void {
     const change = { type: 'configure', topic: id(1), topicName: 't', partition: id(0), settings };
     const address: Address = { node: NODE, name: `partition/${to}`, incarnation: 0 };
@@ -327,7 +327,7 @@ export class StorageWorld {
     return this.outcome(request);
   }
 
-  /** The base offset that a request was answered with, or a fault's code; nothing yet. */
+  /** Returns an append's base offset, its fault code, or 'nothing yet'. */
   outcome(request: number): number | string {
     const answer = this.answer(request);
     if (answer?.type === 'appended') return answer.baseOffset;
@@ -338,7 +338,7 @@ export class StorageWorld {
     return this.send(to, { type: 'append', acks, bytes });
   }
 
-  /** The batch lies in memory of the shard, as it does in a frame. @returns null when there is none. */
+  /** Appends a batch from arena memory, like a real request frame. Returns null if the arena is full. */
   appendLeased(to: number, bytes: Uint8Array): number | null {
     const lease = this.#client?.lease(bytes.length) ?? null;
     lease?.bytes.set(bytes);
@@ -352,7 +352,7 @@ export class StorageWorld {
     return (answer as PartitionAnswer & { type: 'appended' }).baseOffset;
   }
 
-  /** So much that the journal begins another file, and what the one before holds is flushed. @returns how many were acked. */
+  /** Appends enough to roll the journal file and flush the previous one. Returns the number of acknowledged batches. */
   fillJournalFile(partition: number): number {
     let acked = 0;
     for (let sent = 0; sent < 90; sent++)
@@ -361,7 +361,7 @@ export class StorageWorld {
     return acked;
   }
 
-  /** Everything from `offset` to the end; a fault's code where it cannot be read. */
+  /** Reads all records starting at `from`, or returns the fault code. */
   readAll(to: number, from = 0, bytesMax = MIB): [number, string][] | string {
     const found: [number, string][] = [];
     let offset = id<Offset>(from);
@@ -380,7 +380,7 @@ export class StorageWorld {
     return this.ask<'described'>(to, { type: 'describe' });
   }
 
-  /** Ends an actor by an error in its handler, as a defect would: a message that it cannot work with. */
+  /** Crashes an actor by sending it a malformed message. */
   crashActor(name: string): void {
     const poison = { type: name.startsWith('journal/') ? 'store' : 'append', request: 0, acks: 'all' };
     this.#client?.send({ node: NODE, name, incarnation: 0 }, poison);

@@ -1,4 +1,4 @@
-/** Judges who may hold memory for a frame that is not whole, and who is shed when there is too little. */
+/** Admission, priority and eviction in the memory budget for partial frames. */
 import test from 'ava';
 import { FrameBudget, type Unfinished } from '../../../actors/connection/frame-budget.ts';
 import { MIB } from '../../../src/model/limits.ts';
@@ -15,93 +15,93 @@ class Frame implements Unfinished {
   }
 }
 
-/** A room of 100 bytes and its clock. */
-function world(): { readonly room: FrameBudget; pass(ms: number): void } {
+/** A 100-byte budget with a manual clock. */
+function world(): { readonly budget: FrameBudget; pass(ms: number): void } {
   let now = 1_000;
-  const room = new FrameBudget(100, () => now);
+  const budget = new FrameBudget(100, () => now);
   return {
-    room,
+    budget,
     pass: (ms) => {
       now += ms;
     },
   };
 }
 
-test('frames share the room, and what was given back can be taken again', (t) => {
-  const { room } = world();
+test('frames share the budget, and released bytes can be reserved again', (t) => {
+  const { budget } = world();
   const [first, second, third] = [new Frame(), new Frame(), new Frame()];
-  t.true(room.take(first, 60));
-  t.true(room.take(second, 20));
-  t.false(room.take(third, 30));
+  t.true(budget.take(first, 60));
+  t.true(budget.take(second, 20));
+  t.false(budget.take(third, 30));
   t.is(third.told, 0);
-  room.give(first);
-  room.give(first);
+  budget.give(first);
+  budget.give(first);
   t.is(third.told, 1);
-  t.true(room.take(third, 40));
-  t.false(room.take(first, 21));
+  t.true(budget.take(third, 40));
+  t.false(budget.take(first, 21));
 });
 
-test('long frames leave room for short ones', (t) => {
-  const { room } = world();
-  t.true(room.take(new Frame(), 60));
-  t.false(room.take(new Frame(), 40));
-  t.true(room.take(new Frame(), 20));
-  t.true(room.take(new Frame(), 10));
-  t.true(room.take(new Frame(), 5));
+test('long frames leave budget for short ones', (t) => {
+  const { budget } = world();
+  t.true(budget.take(new Frame(), 60));
+  t.false(budget.take(new Frame(), 40));
+  t.true(budget.take(new Frame(), 20));
+  t.true(budget.take(new Frame(), 10));
+  t.true(budget.take(new Frame(), 5));
 });
 
-test('those who wait are told one after the other, as long as there is room', (t) => {
-  const { room } = world();
+test('waiters are woken one at a time while capacity remains', (t) => {
+  const { budget } = world();
   const [held, first, second] = [new Frame(), new Frame(), new Frame()];
-  room.take(held, 100);
-  room.take(first, 10);
-  room.take(second, 10);
-  room.give(held);
+  budget.take(held, 100);
+  budget.take(first, 10);
+  budget.take(second, 10);
+  budget.give(held);
   t.deepEqual([first.told, second.told], [1, 0]);
-  t.true(room.take(first, 10));
+  t.true(budget.take(first, 10));
   t.is(second.told, 1);
 });
 
-test('short frames that wait come before long ones, also those that came first', (t) => {
-  const { room } = world();
+test('small waiting frames have priority over earlier large ones', (t) => {
+  const { budget } = world();
   const [held, long, short] = [new Frame(), new Frame(), new Frame()];
-  room.take(held, 100);
-  t.false(room.take(long, 2 * MIB));
-  t.false(room.take(short, 10));
-  room.give(held);
+  budget.take(held, 100);
+  t.false(budget.take(long, 2 * MIB));
+  t.false(budget.take(short, 10));
+  budget.give(held);
   t.deepEqual([long.told, short.told], [0, 1]);
-  t.false(room.take(new Frame(), 2 * MIB), 'whoever claims much is not faster');
-  t.true(room.take(short, 10));
+  t.false(budget.take(new Frame(), 2 * MIB), 'a new large frame must not overtake the small one');
+  t.true(budget.take(short, 10));
   t.is(long.told, 1);
 });
 
-test('one frame is taken however long it is, so that none waits for ever', (t) => {
-  const { room } = world();
-  t.true(room.take(new Frame(), 1_000));
-  t.false(room.take(new Frame(), 1));
+test('an unused budget admits one frame of any size', (t) => {
+  const { budget } = world();
+  t.true(budget.take(new Frame(), 1_000));
+  t.false(budget.take(new Frame(), 1));
 });
 
-test('slow frames are shed when others find no room, and not before', (t) => {
-  const { room, pass } = world();
+test('slow frames are evicted only when a reservation fails', (t) => {
+  const { budget, pass } = world();
   const [slow, fast, young, late] = [new Frame(), new Frame(), new Frame(), new Frame()];
-  room.take(slow, 50);
-  room.take(fast, 20);
+  budget.take(slow, 50);
+  budget.take(fast, 20);
   fast.filled = 1_000_000;
   pass(400);
-  room.take(young, 15);
+  budget.take(young, 15);
   pass(200);
-  t.is(slow.sheds, 0, 'nobody wants its memory');
-  t.false(room.take(late, 20));
+  t.is(slow.sheds, 0, 'no reservation has failed yet');
+  t.false(budget.take(late, 20));
   t.deepEqual([slow.sheds, fast.sheds, young.sheds], [1, 0, 0]);
-  room.give(slow);
-  t.true(room.take(late, 20));
+  budget.give(slow);
+  t.true(budget.take(late, 20));
 });
 
-test('a flood of claims does not look at all frames again each time', (t) => {
-  const { room, pass } = world();
+test('scans for slow frames are rate-limited', (t) => {
+  const { budget, pass } = world();
   const slow = new Frame();
-  room.take(slow, 100);
+  budget.take(slow, 100);
   pass(1_000);
-  for (let claim = 0; claim < 1_000; claim++) room.take(new Frame(), 1);
+  for (let claim = 0; claim < 1_000; claim++) budget.take(new Frame(), 1);
   t.is(slow.sheds, 1);
 });

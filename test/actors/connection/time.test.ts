@@ -1,4 +1,4 @@
-/** What a connection does when time goes by and the client does not do its part: on a clock that is told to go on. */
+/** Connection timeouts and protocol loading, on a manual clock. */
 import test from 'ava';
 import { makeConnection } from '../../../actors/connection.ts';
 import { HeapBudget } from '../../../actors/heap-budget.ts';
@@ -85,7 +85,7 @@ function lastFault(socket: TestSocket): string {
   return reply?.call === 'refused' ? reply.fault.code : '';
 }
 
-test('who does not say hello is closed', (t) => {
+test('a connection without a handshake times out', (t) => {
   const { world, socket } = start();
   world.clock.advance(HELLO_MS_MAX - 1);
   t.false(socket.closed);
@@ -94,7 +94,7 @@ test('who does not say hello is closed', (t) => {
   t.false(world.alive().some((name) => name.startsWith('connection')));
 });
 
-test('who comes before the dialect is loaded is greeted once it is', (t) => {
+test('connections accepted before the protocol loads are served afterwards', (t) => {
   let loaded = (): void => t.fail('nothing was loaded');
   let loads = 0;
   const { world, socket } = start(undefined, undefined, (done) => {
@@ -114,7 +114,7 @@ test('who comes before the dialect is loaded is greeted once it is', (t) => {
   }
 });
 
-test('who comes while the dialect cannot be loaded is turned away, and the next one is greeted', (t) => {
+test('a failed protocol load closes waiting connections and is retried for the next', (t) => {
   let broken = true;
   const { world, socket } = start(undefined, undefined, (done) => done(broken ? new Error('no files') : greetNative));
   t.true(socket.closed);
@@ -126,7 +126,7 @@ test('who comes while the dialect cannot be loaded is turned away, and the next 
   t.is(other.written.length, 1);
 });
 
-test('a dialect is loaded without a client, too', (t) => {
+test('the protocol is loaded even without a client', (t) => {
   let loads = 0;
   const world = new World({
     listener: {
@@ -143,7 +143,7 @@ test('a dialect is loaded without a client, too', (t) => {
   t.is(loads, 1);
 });
 
-test('a hello that comes byte by byte does not buy time', (t) => {
+test('sending the handshake byte by byte does not extend its timeout', (t) => {
   const { world, socket, write } = start();
   for (const byte of hello[0] ?? []) {
     if (socket.closed) break;
@@ -153,7 +153,7 @@ test('a hello that comes byte by byte does not buy time', (t) => {
   t.true(socket.closed);
 });
 
-test('a frame that has begun must end, however slowly it goes on', (t) => {
+test('sending a frame byte by byte does not extend its timeout', (t) => {
   const { world, socket, write } = start();
   write(...hello);
   socket.flushed();
@@ -167,7 +167,7 @@ test('a frame that has begun must end, however slowly it goes on', (t) => {
   t.true(socket.closed);
 });
 
-test('what a closed connection had claimed for its frame is for others', (t) => {
+test('closing a connection releases its frame budget', (t) => {
   const { world, socket, write } = start();
   const claim = new Uint8Array(HEADER_BYTES);
   claim.set([0, 0, 0x60, 0, 1, 1], 0);
@@ -186,7 +186,7 @@ test('what a closed connection had claimed for its frame is for others', (t) => 
   t.is(lastFault(other), 'BAD_FRAME', 'the whole frame was taken and read');
 });
 
-test('a frame that finds no memory has the journal let go of what it can', (t) => {
+test('a failed frame allocation forces a journal flush', (t) => {
   const heard: string[] = [];
   const { world, write } = start(undefined, (message) => heard.push(message.type));
   write(...hello);
@@ -194,11 +194,11 @@ test('a frame that finds no memory has the journal let go of what it can', (t) =
   claim.set([0, 0x3f, 0, 0, 1, 1], 0);
   write(claim);
   world.clock.settle();
-  // Once more when what hello took has been let go of, which is not enough.
+  // Freeing the handshake's buffer triggers a retry, which fails too.
   t.deepEqual(heard, ['hurry', 'hurry']);
 });
 
-test('a frame that finds no memory goes on, also when all of it is free before the connection hears', (t) => {
+test('reading resumes if memory is freed before the actor handles the shortage', (t) => {
   const { world, socket, write } = start();
   write(...hello);
   socket.flushed();
@@ -214,7 +214,7 @@ test('a frame that finds no memory goes on, also when all of it is free before t
   t.false(socket.paused);
 });
 
-test('a client that always has a frame under way, and ends each in time, goes on', (t) => {
+test('the frame timeout restarts for each frame', (t) => {
   const { world, socket, write } = start();
   write(...hello);
   const bytes = topics[0] ?? new Uint8Array(0);
@@ -239,7 +239,7 @@ test('a connection without requests is closed after a while', (t) => {
   t.true(idle.socket.closed);
 });
 
-test('a client that does not take what is written is closed', (t) => {
+test('a client that does not read responses is disconnected', (t) => {
   const { world, socket, write } = start();
   write(...hello);
   world.clock.advance(WRITE_MS_MAX - 1);
@@ -249,7 +249,7 @@ test('a client that does not take what is written is closed', (t) => {
   t.false(world.alive().some((name) => name.startsWith('connection')));
 });
 
-test('a client that does not take what is written does not use up the time that a stop has', (t) => {
+test('a client that does not read cannot stall shutdown', (t) => {
   for (const drainedFirst of [false, true]) {
     const { world, socket, write } = start();
     let drained = false;
@@ -270,7 +270,7 @@ test('a client that does not take what is written does not use up the time that 
   }
 });
 
-test('a client that takes its answer slowly does not use up the time that a stop has, however long the answer', (t) => {
+test('a client that slowly reads a large response cannot stall shutdown', (t) => {
   const long = Array.from({ length: 10_000 }, (_, number) => topicOf(number + 1, 'x'.repeat(249), [number]));
   const { world, socket, write } = start((message, context, from) =>
     context.reply(from, { type: 'topics', request: message.request, topics: long } as Message),
@@ -291,7 +291,7 @@ test('a client that takes its answer slowly does not use up the time that a stop
   t.true(drained);
 });
 
-test('an answer that never comes is a fault after its time', (t) => {
+test('a request fails with TIMED_OUT if the target actor never replies', (t) => {
   const { world, socket, write } = start();
   write(...hello);
   socket.flushed();
@@ -300,7 +300,7 @@ test('an answer that never comes is a fault after its time', (t) => {
   t.is(lastFault(socket), 'TIMED_OUT');
 });
 
-test('a connection that has rested asks anew, and an answer from before meets no question of after', (t) => {
+test('a late reply from before an idle period does not match a newer request', (t) => {
   const asked: { readonly request: number; answer(): void }[] = [];
   const { world, socket, write } = start((message, context, from) => {
     const request = message.request as number;
@@ -325,9 +325,9 @@ test('a connection that has rested asks anew, and an answer from before meets no
   t.is(lastFault(socket), '');
 });
 
-test('who was asked crashes: the request is refused at once, and may be sent again', (t) => {
+test('a request fails with UNAVAILABLE as soon as the target actor crashes', (t) => {
   const { world, socket, write } = start(() => {
-    throw new Error('as the test wants it');
+    throw new Error('injected failure');
   });
   write(...hello);
   socket.flushed();
@@ -336,7 +336,7 @@ test('who was asked crashes: the request is refused at once, and may be sent aga
   t.is(lastFault(socket), 'UNAVAILABLE');
 });
 
-test('bytes that are no frame: the fault is written before the end', (t) => {
+test('a framing error is sent to the client before the socket closes', (t) => {
   const { world, socket, write } = start();
   write(new Uint8Array(20));
   t.is(lastFault(socket), 'BAD_FRAME');

@@ -1,7 +1,6 @@
 /**
- * Real listeners and connections on two shards in this thread, real sockets on loopback, and stand-ins for everything
- * they ask. Topic 1 has partitions 64 and 65 (one on each shard), topic 2 one that never answers, topic 3 one that
- * crashes when it is written to.
+ * Test harness with real listeners, connections and loopback sockets on two in-process shards, and fakes for the actors
+ * behind them. Topic 1 has partitions 64 and 65 (one per shard). Topic 2 never replies, and topic 3 crashes on append.
  */
 import { connect, type Socket } from 'node:net';
 import { crc32c } from '@node-rs/crc32';
@@ -64,7 +63,7 @@ interface Options {
   readonly connectionsMax?: number;
   readonly arenaBytes?: number;
   readonly heapRoomBytes?: number;
-  /** Shards that are not told how full the disk is. */
+  /** Shards whose free space query fails. */
   readonly spaceless?: readonly number[];
 }
 
@@ -72,12 +71,12 @@ export class ConnectionWorld {
   readonly topics = [topicOf(1, 'orders', [64, 65]), topicOf(2, 'silent', [66]), topicOf(3, 'fragile', [67])];
   readonly logs = new Map<number, FakeLog>();
   readonly unwatched: number[] = [];
-  /** Held answers of the coordinators. */
+  /** Coordinator requests waiting for the test to reply. */
   readonly asked: { readonly message: CoordinatorRequest; answer(reply: object): void }[] = [];
   readonly failures: string[] = [];
   leasesFull = false;
   readonly shards: InProcessShards;
-  /** Of all shards together. */
+  /** Shared by all shards. */
   readonly heapRoom: HeapBudget;
   readonly #init: ListenerInit;
   readonly #clients: Client[] = [];
@@ -156,7 +155,7 @@ export class ConnectionWorld {
     return client;
   }
 
-  /** Connected, and has not said hello. */
+  /** Connects without a handshake. */
   async stranger(shard = 0): Promise<Client> {
     const client = new Client(await this.port(shard));
     this.#clients.push(client);
@@ -187,7 +186,7 @@ export class ConnectionWorld {
       },
       'shard-status': kindOf(makeShardStatus as never, {}),
       'metadata-cache': kindOf(
-        (context) => this.#directory(context),
+        (context) => this.#metadataCache(context),
         onShard((n) => Array.from({ length: n }, (_, s) => `${s}`)),
       ),
       partition: kindOf((context, key) => this.#partition(context, Number(key)), {
@@ -202,7 +201,7 @@ export class ConnectionWorld {
     };
   }
 
-  #directory(context: Context): Actor {
+  #metadataCache(context: Context): Actor {
     return {
       receive: (message: MetadataRequest, from: Address) => {
         if (message.type === 'list')
@@ -228,7 +227,7 @@ export class ConnectionWorld {
         const answer = (reply: PartitionAnswer): void => {
           if (alive) context.reply(from, reply);
         };
-        if (number === 67 && message.type === 'append') throw new Error('as the test wants it');
+        if (number === 67 && message.type === 'append') throw new Error('injected failure');
         if (number !== 66) this.#serve(context, log, message, answer);
         if (message.type === 'append') message.lease?.release();
       },
@@ -290,7 +289,7 @@ function ports(spaceless: boolean): Ports {
   const disk = {
     space: (done: DoneWith<DiskSpace>) =>
       spaceless
-        ? setImmediate(done, { code: 'EIO', message: 'as the test wants it' })
+        ? setImmediate(done, { code: 'EIO', message: 'injected failure' })
         : setImmediate(done, null, { freeBytes: 10, totalBytes: 20 }),
   };
   return {
@@ -304,7 +303,7 @@ function ports(spaceless: boolean): Ports {
   };
 }
 
-/** A client of bytes and frames, without the manners of the real one. */
+/** A minimal native protocol client that can also send invalid data. */
 export class Client {
   readonly socket: Socket;
   readonly replies: { readonly correlation: number; readonly reply: Reply }[] = [];

@@ -1,4 +1,4 @@
-/** What `interval` topics have acked outlives a journal's file whose fsync fails, wherever the process ends after it. */
+/** Acknowledged records of `interval` topics survive a failed journal fsync, whenever the process exits afterwards. */
 import test from 'ava';
 import { KIB } from '../../../src/model/limits.ts';
 import { batch, StorageWorld } from '../storage-world.ts';
@@ -8,7 +8,7 @@ const LAZY = [65, 66, 67] as const;
 
 const EIO = { kind: 'error', code: 'EIO' } as const;
 
-/** Runs until the journal's next fsync has begun, which fails. */
+/** Makes the next journal fsync fail and runs until it starts. */
 function failSync(world: StorageWorld, times = 1): { remove(): void } {
   let failed = false;
   const path = (name: string): boolean => {
@@ -20,10 +20,10 @@ function failSync(world: StorageWorld, times = 1): { remove(): void } {
   return fault;
 }
 
-/** @param each values of a partition: more than a group of the journal has room for, or a few. */
+/** @param each the values to append to every `interval` partition. */
 function afterFailure(each: readonly string[], times: number, ms: number): StorageWorld {
   const world = new StorageWorld({ settings: { durability: 'interval', flushIntervalMs: 100 } });
-  // What the directory says to a partition that begins would take the place of other settings.
+  // Start the partition first, or its initial configuration would overwrite the change below.
   world.appended(PROMPT, batch(['comes first']));
   world.configure(PROMPT, { ...world.settings, durability: 'fsync' });
   for (const partition of LAZY) for (const value of each) world.appended(partition, batch([value]));
@@ -38,10 +38,10 @@ function afterFailure(each: readonly string[], times: number, ms: number): Stora
 
 for (const [name, each] of [
   ['a few', ['a', 'b']],
-  ['more than one group of the journal has room for', Array.from({ length: 10 }, (_, at) => `${at}`.repeat(30 * KIB))],
+  ['more than one write group', Array.from({ length: 10 }, (_, at) => `${at}`.repeat(30 * KIB))],
 ] as const)
   for (const times of [1, 3])
-    test(`acked before fsyncs failed: ${name}; failures: ${times}`, (t) => {
+    test(`acknowledged records survive ${times} failed fsyncs: ${name}`, (t) => {
       for (let ms = 0; ms < 40 * times; ms += times) {
         const world = afterFailure(each, times, ms);
         world.restart('process');
@@ -49,7 +49,7 @@ for (const [name, each] of [
       }
     });
 
-test('the process ends while the first group is written into a file that was filled before', (t) => {
+test('records survive a kill during the first write to a preallocated replacement file', (t) => {
   for (let seed = 1; seed <= 6; seed++)
     for (const ms of [10, 11]) {
       const world = new StorageWorld({ seed, settings: { durability: 'interval', flushIntervalMs: 100 } });
@@ -66,10 +66,10 @@ test('the process ends while the first group is written into a file that was fil
 
 const FULL = { kind: 'error', code: 'ENOSPC' } as const;
 for (const [what, rule] of [
-  ['be made', { operations: ['syncFolder'], path: (name: string) => name === 'journal', effect: EIO }],
+  ['be created', { operations: ['syncFolder'], path: (name: string) => name === 'journal', effect: EIO }],
   ['be written', { operations: ['write'], path: (name: string) => name.startsWith('journal/'), effect: FULL }],
 ] as const)
-  test(`no other file can ${what} for longer than anybody waits for a partition`, (t) => {
+  test(`records survive if no replacement file can ${what} within the resend timeout`, (t) => {
     for (const ms of [4_000, 4_500, 5_000]) {
       const world = new StorageWorld({ settings: { durability: 'interval', flushIntervalMs: 100 } });
       t.is(world.appended(LAZY[0], batch(['acked'])), 0);
@@ -84,7 +84,7 @@ for (const [what, rule] of [
     }
   });
 
-test('what was acked and what came meanwhile are together more than a file of the journal has room for', (t) => {
+test('records survive if resent and new batches together exceed one journal file', (t) => {
   for (let ms = 16; ms < 24; ms += 2) {
     const world = new StorageWorld({ settings: { durability: 'interval', flushIntervalMs: 2_000 } });
     const value = 'x'.repeat(40 * KIB);
@@ -98,7 +98,7 @@ test('what was acked and what came meanwhile are together more than a file of th
   }
 });
 
-test('a batch that was refused does not come back when the node is stopped before another file can be made', (t) => {
+test('a rejected batch does not reappear after a stop without a replacement file', (t) => {
   const world = new StorageWorld({ settings: { durability: 'interval', flushIntervalMs: 100 } });
   t.is(world.appended(PROMPT, batch(['kept'])), 0);
   world.configure(PROMPT, { ...world.settings, durability: 'fsync' });
@@ -116,7 +116,7 @@ test('a batch that was refused does not come back when the node is stopped befor
   t.deepEqual(world.readAll(LAZY[0]), [[0, 'acked']]);
 });
 
-test('nobody waits for a small batch that was not acked, because a large one before it had not got to its segment', (t) => {
+test('the journal does not wait for an unacknowledged batch queued after a direct write', (t) => {
   for (const acked of [[], ['acked']]) {
     const world = new StorageWorld({ settings: { durability: 'interval', flushIntervalMs: 100 } });
     t.is(world.appended(PROMPT, batch(['kept'])), 0);
@@ -134,7 +134,7 @@ test('nobody waits for a small batch that was not acked, because a large one bef
   }
 });
 
-test('a partition that crashes before it has stored again what was acked reads it from the file that has failed', (t) => {
+test('a partition that crashes before resending recovers its batches from the failed file', (t) => {
   const [lazy, other] = LAZY;
   for (const ms of [-1, 0, 3, 8, 12]) {
     const world = new StorageWorld({ settings: { durability: 'interval', flushIntervalMs: 100 } });
@@ -142,7 +142,7 @@ test('a partition that crashes before it has stored again what was acked reads i
     for (const partition of [lazy, other]) t.is(world.appended(partition, batch(['durable'])), 0);
     world.run(300);
     for (const partition of [lazy, other]) for (const value of values) world.appended(partition, batch([value]));
-    // Its next life has the journal fsynced: that is what fails then.
+    // The restart triggers the journal fsync that fails.
     if (ms < 0) world.crashActor(`partition/${lazy}`);
     failSync(world);
     world.run(Math.max(0, ms));
@@ -150,10 +150,10 @@ test('a partition that crashes before it has stored again what was acked reads i
     const next = world.append(PROMPT, batch(['next']));
     t.true(
       world.until(() => world.outcome(next) === 0, 500),
-      'nobody waits for long',
+      'other partitions must not be blocked for long',
     );
-    for (const way of ['goes on', 'begins anew']) {
-      if (way === 'begins anew') world.restart('process');
+    for (const way of ['running', 'restarted']) {
+      if (way === 'restarted') world.restart('process');
       for (const partition of [lazy, other]) t.is(world.readAll(partition).length, 5, `${partition} ${way}, ${ms} ms`);
     }
   }

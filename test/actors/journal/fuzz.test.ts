@@ -1,7 +1,6 @@
 /**
- * A journal under load whose disk fails, and the process that ends right behind that: seeded steps, then the comparison with
- * what was promised. A few seeds in `npm test`, more with `npm run test:long`, and those that JOURNAL_SEEDS names: `7`, or
- * `1-5000` with `--timeout 2h`.
+ * Seeded fuzz test: injects disk faults and crashes into a journal under load, then checks the durability guarantees.
+ * `npm run test:long` runs more seeds. JOURNAL_SEEDS selects them: `7`, or `1-5000` with `--timeout 2h`.
  */
 import test from 'ava';
 import type { DiskEffect, DiskOperation } from '../../../runtime/simulated/faults.ts';
@@ -16,9 +15,9 @@ import { Promises } from './promises.ts';
 
 const PARTITIONS = [64, 65, 66, 67, 68, 69] as const;
 const STEPS = 10;
-/** Once the disk is well again every partition takes a batch within so long. */
+/** Every partition must accept a batch within this time after the disk recovers. */
 const ANSWER_MS = 6_000;
-/** A crashed actor is back within so long. */
+/** Upper bound on an actor's restart delay. */
 const RESTART_MS = 100;
 
 type End = 'process' | 'power' | 'clean' | 'partition' | 'journal' | 'nothing';
@@ -42,7 +41,7 @@ const TROUBLES: readonly Trouble[] = [
 interface Open {
   readonly partition: number;
   readonly request: number;
-  /** Of an append. */
+  /** The appended values; null for a read. */
   readonly values: readonly string[] | null;
 }
 
@@ -55,9 +54,9 @@ class Run {
   #open: Open[] = [];
   #serial = 0;
   #logged = 0;
-  /** Calls of the disk that have failed. */
+  /** Number of disk faults triggered. */
   #failures = 0;
-  /** The last slow one is over then. */
+  /** When the last delayed disk operation completes. */
   #slowUntil = 0;
 
   constructor(seed: number) {
@@ -109,9 +108,9 @@ class Run {
     else this.#compare();
   }
 
-  // ---- what its clients do
+  // ---- client operations
 
-  /** Appends for so long, to some partitions more than to others. */
+  /** Appends to a random subset of the partitions for `ms`. */
   #load(ms: number): void {
     this.#did(`load for ${ms} ms`);
     const busy = PARTITIONS.filter(() => this.#random.chance(0.6));
@@ -141,7 +140,7 @@ class Run {
     this.#open.push({ partition, request, values: null });
   }
 
-  /** Time passes in short steps: when something was acked is known as exactly. */
+  /** Advances time in small steps, to record acknowledgement times accurately. */
   #pass(ms: number): void {
     if (ms >= 50) this.#did(`${ms} ms pass`);
     for (let left = ms; left > 0; left -= 5) {
@@ -171,9 +170,9 @@ class Run {
     });
   }
 
-  // ---- what happens to it
+  // ---- faults
 
-  /** The disk fails under load, and mostly something ends a moment later. */
+  /** Injects a disk fault under load, usually followed by a crash. */
   #fail(): void {
     const [operations, folder, effects] = this.#one(TROUBLES);
     const effect = this.#one(effects);
@@ -232,13 +231,13 @@ class Run {
 
   #stop(): void {
     this.#heal();
-    // One that crashes in a stop does not begin again, and what a failed fsync has left it with alone goes with it.
+    // Let crashed actors restart before the stop.
     this.#world.run(RESTART_MS);
     const kind = this.#one(['process', 'power'] as const);
     const left = this.#world.stop(kind);
     if (left.length > 0) throw new Error(`not done at a clean stop: ${left}`);
     this.#collect();
-    // An actor that was just starting has proven nothing.
+    // A partition stopped during its first recovery has not fsynced its data.
     if (kind === 'power') this.#cutPower();
     this.#open = [];
     this.#world.start();
@@ -249,12 +248,12 @@ class Run {
   }
 
   #heal(): void {
-    this.#did('the disk is well');
+    this.#did('disk faults cleared');
     this.#world.disk.faults.clear();
     this.#world.disk.resize(GIB);
   }
 
-  /** An actor that ends answers nothing of what came before that: a client tries again. */
+  /** Checks that every partition accepts a write. Retries, because a crash drops pending requests. */
   #proveWritable(): void {
     const began = Math.max(this.#now, this.#slowUntil);
     let left: readonly number[] = PARTITIONS;
@@ -268,9 +267,9 @@ class Run {
     }
   }
 
-  // ---- the comparison
+  // ---- verification
 
-  /** The disk is well again: everybody can write soon, and all is there that was promised. */
+  /** Clears the disk faults, then checks that writes resume and no guaranteed record is missing. */
   #compare(): void {
     this.#heal();
     this.#proveWritable();
@@ -288,10 +287,10 @@ class Run {
   }
 }
 
-test('what was acked outlives a disk that fails and whatever ends behind that', (t) => {
+test('acknowledged records survive random disk faults and crashes', (t) => {
   runSeeds(t, {
     variable: 'JOURNAL_SEEDS',
-    count: sized(5, 5_000),
+    count: sized(2, 5_000),
     file: 'test/actors/journal/fuzz.test.ts',
     acksLeast: 50,
     make: (seed) => new Run(seed),

@@ -1,4 +1,6 @@
-/** What a partition gave up while the journal had it already: it never takes the place of what was acknowledged after it. */
+/**
+ * Batches that were journaled but then rejected must never replace the acknowledged batches that reused their offsets.
+ */
 import test, { type ExecutionContext } from 'ava';
 import { GIB, KIB, MIB } from '../../../src/model/limits.ts';
 import { batch, type StorageOptions, StorageWorld } from '../storage-world.ts';
@@ -12,15 +14,15 @@ const from = (producerId: number, baseSequence: number, values: readonly string[
   batch(values, 1_000, { producer: { producerId, producerEpoch: 0, baseSequence } } as never);
 const numbered = (name: string, count: number): string[] => Array.from({ length: count }, (_, at) => `${name} ${at}`);
 
-/** What is appended to `partition` stays in the journal's files alone, and keeps them. */
+/** Stalls the partition's segment writes, so that its batches keep their journal files in use. */
 function keepFromSegments(world: StorageWorld, partition: number): void {
   const path = (name: string): boolean => name.startsWith(`partitions/${partition}/`);
   world.disk.faults.add({ operations: ['write'], path, effect: { kind: 'slow', ms: 60_000 } });
 }
 
 /**
- * `a` is stored at 0. Behind it comes a large batch, which does not get into its segment, and `batches`, which the journal
- * has written by then: all of them are refused.
+ * Stores `a` at offset 0. Then fails the direct write of a large batch, which also rejects the already journaled
+ * `batches`.
  */
 function refused(
   t: ExecutionContext,
@@ -40,7 +42,7 @@ function refused(
   return world;
 }
 
-test('what is on its way while the disk gets nearly full is stored and acked, before the rest is refused', (t) => {
+test('in-flight batches are acknowledged when free space falls below the threshold', (t) => {
   const world = new StorageWorld({ init: { freeBytesMin: MIB } });
   const effect = { kind: 'slow', ms: 3_000 } as const;
   world.disk.faults.add({ operations: ['write'], path: (path) => path.startsWith('journal/'), effect, times: 1 });
@@ -61,19 +63,19 @@ test('what is on its way while the disk gets nearly full is stored and acked, be
   t.is((world.readAll(P) as unknown[]).length, 12);
 });
 
-test('a batch that was refused counts for no duplicate when it is sent again after a crash', (t) => {
+test('a rejected batch retried after a crash is not treated as a duplicate', (t) => {
   const precious = from(7, 1, numbered('precious', 10));
   const world = refused(t, [precious], { settings: { segmentBytes: 4 * KIB } });
   for (let at = 0; at < 21; at++)
     t.is(world.appended(P, from(8, at, [`of 8: ${at} ${'x'.repeat(at === 9 ? 0 : 500)}`])), 1 + at);
   world.run(1_000);
   world.restart('process');
-  t.is(world.appended(P, precious), 22, 'it is stored, not taken for one that is there');
-  t.is(world.appended(P, from(8, 20, [`of 8: 20 ${'x'.repeat(500)}`])), 21, 'this one is there');
+  t.is(world.appended(P, precious), 22, 'stored, not deduplicated');
+  t.is(world.appended(P, from(8, 20, [`of 8: 20 ${'x'.repeat(500)}`])), 21, 'a real duplicate');
   t.is((world.readAll(P) as unknown[]).length, 32);
 });
 
-test('batches that were refused do not come back behind what took their place in the segments', (t) => {
+test('rejected batches do not reappear after their replacements are flushed', (t) => {
   const world = refused(t, [from(7, 1, numbered('refused', 10)), from(7, 11, ['refused too'])]);
   const kept = [
     [0, 'a'],
@@ -86,7 +88,7 @@ test('batches that were refused do not come back behind what took their place in
   t.deepEqual(world.described(P).damaged, []);
 });
 
-/** What is refused stays in the journal because another partition is slow, while the file goes that has what took its place. */
+/** Keeps the journal file with the rejected batches in use, while the file with their replacements is recycled. */
 function forgotten(t: ExecutionContext, batches: readonly Uint8Array[], kept: readonly string[]): StorageWorld {
   const slow = 66;
   const world = refused(t, batches);
@@ -97,13 +99,13 @@ function forgotten(t: ExecutionContext, batches: readonly Uint8Array[], kept: re
   world.fillJournalFile(OTHER);
   const before = world.journals();
   world.fillJournalFile(OTHER);
-  t.notDeepEqual(world.journals(), before, 'a file is used again');
+  t.notDeepEqual(world.journals(), before, 'a file was recycled');
   return world;
 }
 
-// They end within a refused batch, and with one.
+// The replacements end inside a rejected batch, or exactly at its end.
 for (const kept of [['b', 'c', 'd'], ['b']])
-  test(`nor do they when the journal has forgotten what took their place, and not yet them: ${kept}`, (t) => {
+  test(`rejected batches do not reappear if they outlive their replacements in the journal: ${kept}`, (t) => {
     const world = forgotten(t, [from(7, 1, numbered('refused', 10)), from(7, 11, ['refused too'])], kept);
     world.restart('process');
     t.deepEqual(world.readAll(P), ['a', ...kept].map((value, offset) => [offset, value]) as never);
@@ -111,14 +113,14 @@ for (const kept of [['b', 'c', 'd'], ['b']])
     t.is(world.appended(P, from(8, kept.length, ['e'])), 1 + kept.length);
   });
 
-test('what was stored behind what took the place of a refused batch is not taken for refused', (t) => {
+test('a batch following the replacement of a rejected batch is recovered', (t) => {
   const world = forgotten(t, [], ['b']);
   t.is(world.appended(P, from(8, 1, ['c'])), 2);
   world.restart('process');
   t.is(world.readAll(P).length, 3);
 });
 
-test('what is appended while the journal is told of a flush is not forgotten with it', (t) => {
+test('a batch appended while a flush is being reported stays in the journal', (t) => {
   const world = refused(t, [from(7, 1, numbered('refused', 100))]);
   const slowly = (path: (name: string) => boolean, ms: number): void => {
     world.disk.faults.add({ operations: ['write'], path, effect: { kind: 'slow', ms }, times: 1 });
@@ -132,7 +134,7 @@ test('what is appended while the journal is told of a flush is not forgotten wit
     }
   };
   for (let sent = 0; sent < 90 && !begun(); sent++) world.appended(OTHER, batch(['x'.repeat(50 * KIB)]));
-  t.true(world.until(begun, 2_000), 'the state of producers is being written');
+  t.true(world.until(begun, 2_000), 'the producer snapshot is being written');
   slowly(inSegments, 3_000);
   t.is(world.appended(P, from(8, 0, ['acked'])), 1);
   world.run(1_000);
@@ -144,7 +146,7 @@ test('what is appended while the journal is told of a flush is not forgotten wit
   ]);
 });
 
-test('a start does not forget who wrote what took the place of a refused batch', (t) => {
+test('recovery restores the producer state of a replacement batch', (t) => {
   const large = 'large'.repeat(20 * KIB);
   const world = refused(t, [from(7, 1, ['refused'])], { settings: { segmentBytes: 4 * KIB } }, [large, large]);
   const precious = from(8, 0, ['b', 'c', 'd'.repeat(3 * KIB)]);
@@ -152,17 +154,17 @@ test('a start does not forget who wrote what took the place of a refused batch',
   t.is(world.appended(P, batch(['e'.repeat(3 * KIB)])), 4);
   world.run(1_000);
   world.restart('process');
-  t.is(world.appended(P, precious), 1, 'it is there, and not stored again');
+  t.is(world.appended(P, precious), 1, 'deduplicated');
   t.is(world.readAll(P).length, 5);
 });
 
-test('a large batch is found where it was stored in the end, not where it was to be at first', (t) => {
+test('a retried large batch is recovered from its final segment position', (t) => {
   const world = new StorageWorld({ settings: { segmentBytes: 20 * KIB } });
   t.is(world.appended(P, batch(['a'.repeat(16 * KIB)])), 0);
   const effect = { kind: 'error', code: 'ENOSPC' } as const;
   world.disk.faults.add({ operations: ['write'], path: inSegments, effect, times: 1 });
   const large = batch(['large'.repeat(20 * KIB)]);
-  t.is(world.appended(P, large), 'DISK_FULL', 'for a segment of its own');
+  t.is(world.appended(P, large), 'DISK_FULL', 'the first attempt rolls a new segment');
   world.settings = { ...world.settings, segmentBytes: MIB };
   world.configure(P, world.settings);
   world.run(3_000);
@@ -171,7 +173,7 @@ test('a large batch is found where it was stored in the end, not where it was to
   t.is(world.readAll(P).length, 2);
 });
 
-test('the next life of a partition does not count on a group that was written, though not fsynced for want of room', (t) => {
+test('a restarted partition ignores a write group whose fsync failed with ENOSPC', (t) => {
   const world = new StorageWorld();
   t.is(world.appended(P, from(7, 0, ['a'])), 0);
   const effect = { kind: 'error', code: 'ENOSPC' } as const;
@@ -188,12 +190,12 @@ test('the next life of a partition does not count on a group that was written, t
 });
 
 for (const lives of [1, 2])
-  test(`what a journal file has lost with an fsync is not found again, though it outlives the next file; lives: ${lives}`, (t) => {
+  test(`a batch rejected by a failed fsync is not recovered from the old file after ${lives} restarts`, (t) => {
     const [slow, lazy] = [66, 67];
     const world = new StorageWorld();
     for (const partition of [slow, lazy, P]) t.is(world.appended(partition, batch(['a'])), 0);
     keepFromSegments(world, slow);
-    // What waits for an fsync has the next group synced on its own.
+    // Unsynced data makes the next write group use a separate fsync.
     world.configure(lazy, { ...world.settings, durability: 'interval', flushIntervalMs: 60_000 });
     t.is(world.appended(lazy, batch(['b'])), 1);
     const effect = { kind: 'error', code: 'EIO' } as const;
@@ -206,7 +208,7 @@ for (const lives of [1, 2])
       for (let file = 0; file < 3; file++) world.fillJournalFile(OTHER);
       world.restart('process');
     }
-    t.is(world.appended(P, precious), 2, 'it is stored, not taken for one that is there');
+    t.is(world.appended(P, precious), 2, 'stored, not deduplicated');
     t.deepEqual(world.readAll(P), [
       [0, 'a'],
       [1, 'b'],
@@ -214,7 +216,7 @@ for (const lives of [1, 2])
     ]);
   });
 
-test('a large batch that was refused counts for no duplicate where its segment has failed and other producers are unknown', (t) => {
+test('the first idempotent batch is not deduplicated after a segment failure rejected it', (t) => {
   const slow = 66;
   const world = new StorageWorld();
   t.is(world.appended(P, batch(['a'])), 0);
@@ -230,11 +232,11 @@ test('a large batch that was refused counts for no duplicate where its segment h
   t.is(world.appended(P, batch(['b'])), 1);
   for (let file = 0; file < 3; file++) world.fillJournalFile(OTHER);
   world.restart('process');
-  t.is(world.appended(P, precious), 2, 'it is stored, not taken for one that is there');
+  t.is(world.appended(P, precious), 2, 'stored, not deduplicated');
   t.is(world.readAll(P).length, 3);
 });
 
-test('a shard whose journal files all wait for batches that a start gave up goes on writing', (t) => {
+test('a full journal does not wait for batches truncated during recovery', (t) => {
   const world = new StorageWorld({ init: { journalFilesMax: 1 } });
   t.is(world.appended(P, batch(['kept'])), 0);
   keepFromSegments(world, P);
@@ -247,9 +249,9 @@ test('a shard whose journal files all wait for batches that a start gave up goes
   t.is(world.appended(OTHER, batch(['other'])), 0);
 });
 
-test('a shard whose journal files all wait for batches that a partition gave up while it ran goes on writing', (t) => {
+test('a full journal does not wait for batches truncated at run time', (t) => {
   const filling = batch(['x'.repeat(50 * KIB)]);
-  // One of these fills the file so far that what comes next has to wait for another, and so gets to no segment.
+  // One of these counts fills the file exactly, so that the next append must wait for a new file.
   for (let count = 76; count <= 81; count++) {
     const world = refused(t, [batch(['small']), batch(['small'])], { init: { journalFilesMax: 1 } });
     for (let sent = 0; sent < count; sent++) world.appended(OTHER, filling);

@@ -1,20 +1,20 @@
 /**
- * What one partition has promised while its disk fails and its process ends, and whether it kept that: a model for tests
- * that draw what happens. Nothing but a power cut excuses the loss of what was acked or read.
+ * A model of one partition's durability guarantees, for fuzz tests. Only a power failure may lose a record that was
+ * acknowledged or read.
  */
 import type { TopicSettings } from '../../../src/model/topic.ts';
 
-/** An fsync takes its time, and another may have to end before it, ms. */
+/** Allowance for the duration of an fsync and of one in flight before it. */
 const SLACK_MS = 150;
-/** What was acked before a failure is stored again, at the latest so long after the last one, ms. */
+/** Acknowledged records must be journaled again within this time after the last disk fault. */
 const AGAIN_MS = 1_500;
 
 interface Promised {
   readonly value: string;
   readonly at: number;
-  /** It was fsynced in time, or has to be: no power cut excuses its loss. */
+  /** The record's fsync deadline has passed, so it must survive a power failure. */
   durable: boolean;
-  /** The power went before that. */
+  /** Power failed before the deadline, so the record may be lost. */
   excused: boolean;
 }
 
@@ -24,7 +24,7 @@ export class Promises {
   readonly #promised = new Map<number, Promised>();
   readonly #young = new Set<Promised>();
   readonly #sent = new Set<string>();
-  /** Until then something has failed, or stood still. */
+  /** Fsync deadlines start no earlier than this time, because of disk faults. */
   #troubleUntil = Number.NEGATIVE_INFINITY;
 
   constructor(partition: number, settings: TopicSettings) {
@@ -36,9 +36,9 @@ export class Promises {
     this.#sent.add(value);
   }
 
-  /** A producer was told of the record, or a reader has got it: no other one has its offset from now on. */
+  /** Registers an acknowledged or consumed record. Its offset must never be reused. */
   promised(offset: number, value: string, at: number, how: string): void {
-    if (!this.#sent.has(value)) this.#fail(`${how} ${value} at ${offset}, which nobody has sent`);
+    if (!this.#sent.has(value)) this.#fail(`${how} ${value} at ${offset}, which was never sent`);
     const before = this.#promised.get(offset);
     if (before?.value === value && !before.excused) return;
     if (before !== undefined && !before.excused) this.#fail(`${how} ${value} at ${offset}, where ${before.value} was`);
@@ -47,7 +47,7 @@ export class Promises {
     if (!promised.durable) this.#young.add(promised);
   }
 
-  /** A call of the disk fails now, or takes until then. */
+  /** Registers a disk fault that lasts from `now` to `until`. */
   trouble(now: number, until: number): void {
     this.#age(now);
     this.#troubleUntil = Math.max(this.#troubleUntil, until + AGAIN_MS);
@@ -68,7 +68,7 @@ export class Promises {
     }
   }
 
-  /** @param found all that is there, by offset. */
+  /** @param found all records in the log, in offset order. */
   compare(found: readonly (readonly [number, string])[], now: number): void {
     let last = -1;
     for (const [index, [offset, value]] of found.entries()) {

@@ -1,4 +1,4 @@
-/** A topic that is compacted only later has batches that nobody looked into when they came. */
+/** Compaction of batches that were written, without validation, before the topic became compacted. */
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import { compress } from '../../../src/compression/compression.ts';
@@ -8,8 +8,8 @@ import { OPENED_BATCH_BYTES_MAX } from '../../../src/model/limits.ts';
 import { StorageWorld } from '../storage-world.ts';
 
 const P = 64;
-/** More than the longest time between two looks at what is to be compacted. */
-const LOOK_MS = 20_000;
+/** Longer than the compaction check interval. */
+const CHECK_MS = 20_000;
 
 function keyed(
   records: readonly (readonly [key: string | null, value: string | null])[],
@@ -20,7 +20,7 @@ function keyed(
   return builder.finish(crc32c, options);
 }
 
-test('a removed key does not come back where an older record of it lies in a batch too large to be opened', (t) => {
+test('a tombstone is kept if an older batch is too large to decompress', (t) => {
   const world = new StorageWorld({ settings: { segmentMs: 5_000 } });
   const compression = { codec: 'gzip', compress: (bytes: Uint8Array) => compress('gzip', bytes) } as const;
   const large = [
@@ -33,10 +33,10 @@ test('a removed key does not come back where an older record of it lies in a bat
   world.start();
   t.is(world.appended(P, keyed([['gone', null]])), 2);
   for (let offset = 3; offset < 10; offset++) {
-    world.run(LOOK_MS);
+    world.run(CHECK_MS);
     t.is(world.appended(P, keyed([['other', `${offset}`]])), offset);
   }
-  world.run(LOOK_MS);
+  world.run(CHECK_MS);
   const next = (offset: number): number =>
     world.ask<'records'>(P, { type: 'read', offset: id<Offset>(offset), bytesMax: 1 }).next;
   t.is(next(2), 3, 'the tombstone is gone');
@@ -44,7 +44,7 @@ test('a removed key does not come back where an older record of it lies in a bat
   t.deepEqual(world.logged, []);
 });
 
-test('records without a key stay: none of them replaces another', (t) => {
+test('compaction keeps records without a key', (t) => {
   const world = new StorageWorld({ settings: { segmentMs: 5_000 } });
   const records = [
     [null, 'first'],
@@ -56,7 +56,7 @@ test('records without a key stay: none of them replaces another', (t) => {
   world.stop();
   world.settings = { ...world.settings, cleanup: 'compact', dirtyRatioMin: 0 };
   world.start();
-  world.run(LOOK_MS);
+  world.run(CHECK_MS);
   t.deepEqual(world.readAll(P), [
     [0, 'first'],
     [2, 'second'],

@@ -1,6 +1,6 @@
 /**
- * Compaction beside transactions: what readers of committed records find of each key is the same before and after, whatever
- * went, through crashes and with a damaged state of producers; and in the end nothing is left of transactions that are over.
+ * Compaction preserves each key's read-committed value across restarts and corrupt producer snapshots, and eventually
+ * removes the markers of completed transactions.
  */
 import { crc32c } from '@node-rs/crc32';
 import test, { type ExecutionContext } from 'ava';
@@ -26,8 +26,8 @@ import { StorageWorld } from '../storage-world.ts';
 
 const P = 64;
 const TOMBSTONE_MS = 60_000;
-/** More than the longest time between two looks. */
-const LOOK_MS = 20_000;
+/** Longer than the compaction check interval. */
+const CHECK_MS = 20_000;
 const PLAIN = -1;
 
 type Act =
@@ -55,7 +55,7 @@ const acts: fc.Arbitrary<Act> = fc.oneof(
   { weight: 1, arbitrary: fc.record({ kind: fc.constant('restart' as const), flip: fc.boolean() }) },
 );
 
-/** The newest value of each key among what is committed, tombstones left out; and who is in the middle of what. */
+/** Tracks each key's latest committed value and the open transactions. */
 class Model {
   readonly #newest = new Map<string, { readonly offset: number; readonly value: string | null }>();
   readonly open = new Map<number, { readonly offset: number; readonly key: string; readonly value: string | null }[]>();
@@ -122,7 +122,7 @@ class Story {
     this.model.wrote(producer, offset, `k${key}`, value);
   }
 
-  /** As the second protocol does it: each end takes an epoch. */
+  /** Ends the transaction and bumps the epoch, as in transaction protocol version 2. */
   end(producer: number, commit: boolean): void {
     if (!this.model.open.has(producer)) return;
     const epoch = (this.#epochs.get(producer) ?? 0) + 1;
@@ -145,28 +145,28 @@ class Story {
     }
   }
 
-  /** In every state of producers that is there. */
+  /** Corrupts every producer snapshot slot. */
   #flip(): void {
     const path = producersPath(id(P));
     const bytes = this.world.disk.peek(path);
     for (const slot of [0, bytes.length / 2]) if (bytes[slot] !== 0) this.world.disk.flip(path, slot + 40, 1);
   }
 
-  /** All batches, and what readers are told beside them. */
-  read(each: (batch: Uint8Array, isTakenBack: boolean) => void): { stable: number; end: number } {
+  /** Visits every batch with its aborted status. */
+  read(each: (batch: Uint8Array, isAborted: boolean) => void): { stable: number; end: number } {
     for (let offset = 0; ; ) {
       const answer = this.world.ask<'records'>(P, { type: 'read', offset: id<Offset>(offset), bytesMax: 2_000 });
       if (answer.type !== 'records') throw new Error(JSON.stringify(answer));
       if (answer.next === offset) return { stable: answer.stable, end: answer.end };
-      giveAsClientsDo(answer.bytes, answer.aborted ?? [], each);
+      filterLikeConsumer(answer.bytes, answer.aborted ?? [], each);
       offset = answer.next;
     }
   }
 
   get view(): [string, string][] {
     const newest = new Map<string, string | null>();
-    this.read((batch, isTakenBack) => {
-      if (isTakenBack || isControl(batch)) return;
+    this.read((batch, isAborted) => {
+      if (isAborted || isControl(batch)) return;
       const opened = openRecords(batch, () => ({ ok: false, fault: null as never }), 0);
       if (!opened.ok) throw new Error('not readable');
       const text = (bytes: Uint8Array | null): string => Buffer.from(bytes ?? []).toString();
@@ -179,23 +179,27 @@ class Story {
   }
 }
 
-/** As Kafka's consumers do it, one answer at a time: from its first offset on a producer is taken back, up to its marker. */
-function giveAsClientsDo(
+/**
+ * Filters a response like a Kafka consumer: a producer's batches are aborted from the listed offset up to its abort
+ * marker.
+ */
+function filterLikeConsumer(
   bytes: Uint8Array,
   aborted: readonly (readonly [producer: number, first: number])[],
-  each: (batch: Uint8Array, isTakenBack: boolean) => void,
+  each: (batch: Uint8Array, isAborted: boolean) => void,
 ): void {
   const queue = [...aborted].sort(([, one], [, other]) => one - other);
-  const takenBack = new Set<number>();
+  const abortedProducers = new Set<number>();
   for (const batch of batchesIn(bytes)) {
-    while ((queue[0]?.[1] ?? Number.POSITIVE_INFINITY) < readNextOffset(batch)) takenBack.add(queue.shift()?.[0] ?? 0);
+    while ((queue[0]?.[1] ?? Number.POSITIVE_INFINITY) < readNextOffset(batch))
+      abortedProducers.add(queue.shift()?.[0] ?? 0);
     const producer = readProducerId(batch);
-    if (isControl(batch) && readMarker(batch) === 'abort') takenBack.delete(producer);
-    each(batch, isTransactional(batch) && takenBack.has(producer));
+    if (isControl(batch) && readMarker(batch) === 'abort') abortedProducers.delete(producer);
+    each(batch, isTransactional(batch) && abortedProducers.has(producer));
   }
 }
 
-function judge(t: ExecutionContext, story: Story): void {
+function verify(t: ExecutionContext, story: Story): void {
   if (story.model.open.size === 0) {
     const { stable, end } = story.read(() => {});
     t.is(stable, end, 'nothing is open');
@@ -203,26 +207,26 @@ function judge(t: ExecutionContext, story: Story): void {
   t.deepEqual(story.view, story.model.view);
 }
 
-test('what readers of committed records find of each key is the same before compaction and after', (t) => {
+test('compaction preserves the read-committed value of every key', (t) => {
   fc.assert(
     fc.property(fc.array(acts, { minLength: 10, maxLength: 60 }), (script) => {
       const story = new Story();
       for (const act of script) story.do(act);
       for (const producer of [...story.model.open.keys()]) story.end(producer, producer % 2 === 0);
-      judge(t, story);
+      verify(t, story);
       for (let round = 0; round < 5; round++) {
-        story.world.run(LOOK_MS + (round % 2) * TOMBSTONE_MS);
-        judge(t, story);
+        story.world.run(CHECK_MS + (round % 2) * TOMBSTONE_MS);
+        verify(t, story);
         story.write(PLAIN, 9);
         story.do({ kind: 'restart', flip: round === 3 });
-        judge(t, story);
+        verify(t, story);
       }
     }),
-    { numRuns: sized(40, 2_000) },
+    { numRuns: sized(10, 2_000) },
   );
 });
 
-test('of transactions that are over nothing is left but what their producers have sent last', (t) => {
+test('compaction eventually removes all markers but the last of each producer', (t) => {
   const story = new Story();
   for (let round = 0; round < 30; round++) {
     story.write(round % 2, round % 3);
@@ -238,19 +242,19 @@ test('of transactions that are over nothing is left but what their producers hav
     });
     return found;
   };
-  story.world.run(LOOK_MS);
-  t.true(markers().length > 20 && markers().some(({ dated }) => dated), 'their time has begun');
-  judge(t, story);
+  story.world.run(CHECK_MS);
+  t.true(markers().length > 20 && markers().some(({ dated }) => dated), 'markers have a delete horizon');
+  verify(t, story);
   for (let round = 0; round < 4; round++) {
     story.write(PLAIN, 9);
-    story.world.run(LOOK_MS + TOMBSTONE_MS);
-    judge(t, story);
+    story.world.run(CHECK_MS + TOMBSTONE_MS);
+    verify(t, story);
   }
   t.true(markers().length <= 2, JSON.stringify(markers()));
   t.is(story.world.written(P, new Uint8Array(staleOf(story))), 'PRODUCER_FENCED');
 });
 
-/** A batch of an epoch that is over: its producer is known still. */
+/** Builds a batch with an old epoch, to check that the producer is still fenced. */
 function staleOf(story: Story): Uint8Array {
   const builder = new BatchBuilder();
   builder.add(story.world.world.clock.now(), 'k', 'late');

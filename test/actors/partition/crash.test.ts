@@ -1,4 +1,7 @@
-/** Seeded runs: load on several partitions, an end at a random moment, and then the checks: nothing acknowledged is lost. */
+/**
+ * Seeded crash tests: writes to several partitions, crashes at a random point and checks that no acknowledged record is
+ * lost.
+ */
 import test, { type ExecutionContext } from 'ava';
 import { SeededRandom } from '../../../runtime/simulated/random.ts';
 import { KIB } from '../../../src/model/limits.ts';
@@ -8,7 +11,7 @@ import { batch, StorageWorld } from '../storage-world.ts';
 
 const ENDS = ['process', 'power', 'partition', 'journal', 'clean'] as const;
 type End = (typeof ENDS)[number];
-const ANY = 'one or the other';
+const ANY = 'mixed failures';
 const SEEDS = sized(4, 1_000);
 const PARTITIONS = [64, 65, 66, 3];
 
@@ -18,7 +21,7 @@ interface Sent {
   readonly request: number;
 }
 
-/** What a producer knows: what it sent, and what was answered. */
+/** Tracks sent and acknowledged records. */
 class Producer {
   readonly acked = new Map<number, Map<number, string>>();
   readonly #world: StorageWorld;
@@ -44,7 +47,7 @@ class Producer {
     this.#open.push({ partition, values, request: this.#world.append(partition, batch(values)) });
   }
 
-  /** Takes in answers; with `ended` what is still open is never answered. */
+  /** Collects replies. With `ended`, discards the requests that are still pending. */
   collect(ended: boolean): void {
     this.#open = this.#open.filter(({ partition, values, request }) => {
       const answer = this.#world.answer(request);
@@ -75,7 +78,7 @@ function check(t: ExecutionContext, world: StorageWorld, producer: Producer, see
   }
 }
 
-/** Now and then the disk is full, slow, or fails: calls of one kind, a few of them. */
+/** Makes a few disk operations of one random kind slow or failing. */
 function disturb(world: StorageWorld, random: SeededRandom): void {
   const codes = ['EIO', 'ENOSPC'] as const;
   const operations = ['write', 'sync', 'open', 'rename', 'syncFolder', 'truncate'] as const;
@@ -121,7 +124,7 @@ function run(t: ExecutionContext, how: End | typeof ANY, seed: number, condition
     check(t, world, producer, `${how} ${seed}`);
   }
   if (faults) return producer.ackedCount;
-  const expected = /^a torn tail|^a message could not be delivered|"error":|went down/;
+  const expected = /^truncated a torn tail|^a message could not be delivered|"error":|terminated/;
   const damage = world.logged.filter((line) => !expected.test(line));
   t.deepEqual(damage, [], `${how} ${seed}`);
   return producer.ackedCount;
@@ -131,14 +134,14 @@ for (const how of [...ENDS, ANY] as const) {
   test(`nothing acknowledged is lost: ${how}`, (t) => {
     let acked = 0;
     for (let seed = 1; seed <= SEEDS; seed++) acked += run(t, how, seed);
-    t.true(acked > 300, `only ${acked} were acknowledged: the runs show little`);
+    t.true(acked > 300, `only ${acked} were acknowledged, too few for a meaningful test`);
   });
 }
 
 test('nothing acknowledged is lost on a disk that fails now and then', (t) => {
   let acked = 0;
   for (let seed = 1; seed <= 2 * SEEDS; seed++) acked += run(t, ANY, 1_000 + seed, { faults: true });
-  t.true(acked > 200, `only ${acked} were acknowledged: the runs show little`);
+  t.true(acked > 200, `only ${acked} were acknowledged, too few for a meaningful test`);
 });
 
 for (const how of ENDS.filter((end) => end !== 'power'))
@@ -146,5 +149,5 @@ for (const how of ENDS.filter((end) => end !== 'power'))
     const settings = { durability: 'interval', flushIntervalMs: 20 } as const;
     let acked = 0;
     for (let seed = 1; seed <= SEEDS; seed++) acked += run(t, how, 2_000 + seed, { settings });
-    t.true(acked > 300, `only ${acked} were acknowledged: the runs show little`);
+    t.true(acked > 300, `only ${acked} were acknowledged, too few for a meaningful test`);
   });

@@ -1,4 +1,7 @@
-/** What the disk does to a partition: full, failing, torn, flipped. Nothing acknowledged is lost, nothing damaged is served. */
+/**
+ * Partitions under disk faults: ENOSPC, EIO, torn writes and bit flips. Acknowledged data is kept and corrupt data is
+ * never served.
+ */
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import { decodeManifest } from '../../../src/log/format/manifest.ts';
@@ -20,13 +23,13 @@ function fill(world: StorageWorld, count: number, bytes = 100, partition = P): [
   });
 }
 
-/** Has the node move everything to its segments. */
+/** Flushes all data to segments with a clean restart. */
 function flush(world: StorageWorld): void {
   world.stop();
   world.start();
 }
 
-test('a failed fsync of the journal is told, nothing of it is kept, and the next append works', (t) => {
+test('a failed journal fsync rejects the batch, and the next append succeeds', (t) => {
   const world = new StorageWorld();
   const kept = fill(world, 3);
   world.disk.faults.add({ operations: ['sync'], path: inJournal, effect: { kind: 'error', code: 'EIO' }, times: 1 });
@@ -39,7 +42,7 @@ test('a failed fsync of the journal is told, nothing of it is kept, and the next
   t.deepEqual(world.readAll(P), kept);
 });
 
-test('a full disk refuses by name, reads go on, and writes resume by themselves', (t) => {
+test('a full disk returns DISK_FULL, keeps serving reads and resumes writes automatically', (t) => {
   const world = new StorageWorld();
   const kept = fill(world, 3);
   const rule = world.disk.faults.add({ operations: ['write'], effect: { kind: 'error', code: 'ENOSPC' } });
@@ -53,7 +56,7 @@ test('a full disk refuses by name, reads go on, and writes resume by themselves'
   t.deepEqual(world.readAll(P), [...kept, [3, 'c']]);
 });
 
-test('a large batch that the full disk does not take is refused, and what comes later takes its place', (t) => {
+test('the offset of a large batch rejected by a full disk is reused', (t) => {
   const world = new StorageWorld();
   const kept = fill(world, 2);
   const large = 'L'.repeat(100 * KIB);
@@ -73,7 +76,7 @@ test('a large batch that the full disk does not take is refused, and what comes 
   t.deepEqual(world.readAll(P), kept);
 });
 
-test('a large batch behind much that only the journal has is durable without its segment', (t) => {
+test('a large batch after much unflushed data is made durable through the journal', (t) => {
   const world = new StorageWorld();
   const kept = fill(world, 30, 10 * KIB);
   const large = 'L'.repeat(100 * KIB);
@@ -93,7 +96,7 @@ test('a large batch behind much that only the journal has is durable without its
 });
 
 for (const durability of ['fsync', 'interval'] as const) {
-  test(`what takes the place of a large batch that failed behind its durable entry is journaled itself, under ${durability}`, (t) => {
+  test(`batches that reuse the offsets of a failed direct write are journaled: ${durability}`, (t) => {
     const world = new StorageWorld({ settings: { durability, flushIntervalMs: 100 } });
     const kept = fill(world, 2);
     const rules = (['ENOSPC', 'slow'] as const).map((kind) =>
@@ -114,7 +117,7 @@ for (const durability of ['fsync', 'interval'] as const) {
 }
 
 for (const operation of ['write', 'sync'] as const) {
-  test(`a segment whose ${operation} fails is written no more, and nothing acknowledged is lost`, (t) => {
+  test(`a segment is sealed without data loss after a failed ${operation}`, (t) => {
     const world = new StorageWorld();
     const large = (i: number): string => `${i}${'L'.repeat(100 * KIB)}`;
     t.is(world.appended(P, batch([large(0)])), 0);
@@ -138,7 +141,7 @@ for (const operation of ['write', 'sync'] as const) {
   });
 }
 
-test('a torn last write of the journal is cut and reported; everything before it is there', (t) => {
+test('a torn journal tail is truncated and logged, and earlier records survive', (t) => {
   const world = new StorageWorld();
   const kept = fill(world, 5);
   const [journal = ''] = world.journals();
@@ -148,11 +151,11 @@ test('a torn last write of the journal is cut and reported; everything before it
   world.disk.cut(journal, world.disk.peek(journal).length - 4096);
   world.start();
   t.deepEqual(world.readAll(P), kept);
-  t.regex(world.logged.join('\n'), /a torn tail was cut off the journal .*"position":20480/);
+  t.regex(world.logged.join('\n'), /truncated a torn tail of the journal .*"position":20480/);
   t.is(world.appended(P, batch(['after'])), 5);
 });
 
-test('a flipped bit in an acknowledged batch of the journal is damage: never served, never cut, all else is', (t) => {
+test('a corrupt journaled batch is reported as damaged without affecting the others', (t) => {
   const world = new StorageWorld();
   const kept = fill(world, 6);
   world.crash('process');
@@ -181,7 +184,7 @@ test('no single flipped bit in the entries or headers of an acknowledged group l
   }
 });
 
-test('a flipped bit in a segment is found by the read that meets it', (t) => {
+test('a read detects a flipped bit in a segment', (t) => {
   const world = new StorageWorld();
   const kept = fill(world, 5, 1_000);
   flush(world);
@@ -194,7 +197,7 @@ test('a flipped bit in a segment is found by the read that meets it', (t) => {
   );
 });
 
-test('a partition whose manifest is damaged comes back from its sidecars, and writes it anew', (t) => {
+test('a corrupt manifest is rebuilt from the segment indexes', (t) => {
   for (const [kind, settings] of [
     ['power', { segmentBytes: 20 * KIB }],
     ['process', {}],
@@ -209,13 +212,17 @@ test('a partition whose manifest is damaged comes back from its sidecars, and wr
     t.deepEqual(world.readAll(P), kept, kind);
     t.is(world.appended(P, batch(['still here'])), 50);
     world.run(1_000);
-    t.is(typeof decodeManifest(world.disk.peek('partitions/64/manifest'), crc32c), 'object', 'it is whole again');
+    t.is(
+      typeof decodeManifest(world.disk.peek('partitions/64/manifest'), crc32c),
+      'object',
+      'the manifest is valid again',
+    );
     world.restart('power');
     t.is((world.readAll(P) as unknown[]).length, 51);
   }
 });
 
-test('a flipped bit in a sidecar hides its own batch alone, wherever it is', (t) => {
+test('a flipped bit in a segment index affects only one batch', (t) => {
   for (const index of [0, 2, 4]) {
     const world = new StorageWorld();
     const kept = fill(world, 5);
@@ -232,7 +239,7 @@ test('a flipped bit in a sidecar hides its own batch alone, wherever it is', (t)
   }
 });
 
-test('under interval an ack does not wait for the fsync, which follows; a failing one loses nothing that was read', (t) => {
+test('interval durability acknowledges before the fsync and survives its failure', (t) => {
   const world = new StorageWorld({ settings: { durability: 'interval', flushIntervalMs: 200 } });
   t.is(world.appended(P, batch(['a'])), 0);
   t.like(world.described(P), { end: 1, durable: 0 });
@@ -252,7 +259,7 @@ test('under interval an ack does not wait for the fsync, which follows; a failin
 const lazily = { settings: { durability: 'interval', flushIntervalMs: 200 } } as const;
 const giant = (name: string): string => `${name}${'L'.repeat(100 * KIB)}`;
 
-test('under interval a large batch is answered when it is written, and fsynced within the interval', (t) => {
+test('interval durability acknowledges a direct write first and fsyncs it later', (t) => {
   const world = new StorageWorld(lazily);
   world.disk.faults.add({ operations: ['sync'], path: inSegments, effect: { kind: 'slow', ms: 1_000 }, times: 1 });
   t.is(world.appended(P, batch([giant('a')])), 0);
@@ -264,7 +271,7 @@ test('under interval a large batch is answered when it is written, and fsynced w
   t.deepEqual(world.readAll(P), [[0, giant('a')]]);
 });
 
-test('under interval a killed process loses no large batch that was answered', (t) => {
+test('interval durability keeps acknowledged direct writes when the process is killed', (t) => {
   const world = new StorageWorld(lazily);
   const kept = ['a', 'b', 'c'].map((name, i): [number, string] => {
     t.is(world.appended(P, batch([giant(name)])), 2 * i);
@@ -278,10 +285,10 @@ test('under interval a killed process loses no large batch that was answered', (
   for (const [offset, value] of kept) t.is(found[offset]?.[1], value);
   t.like(world.described(P), { end: 6, durable: 6 });
   world.restart('power');
-  t.is(world.readAll(P).length, 6, 'the start has made it durable');
+  t.is(world.readAll(P).length, 6, 'recovery made the records durable');
 });
 
-test('under interval a power cut takes a tail of no more than the interval, and never a batch from the middle', (t) => {
+test('interval durability loses only the unsynced tail in a power failure', (t) => {
   let lost = 0;
   for (let seed = 1; seed <= 20; seed++) {
     const world = new StorageWorld({ ...lazily, seed });
@@ -295,11 +302,11 @@ test('under interval a power cut takes a tail of no more than the interval, and 
     t.is(world.appended(P, batch(['next'])), found.length);
     lost += 9 - found.length;
   }
-  t.true(lost > 0, 'no cut took anything: the test shows nothing');
+  t.true(lost > 0, 'at least one seed must lose records');
 });
 
 for (const operation of ['write', 'sync'] as const) {
-  test(`under interval a segment whose ${operation} fails loses nothing that readers have seen`, (t) => {
+  test(`interval durability keeps committed records after a failed segment ${operation}`, (t) => {
     const world = new StorageWorld(lazily);
     const kept: [number, string][] = [0, 1].map((i) => [i, giant(`${i}`)]);
     for (const [offset, value] of kept) t.is(world.appended(P, batch([value])), offset);
@@ -320,13 +327,13 @@ for (const operation of ['write', 'sync'] as const) {
   });
 }
 
-test('what was answered under interval is stored again with pauses while the disk is full, and not at once for ever', (t) => {
+test('resending acknowledged records backs off while the disk is full', (t) => {
   const world = new StorageWorld(lazily);
   t.is(world.appended(P, batch(['a'])), 0);
   const full = { kind: 'error', code: 'ENOSPC' } as const;
   const rule = world.disk.faults.add({ operations: ['sync', 'write', 'open'], path: inJournal, effect: full });
   world.run(20_000);
-  const failures = world.logged.filter((line) => /the journal could not be written/.test(line)).length;
+  const failures = world.logged.filter((line) => /failed to write the journal/.test(line)).length;
   t.true(failures > 3 && failures < 60, `${failures} failures in 20 s`);
   t.deepEqual(world.readAll(P), [[0, 'a']]);
   rule.remove();

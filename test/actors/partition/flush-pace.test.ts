@@ -1,13 +1,13 @@
-/** What the journal has gets to its segments with rests, so that the disk has time for who waits; not when the node stops. */
+/** Background flushes to segments are throttled to leave disk bandwidth for producers, except during shutdown. */
 import test from 'ava';
 import { KIB } from '../../../src/model/limits.ts';
 import { batch, StorageWorld } from '../storage-world.ts';
 
 const P = 64;
-/** A journal file of this world takes about 80 of them. */
+/** About 80 of these fill a journal file. */
 const SMALL = batch(['x'.repeat(50 * KIB)]);
 
-/** @returns when pieces went to the partition's segments, ms. */
+/** @returns a live list of the times of segment writes, in ms. */
 function watchPieces(world: StorageWorld): number[] {
   const times: number[] = [];
   const path = (name: string): boolean => {
@@ -27,7 +27,7 @@ function fill(world: StorageWorld, count: number): void {
   }
 }
 
-test('pieces are moved one after the other, with the rest that the time to the next file allows', (t) => {
+test('background segment writes are separated by pauses', (t) => {
   const world = new StorageWorld();
   fill(world, 100);
   const times = watchPieces(world);
@@ -37,7 +37,7 @@ test('pieces are moved one after the other, with the rest that the time to the n
   t.true(shortest >= 25, `${shortest} ms from one to the next`);
 });
 
-test('a node that stops does not rest', (t) => {
+test('flushes are not throttled during shutdown', (t) => {
   const world = new StorageWorld();
   fill(world, 150);
   const times = watchPieces(world);

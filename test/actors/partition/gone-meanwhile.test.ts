@@ -1,4 +1,4 @@
-/** Segments that the log lets go of while somebody reads them: that their files are missing is no damage, whoever asked. */
+/** Removing a segment during a read or lookup must not be reported as damage. */
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import type { DiskOperation } from '../../../runtime/simulated/faults.ts';
@@ -12,10 +12,10 @@ const P = 64;
 const RECORDS = 60;
 const FIRST_MS = 10_000;
 const STEP_MS = 10;
-/** Longer than a trim, and the end of a compaction, take. */
+/** Long enough for a record deletion or compaction to finish. */
 const SLOW_MS = 30_000;
-/** Longer than until the next look at what is to be compacted. */
-const LOOK_MS = 20_000;
+/** Longer than the compaction check interval. */
+const CHECK_MS = 20_000;
 const SLOW_CALLS: readonly (readonly [DiskOperation, string])[] = [
   ['open', '.entries'],
   ['read', '.entries'],
@@ -37,10 +37,10 @@ function onDisk(settings: Partial<TopicSettings>): StorageWorld {
   return world;
 }
 
-/** The first segment, as it was written. */
+/** Path prefix of the first segment before compaction. */
 const FIRST = `partitions/${P}/${'0'.repeat(20)}`;
 
-/** The next such call takes so long. @returns was it made? */
+/** Delays the next matching disk operation. Returns a function that reports whether it has started. */
 function slow(world: StorageWorld, operation: DiskOperation, of: string, ms: number): () => boolean {
   let made = false;
   const path = (name: string): boolean => {
@@ -61,7 +61,7 @@ function names(world: StorageWorld): readonly string[] {
 }
 
 for (const [operation, ending] of SLOW_CALLS) {
-  test(`what was trimmed while it was read lies before the begin, and is not damaged: ${operation} ${ending}`, (t) => {
+  test(`deleting records during a read is not reported as damage: ${operation} ${ending}`, (t) => {
     const world = onDisk({});
     const made = slow(world, operation, FIRST + ending, SLOW_MS);
     const read = world.send(P, { type: 'read', offset: id<Offset>(1), bytesMax: 1 });
@@ -71,14 +71,14 @@ for (const [operation, ending] of SLOW_CALLS) {
     t.is(Number(world.ask<'trimmed'>(P, { type: 'trim', offset: begin }).begin), begin);
     world.run(SLOW_MS + 1_000);
     const answer = world.answer(read);
-    // What it has read by then it may give, too.
+    // Returning data that was already read is also correct.
     if (answer?.type === 'records') t.is(records(answer.bytes)[0]?.[0], 1);
     else t.like(answer, { type: 'refused', fault: { code: 'OFFSET_OUT_OF_RANGE' } });
     t.deepEqual(world.described(P).damaged, []);
     t.deepEqual(world.logged, []);
   });
 
-  test(`a time is looked up anew where the log begins later meanwhile: ${operation} ${ending}`, (t) => {
+  test(`a timestamp lookup restarts if the log start offset advances: ${operation} ${ending}`, (t) => {
     const world = onDisk({});
     const made = slow(world, operation, FIRST + ending, SLOW_MS);
     const find = world.send(P, { type: 'find', at: id<Timestamp>(FIRST_MS) });
@@ -91,11 +91,11 @@ for (const [operation, ending] of SLOW_CALLS) {
     t.deepEqual(world.logged, []);
   });
 
-  test(`what compaction puts elsewhere meanwhile is read there: ${operation} ${ending}`, (t) => {
+  test(`reads move to the new segment if compaction replaces theirs: ${operation} ${ending}`, (t) => {
     const world = onDisk({ cleanup: 'compact', dirtyRatioMin: 0 });
-    // It has read all of the first group, and is about to put it into the place of the old segments.
-    t.true(world.until(slow(world, 'sync', `${FIRST}-1.log`, 1_000), LOOK_MS));
-    // Others read elsewhere: what compaction had opened makes way.
+    // Wait until compaction is about to replace the first group of segments.
+    t.true(world.until(slow(world, 'sync', `${FIRST}-1.log`, 1_000), CHECK_MS));
+    // Read other segments to evict the index and file that compaction opened.
     for (const elsewhere of [30, 50])
       world.ask<'records'>(P, { type: 'read', offset: id<Offset>(elsewhere), bytesMax: 1 });
     const made = slow(world, operation, FIRST + ending, SLOW_MS);

@@ -1,11 +1,11 @@
-/** Names that a failing disk has not made durable: what looks whole after a restart may be gone after a power cut. */
+/** After a failed directory fsync, a manifest can survive a restart and still be lost in a power failure. */
 import test from 'ava';
 import { KIB } from '../../../src/model/limits.ts';
 import { batch, StorageWorld } from '../storage-world.ts';
 
 const P = 64;
 
-test('a manifest whose name could not be synced is made sure of at the next start, before the journal forgets', (t) => {
+test('recovery fsyncs the directory of the manifest before the journal discards data', (t) => {
   const value = 'v'.repeat(8 * KIB);
   for (let seed = 1; seed <= 8; seed++) {
     const world = new StorageWorld({ seed, init: { journalFileBytes: 1100 * KIB } });
@@ -13,7 +13,7 @@ test('a manifest whose name could not be synced is made sure of at the next star
       for (let sent = 0; sent < count; sent++) world.written(P, batch([value]));
     };
     const path = `partitions/${P}`;
-    // The names of the segment and of its sidecar are synced, that of the manifest is not.
+    // The directory fsyncs for the segment and its index succeed; the one for the manifest fails.
     world.disk.faults.add({
       operations: ['syncFolder'],
       effect: { kind: 'error', code: 'EIO' },

@@ -1,4 +1,4 @@
-/** What a partition comes back from whose manifest is missing or damaged, while its sidecars are there. */
+/** Recovery with a missing or corrupt manifest and intact segment indexes. */
 import test from 'ava';
 import { id, type Offset } from '../../../src/model/ids.ts';
 import { batch, StorageWorld } from '../storage-world.ts';
@@ -6,8 +6,8 @@ import { batch, StorageWorld } from '../storage-world.ts';
 const P = 64;
 const OTHER = 65;
 
-// A power cut has left the sidecar without its manifest, and the journal has less: it had not been fsynced yet.
-test('the end of a sidecar that was left over is not taken for what the partition has written since', (t) => {
+// Simulates a power failure that keeps the index but loses the manifest and the unsynced journal.
+test('stale entries of a leftover index are not mistaken for new records', (t) => {
   const world = new StorageWorld({ settings: { durability: 'interval', flushIntervalMs: 100 } });
   for (const value of ['a', 'b', 'c']) world.appended(P, batch([value]));
   world.fillJournalFile(OTHER);
@@ -26,7 +26,7 @@ test('the end of a sidecar that was left over is not taken for what the partitio
   ]);
 });
 
-test('a log whose manifest is damaged begins with what it has, not with what was removed before that was written', (t) => {
+test('a rebuilt manifest starts the log at the first indexed batch', (t) => {
   const world = new StorageWorld();
   world.appended(P, batch(['a', 'b', 'c']));
   world.ask(P, { type: 'trim', offset: id<Offset>(3) });

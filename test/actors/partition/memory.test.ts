@@ -1,4 +1,4 @@
-/** What partitions hold of their shard's memory: those that many write to, or wait at, leave enough for each other. */
+/** Partitions share their shard's memory and release it when idle. */
 import test from 'ava';
 import type { Held } from '../../../runtime/kernel/resource-tracker.ts';
 import { ProducerBudget } from '../../../src/log/producers-room.ts';
@@ -9,14 +9,14 @@ import { batch, StorageWorld } from '../storage-world.ts';
 const FIRST = 64;
 const SMALL = { arenaBytes: 8 * MIB, init: { journalFileBytes: MIB, journalFilesMax: 2 } };
 
-/** Each of so many partitions gets a batch. @returns what became of them. */
+/** Appends one batch to each partition and returns the outcomes. */
 function round(world: StorageWorld, partitions: number, bytes: number): (number | string)[] {
   const asked = Array.from({ length: partitions }, (_, at) => world.append(FIRST + at, batch(['x'.repeat(bytes)])));
   world.until(() => asked.every((request) => world.answer(request) !== undefined));
   return asked.map((request) => world.outcome(request));
 }
 
-test('partitions that never pause have memory for each other', (t) => {
+test('continuously written partitions do not starve each other of memory', (t) => {
   const world = new StorageWorld(SMALL);
   for (let each = 0; each < 100; each++) {
     t.deepEqual(new Set(round(world, 40, 10 * KIB)), new Set([each]));
@@ -24,7 +24,7 @@ test('partitions that never pause have memory for each other', (t) => {
   }
 });
 
-test('partitions where nobody writes any more let go of memory, though readers wait there', (t) => {
+test('partitions without writes release memory even while consumers poll', (t) => {
   const world = new StorageWorld(SMALL);
   for (let partition = FIRST; partition < FIRST + 20; partition++) {
     for (let each = 0; each < 100; each++) {
@@ -33,7 +33,7 @@ test('partitions where nobody writes any more let go of memory, though readers w
       if (each % 20 === 0) for (let before = FIRST; before < partition; before++) world.described(before);
     }
   }
-  // What comes after all goes on in the midst of a block.
+  // This append continues a partial block that was evicted.
   t.is(world.appended(FIRST, batch(['last'])), 100);
   world.stop();
   world.start();
@@ -41,7 +41,7 @@ test('partitions where nobody writes any more let go of memory, though readers w
   t.deepEqual(world.logged, []);
 });
 
-/** What the first partition holds of the machine. */
+/** The runtime resources held by the first partition. */
 function held(world: StorageWorld): Held | undefined {
   return world.system
     .shard(0)
@@ -49,7 +49,7 @@ function held(world: StorageWorld): Held | undefined {
     .actors.find(({ name }) => name === `partition/${FIRST}`)?.held;
 }
 
-/** Readers wait at the end for longer than until files and memory are let go that nobody uses. */
+/** Polls the partition for longer than the idle timeout. */
 function wait(world: StorageWorld): void {
   for (let seconds = 0; seconds < 15; seconds++) {
     world.described(FIRST);
@@ -57,9 +57,9 @@ function wait(world: StorageWorld): void {
   }
 }
 
-test('where readers wait, and nobody writes any more, no file stays open', (t) => {
+test('partitions without writes close their files even while consumers poll', (t) => {
   const world = new StorageWorld(SMALL);
-  // So much that the journal has it flushed.
+  // Write enough to trigger a flush.
   for (let each = 0; each < 120; each++) world.appended(FIRST, batch(['x'.repeat(10 * KIB)]));
   world.run(100);
   t.not(held(world)?.files, 0);
@@ -67,12 +67,12 @@ test('where readers wait, and nobody writes any more, no file stays open', (t) =
   t.is(held(world)?.files, 0);
 });
 
-test('who has read from the disk and waits at the end holds neither memory nor files', (t) => {
+test('read caches and files are released once a consumer has caught up', (t) => {
   const world = new StorageWorld();
   for (let each = 0; each < 3; each++) world.appended(FIRST, batch([`${each}`]));
   world.stop();
   world.start();
-  // Until the janitor was there, who reads as well.
+  // Wait for the janitor's scrub, which also reads.
   wait(world);
   t.is(world.readAll(FIRST).length, 3);
   t.not(held(world)?.leases, 0);
@@ -81,7 +81,7 @@ test('who has read from the disk and waits at the end holds neither memory nor f
   t.like(held(world), { leases: 0, files: 0 });
 });
 
-test('producers that come and go do not fill the heap, however many partitions they write to', (t) => {
+test('producer state is bounded across partitions', (t) => {
   const world = new StorageWorld({ init: { producers: new ProducerBudget(400 * KIB) } });
   const partitions = [FIRST, FIRST + 1, FIRST + 2];
   const known = (partition: number): readonly number[] =>
@@ -98,12 +98,12 @@ test('producers that come and go do not fill the heap, however many partitions t
       known(partition).slice(-100),
       Array.from({ length: 100 }, (_, at) => 201 + at),
     );
-  // What the disk has of them may be more.
+  // Recovery may restore more producers than were in memory.
   world.restart('power');
   for (const partition of partitions) t.is(known(partition).at(-1), 300);
 });
 
-test('a partition in memory that crashes goes on behind what it has lost: nobody takes new records for old ones', (t) => {
+test('an in-memory partition does not reuse offsets after a crash', (t) => {
   const world = new StorageWorld({ settings: { engine: 'memory' } });
   for (let each = 0; each < 3; each++) t.is(world.appended(FIRST, batch([`old ${each}`])), each);
   for (const first of [3, 4]) {

@@ -1,4 +1,4 @@
-/** Batches that a start puts into another segment than the journal tells, because theirs had failed. */
+/** After a segment failure, recovery relocates journaled batches to a new segment. */
 import test, { type ExecutionContext } from 'ava';
 import { id, type Offset } from '../../../src/model/ids.ts';
 import { KIB } from '../../../src/model/limits.ts';
@@ -8,7 +8,7 @@ import { batch, StorageWorld } from '../storage-world.ts';
 const P = 64;
 const large = 'x'.repeat(100 * KIB);
 
-/** Of two batches the journal alone has the second, and the next write to the segment fails. */
+/** Stores one flushed and one unflushed batch, and makes the next segment write fail. */
 function aboutToFail(t: ExecutionContext, settings: Partial<TopicSettings> = {}): StorageWorld {
   const world = new StorageWorld({ settings });
   t.is(world.appended(P, batch(['first'])), 0);
@@ -24,7 +24,7 @@ function aboutToFail(t: ExecutionContext, settings: Partial<TopicSettings> = {})
   return world;
 }
 
-test('a large batch behind them is found again once their first segment was deleted', (t) => {
+test('a direct write after relocated batches is recovered once the failed segment is deleted', (t) => {
   const world = aboutToFail(t);
   t.is(world.appended(P, batch([large])), 'STORAGE_FAILED');
   world.run(1_000);
@@ -37,9 +37,9 @@ test('a large batch behind them is found again once their first segment was dele
   ]);
 });
 
-test('what was refused does not close the segment that they were put into', (t) => {
+test('a rejected batch does not seal the segment holding relocated batches', (t) => {
   const world = aboutToFail(t, { segmentBytes: 300 * KIB });
-  // It would have begun another segment, and the journal goes on telling of it.
+  // This batch would have rolled a new segment, and its entry stays in the journal.
   t.is(world.appended(P, batch(['y'.repeat(600 * KIB)])), 'STORAGE_FAILED');
   world.run(1_000);
   t.is(world.appended(P, batch([large])), 2);

@@ -1,4 +1,4 @@
-/** What was promised holds when a setting changes, and when what it was promised for was deleted, whatever the disk does then. */
+/** Durability guarantees across configuration changes, record deletion and disk faults. */
 import test from 'ava';
 import { id } from '../../../src/model/ids.ts';
 import { KIB } from '../../../src/model/limits.ts';
@@ -12,7 +12,7 @@ const FULL = { kind: 'error', code: 'ENOSPC' } as const;
 const inJournal = (path: string): boolean => path.startsWith('journal/');
 const inSegments = (path: string): boolean => path.startsWith('partitions/64/0');
 
-test('records that were deleted before they were durable, and lost with the power, do not hide later ones', (t) => {
+test('losing deleted, unsynced records in a power failure does not hide later ones', (t) => {
   for (let seed = 1; seed < 8; seed++) {
     const world = new StorageWorld({ seed, settings: { ...INTERVAL, segmentBytes: 4_096 } });
     t.is(world.appended(P, batch(['old'])), 0);
@@ -31,7 +31,7 @@ test('records that were deleted before they were durable, and lost with the powe
   }
 });
 
-test('of a batch that is deleted in part the rest is there after a crash, wherever it was', (t) => {
+test('the rest of a partly deleted batch survives a crash', (t) => {
   for (const isListed of [false, true]) {
     const world = new StorageWorld();
     t.is(world.appended(P, batch(['a', 'b', 'c'])), 0);
@@ -51,7 +51,7 @@ test('of a batch that is deleted in part the rest is there after a crash, wherev
   }
 });
 
-test('what was acked before its fsync is stored again when that fails, though the topic is fsynced at once by then', (t) => {
+test('acknowledged records survive a failed fsync after a switch to fsync durability', (t) => {
   const world = new StorageWorld({ settings: INTERVAL });
   t.is(world.appended(P, batch(['a'])), 0);
   t.is(world.appended(P, batch(['b'])), 1);
@@ -70,7 +70,7 @@ test('what was acked before its fsync is stored again when that fails, though th
   ]);
 });
 
-test('a large batch is fsynced within the time of now, though one before it had longer', (t) => {
+test('a shortened flush interval applies to the next direct write', (t) => {
   const world = new StorageWorld({ settings: LATER });
   t.is(world.appended(P, batch(['l'.repeat(600 * KIB)])), 0);
   world.settings = { ...world.settings, flushIntervalMs: 100 };
@@ -82,7 +82,7 @@ test('a large batch is fsynced within the time of now, though one before it had 
 });
 
 for (const groups of [1, 2])
-  test(`a node that is killed while it stores again what was acked keeps it: no room for ${groups} at a time`, (t) => {
+  test(`acknowledged records survive a kill after ${groups} write groups hit a full disk`, (t) => {
     const world = new StorageWorld({ settings: LATER });
     for (let at = 0; at < 40; at++) t.is(world.appended(P, batch([`${at} ${'x'.repeat(40 * KIB)}`])), at);
     if (groups === 2) {
@@ -106,20 +106,20 @@ for (const groups of [1, 2])
     t.is(world.readAll(P).length, 40);
   });
 
-test('what a segment was to be fsynced with when there was no room is written once more, and not only synced', (t) => {
+test('segment data is rewritten after its fsync fails with ENOSPC', (t) => {
   const world = new StorageWorld();
   const path = (name: string): boolean => inSegments(name) && name.endsWith('.log');
   world.disk.faults.add({ operations: ['sync'], path, effect: FULL, times: 1 });
   const acked = world.fillJournalFile(P);
   world.fillJournalFile(OTHER);
   world.fillJournalFile(OTHER);
-  t.true(world.logged.some((line) => line.includes('the sync could not be written')));
+  t.true(world.logged.some((line) => line.includes('partition write failed (sync)')));
   world.run(5_000);
   world.restart('power');
   t.is(world.readAll(P).length, acked);
 });
 
-test('records that are deleted before any is in a segment leave the others whole', (t) => {
+test('deleting unflushed records leaves the remaining ones intact', (t) => {
   const world = new StorageWorld();
   for (let at = 0; at < 5; at++) t.is(world.appended(P, batch([`${at}`])), at);
   t.like(world.ask(P, { type: 'trim', offset: id(2) }), { type: 'trimmed' });
@@ -136,7 +136,7 @@ test('records that are deleted before any is in a segment leave the others whole
 });
 
 for (const to of [2, 3])
-  test(`so they do up to ${to}, where a batch had been that was refused`, (t) => {
+  test(`deleting up to offset ${to}, reused after a rejected batch, leaves later records intact`, (t) => {
     const world = new StorageWorld();
     t.is(world.appended(P, batch(['a'])), 0);
     const full = world.disk.faults.add({ operations: ['write'], path: inSegments, effect: FULL });
@@ -160,11 +160,11 @@ for (const to of [2, 3])
     t.deepEqual(world.described(P).damaged, []);
   });
 
-test('large batches that a killed node had acked are fsynced in time after its start, though nobody asks for their partitions', (t) => {
+test('direct writes are fsynced soon after a restart even if their partitions are unused', (t) => {
   const world = new StorageWorld({ settings: { durability: 'interval', flushIntervalMs: 1_000 } });
   const partitions = Array.from({ length: 12 }, (_, at) => P + at);
   for (const partition of partitions) t.is(world.appended(partition, batch(['l'.repeat(600 * KIB)])), 0);
-  // One flush after the other takes long.
+  // Make fsyncs too slow for sequential flushes to meet the deadline.
   const slow = { kind: 'slow', ms: 200 } as const;
   world.disk.faults.add({ operations: ['sync'], path: (path) => path.startsWith('partitions/'), effect: slow });
   world.restart('process');
@@ -173,7 +173,7 @@ test('large batches that a killed node had acked are fsynced in time after its s
   for (const partition of partitions) t.is(world.readAll(partition).length, 1, `${partition}`);
 });
 
-test('a partition that begins anew behind a failed segment first stores again what the journal has lost', (t) => {
+test('a partition resends batches lost by the journal before a segment failure restarts it', (t) => {
   const world = new StorageWorld({ settings: LATER });
   t.is(world.appended(P, batch(['a'])), 0);
   const effect = { kind: 'error', code: 'EIO' } as const;

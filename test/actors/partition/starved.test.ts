@@ -1,4 +1,4 @@
-/** A partition that is given more than there is memory for: it waits for the disk, and not for ever. */
+/** When memory runs out, appends wait a bounded time for flushes to free some. */
 import test from 'ava';
 import { makeJournal } from '../../../actors/journal.ts';
 import { KIB, MIB } from '../../../src/model/limits.ts';
@@ -7,7 +7,7 @@ import { batch, StorageWorld } from '../storage-world.ts';
 const P = 64;
 const inSegments = (path: string): boolean => path.endsWith('.log');
 
-/** More than memory has room for, all at once. @param ms that each write into the segment takes. */
+/** Appends more data at once than fits in memory, with each segment write taking `ms`. */
 function flood(ms: number): (number | string)[] {
   const world = new StorageWorld({ arenaBytes: 24 * MIB });
   world.appended(P, batch(['first']));
@@ -17,21 +17,21 @@ function flood(ms: number): (number | string)[] {
   return requests.map((request) => world.outcome(request));
 }
 
-test('what finds no memory while the disk is slow waits for it, in its order', (t) => {
+test('appends wait for memory in order while the disk is slow', (t) => {
   t.deepEqual(
     flood(100),
     Array.from({ length: 80 }, (_, index) => 1 + index),
   );
 });
 
-test('where the disk stands still it is refused in time', (t) => {
+test('waiting appends are rejected if the disk stalls', (t) => {
   const outcomes = flood(10_000);
   const refused = outcomes.indexOf('OVERLOADED');
   t.true(refused > 0);
   t.deepEqual(new Set(outcomes.slice(refused)), new Set(['OVERLOADED']));
 });
 
-test('however long it is given too much, it tries once for each word of memory', (t) => {
+test('retries do not accumulate under sustained overload', (t) => {
   let tries = 0;
   const counted: typeof makeJournal = (context, key, init) => {
     const journal = makeJournal(context, key, init);
@@ -59,7 +59,7 @@ test('however long it is given too much, it tries once for each word of memory',
   t.true(most < 10, `${most} tries in 20 ms`);
 });
 
-test('what it has read of its last block is not read again while it waits for memory', (t) => {
+test('the tail block is not reread while an append waits for memory', (t) => {
   const world = new StorageWorld({ arenaBytes: 24 * MIB });
   world.appended(P + 1, batch(['first']));
   world.stop();
@@ -81,13 +81,13 @@ test('what it has read of its last block is not read again while it waits for me
   t.true(reads > 0 && reads < 5, `${reads} reads`);
 });
 
-test('frames that wait leave memory for what they wait for', (t) => {
+test('pending appends leave the log enough memory to make progress', (t) => {
   const world = new StorageWorld({ arenaBytes: 24 * MIB });
   for (let partition = P; partition < P + 4; partition++) world.appended(partition, batch(['first']));
   world.disk.faults.add({ operations: ['write'], path: () => true, effect: { kind: 'slow', ms: 50 } });
   const large = batch(['x'.repeat(500 * KIB)]);
   const requests: number[] = [];
-  // Whatever memory is free a frame has at once.
+  // Fill all free memory with request frames.
   for (let passed = 0; passed < 2_000; passed += 4) {
     for (;;) {
       const request = world.appendLeased(P + (requests.length % 4), large);
@@ -100,7 +100,7 @@ test('frames that wait leave memory for what they wait for', (t) => {
   t.true(placed > 150, `${placed} batches in 2 s`);
 });
 
-test('frames that come before the journal has started leave memory for its start', (t) => {
+test('appends queued during startup leave the journal enough memory to start', (t) => {
   const world = new StorageWorld({ arenaBytes: 24 * MIB });
   const large = batch(['x'.repeat(500 * KIB)]);
   const requests: number[] = [];

@@ -1,4 +1,4 @@
-/** Partitions and transactions: who is asked before one begins, what waits, what readers see, through every end of the node. */
+/** Transactions in a partition: coordinator verification, read isolation and recovery of producer state. */
 import { crc32c } from '@node-rs/crc32';
 import test, { type ExecutionContext } from 'ava';
 import { producersPath, segmentPath } from '../../../src/log/format/paths.ts';
@@ -26,7 +26,7 @@ function transactional(producer: number, epoch: number, sequence: number, values
 const marking = (producer: number, epoch: number, commit: boolean) =>
   ({ type: 'mark', producer, epoch, commit, coordinatorEpoch: 0 }) as const;
 
-/** What a reader of committed records is given from an offset on. */
+/** Performs a read-committed fetch from an offset. */
 function seen(world: StorageWorld, from = 0) {
   const { bytes, stable, end, aborted } = world.ask<'records'>(P, {
     ...{ type: 'read', offset: id<Offset>(from), bytesMax: 1_000_000 },
@@ -34,7 +34,7 @@ function seen(world: StorageWorld, from = 0) {
   return { offsets: records(bytes).map(([offset]) => offset), stable: Number(stable), end: Number(end), aborted };
 }
 
-test('the first batch of a transaction asks its coordinator; those behind it do not', (t) => {
+test('only the first batch of a transaction is verified with the coordinator', (t) => {
   const world = new StorageWorld();
   t.is(world.written(P, transactional(1, 0, 0, ['a'])), 0);
   t.is(world.written(P, transactional(1, 0, 1, ['b'])), 1);
@@ -43,10 +43,10 @@ test('the first batch of a transaction asks its coordinator; those behind it do 
   t.is(world.ask(P, marking(1, 0, true)).type, 'appended');
   t.deepEqual(seen(world).offsets, [0, 1, 2]);
   t.is(world.written(P, transactional(1, 0, 2, ['c'])), 3);
-  t.is(world.asked, 2, 'the next one');
+  t.is(world.asked, 2, 'the next transaction is verified again');
 });
 
-test('what is not part of the transaction is refused, with all that its producer has sent behind it', (t) => {
+test('a failed verification rejects all queued batches of the producer', (t) => {
   const world = new StorageWorld();
   world.coordinator = 'silent';
   const requests = [0, 1, 2].map((sequence) => world.write(P, transactional(1, 0, sequence, ['late'])));
@@ -59,7 +59,7 @@ test('what is not part of the transaction is refused, with all that its producer
   t.deepEqual(world.readAll(P), [[0, 'another']]);
 });
 
-test('what waits for the answer goes on in its order', (t) => {
+test('batches queued during verification are appended in order', (t) => {
   const world = new StorageWorld();
   world.coordinator = 'silent';
   const requests = [0, 1, 2].map((sequence) => world.write(P, transactional(1, 0, sequence, [`${sequence}`])));
@@ -72,7 +72,7 @@ test('what waits for the answer goes on in its order', (t) => {
   );
 });
 
-test('an end that is told while the question is under way makes the answer void', (t) => {
+test('a marker that arrives during verification forces a new verification', (t) => {
   const world = new StorageWorld();
   t.is(world.written(P, transactional(1, 0, 0, ['before'])), 0);
   t.is(world.ask(P, marking(1, 0, true)).type, 'appended');
@@ -88,7 +88,7 @@ test('an end that is told while the question is under way makes the answer void'
   t.is(world.outcome(late), 'TRANSACTION_ABORTABLE');
 });
 
-test('a coordinator that does not answer keeps nobody waiting for ever', (t) => {
+test('verification times out if the coordinator does not reply', (t) => {
   const world = new StorageWorld();
   world.coordinator = 'silent';
   const request = world.write(P, transactional(1, 0, 0, ['a']));
@@ -96,7 +96,7 @@ test('a coordinator that does not answer keeps nobody waiting for ever', (t) => 
   t.is(world.outcome(request), 'UNAVAILABLE');
 });
 
-test('with protocol 2 nothing gets ahead of a first batch that was refused and comes again', (t) => {
+test('with protocol version 2, later batches cannot overtake a rejected first batch', (t) => {
   const world = new StorageWorld();
   const send = (epoch: number, sequence: number) => {
     const bytes = transactional(1, epoch, sequence, [`${sequence}`]);
@@ -111,14 +111,14 @@ test('with protocol 2 nothing gets ahead of a first batch that was refused and c
   world.run(6_000);
   t.is(world.outcome(first), 'UNAVAILABLE');
   world.coordinator = 'grants';
-  t.is(outcome(send(0, 1)), 'OUT_OF_ORDER_SEQUENCE', 'it was on its way');
+  t.is(outcome(send(0, 1)), 'OUT_OF_ORDER_SEQUENCE', 'the second batch was already in flight');
   t.deepEqual(
     [0, 1, 2].map((sequence) => outcome(send(0, sequence))),
     [0, 1, 2],
   );
 });
 
-test('a reader waits for what is committed, or for all, as it wants', (t) => {
+test('watches respect the isolation level', (t) => {
   const world = new StorageWorld();
   world.written(P, transactional(1, 0, 0, ['a']));
   const all = world.send(P, { type: 'watch', offset: id<Offset>(0), uncommitted: true });
@@ -131,7 +131,7 @@ test('a reader waits for what is committed, or for all, as it wants', (t) => {
   t.is(world.answer(committed)?.type, 'ready');
 });
 
-test('a marker that was answered survives a power cut, whatever the topic promises', (t) => {
+test('an acknowledged marker survives a power failure even with interval durability', (t) => {
   for (let seed = 1; seed <= 12; seed++) {
     const world = new StorageWorld({ seed, settings: { durability: 'interval', flushIntervalMs: 500 } });
     world.written(P, transactional(1, 0, 0, ['a']));
@@ -139,16 +139,16 @@ test('a marker that was answered survives a power cut, whatever the topic promis
     const other = batch(['from somebody else']);
     if (seed % 2 === 0) world.written(P, other);
     t.is(world.ask(P, marking(1, 0, true)).type, 'appended');
-    // Told once more, as by a coordinator that has not heard the answer.
+    // Resend the marker, like a coordinator that missed the reply.
     if (seed % 3 === 0) t.is(world.ask(P, marking(1, 0, true)).type, 'appended');
     world.restart('power');
     world.run(100);
     const { stable, end } = seen(world);
-    t.is(stable, end, `seed ${seed}: nobody ends the transaction any more`);
+    t.is(stable, end, `seed ${seed}: the transaction is hanging`);
   }
 });
 
-/** Transactions of one producer, every second one aborted, beside one that is open from the beginning. */
+/** Opens one long transaction, then alternately commits and aborts transactions of another producer. */
 function fill(t: ExecutionContext, world: StorageWorld, rounds: number) {
   const filler = 'x'.repeat(8 * KIB);
   const aborted: [number, number][] = [];
@@ -167,8 +167,8 @@ function fill(t: ExecutionContext, world: StorageWorld, rounds: number) {
   return { aborted, end };
 }
 
-/** What readers are told of what was taken back, from the begin to the end. */
-function toldAborted(world: StorageWorld, end: number): string[] {
+/** Collects the aborted transactions reported while reading the whole log. */
+function reportedAborted(world: StorageWorld, end: number): string[] {
   const found: (readonly number[])[] = [];
   for (let from = 0; from < end; ) {
     const read = world.ask<'records'>(P, { type: 'read', offset: id<Offset>(from), bytesMax: 100_000 });
@@ -179,11 +179,11 @@ function toldAborted(world: StorageWorld, end: number): string[] {
 }
 const texts = (entries: readonly (readonly number[])[]): string[] => entries.map((entry) => entry.join(' ')).sort();
 
-/** Small files: states of producers are written again and again, and the journal forgets what is in them. */
+/** Small files force frequent producer snapshots and journal recycling. */
 const SMALL_FILES = { settings: { segmentBytes: 200 * KIB }, init: { journalFileBytes: 1100 * KIB } };
 
 for (const kind of ['process', 'power', 'stop', 'actor'] as const) {
-  test(`open and aborted transactions are known again after the end of the ${kind}`, (t) => {
+  test(`open and aborted transactions are recovered after a restart: ${kind}`, (t) => {
     const world = new StorageWorld(SMALL_FILES);
     const { aborted, end } = fill(t, world, 150);
     if (kind === 'stop') {
@@ -194,12 +194,12 @@ for (const kind of ['process', 'power', 'stop', 'actor'] as const) {
     world.run(100);
     t.deepEqual(seen(world), { offsets: [], stable: 0, end, aborted: undefined });
     t.is(world.ask(P, marking(7, 0, false)).type, 'appended');
-    t.deepEqual(toldAborted(world, end), texts([[7, 0], ...aborted]));
+    t.deepEqual(reportedAborted(world, end), texts([[7, 0], ...aborted]));
     t.is(world.written(P, transactional(1, 10, 1, ['of an older epoch'])), 'PRODUCER_FENCED');
   });
 }
 
-/** The file is not there any more. */
+/** Deletes a file. */
 function lose(world: StorageWorld, path: string): void {
   let error: unknown;
   world.disk.remove(path, (failure) => {
@@ -209,7 +209,7 @@ function lose(world: StorageWorld, path: string): void {
   if (error !== null) throw new Error(`${path} was not removed`);
 }
 
-/** What stands in the two slots of the file, the newest last. */
+/** Decodes the producer snapshot slots, oldest first. */
 function statesOf(world: StorageWorld): { position: number; sequence: number; upTo: number }[] {
   const bytes = world.disk.peek(producersPath(id(P)));
   const states = [0, bytes.length / 2].flatMap((position) => {
@@ -224,8 +224,13 @@ function statesOf(world: StorageWorld): { position: number; sequence: number; up
   return states.sort((one, other) => one.sequence - other.sequence);
 }
 
-/** After a start that says so all that {@link fill} wrote is known again, and so it is after the next one, which says nothing. */
-function comesBack(t: ExecutionContext, world: StorageWorld, { aborted, end }: ReturnType<typeof fill>, says: RegExp) {
+/** Checks that a start logs `says` and recovers the state from {@link fill}, and that the next start logs nothing. */
+function checkRecovery(
+  t: ExecutionContext,
+  world: StorageWorld,
+  { aborted, end }: ReturnType<typeof fill>,
+  says: RegExp,
+) {
   const before = world.logged.length;
   world.start();
   world.run(100);
@@ -233,13 +238,13 @@ function comesBack(t: ExecutionContext, world: StorageWorld, { aborted, end }: R
   t.regex(world.logged.slice(before).join(), says);
   t.is(world.written(P, transactional(1, 149, 0, ['x'.repeat(8 * KIB)])), 'PRODUCER_FENCED');
   t.is(world.ask(P, marking(7, 0, false)).type, 'appended');
-  t.deepEqual(toldAborted(world, end), texts([[7, 0], ...aborted]));
+  t.deepEqual(reportedAborted(world, end), texts([[7, 0], ...aborted]));
   world.run(1_000);
   const again = world.logged.length;
   world.restart('power');
   world.run(100);
-  t.deepEqual(toldAborted(world, end), texts([[7, 0], ...aborted]));
-  t.deepEqual(world.logged.slice(again), [], 'it was written anew');
+  t.deepEqual(reportedAborted(world, end), texts([[7, 0], ...aborted]));
+  t.deepEqual(world.logged.slice(again), [], 'the snapshot was rewritten');
 }
 
 for (const [what, kind] of [
@@ -248,7 +253,7 @@ for (const [what, kind] of [
   ['missing', 'process'],
   ['missing', 'stop'],
 ] as const) {
-  test(`a ${what} state of producers is read from the log anew after the end of the ${kind}`, (t) => {
+  test(`a ${what} producer snapshot is rebuilt from the log: ${kind}`, (t) => {
     const world = new StorageWorld(SMALL_FILES);
     const filled = fill(t, world, 150);
     if (kind === 'stop') world.stop();
@@ -256,12 +261,12 @@ for (const [what, kind] of [
     if (what === 'damaged')
       for (const { position } of statesOf(world)) world.disk.flip(producersPath(id(P)), position + 40, 3);
     else lose(world, producersPath(id(P)));
-    comesBack(t, world, filled, new RegExp(`is ${what}: it is read from the log anew`));
+    checkRecovery(t, world, filled, new RegExp(`is ${what}; rebuilding it from the log`));
   });
 }
 
 for (const kind of ['process', 'stop'] as const) {
-  test(`the newest state of producers is damaged: what the one before lacks is read after the end of the ${kind}`, (t) => {
+  test(`recovery falls back to the previous producer snapshot if the latest is corrupt: ${kind}`, (t) => {
     const world = new StorageWorld(SMALL_FILES);
     const filled = fill(t, world, 150);
     if (kind === 'stop') world.stop();
@@ -269,11 +274,11 @@ for (const kind of ['process', 'stop'] as const) {
     const [older, newest] = statesOf(world);
     t.true(older !== undefined && newest !== undefined && older.upTo < newest.upTo);
     world.disk.flip(producersPath(id(P)), (newest?.position ?? 0) + 40, 3);
-    comesBack(t, world, filled, /does not hold: what the one before lacks is read from the log/);
+    checkRecovery(t, world, filled, /is corrupt; recovering from the other copy and the log/);
   });
 }
 
-test('a write of the state of producers that the disk has lost is noticed by what sidecars name', (t) => {
+test('a lost producer snapshot write is detected from the segment indexes', (t) => {
   const world = new StorageWorld(SMALL_FILES);
   const { aborted, end } = fill(t, world, 150);
   const path = producersPath(id(P));
@@ -289,11 +294,11 @@ test('a write of the state of producers that the disk has lost is noticed by wha
   world.run(100);
   t.is(world.written(P, transactional(1, 149, 0, ['x'.repeat(8 * KIB)])), 'PRODUCER_FENCED');
   t.is(world.ask(P, marking(7, 0, false)).type, 'appended');
-  t.deepEqual(toldAborted(world, end), texts([[7, 0], ...aborted]));
+  t.deepEqual(reportedAborted(world, end), texts([[7, 0], ...aborted]));
   t.deepEqual(world.logged, []);
 });
 
-test('what the journal has lost and segments have kept: the state of producers is read from these', (t) => {
+test('producer state is recovered from segments for batches missing from the journal', (t) => {
   const world = new StorageWorld({ settings: { durability: 'interval' } });
   t.is(world.written(P, transactional(1, 0, 0, ['a'])), 0);
   t.is(world.ask(P, marking(1, 1, true)).type, 'appended');
@@ -320,7 +325,7 @@ test('what the journal has lost and segments have kept: the state of producers i
   t.deepEqual([stable, end], [3, 4]);
 });
 
-test('of what retention has taken since the state of producers was written, the journal tells', (t) => {
+test('producer state is recovered from the journal for batches deleted by retention', (t) => {
   const world = new StorageWorld({ settings: { segmentBytes: 100 * KIB, retentionBytes: 1 } });
   const sent = (sequence: number): Uint8Array =>
     batch(['a'], 1_000, {
@@ -332,7 +337,7 @@ test('of what retention has taken since the state of producers was written, the 
   t.is(world.written(P, sent(1)), 1);
   for (let count = 0; count < 40; count++) t.is(world.written(P, batch([`${'x'.repeat(8 * KIB)}`])), 2 + count);
   world.run(10_000);
-  t.true(world.ask<'found'>(P, { type: 'find', at: 'begin' }).offset > 2, 'retention was there');
+  t.true(world.ask<'found'>(P, { type: 'find', at: 'begin' }).offset > 2, 'retention has run');
   world.restart('process');
   world.run(100);
   t.is(world.written(P, sent(2)), 42);
@@ -340,7 +345,7 @@ test('of what retention has taken since the state of producers was written, the 
   t.deepEqual(world.logged, []);
 });
 
-test('where no producer has an id there is no state of them, and nothing is read anew', (t) => {
+test('a partition without idempotent producers needs no snapshot rebuild', (t) => {
   const world = new StorageWorld(SMALL_FILES);
   for (let count = 0; count < 200; count++) t.is(world.written(P, batch([`${'x'.repeat(8 * KIB)}`])), count);
   world.restart('process');
@@ -349,12 +354,12 @@ test('where no producer has an id there is no state of them, and nothing is read
   t.deepEqual(world.logged, []);
 });
 
-test('a damaged state of producers beside damaged records: what can be read tells what it knows', (t) => {
+test('rebuilding producer state skips damaged batches', (t) => {
   const world = new StorageWorld(SMALL_FILES);
   const { aborted, end } = fill(t, world, 60);
   world.stop();
   for (const { position } of statesOf(world)) world.disk.flip(producersPath(id(P)), position + 40, 3);
-  // Some batch of the first segment, one that was taken back: its marker alone says nothing.
+  // Corrupt an aborted batch. Its transaction cannot be recovered from the marker alone.
   world.disk.flip(segmentPath(id(P), id(0), 0), 9_000, 0);
   world.start();
   world.run(100);
@@ -369,7 +374,7 @@ test('a damaged state of producers beside damaged records: what can be read tell
   t.true(told.size >= expected.length - 1, `${told.size} of ${expected.length}`);
 });
 
-test('a marker that is told again does not wait for the fsync of what others have written since', (t) => {
+test('a duplicate marker does not wait for the fsync of later batches', (t) => {
   const world = new StorageWorld({ settings: { durability: 'interval', flushIntervalMs: 3_600_000 } });
   t.is(world.written(P, transactional(1, 0, 0, ['a'])), 0);
   t.is(world.ask(P, marking(1, 0, true)).type, 'appended');

@@ -1,10 +1,10 @@
-/** Files that have lost their end at rest, or are gone: what is gone is told as damage or found elsewhere, what is left is served as it was. */
+/** Truncated or missing files: lost data is recovered or reported as damage, and the rest is served unchanged. */
 import test from 'ava';
 import { batch, StorageWorld } from '../storage-world.ts';
 
 const P = 64;
 const SEGMENT = 'partitions/64/00000000000000000000.log';
-const SIDECAR = 'partitions/64/00000000000000000000.entries';
+const INDEX = 'partitions/64/00000000000000000000.entries';
 const BATCHES = 6;
 
 /** Some batches of a kilobyte, all of them in the segment. */
@@ -19,7 +19,7 @@ function filled(): { readonly world: StorageWorld; readonly kept: readonly [numb
   return { world, kept };
 }
 
-/** Read one by one: what stands at each offset, or why nothing does. */
+/** Returns the record or error code for each offset. */
 function found(world: StorageWorld, upTo: number): unknown[] {
   return Array.from({ length: upTo }, (_, offset) => {
     const read = world.readAll(P, offset);
@@ -28,7 +28,7 @@ function found(world: StorageWorld, upTo: number): unknown[] {
 }
 
 for (const when of ['while the node is down', 'while it runs'] as const)
-  test(`a segment that loses its end, or its file, ${when}: batches that are gone are damage, and nothing else stands for them`, (t) => {
+  test(`batches lost by truncating or deleting a segment ${when} are reported as damaged`, (t) => {
     for (const left of [null, 0, 1, 100, 2_500, 5_000]) {
       const { world, kept } = filled();
       if (when === 'while it runs') world.start();
@@ -46,15 +46,15 @@ for (const when of ['while the node is down', 'while it runs'] as const)
     }
   });
 
-test('a manifest that loses its end takes nothing along, a sidecar what it says, and nothing else stands for that', (t) => {
-  for (const path of [SIDECAR, 'partitions/64/manifest'])
+test('a truncated manifest loses no batches, and a truncated index never yields wrong ones', (t) => {
+  for (const path of [INDEX, 'partitions/64/manifest'])
     for (const share of [0, 0.3, 0.9]) {
       const { world, kept } = filled();
       world.disk.cut(path, Math.floor(share * world.disk.peek(path).length));
       world.start();
       const what = `${path}, ${share} of it`;
       const read = found(world, BATCHES);
-      const wanted = path === SIDECAR ? kept.map((one, at) => (read[at] === 'DATA_DAMAGED' ? read[at] : one)) : kept;
+      const wanted = path === INDEX ? kept.map((one, at) => (read[at] === 'DATA_DAMAGED' ? read[at] : one)) : kept;
       t.deepEqual(read, wanted, what);
       t.is(world.appended(P, batch(['goes on'])), BATCHES, what);
       world.restart('power');

@@ -1,4 +1,4 @@
-/** What a connection tells partitions of producers that have just begun, and what those make of it after a crash. */
+/** The `follows` flag keeps a new producer's later batches from overtaking its first one. */
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import { stampProducer } from '../../../src/model/batch.ts';
@@ -19,11 +19,11 @@ function produce(baseSequence: number, producerId?: number): ProduceRequest {
   return { call: 'produce', acks: 'all', timeoutMs: 60_000, parts: [part] };
 }
 
-test('what is sent behind the first batch of a producer says so, until that one is known to be stored', async (t) => {
+test('batches of a new producer are flagged until its first batch is acknowledged', async (t) => {
   const world = new ConnectionWorld();
   const client = await world.client();
   const log = world.logOf(P);
-  log.refuse = fault('UNAVAILABLE', 'as the test wants it');
+  log.refuse = fault('UNAVAILABLE', 'injected failure');
   await client.ask(produce(0));
   await client.ask(produce(1));
   await client.ask(produce(5, 8));
@@ -34,7 +34,7 @@ test('what is sent behind the first batch of a producer says so, until that one 
   await world.close();
 });
 
-test('a new producer whose first batch died with the partition loses no place to the next one', (t) => {
+test('the second batch cannot overtake a first batch lost in a partition crash', (t) => {
   const world = new StorageWorld();
   const send = (baseSequence: number): number => {
     const bytes = batch([`s${baseSequence}`], 1_000, { producer: producer(baseSequence) });

@@ -1,4 +1,4 @@
-/** Long answers of one connection: one at a time, in order, and none while the client does not read. */
+/** Queueing and back-pressure for requests with large responses. */
 import test from 'ava';
 import { LargeResponses } from '../../../actors/requests/large-responses.ts';
 import type { Done } from '../../../actors/requests/request-context.ts';
@@ -17,7 +17,7 @@ function lineOf(count: number) {
   return { line, begun, answered, client };
 }
 
-test('one is carried out at a time, in order', (t) => {
+test('large responses are built one at a time, in order', (t) => {
   const { begun, answered } = lineOf(10);
   for (let next = 0; next < 10; next++) {
     t.is(begun.length, next + 1);
@@ -26,7 +26,7 @@ test('one is carried out at a time, in order', (t) => {
   t.deepEqual(answered, [0, 1, 2, 3, 4, 5, 6, 7, 8, 9]);
 });
 
-test('none is begun while the client leaves too much unread', (t) => {
+test('no large response is started while the output queue is full', (t) => {
   const { line, begun, client } = lineOf(10);
   client.unsentBytes = OUTBOX_BYTES_MAX;
   begun[0]?.(null, []);

@@ -1,9 +1,9 @@
-/** What a node says of its shards when the disk does not say how full it is. */
+/** Node status when free disk space cannot be measured. */
 import test from 'ava';
 import type { NodeReply, RefusedReply } from '../../../src/protocols/request.ts';
 import { ConnectionWorld } from '../connection/world.ts';
 
-test('a shard that is not told how full the disk is runs all the same', async (t) => {
+test('a shard whose space query fails is still reported as running', async (t) => {
   const world = new ConnectionWorld({ spaceless: [0] });
   const client = await world.client();
   const { shards, storage } = await client.ask<NodeReply>({ call: 'node' });
@@ -15,7 +15,7 @@ test('a shard that is not told how full the disk is runs all the same', async (t
   await world.close();
 });
 
-test('where no shard is told, the node says what is wrong with the disk', async (t) => {
+test('the request fails with STORAGE_FAILED if the space query fails on every shard', async (t) => {
   const world = new ConnectionWorld({ spaceless: [0, 1] });
   const client = await world.client();
   const { fault } = await client.ask<RefusedReply>({ call: 'node' });

@@ -1,4 +1,4 @@
-/** A client that writes without acks to a shard that is away is slowed down by its socket, as all others are by their answers. */
+/** An acks=0 producer gets TCP back-pressure when the target shard is down. */
 import { setTimeout as pause } from 'node:timers/promises';
 import test from 'ava';
 import { fieldsCodec } from '../../../runtime/transport/envelope.ts';
@@ -11,20 +11,20 @@ import { batchOf, type Client, ConnectionWorld } from '../connection/world.ts';
 const parts = [{ topic: id<never>(1), partition: id<never>(1), batch: batchOf(1, 3_000) }];
 const request = { call: 'produce', acks: 'none', timeoutMs: 1_000, parts } as const;
 
-/** A client on shard 0 that has written to shard 1, which is dead now. */
-async function behindADeath(): Promise<{ readonly world: ConnectionWorld; readonly client: Client }> {
+/** Connects to shard 0, produces to shard 1, then kills shard 1. */
+async function withDeadShard(): Promise<{ readonly world: ConnectionWorld; readonly client: Client }> {
   const world = new ConnectionWorld();
   const client = await world.client(0);
   client.send(request);
   while (world.logOf(65).committed === 0) await pause(5);
-  // Its listener would outlive it: the machine does not know that it is dead.
+  // Stop the shard first, because an in-process kill would leave its listener open.
   await new Promise<void>((resolve) => world.shards.shard(1).stop(1_000, () => resolve()));
   await new Promise<void>((resolve) => world.shards.kill(1, resolve));
   return { world, client };
 }
 
-test('what finds no room without acks stays in the socket, and goes on once there is some', async (t) => {
-  const { world, client } = await behindADeath();
+test('acks=0 requests stay in the socket until the target shard is back', async (t) => {
+  const { world, client } = await withDeadShard();
 
   const frame = Buffer.concat(encodeRequest(fieldsCodec, 5, request));
   const many = Buffer.concat(Array.from({ length: 100 }, () => frame));
@@ -42,7 +42,7 @@ test('what finds no room without acks stays in the socket, and goes on once ther
 });
 
 test('a stop does not wait for a shard that will not come back', async (t) => {
-  const { world, client } = await behindADeath();
+  const { world, client } = await withDeadShard();
   client.send(request);
   const [name = ''] = world.connectionNames();
   while ((world.inspect(name) as { readonly inFlight: number }).inFlight === 0) await pause(5);

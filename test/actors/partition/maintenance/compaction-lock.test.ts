@@ -1,4 +1,4 @@
-/** One partition of a shard is compacted at a time: what each needs for its keys would not fit into the shard's memory for all. */
+/** Only one partition per shard compacts at a time, which bounds offset map memory. */
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import { CompactionLock } from '../../../../actors/partition/maintenance/compaction-lock.ts';
@@ -6,10 +6,10 @@ import { BatchBuilder } from '../../../../src/model/batch-builder.ts';
 import { StorageWorld } from '../../storage-world.ts';
 
 const P = 64;
-/** More than the longest time between two looks at what is to be compacted. */
-const LOOK_MS = 20_000;
+/** Longer than the compaction check interval. */
+const CHECK_MS = 20_000;
 
-test('a partition waits with its compaction until another one of its shard is through', (t) => {
+test('compaction waits for the lock of its shard', (t) => {
   const compactions = new CompactionLock();
   const another = {};
   t.true(compactions.enter(another));
@@ -21,7 +21,7 @@ test('a partition waits with its compaction until another one of its shard is th
     world.appended(P, builder.finish(crc32c));
   }
   const left = (): unknown => {
-    world.run(2 * LOOK_MS);
+    world.run(2 * CHECK_MS);
     return world.readAll(P);
   };
   t.deepEqual(left(), [
@@ -30,5 +30,5 @@ test('a partition waits with its compaction until another one of its shard is th
   ]);
   compactions.leave(another);
   t.deepEqual(left(), [[1, 'new']]);
-  t.true(compactions.enter(another), 'nobody else may begin any more');
+  t.true(compactions.enter(another), 'the lock must be released afterwards');
 });

@@ -1,12 +1,12 @@
-/** What a crash has left in a partition's folder goes after the next start, and nothing else does. */
+/** Cleanup of the files that a crash leaves in a partition's directory. */
 import test from 'ava';
 import { id, type Offset } from '../../../../src/model/ids.ts';
 import { KIB } from '../../../../src/model/limits.ts';
 import { batch, StorageWorld } from '../../storage-world.ts';
 
 const P = 64;
-/** More than the longest time between two looks at what may go. */
-const LOOK_MS = 310_000;
+/** Longer than the retention check interval. */
+const CHECK_MS = 310_000;
 
 function segments(world: StorageWorld): readonly string[] {
   let found: readonly string[] = [];
@@ -17,7 +17,7 @@ function segments(world: StorageWorld): readonly string[] {
   return found;
 }
 
-test('files of deleted segments that a crash has left go after the next start', (t) => {
+test('leftover files of deleted segments are removed after a restart', (t) => {
   const world = new StorageWorld({ settings: { segmentBytes: 20 * KIB } });
   for (let each = 0; each < 60; each++) world.appended(P, batch([`${each}`.padEnd(2 * KIB)]));
   world.run(1_000);
@@ -28,7 +28,7 @@ test('files of deleted segments that a crash has left go after the next start', 
   const kept = world.readAll(P, 50);
   t.is(kept.length, 10);
   t.true(segments(world).length > 4, 'the crash has left nothing');
-  world.run(LOOK_MS);
+  world.run(CHECK_MS);
   t.deepEqual(
     segments(world).map((name) => Number.parseInt(name, 10)),
     [45, 45, 54, 54],

@@ -1,4 +1,4 @@
-/** Segments that are read again go by the operating system's cache: bounded, never instead of one that is still read. */
+/** Admission of segments to the page cache, and their eviction. */
 import test from 'ava';
 import { PageCachePolicy } from '../../../../actors/partition/read/page-cache-policy.ts';
 import { openSegment, type Segment } from '../../../../src/log/partition/segment.ts';
@@ -10,13 +10,13 @@ function segments(count: number, bytes: number): Segment[] {
   return Array.from({ length: count }, (_, i) => ({ ...openSegment(id<Offset>(i), 0), bytes }));
 }
 
-/** Reads each through, in pieces. */
+/** Reads each segment fully, in small pieces. */
 function pass(rereads: PageCachePolicy, all: readonly Segment[], now: number): void {
   for (const segment of all)
     for (let read = 0; read < segment.bytes; read += 10) rereads.read(segment, Math.min(10, segment.bytes - read), now);
 }
 
-test('what is read once is not cached before it was read through', (t) => {
+test('a segment is admitted only after one full read', (t) => {
   const rereads = new PageCachePolicy(1_000);
   const [segment] = segments(1, 100) as [Segment];
   for (let read = 0; read < 90; read += 10) rereads.read(segment, 10, 0);
@@ -26,7 +26,7 @@ test('what is read once is not cached before it was read through', (t) => {
   t.is(rereads.bytesCached, 100);
 });
 
-test('of more than the cache is to have a part stays, as long as it is read', (t) => {
+test('admitted segments are not evicted while they are still read', (t) => {
   const rereads = new PageCachePolicy(250);
   const all = segments(5, 100);
   for (let round = 0; round < 4; round++) {
@@ -42,7 +42,7 @@ test('of more than the cache is to have a part stays, as long as it is read', (t
   t.is(rereads.bytesCached, 200);
 });
 
-test('what is forgotten gives its room to others', (t) => {
+test('forgetting a segment releases its budget', (t) => {
   const rereads = new PageCachePolicy(100);
   const [one, other] = segments(2, 100) as [Segment, Segment];
   pass(rereads, [one, other], 0);
@@ -52,7 +52,7 @@ test('what is forgotten gives its room to others', (t) => {
   t.deepEqual([rereads.isCached(one), rereads.isCached(other)], [false, true]);
 });
 
-test('it remembers a bounded number of segments', (t) => {
+test('the number of tracked segments is bounded', (t) => {
   const rereads = new PageCachePolicy(1_000_000);
   const all = segments(3_000, 100);
   pass(rereads, all, 0);

@@ -1,4 +1,4 @@
-/** Reads ahead of readers in sequence: each byte comes from disk once, whoever follows, in memory that is bounded and given back. */
+/** Read-ahead for sequential consumers: shared prefetches, memory limits and corruption handling. */
 import test from 'ava';
 import { PageCachePolicy } from '../../../../actors/partition/read/page-cache-policy.ts';
 import { ReadAheadBudget } from '../../../../actors/partition/read/read-ahead.ts';
@@ -11,7 +11,7 @@ const RECORDS = 60;
 
 interface OnDisk {
   readonly world: StorageWorld;
-  readonly room: ReadAheadBudget;
+  readonly budget: ReadAheadBudget;
   readonly rereads: PageCachePolicy;
   readonly kept: [number, string][];
   /** Reads of segments so far. */
@@ -26,9 +26,9 @@ function onDisk({
   valueBytes = 2 * KIB,
   cachedBytes = MIB,
 } = {}): OnDisk {
-  const room = new ReadAheadBudget(rangesMax);
+  const budget = new ReadAheadBudget(rangesMax);
   const rereads = new PageCachePolicy(cachedBytes);
-  const world = new StorageWorld({ settings: { segmentBytes }, init: { readAhead: room, rereads } });
+  const world = new StorageWorld({ settings: { segmentBytes }, init: { readAhead: budget, rereads } });
   const kept = Array.from({ length: RECORDS }, (_, i): [number, string] => [i, `${i} ${'v'.repeat(valueBytes)}`]);
   for (let p = P; p < P + partitions; p++)
     for (const [, value] of kept) if (typeof world.appended(p, batch([value])) === 'string') throw new Error('refused');
@@ -41,7 +41,7 @@ function onDisk({
   };
   for (let p = P; p < P + partitions; p++) world.described(p);
   world.disk.faults.add({ operations: ['read'], path: count, effect: { kind: 'error', code: 'EIO' } });
-  return { world, room, rereads, kept, reads: () => reads };
+  return { world, budget, rereads, kept, reads: () => reads };
 }
 
 function readFrom(world: StorageWorld, offset: number, bytesMax: number, partition = P): [number, string][] {
@@ -49,13 +49,13 @@ function readFrom(world: StorageWorld, offset: number, bytesMax: number, partiti
   return records(answer.bytes);
 }
 
-test('a reader in sequence that takes little at a time has the disk read in large pieces', (t) => {
+test('small sequential fetches are served by a few large disk reads', (t) => {
   const { world, kept, reads } = onDisk();
   t.deepEqual(world.readAll(P, 0, 5_000), kept);
   t.true(reads() <= 4, `${reads()} reads`);
 });
 
-test('readers at the same place share what was read, also one that comes a little later', (t) => {
+test('consumers at nearby positions share prefetched data', (t) => {
   const { world, kept, reads } = onDisk();
   for (let at = 0; at < RECORDS; at += 2)
     for (let reader = 0; reader < 3; reader++) t.deepEqual(readFrom(world, at, 5_000), kept.slice(at, at + 2));
@@ -63,7 +63,7 @@ test('readers at the same place share what was read, also one that comes a littl
   t.true(reads() <= 8, `${reads()} reads`);
 });
 
-test('while an answer is on its way nothing more is read ahead, until it is taken or another one is given', (t) => {
+test('prefetching waits for the taken hint or the next fetch', (t) => {
   const { world, kept, reads } = onDisk({ segmentBytes: 16 * MIB, valueBytes: 100 * KIB });
   const read = (at: number): void => {
     t.deepEqual(readFrom(world, at, 250 * KIB), kept.slice(at, at + 2));
@@ -82,48 +82,48 @@ test('while an answer is on its way nothing more is read ahead, until it is take
     t.is(reads(), before);
   }
   const second = reads();
-  t.true(second > first, 'once it was taken');
+  t.true(second > first, 'after the hint');
   for (let at = 20; at < 32; at += 2) read(at);
-  t.true(reads() > second, 'nobody has told');
+  t.true(reads() > second, 'without a hint');
 });
 
-test('nothing is read ahead of one who jumps about', (t) => {
-  const { world, room, reads } = onDisk();
+test('random access triggers no read-ahead', (t) => {
+  const { world, budget, reads } = onDisk();
   for (let at = RECORDS - 2; at >= 0; at -= 2) t.is(readFrom(world, at, 5_000).length, 2);
   t.is(reads(), RECORDS / 2);
-  t.is(room.ranges, 0);
+  t.is(budget.ranges, 0);
   t.is(readFrom(world, 6, 5_000).length, 2);
 });
 
-test('what nobody comes for is let go of, and what is held is bounded for all partitions together', (t) => {
-  const { world, room, kept } = onDisk({ rangesMax: 2, partitions: 5 });
+test('prefetched ranges are limited per shard and expire when unused', (t) => {
+  const { world, budget, kept } = onDisk({ rangesMax: 2, partitions: 5 });
   for (let at = 0; at < 20; at += 2)
     for (let p = P; p < P + 5; p++) {
       t.deepEqual(readFrom(world, at, 5_000, p), kept.slice(at, at + 2));
-      t.true(room.ranges <= 2);
+      t.true(budget.ranges <= 2);
     }
-  t.is(room.ranges, 2);
+  t.is(budget.ranges, 2);
   world.run(1_100);
-  t.is(room.ranges, 0);
+  t.is(budget.ranges, 0);
   t.deepEqual(world.readAll(P, 20, 5_000), kept.slice(20));
 });
 
-test('without room readers get the same', (t) => {
+test('reads work without any read-ahead budget', (t) => {
   const { world, kept, reads } = onDisk({ rangesMax: 0 });
   t.deepEqual(world.readAll(P, 0, 5_000), kept);
   t.is(reads(), RECORDS / 2);
 });
 
-test('it goes on from one segment to the next, and lets go of those that are taken off the log', (t) => {
-  const { world, room, kept, reads } = onDisk({ segmentBytes: 50 * KIB });
+test('read-ahead crosses segments and drops the ranges of deleted ones', (t) => {
+  const { world, budget, kept, reads } = onDisk({ segmentBytes: 50 * KIB });
   t.deepEqual(world.readAll(P, 0, 5_000), kept);
   t.true(reads() <= 12, `${reads()} reads`);
-  t.true(room.ranges > 0);
+  t.true(budget.ranges > 0);
   world.ask(P, { type: 'trim', offset: id<Offset>(RECORDS) });
-  t.true(room.ranges <= 1);
+  t.true(budget.ranges <= 1);
 });
 
-test('damage that is met ahead is told to the reader who comes there, not before', (t) => {
+test('damage found by a prefetch is reported only when the consumer reaches it', (t) => {
   const { world, kept } = onDisk();
   world.disk.flip('partitions/64/00000000000000000000.log', 30 * 2_200, 0);
   const read: [number, string][] = [];
@@ -139,7 +139,7 @@ test('damage that is met ahead is told to the reader who comes there, not before
   t.deepEqual(world.readAll(P, at + 1, 5_000), kept.slice(at + 1));
 });
 
-test('damage that becomes known later is not served out of what is held', (t) => {
+test('newly detected damage invalidates prefetched ranges', (t) => {
   const { world, kept } = onDisk({ segmentBytes: 50 * KIB });
   for (const at of [0, 2, 4]) t.deepEqual(readFrom(world, at, 5_000), kept.slice(at, at + 2));
   world.disk.flip('partitions/64/00000000000000000000.log', 10 * 2_200, 0);
@@ -150,32 +150,32 @@ test('damage that becomes known later is not served out of what is held', (t) =>
   t.is(world.readAll(P, Number(first), 5_000), 'DATA_DAMAGED');
 });
 
-test('a partition that crashes gives its room back, and serves on', (t) => {
-  const { world, room } = onDisk();
+test('a partition crash releases its read-ahead budget', (t) => {
+  const { world, budget } = onDisk();
   for (const at of [0, 2, 4]) readFrom(world, at, 5_000);
-  t.is(room.ranges, 1);
+  t.is(budget.ranges, 1);
   world.crashActor(`partition/${P}`);
   world.run(50);
-  t.is(room.ranges, 0);
+  t.is(budget.ranges, 0);
   t.is(readFrom(world, 6, 5_000).length, 2);
 });
 
-test('what is read again comes by way of the cache, which is not believed against the disk', (t) => {
+test('a bad page cache read is retried from disk', (t) => {
   const { world, rereads, kept } = onDisk();
   t.deepEqual(world.readAll(P, 0, 5_000), kept);
   t.true(rereads.bytesCached > 0);
   world.run(1_100);
   const isLog = (path: string): boolean => path.endsWith('.log');
   world.disk.faults.add({ operations: ['read'], path: isLog, times: 1, effect: { kind: 'flip' } });
-  // Of all bytes of the log: among those of a few batches the bit could lie behind them.
+  // Read the whole log, so that the flipped bit falls within the verified batches.
   t.deepEqual(readFrom(world, 0, MIB), kept);
   t.is(world.disk.faults.take('read', 'x.log').length, 0);
   t.deepEqual(world.readAll(P, 0, 5_000), kept);
   t.deepEqual(world.described(P).damaged, []);
 });
 
-test('of what the cache has, one range is read ahead of a reader, and none stays behind it', (t) => {
-  const { world, room, rereads, kept } = onDisk({
+test('a page-cached segment holds only one prefetched range', (t) => {
+  const { world, budget, rereads, kept } = onDisk({
     segmentBytes: 16 * MIB,
     valueBytes: 100 * KIB,
     cachedBytes: 16 * MIB,
@@ -186,17 +186,17 @@ test('of what the cache has, one range is read ahead of a reader, and none stays
       t.deepEqual(readFrom(world, at, MIB), kept.slice(at, at + 10));
       world.send(P, { type: 'taken' });
       world.run(10);
-      most = Math.max(most, room.ranges);
+      most = Math.max(most, budget.ranges);
     }
     return most;
   };
-  t.is(rangesMost(), 4, 'of what the disk alone has: three ahead, one behind');
+  t.is(rangesMost(), 4, 'direct I/O holds three ranges ahead and one behind');
   t.true(rereads.bytesCached > 0);
   world.run(1_100);
   t.is(rangesMost(), 1);
 });
 
-test('what was read again and is damaged on the disk is told all the same', (t) => {
+test('disk corruption in a page-cached segment is reported', (t) => {
   const { world, rereads } = onDisk();
   world.readAll(P, 0, 5_000);
   t.true(rereads.bytesCached > 0);

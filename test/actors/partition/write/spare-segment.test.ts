@@ -1,4 +1,4 @@
-/** A log at its full length writes its next segment over the file of the one that has just gone, and nobody notices. */
+/** Recycling the files of deleted segments must not affect reads or recovery. */
 import test from 'ava';
 import { id, type Offset } from '../../../../src/model/ids.ts';
 import { KIB, MIB } from '../../../../src/model/limits.ts';
@@ -6,13 +6,13 @@ import type { TopicSettings } from '../../../../src/model/topic.ts';
 import { batch, StorageWorld } from '../../storage-world.ts';
 
 const P = 64;
-/** Two or three of them fill a segment, and they go past the journal. */
+/** Large enough for a direct write; two or three fill a segment. */
 const BATCH_BYTES = 70 * KIB;
 const SETTINGS: Partial<TopicSettings> = { segmentBytes: 200 * KIB, retentionBytes: 400 * KIB };
-/** More than a spare file is kept for. */
+/** Longer than the lifetime of an unused spare file. */
 const IDLE_MS = 40_000;
 
-/** What is in the partition's folder. */
+/** Lists the partition's directory. */
 function names(world: StorageWorld): readonly string[] {
   let found: readonly string[] = [];
   world.disk.list(`partitions/${P}`, (_error, entries = []) => {
@@ -30,7 +30,7 @@ function numbers(world: StorageWorld, from: number): readonly number[] {
 }
 const upTo = (from: number, to: number): readonly number[] => Array.from({ length: to - from }, (_, at) => from + at);
 
-/** Counts how often a file was put into another's place. */
+/** Counts renames of segment and spare files. */
 function watchRenames(world: StorageWorld): () => number {
   let count = 0;
   const path = (name: string): boolean => {
@@ -47,7 +47,7 @@ function fill(world: StorageWorld, from: number, to: number): void {
 }
 
 for (const crash of ['process', 'power'] as const)
-  test(`what was written over older segments is there after a crash: ${crash}`, (t) => {
+  test(`records in recycled files survive a ${crash} failure`, (t) => {
     const world = new StorageWorld({ settings: SETTINGS });
     const renames = watchRenames(world);
     fill(world, 0, 40);
@@ -65,7 +65,7 @@ for (const crash of ['process', 'power'] as const)
     t.deepEqual(world.logged, []);
   });
 
-test('a log that rests keeps no spare file', (t) => {
+test('an idle log deletes its spare file', (t) => {
   const world = new StorageWorld({ settings: SETTINGS });
   fill(world, 0, 40);
   t.true(names(world).includes('spare'));
@@ -73,17 +73,17 @@ test('a log that rests keeps no spare file', (t) => {
   t.false(names(world).includes('spare'));
 });
 
-test('segments that are to be smaller from now on do not keep the room of the larger ones', (t) => {
+test('oversized files are not recycled after the segment size is lowered', (t) => {
   const world = new StorageWorld({ settings: { segmentBytes: 2 * MIB, retentionBytes: 8 * MIB } });
   fill(world, 0, 150);
   world.configure(P, { ...world.settings, segmentBytes: 200 * KIB });
   const others = world.disk.usedBytes - world.described(P).sizeBytes;
   fill(world, 150, 400);
   const more = world.disk.usedBytes - world.described(P).sizeBytes - others;
-  t.true(more < 4 * MIB, `${more} bytes more than before, beside what the log has`);
+  t.true(more < 4 * MIB, `disk overhead grew by ${more} bytes`);
 });
 
-test('a segment that begins anew after a full disk has all that it is given', (t) => {
+test('a segment whose first write hit a full disk keeps later writes', (t) => {
   const world = new StorageWorld({ settings: SETTINGS });
   fill(world, 0, 40);
   const path = (name: string): boolean => name.endsWith('.log');
@@ -98,7 +98,7 @@ test('a segment that begins anew after a full disk has all that it is given', (t
 });
 
 for (const seed of [1, 2, 3, 4])
-  test(`a file whose name was told is not put into another's place, where a power cut would not find it: ${seed}`, (t) => {
+  test(`the spare never replaces a file whose directory entry is already durable: seed ${seed}`, (t) => {
     const world = new StorageWorld({ seed, settings: { segmentBytes: 1024 * KIB } });
     fill(world, 0, 2);
     let manifests = 0;
@@ -106,7 +106,8 @@ for (const seed of [1, 2, 3, 4])
       if (name.endsWith('manifest.new')) manifests++;
       return manifests === 2;
     };
-    // The manifest that lets go of the first segment takes longer than the next one needs to get a file, in vain.
+    // Delay the manifest that deletes the first segment, so that the spare appears after the next segment's file was
+    // created.
     world.disk.faults.add({ operations: ['rename'], path, times: 1, effect: { kind: 'slow', ms: 3_000 } });
     world.configure(P, { ...world.settings, retentionMs: 1_000 });
     t.true(world.until(() => manifests === 2, 400_000));
@@ -115,14 +116,14 @@ for (const seed of [1, 2, 3, 4])
     const effect = { kind: 'error', code: 'ENOSPC' } as const;
     world.disk.faults.add({ operations: ['write'], path: isNext, times: 1, effect });
     t.throws(() => fill(world, 2, 3), { message: 'refused' });
-    // Nobody needs files for a while.
+    // Wait until idle files are closed.
     world.run(16_000);
     fill(world, 2, 3);
     world.restart('power');
     t.deepEqual(numbers(world, 2), [2]);
   });
 
-test('a segment that is written over while a scrub reads it is not damaged', (t) => {
+test('recycling a segment during a scrub is not reported as damage', (t) => {
   const world = new StorageWorld({ settings: { ...SETTINGS, cleanup: 'compact', dirtyRatioMin: 0 } });
   fill(world, 0, 8);
   let reads = 0;
@@ -140,7 +141,7 @@ test('a segment that is written over while a scrub reads it is not damaged', (t)
   t.deepEqual(world.logged, []);
 });
 
-test('who reads a segment while it is written over hears that it is gone', (t) => {
+test('a read of a segment that is being recycled returns OFFSET_OUT_OF_RANGE', (t) => {
   const world = new StorageWorld({ settings: SETTINGS });
   fill(world, 0, 8);
   world.stop();

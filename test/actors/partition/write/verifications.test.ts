@@ -1,4 +1,4 @@
-/** Two instances of a producer at once, while the first that each sends waits for the coordinator of transactions. */
+/** Concurrent transaction verifications for a fenced producer and its successor. */
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import { TRANSACTIONAL_FLAG } from '../../../../src/model/batch.ts';
@@ -37,7 +37,7 @@ class Instances extends GroupWorld {
   }
 }
 
-test('offsets of a fenced instance do not pass with those of the present one', (t) => {
+test('the verification of the current producer does not admit offsets of a fenced one', (t) => {
   const world = new Instances();
   const right = world.commit(world.present, 42);
   const wrong = world.commit(world.fenced, 7);
@@ -49,7 +49,7 @@ test('offsets of a fenced instance do not pass with those of the present one', (
   t.like(world.call({ call: 'committed', group: GROUP, places: [world.place] }), { parts: [{ offset: 42 }] });
 });
 
-test('the present instance is not told that it is fenced because the one before is', (t) => {
+test('the failed verification of a fenced producer does not affect its successor', (t) => {
   const world = new Instances();
   world.commit(world.fenced, 7);
   const right = world.commit(world.present, 42);
@@ -65,7 +65,7 @@ function transactional(producer: number, epoch: number): Uint8Array {
   return bytes;
 }
 
-test('a partition asks for each instance by itself', (t) => {
+test('a partition verifies each producer epoch separately', (t) => {
   const world = new StorageWorld();
   world.coordinator = 'silent';
   const wrong = world.write(64, transactional(1, 0));
