@@ -216,17 +216,17 @@ export async function loadSettings(
   const named = config ?? (environment.CALLBOARD_CONFIG || undefined);
   const name = named ?? 'callboard.yaml';
   const sources = { environment, flags, machine: thisMachine() };
-  const text = textOf(name, named !== undefined);
-  if (text === undefined) return resolveSettings(sources);
+  const bytes = readIfPresent(name, named !== undefined);
+  if (bytes === undefined) return resolveSettings(sources);
   // Imported lazily: the YAML parser is slow to load, and most nodes have no settings file.
-  const { readSettingsFile } = await import('./settings-file.ts');
-  return resolveSettings({ ...sources, file: readSettingsFile(name, text) });
+  const { decodeSettingsFile, readSettingsFile } = await import('./settings-file.ts');
+  return resolveSettings({ ...sources, file: readSettingsFile(name, decodeSettingsFile(bytes)) });
 }
 
 /** Returns undefined if the default file does not exist. A missing file that the user named is an error. */
-function textOf(name: string, named: boolean): string | undefined {
+function readIfPresent(name: string, named: boolean): Uint8Array | undefined {
   try {
-    return readFileSync(resolve(name), 'utf8');
+    return readFileSync(resolve(name));
   } catch (error) {
     const code = error instanceof Error && 'code' in error ? error.code : undefined;
     if (code === undefined) throw error;

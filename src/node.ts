@@ -2,8 +2,8 @@
  * Runs a broker node in this process: locks the data directory, starts the shards and the admin server, and shuts them
  * down in order. Applications embed a node with {@link startNode}.
  */
+/// <reference types="node" preserve="true" />
 import { mkdtemp, rm } from 'node:fs/promises';
-import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { nodeCounters } from '../actors/counters.ts';
@@ -19,10 +19,11 @@ import { System, type SystemOptions } from '../runtime/threads/system.ts';
 import type { Admin } from './admin/server.ts';
 import type { RunningNode } from './cli/index.ts';
 import { resolveSettings, thisMachine } from './config.ts';
+import { resolvePorts } from './listen-ports.ts';
 import { planMemory } from './memory.ts';
 import { parseHostPort } from './model/host-port.ts';
 import { type Epoch, id, type NodeId, type Timestamp } from './model/ids.ts';
-import { hasOutside, type SettingKey, type Settings } from './settings.ts';
+import { hasOutside, type Settings } from './settings.ts';
 import type { ShardPlan } from './shard.ts';
 import { VERSION } from './version.ts';
 
@@ -42,9 +43,6 @@ const REREAD_SHARE = 0.25;
 const READY_POLL_MS = 1;
 /** Connect timeout when probing an advertised address. */
 const REACH_MS_MAX = 3_000;
-const FREE_PORTS_FROM = 20_000;
-const FREE_PORTS = 12_000;
-const FREE_PORT_TRIES = 20;
 
 /** Options of an embedded node. The keys are those of the settings file. */
 export interface NodeOptions extends Partial<Settings> {
@@ -61,7 +59,6 @@ export interface NodeOptions extends Partial<Settings> {
  * @throws FolderError if the data directory is in use or belongs to another node.
  */
 export async function startNode({ engine, ...given }: NodeOptions = {}): Promise<RunningNode> {
-  refuseOldNode(process.versions.node);
   if (engine !== undefined && engine !== 'memory')
     throw new TypeError(
       `engine must be "memory" or omitted, not ${JSON.stringify(engine)}; use topics.engine to set the default storage engine`,
@@ -92,11 +89,13 @@ export async function startNode({ engine, ...given }: NodeOptions = {}): Promise
   }
 }
 
-/** The command is told so by bin/callboard.js; who embeds a node does not come by there. */
-function refuseOldNode(version: string): void {
-  const [major = 0, minor = 0] = version.split('.').map(Number);
-  if (major > 22 || (major === 22 && minor >= 15)) return;
-  throw new Error(`the broker needs Node 22.15 or newer; this is ${version}. The client runs on Node 20.`);
+/** Equivalent of `Promise.withResolvers`, which Node 20 lacks. */
+function deferred<T>(): { promise: Promise<T>; resolve: (value: T) => void } {
+  let resolve!: (value: T) => void;
+  const promise = new Promise<T>((settle) => {
+    resolve = settle;
+  });
+  return { promise, resolve };
 }
 
 export interface RunOptions {
@@ -109,7 +108,7 @@ export interface RunOptions {
 /** Starts a node with already validated settings. */
 export async function runNode(settings: Settings, options: RunOptions = {}): Promise<RunningNode> {
   const logger = createLogger({ level: settings['log.level'], format: settings['log.format'], fields: {} });
-  const { promise: failure, resolve: failed } = Promise.withResolvers<Error>();
+  const { promise: failure, resolve: failed } = deferred<Error>();
   // Created first, so that the workers load their modules while this thread opens the data directory.
   const system = new System({
     ...systemOf(settings),
@@ -164,7 +163,7 @@ async function runIn(
 ): Promise<RunningNode> {
   const plan = await planOf(folder, settings);
   const admin = await serve(plan, system, failure);
-  const { promise: stopped, resolve: stoppedInOrder } = Promise.withResolvers<null>();
+  const { promise: stopped, resolve: stoppedInOrder } = deferred<null>();
   const ended = Promise.race([failure, stopped]).then(async (error) => {
     await admin.close();
     await folder.release();
@@ -207,9 +206,7 @@ async function serve(plan: ShardPlan, system: System, failure: Promise<Error>): 
 async function planOf(folder: DataFolder, settings: Settings): Promise<ShardPlan> {
   const { arenaBytes, heapRoomBytes } = planMemory(settings.memory, settings.shards);
   const refusal = await new Promise<string | null>((resolve) => probeDirect(folder.path, resolve));
-  const nativePort = await findPort(settings, 'native');
-  if (hasOutside(settings))
-    await bindOnce(settings['kafka.host'], settings['kafka.outsidePort'], 'kafka', 'kafka.outsidePort');
+  const ports = await resolvePorts(settings);
   return {
     settings,
     version: VERSION,
@@ -218,8 +215,8 @@ async function planOf(folder: DataFolder, settings: Settings): Promise<ShardPlan
     memoryEpoch: id<Epoch>(folder.opening),
     folder: folder.path,
     direct: refusal === null,
-    nativePort,
-    kafkaPort: settings['kafka.enabled'] ? await findPort(settings, 'kafka', nativePort) : null,
+    nativePort: ports['native.port'] as number,
+    kafkaPort: ports['kafka.port'] ?? null,
     arenaBytes,
     heapRoomBytes,
     rereadBytes: Math.floor((thisMachine().memoryBytes * REREAD_SHARE) / settings.shards),
@@ -258,50 +255,6 @@ async function serveAdmin(system: System, settings: Settings): Promise<Admin> {
   // Imported lazily, because node:http is slow to load.
   const { startAdmin } = await import('./admin/server.ts');
   return startAdmin({ host: settings['admin.host'], port: settings['admin.port'], view });
-}
-
-/**
- * A free port is drawn below those that systems give to outgoing connections: one of them could take it between main's
- * binding and the shards' listening.
- * @param taken is not bound yet, and somebody's all the same.
- */
-async function findPort(settings: Settings, dialect: 'native' | 'kafka', taken = 0): Promise<number> {
-  const host = settings[`${dialect}.host`];
-  const port = settings[`${dialect}.port`];
-  if (port !== 0) return bindOnce(host, port, dialect);
-  for (let tries = 0; tries < FREE_PORT_TRIES; tries++) {
-    const drawn = FREE_PORTS_FROM + Math.floor(Math.random() * FREE_PORTS);
-    const bound = drawn === taken ? 0 : await bindOnce(host, drawn, dialect).catch(() => 0);
-    if (bound !== 0) return bound;
-  }
-  return bindOnce(host, 0, dialect);
-}
-
-/**
- * Binds a port alone for a moment: the shards' shared listening would share it with another process in silence.
- * @returns the port, found by the system where it was 0.
- */
-function bindOnce(
-  host: string,
-  port: number,
-  dialect: 'native' | 'kafka',
-  key: SettingKey = `${dialect}.port`,
-): Promise<number> {
-  return new Promise((resolve, reject) => {
-    const server = createServer();
-    server.once('error', (error: NodeJS.ErrnoException) => {
-      const why =
-        error.code === 'EADDRINUSE'
-          ? 'something listens there already. Stop it, or choose another'
-          : `${error.message}. Choose another ${dialect}.host or`;
-      const off = dialect === 'kafka' ? ', or turn Kafka off with kafka.enabled: false' : '';
-      reject(new Error(`can't listen on ${host}:${port}: ${why} ${key}${off}.`));
-    });
-    server.listen({ host, port, exclusive: true }, () => {
-      const address = server.address();
-      server.close(() => resolve(address !== null && typeof address === 'object' ? address.port : port));
-    });
-  });
 }
 
 /** Expected number of listener actors: one per port on each shard that accepts connections. */

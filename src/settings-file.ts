@@ -20,11 +20,40 @@ export interface SettingsFile {
   readonly problems: readonly Problem[];
 }
 
+/** Decodes UTF-8, or UTF-16 with a byte order mark, which is what Windows PowerShell writes. */
+export function decodeSettingsFile(bytes: Uint8Array): string {
+  if (bytes[0] === 0xff && bytes[1] === 0xfe) return new TextDecoder('utf-16le').decode(bytes);
+  if (bytes[0] === 0xfe && bytes[1] === 0xff) return new TextDecoder('utf-16be').decode(bytes);
+  return new TextDecoder().decode(bytes);
+}
+
+const ZERO_WIDTH = /[\u200b\u2060\ufeff]/g;
+/** The indentation, key and separator of a line, or the space before a comment or line end. */
+const LAYOUT = /^[\p{Zs}\t]*(?:[\w.]+\p{Zs}*:\p{Zs}*)?|(?<!\p{Zs})\p{Zs}+(?=#[^"'\n]*$|$)/gmu;
+
+/**
+ * Repairs what editors and web pages add: CR line ends, zero-width characters, and non-breaking spaces around keys and
+ * values. Spaces inside a value are kept, since a path may contain them.
+ */
+function normalize(source: string): string {
+  return source
+    .replace(/\r\n?/g, '\n')
+    .replace(ZERO_WIDTH, '')
+    .replace(LAYOUT, (layout) => layout.replace(/\p{Zs}/gu, ' '));
+}
+
+/** Explains characters that would otherwise silently become part of a path or host name. */
+function suspiciousCharacter(value: unknown): string | undefined {
+  if (typeof value !== 'string') return undefined;
+  if (value.includes('\ufffd')) return 'is not valid UTF-8; save the file as UTF-8';
+  return /^[“”„‘’]/.test(value) ? `starts with the typographic quote ${value[0]}; use " or '` : undefined;
+}
+
 /** Flattens the file to dotted keys, so `a: {b: 1}` and `a.b: 1` are equivalent. */
 export function readSettingsFile(name: string, source: string): SettingsFile {
   const problems: Problem[] = [];
   const lines = new LineCounter();
-  const document = parseDocument(source, { lineCounter: lines, prettyErrors: false });
+  const document = parseDocument(normalize(source), { lineCounter: lines, prettyErrors: false });
   const where = (at: number | undefined): string => `${name}:${at === undefined ? 1 : lines.linePos(at).line}`;
   for (const error of document.errors)
     problems.push({ where: where(error.pos[0]), key: '', message: `not YAML: ${error.message}` });
@@ -36,7 +65,9 @@ export function readSettingsFile(name: string, source: string): SettingsFile {
         walk(value, path === '' ? String(key) : `${path}.${key}`, keyAt);
       }
     } else if (isScalar(node) && path !== '') {
-      given.push({ key: path, value: node.value, where: where(at) });
+      const message = suspiciousCharacter(node.value);
+      if (message === undefined) given.push({ key: path, value: node.value, where: where(at) });
+      else problems.push({ where: where(at), key: path, message });
     } else if (node !== null || path !== '') {
       const message = path === '' ? 'must be a map of settings' : 'must be one value: no list, no alias, not empty';
       problems.push({ where: where(at), key: path, message });

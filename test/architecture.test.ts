@@ -1,59 +1,65 @@
 /**
- * Judges who imports whom: `src` decides, `runtime` does, `actors` join. The table is the architecture; a broken line
- * prints what would have been allowed. Also that each package of the runtime has one door, and that src stays pure.
+ * Enforces the architecture: import rules between folders, no import cycles, one wrapper per runtime package, and no
+ * I/O or nondeterminism in state machines and actors.
  */
 import { posix } from 'node:path';
 import test from 'ava';
 import { importsOf, lineOf, parseSource, type Source, sources, walk } from './source.ts';
 
-interface Wall {
-  /** The first wall whose pattern fits a file is its wall. */
+interface ImportRule {
+  /** The first rule that matches a file's path applies. */
   readonly from: RegExp;
-  /** Files of ours that it may import; `$1` is what the first group of `from` matched. */
+  /** Patterns of project files that may be imported. `$1` is the first capture group of `from`. */
   readonly ours: readonly string[];
-  /** Names of packages, `node:` for Node's modules, `*` for all. */
+  /** Allowed packages: a name, `node:` for built-in modules, or `*` for any. */
   readonly others: readonly string[];
   readonly why: string;
 }
 
+const PRODUCT = /^(src|actors|runtime)\//;
 const EVERYTHING = ['bin/', 'src/', 'actors/', 'runtime/', 'package.json'];
-/** What all dialects share: the common language and what stands beside it. */
+/** The internal request API, which all protocols share. */
 const COMMON = 'src/protocols/[^/]+$';
 
-const walls: readonly Wall[] = [
-  { from: /^src\/model\//, ours: ['src/model/'], others: [], why: 'nouns know nobody' },
+const importRules: readonly ImportRule[] = [
+  { from: /^src\/model\//, ours: ['src/model/'], others: [], why: 'the model has no dependencies' },
   {
     from: /^src\/(raft|log|group|delivery|transaction|routing|catalog)\//,
     ours: ['src/$1/', 'src/model/'],
     others: [],
-    why: 'machines know nouns, never each other',
+    why: 'state machines depend only on the model',
   },
   {
     from: /^src\/protocols\/([^/]+)\//,
     ours: ['src/protocols/$1/', 'src/model/', COMMON],
     others: [],
-    why: 'a dialect knows the common language, never another dialect',
+    why: 'protocols do not import each other',
   },
-  { from: /^src\/protocols\//, ours: ['src/model/', COMMON], others: [], why: 'the common language knows no dialect' },
+  {
+    from: /^src\/protocols\//,
+    ours: ['src/model/', COMMON],
+    others: [],
+    why: 'the internal request API is independent of any protocol',
+  },
   {
     from: /^src\/cli\//,
     ours: ['src/cli/', 'src/client/', 'src/compression/', 'src/model/', COMMON, 'src/log/'],
     others: ['node:', '*'],
-    why: 'the command line speaks to a node through the client that everybody else uses',
+    why: 'the CLI reaches the broker through the public client',
   },
   {
     from: /^src\/(client|admin|compression)\//,
     ours: ['src/$1/', 'src/client/', 'src/compression/', 'src/model/', 'src/protocols/native/', COMMON, 'src/log/'],
     others: ['node:', '*'],
-    why: 'edges reach the broker by protocol; what starts a node is handed in',
+    why: 'these reach the broker through its protocol or injected functions',
   },
   {
     from: /^src\/(config|memory|settings|settings-file)\.ts$/,
     ours: ['src/config.ts', 'src/memory.ts', 'src/settings.ts', 'src/settings-file.ts', 'src/model/'],
     others: ['node:', 'yaml'],
-    why: 'settings are known to those who compose, and know nobody',
+    why: 'settings depend only on the model',
   },
-  { from: /^src\/[^/]+\.ts$/, ours: EVERYTHING, others: ['node:', '*'], why: 'the door composes' },
+  { from: /^src\/[^/]+\.ts$/, ours: EVERYTHING, others: ['node:', '*'], why: 'entry points wire everything together' },
   {
     from: /^actors\//,
     ours: [
@@ -62,44 +68,44 @@ const walls: readonly Wall[] = [
       'runtime/(actor|ports|address|dead-letters)\\.ts$',
     ],
     others: [],
-    why: 'actors join machines and effects; what touches Node or a package is a port',
+    why: 'actors use Node and packages only through ports',
   },
   {
     from: /^runtime\//,
     ours: ['runtime/', 'src/model/'],
     others: ['node:', '*'],
-    why: 'runtime knows nothing of brokers',
+    why: 'the runtime is independent of broker logic',
   },
-  { from: /^bin\//, ours: [...EVERYTHING, 'dist/'], others: ['node:'], why: 'the bin only chooses what to load' },
+  { from: /^bin\//, ours: [...EVERYTHING, 'dist/'], others: ['node:'], why: 'the launcher only selects what to load' },
   {
     from: /^(test|scripts|deploy)\//,
     ours: [''],
     others: ['node:', '*'],
-    why: 'judges and tools may use everything; nothing imports them',
+    why: 'tests and tools may import anything',
   },
 ];
 
-/** Packages that one file of runtime knows, so that a change of package costs one file. */
-const ONE_DOOR = ['piscina', '@msgpack/msgpack', 'comlink', 'pino'];
+/** Packages that only one runtime file may import, so that they are easy to replace. */
+const WRAPPED_PACKAGES = ['piscina', '@msgpack/msgpack', 'comlink', 'pino'];
 
-/** Violations of the walls, one line each. */
-function judgeWalls(files: readonly Source[]): string[] {
-  const broken: string[] = [];
+/** Returns one message per forbidden import. */
+function checkImports(files: readonly Source[]): string[] {
+  const violations: string[] = [];
   for (const file of files) {
-    const wall = walls.find((one) => one.from.test(file.path));
-    if (!wall) {
-      if (file.path.includes('/')) broken.push(`${file.path}: stands in no room that the walls know`);
+    const rule = importRules.find((one) => one.from.test(file.path));
+    if (!rule) {
+      if (file.path.includes('/')) violations.push(`${file.path}: no import rule covers this folder`);
       continue;
     }
-    const group = wall.from.exec(file.path)?.[1] ?? '';
-    const ours = wall.ours.map((pattern) => pattern.replace('$1', group));
+    const group = rule.from.exec(file.path)?.[1] ?? '';
+    const ours = rule.ours.map((pattern) => pattern.replace('$1', group));
     for (const { specifier, line } of importsOf(file)) {
-      if (allowed(file.path, specifier, ours, wall.others)) continue;
-      const may = [...ours, ...wall.others].join(', ');
-      broken.push(`${file.path}:${line}: imports ${specifier}; may import: ${may} (${wall.why})`);
+      if (allowed(file.path, specifier, ours, rule.others)) continue;
+      const may = [...ours, ...rule.others].join(', ');
+      violations.push(`${file.path}:${line}: imports ${specifier}; may import: ${may} (${rule.why})`);
     }
   }
-  return broken;
+  return violations;
 }
 
 function allowed(path: string, specifier: string, ours: readonly string[], others: readonly string[]): boolean {
@@ -117,8 +123,8 @@ const packageOf = (specifier: string): string =>
     .slice(0, specifier.startsWith('@') ? 2 : 1)
     .join('/');
 
-/** For each package with one door: the files of the node that import it. The client has its own codec, in one file. */
-function doorsOf(files: readonly Source[], name: string): string[] {
+/** Returns the broker files that import a package. The client is exempt because it has its own codec. */
+function packageImporters(files: readonly Source[], name: string): string[] {
   const node = files.filter(
     (file) => /^(runtime|actors|src)\//.test(file.path) && !file.path.startsWith('src/client/'),
   );
@@ -127,9 +133,9 @@ function doorsOf(files: readonly Source[], name: string): string[] {
     .map((file) => file.path);
 }
 
-/** Files of the node that know a dialect's protocol, its own folder aside. */
-const knowersOf = (files: readonly Source[], dialect: string): string[] => {
-  const folder = `src/protocols/${dialect}/`;
+/** Returns the source files outside a protocol's folder that import from it. */
+const protocolImporters = (files: readonly Source[], protocol: string): string[] => {
+  const folder = `src/protocols/${protocol}/`;
   const node = files.filter(({ path }) => /^(bin|src|actors|runtime)\//.test(path) && !path.startsWith(folder));
   return node
     .filter((file) =>
@@ -138,40 +144,64 @@ const knowersOf = (files: readonly Source[], dialect: string): string[] => {
     .map(({ path }) => path);
 };
 
-/** Programs that are started and text that is run: what a request or a setting says could come there. */
-const RUNS = /['"`](?:node:)?child_process['"`]|\beval\(|\beval: true|\bnew Function\(/;
-const runners = (files: readonly Source[]): string[] =>
-  files
-    .filter(({ path, text }) => /^(src(?!\/cli\/)|actors|runtime)\//.test(path) && RUNS.test(text))
-    .map(({ path }) => path);
+/** Matches process spawning and code evaluation, which could turn a request or setting into code injection. */
+const SPAWNS = /['"`](?:node:)?child_process['"`]/;
+const EVALUATES = /\beval\(|\beval: true|\bnew Function\(/;
 
-/** The world enters src as a parameter: these names would let it in by the back door. */
-const WORLD = new Set([
+/** Returns the files that run code without permission. The CLI and a single runtime file may spawn processes. */
+function runners(files: readonly Source[]): string[] {
+  const wrapper = files.find(({ path, text }) => path.startsWith('runtime/') && SPAWNS.test(text));
+  const maySpawn = (file: Source): boolean => file === wrapper || file.path.startsWith('src/cli/');
+  return files
+    .filter(
+      (file) => PRODUCT.test(file.path) && (EVALUATES.test(file.text) || (SPAWNS.test(file.text) && !maySpawn(file))),
+    )
+    .map(({ path }) => path);
+}
+
+/** Finds import cycles, including those through type imports, by depth-first search. */
+function importCycles(files: readonly Source[]): string[] {
+  const unvisited = new Map(files.map((file) => [file.path, file]));
+  const cycles: string[] = [];
+  const visit = (path: string, stack: readonly string[]): void => {
+    if (stack.includes(path)) cycles.push([...stack.slice(stack.indexOf(path)), path].join(' -> '));
+    const file = unvisited.get(path);
+    if (file === undefined) return;
+    unvisited.delete(path);
+    for (const { specifier } of importsOf(file))
+      if (specifier.startsWith('.')) visit(posix.join(posix.dirname(path), specifier), [...stack, path]);
+  };
+  for (const { path } of files) visit(path, []);
+  return cycles;
+}
+
+/** Globals that would bypass the injected ports and make the simulation nondeterministic. */
+const IMPURE_GLOBALS = new Set([
   ...['Date', 'process', 'performance', 'crypto', 'globalThis', 'console', 'fetch', 'Promise', 'Worker', 'Atomics'],
   ...['setTimeout', 'setInterval', 'setImmediate', 'queueMicrotask'],
 ]);
 const PURE = /^src\/(model|raft|log|group|delivery|transaction|routing|catalog|protocols)\//;
 
-function judgePurity(file: Source): string[] {
+function checkPurity(file: Source): string[] {
   if (!PURE.test(file.path) && !file.path.startsWith('actors/')) return [];
-  const broken: string[] = [];
+  const violations: string[] = [];
   const found = (line: number, what: string): void => {
-    broken.push(`${file.path}:${line}: ${what}; clock, chance, promises and threads are handed in`);
+    violations.push(`${file.path}:${line}: ${what}; use the injected ports for time, randomness and asynchronous work`);
   };
   const { program } = parseSource(file);
   const ownNames = namesBoundIn(program);
   walk(program, (node) => {
     if (node.async === true) found(lineOf(node), 'an async function');
-    if (node.type === 'Identifier' && WORLD.has(String(node.name)) && !ownNames.has(node))
+    if (node.type === 'Identifier' && IMPURE_GLOBALS.has(String(node.name)) && !ownNames.has(node))
       found(lineOf(node), String(node.name));
     const of = node.type === 'MemberExpression' ? `${name(node.object)}.${name(node.property)}` : '';
     if (of === 'Math.random') found(lineOf(node), of);
   });
-  // a shorthand is key and value at once
-  return [...new Set(broken)];
+  // A shorthand property is visited twice, as key and as value.
+  return [...new Set(violations)];
 }
 
-/** Identifiers that are nobody's global: fields, keys, and whatever the file gives a meaning of its own. */
+/** Returns the identifiers that do not refer to globals: property names and names declared in the file. */
 function namesBoundIn(program: unknown): Set<unknown> {
   const bound = new Set<unknown>();
   const own = new Set<string>();
@@ -192,27 +222,45 @@ const name = (node: unknown): string =>
 
 const all = sources();
 
-test('files import what their room may import', (t) => {
+test('every import follows the import rules', (t) => {
   t.true(all.length > 10);
-  t.deepEqual(judgeWalls(all), []);
+  t.deepEqual(checkImports(all), []);
 });
 
-test('each package of the runtime has exactly one door', (t) => {
-  for (const name of ONE_DOOR) {
-    const doors = doorsOf(all, name);
-    t.is(doors.length, 1, `${name} is imported by ${doors.join(', ') || 'nobody'}`);
-    t.regex(doors[0] ?? '', /^runtime\//);
+test('the source has no import cycles', (t) => {
+  t.deepEqual(importCycles(all.filter(({ path }) => PRODUCT.test(path))), []);
+});
+
+test('the cycle check follows type imports and accepts a shared dependency', (t) => {
+  const a = { path: 'a.ts', text: "import './b.ts';\nimport './c.ts';" };
+  const b = { path: 'b.ts', text: "export * from './c.ts';" };
+  t.deepEqual(importCycles([a, b, { path: 'c.ts', text: '' }]), []);
+  t.deepEqual(importCycles([a, b, { path: 'c.ts', text: "import type { A } from './a.ts';" }]), [
+    'a.ts -> b.ts -> c.ts -> a.ts',
+  ]);
+});
+
+test('each runtime package has exactly one wrapper', (t) => {
+  for (const name of WRAPPED_PACKAGES) {
+    const importers = packageImporters(all, name);
+    t.is(importers.length, 1, `${name} is imported by ${importers.join(', ') || 'nobody'}`);
+    t.regex(importers[0] ?? '', /^runtime\//);
   }
 });
 
-test("Kafka's protocol is known to its folder, and to the actor that greets its clients", (t) => {
-  t.deepEqual(knowersOf(all, 'kafka'), ['actors/listener/kafka.ts']);
+test('only the Kafka listener imports the Kafka protocol', (t) => {
+  t.deepEqual(protocolImporters(all, 'kafka'), ['actors/listener/kafka.ts']);
   const text = "import type { ErrorCode } from '../src/protocols/kafka/faults.ts';";
-  t.deepEqual(knowersOf([{ path: 'actors/metadata-cache.ts', text }], 'kafka'), ['actors/metadata-cache.ts']);
+  t.deepEqual(protocolImporters([{ path: 'actors/metadata-cache.ts', text }], 'kafka'), ['actors/metadata-cache.ts']);
 });
 
-test('a node starts no program and runs no text', (t) => {
+test('the broker evaluates no code and spawns processes from at most one runtime file', (t) => {
   t.deepEqual(runners(all), []);
+  const spawning = ['src/cli/a.ts', 'runtime/a.ts', 'runtime/b.ts'].map((path) => ({
+    path,
+    text: "import 'node:child_process';",
+  }));
+  t.deepEqual(runners(spawning), ['runtime/b.ts']);
   const planted = [
     "import 'node:child_process';",
     "process.getBuiltinModule('child_process')",
@@ -222,11 +270,11 @@ test('a node starts no program and runs no text', (t) => {
   for (const text of planted) t.deepEqual(runners([{ path: 'src/admin/a.ts', text }]), ['src/admin/a.ts'], text);
 });
 
-test('what decides takes clock, chance and threads as parameters', (t) => {
-  t.deepEqual(all.flatMap(judgePurity), []);
+test('state machines and actors use no nondeterministic globals', (t) => {
+  t.deepEqual(all.flatMap(checkPurity), []);
 });
 
-test('the judge of walls sees a broken wall, whatever its form', (t) => {
+test('the import check detects violations in every import syntax', (t) => {
   const planted: [string, string, boolean][] = [
     ['src/model/a.ts', "import { x } from './b.ts';", true],
     ['src/model/a.ts', "import type { X } from '../log/entry.ts';", false],
@@ -254,19 +302,25 @@ test('the judge of walls sees a broken wall, whatever its form', (t) => {
     ['src/config.ts', "import { x } from '../runtime/threads/system.ts';", false],
     ['attic/a.ts', '', false],
   ];
-  for (const [path, text, fine] of planted) t.is(judgeWalls([{ path, text }]).length, fine ? 0 : 1, `${path}: ${text}`);
-  t.deepEqual(judgeWalls([{ path: 'src/model/a.ts', text: " * import { connect } from 'callboard';" }]), []);
-  const [line] = judgeWalls([{ path: 'src/model/a.ts', text: "\nimport '../log/x.ts';" }]);
-  t.is(line, 'src/model/a.ts:2: imports ../log/x.ts; may import: src/model/ (nouns know nobody)');
+  for (const [path, text, fine] of planted)
+    t.is(checkImports([{ path, text }]).length, fine ? 0 : 1, `${path}: ${text}`);
+  t.deepEqual(checkImports([{ path: 'src/model/a.ts', text: " * import { connect } from 'callboard';" }]), []);
+  const [line] = checkImports([{ path: 'src/model/a.ts', text: "\nimport '../log/x.ts';" }]);
+  t.is(line, 'src/model/a.ts:2: imports ../log/x.ts; may import: src/model/ (the model has no dependencies)');
 });
 
-test('the judge of doors sees a second door', (t) => {
-  const door = (path: string): Source => ({ path, text: "import { encode } from '@msgpack/msgpack/dist/x';" });
-  const files = [door('runtime/a.ts'), door('runtime/b.ts'), door('src/client/c.ts'), door('test/d.ts')];
-  t.deepEqual(doorsOf(files, '@msgpack/msgpack'), ['runtime/a.ts', 'runtime/b.ts']);
+test('the wrapper check detects a second importer', (t) => {
+  const importer = (path: string): Source => ({ path, text: "import { encode } from '@msgpack/msgpack/dist/x';" });
+  const files = [
+    importer('runtime/a.ts'),
+    importer('runtime/b.ts'),
+    importer('src/client/c.ts'),
+    importer('test/d.ts'),
+  ];
+  t.deepEqual(packageImporters(files, '@msgpack/msgpack'), ['runtime/a.ts', 'runtime/b.ts']);
 });
 
-test('the judge of purity sees the world come in', (t) => {
+test('the purity check detects globals and async functions', (t) => {
   const impure = [
     'const a = Date.now();',
     'const b = Math.random();',
@@ -278,10 +332,10 @@ test('the judge of purity sees the world come in', (t) => {
     'const d = fetch(f);',
     'const e = { Date };',
   ];
-  for (const text of impure) t.is(judgePurity({ path: 'src/log/a.ts', text }).length, 1, text);
-  t.deepEqual(judgePurity({ path: 'src/client/a.ts', text: 'const a = Date.now();' }), []);
+  for (const text of impure) t.is(checkPurity({ path: 'src/log/a.ts', text }).length, 1, text);
+  t.deepEqual(checkPurity({ path: 'src/client/a.ts', text: 'const a = Date.now();' }), []);
   const named = "import { fetch } from './fetch.ts'; const f = (process) => fetch(process); const { Date } = f();";
-  t.deepEqual(judgePurity({ path: 'src/log/a.ts', text: named }), []);
+  t.deepEqual(checkPurity({ path: 'src/log/a.ts', text: named }), []);
   const pure = 'const Math2 = Math.floor(1); const d = { process: 1, Date() { return this.process; } }; d.Date();';
-  t.deepEqual(judgePurity({ path: 'src/log/a.ts', text: pure }), []);
+  t.deepEqual(checkPurity({ path: 'src/log/a.ts', text: pure }), []);
 });

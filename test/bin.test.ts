@@ -1,17 +1,28 @@
-/** Judges the command's small door: which files it loads, under which Node, with how many of libuv's threads. */
+/** Tests the launcher: its choice of files and Node binary, the thread pool size and the compile cache location. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { copyFileSync, existsSync, mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import {
+  chmodSync,
+  copyFileSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  realpathSync,
+  rmSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { delimiter, dirname, join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import test, { type ExecutionContext } from 'ava';
 import { root } from './source.ts';
 
-/** Imported before everything else. */
+/** Stub of the module resolver, which the launcher imports first. */
 const NEARBY = 'export const findNearbyFaster = () => {};';
 
-/** A folder with the bin and the given files, as a clone or an installed package has them. */
+/** Creates a temporary clone or installed package that contains the launcher and the given files. */
 function layout(t: ExecutionContext, below: string, files: Readonly<Record<string, string>>): string {
   const folder = mkdtempSync(join(tmpdir(), 'callboard-bin-'));
   t.teardown(() => rmSync(folder, { recursive: true }));
@@ -26,7 +37,8 @@ function layout(t: ExecutionContext, below: string, files: Readonly<Record<strin
     writeFileSync(join(home, path), content);
   }
   mkdirSync(join(home, 'bin'), { recursive: true });
-  for (const name of ['callboard.js', 'package.json']) copyFileSync(join(root, 'bin', name), join(home, 'bin', name));
+  for (const name of ['callboard.js', 'compile-cache.js', 'package.json'])
+    copyFileSync(join(root, 'bin', name), join(home, 'bin', name));
   return home;
 }
 
@@ -50,7 +62,7 @@ console.log('${what}', process.argv.slice(2).join(' '), threads, Object.keys(pro
 const SOURCE = `const typed: string = 'x';\n${shown('source')}`;
 const BUILT = shown('built');
 
-/** A Node on the PATH that can't run the broker, as the machine of a user may have. */
+/** Finds the system's Node, which may be too old to run TypeScript. */
 function oldNode(): string | undefined {
   const folders = (process.env.PATH ?? '').split(delimiter).filter((one) => !one.includes('node_modules'));
   return folders.map((one) => join(one, 'node')).find((path) => existsSync(path));
@@ -63,13 +75,32 @@ test('a clone runs its sources, an installed package the built files', async (t)
   t.is((await run(process.execPath, installed, ['status'])).out, 'built status default false\n');
 });
 
-test('start gets threads for the disk, unless somebody has said how many', async (t) => {
+test('start enlarges the libuv thread pool unless UV_THREADPOOL_SIZE is set', async (t) => {
   const clone = layout(t, '', { 'src/main.ts': SOURCE });
   t.regex((await run(process.execPath, clone, ['start'])).out, /^source start ([8-9]|[1-6]\d) /);
   t.regex((await run(process.execPath, clone, ['start'], { UV_THREADPOOL_SIZE: '5' })).out, /^source start 5 /);
 });
 
-test('what is missing is named', async (t) => {
+test('the compile cache is used only in a directory that other users cannot write to', async (t) => {
+  const main = "console.log(process.getBuiltinModule('node:module').getCompileCacheDir());";
+  const clone = realpathSync(layout(t, '', { 'src/main.ts': main }));
+  const cacheIn = async (parent: string): Promise<string> =>
+    (await run(process.execPath, clone, [], { XDG_CACHE_HOME: parent, NODE_COMPILE_CACHE: undefined })).out;
+  const cache = join(clone, 'callboard');
+  t.true((await cacheIn(clone)).startsWith(cache));
+  t.is(statSync(cache).mode & 0o777, 0o700);
+  for (const [folder, mode] of [
+    [cache, 0o1777],
+    [clone, 0o770],
+  ] as const) {
+    chmodSync(folder, mode);
+    t.is(await cacheIn(clone), 'undefined\n', folder);
+    chmodSync(folder, 0o700);
+  }
+  t.is(await cacheIn(join(clone, 'package.json')), 'undefined\n', 'the directory cannot be created');
+});
+
+test('a missing build or package is named in the error', async (t) => {
   const { code, err } = await run(process.execPath, layout(t, 'node_modules/callboard', {}), ['status']);
   t.is(code, 1);
   t.regex(err, /main\.js is missing\. Install the package again/);
@@ -78,7 +109,7 @@ test('what is missing is named', async (t) => {
   t.regex(broken.err, /nowhere-to-be-found/);
 });
 
-test('an old Node runs the client, refuses the broker, and finds the Node of a clone', async (t) => {
+test('an old Node runs an installed package, and relaunches a clone with the bundled Node', async (t) => {
   const old = oldNode();
   if (old === undefined || old === process.execPath) {
     t.log('there is no other Node on the PATH');
@@ -94,9 +125,7 @@ test('an old Node runs the client, refuses the broker, and finds the Node of a c
   }
   t.regex(version, /does not run TypeScript\.\nRun "npm ci" first/);
   t.regex((await run(old, installed, ['status'])).out, /^built status/);
-  const refused = await run(old, installed, ['start']);
-  t.is(refused.code, 1);
-  t.regex(refused.err, /the broker needs Node 22\.15 or newer; this is/);
+  t.regex((await run(old, installed, ['start'])).out, /^built start/);
   const clone = layout(t, '', { 'src/main.ts': `${SOURCE}process.exitCode = 7;` });
   mkdirSync(join(clone, 'node_modules', 'node', 'bin'), { recursive: true });
   symlinkSync(process.execPath, join(clone, 'node_modules', 'node', 'bin', 'node'));
@@ -108,5 +137,5 @@ test('an old Node runs the client, refuses the broker, and finds the Node of a c
   const child = spawn(old, [join(clone, 'bin', 'callboard.js'), 'start'], { stdio: ['ignore', 'pipe', 'inherit'] });
   await once(child.stdout, 'data');
   child.kill('SIGINT');
-  t.deepEqual(await once(child, 'exit'), [8, null], 'what is sent to the command alone reaches what it runs');
+  t.deepEqual(await once(child, 'exit'), [8, null], 'the signal is forwarded to the child');
 });

@@ -1,4 +1,4 @@
-/** Judges the settings: precedence, places of mistakes, nearest names, units, and what is refused together. */
+/** Tests settings resolution: precedence, error locations, suggestions, units and conflicting settings. */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -18,7 +18,7 @@ import { memoryLeast } from '../src/memory.ts';
 import { checkTopicSettings, TOPIC_DEFAULTS } from '../src/model/topic.ts';
 import { TIME_UNITS, unitsOf } from '../src/model/units.ts';
 import { environmentName, flagName, rules, settingDescriptions, settingKeys, topicDefaults } from '../src/settings.ts';
-import { readSettingsFile } from '../src/settings-file.ts';
+import { decodeSettingsFile, readSettingsFile } from '../src/settings-file.ts';
 
 const MIB = 1024 * 1024;
 const machine = { cores: 3, memoryBytes: 2048 * MIB, terminal: false };
@@ -49,7 +49,7 @@ test('defaults follow from the machine', (t) => {
   t.true(real.cores >= 1 && real.memoryBytes > 0);
 });
 
-test('flags win over the environment, the environment over the file, the file over defaults, and each keeps its place', (t) => {
+test('precedence is flags, environment, file, defaults, and each value records its origin', (t) => {
   const { settings, origins } = resolveSettings({
     ...file('shards: 4\nnative:\n  port: 1111\nadmin.port: 2222\ntopics: { partitions: 9 }\n'),
     environment: { CALLBOARD_SHARDS: '5', CALLBOARD_NATIVE_PORT: '3333', HOME: '/root', CALLBOARD_DATA: '' },
@@ -72,9 +72,9 @@ test('an unknown key is refused with file, line, key and the nearest known name'
   t.is(problem?.where, 'callboard.yaml:3');
   t.is(problem?.key, 'native.prot');
   t.regex(problem?.message ?? '', /did you mean native\.port\?/);
-  t.false(problem?.message.includes('Known are'), 'the name that was meant would drown among all');
+  t.false(problem?.message.includes('Known settings'), 'the full list would hide the suggestion');
   const [strange] = problemsOf(() => resolveSettings(file('zzzzzzzzzzzz: 1\n')));
-  t.regex(strange?.message ?? '', /^unknown setting\. Known are data, node, /);
+  t.regex(strange?.message ?? '', /^unknown setting\. Known settings: data, node, /);
 });
 
 test('a wrong value says what is allowed', (t) => {
@@ -101,7 +101,7 @@ test('a wrong value says what is allowed', (t) => {
   }
 });
 
-test('all mistakes are told at once, in environment and flags too', (t) => {
+test('all errors from the file, environment and flags are reported together', (t) => {
   const problems = problemsOf(() =>
     resolveSettings({
       ...file('shard: 1\nlog:\n  level: loud\n'),
@@ -116,13 +116,39 @@ test('all mistakes are told at once, in environment and flags too', (t) => {
   t.regex(problems[2]?.message ?? '', /did you mean CALLBOARD_MEMORY\?/);
 });
 
-test('a section whose lines are all commented out says nothing', (t) => {
+test('enum values ignore case, and paths do not', (t) => {
+  const { settings } = resolveSettings(file('topics.durability: INTERVAL\nlog.level: Warn\ndata: My\u00a0Data'));
+  t.like(settings, { 'topics.durability': 'interval', 'log.level': 'warn', data: 'My\u00a0Data' });
+});
+
+test('line ends, Unicode spaces and byte order marks do not change the settings or their line numbers', (t) => {
+  const plain = 'data: /srv/données # comment\ntopics:\n  durability : interval \n';
+  const encoders = [
+    (text: string) => Buffer.from(text),
+    (text: string) => Buffer.from(text, 'utf16le'),
+    (text: string) => Buffer.from(text, 'utf16le').swap16(),
+  ];
+  for (const end of ['\n', '\r', '\r\n'])
+    for (const space of [' ', '\u00a0', '\u202f', '\u3000', '\u200b '])
+      for (const encode of encoders) {
+        const bytes = encode(`\ufeff${plain.replaceAll('\n', end).replaceAll(' ', space)}`);
+        t.deepEqual(resolveSettings(file(decodeSettingsFile(bytes))), resolveSettings(file(plain)));
+      }
+});
+
+test('typographic quotes and invalid UTF-8 in a value are named in the error', (t) => {
+  t.throws(() => resolveSettings(file('data: “/srv”')), { message: /:1: data: .*typographic quote “/ });
+  const latin1 = decodeSettingsFile(Buffer.from('data: données', 'latin1'));
+  t.throws(() => resolveSettings(file(latin1)), { message: /:1: data: is not valid UTF-8/ });
+});
+
+test('an empty section is ignored', (t) => {
   const { settings } = resolveSettings(file('native:\n  # port: 7000\ntopics.partitions: 2\n'));
   t.deepEqual([settings['native.port'], settings['topics.partitions']], [7625, 2]);
   t.is(problemsOf(() => resolveSettings(file('nativ:\n')))[0]?.key, 'nativ');
 });
 
-test('a file that is no map of settings is refused with its line', (t) => {
+test('a file that is not a map of settings is rejected with a line number', (t) => {
   t.is(problemsOf(() => resolveSettings(file('data: a\ndata: b\n')))[0]?.where, 'callboard.yaml:2');
   t.is(problemsOf(() => resolveSettings(file('data: a\nnative: {port: \n')))[0]?.where.split(':')[0], 'callboard.yaml');
   t.regex(problemsOf(() => resolveSettings(file('- data\n')))[0]?.message ?? '', /map of settings/);
@@ -155,7 +181,7 @@ test('units are understood in every source', (t) => {
   t.true(settings.insecure);
 });
 
-test('every time takes units, as every size does', (t) => {
+test('every duration setting accepts units', (t) => {
   for (const key of settingKeys.filter((one) => unitsOf(one) === TIME_UNITS))
     t.is(rules[key].parse('60 s'), 60_000, key);
   const flags = { 'groups.offsetRetentionMs': '30d', 'transactions.timeoutMsMax': '15min' };
@@ -165,7 +191,7 @@ test('every time takes units, as every size does', (t) => {
   t.regex(wrong?.message ?? '', /a whole number from 1000 to \d+ \(ms, or like 500ms, 90s, 12h, 7d\)/);
 });
 
-test('listening beyond this machine is refused unless somebody says insecure', (t) => {
+test('a non-loopback address requires insecure', (t) => {
   for (const host of ['0.0.0.0', '::', '192.168.1.4', 'broker.example', '']) {
     const [problem] = problemsOf(() => resolveSettings({ machine, flags: { 'native.host': host } }));
     t.is(problem?.where, '--native-host', host);
@@ -173,7 +199,7 @@ test('listening beyond this machine is refused unless somebody says insecure', (
   for (const key of ['admin.host', 'kafka.host'])
     t.regex(
       problemsOf(() => resolveSettings({ machine, flags: { [key]: '0.0.0.0' } }))[0]?.message ?? '',
-      /no accounts yet.*--insecure/,
+      /no authentication.*--insecure/,
     );
   for (const host of ['127.0.0.1', '127.9.9.9', '::1', 'localhost', '::ffff:127.0.0.1']) t.true(isLoopback(host), host);
   for (const host of ['127.0.0.1.example', '128.0.0.1', '::2', '::ffff:10.0.0.1', 'localhost.example'])
@@ -181,7 +207,7 @@ test('listening beyond this machine is refused unless somebody says insecure', (
   const open = resolveSettings({ machine, flags: { 'native.host': '0.0.0.0', insecure: true } });
   t.is(open.settings['native.host'], '0.0.0.0');
   const off = { 'kafka.host': '0.0.0.0', 'kafka.enabled': false };
-  t.notThrows(() => resolveSettings({ machine, flags: off }), 'nobody listens there');
+  t.notThrows(() => resolveSettings({ machine, flags: off }), 'the listener is disabled');
 });
 
 test('settings that contradict each other are refused', (t) => {
@@ -196,7 +222,7 @@ test('settings that contradict each other are refused', (t) => {
   t.regex(frame[0]?.message ?? '', /batchBytesMax/);
 });
 
-test('a frame that no shard could ever take in is refused at the start', (t) => {
+test('a frame limit that exceeds the memory of a shard is rejected', (t) => {
   const flags = { shards: 7, 'limits.frameBytes': '64MiB' };
   const [problem] = problemsOf(() => resolveSettings({ machine, flags }));
   t.is(problem?.where, '--limits-frame-bytes');
@@ -212,7 +238,7 @@ test('a frame that no shard could ever take in is refused at the start', (t) => 
     );
 });
 
-test('defaults that no topic can have together stop the start, not every topic', (t) => {
+test('conflicting topic defaults are rejected at startup', (t) => {
   const memory = problemsOf(() => resolveSettings(file('topics.engine: memory\ntopics.cleanup: compact\n')));
   t.is(memory[0]?.where, 'callboard.yaml:1');
   t.regex(memory[0]?.message ?? '', /cleanup must be "delete"/);
@@ -223,7 +249,7 @@ test('defaults that no topic can have together stop the start, not every topic',
   t.regex(lag[0]?.message ?? '', /above compactionLagMsMax/);
 });
 
-test('times of groups lie within their bounds, and can go together', (t) => {
+test('group timeouts must be within their bounds and consistent', (t) => {
   const messages = (yaml: string) => problemsOf(() => resolveSettings(file(yaml))).map((one) => one.message);
   t.deepEqual(messages('groups.sessionMsMin: 6000\ngroups.sessionMs: 6000\n'), []);
   t.deepEqual(messages('groups.sessionMs: 6000\n'), [
@@ -236,7 +262,7 @@ test('times of groups lie within their bounds, and can go together', (t) => {
   t.deepEqual(messages(slow), ['must be less than groups.sessionMs, which is 45000']);
 });
 
-test('ports of dialects that are served must differ', (t) => {
+test('enabled listeners must have distinct ports', (t) => {
   const same = problemsOf(() => resolveSettings({ machine, environment: { CALLBOARD_KAFKA_PORT: '7625' } }));
   t.is(same[0]?.where, 'CALLBOARD_KAFKA_PORT');
   t.regex(same[0]?.message ?? '', /must differ from native\.port/);
@@ -249,7 +275,7 @@ test('ports of dialects that are served must differ', (t) => {
   );
 });
 
-test('what is advertised is a host, with a port or without', (t) => {
+test('an advertised address is a host with an optional port', (t) => {
   for (const given of ['', 'broker.example', 'broker.example:9092', '10.0.0.1:1', '[::1]:9092', '[::1]'])
     t.is(resolveSettings({ machine, flags: { 'kafka.advertised': given } }).settings['kafka.advertised'], given);
   for (const given of ['a:0', 'a:70000', 'a b', '::1', 'a:', ':9092', 'http://a:9092', 9092])
@@ -260,7 +286,7 @@ test('what is advertised is a host, with a port or without', (t) => {
     );
 });
 
-test('names that belong to the command line or come from a cluster are no settings', (t) => {
+test('CLI and Kubernetes environment variables are not treated as settings', (t) => {
   const environment = {
     CALLBOARD_SERVER: 'localhost:1',
     CALLBOARD_CONFIG: 'x.yaml',
@@ -283,7 +309,7 @@ test('names that belong to the command line or come from a cluster are no settin
   );
 });
 
-test('memory follows the shards by default, and is refused where it is too little for them', (t) => {
+test('default memory grows with the shard count, and too little memory is rejected', (t) => {
   const least = memoryLeast(16);
   t.true(least > 1024 * MIB);
   const { settings, origins } = resolveSettings({ machine, flags: { shards: 16 } });
@@ -298,7 +324,7 @@ test('memory follows the shards by default, and is refused where it is too littl
   t.is(resolveSettings({ machine, flags: { shards: 16, memory: least } }).settings.memory, least);
 });
 
-test('who gives memory alone gets as many shards as it has room for', (t) => {
+test('setting only memory reduces the shard count to fit', (t) => {
   const large = { cores: 8, memoryBytes: 64 * 1024 * MIB, terminal: false };
   for (const [memory, shards] of [
     ['4GiB', 7],
@@ -309,7 +335,7 @@ test('who gives memory alone gets as many shards as it has room for', (t) => {
   t.is(problemsOf(() => resolveSettings({ machine: large, flags: { memory: '1GiB', shards: 7 } })).length, 1);
 });
 
-test('by default there are no more shards than half of the memory has room for', (t) => {
+test('the default shard count fits in half of the available memory', (t) => {
   const pod = { cores: 32, memoryBytes: 1024 * MIB, terminal: false };
   const { settings } = resolveSettings({ machine: pod });
   t.is(settings.shards, 2);
@@ -318,7 +344,7 @@ test('by default there are no more shards than half of the memory has room for',
   t.is(resolveSettings({ machine: { ...pod, memoryBytes: 1 } }).settings.shards, 1);
 });
 
-test('the help names every word that a setting may be', (t) => {
+test('the description of an enum setting lists every value', (t) => {
   for (const [key, { allowed, description }] of Object.entries(rules)) {
     const words = allowed.replaceAll('"', '').split(' or ');
     if (words.length === 1 || words.some((word) => word.includes(' ')) || words.includes('true')) continue;
@@ -334,14 +360,14 @@ test('the table is complete: names, flags and topic defaults agree', (t) => {
   t.is(settingDescriptions.find((one) => one.key === 'limits.frameBytes')?.defaultText, '16MiB');
   t.is(
     settingDescriptions.find((one) => one.key === 'shards')?.defaultText,
-    'one less than cores, or fewer: as many as half of the memory, or what is set of it, has room for',
+    'cores minus one, reduced to fit the memory setting and half of the available memory',
   );
   const defaults = topicDefaults(resolveSettings({ machine, flags: { 'topics.engine': 'memory' } }).settings);
   t.deepEqual(defaults, { ...TOPIC_DEFAULTS, engine: 'memory' });
   t.true(checkTopicSettings({ ...defaults }).ok);
 });
 
-test('every setting is shown as a person would write it, with where it comes from', (t) => {
+test('effective settings are shown with units and origin', (t) => {
   const shown = settingsInForce(resolveSettings({ ...file('memory: 1GiB\n'), flags: { shards: 2 } }));
   t.is(shown.length, settingKeys.length);
   const of = (key: string): unknown => shown.find((one) => one.key === key);
@@ -355,7 +381,7 @@ test('every setting is shown as a person would write it, with where it comes fro
   t.deepEqual(of('shards'), { key: 'shards', value: 2, text: '2', from: 'flag', where: '--shards' });
 });
 
-test('loadSettings reads the named file, and misses it by name', async (t) => {
+test('loadSettings reads the named file and reports a missing one', async (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'callboard-config-'));
   t.teardown(() => rmSync(folder, { recursive: true }));
   const path = join(folder, 'mine.yaml');
@@ -368,7 +394,7 @@ test('loadSettings reads the named file, and misses it by name', async (t) => {
   t.deepEqual(error.problems, [{ where: missing, key: '', message: 'the settings file cannot be read (ENOENT)' }]);
 });
 
-test('whatever the file says, the answer is settings or a list of problems', (t) => {
+test('any file content yields either settings or a ConfigError', (t) => {
   const anything = fc.oneof(
     fc.string(),
     fc.json(),

@@ -1,5 +1,5 @@
-/** How much of a test that could go on for ever: a little in `npm test`, all of it in `npm run test:long`. */
+/** Selects test sizes: small by default, and full when TEST_LONG is set. */
 export const LONG: boolean = process.env.TEST_LONG === '1';
 
-/** @returns `ordinary`, or `long` when there is time. */
+/** Returns `long` under TEST_LONG, otherwise `ordinary`. */
 export const sized = (ordinary: number, long: number): number => (LONG ? long : ordinary);

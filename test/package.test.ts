@@ -1,6 +1,6 @@
 /**
- * Judges what is published: packed as npm would, installed into an empty folder, used from there by every Node at hand.
- * The client's example is the README's, word for word. More Nodes are named in NODES_TO_TEST, paths with colons between.
+ * Packs the package, installs it into an empty project and runs it, with the documentation's examples, on every
+ * available Node version. NODES_TO_TEST lists additional Node binaries, separated by colons.
  */
 import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -9,6 +9,7 @@ import { tmpdir } from 'node:os';
 import { delimiter, join } from 'node:path';
 import { promisify } from 'node:util';
 import anyTest, { type TestFn } from 'ava';
+import { LONG } from './long.ts';
 import { freePort } from './node/harness.ts';
 import { root } from './source.ts';
 
@@ -20,8 +21,6 @@ interface Installed {
 interface Runtime {
   readonly path: string;
   readonly version: string;
-  /** New enough for the broker. */
-  readonly broker: boolean;
 }
 
 const test = anyTest as TestFn<Installed>;
@@ -38,7 +37,7 @@ test.before(async (t) => {
 
 test.after.always((t) => rmSync(t.context.folder, { recursive: true, force: true }));
 
-/** npm, with a clear text where the registry is out of reach. */
+/** Runs npm and includes its output in the error. */
 async function npm(args: readonly string[], cwd: string): Promise<void> {
   try {
     await run('npm', args, { cwd, maxBuffer: 2 ** 26 });
@@ -48,7 +47,7 @@ async function npm(args: readonly string[], cwd: string): Promise<void> {
   }
 }
 
-/** This Node, the one that stands on the PATH behind the project's own, and those that were named. */
+/** Returns the current Node, the system's Node and those in NODES_TO_TEST. */
 async function runtimes(): Promise<Runtime[]> {
   const file = process.platform === 'win32' ? 'node.exe' : 'node';
   const folders = (process.env.PATH ?? '').split(delimiter).filter((one) => !one.includes('node_modules'));
@@ -58,8 +57,7 @@ async function runtimes(): Promise<Runtime[]> {
   for (const path of [process.execPath, ...outside.slice(0, 1), ...named]) {
     const { stdout } = await run(path, ['--version']);
     const version = stdout.trim();
-    const [major = 0, minor = 0] = version.slice(1).split('.').map(Number);
-    found.set(version, { path, version, broker: major > 22 || (major === 22 && minor >= 15) });
+    found.set(version, { path, version });
   }
   return [...found.values()];
 }
@@ -67,11 +65,11 @@ async function runtimes(): Promise<Runtime[]> {
 interface Broker {
   readonly server: string;
   readonly child: ChildProcess;
-  /** Its exit code, heard of from the start. */
+  /** Resolves to the exit code. */
   readonly ended: Promise<unknown>;
 }
 
-/** `callboard start` as it was installed, on free ports. */
+/** Runs the installed `callboard start` on free ports. */
 async function startBroker(folder: string, node: string, data: string): Promise<Broker> {
   const port = await freePort();
   const ports = ['--native-port', String(port), '--kafka-port', '0', '--admin-port', '0'];
@@ -90,84 +88,86 @@ function stop({ child, ended }: Broker): Promise<unknown> {
   return ended;
 }
 
-/** The README's first block of JavaScript that imports `specifier`. */
-function exampleOf(specifier: string): string {
-  const readme = readFileSync(join(root, 'README.md'), 'utf8');
-  const blocks = [...readme.matchAll(/^```js\n([\s\S]*?)^```/gm)].map(([, code]) => code ?? '');
-  return blocks.find((code) => code.includes(`from '${specifier}'`)) ?? '';
-}
+/** Returns the first JavaScript code block of a documentation page. */
+const exampleIn = (page: string): string =>
+  /^```js\n([\s\S]*?)^```/m.exec(readFileSync(join(root, page), 'utf8'))?.[1] ?? '';
 
-test.serial('start, pub and sub run as installed, and the example of the README on every Node', async (t) => {
+const tsc = (cwd: string, args: string): Promise<unknown> =>
+  run(process.execPath, [join(root, 'node_modules', 'typescript', 'bin', 'tsc'), '--noEmit', ...args.split(' ')], {
+    cwd,
+  });
+
+test.serial('the broker, the CLI, zstd and the README example work on every Node', async (t) => {
   const { folder, nodes } = t.context;
   const bin = join(folder, 'node_modules', 'callboard', 'bin', 'callboard.js');
-  writeFileSync(join(folder, 'example.js'), exampleOf('callboard'));
-  for (const host of nodes.filter((node) => node.broker)) {
-    const broker = await startBroker(folder, host.path, `data-${host.version}`);
+  writeFileSync(join(folder, 'example.js'), exampleIn('README.md'));
+  for (const { path, version } of nodes) {
+    const broker = await startBroker(folder, path, version);
     t.teardown(() => stop(broker));
-    const env = { ...process.env, CALLBOARD_SERVER: broker.server };
-    for (const node of nodes) {
-      const on = `${node.version} with a broker on ${host.version}`;
-      const { stdout } = await run(node.path, ['example.js'], { cwd: folder, env, timeout: 60_000 });
-      t.regex(stdout, /^stored in partition \d at offset \d+\n\d\/\d+: hello\n$/, on);
-      await run(node.path, [bin, 'pub', 'commands', `from ${node.version}`], { cwd: folder, env, timeout: 60_000 });
+    const options = { cwd: folder, env: { ...process.env, CALLBOARD_SERVER: broker.server }, timeout: 60_000 };
+    const cli = async (args: string, node = path): Promise<string> =>
+      (await run(node, [bin, ...args.split(' ')], options)).stdout;
+    for (const offset of [0, 1]) {
+      const { stdout } = await run(path, ['example.js'], options);
+      t.regex(stdout, new RegExp(`^stored in partition \\d at offset ${offset}\n\\d/${offset}: hello\n$`), version);
     }
-    const count = String(nodes.length);
-    const sub = [bin, 'sub', 'commands', '--from', 'beginning', '--count', count, '--json'];
-    const { stdout } = await run(host.path, sub, { cwd: folder, env, timeout: 60_000 });
-    const values = stdout
-      .trim()
-      .split('\n')
-      .map((line) => JSON.parse(line).value);
-    t.deepEqual(values.sort(), nodes.map((node) => `from ${node.version}`).sort());
-    t.is(await stop(broker), 0);
-  }
-});
-
-test.serial('a node is embedded as installed', async (t) => {
-  const { folder, nodes } = t.context;
-  writeFileSync(join(folder, 'embedded.js'), exampleOf('callboard/node'));
-  for (const node of nodes.filter((one) => one.broker)) {
-    const { stdout } = await run(node.path, ['embedded.js'], { cwd: folder, timeout: 60_000 });
-    t.is(stdout, 'stored at offset 0\n', node.version);
-  }
-});
-
-test.serial('an old Node is told what the broker needs', async (t) => {
-  const { folder, nodes } = t.context;
-  const bin = join(folder, 'node_modules', 'callboard', 'bin', 'callboard.js');
-  writeFileSync(join(folder, 'embedded.js'), exampleOf('callboard/node'));
-  const old = nodes.filter((node) => !node.broker);
-  if (old.length === 0) t.log('no Node below 22.15 is at hand: name one in NODES_TO_TEST');
-  for (const node of old) {
-    const failure = await t.throwsAsync<Error & { code?: number; stderr?: string }>(
-      run(node.path, [bin, 'start'], { cwd: folder }),
+    // A compacted topic makes the broker decompress each batch, in its job pool.
+    await cli('topic create keyed --set cleanup=compact');
+    const values = nodes.map((node) => node.version.repeat(100));
+    for (const [index, node] of nodes.entries())
+      await cli(`pub keyed --key k --compression zstd ${values[index]}`, node.path);
+    const lines = await cli(`sub keyed --from beginning --count ${nodes.length} --json`);
+    t.deepEqual(
+      lines
+        .trim()
+        .split('\n')
+        .map((line) => JSON.parse(line).value),
+      values,
     );
-    t.is(failure?.code, 1);
-    t.regex(failure?.stderr ?? '', /the broker needs Node 22\.15 or newer; this is \d+/);
-    const embedded = await t.throwsAsync<Error & { stderr?: string }>(run(node.path, ['embedded.js'], { cwd: folder }));
-    t.regex(embedded?.stderr ?? '', /the broker needs Node 22\.15 or newer; this is \d+/);
+    t.is(await stop(broker), 0);
+    await t.notThrowsAsync(cli(`log verify ${version}`));
+    t.regex(await cli('--version'), /^\d+\.\d+\.\d+\n$/);
   }
-  const { stdout } = await run(process.execPath, [bin, '--version']);
-  t.regex(stdout, /^\d+\.\d+\.\d+\n$/);
 });
 
-test.serial('the package carries types that a strict program compiles against', async (t) => {
+test.serial('the embedding example works with import and with require on every Node', async (t) => {
+  const { folder, nodes } = t.context;
+  const example = exampleIn('docs/getting-started.md');
+  const required = example.replace(/^import (.*) from (.*);/gm, 'const $1 = require($2);');
+  writeFileSync(join(folder, 'embedded.js'), example);
+  writeFileSync(join(folder, 'embedded.cjs'), `(async () => {${required}})();`);
+  const runs = nodes.flatMap(({ path }) => [
+    [path, 'embedded.js'],
+    [path, 'embedded.cjs'],
+  ]);
+  // Like Jest, this cannot require an ES module.
+  runs.push([process.execPath, '--no-experimental-require-module', 'embedded.cjs']);
+  for (const [node = '', ...args] of runs)
+    t.is((await run(node, args, { cwd: folder, timeout: 60_000 })).stdout, 'stored at offset 0\n', `${node} ${args}`);
+});
+
+test.serial('the types compile in ES module and CommonJS projects that install nothing else', async (t) => {
   const { folder } = t.context;
-  writeFileSync(
-    join(folder, 'typed.ts'),
-    "import { connect, type Message } from 'callboard';\nexport const read = async (): Promise<Message | undefined> => {\n  const client = await connect();\n  const [message] = await client.reader({ topic: 'orders' }).poll();\n  return message;\n};\n",
+  const program = `import { connect, type Message } from 'callboard'; import { startNode } from 'callboard/node';
+    export async function read(): Promise<readonly Message[]> {
+      const client = await connect({ server: (await startNode({ shards: 1 })).native });
+      return client.reader({ topic: 'orders' }).poll();
+    }`;
+  for (const name of ['typed.mts', 'typed.cts']) writeFileSync(join(folder, name), program);
+  await t.notThrowsAsync(tsc(folder, '--strict --lib es2020 --module node16 typed.mts typed.cts'));
+  await t.notThrowsAsync(tsc(folder, '--strict --lib es2020 --module commonjs typed.cts'));
+});
+
+test.serial('the source uses only JavaScript built-ins that Node 20 has', async (t) => {
+  await t.notThrowsAsync(
+    tsc(root, '-p tsconfig.build.json --lib es2023,es2024.string,es2024.sharedmemory,esnext.disposable'),
   );
-  const flags = [
-    '--noEmit',
-    '--strict',
-    '--module',
-    'nodenext',
-    '--target',
-    'es2023',
-    '--lib',
-    'es2024,esnext.disposable',
-  ];
-  const types = ['--typeRoots', join(root, 'node_modules', '@types'), '--types', 'node'];
-  const tsc = join(root, 'node_modules', 'typescript', 'bin', 'tsc');
-  await t.notThrowsAsync(run(process.execPath, [tsc, ...flags, ...types, 'typed.ts'], { cwd: folder }));
+});
+
+// Slow, because npm installs all development dependencies in order to build.
+(LONG ? test.serial : test.serial.skip)('an install from a git URL is built and runs', async (t) => {
+  const folder = mkdtempSync(join(t.context.folder, 'git-'));
+  writeFileSync(join(folder, 'package.json'), '{}');
+  await npm(['install', '--prefer-offline', '--no-audit', '--no-fund', `git+file://${root}`], folder);
+  t.is(await stop(await startBroker(folder, process.execPath, 'data')), 0);
 });

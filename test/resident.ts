@@ -1,26 +1,26 @@
-/** Resident memory of a test's process with a node in it, without what the test holds for itself. */
+/** Tracks the peak resident memory of a process with an embedded node, excluding the test's own data. */
 import type { ExecutionContext } from 'ava';
 import { MIB } from '../src/model/limits.ts';
 
-/** What nodes in tests get as their setting `memory`: resident memory stays below it. */
+/** The `memory` setting of the node under test. */
 export const MEMORY_BYTES = 384 * MIB;
 const SAMPLE_MS = 50;
 
 export class Resident {
-  /** MiB. */
+  /** Peak resident memory in MiB. */
   #peak = 0;
   readonly #own: () => number;
   readonly #timer: NodeJS.Timeout;
 
-  /** @param own bytes that are the test's. */
+  /** @param own returns the number of bytes that the test itself holds. */
   constructor(own: () => number) {
     this.#own = own;
-    this.#timer = setInterval(() => this.#look(), SAMPLE_MS);
+    this.#timer = setInterval(() => this.#sample(), SAMPLE_MS);
   }
 
   end(): void {
     clearInterval(this.#timer);
-    this.#look();
+    this.#sample();
   }
 
   judge(t: ExecutionContext): void {
@@ -28,7 +28,7 @@ export class Resident {
     t.log(`at most ${this.#peak.toFixed(0)} MiB`);
   }
 
-  #look(): void {
+  #sample(): void {
     this.#peak = Math.max(this.#peak, (process.memoryUsage.rss() - this.#own()) / MIB);
   }
 }

@@ -1,7 +1,4 @@
-/**
- * The sources as the judges see them: which files there are, what they import, and their syntax tree without types.
- * Reads files; judges nothing itself.
- */
+/** Lists and parses the project's source files for the style, architecture and docs tests. */
 import { readdirSync, readFileSync } from 'node:fs';
 import { stripTypeScriptTypes } from 'node:module';
 import { join } from 'node:path';
@@ -9,10 +6,10 @@ import { type Comment, type Node, parse } from 'acorn';
 
 export const root = join(import.meta.dirname, '..');
 
-/** Folders that hold no sources of ours. */
+/** Folders with dependencies or generated files. */
 const FOREIGN = new Set(['node_modules', 'dist', 'data']);
 
-/** Paths under `folder`, relative to the root, with `/`; folders end with one. Hidden ones are left out. */
+/** Lists non-hidden paths under `folder` recursively, relative to the root. Folder paths end in a slash. */
 export function tree(folder = ''): string[] {
   const paths: string[] = [];
   for (const entry of readdirSync(join(root, folder), { withFileTypes: true })) {
@@ -37,7 +34,6 @@ export function sources(): Source[] {
 }
 
 export interface Import {
-  /** As written. */
   readonly specifier: string;
   readonly line: number;
 }
@@ -49,7 +45,7 @@ const IMPORTS = [
   /\bimport\.meta\.resolve\(\s*'([^']+)'/g,
 ];
 
-/** What a file asks for: types too, and modules loaded by URL. Examples in comments don't count. */
+/** Finds a file's imports, including type imports and modules loaded by URL, but not examples in comments. */
 export function importsOf({ text }: Source): Import[] {
   const code = text.replace(/^\s*(\/\*|\*|\/\/).*$/gm, '');
   const found: Import[] = [];
@@ -65,11 +61,11 @@ export function importsOf({ text }: Source): Import[] {
 export interface Tree {
   readonly program: Node;
   readonly comments: readonly Comment[];
-  /** All that stripping took away, and nothing else: the types, with the comments among them left out. */
+  /** The file's text with everything except TypeScript-only syntax replaced by spaces. */
   readonly types: string;
 }
 
-/** Positions and lines are those of the file, because types are replaced by blanks. */
+/** Parses a file. Types are replaced by spaces, so positions match the original text. */
 export function parseSource({ path, text }: Source): Tree {
   const comments: Comment[] = [];
   const script = path.endsWith('ts') ? withoutTypes(path, text) : text;
@@ -88,7 +84,7 @@ export function parseSource({ path, text }: Source): Tree {
   return { program, comments, types: types.replace(/\/\*[\s\S]*?\*\/|(?<=\s)\/\/.*$/gm, blank) };
 }
 
-/** Keeps the lines where they are. */
+/** Replaces text with spaces, preserving line breaks. */
 const blank = (text: string): string => text.replace(/[^\n]/g, ' ');
 
 function withoutTypes(path: string, text: string): string {
@@ -99,7 +95,7 @@ function withoutTypes(path: string, text: string): string {
   }
 }
 
-/** A node with its fields by name; acorn's own union is narrower than what a judge asks. */
+/** An AST node whose fields can be read without narrowing its type. */
 export type Shape = Node & Readonly<Record<string, unknown>>;
 
 /** Calls `visit` for every node below and including `node`, parents first. */

@@ -1,6 +1,5 @@
 /**
- * Judges style, so that no review has to: lengths, opening comments, names, and constructs that hide mistakes.
- * Says nothing about whether the code is right.
+ * Style rules that Biome does not cover: file and function length, header comments, file names and swallowed errors.
  */
 import test from 'ava';
 import { lineOf, linesOf, parseSource, type Shape, type Source, sources, type Tree, walk } from './source.ts';
@@ -8,20 +7,22 @@ import { lineOf, linesOf, parseSource, type Shape, type Source, sources, type Tr
 const FILE_LINES_MAX = 800;
 const FUNCTION_LINES_MAX = 100;
 
-/** Files with a function that is a table, with the reason why it is better whole. */
+/** Files exempt from the function length limit, with the reason. */
 const LONG_FUNCTIONS: Readonly<Record<string, string>> = {
   'actors/node.ts': 'the supervision tree is one literal, to be read on one screen',
 };
 
 type Rule = (source: Source, tree: Tree) => (readonly [line: number, message: string])[];
 
-const opening: Rule = ({ text }) => (/^(#!.*\n)?\/\*\*/.test(text) ? [] : [[1, 'opens without a header comment']]);
+const header: Rule = ({ text }) => (/^(#!.*\n)?\/\*\*/.test(text) ? [] : [[1, 'opens without a header comment']]);
 
-/** An actor's reader wants to know how many of it there are and what it can see. */
-const whereabouts: Rule = ({ path, text }) => {
+/** An actor's header must state where it runs and which state it can see. */
+const actorHeader: Rule = ({ path, text }) => {
   if (!path.startsWith('actors/') || !/:\s*ActorFactory\b|implements Actor\b/.test(text)) return [];
   const head = text.slice(0, text.indexOf('*/'));
-  return /Lives on: /.test(head) && /View: /.test(head) ? [] : [[1, 'an actor says "Lives on: … View: …" at its head']];
+  return /Lives on: /.test(head) && /View: /.test(head)
+    ? []
+    : [[1, 'an actor header must contain "Lives on: … View: …"']];
 };
 
 const length: Rule = ({ path, text }) => {
@@ -37,11 +38,11 @@ const functionLength: Rule = ({ path }, { program }) =>
     )
     .map((node) => [lineOf(node), `a function of ${linesOf(node)} lines; ${FUNCTION_LINES_MAX} at most`]);
 
-const silence: Rule = (_source, { program }) => {
+const swallowedErrors: Rule = (_source, { program }) => {
   const found: [number, string][] = [];
   walk(program, (node) => {
     if (node.type === 'CatchClause' && isEmpty(node.body)) found.push([lineOf(node), 'an empty catch']);
-    if (isSilentRejection(node)) found.push([lineOf(node), 'a rejection that nobody hears']);
+    if (isSilentRejection(node)) found.push([lineOf(node), 'a swallowed rejection']);
     if (node.type === 'SwitchCase' && node.test === null && isSilent(node.consequent as Shape[]))
       found.push([lineOf(node), 'a silent default; name the cases, end with unreachable()']);
   });
@@ -50,7 +51,7 @@ const silence: Rule = (_source, { program }) => {
 
 const types: Rule = ({ text }, { types }) => accessModifiers(text, types);
 
-/** A constructor has no other way to be private. */
+/** Reports access modifiers, except on constructors, which have no #private form. */
 function accessModifiers(text: string, types: string): [number, string][] {
   const lines = text.split('\n');
   const found = matches(
@@ -61,12 +62,14 @@ function accessModifiers(text: string, types: string): [number, string][] {
   return found.filter(([line]) => !/\bprivate constructor\b/.test(lines[line - 1] ?? ''));
 }
 
-/** What tells a tool to look away, or admits that something is missing. Put together, so that this file is clean. */
-const EXCUSES = new RegExp(
+/**
+ * Matches type-check suppressions and unfinished-work markers. The words are split so that this file does not match.
+ */
+const MARKERS = new RegExp(
   `@ts-(${'ignore'}|nocheck|expect-error\\s*$)|\\b(TO${'DO'}|FIX${'ME'}|XX${'X'}|HA${'CK'})\\b`,
 );
 
-const excuses: Rule = ({ text }) => matches(text, EXCUSES, 'an excuse instead of a solution');
+const markers: Rule = ({ text }) => matches(text, MARKERS, 'a suppression or unfinished-work marker');
 
 const names: Rule = ({ path }) => {
   const found: [number, string][] = [];
@@ -76,9 +79,9 @@ const names: Rule = ({ path }) => {
   return found;
 };
 
-const rules: readonly Rule[] = [opening, whereabouts, length, functionLength, silence, types, excuses, names];
+const rules: readonly Rule[] = [header, actorHeader, length, functionLength, swallowedErrors, types, markers, names];
 
-function judge(source: Source): string[] {
+function checkStyle(source: Source): string[] {
   const tree = parseSource(source);
   const found = rules.flatMap((rule) => rule(source, tree));
   return found.map(([line, message]) => `${source.path}:${line}: ${message}`);
@@ -96,7 +99,7 @@ function functionsOf(program: unknown): Shape[] {
 
 const isEmpty = (body: unknown): boolean => (body as { body?: unknown[] }).body?.length === 0;
 
-/** `.catch(() => {})` and its like. */
+/** Detects a `.catch()` call with an empty handler. */
 function isSilentRejection(node: Shape): boolean {
   if (node.type !== 'CallExpression') return false;
   const { property } = node.callee as Shape;
@@ -104,7 +107,7 @@ function isSilentRejection(node: Shape): boolean {
   return (property as Shape | undefined)?.name === 'catch' && handler?.body !== undefined && isEmpty(handler.body);
 }
 
-/** Nothing, or nothing but leaving. */
+/** Whether a switch case is empty or contains only a bare break or return. */
 function isSilent(statements: readonly Shape[]): boolean {
   const [first] = statements;
   if (statements.length === 1 && first?.type === 'BlockStatement') return isSilent(first.body as Shape[]);
@@ -118,40 +121,40 @@ function matches(text: string, pattern: RegExp, what: string): [number, string][
 
 const all = sources();
 
-test('every file keeps to the house style', (t) => {
+test('every file follows the style rules', (t) => {
   t.true(all.length > 10);
-  t.deepEqual(all.flatMap(judge), []);
+  t.deepEqual(all.flatMap(checkStyle), []);
 });
 
 const HEAD = '/** What it is. */\n';
-const judged = (body: string, path = 'src/log/a.ts'): string[] => judge({ path, text: HEAD + body });
+const checkBody = (body: string, path = 'src/log/a.ts'): string[] => checkStyle({ path, text: HEAD + body });
 
-test('the judge sees each planted violation', (t) => {
+test('each style rule detects a violation', (t) => {
   const planted: [string, RegExp][] = [
     ['f();\n'.repeat(FILE_LINES_MAX), /801 lines; 800 at most/],
     [`export function f() {\n${'  f();\n'.repeat(FUNCTION_LINES_MAX - 1)}}`, /a function of 101 lines/],
     ['try { f(); } catch {}', /empty catch/],
     ['try { f(); } catch (error) {\n  // never mind\n}', /empty catch/],
-    ['p.catch(() => {});', /nobody hears/],
-    ['p.catch(function (error) {});', /nobody hears/],
+    ['p.catch(() => {});', /swallowed/],
+    ['p.catch(function (error) {});', /swallowed/],
     ['switch (x) { case 1: f(); default: }', /silent default/],
     ['switch (x) { case 1: f(); break; default: break; }', /silent default/],
     ['function f() { switch (x) { case 1: f(); default: { return; } } }', /silent default/],
     ['class A { private b = 1; }', /access modifier/],
-    [`// @ts-${'ignore'}\nconst a = 1;`, /excuse/],
-    [`// TO${'DO'}: more\nconst a = 1;`, /excuse/],
+    [`// @ts-${'ignore'}\nconst a = 1;`, /marker/],
+    [`// TO${'DO'}: more\nconst a = 1;`, /marker/],
   ];
   for (const [body, message] of planted) {
-    const [first, ...others] = judged(body);
+    const [first, ...others] = checkBody(body);
     t.regex(first ?? 'nothing found', message, body);
     t.deepEqual(others, [], body);
   }
-  t.regex(judge({ path: 'src/a.ts', text: 'const a = 1;' })[0] ?? '', /opens without/);
-  t.regex(judged('', 'src/logSegment.ts')[0] ?? '', /lower case/);
-  t.regex(judged('export const make: ActorFactory<Inbox> = f;', 'actors/a.ts')[0] ?? '', /Lives on/);
+  t.regex(checkStyle({ path: 'src/a.ts', text: 'const a = 1;' })[0] ?? '', /opens without/);
+  t.regex(checkBody('', 'src/logSegment.ts')[0] ?? '', /lower case/);
+  t.regex(checkBody('export const make: ActorFactory<Inbox> = f;', 'actors/a.ts')[0] ?? '', /Lives on/);
 });
 
-test('the judge lets pass what is fine', (t) => {
+test('the style rules accept valid code', (t) => {
   const fine = [
     '// any day, anywhere\nconst a = "any";',
     'interface A {\n  /** For any reader: any. */\n  anyone: string;\n  any: string;\n}',
@@ -164,6 +167,6 @@ test('the judge lets pass what is fine', (t) => {
     "type A = 'any' | 'none';",
     'class A { private constructor() {} }',
   ];
-  for (const body of fine) t.deepEqual(judged(body), [], body);
-  t.deepEqual(judge({ path: 'bin/a.js', text: '#!/usr/bin/env node\n/** What it is. */\nf();\n' }), []);
+  for (const body of fine) t.deepEqual(checkBody(body), [], body);
+  t.deepEqual(checkStyle({ path: 'bin/a.js', text: '#!/usr/bin/env node\n/** What it is. */\nf();\n' }), []);
 });

@@ -1,10 +1,11 @@
 /** The admin HTTP server: read-only health checks and Prometheus metrics. Every request is limited in size and time. */
 import type { IncomingMessage, Server, ServerResponse } from 'node:http';
+import { createRequire } from 'node:module';
 import type { AddressInfo, Socket } from 'node:net';
 import type { Metric, Metrics } from './metrics.ts';
 
 // An ES import would also load Node's fetch and WebSocket clients, which costs 20 ms and 3 MiB at startup.
-const { createServer } = process.getBuiltinModule('node:http');
+const { createServer }: typeof import('node:http') = createRequire(import.meta.url)('node:http');
 
 export type { Metric } from './metrics.ts';
 

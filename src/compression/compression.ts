@@ -1,7 +1,7 @@
 /**
  * Kafka's four batch codecs: gzip, snappy (xerial framing, or raw on input), LZ4 frames and zstd. Decompression
- * enforces its size limit before or while producing output. The snappy and LZ4 packages load on first use; zstd needs
- * Node 22.15.
+ * enforces its size limit before or while producing output. The snappy and LZ4 packages load on first use; zstd falls
+ * back to WebAssembly before Node 22.15.
  */
 import { createRequire } from 'node:module';
 import * as zlib from 'node:zlib';
@@ -11,11 +11,13 @@ import { KIB } from '../model/limits.ts';
 import type { Decompress } from '../model/record.ts';
 import { lz4FrameContentBytes } from './lz4-frame.ts';
 import { frameSnappy, unframeSnappy } from './snappy-frame.ts';
+import { compressZstd, decompressZstd } from './zstd-wasm.ts';
 
 export type CompressionCodec = Exclude<Codec, 'none'>;
 export type Compress = (bytes: Uint8Array) => Uint8Array;
 
 const require = createRequire(import.meta.url);
+const ZLIB_HAS_ZSTD = typeof zlib.zstdCompressSync === 'function';
 
 /** Returns the codec's compressor, or a fault if it is unavailable in this process. */
 export function compressorFor(codec: CompressionCodec): Result<Compress> {
@@ -39,8 +41,6 @@ export const decompress: Decompress = (codec, bytes, bytesMax) => {
 
 /** Returns the reason why the codec is unavailable, or null. */
 function missingCodec(codec: CompressionCodec): string | null {
-  if (codec === 'zstd' && typeof zlib.zstdCompressSync !== 'function')
-    return `zstd needs Node 22.15 or newer; this is ${process.version}`;
   const name = codec === 'snappy' ? 'snappy' : codec === 'lz4' ? 'lz4-napi' : null;
   if (name === null) return null;
   try {
@@ -64,7 +64,7 @@ export function compress(codec: CompressionCodec, bytes: Uint8Array): Uint8Array
     case 'lz4':
       return lz4().compressFrameSync(bufferOf(bytes));
     case 'zstd':
-      return zlib.zstdCompressSync(bytes);
+      return ZLIB_HAS_ZSTD ? zlib.zstdCompressSync(bytes) : compressZstd(bytes);
   }
 }
 
@@ -79,8 +79,11 @@ function decompressWith(codec: CompressionCodec, bytes: Uint8Array, bytesMax: nu
       if (length < 0) return failed('CORRUPT_BATCH', 'lz4: malformed or truncated frame');
       return length > bytesMax ? tooLarge(codec, bytesMax) : ok(lz4().decompressFrameSync(bufferOf(bytes)));
     }
-    case 'zstd':
-      return ok(zlib.zstdDecompressSync(bytes, bounded(bytes, bytesMax)));
+    case 'zstd': {
+      if (ZLIB_HAS_ZSTD) return ok(zlib.zstdDecompressSync(bytes, bounded(bytes, bytesMax)));
+      const output = decompressZstd(bytes, bytesMax);
+      return output === null ? tooLarge(codec, bytesMax) : ok(output);
+    }
   }
 }
 

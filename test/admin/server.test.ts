@@ -1,4 +1,4 @@
-/** Judges the admin server from outside: routes, refusals, limits, and that a broken view does not end it. */
+/** Tests the admin server over HTTP: routes, error responses and limits. */
 import { spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { connect } from 'node:net';
@@ -6,14 +6,14 @@ import test, { type ExecutionContext } from 'ava';
 import { type Admin, type Metric, type NodeView, startAdmin } from '../../src/admin/server.ts';
 import { freePort } from '../node/harness.ts';
 
-interface Bench {
+interface Fixture {
   readonly admin: Admin;
   readonly url: string;
   reason: string | null;
   metrics: readonly Metric[];
 }
 
-async function bench(t: ExecutionContext, port = 0): Promise<Bench> {
+async function bench(t: ExecutionContext, port = 0): Promise<Fixture> {
   const state = { reason: null as string | null, metrics: [] as readonly Metric[] };
   const view: NodeView = { unready: () => state.reason, metrics: () => state.metrics };
   const admin = await startAdmin({ host: '127.0.0.1', port, view });
@@ -21,7 +21,7 @@ async function bench(t: ExecutionContext, port = 0): Promise<Bench> {
   return Object.assign(state, { admin, url: `http://127.0.0.1:${admin.port}` });
 }
 
-/** Sends bytes as they are and answers all that comes back until the connection ends. */
+/** Sends raw bytes and returns everything received until the connection closes. */
 function raw(port: number, bytes: string): Promise<string> {
   return new Promise((resolve, reject) => {
     let answer = '';
@@ -37,7 +37,7 @@ function raw(port: number, bytes: string): Promise<string> {
   });
 }
 
-test('health is told: live always, ready with a reason when not', async (t) => {
+test('liveness always succeeds, and a failed readiness check gives the reason', async (t) => {
   const node = await bench(t);
   const live = await fetch(`${node.url}/health/live`);
   t.is(live.status, 200);
@@ -50,7 +50,7 @@ test('health is told: live always, ready with a reason when not', async (t) => {
   t.is((await fetch(`${node.url}/health/live`)).status, 200);
 });
 
-test('metrics are read anew for each scrape and labelled by shard', async (t) => {
+test('metrics are refreshed on each scrape and labelled by shard', async (t) => {
   const node = await bench(t);
   const appended = { name: 'partition.bytes-appended', kind: 'counter', help: 'Bytes.' } as const;
   node.metrics = [
@@ -69,7 +69,7 @@ test('metrics are read anew for each scrape and labelled by shard', async (t) =>
   t.regex(await (await fetch(`${node.url}/metrics`)).text(), /appended_total\{shard="0"\} 6$/m);
 });
 
-test('other paths and methods are refused with what there is', async (t) => {
+test('unknown paths and methods are rejected with the list of routes', async (t) => {
   const node = await bench(t);
   for (const path of ['/', '/health', '/metrics/x', '/__proto__', '/constructor', '/../etc/passwd']) {
     const answer = await fetch(node.url + path);
@@ -84,7 +84,7 @@ test('other paths and methods are refused with what there is', async (t) => {
   t.is(await head.text(), '');
 });
 
-test('a view that throws is answered with 500, and the server goes on', async (t) => {
+test('a view that throws causes a 500 and the server keeps running', async (t) => {
   const view: NodeView = {
     unready: () => null,
     metrics: () => {
@@ -99,7 +99,7 @@ test('a view that throws is answered with 500, and the server goes on', async (t
   t.is((await fetch(`http://127.0.0.1:${admin.port}/health/ready`)).status, 200);
 });
 
-test('bodies, long headers and garbage end their connection with the stated answer, unread', async (t) => {
+test('request bodies, oversized headers and garbage get an error status and close the connection', async (t) => {
   const { admin } = await bench(t);
   const line = 'GET /metrics HTTP/1.1\r\nhost: x\r\n';
   t.regex(await raw(admin.port, `${line}content-length: 1000000\r\n\r\nxx`), /^HTTP\/1\.1 413 /);
@@ -109,19 +109,19 @@ test('bodies, long headers and garbage end their connection with the stated answ
   t.regex(await raw(admin.port, `${line}connection: close\r\n\r\n`), /^HTTP\/1\.1 200 /);
 });
 
-test('a request that never ends is ended', async (t) => {
+test('an incomplete request times out', async (t) => {
   const { admin } = await bench(t);
   const started = performance.now();
   const answer = await raw(admin.port, 'GET /metrics HTTP/1.1\r\nhost: x\r\n');
   t.regex(answer, /^HTTP\/1\.1 408 /);
-  t.true(performance.now() - started < 45_000, 'Node alone would wait for a minute');
+  t.true(performance.now() - started < 45_000, "Node's default timeout is one minute");
 });
 
-test('a taken port is named, and close frees it', async (t) => {
+test('a port in use is reported, and close releases the port', async (t) => {
   const { admin } = await bench(t, await freePort());
   const view: NodeView = { unready: () => null, metrics: () => [] };
   const taken = await t.throwsAsync(startAdmin({ host: '127.0.0.1', port: admin.port, view }));
-  t.regex(taken?.message ?? '', new RegExp(`cannot listen on 127\\.0\\.0\\.1:${admin.port}: another process listens`));
+  t.regex(taken?.message ?? '', new RegExp(`cannot listen on 127\\.0\\.0\\.1:${admin.port}: the port is in use`));
   await fetch(`http://127.0.0.1:${admin.port}/health/live`);
   await admin.close();
   const again = await startAdmin({ host: '127.0.0.1', port: admin.port, view });
@@ -129,22 +129,19 @@ test('a taken port is named, and close frees it', async (t) => {
   t.pass();
 });
 
-test.serial(
-  'the start of the process stays when the clock is set: a change of it looks like a new start',
-  async (t) => {
-    const node = await bench(t);
-    const startOf = async (): Promise<string | undefined> =>
-      /^process_start_time_seconds (\d+)$/m.exec(await (await fetch(`${node.url}/metrics`)).text())?.[1];
-    const before = await startOf();
-    const now = Date.now;
-    Date.now = () => now() + 10_000;
-    const after = await startOf().finally(() => {
-      Date.now = now;
-    });
-    t.truthy(before);
-    t.is(after, before);
-  },
-);
+test.serial('the process start time is unaffected by clock adjustments', async (t) => {
+  const node = await bench(t);
+  const startOf = async (): Promise<string | undefined> =>
+    /^process_start_time_seconds (\d+)$/m.exec(await (await fetch(`${node.url}/metrics`)).text())?.[1];
+  const before = await startOf();
+  const now = Date.now;
+  Date.now = () => now() + 10_000;
+  const after = await startOf().finally(() => {
+    Date.now = now;
+  });
+  t.truthy(before);
+  t.is(after, before);
+});
 
 const WITHOUT_DESCRIPTORS = `
 import { takeDescriptors } from '${new URL('../runtime/descriptors.ts', import.meta.url).href}';
@@ -155,13 +152,16 @@ takeDescriptors();
 console.log(await metrics.text().catch(String));
 `;
 
-(process.platform === 'linux' ? test : test.skip)('metrics are told when no descriptor is left, too', (t) => {
-  const limited = ['-c', 'ulimit -n 64; exec "$0" "$@"', process.execPath, '--input-type=module', '-e'];
-  const { stdout, stderr } = spawnSync('sh', [...limited, WITHOUT_DESCRIPTORS], { encoding: 'utf8' });
-  t.regex(stdout, /^callboard_requests_total\{shard="0"\} 7$/m, stderr);
-});
+(process.platform === 'linux' ? test : test.skip)(
+  'metrics are served when the process is out of file descriptors',
+  (t) => {
+    const limited = ['-c', 'ulimit -n 64; exec "$0" "$@"', process.execPath, '--input-type=module', '-e'];
+    const { stdout, stderr } = spawnSync('sh', [...limited, WITHOUT_DESCRIPTORS], { encoding: 'utf8' });
+    t.regex(stdout, /^callboard_requests_total\{shard="0"\} 7$/m, stderr);
+  },
+);
 
-test('a crowd that asks now and then, to be let stay, keeps no probe out', async (t) => {
+test('keep-alive clients at the connection limit do not lock out health probes', async (t) => {
   const { admin, url } = await bench(t);
   const crowd = Array.from({ length: 64 }, () => connect(admin.port, '127.0.0.1'));
   t.teardown(() => {
@@ -173,7 +173,7 @@ test('a crowd that asks now and then, to be let stay, keeps no probe out', async
     return once(socket, 'data');
   });
   await Promise.all(answers);
-  // as a probe does it, which is tried again before it counts
+  // Retry, as a health probe does before it reports a failure.
   const probe = (): Promise<number> =>
     fetch(`${url}/health/live`).then(
       ({ status }) => status,
@@ -182,7 +182,7 @@ test('a crowd that asks now and then, to be let stay, keeps no probe out', async
   t.true((await probe()) === 200 || (await probe()) === 200);
 });
 
-test('requests that come while a client takes no answers wait for it, and end nothing', async (t) => {
+test('pipelined requests wait while the client is not reading responses', async (t) => {
   const node = await bench(t);
   node.reason = 'x'.repeat(9_000_000);
   const socket = connect(node.admin.port, '127.0.0.1').pause();

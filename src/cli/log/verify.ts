@@ -10,7 +10,7 @@
  * opening.json is not verified either, since the node can fall back to the clock.
  */
 
-import { crc32 } from 'node:zlib';
+import { crc32 } from '@node-rs/crc32';
 import { PARTITIONS_FOLDER, parseOrphanName, parsePartitionName } from '../../log/format/paths.ts';
 import type { Finding } from '../../log/inspect/inspect.ts';
 import { readChecked } from '../../model/checked-text.ts';

@@ -101,7 +101,7 @@ test('the error for a port in use names the setting', async (t) => {
   const address = other.address();
   const port = address !== null && typeof address === 'object' ? address.port : 0;
   const error = await t.throwsAsync(startNode({ engine: 'memory', 'kafka.port': port }));
-  t.regex(error?.message ?? '', /something listens there already.*kafka\.port.*kafka\.enabled/);
+  t.regex(error?.message ?? '', /the port is in use.*kafka\.port.*kafka\.enabled/);
   await new Promise((resolve) => other.close(resolve));
 });
 

@@ -1,0 +1,41 @@
+/** Builds dist/: ES modules for everything, and a CommonJS client for Jest and Node versions that cannot require them. */
+const { execFileSync } = require('node:child_process');
+const { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } = require('node:fs');
+const { dirname, join } = require('node:path');
+
+// npm runs `prepare` for git installs and `npm pack`, but also in a clone, which runs the sources and needs no build:
+// on `npm ci`, on every `npx callboard`, and on installs that omit the compiler.
+const isOptional =
+  process.env.npm_lifecycle_event === 'prepare' && !['pack', 'publish'].includes(process.env.npm_command);
+const hasCompiler = module.paths.some((folder) => existsSync(join(folder, 'typescript')));
+if (isOptional && (!hasCompiler || ['ci', 'exec'].includes(process.env.npm_command))) process.exit(0);
+
+const root = join(__dirname, '..');
+const dist = join(root, 'dist');
+const commonjs = join(dist, 'cjs');
+const compiler = join(dirname(require.resolve('typescript/package.json')), 'bin', 'tsc');
+
+const tsc = (project) => execFileSync(process.execPath, [compiler, '-p', join(root, project)], { stdio: 'inherit' });
+const filesIn = (folder, suffix) => readdirSync(folder, { recursive: true }).filter((name) => name.endsWith(suffix));
+
+rmSync(dist, { recursive: true, force: true });
+tsc('tsconfig.build.json');
+
+// TypeScript takes a declaration's module format from the nearest package.json, so CommonJS needs its own copies.
+mkdirSync(commonjs);
+for (const name of filesIn(dist, '.d.ts')) cpSync(join(dist, name), join(commonjs, name));
+writeFileSync(join(commonjs, 'package.json'), '{ "type": "commonjs" }\n');
+
+tsc('tsconfig.cjs.json');
+for (const name of filesIn(commonjs, '.js')) {
+  const path = join(commonjs, name);
+  const code = readFileSync(path, 'utf8')
+    .replace(/^const require = .*createRequire\)\(import\.meta\.url\);$/m, '')
+    .replaceAll('import.meta.url', "require('node:url').pathToFileURL(__filename).href");
+  writeFileSync(path, code);
+}
+
+// The broker's workers are ES modules. Its exports are all async, so CommonJS can forward to them.
+const broker = JSON.stringify('../../src/node.js');
+const forward = (name) => `exports.${name} = async (...args) => (await import(${broker})).${name}(...args);\n`;
+writeFileSync(join(commonjs, 'src', 'node.js'), ['startNode', 'runNode'].map(forward).join(''));

@@ -1,0 +1,19 @@
+/** Tests the port check at startup. */
+import { once } from 'node:events';
+import { type AddressInfo, createServer } from 'node:net';
+import test from 'ava';
+import { startNode } from '../src/node.ts';
+
+test('all ports in use are reported in one error', async (t) => {
+  const ports: Record<string, number> = {};
+  for (const key of ['native.port', 'kafka.port', 'kafka.outsidePort', 'admin.port']) {
+    const server = createServer().listen(0, '127.0.0.1');
+    t.teardown(() => void server.close());
+    await once(server, 'listening');
+    ports[key] = (server.address() as AddressInfo).port;
+  }
+  const { message } = await t.throwsAsync(startNode({ engine: 'memory', ...ports }));
+  for (const [key, port] of Object.entries(ports)) t.regex(message, new RegExp(`:${port}: the port is in use.*${key}`));
+  const withoutKafka = await t.throwsAsync(startNode({ engine: 'memory', ...ports, 'kafka.enabled': false }));
+  t.is(withoutKafka.message.split('\n').length, 2);
+});
