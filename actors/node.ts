@@ -11,7 +11,7 @@ import type { StorageInit } from './journal/contract.ts';
 import { makeJournal } from './journal.ts';
 import { type ListenerInit, makeListener } from './listener.ts';
 import { type MetadataCacheInit, makeMetadataCache } from './metadata-cache.ts';
-import { makePartition } from './partition.ts';
+import { makePartition, PARTITION_DRAIN_RESTARTS } from './partition.ts';
 import { makeShardStatus } from './shard-status.ts';
 import type { TransactionsInit } from './transactions/contract.ts';
 import { makeTransactions } from './transactions.ts';
@@ -84,6 +84,7 @@ export function nodeTree(acceptingShards: (shards: number) => number, protocols:
       begins: 'demand',
       mailboxMax: 4_096,
       stops: 5,
+      drainRestarts: PARTITION_DRAIN_RESTARTS,
     },
     catalog: {
       make: makeCatalog,

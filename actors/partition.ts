@@ -55,6 +55,11 @@ type State = 'starting' | 'listing' | 'ready' | 'draining' | 'gone';
 const STARTUP_QUEUE_MAX = 10_000;
 /** Retry interval for the partition's metadata lookup. */
 const LOOKUP_RETRY_MS = 2_000;
+/**
+ * A partition that crashes during shutdown is restarted, because only its recovery can save acknowledged batches from a
+ * journal file whose fsync failed. The limit keeps a permanently broken partition from using up the shutdown timeout.
+ */
+export const PARTITION_DRAIN_RESTARTS = 3;
 
 class PartitionActor implements Actor<Inbox> {
   readonly #context: Context<Inbox>;
@@ -69,6 +74,8 @@ class PartitionActor implements Actor<Inbox> {
   readonly #startupQueue: HeldRequests;
   readonly #claim: JournalClaim;
   #drainRequested = false;
+  /** After a crash, shutdown waits for recovery: acknowledged batches may not be durable yet. */
+  #mustRecover = false;
 
   constructor(context: Context<Inbox>, partition: PartitionId, init: StorageInit) {
     this.#context = context;
@@ -119,6 +126,7 @@ class PartitionActor implements Actor<Inbox> {
         break;
       case 'drain':
         this.#drainRequested = true;
+        this.#mustRecover = message.afterCrash === true;
         break;
       default:
         this.#request(message, from);
@@ -333,7 +341,7 @@ class PartitionActor implements Actor<Inbox> {
   #advance(): void {
     const parts = this.#parts;
     if (parts === null || this.#state === 'gone') {
-      if (this.#drainRequested && this.#state === 'starting') this.#context.stop();
+      if (this.#drainRequested && this.#state === 'starting' && !this.#mustRecover) this.#context.stop();
       return;
     }
     parts.flushing.want(this.#claim.wanted);

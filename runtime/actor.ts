@@ -60,6 +60,8 @@ export interface Down extends Message {
  */
 export interface Drain extends Message {
   readonly type: 'drain';
+  /** An earlier incarnation crashed and may have left work for this one to recover. */
+  readonly afterCrash?: true;
 }
 
 export interface Actor<In extends Message = Message> {
@@ -231,6 +233,11 @@ export interface Kind {
    * last phase.
    */
   readonly stops?: number;
+  /**
+   * How often a crashed actor is still restarted during its shutdown phase, so that it can finish draining. One that
+   * runs out of restarts is reported as unfinished. If absent, a crash during shutdown just ends the actor.
+   */
+  readonly drainRestarts?: number;
   /**
    * Child kinds, with names unique in the tree. A child ends with its parent, and crashes the parent if it escalates.
    */

@@ -30,6 +30,7 @@ export interface CellView {
 }
 
 const DRAIN: Drain = { type: 'drain' };
+const DRAIN_AFTER_CRASH: Drain = { type: 'drain', afterCrash: true };
 const NOTHING_HELD: Held = { leases: 0, timers: 0, files: 0, sockets: 0, operations: 0 };
 
 export class Cell implements KernelCell {
@@ -56,6 +57,10 @@ export class Cell implements KernelCell {
   /** Earliest restart time (monotonic, ms), or null if no restart is planned. */
   #restartAt: number | null = null;
   #backoffTimer: TimerHandle | null = null;
+  /** Restarts still allowed in the shutdown phase; 0 outside it. */
+  #drainRestarts = 0;
+  /** Whether the most recently ended incarnation crashed. */
+  #endedByCrash = false;
 
   constructor(host: Host, name: string, key: string, kind: Kind, parent: Cell | null, init: unknown) {
     this.#host = host;
@@ -82,6 +87,15 @@ export class Cell implements KernelCell {
   /** True if the mailbox is being processed; false while the actor stops or waits to restart. */
   get active(): boolean {
     return this.#state === 'running' || this.#state === 'fresh';
+  }
+
+  /** For a cell that is gone: true if the actor had to finish draining but crashed instead. */
+  get failedToDrain(): boolean {
+    return this.#endedByCrash && this.kind.drainRestarts !== undefined;
+  }
+
+  get #mayStart(): boolean {
+    return this.#drainRestarts > 0 || this.#host.starts(this.kind);
   }
 
   // ---- messages
@@ -149,11 +163,15 @@ export class Cell implements KernelCell {
   // ---- starting
 
   #start(): void {
-    if (!this.#host.starts(this.kind)) {
+    if (!this.#mayStart) {
       this.#end('stopped', null);
       return;
     }
     this.#state = 'running';
+    if (this.#drainRestarts > 0) {
+      this.#drainRestarts -= 1;
+      this.enqueueReply(DRAIN_AFTER_CRASH, this.address);
+    }
     const context = new ActorContext(this.#host, this, this.address);
     this.#context = context;
     try {
@@ -184,15 +202,16 @@ export class Cell implements KernelCell {
     if (this.#context === context) this.#stopRequested = true;
   }
 
-  /** Graceful shutdown: asks a running actor to finish, and cancels any pending restart. */
+  /** Graceful shutdown: asks a running actor to finish. A pending restart needs {@link Kind.drainRestarts}. */
   drain(): void {
-    this.#restartAt = null;
-    if (this.#state === 'running') this.enqueueReply(DRAIN, this.address);
-    else this.terminate();
+    this.#drainRestarts = this.kind.drainRestarts ?? 0;
+    if (this.#state === 'running') this.enqueueReply(this.#endedByCrash ? DRAIN_AFTER_CRASH : DRAIN, this.address);
+    else if (!this.#endedByCrash || this.#drainRestarts === 0) this.terminate();
   }
 
   /** Stops the actor immediately, without a restart. */
   terminate(): void {
+    this.#drainRestarts = 0;
     this.#restartAt = null;
     if (this.#state === 'running' || this.#state === 'fresh') this.#end('stopped', null);
     else if (this.#state === 'resting') this.#remove();
@@ -213,7 +232,7 @@ export class Cell implements KernelCell {
     );
     if (directive === 'resume' && this.#actor !== null) return;
     const restarts = directive === 'restart' || directive === 'resume';
-    this.#end('crashed', restarts && this.#host.starts(this.kind) ? now + verdict.waitMs : null);
+    this.#end('crashed', restarts && this.#mayStart ? now + verdict.waitMs : null);
     if (directive !== 'escalate') return;
     const escalation = new Error(`${this.name} escalated: ${error.message}`, { cause: error });
     if (this.parent === null) this.#host.failed(escalation);
@@ -229,6 +248,8 @@ export class Cell implements KernelCell {
       this.#host.ports.logger.error({ actor: this.name, error: asError(error) }, 'actor threw in its stopped() hook');
     }
     this.#state = 'settling';
+    this.#endedByCrash = reason === 'crashed';
+    if (!this.#endedByCrash) this.#drainRestarts = 0;
     this.#actor = null;
     this.#context = null;
     this.#stopRequested = false;
@@ -254,7 +275,7 @@ export class Cell implements KernelCell {
     const wanted = this.mailbox.length > 0 && this.kind.begins === 'demand';
     const { clock } = this.#host.ports;
     const waitMs = this.#restartAt === null ? 0 : this.#restartAt - clock.monotonic();
-    if (!this.#host.starts(this.kind) || (this.#restartAt === null && !wanted)) this.#remove();
+    if (!this.#mayStart || (this.#restartAt === null && !wanted)) this.#remove();
     else if (waitMs <= 0) this.#restart();
     else {
       this.#state = 'resting';

@@ -61,6 +61,8 @@ export interface ShardView {
 /** The actors that the current shutdown phase is waiting for, and its deadline timer. */
 interface PendingShutdown {
   readonly cells: Set<Cell>;
+  /** Actors that are gone without having finished their drain. */
+  readonly failed: Cell[];
   readonly timer: TimerHandle;
   readonly done: (left: string[]) => void;
 }
@@ -258,7 +260,9 @@ export class Shard implements Host {
   gone(cell: Cell): void {
     this.router.cells.delete(cell.name);
     const shutdown = this.#shutdown;
-    if (shutdown?.cells.delete(cell) && shutdown.cells.size === 0) this.#finishPhase(shutdown);
+    if (!shutdown?.cells.delete(cell)) return;
+    if (cell.failedToDrain) shutdown.failed.push(cell);
+    if (shutdown.cells.size === 0) this.#finishPhase(shutdown);
   }
 
   failed(error: Error): void {
@@ -331,17 +335,17 @@ export class Shard implements Host {
       return;
     }
     const timer = this.ports.clock.after(deadlineMs, () => this.#finishPhase(shutdown));
-    const shutdown: PendingShutdown = { cells: new Set(cells), timer, done };
+    const shutdown: PendingShutdown = { cells: new Set(cells), failed: [], timer, done };
     this.#shutdown = shutdown;
   }
 
   /** Ends the shutdown phase and terminates the actors that have not finished. */
-  #finishPhase({ cells, timer, done }: PendingShutdown): void {
+  #finishPhase({ cells, failed, timer, done }: PendingShutdown): void {
     this.#shutdown = null;
     timer.cancel();
     const left = [...cells];
     for (const cell of left) cell.terminate();
-    done(left.map((cell) => cell.name));
+    done([...failed, ...left].map((cell) => cell.name));
   }
 
   // ---- failure of another shard

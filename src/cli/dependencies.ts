@@ -56,7 +56,7 @@ export interface RunningNode {
   readonly flushIntervalMs: number;
   /** Graceful shutdown: rejects new requests, completes in-flight ones and closes the files. */
   stop(): Promise<void>;
-  /** Resolves when the node has stopped: with the cause if it failed, or null after a requested stop. */
+  /** Resolves when the node has stopped: with an error if it failed or could not flush a partition, otherwise null. */
   readonly ended: Promise<Error | null>;
 }
 

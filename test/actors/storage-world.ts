@@ -11,7 +11,7 @@ import { PendingAppendBudget } from '../../actors/partition/held-requests.ts';
 import { CompactionLock } from '../../actors/partition/maintenance/compaction-lock.ts';
 import { PageCachePolicy } from '../../actors/partition/read/page-cache-policy.ts';
 import { ReadAheadBudget } from '../../actors/partition/read/read-ahead.ts';
-import { makePartition } from '../../actors/partition.ts';
+import { makePartition, PARTITION_DRAIN_RESTARTS } from '../../actors/partition.ts';
 import type { TransactionsRequest } from '../../actors/transactions/contract.ts';
 import type { Actor, Address, Context, Lease, Message, Supervision, Tree } from '../../runtime/actor.ts';
 import { deadLetters } from '../../runtime/dead-letters.ts';
@@ -202,6 +202,7 @@ export class StorageWorld {
         begins: 'demand',
         place: (key, shards) => Number(key) % shards,
         stops: 5,
+        drainRestarts: PARTITION_DRAIN_RESTARTS,
       },
       janitor: { make: makeJanitor, ...onShard, ...perShard, keys, stops: 4 },
       'shard-status': { make: () => ({ receive: () => {} }), ...onShard, ...perShard, keys },

@@ -51,7 +51,8 @@ async function serve(around: Surroundings, flags: StartFlags, json: boolean): Pr
   if (early !== 'asked') throw new CommandError(EXIT.failed, `the node stopped unexpectedly${reason(early)}`, LOOK);
   if (!json) console.errors.write('Stopping: finishing in-flight requests. Press Ctrl-C again to exit immediately.\n');
   await node.stop();
-  await ended;
+  const failure = await ended;
+  if (failure !== null) throw new CommandError(EXIT.failed, `the node did not stop cleanly${reason(failure)}`, LOOK);
   if (!json) console.errors.write('Stopped.\n');
 }
 

@@ -158,3 +158,51 @@ test('a partition that crashes before resending recovers its batches from the fa
     }
   }
 });
+
+/** A partition whose only record is acknowledged but not fsynced. */
+function withUnsyncedRecord(value: string): StorageWorld {
+  const world = new StorageWorld({ settings: { durability: 'interval', flushIntervalMs: 100 } });
+  if (world.appended(LAZY[0], batch([value])) !== 0) throw new Error('the append was rejected');
+  return world;
+}
+
+for (const [path, value] of [
+  ['journaled', 'small'],
+  ['directly written', 'large'.repeat(20 * KIB)],
+] as const) {
+  test(`a clean stop keeps a ${path} record if its partition crashed just after a failed fsync`, (t) => {
+    // The stop finds the partition in its restart backoff or at different stages of recovery.
+    for (const ms of [0, 3, 5, 6, 8, 12]) {
+      const world = withUnsyncedRecord(value);
+      failSync(world);
+      world.crashActor(`partition/${LAZY[0]}`);
+      world.run(ms);
+      t.deepEqual(world.stop('power'), []);
+      world.start();
+      t.deepEqual(world.readAll(LAZY[0]), [[0, value]], `stopped after ${ms} ms`);
+    }
+  });
+
+  test(`a clean stop keeps a ${path} record if journal and segment fsyncs fail while draining`, (t) => {
+    const world = withUnsyncedRecord(value);
+    for (const failing of [/^journal\//, /\.log$/])
+      world.disk.faults.add({ operations: ['sync'], path: (name) => failing.test(name), effect: EIO, times: 1 });
+    t.deepEqual(world.stop('power'), []);
+    world.start();
+    t.deepEqual(world.readAll(LAZY[0]), [[0, value]]);
+  });
+}
+
+test('a clean stop reports a partition that cannot recover, and flushes the others', (t) => {
+  const [broken, healthy] = LAZY;
+  const world = withUnsyncedRecord('at risk');
+  t.is(world.appended(healthy, batch(['safe'])), 0);
+  failSync(world);
+  const path = (name: string): boolean => name.startsWith(`partitions/${broken}/`);
+  const fault = world.disk.faults.add({ operations: ['open', 'read'], path, effect: EIO });
+  world.crashActor(`partition/${broken}`);
+  t.deepEqual(world.stop('power'), [`partition/${broken}`]);
+  fault.remove();
+  world.start();
+  t.deepEqual(world.readAll(healthy), [[0, 'safe']]);
+});

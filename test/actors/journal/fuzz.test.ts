@@ -231,7 +231,7 @@ class Run {
 
   #stop(): void {
     this.#heal();
-    // Let crashed actors restart before the stop.
+    // This harness restarts a crashed journal, but not during shutdown.
     this.#world.run(RESTART_MS);
     const kind = this.#one(['process', 'power'] as const);
     const left = this.#world.stop(kind);
