@@ -3,7 +3,7 @@ import type { Address } from '../../runtime/actor.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { ProducerEpoch, ProducerId, TopicId } from '../../src/model/ids.ts';
 import type { Quota, QuotaChange, QuotaKind, QuotaLimits } from '../../src/model/quota.ts';
-import type { OwnSettings, Topic, TopicSettings } from '../../src/model/topic.ts';
+import type { ConfigTextChange, OwnSettings, Topic, TopicSettings } from '../../src/model/topic.ts';
 import type { AlteredDefaults, DefaultsChange } from '../../src/model/topic-defaults.ts';
 
 /** A change is acknowledged after it is committed and applied by every metadata cache, so it is usable on any shard. */
@@ -15,6 +15,7 @@ export type CatalogRequest =
       readonly name: string;
       readonly partitions?: number;
       readonly settings: Partial<TopicSettings>;
+      readonly configText?: ConfigTextChange;
       readonly onDemand: boolean;
       /** Validate the request without applying it. */
       readonly validateOnly?: boolean;
@@ -25,6 +26,7 @@ export type CatalogRequest =
       readonly name: string;
       readonly partitions?: number;
       readonly settings: Partial<TopicSettings>;
+      readonly configText?: ConfigTextChange;
       readonly byDefault?: OwnSettings;
       readonly validateOnly?: boolean;
     }

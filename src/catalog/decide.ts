@@ -5,6 +5,7 @@ import { id, type PartitionId, type Timestamp } from '../model/ids.ts';
 import { CLIENT_ID_CHARS_MAX, PARTITIONS_MAX, PARTITIONS_PER_TOPIC_MAX, TOPICS_MAX } from '../model/limits.ts';
 import { QUOTAS_MAX, type Quota, type QuotaChange } from '../model/quota.ts';
 import {
+  type ConfigTextChange,
   checkName,
   checkTogether,
   checkTopicSettings,
@@ -37,6 +38,7 @@ export type CatalogChange =
       readonly name: string;
       readonly partitions?: number;
       readonly settings: Partial<TopicSettings>;
+      readonly configText?: ConfigTextChange;
       readonly onDemand: boolean;
     }
   | {
@@ -44,6 +46,7 @@ export type CatalogChange =
       readonly name: string;
       readonly partitions?: number;
       readonly settings: Partial<TopicSettings>;
+      readonly configText?: ConfigTextChange;
       /** Settings to reset to their defaults. */
       readonly byDefault?: OwnSettings;
     }
@@ -146,6 +149,7 @@ function create(catalog: Catalog, change: Create, defaults: TopicDefaults, now: 
     partitions: freshPartitions(catalog, count),
     settings: all,
     own: namesOf(settings.value),
+    ...mergeConfigText({}, change.configText, []),
     version: 1,
   };
   return ok({ records: [{ type: 'topic', topic }], topic });
@@ -172,15 +176,29 @@ function alter(catalog: Catalog, change: Alter, defaults: TopicDefaults): Result
   // The engine is immutable, so repeating it does not create an override.
   const given = namesOf(settings.value).filter((name) => name !== 'engine' && !kept.includes(name));
   const own = [...kept, ...given];
+  const { configText, ...unchanged } = before;
   const topic: Topic = {
-    ...before,
+    ...unchanged,
+    ...mergeConfigText(configText, change.configText, [...byDefault, ...namesOf(settings.value)]),
     partitions: [...before.partitions, ...freshPartitions(catalog, count - had)],
     settings: all,
     own,
     version: before.version + 1,
   };
-  const isSame = sameTopic({ ...before, own: owned }, topic);
+  const isSame =
+    sameTopic({ ...before, own: owned }, topic) && JSON.stringify(configText) === JSON.stringify(topic.configText);
   return ok(isSame ? { records: [], topic: before } : { records: [{ type: 'topic', topic }], topic });
+}
+
+/** Applies a change to a topic's config text. The old text of `replaced` settings is stale and is dropped. */
+function mergeConfigText(
+  before: Topic['configText'],
+  change: ConfigTextChange | undefined,
+  replaced: OwnSettings,
+): Pick<Topic, 'configText'> {
+  const merged = { ...before, ...Object.fromEntries(replaced.map((name) => [name, null])), ...change };
+  const entries = Object.entries(merged).filter((entry): entry is [string, string] => entry[1] !== null);
+  return entries.length === 0 ? {} : { configText: Object.fromEntries(entries) };
 }
 
 function remove(catalog: Catalog, name: string): Result<CatalogDecision> {

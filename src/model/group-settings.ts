@@ -63,3 +63,6 @@ export function checkChange(
   }
   return null;
 }
+
+/** The session timeouts that members of classic groups may request. */
+export const CLASSIC_SESSION_MS = { min: 6_000, max: 1_800_000 } as const;

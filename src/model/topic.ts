@@ -14,8 +14,8 @@ export type Engine = 'local' | 'memory';
 /** Kafka's `message.timestamp.type`: the producer's CreateTime or the broker's LogAppendTime. */
 export type Timestamps = 'create' | 'append';
 
-/** Kafka's `cleanup.policy`: delete segments by age and size, keep the latest record per key, or both. */
-export type Cleanup = 'delete' | 'compact' | 'compact,delete';
+/** Kafka's `cleanup.policy`: delete segments by age and size, keep the latest record per key, both, or neither. */
+export type Cleanup = 'delete' | 'compact' | 'compact,delete' | 'none';
 
 export interface TopicSettings {
   readonly engine: Engine;
@@ -52,6 +52,9 @@ export interface TopicSettings {
 /** Names of the settings that a topic overrides. */
 export type OwnSettings = readonly (keyof TopicSettings)[];
 
+/** Changes to {@link Topic.configText}; null removes an entry. */
+export type ConfigTextChange = Readonly<Record<string, string | null>>;
+
 export interface Topic {
   readonly id: TopicId;
   readonly name: string;
@@ -63,6 +66,11 @@ export interface Topic {
    * Settings not listed here follow changes to the defaults. Absent on topics from older versions, which follow none.
    */
   readonly own?: OwnSettings;
+  /**
+   * Kafka config values that `settings` cannot reproduce, kept for DescribeConfigs. Keyed by the name of the setting that
+   * approximates the value, or by the Kafka name if the config has no effect.
+   */
+  readonly configText?: Readonly<Record<string, string>>;
   /** Incremented whenever settings or partitions change. */
   readonly version: number;
 }
@@ -87,9 +95,17 @@ export const TOPIC_DEFAULTS: TopicSettings = {
   compression: 'producer',
 };
 
+interface SettingRule {
+  readonly allowed: string;
+  /** Inclusive range of an integer setting. */
+  readonly min?: number;
+  readonly max?: number;
+  check(value: unknown): boolean;
+}
+
 /** For each setting, a validator and a description of the allowed values. */
 export const TOPIC_SETTING_RULES: {
-  readonly [K in keyof TopicSettings]: { readonly allowed: string; check(value: unknown): boolean };
+  readonly [K in keyof TopicSettings]: SettingRule;
 } = {
   engine: choice('local', 'memory'),
   durability: choice('fsync', 'interval'),
@@ -99,10 +115,11 @@ export const TOPIC_SETTING_RULES: {
   segmentBytes: integer(MIB, GIB),
   segmentMs: integer(1_000, Number.MAX_SAFE_INTEGER),
   batchBytesMax: integer(KIB, 8 * MIB),
-  cleanup: choice('delete', 'compact', 'compact,delete'),
+  cleanup: choice('delete', 'compact', 'compact,delete', 'none'),
   tombstoneRetentionMs: integer(0, Number.MAX_SAFE_INTEGER),
   compactionLagMsMin: integer(0, Number.MAX_SAFE_INTEGER),
   compactionLagMsMax: {
+    min: 1_000,
     allowed: `-1 or a whole number from 1000 to ${Number.MAX_SAFE_INTEGER}`,
     check: (value) => value === -1 || (Number.isSafeInteger(value) && (value as number) >= 1_000),
   },
@@ -116,20 +133,21 @@ export const TOPIC_SETTING_RULES: {
   compression: choice('producer', ...CODECS),
 };
 
-function choice(...values: readonly string[]): { readonly allowed: string; check(value: unknown): boolean } {
+function choice(...values: readonly string[]): SettingRule {
   const allowed = values.map((value) => `"${value}"`).join(' or ');
   return { allowed, check: (value) => values.some((one) => one === value) };
 }
 
-function integer(least: number, most: number): { readonly allowed: string; check(value: unknown): boolean } {
+function integer(least: number, most: number): SettingRule {
   const check = (value: unknown): boolean =>
     Number.isSafeInteger(value) && (value as number) >= least && (value as number) <= most;
-  return { allowed: `a whole number from ${least} to ${most}`, check };
+  return { allowed: `a whole number from ${least} to ${most}`, min: least, max: most, check };
 }
 
-export const isCompacted = ({ cleanup }: TopicSettings): boolean => cleanup !== 'delete';
+export const isCompacted = ({ cleanup }: TopicSettings): boolean =>
+  cleanup === 'compact' || cleanup === 'compact,delete';
 /** Whether retention by age and size applies. */
-export const mayExpire = ({ cleanup }: TopicSettings): boolean => cleanup !== 'compact';
+export const mayExpire = ({ cleanup }: TopicSettings): boolean => cleanup === 'delete' || cleanup === 'compact,delete';
 
 /** Age at which a segment rolls. The maximum compaction lag caps it, because only rolled segments are compacted. */
 export function segmentMsOf(settings: TopicSettings): number {

@@ -88,6 +88,7 @@ interface Fetch<Hold> {
   readonly bytesMax: number;
   /** Which partitions without records to include in the response. */
   readonly ends: FetchRequest['ends'];
+  readonly strictLimits: boolean;
   /** The maximum wait has elapsed. */
   expired: boolean;
   /** Start no more reads, and respond with the records collected so far. */
@@ -185,11 +186,15 @@ export class FetchSession<Hold> {
     if (!of.looked) this.#seen.push(of);
     of.looked = true;
     const fetch = of.state === 'gone' ? null : this.#fetch;
-    const isLate = fetch !== null && fetch.bytes > 0 && fetch.bytes + read.bytes.length > fetch.bytesMax;
+    const isLate = fetch !== null && fetch.bytes > 0 && !fits(fetch, of, read.bytes.length);
     const isGiven = fetch !== null && !isLate && read.bytes.length > 0;
     if (isGiven) this.#give(fetch, of, read, hold);
     else if (hold !== undefined) this.effects.push({ type: 'release', hold });
-    if (isLate) this.#putOff(fetch, of);
+    if (isLate && fetch.strictLimits && of.given > 0) {
+      // The partition has had its turn. Others may still fill the response.
+      of.state = 'ready';
+      this.#spent.add(of);
+    } else if (isLate) this.#putOff(fetch, of);
     else if (of.state !== 'gone') this.#goOnBehind(of, read);
     this.#go();
     return isGiven;
@@ -269,10 +274,21 @@ export class FetchSession<Hold> {
       this.#spent.clear();
     }
     this.#number++;
-    const { bytesMin, bytesMax, waitMs, ends } = request;
+    const { bytesMin, bytesMax, waitMs, ends, strictLimits = false } = request;
     const parts = this.#untold;
     this.#untold = [];
-    this.#fetch = { token, bytesMin, bytesMax, ends, expired: waitMs === 0, cut: false, bytes: 0, parts, holds: [] };
+    this.#fetch = {
+      token,
+      bytesMin,
+      bytesMax,
+      ends,
+      strictLimits,
+      expired: waitMs === 0,
+      cut: false,
+      bytes: 0,
+      parts,
+      holds: [],
+    };
     this.#go();
   }
 
@@ -396,6 +412,11 @@ function hasGivenEnough(
  */
 const hasEnough = ({ bytes, bytesMin, bytesMax }: Fetch<unknown>, more: number): boolean =>
   bytes + more > bytesMax && 2 * bytes > bytesMax && bytes >= bytesMin;
+
+function fits(fetch: Fetch<unknown>, partition: FetchPartition, bytes: number): boolean {
+  if (fetch.strictLimits && partition.given + bytes > partition.bytesMax) return false;
+  return fetch.bytes + bytes <= fetch.bytesMax;
+}
 
 function keyOf(place: TopicIdPartition): string {
   return `${place.topic}/${place.partition}`;

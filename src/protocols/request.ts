@@ -14,7 +14,7 @@ import type {
   Timestamp,
   TopicId,
 } from '../model/ids.ts';
-import type { Topic, TopicSettings } from '../model/topic.ts';
+import type { ConfigTextChange, Topic, TopicSettings } from '../model/topic.ts';
 import type { AdministrationReply, AdministrationRequest } from './administration.ts';
 import type { ClassicReply, ClassicRequest } from './classic.ts';
 import type {
@@ -104,6 +104,8 @@ export interface FetchRequest {
   readonly ends?: 'all' | 'added';
   /** Use read_uncommitted: include open transactions and omit the list of aborted ones. */
   readonly uncommitted?: boolean;
+  /** Only the first batch of the response may exceed a partition's `bytesMax` (KIP-74). Otherwise that limit is soft. */
+  readonly strictLimits?: boolean;
   /** Closes the session and returns an empty reply. */
   readonly close?: boolean;
 }
@@ -189,6 +191,7 @@ export interface CreateTopicRequest {
   /** Defaults to the node's setting. */
   readonly partitions?: number;
   readonly settings: Partial<TopicSettings>;
+  readonly configText?: ConfigTextChange;
   /** Validate the request and return the result without applying it. */
   readonly validateOnly?: boolean;
 }
@@ -198,6 +201,7 @@ export interface AlterTopicRequest {
   /** The new partition count, which can only increase. */
   readonly partitions?: number;
   readonly settings: Partial<TopicSettings>;
+  readonly configText?: ConfigTextChange;
   /** Settings to reset to their defaults. */
   readonly byDefault?: readonly (keyof TopicSettings)[];
   /** Validate the request and return the result without applying it. */

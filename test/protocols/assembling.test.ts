@@ -1,11 +1,12 @@
-/** Chunks of any size become the frames that were sent, whatever is short on the way. */
+/** Frame reassembly from arbitrary chunks, under memory pressure and back-pressure. */
 import test from 'ava';
 import fc from 'fast-check';
 import { fault, ok } from '../../src/model/faults.ts';
 import { SHORT_FRAME_BYTES_MAX } from '../../src/model/limits.ts';
 import { Assembler, type Memory } from '../../src/protocols/assembling.ts';
+import { sized } from '../long.ts';
 
-/** Frames of a toy protocol: four bytes of length in all, then what it is filled with. */
+/** A toy protocol: a four-byte total length, then filler bytes. */
 const HEAD_BYTES = 4;
 function toyFrame(length: number, fill: number): Uint8Array {
   const bytes = new Uint8Array(length).fill(fill);
@@ -20,7 +21,7 @@ function measure(head: Uint8Array) {
     : ok(length);
 }
 
-/** Room and willingness come and go by a script; everything taken is kept. */
+/** Grants or denies leases and deliveries according to a script, and records the delivered frames. */
 class Owner {
   readonly frames: Uint8Array[] = [];
   readonly script: boolean[];
@@ -55,7 +56,7 @@ const frames = fc.array(
   { maxLength: 12 },
 );
 
-test('any chunking gives the same frames, with memory and taker failing at random', (t) => {
+test('any chunking yields the same frames, with random lease and delivery failures', (t) => {
   const cuts = fc.array(fc.integer({ min: 1, max: 5_000 }), { minLength: 1, maxLength: 10 });
   fc.assert(
     fc.property(frames, cuts, fc.array(fc.boolean(), { maxLength: 30 }), (sent, sizes, script) => {
@@ -80,11 +81,11 @@ test('any chunking gives the same frames, with memory and taker failing at rando
       t.false(assembler.midFrame);
       t.is(assembler.framesTaken, sent.length);
     }),
-    { numRuns: 200 },
+    { numRuns: sized(50, 200) },
   );
 });
 
-test('what comes while it is blocked is kept in order', (t) => {
+test('chunks received while blocked are buffered in order', (t) => {
   const owner = new Owner([true, false]);
   const assembler = new Assembler<Memory>(owner, HEAD_BYTES);
   t.deepEqual(assembler.push(toyFrame(10, 1)), { type: 'blocked', by: 'taker' });
@@ -99,7 +100,7 @@ test('what comes while it is blocked is kept in order', (t) => {
   );
 });
 
-test('a bad head is told before any memory is taken for its frame', (t) => {
+test('an invalid header is reported before memory is leased', (t) => {
   const owner = new Owner([]);
   const assembler = new Assembler<Memory>(owner, HEAD_BYTES);
   assembler.push(new Uint8Array([0xff, 0xff]));
@@ -108,7 +109,7 @@ test('a bad head is told before any memory is taken for its frame', (t) => {
   t.is(owner.leased, 0);
 });
 
-test('release gives back the memory of a frame that has only begun', (t) => {
+test('release frees the memory of a partial frame', (t) => {
   const owner = new Owner([]);
   const assembler = new Assembler<Memory>(owner, HEAD_BYTES);
   assembler.push(toyFrame(9_000, 1).subarray(0, 5_000));

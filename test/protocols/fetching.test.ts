@@ -1,10 +1,11 @@
-/** Fetch sessions against a world of partitions: fair, bounded, quiet when idle, and never a record lost or twice. */
+/** Fetch sessions against fake partitions: fairness, size limits, idle cost, and no lost or duplicate records. */
 import test from 'ava';
 import fc from 'fast-check';
 import { fault } from '../../src/model/faults.ts';
 import { id } from '../../src/model/ids.ts';
 import { type FetchEffect, type FetchPartition, FetchSession } from '../../src/protocols/fetching.ts';
 import type { FetchReply, FetchRequest } from '../../src/protocols/request.ts';
+import { sized } from '../long.ts';
 
 type Effect = FetchEffect<string>;
 
@@ -25,7 +26,7 @@ const fetchOf = (fields: Partial<FetchRequest> = {}): FetchRequest => ({
   ...fields,
 });
 
-/** Partitions whose "records" are single bytes in batches of ten: offset 10 n is the begin of batch n. */
+/** Fake partitions with one-byte records in batches of ten, so batch n starts at offset 10n. */
 class World {
   readonly session = new FetchSession<string>();
   readonly ends = new Map<number, number>();
@@ -37,7 +38,7 @@ class World {
   watched = 0;
   #hold = 0;
 
-  /** There is no room for the first read that is to be done. */
+  /** Simulates a full response buffer for the first pending read. */
   crowd(): void {
     this.pending.push(...this.session.effects.splice(0));
     const at = this.pending.findIndex(({ type }) => type === 'read');
@@ -96,7 +97,7 @@ class World {
       this.session.failed(of, fault('OFFSET_OUT_OF_RANGE', `${offset}`));
       return;
     }
-    // Whole batches, one at least.
+    // Return whole batches, at least one.
     const stop = Math.min(end, offset + Math.max(10, bytesMax - (bytesMax % 10)));
     const bytes = Uint8Array.from({ length: stop - offset }, (_, i) => (offset + i) % 251);
     const hold = `hold ${++this.#hold}`;
@@ -111,7 +112,7 @@ const bytesOf = (parts: FetchReply['parts']): Record<number, number> => {
   return sums;
 };
 
-test('records that are there are answered at once, and the session goes on behind them', (t) => {
+test('available records are returned at once, and the session advances past them', (t) => {
   const world = new World();
   world.append(0, 30);
   world.session.fetch(1, fetchOf({ add: [add(0), add(1)] }));
@@ -129,7 +130,7 @@ test('records that are there are answered at once, and the session goes on behin
   );
 });
 
-test('a fetch waits for its bytes, or until its time is over', (t) => {
+test('a fetch waits for its minimum size or its timeout', (t) => {
   const world = new World();
   world.session.fetch(1, fetchOf({ add: [add(0)], bytesMin: 25 }));
   world.settle();
@@ -147,20 +148,20 @@ test('a fetch waits for its bytes, or until its time is over', (t) => {
   t.is(world.answers.length, 1);
   world.session.expire(1);
   world.settle();
-  t.is(world.answers.length, 1, 'the alarm of an answered fetch does nothing');
+  t.is(world.answers.length, 1, 'the timeout of a completed fetch is ignored');
   world.session.expire(2);
   world.settle();
   t.deepEqual(bytesOf(world.answers[1]?.parts ?? []), { 0: 10 });
 });
 
-test('a fetch that does not wait is answered with what is there, also nothing', (t) => {
+test('a fetch with no wait returns immediately, even if empty', (t) => {
   const world = new World();
   world.session.fetch(1, fetchOf({ add: [add(0)], waitMs: 0 }));
   world.settle();
   t.deepEqual(world.answers, [{ type: 'answer', token: 1, parts: [], holds: [] } as never]);
 });
 
-test('idle partitions cost one watch each, and nothing a fetch', (t) => {
+test('an idle partition costs one watch and no work per fetch', (t) => {
   const world = new World();
   world.session.fetch(1, fetchOf({ add: Array.from({ length: 1_000 }, (_, n) => add(n % 900, 0)), waitMs: 0 }));
   world.settle();
@@ -176,7 +177,7 @@ test('idle partitions cost one watch each, and nothing a fetch', (t) => {
   t.is(world.watched - watched, 50);
 });
 
-test('partitions take turns when not all fit in an answer', (t) => {
+test('partitions are served round-robin when they do not all fit', (t) => {
   const world = new World();
   for (let n = 0; n < 6; n++) world.append(n, 1_000);
   const seen: number[] = [];
@@ -196,7 +197,7 @@ test('partitions take turns when not all fit in an answer', (t) => {
   t.deepEqual(seen, [0, 1, 2, 3, 4, 5, 0, 1, 2, 3, 4, 5]);
 });
 
-test('the first batch of an answer may be larger than asked for, and no other: those come first in the next', (t) => {
+test('only the first batch may exceed the response limit; deferred batches lead the next response', (t) => {
   for (const bytesMax of [1, 15]) {
     const world = new World();
     for (const n of [0, 1, 2]) world.append(n, 20);
@@ -211,7 +212,7 @@ test('the first batch of an answer may be larger than asked for, and no other: t
   }
 });
 
-test('what is left of a partition is not filled with a batch that exceeds it, unless the fetch waits for more', (t) => {
+test('a native fetch exceeds the partition limit only to reach its minimum size', (t) => {
   const world = new World();
   world.append(0, 100);
   world.session.fetch(1, fetchOf({ add: [add(0, 0, 25)] }));
@@ -224,7 +225,7 @@ test('what is left of a partition is not filled with a batch that exceeds it, un
   );
 });
 
-test('a partition that fails is told at once, leaves the session, and the others go on', (t) => {
+test('a failed partition is reported at once and removed without affecting the others', (t) => {
   const world = new World();
   world.append(1, 10);
   world.session.fetch(1, fetchOf({ add: [add(0, 5), add(1), add(950)] }));
@@ -234,7 +235,7 @@ test('a partition that fails is told at once, leaves the session, and the others
   t.is(world.session.size, 1);
 });
 
-test('a fault that comes between two fetches is told by the next', (t) => {
+test('an error between fetches is reported by the next fetch', (t) => {
   const world = new World();
   world.session.fetch(1, fetchOf({ add: [add(0)], waitMs: 0 }));
   world.settle();
@@ -247,7 +248,7 @@ test('a fault that comes between two fetches is told by the next', (t) => {
   t.is(world.answers[1]?.parts[0]?.fault?.code, 'UNKNOWN_PARTITION');
 });
 
-test('a fetch that comes while another one waits hurries it, as often as one comes', (t) => {
+test('a new fetch completes the one that is waiting', (t) => {
   const world = new World();
   t.true(world.session.fetch(1, fetchOf({ add: [add(0)] })));
   world.settle();
@@ -267,7 +268,7 @@ test('a fetch that comes while another one waits hurries it, as often as one com
   );
 });
 
-test('a fetch that may be given nothing takes in what it names and is answered at once', (t) => {
+test('a fetch with a zero byte limit updates the session and returns at once', (t) => {
   const world = new World();
   world.append(0, 10);
   world.session.fetch(1, fetchOf({ add: [add(0), add(1)], bytesMax: 0, waitMs: 0 }));
@@ -279,7 +280,7 @@ test('a fetch that may be given nothing takes in what it names and is answered a
   t.deepEqual(bytesOf(world.answers[1]?.parts ?? []), { 0: 10 });
 });
 
-test('while reads of the first fetch are under way a third is refused', (t) => {
+test('a third fetch is rejected while the first still has reads in flight', (t) => {
   const world = new World();
   world.append(0, 10);
   world.session.fetch(1, fetchOf({ add: [add(0)] }));
@@ -290,7 +291,7 @@ test('while reads of the first fetch are under way a third is refused', (t) => {
   t.deepEqual(bytesOf(world.answers[0]?.parts ?? []), { 0: 10 });
 });
 
-test('a read for which there is no room is put off: who has something is answered with it, who has nothing waits', (t) => {
+test('under back-pressure, a fetch with records completes and an empty one waits', (t) => {
   const world = new World();
   world.append(0, 2_000);
   world.append(1, 2_000);
@@ -300,7 +301,7 @@ test('a read for which there is no room is put off: who has something is answere
   t.deepEqual(
     world.pending.map(({ type }) => type),
     ['read', 'read'],
-    'nothing is there to answer with',
+    'the fetch has no records yet',
   );
   world.step();
   t.deepEqual(world.answers, [], 'it waits for more');
@@ -312,11 +313,15 @@ test('a read for which there is no room is put off: who has something is answere
   );
   world.session.fetch(2, fetchOf({ bytesMin: 2_000 }));
   world.settle();
-  t.deepEqual(bytesOf(world.answers[1]?.parts ?? []), { 0: 1_000, 1: 1_000 }, 'what was put off comes with the next');
+  t.deepEqual(
+    bytesOf(world.answers[1]?.parts ?? []),
+    { 0: 1_000, 1: 1_000 },
+    'the deferred read is in the next response',
+  );
   t.is(world.holds.size, 0);
 });
 
-test('closing answers what waits, ends the watches and releases what still comes', (t) => {
+test('closing completes pending fetches, cancels watches and releases late reads', (t) => {
   const world = new World();
   world.append(0, 10);
   world.session.fetch(1, fetchOf({ add: [add(0), add(1)], bytesMin: 100 }));
@@ -334,7 +339,7 @@ test('closing answers what waits, ends the watches and releases what still comes
   t.is(world.session.size, 0);
 });
 
-test('whatever comes in whatever order: every record once and in order, every hold let go, no partition starved', (t) => {
+test('any interleaving delivers every record once and in order, and releases all memory', (t) => {
   const step = fc.oneof(
     fc.record({ do: fc.constant('append' as const), partition: fc.nat(4), records: fc.integer({ min: 1, max: 60 }) }),
     fc.record({ do: fc.constant('fetch' as const), bytesMin: fc.nat(80), bytesMax: fc.integer({ min: 1, max: 120 }) }),
@@ -388,6 +393,6 @@ test('whatever comes in whatever order: every record once and in order, every ho
       for (let n = 0; n < 5; n++) t.is(next[n], world.ends.get(n) ?? 0);
       t.is(world.holds.size, 0);
     }),
-    { numRuns: 150 },
+    { numRuns: sized(37, 150) },
   );
 });

@@ -1,6 +1,6 @@
 /**
- * What bytes that nobody should send cost the conversations before anybody knows them for what they are: what is allocated
- * for them grows with their number and not faster. Counted by the engine, whatever else the machine does.
+ * Memory allocated for a malformed request grows at most linearly with its size. Uses V8's allocation counter, which
+ * does not depend on machine load.
  */
 import { randomBytes } from 'node:crypto';
 import { getHeapStatistics } from 'node:v8';
@@ -14,29 +14,33 @@ import { KafkaSession } from '../../src/protocols/kafka/session.ts';
 import { calls } from '../../src/protocols/native/calls.ts';
 import { encodeHello } from '../../src/protocols/native/codec.ts';
 import { NativeSession } from '../../src/protocols/native/session.ts';
+import { sized } from '../long.ts';
 import { calls as kafkaCalls } from './kafka/calls.ts';
 import { frame as native } from './native/frames.ts';
 import { msgpackFields } from './native/msgpack.ts';
 
-/** Each size is sent so often in a round: the engine counts by pieces of some KiB. */
+/** Frame sizes and repetitions per round. Repetition is needed because V8 counts in steps of several KiB. */
 const SIZES = [
   [4 * KIB, 32],
   [64 * KIB, 8],
   [512 * KIB, 2],
 ] as const;
-/** The same for a byte of few and of many: a field of seven bytes is a key of a table that doubles while it grows. */
+/**
+ * Allowance per input byte. It is generous because a 7-byte field can become a key in a hash table that grows by
+ * doubling.
+ */
 const HEAP_FOR_BYTE_MAX = 256;
-/** For a frame, however short: the fault and its sentence. */
+/** Fixed allowance per frame, for the fault and its message. */
 const HEAP_FOR_FRAME_MAX = 64 * KIB;
-const ROUNDS = 3;
+const ROUNDS = sized(2, 3);
 
-/** In the heap of this thread and beside it since it began, collected or not. Not yet among Node's types. */
+/** Total bytes that this thread has allocated, including collected ones. The field is missing from Node's types. */
 function allocated(): number {
   const { total_allocated_bytes: heap } = getHeapStatistics() as unknown as { readonly total_allocated_bytes: number };
   return heap;
 }
 
-/** The least of all rounds, since whatever else allocates only adds. */
+/** Bytes allocated per call. Takes the minimum of all rounds, because noise can only add. */
 function cost(times: number, act: () => void): number {
   let least = Number.POSITIVE_INFINITY;
   for (let round = 0; round < ROUNDS; round++) {
@@ -49,7 +53,7 @@ function cost(times: number, act: () => void): number {
 
 type Hostile = readonly [what: string, frame: (bytes: number) => Uint8Array];
 
-/** @returns the most that any of them took for a byte. */
+/** @returns the highest allocation per input byte. */
 function judge(t: ExecutionContext, hostile: readonly Hostile[], take: (frame: Uint8Array) => void): number {
   let most = 0;
   for (const [what, make] of hostile)
@@ -86,7 +90,7 @@ const many = <T>(count: number, of: (index: number) => T): T[] =>
   Array.from({ length: count }, (_, index) => of(index));
 const place = (topic: number) => ({ topic, partition: 0, offset: 0, bytesMax: 1 });
 const fetching = { session: 0, drop: [], bytesMin: 0, bytesMax: 1, waitMs: 0 };
-/** Names of which `{"names": ` is followed by an array of 2^32 - 1. */
+/** `{"names":` followed by an array header that claims 2^32 - 1 elements. */
 const claims = Buffer.from('81a56e616d6573ddffffffff', 'hex');
 
 const natives: readonly Hostile[] = [
@@ -100,7 +104,7 @@ const natives: readonly Hostile[] = [
     'arrays in arrays',
     (n) => native(calls.resolve.kind, Buffer.concat([claims.subarray(0, 7), Buffer.alloc(n, 0x91)])),
   ],
-  ['a count that lies', (n) => native(calls.resolve.kind, Buffer.concat([claims, Buffer.alloc(n)]))],
+  ['a false count', (n) => native(calls.resolve.kind, Buffer.concat([claims, Buffer.alloc(n)]))],
   ['places', (n) => native(calls.fetch.kind, encode({ ...fetching, add: many(n / 40, place) }))],
   ['parts', (n) => native(calls.produce.kind, partsOf(n / 40), new Uint8Array(Math.floor(n / 40)))],
   ['noise for fields', (n) => native(calls.commit.kind, randomBytes(n))],
@@ -112,13 +116,13 @@ function partsOf(count: number): Uint8Array {
   return encode({ acks: 'all', timeoutMs: 1, parts });
 }
 
-test.serial('native: what is allocated for hostile bytes grows with the bytes and not faster', (t) => {
+test.serial('native: allocation for malformed frames is linear in their size', (t) => {
   const most = judge(t, natives, (frame) => greeted().take(frame, 1));
   t.log(`at most ${most.toFixed(1)} bytes of heap for a byte, short frames included`);
   t.true(most > 0.1, 'something was counted');
 });
 
-// ---- Kafka's
+// ---- the Kafka protocol
 
 const kafka = (): KafkaSession =>
   new KafkaSession(
@@ -128,6 +132,8 @@ const kafka = (): KafkaSession =>
       version: '0',
       host: 'h',
       port: 9092,
+      listeners: [],
+      logDir: '/data',
       defaults: { partitions: 1, settings: TOPIC_DEFAULTS },
       autoCreate: true,
       offsetRetentionMs: 60_000,
@@ -138,16 +144,16 @@ const kafka = (): KafkaSession =>
     FRAME_BYTES_MAX,
   );
 
-/** Every call in its newest version, with a body that is nothing but this. */
+/** Request bodies, sent to the latest version of every API. */
 const bodies: readonly (readonly [string, (bytes: number) => Uint8Array])[] = [
   ['zeros', (n) => new Uint8Array(n)],
   ['ones', (n) => new Uint8Array(n).fill(1)],
   ['twos', (n) => new Uint8Array(n).fill(2)],
-  ['counts that lie', (n) => new Uint8Array(n).fill(0x7f)],
+  ['false counts', (n) => new Uint8Array(n).fill(0x7f)],
   ['noise', (n) => randomBytes(n)],
 ];
 
-test.serial('Kafka: what is allocated for hostile bytes grows with the bytes and not faster', (t) => {
+test.serial('Kafka: allocation for malformed frames is linear in their size', (t) => {
   let most = 0;
   for (const call of kafkaCalls) {
     const version = call.versions[1];

@@ -126,7 +126,15 @@ export class KafkaFetchSession {
     this.#unsettled.clear();
     for (const one of this.#refused.splice(0)) this.#unsettled.add(one);
     const drop = this.#drop.splice(0);
-    return { call: 'fetch', session: this.#nodeSession, add, drop, ...fetch, ends: whole ? 'all' : 'added' };
+    return {
+      call: 'fetch',
+      session: this.#nodeSession,
+      add,
+      drop,
+      ...fetch,
+      strictLimits: true,
+      ends: whole ? 'all' : 'added',
+    };
   }
 
   /** Excludes a partition from this fetch. It is validated again on the next request. */

@@ -12,7 +12,7 @@ import { type ProduceResponse, produce } from './calls/produce.ts';
 import { Reader } from './codec/reader.ts';
 
 /** Kafka's default socket.request.max.bytes. */
-const LONG_BYTES_MAX = 100 * MIB;
+export const LONG_BYTES_MAX = 100 * MIB;
 /** Limit on the buffered fields that precede a batch: client id, topic name and counts. */
 const FIELDS_TO_NEXT_MAX = 8 * KIB;
 /** Size of the length prefix and API key, which are rewritten for each part. */

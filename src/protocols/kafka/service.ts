@@ -5,6 +5,7 @@
 
 import type { Fault } from '../../model/faults.ts';
 import type { GroupBounds } from '../../model/group-settings.ts';
+import type { HostPort } from '../../model/host-port.ts';
 import type { Epoch } from '../../model/ids.ts';
 import type { TopicSettings } from '../../model/topic.ts';
 import type { Serving, Steps } from './asking.ts';
@@ -21,6 +22,9 @@ export interface Broker {
   /** The address advertised to this client. */
   readonly host: string;
   readonly port: number;
+  /** All Kafka listeners, with the addresses that they bind and advertise. */
+  readonly listeners?: readonly { readonly name: string; readonly bound: HostPort; readonly advertised: HostPort }[];
+  readonly logDir?: string;
   /** Static defaults for new topics. */
   readonly defaults: { readonly partitions: number; readonly settings: TopicSettings };
   /** Topics are created when they are first used. */

@@ -8,6 +8,7 @@ import type { Call, Direction } from './call.ts';
 import { HELLO_KIND, type Hello, type HelloAnswer, hello, helloAnswer } from './calls/hello.ts';
 import { readUsualProduce } from './calls/produce-fields.ts';
 import { callOfKind, calls } from './calls.ts';
+import { withCompatibleTopics } from './compatible-topics.ts';
 import { ANSWER_BIT, buildFrame, type FieldsCodec, type Frame, REFUSED_KIND } from './frame.ts';
 import { isPlainMap } from './scan.ts';
 import { faultShape, Reading, type Shape } from './shape.ts';
@@ -86,7 +87,7 @@ export function encodeHelloAnswer(codec: FieldsCodec, correlation: number, value
 export function encodeReply(codec: FieldsCodec, correlation: number, reply: Reply): readonly Uint8Array[] {
   if (reply.call === 'refused') return encodeFault(codec, correlation, reply.fault);
   const call: Call<NativeCallName> = calls[reply.call as NativeCallName] as never;
-  const { fields, raw } = call.reply.write(reply as ReplyOf<NativeCallName>);
+  const { fields, raw } = call.reply.write(withCompatibleTopics(reply) as ReplyOf<NativeCallName>);
   return buildFrame(call.kind | ANSWER_BIT, correlation, codec.encode(fields), raw);
 }
 

@@ -75,8 +75,8 @@ const settings = struct<TopicSettings>({
   compression: oneOf('producer', ...CODECS),
 });
 
-/** Responses also carry `own`, the list of overridden settings, which clients ignore. */
-export const topic: Shape<Topic> = struct<Omit<Topic, 'own'>>({
+/** Responses also carry `own` and `configText`, which clients ignore. */
+export const topic: Shape<Topic> = struct<Omit<Topic, 'own' | 'configText'>>({
   id: natural(),
   name: prose,
   createdAt: natural(),

@@ -1,7 +1,7 @@
 /**
- * Record batches as Kafka's clients make them, in every codec: taken by a partition as they are, and read as messages
- * by the TypeScript client. `fixtures/batches/<client>-<its version>.txt` has a batch a line: codec, count of records,
- * the batch in base64. All clients sent the same records, which {@link sent} makes anew.
+ * Record batches from real Kafka clients, in every codec, pass validation and can be read by the TypeScript client.
+ * Each line of `fixtures/batches/<client>-<version>.txt` has a codec, a record count and a base64 batch. All clients
+ * sent the records that {@link sent} rebuilds.
  */
 import { readdirSync, readFileSync } from 'node:fs';
 import { crc32c } from '@node-rs/crc32';
@@ -29,10 +29,10 @@ const samples = new Map<string, readonly Sample[]>(
   }),
 );
 
-/** Sixteen of it are several blocks of every codec that has blocks. */
+/** Sixteen copies span several blocks in every block-based codec. */
 const LONG_VALUE = 'all the world is a stage, and all the men and women merely players; '.repeat(120);
 
-/** The messages behind a sample: short values in five, long ones in sixteen; one without key, one without value. */
+/** The expected messages: five short or sixteen long values, including one null key and one null value. */
 const sent = (count: number): unknown[] =>
   Array.from({ length: count }, (_none, index) => ({
     topic: 'stage',
@@ -56,11 +56,11 @@ function messagesOf(batch: Uint8Array): unknown[] {
 }
 
 for (const [client, batches] of samples) {
-  test(`${client}: its batches pass the door, and are messages with key, value, headers and time`, (t) => {
+  test(`${client}: batches are valid and decode to the original messages`, (t) => {
     for (const { codec, count, batch } of batches) {
       t.is(codecOf(readAttributes(batch)), codec as (typeof CODECS)[number]);
       t.is(checkBatch(batch, crc32c), null, codec);
-      // As it lies in memory that threads share.
+      // The broker keeps batches in shared memory.
       const shared = new Uint8Array(new SharedArrayBuffer(batch.length));
       shared.set(batch);
       t.deepEqual(messagesOf(shared), sent(count), `${codec} ${count}`);
@@ -68,7 +68,7 @@ for (const [client, batches] of samples) {
   });
 }
 
-test('every codec is there from four clients at least, snappy raw and in the frames of snappy-java', (t) => {
+test('fixtures cover every codec at least four times, and both raw and xerial-framed snappy', (t) => {
   const of = (codec: string): Sample[] => [...samples.values()].flat().filter((sample) => sample.codec === codec);
   for (const codec of CODECS) t.true(of(codec).length >= 4, codec);
   const framed = of('snappy').filter(({ batch }) => Buffer.from(batch).includes('SNAPPY'));

@@ -1,10 +1,9 @@
-/** All calls of Kafka's protocol there are, found by their files; and any values of a call's version, drawn from its codec. */
+/** Loads all Kafka API schemas and generates arbitrary messages from their codecs. */
 import { readdirSync } from 'node:fs';
 import fc from 'fast-check';
 import type { AnyCall } from '../../../src/protocols/kafka/codec/call.ts';
-import { Reader } from '../../../src/protocols/kafka/codec/reader.ts';
+import { Reader, type TaggedField, type Values } from '../../../src/protocols/kafka/codec/reader.ts';
 import type { Codec } from '../../../src/protocols/kafka/codec/schema.ts';
-import type { Part, Values } from '../../../src/protocols/kafka/codec/struct.ts';
 
 const folder = new URL('../../../src/protocols/kafka/calls/', import.meta.url);
 
@@ -24,7 +23,7 @@ export const editions: readonly (readonly [call: AnyCall, version: number])[] = 
   return Array.from({ length: last - first + 1 }, (_none, index) => [call, first + index] as const);
 });
 
-/** Answers a codec's questions with drawn values, where a {@link Reader} would look at bytes. */
+/** A {@link Reader} that returns generated values instead of decoding bytes. */
 class Drawing extends Reader {
   readonly #draw: fc.GeneratorValue;
 
@@ -33,7 +32,7 @@ class Drawing extends Reader {
     this.#draw = draw;
   }
 
-  /** A null was drawn where there is none: the codec goes on with its zero. */
+  /** If null is generated for a non-nullable field, the codec continues with the type's zero value. */
   override fail(): number {
     return 0;
   }
@@ -70,7 +69,7 @@ class Drawing extends Reader {
   override uuid(): string {
     return Buffer.from(this.view(16)).toString('hex');
   }
-  override tagged(known: readonly Part[], values: Values): void {
+  override tagged(known: readonly TaggedField[], values: Values): void {
     for (const part of known) if (this.#draw(fc.boolean)) values[part.name] = part.codec.read(this);
   }
 }

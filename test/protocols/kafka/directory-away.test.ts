@@ -1,4 +1,4 @@
-/** Administration while the node cannot say which topics there are: nobody may take that for "there are none". */
+/** While the metadata cache is unavailable, admin APIs must fail instead of reporting that no topics exist. */
 import test from 'ava';
 import { fault } from '../../../src/model/faults.ts';
 import { id } from '../../../src/model/ids.ts';
@@ -11,11 +11,11 @@ import { Ending, type Peer, type Service } from '../../../src/protocols/kafka/se
 import { TopicNames } from '../../../src/protocols/kafka/topic-names.ts';
 import type { Reply, Request } from '../../../src/protocols/request.ts';
 
-const away: Reply = { call: 'refused', fault: fault('UNAVAILABLE', 'the directory starts again') };
+const away: Reply = { call: 'refused', fault: fault('UNAVAILABLE', 'the metadata cache is restarting') };
 const peer = { topics: new TopicNames('c', id(1)) } as unknown as Peer;
 const storage = { folder: '/data', direct: false, freeBytes: 1, totalBytes: 2, refusingWrites: false };
 
-/** Of the node itself all is known. */
+/** Only the `node` request succeeds. */
 const replyTo = ({ call }: Request): Reply => (call === 'node' ? ({ call, storage } as unknown as Reply) : away);
 
 function answerTo({ serve }: Service, request: object, version: number): unknown {
@@ -28,7 +28,7 @@ function answerTo({ serve }: Service, request: object, version: number): unknown
   }
 }
 
-test('a topic that is to be deleted by its id is not said to be gone', (t) => {
+test('DeleteTopics by id returns a retriable error, not UNKNOWN_TOPIC_ID', (t) => {
   const topics = [{ name: null, topicId: peer.topics.ids.digitsOf(id(5)) }];
   const answer = answerTo(serveDeleteTopics, { topicNames: [], topics, timeoutMs: 1_000 }, 6);
   t.like(answer, { responses: [{ ...topics[0], errorCode: errors.NOT_LEADER_OR_FOLLOWER }] });
@@ -37,7 +37,7 @@ test('a topic that is to be deleted by its id is not said to be gone', (t) => {
   t.like(gone, { responses: [{ errorCode: errors.UNKNOWN_TOPIC_ID }] });
 });
 
-test('what cannot be listed has an error, or ends the connection where the answer has no room for one', (t) => {
+test('a failed listing returns an error, or disconnects if the response has no error field', (t) => {
   const pages = { topics: [], responsePartitionLimit: 10, cursor: null };
   t.true(answerTo(serveDescribeTopicPartitions, pages, 0) instanceof Ending);
   for (const topics of [null, [{ topic: 'orders', partitions: [0] }]]) {
@@ -47,7 +47,7 @@ test('what cannot be listed has an error, or ends the connection where the answe
   }
 });
 
-test('a list that is added to is not taken for empty', (t) => {
+test('APPEND does not treat an unreadable list as empty', (t) => {
   const configs = [{ name: 'cleanup.policy', configOperation: 2, value: 'compact' }];
   const resources = [{ resourceType: 2, resourceName: 'orders', configs }];
   const asked: string[] = [];

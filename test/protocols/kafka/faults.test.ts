@@ -1,9 +1,9 @@
-/** Faults as Kafka's clients see them: every code is one of Kafka's, and those that matter to them are what they expect. */
+/** Faults map to the Kafka error codes that clients expect. */
 import test from 'ava';
 import { faultCodes } from '../../../src/model/faults.ts';
 import { coordinatorErrorOf, errorOf, errors } from '../../../src/protocols/kafka/faults.ts';
 
-/** Errors that the fetches of the Java consumer expect; it stops with an exception of its own at any other. */
+/** Fetch errors that the Java consumer handles. It throws on any other. */
 const FETCHABLE = new Set<number>([
   errors.NONE,
   errors.UNKNOWN_SERVER_ERROR,
@@ -14,7 +14,7 @@ const FETCHABLE = new Set<number>([
   errors.KAFKA_STORAGE_ERROR,
 ]);
 
-test('every fault has a code of its own kind, and no fault is no error', (t) => {
+test('every fault maps to a known error code other than NONE', (t) => {
   const codes = new Set<number>(Object.values(errors));
   for (const fault of faultCodes) {
     t.true(codes.has(errorOf(fault)) && errorOf(fault) !== errors.NONE, fault);
@@ -22,11 +22,11 @@ test('every fault has a code of its own kind, and no fault is no error', (t) => 
   }
 });
 
-test('error codes are different from each other', (t) => {
+test('error codes are unique', (t) => {
   t.is(new Set(Object.values(errors)).size, Object.keys(errors).length);
 });
 
-test('what can go wrong with a partition is what consumers expect of a fetch', (t) => {
+test('partition faults map to fetch errors that consumers handle', (t) => {
   for (const fault of [
     'UNKNOWN_TOPIC',
     'UNKNOWN_PARTITION',
@@ -41,17 +41,17 @@ test('what can go wrong with a partition is what consumers expect of a fetch', (
     t.true(FETCHABLE.has(errorOf(fault)), fault);
 });
 
-test('a coordinator that is away is looked for, a partition that is away is asked about', (t) => {
+test('unavailability maps to a leader error or a coordinator error, depending on the API', (t) => {
   for (const fault of ['UNAVAILABLE', 'SHUTTING_DOWN'] as const) {
     t.is(errorOf(fault), errors.NOT_LEADER_OR_FOLLOWER);
     t.is(coordinatorErrorOf(fault), errors.COORDINATOR_NOT_AVAILABLE);
   }
 });
 
-test('a coordinator that does not answer is looked for, too: a time-out ends members and producers that hear of it', (t) => {
+test('a coordinator timeout maps to COORDINATOR_NOT_AVAILABLE, which clients retry', (t) => {
   t.is(coordinatorErrorOf('TIMED_OUT'), errors.COORDINATOR_NOT_AVAILABLE);
 });
 
-test('who hears that there is no room for its offsets does not try again for ever', (t) => {
+test('a full offset store maps to a non-retriable error', (t) => {
   t.is(coordinatorErrorOf('OFFSETS_FULL'), errors.INVALID_COMMIT_OFFSET_SIZE);
 });

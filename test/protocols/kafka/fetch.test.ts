@@ -1,4 +1,4 @@
-/** Fetch while a partition does not answer: consumers end at errors that they do not expect of one. */
+/** Fetch from an unresponsive partition must return an error that consumers retry. */
 import test from 'ava';
 import { fault } from '../../../src/model/faults.ts';
 import { id } from '../../../src/model/ids.ts';
@@ -13,9 +13,9 @@ import { fetching } from '../../clients/kafka/asking.ts';
 
 const place = { topic: id<never>(7), partition: id<never>(0) };
 const nothing = { begin: id<never>(0), end: id<never>(0), bytes: new Uint8Array(0) };
-const late = { ...place, ...nothing, fault: fault('TIMED_OUT', 'the disk stands still') };
+const late = { ...place, ...nothing, fault: fault('TIMED_OUT', 'the disk is stalled') };
 
-test('a read that takes too long is the fault of the disk, and is asked for again', (t) => {
+test('a read timeout is reported as KAFKA_STORAGE_ERROR', (t) => {
   const topics = new TopicNames('cluster', id(1));
   topics.remember({ name: 'slow', id: place.topic, settings: TOPIC_DEFAULTS });
   const peer = { follower: new KafkaFetchSession(), topics } as unknown as Peer;

@@ -1,7 +1,7 @@
 /**
- * Bytes as real clients and a real broker, Apache Kafka 4.4.0, exchanged them: what is read from them and written again
- * are the same bytes. `fixtures/<client>-<its version>.txt` has a call a line: name, version, request, answer, both as
- * whole frames in hexadecimal; `-` where acks=0 has no answer, or that broker does not list the call.
+ * Frames recorded between real clients and Apache Kafka 4.4.0 must decode and re-encode to the same bytes. Each line of
+ * `fixtures/<client>-<version>.txt` has an API name, a version, and the request and response in hex. The response is
+ * `-` for acks=0 and for APIs that the broker did not advertise.
  */
 import { readdirSync, readFileSync } from 'node:fs';
 import test from 'ava';
@@ -48,7 +48,7 @@ function exchangesOf(file: string): Exchange[] {
 
 const bytesOf = (hex: string): Uint8Array => new Uint8Array(Buffer.from(hex, 'hex'));
 
-/** What a message is written as once it was read; throws where it does not end with the bytes. */
+/** Decodes and re-encodes a message. Throws if it is malformed or has trailing bytes. */
 function rewritten(codec: Codec<unknown, unknown>, reading: Reader): Uint8Array {
   const writing = new Writer();
   const value = codec.read(reading);
@@ -58,7 +58,7 @@ function rewritten(codec: Codec<unknown, unknown>, reading: Reader): Uint8Array 
   return new Uint8Array(Buffer.concat(writing.finish())).subarray(4);
 }
 
-/** Stands behind the header of a request. */
+/** Returns a reader positioned after the request header. */
 function bodyOf({ call, version, request }: Exchange): Reader {
   const reading = new Reader(request, HEAD_BYTES);
   reading.text(reading.stringLength(false));
@@ -67,7 +67,7 @@ function bodyOf({ call, version, request }: Exchange): Reader {
 }
 
 for (const file of files) {
-  test(`${file}: requests and answers are read and written as the very bytes`, (t) => {
+  test(`${file}: requests and responses re-encode to identical bytes`, (t) => {
     for (const exchange of exchangesOf(file)) {
       const { call, version, request, answer } = exchange;
       const what = `${call.name} version ${version}`;
@@ -88,7 +88,7 @@ for (const file of files) {
   });
 }
 
-/** The first request of `call` that a client sent. */
+/** Decodes a client's last recorded request of an API. */
 function asked<C extends AnyCall>(
   client: string,
   call: C,
@@ -100,16 +100,16 @@ function asked<C extends AnyCall>(
   return opened.value;
 }
 
-test('of every call there are bytes that a client has sent', (t) => {
+test('every API has a request recorded from a real client', (t) => {
   const sent = new Set(files.flatMap((file) => exchangesOf(file).map(({ call }) => call.name)));
-  // Nobody sends metrics to whom has not asked for them.
+  // Clients push metrics only to a broker that subscribes to them.
   t.deepEqual(
     calls.map(({ name }) => name).filter((name) => !sent.has(name)),
     ['PushTelemetry'],
   );
 });
 
-test('calls are in use in just the versions that Kafka lists', (t) => {
+test("the supported version ranges equal Kafka's", (t) => {
   const exchange = exchangesOf(files.find((one) => one.startsWith('kafka-clients')) ?? '').find(
     ({ call }) => call === apiVersions,
   );
@@ -123,14 +123,14 @@ test('calls are in use in just the versions that Kafka lists', (t) => {
   }
 });
 
-test('clients say who they are', (t) => {
+test('the client id and software name are decoded', (t) => {
   const { client, request } = asked('kafka-clients', apiVersions);
   t.is(client, 'java');
   t.like(request, { clientSoftwareName: 'apache-kafka-java', clientSoftwareVersion: '4.4.0' });
   t.like(asked('librdkafka', apiVersions).request, { clientSoftwareName: 'confluent-kafka-python' });
 });
 
-test('a produce has its records as a view of the frame', (t) => {
+test('Produce records are a view into the frame', (t) => {
   for (const client of ['kafka-clients', 'librdkafka', 'kafka-python', 'kafkajs', 'platformatic']) {
     const { request } = asked(client, produce);
     const batch = request.topicData[0]?.partitionData[0]?.records ?? new Uint8Array(0);
@@ -140,7 +140,7 @@ test('a produce has its records as a view of the frame', (t) => {
   }
 });
 
-test('a member of a classic group says how it wants partitions assigned', (t) => {
+test('JoinGroup fields and assignment strategies are decoded', (t) => {
   t.like(asked('kafka-clients', joinGroup).request, {
     groupId: 'jg-classic',
     groupInstanceId: 'i-1',

@@ -1,9 +1,9 @@
-/** Requests as Kafka's clients send them, for tests that have no such client. */
+/** Builds Kafka request frames for tests. */
 import type { Call } from '../../../src/protocols/kafka/codec/call.ts';
 import type { Codec, Members, WriteOf } from '../../../src/protocols/kafka/codec/schema.ts';
 import { Writer } from '../../../src/protocols/kafka/codec/writer.ts';
 
-/** A whole frame, its length in front. `client`: who says that it sends it. */
+/** Encodes a complete frame, including the length prefix. */
 export function requestFrame<Q extends Members>(
   call: Pick<Call<Q>, 'key' | 'flexible' | 'request'>,
   version: number,

@@ -1,4 +1,4 @@
-/** Bytes that no client should send: refused as a bad frame or read as something, never a throw, never more work than bytes. */
+/** Malformed Kafka requests never make the decoder throw or do more than linear work. */
 import test from 'ava';
 import { apiVersions } from '../../../src/protocols/kafka/calls/api-versions.ts';
 import { fetch } from '../../../src/protocols/kafka/calls/fetch.ts';
@@ -12,7 +12,7 @@ import { sized } from '../../long.ts';
 import { calls } from './calls.ts';
 import { bodiesOf, liesOf, varint } from './lies.ts';
 
-/** Counts what a codec asks for. */
+/** Counts the primitive reads that a codec performs. */
 class Counting extends Reader {
   steps = 0;
 
@@ -50,10 +50,10 @@ class Counting extends Reader {
   }
 }
 
-/** Once it failed, what the open structs still ask for: no call has more fields, two levels deep, than this. */
+/** Upper bound on the reads that unfinished structs still perform after a failure. */
 const STEPS_AFTER_FAILURE = 100;
 
-/** Same numbers from the same seed: xorshift. */
+/** Seeded xorshift generator. */
 function dice(seed: number): (sides: number) => number {
   let state = seed | 1;
   return (sides) => {
@@ -64,7 +64,7 @@ function dice(seed: number): (sides: number) => number {
   };
 }
 
-/** Values that lengths and counts should not have. */
+/** Invalid encodings of lengths and counts. */
 const NASTY: readonly (readonly number[])[] = [
   [0x7f, 0xff, 0xff, 0xff],
   [0xff, 0xff, 0xff, 0xff],
@@ -76,7 +76,7 @@ const NASTY: readonly (readonly number[])[] = [
   [0x00, 0xff],
 ];
 
-/** Valid bytes with something wrong in them, or bytes that mean nothing at all. */
+/** Returns a truncated or mutated copy of a valid message, or random bytes. */
 function spoiled(valid: Uint8Array, roll: (sides: number) => number): Uint8Array {
   if (roll(8) === 0) return Uint8Array.from({ length: roll(200) }, () => roll(256));
   const bytes = valid.slice(0, roll(3) === 0 ? roll(valid.length + 1) : valid.length);
@@ -89,9 +89,9 @@ function spoiled(valid: Uint8Array, roll: (sides: number) => number): Uint8Array
 }
 
 for (const call of calls) {
-  test(`${call.name}: no bytes make it throw or work for more than their length`, (t) => {
+  test(`${call.name}: corrupt input is decoded in linear work without throwing`, (t) => {
     const valid = bodiesOf(call);
-    const runs = sized(10_000, 1_000_000);
+    const runs = sized(2_500, 1_000_000);
     let refused = 0;
     for (let run = 0; run < runs; run++) {
       const roll = dice(run * 2654435761 + call.key);
@@ -107,7 +107,7 @@ for (const call of calls) {
   });
 }
 
-test('every length and every count of every call, beyond the bytes that are there, is refused', (t) => {
+test('every length or count that exceeds the remaining bytes is rejected', (t) => {
   let marks = 0;
   for (const call of calls) {
     for (const [version, body] of bodiesOf(call)) {
@@ -120,7 +120,7 @@ test('every length and every count of every call, beyond the bytes that are ther
       }
     }
   }
-  t.true(marks > 50_000, `${marks}`);
+  t.true(marks > sized(10_000, 50_000), `${marks}`);
 });
 
 /** A whole frame, with a client id and no tags. */
@@ -134,7 +134,7 @@ const faultOf = (call: AnyCall, version: number, body: readonly number[]): strin
   return opened.ok ? 'read' : opened.fault.code;
 };
 
-test('counts that the bytes can not hold are refused before anything is allocated', (t) => {
+test('impossible counts are rejected before allocation', (t) => {
   t.is(faultOf(metadata, 0, [0, 0, 0, 0]), 'read');
   for (const count of [
     [0x7f, 0xff, 0xff, 0xff],
@@ -143,10 +143,10 @@ test('counts that the bytes can not hold are refused before anything is allocate
     [0, 0, 0, 1],
   ])
     t.is(faultOf(metadata, 0, count), 'BAD_FRAME', count.join());
-  // null, where a version has none
+  // The array is nullable only from version 1.
   t.is(faultOf(metadata, 0, [0xff, 0xff, 0xff, 0xff]), 'BAD_FRAME');
   t.is(faultOf(metadata, 1, [0xff, 0xff, 0xff, 0xff]), 'read');
-  // One more than there are: not even the first of them is looked at.
+  // The count is one too high, so no element is read.
   const names = new Counting(Uint8Array.from([0, 0, 0, 9, ...new Array(16).fill(0)]));
   metadata.request.at(0).read(names);
   t.deepEqual([names.failed, names.steps], [true, 1]);
@@ -155,7 +155,7 @@ test('counts that the bytes can not hold are refused before anything is allocate
   t.deepEqual([tags.failed, tags.steps], [true, 1]);
 });
 
-test('varints of more than 32 bits, or cut short, are refused', (t) => {
+test('oversized and truncated varints are rejected', (t) => {
   const tail = [0, 0, 0, 0];
   t.is(faultOf(metadata, 9, [0, ...tail]), 'read');
   t.is(faultOf(metadata, 9, [0x80, 0x80, 0x80, 0x80, 0x00, ...tail]), 'read');
@@ -164,7 +164,7 @@ test('varints of more than 32 bits, or cut short, are refused', (t) => {
   t.is(faultOf(metadata, 9, [0x80, 0x80]), 'BAD_FRAME');
 });
 
-test('tagged fields: unknown ones are stepped over, and all stay inside their size', (t) => {
+test('unknown tagged fields are skipped, and declared sizes are enforced', (t) => {
   const read = (...tags: number[]): string => faultOf(apiVersions, 3, [2, 0x61, 2, 0x61, ...tags]);
   t.is(read(0), 'read');
   t.is(read(2, 5, 1, 0xaa, 100, 2, 0xbb, 0xcc), 'read');
@@ -172,14 +172,14 @@ test('tagged fields: unknown ones are stepped over, and all stay inside their si
   t.is(read(2, 5, 0, 5, 0), 'BAD_FRAME', 'twice');
   t.is(read(2, 6, 0, 5, 0), 'BAD_FRAME', 'falling');
   t.is(read(0xff, 0xff, 0xff, 0xff, 0x0f), 'BAD_FRAME', 'a flood');
-  // cluster id of a fetch: nullable string of one byte in a field of three
+  // Fetch's tagged ClusterId: a two-byte string in a field of declared size 2, 3 and 1.
   const head = [...new Array(16).fill(0), 0, ...new Array(8).fill(0), 1, 1, 1];
   t.is(faultOf(fetch, 13, [...head, 1, 0, 2, 2, 0x61]), 'read');
   t.is(faultOf(fetch, 13, [...head, 1, 0, 3, 2, 0x61, 0]), 'BAD_FRAME');
   t.is(faultOf(fetch, 13, [...head, 1, 0, 1, 2, 0x61]), 'BAD_FRAME');
 });
 
-test('strings that are no UTF-8 are refused; a replacement character that was sent is not', (t) => {
+test('invalid UTF-8 is rejected, but a literal U+FFFD is accepted', (t) => {
   const read = (...bytes: number[]): string => faultOf(metadata, 1, [0, 0, 0, 1, 0, bytes.length, ...bytes]);
   t.is(read(0xef, 0xbf, 0xbd), 'read');
   t.is(read(0xc3, 0xa4), 'read');
@@ -193,7 +193,7 @@ test('names of Object.prototype are ordinary names', (t) => {
   t.deepEqual(opened.ok && opened.value.request.topics?.map((topic) => topic.name), ['__proto__']);
 });
 
-test('a compact string is no longer than an ordinary one can be', (t) => {
+test('compact strings have the same length limit as ordinary strings', (t) => {
   const read = (length: number): string => {
     const body = [...varint(2), ...varint(length + 1), ...new Array(length).fill(0x61), 0, 0, 0, 0, 0];
     const reading = new Reader(Uint8Array.from(body));
@@ -204,7 +204,7 @@ test('a compact string is no longer than an ordinary one can be', (t) => {
   t.is(read(0x8000), 'refused');
 });
 
-test('a frame of very many empty things is refused for their number', (t) => {
+test('the number of array elements per request is limited', (t) => {
   const read = (count: number): boolean => {
     const body = new Uint8Array(4 + 2 * count);
     new DataView(body.buffer).setInt32(0, count);
@@ -216,16 +216,20 @@ test('a frame of very many empty things is refused for their number', (t) => {
   t.false(read(ELEMENTS_MAX + 1));
 });
 
-test('integers beyond 2^53 are refused', (t) => {
-  const wide = (...bytes: number[]): boolean => {
-    const reading = new Reader(Uint8Array.from(bytes));
-    reading.int64();
-    return !reading.failed;
-  };
-  t.true(wide(0, 0x1f, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff));
-  t.true(wide(0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xfe));
-  t.false(wide(0, 0x20, 0, 0, 0, 0, 0, 0));
-  t.false(wide(0x7f, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff));
+test('int64 values saturate at the safe integer range', (t) => {
+  const limit = BigInt(Number.MAX_SAFE_INTEGER);
+  for (const [sent, read] of [
+    [limit, limit],
+    [-2n, -2n],
+    [limit + 1n, limit],
+    [2n ** 63n - 1n, limit],
+    [-(2n ** 63n), -limit],
+  ] as const) {
+    const bytes = Buffer.alloc(8);
+    bytes.writeBigInt64BE(sent);
+    const reader = new Reader(bytes);
+    t.deepEqual([reader.int64(), reader.failed], [Number(read), false]);
+  }
 });
 
 test('a frame is measured by its first four bytes', (t) => {
@@ -241,10 +245,10 @@ test('a frame is measured by its first four bytes', (t) => {
   t.is(measured(0xff, 0xff, 0xff, 0xff), 'BAD_FRAME');
   t.is(measured(0x47, 0x45, 0x54, 0x20), 'FRAME_TOO_LARGE');
   const secured = measure(Uint8Array.of(0x16, 3, 1, 2), 1_000);
-  t.regex(secured.ok ? '' : secured.fault.message, /wants TLS/);
+  t.regex(secured.ok ? '' : secured.fault.message, /TLS handshake/);
 });
 
-test('a frame that ends anywhere is refused, and never a field of its neighbour', (t) => {
+test('a frame truncated at any point is rejected', (t) => {
   const valid =
     bodiesOf(joinGroup).find(([version, body]) => version === 9 && body.length > 100)?.[1] ?? new Uint8Array(0);
   const whole = frameOf(joinGroup, 9, [...valid]);

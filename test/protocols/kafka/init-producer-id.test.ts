@@ -1,4 +1,4 @@
-/** InitProducerId while the node has no id to give: what a producer hears at its start must not end it. */
+/** InitProducerId must return a retriable error while no producer id can be allocated. */
 import test from 'ava';
 import { type FaultCode, fault } from '../../../src/model/faults.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
@@ -7,7 +7,7 @@ import type { Peer } from '../../../src/protocols/kafka/service.ts';
 
 const request = { transactionalId: null, transactionTimeoutMs: 60_000, producerId: -1, producerEpoch: -1 };
 
-test('an idempotent producer that gets no id for a moment is told to come again, in words that all of them know', (t) => {
+test('transient faults map to COORDINATOR_LOAD_IN_PROGRESS for an idempotent producer', (t) => {
   const passing: FaultCode[] = [
     'UNAVAILABLE',
     'OVERLOADED',
@@ -19,7 +19,7 @@ test('an idempotent producer that gets no id for a moment is told to come again,
   for (const code of passing) {
     const steps = serveInitProducerId.serve(request, {} as Peer, 4);
     steps.next();
-    const refused = [{ call: 'refused', fault: fault(code, 'no id is at hand') }];
+    const refused = [{ call: 'refused', fault: fault(code, 'no producer id is available') }];
     t.like(steps.next(...([refused] as [never])).value, { errorCode: errors.COORDINATOR_LOAD_IN_PROGRESS }, code);
   }
 });

@@ -1,9 +1,10 @@
-/** Requests of every call, drawn from its codec; and the same with one length or count that the bytes behind it can't hold. */
+/** Generates valid requests, and variants in which one length or count exceeds the remaining bytes. */
 import fc from 'fast-check';
 import type { AnyCall } from '../../../src/protocols/kafka/codec/call.ts';
 import { Reader } from '../../../src/protocols/kafka/codec/reader.ts';
 import type { Codec } from '../../../src/protocols/kafka/codec/schema.ts';
 import { Writer } from '../../../src/protocols/kafka/codec/writer.ts';
+import { sized } from '../../long.ts';
 import { anyOf, editions } from './calls.ts';
 
 export function varint(value: number): readonly number[] {
@@ -11,13 +12,13 @@ export function varint(value: number): readonly number[] {
 }
 
 const writing = new Writer();
-/** Some of every version. */
+/** Sample request bodies for every version of an API. */
 export const bodiesOf = (call: AnyCall): [version: number, body: Uint8Array][] =>
   editions
     .filter(([one]) => one === call)
     .flatMap(([, version]) => {
       const codec = call.request.at(version) as Codec<unknown, unknown>;
-      return fc.sample(anyOf(codec as Codec<unknown, never>), { numRuns: 20, seed: version }).map((value) => {
+      return fc.sample(anyOf(codec as Codec<unknown, never>), { numRuns: sized(5, 20), seed: version }).map((value) => {
         writing.begin();
         codec.write(writing, value);
         return [version, new Uint8Array(Buffer.concat(writing.finish())).subarray(4)] as [number, Uint8Array];
@@ -27,11 +28,11 @@ export const bodiesOf = (call: AnyCall): [version: number, body: Uint8Array][] =
 interface Mark {
   readonly from: number;
   readonly to: number;
-  /** Of the length that stands there: 0 for varints. */
+  /** Size of the length field in bytes; 0 for a varint. */
   readonly width: 0 | 2 | 4;
 }
 
-/** Notes where the lengths and counts of a message stand. */
+/** Records the positions of a message's lengths and counts. */
 class Mapping extends Reader {
   readonly marks: Mark[] = [];
 
@@ -70,14 +71,14 @@ const TOO_MUCH = {
   ],
 } as const;
 
-/** One more than there are bytes behind the mark. */
+/** Encodes a length one greater than the number of remaining bytes. */
 function oneTooMany({ to, width }: Mark, bytes: Uint8Array): readonly number[] {
   const count = bytes.length - to + 1;
   if (width === 0) return varint(count + 1);
   return width === 2 ? [count >> 8, count & 0xff] : [0, count >> 16, (count >> 8) & 0xff, count & 0xff];
 }
 
-/** @returns each with its place. */
+/** @returns the corrupted messages, each with the position of its bad length. */
 export function liesOf(call: AnyCall, version: number, body: Uint8Array): { at: number; bytes: Uint8Array }[] {
   const mapping = new Mapping(body);
   (call.request.at(version) as Codec<unknown, never>).read(mapping);

@@ -1,4 +1,4 @@
-/** A produce that is too long for a frame becomes shorter ones that say the same, wherever its bytes are cut on the way. */
+/** An oversized Produce request splits into equivalent smaller requests, however its bytes are chunked. */
 import test from 'ava';
 import fc from 'fast-check';
 import { readInt32, writeInt32 } from '../../../src/model/bytes.ts';
@@ -7,6 +7,7 @@ import { type ProduceRequest, produce } from '../../../src/protocols/kafka/calls
 import { HEAD_BYTES, openRequest, readHead } from '../../../src/protocols/kafka/codec/frame.ts';
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { LongProduce, partKeys } from '../../../src/protocols/kafka/long-produce.ts';
+import { sized } from '../../long.ts';
 import { requestFrame } from './frames.ts';
 
 const FRAME_BYTES_MAX = 2 * KIB;
@@ -15,7 +16,7 @@ function frameOf(version: number, request: ProduceRequest, client = 'somebody'):
   return requestFrame(produce, version, request, { client, correlation: 7 });
 }
 
-/** With bytes behind the last field, which are left alone, so that it is long whatever is in it. */
+/** Pads a frame with ignored trailing bytes so that it exceeds the limit. */
 function lengthened(frame: Uint8Array): Uint8Array {
   const longer = new Uint8Array(frame.length + FRAME_BYTES_MAX);
   longer.set(frame);
@@ -23,7 +24,7 @@ function lengthened(frame: Uint8Array): Uint8Array {
   return longer;
 }
 
-/** All that comes out, and how many parts were announced; a fault's code where it does not go on. */
+/** Runs the splitter. Returns its output and part count, or the fault code. */
 function cutUp(bytes: Uint8Array, sizes: readonly number[]) {
   let announced = 0;
   const cutter = LongProduce.of(bytes, FRAME_BYTES_MAX, () => announced++);
@@ -64,7 +65,7 @@ const request = fc.record({
   ),
 });
 
-test('each batch is in a part of its own, with all that was said of it, and the last part ends the frame', (t) => {
+test('each batch becomes its own request with the original fields, followed by an end marker', (t) => {
   const sizes = fc.array(fc.integer({ min: 1, max: 3_000 }), { minLength: 1, maxLength: 8 });
   const version = fc.integer({ min: produce.versions[0], max: produce.versions[1] });
   fc.assert(
@@ -81,7 +82,7 @@ test('each batch is in a part of its own, with all that was said of it, and the 
       t.deepEqual(frames.pop(), behind);
       t.is(frames.length, cut.announced);
       const whole = openRequest(produce, version, frame);
-      if (!whole.ok) throw new Error('the frame itself');
+      if (!whole.ok) throw new Error('the original frame is malformed');
       const wanted = whole.value.request.topicData.flatMap(({ partitionData, ...topic }) =>
         partitionData.map((partition) => ({ topic, partition })),
       );
@@ -104,7 +105,7 @@ test('each batch is in a part of its own, with all that was said of it, and the 
         t.deepEqual(topicData, [{ ...one.topic, partitionData: [told] }]);
       });
     }),
-    { numRuns: 300 },
+    { numRuns: sized(75, 300) },
   );
 });
 
@@ -114,7 +115,7 @@ const long = (partitions: number, name = 'orders', client = 'somebody'): Uint8Ar
   return frameOf(9, { transactionalId: null, acks: -1, timeoutMs: 1, topicData }, client);
 };
 
-test('what is no produce, longer than any, or does not match its fields is refused as soon as that shows', (t) => {
+test('other APIs, lengths above 100 MiB and malformed requests are rejected early', (t) => {
   const other = long(500).slice();
   other[5] = 1;
   t.is(cutUp(other.subarray(0, HEAD_BYTES), [HEAD_BYTES]), 'FRAME_TOO_LARGE');
@@ -131,7 +132,7 @@ test('what is no produce, longer than any, or does not match its fields is refus
   t.is(cutUp(garbage, [1_000]), 'BAD_FRAME');
 });
 
-test('names that are repeated in the parts do not become many times what was sent', (t) => {
+test('repeating long names in every part cannot amplify a request', (t) => {
   t.like(cutUp(long(10_000), [64 * KIB]), { announced: 10_001, over: true });
   t.is(cutUp(long(10_000, 'n'.repeat(2_000)), [64 * KIB]), 'FRAME_TOO_LARGE');
   t.is(cutUp(long(10_000, 'n', 'c'.repeat(2_000)), [64 * KIB]), 'FRAME_TOO_LARGE');

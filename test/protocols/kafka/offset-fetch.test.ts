@@ -1,4 +1,4 @@
-/** OffsetFetch while the node cannot say which topics there are: no consumer may take that for "nothing was committed". */
+/** While the metadata cache is unavailable, OffsetFetch must fail instead of reporting that nothing is committed. */
 import test from 'ava';
 import { fault } from '../../../src/model/faults.ts';
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
@@ -7,8 +7,8 @@ import { serveOffsetFetch } from '../../../src/protocols/kafka/serve/offset-fetc
 import type { Peer } from '../../../src/protocols/kafka/service.ts';
 import type { Reply, Request } from '../../../src/protocols/request.ts';
 
-const away = { ok: false, fault: fault('UNAVAILABLE', 'the directory starts again') } as const;
-/** Names of topics are asked for on the way, and nobody answers. */
+const away = { ok: false, fault: fault('UNAVAILABLE', 'the metadata cache is restarting') } as const;
+/** Every topic lookup fails. */
 const peer = {
   topics: {
     *locate(topics: readonly unknown[]) {
@@ -34,8 +34,8 @@ function answerTo(request: Asked, version: number): unknown {
   }
 }
 
-/** Of this call older consumers know that a coordinator is another one, or loads: at any other error they end. */
-test('a group whose topics have no names for a moment is told to come again, not that it has no offsets', (t) => {
+/** Older consumers retry OffsetFetch only on NOT_COORDINATOR and COORDINATOR_LOAD_IN_PROGRESS. */
+test('a failed topic lookup returns NOT_COORDINATOR', (t) => {
   const one = { name: 'orders', topicId: NO_UUID, partitionIndexes: [0] };
   for (const topics of [null, [one]]) {
     const group = { groupId: 'g', memberId: null, memberEpoch: -1, topics };
@@ -44,7 +44,7 @@ test('a group whose topics have no names for a moment is told to come again, not
   }
 });
 
-test('version 1 has no error for the whole: each partition has it, or its reader would begin anew', (t) => {
+test('version 1 reports the error on each partition', (t) => {
   const topics = [{ name: 'orders', partitionIndexes: [0, 3] }];
   const answer = answerTo({ groupId: 'g', topics, groups: [], requireStable: false }, 1);
   const errorCode = errors.NOT_COORDINATOR;

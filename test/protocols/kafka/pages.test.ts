@@ -1,4 +1,4 @@
-/** Pages of DescribeTopicPartitions, of a topic that has more partitions than one answer may. */
+/** DescribeTopicPartitions pagination of a topic that does not fit in one response. */
 import test from 'ava';
 import { id } from '../../../src/model/ids.ts';
 import { TOPIC_DEFAULTS, type Topic } from '../../../src/model/topic.ts';
@@ -13,7 +13,7 @@ const topic: Topic = {
 };
 const peer = { broker: { node: 1 }, topics: new TopicNames('c', id(1)) } as unknown as Peer;
 
-test('a page has 2,000 partitions at most, however many are asked for, and one at least', (t) => {
+test('a page has 1 to 2,000 partitions, whatever limit is requested', (t) => {
   const page = (responsePartitionLimit: number, partitionIndex: number) => {
     const asked = { topics: [], responsePartitionLimit, cursor: { topicName: topic.name, partitionIndex } };
     const steps = serveDescribeTopicPartitions.serve(asked, peer, 0);

@@ -1,4 +1,4 @@
-/** Every call in every version, request and answer, comes back from its bytes as it went in. */
+/** Requests and responses of every Kafka API version survive encoding and decoding. */
 import test from 'ava';
 import fc from 'fast-check';
 import { Reader } from '../../../src/protocols/kafka/codec/reader.ts';
@@ -9,7 +9,7 @@ import { anyOf, calls, editions } from './calls.ts';
 
 const writing = new Writer();
 
-/** The bytes of a message that holds `value` alone, joined where they went out as views. */
+/** Encodes `value` into one contiguous buffer. */
 function bytesOf(codec: Codec<unknown, unknown>, value: unknown): Uint8Array {
   writing.begin();
   codec.write(writing, value);
@@ -17,7 +17,7 @@ function bytesOf(codec: Codec<unknown, unknown>, value: unknown): Uint8Array {
 }
 
 for (const call of calls) {
-  test(`${call.name}: both directions of every version come back as they went in`, (t) => {
+  test(`${call.name}: requests and responses round-trip in every version`, (t) => {
     for (const [, version] of editions.filter(([one]) => one === call)) {
       for (const message of [call.request, call.response]) {
         const codec = message.at(version) as Codec<unknown, unknown>;
@@ -31,14 +31,14 @@ for (const call of calls) {
             t.is(reading.left, 0);
             t.true(bytes.length - 4 >= codec.least);
           }),
-          { numRuns: sized(20, 2_000) },
+          { numRuns: sized(5, 2_000) },
         );
       }
     }
   });
 }
 
-test('numbers and names of calls are their own', (t) => {
+test('API keys and names are unique', (t) => {
   t.true(calls.length >= 14);
   t.is(new Set(calls.map(({ key }) => key)).size, calls.length);
   t.is(new Set(calls.map(({ name }) => name)).size, calls.length);

@@ -1,4 +1,4 @@
-/** Judges the conversation alone: what it asks when, in which order it answers, and how long it needs a frame. */
+/** KafkaSession in isolation: the requests that it issues, response order and frame lifetime. */
 import test from 'ava';
 import { fault } from '../../../src/model/faults.ts';
 import { GROUP_BOUNDS } from '../../../src/model/group-settings.ts';
@@ -25,6 +25,8 @@ const session = (): KafkaSession =>
       version: '0',
       host: 'h',
       port: 9092,
+      listeners: [],
+      logDir: '/data',
       defaults: settings,
       autoCreate: true,
       offsetRetentionMs: 60_000,
@@ -62,7 +64,7 @@ const stored = (baseOffset: number): Reply => ({
   parts: [{ topic: id(5), partition: id(0), baseOffset: id(baseOffset), beginOffset: id(0) }],
 });
 
-/** Moves in short: what is asked of the node with `last`, and which frames are answered. */
+/** Summarizes session actions as strings. */
 const told = (moves: readonly SessionAction[]): string[] =>
   moves.map((move) =>
     move.type === 'ask'
@@ -70,7 +72,7 @@ const told = (moves: readonly SessionAction[]): string[] =>
       : `${move.frame} ${move.type}`,
   );
 
-test('a produce keeps its frame until its batches were handed over, and looks up a name once', (t) => {
+test('a produce holds its frame until the batches are submitted, and caches the topic id', (t) => {
   const kafka = session();
   t.deepEqual(told(kafka.take(produceFrame(), 1)), ['1 asks resolve']);
   t.deepEqual(told(kafka.reply(1, 0, resolved)), ['1 asks produce, last']);
@@ -79,20 +81,20 @@ test('a produce keeps its frame until its batches were handed over, and looks up
   t.deepEqual(told(kafka.reply(2, 0, stored(1))), ['2 answer']);
 });
 
-test('produces follow each other without a wait, and are answered in their order', (t) => {
+test('produce requests are pipelined, and responses keep their order', (t) => {
   const kafka = session();
   kafka.take(produceFrame(), 1);
   t.deepEqual(told(kafka.take(produceFrame(), 2)), [], 'the first still looks up its topic');
   t.deepEqual(told(kafka.reply(1, 0, resolved)), ['1 asks produce, last', '2 asks produce, last']);
   t.deepEqual(told(kafka.take(metadataFrame, 3)), ['3 asks topics, last']);
-  t.deepEqual(told(kafka.take(produceFrame(), 4)), [], 'a call that is no produce makes no room');
+  t.deepEqual(told(kafka.take(produceFrame(), 4)), [], 'other APIs block the next request');
   t.deepEqual(told(kafka.reply(2, 0, stored(1))), [], 'the first is not answered yet');
   t.deepEqual(told(kafka.reply(3, 0, listed)), ['4 asks produce, last']);
   t.deepEqual(told(kafka.reply(1, 0, stored(0))), ['1 answer', '2 answer', '3 answer']);
   t.deepEqual(told(kafka.reply(4, 0, stored(2))), ['4 answer']);
 });
 
-test('a produce without acks is over in its turn, without a word', (t) => {
+test('a produce with acks=0 completes in order without a response', (t) => {
   const kafka = session();
   kafka.take(produceFrame(), 1);
   kafka.reply(1, 0, resolved);
@@ -106,7 +108,7 @@ test('a produce without acks is over in its turn, without a word', (t) => {
   );
 });
 
-test('what can not be understood ends the connection behind the answers before it', (t) => {
+test('an invalid request closes the connection after earlier responses are sent', (t) => {
   const kafka = session();
   kafka.take(produceFrame(), 1);
   kafka.reply(1, 0, resolved);
@@ -118,7 +120,7 @@ test('what can not be understood ends the connection behind the answers before i
   t.deepEqual(told(session().take(cut, 1)), ['1 end']);
 });
 
-test('a topic that is gone is looked up anew', (t) => {
+test('a deleted topic is looked up again', (t) => {
   const kafka = session();
   kafka.take(produceFrame(), 1);
   kafka.reply(1, 0, resolved);
@@ -130,7 +132,7 @@ test('a topic that is gone is looked up anew', (t) => {
   t.deepEqual(told(kafka.take(produceFrame(), 2)), ['2 asks resolve']);
 });
 
-test('a node that refuses is told by the call, or by the end of the connection where it cannot tell; never by silence', (t) => {
+test('an internal failure produces an error response or closes the connection', (t) => {
   const kafka = session();
   const refused: Reply = { call: 'refused', fault: fault('SHUTTING_DOWN', 'the node is stopping') };
   kafka.take(produceFrame(), 1);
@@ -138,10 +140,10 @@ test('a node that refuses is told by the call, or by the end of the connection w
   kafka.take(frame(metadata, 13, { topics: null }), 2);
   t.deepEqual(told(kafka.reply(2, 0, refused)), ['2 answer']);
   kafka.take(metadataFrame, 3);
-  t.deepEqual(told(kafka.reply(3, 0, refused)), ['3 end'], 'no topics would mean that there are none');
+  t.deepEqual(told(kafka.reply(3, 0, refused)), ['3 end'], 'an empty list would mean that no topics exist');
 });
 
-test('a client has begun with its first sound request, and its name moves no cursor', (t) => {
+test('the first valid request establishes the session, and the client id is sanitized', (t) => {
   const kafka = session();
   t.false(kafka.begun);
   kafka.take(frame(apiVersions, 0, {}, `evil\u001b[2J${'x'.repeat(400)}`), 1);
@@ -150,7 +152,7 @@ test('a client has begun with its first sound request, and its name moves no cur
   t.is(kafka.client.length, 255);
 });
 
-test('where the time of requests is counted, an answer waits for what it says about it; a fetch is none the wiser', (t) => {
+test('under a request-time quota, every response except Fetch waits for its throttle time', (t) => {
   const kafka = session();
   const throttled: Reply = { call: 'throttle', throttleMs: 250 };
   const listing = frame(metadata, 12, { topics: [] });

@@ -1,4 +1,4 @@
-/** What consumers of classic groups tell each other, as far as the node reads it: whole, or not at all. */
+/** Parsing of subscriptions and assignments in the classic consumer protocol. */
 import test from 'ava';
 import fc from 'fast-check';
 import { readAssignment, subscribed, writeAssignment } from '../../../src/protocols/kafka/subscription.ts';
@@ -11,7 +11,7 @@ const places = fc.array(
   { maxLength: 8 },
 );
 
-/** Of a version: topics, user data, and what is behind it. */
+/** Encodes a subscription: version, topics, user data and trailing fields. */
 function subscription(version: number, topics: readonly string[], behind: Uint8Array, userData = 3): Uint8Array {
   const names = topics.map((topic) => {
     const length = Buffer.alloc(2);
@@ -25,15 +25,15 @@ function subscription(version: number, topics: readonly string[], behind: Uint8A
   data.writeInt32BE(userData);
   return Buffer.concat([head, ...names, data, behind]);
 }
-/** The places of an assignment, without its version and its user data. */
+/** Strips the version and user data from an assignment, leaving its partitions. */
 const bare = (bytes: Uint8Array): Uint8Array => bytes.subarray(2, bytes.length - 4);
 
-test('an assignment that was written is read as it was', (t) => {
+test('assignments round-trip', (t) => {
   fc.assert(fc.property(places, (given) => t.deepEqual(readAssignment(writeAssignment(given)), given) === true));
-  t.deepEqual(readAssignment(new Uint8Array(0)), [], 'a leader that has nothing sends nothing');
+  t.deepEqual(readAssignment(new Uint8Array(0)), [], 'zero bytes are an empty assignment');
 });
 
-test('a subscription tells topics in every version, and from version 1 on what its member holds', (t) => {
+test('a subscription yields its topics, and from version 1 its owned partitions', (t) => {
   fc.assert(
     fc.property(
       fc.array(fc.string({ minLength: 1, maxLength: 40 })),
@@ -52,7 +52,7 @@ test('a subscription tells topics in every version, and from version 1 on what i
   t.deepEqual(subscribed('connect', subscription(0, ['a'], new Uint8Array(0))), { topics: [], owned: null });
 });
 
-test('what was cut off or changed is read as nothing, or as what it says, and never more than there is', (t) => {
+test('truncated or random input never yields more items than it has bytes', (t) => {
   const whole = subscription(
     1,
     ['orders', 'payments'],

@@ -1,4 +1,4 @@
-/** Frames by hand, for what the codec would never write. */
+/** Builds native frames without validation, for testing invalid input. */
 import { HEADER_BYTES } from '../../../src/protocols/native/frame.ts';
 
 /** A frame with any kind, fields and raw bytes. */

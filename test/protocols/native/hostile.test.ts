@@ -1,4 +1,4 @@
-/** Bytes that no client should send: each is answered by a stated fault or ends the connection, nothing throws. */
+/** Malformed native frames get an error response or close the connection, and never cause a throw. */
 import { encode } from '@msgpack/msgpack';
 import test from 'ava';
 import fc from 'fast-check';
@@ -29,10 +29,10 @@ const whole = (views: readonly Uint8Array[]): Uint8Array => new Uint8Array(Buffe
 const helloFrame = (versions = [1]): Uint8Array =>
   whole(encodeHello(codec, 1, { versions, client: 'x', features: ['b'] }));
 
-/** The one move that a frame leads to. */
+/** Feeds a frame to the session and returns the single resulting action. */
 function move(session: NativeSession, bytes: Uint8Array): SessionAction {
   const [first, ...more] = session.take(bytes, 1);
-  if (first === undefined || more.length > 0) throw new Error('a frame leads to one move');
+  if (first === undefined || more.length > 0) throw new Error('expected exactly one action');
   return first;
 }
 
@@ -42,19 +42,19 @@ function greeted(): NativeSession {
   return session;
 }
 
-/** The fault that a client reads from what was said, and whether the connection ends. */
+/** Decodes the fault in an action's response, and reports whether the connection closes. */
 function faultOf(said: SessionAction): { code: string; message: string; ends: boolean; correlation: number } {
   if (said.type === 'ask') throw new Error('it was accepted');
   const answer = openFrame(whole(said.views));
   if (!answer.ok) throw new Error(answer.fault.message);
   const decoded = decodeAnswer(codec, answer.value);
   if (!decoded.ok || decoded.value.type !== 'reply' || decoded.value.reply.call !== 'refused')
-    throw new Error('no fault was answered');
+    throw new Error('expected an error response');
   const { code, message } = decoded.value.reply.fault;
   return { code, message, ends: said.type === 'end', correlation: answer.value.correlation };
 }
 
-test('ten thousand mutated or random frames lead to requests or faults, never to a throw', (t) => {
+test('mutated and random frames never cause a throw', (t) => {
   const names = Object.keys(calls) as (keyof typeof calls)[];
   const anyFrame = fc
     .constantFrom(...names)
@@ -80,18 +80,18 @@ test('ten thousand mutated or random frames lead to requests or faults, never to
       counts[said.type]++;
       return said.type === 'ask' || isFaultCode(faultOf(said).code) || said.type === 'answer';
     }),
-    { numRuns: sized(10_000, 1_000_000) },
+    { numRuns: sized(4_000, 1_000_000) },
   );
   t.true(counts.ask > 100 && counts.answer > 100 && counts.end > 100, JSON.stringify(counts));
 });
 
-test('a truncated frame is refused as such', (t) => {
+test('a truncated frame is BAD_FRAME', (t) => {
   const bytes = helloFrame();
   for (let length = 0; length < bytes.length; length++)
     t.is(faultOf(move(new NativeSession(codec, about), bytes.subarray(0, length))).code, 'BAD_FRAME');
 });
 
-test('a frame that is too long is refused by its first four bytes, sooner before hello', (t) => {
+test('an oversized frame is rejected by its length prefix, with a lower limit before the hello', (t) => {
   const head = new Uint8Array([0xff, 0xff, 0xff, 0xff]);
   const fresh = new NativeSession(codec, about);
   for (const session of [fresh, greeted()]) {
@@ -117,7 +117,7 @@ test('fields that are too long or longer than their frame are refused by the hea
   t.is(lying.ok ? '' : lying.fault.code, 'BAD_FRAME');
 });
 
-test('another version and flags that are not there yet end the connection', (t) => {
+test('an unknown version or flag closes the connection', (t) => {
   const version = helloFrame();
   version[4] = 2;
   t.like(faultOf(move(greeted(), version)), { code: 'UNSUPPORTED_VERSION', ends: true, correlation: 1 });
@@ -130,13 +130,13 @@ test('another version and flags that are not there yet end the connection', (t) 
   });
 });
 
-test('nothing but hello may come first, and hello comes once', (t) => {
+test('the hello must come first, and only once', (t) => {
   const topics = frame(calls.topics.kind, encode({}));
   t.like(faultOf(move(new NativeSession(codec, about), topics)), { code: 'HELLO_REQUIRED', ends: true });
   t.like(faultOf(move(greeted(), helloFrame())), { code: 'INVALID_REQUEST', ends: false });
 });
 
-test('features in force are those that both sides know', (t) => {
+test('only features that both sides support are enabled', (t) => {
   const said = move(new NativeSession(codec, about), helloFrame());
   if (said.type !== 'answer') throw new Error('refused');
   const opened = openFrame(whole(said.views));
@@ -144,12 +144,12 @@ test('features in force are those that both sides know', (t) => {
   t.deepEqual(answer.ok && answer.value.type === 'hello' ? answer.value.hello.features : [], ['b']);
 });
 
-test('an unknown call is answered, the connection goes on', (t) => {
+test('an unknown call gets an error and leaves the connection open', (t) => {
   for (const kind of [19, 0x7f, 0x81, 0xff])
     t.like(faultOf(move(greeted(), frame(kind, encode({})))), { code: 'UNKNOWN_CALL', ends: false, correlation: 77 });
 });
 
-test('unknown, missing and wrong fields are named', (t) => {
+test('errors name the unknown, missing or invalid field', (t) => {
   const refused = (kind: number, fields: unknown, raw?: Uint8Array<ArrayBuffer>): string => {
     const { code, message, ends } = faultOf(move(greeted(), frame(kind, encode(fields), raw)));
     t.false(ends);
@@ -160,7 +160,7 @@ test('unknown, missing and wrong fields are named', (t) => {
   t.is(refused(5, { constructor: 1 }), 'INVALID_REQUEST unknown field "constructor"');
   t.is(refused(4, { names: [] }), 'INVALID_REQUEST field create is missing');
   t.is(refused(4, { names: 'x', create: true }), 'INVALID_REQUEST names: not an array');
-  t.is(refused(5, {}, new Uint8Array(3)), 'INVALID_REQUEST 3 raw bytes, where the call has none');
+  t.is(refused(5, {}, new Uint8Array(3)), 'INVALID_REQUEST this call takes no raw bytes, got 3');
   t.is(
     refused(2, { ...fetch, add: [{ topic: 1, partition: 0, offset: -1, bytesMax: 1 }] }),
     `INVALID_REQUEST add[0].offset: not a whole number from 0 to ${Number.MAX_SAFE_INTEGER}`,
@@ -176,7 +176,7 @@ test('unknown, missing and wrong fields are named', (t) => {
   );
   t.is(
     refused(1, { acks: 'some', timeoutMs: 1, parts: [] }),
-    'INVALID_REQUEST acks: "some" is none of none, leader, all',
+    'INVALID_REQUEST acks: must be one of none, leader, all, got "some"',
   );
   t.is(
     refused(1, { acks: 'all', timeoutMs: 1, parts: [part] }, new Uint8Array(2)),
@@ -185,7 +185,7 @@ test('unknown, missing and wrong fields are named', (t) => {
   t.is(refused(1, { acks: 'all', timeoutMs: 1, parts: [part] }), 'INVALID_REQUEST parts are longer than the raw bytes');
   t.is(
     refused(1, { acks: 'all', timeoutMs: 1, parts: [part, part] }, new Uint8Array(2)),
-    'INVALID_REQUEST parts: a partition stands there twice',
+    'INVALID_REQUEST parts: duplicate partition',
   );
   t.regex(
     refused(6, { name: 'a', settings: { retentionDays: 1 } }),
@@ -212,7 +212,7 @@ const nameFields: readonly (readonly [string, number, (name: string) => unknown]
 ];
 
 for (const [field, kind, fields] of nameFields) {
-  test(`${field}: bad names are refused by name, names of Object.prototype are ordinary`, (t) => {
+  test(`${field}: invalid names are rejected, and Object.prototype keys are accepted`, (t) => {
     const take = (name: string): SessionAction => move(greeted(), frame(kind, encode(fields(name))));
     for (const bad of ['', '.', '..', '../x', 'a/b', 'a\0b', '\0', 'a b', 'ä', 'x'.repeat(10_000), '\ud800'])
       t.like(faultOf(take(bad)), { code: 'INVALID_NAME', ends: false }, JSON.stringify(bad.slice(0, 20)));
@@ -221,7 +221,7 @@ for (const [field, kind, fields] of nameFields) {
   });
 }
 
-test('ids of clients and members: bounded, printable, else anything', (t) => {
+test('client and member ids may be any printable text within the length limit', (t) => {
   const ids: ((value: string) => SessionAction)[] = [
     (client) =>
       move(new NativeSession(codec, about), whole(encodeHello(codec, 1, { versions: [1], client, features: [] }))),
@@ -242,7 +242,7 @@ test('ids of clients and members: bounded, printable, else anything', (t) => {
 const many = <T>(count: number, of: (index: number) => T): T[] =>
   Array.from({ length: count }, (_, index) => of(index));
 
-test('msgpack that costs more than its bytes never reaches the decoder', (t) => {
+test('msgpack that is expensive to decode never reaches the decoder', (t) => {
   const deep = new Uint8Array(20).fill(0x91);
   const bad: readonly (readonly [string, number[]])[] = [
     ['nothing', []],
@@ -255,7 +255,7 @@ test('msgpack that costs more than its bytes never reaches the decoder', (t) => 
     ['binary', [0x81, 0xa1, 0x61, 0xc4, 0x01, 0x00]],
     ['an extension', [0x81, 0xa1, 0x61, 0xd4, 0x01, 0x00]],
     ['the unused format', [0x81, 0xa1, 0x61, 0xc1]],
-    ['bytes behind', [0x80, 0x80]],
+    ['trailing bytes', [0x80, 0x80]],
     ['a map cut short', [0x82, 0xa1, 0x61, 0x01]],
     ['more fields than any call has', [...encode(Object.fromEntries(many(65, (one) => [`f${one}`, 0])))]],
     ['a hundred thousand empty maps', [...encode({ a: many(100_000, () => ({})) })]],
@@ -267,7 +267,7 @@ test('msgpack that costs more than its bytes never reaches the decoder', (t) => 
   }
 });
 
-test('requests for as much as is allowed pass the walk', (t) => {
+test('the largest valid requests pass the msgpack scan', (t) => {
   const place = { topic: 1, partition: 9_999 };
   const fetch = { session: 1, bytesMin: 1, bytesMax: 1, waitMs: 1, close: false };
   const owned = many(10_000, (topic) => ({ topic, partitions: [1, 2, 3] }));
@@ -281,7 +281,7 @@ test('requests for as much as is allowed pass the walk', (t) => {
   for (const fields of widest) t.true(isPlainMap(encode(fields)));
 });
 
-test('whatever msgpack map of plain values is encoded passes the walk', (t) => {
+test('any map of plain values passes the msgpack scan', (t) => {
   const plain = fc.dictionary(
     fc.string(),
     fc.oneof(

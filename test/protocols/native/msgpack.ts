@@ -1,4 +1,4 @@
-/** The fields codec for tests: @msgpack/msgpack behind the interface that the protocol takes. Keeps nothing. */
+/** A FieldsCodec for tests, backed by @msgpack/msgpack. */
 import { Decoder, Encoder } from '@msgpack/msgpack';
 import type { FieldsCodec } from '../../../src/protocols/native/frame.ts';
 

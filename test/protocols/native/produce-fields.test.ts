@@ -1,4 +1,4 @@
-/** Judges the short way of reading a produce request by the general one: what the one takes, the other reads the same. */
+/** Differential test of the produce fast path against the generic decoder. */
 import test from 'ava';
 import fc from 'fast-check';
 import { readUsualProduce } from '../../../src/protocols/native/calls/produce-fields.ts';
@@ -23,7 +23,7 @@ function readGenerally(fields: Uint8Array, raw: Uint8Array): ProduceRequest | un
   return isPlainMap(fields) ? calls.produce.request.read(codec.decode(fields), raw, new Reading(true)) : undefined;
 }
 
-test('what this codec writes for a batch or two is taken', (t) => {
+test('the fast path accepts typical requests', (t) => {
   const places = [
     { topic: 7, partition: 0 },
     { topic: 300, partition: 9_999 },
@@ -38,7 +38,7 @@ test('what this codec writes for a batch or two is taken', (t) => {
     }
 });
 
-test('whatever it takes, the general reading reads the same, also from bytes that were changed', (t) => {
+test('the generic decoder agrees on every request that the fast path accepts, including mutated ones', (t) => {
   let taken = 0;
   const change = fc.record({ at: fc.nat(400), byte: fc.nat(255), cut: fc.integer({ min: 0, max: 3 }) });
   fc.assert(
@@ -59,7 +59,7 @@ test('whatever it takes, the general reading reads the same, also from bytes tha
   t.true(taken > 100, `${taken} were taken`);
 });
 
-test('a partition that stands there twice, and bytes behind the last part, are left to the general reading', (t) => {
+test('duplicate partitions and trailing bytes fall back to the generic decoder', (t) => {
   const part = { topic: 1, partition: 1, batch: new Uint8Array(5) };
   const request = { call: 'produce', acks: 'all', timeoutMs: 1, parts: [part, part] } as unknown as ProduceRequest;
   const { fields, raw } = fieldsOf(request);

@@ -1,4 +1,4 @@
-/** Every call, request and answer, comes back from its frame as it went in. */
+/** Requests and responses of every native call survive encoding and decoding. */
 import test from 'ava';
 import fc from 'fast-check';
 import { fault, faultCodes } from '../../../src/model/faults.ts';
@@ -14,6 +14,7 @@ import {
 } from '../../../src/protocols/native/codec.ts';
 import { type Frame, measure, openFrame } from '../../../src/protocols/native/frame.ts';
 import type { Reply, Request } from '../../../src/protocols/request.ts';
+import { sized } from '../../long.ts';
 import { msgpackFields } from './msgpack.ts';
 import { anyHello, anyHelloAnswer, anyReply, anyRequest } from './values.ts';
 
@@ -22,14 +23,14 @@ const codec = msgpackFields();
 function reopen(views: readonly Uint8Array[]): Frame {
   const bytes = new Uint8Array(Buffer.concat(views));
   const length = measure(bytes, bytes.length);
-  if (!length.ok || length.value !== bytes.length) throw new Error('frame does not know its length');
+  if (!length.ok || length.value !== bytes.length) throw new Error('wrong frame length');
   const frame = openFrame(bytes);
   if (!frame.ok) throw new Error(frame.fault.message);
   return frame.value;
 }
 
 for (const call of Object.keys(calls) as (keyof typeof calls)[]) {
-  test(`${call}: request and answer come back as they went in`, (t) => {
+  test(`${call}: request and response round-trip`, (t) => {
     const request = anyRequest[call] as fc.Arbitrary<Request>;
     const reply = anyReply[call] as fc.Arbitrary<Reply>;
     fc.assert(
@@ -41,12 +42,12 @@ for (const call of Object.keys(calls) as (keyof typeof calls)[]) {
         t.is(back.correlation, correlation);
         t.deepEqual(decodeAnswer(codec, back), { ok: true, value: { type: 'reply', reply: said } });
       }),
-      { numRuns: 60 },
+      { numRuns: sized(15, 60) },
     );
   });
 }
 
-test('hello and its answer come back as they went in', (t) => {
+test('hello and its response round-trip', (t) => {
   fc.assert(
     fc.property(anyHello, anyHelloAnswer, (asked, said) => {
       const frame = reopen(encodeHello(codec, 7, asked));
@@ -57,7 +58,7 @@ test('hello and its answer come back as they went in', (t) => {
   );
 });
 
-test('every fault comes back as it went in', (t) => {
+test('every fault round-trips', (t) => {
   for (const code of faultCodes) {
     const given = fault(code, `about ${code}`);
     const frame = reopen(encodeFault(codec, 1, given));
@@ -68,7 +69,7 @@ test('every fault comes back as it went in', (t) => {
   }
 });
 
-test('every call has a kind of its own below the answer bit', (t) => {
+test('call kinds are unique and below the response bit', (t) => {
   const kinds = Object.values(calls).map((call) => call.kind);
   t.is(new Set(kinds).size, kinds.length);
   t.true(kinds.every((kind) => kind > 0 && kind < 0x7f));

@@ -1,10 +1,10 @@
-/** Arbitrary requests and answers of every call, within what the protocol allows. */
+/** Generators of valid requests and responses for every native call. */
 import fc from 'fast-check';
 import { fault, faultCodes } from '../../../src/model/faults.ts';
 import type { Hello, HelloAnswer } from '../../../src/protocols/native/calls/hello.ts';
 import type { NativeCallName, ReplyOf, RequestOf } from '../../../src/protocols/request.ts';
 
-/** Brands are the type checker's alone; values here are plain. */
+/** Branded types exist only at compile time, so plain values are generated. */
 type Arb<T> = fc.Arbitrary<T>;
 const record = (shape: Record<string, fc.Arbitrary<unknown>>, optional: readonly string[] = []): Arb<never> =>
   fc.record(shape, {

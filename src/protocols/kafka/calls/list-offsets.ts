@@ -1,6 +1,6 @@
 /** ListOffsets: looks up a partition's earliest or latest offset, or the offset of a timestamp. */
 import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
-import { array, int8, int16, int32, int64, since, string, time64 } from '../codec/schema.ts';
+import { array, int8, int16, int32, int64, since, string } from '../codec/schema.ts';
 
 export const listOffsets = call({
   key: 2,
@@ -12,7 +12,7 @@ export const listOffsets = call({
     isolationLevel: since(2, int8),
     topics: array({
       name: string,
-      partitions: array({ partitionIndex: int32, currentLeaderEpoch: since(4, int32, -1), timestamp: time64 }),
+      partitions: array({ partitionIndex: int32, currentLeaderEpoch: since(4, int32, -1), timestamp: int64 }),
     }),
     timeoutMs: since(10, int32, 0),
   },

@@ -1,6 +1,7 @@
 /** Defines a Kafka API: its key, name, version range, and request and response schemas. */
-import { type Codec, type Member, type Members, type ReadOf, struct, type WriteOf } from './schema.ts';
+import { struct } from './schema.ts';
 import { isIn } from './struct.ts';
+import type { Codec, Member, Members, ReadOf, WriteOf } from './types.ts';
 
 /** The `flexible` value of an API that has no flexible versions. */
 export const NEVER: number = Number.POSITIVE_INFINITY;

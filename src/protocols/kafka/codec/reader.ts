@@ -4,7 +4,15 @@
  */
 import { readInt16, readInt32, readInt64 } from '../../../model/bytes.ts';
 import { utf8Bytes, writeUtf8 } from '../../../model/text.ts';
-import type { Part, Values } from './struct.ts';
+
+export type Values = Record<string, unknown>;
+
+/** A tagged field that the schema defines. */
+export interface TaggedField {
+  readonly tag: number;
+  readonly name: string;
+  readonly codec: { read(reader: Reader): unknown };
+}
 
 /** As in Kafka, the limit also applies to compact strings, whose length prefix could express more. */
 export const STRING_BYTES_MAX = 0x7fff;
@@ -70,18 +78,15 @@ export class Reader {
     return readInt32(this.bytes, at);
   }
 
-  /** Fails beyond safe integers. */
+  /**
+   * Saturates at ±(2^53 - 1). No real offset, timestamp or producer id is that large, so handlers treat the result as
+   * out of range or unknown, as they would the exact value.
+   */
   int64(): number {
-    const value = this.near64();
-    return Math.abs(value) <= Number.MAX_SAFE_INTEGER ? value : this.fail();
-  }
-
-  /** Beyond safe integers it is about what was written, and beyond them. */
-  near64(): number {
     const at = this.position;
     if (at + 8 > this.end) return this.fail();
     this.position = at + 8;
-    return readInt64(this.bytes, at);
+    return Math.max(Number.MIN_SAFE_INTEGER, Math.min(Number.MAX_SAFE_INTEGER, readInt64(this.bytes, at)));
   }
 
   float64(): number {
@@ -170,7 +175,7 @@ export class Reader {
   }
 
   /** Reads a struct's tagged fields into `values`, skipping unknown ones. Tags must be ascending. */
-  tagged(known: readonly Part[], values: Values): void {
+  tagged(known: readonly TaggedField[], values: Values): void {
     const count = this.varint();
     if (count === 0) return;
     // A tagged field takes at least two bytes.
@@ -186,7 +191,7 @@ export class Reader {
   }
 
   /** Reads one tagged field, which must consume exactly its declared size. */
-  #sized(size: number, known: readonly Part[], tag: number, values: Values): void {
+  #sized(size: number, known: readonly TaggedField[], tag: number, values: Values): void {
     const { end } = this;
     const next = this.position + size;
     const part = known.find((one) => one.tag === tag);

@@ -6,62 +6,10 @@
 import { assert } from '../../../model/assert.ts';
 import { NO_UUID, type Reader } from './reader.ts';
 import { compileStruct } from './struct.ts';
+import type { Codec, Edition, Field, Members, Nullable, ReadOf, Type, WriteOf } from './types.ts';
 import type { Writer } from './writer.ts';
 
-/** One version's reader and writer. */
-export interface Codec<R, W = R> {
-  /** Minimum encoded size in bytes, used to validate array lengths. */
-  readonly least: number;
-  read(reading: Reader): R;
-  write(writing: Writer, value: W): void;
-}
-
-/** The options that a codec is compiled for. */
-export interface Edition {
-  readonly version: number;
-  readonly flexible: boolean;
-  readonly nullable: boolean;
-}
-
-/** A wire type that decodes to `R` and encodes from `W`. */
-export interface Type<R, W = R> {
-  /** Value of a field that is absent from a version and has no explicit default. */
-  readonly zero: R;
-  compile(edition: Edition): Codec<R, W>;
-}
-
-/** A type whose encoding can represent null. */
-export interface Nullable<R, W = R> extends Type<R, W> {
-  /** The codec handles null when compiled with `nullable`. */
-  readonly canBeNull: true;
-}
-
-/** A type together with the version range in which the field exists. */
-export interface Field<R, W = R, Left extends boolean = boolean> {
-  readonly type: Type<R, W>;
-  readonly from: number;
-  readonly to: number;
-  /** Has a default, and so may be left out when writing. */
-  readonly optional: Left;
-  readonly default: R;
-  /** Tag number, or -1 for an untagged field. */
-  readonly tag: number;
-}
-
-export type Member = Type<unknown, never> | Field<unknown, never>;
-export type Members = Readonly<Record<string, Member>>;
-
-type ReadOfMember<M> = M extends Field<infer R, never> ? R : M extends Type<infer R, never> ? R : never;
-type WriteOfMember<M> =
-  M extends Field<unknown, infer W> ? W : M extends { compile(edition: Edition): Codec<unknown, infer W> } ? W : never;
-type MayBeLeftOut<F extends Members> = {
-  [K in keyof F]: F[K] extends { readonly optional: true } ? K : never;
-}[keyof F];
-
-export type ReadOf<F extends Members> = { readonly [K in keyof F]: ReadOfMember<F[K]> };
-export type WriteOf<F extends Members> = {
-  readonly [K in Exclude<keyof F, MayBeLeftOut<F>>]: WriteOfMember<F[K]>;
-} & { readonly [K in MayBeLeftOut<F>]?: WriteOfMember<F[K]> };
+export type { Codec, Members, ReadOf, WriteOf } from './types.ts';
 
 // ---- version ranges
 
@@ -143,18 +91,11 @@ export const int32: Type<number> = primitive(
   (r) => r.int32(),
   (w, value) => w.int32(value),
 );
-/** Safe integers alone. */
+/** Saturates at ±(2^53 - 1) when read. */
 export const int64: Type<number> = primitive(
   0,
   8,
   (r) => r.int64(),
-  (w, value) => w.int64(value),
-);
-/** A time to look for: none is further away than safe integers go, and clients ask for the last of all. */
-export const time64: Type<number> = primitive(
-  0,
-  8,
-  (r) => r.near64(),
   (w, value) => w.int64(value),
 );
 export const float64: Type<number> = primitive(

@@ -2,19 +2,17 @@
  * Compiles the codec of a struct for one version. Fields are encoded in order. Flexible versions then add a varint
  * count of tagged fields, each with a varint tag, a varint size and its data. Unknown tags are skipped.
  */
-import type { Reader } from './reader.ts';
-import type { Codec, Edition, Field, Member, Members } from './schema.ts';
+import type { Reader, Values } from './reader.ts';
+import type { Codec, Edition, Field, Member, Members } from './types.ts';
 import type { Writer } from './writer.ts';
 
 /** A field compiled for one version. */
-export interface Part {
+interface Part {
   readonly name: string;
   readonly codec: Codec<unknown, unknown>;
   readonly default: unknown;
   readonly tag: number;
 }
-
-export type Values = Record<string, unknown>;
 
 export function compileStruct<R, W>(members: Members, edition: Edition): Codec<R, W> {
   const fields = Object.entries(members).map(([name, member]): [string, Field<unknown, unknown>] => [

@@ -1,164 +1,120 @@
 /**
- * Kafka's names of settings ↔ Callboard's, one table. A setting that only has one meaning here takes exactly that value; a
- * name that is not in the table is refused, because nobody should believe that it works.
+ * Maps every topic config of Kafka 4.4 to topic settings. A value outside a setting's range takes effect as the nearest
+ * supported value, and configs without a matching setting have no effect. In both cases the client's value is stored
+ * and reported back, so that tools which copy or reconcile topics see what they set.
  */
 import { failed, ok, type Result } from '../../../model/faults.ts';
-import { TOPIC_SETTING_RULES, type TopicSettings } from '../../../model/topic.ts';
+import {
+  type ConfigTextChange,
+  TOPIC_DEFAULTS,
+  TOPIC_SETTING_RULES,
+  type Topic,
+  type TopicSettings,
+} from '../../../model/topic.ts';
+import {
+  boolean,
+  cleanupPolicies,
+  int,
+  LONG_MAX,
+  long,
+  oneOf,
+  ratio,
+  replicaList,
+  restricted,
+  splitList,
+  type ValueType,
+} from './config-values.ts';
 
-/** Kafka's numbers for types of values. */
-export const configTypes = { boolean: 1, string: 2, int: 3, long: 5, double: 6, list: 7 } as const;
-/** Kafka's numbers for where a value comes from. */
+/** Values of the ConfigSource field in DescribeConfigs. */
 export const configSources = { topic: 1, alteredHere: 2, altered: 3, node: 4, byDefault: 5, group: 8 } as const;
 
-export interface Config {
-  /** Callboard's setting; null: there is none, because one value is all that it can have. */
+export interface Config extends ValueType {
+  /** The setting that the config controls; null if it has no effect. */
   readonly setting: keyof TopicSettings | null;
-  readonly type: number;
   readonly about: string;
-  /** As Kafka writes it. */
+  /** Formats the effective value. */
   show(settings: TopicSettings): string;
-  /** `undefined`: not allowed. */
-  parse(text: string): Partial<TopicSettings> | undefined;
-  /** In words, where `parse` refuses. */
-  readonly allowed: string;
+  /** Converts a normalized value. */
+  toSettings(value: string): Partial<TopicSettings>;
 }
 
-/** Kafka's way to say: no bound. */
-const LONG_MAX = '9223372036854775807';
+type NumberSetting = { [K in keyof TopicSettings]: TopicSettings[K] extends number ? K : never }[keyof TopicSettings];
 
-type NumberSetting =
-  | 'retentionMs'
-  | 'retentionBytes'
-  | 'segmentBytes'
-  | 'segmentMs'
-  | 'batchBytesMax'
-  | 'flushIntervalMs'
-  | 'tombstoneRetentionMs'
-  | 'compactionLagMsMin';
-
-/** As Kafka reads it: blanks around it and a plus are allowed. NaN: it is none. */
-function wholeNumber(text: string): number {
-  const digits = text.trim();
-  return /^[-+]?\d{1,16}$/.test(digits) ? Number(digits) : Number.NaN;
-}
-
-function number(name: NumberSetting, type: number, about: string): Config {
-  const rule = TOPIC_SETTING_RULES[name];
-  return {
-    setting: name,
-    type,
-    about,
-    show: (settings) => (settings[name] === Number.MAX_SAFE_INTEGER ? LONG_MAX : String(settings[name])),
-    parse: (text) => {
-      // Where there is no word for no bound, the largest number is as good: 285,000 years.
-      const value = text.trim() === LONG_MAX ? (rule.check(-1) ? -1 : Number.MAX_SAFE_INTEGER) : wholeNumber(text);
-      return rule.check(value) ? { [name]: value } : undefined;
-    },
-    allowed: rule.allowed,
-  };
-}
-
-/** Kafka's largest number stands for no bound; values beyond safe integers are none that anybody means. */
-function bound(
-  name: 'timestampBeforeMsMax' | 'timestampAfterMsMax' | 'compactionLagMsMax',
-  least: number,
+function mapped<K extends keyof TopicSettings>(
+  setting: K,
+  type: ValueType,
   about: string,
-): Config {
-  const rule = TOPIC_SETTING_RULES[name];
-  return {
-    setting: name,
-    type: configTypes.long,
-    about,
-    show: (settings) => (settings[name] < 0 ? LONG_MAX : String(settings[name])),
-    parse: (text) => {
-      if (text.trim() === LONG_MAX) return { [name]: -1 };
-      const value = wholeNumber(text);
-      return value >= 0 && rule.check(value) ? { [name]: value } : undefined;
-    },
-    allowed: `${LONG_MAX} or a whole number from ${least} to ${Number.MAX_SAFE_INTEGER}`,
-  };
-}
-
-/** As Java writes and reads them. */
-const DOUBLE = /^\+?(\d+(\.\d*)?|\.\d+)(e[-+]?\d+)?$/i;
-
-const dirtyRatio: Config = {
-  setting: 'dirtyRatioMin',
-  type: configTypes.double,
-  about: 'Part of the bytes that is not compacted yet, from which on a partition is compacted.',
-  show: (settings) => String(settings.dirtyRatioMin),
-  parse: (text) => {
-    const digits = text.trim();
-    const value = DOUBLE.test(digits) ? Number(digits) : Number.NaN;
-    return TOPIC_SETTING_RULES.dirtyRatioMin.check(value) ? { dirtyRatioMin: value } : undefined;
-  },
-  allowed: TOPIC_SETTING_RULES.dirtyRatioMin.allowed,
-};
-
-/** Lists are sets to Kafka: in any order, with blanks between. */
-const cleanupPolicy: Config = {
-  setting: 'cleanup',
-  type: configTypes.list,
-  about: 'delete: old segments go by age and size. compact: of each key the newest record stays.',
-  show: (settings) => settings.cleanup,
-  parse: (text) => {
-    const named = new Set(text.split(',').map((one) => one.trim()));
-    const cleanup = (['delete', 'compact', 'compact,delete'] as const).find(
-      (one) => named.size === one.split(',').length && one.split(',').every((each) => named.has(each)),
-    );
-    return cleanup === undefined ? undefined : { cleanup };
-  },
-  allowed: 'delete, compact or both',
-};
-
-function choice<N extends 'durability' | 'engine' | 'timestamps' | 'compression'>(
-  name: N,
-  about: string,
-  type: number,
-  choices: Readonly<Record<string, TopicSettings[N]>>,
+  parse: (value: string) => TopicSettings[K] | undefined,
+  format: (value: TopicSettings[K]) => string,
 ): Config {
   return {
-    setting: name,
-    type,
+    ...type,
+    setting,
     about,
-    show: (settings) => Object.keys(choices).find((text) => choices[text] === settings[name]) ?? '',
-    parse: (text) => (Object.hasOwn(choices, text) ? { [name]: choices[text] } : undefined),
-    allowed: Object.keys(choices).join(' or '),
+    show: (settings) => format(settings[setting]),
+    toSettings: (value) => ({ [setting]: parse(value) }),
   };
 }
 
-/** In whatever case: Python's own words for true and false begin with capitals. */
-function fixed(value: string, type: number, about: string): Config {
-  return {
-    setting: null,
-    type,
-    about,
-    show: () => value,
-    parse: (text) => (text.trim().toLowerCase() === value ? {} : undefined),
-    allowed: value,
-  };
+/** An integer setting. Long.MAX_VALUE maps to -1 (unlimited) if the setting allows that. */
+function numeric(setting: NumberSetting, type: ValueType, about: string): Config {
+  const { check, min = 0, max = Number.MAX_SAFE_INTEGER } = TOPIC_SETTING_RULES[setting];
+  const unlimited = type.normalize('-1') ?? LONG_MAX;
+  const parse = (value: string): number =>
+    value === LONG_MAX && check(-1) ? -1 : Math.max(min, Math.min(max, Number(value)));
+  return mapped(setting, type, about, parse, (value) => {
+    if (value === -1) return unlimited;
+    return value === Number.MAX_SAFE_INTEGER ? LONG_MAX : String(value);
+  });
 }
 
-const { boolean, int, long, string } = configTypes;
+function choice<K extends keyof TopicSettings>(
+  setting: K,
+  about: string,
+  choices: Readonly<Record<string, TopicSettings[K]>>,
+): Config {
+  const names = Object.keys(choices);
+  const format = (value: TopicSettings[K]): string => names.find((name) => choices[name] === value) ?? '';
+  return mapped(setting, oneOf(...names), about, (name) => choices[name], format);
+}
+
+function noEffect(type: ValueType, defaultValue: string, about = 'Stored for compatibility; has no effect.'): Config {
+  return { ...type, setting: null, about, show: () => defaultValue, toSettings: () => ({}) };
+}
 
 export const topicConfigs: ReadonlyMap<string, Config> = new Map(
   Object.entries({
-    'retention.ms': number('retentionMs', long, 'Age at which records may go; -1 keeps them for ever.'),
-    'retention.bytes': number('retentionBytes', long, 'Size of a partition above which its oldest segments go.'),
-    'segment.bytes': number('segmentBytes', int, 'Size at which a segment is closed.'),
-    'segment.ms': number('segmentMs', long, 'Age at which a segment is closed.'),
-    'max.message.bytes': number('batchBytesMax', int, 'Largest record batch taken.'),
-    'flush.ms': number('flushIntervalMs', long, 'Longest time from ack to fsync, unless every write is fsynced.'),
-    'flush.messages': choice('durability', '1: acked means on disk. Else fsynced within flush.ms.', long, {
-      '1': 'fsync',
-      [LONG_MAX]: 'interval',
-    }),
-    'cleanup.policy': cleanupPolicy,
-    'delete.retention.ms': number('tombstoneRetentionMs', long, 'How long a removed key still shows as removed.'),
-    'min.compaction.lag.ms': number('compactionLagMsMin', long, 'Age below which records are not compacted.'),
-    'max.compaction.lag.ms': bound('compactionLagMsMax', 1_000, 'Age from which on records are compacted in any case.'),
-    'min.cleanable.dirty.ratio': dirtyRatio,
-    'compression.type': choice('compression', 'How batches are stored; producer: as they came.', string, {
+    'retention.ms': numeric('retentionMs', long(-1), 'Age after which records may be deleted; -1 is unlimited.'),
+    'retention.bytes': numeric('retentionBytes', long(), 'Partition size above which old segments are deleted.'),
+    'segment.bytes': numeric('segmentBytes', int(1_048_576), 'Size at which a segment rolls.'),
+    'segment.ms': numeric('segmentMs', long(1), 'Age at which a segment rolls.'),
+    'max.message.bytes': numeric('batchBytesMax', int(0), 'Maximum size of a record batch, as sent.'),
+    'flush.ms': numeric('flushIntervalMs', long(0), 'Maximum time from ack to fsync, unless every write is fsynced.'),
+    'flush.messages': mapped(
+      'durability',
+      long(1),
+      'Long.MAX_VALUE fsyncs within flush.ms; any other value fsyncs before every ack.',
+      (value) => (value === LONG_MAX ? 'interval' : 'fsync'),
+      (durability) => (durability === 'interval' ? LONG_MAX : '1'),
+    ),
+    'cleanup.policy': mapped(
+      'cleanup',
+      cleanupPolicies,
+      'delete removes old segments, compact keeps the latest record per key, and an empty list keeps everything.',
+      (value) => (value === '' ? 'none' : (splitList(value).sort().join(',') as TopicSettings['cleanup'])),
+      (cleanup) => (cleanup === 'none' ? '' : cleanup),
+    ),
+    'delete.retention.ms': numeric('tombstoneRetentionMs', long(0), 'How long compaction keeps tombstones.'),
+    'min.compaction.lag.ms': numeric('compactionLagMsMin', long(0), 'Minimum age before a record can be compacted.'),
+    'max.compaction.lag.ms': numeric('compactionLagMsMax', long(1), 'Record age that forces a compaction.'),
+    'min.cleanable.dirty.ratio': mapped(
+      'dirtyRatioMin',
+      ratio,
+      'Uncompacted fraction of a log that triggers compaction.',
+      Number,
+      String,
+    ),
+    'compression.type': choice('compression', "Storage codec; producer keeps the producer's codec.", {
       producer: 'producer',
       uncompressed: 'none',
       gzip: 'gzip',
@@ -166,73 +122,115 @@ export const topicConfigs: ReadonlyMap<string, Config> = new Map(
       lz4: 'lz4',
       zstd: 'zstd',
     }),
-    'message.timestamp.type': choice('timestamps', "Whose time records have: the producer's or the node's.", string, {
+    'message.timestamp.type': choice('timestamps', 'Whether the producer or the broker sets record timestamps.', {
       CreateTime: 'create',
       LogAppendTime: 'append',
     }),
-    'message.timestamp.before.max.ms': bound(
+    'message.timestamp.before.max.ms': numeric(
       'timestampBeforeMsMax',
-      0,
-      "How far before the node's time records may be.",
+      long(0),
+      'How far in the past a timestamp may be.',
     ),
-    'message.timestamp.after.max.ms': bound('timestampAfterMsMax', 0, "How far after the node's time records may be."),
-    'min.insync.replicas': fixed('1', int, 'There is one replica.'),
-    'unclean.leader.election.enable': fixed('false', boolean, 'None leads that lacks what was acked.'),
-    preallocate: fixed('false', boolean, 'Segments grow with their records.'),
-    'remote.storage.enable': fixed('false', boolean, 'Records are kept on this node alone.'),
-    'callboard.engine': choice('engine', 'Where records are kept; stays as the topic was created.', string, {
+    'message.timestamp.after.max.ms': numeric(
+      'timestampAfterMsMax',
+      long(0),
+      'How far in the future a timestamp may be.',
+    ),
+    'min.insync.replicas': noEffect(int(1), '1', 'Capped at the replication factor, which is 1 on a single node.'),
+    'unclean.leader.election.enable': noEffect(boolean, 'false'),
+    preallocate: noEffect(boolean, 'false'),
+    'remote.storage.enable': noEffect(
+      restricted(boolean, 'false (tiered storage is not supported)', (value) => value === 'false'),
+      'false',
+      'Records are stored only on this node.',
+    ),
+    'callboard.engine': choice('engine', 'Storage engine; fixed when the topic is created.', {
       local: 'local',
       memory: 'memory',
     }),
+    'segment.jitter.ms': noEffect(long(0), '0'),
+    'segment.index.bytes': noEffect(int(4), '10485760'),
+    'index.interval.bytes': noEffect(int(0), '4096'),
+    'file.delete.delay.ms': noEffect(long(0), '60000'),
+    'max.decompressed.message.bytes': noEffect(int(1, 2_147_483_639), '2147483639'),
+    'compression.gzip.level': noEffect(
+      restricted(int(-1, 9), '-1 or 1 to 9', (value) => value !== '0'),
+      '-1',
+    ),
+    'compression.lz4.level': noEffect(int(1, 17), '9'),
+    'compression.zstd.level': noEffect(int(-131_072, 22), '3'),
+    'leader.replication.throttled.replicas': noEffect(replicaList, ''),
+    'follower.replication.throttled.replicas': noEffect(replicaList, ''),
+    'local.retention.ms': noEffect(long(-2), '-2'),
+    'local.retention.bytes': noEffect(long(-2), '-2'),
+    'remote.log.copy.disable': noEffect(boolean, 'false'),
+    'remote.log.delete.on.disable': noEffect(boolean, 'false'),
+    'remote.copy.lag.ms': noEffect(long(-1), '0'),
+    'remote.copy.lag.bytes': noEffect(long(-1), '-1'),
+    'errors.deadletterqueue.group.enable': noEffect(boolean, 'false'),
+    // As in Kafka, this internal config has no default and is described only when set.
+    'internal.segment.bytes': noEffect(int(-(2 ** 31)), ''),
   }),
 );
 
-/** Kafka's names of the settings that a topic has. */
 export const configNames: readonly string[] = [...topicConfigs.keys()];
 
-/** A value that was given. */
+/** A config entry from a request. */
 export interface Given {
   readonly name: string;
-  /** Null: its default. */
+  /** Null resets the config to its default. */
   readonly value: string | null;
 }
 
 export interface ParsedSettings {
   readonly settings: Partial<TopicSettings>;
-  /** Were given no value. */
+  /** Settings to reset to their defaults. */
   readonly byDefault: readonly (keyof TopicSettings)[];
+  readonly configText: ConfigTextChange;
 }
 
-/** Callboard's settings out of Kafka's. */
-export function settingsOf(given: readonly Given[]): Result<ParsedSettings> {
-  let settings: Partial<TopicSettings> = {};
+/** Validates topic configs and converts them to a catalog change. */
+export function settingsOf(entries: readonly Given[]): Result<ParsedSettings> {
+  const settings: Partial<TopicSettings> = {};
   const byDefault: (keyof TopicSettings)[] = [];
-  for (const { name, value } of given) {
+  const configText: Record<string, string | null> = {};
+  for (const { name, value } of entries) {
     const config = topicConfigs.get(name);
     if (config === undefined)
-      return failed('INVALID_SETTING', `unknown setting ${shown(name)}; known are ${configNames.join(', ')}`);
-    const parsed = value === null ? {} : config.parse(value);
-    if (parsed === undefined)
-      return failed('INVALID_SETTING', `${name} must be ${config.allowed}; it is ${shown(value ?? '')}`);
-    if (value === null && config.setting !== null) byDefault.push(config.setting);
-    settings = { ...settings, ...parsed };
+      return failed('INVALID_SETTING', `unknown topic config ${shown(name)}; supported: ${configNames.join(', ')}`);
+    if (value === null) {
+      if (config.setting === null) configText[name] = null;
+      else byDefault.push(config.setting);
+      continue;
+    }
+    const text = config.normalize(value.trim());
+    if (text === undefined) return failed('INVALID_SETTING', `${name} must be ${config.allowed}, got ${shown(value)}`);
+    Object.assign(settings, config.toSettings(text));
+    const isExact = config.setting !== null && config.show({ ...TOPIC_DEFAULTS, ...settings }) === text;
+    configText[config.setting ?? name] = isExact ? null : text;
   }
-  return ok({ settings, byDefault });
+  return ok({ settings, byDefault, configText });
 }
 
-/** One setting as Kafka's clients are shown it. */
+/** A topic's config value as reported to clients. */
+export function configValue({ settings, configText }: Pick<Topic, 'settings' | 'configText'>, name: string): string {
+  const config = topicConfigs.get(name);
+  return configText?.[config?.setting ?? name] ?? config?.show(settings) ?? '';
+}
+
+/** An entry of a DescribeConfigs response. */
 export interface ShownConfig {
   readonly name: string;
   readonly value: string;
   readonly source: number;
   readonly type: number;
   readonly about: string;
-  /** Absent: it may be altered. */
   readonly readOnly?: boolean;
-  /** What it comes from, the first counts; absent: from nothing else. */
+  /** The config's values at each level, highest precedence first. */
   readonly synonyms?: readonly Pick<ShownConfig, 'name' | 'value' | 'source'>[];
 }
 
+/** Quotes and shortens client input for an error message. */
 export function shown(text: string): string {
   return JSON.stringify(text.length > 60 ? `${text.slice(0, 60)}…` : text);
 }

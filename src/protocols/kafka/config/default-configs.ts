@@ -13,7 +13,15 @@ import {
 } from '../../../model/topic-defaults.ts';
 import { ask, type Serving } from '../asking.ts';
 import type { Broker } from '../service.ts';
-import { type Config, configSources, type Given, type ShownConfig, shown, topicConfigs } from './configs.ts';
+import {
+  type Config,
+  configSources,
+  configValue,
+  type Given,
+  type ShownConfig,
+  shown,
+  topicConfigs,
+} from './configs.ts';
 
 /** Topic config name → broker config name. */
 const nodeNames: Readonly<Record<string, string>> = {
@@ -63,14 +71,13 @@ export function* askDefaults({ defaults: { settings: set } }: Broker): Serving<R
  * Describes a topic's configs. A value counts as a topic override if it was set explicitly or differs from the current
  * default.
  */
-export function showConfigs(
-  { settings, own = [] }: Pick<Topic, 'settings' | 'own'>,
-  defaults: Defaults,
-): ShownConfig[] {
-  return [...topicConfigs].map(([name, config]) => {
-    const value = config.show(settings);
+export function showConfigs(topic: Pick<Topic, 'settings' | 'own' | 'configText'>, defaults: Defaults): ShownConfig[] {
+  const { own = [], configText = {} } = topic;
+  const visible = [...topicConfigs].filter(([name]) => !name.startsWith('internal.') || name in configText);
+  return visible.map(([name, config]) => {
+    const value = configValue(topic, name);
     const ofNode = synonymsOf(nodeNames[name] ?? name, config, defaults);
-    const isGiven = config.setting !== null && own.includes(config.setting);
+    const isGiven = config.setting === null ? name in configText : own.includes(config.setting);
     const isDefault = !isGiven && value === ofNode[0]?.value;
     return show(name, config, isDefault ? ofNode : [{ name, value, source: configSources.topic }, ...ofNode]);
   });
@@ -130,10 +137,10 @@ export function defaultsChangeOf(given: readonly Given[], scope: DefaultsScope):
         'INVALID_REQUEST',
         `${shown(name)} cannot be altered at runtime; dynamic configs: ${nodeConfigNames.join(', ')}`,
       );
-    const parsed = value === null ? { [config.setting]: null } : config.parse(value);
-    if (parsed === undefined)
+    const text = value === null ? null : config.normalize(value.trim());
+    if (text === undefined)
       return failed('INVALID_REQUEST', `${name} must be ${config.allowed}, got ${shown(value ?? '')}`);
-    settings = { ...settings, ...parsed };
+    settings = { ...settings, ...(text === null ? { [config.setting]: null } : config.toSettings(text)) };
   }
   return ok({ scope, settings });
 }

@@ -12,7 +12,8 @@ import {
   type GroupTime,
 } from '../../../model/group-settings.ts';
 import type { GroupSettingsReply } from '../../groups.ts';
-import { configSources, configTypes, type Given, type ShownConfig } from './configs.ts';
+import { configTypes } from './config-values.ts';
+import { configSources, type Given, type ShownConfig } from './configs.ts';
 
 /** Group config names. The matching broker configs add the prefix `group.`. */
 const names = {

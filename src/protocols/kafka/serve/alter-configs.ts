@@ -6,7 +6,8 @@ import { resultOf, type Serving } from '../asking.ts';
 import { resourceTypes } from '../broker-constants.ts';
 import { alterConfigs } from '../calls/alter-configs.ts';
 import { type IncrementalAlterConfigsRequest, incrementalAlterConfigs } from '../calls/incremental-alter-configs.ts';
-import { configNames, type Given, type ParsedSettings, settingsOf } from '../config/configs.ts';
+import { splitList } from '../config/config-values.ts';
+import { configNames, configValue, type Given, type ParsedSettings, settingsOf } from '../config/configs.ts';
 import { askDefaults, type Defaults, defaultsChangeOf, nodeConfigNames, scopeOf } from '../config/default-configs.ts';
 import { groupChangeOf, groupConfigNames } from '../config/group-configs.ts';
 import { coordinatorErrorOf, errorOf, errors } from '../faults.ts';
@@ -22,7 +23,12 @@ const DELETE = 1;
 const APPEND = 2;
 const SUBTRACT = 3;
 /** Configs that support APPEND and SUBTRACT. */
-const LISTS: readonly string[] = ['cleanup.policy', 'log.cleanup.policy'];
+const LISTS: readonly string[] = [
+  'cleanup.policy',
+  'log.cleanup.policy',
+  'leader.replication.throttled.replicas',
+  'follower.replication.throttled.replicas',
+];
 /** Broker throttle configs, which `kafka-reassign-partitions --verify` always deletes. */
 const THROTTLES = /^(leader|follower)\.replication\.throttled\.rate$|^replica\.alter\.log\.dirs\.io\.max/;
 /** Fixed at topic creation, so AlterConfigs does not reset it. */
@@ -60,7 +66,7 @@ export const serveIncrementalAlterConfigs = service(
       let wrong = checkOnce(configs);
       for (const one of configs) {
         if (one.configOperation === DELETE && isNeverSet(resourceType, one.name)) continue;
-        const value = valueGiven(one, lists.get(keyOf({ resourceType, resourceName })) ?? ok([]));
+        const value = valueGiven(one, lists.get(keyOf({ resourceType, resourceName })) ?? ok(() => ''));
         if (value.ok) given.push({ name: one.name, value: value.value });
         else wrong ??= value;
       }
@@ -107,7 +113,8 @@ function eachOnce(changes: readonly Change[]): readonly Change[] {
   return changes.map((change) => (twice.has(keyOf(change)) ? { ...change, given } : change));
 }
 
-type List = Result<readonly string[]>;
+/** Looks up the current value of one of a resource's list configs. */
+type List = Result<(name: string) => string>;
 
 /** Loads the current values for APPEND and SUBTRACT operations. Unknown topics are omitted. */
 function* listsOf(
@@ -133,7 +140,7 @@ function* listsOfTopics(asked: readonly Resource[]): Serving<(readonly [string, 
   return asked.flatMap((one, index): (readonly [string, List])[] => {
     const topic = found[index];
     if (topic === undefined) return [];
-    if (topic.ok) return [[keyOf(one), ok(topic.value.settings.cleanup.split(','))]];
+    if (topic.ok) return [[keyOf(one), ok((name) => configValue(topic.value, name))]];
     // An unknown topic is reported by the alter step. Other failures must not be mistaken for an empty list.
     return topic.fault.code === 'UNKNOWN_TOPIC' ? [] : [[keyOf(one), topic]];
   });
@@ -142,8 +149,8 @@ function* listsOfTopics(asked: readonly Resource[]): Serving<(readonly [string, 
 function listOfNode({ resourceName }: Resource, defaults: Result<Defaults>): List {
   if (!defaults.ok) return defaults;
   const { set, altered, inForce } = defaults.value;
-  const { cleanup } = resourceName === '' ? { ...set, ...altered.all } : inForce;
-  return ok(cleanup.split(','));
+  const settings = resourceName === '' ? { ...set, ...altered.all } : inForce;
+  return ok(() => configValue({ settings }, 'cleanup.policy'));
 }
 
 /** Returns the config's value after the operation; null resets it to the default. */
@@ -155,10 +162,10 @@ function valueGiven({ name, configOperation, value }: Operation, list: List): Re
     return failed('INVALID_REQUEST', `${name}: unknown config operation ${configOperation}`);
   if (!LISTS.includes(name))
     return failed('INVALID_SETTING', `${name} is not a list, so APPEND and SUBTRACT do not apply`);
-  const named = value.split(',').map((one) => one.trim());
+  const named = new Set(splitList(value));
   if (!list.ok) return list;
-  const left = list.value.filter((one) => !named.includes(one));
-  return ok((configOperation === APPEND ? [...left, ...named] : left).join(','));
+  const left = splitList(list.value(name)).filter((one) => !named.has(one));
+  return ok((configOperation === APPEND ? [...left, ...named] : left).sort().join(','));
 }
 
 function* alter(changes: readonly Change[], validateOnly: boolean, peer: Peer): Serving<readonly Answer[]> {

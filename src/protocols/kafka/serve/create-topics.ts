@@ -56,8 +56,8 @@ function plan(asked: Asked, { broker }: Peer): CreateTopicRequest | Refusal {
   if (empty !== undefined) return refusal('INVALID_CONFIG', `${empty.name} must not be null`);
   const parsed = settingsOf(configs);
   if (!parsed.ok) return ofFault(parsed.fault);
-  const { settings } = parsed.value;
-  return { call: 'createTopic', name, settings, ...(count === undefined ? {} : { partitions: count }) };
+  const { settings, configText } = parsed.value;
+  return { call: 'createTopic', name, settings, configText, ...(count === undefined ? {} : { partitions: count }) };
 }
 
 /** Validates the partition count and replication factor; -1 selects the default. */

@@ -79,7 +79,7 @@ function* find(asked: Lasts): Serving<readonly Wanted[]> {
   });
 }
 
-/** As in Kafka, records cannot be deleted by offset from a compact-only topic. */
+/** Records cannot be deleted by offset from a compact-only topic. */
 function judge({ settings }: Topic, index: number, before: number): ErrorCode {
   if (index < 0) return errors.UNKNOWN_TOPIC_OR_PARTITION;
   if (settings.cleanup === 'compact') return errors.POLICY_VIOLATION;

@@ -8,7 +8,8 @@ import {
   type DescribeConfigsResponse,
   describeConfigs,
 } from '../calls/describe-configs.ts';
-import { configSources, configTypes, type ShownConfig } from '../config/configs.ts';
+import { staticBrokerConfigs } from '../config/broker-configs.ts';
+import type { ShownConfig } from '../config/configs.ts';
 import {
   askDefaults,
   type Defaults,
@@ -17,7 +18,7 @@ import {
   showConfigs,
   showDefaults,
 } from '../config/default-configs.ts';
-import { showGroupBounds, showGroupConfigs } from '../config/group-configs.ts';
+import { showGroupConfigs } from '../config/group-configs.ts';
 import { coordinatorErrorOf, errorOf, errors } from '../faults.ts';
 import { checkGroup } from '../group-names.ts';
 import { lookUp } from '../look-up.ts';
@@ -107,38 +108,7 @@ function describeOther(
   const scope = scopeOf(resourceName, broker);
   if (!scope.ok) return refused(errorOf(scope.fault.code), scope.fault.message);
   if (scope.value === 'all') return known(defaults, showAlteredForAll);
-  return known(defaults, (inForce) => [...nodeConfigs(broker), ...showDefaults(inForce)]);
-}
-
-/**
- * Kafka 4 removed inter.broker.protocol.version, but tools still use it to detect features and assume 1.0 without it.
- */
-const LIKE_KAFKA = '4.0-IV3';
-
-/** Read-only broker configs that clients and tools look up. */
-function nodeConfigs({ node, defaults, autoCreate, offsetRetentionMs, migration, groupBounds }: Broker): ShownConfig[] {
-  const { partitions } = defaults;
-  const { int, boolean, string } = configTypes;
-  const config = (name: string, value: unknown, type: number, about: string): ShownConfig => ({
-    name,
-    value: String(value),
-    source: configSources.node,
-    type,
-    about,
-    readOnly: true,
-  });
-  return [
-    config('node.id', node, int, 'Id of this node.'),
-    config('broker.id', node, int, 'Id of this node.'),
-    config('inter.broker.protocol.version', LIKE_KAFKA, string, 'Kafka version that this broker is compatible with.'),
-    config('num.partitions', partitions, int, 'Default partition count of new topics.'),
-    config('default.replication.factor', 1, int, 'Always 1 on a single node.'),
-    config('min.insync.replicas', 1, int, 'Always 1 on a single node.'),
-    config('auto.create.topics.enable', autoCreate, boolean, 'Create a topic when it is first used.'),
-    config('offsets.retention.minutes', Math.ceil(offsetRetentionMs / 60_000), int, 'How long offsets are kept.'),
-    config('group.consumer.migration.policy', migration, string, 'Allowed online migrations between group protocols.'),
-    ...showGroupBounds(groupBounds).map(([name, value, what]) => config(name, value, int, what)),
-  ];
+  return known(defaults, (inForce) => [...staticBrokerConfigs(broker, inForce.inForce), ...showDefaults(inForce)]);
 }
 
 function show(
@@ -146,14 +116,16 @@ function show(
   { resourceType, resourceName, configurationKeys }: Asked,
   { includeSynonyms, includeDocumentation }: DescribeConfigsRequest,
 ): Answer {
-  const wanted = configurationKeys === null || configurationKeys.length === 0 ? null : new Set(configurationKeys);
+  const byName = new Map(configs.map((config) => [config.name, config]));
+  // Clients read the entries by position, so keep the requested order.
+  const names = configurationKeys?.length ? new Set(configurationKeys) : byName.keys();
   return {
     errorCode,
     errorMessage,
     resourceType,
     resourceName,
-    configs: configs
-      .filter(({ name }) => wanted?.has(name) !== false)
+    configs: [...names]
+      .flatMap((name) => byName.get(name) ?? [])
       .map(({ name, value, source, type, about, readOnly = false, synonyms = [{ name, value, source }] }) => ({
         name,
         value,

@@ -7,6 +7,7 @@ import { serveAddPartitionsToTxn } from './add-partitions-to-txn.ts';
 import { serveAlterClientQuotas } from './alter-client-quotas.ts';
 import { serveAlterConfigs, serveIncrementalAlterConfigs } from './alter-configs.ts';
 import { serveAlterPartitionReassignments } from './alter-partition-reassignments.ts';
+import { serveAlterReplicaLogDirs } from './alter-replica-log-dirs.ts';
 import { apiVersionsOf, keysOf } from './api-versions.ts';
 import { serveConsumerGroupDescribe } from './consumer-group-describe.ts';
 import { serveConsumerGroupHeartbeat } from './consumer-group-heartbeat.ts';
@@ -49,6 +50,7 @@ import { serveOffsetFetch } from './offset-fetch.ts';
 import { serveOffsetForLeaderEpoch } from './offset-for-leader-epoch.ts';
 import { serveProduce } from './produce.ts';
 import { servePushTelemetry } from './push-telemetry.ts';
+import { serveSaslAuthenticate, serveSaslHandshake } from './sasl.ts';
 import { serveSyncGroup } from './sync-group.ts';
 import { serveTxnOffsetCommit } from './txn-offset-commit.ts';
 import { serveWriteTxnMarkers } from './write-txn-markers.ts';
@@ -89,6 +91,9 @@ const services: readonly Service[] = [
   serveAlterPartitionReassignments,
   serveListPartitionReassignments,
   serveDescribeLogDirs,
+  serveAlterReplicaLogDirs,
+  serveSaslHandshake,
+  serveSaslAuthenticate,
   serveDescribeTopicPartitions,
   serveListConfigResources,
   serveOffsetCommit,

@@ -13,7 +13,7 @@ import { faultShape, flag, integer, list, natural, optional, type Shape, struct 
 const SESSION_MAX = 2 ** 31 - 1;
 const bytesMax = integer(1, FETCH_BYTES_MAX);
 
-const requestFields = struct<Omit<FetchRequest, 'call' | 'ends' | 'uncommitted'>>({
+const requestFields = struct<Omit<FetchRequest, 'call' | 'ends' | 'uncommitted' | 'strictLimits'>>({
   session: integer(0, SESSION_MAX),
   add: parts(struct<FetchRequest['add'][number]>({ ...placeFields, offset: natural(), bytesMax })),
   drop: places,

@@ -1,4 +1,4 @@
-/** Messages as they are written: pieces that stay as they are while others are made, records that are never copied. */
+/** The Kafka message writer: earlier output is never overwritten, and records are never copied. */
 import test from 'ava';
 import fc from 'fast-check';
 import { deleteGroups } from '../../../../src/protocols/kafka/calls/delete-groups.ts';
@@ -7,6 +7,7 @@ import { metadata } from '../../../../src/protocols/kafka/calls/metadata.ts';
 import { buildResponse } from '../../../../src/protocols/kafka/codec/frame.ts';
 import { Reader } from '../../../../src/protocols/kafka/codec/reader.ts';
 import { Writer } from '../../../../src/protocols/kafka/codec/writer.ts';
+import { sized } from '../../../long.ts';
 
 const head = { version: 12, correlation: 5 };
 const part = (partitionIndex: number, records: Uint8Array | null) => ({
@@ -20,7 +21,7 @@ const answerOf = (all: readonly (Uint8Array | null)[], topic: string) => ({
   responses: [{ topic, topicId: '0'.repeat(32), partitions: all.map((records, index) => part(index, records)) }],
 });
 
-test('records of a fetch go out as the views that were given, between pieces of fields', (t) => {
+test('fetched records are emitted by reference between the encoded fields', (t) => {
   const first = new Uint8Array(100);
   const second = new Uint8Array(new SharedArrayBuffer(2_000));
   const views = buildResponse(new Writer(), fetch, head, answerOf([first, null, new Uint8Array(0), second], 'a'));
@@ -31,7 +32,7 @@ test('records of a fetch go out as the views that were given, between pieces of 
   t.is(new Reader(views[0] ?? first).int32(), length - 4);
 });
 
-test('answers stay as they are while others are written, and however long they are', (t) => {
+test('writing a response leaves earlier responses intact', (t) => {
   const answer = fc.record({
     topic: fc.string({ unit: 'grapheme-ascii', maxLength: 5_000 }),
     records: fc.array(fc.option(fc.uint8Array({ maxLength: 50 })), { maxLength: 12 }),
@@ -59,11 +60,11 @@ test('answers stay as they are while others are written, and however long they a
         t.is(reading.left, 0);
       });
     }),
-    { numRuns: 30 },
+    { numRuns: sized(7, 30) },
   );
 });
 
-test('a tagged field may be longer than one byte can tell', (t) => {
+test('a tagged field can have a multi-byte size', (t) => {
   for (const count of [1, 10, 100, 1_000, 3_000]) {
     const nodeEndpoints = Array.from({ length: count }, (_none, nodeId) => ({ nodeId, host: 'host', port: 9092 }));
     const views = buildResponse(new Writer(), fetch, { ...head, version: 16 }, { responses: [], nodeEndpoints });
@@ -73,19 +74,19 @@ test('a tagged field may be longer than one byte can tell', (t) => {
   }
 });
 
-test('what tells people what went wrong is cut, so that it fits whatever it quotes', (t) => {
+test('long error messages are truncated', (t) => {
   const results = [{ groupId: 'g', errorCode: 1, errorMessage: `"${'ä'.repeat(40_000)}" is no group` }];
   const views = buildResponse(new Writer(), deleteGroups, { version: 3, correlation: 1 }, { results });
   const [result] = deleteGroups.response.at(3).read(new Reader(views[0] ?? new Uint8Array(0), 9)).results;
   t.is(result?.errorMessage, `"${'ä'.repeat(999)}`);
 });
 
-test('a null where the version has none, and a string that does not fit, are defects of the node', (t) => {
+test('writing an illegal null or an oversized string throws', (t) => {
   const topic = { errorCode: 0, name: null, topicId: '0'.repeat(32), isInternal: false, partitions: [] };
   const write = (version: number, name: string | null) =>
     buildResponse(new Writer(), metadata, { version, correlation: 1 }, { brokers: [], topics: [{ ...topic, name }] });
   t.notThrows(() => write(12, null));
-  t.throws(() => write(11, null), { message: 'null where the version has none' });
+  t.throws(() => write(11, null), { message: 'field is not nullable in this version' });
   t.notThrows(() => write(12, 'a'.repeat(0x7fff)));
-  t.throws(() => write(12, 'a'.repeat(0x8000)), { message: 'a string is too long for the wire' });
+  t.throws(() => write(12, 'a'.repeat(0x8000)), { message: 'string exceeds the Kafka length limit' });
 });

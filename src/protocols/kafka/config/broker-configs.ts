@@ -1,0 +1,82 @@
+/** The read-only broker configs that Kafka clients and tools look up. */
+import { CLASSIC_SESSION_MS } from '../../../model/group-settings.ts';
+import type { HostPort } from '../../../model/host-port.ts';
+import { FETCH_BYTES_MAX } from '../../../model/limits.ts';
+import type { TopicSettings } from '../../../model/topic.ts';
+import { LONG_BYTES_MAX } from '../long-produce.ts';
+import type { Broker } from '../service.ts';
+import { configTypes } from './config-values.ts';
+import { configSources, type ShownConfig } from './configs.ts';
+import { showGroupBounds } from './group-configs.ts';
+
+/**
+ * Kafka 4 removed inter.broker.protocol.version, but tools still use it to detect features and assume 1.0 without it.
+ */
+const LIKE_KAFKA = '4.0-IV3';
+
+export function staticBrokerConfigs(broker: Broker, { retentionMs, segmentMs }: TopicSettings): ShownConfig[] {
+  const { node, defaults, autoCreate, offsetRetentionMs, migration, groupBounds } = broker;
+  const { listeners = [], logDir = '' } = broker;
+  const { partitions } = defaults;
+  const { int, boolean, string, list } = configTypes;
+  const config = (name: string, value: unknown, type: number, about: string): ShownConfig => ({
+    name,
+    value: String(value),
+    source: configSources.node,
+    type,
+    about,
+    readOnly: true,
+  });
+  return [
+    config('node.id', node, int, 'Id of this node.'),
+    config('broker.id', node, int, 'Id of this node.'),
+    config('inter.broker.protocol.version', LIKE_KAFKA, string, 'Kafka version that this broker is compatible with.'),
+    config('num.partitions', partitions, int, 'Default partition count of new topics.'),
+    config('default.replication.factor', 1, int, 'Always 1 on a single node.'),
+    config('min.insync.replicas', 1, int, 'Always 1 on a single node.'),
+    config('auto.create.topics.enable', autoCreate, boolean, 'Create a topic when it is first used.'),
+    config('offsets.retention.minutes', Math.ceil(offsetRetentionMs / 60_000), int, 'How long offsets are kept.'),
+    config('group.consumer.migration.policy', migration, string, 'Allowed online migrations between group protocols.'),
+    config('process.roles', 'broker,controller', list, 'A single node has both roles.'),
+    config(
+      'listeners',
+      listeners.map(({ name, bound }) => listenerUrl(name, bound)),
+      list,
+      'Addresses that the Kafka listeners bind.',
+    ),
+    config(
+      'advertised.listeners',
+      listeners.map(({ name, advertised }) => listenerUrl(name, advertised)),
+      list,
+      'Addresses returned to clients.',
+    ),
+    config(
+      'listener.security.protocol.map',
+      listeners.map(({ name }) => `${name}:PLAINTEXT`),
+      string,
+      'Security protocol of each listener.',
+    ),
+    config('log.dirs', logDir, list, 'The data directory.'),
+    config('log.dir', logDir, list, 'The data directory.'),
+    config('log.retention.hours', hours(retentionMs), int, 'log.retention.ms, rounded up to hours.'),
+    config('log.roll.hours', hours(segmentMs), int, 'log.roll.ms, rounded up to hours.'),
+    config('log.cleaner.enable', true, boolean, 'Compaction is always available.'),
+    config('delete.topic.enable', true, boolean, 'Topics can always be deleted.'),
+    config('unclean.leader.election.enable', false, boolean, 'A single node holds no elections.'),
+    config('authorizer.class.name', '', string, 'No authorizer is configured.'),
+    config('socket.request.max.bytes', LONG_BYTES_MAX, int, 'Maximum size of a Produce request.'),
+    config('fetch.max.bytes', FETCH_BYTES_MAX, int, 'Maximum record bytes in a Fetch response.'),
+    config('offsets.topic.replication.factor', 1, int, 'Always 1 on a single node.'),
+    config('transaction.state.log.replication.factor', 1, int, 'Always 1 on a single node.'),
+    config('transaction.state.log.min.isr', 1, int, 'Always 1 on a single node.'),
+    config('group.coordinator.rebalance.protocols', 'classic,consumer', list, 'Supported group protocols.'),
+    config('group.min.session.timeout.ms', CLASSIC_SESSION_MS.min, int, 'Minimum session timeout in classic groups.'),
+    config('group.max.session.timeout.ms', CLASSIC_SESSION_MS.max, int, 'Maximum session timeout in classic groups.'),
+    ...showGroupBounds(groupBounds).map(([name, value, what]) => config(name, value, int, what)),
+  ];
+}
+
+const listenerUrl = (name: string, { host, port }: HostPort): string =>
+  `${name}://${host.includes(':') ? `[${host}]` : host}:${port}`;
+
+const hours = (ms: number): number => (ms < 0 ? -1 : Math.min(Math.ceil(ms / 3_600_000), 2 ** 31 - 1));

@@ -1,0 +1,33 @@
+/** AlterReplicaLogDirs: the broker has one log directory, so the only valid move is a no-op. */
+import type { Result } from '../../../model/faults.ts';
+import type { Topic } from '../../../model/topic.ts';
+import { alterReplicaLogDirs } from '../calls/alter-replica-log-dirs.ts';
+import { type ErrorCode, errorOf, errors } from '../faults.ts';
+import { lookUp } from '../look-up.ts';
+import { service } from '../service.ts';
+
+export const serveAlterReplicaLogDirs = service(alterReplicaLogDirs, function* ({ dirs }, { broker }) {
+  // Target directory by topic and partition. As in Kafka, the last entry of a repeated partition wins.
+  const targets = new Map<string, Map<number, string>>();
+  for (const { path, topics } of dirs)
+    for (const { name, partitions } of topics) {
+      const paths = targets.get(name) ?? new Map<number, string>();
+      targets.set(name, paths);
+      for (const partition of partitions) paths.set(partition, path);
+    }
+  const found = yield* lookUp([...targets.keys()], false);
+  const results = [...targets].map(([topicName, paths], index) => ({
+    topicName,
+    partitions: [...paths].map(([partitionIndex, path]) => ({
+      partitionIndex,
+      errorCode: path === broker.logDir ? checkReplica(found[index], partitionIndex) : errors.LOG_DIR_NOT_FOUND,
+    })),
+  }));
+  return { results };
+});
+
+function checkReplica(topic: Result<Topic> | undefined, partition: number): ErrorCode {
+  if (topic?.ok === false && topic.fault.code !== 'UNKNOWN_TOPIC') return errorOf(topic.fault.code);
+  const exists = topic?.ok === true && topic.value.partitions[partition] !== undefined;
+  return exists ? errors.NONE : errors.REPLICA_NOT_AVAILABLE;
+}

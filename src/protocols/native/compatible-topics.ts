@@ -1,0 +1,21 @@
+/**
+ * Version 1 clients reject a response with a cleanup policy that they do not know. A topic with the policy `none` is
+ * therefore reported with equivalent settings: `delete` with unlimited retention.
+ */
+import type { Topic } from '../../model/topic.ts';
+import type { Reply } from '../request.ts';
+
+function compatible(topic: Topic): Topic {
+  if (topic.settings.cleanup !== 'none') return topic;
+  return { ...topic, settings: { ...topic.settings, cleanup: 'delete', retentionMs: -1, retentionBytes: -1 } };
+}
+
+export function withCompatibleTopics(reply: Reply): Reply {
+  if (reply.call === 'topics') return { ...reply, topics: reply.topics.map(compatible) };
+  if (reply.call === 'resolve')
+    return {
+      ...reply,
+      topics: reply.topics.map((entry) => ('topic' in entry ? { topic: compatible(entry.topic) } : entry)),
+    };
+  return 'topic' in reply ? { ...reply, topic: compatible(reply.topic) } : reply;
+}
