@@ -90,7 +90,7 @@ test('a wrong value says what is allowed', (t) => {
     ['topics.retentionMs: -2', /from -1 to .*7d/],
     ['topics.autoCreate: maybe', /true or false/],
     ['disk.freeRatioMin: 2', /from 0 to 0\.9/],
-    ['data: ""', /not empty/],
+    ['data: ""', /non-empty/],
     ['data: [a, b]', /one value/],
     ['data:', /one value|not empty/],
   ];
