@@ -46,32 +46,32 @@ export type Progress =
 const OPEN: Progress = { type: 'open' };
 const NO_MEMORY: Progress = { type: 'blocked', by: 'memory' };
 const NOT_TAKEN: Progress = { type: 'blocked', by: 'taker' };
-const NOTHING = new Uint8Array(0);
+const EMPTY = new Uint8Array(0);
 
 export class Assembler<M extends Memory> {
-  readonly #taker: FrameTaker<M>;
+  readonly #sink: FrameTaker<M>;
   readonly #headBytes: number;
   /** Buffers a header that spans several chunks. Allocated lazily to keep idle connections small. */
-  #head: Uint8Array = NOTHING;
+  #head: Uint8Array = EMPTY;
   #headFilled = 0;
   /** The frame being assembled. */
   #frame: Uint8Array | null = null;
   #lease: M | undefined;
   #filled = 0;
   /** Bytes received while blocked; bounded by what the socket delivered before it was paused. */
-  #kept: Uint8Array = NOTHING;
+  #buffered: Uint8Array = EMPTY;
   /** Set while an oversized frame is being split. */
-  #cutter: Cutter | null = null;
+  #splitter: Cutter | null = null;
   #framesTaken = 0;
 
-  constructor(taker: FrameTaker<M>, headBytes: number) {
-    this.#taker = taker;
+  constructor(sink: FrameTaker<M>, headBytes: number) {
+    this.#sink = sink;
     this.#headBytes = headBytes;
   }
 
   /** True if a frame has been partly received. */
   get midFrame(): boolean {
-    return this.#headFilled > 0 || this.#frame !== null || this.#cutter !== null;
+    return this.#headFilled > 0 || this.#frame !== null || this.#splitter !== null;
   }
 
   /** Number of frames delivered. Lets the caller tell one partial frame from the next. */
@@ -86,13 +86,13 @@ export class Assembler<M extends Memory> {
 
   /** Consumes a chunk. Unused bytes are copied, so the caller may reuse the buffer. */
   push(chunk: Uint8Array): Progress {
-    return this.#cutter === null ? this.#add(chunk) : this.#cut(this.#cutter, chunk);
+    return this.#splitter === null ? this.#add(chunk) : this.#split(this.#splitter, chunk);
   }
 
   /** Retries after a `blocked` result. */
   resume(): Progress {
-    const kept = this.#kept;
-    this.#kept = NOTHING;
+    const kept = this.#buffered;
+    this.#buffered = EMPTY;
     return this.#run(kept);
   }
 
@@ -101,36 +101,36 @@ export class Assembler<M extends Memory> {
     this.#lease?.release();
     this.#lease = undefined;
     this.#frame = null;
-    this.#kept = NOTHING;
+    this.#buffered = EMPTY;
   }
 
   #add(chunk: Uint8Array): Progress {
-    if (this.#kept.length === 0) return this.#run(chunk);
-    const both = join([this.#kept, chunk]);
-    this.#kept = NOTHING;
+    if (this.#buffered.length === 0) return this.#run(chunk);
+    const both = join([this.#buffered, chunk]);
+    this.#buffered = EMPTY;
     return this.#run(both);
   }
 
-  #cut(cutter: Cutter, chunk: Uint8Array): Progress {
-    const cut = cutter.cut(chunk);
-    if (!cut.ok) return { type: 'broken', fault: cut.fault, head: NOTHING };
-    this.#cutter = cutter.over ? null : cutter;
+  #split(splitter: Cutter, chunk: Uint8Array): Progress {
+    const cut = splitter.cut(chunk);
+    if (!cut.ok) return { type: 'broken', fault: cut.fault, head: EMPTY };
+    this.#splitter = splitter.over ? null : splitter;
     let progress = OPEN;
     for (let next = 0; next < cut.value.length; next++) {
-      progress = this.#add(cut.value[next] ?? NOTHING);
+      progress = this.#add(cut.value[next] ?? EMPTY);
       if (progress.type === 'open') continue;
-      if (progress.type === 'blocked') this.#kept = join([this.#kept, ...cut.value.slice(next + 1)]);
+      if (progress.type === 'blocked') this.#buffered = join([this.#buffered, ...cut.value.slice(next + 1)]);
       break;
     }
     return progress;
   }
 
   /** Starts splitting an oversized frame, if the protocol supports that. */
-  #cutFrom(broken: Progress & { readonly type: 'broken' }, rest: Uint8Array): Progress {
-    const cutter = this.#taker.cutter?.(broken.head) ?? null;
-    if (cutter === null) return broken;
+  #startSplit(broken: Progress & { readonly type: 'broken' }, rest: Uint8Array): Progress {
+    const splitter = this.#sink.cutter?.(broken.head) ?? null;
+    if (splitter === null) return broken;
     this.#headFilled = 0;
-    return this.#cut(cutter, join([broken.head, rest]));
+    return this.#split(splitter, join([broken.head, rest]));
   }
 
   #run(chunk: Uint8Array): Progress {
@@ -141,15 +141,15 @@ export class Assembler<M extends Memory> {
         const from = at;
         at += isWhole ? this.#headBytes : this.#fillHead(chunk, at);
         const head = isWhole ? chunk.subarray(from, at) : this.#head.subarray(0, this.#headFilled);
-        const opened = this.#open(head, chunk.length - at);
+        const opened = this.#allocate(head, chunk.length - at);
         // Keep the header too: it is measured again once memory is available.
         if (opened === NO_MEMORY) this.#keep(chunk, isWhole ? from : at);
-        if (opened.type === 'broken') return this.#cutFrom(opened, chunk.subarray(at));
+        if (opened.type === 'broken') return this.#startSplit(opened, chunk.subarray(at));
         if (opened !== OPEN) return opened;
       }
       if (this.#frame !== null) {
         at += this.#copyIntoFrame(this.#frame, chunk, at);
-        if (this.#filled === this.#frame.length && !this.#handOver(this.#frame)) {
+        if (this.#filled === this.#frame.length && !this.#deliver(this.#frame)) {
           this.#keep(chunk, at);
           return NOT_TAKEN;
         }
@@ -169,12 +169,12 @@ export class Assembler<M extends Memory> {
   /**
    * Allocates the frame once its header is complete. The second argument counts the bytes received after the header.
    */
-  #open(head: Uint8Array, there: number): Progress {
-    const length = this.#taker.measure(head);
+  #allocate(head: Uint8Array, available: number): Progress {
+    const length = this.#sink.measure(head);
     if (!length.ok) return { type: 'broken', fault: length.fault, head };
     if (head.length < this.#headBytes) return OPEN;
     const isShort = length.value <= SHORT_FRAME_BYTES_MAX;
-    const lease = isShort ? this.#leaseShort(length.value, head.length + there) : this.#taker.lease(length.value);
+    const lease = isShort ? this.#leaseShort(length.value, head.length + available) : this.#sink.lease(length.value);
     if (lease === null && !isShort) return NO_MEMORY;
     this.#lease = lease ?? undefined;
     this.#frame = lease?.bytes ?? new Uint8Array(length.value);
@@ -184,8 +184,8 @@ export class Assembler<M extends Memory> {
   }
 
   /** Short frames share a memory block. A partial frame gets no lease, so that a slow sender cannot pin the block. */
-  #leaseShort(length: number, there: number): M | null {
-    return there < length ? null : this.#taker.leaseShort(length);
+  #leaseShort(length: number, available: number): M | null {
+    return available < length ? null : this.#sink.leaseShort(length);
   }
 
   #copyIntoFrame(frame: Uint8Array, chunk: Uint8Array, at: number): number {
@@ -197,8 +197,8 @@ export class Assembler<M extends Memory> {
     return length;
   }
 
-  #handOver(frame: Uint8Array): boolean {
-    if (!this.#taker.take(frame, this.#lease)) return false;
+  #deliver(frame: Uint8Array): boolean {
+    if (!this.#sink.take(frame, this.#lease)) return false;
     this.#frame = null;
     this.#lease = undefined;
     this.#headFilled = 0;
@@ -208,6 +208,6 @@ export class Assembler<M extends Memory> {
   }
 
   #keep(chunk: Uint8Array, at: number): void {
-    this.#kept = at === chunk.length ? NOTHING : chunk.slice(at);
+    this.#buffered = at === chunk.length ? EMPTY : chunk.slice(at);
   }
 }

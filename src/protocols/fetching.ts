@@ -101,18 +101,18 @@ interface Fetch<Hold> {
 export class FetchSession<Hold> {
   /** Pending effects, in order. The caller drains the array. */
   readonly effects: FetchEffect<Hold>[] = [];
-  readonly #followed = new Map<string, FetchPartition>();
+  readonly #partitions = new Map<string, FetchPartition>();
   /**
    * Round-robin queue; removed partitions are skipped. Not a Set: under this churn V8 rehashes a Set constantly, and
    * each old-generation table keeps its successor alive.
    */
   readonly #ready: FetchPartition[] = [];
   /** Partitions that have more data but reached their byte limit for this response. */
-  readonly #spent = new Set<FetchPartition>();
+  readonly #exhausted = new Set<FetchPartition>();
   /** Partitions first read since the previous response. */
   readonly #seen: FetchPartition[] = [];
   /** Partition errors that occurred between fetches, to report in the next response. */
-  #untold: Part[] = [];
+  #pendingErrors: Part[] = [];
   #fetch: Fetch<Hold> | null = null;
   /** The next fetch. Queuing it expires the current one. */
   #queued: { readonly token: number; readonly request: FetchRequest } | null = null;
@@ -126,12 +126,12 @@ export class FetchSession<Hold> {
 
   /** Number of partitions in the session. */
   get size(): number {
-    return this.#followed.size;
+    return this.#partitions.size;
   }
 
   /** Number of partitions, including those that the queued fetch will add. */
   get wanted(): number {
-    return this.#followed.size + (this.#queued?.request.add.length ?? 0);
+    return this.#partitions.size + (this.#queued?.request.add.length ?? 0);
   }
 
   /**
@@ -153,24 +153,24 @@ export class FetchSession<Hold> {
   expire(token: number): void {
     if (this.#fetch === null || this.#fetch.token !== token) return;
     this.#fetch.expired = true;
-    this.#go();
+    this.#advance();
   }
 
-  located(of: FetchPartition, partition: PartitionId): void {
-    if (of.state !== 'locating') return;
+  located(entry: FetchPartition, partition: PartitionId): void {
+    if (entry.state !== 'locating') return;
     this.#locating--;
-    of.id = partition;
-    of.state = 'ready';
-    this.#ready.push(of);
-    this.#go();
+    entry.id = partition;
+    entry.state = 'ready';
+    this.#ready.push(entry);
+    this.#advance();
   }
 
   /** Called when a watched partition has new records. */
-  ready(of: FetchPartition): void {
-    if (of.state !== 'watched') return;
-    of.state = 'ready';
-    this.#ready.push(of);
-    this.#go();
+  ready(entry: FetchPartition): void {
+    if (entry.state !== 'watched') return;
+    entry.state = 'ready';
+    this.#ready.push(entry);
+    this.#advance();
   }
 
   /**
@@ -178,105 +178,105 @@ export class FetchSession<Hold> {
    * larger responses. Records that do not fit are deferred to the start of the next response.
    * @returns whether the records were added to the response.
    */
-  records(of: FetchPartition, read: Records, hold: Hold | undefined): boolean {
-    this.#readEnds(of);
-    of.begin = read.begin;
-    of.end = read.end;
-    of.stable = read.stable;
-    if (!of.looked) this.#seen.push(of);
-    of.looked = true;
-    const fetch = of.state === 'gone' ? null : this.#fetch;
-    const isLate = fetch !== null && fetch.bytes > 0 && !fits(fetch, of, read.bytes.length);
+  records(entry: FetchPartition, read: Records, hold: Hold | undefined): boolean {
+    this.#finishRead(entry);
+    entry.begin = read.begin;
+    entry.end = read.end;
+    entry.stable = read.stable;
+    if (!entry.looked) this.#seen.push(entry);
+    entry.looked = true;
+    const fetch = entry.state === 'gone' ? null : this.#fetch;
+    const isLate = fetch !== null && fetch.bytes > 0 && !fits(fetch, entry, read.bytes.length);
     const isGiven = fetch !== null && !isLate && read.bytes.length > 0;
-    if (isGiven) this.#give(fetch, of, read, hold);
+    if (isGiven) this.#addRecords(fetch, entry, read, hold);
     else if (hold !== undefined) this.effects.push({ type: 'release', hold });
-    if (isLate && fetch.strictLimits && of.given > 0) {
+    if (isLate && fetch.strictLimits && entry.given > 0) {
       // The partition has had its turn. Others may still fill the response.
-      of.state = 'ready';
-      this.#spent.add(of);
-    } else if (isLate) this.#putOff(fetch, of);
-    else if (of.state !== 'gone') this.#goOnBehind(of, read);
-    this.#go();
+      entry.state = 'ready';
+      this.#exhausted.add(entry);
+    } else if (isLate) this.#defer(fetch, entry);
+    else if (entry.state !== 'gone') this.#advancePast(entry, read);
+    this.#advance();
     return isGiven;
   }
 
-  #give(fetch: Fetch<Hold>, of: FetchPartition, read: Records, hold: Hold | undefined): void {
+  #addRecords(fetch: Fetch<Hold>, entry: FetchPartition, read: Records, hold: Hold | undefined): void {
     const { begin, end, stable, aborted, next, bytes } = read;
-    assert(next > of.next, 'a non-empty read must advance the offset');
-    const part = { topic: of.topic, partition: of.partition, begin, end, stable, bytes };
+    assert(next > entry.next, 'a non-empty read must advance the offset');
+    const part = { topic: entry.topic, partition: entry.partition, begin, end, stable, bytes };
     fetch.parts.push(aborted === undefined ? part : { ...part, aborted });
     if (hold !== undefined) fetch.holds.push(hold);
     fetch.bytes += bytes.length;
-    of.given += bytes.length;
+    entry.given += bytes.length;
   }
 
-  #putOff(fetch: Fetch<Hold>, of: FetchPartition): void {
+  #defer(fetch: Fetch<Hold>, entry: FetchPartition): void {
     fetch.cut = true;
-    of.isLate = true;
-    of.state = 'ready';
-    this.#ready.unshift(of);
+    entry.isLate = true;
+    entry.state = 'ready';
+    this.#ready.unshift(entry);
   }
 
   /**
    * Called when a read must wait for the client to drain earlier responses. If the fetch already has records, it
    * completes and the read is deferred. Otherwise returns false, and the caller keeps the read waiting.
    */
-  crowded(of: FetchPartition): boolean {
-    if (of.state !== 'gone') {
+  crowded(entry: FetchPartition): boolean {
+    if (entry.state !== 'gone') {
       if (this.#fetch === null || this.#fetch.bytes === 0) return false;
-      this.#putOff(this.#fetch, of);
+      this.#defer(this.#fetch, entry);
     }
-    this.#readEnds(of);
-    this.#go();
+    this.#finishRead(entry);
+    this.#advance();
     return true;
   }
 
   /** Removes the partition from the session and reports the error to the client. */
-  failed(of: FetchPartition, why: Fault): void {
-    if (of.state === 'reading' || of.reserved > 0) this.#readEnds(of);
-    if (of.state !== 'gone') {
+  failed(entry: FetchPartition, cause: Fault): void {
+    if (entry.state === 'reading' || entry.reserved > 0) this.#finishRead(entry);
+    if (entry.state !== 'gone') {
       const part = {
-        topic: of.topic,
-        partition: of.partition,
-        fault: why,
-        begin: of.begin,
-        end: of.end,
-        stable: of.stable,
+        topic: entry.topic,
+        partition: entry.partition,
+        fault: cause,
+        begin: entry.begin,
+        end: entry.end,
+        stable: entry.stable,
         bytes: NO_BYTES,
       };
-      if (this.#fetch === null) this.#untold.push(part);
+      if (this.#fetch === null) this.#pendingErrors.push(part);
       else this.#fetch.parts.push(part);
-      this.#remove(of);
+      this.#remove(entry);
     }
-    this.#go();
+    this.#advance();
   }
 
   /** Completes pending fetches and removes all partitions. */
   close(): void {
-    for (const of of this.#followed.values()) this.#leave(of);
-    this.#followed.clear();
-    this.#untold = [];
+    for (const entry of this.#partitions.values()) this.#leave(entry);
+    this.#partitions.clear();
+    this.#pendingErrors = [];
     const queued = this.#queued;
     this.#queued = null;
-    if (this.#fetch !== null) this.#answer(this.#fetch);
+    if (this.#fetch !== null) this.#respond(this.#fetch);
     if (queued !== null) this.effects.push({ type: 'answer', token: queued.token, parts: [], holds: [] });
   }
 
   #start(token: number, request: FetchRequest): void {
     for (const place of request.drop) {
-      const old = this.#followed.get(keyOf(place));
+      const old = this.#partitions.get(keyOf(place));
       if (old !== undefined) this.#remove(old);
     }
-    this.#see(request.uncommitted ?? false);
-    for (const added of request.add) this.#follow(added);
-    if (this.#spent.size > 0) {
-      for (const of of this.#spent) this.#ready.push(of);
-      this.#spent.clear();
+    this.#setIsolation(request.uncommitted ?? false);
+    for (const added of request.add) this.#add(added);
+    if (this.#exhausted.size > 0) {
+      for (const entry of this.#exhausted) this.#ready.push(entry);
+      this.#exhausted.clear();
     }
     this.#number++;
     const { bytesMin, bytesMax, waitMs, ends, strictLimits = false } = request;
-    const parts = this.#untold;
-    this.#untold = [];
+    const parts = this.#pendingErrors;
+    this.#pendingErrors = [];
     this.#fetch = {
       token,
       bytesMin,
@@ -289,84 +289,86 @@ export class FetchSession<Hold> {
       parts,
       holds: [],
     };
-    this.#go();
+    this.#advance();
   }
 
   /** On a change of isolation level, watched partitions are read again, because the visible end offset differs. */
-  #see(uncommitted: boolean): void {
+  #setIsolation(uncommitted: boolean): void {
     if (uncommitted === this.#uncommitted) return;
     this.#uncommitted = uncommitted;
-    for (const of of this.#followed.values()) {
-      if (of.state !== 'watched') continue;
-      this.effects.push({ type: 'unwatch', of });
-      of.state = 'ready';
-      this.#ready.push(of);
+    for (const entry of this.#partitions.values()) {
+      if (entry.state !== 'watched') continue;
+      this.effects.push({ type: 'unwatch', of: entry });
+      entry.state = 'ready';
+      this.#ready.push(entry);
     }
   }
 
-  #follow(added: FetchRequest['add'][number]): void {
+  #add(added: FetchRequest['add'][number]): void {
     const key = keyOf(added);
-    const old = this.#followed.get(key);
+    const old = this.#partitions.get(key);
     if (old !== undefined) this.#remove(old);
-    const of = new FetchPartition(added, added.offset, added.bytesMax);
-    this.#followed.set(key, of);
+    const entry = new FetchPartition(added, added.offset, added.bytesMax);
+    this.#partitions.set(key, entry);
     this.#locating++;
-    this.effects.push({ type: 'locate', of });
+    this.effects.push({ type: 'locate', of: entry });
   }
 
   /** Starts reads while the response has space, and responds once it has enough data or cannot wait longer. */
-  #go(): void {
+  #advance(): void {
     const fetch = this.#fetch;
     if (fetch === null) return;
-    for (let of = this.#ready[0]; of !== undefined; of = this.#ready[0]) {
-      const room = fetch.bytesMax - fetch.bytes - this.#reserved;
-      if (fetch.cut || this.#reads === READS_MAX || room <= 0 || hasEnough(fetch, of.bytesMax)) break;
+    for (let entry = this.#ready[0]; entry !== undefined; entry = this.#ready[0]) {
+      const space = fetch.bytesMax - fetch.bytes - this.#reserved;
+      if (fetch.cut || this.#reads === READS_MAX || space <= 0 || isResponseFull(fetch, entry.bytesMax)) break;
       this.#ready.shift();
-      if (of.state === 'gone') continue;
-      if (of.givenIn !== this.#number) {
-        of.givenIn = this.#number;
-        of.given = 0;
+      if (entry.state === 'gone') continue;
+      if (entry.givenIn !== this.#number) {
+        entry.givenIn = this.#number;
+        entry.given = 0;
       }
-      if (hasGivenEnough(of, fetch)) this.#spent.add(of);
-      else this.#read(of, Math.min(of.bytesMax - of.given, room), room);
+      if (isPartitionFull(entry, fetch)) this.#exhausted.add(entry);
+      else this.#read(entry, Math.min(entry.bytesMax - entry.given, space), space);
     }
     if (this.#reads > 0 || this.#locating > 0) return;
-    const full = fetch.bytes >= Math.min(fetch.bytesMin, fetch.bytesMax) || this.#spent.size > 0;
-    if (full || fetch.cut || fetch.expired || fetch.parts.some((part) => part.fault !== undefined)) this.#answer(fetch);
+    const full = fetch.bytes >= Math.min(fetch.bytesMin, fetch.bytesMax) || this.#exhausted.size > 0;
+    if (full || fetch.cut || fetch.expired || fetch.parts.some((part) => part.fault !== undefined))
+      this.#respond(fetch);
   }
 
   /** A deferred partition reserves all remaining space, so that no other partition can displace it again. */
-  #read(of: FetchPartition, bytesMax: number, room: number): void {
-    of.state = 'reading';
-    of.reserved = of.isLate ? room : bytesMax;
-    of.isLate = false;
+  #read(entry: FetchPartition, bytesMax: number, space: number): void {
+    entry.state = 'reading';
+    entry.reserved = entry.isLate ? space : bytesMax;
+    entry.isLate = false;
     this.#reads++;
-    this.#reserved += of.reserved;
-    this.effects.push({ type: 'read', of, offset: of.next, bytesMax, uncommitted: this.#uncommitted });
+    this.#reserved += entry.reserved;
+    this.effects.push({ type: 'read', of: entry, offset: entry.next, bytesMax, uncommitted: this.#uncommitted });
   }
 
-  #readEnds(of: FetchPartition): void {
+  #finishRead(entry: FetchPartition): void {
     this.#reads--;
-    this.#reserved -= of.reserved;
-    of.reserved = 0;
+    this.#reserved -= entry.reserved;
+    entry.reserved = 0;
     assert(this.#reads >= 0 && this.#reserved >= 0, 'a read completed twice');
   }
 
-  #goOnBehind(of: FetchPartition, { end, stable, next, bytes }: Records): void {
-    of.next = next;
+  #advancePast(entry: FetchPartition, { end, stable, next, bytes }: Records): void {
+    entry.next = next;
     if (bytes.length > 0 && next < (this.#uncommitted ? end : stable)) {
-      of.state = 'ready';
-      this.#ready.push(of);
+      entry.state = 'ready';
+      this.#ready.push(entry);
     } else {
-      of.state = 'watched';
-      this.effects.push({ type: 'watch', of, offset: next, uncommitted: this.#uncommitted });
+      entry.state = 'watched';
+      this.effects.push({ type: 'watch', of: entry, offset: next, uncommitted: this.#uncommitted });
     }
   }
 
-  #answer(fetch: Fetch<Hold>): void {
+  #respond(fetch: Fetch<Hold>): void {
     this.#fetch = null;
     const { token, parts, holds } = fetch;
-    if (fetch.ends !== undefined) this.#tellEnds(parts, fetch.ends === 'all' ? this.#followed.values() : this.#seen);
+    if (fetch.ends !== undefined)
+      this.#reportOffsets(parts, fetch.ends === 'all' ? this.#partitions.values() : this.#seen);
     this.#seen.length = 0;
     this.effects.push({ type: 'answer', token, parts, holds });
     const queued = this.#queued;
@@ -374,25 +376,25 @@ export class FetchSession<Hold> {
     if (queued !== null) this.#start(queued.token, queued.request);
   }
 
-  #tellEnds(parts: Part[], some: Iterable<FetchPartition>): void {
-    for (const of of some) {
-      const { topic, partition, begin, end, stable } = of;
-      const gave = of.givenIn === this.#number && of.given > 0;
-      if (of.looked && !gave && of.state !== 'gone')
+  #reportOffsets(parts: Part[], some: Iterable<FetchPartition>): void {
+    for (const entry of some) {
+      const { topic, partition, begin, end, stable } = entry;
+      const gave = entry.givenIn === this.#number && entry.given > 0;
+      if (entry.looked && !gave && entry.state !== 'gone')
         parts.push({ topic, partition, begin, end, stable, bytes: NO_BYTES });
     }
   }
 
-  #remove(of: FetchPartition): void {
-    this.#leave(of);
-    this.#followed.delete(keyOf(of));
+  #remove(entry: FetchPartition): void {
+    this.#leave(entry);
+    this.#partitions.delete(keyOf(entry));
   }
 
-  #leave(of: FetchPartition): void {
-    if (of.state === 'watched') this.effects.push({ type: 'unwatch', of });
-    if (of.state === 'locating') this.#locating--;
-    this.#spent.delete(of);
-    of.state = 'gone';
+  #leave(entry: FetchPartition): void {
+    if (entry.state === 'watched') this.effects.push({ type: 'unwatch', of: entry });
+    if (entry.state === 'locating') this.#locating--;
+    this.#exhausted.delete(entry);
+    entry.state = 'gone';
   }
 }
 
@@ -400,7 +402,7 @@ export class FetchSession<Hold> {
  * Batches are returned whole, so another read would often overshoot the limit and be wasted. Half of the partition's
  * limit therefore counts as enough, unless the fetch is still below its minimum size.
  */
-function hasGivenEnough(
+function isPartitionFull(
   { given, bytesMax }: FetchPartition,
   fetch: Pick<Fetch<unknown>, 'bytes' | 'bytesMin'>,
 ): boolean {
@@ -410,7 +412,7 @@ function hasGivenEnough(
 /**
  * True if the response is over half full and the next partition's records might not fit, which would waste the read.
  */
-const hasEnough = ({ bytes, bytesMin, bytesMax }: Fetch<unknown>, more: number): boolean =>
+const isResponseFull = ({ bytes, bytesMin, bytesMax }: Fetch<unknown>, more: number): boolean =>
   bytes + more > bytesMax && 2 * bytes > bytesMax && bytes >= bytesMin;
 
 function fits(fetch: Fetch<unknown>, partition: FetchPartition, bytes: number): boolean {

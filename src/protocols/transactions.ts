@@ -6,11 +6,11 @@ interface Place {
   readonly topic: TopicId;
   readonly partition: PartitionIndex;
 }
-interface Writer {
+interface ProducerIdentity {
   readonly producer: number;
   readonly epoch: number;
 }
-type Judged = Place & { readonly fault?: Fault };
+type PartitionResult = Place & { readonly fault?: Fault };
 
 /** Starts a producer instance: fences the previous one and aborts its open transaction. */
 export interface OpenProducerRequest {
@@ -18,14 +18,14 @@ export interface OpenProducerRequest {
   readonly transaction: string;
   readonly timeoutMs: number;
   /** The current id and epoch of a producer that is recovering from an error; both -1 for a new instance. */
-  readonly before: Writer;
+  readonly before: ProducerIdentity;
 }
-export interface OpenProducerReply extends Writer {
+export interface OpenProducerReply extends ProducerIdentity {
   readonly call: 'openProducer';
 }
 
 /** Adds partitions or groups to a transaction. The first such request starts the transaction. */
-export interface JoinTransactionRequest extends Writer {
+export interface JoinTransactionRequest extends ProducerIdentity {
   readonly call: 'joinTransaction';
   readonly transaction: string;
   readonly places: readonly Place[];
@@ -36,23 +36,23 @@ export interface JoinTransactionRequest extends Writer {
 }
 export interface JoinTransactionReply {
   readonly call: 'joinTransaction';
-  readonly parts: readonly Judged[];
+  readonly parts: readonly PartitionResult[];
 }
 
 /** Completes once all partitions and groups in the transaction have applied the outcome. */
-export interface EndTransactionRequest extends Writer {
+export interface EndTransactionRequest extends ProducerIdentity {
   readonly call: 'endTransaction';
   readonly transaction: string;
   readonly commit: boolean;
   /** With protocol 2 (KIP-890), the reply carries the next epoch and possibly a new producer id. */
   readonly protocol: 1 | 2;
 }
-export interface EndTransactionReply extends Writer {
+export interface EndTransactionReply extends ProducerIdentity {
   readonly call: 'endTransaction';
 }
 
 export type TransactionState = 'empty' | 'ongoing' | 'committing' | 'aborting' | 'committed' | 'aborted';
-export interface TransactionSummary extends Writer {
+export interface TransactionSummary extends ProducerIdentity {
   readonly transaction: string;
   readonly state: TransactionState;
   /** Start time of the open transaction; -1 if none is open. */
@@ -80,7 +80,7 @@ export interface TransactionsReply {
 }
 
 /** Admin request that writes transaction markers directly, bypassing the coordinator. */
-export interface MarkTransactionRequest extends Writer {
+export interface MarkTransactionRequest extends ProducerIdentity {
   readonly call: 'markTransaction';
   readonly commit: boolean;
   readonly coordinatorEpoch: number;
@@ -90,7 +90,7 @@ export interface MarkTransactionRequest extends Writer {
 }
 export interface MarkTransactionReply {
   readonly call: 'markTransaction';
-  readonly parts: readonly Judged[];
+  readonly parts: readonly PartitionResult[];
 }
 
 /** Lists the active producers of partitions. */
@@ -98,7 +98,7 @@ export interface DescribeProducersRequest {
   readonly call: 'describeProducers';
   readonly places: readonly Place[];
 }
-export interface ProducerReport extends Writer {
+export interface ProducerReport extends ProducerIdentity {
   /** -1 if the producer has written nothing since its epoch was bumped. */
   readonly lastSequence: number;
   /** Maximum timestamp of the producer's last batch or marker, in Unix ms; -1 if it had none. */

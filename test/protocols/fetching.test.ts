@@ -230,8 +230,8 @@ test('a failed partition is reported at once and removed without affecting the o
   world.append(1, 10);
   world.session.fetch(1, fetchOf({ add: [add(0, 5), add(1), add(950)] }));
   world.settle();
-  const told = world.answers[0]?.parts.map((part) => part.fault?.code ?? `${part.bytes.length} bytes`);
-  t.deepEqual(told?.sort(), ['10 bytes', 'OFFSET_OUT_OF_RANGE', 'UNKNOWN_PARTITION']);
+  const reported = world.answers[0]?.parts.map((part) => part.fault?.code ?? `${part.bytes.length} bytes`);
+  t.deepEqual(reported?.sort(), ['10 bytes', 'OFFSET_OUT_OF_RANGE', 'UNKNOWN_PARTITION']);
   t.is(world.session.size, 1);
 });
 
@@ -353,10 +353,10 @@ test('any interleaving delivers every record once and in order, and releases all
       const world = new World();
       const next = [0, 0, 0, 0, 0];
       let token = 1;
-      let told = 0;
+      let reported = 0;
       const check = (): void => {
-        for (; told < world.answers.length; told++)
-          for (const part of world.answers[told]?.parts ?? []) {
+        for (; reported < world.answers.length; reported++)
+          for (const part of world.answers[reported]?.parts ?? []) {
             const at = next[part.partition] ?? 0;
             t.is(part.fault, undefined);
             t.is(part.bytes[0], at % 251);

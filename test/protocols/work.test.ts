@@ -54,7 +54,7 @@ function cost(times: number, act: () => void): number {
 type Hostile = readonly [what: string, frame: (bytes: number) => Uint8Array];
 
 /** @returns the highest allocation per input byte. */
-function judge(t: ExecutionContext, hostile: readonly Hostile[], take: (frame: Uint8Array) => void): number {
+function validate(t: ExecutionContext, hostile: readonly Hostile[], take: (frame: Uint8Array) => void): number {
   let most = 0;
   for (const [what, make] of hostile)
     for (const [size, times] of SIZES) {
@@ -80,7 +80,7 @@ const limits = {
 const about = { software: '0', node: 1, cluster: 'c', features: [], limits };
 const hello = new Uint8Array(Buffer.concat(encodeHello(codec, 1, { versions: [1], client: 'x', features: [] })));
 
-function greeted(): NativeSession {
+function establishedSession(): NativeSession {
   const session = new NativeSession(codec, about);
   session.take(hello, 1);
   return session;
@@ -117,7 +117,7 @@ function partsOf(count: number): Uint8Array {
 }
 
 test.serial('native: allocation for malformed frames is linear in their size', (t) => {
-  const most = judge(t, natives, (frame) => greeted().take(frame, 1));
+  const most = validate(t, natives, (frame) => establishedSession().take(frame, 1));
   t.log(`at most ${most.toFixed(1)} bytes of heap for a byte, short frames included`);
   t.true(most > 0.1, 'something was counted');
 });
@@ -166,7 +166,7 @@ test.serial('Kafka: allocation for malformed frames is linear in their size', (t
     const hostile = bodies.map(([what, body]): Hostile => [`${call.name}: ${what}`, (bytes) => frame(body(bytes))]);
     most = Math.max(
       most,
-      judge(t, hostile, (bytes) => kafka().take(bytes, 1)),
+      validate(t, hostile, (bytes) => kafka().take(bytes, 1)),
     );
   }
   t.log(`at most ${most.toFixed(1)} bytes of heap for a byte, short frames included`);

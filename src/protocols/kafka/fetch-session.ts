@@ -19,7 +19,7 @@ const FINAL_EPOCH = -1;
 const INITIAL_EPOCH = 0;
 const EPOCH_MAX = 0x7fff_ffff;
 
-type Asked = KafkaFetch['topics'][number]['partitions'][number];
+type RequestEntry = KafkaFetch['topics'][number]['partitions'][number];
 
 /** A partition that the client is fetching. */
 export class Wanted {
@@ -56,11 +56,11 @@ export class Wanted {
 
 export class KafkaFetchSession {
   /** All partitions in the client's session, keyed by {@link keyOf}. */
-  #wanted = new Map<string, Wanted>();
+  #partitions = new Map<string, Wanted>();
   /** Partitions in the internal session, keyed by topic id and index. */
-  readonly #followed = new Map<string, Wanted>();
+  readonly #active = new Map<string, Wanted>();
   /** Partitions whose internal position may differ from the client's. */
-  readonly #unsettled = new Set<Wanted>();
+  readonly #dirty = new Set<Wanted>();
   /** Partitions rejected in this request; they are validated again in the next. */
   readonly #refused: Wanted[] = [];
   readonly #drop: TopicIdPartition[] = [];
@@ -78,11 +78,11 @@ export class KafkaFetchSession {
   }
 
   get wanted(): Iterable<Wanted> {
-    return this.#wanted.values();
+    return this.#partitions.values();
   }
 
   get wantsNothing(): boolean {
-    return this.#wanted.size === 0;
+    return this.#partitions.size === 0;
   }
 
   /**
@@ -93,7 +93,7 @@ export class KafkaFetchSession {
     const { sessionId, sessionEpoch } = request;
     if (sessionEpoch === FINAL_EPOCH || sessionEpoch === INITIAL_EPOCH) {
       this.#replace(request, byId);
-      const opens = sessionEpoch === INITIAL_EPOCH && this.#wanted.size > 0;
+      const opens = sessionEpoch === INITIAL_EPOCH && this.#partitions.size > 0;
       this.#session = opens ? ++this.#sessionsOpened : 0;
       this.#epoch = 1;
       this.#byId = byId;
@@ -109,22 +109,22 @@ export class KafkaFetchSession {
 
   /** Partitions whose topic has not been resolved yet. */
   unfound(): readonly Wanted[] {
-    return [...this.#unsettled].filter((one) => one.number === undefined);
+    return [...this.#dirty].filter((entry) => entry.number === undefined);
   }
 
   /** Builds the internal fetch, which also syncs the internal session with the client's positions. */
   request(fetch: Pick<FetchRequest, 'bytesMin' | 'bytesMax' | 'waitMs' | 'uncommitted'>, whole: boolean): FetchRequest {
     const add: FetchRequest['add'][number][] = [];
-    for (const one of this.#unsettled) {
-      const { place } = one;
-      if (place === undefined || one.settled) continue;
-      add.push({ ...place, offset: id<Offset>(one.offset), bytesMax: one.bytesMax });
-      one.next = one.offset;
-      one.followedBytesMax = one.bytesMax;
-      this.#followed.set(keyOfPlace(place), one);
+    for (const entry of this.#dirty) {
+      const { place } = entry;
+      if (place === undefined || entry.settled) continue;
+      add.push({ ...place, offset: id<Offset>(entry.offset), bytesMax: entry.bytesMax });
+      entry.next = entry.offset;
+      entry.followedBytesMax = entry.bytesMax;
+      this.#active.set(keyOfPlace(place), entry);
     }
-    this.#unsettled.clear();
-    for (const one of this.#refused.splice(0)) this.#unsettled.add(one);
+    this.#dirty.clear();
+    for (const entry of this.#refused.splice(0)) this.#dirty.add(entry);
     const drop = this.#drop.splice(0);
     return {
       call: 'fetch',
@@ -138,22 +138,22 @@ export class KafkaFetchSession {
   }
 
   /** Excludes a partition from this fetch. It is validated again on the next request. */
-  refuse(one: Wanted): void {
-    this.#unfollow(one);
-    this.#unsettled.delete(one);
-    this.#refused.push(one);
+  refuse(entry: Wanted): void {
+    this.#deactivate(entry);
+    this.#dirty.delete(entry);
+    this.#refused.push(entry);
   }
 
   /** Advances the positions past the records in an internal reply. */
   answered({ session, parts }: FetchReply): void {
     this.#nodeSession = session;
     for (const part of parts) {
-      const one = this.at(part);
-      if (one === undefined) continue;
-      if (part.fault !== undefined) this.#failed(one, part.fault.code === 'UNKNOWN_TOPIC');
+      const entry = this.at(part);
+      if (entry === undefined) continue;
+      if (part.fault !== undefined) this.#failed(entry, part.fault.code === 'UNKNOWN_TOPIC');
       else if (part.bytes.length > 0) {
-        one.next = behind(part.bytes);
-        this.#unsettled.add(one);
+        entry.next = nextOffsetAfter(part.bytes);
+        this.#dirty.add(entry);
       }
     }
   }
@@ -166,72 +166,74 @@ export class KafkaFetchSession {
     const session = this.#nodeSession;
     this.#nodeSession = 0;
     this.#drop.length = 0;
-    this.#followed.clear();
-    for (const one of this.#wanted.values()) {
-      one.next = -1;
-      this.#unsettled.add(one);
+    this.#active.clear();
+    for (const entry of this.#partitions.values()) {
+      entry.next = -1;
+      this.#dirty.add(entry);
     }
     if (session === 0) return undefined;
     return { call: 'fetch', session, add: [], drop: [], bytesMin: 0, bytesMax: 1, waitMs: 0, close: true };
   }
 
   at(place: TopicIdPartition): Wanted | undefined {
-    return this.#followed.get(keyOfPlace(place));
+    return this.#active.get(keyOfPlace(place));
   }
 
   /** Records that the internal session dropped the partition after an error. */
-  #failed(one: Wanted, topicGone: boolean): void {
-    const { place } = one;
-    if (place !== undefined) this.#followed.delete(keyOfPlace(place));
-    one.next = -1;
-    if (topicGone) one.number = undefined;
-    this.#unsettled.add(one);
+  #failed(entry: Wanted, topicGone: boolean): void {
+    const { place } = entry;
+    if (place !== undefined) this.#active.delete(keyOfPlace(place));
+    entry.next = -1;
+    if (topicGone) entry.number = undefined;
+    this.#dirty.add(entry);
   }
 
-  #unfollow(one: Wanted): void {
-    const { place } = one;
-    if (one.next < 0 || place === undefined) return;
-    one.next = -1;
-    this.#followed.delete(keyOfPlace(place));
+  #deactivate(entry: Wanted): void {
+    const { place } = entry;
+    if (entry.next < 0 || place === undefined) return;
+    entry.next = -1;
+    this.#active.delete(keyOfPlace(place));
     this.#drop.push(place);
   }
 
   #replace(request: KafkaFetch, byId: boolean): void {
-    const before = byId === this.#byId ? this.#wanted : new Map<string, Wanted>();
-    if (byId !== this.#byId) for (const one of this.#wanted.values()) this.#unfollow(one);
-    this.#wanted = new Map();
-    this.#unsettled.clear();
-    for (const topic of request.topics) for (const asked of topic.partitions) this.#want(nameOf(topic), asked, before);
-    for (const [key, one] of before) if (!this.#wanted.has(key)) this.#unfollow(one);
+    const before = byId === this.#byId ? this.#partitions : new Map<string, Wanted>();
+    if (byId !== this.#byId) for (const entry of this.#partitions.values()) this.#deactivate(entry);
+    this.#partitions = new Map();
+    this.#dirty.clear();
+    for (const topic of request.topics)
+      for (const requested of topic.partitions) this.#upsert(nameOf(topic), requested, before);
+    for (const [key, entry] of before) if (!this.#partitions.has(key)) this.#deactivate(entry);
   }
 
   #change({ topics, forgottenTopicsData }: KafkaFetch): void {
     for (const topic of forgottenTopicsData)
       for (const partition of topic.partitions) {
         const key = keyOf(nameOf(topic), partition);
-        const one = this.#wanted.get(key);
-        if (one === undefined) continue;
-        this.#unfollow(one);
-        this.#unsettled.delete(one);
-        this.#wanted.delete(key);
+        const entry = this.#partitions.get(key);
+        if (entry === undefined) continue;
+        this.#deactivate(entry);
+        this.#dirty.delete(entry);
+        this.#partitions.delete(key);
       }
-    for (const topic of topics) for (const asked of topic.partitions) this.#want(nameOf(topic), asked, this.#wanted);
+    for (const topic of topics)
+      for (const requested of topic.partitions) this.#upsert(nameOf(topic), requested, this.#partitions);
   }
 
-  #want(topic: Named, asked: Asked, before: ReadonlyMap<string, Wanted>): void {
-    const key = keyOf(topic, asked.partition);
-    const one = before.get(key) ?? new Wanted(topic, asked.partition);
-    one.offset = asked.fetchOffset;
-    one.bytesMax = Math.min(Math.max(asked.partitionMaxBytes, 1), FETCH_BYTES_MAX);
-    one.leaderEpoch = asked.currentLeaderEpoch;
-    one.lastFetchedEpoch = asked.lastFetchedEpoch;
-    this.#wanted.set(key, one);
-    this.#unsettled.add(one);
+  #upsert(topic: Named, requested: RequestEntry, before: ReadonlyMap<string, Wanted>): void {
+    const key = keyOf(topic, requested.partition);
+    const entry = before.get(key) ?? new Wanted(topic, requested.partition);
+    entry.offset = requested.fetchOffset;
+    entry.bytesMax = Math.min(Math.max(requested.partitionMaxBytes, 1), FETCH_BYTES_MAX);
+    entry.leaderEpoch = requested.currentLeaderEpoch;
+    entry.lastFetchedEpoch = requested.lastFetchedEpoch;
+    this.#partitions.set(key, entry);
+    this.#dirty.add(entry);
   }
 
   /** Partitions whose offset and epochs need validation before the next fetch. */
   get unsettled(): Iterable<Wanted> {
-    return this.#unsettled;
+    return this.#dirty;
   }
 }
 
@@ -244,7 +246,7 @@ const keyOf = ({ name, id: digits }: Named, partition: number): string => `${nam
 const keyOfPlace = ({ topic, partition }: TopicIdPartition): string => `${topic}/${partition}`;
 
 /** Returns the offset after the last batch in `bytes`. */
-function behind(bytes: Uint8Array): Offset {
+function nextOffsetAfter(bytes: Uint8Array): Offset {
   let last = 0;
   for (let end = batchEnd(bytes, 0); end > 0 && end < bytes.length; end = batchEnd(bytes, end)) last = end;
   return readNextOffset(bytes, last);

@@ -6,10 +6,10 @@ import { type Fault, fault } from '../../model/faults.ts';
 import { CLIENT_ID_CHARS_MAX } from '../../model/limits.ts';
 
 /** Control characters, format characters (such as bidi overrides) and line separators. */
-const UNSEEN = /[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/u;
+const UNPRINTABLE = /[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/u;
 
 export function checkGroup(name: string): Fault | null {
-  if (name !== '' && name.length <= CLIENT_ID_CHARS_MAX && !UNSEEN.test(name)) return null;
+  if (name !== '' && name.length <= CLIENT_ID_CHARS_MAX && !UNPRINTABLE.test(name)) return null;
   return fault('INVALID_NAME', `group id must be 1 to ${CLIENT_ID_CHARS_MAX} printable characters`);
 }
 

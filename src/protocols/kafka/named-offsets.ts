@@ -9,7 +9,7 @@ import type { Serving } from './asking.ts';
 import { coordinatorErrorOf, errors } from './faults.ts';
 import type { Peer } from './service.ts';
 
-interface Asked {
+interface RequestEntry {
   readonly partitionIndex: number;
   readonly committedOffset: number;
   readonly committedLeaderEpoch: number;
@@ -18,9 +18,9 @@ interface Asked {
 interface Topic {
   readonly name: string;
   readonly topicId: string;
-  readonly partitions: readonly Asked[];
+  readonly partitions: readonly RequestEntry[];
 }
-interface Answer {
+interface ResponseEntry {
   readonly partitionIndex: number;
   errorCode: number;
 }
@@ -38,53 +38,59 @@ export interface NamedOffsets {
   readonly topics: readonly {
     readonly name: string;
     readonly topicId: string;
-    readonly partitions: readonly Answer[];
+    readonly partitions: readonly ResponseEntry[];
   }[];
   /** @param codeOf maps faults other than UNKNOWN_TOPIC to error codes. */
-  settle(outcome: Outcome, codeOf: (why: Fault) => number): void;
+  settle(outcome: Outcome, codeOf: (cause: Fault) => number): void;
 }
 
-export function* nameOffsets(asked: readonly Topic[], peer: Peer, byId: boolean): Serving<NamedOffsets> {
-  const wanted = asked.map(({ name, topicId }) => ({ name, id: topicId }));
+export function* nameOffsets(requested: readonly Topic[], peer: Peer, byId: boolean): Serving<NamedOffsets> {
+  const wanted = requested.map(({ name, topicId }) => ({ name, id: topicId }));
   const found = yield* peer.topics.locate(wanted, byId);
   const offsets: GroupOffset[] = [];
-  const open: { readonly answer: Answer; readonly topic: (typeof wanted)[number] }[] = [];
-  const topics = asked.map(({ name, topicId, partitions }, index) => {
+  const open: { readonly answer: ResponseEntry; readonly topic: (typeof wanted)[number] }[] = [];
+  const topics = requested.map(({ name, topicId, partitions }, index) => {
     const topic = { name, id: topicId };
     const known = found[index];
-    const answers = partitions.map((one): Answer => {
-      const answer = { partitionIndex: one.partitionIndex, errorCode: errors.NONE as number };
-      if (known?.ok !== true) answer.errorCode = known === undefined ? -1 : unnamed(known.fault, topic, peer, byId);
-      else if (one.partitionIndex < 0) answer.errorCode = errors.UNKNOWN_TOPIC_OR_PARTITION;
+    const responses = partitions.map((one): ResponseEntry => {
+      const response = { partitionIndex: one.partitionIndex, errorCode: errors.NONE as number };
+      if (known?.ok !== true)
+        response.errorCode = known === undefined ? -1 : lookupError(known.fault, topic, peer, byId);
+      else if (one.partitionIndex < 0) response.errorCode = errors.UNKNOWN_TOPIC_OR_PARTITION;
       else {
-        open.push({ answer, topic });
+        open.push({ answer: response, topic });
         offsets.push(offsetOf(known.value, one));
       }
-      return answer;
+      return response;
     });
-    return { name, topicId, partitions: answers };
+    return { name, topicId, partitions: responses };
   });
   const settle: NamedOffsets['settle'] = (outcome, codeOf) => {
-    open.forEach(({ answer, topic }, index) => {
-      const why = outcome.ok ? outcome.value.parts[index]?.fault : outcome.fault;
-      if (why === undefined) return;
-      answer.errorCode = why.code === 'UNKNOWN_TOPIC' ? peer.topics.errorOf(why, topic, byId) : codeOf(why);
+    open.forEach(({ answer: response, topic }, index) => {
+      const cause = outcome.ok ? outcome.value.parts[index]?.fault : outcome.fault;
+      if (cause === undefined) return;
+      response.errorCode = cause.code === 'UNKNOWN_TOPIC' ? peer.topics.errorOf(cause, topic, byId) : codeOf(cause);
     });
   };
   return { offsets, topics, settle };
 }
 
 /** Retriable lookup failures map to coordinator errors, because clients treat partition errors on a commit as fatal. */
-function unnamed(why: Fault, topic: { readonly name: string; readonly id: string }, peer: Peer, byId: boolean): number {
-  return why.retryable ? coordinatorErrorOf(why.code) : peer.topics.errorOf(why, topic, byId);
+function lookupError(
+  cause: Fault,
+  topic: { readonly name: string; readonly id: string },
+  peer: Peer,
+  byId: boolean,
+): number {
+  return cause.retryable ? coordinatorErrorOf(cause.code) : peer.topics.errorOf(cause, topic, byId);
 }
 
-function offsetOf(topic: TopicId, asked: Asked): GroupOffset {
+function offsetOf(topic: TopicId, requested: RequestEntry): GroupOffset {
   return {
     topic,
-    partition: asked.partitionIndex as PartitionIndex,
-    offset: asked.committedOffset as Offset,
-    leaderEpoch: asked.committedLeaderEpoch,
-    metadata: asked.committedMetadata ?? '',
+    partition: requested.partitionIndex as PartitionIndex,
+    offset: requested.committedOffset as Offset,
+    leaderEpoch: requested.committedLeaderEpoch,
+    metadata: requested.committedMetadata ?? '',
   };
 }

@@ -16,7 +16,7 @@ interface RecordError {
 export function recordErrorsOf({ code, message }: Fault, { count, named }: RecordFaults, place: string) {
   const recordErrors = named.map((one) => ({
     batchIndex: one.at,
-    batchIndexErrorMessage: wordsOf(one, message, place),
+    batchIndexErrorMessage: messageOf(one, message, place),
   }));
   if (code === 'INVALID_TIMESTAMP') {
     const errorMessage = 'One or more records have been rejected due to invalid timestamp';
@@ -28,7 +28,7 @@ export function recordErrorsOf({ code, message }: Fault, { count, named }: Recor
   return { errorCode: errors.INVALID_RECORD, errorMessage, recordErrors };
 }
 
-function wordsOf(one: RecordFault, message: string, place: string): string {
+function messageOf(one: RecordFault, message: string, place: string): string {
   switch (one.why) {
     case 'no key':
       return `Compacted topic cannot accept message without key in topic partition ${place}`;

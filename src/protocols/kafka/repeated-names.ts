@@ -5,9 +5,9 @@
 /** Returns the keys that occur more than once. */
 export function namedTwice<K>(keys: Iterable<K>): ReadonlySet<K> {
   const seen = new Set<K>();
-  const twice = new Set<K>();
-  for (const key of keys) (seen.has(key) ? twice : seen).add(key);
-  return twice;
+  const duplicates = new Set<K>();
+  for (const key of keys) (seen.has(key) ? duplicates : seen).add(key);
+  return duplicates;
 }
 
 /** Keeps the first item for each key, preserving order. */

@@ -52,8 +52,8 @@ export interface Peer {
 export class Ending {
   readonly fault: Fault;
 
-  constructor(why: Fault) {
-    this.fault = why;
+  constructor(cause: Fault) {
+    this.fault = cause;
   }
 }
 
@@ -81,11 +81,11 @@ export function service<Q extends Members, S extends Members>(
 /** Defines a handler that responds immediately, without internal requests. */
 export function known<Q extends Members, S extends Members>(
   call: Call<Q, S>,
-  answer: (request: ReadOf<Q>, peer: Peer, version: number) => WriteOf<S> | Ending,
+  response: (request: ReadOf<Q>, peer: Peer, version: number) => WriteOf<S> | Ending,
 ): Service {
   const serve: Service['serve'] = (request, peer, version) => {
     // The cast is safe: the session decodes the request with this API's codec.
-    const value = answer(request as ReadOf<Q>, peer, version);
+    const value = response(request as ReadOf<Q>, peer, version);
     return { next: () => ({ done: true, value }) };
   };
   return { call, versions: call.versions, readsFrame: false, serve };

@@ -29,30 +29,30 @@ const decoder = new TextDecoder('utf-8', { ignoreBOM: true });
 /** Parses a subscription. If only the fields after the topic list are malformed, the topics are still returned. */
 export function subscribed(protocolType: string, metadata: Uint8Array): Subscribed {
   if (protocolType !== CONSUMER) return NO_SUBSCRIPTION;
-  const reading = new Reader(metadata);
-  const version = reading.int16();
-  const count = reading.count(false, 2);
+  const reader = new Reader(metadata);
+  const version = reader.int16();
+  const count = reader.count(false, 2);
   const topics: string[] = [];
   for (let n = 0; n < count; n++) {
-    const name = readName(reading);
+    const name = readName(reader);
     if (name === null) return NO_SUBSCRIPTION;
     // Skip names that are too long to belong to any topic.
     if (name !== '') topics.push(name);
   }
-  if (reading.failed || count < 0) return NO_SUBSCRIPTION;
-  skipUserData(reading);
+  if (reader.failed || count < 0) return NO_SUBSCRIPTION;
+  skipUserData(reader);
   // Some clients declare version 1 but omit the owned partitions.
-  const owned = version >= OWNED_SINCE && reading.left > 0 ? readPlaces(reading) : [];
-  return { topics, owned: reading.failed || version < 0 ? null : owned };
+  const owned = version >= OWNED_SINCE && reader.left > 0 ? readPartitions(reader) : [];
+  return { topics, owned: reader.failed || version < 0 ? null : owned };
 }
 
 /** Parses an assignment, or returns null if it is malformed. Zero bytes mean an empty assignment. */
 export function readAssignment(bytes: Uint8Array): readonly NamedPartitions[] | null {
   if (bytes.length === 0) return [];
-  const reading = new Reader(bytes);
-  const version = reading.int16();
-  const places = readPlaces(reading);
-  return reading.failed || version < 0 ? null : places;
+  const reader = new Reader(bytes);
+  const version = reader.int16();
+  const places = readPartitions(reader);
+  return reader.failed || version < 0 ? null : places;
 }
 
 /** Encodes version 0, which all clients can read. Later versions add no fields. */
@@ -75,29 +75,29 @@ export function writeAssignment(places: readonly NamedPartitions[]): Uint8Array 
 }
 
 /** Returns null if the name is malformed, and '' if it exceeds the topic name limit. */
-function readName(reading: Reader): string | null {
-  const length = reading.stringLength(false);
-  if (reading.failed || length < 0 || length > reading.left) return null;
-  const { position } = reading;
-  reading.position += length;
-  return length > NAME_CHARS_MAX ? '' : decoder.decode(reading.bytes.slice(position, position + length));
+function readName(reader: Reader): string | null {
+  const length = reader.stringLength(false);
+  if (reader.failed || length < 0 || length > reader.left) return null;
+  const { position } = reader;
+  reader.position += length;
+  return length > NAME_CHARS_MAX ? '' : decoder.decode(reader.bytes.slice(position, position + length));
 }
 
-function readPlaces(reading: Reader): NamedPartitions[] {
+function readPartitions(reader: Reader): NamedPartitions[] {
   const places: NamedPartitions[] = [];
-  const topics = reading.count(false, 6);
-  for (let n = 0; n < topics && !reading.failed; n++) {
-    const topic = readName(reading);
-    if (topic === null) reading.fail();
-    const count = reading.count(false, 4);
+  const topics = reader.count(false, 6);
+  for (let n = 0; n < topics && !reader.failed; n++) {
+    const topic = readName(reader);
+    if (topic === null) reader.fail();
+    const count = reader.count(false, 4);
     const partitions: number[] = [];
-    for (let each = 0; each < count; each++) partitions.push(reading.int32());
+    for (let each = 0; each < count; each++) partitions.push(reader.int32());
     if (topic !== null && topic !== '') places.push({ topic, partitions });
   }
   return places;
 }
 
-function skipUserData(reading: Reader): void {
-  const length = reading.left === 0 ? -1 : reading.int32();
-  if (length > 0) reading.view(length);
+function skipUserData(reader: Reader): void {
+  const length = reader.left === 0 ? -1 : reader.int32();
+  if (length > 0) reader.view(length);
 }

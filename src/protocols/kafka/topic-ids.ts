@@ -23,9 +23,9 @@ export class TopicIds {
   }
 
   /** Returns undefined if the UUID does not belong to this cluster. */
-  topicOf(digits: string): TopicId | undefined {
-    if (!digits.startsWith(this.#prefix)) return undefined;
-    const number = Number.parseInt(digits.slice(this.#prefix.length), 16);
+  topicOf(uuid: string): TopicId | undefined {
+    if (!uuid.startsWith(this.#prefix)) return undefined;
+    const number = Number.parseInt(uuid.slice(this.#prefix.length), 16);
     return Number.isSafeInteger(number) ? (number as TopicId) : undefined;
   }
 }

@@ -86,9 +86,9 @@ export class TopicNames {
    * Resolves topic references to internal ids, in order. The last argument bypasses the cache, for requests in which
    * the stale id of a recreated topic would go unnoticed.
    */
-  *locate(topics: readonly Named[], byId: boolean, anew = false): Serving<readonly Result<TopicId>[]> {
-    if (byId) return topics.map(({ id }) => this.#ofDigits(id));
-    if (anew) for (const { name } of topics) this.forget(name);
+  *locate(topics: readonly Named[], byId: boolean, refresh = false): Serving<readonly Result<TopicId>[]> {
+    if (byId) return topics.map(({ id }) => this.#fromUuid(id));
+    if (refresh) for (const { name } of topics) this.forget(name);
     const known = topics.map(({ name }) => this.#known.get(name));
     if (!known.includes(undefined)) return known.map((topic) => ({ ok: true, value: topic as TopicId }));
     const found = yield* this.resolve(
@@ -109,11 +109,11 @@ export class TopicNames {
       if (epoch === undefined) unknown.add(topic.value);
       else epochs.set(topic.value, ok(epoch));
     }
-    const asked = [...unknown];
-    const answered = asked.length === 0 ? [] : yield* lookUpIds(asked);
+    const requested = [...unknown];
+    const answered = requested.length === 0 ? [] : yield* lookUpIds(requested);
     answered.forEach((topic, index) => {
       if (topic.ok) this.remember(topic.value);
-      epochs.set(asked[index] as TopicId, topic.ok ? ok(this.epochOf(topic.value)) : topic);
+      epochs.set(requested[index] as TopicId, topic.ok ? ok(this.epochOf(topic.value)) : topic);
     });
     return found.map((topic) => {
       if (!topic.ok) return topic;
@@ -124,7 +124,7 @@ export class TopicNames {
 
   /** Looks up topics by UUID, in order, bypassing the cache. */
   *byDigits(all: readonly string[]): Serving<readonly Result<Topic>[]> {
-    const numbers = all.map((digits) => this.#ofDigits(digits));
+    const numbers = all.map((uuid) => this.#fromUuid(uuid));
     const found = yield* lookUpIds(numbers.flatMap((number) => (number.ok ? [number.value] : [])));
     let next = 0;
     return numbers.map((number) =>
@@ -132,14 +132,14 @@ export class TopicNames {
     );
   }
 
-  #ofDigits(digits: string): Result<TopicId> {
-    const topic = this.ids.topicOf(digits);
+  #fromUuid(uuid: string): Result<TopicId> {
+    const topic = this.ids.topicOf(uuid);
     return topic === undefined ? failed('UNKNOWN_TOPIC', 'unknown topic id') : { ok: true, value: topic };
   }
 
   /** Maps a topic's fault to an error code, and evicts the name if the topic no longer exists. */
-  errorOf(why: Fault, { name }: Named, byId: boolean): ErrorCode {
-    if (why.code !== 'UNKNOWN_TOPIC') return errorOf(why.code);
+  errorOf(cause: Fault, { name }: Named, byId: boolean): ErrorCode {
+    if (cause.code !== 'UNKNOWN_TOPIC') return errorOf(cause.code);
     if (byId) return errors.UNKNOWN_TOPIC_ID;
     this.forget(name);
     return errors.UNKNOWN_TOPIC_OR_PARTITION;

@@ -15,7 +15,7 @@ export function transactionError({ code }: Fault, knowsFenced: boolean): ErrorCo
 /** Collects the partitions of a request that could be resolved, and tracks their response entries. */
 export class NamedPlaces {
   readonly places: TopicIdPartition[] = [];
-  readonly #open: { readonly topic: Named; readonly answer: { errorCode: number } }[] = [];
+  readonly #pending: { readonly topic: Named; readonly answer: { errorCode: number } }[] = [];
   readonly #peer: Peer;
 
   constructor(peer: Peer) {
@@ -26,48 +26,48 @@ export class NamedPlaces {
   add(name: string, found: Result<TopicId> | undefined, partitions: readonly number[]) {
     const topic = { name, id: '' };
     return partitions.map((partition) => {
-      const answer = { partition, errorCode: errors.NONE as number, at: -1 };
-      if (found?.ok !== true) answer.errorCode = this.#errorOf(found?.fault, topic);
-      else if (partition < 0) answer.errorCode = errors.UNKNOWN_TOPIC_OR_PARTITION;
+      const response = { partition, errorCode: errors.NONE as number, at: -1 };
+      if (found?.ok !== true) response.errorCode = this.#errorOf(found?.fault, topic);
+      else if (partition < 0) response.errorCode = errors.UNKNOWN_TOPIC_OR_PARTITION;
       else {
-        answer.at = this.places.length;
+        response.at = this.places.length;
         this.places.push({ topic: found.value, partition: partition as PartitionIndex });
-        this.#open.push({ topic, answer });
+        this.#pending.push({ topic, answer: response });
       }
-      return answer;
+      return response;
     });
   }
 
   /** Copies the outcome of each of {@link places} into its response entry. */
   settle(outcome: (index: number) => { readonly code: Fault } | null, knowsFenced: boolean): void {
-    this.#open.forEach(({ topic, answer }, index) => {
-      const why = outcome(index)?.code;
-      if (why === undefined) return;
-      const ofTopic = why.code === 'UNKNOWN_TOPIC' || why.code === 'UNKNOWN_PARTITION';
-      answer.errorCode = ofTopic ? this.#errorOf(why, topic) : transactionError(why, knowsFenced);
+    this.#pending.forEach(({ topic, answer: response }, index) => {
+      const cause = outcome(index)?.code;
+      if (cause === undefined) return;
+      const ofTopic = cause.code === 'UNKNOWN_TOPIC' || cause.code === 'UNKNOWN_PARTITION';
+      response.errorCode = ofTopic ? this.#errorOf(cause, topic) : transactionError(cause, knowsFenced);
     });
   }
 
-  #errorOf(why: Fault | undefined, topic: Named): number {
-    return why === undefined ? errors.UNKNOWN_SERVER_ERROR : this.#peer.topics.errorOf(why, topic, false);
+  #errorOf(cause: Fault | undefined, topic: Named): number {
+    return cause === undefined ? errors.UNKNOWN_SERVER_ERROR : this.#peer.topics.errorOf(cause, topic, false);
   }
 }
 
-type PlaceAnswer = ReturnType<NamedPlaces['add']>[number];
+type PartitionResponse = ReturnType<NamedPlaces['add']>[number];
 
 /** Resolves a request's partitions and creates their response entries, in request order. */
 export function* namePlaces(
   topics: readonly { readonly name: string; readonly partitions: readonly number[] }[],
   peer: Peer,
-): Serving<{ readonly named: NamedPlaces; readonly answers: { name: string; partitions: PlaceAnswer[] }[] }> {
+): Serving<{ readonly named: NamedPlaces; readonly answers: { name: string; partitions: PartitionResponse[] }[] }> {
   const found = yield* peer.topics.locate(
     topics.map(({ name }) => ({ name, id: '' })),
     false,
   );
   const named = new NamedPlaces(peer);
-  const answers = topics.map(({ name, partitions }, index) => ({
+  const responses = topics.map(({ name, partitions }, index) => ({
     name,
     partitions: named.add(name, found[index], partitions),
   }));
-  return { named, answers };
+  return { named, answers: responses };
 }

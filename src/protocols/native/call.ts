@@ -12,7 +12,7 @@ export interface Written {
 export interface Direction<T> {
   write(value: T): Written;
   /** Validates a decoded message. On failure, records the error in the context and returns undefined. */
-  read(fields: unknown, raw: Uint8Array, reading: Reading): T | undefined;
+  read(fields: unknown, raw: Uint8Array, context: Reading): T | undefined;
 }
 
 export interface Call<C extends NativeCallName> {
@@ -32,9 +32,9 @@ export function plain<C extends NativeCallName, T extends { readonly call: C }>(
     write({ call: _, ...fields }) {
       return { fields, raw: NO_RAW };
     },
-    read(fields, raw, reading) {
-      if (raw.length > 0) return reading.refuse(`this call takes no raw bytes, got ${raw.length}`);
-      const value = shape.read(fields, reading);
+    read(fields, raw, context) {
+      if (raw.length > 0) return context.refuse(`this call takes no raw bytes, got ${raw.length}`);
+      const value = shape.read(fields, context);
       return value === undefined ? undefined : ({ call, ...value } as unknown as T);
     },
   };
@@ -44,15 +44,15 @@ export function plain<C extends NativeCallName, T extends { readonly call: C }>(
 export function splitRaw<P extends { readonly length: number }, Q>(
   parts: readonly P[],
   raw: Uint8Array,
-  reading: Reading,
+  context: Reading,
   join: (part: P, bytes: Uint8Array) => Q,
 ): readonly Q[] | undefined {
   let at = 0;
   const out: Q[] = [];
   for (const part of parts) {
-    if (part.length > raw.length - at) return reading.refuse('parts are longer than the raw bytes');
+    if (part.length > raw.length - at) return context.refuse('parts are longer than the raw bytes');
     out.push(join(part, raw.subarray(at, at + part.length)));
     at += part.length;
   }
-  return at === raw.length ? out : reading.refuse(`${raw.length - at} raw bytes belong to no part`);
+  return at === raw.length ? out : context.refuse(`${raw.length - at} raw bytes belong to no part`);
 }

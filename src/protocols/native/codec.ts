@@ -47,10 +47,10 @@ export function decodeAnswer(codec: FieldsCodec, frame: Frame): Result<Answer> {
   }
   const name = (frame.kind & ANSWER_BIT) === 0 ? undefined : callOfKind(frame.kind & ~ANSWER_BIT);
   if (name === undefined) return failed('BAD_FRAME', `unknown response kind ${frame.kind}`);
-  const reading = new Reading(false);
+  const context = new Reading(false);
   const direction: Direction<Reply> = calls[name].reply as never;
-  const reply = direction.read(fields, frame.raw, reading);
-  return reply === undefined ? { ok: false, fault: reading.fault() } : ok({ type: 'reply', reply });
+  const reply = direction.read(fields, frame.raw, context);
+  return reply === undefined ? { ok: false, fault: context.fault() } : ok({ type: 'reply', reply });
 }
 
 // ---- broker side
@@ -73,10 +73,10 @@ export function decodeRequest(codec: FieldsCodec, frame: Frame): Result<Incoming
     const value = readWhole(hello, fields, true);
     return value.ok ? ok({ type: 'hello', hello: value.value }) : value;
   }
-  const reading = new Reading(true);
+  const context = new Reading(true);
   const direction: Direction<Request> = calls[name].request as never;
-  const request = direction.read(fields, frame.raw, reading);
-  return request === undefined ? { ok: false, fault: reading.fault() } : ok({ type: 'request', request });
+  const request = direction.read(fields, frame.raw, context);
+  return request === undefined ? { ok: false, fault: context.fault() } : ok({ type: 'request', request });
 }
 
 export function encodeHelloAnswer(codec: FieldsCodec, correlation: number, value: HelloAnswer): readonly Uint8Array[] {
@@ -96,7 +96,7 @@ export function encodeFault(codec: FieldsCodec, correlation: number, fault: Faul
 }
 
 function readWhole<T>(shape: Shape<T>, fields: unknown, strict: boolean): Result<T> {
-  const reading = new Reading(strict);
-  const value = shape.read(fields, reading);
-  return value === undefined ? { ok: false, fault: reading.fault() } : ok(value);
+  const context = new Reading(strict);
+  const value = shape.read(fields, context);
+  return value === undefined ? { ok: false, fault: context.fault() } : ok(value);
 }

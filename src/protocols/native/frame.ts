@@ -51,8 +51,8 @@ export function measure(head: Uint8Array, frameBytesMax: number): Result<number>
     return failed('BAD_FRAME', `frame length ${counted} is below ${COUNTED_HEADER_BYTES}`);
   if (counted + 4 > frameBytesMax)
     return failed('FRAME_TOO_LARGE', `frame of ${counted + 4} bytes; the limit is ${frameBytesMax}`);
-  const wrong = checkHeader(head, counted);
-  return wrong === null ? ok(counted + 4) : { ok: false, fault: wrong };
+  const error = checkHeader(head, counted);
+  return error === null ? ok(counted + 4) : { ok: false, fault: error };
 }
 
 function checkHeader(head: Uint8Array, counted: number): Fault | null {

@@ -77,13 +77,13 @@ class Walk {
       const from = this.at;
       const key = this.#bytes[from] ?? 0;
       const isString = (key & 0xe0) === 0xa0 || (key >= 0xd9 && key <= 0xdb);
-      if (!isString || !this.value(depth + 1) || !this.#isOneOfFew(from) || !this.value(depth + 1)) return false;
+      if (!isString || !this.value(depth + 1) || !this.#recordKey(from) || !this.value(depth + 1)) return false;
     }
     return true;
   }
 
   /** Records the key just scanned, which starts at `from`. Returns false if there are too many distinct keys. */
-  #isOneOfFew(from: number): boolean {
+  #recordKey(from: number): boolean {
     let hash = 0;
     for (let at = from; at < this.at; at++) hash = (Math.imul(hash, 31) + (this.#bytes[at] ?? 0)) | 0;
     for (let step = 0; step < KEY_STEPS_MAX; step++) {

@@ -51,29 +51,29 @@ export class NativeSession implements ProtocolSession {
     const frame = openFrame(bytes);
     if (!frame.ok) return this.#end(number, correlationOf(bytes), frame.fault);
     const { correlation } = frame.value;
-    const said = decodeRequest(this.#codec, frame.value);
-    if (!said.ok) return this.#refused(number, frame.value, said.fault);
-    if (said.value.type === 'hello') return this.#greet(number, correlation, said.value.hello);
+    const decoded = decodeRequest(this.#codec, frame.value);
+    if (!decoded.ok) return this.#refused(number, frame.value, decoded.fault);
+    if (decoded.value.type === 'hello') return this.#handleHello(number, correlation, decoded.value.hello);
     if (this.#client === undefined)
       return this.#end(number, correlation, fault('HELLO_REQUIRED', 'the first frame must be a hello'));
-    return [{ type: 'ask', frame: number, ask: correlation, request: said.value.request, last: true }];
+    return [{ type: 'ask', frame: number, ask: correlation, request: decoded.value.request, last: true }];
   }
 
   /** Sends each response as soon as it is ready, regardless of request order. */
   reply(number: number, correlation: number, reply: Reply | null): readonly SessionAction[] {
-    return answer(number, reply === null ? [] : encodeReply(this.#codec, correlation, reply));
+    return response(number, reply === null ? [] : encodeReply(this.#codec, correlation, reply));
   }
 
   /** A native session has no caches to free. */
   rest(): void {}
 
-  refuse(head: Uint8Array, why: Fault): readonly Uint8Array[] {
-    return encodeFault(this.#codec, correlationOf(head), why);
+  refuse(head: Uint8Array, cause: Fault): readonly Uint8Array[] {
+    return encodeFault(this.#codec, correlationOf(head), cause);
   }
 
-  #greet(number: number, correlation: number, hello: Hello): readonly SessionAction[] {
+  #handleHello(number: number, correlation: number, hello: Hello): readonly SessionAction[] {
     if (this.#client !== undefined)
-      return answer(number, encodeFault(this.#codec, correlation, fault('INVALID_REQUEST', 'duplicate hello')));
+      return response(number, encodeFault(this.#codec, correlation, fault('INVALID_REQUEST', 'duplicate hello')));
     if (!hello.versions.includes(FRAME_VERSION))
       return this.#end(
         number,
@@ -85,23 +85,23 @@ export class NativeSession implements ProtocolSession {
       );
     this.#client = hello.client;
     const features = this.#about.features.filter((feature) => hello.features.includes(feature));
-    return answer(
+    return response(
       number,
       encodeHelloAnswer(this.#codec, correlation, { ...this.#about, features, version: FRAME_VERSION }),
     );
   }
 
   /** Before the hello, any fault closes the connection, because the peer probably uses another protocol. */
-  #refused(number: number, { correlation }: Frame, why: Fault): readonly SessionAction[] {
-    if (why.code === 'BAD_FRAME' || this.#client === undefined) return this.#end(number, correlation, why);
-    return answer(number, encodeFault(this.#codec, correlation, why));
+  #refused(number: number, { correlation }: Frame, cause: Fault): readonly SessionAction[] {
+    if (cause.code === 'BAD_FRAME' || this.#client === undefined) return this.#end(number, correlation, cause);
+    return response(number, encodeFault(this.#codec, correlation, cause));
   }
 
-  #end(number: number, correlation: number, why: Fault): readonly SessionAction[] {
-    return [{ type: 'end', frame: number, fault: why, views: encodeFault(this.#codec, correlation, why) }];
+  #end(number: number, correlation: number, cause: Fault): readonly SessionAction[] {
+    return [{ type: 'end', frame: number, fault: cause, views: encodeFault(this.#codec, correlation, cause) }];
   }
 }
 
-function answer(number: number, views: readonly Uint8Array[]): readonly SessionAction[] {
+function response(number: number, views: readonly Uint8Array[]): readonly SessionAction[] {
   return [{ type: 'answer', frame: number, views }];
 }

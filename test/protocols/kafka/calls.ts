@@ -24,7 +24,7 @@ export const editions: readonly (readonly [call: AnyCall, version: number])[] = 
 });
 
 /** A {@link Reader} that returns generated values instead of decoding bytes. */
-class Drawing extends Reader {
+class GeneratingReader extends Reader {
   readonly #draw: fc.GeneratorValue;
 
   constructor(draw: fc.GeneratorValue) {
@@ -76,4 +76,4 @@ class Drawing extends Reader {
 
 /** Any value that `codec` can carry. */
 export const anyOf = <R>(codec: Codec<R, never>): fc.Arbitrary<R> =>
-  fc.gen().map((draw) => codec.read(new Drawing(draw)));
+  fc.gen().map((draw) => codec.read(new GeneratingReader(draw)));

@@ -18,7 +18,7 @@ const storage = { folder: '/data', direct: false, freeBytes: 1, totalBytes: 2, r
 /** Only the `node` request succeeds. */
 const replyTo = ({ call }: Request): Reply => (call === 'node' ? ({ call, storage } as unknown as Reply) : away);
 
-function answerTo({ serve }: Service, request: object, version: number): unknown {
+function responseTo({ serve }: Service, request: object, version: number): unknown {
   const steps = serve(request, peer, version);
   let replies: readonly Reply[] = [];
   for (;;) {
@@ -30,33 +30,33 @@ function answerTo({ serve }: Service, request: object, version: number): unknown
 
 test('DeleteTopics by id returns a retriable error, not UNKNOWN_TOPIC_ID', (t) => {
   const topics = [{ name: null, topicId: peer.topics.ids.digitsOf(id(5)) }];
-  const answer = answerTo(serveDeleteTopics, { topicNames: [], topics, timeoutMs: 1_000 }, 6);
-  t.like(answer, { responses: [{ ...topics[0], errorCode: errors.NOT_LEADER_OR_FOLLOWER }] });
+  const response = responseTo(serveDeleteTopics, { topicNames: [], topics, timeoutMs: 1_000 }, 6);
+  t.like(response, { responses: [{ ...topics[0], errorCode: errors.NOT_LEADER_OR_FOLLOWER }] });
   const stranger = [{ name: null, topicId: 'f'.repeat(32) }];
-  const gone = answerTo(serveDeleteTopics, { topicNames: [], topics: stranger, timeoutMs: 1_000 }, 6);
+  const gone = responseTo(serveDeleteTopics, { topicNames: [], topics: stranger, timeoutMs: 1_000 }, 6);
   t.like(gone, { responses: [{ errorCode: errors.UNKNOWN_TOPIC_ID }] });
 });
 
 test('a failed listing returns an error, or disconnects if the response has no error field', (t) => {
   const pages = { topics: [], responsePartitionLimit: 10, cursor: null };
-  t.true(answerTo(serveDescribeTopicPartitions, pages, 0) instanceof Ending);
+  t.true(responseTo(serveDescribeTopicPartitions, pages, 0) instanceof Ending);
   for (const topics of [null, [{ topic: 'orders', partitions: [0] }]]) {
-    t.true(answerTo(serveDescribeLogDirs, { topics }, 2) instanceof Ending);
-    const answer = answerTo(serveDescribeLogDirs, { topics }, 3);
-    t.deepEqual(answer, { errorCode: errors.NOT_LEADER_OR_FOLLOWER, results: [] });
+    t.true(responseTo(serveDescribeLogDirs, { topics }, 2) instanceof Ending);
+    const response = responseTo(serveDescribeLogDirs, { topics }, 3);
+    t.deepEqual(response, { errorCode: errors.NOT_LEADER_OR_FOLLOWER, results: [] });
   }
 });
 
 test('APPEND does not treat an unreadable list as empty', (t) => {
   const configs = [{ name: 'cleanup.policy', configOperation: 2, value: 'compact' }];
   const resources = [{ resourceType: 2, resourceName: 'orders', configs }];
-  const asked: string[] = [];
+  const requested: string[] = [];
   const steps = serveIncrementalAlterConfigs.serve({ resources, validateOnly: false }, peer, 1);
   let step = steps.next([]);
   while (step.done !== true) {
-    asked.push(...step.value.map(({ call }) => call));
+    requested.push(...step.value.map(({ call }) => call));
     step = steps.next(step.value.map(replyTo));
   }
-  t.deepEqual(asked, ['resolve'], 'nothing is altered');
+  t.deepEqual(requested, ['resolve'], 'nothing is altered');
   t.like(step.value, { responses: [{ errorCode: errors.NOT_LEADER_OR_FOLLOWER }] });
 });

@@ -27,6 +27,6 @@ test('a read timeout is reported as KAFKA_STORAGE_ERROR', (t) => {
   request.topics.push({ topic: 'slow', topicId: NO_UUID, partitions });
   const steps = serveFetch.serve(request as never, peer, 12);
   steps.next();
-  const answer = steps.next(...([[{ call: 'fetch', session: 1, parts: [late] }]] as [never])).value;
-  t.like(answer, { responses: [{ partitions: [{ errorCode: errors.KAFKA_STORAGE_ERROR }] }] });
+  const response = steps.next(...([[{ call: 'fetch', session: 1, parts: [late] }]] as [never])).value;
+  t.like(response, { responses: [{ partitions: [{ errorCode: errors.KAFKA_STORAGE_ERROR }] }] });
 });

@@ -34,14 +34,14 @@ const files = readdirSync(folder).filter((file) => file.endsWith('.txt'));
 function exchangesOf(file: string): Exchange[] {
   const lines = readFileSync(new URL(file, folder), 'utf8').trimEnd().split('\n');
   return lines.map((line) => {
-    const [name, version, request = '', answer = '-'] = line.split(' ');
+    const [name, version, request = '', response = '-'] = line.split(' ');
     const call = calls.find((one) => one.name === name);
     if (call === undefined) throw new Error(`${file}: no call ${name}`);
     return {
       call,
       version: Number(version),
       request: bytesOf(request),
-      answer: answer === '-' ? undefined : bytesOf(answer),
+      answer: response === '-' ? undefined : bytesOf(response),
     };
   });
 }
@@ -49,27 +49,27 @@ function exchangesOf(file: string): Exchange[] {
 const bytesOf = (hex: string): Uint8Array => new Uint8Array(Buffer.from(hex, 'hex'));
 
 /** Decodes and re-encodes a message. Throws if it is malformed or has trailing bytes. */
-function rewritten(codec: Codec<unknown, unknown>, reading: Reader): Uint8Array {
-  const writing = new Writer();
-  const value = codec.read(reading);
-  if (reading.failed || reading.left > 0) throw new Error(`${reading.left} bytes left; failed: ${reading.failed}`);
-  writing.begin();
-  codec.write(writing, value);
-  return new Uint8Array(Buffer.concat(writing.finish())).subarray(4);
+function rewritten(codec: Codec<unknown, unknown>, reader: Reader): Uint8Array {
+  const writer = new Writer();
+  const value = codec.read(reader);
+  if (reader.failed || reader.left > 0) throw new Error(`${reader.left} bytes left; failed: ${reader.failed}`);
+  writer.begin();
+  codec.write(writer, value);
+  return new Uint8Array(Buffer.concat(writer.finish())).subarray(4);
 }
 
 /** Returns a reader positioned after the request header. */
 function bodyOf({ call, version, request }: Exchange): Reader {
-  const reading = new Reader(request, HEAD_BYTES);
-  reading.text(reading.stringLength(false));
-  if (version >= call.flexible) reading.tagged([], {});
-  return reading;
+  const reader = new Reader(request, HEAD_BYTES);
+  reader.text(reader.stringLength(false));
+  if (version >= call.flexible) reader.tagged([], {});
+  return reader;
 }
 
 for (const file of files) {
   test(`${file}: requests and responses re-encode to identical bytes`, (t) => {
     for (const exchange of exchangesOf(file)) {
-      const { call, version, request, answer } = exchange;
+      const { call, version, request, answer: response } = exchange;
       const what = `${call.name} version ${version}`;
       t.deepEqual(measure(request.subarray(0, HEAD_BYTES), 1 << 20), { ok: true, value: request.length }, what);
       const head = readHead(request);
@@ -78,18 +78,18 @@ for (const file of files) {
       const body = bodyOf(exchange);
       const from = body.position;
       t.deepEqual(rewritten(call.request.at(version) as Codec<unknown, unknown>, body), request.subarray(from), what);
-      if (answer === undefined) continue;
+      if (response === undefined) continue;
       const flexible = version >= call.flexible && call.key !== API_VERSIONS_KEY;
-      t.is(new Reader(answer, 4).int32(), head.correlation, what);
+      t.is(new Reader(response, 4).int32(), head.correlation, what);
       const start = flexible ? 9 : 8;
       const codec = call.response.at(version) as Codec<unknown, unknown>;
-      t.deepEqual(rewritten(codec, new Reader(answer, start)), answer.subarray(start), what);
+      t.deepEqual(rewritten(codec, new Reader(response, start)), response.subarray(start), what);
     }
   });
 }
 
 /** Decodes a client's last recorded request of an API. */
-function asked<C extends AnyCall>(
+function requested<C extends AnyCall>(
   client: string,
   call: C,
 ): { readonly client: string; readonly request: RequestOf<C> } {
@@ -113,8 +113,8 @@ test("the supported version ranges equal Kafka's", (t) => {
   const exchange = exchangesOf(files.find((one) => one.startsWith('kafka-clients')) ?? '').find(
     ({ call }) => call === apiVersions,
   );
-  const answer = exchange?.answer ?? new Uint8Array(0);
-  const { apiKeys } = apiVersions.response.at(5).read(new Reader(answer, 8));
+  const response = exchange?.answer ?? new Uint8Array(0);
+  const { apiKeys } = apiVersions.response.at(5).read(new Reader(response, 8));
   for (const { key, name, versions } of calls) {
     // Kafka lists these only where a receiver of metrics was configured.
     if (name === 'GetTelemetrySubscriptions' || name === 'PushTelemetry') continue;
@@ -124,15 +124,15 @@ test("the supported version ranges equal Kafka's", (t) => {
 });
 
 test('the client id and software name are decoded', (t) => {
-  const { client, request } = asked('kafka-clients', apiVersions);
+  const { client, request } = requested('kafka-clients', apiVersions);
   t.is(client, 'java');
   t.like(request, { clientSoftwareName: 'apache-kafka-java', clientSoftwareVersion: '4.4.0' });
-  t.like(asked('librdkafka', apiVersions).request, { clientSoftwareName: 'confluent-kafka-python' });
+  t.like(requested('librdkafka', apiVersions).request, { clientSoftwareName: 'confluent-kafka-python' });
 });
 
 test('Produce records are a view into the frame', (t) => {
   for (const client of ['kafka-clients', 'librdkafka', 'kafka-python', 'kafkajs', 'platformatic']) {
-    const { request } = asked(client, produce);
+    const { request } = requested(client, produce);
     const batch = request.topicData[0]?.partitionData[0]?.records ?? new Uint8Array(0);
     t.true(batch.length > 61 && batch.buffer.byteLength > batch.length, client);
     // magic 2 of a record batch
@@ -141,13 +141,13 @@ test('Produce records are a view into the frame', (t) => {
 });
 
 test('JoinGroup fields and assignment strategies are decoded', (t) => {
-  t.like(asked('kafka-clients', joinGroup).request, {
+  t.like(requested('kafka-clients', joinGroup).request, {
     groupId: 'jg-classic',
     groupInstanceId: 'i-1',
     sessionTimeoutMs: 45_000,
   });
   t.deepEqual(
-    asked('librdkafka', joinGroup).request.protocols.map(({ name }) => name),
+    requested('librdkafka', joinGroup).request.protocols.map(({ name }) => name),
     ['cooperative-sticky'],
   );
 });

@@ -10,13 +10,13 @@ export function requestFrame<Q extends Members>(
   request: WriteOf<Q>,
   { client, correlation }: { readonly client: string; readonly correlation: number },
 ): Uint8Array {
-  const writing = new Writer();
-  writing.begin();
-  writing.int16(call.key);
-  writing.int16(version);
-  writing.int32(correlation);
-  writing.string(false, client);
-  if (version >= call.flexible) writing.varint(0);
-  (call.request.at(version) as Codec<unknown, WriteOf<Q>>).write(writing, request);
-  return new Uint8Array(Buffer.concat(writing.finish()));
+  const writer = new Writer();
+  writer.begin();
+  writer.int16(call.key);
+  writer.int16(version);
+  writer.int32(correlation);
+  writer.string(false, client);
+  if (version >= call.flexible) writer.varint(0);
+  (call.request.at(version) as Codec<unknown, WriteOf<Q>>).write(writer, request);
+  return new Uint8Array(Buffer.concat(writer.finish()));
 }

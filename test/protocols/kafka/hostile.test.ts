@@ -97,11 +97,11 @@ for (const call of calls) {
       const roll = dice(run * 2654435761 + call.key);
       const [version, body] = valid[roll(valid.length)] ?? [0, new Uint8Array(0)];
       const bytes = spoiled(body, roll);
-      const reading = new Counting(bytes);
-      (call.request.at(version) as Codec<unknown, never>).read(reading);
-      if (reading.failed) refused++;
-      if (reading.steps > 2 * bytes.length + STEPS_AFTER_FAILURE)
-        t.fail(`run ${run}: ${reading.steps} steps for ${bytes.length} bytes of version ${version}`);
+      const reader = new Counting(bytes);
+      (call.request.at(version) as Codec<unknown, never>).read(reader);
+      if (reader.failed) refused++;
+      if (reader.steps > 2 * bytes.length + STEPS_AFTER_FAILURE)
+        t.fail(`run ${run}: ${reader.steps} steps for ${bytes.length} bytes of version ${version}`);
     }
     t.true(refused > runs / 20 && refused < runs, `${refused} of ${runs} refused`);
   });
@@ -112,9 +112,9 @@ test('every length or count that exceeds the remaining bytes is rejected', (t) =
   for (const call of calls) {
     for (const [version, body] of bodiesOf(call)) {
       for (const { at, bytes } of liesOf(call, version, body)) {
-        const reading = new Counting(bytes);
-        (call.request.at(version) as Codec<unknown, never>).read(reading);
-        const fine = reading.failed && reading.steps <= 2 * bytes.length + STEPS_AFTER_FAILURE;
+        const reader = new Counting(bytes);
+        (call.request.at(version) as Codec<unknown, never>).read(reader);
+        const fine = reader.failed && reader.steps <= 2 * bytes.length + STEPS_AFTER_FAILURE;
         if (!fine) t.fail(`${call.name} version ${version}, byte ${at}: ${bytes} was taken`);
         marks++;
       }
@@ -196,9 +196,9 @@ test('names of Object.prototype are ordinary names', (t) => {
 test('compact strings have the same length limit as ordinary strings', (t) => {
   const read = (length: number): string => {
     const body = [...varint(2), ...varint(length + 1), ...new Array(length).fill(0x61), 0, 0, 0, 0, 0];
-    const reading = new Reader(Uint8Array.from(body));
-    metadata.request.at(9).read(reading);
-    return reading.failed ? 'refused' : 'read';
+    const reader = new Reader(Uint8Array.from(body));
+    metadata.request.at(9).read(reader);
+    return reader.failed ? 'refused' : 'read';
   };
   t.is(read(0x7fff), 'read');
   t.is(read(0x8000), 'refused');
@@ -208,9 +208,9 @@ test('the number of array elements per request is limited', (t) => {
   const read = (count: number): boolean => {
     const body = new Uint8Array(4 + 2 * count);
     new DataView(body.buffer).setInt32(0, count);
-    const reading = new Reader(body);
-    metadata.request.at(0).read(reading);
-    return !reading.failed;
+    const reader = new Reader(body);
+    metadata.request.at(0).read(reader);
+    return !reader.failed;
   };
   t.true(read(ELEMENTS_MAX));
   t.false(read(ELEMENTS_MAX + 1));

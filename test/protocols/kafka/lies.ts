@@ -11,7 +11,7 @@ export function varint(value: number): readonly number[] {
   return value >>> 0 < 0x80 ? [value] : [(value & 0x7f) | 0x80, ...varint(value >>> 7)];
 }
 
-const writing = new Writer();
+const writer = new Writer();
 /** Sample request bodies for every version of an API. */
 export const bodiesOf = (call: AnyCall): [version: number, body: Uint8Array][] =>
   editions
@@ -19,9 +19,9 @@ export const bodiesOf = (call: AnyCall): [version: number, body: Uint8Array][] =
     .flatMap(([, version]) => {
       const codec = call.request.at(version) as Codec<unknown, unknown>;
       return fc.sample(anyOf(codec as Codec<unknown, never>), { numRuns: sized(5, 20), seed: version }).map((value) => {
-        writing.begin();
-        codec.write(writing, value);
-        return [version, new Uint8Array(Buffer.concat(writing.finish())).subarray(4)] as [number, Uint8Array];
+        writer.begin();
+        codec.write(writer, value);
+        return [version, new Uint8Array(Buffer.concat(writer.finish())).subarray(4)] as [number, Uint8Array];
       });
     });
 
@@ -83,9 +83,9 @@ export function liesOf(call: AnyCall, version: number, body: Uint8Array): { at: 
   const mapping = new Mapping(body);
   (call.request.at(version) as Codec<unknown, never>).read(mapping);
   return mapping.marks.flatMap((mark) =>
-    [...TOO_MUCH[mark.width], oneTooMany(mark, body)].map((wrong) => ({
+    [...TOO_MUCH[mark.width], oneTooMany(mark, body)].map((error) => ({
       at: mark.from,
-      bytes: Uint8Array.from([...body.subarray(0, mark.from), ...wrong, ...body.subarray(mark.to)]),
+      bytes: Uint8Array.from([...body.subarray(0, mark.from), ...error, ...body.subarray(mark.to)]),
     })),
   );
 }

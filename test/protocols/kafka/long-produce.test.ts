@@ -101,8 +101,8 @@ test('each batch becomes its own request with the original fields, followed by a
         }
         const isTooLong = (one.partition.records?.length ?? 0) > FRAME_BYTES_MAX - 100;
         if (key === partKeys.tooLong) t.true(isTooLong);
-        const told = key === partKeys.tooLong ? { ...one.partition, records: null } : one.partition;
-        t.deepEqual(topicData, [{ ...one.topic, partitionData: [told] }]);
+        const reported = key === partKeys.tooLong ? { ...one.partition, records: null } : one.partition;
+        t.deepEqual(topicData, [{ ...one.topic, partitionData: [reported] }]);
       });
     }),
     { numRuns: sized(75, 300) },

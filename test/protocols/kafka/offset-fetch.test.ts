@@ -23,8 +23,8 @@ function replyTo({ call }: Request): Reply {
   return { call: 'refused', fault: away.fault };
 }
 
-type Asked = Parameters<typeof serveOffsetFetch.serve>[0];
-function answerTo(request: Asked, version: number): unknown {
+type RequestEntry = Parameters<typeof serveOffsetFetch.serve>[0];
+function responseTo(request: RequestEntry, version: number): unknown {
   const steps = serveOffsetFetch.serve(request, peer, version);
   let replies: readonly Reply[] = [];
   for (;;) {
@@ -39,19 +39,19 @@ test('a failed topic lookup returns NOT_COORDINATOR', (t) => {
   const one = { name: 'orders', topicId: NO_UUID, partitionIndexes: [0] };
   for (const topics of [null, [one]]) {
     const group = { groupId: 'g', memberId: null, memberEpoch: -1, topics };
-    const answer = answerTo({ groupId: '', topics: [], groups: [group], requireStable: false }, 8);
-    t.deepEqual(answer, { groups: [{ groupId: 'g', topics: [], errorCode: errors.NOT_COORDINATOR }] });
+    const response = responseTo({ groupId: '', topics: [], groups: [group], requireStable: false }, 8);
+    t.deepEqual(response, { groups: [{ groupId: 'g', topics: [], errorCode: errors.NOT_COORDINATOR }] });
   }
 });
 
 test('version 1 reports the error on each partition', (t) => {
   const topics = [{ name: 'orders', partitionIndexes: [0, 3] }];
-  const answer = answerTo({ groupId: 'g', topics, groups: [], requireStable: false }, 1);
+  const response = responseTo({ groupId: 'g', topics, groups: [], requireStable: false }, 1);
   const errorCode = errors.NOT_COORDINATOR;
   const partitions = [{ partitionIndex: 0 }, { partitionIndex: 3 }].map((one) => ({
     ...one,
     errorCode,
     committedOffset: -1,
   }));
-  t.like(answer, { topics: [{ name: 'orders', partitions }] });
+  t.like(response, { topics: [{ name: 'orders', partitions }] });
 });

@@ -15,8 +15,8 @@ const peer = { broker: { node: 1 }, topics: new TopicNames('c', id(1)) } as unkn
 
 test('a page has 1 to 2,000 partitions, whatever limit is requested', (t) => {
   const page = (responsePartitionLimit: number, partitionIndex: number) => {
-    const asked = { topics: [], responsePartitionLimit, cursor: { topicName: topic.name, partitionIndex } };
-    const steps = serveDescribeTopicPartitions.serve(asked, peer, 0);
+    const requested = { topics: [], responsePartitionLimit, cursor: { topicName: topic.name, partitionIndex } };
+    const steps = serveDescribeTopicPartitions.serve(requested, peer, 0);
     steps.next([]);
     const { topics, nextCursor } = steps.next([{ call: 'topics', topics: [topic] }])
       .value as DescribeTopicPartitionsResponse;

@@ -7,13 +7,13 @@ import { Writer } from '../../../src/protocols/kafka/codec/writer.ts';
 import { sized } from '../../long.ts';
 import { anyOf, calls, editions } from './calls.ts';
 
-const writing = new Writer();
+const writer = new Writer();
 
 /** Encodes `value` into one contiguous buffer. */
 function bytesOf(codec: Codec<unknown, unknown>, value: unknown): Uint8Array {
-  writing.begin();
-  codec.write(writing, value);
-  return new Uint8Array(Buffer.concat(writing.finish()));
+  writer.begin();
+  codec.write(writer, value);
+  return new Uint8Array(Buffer.concat(writer.finish()));
 }
 
 for (const call of calls) {
@@ -24,11 +24,11 @@ for (const call of calls) {
         fc.assert(
           fc.property(anyOf(codec as Codec<unknown, never>), (value) => {
             const bytes = bytesOf(codec, value);
-            const reading = new Reader(bytes);
-            t.is(reading.int32(), bytes.length - 4);
-            t.deepEqual(codec.read(reading), value);
-            t.false(reading.failed);
-            t.is(reading.left, 0);
+            const reader = new Reader(bytes);
+            t.is(reader.int32(), bytes.length - 4);
+            t.deepEqual(codec.read(reader), value);
+            t.false(reader.failed);
+            t.is(reader.left, 0);
             t.true(bytes.length - 4 >= codec.least);
           }),
           { numRuns: sized(5, 2_000) },

@@ -65,33 +65,33 @@ const stored = (baseOffset: number): Reply => ({
 });
 
 /** Summarizes session actions as strings. */
-const told = (moves: readonly SessionAction[]): string[] =>
-  moves.map((move) =>
-    move.type === 'ask'
-      ? `${move.frame} asks ${move.request.call}${move.last ? ', last' : ''}`
-      : `${move.frame} ${move.type}`,
+const summarize = (actions: readonly SessionAction[]): string[] =>
+  actions.map((action) =>
+    action.type === 'ask'
+      ? `${action.frame} asks ${action.request.call}${action.last ? ', last' : ''}`
+      : `${action.frame} ${action.type}`,
   );
 
 test('a produce holds its frame until the batches are submitted, and caches the topic id', (t) => {
   const kafka = session();
-  t.deepEqual(told(kafka.take(produceFrame(), 1)), ['1 asks resolve']);
-  t.deepEqual(told(kafka.reply(1, 0, resolved)), ['1 asks produce, last']);
-  t.deepEqual(told(kafka.take(produceFrame(), 2)), ['2 asks produce, last']);
-  t.deepEqual(told(kafka.reply(1, 0, stored(0))), ['1 answer']);
-  t.deepEqual(told(kafka.reply(2, 0, stored(1))), ['2 answer']);
+  t.deepEqual(summarize(kafka.take(produceFrame(), 1)), ['1 asks resolve']);
+  t.deepEqual(summarize(kafka.reply(1, 0, resolved)), ['1 asks produce, last']);
+  t.deepEqual(summarize(kafka.take(produceFrame(), 2)), ['2 asks produce, last']);
+  t.deepEqual(summarize(kafka.reply(1, 0, stored(0))), ['1 answer']);
+  t.deepEqual(summarize(kafka.reply(2, 0, stored(1))), ['2 answer']);
 });
 
 test('produce requests are pipelined, and responses keep their order', (t) => {
   const kafka = session();
   kafka.take(produceFrame(), 1);
-  t.deepEqual(told(kafka.take(produceFrame(), 2)), [], 'the first still looks up its topic');
-  t.deepEqual(told(kafka.reply(1, 0, resolved)), ['1 asks produce, last', '2 asks produce, last']);
-  t.deepEqual(told(kafka.take(metadataFrame, 3)), ['3 asks topics, last']);
-  t.deepEqual(told(kafka.take(produceFrame(), 4)), [], 'other APIs block the next request');
-  t.deepEqual(told(kafka.reply(2, 0, stored(1))), [], 'the first is not answered yet');
-  t.deepEqual(told(kafka.reply(3, 0, listed)), ['4 asks produce, last']);
-  t.deepEqual(told(kafka.reply(1, 0, stored(0))), ['1 answer', '2 answer', '3 answer']);
-  t.deepEqual(told(kafka.reply(4, 0, stored(2))), ['4 answer']);
+  t.deepEqual(summarize(kafka.take(produceFrame(), 2)), [], 'the first still looks up its topic');
+  t.deepEqual(summarize(kafka.reply(1, 0, resolved)), ['1 asks produce, last', '2 asks produce, last']);
+  t.deepEqual(summarize(kafka.take(metadataFrame, 3)), ['3 asks topics, last']);
+  t.deepEqual(summarize(kafka.take(produceFrame(), 4)), [], 'other APIs block the next request');
+  t.deepEqual(summarize(kafka.reply(2, 0, stored(1))), [], 'the first is not answered yet');
+  t.deepEqual(summarize(kafka.reply(3, 0, listed)), ['4 asks produce, last']);
+  t.deepEqual(summarize(kafka.reply(1, 0, stored(0))), ['1 answer', '2 answer', '3 answer']);
+  t.deepEqual(summarize(kafka.reply(4, 0, stored(2))), ['4 answer']);
 });
 
 test('a produce with acks=0 completes in order without a response', (t) => {
@@ -99,11 +99,11 @@ test('a produce with acks=0 completes in order without a response', (t) => {
   kafka.take(produceFrame(), 1);
   kafka.reply(1, 0, resolved);
   kafka.take(produceFrame(0), 2);
-  t.deepEqual(told(kafka.reply(2, 0, null)), []);
-  const moves = kafka.reply(1, 0, stored(0));
-  t.deepEqual(told(moves), ['1 answer', '2 answer']);
+  t.deepEqual(summarize(kafka.reply(2, 0, null)), []);
+  const actions = kafka.reply(1, 0, stored(0));
+  t.deepEqual(summarize(actions), ['1 answer', '2 answer']);
   t.deepEqual(
-    moves.map((move) => move.type === 'answer' && move.views.length > 0),
+    actions.map((action) => action.type === 'answer' && action.views.length > 0),
     [true, false],
   );
 });
@@ -114,10 +114,10 @@ test('an invalid request closes the connection after earlier responses are sent'
   kafka.reply(1, 0, resolved);
   const unknown = Uint8Array.from(metadataFrame);
   unknown[5] = 99;
-  t.deepEqual(told(kafka.take(unknown, 2)), []);
-  t.deepEqual(told(kafka.reply(1, 0, stored(0))), ['1 answer', '2 end']);
+  t.deepEqual(summarize(kafka.take(unknown, 2)), []);
+  t.deepEqual(summarize(kafka.reply(1, 0, stored(0))), ['1 answer', '2 end']);
   const cut = metadataFrame.subarray(0, metadataFrame.length - 1);
-  t.deepEqual(told(session().take(cut, 1)), ['1 end']);
+  t.deepEqual(summarize(session().take(cut, 1)), ['1 end']);
 });
 
 test('a deleted topic is looked up again', (t) => {
@@ -128,19 +128,19 @@ test('a deleted topic is looked up again', (t) => {
     call: 'produce',
     parts: [{ topic: id(5), partition: id(0), fault: fault('UNKNOWN_TOPIC', 'gone') }],
   };
-  t.deepEqual(told(kafka.reply(1, 0, gone)), ['1 answer']);
-  t.deepEqual(told(kafka.take(produceFrame(), 2)), ['2 asks resolve']);
+  t.deepEqual(summarize(kafka.reply(1, 0, gone)), ['1 answer']);
+  t.deepEqual(summarize(kafka.take(produceFrame(), 2)), ['2 asks resolve']);
 });
 
 test('an internal failure produces an error response or closes the connection', (t) => {
   const kafka = session();
   const refused: Reply = { call: 'refused', fault: fault('SHUTTING_DOWN', 'the node is stopping') };
   kafka.take(produceFrame(), 1);
-  t.deepEqual(told(kafka.reply(1, 0, refused)), ['1 answer']);
+  t.deepEqual(summarize(kafka.reply(1, 0, refused)), ['1 answer']);
   kafka.take(frame(metadata, 13, { topics: null }), 2);
-  t.deepEqual(told(kafka.reply(2, 0, refused)), ['2 answer']);
+  t.deepEqual(summarize(kafka.reply(2, 0, refused)), ['2 answer']);
   kafka.take(metadataFrame, 3);
-  t.deepEqual(told(kafka.reply(3, 0, refused)), ['3 end'], 'an empty list would mean that no topics exist');
+  t.deepEqual(summarize(kafka.reply(3, 0, refused)), ['3 end'], 'an empty list would mean that no topics exist');
 });
 
 test('the first valid request establishes the session, and the client id is sanitized', (t) => {
@@ -157,20 +157,20 @@ test('under a request-time quota, every response except Fetch waits for its thro
   const throttled: Reply = { call: 'throttle', throttleMs: 250 };
   const listing = frame(metadata, 12, { topics: [] });
   t.deepEqual(
-    told(kafka.take(frame(apiVersions, 4, { clientSoftwareName: 'a', clientSoftwareVersion: '1' }), 1, true)),
+    summarize(kafka.take(frame(apiVersions, 4, { clientSoftwareName: 'a', clientSoftwareVersion: '1' }), 1, true)),
     ['1 asks throttle, last'],
   );
-  const [answer] = kafka.reply(1, 0, throttled);
-  t.is(answer?.type, 'answer');
-  const bytes = Buffer.concat(answer?.type === 'answer' ? answer.views : []);
+  const [response] = kafka.reply(1, 0, throttled);
+  t.is(response?.type, 'answer');
+  const bytes = Buffer.concat(response?.type === 'answer' ? response.views : []);
   t.true(bytes.includes(Buffer.from([0, 0, 0, 250])));
-  t.deepEqual(told(kafka.take(listing, 2, true)), ['2 asks throttle, last']);
-  t.deepEqual(told(kafka.take(listing, 3, false)), [], 'in order');
-  t.deepEqual(told(kafka.reply(2, 0, { call: 'refused', fault: fault('TIMED_OUT', 'the catalog is down') })), [
+  t.deepEqual(summarize(kafka.take(listing, 2, true)), ['2 asks throttle, last']);
+  t.deepEqual(summarize(kafka.take(listing, 3, false)), [], 'in order');
+  t.deepEqual(summarize(kafka.reply(2, 0, { call: 'refused', fault: fault('TIMED_OUT', 'the catalog is down') })), [
     '2 answer',
     '3 answer',
   ]);
   const whole = { maxWaitMs: 0, minBytes: 1, maxBytes: 1, isolationLevel: 0, topics: [] };
-  t.deepEqual(told(kafka.take(frame(fetch, 12, whole), 4, true)), ['4 asks fetch, last']);
-  t.deepEqual(told(kafka.reply(4, 0, { call: 'fetch', session: 1, parts: [], throttleMs: 9 })), ['4 answer']);
+  t.deepEqual(summarize(kafka.take(frame(fetch, 12, whole), 4, true)), ['4 asks fetch, last']);
+  t.deepEqual(summarize(kafka.reply(4, 0, { call: 'fetch', session: 1, parts: [], throttleMs: 9 })), ['4 answer']);
 });

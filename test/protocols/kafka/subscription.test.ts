@@ -42,8 +42,8 @@ test('a subscription yields its topics, and from version 1 its owned partitions'
       (...all) => {
         const [topics, held, userData] = all;
         const behind = bare(writeAssignment(held));
-        const told = subscribed('consumer', subscription(1, topics, behind, userData));
-        return t.deepEqual(told, { topics, owned: held }) === true;
+        const reported = subscribed('consumer', subscription(1, topics, behind, userData));
+        return t.deepEqual(reported, { topics, owned: held }) === true;
       },
     ),
   );

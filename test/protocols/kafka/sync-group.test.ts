@@ -25,8 +25,8 @@ test('SyncGroup makes the member rejoin or rediscover its coordinator', (t) => {
 test('JoinGroup returns NOT_COORDINATOR, because COORDINATOR_NOT_AVAILABLE is fatal to sarama', (t) => {
   for (const code of ['UNAVAILABLE', 'SHUTTING_DOWN', 'DISK_FULL', 'TIMED_OUT'] as const) {
     const joining = { groupId: 'g', sessionTimeoutMs: 6_000, rebalanceTimeoutMs: 6_000, memberId: '', protocols: [] };
-    const asked = { ...joining, groupInstanceId: null, protocolType: 'consumer', reason: null };
-    const steps = serveJoinGroup.serve(asked, {} as Peer, 5);
+    const requested = { ...joining, groupInstanceId: null, protocolType: 'consumer', reason: null };
+    const steps = serveJoinGroup.serve(requested, {} as Peer, 5);
     steps.next();
     const refused = [{ call: 'refused', fault: fault(code, 'retry later') }];
     t.like(steps.next(...([refused] as [never])).value, { errorCode: errors.NOT_COORDINATOR }, code);

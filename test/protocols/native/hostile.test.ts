@@ -30,28 +30,28 @@ const helloFrame = (versions = [1]): Uint8Array =>
   whole(encodeHello(codec, 1, { versions, client: 'x', features: ['b'] }));
 
 /** Feeds a frame to the session and returns the single resulting action. */
-function move(session: NativeSession, bytes: Uint8Array): SessionAction {
+function action(session: NativeSession, bytes: Uint8Array): SessionAction {
   const [first, ...more] = session.take(bytes, 1);
   if (first === undefined || more.length > 0) throw new Error('expected exactly one action');
   return first;
 }
 
-function greeted(): NativeSession {
+function establishedSession(): NativeSession {
   const session = new NativeSession(codec, about);
-  if (move(session, helloFrame()).type !== 'answer') throw new Error('hello was refused');
+  if (action(session, helloFrame()).type !== 'answer') throw new Error('hello was refused');
   return session;
 }
 
 /** Decodes the fault in an action's response, and reports whether the connection closes. */
 function faultOf(said: SessionAction): { code: string; message: string; ends: boolean; correlation: number } {
   if (said.type === 'ask') throw new Error('it was accepted');
-  const answer = openFrame(whole(said.views));
-  if (!answer.ok) throw new Error(answer.fault.message);
-  const decoded = decodeAnswer(codec, answer.value);
+  const response = openFrame(whole(said.views));
+  if (!response.ok) throw new Error(response.fault.message);
+  const decoded = decodeAnswer(codec, response.value);
   if (!decoded.ok || decoded.value.type !== 'reply' || decoded.value.reply.call !== 'refused')
     throw new Error('expected an error response');
   const { code, message } = decoded.value.reply.fault;
-  return { code, message, ends: said.type === 'end', correlation: answer.value.correlation };
+  return { code, message, ends: said.type === 'end', correlation: response.value.correlation };
 }
 
 test('mutated and random frames never cause a throw', (t) => {
@@ -73,12 +73,12 @@ test('mutated and random frames never cause a throw', (t) => {
   const counts = { ask: 0, answer: 0, end: 0 };
   fc.assert(
     fc.property(fc.oneof(mutated, random, kindAndFields), (bytes) => {
-      const session = greeted();
+      const session = establishedSession();
       const length = measure(bytes.subarray(0, HEADER_BYTES), FRAME_BYTES_MAX);
       if (!length.ok) return isFaultCode(length.fault.code);
-      const said = move(session, bytes);
-      counts[said.type]++;
-      return said.type === 'ask' || isFaultCode(faultOf(said).code) || said.type === 'answer';
+      const decoded = action(session, bytes);
+      counts[decoded.type]++;
+      return decoded.type === 'ask' || isFaultCode(faultOf(decoded).code) || decoded.type === 'answer';
     }),
     { numRuns: sized(4_000, 1_000_000) },
   );
@@ -88,20 +88,20 @@ test('mutated and random frames never cause a throw', (t) => {
 test('a truncated frame is BAD_FRAME', (t) => {
   const bytes = helloFrame();
   for (let length = 0; length < bytes.length; length++)
-    t.is(faultOf(move(new NativeSession(codec, about), bytes.subarray(0, length))).code, 'BAD_FRAME');
+    t.is(faultOf(action(new NativeSession(codec, about), bytes.subarray(0, length))).code, 'BAD_FRAME');
 });
 
 test('an oversized frame is rejected by its length prefix, with a lower limit before the hello', (t) => {
   const head = new Uint8Array([0xff, 0xff, 0xff, 0xff]);
   const fresh = new NativeSession(codec, about);
-  for (const session of [fresh, greeted()]) {
+  for (const session of [fresh, establishedSession()]) {
     const measured = session.measure(head);
     t.is(measured.ok ? '' : measured.fault.code, 'FRAME_TOO_LARGE');
   }
   const middling = new Uint8Array(4);
   new DataView(middling.buffer).setUint32(0, FRAME_BYTES_BEFORE_HELLO_MAX);
   t.false(fresh.measure(middling).ok);
-  t.true(greeted().measure(middling).ok);
+  t.true(establishedSession().measure(middling).ok);
 });
 
 test('fields that are too long or longer than their frame are refused by the header', (t) => {
@@ -120,11 +120,11 @@ test('fields that are too long or longer than their frame are refused by the hea
 test('an unknown version or flag closes the connection', (t) => {
   const version = helloFrame();
   version[4] = 2;
-  t.like(faultOf(move(greeted(), version)), { code: 'UNSUPPORTED_VERSION', ends: true, correlation: 1 });
+  t.like(faultOf(action(establishedSession(), version)), { code: 'UNSUPPORTED_VERSION', ends: true, correlation: 1 });
   const flags = helloFrame();
   flags[7] = 1;
-  t.like(faultOf(move(greeted(), flags)), { code: 'BAD_FRAME', ends: true });
-  t.like(faultOf(move(new NativeSession(codec, about), helloFrame([2, 9]))), {
+  t.like(faultOf(action(establishedSession(), flags)), { code: 'BAD_FRAME', ends: true });
+  t.like(faultOf(action(new NativeSession(codec, about), helloFrame([2, 9]))), {
     code: 'UNSUPPORTED_VERSION',
     ends: true,
   });
@@ -132,26 +132,30 @@ test('an unknown version or flag closes the connection', (t) => {
 
 test('the hello must come first, and only once', (t) => {
   const topics = frame(calls.topics.kind, encode({}));
-  t.like(faultOf(move(new NativeSession(codec, about), topics)), { code: 'HELLO_REQUIRED', ends: true });
-  t.like(faultOf(move(greeted(), helloFrame())), { code: 'INVALID_REQUEST', ends: false });
+  t.like(faultOf(action(new NativeSession(codec, about), topics)), { code: 'HELLO_REQUIRED', ends: true });
+  t.like(faultOf(action(establishedSession(), helloFrame())), { code: 'INVALID_REQUEST', ends: false });
 });
 
 test('only features that both sides support are enabled', (t) => {
-  const said = move(new NativeSession(codec, about), helloFrame());
-  if (said.type !== 'answer') throw new Error('refused');
-  const opened = openFrame(whole(said.views));
-  const answer = opened.ok ? decodeAnswer(codec, opened.value) : opened;
-  t.deepEqual(answer.ok && answer.value.type === 'hello' ? answer.value.hello.features : [], ['b']);
+  const decoded = action(new NativeSession(codec, about), helloFrame());
+  if (decoded.type !== 'answer') throw new Error('refused');
+  const opened = openFrame(whole(decoded.views));
+  const response = opened.ok ? decodeAnswer(codec, opened.value) : opened;
+  t.deepEqual(response.ok && response.value.type === 'hello' ? response.value.hello.features : [], ['b']);
 });
 
 test('an unknown call gets an error and leaves the connection open', (t) => {
   for (const kind of [19, 0x7f, 0x81, 0xff])
-    t.like(faultOf(move(greeted(), frame(kind, encode({})))), { code: 'UNKNOWN_CALL', ends: false, correlation: 77 });
+    t.like(faultOf(action(establishedSession(), frame(kind, encode({})))), {
+      code: 'UNKNOWN_CALL',
+      ends: false,
+      correlation: 77,
+    });
 });
 
 test('errors name the unknown, missing or invalid field', (t) => {
   const refused = (kind: number, fields: unknown, raw?: Uint8Array<ArrayBuffer>): string => {
-    const { code, message, ends } = faultOf(move(greeted(), frame(kind, encode(fields), raw)));
+    const { code, message, ends } = faultOf(action(establishedSession(), frame(kind, encode(fields), raw)));
     t.false(ends);
     return `${code} ${message}`;
   };
@@ -195,15 +199,15 @@ test('errors name the unknown, missing or invalid field', (t) => {
 });
 
 const commit = { epoch: 0, offsets: [], member: 'm' };
-const beat = { group: 'g', member: 'm', epoch: 0, waitMs: 0 };
+const heartbeat = { group: 'g', member: 'm', epoch: 0, waitMs: 0 };
 const nameFields: readonly (readonly [string, number, (name: string) => unknown])[] = [
   ['resolve.names', 4, (name) => ({ names: [name], create: true })],
   ['createTopic.name', 6, (name) => ({ name, settings: {} })],
   ['alterTopic.name', 7, (name) => ({ name, settings: {} })],
   ['deleteTopic.name', 8, (name) => ({ name })],
   ['describeTopic.name', 9, (name) => ({ name })],
-  ['heartbeat.group', 11, (group) => ({ ...beat, group })],
-  ['heartbeat.topics', 11, (name) => ({ ...beat, topics: [name] })],
+  ['heartbeat.group', 11, (group) => ({ ...heartbeat, group })],
+  ['heartbeat.topics', 11, (name) => ({ ...heartbeat, topics: [name] })],
   ['commit.group', 12, (group) => ({ ...commit, group })],
   ['committed.group', 13, (group) => ({ group })],
   ['describeGroup.group', 15, (group) => ({ group })],
@@ -213,7 +217,7 @@ const nameFields: readonly (readonly [string, number, (name: string) => unknown]
 
 for (const [field, kind, fields] of nameFields) {
   test(`${field}: invalid names are rejected, and Object.prototype keys are accepted`, (t) => {
-    const take = (name: string): SessionAction => move(greeted(), frame(kind, encode(fields(name))));
+    const take = (name: string): SessionAction => action(establishedSession(), frame(kind, encode(fields(name))));
     for (const bad of ['', '.', '..', '../x', 'a/b', 'a\0b', '\0', 'a b', 'ä', 'x'.repeat(10_000), '\ud800'])
       t.like(faultOf(take(bad)), { code: 'INVALID_NAME', ends: false }, JSON.stringify(bad.slice(0, 20)));
     for (const ordinary of ['__proto__', 'constructor', 'toString', 'hasOwnProperty', 'CON', '-', '_'])
@@ -224,15 +228,15 @@ for (const [field, kind, fields] of nameFields) {
 test('client and member ids may be any printable text within the length limit', (t) => {
   const ids: ((value: string) => SessionAction)[] = [
     (client) =>
-      move(new NativeSession(codec, about), whole(encodeHello(codec, 1, { versions: [1], client, features: [] }))),
-    (member) => move(greeted(), frame(11, encode({ ...beat, member }))),
-    (instance) => move(greeted(), frame(11, encode({ ...beat, instance }))),
-    (member) => move(greeted(), frame(12, encode({ ...commit, group: 'g', member }))),
+      action(new NativeSession(codec, about), whole(encodeHello(codec, 1, { versions: [1], client, features: [] }))),
+    (member) => action(establishedSession(), frame(11, encode({ ...heartbeat, member }))),
+    (instance) => action(establishedSession(), frame(11, encode({ ...heartbeat, instance }))),
+    (member) => action(establishedSession(), frame(12, encode({ ...commit, group: 'g', member }))),
   ];
   for (const take of ids) {
     for (const bad of ['a\0', '\u001b[2J', 'x'.repeat(10_000), 'x'.repeat(256)]) {
-      const said = take(bad);
-      t.true(said.type !== 'ask' && ['INVALID_REQUEST', 'FRAME_TOO_LARGE'].includes(faultOf(said).code));
+      const decoded = take(bad);
+      t.true(decoded.type !== 'ask' && ['INVALID_REQUEST', 'FRAME_TOO_LARGE'].includes(faultOf(decoded).code));
     }
     for (const ordinary of ['__proto__', 'constructor', '../x', 'ünï', 'x'.repeat(255)])
       t.true(['ask', 'answer'].includes(take(ordinary).type), ordinary);
@@ -263,7 +267,11 @@ test('msgpack that is expensive to decode never reaches the decoder', (t) => {
   ];
   for (const [what, bytes] of bad) {
     t.false(isPlainMap(Uint8Array.from(bytes)), what);
-    t.like(faultOf(move(greeted(), frame(5, Uint8Array.from(bytes)))), { code: 'BAD_FRAME', ends: true }, what);
+    t.like(
+      faultOf(action(establishedSession(), frame(5, Uint8Array.from(bytes)))),
+      { code: 'BAD_FRAME', ends: true },
+      what,
+    );
   }
 });
 
@@ -275,7 +283,7 @@ test('the largest valid requests pass the msgpack scan', (t) => {
     { ...fetch, add: many(10_000, () => ({ ...place, offset: 1, bytesMax: 1 })), drop: many(10_000, () => place) },
     { group: 'g', offsets: many(10_000, () => ({ ...place, offset: 1, metadata: 'm' })) },
     { group: 'g', places: many(10_000, () => ({ ...place, to: { timestamp: 1 } })), dryRun: true },
-    { ...beat, topics: many(16_384, () => 'a topic'), owned },
+    { ...heartbeat, topics: many(16_384, () => 'a topic'), owned },
     { name: 'a', settings: { ...TOPIC_DEFAULTS } },
   ];
   for (const fields of widest) t.true(isPlainMap(encode(fields)));

@@ -34,13 +34,13 @@ for (const call of Object.keys(calls) as (keyof typeof calls)[]) {
     const request = anyRequest[call] as fc.Arbitrary<Request>;
     const reply = anyReply[call] as fc.Arbitrary<Reply>;
     fc.assert(
-      fc.property(request, reply, fc.nat(0xffffffff), (asked, said, correlation) => {
-        const frame = reopen(encodeRequest(codec, correlation, asked));
+      fc.property(request, reply, fc.nat(0xffffffff), (requested, decoded, correlation) => {
+        const frame = reopen(encodeRequest(codec, correlation, requested));
         t.is(frame.correlation, correlation);
-        t.deepEqual(decodeRequest(codec, frame), { ok: true, value: { type: 'request', request: asked } });
-        const back = reopen(encodeReply(codec, correlation, said));
+        t.deepEqual(decodeRequest(codec, frame), { ok: true, value: { type: 'request', request: requested } });
+        const back = reopen(encodeReply(codec, correlation, decoded));
         t.is(back.correlation, correlation);
-        t.deepEqual(decodeAnswer(codec, back), { ok: true, value: { type: 'reply', reply: said } });
+        t.deepEqual(decodeAnswer(codec, back), { ok: true, value: { type: 'reply', reply: decoded } });
       }),
       { numRuns: sized(15, 60) },
     );
@@ -49,11 +49,11 @@ for (const call of Object.keys(calls) as (keyof typeof calls)[]) {
 
 test('hello and its response round-trip', (t) => {
   fc.assert(
-    fc.property(anyHello, anyHelloAnswer, (asked, said) => {
-      const frame = reopen(encodeHello(codec, 7, asked));
-      t.deepEqual(decodeRequest(codec, frame), { ok: true, value: { type: 'hello', hello: asked } });
-      const back = reopen(encodeHelloAnswer(codec, 7, said));
-      t.deepEqual(decodeAnswer(codec, back), { ok: true, value: { type: 'hello', hello: said } });
+    fc.property(anyHello, anyHelloAnswer, (requested, decoded) => {
+      const frame = reopen(encodeHello(codec, 7, requested));
+      t.deepEqual(decodeRequest(codec, frame), { ok: true, value: { type: 'hello', hello: requested } });
+      const back = reopen(encodeHelloAnswer(codec, 7, decoded));
+      t.deepEqual(decodeAnswer(codec, back), { ok: true, value: { type: 'hello', hello: decoded } });
     }),
   );
 });

@@ -49,8 +49,8 @@ export interface Head {
 
 /** `frame` must be complete, with the size that {@link measure} returned. */
 export function readHead(frame: Uint8Array): Head {
-  const reading = new Reader(frame, 4);
-  return { key: reading.int16(), version: reading.int16(), correlation: reading.int32() };
+  const reader = new Reader(frame, 4);
+  return { key: reader.int16(), version: reader.int16(), correlation: reader.int32() };
 }
 
 /** A decoded request. Its bytes and records fields are views into the frame. */
@@ -65,26 +65,26 @@ export function openRequest<C extends AnyCall>(
   version: number,
   frame: Uint8Array,
 ): Result<Opened<RequestOf<C>>> {
-  const reading = new Reader(frame, HEAD_BYTES);
-  const length = reading.stringLength(false);
-  const client = length < 0 ? '' : reading.text(length);
-  if (version >= call.flexible) reading.tagged([], {});
+  const reader = new Reader(frame, HEAD_BYTES);
+  const length = reader.stringLength(false);
+  const client = length < 0 ? '' : reader.text(length);
+  if (version >= call.flexible) reader.tagged([], {});
   const codec = call.request.at(version) as Codec<RequestOf<C>, never>;
-  const request = codec.read(reading);
-  if (reading.failed) return failed('BAD_FRAME', `malformed ${call.name} request (version ${version})`);
+  const request = codec.read(reader);
+  if (reader.failed) return failed('BAD_FRAME', `malformed ${call.name} request (version ${version})`);
   return ok({ client, request });
 }
 
 /** Encodes a response frame as a list of buffers to write in order. */
 export function buildResponse<C extends AnyCall>(
-  writing: Writer,
+  writer: Writer,
   call: C,
   { version, correlation }: Omit<Head, 'key'>,
   response: ResponseOf<C>,
 ): readonly Uint8Array[] {
-  writing.begin();
-  writing.int32(correlation);
-  if (version >= call.flexible && call.key !== API_VERSIONS_KEY) writing.varint(0);
-  (call.response.at(version) as Codec<unknown, ResponseOf<C>>).write(writing, response);
-  return writing.finish();
+  writer.begin();
+  writer.int32(correlation);
+  if (version >= call.flexible && call.key !== API_VERSIONS_KEY) writer.varint(0);
+  (call.response.at(version) as Codec<unknown, ResponseOf<C>>).write(writer, response);
+  return writer.finish();
 }

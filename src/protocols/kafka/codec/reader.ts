@@ -26,7 +26,7 @@ export const NO_UUID = '00000000000000000000000000000000';
 
 /** ASCII strings up to this size are decoded inline; longer ones use TextDecoder. */
 const SHORT_STRING_BYTES = 32;
-const NOTHING = new Uint8Array(0);
+const EMPTY = new Uint8Array(0);
 /** Scratch buffer for character codes. */
 const codes: number[] = [];
 const decoder = new TextDecoder('utf-8', { ignoreBOM: true });
@@ -137,7 +137,7 @@ export class Reader {
     const at = this.position;
     if (length < 0 || length > this.end - at) {
       this.fail();
-      return NOTHING;
+      return EMPTY;
     }
     this.position = at + length;
     return this.bytes.subarray(at, at + length);

@@ -47,8 +47,8 @@ export const tag = <R, W>(tag: number, field: Field<R, W, true>): Field<R, W, tr
 export function nullable<R, W>(type: Nullable<R, W>, from = 0): Type<R | null, W | null> {
   return {
     zero: from === 0 ? null : type.zero,
-    compile: (edition) => {
-      const codec = type.compile({ ...edition, nullable: edition.version >= from });
+    compile: (options) => {
+      const codec = type.compile({ ...options, nullable: options.version >= from });
       // The cast is safe: a codec compiled as nullable handles null.
       return codec as Codec<R | null, W | null>;
     },
@@ -59,11 +59,11 @@ export function nullable<R, W>(type: Nullable<R, W>, from = 0): Type<R | null, W
 
 function primitive<T>(
   zero: T,
-  least: number,
-  read: (reading: Reader) => T,
-  write: (writing: Writer, value: T) => void,
+  minBytes: number,
+  read: (reader: Reader) => T,
+  write: (writer: Writer, value: T) => void,
 ): Type<T> {
-  const codec: Codec<T> = { least, read, write };
+  const codec: Codec<T> = { least: minBytes, read, write };
   return { zero, compile: () => codec };
 }
 
@@ -121,38 +121,38 @@ export const uuid: Type<string> = primitive(
 // ---- length-prefixed types; a length of -1 means null
 
 /** Builds a length-prefixed type and adds null handling. Reading null from a non-nullable field fails. */
-function lengthed<R, W>(
+function lengthPrefixed<R, W>(
   zero: R,
-  least: (flexible: boolean) => number,
-  body: (edition: Edition) => {
-    length(reading: Reader): number;
-    read(reading: Reader, length: number): R;
-    write(writing: Writer, value: W): void;
-    writeNull(writing: Writer): void;
+  minBytes: (flexible: boolean) => number,
+  body: (options: Edition) => {
+    length(reader: Reader): number;
+    read(reader: Reader, length: number): R;
+    write(writer: Writer, value: W): void;
+    writeNull(writer: Writer): void;
   },
 ): Nullable<R, W> {
-  const compile = (edition: Edition): Codec<R, W> => {
-    const { length, read, write, writeNull } = body(edition);
-    const { nullable } = edition;
+  const compile = (options: Edition): Codec<R, W> => {
+    const { length, read, write, writeNull } = body(options);
+    const { nullable } = options;
     return {
-      least: least(edition.flexible),
-      read(reading) {
-        const found = length(reading);
-        if (found >= 0) return read(reading, found);
-        if (found !== -1 || !nullable) reading.fail();
+      least: minBytes(options.flexible),
+      read(reader) {
+        const found = length(reader);
+        if (found >= 0) return read(reader, found);
+        if (found !== -1 || !nullable) reader.fail();
         return (nullable ? null : zero) as R;
       },
-      write(writing, value) {
-        if (value !== null) return write(writing, value);
+      write(writer, value) {
+        if (value !== null) return write(writer, value);
         assert(nullable, 'field is not nullable in this version');
-        writeNull(writing);
+        writeNull(writer);
       },
     };
   };
   return { zero, canBeNull: true, compile };
 }
 
-export const string: Nullable<string> = lengthed(
+export const string: Nullable<string> = lengthPrefixed(
   '',
   (flexible) => (flexible ? 1 : 2),
   ({ flexible }) => ({
@@ -168,19 +168,19 @@ const MESSAGE_CHARS_MAX = 1_000;
 /** A human-readable error message. */
 export const message: Nullable<string> = {
   ...string,
-  compile: (edition) => {
-    const codec = string.compile(edition);
-    const write = (writing: Writer, value: string): void =>
-      codec.write(writing, value === null ? value : value.slice(0, MESSAGE_CHARS_MAX));
+  compile: (options) => {
+    const codec = string.compile(options);
+    const write = (writer: Writer, value: string): void =>
+      codec.write(writer, value === null ? value : value.slice(0, MESSAGE_CHARS_MAX));
     return { ...codec, write };
   },
 };
 
-const NOTHING = new Uint8Array(0);
+const EMPTY = new Uint8Array(0);
 
 /** Read as a view into the message; copied when written. */
-export const bytes: Nullable<Uint8Array> = lengthed(
-  NOTHING,
+export const bytes: Nullable<Uint8Array> = lengthPrefixed(
+  EMPTY,
   (flexible) => (flexible ? 1 : 4),
   ({ flexible }) => ({
     length: (r) => r.length(flexible),
@@ -194,11 +194,11 @@ export const bytes: Nullable<Uint8Array> = lengthed(
 );
 
 /** Concatenated record batches. Neither reading nor writing copies them. */
-export const records: Nullable<Uint8Array, Uint8Array | readonly Uint8Array[]> = lengthed<
+export const records: Nullable<Uint8Array, Uint8Array | readonly Uint8Array[]> = lengthPrefixed<
   Uint8Array,
   Uint8Array | readonly Uint8Array[]
 >(
-  NOTHING,
+  EMPTY,
   (flexible) => (flexible ? 1 : 4),
   ({ flexible }) => ({
     length: (r) => r.length(flexible),
@@ -217,24 +217,24 @@ export const records: Nullable<Uint8Array, Uint8Array | readonly Uint8Array[]> =
 // ---- composite types
 
 export function arrayOf<R, W>(type: Type<R, W>): Nullable<readonly R[], readonly W[]> {
-  return lengthed<readonly R[], readonly W[]>(
+  return lengthPrefixed<readonly R[], readonly W[]>(
     [],
     (flexible) => (flexible ? 1 : 4),
-    (edition) => {
-      const { flexible } = edition;
-      const item = type.compile({ ...edition, nullable: false });
+    (options) => {
+      const { flexible } = options;
+      const item = type.compile({ ...options, nullable: false });
       return {
-        length: (reading) => reading.count(flexible, item.least),
-        read(reading, count) {
+        length: (reader) => reader.count(flexible, item.least),
+        read(reader, count) {
           const items: R[] = [];
-          for (let left = count; left > 0 && !reading.failed; left--) items.push(item.read(reading));
+          for (let left = count; left > 0 && !reader.failed; left--) items.push(item.read(reader));
           return items;
         },
-        write(writing, items) {
-          writing.length(flexible, items.length);
-          for (let index = 0; index < items.length; index++) item.write(writing, items[index] as W);
+        write(writer, items) {
+          writer.length(flexible, items.length);
+          for (let index = 0; index < items.length; index++) item.write(writer, items[index] as W);
         },
-        writeNull: (writing) => writing.length(flexible, -1),
+        writeNull: (writer) => writer.length(flexible, -1),
       };
     },
   );
@@ -245,18 +245,18 @@ export function struct<F extends Members>(members: F): Nullable<ReadOf<F>, Write
   const zero = Object.freeze(
     Object.fromEntries(Object.entries(members).map(([name, one]) => [name, 'tag' in one ? one.default : one.zero])),
   ) as ReadOf<F>;
-  const compile = (edition: Edition): Codec<ReadOf<F>, WriteOf<F>> => {
-    const plain = compileStruct<ReadOf<F>, WriteOf<F>>(members, edition);
-    if (!edition.nullable) return plain;
+  const compile = (options: Edition): Codec<ReadOf<F>, WriteOf<F>> => {
+    const plain = compileStruct<ReadOf<F>, WriteOf<F>>(members, options);
+    if (!options.nullable) return plain;
     return {
       least: 1,
-      read(reading) {
-        if (reading.int8() >= 0) return plain.read(reading);
+      read(reader) {
+        if (reader.int8() >= 0) return plain.read(reader);
         return null as unknown as ReadOf<F>;
       },
-      write(writing, value) {
-        writing.int8(value === null ? -1 : 1);
-        if (value !== null) plain.write(writing, value);
+      write(writer, value) {
+        writer.int8(value === null ? -1 : 1);
+        if (value !== null) plain.write(writer, value);
       },
     };
   };

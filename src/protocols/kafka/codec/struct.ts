@@ -14,15 +14,15 @@ interface Part {
   readonly tag: number;
 }
 
-export function compileStruct<R, W>(members: Members, edition: Edition): Codec<R, W> {
+export function compileStruct<R, W>(members: Members, options: Edition): Codec<R, W> {
   const fields = Object.entries(members).map(([name, member]): [string, Field<unknown, unknown>] => [
     name,
     fieldOf(member),
   ]);
   const parts = fields
-    .filter(([, field]) => isIn(field, edition.version))
+    .filter(([, field]) => isIn(field, options.version))
     .map(([name, field]): Part => {
-      const codec = field.type.compile({ ...edition, nullable: false });
+      const codec = field.type.compile({ ...options, nullable: false });
       return { name, codec, default: field.default, tag: field.tag };
     });
   const plain = parts.filter(({ tag }) => tag < 0);
@@ -30,9 +30,9 @@ export function compileStruct<R, W>(members: Members, edition: Edition): Codec<R
   const template: Values = Object.fromEntries(fields.map(([name, field]) => [name, field.default]));
   const tagged = parts.filter(({ tag }) => tag >= 0).sort((one, other) => one.tag - other.tag);
   return {
-    least: plain.reduce((sum, { codec }) => sum + codec.least, edition.flexible ? 1 : 0),
-    read: compileRead(template, plain, edition.flexible ? tagged : undefined) as (reading: Reader) => R,
-    write: compileWrite(plain, edition.flexible ? tagged : undefined) as (writing: Writer, value: W) => void,
+    least: plain.reduce((sum, { codec }) => sum + codec.least, options.flexible ? 1 : 0),
+    read: compileRead(template, plain, options.flexible ? tagged : undefined) as (reader: Reader) => R,
+    write: compileWrite(plain, options.flexible ? tagged : undefined) as (writer: Writer, value: W) => void,
   };
 }
 
@@ -53,15 +53,15 @@ function compileRead(
   template: Values,
   plain: readonly Part[],
   tagged: readonly Part[] | undefined,
-): (reading: Reader) => Values {
+): (reader: Reader) => Values {
   const count = plain.length;
   const names = plain.map(({ name }) => name);
   const codecs = plain.map(({ codec }) => codec);
-  return (reading) => {
+  return (reader) => {
     const values = { ...template };
     for (let index = 0; index < count; index++)
-      values[names[index] as string] = (codecs[index] as Codec<unknown, unknown>).read(reading);
-    if (tagged !== undefined) reading.tagged(tagged, values);
+      values[names[index] as string] = (codecs[index] as Codec<unknown, unknown>).read(reader);
+    if (tagged !== undefined) reader.tagged(tagged, values);
     return values;
   };
 }
@@ -69,26 +69,26 @@ function compileRead(
 function compileWrite(
   plain: readonly Part[],
   tagged: readonly Part[] | undefined,
-): (writing: Writer, value: Readonly<Values>) => void {
+): (writer: Writer, value: Readonly<Values>) => void {
   const count = plain.length;
-  return (writing, values) => {
+  return (writer, values) => {
     for (let index = 0; index < count; index++) {
       const part = plain[index] as Part;
       const value = values[part.name];
-      part.codec.write(writing, value === undefined ? part.default : value);
+      part.codec.write(writer, value === undefined ? part.default : value);
     }
-    if (tagged !== undefined) writeTagged(writing, tagged, values);
+    if (tagged !== undefined) writeTagged(writer, tagged, values);
   };
 }
 
-function writeTagged(writing: Writer, known: readonly Part[], values: Readonly<Values>): void {
+function writeTagged(writer: Writer, known: readonly Part[], values: Readonly<Values>): void {
   const given = known.length === 0 ? known : known.filter((one) => isGiven(one, values[one.name]));
-  writing.varint(given.length);
+  writer.varint(given.length);
   for (const part of given) {
-    writing.varint(part.tag);
-    const from = writing.beginSized();
-    part.codec.write(writing, values[part.name]);
-    writing.endSized(from);
+    writer.varint(part.tag);
+    const from = writer.beginSized();
+    part.codec.write(writer, values[part.name]);
+    writer.endSized(from);
   }
 }
 

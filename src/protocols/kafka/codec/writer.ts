@@ -12,11 +12,11 @@ import { STRING_BYTES_MAX } from './reader.ts';
  */
 const BLOCK_BYTES_MAX = 16 * 1024;
 const BLOCK_BYTES_FIRST = 512;
-const NOTHING = new Uint8Array(0);
+const EMPTY = new Uint8Array(0);
 const scratch = new DataView(new ArrayBuffer(8));
 
 export class Writer {
-  #bytes: Uint8Array = NOTHING;
+  #bytes: Uint8Array = EMPTY;
   #position = 0;
   /** Start of the message, and of the slice not yet added to {@link #views}. */
   #start = 0;
@@ -47,7 +47,7 @@ export class Writer {
 
   /** Frees the current block of an idle connection. Call only between messages. */
   rest(): void {
-    this.#bytes = NOTHING;
+    this.#bytes = EMPTY;
     this.#position = 0;
   }
 

@@ -61,9 +61,9 @@ export interface Defaults {
 
 /** Fetches the current topic defaults from the catalog. */
 export function* askDefaults({ defaults: { settings: set } }: Broker): Serving<Result<Defaults>> {
-  const told = yield* ask<'defaults'>({ call: 'defaults' });
-  if (!told.ok) return told;
-  const { altered } = told.value;
+  const reported = yield* ask<'defaults'>({ call: 'defaults' });
+  if (!reported.ok) return reported;
+  const { altered } = reported.value;
   return ok({ set: leftBy(altered, set), altered, inForce: defaultsInForce(set, altered) });
 }
 

@@ -45,8 +45,8 @@ export function showGroupConfigs(
 function synonymsOf(time: GroupTime, bounds: GroupBounds): NonNullable<ShownConfig['synonyms']>[number][] {
   const name = `group.${names[time]}`;
   const [set, byDefault] = [bounds[time].default, GROUP_BOUNDS[time].default];
-  const asItComes = { name, value: `${byDefault}`, source: configSources.byDefault };
-  return set === byDefault ? [asItComes] : [{ name, value: `${set}`, source: configSources.node }, asItComes];
+  const builtIn = { name, value: `${byDefault}`, source: configSources.byDefault };
+  return set === byDefault ? [builtIn] : [{ name, value: `${set}`, source: configSources.node }, builtIn];
 }
 
 /** The broker configs for the default, minimum and maximum of each group config. */
@@ -72,6 +72,6 @@ export function groupChangeOf(given: readonly Given[], bounds: GroupBounds): Res
     if (text !== null && !/^\d{1,10}$/.test(text)) return failed('INVALID_SETTING', `${name} must be a whole number`);
     change = { ...change, [time]: text === null ? null : Number(text) };
   }
-  const wrong = checkChange(change, bounds, names);
-  return wrong === null ? ok(change) : { ok: false, fault: wrong };
+  const error = checkChange(change, bounds, names);
+  return error === null ? ok(change) : { ok: false, fault: error };
 }

@@ -33,6 +33,6 @@ export const isQuotaKey = (key: string): key is keyof typeof quotaKeys => Object
 export function judgeQuota(key: keyof typeof quotaKeys, value: number): string | null {
   if (key === 'request_percentage')
     return Number.isFinite(value) && value > 0 ? null : `${key} must be greater than 0, got ${value}`;
-  const isSound = Number.isSafeInteger(value) && value >= 1;
-  return isSound ? null : `${key} must be a positive integer (bytes per second), got ${value}`;
+  const isValid = Number.isSafeInteger(value) && value >= 1;
+  return isValid ? null : `${key} must be a positive integer (bytes per second), got ${value}`;
 }

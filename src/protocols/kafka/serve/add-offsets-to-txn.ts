@@ -12,8 +12,8 @@ const FENCED_SINCE = 2;
 export const serveAddOffsetsToTxn = service(addOffsetsToTxn, function* (request, _peer, version) {
   const { transactionalId: transaction, producerId: producer, producerEpoch: epoch, groupId } = request;
   if (checkGroup(groupId) !== null) return { errorCode: errors.INVALID_GROUP_ID };
-  const who = { transaction, producer, epoch };
-  const asked = { call: 'joinTransaction', ...who, places: [], groups: [groupId], verify: false } as const;
-  const joined = yield* ask<'joinTransaction'>(asked);
+  const identity = { transaction, producer, epoch };
+  const requested = { call: 'joinTransaction', ...identity, places: [], groups: [groupId], verify: false } as const;
+  const joined = yield* ask<'joinTransaction'>(requested);
   return { errorCode: joined.ok ? errors.NONE : transactionError(joined.fault, version >= FENCED_SINCE) };
 });

@@ -40,13 +40,13 @@ function single(request: AddPartitionsToTxnRequest): Transaction {
 
 function* join(one: Transaction, peer: Peer, version: number): Serving<TopicResults> {
   const { transactionalId: transaction, producerId: producer, producerEpoch: epoch, verifyOnly: verify, topics } = one;
-  const { named, answers } = yield* namePlaces(topics, peer);
-  const all = answers.flatMap(({ partitions }) => partitions);
+  const { named, answers: responses } = yield* namePlaces(topics, peer);
+  const all = responses.flatMap(({ partitions }) => partitions);
   const isLost = all.some(({ errorCode }) => errorCode !== errors.NONE);
   if (!isLost && all.length > 0) {
     const { places } = named;
-    const who = { transaction, producer, epoch };
-    const joined = yield* ask<'joinTransaction'>({ call: 'joinTransaction', ...who, places, groups: [], verify });
+    const identity = { transaction, producer, epoch };
+    const joined = yield* ask<'joinTransaction'>({ call: 'joinTransaction', ...identity, places, groups: [], verify });
     named.settle((index) => {
       const code = joined.ok ? joined.value.parts[index]?.fault : joined.fault;
       return code === undefined ? null : { code };
@@ -54,9 +54,9 @@ function* join(one: Transaction, peer: Peer, version: number): Serving<TopicResu
   }
   // If any partition is unknown, none of the others was added.
   if (all.some(({ errorCode }) => errorCode === errors.UNKNOWN_TOPIC_OR_PARTITION))
-    for (const answer of all)
-      if (answer.errorCode !== errors.UNKNOWN_TOPIC_OR_PARTITION) answer.errorCode = errors.OPERATION_NOT_ATTEMPTED;
-  return answers.map(({ name, partitions }) => ({
+    for (const response of all)
+      if (response.errorCode !== errors.UNKNOWN_TOPIC_OR_PARTITION) response.errorCode = errors.OPERATION_NOT_ATTEMPTED;
+  return responses.map(({ name, partitions }) => ({
     name,
     resultsByPartition: partitions.map(({ partition, errorCode }) => ({
       partitionIndex: partition,

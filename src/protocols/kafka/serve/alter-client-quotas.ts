@@ -13,13 +13,13 @@ import { service } from '../service.ts';
 
 type Entry = AlterClientQuotasRequest['entries'][number];
 
-export const serveAlterClientQuotas = service(alterClientQuotas, function* ({ entries: asked, validateOnly }) {
-  const twice = namedTwice(asked.map(keyOf));
-  const entries = firsts(asked, keyOf);
-  const changes = entries.map((entry) => (twice.has(keyOf(entry)) ? NAMED_TWICE : changeOf(entry)));
-  const sound = changes.flatMap((change) => (change.ok ? [change.value] : []));
+export const serveAlterClientQuotas = service(alterClientQuotas, function* ({ entries: requested, validateOnly }) {
+  const duplicates = namedTwice(requested.map(keyOf));
+  const entries = firsts(requested, keyOf);
+  const changes = entries.map((entry) => (duplicates.has(keyOf(entry)) ? DUPLICATE_ENTITY : changeOf(entry)));
+  const valid = changes.flatMap((change) => (change.ok ? [change.value] : []));
   const replies =
-    sound.length === 0 ? [] : yield sound.map((change) => ({ call: 'alterQuota' as const, change, validateOnly }));
+    valid.length === 0 ? [] : yield valid.map((change) => ({ call: 'alterQuota' as const, change, validateOnly }));
   let next = 0;
   return {
     entries: entries.map(({ entity }, index) => {
@@ -31,7 +31,7 @@ export const serveAlterClientQuotas = service(alterClientQuotas, function* ({ en
   };
 });
 
-const NAMED_TWICE = failed('INVALID_REQUEST', 'duplicate entity in the request');
+const DUPLICATE_ENTITY = failed('INVALID_REQUEST', 'duplicate entity in the request');
 const keyOf = ({ entity }: Entry): string =>
   JSON.stringify(entity.map(({ entityType, entityName }) => [entityType, entityName]).sort());
 
@@ -44,8 +44,8 @@ function changeOf({ entity, ops }: Entry): Result<QuotaChange> {
       return failed('INVALID_REQUEST', `unsupported quota key ${key}; supported: ${Object.keys(quotaKeys).join(', ')}`);
     const name = quotaKeys[key];
     if (change[name] !== undefined) return failed('INVALID_REQUEST', `duplicate quota key ${key}`);
-    const wrong = remove ? null : judgeQuota(key, value);
-    if (wrong !== null) return failed('INVALID_REQUEST', wrong);
+    const error = remove ? null : judgeQuota(key, value);
+    if (error !== null) return failed('INVALID_REQUEST', error);
     change[name] = remove ? null : value;
   }
   return ok(change);

@@ -40,7 +40,7 @@ interface Change {
   /** The new values, or the reason why the change is invalid. */
   readonly given: Result<readonly Given[]>;
 }
-interface Answer {
+interface ResponseEntry {
   readonly resourceType: number;
   readonly resourceName: string;
   readonly errorCode: number;
@@ -54,7 +54,7 @@ export const serveAlterConfigs = service(alterConfigs, function* ({ resources, v
     const given = [...configs, ...others.map((name) => ({ name, value: null }))];
     return { resourceType, resourceName, given: checkOnce(configs) ?? checkValues(configs) ?? ok(given) };
   });
-  return { responses: yield* alter(eachOnce(changes), validateOnly, peer) };
+  return { responses: yield* alter(rejectDuplicates(changes), validateOnly, peer) };
 });
 
 export const serveIncrementalAlterConfigs = service(
@@ -63,16 +63,16 @@ export const serveIncrementalAlterConfigs = service(
     const lists = yield* listsOf(resources, peer);
     const changes = resources.map(({ resourceType, resourceName, configs }): Change => {
       const given: Given[] = [];
-      let wrong = checkOnce(configs);
+      let error = checkOnce(configs);
       for (const one of configs) {
         if (one.configOperation === DELETE && isNeverSet(resourceType, one.name)) continue;
         const value = valueGiven(one, lists.get(keyOf({ resourceType, resourceName })) ?? ok(() => ''));
         if (value.ok) given.push({ name: one.name, value: value.value });
-        else wrong ??= value;
+        else error ??= value;
       }
-      return { resourceType, resourceName, given: wrong ?? ok(given) };
+      return { resourceType, resourceName, given: error ?? ok(given) };
     });
-    return { responses: yield* alter(eachOnce(changes), validateOnly, peer) };
+    return { responses: yield* alter(rejectDuplicates(changes), validateOnly, peer) };
   },
 );
 
@@ -94,8 +94,8 @@ type Operation = IncrementalAlterConfigsRequest['resources'][number]['configs'][
 type Failure = ReturnType<typeof failed>;
 
 function checkOnce(configs: readonly { readonly name: string }[]): Failure | null {
-  const isTwice = namedTwice(configs.map(({ name }) => name)).size > 0;
-  return isTwice ? failed('INVALID_REQUEST', 'duplicate config name in the request') : null;
+  const isDuplicate = namedTwice(configs.map(({ name }) => name)).size > 0;
+  return isDuplicate ? failed('INVALID_REQUEST', 'duplicate config name in the request') : null;
 }
 
 function checkValues(configs: readonly Given[]): Failure | null {
@@ -107,10 +107,10 @@ type Resource = Pick<Change, 'resourceType' | 'resourceName'>;
 const keyOf = ({ resourceType, resourceName }: Resource): string => `${resourceType} ${resourceName}`;
 
 /** Rejects repeated resources, because the order of their changes would be undefined. */
-function eachOnce(changes: readonly Change[]): readonly Change[] {
-  const twice = namedTwice(changes.map(keyOf));
+function rejectDuplicates(changes: readonly Change[]): readonly Change[] {
+  const duplicates = namedTwice(changes.map(keyOf));
   const given = failed('INVALID_REQUEST', 'duplicate resource in the request');
-  return changes.map((change) => (twice.has(keyOf(change)) ? { ...change, given } : change));
+  return changes.map((change) => (duplicates.has(keyOf(change)) ? { ...change, given } : change));
 }
 
 /** Looks up the current value of one of a resource's list configs. */
@@ -123,21 +123,21 @@ function* listsOf(
 ): Serving<ReadonlyMap<string, List>> {
   const changed = ({ name, configOperation }: Operation): boolean =>
     LISTS.includes(name) && (configOperation === APPEND || configOperation === SUBTRACT);
-  const asked = resources.filter(({ configs }) => configs.some(changed));
-  const ofTopics = yield* listsOfTopics(asked.filter(({ resourceType }) => resourceType === resourceTypes.topic));
-  const ofNode = asked.filter(({ resourceType }) => resourceType === resourceTypes.node);
+  const requested = resources.filter(({ configs }) => configs.some(changed));
+  const ofTopics = yield* listsOfTopics(requested.filter(({ resourceType }) => resourceType === resourceTypes.topic));
+  const ofNode = requested.filter(({ resourceType }) => resourceType === resourceTypes.node);
   if (ofNode.length === 0) return new Map(ofTopics);
   const defaults = yield* askDefaults(peer.broker);
   return new Map([...ofTopics, ...ofNode.map((one) => [keyOf(one), listOfNode(one, defaults)] as const)]);
 }
 
-function* listsOfTopics(asked: readonly Resource[]): Serving<(readonly [string, List])[]> {
-  if (asked.length === 0) return [];
+function* listsOfTopics(requested: readonly Resource[]): Serving<(readonly [string, List])[]> {
+  if (requested.length === 0) return [];
   const found = yield* lookUp(
-    asked.map(({ resourceName }) => resourceName),
+    requested.map(({ resourceName }) => resourceName),
     false,
   );
-  return asked.flatMap((one, index): (readonly [string, List])[] => {
+  return requested.flatMap((one, index): (readonly [string, List])[] => {
     const topic = found[index];
     if (topic === undefined) return [];
     if (topic.ok) return [[keyOf(one), ok((name) => configValue(topic.value, name))]];
@@ -168,30 +168,30 @@ function valueGiven({ name, configOperation, value }: Operation, list: List): Re
   return ok((configOperation === APPEND ? [...left, ...named] : left).sort().join(','));
 }
 
-function* alter(changes: readonly Change[], validateOnly: boolean, peer: Peer): Serving<readonly Answer[]> {
+function* alter(changes: readonly Change[], validateOnly: boolean, peer: Peer): Serving<readonly ResponseEntry[]> {
   const planned = changes.map((change) => plan(change, peer));
-  const sound = planned.filter((one): one is Sound => 'call' in one);
-  const outcomes = new Map<Sound, Fault | undefined>();
-  yield* carryOut(sound, validateOnly, outcomes);
+  const valid = planned.filter((one): one is ValidChange => 'call' in one);
+  const outcomes = new Map<ValidChange, Fault | undefined>();
+  yield* execute(valid, validateOnly, outcomes);
   return changes.map((change, index) => {
     const one = planned[index];
-    if (one === undefined || !('call' in one)) return one ?? answer(change, errors.UNKNOWN_SERVER_ERROR, null);
+    if (one === undefined || !('call' in one)) return one ?? response(change, errors.UNKNOWN_SERVER_ERROR, null);
     const fault = outcomes.get(one);
     const code = fault === undefined ? errors.NONE : codeOf(one, fault);
-    return answer(change, code, fault?.message ?? null);
+    return response(change, code, fault?.message ?? null);
   });
 }
 
 const ALTERABLE: readonly number[] = [resourceTypes.topic, resourceTypes.group, resourceTypes.node];
 
-function plan(change: Change, { broker }: Peer): Sound | Answer {
+function plan(change: Change, { broker }: Peer): ValidChange | ResponseEntry {
   const { resourceType, resourceName, given } = change;
-  const refused = ({ code, message }: Fault): Answer => answer(change, errorOf(code), message);
+  const refused = ({ code, message }: Fault): ResponseEntry => response(change, errorOf(code), message);
   if (!ALTERABLE.includes(resourceType))
-    return answer(change, errors.INVALID_REQUEST, 'resource type must be topic, group or broker');
+    return response(change, errors.INVALID_REQUEST, 'resource type must be topic, group or broker');
   if (!given.ok) return refused(given.fault);
   if (resourceType === resourceTypes.topic && resourceName === '')
-    return answer(
+    return response(
       change,
       errors.INVALID_REQUEST,
       'topic name must not be empty; set topic defaults on the broker resource',
@@ -205,38 +205,42 @@ function plan(change: Change, { broker }: Peer): Sound | Answer {
     const altered = scope.ok ? defaultsChangeOf(given.value, scope.value) : scope;
     return altered.ok ? { call: 'alterDefaults', change: altered.value } : refused(altered.fault);
   }
-  const wrong = checkGroup(resourceName);
-  if (wrong !== null) return answer(change, errors.INVALID_REQUEST, wrong.message);
+  const error = checkGroup(resourceName);
+  if (error !== null) return response(change, errors.INVALID_REQUEST, error.message);
   const altered = groupChangeOf(given.value, broker.groupBounds);
   if (!altered.ok) return refused(altered.fault);
   return { call: 'alterGroup', group: resourceName, change: altered.value };
 }
 
 /** A validated change, as an internal request. */
-type Sound =
+type ValidChange =
   | ({ readonly call: 'alterTopic'; readonly name: string } & ParsedSettings)
   | { readonly call: 'alterDefaults'; readonly change: DefaultsChange }
   | { readonly call: 'alterGroup'; readonly group: string; readonly change: GroupSettingsChange };
 
-function codeOf(one: Sound, why: Fault): number {
-  if (one.call === 'alterGroup') return coordinatorErrorOf(why.code);
-  if (one.call === 'alterTopic') return errorOfNamed(why, one.name);
-  return why.code === 'INVALID_SETTING' ? errors.INVALID_REQUEST : errorOf(why.code);
+function codeOf(one: ValidChange, cause: Fault): number {
+  if (one.call === 'alterGroup') return coordinatorErrorOf(cause.code);
+  if (one.call === 'alterTopic') return errorOfNamed(cause, one.name);
+  return cause.code === 'INVALID_SETTING' ? errors.INVALID_REQUEST : errorOf(cause.code);
 }
 const faultOf = (result: Result<unknown>): Fault | undefined => (result.ok ? undefined : result.fault);
 
-function* carryOut(
-  sound: readonly Sound[],
+function* execute(
+  valid: readonly ValidChange[],
   validateOnly: boolean,
-  outcomes: Map<Sound, Fault | undefined>,
+  outcomes: Map<ValidChange, Fault | undefined>,
 ): Serving<void> {
-  if (sound.length === 0) return;
-  const replies = yield sound.map((one) => ({ ...one, validateOnly }));
-  sound.forEach((one, index) => {
+  if (valid.length === 0) return;
+  const replies = yield valid.map((one) => ({ ...one, validateOnly }));
+  valid.forEach((one, index) => {
     outcomes.set(one, faultOf(resultOf(one.call, replies[index])));
   });
 }
 
-function answer({ resourceType, resourceName }: Change, errorCode: number, errorMessage: string | null): Answer {
+function response(
+  { resourceType, resourceName }: Change,
+  errorCode: number,
+  errorMessage: string | null,
+): ResponseEntry {
   return { resourceType, resourceName, errorCode, errorMessage };
 }

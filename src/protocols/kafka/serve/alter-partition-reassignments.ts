@@ -10,8 +10,8 @@ import { errorOf, errors } from '../faults.ts';
 import { lookUp } from '../look-up.ts';
 import { service } from '../service.ts';
 
-type Asked = AlterPartitionReassignmentsRequest['topics'][number]['partitions'][number];
-type Answer = AlterPartitionReassignmentsResponse['responses'][number]['partitions'][number];
+type RequestEntry = AlterPartitionReassignmentsRequest['topics'][number]['partitions'][number];
+type ResponseEntry = AlterPartitionReassignmentsResponse['responses'][number]['partitions'][number];
 
 export const serveAlterPartitionReassignments = service(
   alterPartitionReassignments,
@@ -22,21 +22,25 @@ export const serveAlterPartitionReassignments = service(
     );
     const responses = topics.map(({ name, partitions }, index) => ({
       name,
-      partitions: partitions.map((asked) => judge(asked, found[index], broker.node)),
+      partitions: partitions.map((requested) => validate(requested, found[index], broker.node)),
     }));
     return { allowReplicationFactorChange, errorCode: errors.NONE, responses };
   },
 );
 
-function judge({ partitionIndex, replicas }: Asked, topic: Result<Topic> | undefined, node: number): Answer {
-  const answer = (errorCode: number, errorMessage: string | null) => ({ partitionIndex, errorCode, errorMessage });
-  if (topic === undefined) return answer(errors.UNKNOWN_SERVER_ERROR, null);
-  if (!topic.ok) return answer(errorOf(topic.fault.code), topic.fault.message);
+function validate(
+  { partitionIndex, replicas }: RequestEntry,
+  topic: Result<Topic> | undefined,
+  node: number,
+): ResponseEntry {
+  const response = (errorCode: number, errorMessage: string | null) => ({ partitionIndex, errorCode, errorMessage });
+  if (topic === undefined) return response(errors.UNKNOWN_SERVER_ERROR, null);
+  if (!topic.ok) return response(errorOf(topic.fault.code), topic.fault.message);
   const { name, partitions } = topic.value;
   if (partitions[partitionIndex] === undefined)
-    return answer(errors.UNKNOWN_TOPIC_OR_PARTITION, `${name} has ${partitions.length} partitions`);
-  if (replicas === null) return answer(errors.NO_REASSIGNMENT_IN_PROGRESS, null);
+    return response(errors.UNKNOWN_TOPIC_OR_PARTITION, `${name} has ${partitions.length} partitions`);
+  if (replicas === null) return response(errors.NO_REASSIGNMENT_IN_PROGRESS, null);
   if (replicas.length !== 1 || replicas[0] !== node)
-    return answer(errors.INVALID_REPLICA_ASSIGNMENT, `replicas must be [${node}], the only broker`);
-  return answer(errors.NONE, null);
+    return response(errors.INVALID_REPLICA_ASSIGNMENT, `replicas must be [${node}], the only broker`);
+  return response(errors.NONE, null);
 }

@@ -21,8 +21,8 @@ export const CONSUMER_STATES: Readonly<Record<ConsumerReport['state'], string>> 
 const CLASSIC_MEMBER = 0;
 const CONSUMER_MEMBER = 1;
 
-type Answer = ConsumerGroupDescribeResponse['groups'][number];
-type MemberAnswer = Answer['members'][number];
+type ResponseEntry = ConsumerGroupDescribeResponse['groups'][number];
+type MemberResponse = ResponseEntry['members'][number];
 
 export const serveConsumerGroupDescribe = service(consumerGroupDescribe, function* (request, peer) {
   const { groupIds, includeAuthorizedOperations } = request;
@@ -30,13 +30,13 @@ export const serveConsumerGroupDescribe = service(consumerGroupDescribe, functio
   const replies = groupIds.length === 0 ? [] : yield groupIds.map((group) => ({ call: 'inspectGroup', group }));
   return {
     groups: groupIds.map((group, index) => {
-      const described = answer(group, resultOf<'inspectGroup'>('inspectGroup', replies[index]), peer);
+      const described = response(group, resultOf<'inspectGroup'>('inspectGroup', replies[index]), peer);
       return described.errorCode === errors.NONE ? { ...described, authorizedOperations } : described;
     }),
   };
 });
 
-function answer(groupId: string, found: Result<InspectGroupReply>, peer: Peer): Answer {
+function response(groupId: string, found: Result<InspectGroupReply>, peer: Peer): ResponseEntry {
   if (groupId === '') return refused(groupId, errors.INVALID_GROUP_ID, 'GroupId must not be empty');
   if (!found.ok) return refused(groupId, coordinatorErrorOf(found.fault.code), found.fault.message);
   const { report } = found.value;
@@ -52,12 +52,12 @@ function answer(groupId: string, found: Result<InspectGroupReply>, peer: Peer): 
   };
 }
 
-function refused(groupId: string, errorCode: number, errorMessage: string): Answer {
+function refused(groupId: string, errorCode: number, errorMessage: string): ResponseEntry {
   const nothing = { groupState: '', groupEpoch: 0, assignmentEpoch: 0, assignorName: '', members: [] };
   return { errorCode, errorMessage, groupId, ...nothing };
 }
 
-function memberOf(member: ConsumerReport['members'][number], peer: Peer): MemberAnswer {
+function memberOf(member: ConsumerReport['members'][number], peer: Peer): MemberResponse {
   return {
     memberId: member.member,
     instanceId: member.instance ?? null,
@@ -67,16 +67,16 @@ function memberOf(member: ConsumerReport['members'][number], peer: Peer): Member
     clientHost: `/${member.host}`,
     subscribedTopicNames: member.topics,
     subscribedTopicRegex: member.pattern ?? null,
-    assignment: { topicPartitions: placesOf(member.owned, peer) },
-    targetAssignment: { topicPartitions: placesOf(member.target, peer) },
+    assignment: { topicPartitions: toPartitions(member.owned, peer) },
+    targetAssignment: { topicPartitions: toPartitions(member.target, peer) },
     memberType: member.classic ? CLASSIC_MEMBER : CONSUMER_MEMBER,
   };
 }
 
-function placesOf(
+function toPartitions(
   places: readonly InspectedPartitions[],
   { topics }: Peer,
-): MemberAnswer['assignment']['topicPartitions'] {
+): MemberResponse['assignment']['topicPartitions'] {
   return places.map(({ topic, name, partitions }) => ({
     ...{ topicId: topics.ids.digitsOf(topic), topicName: name },
     partitions,

@@ -21,47 +21,47 @@ import { type Peer, service } from '../service.ts';
  */
 const REBALANCE_MS = { least: 1_000, most: 3_600_000 };
 
-type Asked = ConsumerGroupHeartbeatRequest;
+type RequestEntry = ConsumerGroupHeartbeatRequest;
 /** First version in which clients generate their own member id (KIP-1082). */
 const OWN_ID_SINCE = 1;
 const JOIN = 0;
 /** Member epoch of a static member that leaves temporarily. */
-const AWAY = -2;
+const STATIC_LEAVE = -2;
 
 export const serveConsumerGroupHeartbeat = service(consumerGroupHeartbeat, function* (request, peer, version) {
   if (version >= OWN_ID_SINCE && request.memberId === '')
     return refused(fault('INVALID_REQUEST', 'MemberId must not be empty'));
-  const beat = beatOf(request, peer);
-  if (!beat.ok) return refused(beat.fault);
-  const beaten = yield* ask<'heartbeat'>(beat.value);
-  if (!beaten.ok) return refused(beaten.fault);
-  const { member, epoch, heartbeatMs, assignment } = beaten.value;
+  const heartbeat = toHeartbeat(request, peer);
+  if (!heartbeat.ok) return refused(heartbeat.fault);
+  const reply = yield* ask<'heartbeat'>(heartbeat.value);
+  if (!reply.ok) return refused(reply.fault);
+  const { member, epoch, heartbeatMs, assignment } = reply.value;
   return {
     errorCode: errors.NONE,
     memberId: member,
     memberEpoch: epoch,
     heartbeatIntervalMs: heartbeatMs,
-    assignment: assignment === undefined ? null : { topicPartitions: placesFor(assignment, peer) },
+    assignment: assignment === undefined ? null : { topicPartitions: toTopicPartitions(assignment, peer) },
   };
 });
 
-function beatOf(request: Asked, peer: Peer): Result<HeartbeatRequest> {
+function toHeartbeat(request: RequestEntry, peer: Peer): Result<HeartbeatRequest> {
   const { groupId: group, memberId: member, memberEpoch: epoch, rackId, subscribedTopicRegex: pattern } = request;
   const topics = request.subscribedTopicNames;
-  const wrong = checkGroup(group) ?? checkTopics(topics) ?? checkJoin(request);
-  if (wrong !== null) return { ok: false, fault: wrong };
+  const error = checkGroup(group) ?? checkTopics(topics) ?? checkJoin(request);
+  if (error !== null) return { ok: false, fault: error };
   const assignor = request.serverAssignor === 'uniform' ? 'sticky' : request.serverAssignor;
   if (assignor !== null && assignor !== 'sticky' && assignor !== 'range')
     return { ok: false, fault: fault('UNKNOWN_ASSIGNOR', `ServerAssignor must be uniform or range, got ${assignor}`) };
-  const beat = { call: 'heartbeat', group, member, epoch, waitMs: 0, ...named(request.instanceId) } as const;
+  const heartbeat = { call: 'heartbeat', group, member, epoch, waitMs: 0, ...named(request.instanceId) } as const;
   const value: HeartbeatRequest = {
-    ...beat,
+    ...heartbeat,
     ...(request.rebalanceTimeoutMs < 0 ? {} : { rebalanceMs: bounded(request.rebalanceTimeoutMs) }),
     ...(rackId === null ? {} : { rack: rackId }),
     ...(topics === null ? {} : { topics }),
     ...(pattern === null ? {} : { pattern }),
     ...(assignor === null ? {} : { assignor }),
-    ...(request.topicPartitions === null ? {} : { owned: placesOf(request.topicPartitions, peer) }),
+    ...(request.topicPartitions === null ? {} : { owned: toPartitions(request.topicPartitions, peer) }),
   };
   return { ok: true, value };
 }
@@ -71,9 +71,15 @@ function checkTopics(names: readonly string[] | null): Fault | null {
   return fault('INVALID_REQUEST', `topic names must be 1 to ${NAME_CHARS_MAX} characters long`);
 }
 
-function checkJoin({ memberEpoch, topicPartitions, rebalanceTimeoutMs, instanceId, rackId }: Asked): Fault | null {
+function checkJoin({
+  memberEpoch,
+  topicPartitions,
+  rebalanceTimeoutMs,
+  instanceId,
+  rackId,
+}: RequestEntry): Fault | null {
   if (rackId === '') return fault('INVALID_REQUEST', 'RackId must not be empty');
-  if (memberEpoch === AWAY && instanceId === null)
+  if (memberEpoch === STATIC_LEAVE && instanceId === null)
     return fault('INVALID_REQUEST', 'InstanceId is required when MemberEpoch is -2');
   if (memberEpoch !== JOIN) return null;
   if (rebalanceTimeoutMs < 0) return fault('INVALID_REQUEST', 'RebalanceTimeoutMs is required when MemberEpoch is 0');
@@ -84,7 +90,7 @@ function checkJoin({ memberEpoch, topicPartitions, rebalanceTimeoutMs, instanceI
 const bounded = (ms: number): number => Math.max(REBALANCE_MS.least, Math.min(REBALANCE_MS.most, ms));
 
 /** Converts the owned partitions, ignoring foreign topic ids and negative indexes. */
-function placesOf(held: NonNullable<Asked['topicPartitions']>, { topics }: Peer): GroupPartitions[] {
+function toPartitions(held: NonNullable<RequestEntry['topicPartitions']>, { topics }: Peer): GroupPartitions[] {
   return held.flatMap(({ topicId, partitions }) => {
     const topic = topics.ids.topicOf(topicId);
     const known = partitions.filter((index) => index >= 0) as PartitionIndex[];
@@ -92,21 +98,21 @@ function placesOf(held: NonNullable<Asked['topicPartitions']>, { topics }: Peer)
   });
 }
 
-function placesFor(
+function toTopicPartitions(
   assignment: readonly GroupPartitions[],
   { topics }: Peer,
 ): NonNullable<ConsumerGroupHeartbeatResponse['assignment']>['topicPartitions'] {
   return assignment.map(({ topic, partitions }) => ({ topicId: topics.ids.digitsOf(topic), partitions }));
 }
 
-function refused(why: Fault): ConsumerGroupHeartbeatResponse {
+function refused(cause: Fault): ConsumerGroupHeartbeatResponse {
   // As in Kafka, a classic group that cannot be migrated is reported as GROUP_ID_NOT_FOUND.
   const errorCode =
-    why.code === 'INCONSISTENT_PROTOCOL'
+    cause.code === 'INCONSISTENT_PROTOCOL'
       ? errors.GROUP_ID_NOT_FOUND
-      : why.code === 'INVALID_NAME'
+      : cause.code === 'INVALID_NAME'
         ? errors.INVALID_REQUEST
-        : coordinatorErrorOf(why.code);
+        : coordinatorErrorOf(cause.code);
   const nothing = { heartbeatIntervalMs: 0, assignment: null };
-  return { errorCode, errorMessage: why.message, memberId: null, memberEpoch: 0, ...nothing };
+  return { errorCode, errorMessage: cause.message, memberId: null, memberEpoch: 0, ...nothing };
 }

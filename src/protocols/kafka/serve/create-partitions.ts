@@ -13,25 +13,25 @@ import { lookUp } from '../look-up.ts';
 import { firsts, namedTwice } from '../repeated-names.ts';
 import { type Peer, service } from '../service.ts';
 
-type Asked = CreatePartitionsRequest['topics'][number];
-type Answer = CreatePartitionsResponse['results'][number];
+type RequestEntry = CreatePartitionsRequest['topics'][number];
+type ResponseEntry = CreatePartitionsResponse['results'][number];
 
 export const serveCreatePartitions = service(createPartitions, function* (request, peer) {
   const { validateOnly } = request;
-  const twice = namedTwice(request.topics.map(({ name }) => name));
+  const duplicates = namedTwice(request.topics.map(({ name }) => name));
   const topics = firsts(request.topics, ({ name }) => name);
   const found = yield* lookUp(
     topics.map(({ name }) => name),
     false,
   );
-  const results = topics.map((asked, index) =>
-    twice.has(asked.name)
-      ? refused(asked.name, errors.INVALID_REQUEST, 'duplicate topic in the request')
-      : judge(asked, found[index], peer),
+  const results = topics.map((requested, index) =>
+    duplicates.has(requested.name)
+      ? refused(requested.name, errors.INVALID_REQUEST, 'duplicate topic in the request')
+      : validate(requested, found[index], peer),
   );
-  const sound = topics.filter((_asked, index) => results[index]?.errorCode === errors.NONE);
-  if (sound.length === 0) return { results };
-  const replies = yield sound.map(({ name, count }) => ({
+  const valid = topics.filter((_asked, index) => results[index]?.errorCode === errors.NONE);
+  if (valid.length === 0) return { results };
+  const replies = yield valid.map(({ name, count }) => ({
     ...{ call: 'alterTopic' as const, name, partitions: count, settings: {} },
     validateOnly,
   }));
@@ -40,14 +40,18 @@ export const serveCreatePartitions = service(createPartitions, function* (reques
     results: results.map((result) => {
       if (result.errorCode !== errors.NONE) return result;
       const altered = resultOf<'alterTopic'>('alterTopic', replies[next++]);
-      return altered.ok ? result : ofFault(result.name, altered.fault);
+      return altered.ok ? result : fromFault(result.name, altered.fault);
     }),
   };
 });
 
-function judge({ name, count, assignments }: Asked, topic: Result<Topic> | undefined, { broker }: Peer): Answer {
+function validate(
+  { name, count, assignments }: RequestEntry,
+  topic: Result<Topic> | undefined,
+  { broker }: Peer,
+): ResponseEntry {
   if (topic?.ok !== true)
-    return topic === undefined ? refused(name, errors.UNKNOWN_SERVER_ERROR, null) : ofFault(name, topic.fault);
+    return topic === undefined ? refused(name, errors.UNKNOWN_SERVER_ERROR, null) : fromFault(name, topic.fault);
   const had = topic.value.partitions.length;
   if (count <= had)
     return refused(
@@ -71,10 +75,10 @@ function judge({ name, count, assignments }: Asked, topic: Result<Topic> | undef
   return { name, errorCode: errors.NONE };
 }
 
-function refused(name: string, errorCode: number, errorMessage: string | null): Answer {
+function refused(name: string, errorCode: number, errorMessage: string | null): ResponseEntry {
   return { name, errorCode, errorMessage };
 }
 
-function ofFault(name: string, { code, message }: Fault): Answer {
+function fromFault(name: string, { code, message }: Fault): ResponseEntry {
   return refused(name, errorOf(code), message);
 }

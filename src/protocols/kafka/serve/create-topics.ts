@@ -12,11 +12,11 @@ import { type ErrorName, errorOf, errors } from '../faults.ts';
 import { firsts, namedTwice } from '../repeated-names.ts';
 import { type Peer, service } from '../service.ts';
 
-type Asked = CreateTopicsRequest['topics'][number];
-type Answer = CreateTopicsResponse['topics'][number];
+type RequestEntry = CreateTopicsRequest['topics'][number];
+type ResponseEntry = CreateTopicsResponse['topics'][number];
 
 /** Carries a Kafka error code that is more specific than any internal fault. */
-class Refusal {
+class Rejection {
   readonly code: number;
   readonly message: string;
   constructor(code: number, message: string) {
@@ -24,52 +24,52 @@ class Refusal {
     this.message = message;
   }
 }
-const refusal = (name: ErrorName, message: string): Refusal => new Refusal(errors[name], message);
-const ofFault = ({ code, message }: Fault): Refusal => new Refusal(errorOf(code), message);
+const rejection = (name: ErrorName, message: string): Rejection => new Rejection(errors[name], message);
+const fromFault = ({ code, message }: Fault): Rejection => new Rejection(errorOf(code), message);
 
-export const serveCreateTopics = service(createTopics, function* ({ topics: asked, validateOnly }, peer) {
-  const twice = namedTwice(asked.map(({ name }) => name));
-  const topics = firsts(asked, ({ name }) => name);
+export const serveCreateTopics = service(createTopics, function* ({ topics: requested, validateOnly }, peer) {
+  const duplicates = namedTwice(requested.map(({ name }) => name));
+  const topics = firsts(requested, ({ name }) => name);
   const plans = topics.map((one) =>
-    twice.has(one.name) ? refusal('INVALID_REQUEST', 'duplicate topic in the request') : plan(one, peer),
+    duplicates.has(one.name) ? rejection('INVALID_REQUEST', 'duplicate topic in the request') : plan(one, peer),
   );
   const defaults = yield* askDefaults(peer.broker);
-  const made = defaults.ok ? yield* create(plans, validateOnly) : plans.map(() => defaults);
+  const result = defaults.ok ? yield* create(plans, validateOnly) : plans.map(() => defaults);
   let next = 0;
-  const answers = topics.map(({ name }, index): Answer => {
+  const responses = topics.map(({ name }, index): ResponseEntry => {
     const plan = plans[index];
-    if (plan === undefined || plan instanceof Refusal) return refused(name, plan);
-    const topic = made[next++];
+    if (plan === undefined || plan instanceof Rejection) return refused(name, plan);
+    const topic = result[next++];
     if (topic?.ok === true && defaults.ok) return created(topic.value, validateOnly, defaults.value, peer);
-    return refused(name, topic?.ok === false ? ofFault(topic.fault) : undefined);
+    return refused(name, topic?.ok === false ? fromFault(topic.fault) : undefined);
   });
-  return { topics: answers };
+  return { topics: responses };
 });
 
-function plan(asked: Asked, { broker }: Peer): CreateTopicRequest | Refusal {
-  const { name, numPartitions, replicationFactor, assignments, configs } = asked;
+function plan(requested: RequestEntry, { broker }: Peer): CreateTopicRequest | Rejection {
+  const { name, numPartitions, replicationFactor, assignments, configs } = requested;
   const named = checkName('topic', name);
-  if (!named.ok) return ofFault(named.fault);
-  const count = assignments.length > 0 ? assigned(asked, broker.node) : counted(numPartitions, replicationFactor);
-  if (count instanceof Refusal) return count;
+  if (!named.ok) return fromFault(named.fault);
+  const count = assignments.length > 0 ? assigned(requested, broker.node) : counted(numPartitions, replicationFactor);
+  if (count instanceof Rejection) return count;
   const empty = configs.find(({ value }) => value === null);
-  if (empty !== undefined) return refusal('INVALID_CONFIG', `${empty.name} must not be null`);
+  if (empty !== undefined) return rejection('INVALID_CONFIG', `${empty.name} must not be null`);
   const parsed = settingsOf(configs);
-  if (!parsed.ok) return ofFault(parsed.fault);
+  if (!parsed.ok) return fromFault(parsed.fault);
   const { settings, configText } = parsed.value;
   return { call: 'createTopic', name, settings, configText, ...(count === undefined ? {} : { partitions: count }) };
 }
 
 /** Validates the partition count and replication factor; -1 selects the default. */
-function counted(numPartitions: number, replicationFactor: number): number | undefined | Refusal {
+function counted(numPartitions: number, replicationFactor: number): number | undefined | Rejection {
   if (replicationFactor !== -1 && replicationFactor !== 1)
-    return refusal(
+    return rejection(
       'INVALID_REPLICATION_FACTOR',
       `replication factor must be 1 on a single node, got ${replicationFactor}`,
     );
   if (numPartitions === -1) return undefined;
   if (numPartitions < 1 || numPartitions > PARTITIONS_PER_TOPIC_MAX)
-    return refusal(
+    return rejection(
       'INVALID_PARTITIONS',
       `partition count must be 1 to ${PARTITIONS_PER_TOPIC_MAX}, got ${numPartitions}`,
     );
@@ -77,14 +77,14 @@ function counted(numPartitions: number, replicationFactor: number): number | und
 }
 
 /** Validates a manual replica assignment and returns the partition count. */
-function assigned({ assignments, numPartitions, replicationFactor }: Asked, node: number): number | Refusal {
+function assigned({ assignments, numPartitions, replicationFactor }: RequestEntry, node: number): number | Rejection {
   if (numPartitions !== -1 || replicationFactor !== -1)
-    return refusal('INVALID_REQUEST', 'NumPartitions and ReplicationFactor must be -1 when Assignments is set');
+    return rejection('INVALID_REQUEST', 'NumPartitions and ReplicationFactor must be -1 when Assignments is set');
   const numbers = assignments.map(({ partitionIndex }) => partitionIndex).sort((one, other) => one - other);
   const dense = numbers.every((number, index) => number === index);
   const here = assignments.every(({ brokerIds }) => brokerIds.length === 1 && brokerIds[0] === node);
   if (!dense || !here)
-    return refusal(
+    return rejection(
       'INVALID_REPLICA_ASSIGNMENT',
       `partitions must be consecutive from 0 and assigned to broker ${node} only`,
     );
@@ -92,24 +92,24 @@ function assigned({ assignments, numPartitions, replicationFactor }: Asked, node
 }
 
 function* create(
-  plans: readonly (CreateTopicRequest | Refusal)[],
+  plans: readonly (CreateTopicRequest | Rejection)[],
   validateOnly: boolean,
 ): Serving<readonly Result<Topic>[]> {
-  const requests = plans.flatMap((plan) => (plan instanceof Refusal ? [] : [{ ...plan, validateOnly }]));
+  const requests = plans.flatMap((plan) => (plan instanceof Rejection ? [] : [{ ...plan, validateOnly }]));
   const replies = requests.length === 0 ? [] : yield requests;
   return requests.map((_request, index) => {
-    const made = resultOf<'createTopic'>('createTopic', replies[index]);
-    return made.ok ? ok(made.value.topic) : made;
+    const result = resultOf<'createTopic'>('createTopic', replies[index]);
+    return result.ok ? ok(result.value.topic) : result;
   });
 }
 
-function refused(name: string, why: Refusal | undefined): Answer {
-  const { code, message } = why ?? ofFault(fault('INTERNAL', 'topic creation returned no result'));
+function refused(name: string, cause: Rejection | undefined): ResponseEntry {
+  const { code, message } = cause ?? fromFault(fault('INTERNAL', 'topic creation returned no result'));
   // `configs` is empty, not null: some clients iterate over it before checking the error.
   return { name, topicId: NO_UUID, errorCode: code, errorMessage: message, configs: [] };
 }
 
-function created(topic: Topic, validateOnly: boolean, defaults: Defaults, { topics }: Peer): Answer {
+function created(topic: Topic, validateOnly: boolean, defaults: Defaults, { topics }: Peer): ResponseEntry {
   const { id, name, partitions } = topic;
   return {
     name,

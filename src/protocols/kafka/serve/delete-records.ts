@@ -15,7 +15,7 @@ import { type ErrorCode, errorOf, errors } from '../faults.ts';
 import { lookUp } from '../look-up.ts';
 import { type Peer, service } from '../service.ts';
 
-type Answer = DeleteRecordsResponse['topics'][number]['partitions'][number];
+type ResponseEntry = DeleteRecordsResponse['topics'][number]['partitions'][number];
 type Part = DeleteRecordsRequest['parts'][number];
 
 /** Requests deletion up to the high watermark. */
@@ -34,16 +34,18 @@ interface Wanted {
 export const serveDeleteRecords = service(deleteRecords, function* (request, peer) {
   const all = yield* find(lasts(request.topics));
   const parts = yield* boundsOf(all, peer);
-  const asked = [...parts.keys()];
+  const requested = [...parts.keys()];
   const deleted =
-    asked.length === 0 ? undefined : yield* ask<'deleteRecords'>({ call: 'deleteRecords', parts: [...parts.values()] });
-  asked.forEach((one, index) => {
+    requested.length === 0
+      ? undefined
+      : yield* ask<'deleteRecords'>({ call: 'deleteRecords', parts: [...parts.values()] });
+  requested.forEach((one, index) => {
     const outcome = deleted?.ok === true ? deleted.value.parts[index] : undefined;
     if (outcome === undefined) one.errorCode = errors.NOT_LEADER_OR_FOLLOWER;
     else if ('fault' in outcome) one.errorCode = peer.topics.errorOf(outcome.fault, { name: one.name, id: '' }, false);
     else one.lowWatermark = outcome.begin;
   });
-  const topics = new Map<string, Answer[]>();
+  const topics = new Map<string, ResponseEntry[]>();
   for (const { name, index, errorCode, lowWatermark } of all) {
     const partitions = topics.get(name) ?? [];
     topics.set(name, partitions);
@@ -65,22 +67,22 @@ function lasts(topics: Asked['topics']): Lasts {
   return all;
 }
 
-function* find(asked: Lasts): Serving<readonly Wanted[]> {
-  const found = yield* lookUp([...asked.keys()], false);
-  return [...asked].flatMap(([name, offsets], at) => {
+function* find(requested: Lasts): Serving<readonly Wanted[]> {
+  const found = yield* lookUp([...requested.keys()], false);
+  return [...requested].flatMap(([name, offsets], at) => {
     const topic = found[at];
     return [...offsets].map(([index, before]): Wanted => {
       const there = topic?.ok === true && index >= 0;
       const place = there ? { topic: topic.value.id, partition: index as PartitionIndex } : undefined;
       const errorCode =
-        topic?.ok === true ? judge(topic.value, index, before) : errorOf(topic?.fault.code ?? 'INTERNAL');
+        topic?.ok === true ? validate(topic.value, index, before) : errorOf(topic?.fault.code ?? 'INTERNAL');
       return { name, index, before, place, errorCode, lowWatermark: -1 };
     });
   });
 }
 
 /** Records cannot be deleted by offset from a compact-only topic. */
-function judge({ settings }: Topic, index: number, before: number): ErrorCode {
+function validate({ settings }: Topic, index: number, before: number): ErrorCode {
   if (index < 0) return errors.UNKNOWN_TOPIC_OR_PARTITION;
   if (settings.cleanup === 'compact') return errors.POLICY_VIOLATION;
   return before < TO_END ? errors.OFFSET_OUT_OF_RANGE : errors.NONE;

@@ -12,8 +12,8 @@ const DEFAULT = 1;
 const ANY = 2;
 
 export const serveDescribeClientQuotas = service(describeClientQuotas, function* (request) {
-  const wrong = judge(request);
-  if (wrong !== null) return { errorCode: errors.INVALID_REQUEST, errorMessage: wrong, entries: null };
+  const error = validate(request);
+  if (error !== null) return { errorCode: errors.INVALID_REQUEST, errorMessage: error, entries: null };
   const unknown = request.components.find(({ entityType }) => !ENTITY_TYPES.has(entityType));
   if (unknown !== undefined)
     return {
@@ -21,21 +21,22 @@ export const serveDescribeClientQuotas = service(describeClientQuotas, function*
       errorMessage: `unknown entity type ${unknown.entityType}`,
       entries: null,
     };
-  const told = yield* ask<'quotas'>({ call: 'quotas' });
-  if (!told.ok) return { errorCode: errorOf(told.fault.code), errorMessage: told.fault.message, entries: null };
-  const entries = told.value.quotas.filter((quota) => matches(quota, request)).map(entryOf);
+  const reported = yield* ask<'quotas'>({ call: 'quotas' });
+  if (!reported.ok)
+    return { errorCode: errorOf(reported.fault.code), errorMessage: reported.fault.message, entries: null };
+  const entries = reported.value.quotas.filter((quota) => matches(quota, request)).map(entryOf);
   return { errorCode: errors.NONE, entries };
 });
 
-function judge({ components }: DescribeClientQuotasRequest): string | null {
+function validate({ components }: DescribeClientQuotasRequest): string | null {
   const types = new Set(components.map(({ entityType }) => entityType));
   if (types.has('')) return 'entity type must not be empty';
   if (types.size < components.length) return 'duplicate entity type in the filter';
   if (types.has('ip') && types.size > 1) return 'an ip filter cannot be combined with other entity types';
-  const wrong = components.find(
+  const error = components.find(
     ({ matchType, match }) => matchType < EXACT || matchType > ANY || (matchType === EXACT) !== (match !== null),
   );
-  return wrong === undefined ? null : `invalid MatchType or Match for ${wrong.entityType}`;
+  return error === undefined ? null : `invalid MatchType or Match for ${error.entityType}`;
 }
 
 /** Every filter component must match. A strict filter must also cover every part of the entity. */

@@ -25,8 +25,8 @@ import { lookUp } from '../look-up.ts';
 import { type Broker, type Peer, service } from '../service.ts';
 import { errorOfNamed } from '../topic-names.ts';
 
-type Asked = DescribeConfigsRequest['resources'][number];
-type Answer = DescribeConfigsResponse['results'][number];
+type RequestEntry = DescribeConfigsRequest['resources'][number];
+type ResponseEntry = DescribeConfigsResponse['results'][number];
 
 export const serveDescribeConfigs = service(describeConfigs, function* (request, peer) {
   const ofTopics = request.resources.filter(({ resourceType }) => resourceType === resourceTypes.topic);
@@ -34,9 +34,9 @@ export const serveDescribeConfigs = service(describeConfigs, function* (request,
   const defaults = ofTopics.length + ofNode.length > 0 ? yield* askDefaults(peer.broker) : null;
   const topics = defaults === null ? null : yield* describeTopics(ofTopics, defaults);
   const groups = yield* describeGroups(request.resources, peer);
-  const results = request.resources.map((asked) => {
-    const answer = topics?.get(asked) ?? groups.get(asked) ?? describeOther(asked, defaults, peer.broker);
-    return show(answer, asked, request);
+  const results = request.resources.map((requested) => {
+    const response = topics?.get(requested) ?? groups.get(requested) ?? describeOther(requested, defaults, peer.broker);
+    return show(response, requested, request);
   });
   return { results };
 });
@@ -51,12 +51,15 @@ function refused(errorCode: number, errorMessage: string): Described {
   return { errorCode, errorMessage, configs: [] };
 }
 
-function* describeTopics(asked: readonly Asked[], defaults: Result<Defaults>): Serving<ReadonlyMap<Asked, Described>> {
-  const described = new Map<Asked, Described>();
-  if (asked.length === 0) return described;
-  const names = asked.map(({ resourceName }) => resourceName);
+function* describeTopics(
+  requested: readonly RequestEntry[],
+  defaults: Result<Defaults>,
+): Serving<ReadonlyMap<RequestEntry, Described>> {
+  const described = new Map<RequestEntry, Described>();
+  if (requested.length === 0) return described;
+  const names = requested.map(({ resourceName }) => resourceName);
   const found = yield* lookUp(names, false);
-  asked.forEach((one, index) => {
+  requested.forEach((one, index) => {
     const topic = found[index];
     if (topic?.ok === true) {
       described.set(
@@ -77,17 +80,20 @@ function known(defaults: Result<Defaults>, show: (defaults: Defaults) => readonl
 }
 
 /** A group's configs can be described before the group exists. */
-function* describeGroups(asked: readonly Asked[], { broker }: Peer): Serving<ReadonlyMap<Asked, Described>> {
-  const described = new Map<Asked, Described>();
-  const sound = asked.filter((one) => {
+function* describeGroups(
+  requested: readonly RequestEntry[],
+  { broker }: Peer,
+): Serving<ReadonlyMap<RequestEntry, Described>> {
+  const described = new Map<RequestEntry, Described>();
+  const valid = requested.filter((one) => {
     if (one.resourceType !== resourceTypes.group) return false;
-    const wrong = checkGroup(one.resourceName);
-    if (wrong !== null) described.set(one, refused(errors.INVALID_REQUEST, wrong.message));
-    return wrong === null;
+    const error = checkGroup(one.resourceName);
+    if (error !== null) described.set(one, refused(errors.INVALID_REQUEST, error.message));
+    return error === null;
   });
-  if (sound.length === 0) return described;
-  const replies = yield sound.map(({ resourceName: group }) => ({ call: 'groupSettings', group }));
-  sound.forEach((one, index) => {
+  if (valid.length === 0) return described;
+  const replies = yield valid.map(({ resourceName: group }) => ({ call: 'groupSettings', group }));
+  valid.forEach((one, index) => {
     const found = resultOf<'groupSettings'>('groupSettings', replies[index]);
     if (!found.ok) described.set(one, refused(coordinatorErrorOf(found.fault.code), found.fault.message));
     else {
@@ -99,7 +105,7 @@ function* describeGroups(asked: readonly Asked[], { broker }: Peer): Serving<Rea
 }
 
 function describeOther(
-  { resourceType, resourceName }: Asked,
+  { resourceType, resourceName }: RequestEntry,
   defaults: Result<Defaults> | null,
   broker: Broker,
 ): Described {
@@ -113,9 +119,9 @@ function describeOther(
 
 function show(
   { errorCode, errorMessage, configs }: Described,
-  { resourceType, resourceName, configurationKeys }: Asked,
+  { resourceType, resourceName, configurationKeys }: RequestEntry,
   { includeSynonyms, includeDocumentation }: DescribeConfigsRequest,
-): Answer {
+): ResponseEntry {
   const byName = new Map(configs.map((config) => [config.name, config]));
   // Clients read the entries by position, so keep the requested order.
   const names = configurationKeys?.length ? new Set(configurationKeys) : byName.keys();

@@ -18,7 +18,7 @@ export const CLASSIC_STATES: Readonly<Record<ClassicState, string>> = {
   empty: 'Empty',
 };
 
-type Answer = DescribeGroupsResponse['groups'][number];
+type ResponseEntry = DescribeGroupsResponse['groups'][number];
 
 export const serveDescribeGroups = service(describeGroups, function* (request, _peer, version) {
   const { groups, includeAuthorizedOperations } = request;
@@ -26,26 +26,26 @@ export const serveDescribeGroups = service(describeGroups, function* (request, _
   const replies = groups.length === 0 ? [] : yield groups.map((group) => ({ call: 'inspectGroup', group }));
   return {
     groups: groups.map((group, index) => {
-      const described = answer(group, resultOf<'inspectGroup'>('inspectGroup', replies[index]), version);
+      const described = response(group, resultOf<'inspectGroup'>('inspectGroup', replies[index]), version);
       return described.errorCode === errors.NONE ? { ...described, authorizedOperations } : described;
     }),
   };
 });
 
-function answer(group: string, found: Result<InspectGroupReply>, version: number): Answer {
+function response(group: string, found: Result<InspectGroupReply>, version: number): ResponseEntry {
   if (found.ok && found.value.report.kind === 'classic') return described(group, found.value.report);
   if (found.ok || found.fault.code === 'UNKNOWN_GROUP') {
-    const why = found.ok ? `${group} is not a classic group` : found.fault.message;
-    return version >= NOT_FOUND_SINCE ? dead(group, errors.GROUP_ID_NOT_FOUND, why) : dead(group, errors.NONE, null);
+    const cause = found.ok ? `${group} is not a classic group` : found.fault.message;
+    return version >= NOT_FOUND_SINCE ? dead(group, errors.GROUP_ID_NOT_FOUND, cause) : dead(group, errors.NONE, null);
   }
   return dead(group, coordinatorErrorOf(found.fault.code), found.fault.message);
 }
 
-function dead(groupId: string, errorCode: number, errorMessage: string | null): Answer {
+function dead(groupId: string, errorCode: number, errorMessage: string | null): ResponseEntry {
   return { errorCode, errorMessage, groupId, groupState: 'Dead', protocolType: '', protocolData: '', members: [] };
 }
 
-function described(groupId: string, { state, protocolType, protocol, members }: ClassicReport): Answer {
+function described(groupId: string, { state, protocolType, protocol, members }: ClassicReport): ResponseEntry {
   return {
     errorCode: errors.NONE,
     groupId,

@@ -29,8 +29,8 @@ export const serveDescribeLogDirs = service(describeLogDirs, function* ({ topics
  * Old versions have no top-level error code, and an empty result would mean "no log directories", so disconnect
  * instead.
  */
-function refuse(why: Fault, version: number): Ending | { errorCode: ErrorCode; results: [] } {
-  return version < ERROR_SINCE ? new Ending(why) : { errorCode: errorOf(why.code), results: [] };
+function refuse(cause: Fault, version: number): Ending | { errorCode: ErrorCode; results: [] } {
+  return version < ERROR_SINCE ? new Ending(cause) : { errorCode: errorOf(cause.code), results: [] };
 }
 
 /** Unknown topics are omitted, as in Kafka. */

@@ -11,15 +11,19 @@ import { namePlaces } from '../transactional.ts';
 const COORDINATOR_EPOCH = 0;
 
 export const serveDescribeProducers = service(describeProducers, function* ({ topics }, peer) {
-  const asked = topics.map(({ name, partitionIndexes: partitions }) => ({ name, partitions }));
-  const { named, answers } = yield* namePlaces(asked, peer);
+  const requested = topics.map(({ name, partitionIndexes: partitions }) => ({ name, partitions }));
+  const { named, answers: responses } = yield* namePlaces(requested, peer);
   const { places } = named;
   const described = yield* ask<'describeProducers'>({ call: 'describeProducers', places });
   named.settle((index) => {
     const part = described.ok ? described.value.parts[index] : { fault: described.fault };
     return part !== undefined && 'fault' in part ? { code: part.fault } : null;
   }, true);
-  const answerOf = ({ partition: partitionIndex, errorCode, at }: (typeof answers)[number]['partitions'][number]) => {
+  const responseOf = ({
+    partition: partitionIndex,
+    errorCode,
+    at,
+  }: (typeof responses)[number]['partitions'][number]) => {
     const part = described.ok ? described.value.parts[at] : undefined;
     const producers = part !== undefined && 'producers' in part ? part.producers : [];
     const activeProducers = producers.map(({ producer, epoch, lastSequence, lastTimestamp, openSince }) => ({
@@ -33,11 +37,11 @@ export const serveDescribeProducers = service(describeProducers, function* ({ to
     return { partitionIndex, errorCode, activeProducers };
   };
   return {
-    topics: answers.map(({ name, partitions }) => {
-      const told = partitions.map(answerOf);
+    topics: responses.map(({ name, partitions }) => {
+      const reported = partitions.map(responseOf);
       const missing = errorOfNamed({ code: 'UNKNOWN_TOPIC' }, name);
       const isName = missing === errors.UNKNOWN_TOPIC_OR_PARTITION;
-      return { name, partitions: isName ? told : told.map((one) => ({ ...one, errorCode: missing })) };
+      return { name, partitions: isName ? reported : reported.map((one) => ({ ...one, errorCode: missing })) };
     }),
   };
 });

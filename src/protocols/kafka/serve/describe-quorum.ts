@@ -8,7 +8,7 @@ import { type DescribeQuorumRequest, type DescribeQuorumResponse, describeQuorum
 import { type ErrorCode, errorOf, errors } from '../faults.ts';
 import { service } from '../service.ts';
 
-type Answer = DescribeQuorumResponse['topics'][number]['partitions'][number];
+type ResponseEntry = DescribeQuorumResponse['topics'][number]['partitions'][number];
 
 const METADATA_TOPIC = '__cluster_metadata';
 
@@ -19,7 +19,7 @@ export const serveDescribeQuorum = service(describeQuorum, function* ({ topics }
   if (!log.ok) return refused(topics, errorOf(log.fault.code), log.fault.message);
   const { end, appended, at } = log.value;
   const voter = { replicaId: node, logEndOffset: appended, lastFetchTimestamp: at, lastCaughtUpTimestamp: at };
-  const partition: Answer = {
+  const partition: ResponseEntry = {
     partitionIndex: 0,
     errorCode: errors.NONE,
     leaderId: node,

@@ -14,7 +14,7 @@ import { lookUp } from '../look-up.ts';
 import { Ending, type Peer, service } from '../service.ts';
 import { errorOfNamed } from '../topic-names.ts';
 
-type Answer = DescribeTopicPartitionsResponse['topics'][number];
+type ResponseEntry = DescribeTopicPartitionsResponse['topics'][number];
 type Cursor = NonNullable<DescribeTopicPartitionsRequest['cursor']>;
 
 /** Maximum partitions per page; the same as Kafka's default. */
@@ -28,7 +28,7 @@ export const serveDescribeTopicPartitions = service(describeTopicPartitions, fun
   // The response has no top-level error code, and an empty list would mean "no topics", so disconnect instead.
   if (!found.ok) return new Ending(found.fault);
   let left = Math.min(Math.max(responsePartitionLimit, 1), PARTITIONS_MAX);
-  const topics: Answer[] = [];
+  const topics: ResponseEntry[] = [];
   let nextCursor: Cursor | null = null;
   for (const [topicName, topic] of found.value) {
     if (cursor !== null && topicName < cursor.topicName) continue;
@@ -73,11 +73,11 @@ function* find(names: readonly string[]): Serving<Result<Found>> {
 
 const sorted = (found: Found): Found => [...found].sort(([one], [other]) => (one < other ? -1 : 1));
 
-function missing(name: string, errorCode: number): Answer {
+function missing(name: string, errorCode: number): ResponseEntry {
   return { errorCode, name, topicId: NO_UUID, isInternal: false, partitions: [] };
 }
 
-function describe(topic: Topic, from: number, to: number, { broker, topics }: Peer): Answer {
+function describe(topic: Topic, from: number, to: number, { broker, topics }: Peer): ResponseEntry {
   const { id, name, partitions } = topic;
   const leaderEpoch = topics.epochOf(topic);
   const self = [broker.node];

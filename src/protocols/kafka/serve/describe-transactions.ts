@@ -8,7 +8,7 @@ import { service } from '../service.ts';
 import { stateNames } from './list-transactions.ts';
 
 /** Placeholder fields for an error entry. */
-const NOTHING = {
+const EMPTY = {
   ...{ transactionState: '', transactionTimeoutMs: 0, transactionStartTimeMs: -1, topics: [] },
   ...{ producerId: -1, producerEpoch: -1 },
 };
@@ -24,11 +24,11 @@ export const serveDescribeTransactions = service(describeTransactions, function*
   const transactionStates = transactionalIds.map((transactionalId, index): State => {
     const result = results[index];
     if (result?.ok === true && !listed.ok)
-      return { ...NOTHING, errorCode: coordinatorErrorOf(listed.fault.code), transactionalId };
+      return { ...EMPTY, errorCode: coordinatorErrorOf(listed.fault.code), transactionalId };
     if (result?.ok === true) return stateOf(result.value, names);
-    if (transactionalId === '') return { ...NOTHING, errorCode: errors.INVALID_REQUEST, transactionalId };
+    if (transactionalId === '') return { ...EMPTY, errorCode: errors.INVALID_REQUEST, transactionalId };
     const errorCode = result === undefined ? errors.UNKNOWN_SERVER_ERROR : coordinatorErrorOf(result.fault.code);
-    return { ...NOTHING, errorCode, transactionalId };
+    return { ...EMPTY, errorCode, transactionalId };
   });
   return { transactionStates };
 });

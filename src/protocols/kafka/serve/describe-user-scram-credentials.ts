@@ -6,11 +6,11 @@ import { known } from '../service.ts';
 
 export const serveDescribeUserScramCredentials = known(describeUserScramCredentials, ({ users }) => {
   const names = (users ?? []).map(({ name }) => name);
-  const twice = namedTwice(names);
+  const duplicates = namedTwice(names);
   const results = [...new Set(names)].map((user) => ({
     user,
-    errorCode: twice.has(user) ? errors.DUPLICATE_RESOURCE : errors.RESOURCE_NOT_FOUND,
-    errorMessage: twice.has(user) ? 'duplicate user in the request' : 'the user has no SCRAM credentials',
+    errorCode: duplicates.has(user) ? errors.DUPLICATE_RESOURCE : errors.RESOURCE_NOT_FOUND,
+    errorMessage: duplicates.has(user) ? 'duplicate user in the request' : 'the user has no SCRAM credentials',
     credentialInfos: [],
   }));
   return { errorCode: errors.NONE, results };

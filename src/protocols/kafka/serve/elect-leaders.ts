@@ -6,7 +6,7 @@ import { errorOf, errors } from '../faults.ts';
 import { lookUp } from '../look-up.ts';
 import { service } from '../service.ts';
 
-type Answer = ElectLeadersResponse['replicaElectionResults'][number]['partitionResult'][number];
+type ResponseEntry = ElectLeadersResponse['replicaElectionResults'][number]['partitionResult'][number];
 
 /** Election types: preferred and unclean. */
 const ELECTIONS: readonly number[] = [0, 1];
@@ -23,14 +23,14 @@ export const serveElectLeaders = service(electLeaders, function* ({ electionType
     topic,
     partitionResult: partitions.map((partition) =>
       isKnown
-        ? judge(partition, topics.get(topic))
+        ? validate(partition, topics.get(topic))
         : refused(partition, errors.INVALID_REQUEST, `ElectionType must be 0 or 1, got ${electionType}`),
     ),
   }));
   return { errorCode, replicaElectionResults };
 });
 
-function judge(partition: number, topic: Result<Topic> | undefined): Answer {
+function validate(partition: number, topic: Result<Topic> | undefined): ResponseEntry {
   if (topic === undefined) return refused(partition, errors.UNKNOWN_SERVER_ERROR, null);
   if (!topic.ok) return refused(partition, errorOf(topic.fault.code), topic.fault.message);
   const { name, partitions } = topic.value;
@@ -39,6 +39,6 @@ function judge(partition: number, topic: Result<Topic> | undefined): Answer {
   return refused(partition, errors.ELECTION_NOT_NEEDED, 'the only replica is already the leader');
 }
 
-function refused(partitionId: number, errorCode: number, errorMessage: string | null): Answer {
+function refused(partitionId: number, errorCode: number, errorMessage: string | null): ResponseEntry {
   return { partitionId, errorCode, errorMessage };
 }

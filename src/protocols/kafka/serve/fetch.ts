@@ -10,9 +10,9 @@ import { type ErrorCode, errorOf, errors } from '../faults.ts';
 import type { KafkaFetchSession, Wanted } from '../fetch-session.ts';
 import { type Peer, service } from '../service.ts';
 
-type Answer = FetchResponse['responses'][number]['partitions'][number];
+type ResponseEntry = FetchResponse['responses'][number]['partitions'][number];
 type Part = FetchReply['parts'][number];
-type Given = Answer & {
+type PartitionResponse = ResponseEntry & {
   readonly records: Uint8Array[];
   abort(producerId: number, firstOffset: number): void;
 };
@@ -22,42 +22,40 @@ const ERROR_SINCE = 7;
 const READ_COMMITTED = 1;
 
 export const serveFetch = service(fetch, function* (request, peer, version) {
-  const { follower } = peer;
+  const { follower: session } = peer;
   const refuse = (code: ErrorCode): FetchResponse => refuseAll(code, request, version);
   const byId = version >= FIRST_BY_ID;
   // Only a follower broker may send a replica id, and there are no followers.
   if (request.replicaId >= 0 || request.replicaState.replicaId >= 0) return refuse(errors.CLUSTER_AUTHORIZATION_FAILED);
-  const taken = follower.take(request, byId);
+  const taken = session.take(request, byId);
   if (taken !== 'whole' && taken !== 'changes') return refuse(taken);
   const whole = taken === 'whole';
-  const { refused, parted } = yield* prepare(peer, byId);
+  const { refused, parted: diverged } = yield* prepare(peer, byId);
   // A request that closes a session has no partitions but the usual max wait. Respond at once: Java's close() blocks on
   // it.
-  const limits = limitsOf(request, refused.size + parted.size > 0 || follower.wantsNothing);
-  const [reply] = yield [
-    follower.request({ ...limits, uncommitted: request.isolationLevel !== READ_COMMITTED }, whole),
-  ];
+  const limits = limitsOf(request, refused.size + diverged.size > 0 || session.wantsNothing);
+  const [reply] = yield [session.request({ ...limits, uncommitted: request.isolationLevel !== READ_COMMITTED }, whole)];
   const fetched = resultOf<'fetch'>('fetch', reply);
   if (!fetched.ok) {
-    const close = follower.lost();
+    const close = session.lost();
     if (close !== undefined) yield [close];
     return refuse(errorOf(fetched.fault.code));
   }
-  if (fetched.value.throttleMs !== undefined) return throttled(fetched.value, follower, whole);
-  const answers = new Answers(peer, byId, request.isolationLevel === READ_COMMITTED);
-  for (const [one, error] of refused) answers.refuse(one, error);
-  for (const [one, endOffset] of parted) answers.diverge(one, endOffset);
-  const ends = yield* divergingEnds(follower, fetched.value.parts);
-  for (const part of fetched.value.parts) answers.give(part, ends);
-  if (whole) for (const one of follower.wanted) answers.mention(one);
-  follower.answered(fetched.value);
-  return { errorCode: errors.NONE, sessionId: follower.session, responses: answers.responses };
+  if (fetched.value.throttleMs !== undefined) return throttled(fetched.value, session, whole);
+  const responses = new ResponseBuilder(peer, byId, request.isolationLevel === READ_COMMITTED);
+  for (const [entry, error] of refused) responses.refuse(entry, error);
+  for (const [entry, endOffset] of diverged) responses.diverge(entry, endOffset);
+  const ends = yield* divergingEnds(session, fetched.value.parts);
+  for (const part of fetched.value.parts) responses.give(part, ends);
+  if (whole) for (const entry of session.wanted) responses.mention(entry);
+  session.answered(fetched.value);
+  return { errorCode: errors.NONE, sessionId: session.session, responses: responses.responses };
 });
 
 /** A throttled client gets an empty response and no new session (KIP-219), so it repeats the same request. */
-function throttled(reply: FetchReply, follower: KafkaFetchSession, whole: boolean): FetchResponse {
-  follower.answered(reply);
-  const sessionId = whole ? 0 : follower.session;
+function throttled(reply: FetchReply, session: KafkaFetchSession, whole: boolean): FetchResponse {
+  session.answered(reply);
+  const sessionId = whole ? 0 : session.session;
   return { throttleTimeMs: reply.throttleMs ?? 0, errorCode: errors.NONE, sessionId, responses: [] };
 }
 
@@ -65,18 +63,18 @@ function throttled(reply: FetchReply, follower: KafkaFetchSession, whole: boolea
  * Finds the log end offset of partitions fetched past their end with a LastFetchedEpoch. The client's log has diverged,
  * and the response tells it where (KIP-595).
  */
-function* divergingEnds(follower: KafkaFetchSession, parts: readonly Part[]): Serving<ReadonlyMap<Wanted, Offset>> {
+function* divergingEnds(session: KafkaFetchSession, parts: readonly Part[]): Serving<ReadonlyMap<Wanted, Offset>> {
   const ends = new Map<Wanted, Offset>();
   const beyond = parts.filter(
-    (part) => part.fault?.code === 'OFFSET_OUT_OF_RANGE' && (follower.at(part)?.lastFetchedEpoch ?? -1) >= 0,
+    (part) => part.fault?.code === 'OFFSET_OUT_OF_RANGE' && (session.at(part)?.lastFetchedEpoch ?? -1) >= 0,
   );
   if (beyond.length === 0) return ends;
-  const asked = beyond.map(({ topic, partition }) => ({ topic, partition, at: 'end' as const }));
-  const found = yield* ask<'offsets'>({ call: 'offsets', parts: asked, uncommitted: true });
+  const requested = beyond.map(({ topic, partition }) => ({ topic, partition, at: 'end' as const }));
+  const found = yield* ask<'offsets'>({ call: 'offsets', parts: requested, uncommitted: true });
   if (!found.ok) return ends;
   for (const part of found.value.parts) {
-    const one = follower.at(part);
-    if (one !== undefined && !('fault' in part) && one.offset > part.offset) ends.set(one, part.offset);
+    const entry = session.at(part);
+    if (entry !== undefined && !('fault' in part) && entry.offset > part.offset) ends.set(entry, part.offset);
   }
   return ends;
 }
@@ -108,40 +106,40 @@ interface Prepared {
 }
 
 /** Resolves topics and excludes invalid or diverged partitions from the fetch. */
-function* prepare({ follower, topics }: Peer, byId: boolean): Serving<Prepared> {
+function* prepare({ follower: session, topics }: Peer, byId: boolean): Serving<Prepared> {
   const refused = new Map<Wanted, ErrorCode>();
-  const unfound = follower.unfound();
+  const unresolved = session.unfound();
   const found = yield* topics.locateLed(
-    unfound.map(({ topic }) => topic),
+    unresolved.map(({ topic }) => topic),
     byId,
   );
-  unfound.forEach((one, index) => {
+  unresolved.forEach((entry, index) => {
     const topic = found[index];
     if (topic?.ok === true) {
-      one.number = topic.value.id;
-      one.epoch = topic.value.epoch;
-    } else if (topic !== undefined) refused.set(one, errorIn(topics, topic.fault, one, byId));
+      entry.number = topic.value.id;
+      entry.epoch = topic.value.epoch;
+    } else if (topic !== undefined) refused.set(entry, errorIn(topics, topic.fault, entry, byId));
   });
   const older: Wanted[] = [];
-  for (const one of follower.unsettled) {
-    if (refused.has(one)) continue;
-    const wrong = judge(one);
-    if (wrong !== null) refused.set(one, wrong);
-    else if (one.lastFetchedEpoch >= 0 && one.lastFetchedEpoch < one.epoch) older.push(one);
+  for (const entry of session.unsettled) {
+    if (refused.has(entry)) continue;
+    const error = validate(entry);
+    if (error !== null) refused.set(entry, error);
+    else if (entry.lastFetchedEpoch >= 0 && entry.lastFetchedEpoch < entry.epoch) older.push(entry);
   }
-  const parted = new Map<Wanted, Offset>();
-  const begins = older.length === 0 ? [] : yield* beginsOf(older);
+  const diverged = new Map<Wanted, Offset>();
+  const begins = older.length === 0 ? [] : yield* logStartOffsets(older);
   begins.forEach((begin, index) => {
-    const one = older[index];
-    if (one === undefined) return;
-    if (!begin.ok) refused.set(one, errorIn(topics, begin.fault, one, byId));
-    else if (begin.value < one.offset) parted.set(one, begin.value);
+    const entry = older[index];
+    if (entry === undefined) return;
+    if (!begin.ok) refused.set(entry, errorIn(topics, begin.fault, entry, byId));
+    else if (begin.value < entry.offset) diverged.set(entry, begin.value);
   });
-  for (const one of [...refused.keys(), ...parted.keys()]) follower.refuse(one);
-  return { refused, parted };
+  for (const entry of [...refused.keys(), ...diverged.keys()]) session.refuse(entry);
+  return { refused, parted: diverged };
 }
 
-function* beginsOf(all: readonly Wanted[]): Serving<readonly Result<Offset>[]> {
+function* logStartOffsets(all: readonly Wanted[]): Serving<readonly Result<Offset>[]> {
   const parts = all.flatMap(({ place }) => (place === undefined ? [] : [{ ...place, at: 'begin' as const }]));
   const found = yield* ask<'offsets'>({ call: 'offsets', parts });
   if (!found.ok) return all.map(() => found);
@@ -149,83 +147,85 @@ function* beginsOf(all: readonly Wanted[]): Serving<readonly Result<Offset>[]> {
 }
 
 /** The Java consumer throws on a partition-level REQUEST_TIMED_OUT, so a timeout maps to a code that it retries. */
-function errorIn(topics: Peer['topics'], why: Fault, { topic }: Wanted, byId: boolean): ErrorCode {
-  return why.code === 'TIMED_OUT' ? errors.KAFKA_STORAGE_ERROR : topics.errorOf(why, topic, byId);
+function errorIn(topics: Peer['topics'], cause: Fault, { topic }: Wanted, byId: boolean): ErrorCode {
+  return cause.code === 'TIMED_OUT' ? errors.KAFKA_STORAGE_ERROR : topics.errorOf(cause, topic, byId);
 }
 
-function judge({ offset, partition, leaderEpoch, lastFetchedEpoch, epoch }: Wanted): ErrorCode | null {
+function validate({ offset, partition, leaderEpoch, lastFetchedEpoch, epoch }: Wanted): ErrorCode | null {
   if (partition < 0) return errors.UNKNOWN_TOPIC_OR_PARTITION;
-  const wrong = judgeEpoch(leaderEpoch, epoch);
-  if (wrong !== null) return wrong;
+  const error = judgeEpoch(leaderEpoch, epoch);
+  if (error !== null) return error;
   // This log has never held records of a later epoch.
   if (lastFetchedEpoch > epoch) return errors.OFFSET_OUT_OF_RANGE;
   return offset < 0 ? errors.OFFSET_OUT_OF_RANGE : null;
 }
 
 /** Builds a Fetch response with one entry per partition, in order of first appearance. */
-class Answers {
-  readonly responses: { topic: string; topicId: string; partitions: Answer[] }[] = [];
-  readonly #byTopic = new Map<string, Answer[]>();
-  readonly #given = new Map<Wanted, Given>();
-  readonly #follower: KafkaFetchSession;
+class ResponseBuilder {
+  readonly responses: { topic: string; topicId: string; partitions: ResponseEntry[] }[] = [];
+  readonly #byTopic = new Map<string, ResponseEntry[]>();
+  readonly #given = new Map<Wanted, PartitionResponse>();
+  readonly #session: KafkaFetchSession;
   readonly #peer: Peer;
   readonly #byId: boolean;
   readonly #committed: boolean;
 
   constructor(peer: Peer, byId: boolean, committed: boolean) {
     this.#peer = peer;
-    this.#follower = peer.follower;
+    this.#session = peer.follower;
     this.#byId = byId;
     this.#committed = committed;
   }
 
-  refuse(one: Wanted, errorCode: number): void {
-    this.#add(one, { errorCode, highWatermark: -1, logStartOffset: -1 });
+  refuse(entry: Wanted, errorCode: number): void {
+    this.#add(entry, { errorCode, highWatermark: -1, logStartOffset: -1 });
   }
 
   /** @param ends end offsets of the diverged partitions. */
   give(part: Part, ends: ReadonlyMap<Wanted, Offset>): void {
-    const one = this.#follower.at(part);
-    if (one === undefined) return;
-    const endOffset = ends.get(one);
-    if (endOffset !== undefined) this.diverge(one, endOffset);
-    else if (part.fault !== undefined) this.#fail(one, part.fault);
+    const entry = this.#session.at(part);
+    if (entry === undefined) return;
+    const endOffset = ends.get(entry);
+    if (endOffset !== undefined) this.diverge(entry, endOffset);
+    else if (part.fault !== undefined) this.#fail(entry, part.fault);
     else {
-      const answer = this.#given.get(one) ?? this.#begin(one, part);
-      if (part.bytes.length > 0) answer.records.push(part.bytes);
-      for (const [producerId, firstOffset] of part.aborted ?? []) answer.abort(producerId, firstOffset);
+      const response = this.#given.get(entry) ?? this.#begin(entry, part);
+      if (part.bytes.length > 0) response.records.push(part.bytes);
+      for (const [producerId, firstOffset] of part.aborted ?? []) response.abort(producerId, firstOffset);
     }
   }
 
   /** Adds an empty entry with unknown offsets, unless the partition already has an entry. */
-  mention(one: Wanted): void {
-    if (!this.#given.has(one)) this.#add(one, { errorCode: errors.NONE, highWatermark: -1, logStartOffset: -1 });
+  mention(entry: Wanted): void {
+    if (!this.#given.has(entry)) this.#add(entry, { errorCode: errors.NONE, highWatermark: -1, logStartOffset: -1 });
   }
 
-  #fail(one: Wanted, why: Fault): void {
-    if (this.#given.has(one)) return;
-    this.refuse(one, errorIn(this.#peer.topics, why, one, this.#byId));
+  #fail(entry: Wanted, cause: Fault): void {
+    if (this.#given.has(entry)) return;
+    this.refuse(entry, errorIn(this.#peer.topics, cause, entry, this.#byId));
   }
 
-  diverge(one: Wanted, endOffset: Offset): void {
-    const divergingEpoch = { epoch: one.lastFetchedEpoch, endOffset };
-    this.#add(one, { errorCode: errors.NONE, highWatermark: endOffset, logStartOffset: -1, divergingEpoch });
+  diverge(entry: Wanted, endOffset: Offset): void {
+    const divergingEpoch = { epoch: entry.lastFetchedEpoch, endOffset };
+    this.#add(entry, { errorCode: errors.NONE, highWatermark: endOffset, logStartOffset: -1, divergingEpoch });
   }
 
-  #begin(one: Wanted, { begin, end, stable = end }: Part) {
-    const told = { errorCode: errors.NONE, highWatermark: end, logStartOffset: begin };
-    return this.#add(one, told, stable);
+  #begin(entry: Wanted, { begin, end, stable = end }: Part) {
+    const reported = { errorCode: errors.NONE, highWatermark: end, logStartOffset: begin };
+    return this.#add(entry, reported, stable);
   }
 
   #add(
-    one: Wanted,
-    told: Pick<Answer, 'errorCode' | 'highWatermark' | 'divergingEpoch'> & { readonly logStartOffset: number },
-    lastStableOffset = told.highWatermark,
+    entry: Wanted,
+    reported: Pick<ResponseEntry, 'errorCode' | 'highWatermark' | 'divergingEpoch'> & {
+      readonly logStartOffset: number;
+    },
+    lastStableOffset = reported.highWatermark,
   ) {
     const aborted: { readonly producerId: number; readonly firstOffset: number }[] = [];
-    const answer = {
-      partitionIndex: one.partition,
-      ...told,
+    const response = {
+      partitionIndex: entry.partition,
+      ...reported,
       lastStableOffset,
       abortedTransactions: this.#committed ? aborted : null,
       records: [] as Uint8Array[],
@@ -235,16 +235,16 @@ class Answers {
         if (!isKnown) aborted.push({ producerId, firstOffset });
       },
     };
-    this.#given.set(one, answer);
-    this.#partitionsOf(one).push(answer);
-    return answer;
+    this.#given.set(entry, response);
+    this.#partitionsOf(entry).push(response);
+    return response;
   }
 
-  #partitionsOf({ topic: { name, id: topicId } }: Wanted): Answer[] {
+  #partitionsOf({ topic: { name, id: topicId } }: Wanted): ResponseEntry[] {
     const key = `${name}/${topicId}`;
     const known = this.#byTopic.get(key);
     if (known !== undefined) return known;
-    const partitions: Answer[] = [];
+    const partitions: ResponseEntry[] = [];
     this.#byTopic.set(key, partitions);
     this.responses.push({ topic: name, topicId, partitions });
     return partitions;

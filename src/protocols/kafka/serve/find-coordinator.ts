@@ -21,7 +21,7 @@ function find(key: string, type: number, { broker: { node, host, port } }: Peer)
     const errorMessage = 'the key must be a group id or a non-empty transactional id';
     return { ...NOWHERE, errorCode: errors.INVALID_REQUEST, errorMessage };
   }
-  const wrong = checkGroup(key);
-  if (wrong !== null) return { ...NOWHERE, errorCode: errors.INVALID_GROUP_ID, errorMessage: wrong.message };
+  const error = checkGroup(key);
+  if (error !== null) return { ...NOWHERE, errorCode: errors.INVALID_GROUP_ID, errorMessage: error.message };
   return { nodeId: node, host, port, errorCode: errors.NONE, errorMessage: null };
 }

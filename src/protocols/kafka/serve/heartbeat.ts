@@ -8,8 +8,8 @@ import { service } from '../service.ts';
 
 export const serveHeartbeat = service(heartbeat, function* (request) {
   const { groupId: group, memberId: member, generationId: generation, groupInstanceId } = request;
-  const wrong = checkGroup(group);
-  if (wrong !== null) return { errorCode: coordinatorErrorOf(wrong.code) };
+  const error = checkGroup(group);
+  if (error !== null) return { errorCode: coordinatorErrorOf(error.code) };
   const kept = yield* ask<'keepAlive'>({ call: 'keepAlive', group, member, generation, ...named(groupInstanceId) });
   return { errorCode: kept.ok ? errors.NONE : coordinatorErrorOf(kept.fault.code) };
 });

@@ -16,10 +16,11 @@ export const serveInitProducerId = service(initProducerId, function* (request, _
   const before = { producer, epoch: request.producerEpoch };
   if (before.producer < 0 !== before.epoch < 0) return refuse(errors.INVALID_REQUEST);
   if (transaction !== null) return yield* open({ call: 'openProducer', transaction, timeoutMs, before }, version);
-  const made = yield* ask<'producer'>({ call: 'producer' });
+  const result = yield* ask<'producer'>({ call: 'producer' });
   // An idempotent producer has no coordinator to rediscover, and older clients treat leader errors here as fatal.
-  if (!made.ok) return refuse(made.fault.retryable ? errors.COORDINATOR_LOAD_IN_PROGRESS : errorOf(made.fault.code));
-  return { errorCode: errors.NONE, producerId: made.value.producerId, producerEpoch: made.value.epoch };
+  if (!result.ok)
+    return refuse(result.fault.retryable ? errors.COORDINATOR_LOAD_IN_PROGRESS : errorOf(result.fault.code));
+  return { errorCode: errors.NONE, producerId: result.value.producerId, producerEpoch: result.value.epoch };
 });
 
 function* open(request: OpenProducerRequest, version: number) {

@@ -15,8 +15,8 @@ const SKIPS_SINCE = 9;
 const NO_PROTOCOL_SINCE = 7;
 
 export const serveJoinGroup = service(joinGroup, function* (request, _peer, version) {
-  const wrong = checkGroup(request.groupId);
-  if (wrong !== null) return refused(request, wrong, version);
+  const error = checkGroup(request.groupId);
+  if (error !== null) return refused(request, error, version);
   const { groupId: group, memberId: member, protocolType, sessionTimeoutMs: sessionMs, rebalanceTimeoutMs } = request;
   const protocols = request.protocols.map(({ name, metadata }) => ({
     name,
@@ -49,7 +49,7 @@ export const serveJoinGroup = service(joinGroup, function* (request, _peer, vers
   };
 });
 
-function refused({ memberId }: Pick<JoinGroupRequest, 'memberId'>, why: Fault, version: number): JoinGroupResponse {
+function refused({ memberId }: Pick<JoinGroupRequest, 'memberId'>, cause: Fault, version: number): JoinGroupResponse {
   const protocolName = version >= NO_PROTOCOL_SINCE ? null : '';
-  return { errorCode: movedErrorOf(why.code), generationId: -1, protocolName, leader: '', memberId, members: [] };
+  return { errorCode: movedErrorOf(cause.code), generationId: -1, protocolName, leader: '', memberId, members: [] };
 }

@@ -11,28 +11,28 @@ const SEVERAL_SINCE = 3;
 
 export const serveLeaveGroup = service(leaveGroup, function* (request, _peer, version) {
   const { groupId: group, memberId } = request;
-  const wrong = checkGroup(group);
-  if (wrong !== null) return { errorCode: coordinatorErrorOf(wrong.code), members: [] };
+  const error = checkGroup(group);
+  if (error !== null) return { errorCode: coordinatorErrorOf(error.code), members: [] };
   const several = version >= SEVERAL_SINCE;
   const members = several
     ? request.members.map((each) => ({ member: each.memberId, ...named(each.groupInstanceId) }))
     : [{ member: memberId }];
   const left = yield* ask<'leaveGroup'>({ call: 'leaveGroup', group, members });
   if (!left.ok) return refused(left.fault, several ? request.members : []);
-  const answers = left.value.members.map(({ member, instance, fault }) => ({
+  const responses = left.value.members.map(({ member, instance, fault }) => ({
     memberId: member,
     groupInstanceId: instance ?? null,
     errorCode: fault === undefined ? errors.NONE : coordinatorErrorOf(fault.code),
   }));
   return several
-    ? { errorCode: errors.NONE, members: answers }
-    : { errorCode: answers[0]?.errorCode ?? errors.NONE, members: [] };
+    ? { errorCode: errors.NONE, members: responses }
+    : { errorCode: responses[0]?.errorCode ?? errors.NONE, members: [] };
 });
 
 /** An unknown group yields UNKNOWN_MEMBER_ID for each member. Other faults become the top-level error. */
-function refused(why: Fault, members: LeaveGroupRequest['members']): LeaveGroupResponse {
-  const errorCode = coordinatorErrorOf(why.code);
-  if (why.code !== 'UNKNOWN_MEMBER' || members.length === 0) return { errorCode, members: [] };
-  const answers = members.map(({ memberId, groupInstanceId }) => ({ memberId, groupInstanceId, errorCode }));
-  return { errorCode: errors.NONE, members: answers };
+function refused(cause: Fault, members: LeaveGroupRequest['members']): LeaveGroupResponse {
+  const errorCode = coordinatorErrorOf(cause.code);
+  if (cause.code !== 'UNKNOWN_MEMBER' || members.length === 0) return { errorCode, members: [] };
+  const responses = members.map(({ memberId, groupInstanceId }) => ({ memberId, groupInstanceId, errorCode }));
+  return { errorCode: errors.NONE, members: responses };
 }

@@ -15,8 +15,8 @@ import type { Led } from '../topic-names.ts';
 
 const READ_COMMITTED = 1;
 
-type Answer = ListOffsetsResponse['topics'][number]['partitions'][number];
-type Asked = ListOffsetsRequest['topics'][number]['partitions'][number];
+type ResponseEntry = ListOffsetsResponse['topics'][number]['partitions'][number];
+type RequestEntry = ListOffsetsRequest['topics'][number]['partitions'][number];
 
 const NEWEST = -3;
 
@@ -38,29 +38,29 @@ export const serveListOffsets = service(listOffsets, function* (request, peer, v
   const named = request.topics.map(({ name }) => ({ name, id: '' }));
   const found = yield* peer.topics.locateLed(named, false);
   const lookUps = new LookUps(peer, request.isolationLevel !== READ_COMMITTED);
-  const asked = request.topics.flatMap(({ name, partitions }, index) =>
+  const requested = request.topics.flatMap(({ name, partitions }, index) =>
     partitions.map((one) => ({ name, topic: found[index], one, key: `${name}/${one.partitionIndex}` })),
   );
-  const twice = namedTwice(asked.map(({ key }) => key));
-  const answers = new Map<string, Answer[]>(request.topics.map(({ name }) => [name, []]));
-  for (const { name, topic, one, key } of firsts(asked, (each) => each.key)) {
-    const partitions = answers.get(name) ?? [];
-    if (twice.has(key)) partitions.push(failure(one, errors.INVALID_REQUEST));
+  const duplicates = namedTwice(requested.map(({ key }) => key));
+  const responses = new Map<string, ResponseEntry[]>(request.topics.map(({ name }) => [name, []]));
+  for (const { name, topic, one, key } of firsts(requested, (each) => each.key)) {
+    const partitions = responses.get(name) ?? [];
+    if (duplicates.has(key)) partitions.push(failure(one, errors.INVALID_REQUEST));
     else if (topic?.ok === true) lookUps.add(name, topic.value, one, version, partitions);
     else if (topic === undefined) partitions.push(failure(one, errors.UNKNOWN_SERVER_ERROR));
     else partitions.push(failure(one, peer.topics.errorOf(topic.fault, { name, id: '' }, false)));
   }
   yield* lookUps.run();
-  return { topics: [...answers].map(([name, partitions]) => ({ name, partitions })) };
+  return { topics: [...responses].map(([name, partitions]) => ({ name, partitions })) };
 });
 
 type Part = OffsetsRequest['parts'][number];
 
 interface Open {
   readonly name: string;
-  readonly asked: Asked;
+  readonly asked: RequestEntry;
   readonly epoch: Epoch;
-  readonly answers: Answer[];
+  readonly answers: ResponseEntry[];
   readonly at: number;
 }
 
@@ -69,41 +69,50 @@ class LookUps {
   readonly #peer: Peer;
   readonly #uncommitted: boolean;
   readonly #parts: Part[] = [];
-  readonly #open: Open[] = [];
+  readonly #pending: Open[] = [];
 
   constructor(peer: Peer, uncommitted: boolean) {
     this.#peer = peer;
     this.#uncommitted = uncommitted;
   }
 
-  add(name: string, { id: topic, epoch }: Led, asked: Asked, version: number, answers: Answer[]): void {
-    const at = atOf(asked.timestamp, version);
-    const wrong = judge(asked, epoch, at);
-    if (wrong !== null) answers.push(failure(asked, wrong));
-    else if (at === 'tiered') answers.push(nowhere(asked));
+  add(
+    name: string,
+    { id: topic, epoch }: Led,
+    requested: RequestEntry,
+    version: number,
+    responses: ResponseEntry[],
+  ): void {
+    const at = atOf(requested.timestamp, version);
+    const error = validate(requested, epoch, at);
+    if (error !== null) responses.push(failure(requested, error));
+    else if (at === 'tiered') responses.push(nowhere(requested));
     else if (at !== undefined) {
-      this.#open.push({ name, asked, epoch, answers, at: answers.length });
-      answers.push(failure(asked, errors.UNKNOWN_SERVER_ERROR));
-      this.#parts.push({ topic, partition: asked.partitionIndex as PartitionIndex, at });
+      this.#pending.push({ name, asked: requested, epoch, answers: responses, at: responses.length });
+      responses.push(failure(requested, errors.UNKNOWN_SERVER_ERROR));
+      this.#parts.push({ topic, partition: requested.partitionIndex as PartitionIndex, at });
     }
   }
 
   *run(): Serving<void> {
     if (this.#parts.length === 0) return;
     const found = yield* ask<'offsets'>({ call: 'offsets', parts: this.#parts, uncommitted: this.#uncommitted });
-    this.#open.forEach((open, index) => {
+    this.#pending.forEach((open, index) => {
       const part = found.ok ? found.value.parts[index] : { fault: found.fault };
       if (part !== undefined) open.answers[open.at] = this.#answer(open, part);
     });
   }
 
-  #answer({ name, asked, epoch }: Open, part: OffsetsReply['parts'][number] | { readonly fault: Fault }): Answer {
-    if ('fault' in part) return failure(asked, this.#peer.topics.errorOf(part.fault, { name, id: '' }, false));
+  #answer(
+    { name, asked: requested, epoch }: Open,
+    part: OffsetsReply['parts'][number] | { readonly fault: Fault },
+  ): ResponseEntry {
+    if ('fault' in part) return failure(requested, this.#peer.topics.errorOf(part.fault, { name, id: '' }, false));
     // No record is at or after the timestamp, or the log is empty.
-    if ((asked.timestamp >= 0 || asked.timestamp === NEWEST) && part.timestamp < 0) return nowhere(asked);
+    if ((requested.timestamp >= 0 || requested.timestamp === NEWEST) && part.timestamp < 0) return nowhere(requested);
     const { timestamp, offset } = part;
     return {
-      partitionIndex: asked.partitionIndex,
+      partitionIndex: requested.partitionIndex,
       errorCode: errors.NONE,
       timestamp,
       offset,
@@ -118,15 +127,19 @@ function atOf(timestamp: number, version: number): At | undefined {
   return special !== undefined && version >= special.since ? special.at : undefined;
 }
 
-function judge({ partitionIndex, currentLeaderEpoch }: Asked, epoch: Epoch, at: At | undefined): ErrorCode | null {
+function validate(
+  { partitionIndex, currentLeaderEpoch }: RequestEntry,
+  epoch: Epoch,
+  at: At | undefined,
+): ErrorCode | null {
   if (partitionIndex < 0) return errors.UNKNOWN_TOPIC_OR_PARTITION;
   return judgeEpoch(currentLeaderEpoch, epoch) ?? (at === undefined ? errors.UNSUPPORTED_VERSION : null);
 }
 
-function failure({ partitionIndex }: Asked, errorCode: number): Answer {
+function failure({ partitionIndex }: RequestEntry, errorCode: number): ResponseEntry {
   return { partitionIndex, errorCode, timestamp: -1, offset: -1 };
 }
 
-function nowhere(asked: Asked): Answer {
-  return failure(asked, errors.NONE);
+function nowhere(requested: RequestEntry): ResponseEntry {
+  return failure(requested, errors.NONE);
 }

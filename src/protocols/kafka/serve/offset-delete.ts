@@ -11,8 +11,8 @@ import { service } from '../service.ts';
 
 export const serveOffsetDelete = service(offsetDelete, function* (request, peer) {
   const { groupId: group } = request;
-  const wrong = checkGroup(group);
-  if (wrong !== null) return refused(wrong);
+  const error = checkGroup(group);
+  if (error !== null) return refused(error);
   const found = yield* peer.topics.locate(
     request.topics.map(({ name }) => ({ name, id: NO_UUID })),
     false,
@@ -32,13 +32,13 @@ export const serveOffsetDelete = service(offsetDelete, function* (request, peer)
     partitions: partitions.map(({ partitionIndex }) => {
       const known = found[index]?.ok === true && partitionIndex >= 0;
       if (!known) return { partitionIndex, errorCode: errors.UNKNOWN_TOPIC_OR_PARTITION };
-      const why = dropped.value.parts[next++]?.fault;
-      return { partitionIndex, errorCode: why === undefined ? errors.NONE : coordinatorErrorOf(why.code) };
+      const cause = dropped.value.parts[next++]?.fault;
+      return { partitionIndex, errorCode: cause === undefined ? errors.NONE : coordinatorErrorOf(cause.code) };
     }),
   }));
   return { errorCode: errors.NONE, topics };
 });
 
-function refused(why: Fault): OffsetDeleteResponse {
-  return { errorCode: coordinatorErrorOf(why.code), topics: [] };
+function refused(cause: Fault): OffsetDeleteResponse {
+  return { errorCode: coordinatorErrorOf(cause.code), topics: [] };
 }

@@ -20,19 +20,19 @@ const BY_ID_SINCE = 10;
 
 type Group = OffsetFetchRequest['groups'][number];
 type Topic = NonNullable<Group['topics']>[number];
-type GroupAnswer = NonNullable<OffsetFetchResponse['groups']>[number];
-type TopicAnswer = GroupAnswer['topics'][number];
-type PartitionAnswer = TopicAnswer['partitions'][number];
+type GroupResponse = NonNullable<OffsetFetchResponse['groups']>[number];
+type TopicResponse = GroupResponse['topics'][number];
+type PartitionResponse = TopicResponse['partitions'][number];
 type Committed = CommittedReply['parts'][number];
 
 export const serveOffsetFetch = service(offsetFetch, function* (request, peer, version) {
   const groups = version >= SEVERAL_SINCE ? request.groups : [single(request)];
-  const answers = yield* fetchAll(groups, peer, request.requireStable, version >= BY_ID_SINCE);
-  if (version >= SEVERAL_SINCE) return { groups: answers };
-  const [answer] = answers;
-  const { errorCode = errors.NONE } = answer ?? {};
+  const responses = yield* fetchAll(groups, peer, request.requireStable, version >= BY_ID_SINCE);
+  if (version >= SEVERAL_SINCE) return { groups: responses };
+  const [response] = responses;
+  const { errorCode = errors.NONE } = response ?? {};
   if (version < ERROR_SINCE && errorCode !== errors.NONE) return { topics: refuseEach(request, errorCode) };
-  const topics = answer?.topics.map(({ name = '', partitions }) => ({ name, partitions })) ?? [];
+  const topics = response?.topics.map(({ name = '', partitions }) => ({ name, partitions })) ?? [];
   return { topics, errorCode };
 });
 
@@ -50,7 +50,7 @@ function single({ groupId, topics }: OffsetFetchRequest): Group {
   return { groupId, memberId: null, memberEpoch: -1, topics: all };
 }
 
-function* fetchAll(groups: readonly Group[], peer: Peer, stable: boolean, byId: boolean): Serving<GroupAnswer[]> {
+function* fetchAll(groups: readonly Group[], peer: Peer, stable: boolean, byId: boolean): Serving<GroupResponse[]> {
   const named = groups.flatMap(({ topics }) => topics ?? []);
   const found = yield* peer.topics.locate(
     named.map(({ name, topicId }) => ({ name, id: topicId })),
@@ -62,28 +62,28 @@ function* fetchAll(groups: readonly Group[], peer: Peer, stable: boolean, byId: 
     const result = found[index];
     if (result !== undefined) located.set(topic, result);
   });
-  const sound = groups.filter(({ groupId }) => checkGroup(groupId) === null);
-  const replies = sound.length === 0 ? [] : yield sound.map((group) => requestOf(group, located));
-  const results = new Map(sound.map((group, index) => [group, resultOf<'committed'>('committed', replies[index])]));
+  const valid = groups.filter(({ groupId }) => checkGroup(groupId) === null);
+  const replies = valid.length === 0 ? [] : yield valid.map((group) => requestOf(group, located));
+  const results = new Map(valid.map((group, index) => [group, resultOf<'committed'>('committed', replies[index])]));
   const names = groups.some(({ topics }) => topics === null) ? yield* namesOfAll() : ok(new Map<TopicId, string>());
   return groups.map((group) => {
     const { groupId, topics } = group;
     const result = results.get(group);
     if (result === undefined) return { groupId, topics: [], errorCode: errors.INVALID_GROUP_ID };
     if (!result.ok) return refused(groupId, result.fault);
-    const why = unnamed(topics, names, located);
-    if (why !== null) return refused(groupId, why);
-    const judged = result.value.parts.map((part) => ({ ...part, unstable: stable && part.unstable === true }));
-    const answers =
+    const cause = lookupError(topics, names, located);
+    if (cause !== null) return refused(groupId, cause);
+    const checked = result.value.parts.map((part) => ({ ...part, unstable: stable && part.unstable === true }));
+    const responses =
       topics === null
-        ? all(judged, names.ok ? names.value : new Map(), peer)
-        : asked(topics, located, judged, peer, byId);
-    return { groupId, topics: answers, errorCode: errors.NONE };
+        ? all(checked, names.ok ? names.value : new Map(), peer)
+        : requested(topics, located, checked, peer, byId);
+    return { groupId, topics: responses, errorCode: errors.NONE };
   });
 }
 
-function refused(groupId: string, why: Fault): GroupAnswer {
-  return { groupId, topics: [], errorCode: movedErrorOf(why.code) };
+function refused(groupId: string, cause: Fault): GroupResponse {
+  return { groupId, topics: [], errorCode: movedErrorOf(cause.code) };
 }
 
 function requestOf(group: Group, located: ReadonlyMap<Topic, Result<TopicId>>): CommittedRequest {
@@ -107,7 +107,7 @@ function* namesOfAll(): Serving<Result<ReadonlyMap<TopicId, string>>> {
 /**
  * Returns any transient topic lookup failure. Reporting "no offset" instead would make the client reset its position.
  */
-function unnamed(
+function lookupError(
   topics: Group['topics'],
   names: Result<ReadonlyMap<TopicId, string>>,
   located: ReadonlyMap<Topic, Result<TopicId>>,
@@ -118,26 +118,26 @@ function unnamed(
 }
 
 /** Builds the response for all topics, omitting those that were just deleted. */
-function all(parts: readonly Committed[], names: ReadonlyMap<TopicId, string>, { topics }: Peer): TopicAnswer[] {
-  const answers = new Map<TopicId, TopicAnswer & { readonly partitions: PartitionAnswer[] }>();
+function all(parts: readonly Committed[], names: ReadonlyMap<TopicId, string>, { topics }: Peer): TopicResponse[] {
+  const responses = new Map<TopicId, TopicResponse & { readonly partitions: PartitionResponse[] }>();
   for (const part of parts) {
     const name = names.get(part.topic);
     if (name === undefined) continue;
-    const answer = answers.get(part.topic) ?? { name, topicId: topics.ids.digitsOf(part.topic), partitions: [] };
-    answers.set(part.topic, answer);
-    answer.partitions.push(partitionOf(part.partition, part, errors.NONE));
+    const response = responses.get(part.topic) ?? { name, topicId: topics.ids.digitsOf(part.topic), partitions: [] };
+    responses.set(part.topic, response);
+    response.partitions.push(partitionOf(part.partition, part, errors.NONE));
   }
-  return [...answers.values()];
+  return [...responses.values()];
 }
 
 /** Builds the response for the requested topics, in request order. */
-function asked(
+function requested(
   topics: readonly Topic[],
   located: ReadonlyMap<Topic, Result<TopicId>>,
   parts: readonly Committed[],
   peer: Peer,
   byId: boolean,
-): TopicAnswer[] {
+): TopicResponse[] {
   let next = 0;
   return topics.map((topic) => {
     const result = located.get(topic);
@@ -153,7 +153,7 @@ function asked(
   });
 }
 
-function partitionOf(partitionIndex: number, part: Committed | undefined, errorCode: ErrorCode): PartitionAnswer {
+function partitionOf(partitionIndex: number, part: Committed | undefined, errorCode: ErrorCode): PartitionResponse {
   if (part?.unstable === true) {
     const nothing = { committedOffset: -1, committedLeaderEpoch: -1, metadata: '' };
     return { partitionIndex, ...nothing, errorCode: errors.UNSTABLE_OFFSET_COMMIT };

@@ -15,8 +15,8 @@ import { type ErrorCode, errors } from '../faults.ts';
 import { service } from '../service.ts';
 import type { Led } from '../topic-names.ts';
 
-type Asked = OffsetForLeaderEpochRequest['topics'][number]['partitions'][number];
-type Answer = OffsetForLeaderEpochResponse['topics'][number]['partitions'][number];
+type RequestEntry = OffsetForLeaderEpochRequest['topics'][number]['partitions'][number];
+type ResponseEntry = OffsetForLeaderEpochResponse['topics'][number]['partitions'][number];
 type Part = OffsetsRequest['parts'][number];
 
 export const serveOffsetForLeaderEpoch = service(offsetForLeaderEpoch, function* (request, { topics }) {
@@ -28,35 +28,37 @@ export const serveOffsetForLeaderEpoch = service(offsetForLeaderEpoch, function*
   });
   const ends = parts.length === 0 ? undefined : yield* ask<'offsets'>({ call: 'offsets', parts, uncommitted: true });
   let next = 0;
-  const answers = request.topics.map(({ topic: name, partitions }, index) => {
+  const responses = request.topics.map(({ topic: name, partitions }, index) => {
     const topic = found[index];
-    const answer = (asked: Asked): Answer => {
-      if (topic?.ok !== true) return failure(asked, errors.UNKNOWN_TOPIC_OR_PARTITION);
+    const response = (requested: RequestEntry): ResponseEntry => {
+      if (topic?.ok !== true) return failure(requested, errors.UNKNOWN_TOPIC_OR_PARTITION);
       const { epoch } = topic.value;
-      const wrong = judge(asked, epoch);
-      if (wrong !== null) return failure(asked, wrong);
+      const error = validate(requested, epoch);
+      if (error !== null) return failure(requested, error);
       const end = ends?.ok === true ? ends.value.parts[next++] : undefined;
-      if (end === undefined) return failure(asked, errors.NOT_LEADER_OR_FOLLOWER);
-      if ('fault' in end) return failure(asked, topics.errorOf(end.fault, { name, id: '' }, false));
+      if (end === undefined) return failure(requested, errors.NOT_LEADER_OR_FOLLOWER);
+      if ('fault' in end) return failure(requested, topics.errorOf(end.fault, { name, id: '' }, false));
       // An unknown epoch has no end offset.
-      const { partition, leaderEpoch } = asked;
-      if (leaderEpoch < 0 || leaderEpoch > epoch) return failure(asked, errors.NONE);
+      const { partition, leaderEpoch } = requested;
+      if (leaderEpoch < 0 || leaderEpoch > epoch) return failure(requested, errors.NONE);
       return { errorCode: errors.NONE, partition, leaderEpoch, endOffset: end.offset };
     };
-    return { topic: name, partitions: partitions.map(answer) };
+    return { topic: name, partitions: partitions.map(response) };
   });
-  return { topics: answers };
+  return { topics: responses };
 });
 
-function judge({ partition, currentLeaderEpoch }: Asked, epoch: Epoch): ErrorCode | null {
+function validate({ partition, currentLeaderEpoch }: RequestEntry, epoch: Epoch): ErrorCode | null {
   return partition < 0 ? errors.UNKNOWN_TOPIC_OR_PARTITION : judgeEpoch(currentLeaderEpoch, epoch);
 }
 
-function partOf({ id: topic, epoch }: Led, asked: Asked): Part[] {
-  if (judge(asked, epoch) !== null) return [];
-  return [{ topic, partition: asked.partition as PartitionIndex, at: asked.leaderEpoch < epoch ? 'begin' : 'end' }];
+function partOf({ id: topic, epoch }: Led, requested: RequestEntry): Part[] {
+  if (validate(requested, epoch) !== null) return [];
+  return [
+    { topic, partition: requested.partition as PartitionIndex, at: requested.leaderEpoch < epoch ? 'begin' : 'end' },
+  ];
 }
 
-function failure({ partition }: Asked, errorCode: number): Answer {
+function failure({ partition }: RequestEntry, errorCode: number): ResponseEntry {
   return { errorCode, partition, leaderEpoch: -1, endOffset: -1 };
 }

@@ -13,8 +13,8 @@ const SAYS_KIND_SINCE = 5;
 
 export const serveSyncGroup = service(syncGroup, function* (request, _peer, version) {
   const { groupId: group, memberId: member, generationId: generation, protocolType, protocolName } = request;
-  const wrong = checkGroup(group);
-  if (wrong !== null) return refused(coordinatorErrorOf(wrong.code));
+  const error = checkGroup(group);
+  if (error !== null) return refused(coordinatorErrorOf(error.code));
   if (version >= SAYS_KIND_SINCE && (protocolType === null || protocolName === null))
     return refused(errors.INCONSISTENT_GROUP_PROTOCOL);
   const synced = yield* ask<'syncGroup'>({

@@ -22,12 +22,17 @@ export const serveTxnOffsetCommit = service(txnOffsetCommit, function* (request,
   const { offsets, topics, settle } = yield* nameOffsets(request.topics, peer, version >= BY_ID_SINCE);
   const whole = checkGroup(group);
   const { generationIdOrMemberEpoch: generation, memberId: member, groupInstanceId } = request;
-  const who = { group, transaction, producer, epoch, joins: version >= JOINS_SINCE, generation, member };
+  const identity = { group, transaction, producer, epoch, joins: version >= JOINS_SINCE, generation, member };
   const committed =
     whole === null
-      ? yield* ask<'commitInTransaction'>({ call: 'commitInTransaction', ...who, offsets, ...named(groupInstanceId) })
+      ? yield* ask<'commitInTransaction'>({
+          call: 'commitInTransaction',
+          ...identity,
+          offsets,
+          ...named(groupInstanceId),
+        })
       : ({ ok: false, fault: whole } as const);
-  settle(committed, (why) => errorIn(why, version));
+  settle(committed, (cause) => errorIn(cause, version));
   return { topics };
 });
 
@@ -35,8 +40,8 @@ export const serveTxnOffsetCommit = service(txnOffsetCommit, function* (request,
  * A group coordinator returns INVALID_PRODUCER_EPOCH, never PRODUCER_FENCED. Older producers treat STALE_MEMBER_EPOCH
  * as fatal, so they get ILLEGAL_GENERATION, after which they can abort and continue.
  */
-function errorIn(why: Fault, version: number): ErrorCode {
-  if (why.code === 'STALE_MEMBER_EPOCH' && version < EPOCHS_SINCE) return errors.ILLEGAL_GENERATION;
-  if (why.code === 'TRANSACTION_ABORTABLE' && version < ABORTABLE_SINCE) return errors.INVALID_TXN_STATE;
-  return transactionError(why, false);
+function errorIn(cause: Fault, version: number): ErrorCode {
+  if (cause.code === 'STALE_MEMBER_EPOCH' && version < EPOCHS_SINCE) return errors.ILLEGAL_GENERATION;
+  if (cause.code === 'TRANSACTION_ABORTABLE' && version < ABORTABLE_SINCE) return errors.INVALID_TXN_STATE;
+  return transactionError(cause, false);
 }

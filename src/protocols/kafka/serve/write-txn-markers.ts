@@ -16,12 +16,20 @@ export const serveWriteTxnMarkers = service(writeTxnMarkers, function* (request,
     transactionVersion,
   } of request.markers) {
     const inTopics = topics.map(({ name, partitionIndexes: partitions }) => ({ name, partitions }));
-    const { named, answers } = yield* namePlaces(inTopics, peer);
+    const { named, answers: responses } = yield* namePlaces(inTopics, peer);
     const { places } = named;
     if (places.length > 0) {
       const protocol = transactionVersion >= 2 ? 2 : 1;
-      const asked = { call: 'markTransaction', producer, epoch, commit, coordinatorEpoch, protocol, places } as const;
-      const marked = yield* ask<'markTransaction'>(asked);
+      const requested = {
+        call: 'markTransaction',
+        producer,
+        epoch,
+        commit,
+        coordinatorEpoch,
+        protocol,
+        places,
+      } as const;
+      const marked = yield* ask<'markTransaction'>(requested);
       named.settle((index) => {
         const code = marked.ok ? marked.value.parts[index]?.fault : marked.fault;
         return code === undefined ? null : { code };
@@ -29,7 +37,7 @@ export const serveWriteTxnMarkers = service(writeTxnMarkers, function* (request,
     }
     markers.push({
       producerId: producer,
-      topics: answers.map(({ name, partitions }) => ({
+      topics: responses.map(({ name, partitions }) => ({
         name,
         partitions: partitions.map(({ partition, errorCode }) => ({ partitionIndex: partition, errorCode })),
       })),

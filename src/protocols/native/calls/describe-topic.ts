@@ -9,11 +9,11 @@ import { byField, faultShape, list, natural, type Shape, struct } from '../shape
 
 const offsetPair = list(natural<Offset>(), 2);
 const range: Shape<readonly [Offset, Offset]> = {
-  read(value, reading) {
-    const pair = offsetPair.read(value, reading);
+  read(value, context) {
+    const pair = offsetPair.read(value, context);
     if (pair === undefined) return undefined;
     const [first, last] = pair;
-    return first === undefined || last === undefined ? reading.refuse('expected two offsets') : [first, last];
+    return first === undefined || last === undefined ? context.refuse('expected two offsets') : [first, last];
   },
 };
 const report = struct<PartitionReport>({

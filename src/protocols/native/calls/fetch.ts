@@ -32,11 +32,11 @@ type Part = TopicIdPartition & {
 };
 const pair = list(natural(), 2);
 const aborted: Shape<AbortedRecords> = {
-  read(value, reading) {
-    const numbers = pair.read(value, reading);
+  read(value, context) {
+    const numbers = pair.read(value, context);
     if (numbers === undefined) return undefined;
     const [producer, first] = numbers;
-    return producer === undefined || first === undefined ? reading.refuse('expected two numbers') : [producer, first];
+    return producer === undefined || first === undefined ? context.refuse('expected two numbers') : [producer, first];
   },
 };
 const replyFields = struct<{ readonly session: number; readonly parts: readonly Part[] }>({
@@ -66,10 +66,10 @@ export const fetch: Call<'fetch'> = {
       const fields = { session, parts: given.map(fieldsOf) };
       return { fields, raw: given.map((part) => part.bytes) };
     },
-    read(fields, raw, reading) {
-      const value = replyFields.read(fields, reading);
+    read(fields, raw, context) {
+      const value = replyFields.read(fields, context);
       if (value === undefined) return undefined;
-      const joined = splitRaw(value.parts, raw, reading, ({ length: _, ...part }, bytes) => ({ ...part, bytes }));
+      const joined = splitRaw(value.parts, raw, context, ({ length: _, ...part }, bytes) => ({ ...part, bytes }));
       return joined && { call: 'fetch', session: value.session, parts: joined };
     },
   },

@@ -17,14 +17,14 @@ const part = (partitionIndex: number, records: Uint8Array | null) => ({
   abortedTransactions: null,
   records,
 });
-const answerOf = (all: readonly (Uint8Array | null)[], topic: string) => ({
+const responseOf = (all: readonly (Uint8Array | null)[], topic: string) => ({
   responses: [{ topic, topicId: '0'.repeat(32), partitions: all.map((records, index) => part(index, records)) }],
 });
 
 test('fetched records are emitted by reference between the encoded fields', (t) => {
   const first = new Uint8Array(100);
   const second = new Uint8Array(new SharedArrayBuffer(2_000));
-  const views = buildResponse(new Writer(), fetch, head, answerOf([first, null, new Uint8Array(0), second], 'a'));
+  const views = buildResponse(new Writer(), fetch, head, responseOf([first, null, new Uint8Array(0), second], 'a'));
   t.is(views.indexOf(first), 1);
   t.is(views.indexOf(second), 3);
   t.is(views.length, 5);
@@ -33,31 +33,31 @@ test('fetched records are emitted by reference between the encoded fields', (t) 
 });
 
 test('writing a response leaves earlier responses intact', (t) => {
-  const answer = fc.record({
+  const response = fc.record({
     topic: fc.string({ unit: 'grapheme-ascii', maxLength: 5_000 }),
     records: fc.array(fc.option(fc.uint8Array({ maxLength: 50 })), { maxLength: 12 }),
     rests: fc.boolean(),
   });
   fc.assert(
-    fc.property(fc.array(answer, { minLength: 20, maxLength: 40 }), (answers) => {
-      const writing = new Writer();
-      const sent = answers.map(({ topic, records, rests }) => {
-        if (rests) writing.rest();
-        return buildResponse(writing, fetch, head, answerOf(records, topic));
+    fc.property(fc.array(response, { minLength: 20, maxLength: 40 }), (responses) => {
+      const writer = new Writer();
+      const sent = responses.map(({ topic, records, rests }) => {
+        if (rests) writer.rest();
+        return buildResponse(writer, fetch, head, responseOf(records, topic));
       });
       sent.forEach((views, index) => {
         const bytes = new Uint8Array(Buffer.concat(views));
-        const reading = new Reader(bytes);
-        t.is(reading.int32(), bytes.length - 4);
-        t.is(reading.int32(), 5);
-        t.is(reading.varint(), 0);
-        const [topic] = fetch.response.at(12).read(reading).responses;
-        t.is(topic?.topic, answers[index]?.topic);
+        const reader = new Reader(bytes);
+        t.is(reader.int32(), bytes.length - 4);
+        t.is(reader.int32(), 5);
+        t.is(reader.varint(), 0);
+        const [topic] = fetch.response.at(12).read(reader).responses;
+        t.is(topic?.topic, responses[index]?.topic);
         t.deepEqual(
           topic?.partitions.map(({ records }) => records),
-          answers[index]?.records,
+          responses[index]?.records,
         );
-        t.is(reading.left, 0);
+        t.is(reader.left, 0);
       });
     }),
     { numRuns: sized(7, 30) },
@@ -68,9 +68,9 @@ test('a tagged field can have a multi-byte size', (t) => {
   for (const count of [1, 10, 100, 1_000, 3_000]) {
     const nodeEndpoints = Array.from({ length: count }, (_none, nodeId) => ({ nodeId, host: 'host', port: 9092 }));
     const views = buildResponse(new Writer(), fetch, { ...head, version: 16 }, { responses: [], nodeEndpoints });
-    const reading = new Reader(new Uint8Array(Buffer.concat(views)), 9);
-    t.is(fetch.response.at(16).read(reading).nodeEndpoints.length, count);
-    t.true(!reading.failed && reading.left === 0);
+    const reader = new Reader(new Uint8Array(Buffer.concat(views)), 9);
+    t.is(fetch.response.at(16).read(reader).nodeEndpoints.length, count);
+    t.true(!reader.failed && reader.left === 0);
   }
 });
 
