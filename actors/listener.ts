@@ -38,6 +38,8 @@ export interface ListenerInit {
   readonly connectionsMax: number;
   /** Maximum frame size after the handshake. */
   readonly frameBytesMax: number;
+  /** Largest batch that the shard's memory can handle, whatever a topic allows. */
+  readonly batchBytesLimit?: number;
   /** Memory budget for partly received frames, per listener. */
   readonly frameRoomBytes: number;
   readonly fields: FieldsCodec;

@@ -395,6 +395,7 @@ export function makePartition(context: Context<Inbox>, key: string, init: unknow
 }
 
 interface LogTools {
+  readonly batchBytesLimit: number;
   readonly crc32c: Crc32c;
   lease(length: number): Lease | null;
 }
@@ -403,9 +404,9 @@ interface LogTools {
 function logTools(
   context: Pick<Context<never>, 'lease'>,
   engine: Engine,
-  { crc32c, journalFileBytes }: Pick<StorageInit, 'crc32c' | 'journalFileBytes'>,
+  { crc32c, journalFileBytes, batchBytesLimit = Number.POSITIVE_INFINITY }: StorageInit,
 ): LogTools {
-  if (engine !== 'memory') return { crc32c, lease: (length) => context.lease(length) };
+  if (engine !== 'memory') return { crc32c, batchBytesLimit, lease: (length) => context.lease(length) };
   // An in-memory log frees memory only through retention, so it must leave one journal file's worth of the arena free.
   const lease = (length: number): Lease | null => {
     const spare = context.lease(journalFileBytes);
@@ -413,5 +414,5 @@ function logTools(
     spare?.release();
     return chunk;
   };
-  return { crc32c, lease };
+  return { crc32c, batchBytesLimit, lease };
 }

@@ -6,8 +6,8 @@ import { readFileSync } from 'node:fs';
 import { BlockList, isIP } from 'node:net';
 import { availableParallelism, totalmem } from 'node:os';
 import { resolve } from 'node:path';
-import { frameBudgetOf, memoryLeast, planMemory, shardsIn } from './memory.ts';
-import { KIB } from './model/limits.ts';
+import { batchLimitOf, frameBudgetOf, memoryLeast, planMemory, shardsIn } from './memory.ts';
+import { FRAME_OVERHEAD_BYTES } from './model/limits.ts';
 import { didYouMean } from './model/nearest.ts';
 import { checkTogether as checkTopic } from './model/topic.ts';
 import { showBytes } from './model/units.ts';
@@ -100,6 +100,9 @@ export function resolveSettings(sources: Sources): Resolved {
   // If only one of `memory` and `shards` is set, adjust the other's default to fit.
   if (isDefault('memory')) values.set('memory', Math.max(memoryLeast(shards), memory));
   else if (isDefault('shards')) values.set('shards', shardsIn(memory, shards));
+  const batchFrame = (values.get('topics.batchBytesMax') as number) + FRAME_OVERHEAD_BYTES;
+  if (isDefault('limits.frameBytes'))
+    values.set('limits.frameBytes', Math.max(values.get('limits.frameBytes') as number, batchFrame));
   const resolved = {
     settings: Object.fromEntries(values),
     origins: Object.fromEntries(origins),
@@ -145,7 +148,13 @@ function checkConstraints({ settings, origins }: Resolved, problems: Problem[]):
   const frameMin = settings['topics.batchBytesMax'] + FRAME_OVERHEAD_BYTES;
   if (settings['limits.frameBytes'] < frameMin)
     refuse('limits.frameBytes', `must be at least ${frameMin}, so that one batch of topics.batchBytesMax fits`);
-  const frameMax = frameBudgetOf(planMemory(Math.max(settings.memory, memory), shards).arenaBytes);
+  const { arenaBytes } = planMemory(Math.max(settings.memory, memory), shards);
+  if (settings['topics.batchBytesMax'] > batchLimitOf(arenaBytes))
+    refuse(
+      'topics.batchBytesMax',
+      `must be at most ${showBytes(batchLimitOf(arenaBytes))} with ${showBytes(settings.memory)} of memory; raise memory or use fewer shards`,
+    );
+  const frameMax = frameBudgetOf(arenaBytes);
   if (settings['limits.frameBytes'] > frameMax)
     refuse(
       'limits.frameBytes',
@@ -175,9 +184,6 @@ function checkPorts(settings: Settings, refuse: (key: SettingKey, message: strin
     if (other !== undefined) refuse(key, `must differ from ${other}, which is ${settings[other]} as well`);
   });
 }
-
-/** Allowance for the request header and fields that accompany a batch. */
-const FRAME_OVERHEAD_BYTES = 16 * KIB;
 
 const loopback = new BlockList();
 loopback.addSubnet('127.0.0.0', 8, 'ipv4');

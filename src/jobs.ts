@@ -2,6 +2,7 @@
  * Entry point of the job threads. Exports each CPU-heavy job and supplies the checksum, hash and codecs that src/log
  * may not import.
  */
+
 import { hash } from 'node:crypto';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
@@ -22,6 +23,7 @@ import { firstOfTime, type TimeFound, type TimePiece } from './log/partition/tim
 import { applyBatchPolicy, type BatchPolicy, type Met } from './model/batch-policy.ts';
 import type { Result } from './model/faults.ts';
 import { MIB } from './model/limits.ts';
+import { type AuditResult, auditBatches } from './model/timestamp-audit.ts';
 
 /**
  * Codec output after which a garbage collection is forced. V8 does not count this memory, so it would collect too late.
@@ -83,4 +85,9 @@ export function findTime(piece: TimePiece): TimeFound {
 
 export function filterSegment(piece: FilterPiece): Filtered {
   return tidied(filterPiece(piece, tools));
+}
+
+/** Finds the real max timestamps of a request's compressed batches. */
+export function auditTimestamps(batches: readonly Uint8Array[]): AuditResult[] {
+  return tidied(auditBatches(batches, tools.decompress));
 }

@@ -2,7 +2,7 @@
  * Divides the `memory` setting so that the process's resident memory stays below it:
  * memory = process + rings + shards × (thread + job thread + heap + arena + arena block table)
  */
-import { BLOCK_BYTES, GIB, KIB, MIB } from './model/limits.ts';
+import { BATCH_BYTES_MAX, BLOCK_BYTES, GIB, KIB, MIB } from './model/limits.ts';
 
 /** Memory sizes for one shard. */
 export interface MemoryPlan {
@@ -73,6 +73,13 @@ export function shardsIn(memory: number, wanted: number): number {
 
 /** Incoming frames may use half of an arena, so that clients cannot starve the log of memory. */
 export const frameBudgetOf = (arenaBytes: number): number => arenaBytes / 2;
+
+/**
+ * Largest batch that a shard can handle. The arena must hold the request, its copy in the log and the previous batch at
+ * the same time, beside the journal's data.
+ */
+export const batchLimitOf = (arenaBytes: number): number =>
+  Math.min(BATCH_BYTES_MAX, Math.floor(Math.max(arenaBytes, ARENA_BYTES_MIN) / 4 / MIB) * MIB);
 
 /** @param memory at least {@link memoryLeast}. */
 export function planMemory(memory: number, shards: number): MemoryPlan {

@@ -19,7 +19,7 @@ import { decodeValue, encodeValue, fieldsCodec } from '../runtime/transport/enve
 import { FlushPace } from './log/partition/flush-pace.ts';
 import { ProducerBudget } from './log/producers-room.ts';
 import { UnindexedBudget } from './log/unlisted.ts';
-import { frameBudgetOf } from './memory.ts';
+import { batchLimitOf, frameBudgetOf } from './memory.ts';
 import { CoordinatorStateBudget } from './model/coordinator-state-budget.ts';
 import { type HostPort, parseHostPort } from './model/host-port.ts';
 import type { Epoch, Timestamp } from './model/ids.ts';
@@ -78,7 +78,10 @@ export const compose: Compose = (init, { shards, arenas, borrow }): Composition 
   };
   const nodeInit: NodeInit = {
     codec: { encode: encodeValue, decode: decodeValue, crc32c },
-    defaults: { partitions: settings['topics.partitions'], settings: topicDefaults(settings) },
+    defaults: {
+      partitions: settings['topics.partitions'],
+      settings: topicDefaults(settings),
+    },
     autoCreate: settings['topics.autoCreate'],
     initialRebalanceMs: settings['groups.initialRebalanceMs'],
     startedAt: plan.startedAt,
@@ -109,6 +112,7 @@ export const compose: Compose = (init, { shards, arenas, borrow }): Composition 
     outside: advertised(settings['kafka.outsideAdvertised']),
     connectionsMax: Math.ceil(settings['limits.connections'] / accepting),
     frameBytesMax: settings['limits.frameBytes'],
+    batchBytesLimit: batchLimitOf(plan.arenaBytes),
     frameRoomBytes: frameBudgetOf(plan.arenaBytes),
     fields: fieldsCodec,
     requests: { crc32c, facts, heapRoom: new HeapBudget(plan.heapRoomBytes) },

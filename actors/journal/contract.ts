@@ -73,6 +73,8 @@ export interface StorageInit {
   readonly memoryEnds: Map<PartitionId, Offset>;
   /** Size of a journal file and maximum number of unflushed files. Their product must be well below the arena size. */
   readonly journalFileBytes: number;
+  /** Largest batch that the shard's memory can handle, whatever a topic allows. */
+  readonly batchBytesLimit?: number;
   readonly journalFilesMax: number;
   /** Minimum pending bytes to start a write while another is in flight. */
   readonly journalBesideBytesMin: number;

@@ -2,6 +2,7 @@
  * Handles produce requests: validates each batch, sends it to its partition and collects the replies. A connection's
  * batches reach a partition in arrival order, even if a topic lookup is needed first.
  */
+
 import type { Lease } from '../../runtime/actor.ts';
 import { BATCH_HEADER_BYTES, NO_PRODUCER, readBaseSequence, readProducerId } from '../../src/model/batch.ts';
 import { checkBatch } from '../../src/model/batch-check.ts';
@@ -16,6 +17,7 @@ import {
 import { copyBytes } from '../../src/model/copy.ts';
 import { type Fault, fault, type Result } from '../../src/model/faults.ts';
 import { id, type PartitionId, type Timestamp, type TopicId } from '../../src/model/ids.ts';
+import { type AuditResult, TimestampAudit } from '../../src/model/timestamp-audit.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import type { ProduceReply, ProduceRequest } from '../../src/protocols/request.ts';
 import type { TopicIdPartition } from '../../src/protocols/topic-id-partition.ts';
@@ -61,6 +63,7 @@ export class ProduceHandler {
   readonly #context: RequestContext;
   readonly #waiting: Entry[] = [];
   readonly #newProducers = new NewProducerTracker();
+  readonly #audit = new TimestampAudit();
 
   constructor(context: RequestContext) {
     this.#context = context;
@@ -106,6 +109,7 @@ export class ProduceHandler {
   /** Applies the topics' batch policies. Decompression runs on a job thread; later requests wait, to preserve order. */
   #prepare(entry: Entry): void {
     entry.isPrepared = true;
+    this.#auditTimestamps(entry);
     for (const part of entry.request.parts) {
       const settings = this.#topic(part, entry.found)?.settings;
       const demands =
@@ -125,6 +129,36 @@ export class ProduceHandler {
         this.#advance();
       });
     }
+  }
+
+  /** Verifies the max timestamps of the selected compressed batches, in one job per request. */
+  #auditTimestamps(entry: Entry): void {
+    const { crc32c, jobs } = this.#context;
+    const now = this.#context.now();
+    const parts = entry.request.parts.filter((part) => this.#needsAudit(part, entry, now));
+    if (parts.length === 0) return;
+    entry.missing++;
+    const batches = parts.map(({ batch }) => batch);
+    jobs.run('auditTimestamps', batches, (failure, result) => {
+      const results = failure === null ? (result as AuditResult[]) : [];
+      entry.prepared ??= new Map();
+      for (const [index, part] of parts.entries()) {
+        const invalid = this.#audit.apply(part.batch, results[index] ?? null, this.#context.now(), crc32c);
+        entry.prepared.set(part, invalid === null ? { ok: true, value: 'as it came' } : { ok: false, fault: invalid });
+      }
+      entry.missing--;
+      this.#advance();
+    });
+  }
+
+  #needsAudit(part: Part, { found }: Entry, now: number): boolean {
+    if (!this.#audit.selects(part.batch, now)) return false;
+    const settings = this.#topic(part, found)?.settings;
+    if (settings?.timestamps !== 'create') return false;
+    // The job that applies the topic's policy also corrects the header.
+    const policy = demandsOf(settings, now, 1);
+    if (policy !== null && needsJob(part.batch, policy)) return false;
+    return checkBatch(part.batch, this.#context.crc32c) === null;
   }
 
   /** Copies a batch that a job rewrote into arena memory. */

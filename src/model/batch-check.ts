@@ -2,6 +2,7 @@
  * Validates a produced batch: framing, checksum, counts, flags and, if uncompressed, the records. Runs in linear time
  * and allocates nothing per record.
  */
+
 import {
   BATCH_HEADER_BYTES,
   BATCH_MAGIC,
@@ -27,6 +28,7 @@ import {
 } from './batch.ts';
 import type { Crc32c } from './crc.ts';
 import { type Fault, fault } from './faults.ts';
+import { TIMESTAMP_MIN } from './limits.ts';
 import { skipNullable } from './record.ts';
 import { VarintReader } from './varint.ts';
 
@@ -48,6 +50,17 @@ export function checkBatch(bytes: Uint8Array, crc32c: Crc32c): Fault | null {
 
 function corrupt(message: string): Fault {
   return fault('CORRUPT_BATCH', `record batch: ${message}`);
+}
+
+function malformed(message: string): Fault {
+  return { ...corrupt(message), malformed: true };
+}
+
+function invalidTimestamp(what: string): Fault {
+  return fault(
+    'INVALID_TIMESTAMP',
+    `record batch: ${what} is out of range; it must be in milliseconds, from ${TIMESTAMP_MIN} to ${Number.MAX_SAFE_INTEGER}`,
+  );
 }
 
 function unsupported(message: string): Fault {
@@ -82,17 +95,17 @@ function checkAttributes(attributes: number): Fault | null {
 
 function checkCounts(bytes: Uint8Array): Fault | null {
   const count = readRecordCount(bytes);
-  if (count < 1) return corrupt(`its record count is ${count}`);
+  if (count < 1) return malformed(`its record count is ${count}`);
   const delta = readLastOffsetDelta(bytes);
-  return delta === count - 1 ? null : corrupt(`its record count is ${count}, its last offset delta ${delta}`);
+  return delta === count - 1 ? null : malformed(`its record count is ${count}, its last offset delta ${delta}`);
 }
 
 /** Timestamps may be negative, but must be safe integers. */
 function checkTimes(bytes: Uint8Array): Fault | null {
   const base = readBaseTimestamp(bytes);
   const max = readMaxTimestamp(bytes);
-  if (!Number.isSafeInteger(base) || base < -1) return corrupt('its base timestamp is out of range');
-  if (!Number.isSafeInteger(max) || max < -1) return corrupt('its max timestamp is out of range');
+  if (!Number.isSafeInteger(base) || base < TIMESTAMP_MIN) return invalidTimestamp(`base timestamp ${base}`);
+  if (!Number.isSafeInteger(max) || max < TIMESTAMP_MIN) return invalidTimestamp(`max timestamp ${max}`);
   return null;
 }
 
@@ -101,26 +114,41 @@ function checkProducer(bytes: Uint8Array): Fault | null {
   const id = readProducerId(bytes);
   if (id === NO_PRODUCER) {
     const transactional = (readAttributes(bytes) & TRANSACTIONAL_FLAG) !== 0;
-    return transactional ? corrupt('it is transactional and has no producer') : null;
+    return transactional ? malformed('it is transactional and has no producer') : null;
   }
-  if (!Number.isSafeInteger(id) || id < 0) return corrupt('its producer id is out of range');
-  if (readProducerEpoch(bytes) < 0) return corrupt(`its producer epoch is ${readProducerEpoch(bytes)}`);
-  if (readBaseSequence(bytes) < 0) return corrupt(`its base sequence is ${readBaseSequence(bytes)}`);
+  if (!Number.isSafeInteger(id) || id < 0) return malformed('its producer id is out of range');
+  if (readProducerEpoch(bytes) < 0) return malformed(`its producer epoch is ${readProducerEpoch(bytes)}`);
+  if (readBaseSequence(bytes) < 0) return malformed(`its base sequence is ${readBaseSequence(bytes)}`);
   return null;
 }
 
 function checkBody(bytes: Uint8Array, crc32c: Crc32c): Fault | null {
-  if (bytes.length === BATCH_HEADER_BYTES) return corrupt('it has no records');
-  return codecOf(readAttributes(bytes)) === 'none' ? checkRecords(bytes, crc32c) : null;
+  if (bytes.length === BATCH_HEADER_BYTES) return malformed('it has no records');
+  if (codecOf(readAttributes(bytes)) !== 'none') return null;
+  const max = scanRecords(bytes, bytes, BATCH_HEADER_BYTES);
+  if (typeof max !== 'number') return max;
+  if (max !== readMaxTimestamp(bytes)) stampMaxTimestamp(bytes, max, crc32c);
+  return null;
+}
+
+const OUT_OF_RANGE = 'timestamp out of range';
+
+/** Validates the uncompressed records in `bytes` against `header`. Returns their max timestamp, or a fault. */
+export function scanRecords(header: Uint8Array, bytes: Uint8Array, from = 0): number | Fault {
+  const result = scanWithReader(header, bytes, from);
+  // Drop the reference, which could keep a large decompressed batch alive.
+  reader.over(NO_BYTES, 0, 0);
+  return result;
 }
 
 /** Shared between calls, which is safe because validation is synchronous. */
 const reader = new VarintReader();
+const NO_BYTES = new Uint8Array(0);
 
-function checkRecords(bytes: Uint8Array, crc32c: Crc32c): Fault | null {
-  const count = readRecordCount(bytes);
-  const times = timesOf(bytes);
-  reader.over(bytes, BATCH_HEADER_BYTES, bytes.length);
+function scanWithReader(header: Uint8Array, bytes: Uint8Array, from: number): number | Fault {
+  const count = readRecordCount(header);
+  const times = timesOf(header);
+  reader.over(bytes, from, bytes.length);
   // A forged count cannot prolong the loop: every record consumes at least one byte.
   for (let index = 0; index < count; index++) {
     const length = reader.varint();
@@ -129,17 +157,16 @@ function checkRecords(bytes: Uint8Array, crc32c: Crc32c): Fault | null {
     reader.position = start;
     reader.end = start + length;
     const wrong = checkRecord(index, times);
+    if (wrong === OUT_OF_RANGE) return invalidTimestamp(`the timestamp of record ${index}`);
     if (wrong !== null) return badRecord(index, wrong);
     reader.end = bytes.length;
   }
-  if (reader.position !== bytes.length) return corrupt('trailing bytes after the last record');
-  const newest = readBaseTimestamp(bytes) + times.newest;
-  if (newest > readMaxTimestamp(bytes)) stampMaxTimestamp(bytes, newest, crc32c);
-  return null;
+  if (reader.position !== bytes.length) return malformed('trailing bytes after the last record');
+  return readBaseTimestamp(header) + times.newest;
 }
 
 function badRecord(index: number, what: string): Fault {
-  return { ...corrupt(`record ${index}: ${what}`), records: { count: 1, named: [{ at: index, why: 'unsound' }] } };
+  return { ...malformed(`record ${index}: ${what}`), records: { count: 1, named: [{ at: index, why: 'unsound' }] } };
 }
 
 /** Timestamp bounds as deltas from the base timestamp. Deltas are small integers, which V8 does not allocate. */
@@ -152,13 +179,14 @@ interface Times {
 
 function timesOf(bytes: Uint8Array): Times {
   const base = readBaseTimestamp(bytes);
-  return { least: -1 - base, most: Number.MAX_SAFE_INTEGER - base, newest: readMaxTimestamp(bytes) - base };
+  return { least: TIMESTAMP_MIN - base, most: Number.MAX_SAFE_INTEGER - base, newest: Number.NEGATIVE_INFINITY };
 }
 
 /** Validates the record that ends at `reader.end`. Returns the problem, or null. */
 function checkRecord(index: number, times: Times): string | null {
   reader.byte();
   const sinceBase = reader.varlong();
+  if (reader.overflowed) return OUT_OF_RANGE;
   const delta = reader.varint();
   skipNullable(reader, reader.varint());
   skipNullable(reader, reader.varint());
@@ -170,7 +198,7 @@ function checkRecord(index: number, times: Times): string | null {
   }
   if (reader.failed || reader.position !== reader.end) return 'its fields do not fill its length';
   if (delta !== index) return `its offset delta is ${delta}`;
-  if (sinceBase < times.least || sinceBase > times.most) return 'its timestamp is out of range';
+  if (sinceBase < times.least || sinceBase > times.most) return OUT_OF_RANGE;
   if (sinceBase > times.newest) times.newest = sinceBase;
   return null;
 }

@@ -2,6 +2,7 @@
  * Applies topic settings to batches that passed {@link checkBatch}: required keys, timestamp bounds, the storage codec
  * and LogAppendTime. Compressed batches are handled in a job thread.
  */
+
 import {
   BATCH_CHECKED_FROM,
   BATCH_HEADER_BYTES,
@@ -12,8 +13,10 @@ import {
   LOG_APPEND_TIME_FLAG,
   readAttributes,
   readBaseTimestamp,
+  readMaxTimestamp,
   readRecordCount,
 } from './batch.ts';
+import { scanRecords } from './batch-check.ts';
 import { writeInt16, writeInt32, writeInt64 } from './bytes.ts';
 import type { Crc32c } from './crc.ts';
 import { type Fault, failed, fault, type RecordFault, type Result } from './faults.ts';
@@ -71,15 +74,13 @@ export function looksInside({ keyed, timeLeast, timeMost }: BatchPolicy): boolea
 /** Timestamp of a record that has none. */
 const NO_TIME = -1;
 
-const reader = new VarintReader();
-
 /** Checks keys and timestamps. `records` is the uncompressed body of the batch. */
 export function checkBatchPolicy(batch: Uint8Array, records: Uint8Array, policy: BatchPolicy): Fault | null {
   const base = readBaseTimestamp(batch);
   const least = policy.timeLeast - base;
   const most = policy.timeMost - base;
   const wrong = new InvalidRecords(policy);
-  reader.over(records, 0, records.length);
+  const reader = new VarintReader().over(records, 0, records.length);
   for (let index = 0; index < readRecordCount(batch); index++) {
     const length = reader.varint();
     const start = reader.skip(length);
@@ -147,16 +148,21 @@ export interface Codecs {
  */
 export type Met = Uint8Array | 'as it came';
 
-/** Decompresses the batch, validates it and converts it to the topic's codec. Runs in a job thread. */
+/** Decompresses the batch, validates it, corrects its max timestamp and converts it to the topic's codec. Runs in a job thread. */
 export function applyBatchPolicy(batch: Uint8Array, policy: BatchPolicy, codecs: Codecs, crc32c: Crc32c): Result<Met> {
   const own = codecOf(readAttributes(batch)) ?? 'none';
   const body = batch.subarray(BATCH_HEADER_BYTES);
   const opened = codecs.decompress(own, body, OPENED_BATCH_BYTES_MAX);
-  if (!opened.ok) return opened;
+  if (!opened.ok)
+    return opened.fault.code === 'CORRUPT_BATCH' ? { ok: false, fault: { ...opened.fault, malformed: true } } : opened;
+  const maxTimestamp = scanRecords(batch, opened.value);
+  if (typeof maxTimestamp !== 'number') return { ok: false, fault: maxTimestamp };
   const wrong = checkBatchPolicy(batch, opened.value, policy);
   if (wrong !== null) return { ok: false, fault: wrong };
-  if (policy.codec === null || policy.codec === own) return { ok: true, value: 'as it came' };
-  const records = policy.codec === 'none' ? opened.value : codecs.compress(policy.codec, opened.value);
+  const codec = policy.codec ?? own;
+  if (codec === own && maxTimestamp === readMaxTimestamp(batch)) return { ok: true, value: 'as it came' };
+  let records = body;
+  if (codec !== own) records = codec === 'none' ? opened.value : codecs.compress(codec, opened.value);
   const length = BATCH_HEADER_BYTES + records.length;
   if (length > policy.bytesMax)
     return failed('BATCH_TOO_LARGE', `the recompressed batch has ${length} bytes; the limit is ${policy.bytesMax}`);
@@ -164,7 +170,8 @@ export function applyBatchPolicy(batch: Uint8Array, policy: BatchPolicy, codecs:
   written.set(batch.subarray(0, BATCH_HEADER_BYTES));
   written.set(records, BATCH_HEADER_BYTES);
   writeInt32(written, 8, written.length - 12);
-  writeInt16(written, 21, (readAttributes(batch) & ~CODEC_MASK) | CODECS.indexOf(policy.codec));
+  writeInt16(written, 21, (readAttributes(batch) & ~CODEC_MASK) | CODECS.indexOf(codec));
+  writeInt64(written, 35, maxTimestamp);
   sealBatch(written, crc32c);
   return { ok: true, value: written };
 }

@@ -120,6 +120,8 @@ export interface Fault {
   readonly hint: string;
   /** Present if individual records of a batch were rejected. */
   readonly records?: RecordFaults;
+  /** Set on CORRUPT_BATCH if the checksum was valid: the client built the batch wrongly, and resending cannot help. */
+  readonly malformed?: true;
 }
 
 export interface RecordFaults {

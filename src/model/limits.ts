@@ -19,7 +19,7 @@ export const FETCH_BYTES_MAX = 16 * MIB;
 /**
  * Largest response that the client accepts. It must fit a fetch with one oversized batch, or a very long topic list.
  */
-export const ANSWER_BYTES_MAX = 64 * MIB;
+export const ANSWER_BYTES_MAX = 128 * MIB;
 /**
  * Smaller batches go through the shard's journal. For larger ones, a direct segment write is cheaper than writing
  * twice.
@@ -31,8 +31,14 @@ export const SHORT_FRAME_BYTES_MAX = 4 * KIB;
 export const RECORD_FAULTS_MAX = 1_000;
 /** Kafka's default `max.message.bytes`: 1 MiB plus the offset and length fields. */
 export const BATCH_BYTES_DEFAULT = MIB + 12;
-/** Decompressed size of a batch's records. Protects against decompression bombs. */
-export const OPENED_BATCH_BYTES_MAX = 8 * MIB;
+/** Highest `max.message.bytes`, on a node with enough memory. */
+export const BATCH_BYTES_MAX = 100 * MIB;
+/** Allowance for the request header and fields that accompany a batch. */
+export const FRAME_OVERHEAD_BYTES = 16 * KIB;
+/** Decompressed size of a batch, against decompression bombs. Fits a 100 MiB value with its key and headers. */
+export const OPENED_BATCH_BYTES_MAX = BATCH_BYTES_MAX + MIB;
+/** Earliest record timestamp, in ms. Keeps the delta from a compaction delete horizon a safe integer. */
+export const TIMESTAMP_MIN = -(2 ** 52);
 /** Length of topic and group names, as in Kafka. */
 export const NAME_CHARS_MAX = 249;
 /** Length of client, member and instance ids. */

@@ -56,12 +56,15 @@ export class VarintReader {
   end = 0;
   /** Set on malformed or truncated input. Values read afterwards are meaningless. */
   failed = false;
+  /** The failure was a well-formed varlong that is not a safe integer. */
+  overflowed = false;
 
   over(bytes: Uint8Array, from: number, to: number): this {
     this.bytes = bytes;
     this.position = from;
     this.end = to;
     this.failed = false;
+    this.overflowed = false;
     return this;
   }
 
@@ -92,7 +95,9 @@ export class VarintReader {
       if (byte >= 0x80) continue;
       const magnitude = high * HALF + (low >>> 1);
       const value = (low & 1) === 1 ? -magnitude - 1 : magnitude;
-      return Number.isSafeInteger(value) ? value : this.fail();
+      if (Number.isSafeInteger(value)) return value;
+      this.overflowed = !this.failed;
+      break;
     }
     return this.fail();
   }

@@ -41,8 +41,8 @@ test('every single flipped bit is found, but for base offset and epoch, which ar
 });
 
 const lies: readonly [what: string, bytes: Uint8Array, code: string, message: RegExp][] = [
-  ['no bytes', new Uint8Array(0), 'CORRUPT_BATCH', /0 bytes are less than a header/],
-  ['half a header', smallBatch(1).subarray(0, 40), 'CORRUPT_BATCH', /less than a header/],
+  ['no bytes', new Uint8Array(0), 'CORRUPT_BATCH', /0 bytes is shorter than the header/],
+  ['half a header', smallBatch(1).subarray(0, 40), 'CORRUPT_BATCH', /shorter than the header/],
   ['a byte missing', smallBatch(1).subarray(0, -1), 'CORRUPT_BATCH', /its length says/],
   ['two batches', Buffer.concat([smallBatch(1), smallBatch(1)]), 'CORRUPT_BATCH', /its length says/],
   ['a negative length', forged((b) => writeInt32(b, 8, -1)), 'CORRUPT_BATCH', /its length says/],
@@ -75,7 +75,7 @@ const lies: readonly [what: string, bytes: Uint8Array, code: string, message: Re
     'a record too few counted',
     withBody('0e000000010278000e00000201027800', 1),
     'CORRUPT_BATCH',
-    /behind its last record/,
+    /after the last record/,
   ],
   ['2^31 - 1 records counted', withBody('0e00000001027800', 0x7fff_ffff), 'CORRUPT_BATCH', /record 1: its length/],
   ['no records at all', withBody(''), 'CORRUPT_BATCH', /no records/],
@@ -88,9 +88,19 @@ const lies: readonly [what: string, bytes: Uint8Array, code: string, message: Re
   ['2^31 - 1 headers', withBody('1600000001027' + '8feffffff0f'), 'CORRUPT_BATCH', /do not fill/],
   ['a negative header count', withBody('0e00000001027801'), 'CORRUPT_BATCH', /header count is -1/],
   ['a header key of -1', withBody('1200000001027802' + '0101'), 'CORRUPT_BATCH', /do not fill/],
-  ['a timestamp before 1970', withBody('0e00070001027800'), 'CORRUPT_BATCH', /timestamp is out of range/],
-  ['a base timestamp before 1970', forged((b) => writeInt64(b, 27, -2)), 'CORRUPT_BATCH', /base timestamp/],
-  ['a max timestamp beyond 2^53', forged((b) => writeInt32(b, 35, 0x7fff_ffff)), 'CORRUPT_BATCH', /max timestamp/],
+  [
+    'a timestamp delta beyond 2^53',
+    withBody('1e00' + '808080808080808040' + '0001027800'),
+    'INVALID_TIMESTAMP',
+    /record 0/,
+  ],
+  [
+    'a base timestamp below -2^52',
+    forged((b) => writeInt64(b, 27, -(2 ** 52) - 1)),
+    'INVALID_TIMESTAMP',
+    /base timestamp/,
+  ],
+  ['a max timestamp beyond 2^53', forged((b) => writeInt32(b, 35, 0x7fff_ffff)), 'INVALID_TIMESTAMP', /max timestamp/],
   ['a producer id of -2', forged((b) => writeInt64(b, 43, -2)), 'CORRUPT_BATCH', /producer id/],
   ['a producer without epoch', forged((b) => writeInt64(b, 43, 5)), 'CORRUPT_BATCH', /producer epoch is -1/],
   [
@@ -160,7 +170,7 @@ test('ten thousand hostile inputs are faults or sound batches, never an error', 
   fc.assert(
     fc.property(hostile, (bytes) => {
       const fault = checkBatch(bytes, crc32c);
-      if (fault !== null) return fault.code === 'CORRUPT_BATCH' || fault.code === 'UNSUPPORTED_BATCH';
+      if (fault !== null) return ['CORRUPT_BATCH', 'UNSUPPORTED_BATCH', 'INVALID_TIMESTAMP'].includes(fault.code);
       sound++;
       // What passes the door uncompressed can be read by every consumer.
       return (bytes[22] ?? 0) !== 0 || Array.isArray(recordsOf(bytes));

@@ -30,7 +30,7 @@ test('each wrong record is named with what is wrong with it; a time outweighs a 
   ]);
   t.like(wrong, {
     code: 'INVALID_TIMESTAMP',
-    message: 'record 1 has no key, and the topic is compacted; 2 more are wrong',
+    message: 'record 1 has no key, and the topic is compacted; 2 more are invalid',
   });
   t.deepEqual(wrong?.records, {
     count: 3,

@@ -1,8 +1,11 @@
 /** What the tests of batches share: generated records, batches of them, and the records of a batch as plain values. */
+
 import { crc32c } from '@node-rs/crc32';
 import fc from 'fast-check';
-import { decompress } from '../../src/compression/compression.ts';
+import { compress, decompress } from '../../src/compression/compression.ts';
+import { type Codec, stampMaxTimestamp } from '../../src/model/batch.ts';
 import { BatchBuilder, type BatchOptions, type Content } from '../../src/model/batch-builder.ts';
+import { writeInt64 } from '../../src/model/bytes.ts';
 import { openRecords } from '../../src/model/record.ts';
 
 export interface PlainRecord {
@@ -56,4 +59,27 @@ export function recordsOf(batch: Uint8Array, bytesMax = 1 << 20): readonly unkno
     records.push({ offset, timestamp, key: bytesOf(cursor.key), value: bytesOf(cursor.value), headers });
   }
   return cursor.damaged ? 'damaged' : records;
+}
+
+interface Dated {
+  readonly codec?: Codec;
+  /** The max timestamp to put in the header, if not the true one. */
+  readonly max?: number;
+  readonly value?: Content;
+}
+
+/** A batch with one keyed record per timestamp delta, the first of which must be 0. `base` may be any int64. */
+export function datedBatch(
+  base: number,
+  deltas: readonly number[] = [0],
+  { codec = 'none', max = base + Math.max(...deltas), value = 'value' }: Dated = {},
+): Uint8Array {
+  const records = deltas.map((timestamp) => ({ timestamp, key: 'key', value, headers: [] }));
+  const batch = batchOf(
+    records,
+    codec === 'none' ? {} : { compression: { codec, compress: (bytes) => compress(codec, bytes) } },
+  );
+  writeInt64(batch, 27, base);
+  stampMaxTimestamp(batch, max, crc32c);
+  return batch;
 }

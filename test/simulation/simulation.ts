@@ -4,7 +4,14 @@
  */
 import type { Message } from '../../runtime/actor.ts';
 import { World } from '../../runtime/simulated/world.ts';
-import { filterSegment, findTime, noteSegmentKeys, prepareBatch, scanSegment } from '../../src/jobs.ts';
+import {
+  auditTimestamps,
+  filterSegment,
+  findTime,
+  noteSegmentKeys,
+  prepareBatch,
+  scanSegment,
+} from '../../src/jobs.ts';
 import { id, type PartitionIndex } from '../../src/model/ids.ts';
 import type { Topic, TopicSettings } from '../../src/model/topic.ts';
 import { Admin } from './admin.ts';
@@ -97,7 +104,7 @@ export class Simulation {
       this.#notice(line);
       options.trace?.(line);
     };
-    const jobs = { scanSegment, noteSegmentKeys, filterSegment, prepareBatch, findTime };
+    const jobs = { scanSegment, noteSegmentKeys, filterSegment, prepareBatch, auditTimestamps, findTime };
     this.world = new World({ seed: options.seed, jobs, trace });
     this.checker = new Checker(() => this.world.clock.monotonic());
     const tap = new Tap(this.digest, {

@@ -45,6 +45,7 @@ export class PartitionMaintenance {
   /** Segment count at the last retention check. A segment roll triggers another check. */
   #segmentsSeen = 0;
   #producersSeen = 0;
+  #warnedOfFuture = false;
   /** `trim` requests waiting for the manifest write, in ascending order of log start offset. */
   #trims: { readonly request: number; readonly from: Address; readonly begin: Offset }[] = [];
   #used = false;
@@ -106,6 +107,24 @@ export class PartitionMaintenance {
   look(): void {
     if (this.#parts.log.segments.length > this.#segmentsSeen) this.#retain();
     if (this.#parts.producers.size !== this.#producersSeen) this.#boundProducers();
+    if (!this.#warnedOfFuture) this.#warnOfFutureTimestamp();
+  }
+
+  #warnOfFutureTimestamp(): void {
+    const entry = this.#parts.log.firstFarFuture;
+    if (entry === null) return;
+    this.#warnedOfFuture = true;
+    this.#context.log.warn(
+      { partition: entry.partition, offset: entry.base, timestamp: entry.maxTimestamp },
+      'record timestamp is more than a year in the future (not in milliseconds?); retention uses the append time instead',
+    );
+  }
+
+  /** Saves the segment ages that recovery estimated. Otherwise every restart would postpone retention again. */
+  #saveEstimatedAges(): void {
+    const { log, flushing } = this.#parts;
+    if (log.hasUnsavedAges) flushing.manifestDue();
+    log.hasUnsavedAges = false;
   }
 
   /** Evicts the least recently active producers when the shared producer budget is exceeded. */
@@ -131,6 +150,7 @@ export class PartitionMaintenance {
       Math.min(most, Math.max(RETENTION_MS_MIN, quarter)),
       resume(() =>
         this.compaction.sweep(() => {
+          this.#saveEstimatedAges();
           this.#retain();
           this.#boundProducers();
           this.compaction.look();

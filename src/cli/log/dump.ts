@@ -24,7 +24,7 @@ import { type Shown, show } from '../record.ts';
 import { FolderReader, type LogFile, type LogFolder } from './files.ts';
 
 /** Limit on the decompressed size of a batch whose records are printed. */
-const RECORDS_BYTES_MAX = 64 * MIB;
+const RECORDS_BYTES_MAX = 128 * MIB;
 
 export interface DumpOptions {
   readonly folder: LogFolder;

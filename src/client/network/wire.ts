@@ -13,7 +13,7 @@ export type Greeting = HelloAnswer;
 /**
  * Larger than the request limit, because a fetch response may exceed the requested size by one batch plus its metadata.
  */
-const ANSWER_BYTES_MAX = 4 * FRAME_BYTES_MAX;
+const ANSWER_BYTES_MAX = 8 * FRAME_BYTES_MAX;
 
 export interface Answered {
   readonly correlation: number;

@@ -22,6 +22,9 @@ import { OPENED_BATCH_BYTES_MAX } from '../../model/limits.ts';
 import { skipNullable } from '../../model/record.ts';
 import { VarintReader, varintBytes, writeVarint } from '../../model/varint.ts';
 
+/** Most that a record can grow when its timestamp delta is re-encoded, including its length prefix. */
+const REBASE_BYTES_MAX = 10;
+
 /** The record being visited. The object is reused for the next record. */
 export interface RawRecord {
   offsetDelta: number;
@@ -39,6 +42,10 @@ export class OpenBatch {
   private constructor(header: Uint8Array, body: Uint8Array) {
     this.header = header;
     this.#body = body;
+  }
+
+  get bodyBytes(): number {
+    return this.#body.length;
   }
 
   /** Returns null if the records cannot be decompressed or do not match the header. */
@@ -108,19 +115,22 @@ export function rewriteBatch(
   const oldBase = readBaseTimestamp(header);
   // The delete horizon replaces the base timestamp (KIP-534).
   const base = horizon < 0 ? oldBase : horizon;
-  const kept: Uint8Array[] = [];
+  const growth = base === oldBase ? 0 : REBASE_BYTES_MAX * readRecordCount(header);
+  const output = new Uint8Array(batch.bodyBytes + growth);
+  let kept = 0;
   let bytes = 0;
   let newest = -1;
   batch.each((record, raw) => {
     if (!stays(record)) return;
     newest = Math.max(newest, oldBase + record.timestampDelta);
     const moved = base === oldBase ? raw : withTimestampDelta(raw, oldBase + record.timestampDelta - base);
-    kept.push(moved);
+    output.set(moved, bytes);
+    kept++;
     bytes += moved.length;
   });
   const codec = codecOf(attributes) ?? 'none';
-  const records = join(kept, bytes);
-  const body = codec === 'none' || kept.length === 0 ? records : codecs.compress(codec, records);
+  const records = output.subarray(0, bytes);
+  const body = codec === 'none' || kept === 0 ? records : codecs.compress(codec, records);
   const written = new Uint8Array(BATCH_HEADER_BYTES + body.length);
   written.set(header.subarray(0, BATCH_HEADER_BYTES));
   written.set(body, BATCH_HEADER_BYTES);
@@ -128,12 +138,12 @@ export function rewriteBatch(
   // An empty batch is uncompressed and non-transactional, so it needs no marker.
   const flags =
     (horizon < 0 ? attributes : attributes | DELETE_HORIZON_FLAG) &
-    (kept.length === 0 ? ~(CODEC_MASK | TRANSACTIONAL_FLAG) : -1);
+    (kept === 0 ? ~(CODEC_MASK | TRANSACTIONAL_FLAG) : -1);
   writeInt16(written, 21, flags);
   writeInt64(written, 27, base);
-  const isStamped = (attributes & LOG_APPEND_TIME_FLAG) !== 0 && kept.length > 0;
+  const isStamped = (attributes & LOG_APPEND_TIME_FLAG) !== 0 && kept > 0;
   writeInt64(written, 35, isStamped ? readMaxTimestamp(header) : newest);
-  writeInt32(written, 57, kept.length);
+  writeInt32(written, 57, kept);
   writeInt32(written, 17, crc32c(written.subarray(BATCH_CHECKED_FROM)));
   return written;
 }
@@ -153,14 +163,4 @@ function withTimestampDelta(raw: Uint8Array, delta: number): Uint8Array {
   at = writeVarint(moved, at, delta);
   moved.set(rest, at);
   return moved;
-}
-
-function join(parts: readonly Uint8Array[], length: number): Uint8Array {
-  const bytes = new Uint8Array(length);
-  let at = 0;
-  for (const part of parts) {
-    bytes.set(part, at);
-    at += part.length;
-  }
-  return bytes;
 }

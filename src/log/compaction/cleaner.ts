@@ -6,6 +6,7 @@
  * offset map, and a pass after that time removes them. A batch that cannot be decoded is kept, along with all later
  * tombstones. A transaction marker is kept while any batch of its transaction remains.
  */
+
 import {
   CONTROL_FLAG,
   DELETE_HORIZON_FLAG,
@@ -24,6 +25,7 @@ import type { Codecs } from '../../model/batch-policy.ts';
 import { isTransactional, readMarker } from '../../model/control.ts';
 import type { Crc32c } from '../../model/crc.ts';
 import type { Offset, PartitionId } from '../../model/ids.ts';
+import { TIMESTAMP_MIN } from '../../model/limits.ts';
 import { COMPACTED_FLAG, ENTRY_BYTES, SIDECAR_SEED, writeEntry } from '../format/entry.ts';
 import { type ScanPiece, scanPiece } from '../inspect/checksum-scan.ts';
 import { OpenBatch, type RawRecord, rewriteBatch } from './batch-filter.ts';
@@ -64,7 +66,7 @@ export function noteKeys(piece: KeysPiece, tools: CompactionTools): KeysNoted {
   let to = piece.from;
   for (const batch of batchesOf(piece.bytes)) {
     const open = isPlain(batch) && !isAborted(batch, piece.aborted) ? OpenBatch.open(batch, tools) : null;
-    const hashes = open === null ? [] : hashesOf(open, piece.from, tools.hash);
+    const hashes = open === null ? [] : hashesOf(open, piece.from, tools.hash, max + 1);
     // Skip a batch that would overflow even an empty map. Its tombstones and the records it supersedes are kept.
     const fits = count + hashes.length <= max;
     if (!fits && count > 0) return { bad, count, to };
@@ -74,15 +76,18 @@ export function noteKeys(piece: KeysPiece, tools: CompactionTools): KeysNoted {
   return { bad, count, to };
 }
 
+/** Hashes at most `limit` keys: a compressed batch can hold millions of records. */
 function hashesOf(
   batch: OpenBatch,
   from: Offset,
   hash: HashKey,
+  limit: number,
 ): { readonly hash: Uint8Array; readonly offset: number }[] {
   const hashes: { hash: Uint8Array; offset: number }[] = [];
   const base = readBaseOffset(batch.header);
   batch.each(({ key, offsetDelta }) => {
-    if (key !== null && base + offsetDelta >= from) hashes.push({ hash: hash(key), offset: base + offsetDelta });
+    if (key !== null && base + offsetDelta >= from && hashes.length < limit)
+      hashes.push({ hash: hash(key), offset: base + offsetDelta });
   });
   return hashes;
 }
@@ -157,7 +162,7 @@ export function filterPiece(piece: FilterPiece, tools: CompactionTools): Filtere
 /** The delete horizon to assign now, or -1 (never) if timestamp deltas from it could overflow. */
 function horizonOf({ now, tombstoneRetentionMs }: FilterPiece): number {
   const horizon = now + tombstoneRetentionMs;
-  return horizon < Number.MAX_SAFE_INTEGER ? horizon : -1;
+  return Number.isSafeInteger(horizon - TIMESTAMP_MIN) ? horizon : -1;
 }
 
 interface FilteredBatch {

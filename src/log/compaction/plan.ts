@@ -6,10 +6,12 @@
  * delete the old files. Groups are replaced oldest first, so a tombstone never disappears before the records that it
  * deletes.
  */
+
 import type { Offset } from '../../model/ids.ts';
 import { isCompacted } from '../../model/topic.ts';
 import { type PartitionLog, SEGMENT_ENTRIES_MAX } from '../partition/partition-log.ts';
 import { fromRecord, isSealed, type Segment } from '../partition/segment.ts';
+import { ageOf } from '../partition/segment-age.ts';
 
 export interface CompactionPlan {
   /** First offset to add to the offset map. */
@@ -43,8 +45,7 @@ function compactable(log: PartitionLog, stable: Offset, now: number): Segment[] 
   const segments: Segment[] = [];
   const { compactionLagMsMin } = log.settings;
   for (const segment of log.segments) {
-    const newest = segment.maxTimestamp >= 0 ? segment.maxTimestamp : segment.openedAt;
-    const isYoung = compactionLagMsMin > 0 && newest > now - compactionLagMsMin;
+    const isYoung = compactionLagMsMin > 0 && ageOf(segment, now) < compactionLagMsMin;
     if (!isSealed(segment) || segment.end > stable || isYoung) break;
     segments.push(segment);
   }
@@ -105,7 +106,9 @@ export function stillThere(log: PartitionLog, group: readonly Segment[]): boolea
 export function replaceGroup(log: PartitionLog, group: readonly Segment[], compacted: Compacted): void {
   const [first, last] = [group[0] as Segment, group.at(-1) as Segment];
   const { base, openedAt } = first;
-  const segment = fromRecord({ base, openedAt, end: last.end, sealed: true, ...compacted });
+  // The output does not show when its batches were appended, so it inherits the age of its youngest input.
+  const agesFrom = group.reduce((latest, one) => Math.max(latest, one.agesFrom ?? latest), -1);
+  const segment = fromRecord({ base, openedAt, agesFrom, end: last.end, sealed: true, ...compacted });
   log.segments.splice(log.segments.indexOf(first), group.length, segment);
   // Cached chunks still hold the uncompacted bytes.
   while (log.chunks[0] !== undefined && log.chunks[0].segment.base <= last.base) log.dropFirstChunk();

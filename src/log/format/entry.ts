@@ -66,7 +66,7 @@ export function writeEntry(into: Uint8Array, at: number, entry: Entry, seed: num
   writeInt64(into, at + 24, entry.maxTimestamp);
   writeInt64(into, at + 32, entry.durable);
   writeInt32(into, at + 40, entry.position);
-  writeInt32(into, at + 44, (entry.flags << 24) | entry.length);
+  writeInt32(into, at + 44, ((entry.length >>> 24) << 28) | (entry.flags << 24) | (entry.length & 0xff_ffff));
   writeInt32(into, at + 48, entry.next - entry.base - 1);
   writeInt32(into, at + 52, entry.epoch);
   writeInt32(into, at + 56, entry.crc);
@@ -90,8 +90,9 @@ export const readEntryNext = (bytes: Uint8Array, at: number): Offset =>
 export const readEntryMaxTimestamp = (bytes: Uint8Array, at: number): number => readInt64(bytes, at + 24);
 export const readEntryDurable = (bytes: Uint8Array, at: number): Offset => readInt64(bytes, at + 32) as Offset;
 export const readEntryPosition = (bytes: Uint8Array, at: number): number => readUint32(bytes, at + 40);
-export const readEntryLength = (bytes: Uint8Array, at: number): number => readInt32(bytes, at + 44) & 0xff_ffff;
-export const readEntryFlags = (bytes: Uint8Array, at: number): number => bytes[at + 44] ?? 0;
+export const readEntryLength = (bytes: Uint8Array, at: number): number =>
+  (((bytes[at + 44] ?? 0) >>> 4) << 24) | (readInt32(bytes, at + 44) & 0xff_ffff);
+export const readEntryFlags = (bytes: Uint8Array, at: number): number => (bytes[at + 44] ?? 0) & 0x0f;
 
 /** Decodes an entry whose checksum was already verified. */
 export function readEntry(bytes: Uint8Array, at: number): Entry {

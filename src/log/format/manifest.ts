@@ -17,6 +17,8 @@ export interface SegmentRecord {
   readonly bytes: number;
   readonly entries: number;
   readonly maxTimestamp: number;
+  /** Time from which the segment ages. Absent in rebuilt manifests and those of older versions. */
+  readonly agesFrom?: number | null;
   /** When the segment was opened, in ms since the Unix epoch. */
   readonly openedAt: number;
   /** Closed to appends and fully indexed. */

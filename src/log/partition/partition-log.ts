@@ -3,17 +3,19 @@
  * durable offset and high watermark. It does no I/O. flushing.ts, reading.ts, retention.ts and replay.ts operate on
  * this state.
  */
+
 import { assert } from '../../model/assert.ts';
 import { readCrc, readLastOffsetDelta, readMaxTimestamp } from '../../model/batch.ts';
 import type { Crc32c } from '../../model/crc.ts';
 import { failed, ok, type Result } from '../../model/faults.ts';
 import type { Epoch, Offset, PartitionId } from '../../model/ids.ts';
-import { BLOCK_BYTES, KIB, MIB } from '../../model/limits.ts';
+import { BATCH_BYTES_MAX, BLOCK_BYTES, KIB, MIB } from '../../model/limits.ts';
 import { segmentMsOf, type TopicSettings } from '../../model/topic.ts';
 import { DIRECT_FLAG, type Entry } from '../format/entry.ts';
 import { Chunk, ceilBlock, floorBlock, type LeaseMemory } from './chunk.ts';
 import { DirectBatches } from './direct.ts';
 import { isSealed, openSegment, type Segment } from './segment.ts';
+import { isFarFuture, noteAppended } from './segment-age.ts';
 
 /** Chunks start small, so that quiet partitions use little memory, and then double. */
 const CHUNK_BYTES_FIRST = 16 * KIB;
@@ -28,6 +30,8 @@ export const SEGMENT_ENTRIES_MAX = 65_536;
 export interface Tools {
   readonly crc32c: Crc32c;
   readonly lease: LeaseMemory;
+  /** Largest batch that the shard's memory can handle, whatever a topic allows. */
+  readonly batchBytesLimit?: number;
 }
 
 /** The location of an appended batch. */
@@ -61,6 +65,10 @@ export class PartitionLog {
   movedTo = 0 as Offset;
   /** Whether a producer state file exists. */
   keepsProducers = false;
+  /** Recovery estimated segment ages that have yet to be saved in the manifest. */
+  hasUnsavedAges = false;
+  /** The first batch since startup whose timestamp was too far ahead to count for retention. */
+  firstFarFuture: Entry | null = null;
   /** Offset of the next record. */
   logEndOffset = 0 as Offset;
   /** Offsets up to which the journal has written and fsynced this partition's batches. */
@@ -107,6 +115,12 @@ export class PartitionLog {
   append(batch: Uint8Array, now: number): Result<Placed> | typeof PREFIX_NEEDED {
     if (batch.length > this.settings.batchBytesMax)
       return failed('BATCH_TOO_LARGE', `batch has ${batch.length} bytes, ${this.settings.batchBytesMax} are allowed`);
+    const { batchBytesLimit = BATCH_BYTES_MAX } = this.tools;
+    if (batch.length > batchBytesLimit)
+      return failed(
+        'BATCH_TOO_LARGE',
+        `batch has ${batch.length} bytes; the node's memory setting allows ${batchBytesLimit}`,
+      );
     this.#rollWhenFull(batch.length, now);
     const segment = this.active ?? this.#open(now);
     const chunk = this.room(segment, batch.length);
@@ -128,6 +142,8 @@ export class PartitionLog {
       flags: isDirect ? DIRECT_FLAG : 0,
     };
     this.place(chunk, batch, entry);
+    noteAppended(segment, batch, now);
+    if (isFarFuture(entry.maxTimestamp, now)) this.firstFarFuture ??= entry;
     if (isDirect) this.direct.add(entry.base, segment, segment.bytes);
     if (this.inMemory) this.#settleInMemory();
     return ok({ entry, chunk, index: chunk.count - 1 });

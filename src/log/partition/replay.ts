@@ -2,6 +2,7 @@
  * Rebuilds a partition's log from its manifest, the last segment's index and the journal, distinguishing torn tails
  * from damage. The same code runs after an actor, thread or process crash.
  */
+
 import { assert } from '../../model/assert.ts';
 import type { Offset } from '../../model/ids.ts';
 import { COMPACTED_FLAG, DAMAGED_FLAG, DIRECT_FLAG, type Entry } from '../format/entry.ts';
@@ -11,6 +12,7 @@ import { Chunk, NO_MEMORY } from './chunk.ts';
 import { type PartitionLog, PREFIX_NEEDED } from './partition-log.ts';
 import { damageAt, noteDamage } from './reading.ts';
 import { fromRecord, isSealed, type Segment } from './segment.ts';
+import { estimateAges, noteReplayed } from './segment-age.ts';
 
 /** A batch read from the journal. */
 export interface TailBatch {
@@ -40,6 +42,8 @@ export function restoreManifest(log: PartitionLog, manifest: Manifest): Segment 
  * journal's.
  */
 export function restoreSegmentIndex(log: PartitionLog, segment: Segment, sidecar: SegmentIndex): Entry | null {
+  // The age in the manifest does not cover batches indexed after it was written.
+  if (sidecar.count + sidecar.lostAtEnd > segment.entries) segment.agesFrom = null;
   segment.entries = sidecar.count;
   segment.listed = sidecar.count;
   const last = sidecar.count === 0 ? null : sidecar.entry(sidecar.count - 1);
@@ -62,6 +66,7 @@ export function restoreSegmentIndex(log: PartitionLog, segment: Segment, sidecar
  */
 export function sealLost(log: PartitionLog, segment: Segment, end: Offset, sidecar: SegmentIndex): void {
   noteDamage(log, segment.end, end);
+  segment.agesFrom = null;
   segment.entries = sidecar.count + sidecar.lostAtEnd;
   segment.listed = segment.entries;
   segment.end = end;
@@ -76,6 +81,7 @@ export function sealLost(log: PartitionLog, segment: Segment, end: Offset, sidec
  */
 export function settleEnd(log: PartitionLog, now: number, lostFrom = log.logEndOffset): void {
   const { active } = log;
+  log.hasUnsavedAges = estimateAges(log.segments, now);
   log.durable = Math.min(log.durable, Math.max(lostFrom, log.indexedTo())) as Offset;
   log.journalDurable = Math.min(log.journalDurable, log.durable) as Offset;
   log.journalWritten = log.journalDurable;
@@ -205,6 +211,7 @@ export class Replay {
     const flags = (lost ? DAMAGED_FLAG : 0) | this.#flagsOf(segment, entry);
     this.#noteGap(entry.base);
     this.#log.place(chunk, body ?? NO_MEMORY.bytes, { ...entry, segment: segment.base, position, length, flags });
+    noteReplayed(segment, lost ? null : body, now);
     if (lost) noteDamage(this.#log, entry.base, entry.next);
     this.#settle();
     return 'taken';
@@ -240,6 +247,7 @@ export class Replay {
     chunk.note(noted, this.#log.tools.crc32c);
     this.#log.chunks.push(chunk);
     this.#log.grow(segment, noted);
+    noteReplayed(segment, null, now);
     // A direct write includes all earlier bytes of the segment.
     if (holds) {
       segment.written = segment.bytes;

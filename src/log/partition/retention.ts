@@ -2,10 +2,12 @@
  * Removes whole segments from the start of a log by age, by size or after DeleteRecords. Only sealed segments qualify
  * (rolled ones for the memory engine), never the active one.
  */
+
 import type { Offset } from '../../model/ids.ts';
 import { mayExpire, segmentMsOf } from '../../model/topic.ts';
 import type { PartitionLog } from './partition-log.ts';
 import { isSealed, type Segment } from './segment.ts';
+import { ageOf } from './segment-age.ts';
 
 const KEPT = { retentionMs: -1, retentionBytes: -1 };
 
@@ -16,7 +18,7 @@ export function retain(log: PartitionLog, now: number): readonly Segment[] {
   const gone: Segment[] = [];
   let bytes = log.sizeBytes;
   for (const segment of log.segments) {
-    const tooOld = retentionMs >= 0 && newest(segment) < now - retentionMs;
+    const tooOld = retentionMs >= 0 && ageOf(segment, now) > retentionMs;
     const tooMuch = retentionBytes >= 0 && bytes - segment.bytes >= retentionBytes;
     const isDeleted = segment.end <= log.logStartOffset;
     if (!mayGo(log, segment) || !(tooOld || tooMuch || isDeleted)) break;
@@ -43,12 +45,8 @@ function closeOld(log: PartitionLog, now: number): void {
   const active = log.active;
   if (active === undefined || active.entries === 0 || active.rolled) return;
   const { retentionMs } = log.settings;
-  const outlived = mayExpire(log.settings) && retentionMs >= 0 && newest(active) < now - retentionMs;
+  const outlived = mayExpire(log.settings) && retentionMs >= 0 && ageOf(active, now) > retentionMs;
   if (outlived || now - active.openedAt >= segmentMsOf(log.settings)) log.roll(log.logEndOffset, now);
-}
-
-function newest(segment: Segment): number {
-  return segment.maxTimestamp >= 0 ? segment.maxTimestamp : segment.openedAt;
 }
 
 function mayGo(log: PartitionLog, segment: Segment): boolean {

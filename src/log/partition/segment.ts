@@ -16,6 +16,8 @@ export interface Segment {
   entries: number;
   /** Newest timestamp of its records; -1 when none has one. */
   maxTimestamp: number;
+  /** Time from which the segment ages; see segment-age.ts. Null (unknown) only during recovery. */
+  agesFrom: number | null;
   /** Closed to appends. */
   rolled: boolean;
   /** Earliest delete horizon in the segment, or -1. */
@@ -43,6 +45,7 @@ export function openSegment(base: Offset, now: number): Segment {
     bytes: 0,
     entries: 0,
     maxTimestamp: -1,
+    agesFrom: -1,
     rolled: false,
     created: false,
     written: 0,
@@ -67,6 +70,7 @@ export function fromRecord(record: SegmentRecord): Segment {
     bytes: record.bytes,
     entries: record.entries,
     maxTimestamp: record.maxTimestamp,
+    agesFrom: record.agesFrom ?? null,
     rolled: record.sealed,
     created: true,
     written: record.bytes,
@@ -77,7 +81,7 @@ export function fromRecord(record: SegmentRecord): Segment {
 }
 
 export function toRecord(segment: Segment): SegmentRecord {
-  const { base, generation, end, bytes, entries, maxTimestamp, openedAt, tombstonesUntil } = segment;
+  const { base, generation, end, bytes, entries, maxTimestamp, openedAt, tombstonesUntil, agesFrom } = segment;
   const sealed = isSealed(segment);
-  return { base, generation, end, bytes, entries, maxTimestamp, openedAt, sealed, tombstonesUntil };
+  return { base, generation, end, bytes, entries, maxTimestamp, openedAt, sealed, tombstonesUntil, agesFrom };
 }

@@ -326,7 +326,7 @@ function batchOf(header: Uint8Array, at: number): Batch {
     lastSequence: lastSequence(first, readLastOffsetDelta(header, at)),
     baseOffset: readBaseOffset(header, at),
     nextOffset: readNextOffset(header, at),
-    timestamp: readMaxTimestamp(header, at),
+    timestamp: Math.max(NONE, readMaxTimestamp(header, at)),
   };
 }
 

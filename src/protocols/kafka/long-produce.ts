@@ -6,13 +6,13 @@
 import { readInt16, readInt32, writeInt16, writeInt32 } from '../../model/bytes.ts';
 import { join } from '../../model/copy.ts';
 import { failed, ok, type Result } from '../../model/faults.ts';
-import { FIELDS_BYTES_MAX, KIB, MIB } from '../../model/limits.ts';
+import { FIELDS_BYTES_MAX, FRAME_OVERHEAD_BYTES, KIB, MIB } from '../../model/limits.ts';
 import type { Cutter } from '../assembling.ts';
 import { type ProduceResponse, produce } from './calls/produce.ts';
 import { Reader } from './codec/reader.ts';
 
-/** Kafka's default socket.request.max.bytes. */
-export const LONG_BYTES_MAX = 100 * MIB;
+/** Kafka's default socket.request.max.bytes, plus the fields around a batch of that size. */
+export const LONG_BYTES_MAX = 100 * MIB + FRAME_OVERHEAD_BYTES;
 /** Limit on the buffered fields that precede a batch: client id, topic name and counts. */
 const FIELDS_TO_NEXT_MAX = 8 * KIB;
 /** Size of the length prefix and API key, which are rewritten for each part. */
@@ -64,6 +64,7 @@ interface Place {
 
 export class LongProduce implements Cutter {
   readonly #frameBytesMax: number;
+  readonly #partBytesMax: number;
   readonly #onPart: () => void;
   /** Bytes of the frame not yet consumed. */
   #left: number;
@@ -79,7 +80,8 @@ export class LongProduce implements Cutter {
   /** Total header bytes generated. Capped so that repeating the header cannot amplify a request. */
   #fieldsBytes = 0;
 
-  private constructor(length: number, frameBytesMax: number, onPart: () => void) {
+  private constructor(length: number, frameBytesMax: number, onPart: () => void, partBytesMax: number) {
+    this.#partBytesMax = partBytesMax;
     this.#left = length;
     this.#frameBytesMax = frameBytesMax;
     this.#onPart = onPart;
@@ -90,10 +92,15 @@ export class LongProduce implements Cutter {
    * @param head at least the frame's length prefix.
    * @param onPart called for each generated part.
    */
-  static of(head: Uint8Array, frameBytesMax: number, onPart: () => void): LongProduce | null {
+  static of(
+    head: Uint8Array,
+    frameBytesMax: number,
+    onPart: () => void,
+    partBytesMax = frameBytesMax,
+  ): LongProduce | null {
     const length = readInt32(head, 0) + 4;
     const isLong = length > frameBytesMax && length <= LONG_BYTES_MAX;
-    return isLong ? new LongProduce(length, frameBytesMax, onPart) : null;
+    return isLong ? new LongProduce(length, frameBytesMax, onPart, partBytesMax) : null;
   }
 
   get over(): boolean {
@@ -213,7 +220,7 @@ export class LongProduce implements Cutter {
   #open({ who, topic }: Place, partition: Uint8Array, length: number, parts: Uint8Array[]): void {
     const { one, none, ends } = this.#words;
     const fields = join([who, one, topic ?? NOTHING, one, partition]);
-    const fits = OWN_BYTES + fields.length + length + ends.length <= this.#frameBytesMax;
+    const fits = OWN_BYTES + fields.length + length + ends.length <= this.#partBytesMax;
     this.#passing = length;
     this.#stepsOver = !fits;
     if (fits) parts.push(this.#part(partKeys.batch, fields, length + ends.length));

@@ -60,6 +60,8 @@ export class KafkaSession implements ProtocolSession {
   readonly headBytes = HEAD_BYTES;
   readonly tellsThrottle = true;
   readonly #frameBytesMax: number;
+  /** Size limit for one part of a split Produce request. */
+  readonly #partBytesMax: number;
   readonly #writing = new Writer();
   readonly #peer: ConnectedPeer;
   readonly #waiting: Waiting[] = [];
@@ -72,8 +74,9 @@ export class KafkaSession implements ProtocolSession {
   #partsDue = 0;
   #longAnswer: LongAnswer | null = null;
 
-  constructor(broker: Broker, frameBytesMax: number) {
+  constructor(broker: Broker, frameBytesMax: number, partBytesMax = frameBytesMax) {
     this.#frameBytesMax = frameBytesMax;
+    this.#partBytesMax = partBytesMax;
     this.#peer = new ConnectedPeer(broker);
   }
 
@@ -86,13 +89,14 @@ export class KafkaSession implements ProtocolSession {
   }
 
   measure(head: Uint8Array): Result<number> {
-    return measure(head, this.#frameBytesMax);
+    return measure(head, this.#partsDue > 0 ? this.#partBytesMax : this.#frameBytesMax);
   }
 
   cutter(head: Uint8Array): LongProduce | null {
-    return LongProduce.of(head, this.#frameBytesMax, () => {
+    const onPart = (): void => {
       this.#partsDue++;
-    });
+    };
+    return LongProduce.of(head, this.#frameBytesMax, onPart, this.#partBytesMax);
   }
 
   /** Kafka has no response for an invalid frame; the connection just closes. */

@@ -124,6 +124,8 @@ class Order {
   #failed({ partition }: TopicIdPartition, why: Fault, topic: Named, name = topic.name): Answer {
     if (why.records !== undefined)
       return { index: partition, baseOffset: -1, ...recordErrorsOf(why, why.records, `${name}-${partition}`) };
+    // Clients retry CORRUPT_MESSAGE, which only helps if the batch was damaged in transit.
+    if (why.malformed === true) return failure(partition, errors.INVALID_RECORD, why.message);
     const code = transactional(why, this.#version) ?? this.#peer.topics.errorOf(why, topic, this.#byId);
     return failure(partition, code, why.message);
   }

@@ -5,7 +5,7 @@
  */
 import { id, type PartitionIndex, type TopicId } from '../../../model/ids.ts';
 import {
-  FRAME_BYTES_MAX,
+  BATCH_BYTES_MAX,
   PARTITIONS_PER_REQUEST_MAX,
   PARTITIONS_PER_TOPIC_MAX,
   WAIT_MS_MAX,
@@ -58,7 +58,7 @@ function readParts(cursor: Cursor, raw: Uint8Array): readonly Part[] | undefined
     const partition = cursor.passes(BEFORE_PARTITION) ? cursor.natural() : -1;
     const length = cursor.passes(BEFORE_LENGTH) ? cursor.natural() : -1;
     if (topic < 0 || partition < 0 || partition >= PARTITIONS_PER_TOPIC_MAX) return undefined;
-    if (length < 1 || length > Math.min(FRAME_BYTES_MAX, raw.length - at)) return undefined;
+    if (length < 1 || length > Math.min(BATCH_BYTES_MAX, raw.length - at)) return undefined;
     if (parts.some((part) => part.partition === partition && part.topic === topic)) return undefined;
     const place = { topic: id<TopicId>(topic), partition: id<PartitionIndex>(partition) };
     parts.push({ ...place, batch: raw.subarray(at, at + length) });

@@ -1,7 +1,7 @@
 /** produce: record batches to append, at most one for each partition. The batches are the raw bytes, in the order of the parts. */
 import type { Fault } from '../../../model/faults.ts';
 import type { Offset, Timestamp } from '../../../model/ids.ts';
-import { FRAME_BYTES_MAX, WAIT_MS_MAX } from '../../../model/limits.ts';
+import { BATCH_BYTES_MAX, WAIT_MS_MAX } from '../../../model/limits.ts';
 import type { Acks, ProduceReply } from '../../request.ts';
 import type { TopicIdPartition } from '../../topic-id-partition.ts';
 import { type Call, plain, splitRaw } from '../call.ts';
@@ -16,7 +16,7 @@ interface RequestFields {
 const requestFields = struct<RequestFields>({
   acks: oneOf('none', 'leader', 'all'),
   timeoutMs: integer(1, WAIT_MS_MAX),
-  parts: parts(struct<RequestFields['parts'][number]>({ ...placeFields, length: integer(1, FRAME_BYTES_MAX) })),
+  parts: parts(struct<RequestFields['parts'][number]>({ ...placeFields, length: integer(1, BATCH_BYTES_MAX) })),
 });
 
 /** Repeated partitions are rejected, because a retry could not preserve the order of their batches. */
