@@ -1,6 +1,6 @@
 /**
- * Finds the project's own files faster than Node does: it knows that a relative name below their root is a file that is there.
- * Node asks the disk five times for each of some hundred files, in each thread, which was a quarter of a start.
+ * Resolves the project's relative imports without touching the disk. Node's resolver makes five system calls per module
+ * in each thread, which would take a quarter of the startup time.
  */
 import * as module from 'node:module';
 
@@ -10,9 +10,9 @@ const FORMAT = ENDING === '.ts' ? 'module-typescript' : 'module';
 const ROOT = import.meta.url.slice(0, -'runtime/module-resolver.ts'.length);
 const PACKAGES = `${ROOT}node_modules/`;
 
-/** For the imports of this thread from now on. Without effect on a Node that is too old for it, which runs no broker. */
+/** Installs the resolver for this thread. Does nothing on Node versions without `registerHooks`. */
 export function findNearbyFaster(): void {
-  // By its namespace, since Node 20 has no such name to import.
+  // A named import of `registerHooks` would fail on Node 20.
   module.registerHooks?.({
     resolve: (specifier, context, next) => {
       const url = nearby(specifier, context.parentURL);
@@ -21,7 +21,7 @@ export function findNearbyFaster(): void {
   });
 }
 
-/** @returns null for what Node has to find: packages, its own modules, and what they import. */
+/** Returns null for imports that Node must resolve: built-ins, packages and anything that a package imports. */
 export function nearby(specifier: string, from: string | undefined): string | null {
   if (!specifier.startsWith('.') || !specifier.endsWith(ENDING)) return null;
   if (from === undefined || !from.startsWith(ROOT) || from.startsWith(PACKAGES)) return null;

@@ -1,18 +1,18 @@
 /**
- * The world as parameters: what an actor may ask of the machine. Node's implementations stand beside this file, seeded
- * ones in simulated/; test/conformance judges both by one suite. Nothing here is a promise: every completion is a
- * callback, which the kernel turns into a message. No callback is ever called before its call has returned.
+ * Ports: the interfaces to the clock, disk, network and other system services. Each has a real and a simulated
+ * implementation, and test/conformance runs one suite against both. Operations complete through callbacks, which the
+ * kernel turns into messages. A callback is never invoked synchronously.
  */
 
 /** Times in milliseconds. */
 export interface Clock {
   /** Wall clock, ms since 1970; may jump. */
   now(): number;
-  /** Never goes back; only differences mean anything. Fractions allowed. */
+  /** Monotonic time, possibly fractional. Only differences are meaningful. */
   monotonic(): number;
   /** Calls `run` once, after at least `ms`. */
   after(ms: number, run: () => void): TimerHandle;
-  /** Calls `run` in a later turn of the event loop, after the input that is ready now. */
+  /** Calls `run` after pending I/O events, like setImmediate. */
   soon(run: () => void): void;
 }
 export interface TimerHandle {
@@ -30,7 +30,7 @@ export interface Random {
 
 // ---- disk
 
-/** Why the disk refused, by its errno. `SHORT` is a read behind the end of the file or a write cut short. */
+/** A failed operation, classified by errno. `SHORT` is a read past the end of the file or an incomplete write. */
 export type DiskError = {
   readonly code: 'EIO' | 'ENOSPC' | 'ENOENT' | 'EEXIST' | 'EMFILE' | 'EACCES' | 'EINVAL' | 'SHORT' | 'OTHER';
   readonly message: string;
@@ -40,11 +40,11 @@ export type DoneWith<T> = (error: DiskError | null, value?: T) => void;
 
 export interface DiskFile {
   readonly path: string;
-  /** Direct: whole blocks from page-aligned memory, past the page cache. False where the file system refused it. */
+  /** True if the file uses O_DIRECT, which requires whole blocks and page-aligned memory. */
   readonly direct: boolean;
-  /** Every write survives a power cut once it is answered, without a sync. What was written over another open file does not. */
+  /** True if each completed write through this handle survives a power loss without a sync. */
   readonly durable: boolean;
-  /** Rises with every file opened by this disk: descriptor numbers are used again, incarnations never. */
+  /** Increases with every open. Unlike a file descriptor, it is never reused. */
   readonly incarnation: number;
 }
 export interface OpenOptions {
@@ -64,32 +64,35 @@ export interface DiskSpace {
   readonly totalBytes: number;
 }
 /**
- * Paths are relative to the data folder, with `/`; `.` is the folder itself; one that leaves it is refused with EACCES.
- * A close waits for the calls that are under way on its file; a call on a file that was closed is a defect and throws.
+ * Paths are relative to the data directory (`.`) and use `/`. A path that escapes it fails with EACCES. `close` waits
+ * for the file's pending operations; using a closed file throws.
  */
 export interface Disk {
   open(path: string, options: OpenOptions, done: DoneWith<DiskFile>): void;
   close(file: DiskFile, done: Done): void;
-  /** Writes all of `views` one after the other from `position`. The views must stay as they are until done. */
+  /** Writes `views` contiguously at `position`. They must not change until the write completes. */
   write(file: DiskFile, views: readonly Uint8Array[], position: number, done: Done): void;
-  /** Fills `into` from `position`; answers how many bytes there were (fewer at the end of the file: what `into` holds behind them is undefined). */
+  /**
+   * Reads at `position` and reports the byte count. It is only short at end of file; the rest of `into` is then
+   * undefined.
+   */
   read(file: DiskFile, into: Uint8Array, position: number, done: DoneWith<number>): void;
-  /** fdatasync: all that was written (and answered) before the call survives a power cut once done. The file's name needs syncFolder. */
+  /** fdatasync: makes the writes that completed before this call durable. A new file also needs `syncFolder`. */
   sync(file: DiskFile, done: Done): void;
   size(file: DiskFile, done: DoneWith<number>): void;
   truncate(file: DiskFile, length: number, done: Done): void;
-  /** Creates a folder and those above it. */
+  /** Creates a directory and any missing parents. */
   makeFolder(path: string, done: Done): void;
-  /** Makes creations, renames and removals in a folder durable; that the folder itself is there needs its parent synced. */
+  /** Makes creations, renames and removals in a directory durable. A new directory also needs its parent synced. */
   syncFolder(path: string, done: Done): void;
-  /** Atomic; replaces what is there. */
+  /** Renames atomically, replacing any existing target. */
   rename(from: string, to: string, done: Done): void;
-  /** Removes a file, or a folder with everything in it. Missing is no error. */
+  /** Removes a file or a directory tree. Succeeds if the path does not exist. */
   remove(path: string, done: Done): void;
   list(path: string, done: DoneWith<readonly DiskEntry[]>): void;
-  /** A small file, whole. */
+  /** Reads a whole file. Meant for small files. */
   readAll(path: string, done: DoneWith<Uint8Array>): void;
-  /** Replaces a small file so that after a crash the old or the new one is there, whole: temporary, fsync, rename, fsync folder. */
+  /** Replaces a small file atomically and durably: a crash leaves either the old or the new contents. */
   replace(path: string, bytes: Uint8Array, done: Done): void;
   space(done: DoneWith<DiskSpace>): void;
 }
@@ -97,16 +100,16 @@ export interface Disk {
 // ---- network
 
 export interface Socket {
-  /** `address:port` of the other side. */
+  /** The peer's `address:port`. */
   readonly remote: string;
-  /** `address:port` that the other side came to. */
+  /** The local `address:port`. */
   readonly local: string;
-  /** Writes all views in order. They must stay as they are until done; then the bytes are with the operating system. */
+  /** Writes the views in order. They must not change until `done`, when the OS has accepted the bytes. */
   write(views: readonly Uint8Array[], done: Done): void;
-  /** Stops and starts the arrival of data: back-pressure. */
+  /** Stops reading, to apply back-pressure. */
   pause(): void;
   resume(): void;
-  /** Sends what was written, then closes; what still arrives is thrown away. The other side not reading can delay it: then destroy. */
+  /** Flushes pending writes and closes, discarding further input. Use `destroy` if the peer is not reading. */
   end(): void;
   /** Closes at once. */
   destroy(): void;
@@ -114,12 +117,12 @@ export interface Socket {
 export interface SocketHandlers {
   /** `chunk` is only valid during the call. */
   data(chunk: Uint8Array): void;
-  /** Called once, however it ended; no call follows. */
+  /** Called exactly once, as the last event. */
   closed(reason: string): void;
 }
 export interface ListenOptions {
   readonly host: string;
-  /** 0 picks a free one. */
+  /** 0 picks a free port. */
   readonly port: number;
   /** Several shards listen on the same port and the operating system spreads the connections. */
   readonly shared: boolean;
@@ -127,7 +130,7 @@ export interface ListenOptions {
 export interface Listening {
   readonly host: string;
   readonly port: number;
-  /** No new connections; those that are open stay. */
+  /** Stops accepting connections. Existing connections stay open. */
   close(done: () => void): void;
 }
 export interface Network {
@@ -145,8 +148,8 @@ export interface Network {
 }
 
 /**
- * CPU-heavy jobs in threads of their own (piscina): named, arguments and results structured-cloneable. The argument is
- * copied when a thread is free, so it must stay as it is until done; shared memory is shared.
+ * Runs named CPU-heavy jobs in worker threads. Arguments and results must be structured-cloneable. The argument is
+ * cloned only when a thread is free, so it must not change until `done`. Shared memory is not copied.
  */
 export interface Pool {
   run(job: string, argument: unknown, done: (error: string | null, result?: unknown) => void): void;
@@ -165,7 +168,7 @@ export interface Counters {
   set(name: string, value: number): void;
 }
 
-/** All of it, as one shard gets it. */
+/** The ports of one shard. */
 export interface Ports {
   readonly clock: Clock;
   readonly random: Random;

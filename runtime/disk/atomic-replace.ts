@@ -1,6 +1,6 @@
 /**
- * Replaces small files so that a crash leaves the old or the new one, whole: a temporary beside it, written and synced,
- * then moved over it, then the folder synced. One at a time for each path: two would share the temporary.
+ * Replaces small files atomically: write and sync a temporary file, rename it over the target, then sync the directory.
+ * Replacements of the same path run one at a time because they share the temporary file.
  */
 
 import type { Disk, DiskFile, Done } from '../ports.ts';
@@ -8,7 +8,7 @@ import { folderOf } from './disk-rules.ts';
 
 export class Replacements {
   readonly #disk: Disk;
-  /** By path: those that wait for the one in work. */
+  /** Replacements queued behind the running one, by path. */
   readonly #waiting = new Map<string, (() => void)[]>();
 
   constructor(disk: Disk) {
@@ -45,7 +45,7 @@ export class Replacements {
     });
   }
 
-  /** Leaves the file closed. The temporary of an earlier try may have been longer. */
+  /** Writes, syncs and closes the file. Truncates first, since an earlier attempt may have left a longer file. */
   #fill(file: DiskFile, bytes: Uint8Array, done: Done): void {
     const disk = this.#disk;
     const close: Done = (error) => disk.close(file, (closeError) => done(error ?? closeError));

@@ -1,18 +1,20 @@
 /**
- * The data folder of a node: created on first use, locked, and told by `node.json` whose it is and in which format. Refuses
- * what is not this node's to open, by name, and touches nothing of it. What else lies inside is not its affair.
+ * Creates, locks and validates a node's data directory. `node.json` records its cluster, node id and format version. A
+ * directory that belongs to another node or application is rejected without changing its data.
  */
 import * as fs from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { crc32 } from 'node:zlib';
 import { checkedText, readChecked } from '../../src/model/checked-text.ts';
 import type { Clock, Random } from '../ports.ts';
-import { type FolderLock, isLockName, type LockHolder, takeLock } from './lock.ts';
+import type { LockHolder } from './directory-lease.ts';
+import { type FolderLock, isLockName, takeLock } from './lock.ts';
+import type { WriteFence } from './write-fence.ts';
 
-/** Rises when an older node could not read the folder any more. */
+/** Incremented when older versions can no longer read the directory. */
 export const FOLDER_FORMAT = 1;
 
-/** What node.json holds. */
+/** The contents of node.json. */
 export interface FolderIdentity {
   readonly format: number;
   readonly clusterId: string;
@@ -21,16 +23,18 @@ export interface FolderIdentity {
   readonly created: string;
 }
 export interface DataFolder {
-  /** Absolute. */
+  /** Absolute path. */
   readonly path: string;
   readonly identity: FolderIdentity;
-  /** Created by this call. */
+  /** True if this call initialized the directory. */
   readonly fresh: boolean;
-  /** Rises with every opening, whatever the clock says; fits into 31 bits. */
+  /** A 31-bit number that increases each time the directory is opened, even if the clock was set back. */
   readonly opening: number;
+  /** Resolves if this process loses its lease on the directory. The node must then stop. */
+  readonly lost: Promise<Error>;
   release(): Promise<void>;
 }
-/** Whose folder is expected. Without `clusterId` any cluster's is right, and a new folder gets a new one. */
+/** The expected owner. Without `clusterId`, any cluster matches and a new directory gets a random id. */
 export interface FolderOwner {
   readonly nodeId: number;
   readonly clusterId?: string;
@@ -45,7 +49,7 @@ export type FolderRefusal =
   | 'UNREADABLE'
   | 'UNUSABLE'
   | 'UNLOCKABLE';
-/** Why a folder cannot be opened; the message says it whole, with what to do. */
+/** The data directory cannot be opened. The message gives the cause and the remedy. */
 export class FolderError extends Error {
   override readonly name = 'FolderError';
   readonly code: FolderRefusal;
@@ -57,51 +61,63 @@ export class FolderError extends Error {
 
 const IDENTITY_FILE = 'node.json';
 const OPENING_FILE = 'opening.json';
-/** Openings are numbered by the seconds since then, which fit until 2088. */
+/** Opening numbers count seconds from this date, which fit in 31 bits until 2088. */
 const OPENINGS_FROM_MS = Date.UTC(2020, 0, 1);
 const OPENING_MAX = 0x7fff_ffff;
 const FOLDER_MODE = 0o750;
 const FILE_MODE = 0o640;
 
-/** @throws FolderError when the folder is in use, not this node's, or not to be read and written. */
+/**
+ * Opens and locks the data directory, creating it if necessary.
+ * @param fence permits writes for as long as this process holds the directory's lease.
+ * @throws FolderError if the directory is in use, belongs to another node, or is not readable and writable.
+ */
 export async function openFolder(
   path: string,
   owner: FolderOwner,
-  world: { readonly clock: Clock; readonly random: Random },
+  ports: { readonly clock: Clock; readonly random: Random },
+  fence?: WriteFence,
 ): Promise<DataFolder> {
   const full = resolve(path);
-  reachFolder(full);
-  // Before anything is put there: the folder may be somebody's home.
-  refuseStrange(full);
-  refuseForeign(full);
-  const lock = await lockFolder(full, world);
+  ensureAccessible(full);
+  // Check before creating any file, in case the path is an unrelated directory.
+  rejectUnrelatedFiles(full);
+  rejectInaccessibleFiles(full);
+  const lock = await lockFolder(full, ports, fence);
   try {
     const found = readIdentity(full);
     if (found !== null) checkIdentity(full, found, owner);
-    const identity = found ?? createIdentity(full, owner, world);
-    const opening = numberOpening(full, world.clock);
-    return { path: full, identity, fresh: found === null, opening, release: () => lock.release() };
+    const identity = found ?? createIdentity(full, owner, ports);
+    const opening = numberOpening(full, ports.clock);
+    const lost = lock.lost.then(
+      () =>
+        new FolderError(
+          'LOCKED',
+          `lost the lease on ${full}: another node took the folder over, or its lease file was deleted`,
+        ),
+    );
+    return { path: full, identity, fresh: found === null, opening, lost, release: () => lock.release() };
   } catch (error) {
     await lock.release();
     throw error;
   }
 }
 
-/** Makes the folder where there is none. */
-function reachFolder(folder: string): void {
+/** Creates the directory if it is missing, and checks its permissions. */
+function ensureAccessible(folder: string): void {
   try {
     makeFolder(folder);
-    // Asked before the lock is taken, which would blame the file system: a volume that belongs to root is more likely.
+    // Without this check, a permission problem would be reported as a file system that does not support locking.
     fs.accessSync(folder, fs.constants.R_OK | fs.constants.W_OK | fs.constants.X_OK);
   } catch (error) {
     throw new FolderError(
       'UNUSABLE',
-      `${folder} cannot be used (${(error as Error).message}). Name a folder that the user of this process may read and write.`,
+      `${folder} cannot be used (${(error as Error).message}). Choose a folder that the broker's user may read and write.`,
     );
   }
 }
 
-/** With its parents. Node's own way of that never ends where nothing can be made, as in /proc. */
+/** Also creates the parents. Node's recursive mkdir loops forever on paths such as those under /proc. */
 function makeFolder(folder: string): void {
   if (!fs.existsSync(dirname(folder))) makeFolder(dirname(folder));
   try {
@@ -111,33 +127,33 @@ function makeFolder(folder: string): void {
   }
 }
 
-function refuseStrange(folder: string): void {
+function rejectUnrelatedFiles(folder: string): void {
   const names = fs.readdirSync(folder);
   if (names.includes(IDENTITY_FILE)) return;
-  const strange = names.find((name) => !isLockName(name) && name !== `${IDENTITY_FILE}.new` && name !== 'lost+found');
-  if (strange === undefined) return;
+  const unrelated = names.find((name) => !isLockName(name) && name !== `${IDENTITY_FILE}.new` && name !== 'lost+found');
+  if (unrelated === undefined) return;
   throw new FolderError(
     'NOT_OURS',
-    `${folder} holds ${JSON.stringify(strange)} but no ${IDENTITY_FILE}: it is no data folder. Name an empty or new folder.`,
+    `${folder} is not a data folder: it contains ${JSON.stringify(unrelated)} but no ${IDENTITY_FILE}. Choose an empty or new folder.`,
   );
 }
 
 /**
- * A node that somebody ran here as another user, root above all, leaves a lock that this one may not ask: that is no sign
- * of a node that runs. A backup that another user restored is found out here as well.
+ * Detects files left by another user, typically after a run or a restore as root. An inaccessible lock socket would
+ * otherwise be mistaken for a running node.
  */
-function refuseForeign(folder: string): void {
+function rejectInaccessibleFiles(folder: string): void {
   for (const name of fs.readdirSync(folder)) {
     if (name !== IDENTITY_FILE && !isLockName(name)) continue;
     try {
       fs.accessSync(join(folder, name), fs.constants.R_OK | fs.constants.W_OK);
     } catch (error) {
-      // Another starter has tidied up meanwhile.
+      // Another starting node has just removed the file.
       if ((error as NodeJS.ErrnoException).code === 'ENOENT') continue;
       const user = process.getuid?.() ?? 'USER';
       throw new FolderError(
         'UNUSABLE',
-        `${join(folder, name)} belongs to another user: a node was started here, or a backup restored, by them. Stop that node if it still runs, then hand everything over: chown -R ${user} ${folder}`,
+        `${join(folder, name)} belongs to another user, who started a node or restored a backup here. Stop that node if it is running, then change the owner: chown -R ${user} ${folder}`,
       );
     }
   }
@@ -146,19 +162,22 @@ function refuseForeign(folder: string): void {
 async function lockFolder(
   folder: string,
   { clock, random }: { readonly clock: Clock; readonly random: Random },
+  fence?: WriteFence,
 ): Promise<FolderLock> {
   const self: LockHolder = { pid: process.pid, startedAt: new Date(clock.now()).toISOString() };
-  const answer = await takeLock(folder, self, Buffer.from(random.bytes(8)).toString('hex')).catch((error: Error) => {
+  const token = Buffer.from(random.bytes(8)).toString('hex');
+  const result = await takeLock(folder, self, token, fence).catch((error: Error) => {
     throw new FolderError(
       'UNLOCKABLE',
       `${folder} cannot be locked (${error.message}). It needs a file system with local sockets and hard links.`,
     );
   });
-  if ('lock' in answer) return answer.lock;
-  const { heldBy } = answer;
-  const who =
-    heldBy === null ? 'a process that does not say who it is' : `process ${heldBy.pid}, started ${heldBy.startedAt}`;
-  throw new FolderError('LOCKED', `${folder} is in use by ${who}. Stop that node, or name another data folder.`);
+  if ('lock' in result) return result.lock;
+  const { heldBy } = result;
+  const host = heldBy?.host === undefined ? '' : ` on ${heldBy.host}`;
+  const holder =
+    heldBy === null ? 'an unidentified process' : `process ${heldBy.pid}${host}, started ${heldBy.startedAt}`;
+  throw new FolderError('LOCKED', `${folder} is in use by ${holder}. Stop that node, or choose another data folder.`);
 }
 
 function readIdentity(folder: string): FolderIdentity | null {
@@ -169,14 +188,13 @@ function readIdentity(folder: string): FolderIdentity | null {
   const { format, clusterId, nodeId, created } = value as Partial<Record<keyof FolderIdentity, unknown>>;
   if (typeof format === 'number' && format > FOLDER_FORMAT) throw newerFormat(folder, format);
   if (wrong !== null) throw new FolderError('UNREADABLE', `${path}: ${wrong}. Restore it from a backup.`);
-  const sound =
+  const valid =
     format === FOLDER_FORMAT &&
     typeof clusterId === 'string' &&
     clusterId !== '' &&
     Number.isSafeInteger(nodeId) &&
     typeof created === 'string';
-  if (!sound)
-    throw new FolderError('UNREADABLE', `${path} lacks a field or has a wrong one. Restore it from a backup.`);
+  if (!valid) throw new FolderError('UNREADABLE', `${path} has a missing or invalid field. Restore it from a backup.`);
   return { format, clusterId, nodeId: nodeId as number, created };
 }
 
@@ -191,16 +209,16 @@ function checkIdentity(folder: string, found: FolderIdentity, owner: FolderOwner
   if (found.nodeId !== owner.nodeId)
     throw new FolderError(
       'OTHER_NODE',
-      `${folder} belongs to node ${found.nodeId}, this is node ${owner.nodeId}. Name this node's own folder.`,
+      `${folder} belongs to node ${found.nodeId}, but this is node ${owner.nodeId}. Use this node's own folder.`,
     );
   if (owner.clusterId !== undefined && found.clusterId !== owner.clusterId)
     throw new FolderError(
       'OTHER_CLUSTER',
-      `${folder} belongs to cluster ${found.clusterId}, this node to ${owner.clusterId}. Name this node's own folder.`,
+      `${folder} belongs to cluster ${found.clusterId}, but this node is in cluster ${owner.clusterId}. Use this node's own folder.`,
     );
 }
 
-/** Durable before it is answered: everything else in the folder is written under this identity. */
+/** Writes node.json durably, before any data is stored under this identity. */
 function createIdentity(
   folder: string,
   owner: FolderOwner,
@@ -220,8 +238,8 @@ function createIdentity(
 }
 
 /**
- * The clock's number, or one more than the last opening had where that is no more: the clock was set back, or it is the same
- * second. Nothing is waited for: a file that a power cut has taken leaves the clock, and so does one that finds no room.
+ * Returns the greater of the current time in seconds and the previous number plus one. The file is not synced: if a
+ * power loss or a full disk loses it, the next start relies on the clock alone.
  */
 function numberOpening(folder: string, clock: Clock): number {
   const path = join(folder, OPENING_FILE);
@@ -231,7 +249,7 @@ function numberOpening(folder: string, clock: Clock): number {
     fs.writeFileSync(`${path}.new`, checkedText({ opening }, crc32), { mode: FILE_MODE });
     fs.renameSync(`${path}.new`, path);
   } catch {
-    // A full disk keeps no node from starting, and is left nothing.
+    // A full disk must not prevent startup.
     fs.rmSync(`${path}.new`, { force: true });
   }
   return opening;

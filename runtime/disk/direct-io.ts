@@ -1,7 +1,4 @@
-/**
- * Finds out whether a folder's file system takes O_DIRECT: some refuse it at open, some at the first write, and some
- * platforms do not have it. Leaves nothing behind.
- */
+/** Tests O_DIRECT support with a temporary file. Some file systems reject it at open, others at the first write. */
 import { close, constants, open, unlink, write } from 'node:fs';
 import { join } from 'node:path';
 import { threadId } from 'node:worker_threads';
@@ -9,10 +6,10 @@ import { BLOCK_BYTES } from '../../src/model/limits.ts';
 import { createArena } from '../memory/arena-memory.ts';
 import { fromErrno } from './disk-error.ts';
 
-/** Absent outside Linux. */
+/** 0 on platforms without O_DIRECT. */
 export const O_DIRECT: number = (constants as { readonly O_DIRECT?: number }).O_DIRECT ?? 0;
 
-/** Answers null when direct writes work in `folder`, else why they do not. */
+/** Calls back with null if direct writes work in `folder`, or else with the reason. */
 export function probeDirect(folder: string, done: (refusal: string | null) => void): void {
   if (O_DIRECT === 0) {
     setImmediate(done, `${process.platform} has no O_DIRECT`);
@@ -25,7 +22,7 @@ export function probeDirect(folder: string, done: (refusal: string | null) => vo
     const block = new Uint8Array(createArena(BLOCK_BYTES).pages);
     write(descriptor, block, 0, BLOCK_BYTES, 0, (writeError, written) => {
       const wrote = written === BLOCK_BYTES ? null : `wrote ${written} of ${BLOCK_BYTES}`;
-      // A full disk has looked at the write before it looked for room: this is no reason to go without until the next start.
+      // ENOSPC means that the write itself was valid, so a full disk does not disable direct I/O.
       const refusal = writeError && fromErrno(writeError).code === 'ENOSPC' ? null : (writeError?.message ?? wrote);
       close(descriptor, () => unlink(path, () => done(refusal)));
     });

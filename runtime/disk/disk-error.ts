@@ -1,10 +1,10 @@
-/** What a failed operation of the machine is called: from errno, or from a check of our own. Never loses the original text. */
+/** Converts system errors to `DiskError`, keeping the original message. */
 import type { DiskError } from '../ports.ts';
 
 type DiskErrorCode = DiskError['code'];
 
-/** Codes of the system that mean the same to a broker as one of ours. */
-const MEANINGS: Readonly<Record<string, DiskErrorCode>> = {
+/** Groups the errno codes that the broker handles alike. */
+const CODE_BY_ERRNO: Readonly<Record<string, DiskErrorCode>> = {
   EIO: 'EIO',
   ENOSPC: 'ENOSPC',
   EDQUOT: 'ENOSPC',
@@ -25,6 +25,6 @@ export function diskError(code: DiskErrorCode, message: string): DiskError {
 }
 
 export function fromErrno(error: NodeJS.ErrnoException): DiskError {
-  const code = error.code === undefined ? undefined : MEANINGS[error.code];
+  const code = error.code === undefined ? undefined : CODE_BY_ERRNO[error.code];
   return { code: code ?? 'OTHER', message: error.message };
 }

@@ -1,14 +1,14 @@
 /**
- * What every disk refuses, real or simulated: paths out of the data folder, direct I/O that is not aligned. Checks the
- * text of a path alone and follows no links: a link inside the folder was put there by whoever runs the node.
+ * Argument checks shared by the real and simulated disks: paths stay inside the data directory and direct I/O is
+ * aligned. Symbolic links are not resolved, because only the operator can create them.
  */
 import { assert } from '../../src/model/assert.ts';
 import { BLOCK_BYTES } from '../../src/model/limits.ts';
 
-/** Backslash and colon would mean something else on Windows; NUL ends a name for the system and not for us. */
+/** Backslash and colon are special on Windows, and NUL would truncate the path in a system call. */
 const FORBIDDEN = /[\0\\:]/;
 
-/** Why `path` is refused, or null. `.` names the data folder itself. */
+/** Returns why `path` is invalid, or null if it is valid. `.` is the data directory. */
 export function refusePath(path: string): string | null {
   if (path === '.') return null;
   if (FORBIDDEN.test(path)) return `path has a forbidden character: ${JSON.stringify(path)}`;
@@ -19,30 +19,30 @@ export function refusePath(path: string): string | null {
   return null;
 }
 
-/** As {@link refusePath}, for what happens to a thing inside the data folder and not to the folder itself. */
+/** Like {@link refusePath}, but also rejects the data directory itself. */
 export function refuseEntry(path: string): string | null {
-  return path === '.' ? 'the data folder itself is not to be opened, moved or removed' : refusePath(path);
+  return path === '.' ? 'the data folder itself cannot be opened, moved or removed' : refusePath(path);
 }
 
-/** The folder that holds `path`; `.` for what lies directly in the data folder. */
+/** Returns the parent directory, which is `.` for a top-level entry. */
 export function folderOf(path: string): string {
   const slash = path.lastIndexOf('/');
   return slash < 0 ? '.' : path.slice(0, slash);
 }
 
-/** @throws AssertionError for a place in a file that is none. */
+/** @throws AssertionError unless `position` is a non-negative integer. */
 export function assertPosition(position: number): void {
-  assert(Number.isSafeInteger(position) && position >= 0, `position or length in a file is ${position}`);
+  assert(
+    Number.isSafeInteger(position) && position >= 0,
+    `file position or length must be a non-negative integer, got ${position}`,
+  );
 }
 
-/** @throws AssertionError when the device could not take the bytes past the page cache. */
+/** @throws AssertionError unless the position, lengths and buffers are block-aligned, as O_DIRECT requires. */
 export function assertAligned(views: readonly Uint8Array[], position: number): void {
-  assert(position % BLOCK_BYTES === 0, `direct I/O at ${position}, which is inside a block`);
+  assert(position % BLOCK_BYTES === 0, `direct I/O position ${position} is not block-aligned`);
   for (const view of views) {
-    assert(view.length % BLOCK_BYTES === 0, `direct I/O of ${view.length} bytes, which are no whole blocks`);
-    assert(
-      view.byteOffset % BLOCK_BYTES === 0,
-      `direct I/O from memory at ${view.byteOffset}, which is inside a block`,
-    );
+    assert(view.length % BLOCK_BYTES === 0, `direct I/O length ${view.length} is not block-aligned`);
+    assert(view.byteOffset % BLOCK_BYTES === 0, `direct I/O buffer offset ${view.byteOffset} is not block-aligned`);
   }
 }

@@ -1,7 +1,4 @@
-/**
- * Node's disk: callbacks of node:fs, run by libuv's threads. Knows nothing of what the bytes mean, keeps no file open
- * that it was not asked to, and never leaves the data folder.
- */
+/** Implements the disk port with node:fs callbacks on libuv's thread pool. All paths are inside the data directory. */
 import * as fs from 'node:fs';
 import { join } from 'node:path';
 import { assert } from '../../src/model/assert.ts';
@@ -12,10 +9,10 @@ import { O_DIRECT, probeDirect } from './direct-io.ts';
 import { diskError, fromErrno } from './disk-error.ts';
 import { assertAligned, assertPosition, refuseEntry, refusePath } from './disk-rules.ts';
 
-/** Elsewhere the flag is missing, or leaves the bytes in the drive's cache. */
+/** On other platforms O_DSYNC is missing or does not flush the drive's cache. */
 const HAS_DSYNC = process.platform === 'linux';
 
-/** Owner writes, group reads: other users of the machine have no business here. */
+/** The owner can write, the group can read, and other users have no access. */
 const FILE_MODE = 0o640;
 const FOLDER_MODE = 0o750;
 
@@ -34,9 +31,9 @@ class NodeFile implements DiskFile {
   readonly durable: boolean;
   readonly incarnation: number;
   readonly descriptor: number;
-  /** Calls that libuv's threads may still be in: the descriptor's number must not be used again before they are out. */
+  /** Pending operations. Closing waits for them, since a reused descriptor number would send them to another file. */
   busy = 0;
-  /** Set by close; runs once nothing is busy. */
+  /** Set by `close`; runs when no operation is pending. */
   closing: (() => void) | null = null;
 
   constructor(owner: NodeDisk, path: string, kind: FileKind, incarnation: number, descriptor: number) {
@@ -63,11 +60,11 @@ class NodeFile implements DiskFile {
 export interface NodeDiskOptions {
   /** The data folder; must exist. */
   readonly folder: string;
-  /** Told when direct I/O was asked for and is not to be had: once for the folder, again for a file elsewhere below it. */
+  /** Called when direct I/O falls back to buffered I/O: once for the directory, and per file on nested mounts. */
   readonly buffered?: (reason: string) => void;
-  /** How to find out whether the folder takes direct I/O. */
+  /** Overrides the test for direct I/O support. */
   readonly probe?: typeof probeDirect;
-  /** Writes of durable files are durable by a flag; otherwise a sync follows each. Default: as the platform has it. */
+  /** Whether durable writes use O_DSYNC instead of a separate fdatasync. Default: true on Linux. */
   readonly dsync?: boolean;
 }
 
@@ -77,8 +74,8 @@ export class NodeDisk implements Disk {
   readonly #probe: typeof probeDirect;
   readonly #dsync: boolean;
   #incarnation = 0;
-  /** Null until the first direct open has found out. */
-  #takesDirect: boolean | null = null;
+  /** Null until the first direct open has run the probe. */
+  #supportsDirect: boolean | null = null;
   #probeWaiters: (() => void)[] = [];
   readonly #replacements = new Replacements(this);
 
@@ -96,14 +93,14 @@ export class NodeDisk implements Disk {
     if (options.direct !== true) this.#open(path, full, options.mode, { direct: false, durable }, done);
     else
       this.#whenProbed(() =>
-        this.#open(path, full, options.mode, { direct: this.#takesDirect === true, durable }, done),
+        this.#open(path, full, options.mode, { direct: this.#supportsDirect === true, durable }, done),
       );
   }
 
   close(file: DiskFile, done: Done): void {
     const node = this.#own(file);
     assert(node.closing === null, `${file.path} is closed twice`);
-    const close = (): void => fs.close(node.descriptor, answer(done));
+    const close = (): void => fs.close(node.descriptor, errnoCallback(done));
     node.closing = close;
     if (node.busy === 0) close();
   }
@@ -121,7 +118,7 @@ export class NodeDisk implements Disk {
     const node = this.#own(file);
     assertPosition(position);
     if (node.direct) assertAligned([into], position);
-    this.#readOn(node, into, 0, position, whileOpen(node, done));
+    this.#readFully(node, into, 0, position, whileOpen(node, done));
   }
 
   sync(file: DiskFile, done: Done): void {
@@ -152,13 +149,13 @@ export class NodeDisk implements Disk {
 
   makeFolder(path: string, done: Done): void {
     const full = this.#within(path, done);
-    if (full !== null) fs.mkdir(full, { recursive: true, mode: FOLDER_MODE }, answer(done));
+    if (full !== null) fs.mkdir(full, { recursive: true, mode: FOLDER_MODE }, errnoCallback(done));
   }
 
   syncFolder(path: string, done: Done): void {
     const full = this.#within(path, done);
     if (full === null) return;
-    // Windows opens no folders; NTFS keeps its own order of names there.
+    // Windows cannot open directories; NTFS journals directory changes itself.
     if (process.platform === 'win32') {
       setImmediate(done, null);
       return;
@@ -166,7 +163,7 @@ export class NodeDisk implements Disk {
     fs.open(full, fs.constants.O_RDONLY, (openError, descriptor) => {
       if (openError) return done(fromErrno(openError));
       fs.fsync(descriptor, (syncError) => {
-        fs.close(descriptor, (closeError) => answer(done)(syncError ?? closeError ?? null));
+        fs.close(descriptor, (closeError) => errnoCallback(done)(syncError ?? closeError ?? null));
       });
     });
   }
@@ -175,15 +172,15 @@ export class NodeDisk implements Disk {
     const source = this.#entry(from, done);
     if (source === null) return;
     const target = this.#entry(to, done);
-    if (target !== null) fs.rename(source, target, answer(done));
+    if (target !== null) fs.rename(source, target, errnoCallback(done));
   }
 
   remove(path: string, done: Done): void {
     const full = this.#entry(path, done);
-    if (full !== null) fs.rm(full, { recursive: true, force: true }, answer(done));
+    if (full !== null) fs.rm(full, { recursive: true, force: true }, errnoCallback(done));
   }
 
-  /** In order of names. What is neither file nor folder (the lock's socket, a link) is left out. */
+  /** Lists files and directories, sorted by name. Sockets and symbolic links are omitted. */
   list(path: string, done: DoneWith<readonly DiskEntry[]>): void {
     const full = this.#within(path, done);
     if (full === null) return;
@@ -214,7 +211,7 @@ export class NodeDisk implements Disk {
   space(done: DoneWith<DiskSpace>): void {
     fs.statfs(this.#folder, (error, stats) => {
       if (error) return done(fromErrno(error));
-      // What is counted, not what is best read at once: that is 256 times as much where Docker shares a folder of a Mac.
+      // Block counts are in units of `frsize`. `bsize` is 256 times larger on Docker's shared folders on macOS.
       const blockBytes = stats.frsize ?? stats.bsize;
       done(null, { freeBytes: stats.bavail * blockBytes, totalBytes: stats.blocks * blockBytes });
     });
@@ -225,7 +222,7 @@ export class NodeDisk implements Disk {
     return file;
   }
 
-  /** The full path of the data folder or something in it, or null when `done` will be told the refusal. */
+  /** Returns the absolute path. For an invalid path, returns null and fails `done`. */
   #within(path: string, done: Done): string | null {
     return this.#full(path, refusePath(path), done);
   }
@@ -247,7 +244,7 @@ export class NodeDisk implements Disk {
         this.#incarnation += 1;
         done(null, new NodeFile(this, path, kind, this.#incarnation, descriptor));
       } else if (kind.direct && error.code === 'EINVAL') {
-        // Another file system is mounted below the folder. An exclusive open has created the file before it was refused.
+        // The file is on a nested mount without O_DIRECT. A failed exclusive open has already created it.
         this.#buffered(`${path}: ${error.message}`);
         this.#open(path, full, mode === 'exclusive' ? 'write' : mode, { ...kind, direct: false }, done);
       } else done(fromErrno(error));
@@ -255,14 +252,14 @@ export class NodeDisk implements Disk {
   }
 
   #whenProbed(then: () => void): void {
-    if (this.#takesDirect !== null) {
+    if (this.#supportsDirect !== null) {
       then();
       return;
     }
     this.#probeWaiters.push(then);
     if (this.#probeWaiters.length > 1) return;
     this.#probe(this.#folder, (refusal) => {
-      this.#takesDirect = refusal === null;
+      this.#supportsDirect = refusal === null;
       if (refusal !== null) this.#buffered(refusal);
       const waiters = this.#probeWaiters;
       this.#probeWaiters = [];
@@ -276,7 +273,7 @@ export class NodeDisk implements Disk {
       if (error) done(fromErrno(error));
       else if (count >= whole) done(null);
       else if (count === 0) done(diskError('SHORT', `${file.path}: wrote nothing of ${whole} bytes at ${position}`));
-      else this.#writeAll(file, rest(views, count), position + count, done);
+      else this.#writeAll(file, skipBytes(views, count), position + count, done);
     };
     const first = views[0];
     if (first === undefined) setImmediate(done, null);
@@ -284,19 +281,19 @@ export class NodeDisk implements Disk {
     else fs.writev(file.descriptor, views, position, written);
   }
 
-  #readOn(file: NodeFile, into: Uint8Array, filled: number, position: number, done: DoneWith<number>): void {
+  #readFully(file: NodeFile, into: Uint8Array, filled: number, position: number, done: DoneWith<number>): void {
     fs.read(file.descriptor, into, filled, into.length - filled, position + filled, (error, count) => {
       if (error) return done(fromErrno(error));
       const total = filled + count;
-      // A direct read that ends inside a block has met the end of the file, and could not go on from there.
+      // A direct read that stops inside a block has reached the end of the file.
       const ended = count === 0 || (file.direct && total % BLOCK_BYTES !== 0);
       if (ended || total === into.length) done(null, total);
-      else this.#readOn(file, into, total, position, done);
+      else this.#readFully(file, into, total, position, done);
     });
   }
 }
 
-/** The system may take several calls for what was asked for once: a close waits for the last of them. */
+/** Keeps the file open until `done`, since one read or write may take several system calls. */
 function whileOpen(file: NodeFile, done: DoneWith<number>): DoneWith<number> {
   file.enter();
   return (error, count) => {
@@ -305,20 +302,20 @@ function whileOpen(file: NodeFile, done: DoneWith<number>): DoneWith<number> {
   };
 }
 
-/** Where there is no flag for it: a write is answered once the sync behind it is. */
+/** Emulates O_DSYNC by running fdatasync before completing the write. */
 function synced(file: NodeFile, done: Done): Done {
   return (error) => {
-    if (error === null) fs.fdatasync(file.descriptor, answer(done));
+    if (error === null) fs.fdatasync(file.descriptor, errnoCallback(done));
     else done(error);
   };
 }
 
-function answer(done: Done): (error: NodeJS.ErrnoException | null) => void {
+function errnoCallback(done: Done): (error: NodeJS.ErrnoException | null) => void {
   return (error) => done(error && fromErrno(error));
 }
 
-/** What is left of `views` after the first `count` bytes. */
-function rest(views: readonly Uint8Array[], count: number): Uint8Array[] {
+/** Returns `views` without their first `count` bytes. */
+function skipBytes(views: readonly Uint8Array[], count: number): Uint8Array[] {
   const left: Uint8Array[] = [];
   let skip = count;
   for (const view of views) {

@@ -1,102 +1,131 @@
 /**
- * The lock of a data folder: a listening local socket in it. The system closes it with its process, however that ends, so
- * a lock is never left behind; and its holder answers who it is. Works between processes of one machine, containers with
- * a common volume among them; not over a network file system.
+ * The data directory lock. The holder listens on a Unix socket in the directory and identifies itself to any process
+ * that connects. The OS closes the socket when the holder dies, so a restart is immediate. A socket cannot be reached
+ * through another mount or host; the lease in directory-lease.ts covers those cases.
  *
- * Takers are numbered: `lock.1`, `lock.2`, … and the highest that lives is the holder. Whoever finds the highest dead links
- * a socket that listens already to the next number (link fails when another was faster), looks again, and holds the lock
- * unless a still higher one has come. A name that may live is never moved or removed: the holder removes lower ones, which
- * it has seen dead or which withdraw, and leaves its own behind, so that numbers never go back.
+ * Locks are numbered `lock.1`, `lock.2`, … and the highest is current. If its holder is dead, a contender creates a
+ * lease and hard-links its listening socket to the next number, which only one contender can do. It holds the lock
+ * unless a higher number has appeared. The highest lock file is never removed, so numbers are never reused.
  */
 import { createHash } from 'node:crypto';
 import * as fs from 'node:fs';
 import { connect, createServer, type Server } from 'node:net';
 import { join, relative } from 'node:path';
+import { DirectoryLease, isLeaseName, type LockHolder, remoteHolder } from './directory-lease.ts';
+import { deadlineAfter, WriteFence } from './write-fence.ts';
 
-/** What the holder says of itself. */
-export interface LockHolder {
-  readonly pid: number;
-  /** ISO 8601. */
-  readonly startedAt: string;
-}
 export interface FolderLock {
+  /** Resolves if the lease is revoked while the lock is held. */
+  readonly lost: Promise<void>;
   release(): Promise<void>;
 }
-export type LockAnswer = { readonly lock: FolderLock } | { readonly heldBy: LockHolder | null };
+export type LockResult = { readonly lock: FolderLock } | { readonly heldBy: LockHolder | null };
 
-/** How long a holder may take to say who it is, on a busy machine, too; one that is stopped still holds the lock. */
-const ANSWER_MS_MAX = 5_000;
-/** Between the birth of a starter's socket and its taking the lock. */
+/** Timeout for the holder's response. An unresponsive holder, such as a paused process, still holds the lock. */
+const RESPONSE_TIMEOUT_MS = 5_000;
+/** A contender's socket file is only cleaned up when it is older than this. */
 const STARTING_MS_MAX = 60_000;
-/** Bytes of a name that the system takes for a local socket (sun_path of macOS, the shortest). */
+/** Maximum Unix socket path length. macOS has the shortest `sun_path`. */
 const SOCKET_PATH_BYTES_MAX = 103;
 const LOCK_NAME = /^lock\.(\d{1,15})$/;
 const STARTER_NAME = /^starting\.[0-9a-f]+$/;
 
 /**
- * Takes the lock of `folder`, which must exist, or answers who has it (null when the holder does not say).
- * @param token some hex digits that no other starter has.
+ * Locks `folder`, which must exist, or returns its current holder (null if unidentified).
+ * @param token a hex string that is unique to this attempt.
+ * @param fence kept valid for as long as the lock is held.
  */
-export function takeLock(folder: string, self: LockHolder, token: string): Promise<LockAnswer> {
-  return process.platform === 'win32' ? takePipe(folder, self) : takeSocket(folder, self, token);
+export function takeLock(
+  folder: string,
+  self: LockHolder,
+  token: string,
+  fence = new WriteFence(),
+): Promise<LockResult> {
+  return process.platform === 'win32' ? takePipe(folder, self, fence) : takeSocket(folder, self, token, fence);
 }
 
-/** Who holds the lock of `folder`, without taking it; `dead` when nobody does, null when the holder does not say. */
+/** Returns the lock's holder without locking: `dead` if there is none, null if it cannot be identified. */
 export async function lockHolder(folder: string): Promise<LockHolder | null | 'dead'> {
-  if (process.platform === 'win32') return ask(pipeOf(folder));
+  if (process.platform === 'win32') return querySocket(pipeOf(folder));
   const highest = highestLock(folder);
-  if (highest === 0) return 'dead';
   const sockets = new SocketFolder(folder);
-  const held = await ask(sockets.path(`lock.${highest}`));
-  sockets.close();
-  return held;
+  return findHolder(folder, sockets, highest).finally(() => sockets.close());
 }
 
-async function takeSocket(folder: string, self: LockHolder, token: string): Promise<LockAnswer> {
+async function findHolder(folder: string, sockets: SocketFolder, highest: number): Promise<LockHolder | null | 'dead'> {
+  const local = highest === 0 ? 'dead' : await querySocket(sockets.path(`lock.${highest}`));
+  return local === 'dead' ? remoteHolder(folder) : local;
+}
+
+async function takeSocket(folder: string, self: LockHolder, token: string, fence: WriteFence): Promise<LockResult> {
   const sockets = new SocketFolder(folder);
-  const server = answering(self);
-  const release = (): Promise<void> => close(server, sockets);
+  const server = createHolderServer(self);
   try {
     const starter = `starting.${token}`;
     await listen(server, sockets.path(starter));
-    const refusal = await climb(folder, sockets, starter);
-    if (refusal === undefined) return { lock: { release } };
-    await release();
-    return refusal;
+    const result = await acquire(folder, sockets, starter, () => new DirectoryLease(folder, self, token, fence));
+    if ('heldBy' in result) {
+      await close(server, sockets);
+      return result;
+    }
+    const release = (): Promise<void> => {
+      fence.revoke();
+      result.release();
+      return close(server, sockets);
+    };
+    return { lock: { lost: result.lost, release } };
   } catch (error) {
-    await release();
+    await close(server, sockets);
     throw error;
   }
 }
 
-/** Links `starter` to the next number until it is the highest; answers the holder when there is one. */
-async function climb(folder: string, sockets: SocketFolder, starter: string): Promise<LockAnswer | undefined> {
+/** Links `starter` to the next lock number, retrying lost races. Returns the new lease or the current holder. */
+async function acquire(
+  folder: string,
+  sockets: SocketFolder,
+  starter: string,
+  createLease: () => DirectoryLease,
+): Promise<DirectoryLease | { readonly heldBy: LockHolder | null }> {
   for (;;) {
     const highest = highestLock(folder);
-    const held = highest === 0 ? 'dead' : await ask(sockets.path(`lock.${highest}`));
-    if (held !== 'dead') return { heldBy: held };
-    const mine = highest + 1;
-    if (!linked(join(folder, starter), join(folder, `lock.${mine}`))) continue;
-    if (highestLock(folder) === mine) {
-      fs.unlinkSync(join(folder, starter));
-      await tidy(folder, sockets, mine);
-      return undefined;
+    const heldBy = await findHolder(folder, sockets, highest);
+    if (heldBy !== 'dead') return { heldBy };
+    const lease = createLease();
+    try {
+      if (claimNumber(folder, starter, highest + 1)) {
+        await lease.activate();
+        await removeStaleSockets(folder, sockets, highest + 1);
+        return lease;
+      }
+    } catch (error) {
+      lease.release();
+      throw error;
     }
-    fs.unlinkSync(join(folder, `lock.${mine}`));
+    lease.release();
   }
 }
 
-/** Removes what dead processes have left: lower locks, and sockets of starters that got no further. */
-async function tidy(folder: string, sockets: SocketFolder, mine: number): Promise<void> {
+/** Returns false if another contender took this lock number or a higher one. */
+function claimNumber(folder: string, starter: string, number: number): boolean {
+  const name = `lock.${number}`;
+  if (!tryLink(join(folder, starter), join(folder, name))) return false;
+  const won = highestLock(folder) === number;
+  fs.rmSync(join(folder, won ? starter : name), { force: true });
+  return won;
+}
+
+/** Removes the lock and contender sockets of dead processes. */
+async function removeStaleSockets(folder: string, sockets: SocketFolder, mine: number): Promise<void> {
   const now = fs.statSync(join(folder, `lock.${mine}`)).ctimeMs;
   for (const name of fs.readdirSync(folder)) {
     const number = LOCK_NAME.exec(name)?.[1];
     const left = number === undefined ? isOldStarter(folder, name, now) : Number(number) < mine;
-    if (left && (await ask(sockets.path(name))) === 'dead') fs.rmSync(join(folder, name), { force: true });
+    if (left && (await querySocket(sockets.path(name))) === 'dead') fs.rmSync(join(folder, name), { force: true });
   }
 }
 
-/** A young one may be about to listen. Both times are the file system's: no clock that jumps. */
+/** A recent contender may be about to listen. Both times come from the file system, so clock skew does not matter. */
 function isOldStarter(folder: string, name: string, nowMs: number): boolean {
   if (!STARTER_NAME.test(name)) return false;
   const stats = fs.statSync(join(folder, name), { throwIfNoEntry: false });
@@ -109,8 +138,8 @@ function highestLock(folder: string): number {
   return highest;
 }
 
-/** False when another was faster. */
-function linked(from: string, to: string): boolean {
+/** Returns false if another contender created `to` first. */
+function tryLink(from: string, to: string): boolean {
   try {
     fs.linkSync(from, to);
     return true;
@@ -120,12 +149,12 @@ function linked(from: string, to: string): boolean {
   }
 }
 
-/** Is this the name of something that the lock keeps in the folder? */
+/** True for the files that locking creates in the data directory. */
 export function isLockName(name: string): boolean {
-  return LOCK_NAME.test(name) || STARTER_NAME.test(name);
+  return LOCK_NAME.test(name) || STARTER_NAME.test(name) || isLeaseName(name);
 }
 
-/** Names of sockets in a folder that may lie deep: Linux reaches it through an open descriptor, others from where we are. */
+/** Keeps socket paths short in deep directories: through /proc/self/fd on Linux, with a relative path elsewhere. */
 class SocketFolder {
   readonly #descriptor: number | null;
   readonly #prefix: string;
@@ -140,7 +169,7 @@ class SocketFolder {
   path(name: string): string {
     const path = join(this.#prefix, name);
     if (Buffer.byteLength(path) > SOCKET_PATH_BYTES_MAX)
-      throw new Error(`${path} is too long for a local socket: start in a folder nearer to the data`);
+      throw new Error(`${path} is too long for a Unix socket: use a working directory closer to the data folder`);
     return path;
   }
 
@@ -149,15 +178,16 @@ class SocketFolder {
   }
 }
 
-/** On Windows a named pipe can be created first only once, and goes with its process. */
-async function takePipe(folder: string, self: LockHolder): Promise<LockAnswer> {
+/** On Windows the lock is a named pipe, which only one process per host can create. It disappears with that process. */
+async function takePipe(folder: string, self: LockHolder, fence: WriteFence): Promise<LockResult> {
   const path = pipeOf(folder);
-  const server = answering(self);
+  const server = createHolderServer(self);
   try {
     await listen(server, path);
-    return { lock: { release: () => close(server) } };
+    fence.extend(deadlineAfter(Number.POSITIVE_INFINITY));
+    return { lock: { lost: new Promise(() => {}), release: () => close(server) } };
   } catch (error) {
-    const held = await ask(path);
+    const held = await querySocket(path);
     if (held === 'dead') throw error;
     return { heldBy: held };
   }
@@ -168,10 +198,10 @@ function pipeOf(folder: string): string {
   return `\\\\.\\pipe\\callboard-${digest.slice(0, 32)}`;
 }
 
-function answering(self: LockHolder): Server {
+function createHolderServer(self: LockHolder): Server {
   const text = JSON.stringify(self);
   const server = createServer((socket) => {
-    // Whoever asks may be gone before it has the answer.
+    // The client may disconnect before reading the response.
     socket.on('error', () => socket.destroy());
     socket.end(text, () => socket.destroy());
   });
@@ -183,7 +213,7 @@ function listen(server: Server, path: string): Promise<void> {
     server.once('error', reject);
     server.listen(path, () => {
       server.off('error', reject);
-      // A process without free descriptors cannot say who it is, and holds the lock all the same.
+      // Accept fails when the process runs out of file descriptors, but the lock is still held.
       server.on('error', () => {});
       resolve();
     });
@@ -192,7 +222,7 @@ function listen(server: Server, path: string): Promise<void> {
 
 function close(server: Server, sockets?: SocketFolder): Promise<void> {
   return new Promise((resolve) => {
-    // Answers with an error when it never listened, which is as closed.
+    // The callback gets an error if the server never listened, which can be ignored.
     server.close(() => {
       sockets?.close();
       resolve();
@@ -200,18 +230,18 @@ function close(server: Server, sockets?: SocketFolder): Promise<void> {
   });
 }
 
-/** Who listens there; null when it lives and does not say, `dead` when nobody listens. */
-function ask(path: string): Promise<LockHolder | null | 'dead'> {
+/** Queries a lock socket. Returns `dead` if nothing listens, or null if the listener does not identify itself. */
+function querySocket(path: string): Promise<LockHolder | null | 'dead'> {
   return new Promise((resolve) => {
     const socket = connect(path);
     let text = '';
     socket.setEncoding('utf8');
-    socket.setTimeout(ANSWER_MS_MAX, () => socket.destroy());
+    socket.setTimeout(RESPONSE_TIMEOUT_MS, () => socket.destroy());
     socket.on('data', (piece: string) => {
       text = (text + piece).slice(0, 4_096);
     });
     socket.on('error', (error: NodeJS.ErrnoException) => {
-      // Only these say that nobody listens; a full backlog, for one, says the contrary.
+      // Other errors, such as a full backlog, do not prove that the holder is dead.
       if (error.code === 'ECONNREFUSED' || error.code === 'ENOENT') resolve('dead');
     });
     socket.on('close', () => resolve(parseHolder(text)));

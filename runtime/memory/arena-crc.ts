@@ -1,38 +1,33 @@
 /**
- * CRC-32C of long runs of bytes in arenas, at two to three times the speed of a plain one: the processor's instruction for it
- * waits for its own last result, so that one run of it is bound to 8 bytes in 3 cycles. The result is the same, bit for bit.
+ * CRC-32C for large buffers in arenas. It is two to three times as fast as a single chain of CRC instructions, whose
+ * latency limits it to 8 bytes per 3 cycles, and gives the same result.
  *
- * A checksum is the remainder of a polynomial over {0, 1}, in which a byte weighs less by x^8 the further on it stands. There
- * x^(8·5843) leaves the same remainder as x^(8·3359) + x^(8·1367) + 1. So a byte may be taken away where it is added, which is
- * xor, to those that stand 2,484, 4,476 and 5,843 behind it. This does so from the first byte on, with whole vectors, until
- * only the last few KiB are left; of these the plain checksum is taken. What was added where lies in a scratch memory:
+ * A CRC is the remainder of a polynomial over GF(2). Modulo the CRC-32C polynomial, x^(8·5843) equals x^(8·3359) +
+ * x^(8·1367) + 1. A byte can therefore be dropped if it is XORed into the bytes 2,484, 4,476 and 5,843 positions later.
+ * This "folding" runs with SIMD from the start of the buffer until a few KiB remain, which go through the plain CRC.
+ * The input is not modified; folded bytes go to a per-thread scratch memory:
  *
- *     scratch:  the last 5,888 bytes of the rounds before | a round of 16 KiB | what is left
- *
- * The data is only read. Lives on: its thread; each has a scratch of its own.
+ *     scratch:  last 5,888 bytes of earlier rounds | current round (16 KiB) | remaining bytes
  */
 import type { Crc32c } from '../../src/model/crc.ts';
 import { KIB } from '../../src/model/limits.ts';
 import { foldingCode, STEP_BYTES } from './arena-crc-code.ts';
 import type { ArenaMemory, SharedMemory } from './arena-memory.ts';
 
-/**
- * How far behind a byte it is added, bytes. Of all such places these are among the nearest that are far enough away (2 KiB)
- * for a core to have stored what it is to load there.
- */
+/** Fold distances in bytes. They are small but above 2 KiB, so that a load never stalls on a recent store. */
 const [NEAR, MIDDLE, FAR] = [2_484, 4_476, 5_843] as const;
-/** What is added lies in here, in whole steps. */
+/** The longest fold distance, rounded up to whole loop iterations. */
 const REACH_BYTES = Math.ceil(FAR / STEP_BYTES) * STEP_BYTES;
 const ROUND_BYTES = 16 * KIB;
 const LEFT_AT = REACH_BYTES + ROUND_BYTES;
-/** For less the plain one is as fast. */
+/** Below this size the plain CRC is as fast. */
 export const FOLDED_BYTES_MIN = 24 * KIB;
-/** The plain one, told that this came before, begins with a remainder of 0. */
+/** The seed that starts the plain CRC with a zero remainder. */
 const NO_REMAINDER = 0xffff_ffff;
 
 type Fold = (at: number, end: number, from: number, to: number) => void;
 
-/** The part of WebAssembly used here; TypeScript knows it only beside the browser's types. */
+/** Declared here because TypeScript only has WebAssembly types in its DOM library. */
 declare const WebAssembly: {
   readonly Memory: new (options: { readonly initial: number }) => { readonly buffer: ArrayBuffer };
   readonly Module: new (code: Uint8Array) => object;
@@ -41,10 +36,11 @@ declare const WebAssembly: {
 };
 
 /**
- * Made with the first bytes that are worth it: a start waits for nothing, and a node at rest has no engine of WebAssembly.
- * @param plain is asked for what is short or lies elsewhere.
- * @param arenas as this thread knows them.
- * @param borrow gives their memories, in the same order.
+ * Returns the fast CRC function. WebAssembly is initialized at the first large buffer, to save startup time and idle
+ * memory.
+ * @param plain the fallback for small buffers and those outside the arenas.
+ * @param arenas this thread's views of the arenas.
+ * @param borrow returns their WebAssembly memories, in the same order.
  */
 export function crcInArenas(
   plain: Crc32c,
@@ -60,7 +56,7 @@ export function crcInArenas(
   };
 }
 
-/** By the arena's pages; none where the processor has no vectors. */
+/** Creates one instance per arena, keyed by its buffer. The map is empty if SIMD is not supported. */
 function foldingsOf(
   plain: Crc32c,
   arenas: readonly ArenaMemory[],
@@ -78,12 +74,12 @@ function foldingsOf(
   return foldings;
 }
 
-/** For the bytes of one memory. */
+/** Computes CRCs of buffers in one arena. */
 class Folding {
   readonly #plain: Crc32c;
   readonly #fold: Fold;
   readonly #scratch: Uint8Array;
-  /** What is added to the first four bytes: the remainder of what came before. */
+  /** Holds the seed's remainder, which is XORed into the first four input bytes. */
   readonly #begin: DataView;
   readonly #left: Uint8Array;
 
@@ -101,7 +97,7 @@ class Folding {
     this.#scratch.fill(0, 0, REACH_BYTES);
     this.#begin.setUint32(0, ~seed, true);
     for (let at = 0; at < folded; at += ROUND_BYTES) this.#foldRound(from + at, Math.min(ROUND_BYTES, folded - at));
-    // What is left takes what was added to it, and is not taken away.
+    // The remaining bytes receive the earlier folds but are not folded themselves.
     this.#scratch.fill(0, REACH_BYTES, 2 * REACH_BYTES);
     this.#fold(from + folded, from + folded + REACH_BYTES, REACH_BYTES - FAR, LEFT_AT);
     const crc = this.#plain(this.#left, NO_REMAINDER);

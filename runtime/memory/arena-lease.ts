@@ -1,23 +1,23 @@
-/** One hold on a slot of an arena, as the kernel makes it; actors know it as `Lease`. */
+/** The kernel's implementation of `Lease`. */
 import { assert } from '../../src/model/assert.ts';
 import type { Lease } from '../actor.ts';
 
-/** Who answers for holds: the ledger of an actor, which gives back what a crash leaves behind. */
+/** Tracks an actor's leases so that they can be released if it crashes. */
 export interface LeaseKeeper {
   keep(lease: ArenaLease): void;
   forget(lease: ArenaLease): void;
 }
 
-/** One hold on a slot. */
+/** One counted reference to an arena slot. */
 export class ArenaLease implements Lease {
   readonly bytes: Uint8Array;
   readonly slot: number;
   readonly home: Home;
-  /** Its neighbours among those that its keeper answers for. Only the keeper touches them. */
+  /** Links in the keeper's list of leases. Only the keeper modifies them. */
   previous: ArenaLease | null = null;
   next: ArenaLease | null = null;
   #held = true;
-  /** Null while it travels in a message. */
+  /** Null while the lease is in a queued message. */
   #keeper: LeaseKeeper | null = null;
 
   constructor(home: Home, slot: number, bytes: Uint8Array) {
@@ -34,7 +34,7 @@ export class ArenaLease implements Lease {
     return another;
   }
 
-  /** Somebody else answers for it from now on. */
+  /** Transfers ownership of the lease. */
   moveTo(keeper: LeaseKeeper | null): void {
     this.#keeper?.forget(this);
     this.#keeper = keeper;
@@ -46,7 +46,7 @@ export class ArenaLease implements Lease {
     this.home.released(this.slot);
   }
 
-  /** The hold goes elsewhere with a descriptor; this object is done with it. */
+  /** Invalidates this object without decrementing the reference count, so that a descriptor can carry the reference. */
   surrender(): void {
     assert(this.#held, 'released twice');
     this.#held = false;
@@ -54,13 +54,13 @@ export class ArenaLease implements Lease {
   }
 }
 
-/** What a lease needs of its arena, on the owner's shard and elsewhere. */
+/** The arena operations that a lease needs, whether the arena is local or belongs to another shard. */
 export interface Home {
   readonly index: number;
   readonly incarnation: number;
   retained(slot: number): void;
   released(slot: number): void;
-  /** The hold left this shard for another inside a descriptor. */
+  /** Records that a reference was sent to shard `to` in a descriptor. */
   departed(slot: number, to: number): void;
 }
 

@@ -1,12 +1,12 @@
-/** All arenas of a node as one shard sees them: turns leases into descriptors that travel, and back. */
+/** One shard's view of all arenas. Converts leases to and from the descriptors that are sent between shards. */
 import { assert } from '../../src/model/assert.ts';
 import type { Lease } from '../actor.ts';
 import type { Arena } from './arena.ts';
 import { ArenaLease, type Home } from './arena-lease.ts';
 import { type ArenaMemory, type LeaseDescriptor, Table } from './arena-memory.ts';
 
-/** The arena of another shard, as one shard sees it. */
-class Foreign implements Home {
+/** Counts this shard's references into another shard's arena. */
+class RemoteArena implements Home {
   readonly index: number;
   readonly incarnation: number;
   readonly #table: Table;
@@ -14,7 +14,7 @@ class Foreign implements Home {
   readonly #ownerWaits: () => void;
   holds = 0;
 
-  /** @param here the shard that sees it. */
+  /** @param here the index of the local shard. */
   constructor(index: number, here: number, table: Table, ownerWaits: () => void) {
     this.index = index;
     this.#here = here;
@@ -40,7 +40,7 @@ class Foreign implements Home {
 
   released(slot: number): void {
     this.holds -= 1;
-    // The owner died and its arena was laid anew: there is nothing to give back to.
+    // The owner died and its arena was reset, so the slot no longer exists.
     if (this.#table.incarnation !== this.incarnation) return;
     this.#table.countAt(this.#here, slot, -1);
     if (this.#table.letGo(slot) && this.#table.pushFreed(slot)) this.#ownerWaits();
@@ -54,41 +54,40 @@ class Foreign implements Home {
   }
 }
 
-/** All arenas of the node, as one shard sees them. Turns leases into descriptors and back. */
 export class ArenaMap {
   readonly #own: Arena;
   readonly #tables: readonly Table[];
-  readonly #foreign: Foreign[];
+  readonly #foreign: RemoteArena[];
   readonly #ringOwner: (arena: number) => void;
 
-  /** @param ringOwner wakes the shard that owns an arena, which waits for room in it. */
+  /** @param ringOwner wakes a shard that is waiting for space in its arena. */
   constructor(own: Arena, memories: readonly ArenaMemory[], ringOwner: (arena: number) => void) {
     this.#own = own;
     this.#ringOwner = ringOwner;
     this.#tables = memories.map((memory) => new Table(memory));
-    this.#foreign = this.#tables.map((table, index) => this.#see(table, index));
+    this.#foreign = this.#tables.map((table, index) => this.#remoteArena(table, index));
   }
 
-  /** Memory of this shard's own arena. @returns null when there is no room now. */
+  /** Allocates from this shard's arena. Returns null if it is full. */
   lease(length: number): ArenaLease | null {
     return this.#own.lease(length);
   }
 
-  /** A lease was refused: the arena is to tell when another try makes sense. */
+  /** Requests a notification when this shard's arena has free space again. */
   awaitRoom(): void {
     this.#own.awaitRoom();
   }
 
-  /** Lets the hold of `lease` go to shard `to` in a descriptor of `bytes`, which lie inside it. */
+  /** Consumes `lease` and returns a descriptor of `bytes`, a range inside it, for shard `to`. */
   describe(lease: Lease, bytes: Uint8Array, to: number): LeaseDescriptor {
-    assert(lease instanceof ArenaLease, 'only leases of an arena can travel');
+    assert(lease instanceof ArenaLease, 'only arena leases can be sent to another shard');
     lease.surrender();
     lease.home.departed(lease.slot, to);
     const { index, incarnation } = lease.home;
     return { arena: index, incarnation, slot: lease.slot, offset: bytes.byteOffset, length: bytes.length };
   }
 
-  /** Takes over the hold of a descriptor. @returns null when that arena has been laid anew since. */
+  /** Converts a received descriptor to a lease. Returns null if its arena has since been reset. */
   adopt(descriptor: LeaseDescriptor): ArenaLease | null {
     const table = this.#tables[descriptor.arena];
     if (table === undefined || table.incarnation !== descriptor.incarnation) return null;
@@ -99,18 +98,18 @@ export class ArenaMap {
         new Uint8Array(table.pages, descriptor.offset, descriptor.length),
       );
     }
-    const known = this.#foreign[descriptor.arena] as Foreign;
+    const known = this.#foreign[descriptor.arena] as RemoteArena;
     if (known.incarnation !== descriptor.incarnation)
-      this.#foreign[descriptor.arena] = this.#see(table, descriptor.arena);
-    return (this.#foreign[descriptor.arena] as Foreign).adopt(descriptor);
+      this.#foreign[descriptor.arena] = this.#remoteArena(table, descriptor.arena);
+    return (this.#foreign[descriptor.arena] as RemoteArena).adopt(descriptor);
   }
 
-  /** Holds of this shard on slots of another's arena: none may be left when that arena is laid anew. */
+  /** Counts this shard's references into another arena. The count must be zero before that arena is reset. */
   foreignHolds(arena: number): number {
-    return (this.#foreign[arena] as Foreign).holds;
+    return (this.#foreign[arena] as RemoteArena).holds;
   }
 
-  #see(table: Table, index: number): Foreign {
-    return new Foreign(index, this.#own.index, table, () => this.#ringOwner(index));
+  #remoteArena(table: Table, index: number): RemoteArena {
+    return new RemoteArena(index, this.#own.index, table, () => this.#ringOwner(index));
   }
 }

@@ -1,13 +1,12 @@
 /**
- * The memory of an arena and the table over it, shared by all threads: who holds how often, what was freed elsewhere.
- * It leases nothing; that is the owner's, in arena.ts.
+ * An arena's shared memory and its table of reference counts, which all threads update. Allocation is in arena.ts.
  *
- *     table (Int32): incarnation | freed by others (stack of slots) | owner waits | … 16 words
- *                    holds, one word a block | next slot on the stack, one word a block
- *                    for each shard: how many of the holds are there, one word a block (the owner's are not counted)
+ *     table (Int32): header, 16 words: incarnation | top of the stack of remotely freed slots | owner waits
+ *                    reference count, one word per block | next slot on the stack, one word per block
+ *                    for each shard: its share of the count, one word per block (unused for the owner)
  *
- * A slot is a run of 4 KiB blocks, named by its first. When a shard dies, the owner takes back what was held there: a hold
- * is the receiver's from the moment it is described, so what lay unread in a ring comes back, too.
+ * A slot is a run of 4 KiB blocks, identified by its first block. The per-shard counts let the owner reclaim the
+ * references of a dead shard. A reference counts as the receiver's once it is sent, so unread messages are covered too.
  */
 import { assert } from '../../src/model/assert.ts';
 import { BLOCK_BYTES } from '../../src/model/limits.ts';
@@ -19,7 +18,7 @@ export const HEADER_WORDS = 16;
 export const NONE = -1;
 const WASM_PAGE_BYTES = 65_536;
 
-/** The part of WebAssembly used here; TypeScript knows it only beside the browser's types. */
+/** Declared here because TypeScript only has WebAssembly types in its DOM library. */
 declare const WebAssembly: {
   readonly Memory: new (options: {
     readonly initial: number;
@@ -28,7 +27,9 @@ declare const WebAssembly: {
   }) => SharedMemory;
 };
 
-/** Of WebAssembly. Posted to another thread, its buffer there is a different object than one posted by itself. */
+/**
+ * A `WebAssembly.Memory`. In a receiving thread, its `buffer` is not identical to the same buffer posted separately.
+ */
 export interface SharedMemory {
   readonly buffer: SharedArrayBuffer;
 }
@@ -39,12 +40,12 @@ export interface ArenaMemory {
   readonly table: SharedArrayBuffer;
 }
 
-/** With what only code of WebAssembly needs: posting that takes longer than a start has. */
+/** Adds the WebAssembly memory, which is too slow to post to workers during startup. */
 export interface CreatedArena extends ArenaMemory {
   readonly memory: SharedMemory;
 }
 
-/** A place in an arena, for a ring record. The hold travels with it. */
+/** The serialized form of a lease. It carries one reference to the slot. */
 export interface LeaseDescriptor {
   readonly arena: number;
   readonly incarnation: number;
@@ -54,10 +55,10 @@ export interface LeaseDescriptor {
 }
 
 /**
- * A SharedArrayBuffer from malloc starts 16 bytes into a page and O_DIRECT refuses it; the shared memory of WebAssembly
- * starts on a page. Each takes about 10 GiB of address space, none of it touched.
+ * Allocates an arena as WebAssembly memory, which is page-aligned as O_DIRECT requires; a plain SharedArrayBuffer
+ * starts 16 bytes into a page. Each arena reserves about 10 GiB of virtual address space.
  * @param bytes up to 4 GiB - 64 KiB; rounded up to 64 KiB.
- * @param shards that may hold slots of it.
+ * @param shards the number of shards that may reference it.
  */
 export function createArena(bytes: number, shards = 1): CreatedArena {
   const wasmPages = Math.ceil(bytes / WASM_PAGE_BYTES);
@@ -69,7 +70,7 @@ export function createArena(bytes: number, shards = 1): CreatedArena {
   return { pages, table, memory };
 }
 
-/** After its shard has died and nobody holds anything of it: all free, under a new incarnation. */
+/** Frees all slots and increments the incarnation. The owner must be dead and no other shard may hold a reference. */
 export function resetArena(memory: ArenaMemory): void {
   const words = new Int32Array(memory.table);
   const incarnation = (words[INCARNATION] as number) + 1;
@@ -78,7 +79,7 @@ export function resetArena(memory: ArenaMemory): void {
   Atomics.store(words, INCARNATION, incarnation);
 }
 
-/** The shared table of one arena, as every shard sees it. */
+/** Atomic operations on an arena's reference counts. */
 export class Table {
   readonly words: Int32Array;
   readonly pages: SharedArrayBuffer;
@@ -96,23 +97,23 @@ export class Table {
 
   hold(slot: number): void {
     const before = Atomics.add(this.words, HEADER_WORDS + slot, 1);
-    assert(before > 0, 'held a free slot');
+    assert(before > 0, 'retained a free slot');
   }
 
-  /** @returns true when it was the last hold. */
+  /** Drops one reference. Returns true if it was the last. */
   letGo(slot: number): boolean {
     const before = Atomics.sub(this.words, HEADER_WORDS + slot, 1);
-    assert(before > 0, 'let go of a free slot');
+    assert(before > 0, 'released a free slot');
     return before === 1;
   }
 
-  /** One hold more (or, with -1, less) is on another shard than the owner's. */
+  /** Adjusts the number of references that `shard`, which is not the owner, holds on a slot. */
   countAt(shard: number, slot: number, by: 1 | -1): void {
     const before = Atomics.add(this.words, HEADER_WORDS + (2 + shard) * this.blocks + slot, by);
-    assert(before + by >= 0, 'a hold that was never there is gone');
+    assert(before + by >= 0, 'negative per-shard reference count');
   }
 
-  /** A shard has died: its holds are let go of. @param freed gets each slot that nobody holds now. */
+  /** Drops all references of a dead shard, and calls `freed` for each slot that has none left. */
   takeBackFrom(shard: number, freed: (slot: number) => void): void {
     const from = HEADER_WORDS + (2 + shard) * this.blocks;
     for (let slot = 0; slot < this.blocks; slot++) {
@@ -121,7 +122,7 @@ export class Table {
     }
   }
 
-  /** Gives a free slot back to its owner on another shard. @returns true when the owner waits for room. */
+  /** Returns a free slot to its owner through a lock-free stack. Returns true if the owner must be woken. */
   pushFreed(slot: number): boolean {
     for (;;) {
       const top = Atomics.load(this.words, FREED);

@@ -1,8 +1,7 @@
 /**
- * Page-aligned shared memory of one shard, leased slot by slot: frames in flight and the log's chunks. Memory touched for
- * the first time is slow, so what was used before is used again first (lowest free address), and nothing is ever given
- * back. Any shard may hold and let go of a slot; only the owner leases. It never grows: no room is an answer.
- * Leases below a block share a slab of 16 blocks.
+ * A shard's fixed-size allocator of page-aligned shared memory, used for request frames and log buffers. Only the owner
+ * allocates, but any shard may retain and release. It picks the lowest free address and never returns memory to the OS,
+ * which avoids page faults. Allocations smaller than a block share a 16-block slab.
  */
 import { assert } from '../../src/model/assert.ts';
 import { BLOCK_BYTES } from '../../src/model/limits.ts';
@@ -12,19 +11,18 @@ import { type ArenaMemory, FREED, HEADER_WORDS, NONE, Table, WAITS } from './are
 
 const SLAB_BYTES = 16 * BLOCK_BYTES;
 
-/** The owner's side. Lives on: its shard. */
 export class Arena implements Home {
   readonly index: number;
   readonly incarnation: number;
   readonly #table: Table;
-  /** Free runs by address: first block and length, in parallel. */
+  /** The free list, sorted by address, as parallel arrays of first block and length. */
   readonly #freeAt: number[] = [0];
   readonly #freeBlocks: number[];
   readonly #slotBlocks = new NumberMap<number>();
   #slab: { readonly slot: number; used: number } | null = null;
   #blocksLeased = 0;
   #waiting = false;
-  /** Called once after {@link awaitRoom}, when a slot was freed. */
+  /** Called once after each {@link awaitSpace}, when a slot is freed. */
   onRoom: () => void = () => {};
 
   constructor(index: number, memory: ArenaMemory) {
@@ -38,25 +36,25 @@ export class Arena implements Home {
     return this.#blocksLeased * BLOCK_BYTES;
   }
 
-  /** @returns null when there is no room now. */
+  /** Returns null if no free run is large enough. */
   lease(length: number): ArenaLease | null {
-    assert(length >= 0 && Number.isSafeInteger(length), 'length of a lease');
+    assert(length >= 0 && Number.isSafeInteger(length), 'lease length must be a non-negative integer');
     if (length < BLOCK_BYTES) return this.#leaseSmall(length);
-    const slot = this.#take(Math.ceil(length / BLOCK_BYTES));
+    const slot = this.#allocate(Math.ceil(length / BLOCK_BYTES));
     return slot < 0 ? null : new ArenaLease(this, slot, this.#view(slot * BLOCK_BYTES, length));
   }
 
-  /** A lease was refused: `onRoom` is to tell when another try makes sense. */
+  /** Requests a call to `onSpace` after a failed allocation. */
   awaitRoom(): void {
     this.#waiting = true;
     Atomics.store(this.#table.words, WAITS, 1);
-    // Somebody may have let go of a slot before the flag could be seen.
+    // Another shard may have freed a slot before it could see the flag.
     this.collect();
-    // It may be all that is held, and lie in the middle of what is wanted.
-    this.#leaveSlab();
+    // An otherwise unused slab could split the free space and block a large allocation forever.
+    this.#retireSlab();
   }
 
-  /** Takes back what other shards let go of. Called once a turn. */
+  /** Reclaims the slots that other shards have freed. Called every turn. */
   collect(): void {
     const words = this.#table.words;
     if (Atomics.load(words, FREED) === NONE) return;
@@ -66,17 +64,17 @@ export class Arena implements Home {
       this.#free(slot);
       slot = next;
     }
-    this.#tellRoom();
+    this.#notifySpace();
   }
 
-  /** Another shard has died: what it held of this arena is free again. */
+  /** Drops the references that a dead shard held in this arena. */
   takeBackFrom(shard: number): void {
     let any = false;
     this.#table.takeBackFrom(shard, (slot) => {
       this.#free(slot);
       any = true;
     });
-    if (any) this.#tellRoom();
+    if (any) this.#notifySpace();
   }
 
   retained(slot: number): void {
@@ -86,7 +84,7 @@ export class Arena implements Home {
   released(slot: number): void {
     if (!this.#table.letGo(slot)) return;
     this.#free(slot);
-    this.#tellRoom();
+    this.#notifySpace();
   }
 
   departed(slot: number, to: number): void {
@@ -95,9 +93,9 @@ export class Arena implements Home {
 
   #leaseSmall(length: number): ArenaLease | null {
     const size = Math.max(8, (length + 7) & ~7);
-    if (this.#slab !== null && this.#slab.used + size > SLAB_BYTES) this.#leaveSlab();
+    if (this.#slab !== null && this.#slab.used + size > SLAB_BYTES) this.#retireSlab();
     if (this.#slab === null) {
-      const slot = this.#take(SLAB_BYTES / BLOCK_BYTES);
+      const slot = this.#allocate(SLAB_BYTES / BLOCK_BYTES);
       if (slot < 0) return null;
       this.#slab = { slot, used: 0 };
     }
@@ -107,8 +105,8 @@ export class Arena implements Home {
     return new ArenaLease(this, slot, this.#view(slot * BLOCK_BYTES + used, length));
   }
 
-  /** It is free once the leases in it are gone. */
-  #leaveSlab(): void {
+  /** Stops allocating from the current slab. It is freed when its last lease is released. */
+  #retireSlab(): void {
     if (this.#slab === null) return;
     const { slot } = this.#slab;
     this.#slab = null;
@@ -120,7 +118,7 @@ export class Arena implements Home {
   }
 
   /** First fit. @returns the slot, or -1. */
-  #take(blocks: number): number {
+  #allocate(blocks: number): number {
     let run = this.#findRun(blocks);
     if (run < 0) {
       this.collect();
@@ -161,7 +159,7 @@ export class Arena implements Home {
     this.#insertRun(low, slot, blocks);
   }
 
-  /** Joins the run with its neighbours where they touch. */
+  /** Inserts a free run, merging it with adjacent runs. */
   #insertRun(index: number, slot: number, blocks: number): void {
     const at = this.#freeAt;
     const sizes = this.#freeBlocks;
@@ -182,7 +180,7 @@ export class Arena implements Home {
     }
   }
 
-  #tellRoom(): void {
+  #notifySpace(): void {
     if (!this.#waiting) return;
     this.#waiting = false;
     Atomics.store(this.#table.words, WAITS, 0);

@@ -1,6 +1,6 @@
 /**
- * What the shards of a node share: rings for each ordered pair, an arena, a bell and a counter of incarnations each.
- * Main makes it and keeps it, so that it outlives any worker; all of it can be posted to other threads.
+ * The memory that shards share: rings for each ordered pair, and an arena, a doorbell and an incarnation counter for
+ * each shard. The main thread owns it, so it outlives any worker.
  */
 import type { NodeId } from '../../src/model/ids.ts';
 import { createDoorbells, Doorbell } from '../transport/doorbell.ts';
@@ -16,18 +16,17 @@ interface LaneMemory {
 export interface NodeMemory {
   readonly node: NodeId;
   readonly shards: number;
-  /** From, to; null from a shard to itself. */
+  /** Indexed by sender, then receiver; null where they are equal. */
   readonly lanes: readonly (readonly (LaneMemory | null)[])[];
   readonly arenas: readonly ArenaMemory[];
   readonly bells: SharedArrayBuffer;
-  /** One word a shard: the last incarnation given to an actor there, so that a replacement never gives it again. */
+  /** The last actor incarnation issued on each shard, so that a replacement worker never reuses one. */
   readonly incarnations: SharedArrayBuffer;
 }
 
-/** What main makes. */
 export interface CreatedMemory {
   readonly memory: NodeMemory;
-  /** Of all arenas, in order; lent to shards that run. */
+  /** The arenas' WebAssembly memories, indexed by shard. */
   readonly lendable: readonly SharedMemory[];
 }
 
@@ -46,7 +45,7 @@ export function createNodeMemory(node: NodeId, shards: number, arenaBytes: numbe
   return { memory, lendable: arenas.map((arena) => arena.memory) };
 }
 
-/** As one shard needs it: where there are many, the rings between others are thousands, and each takes its time to be posted. */
+/** Omits the rings that `shard` does not use. With many shards there are thousands, and posting them is slow. */
 export function memoryOf(memory: NodeMemory, shard: number): NodeMemory {
   const lanes = memory.lanes.map((row, from) =>
     from === shard ? row : row.map((lane, to) => (to === shard ? lane : null)),
@@ -54,7 +53,7 @@ export function memoryOf(memory: NodeMemory, shard: number): NodeMemory {
   return { ...memory, lanes };
 }
 
-/** After a shard has died and nobody else touches what it had: its rings are empty, its arena is free. */
+/** Resets a dead shard's rings and arena. No other shard may still be using them. */
 export function layAnew(memory: NodeMemory, shard: number): void {
   for (let other = 0; other < memory.shards; other++) {
     for (const lane of [memory.lanes[shard]?.[other], memory.lanes[other]?.[shard]]) {
@@ -66,7 +65,7 @@ export function layAnew(memory: NodeMemory, shard: number): void {
   resetArena(memory.arenas[shard] as ArenaMemory);
 }
 
-/** One shard's ends of its rings with another. */
+/** Returns shard `from`'s ends of the rings that it shares with shard `to`. */
 export function linkEnds(memory: NodeMemory, from: number, to: number): LinkEnds | null {
   const out = memory.lanes[from]?.[to];
   const back = memory.lanes[to]?.[from];
@@ -81,7 +80,7 @@ export function linkEnds(memory: NodeMemory, from: number, to: number): LinkEnds
   };
 }
 
-/** Never 0, which means whichever is alive. */
+/** Skips 0, which is the wildcard in addresses. */
 export function nextIncarnation(memory: NodeMemory, shard: number): number {
   const words = new Int32Array(memory.incarnations);
   const next = (Atomics.add(words, shard, 1) + 1) >>> 0;

@@ -1,24 +1,21 @@
-/**
- * Node's network: TCP. Accepts and connects, decides nothing about who may. TLS and the other transports will stand
- * beside it behind the same port.
- */
+/** Implements the network port with node:net. */
 import { type AddressInfo, connect, createServer, type Server } from 'node:net';
 import type { Listening, ListenOptions, Network, Socket, SocketHandlers } from '../ports.ts';
 import { owning, readAs, readingInto, TcpSocket } from './socket.ts';
 
-/** Where the operating system spreads the connections to one port over several listeners; elsewhere one shard accepts. */
+/** True where SO_REUSEPORT balances connections across listeners. Elsewhere, one shard accepts them all. */
 export const PORTS_CAN_BE_SHARED: boolean = process.platform === 'linux' || process.platform === 'freebsd';
 
-/** Finds peers that are gone without a word, such as a laptop that was shut: the system asks after this long in silence. */
+/** Idle time before TCP keep-alive probes start. They detect peers that vanished without closing. */
 const KEEP_ALIVE_AFTER_MS = 60_000;
-/** What is read at once: stays in the processor's cache until it is copied away. */
+/** Read buffer size, small enough to stay in the CPU cache until the data is copied. */
 const READ_BYTES = 65_536;
 
 export class NodeNetwork implements Network {
   readonly #failed: (reason: string) => void;
   readonly #onread = readingInto(new Uint8Array(READ_BYTES));
 
-  /** @param failed told when a listener that is open could not accept, such as for want of descriptors. */
+  /** @param failed called when accept fails, for example with EMFILE. */
   constructor(failed: (reason: string) => void) {
     this.#failed = failed;
   }
@@ -33,7 +30,7 @@ export class NodeNetwork implements Network {
       noDelay: true,
       keepAlive: true,
       keepAliveInitialDelay: KEEP_ALIVE_AFTER_MS,
-      // Nothing is read before the accepted socket has got its memory.
+      // Do not read until the socket has been switched to the shared read buffer.
       pauseOnConnect: true,
     });
     server.on('connection', (raw) => {
@@ -81,7 +78,7 @@ function listening(server: Server): Listening {
     host: address,
     port,
     close(done) {
-      // Server.close answers only when the last connection has gone, but the port is free from the next turn on.
+      // Server.close only calls back after all connections close, but the port is free by the next loop iteration.
       server.close();
       setImmediate(done);
     },

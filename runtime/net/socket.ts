@@ -1,38 +1,38 @@
 /**
- * A TCP socket of Node as the network port has it. Keeps no byte back: what was written is with the operating system when
- * its callback comes, and who writes more than that bounds it. All sockets of a thread read into the same memory, one piece
- * after the other: Node's own way, a fresh buffer a piece, takes two to three times the CPU, and larger pieces bring no more.
+ * Adapts a node:net socket to the network port. A write completes when the OS has the bytes; callers limit their
+ * pending writes. All sockets of a thread share one read buffer, because Node's default of a new buffer per read uses
+ * two to three times the CPU.
  */
 import { Socket as NetSocket, type OnReadOpts, type SocketConstructorOpts } from 'node:net';
 import { KIB } from '../../src/model/limits.ts';
 import type { Done, Socket, SocketHandlers } from '../ports.ts';
 
 /**
- * After `end` the other side has this long to close, while what it still sends is thrown away. Closing at once with
- * unread bytes would reset the connection, and take the last answer away from a client that is still sending.
+ * After `end`, input is discarded for this long while the peer closes. Closing with unread input would send a TCP
+ * reset, and a client that is still sending would lose the last response.
  */
 const LINGER_MS = 2_000;
-/** Views of a write that have no more than this together go to the system as one. */
+/** Writes up to this total size are concatenated into one buffer. */
 const JOINED_BYTES_MAX = 4 * KIB;
 
-/** One of Node's that knows whose it is: handlers that all sockets share ask it, where each would need closures of its own. */
+/** A socket with a reference to its wrapper, so that all sockets can share event handlers instead of closures. */
 export interface OwnedSocket extends NetSocket {
   owner: TcpSocket | null;
 }
 
-/** How all sockets of a thread read: each piece into `memory`, overwritten by the next one, of whatever socket. */
+/** Returns `onread` options that read into `memory`. The next read on any socket overwrites it. */
 export function readingInto(memory: Uint8Array): OnReadOpts {
   // Node calls it as a method of the socket.
-  function heard(this: OwnedSocket, count: number, buffer: Uint8Array): boolean {
+  function onRead(this: OwnedSocket, count: number, buffer: Uint8Array): boolean {
     this.owner?.hear(buffer.subarray(0, count));
     return true;
   }
-  return { buffer: memory, callback: heard };
+  return { buffer: memory, callback: onRead };
 }
 
 /**
- * Servers make sockets that read in Node's own way, and have no option for it. The handle moves to one that reads as it is
- * told; `_handle` is not documented, and where it is missing the socket stays as it is.
+ * Applies `onread` to an accepted socket. net.Server has no such option, so the undocumented `_handle` is moved to a
+ * new socket. Falls back to `data` events if there is no `_handle`.
  */
 export function readAs(raw: NetSocket, onread: OnReadOpts): OwnedSocket {
   const inner = raw as unknown as { _handle?: object | null };
@@ -49,7 +49,7 @@ export function readAs(raw: NetSocket, onread: OnReadOpts): OwnedSocket {
 
 export const owning = (socket: NetSocket): OwnedSocket => Object.assign(socket, { owner: null });
 
-/** What it was stands in the socket, and is told when it closes. */
+/** The error stays in `socket.errored` and is reported on close. */
 function failed(): void {}
 
 function closed(this: OwnedSocket): void {
@@ -60,7 +60,7 @@ export class TcpSocket implements Socket {
   readonly #socket: OwnedSocket;
   #handlers: SocketHandlers | null = null;
   #remote: string | null = null;
-  /** Why this side ends the connection, once it does: from then on nothing is heard. */
+  /** Set when this side starts closing. Later input is discarded. */
   #reason: string | null = null;
 
   constructor(socket: OwnedSocket) {
@@ -70,28 +70,27 @@ export class TcpSocket implements Socket {
     socket.on('close', closed);
   }
 
-  /** Asked for by few, and after the connection's end by nobody for the first time. */
+  /** Computed on first use, which must be while the socket is open. */
   get remote(): string {
     this.#remote ??= place(this.#socket.remoteAddress, this.#socket.remotePort);
     return this.#remote;
   }
 
-  /** Asked for by few. */
   get local(): string {
     return place(this.#socket.localAddress, this.#socket.localPort);
   }
 
-  /** Lets events through; data flows unless the socket was paused. */
+  /** Starts delivering events. Data flows unless the socket is paused. */
   attach(handlers: SocketHandlers): void {
     this.#handlers = handlers;
   }
 
-  /** For the socket: a piece has come. */
+  /** Called by the underlying socket for each read. */
   hear(chunk: Uint8Array): void {
     if (this.#reason === null) this.#handlers?.data(chunk);
   }
 
-  /** For the socket: the connection is over. */
+  /** Called by the underlying socket when it closes. */
   closed(): void {
     const { errored, readableEnded } = this.#socket;
     const reason = this.#reason ?? errored?.message ?? (readableEnded ? 'ended by the other side' : 'closed');
@@ -105,7 +104,7 @@ export class TcpSocket implements Socket {
     const socket = this.#socket;
     let bytes = 0;
     for (const view of views) bytes += view.length;
-    // Where they are few, to copy them is cheaper than to tell the system of each.
+    // For small writes, copying is cheaper than writev.
     if (views.length > 1 && bytes <= JOINED_BYTES_MAX) views = [Buffer.concat(views, bytes)];
     const last = views.length - 1;
     if (!socket.writable || last < 0) {
@@ -143,10 +142,10 @@ export class TcpSocket implements Socket {
   }
 }
 
-/** In front of an IPv4 address, where a listener takes both kinds: who came by it may know no IPv6. */
+/** Dual-stack listeners add this prefix to IPv4 addresses. It is removed because the client may not support IPv6. */
 const MAPPED = /^::ffff:(?=\d+\.)/i;
 
-/** `address:port`, with brackets around an IPv6 address. A socket that is gone already has none. */
+/** Formats `address:port`, with brackets for IPv6. Returns `unknown` for a closed socket. */
 export function place(address: string | undefined, port: number | undefined): string {
   if (address === undefined || port === undefined) return 'unknown';
   const plain = address.replace(MAPPED, '');

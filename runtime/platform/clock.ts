@@ -1,7 +1,7 @@
-/** Node's clock. Never calls back early: the event loop's timers may fire a fraction of a millisecond before their time. */
+/** The real clock. Node's timers can fire slightly early, so they are re-armed until the deadline has passed. */
 import type { Clock, TimerHandle } from '../ports.ts';
 
-/** Node takes a longer delay for 1 ms. */
+/** setTimeout treats longer delays as 1 ms. */
 const DELAY_MS_MAX = 2_147_483_647;
 
 class NodeTimer implements TimerHandle {
@@ -21,7 +21,7 @@ class NodeTimer implements TimerHandle {
   }
 
   #arm(): void {
-    // A thread that had to wait for its core is late already, and Node warns of less than nothing.
+    // The deadline may already have passed, and Node warns about negative delays.
     const delay = Math.min(Math.max(Math.ceil(this.#due - performance.now()), 1), DELAY_MS_MAX);
     this.#timeout = setTimeout(fire, delay, this);
   }
@@ -36,7 +36,7 @@ class NodeTimer implements TimerHandle {
   }
 }
 
-/** One for all: a closure of its own costs each timer more than Node's own object. */
+/** A shared callback, which avoids a closure per timer. */
 function fire(timer: NodeTimer): void {
   timer.fire();
 }

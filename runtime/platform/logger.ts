@@ -1,7 +1,6 @@
 /**
- * The log of the node, by pino: one line an event, as JSON or for people. The one file that imports pino. Lines are
- * written before the call returns, so that a thread that ends in the next moment has lost none; it is for events, never
- * for messages.
+ * The broker's logger and its only pino import. Writes one JSON or human-readable line per event. Writes are
+ * synchronous so that a dying thread loses no lines; do not log per message.
  */
 import { writeSync } from 'node:fs';
 import { createRequire } from 'node:module';
@@ -15,22 +14,22 @@ export type LogFormat = 'json' | 'pretty';
 export interface LoggerOptions {
   readonly level: LogLevel;
   readonly format: LogFormat;
-  /** Stand on every line, such as the shard. */
+  /** Fields added to every line, such as the shard. */
   readonly fields?: Readonly<Record<string, unknown>>;
   /** Default: standard error. */
   readonly write?: (line: string) => void;
 }
 
 const STANDARD_ERROR = 2;
-/** A reader that is behind gets this long before it is tried again, */
+/** Delay before retrying a write to a full pipe. */
 const BUSY_MS = 10;
-/** and so many tries a line; with one that stands still whoever logs goes on. */
+/** After this many retries the line is dropped, so that a stalled reader cannot block the broker. */
 const TRIES_MAX = 100;
 const LEVELS: readonly LogLevel[] = ['debug', 'info', 'warn', 'error'];
-/** By then a start is over; and what is loaded must not wait until there are no descriptors left to load it with. */
+/** pino is loaded after startup, but before clients are likely to exhaust the file descriptors. */
 const LOAD_AFTER_MS = 1_000;
 
-/** Loads pino with the first line that is written, or after a second: a thread that starts has others to load. */
+/** Loads pino at the first log line or after one second, to keep it out of the startup path. */
 export function createLogger(options: LoggerOptions): Logger {
   let pino: Pick<Pino, LogLevel> | null = null;
   const loaded = (): Pick<Pino, LogLevel> => {
@@ -38,7 +37,7 @@ export function createLogger(options: LoggerOptions): Logger {
       pino ??= openPino(options);
       return pino;
     } catch (error) {
-      // Clients may have taken all descriptors before: that must not end the thread, and the next line tries again.
+      // Loading fails if file descriptors are exhausted. The next line tries again.
       return withoutPino(options, error as Error);
     }
   };
@@ -52,7 +51,7 @@ export function createLogger(options: LoggerOptions): Logger {
   return { debug: writes('debug'), info: writes('info'), warn: writes('warn'), error: writes('error') };
 }
 
-/** The bare lines, whatever the format. */
+/** A fallback logger that always writes plain JSON. */
 function withoutPino({ fields: own, write = toStandardError }: LoggerOptions, why: Error): Pick<Pino, LogLevel> {
   const bare = (_: string, value: unknown): unknown => (value instanceof Error ? { message: value.message } : value);
   const writes = (level: LogLevel) => (fields: object, message?: string) => {
@@ -77,8 +76,7 @@ function openPino(options: LoggerOptions): Pino {
 }
 
 /**
- * A line that the system does not take is lost: the log may lie on the disk that is full, and a terminal may be gone. Pino's
- * own destination throws then, into whoever had something to say.
+ * Drops the line if the write fails, for example on a full disk. pino's own destination would throw into the caller.
  */
 function toStandardError(line: string): void {
   for (let left = Buffer.from(wasCut ? `\n${line}` : line); left.length > 0; ) {
@@ -94,9 +92,9 @@ function toStandardError(line: string): void {
   }
 }
 
-/** In vain, since something was written: further lines do not wait anew. */
+/** Retries since the last successful write. Shared, so that later lines do not each wait again. */
 let tries = 0;
-/** The last line that was written in part has no end. */
+/** True if the last line was only partly written and lacks its newline. */
 let wasCut = false;
 
 /** `12:34:56.789 WARN message key=value …`; a stack goes on lines of its own. */

@@ -1,6 +1,8 @@
-/** Node's ports for one shard, from settings that can be posted to its thread. */
+/** Creates a shard's real ports from structured-cloneable settings. */
 
 import { NodeDisk } from '../disk/disk.ts';
+import { FencedDisk } from '../disk/fenced-disk.ts';
+import { WriteFence } from '../disk/write-fence.ts';
 import { type CounterDefinition, ShardCounters } from '../kernel/counters.ts';
 import { NodeNetwork } from '../net/listener.ts';
 import type { Ports } from '../ports.ts';
@@ -10,17 +12,19 @@ import { createLogger, type LogFormat, type LogLevel } from './logger.ts';
 import { NodeRandom } from './random.ts';
 
 export interface PortSettings {
-  /** The data folder; exists. */
+  /** The data directory, which must exist. */
   readonly folder: string;
+  /** The memory of the directory's `WriteFence`. Without it, writes do not depend on a lease. */
+  readonly fence?: SharedArrayBuffer;
   readonly log: { readonly level: LogLevel; readonly format: LogFormat };
-  /** URL of the module that exports each job, by its name. */
+  /** Maps each job name to the URL of the module that exports it. */
   readonly jobs: Readonly<Record<string, string>>;
-  /** Of each shard, once there are jobs. */
+  /** Maximum job threads per shard. */
   readonly jobThreadsMax: number;
   readonly jobsWaitingMax: number;
 }
 
-/** The counters' row of a shard lives in memory that main keeps. */
+/** The shared counter memory, owned by the main thread. */
 export interface CounterRows {
   readonly definitions: readonly CounterDefinition[];
   readonly memory: SharedArrayBuffer;
@@ -32,13 +36,14 @@ export interface NodePorts extends Ports {
 
 export function createPorts(settings: PortSettings, counters: CounterRows, shard: number): NodePorts {
   const logger = createLogger({ ...settings.log, fields: { shard } });
+  const disk = new NodeDisk({
+    folder: settings.folder,
+    buffered: (reason) => logger.info({ reason }, 'direct I/O is not available; writing through the page cache'),
+  });
   return {
     clock: new NodeClock(),
     random: new NodeRandom(),
-    disk: new NodeDisk({
-      folder: settings.folder,
-      buffered: (reason) => logger.info({ reason }, 'direct I/O is not to be had; writing through the page cache'),
-    }),
+    disk: settings.fence === undefined ? disk : new FencedDisk(disk, new WriteFence(settings.fence)),
     network: new NodeNetwork((reason) => logger.warn({ reason }, 'a listener could not accept')),
     pool: new ThreadPool({
       jobs: settings.jobs,

@@ -1,4 +1,4 @@
-/** Node's randomness: the engine's fast generator for choices, the system's for bytes that nobody may guess. */
+/** The real random source: Math.random for numbers, and the cryptographic generator for bytes. */
 import { randomBytes } from 'node:crypto';
 import { assert } from '../../src/model/assert.ts';
 import type { Random } from '../ports.ts';
@@ -9,7 +9,7 @@ export class NodeRandom implements Random {
   }
 
   below(bound: number): number {
-    assert(Number.isSafeInteger(bound) && bound > 0, `bound of a random integer is ${bound}`);
+    assert(Number.isSafeInteger(bound) && bound > 0, `bound must be a positive integer, got ${bound}`);
     return Math.floor(Math.random() * bound);
   }
 

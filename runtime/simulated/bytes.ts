@@ -1,4 +1,4 @@
-/** Bytes of a simulated file: sparse, so that a journal file grown to 64 MiB costs what is written to it. Holes are zeros. */
+/** Sparse contents of a simulated file, so that preallocated space uses no memory. Holes read as zeros. */
 const PAGE_BYTES = 4096;
 
 export class SparseBytes {
@@ -28,7 +28,7 @@ export class SparseBytes {
     if (bytes.length > 0) this.#length = Math.max(this.#length, position + bytes.length);
   }
 
-  /** Fills `into` as far as there are bytes; answers how many. */
+  /** Returns the number of bytes read, which is short at end of file. */
   read(position: number, into: Uint8Array): number {
     const count = Math.max(0, Math.min(into.length, this.#length - position));
     let done = 0;
@@ -44,7 +44,7 @@ export class SparseBytes {
     return count;
   }
 
-  /** Cuts, or grows with zeros. */
+  /** Shrinks the file, or extends it with zeros. */
   truncate(length: number): void {
     if (length < this.#length) {
       const last = Math.floor(length / PAGE_BYTES);

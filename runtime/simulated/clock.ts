@@ -1,11 +1,11 @@
 /**
- * A clock that stands still until it is told to go on. Runs what is due in the order of its time, and in the order of
- * asking where times are equal; the wall clock can jump, the monotonic one cannot.
+ * A manually advanced clock. Callbacks run in deadline order, with ties in scheduling order. Tests can make the wall
+ * clock jump without affecting monotonic time.
  */
 import { assert } from '../../src/model/assert.ts';
 import type { Clock, TimerHandle } from '../ports.ts';
 
-/** More callbacks than this without time going on are a loop that never ends. */
+/** More callbacks than this at one instant are treated as an infinite loop. */
 const CALLBACKS_PER_INSTANT_MAX = 1_000_000;
 /** 2026-01-01T00:00Z */
 const WALL_START_MS = 1_767_225_600_000;
@@ -17,11 +17,11 @@ interface Due {
 }
 
 export class SimulatedClock implements Clock {
-  /** Binary heap, the next one first. */
+  /** A binary min-heap of pending callbacks. */
   readonly #heap: Due[] = [];
   #time = 0;
   #wallOffset = WALL_START_MS;
-  #asked = 0;
+  #nextOrder = 0;
   #cancelled = 0;
   #atThisInstant = 0;
 
@@ -34,9 +34,9 @@ export class SimulatedClock implements Clock {
   }
 
   after(ms: number, run: () => void): TimerHandle {
-    assert(!Number.isNaN(ms), 'a timer needs a time');
-    const due: Due = { at: this.#time + Math.max(0, ms), order: this.#asked, run };
-    this.#asked += 1;
+    assert(!Number.isNaN(ms), 'timer delay must not be NaN');
+    const due: Due = { at: this.#time + Math.max(0, ms), order: this.#nextOrder, run };
+    this.#nextOrder += 1;
     this.#push(due);
     return { cancel: () => this.#cancel(due) };
   }
@@ -45,12 +45,12 @@ export class SimulatedClock implements Clock {
     this.after(0, run);
   }
 
-  /** Moves the wall clock alone, forth or back. */
+  /** Moves only the wall clock, forwards or backwards. */
   jump(ms: number): void {
     this.#wallOffset += ms;
   }
 
-  /** Callbacks still to come. */
+  /** The number of pending callbacks. */
   get waiting(): number {
     return this.#heap.length - this.#cancelled;
   }
@@ -60,7 +60,7 @@ export class SimulatedClock implements Clock {
     return this.#stepUntil(Number.POSITIVE_INFINITY);
   }
 
-  /** Lets `ms` pass, with everything that is due in them. */
+  /** Advances by `ms`, running every callback that becomes due. */
   advance(ms: number): void {
     const until = this.#time + ms;
     while (this.#stepUntil(until));
@@ -68,7 +68,7 @@ export class SimulatedClock implements Clock {
     this.#atThisInstant = 0;
   }
 
-  /** Goes on until `ready` answers true; false when `msMax` have passed or nothing more comes. */
+  /** Advances until `ready` returns true. Returns false if `msMax` passes or no callbacks remain. */
   advanceUntil(ready: () => boolean, msMax: number): boolean {
     const until = this.#time + msMax;
     while (!ready()) {
@@ -98,7 +98,7 @@ export class SimulatedClock implements Clock {
     if (time > this.#time) this.#atThisInstant = 0;
     this.#atThisInstant += 1;
     this.#time = time;
-    assert(this.#atThisInstant <= CALLBACKS_PER_INSTANT_MAX, `time stands still at ${time} ms: a loop of callbacks`);
+    assert(this.#atThisInstant <= CALLBACKS_PER_INSTANT_MAX, `infinite callback loop at ${time} ms`);
   }
 
   #cancel(due: Due): void {
@@ -137,10 +137,7 @@ export class SimulatedClock implements Clock {
   }
 }
 
-/**
- * The clock as one host has it, or one thread of it: its wall clock can jump by itself, and when the host crashes or the
- * thread ends nothing of what was asked for happens any more.
- */
+/** The clock of one host or thread. It has its own wall-clock offset, and `stop` suppresses all of its callbacks. */
 export class HostClock implements Clock {
   readonly #world: Clock;
   #offsetMs = 0;
@@ -168,7 +165,7 @@ export class HostClock implements Clock {
     this.after(0, run);
   }
 
-  /** Moves this host's wall clock alone, forth or back. */
+  /** Moves only this host's wall clock, forwards or backwards. */
   jump(ms: number): void {
     this.#offsetMs += ms;
   }

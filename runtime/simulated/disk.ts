@@ -1,7 +1,6 @@
 /**
- * A disk in memory, with the manners of a real one: what is not synced may be lost or torn at sectors in a power cut, names
- * that are not synced too; calls take their time and overtake each other; and it fails as it is told to. Never touches the
- * real one. Every choice comes from its seed.
+ * A deterministic in-memory disk with fault injection. Operations have latency and complete out of order. A power loss
+ * can drop unsynced data and directory changes, or tear writes at sector boundaries.
  */
 import { assert } from '../../src/model/assert.ts';
 import { BLOCK_BYTES, GIB } from '../../src/model/limits.ts';
@@ -19,26 +18,26 @@ import { Tree } from './tree.ts';
 export interface SimulatedDiskOptions {
   readonly clock: SimulatedClock;
   readonly random: SeededRandom;
-  /** Each call takes something between; default 0.05 to 1. */
+  /** Latency range per operation. Default: 0.05 to 1. */
   readonly latencyMs?: readonly [least: number, most: number];
   /** Default: 1 TiB. */
   readonly capacityBytes?: number;
-  /** False: direct I/O is refused, as tmpfs and macOS do. Default: true. */
+  /** False simulates a file system without direct I/O. Default: true. */
   readonly direct?: boolean;
-  /** Told every call as it is answered. */
+  /** Receives one line per completed operation. */
   readonly trace?: (line: string) => void;
 }
 
-/** `process`: its memory is gone, what it wrote is with the system. `power`: what was not synced is at risk. */
+/** A `process` crash keeps the page cache. A `power` loss may drop unsynced data. */
 export type CrashKind = 'process' | 'power';
 
 type Outcome<T> = { readonly value: T; readonly error?: never } | { readonly error: DiskError; readonly value?: never };
-/** A call under way; a crash may find it half done. */
+/** A pending operation, which a crash may apply in part. */
 interface Call {
   readonly interrupted: () => void;
 }
-/** The error that the rules want, and the effects that change bytes. */
-interface Trouble {
+/** The faults injected into one operation. */
+interface InjectedFaults {
   readonly error: DiskError | null;
   readonly flip: boolean;
   readonly misdirect: boolean;
@@ -64,9 +63,9 @@ export class SimulatedDisk implements Disk {
     this.faults = faults ?? new Faults(options.random.fork());
   }
 
-  /** Ends this disk, whose calls are never answered, and answers the one that is found afterwards. */
+  /** Returns the disk as a restarted process finds it. Pending operations on this instance never complete. */
   crash(kind: CrashKind): SimulatedDisk {
-    assert(!this.#dead, 'a disk crashes once');
+    assert(!this.#dead, 'the disk has already crashed');
     this.#dead = true;
     for (const call of this.#calls) if (this.#random.chance(0.5)) call.interrupted();
     const next = new SimulatedDisk(this.#options, this.faults);
@@ -79,7 +78,7 @@ export class SimulatedDisk implements Disk {
     return this.#tree.usedBytes;
   }
 
-  /** More or less room than before; what is there stays, whatever it takes. */
+  /** Changes the capacity. Existing data stays, even if it exceeds the new capacity. */
   resize(capacityBytes: number): void {
     this.#capacityBytes = capacityBytes;
   }
@@ -89,7 +88,7 @@ export class SimulatedDisk implements Disk {
     this.#inode(path).flip(position, bit);
   }
 
-  /** A file loses its end at rest. */
+  /** Simulates corruption that truncates a file. */
   cut(path: string, length: number): void {
     const inode = this.#inode(path);
     const before = inode.live.length;
@@ -97,7 +96,7 @@ export class SimulatedDisk implements Disk {
     this.#tree.resized(inode, inode.live.length - before);
   }
 
-  /** What a read would see now. */
+  /** Returns the file's current contents synchronously. */
   peek(path: string): Uint8Array {
     const { live } = this.#inode(path);
     const bytes = new Uint8Array(live.length);
@@ -108,7 +107,7 @@ export class SimulatedDisk implements Disk {
   open(path: string, options: OpenOptions, done: DoneWith<DiskFile>): void {
     const direct = options.direct === true && this.#options.direct !== false;
     const kind = { direct, durable: options.durable === true };
-    this.#named('open', path, refuseEntry(path), done, () => {
+    this.#onPath('open', path, refuseEntry(path), done, () => {
       const { node, error } = this.#find(path, options.mode);
       if (error !== undefined) return { error };
       this.#incarnation += 1;
@@ -129,7 +128,7 @@ export class SimulatedDisk implements Disk {
       'write',
       node,
       done,
-      (trouble) => this.#write(node, bytes(), position, trouble),
+      (injected) => this.#write(node, bytes(), position, injected),
       () => this.#writePart(node.inode, bytes(), position),
     );
   }
@@ -141,14 +140,14 @@ export class SimulatedDisk implements Disk {
     this.#onFile('read', node, done, ({ error, flip }) => {
       if (error !== null) return { error };
       const count = node.inode.live.read(position, into);
-      // As Linux does: the device fills whole blocks, and leaves the memory behind them as it is.
+      // Like Linux, zero the rest of the last block and leave the memory after it unchanged.
       if (node.direct) into.fill(0, count, Math.ceil(count / BLOCK_BYTES) * BLOCK_BYTES);
       if (flip && count > 0) this.#flipOne(into.subarray(0, count));
       return { value: count };
     });
   }
 
-  /** Saves what had been written when it was called, not when it is done. */
+  /** Only persists the writes that completed before this call. */
   sync(file: DiskFile, done: Done): void {
     const node = this.#own(file);
     const mark = node.inode.mark();
@@ -168,22 +167,22 @@ export class SimulatedDisk implements Disk {
     const node = this.#own(file);
     assertPosition(length);
     const run = (): void => this.#resize(node.inode, () => node.inode.truncate(length));
-    const act = ({ error }: Trouble): Outcome<undefined> => {
+    const act = ({ error }: InjectedFaults): Outcome<undefined> => {
       if (error !== null) return { error };
       if (!node.writable) return { error: diskError('EINVAL', `${file.path} is open for reading`) };
       if (length - node.inode.live.length > this.#freeBytes()) return { error: this.#full(file.path) };
       run();
       return { value: undefined };
     };
-    this.#onFile('truncate', node, done, act, () => act(NO_TROUBLE));
+    this.#onFile('truncate', node, done, act, () => act(NO_FAULTS));
   }
 
   makeFolder(path: string, done: Done): void {
-    this.#named('makeFolder', path, refusePath(path), done, () => result(this.#tree.makeFolder(path)));
+    this.#onPath('makeFolder', path, refusePath(path), done, () => result(this.#tree.makeFolder(path)));
   }
 
   syncFolder(path: string, done: Done): void {
-    this.#named('syncFolder', path, refusePath(path), done, () => {
+    this.#onPath('syncFolder', path, refusePath(path), done, () => {
       const { node, error } = this.#tree.folder(path);
       if (node !== undefined) this.#tree.syncFolder(node);
       return result(error ?? null);
@@ -192,15 +191,15 @@ export class SimulatedDisk implements Disk {
 
   rename(from: string, to: string, done: Done): void {
     const refusal = refuseEntry(from) ?? refuseEntry(to);
-    this.#named('rename', from, refusal, done, () => result(this.#tree.rename(from, to)));
+    this.#onPath('rename', from, refusal, done, () => result(this.#tree.rename(from, to)));
   }
 
   remove(path: string, done: Done): void {
-    this.#named('remove', path, refuseEntry(path), done, () => result(this.#tree.remove(path)));
+    this.#onPath('remove', path, refuseEntry(path), done, () => result(this.#tree.remove(path)));
   }
 
   list(path: string, done: DoneWith<readonly DiskEntry[]>): void {
-    this.#named('list', path, refusePath(path), done, () => {
+    this.#onPath('list', path, refusePath(path), done, () => {
       const { node, error } = this.#tree.folder(path);
       if (error !== undefined) return { error };
       const entries: DiskEntry[] = [...node.entries].map(([name, { kind }]) => ({ name, kind }));
@@ -210,7 +209,7 @@ export class SimulatedDisk implements Disk {
 
   readAll(path: string, done: DoneWith<Uint8Array>): void {
     const refusal = refuseEntry(path);
-    this.#named('read', path, refusal, done, ({ flip }) => {
+    this.#onPath('read', path, refusal, done, ({ flip }) => {
       const { error } = this.#tree.file(path);
       if (error !== undefined) return { error };
       const bytes = this.peek(path);
@@ -222,37 +221,37 @@ export class SimulatedDisk implements Disk {
   replace(path: string, bytes: Uint8Array, done: Done): void {
     const refusal = refuseEntry(path);
     if (refusal === null) this.#replacements.replace(path, bytes, done);
-    else this.#named('open', path, refusal, done, () => ({ value: undefined }));
+    else this.#onPath('open', path, refusal, done, () => ({ value: undefined }));
   }
 
   space(done: DoneWith<DiskSpace>): void {
-    this.#named('space', '.', null, done, () => ({
+    this.#onPath('space', '.', null, done, () => ({
       value: { freeBytes: this.#freeBytes(), totalBytes: this.#capacityBytes },
     }));
   }
 
-  // ---- how a call goes
+  // ---- scheduling
 
-  /** A call by path: refused, wrong by a rule, or done whole; a crash may find it done. */
-  #named<T>(
+  /** Schedules an atomic path operation. A crash may apply it without completing it. */
+  #onPath<T>(
     operation: DiskOperation,
     path: string,
     refusal: string | null,
     done: DoneWith<T>,
-    act: (trouble: Trouble) => Outcome<T>,
+    act: (injected: InjectedFaults) => Outcome<T>,
   ): void {
-    const run = (trouble: Trouble): Outcome<T> => {
+    const run = (injected: InjectedFaults): Outcome<T> => {
       if (refusal !== null) return { error: diskError('EACCES', refusal) };
-      return trouble.error === null ? act(trouble) : { error: trouble.error };
+      return injected.error === null ? act(injected) : { error: injected.error };
     };
-    this.#call(operation, path, done, run, () => run(NO_TROUBLE));
+    this.#call(operation, path, done, run, () => run(NO_FAULTS));
   }
 
   #onFile<T>(
     operation: DiskOperation,
     file: SimulatedFile,
     done: DoneWith<T>,
-    act: (trouble: Trouble) => Outcome<T>,
+    act: (injected: InjectedFaults) => Outcome<T>,
     interrupted?: () => void,
   ): void {
     file.enter();
@@ -268,7 +267,7 @@ export class SimulatedDisk implements Disk {
     operation: DiskOperation,
     path: string,
     done: DoneWith<T>,
-    act: (trouble: Trouble) => Outcome<T>,
+    act: (injected: InjectedFaults) => Outcome<T>,
     interrupted: () => void = () => {},
   ): void {
     const effects = this.faults.take(operation, path);
@@ -279,57 +278,57 @@ export class SimulatedDisk implements Disk {
     this.#options.clock.after(ms, () => {
       if (this.#dead) return;
       this.#calls.delete(call);
-      const { error, value } = act(troubleOf(effects, operation, path));
+      const { error, value } = act(combineEffects(effects, operation, path));
       this.#options.trace?.(`${this.#options.clock.monotonic()} ${operation} ${path} ${error?.code ?? 'ok'}`);
       if (error === undefined) done(null, value as T);
       else done(error);
     });
   }
 
-  // ---- what a call does
+  // ---- effects
 
   #find(path: string, mode: OpenOptions['mode']): ReturnType<Tree['file']> {
     const found = this.#tree.file(path);
     if (found.error?.code === 'ENOENT' && mode !== 'read') return this.#tree.create(path);
     if (found.error?.code !== 'ENOENT' && mode === 'exclusive')
-      return { error: diskError('EEXIST', `${path} is there already`) };
+      return { error: diskError('EEXIST', `${path} already exists`) };
     return found;
   }
 
-  #write(file: SimulatedFile, bytes: Uint8Array, position: number, trouble: Trouble): Outcome<undefined> {
+  #write(file: SimulatedFile, bytes: Uint8Array, position: number, injected: InjectedFaults): Outcome<undefined> {
     if (!file.writable) return { error: diskError('OTHER', `${file.path} is open for reading`) };
-    if (trouble.error !== null) {
+    if (injected.error !== null) {
       this.#writePart(file.inode, bytes, position);
-      return { error: trouble.error };
+      return { error: injected.error };
     }
-    if (trouble.flip && bytes.length > 0) this.#flipOne(bytes);
-    const [inode, at] = trouble.misdirect ? this.#elsewhere(file.inode, position) : [file.inode, position];
-    const room = this.#freeBytes() + inode.live.length - at;
-    if (bytes.length <= room) return this.#writeWhole(file, inode, bytes, at);
-    if (room > 0) this.#resize(inode, () => inode.write(at, bytes.subarray(0, room)));
+    if (injected.flip && bytes.length > 0) this.#flipOne(bytes);
+    const [inode, at] = injected.misdirect ? this.#misdirect(file.inode, position) : [file.inode, position];
+    const available = this.#freeBytes() + inode.live.length - at;
+    if (bytes.length <= available) return this.#writeWhole(file, inode, bytes, at);
+    if (available > 0) this.#resize(inode, () => inode.write(at, bytes.subarray(0, available)));
     return { error: this.#full(file.path) };
   }
 
-  /** A durable file's write is a sync, too, and fails as one. */
+  /** A write to a durable file includes a sync, so sync faults apply to it. */
   #writeWhole(file: SimulatedFile, inode: Inode, bytes: Uint8Array, at: number): Outcome<undefined> {
     if (!file.durable) this.#resize(inode, () => inode.write(at, bytes));
     else {
-      const { error } = troubleOf(this.faults.take('sync', file.path), 'sync', file.path);
+      const { error } = combineEffects(this.faults.take('sync', file.path), 'sync', file.path);
       this.#resize(inode, () => (error === null ? inode.writeThrough(at, bytes) : inode.writeLost(at, bytes)));
       if (error !== null) return { error };
     }
     return { value: undefined };
   }
 
-  /** As far as it got. */
+  /** Writes a random prefix, as an interrupted write would. */
   #writePart(inode: Inode, bytes: Uint8Array, position: number): void {
-    const room = this.#freeBytes() + inode.live.length - position;
-    const count = Math.min(this.#random.below(bytes.length + 1), Math.max(0, room));
+    const available = this.#freeBytes() + inode.live.length - position;
+    const count = Math.min(this.#random.below(bytes.length + 1), Math.max(0, available));
     if (count > 0) this.#resize(inode, () => inode.write(position, bytes.subarray(0, count)));
   }
 
-  /** Where a misdirected write goes: the same place of another file, or another block of this one. */
-  #elsewhere(inode: Inode, position: number): [Inode, number] {
+  /** Picks the target of a misdirected write: the same position in another file, or another block of this file. */
+  #misdirect(inode: Inode, position: number): [Inode, number] {
     const others = this.#tree.files().filter((other) => other !== inode);
     if (others.length > 0 && this.#random.chance(0.5))
       return [others[this.#random.below(others.length)] as Inode, position];
@@ -369,9 +368,9 @@ export class SimulatedDisk implements Disk {
   }
 }
 
-const NO_TROUBLE: Trouble = { error: null, flip: false, misdirect: false };
+const NO_FAULTS: InjectedFaults = { error: null, flip: false, misdirect: false };
 
-function troubleOf(effects: readonly DiskEffect[], operation: DiskOperation, path: string): Trouble {
+function combineEffects(effects: readonly DiskEffect[], operation: DiskOperation, path: string): InjectedFaults {
   const failing = effects.find((effect) => effect.kind === 'error');
   return {
     error: failing === undefined ? null : diskError(failing.code, `${operation} of ${path} was made to fail`),

@@ -1,4 +1,4 @@
-/** What goes wrong on the simulated disk, as rules: which calls, how often, and how. Decides by its seed alone. */
+/** Seeded fault injection rules for the simulated disk: which operations fail, how often and how. */
 import type { DiskError } from '../ports.ts';
 import type { SeededRandom } from './random.ts';
 
@@ -18,12 +18,12 @@ export type DiskOperation =
   | 'space';
 
 export type DiskEffect =
-  /** Answered with the code. A write may have got some way; a sync has lost what it was to save. */
+  /** Fails with `code`. A failed write may be partly applied; a failed sync loses its dirty pages. */
   | { readonly kind: 'error'; readonly code: DiskError['code'] }
   | { readonly kind: 'slow'; readonly ms: number }
-  /** One bit of what is written, or of what is read, is wrong; the answer says nothing. */
+  /** Silently flips one bit of the data written or read. */
   | { readonly kind: 'flip' }
-  /** The write goes to another block of its file, or to the same place in another file; the answer says nothing. */
+  /** Silently writes to another block of the file, or to the same position in another file. */
   | { readonly kind: 'misdirect' };
 
 export interface DiskFault {
@@ -31,9 +31,9 @@ export interface DiskFault {
   readonly effect: DiskEffect;
   /** Default: every path. */
   readonly path?: (path: string) => boolean;
-  /** Matching calls that pass before the first that fails. */
+  /** The number of matching calls to let through before the first fault. */
   readonly skip?: number;
-  /** Matching calls that fail, then no more. Default: all. */
+  /** The maximum number of faults. Default: unlimited. */
   readonly times?: number;
   /** Chance of each matching call to fail. Default: 1. */
   readonly probability?: number;
@@ -57,7 +57,7 @@ export class Faults {
     this.#rules.clear();
   }
 
-  /** The effects on this call, of the rules in the order in which they were added. */
+  /** Returns the faults to inject into this call, in rule order. */
   take(operation: DiskOperation, path: string): DiskEffect[] {
     const effects: DiskEffect[] = [];
     for (const rule of this.#rules) {

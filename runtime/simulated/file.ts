@@ -1,4 +1,4 @@
-/** An open file of the simulated disk. Its close waits for the calls that are under way, as a descriptor's must. */
+/** An open file on the simulated disk. As on the real disk, closing waits for pending operations. */
 import { assert } from '../../src/model/assert.ts';
 import type { Disk, DiskFile, OpenOptions } from '../ports.ts';
 import type { Inode } from './inode.ts';
@@ -41,7 +41,7 @@ export class SimulatedFile implements DiskFile {
     if (this.#busy === 0) this.#closing?.();
   }
 
-  /** Calls `then` once nothing is under way any more. */
+  /** Calls `then` when no operation is pending. */
   close(then: () => void): void {
     assert(this.#closing === null, `${this.path} is closed twice`);
     this.#closing = then;

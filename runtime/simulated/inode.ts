@@ -1,28 +1,25 @@
-/**
- * One file of the simulated disk: what a read sees, what a power cut would leave, and the changes in between. Decides
- * nothing about when; names live in the tree.
- */
+/** A simulated file: its visible contents, its durable contents, and the unsynced changes between the two. */
 import { SparseBytes } from './bytes.ts';
 import type { SeededRandom } from './random.ts';
 
-/** What a disk writes whole or not at all. */
+/** The unit of atomic writes. */
 const SECTOR_BYTES = 512;
 
 type Change =
   | { readonly kind: 'write'; readonly position: number; readonly bytes: Uint8Array }
   | { readonly kind: 'truncate'; readonly length: number };
 
-/** What a power cut does to the changes since the last sync: nothing of them, all, or any sectors of any of them. */
+/** What a power loss does to unsynced changes: drops all, keeps all, or keeps random sectors. */
 export type Mood = 'lost' | 'kept' | 'torn';
 export const MOODS: readonly Mood[] = ['lost', 'kept', 'torn'];
 
 export class Inode {
   readonly kind = 'file';
-  /** Has a name: its bytes count against the capacity. */
+  /** True while linked in a directory. Only then does the file count against the capacity. */
   named = false;
   readonly live: SparseBytes;
   readonly #durable: SparseBytes;
-  /** In order; the first has number `#synced`. */
+  /** Unsynced changes in order. The first has sequence number `#synced`. */
   #changes: Change[] = [];
   #synced = 0;
 
@@ -36,7 +33,7 @@ export class Inode {
     this.#changes.push({ kind: 'write', position, bytes: bytes.slice() });
   }
 
-  /** A write that survives by itself, whatever becomes of those before it. */
+  /** An O_DSYNC write, which is durable even if earlier unsynced writes are lost. */
   writeThrough(position: number, bytes: Uint8Array): void {
     if (this.#changes.some((change) => change.kind === 'truncate')) this.sync(this.mark());
     for (const change of this.#changes) if (change.kind === 'write') overwrite(change, position, bytes);
@@ -44,7 +41,7 @@ export class Inode {
     this.#durable.write(position, bytes);
   }
 
-  /** A write whose sync has failed: reads see it, the disk never will. */
+  /** A write whose sync failed: visible to reads, but never persisted. */
   writeLost(position: number, bytes: Uint8Array): void {
     this.live.write(position, bytes);
   }
@@ -54,7 +51,7 @@ export class Inode {
     this.#changes.push({ kind: 'truncate', length });
   }
 
-  /** Flips a bit at rest, behind everybody's back: in what is read now and in what survives. */
+  /** Silently flips a bit in both the visible and the durable contents. */
   flip(position: number, bit: number): void {
     const byte = new Uint8Array(1);
     if (this.live.read(position, byte) === 1) this.live.write(position, flipped(byte, bit));
@@ -66,40 +63,40 @@ export class Inode {
     }
   }
 
-  /** Loses its end, behind everybody's back. */
+  /** Silently truncates both the visible and the durable contents. */
   cut(length: number): void {
     this.truncate(Math.min(length, this.live.length));
     if (this.#durable.length > length) this.#durable.truncate(length);
   }
 
-  /** A point in the order of changes, for {@link sync}. */
+  /** Returns the sequence number of the next change, for {@link sync}. */
   mark(): number {
     return this.#synced + this.#changes.length;
   }
 
-  /** All changes before `mark` survive from now on. */
+  /** Makes all changes before `mark` durable. */
   sync(mark: number): void {
     for (const change of this.#take(mark)) apply(change, this.#durable);
   }
 
   /**
-   * A sync has failed: as Linux does, the pages count as clean afterwards. Reads still see them, the disk never will, and
-   * the next sync succeeds without them.
+   * Models a failed fsync on Linux, which marks the pages clean: reads still see them, but later syncs succeed without
+   * persisting them.
    */
   forget(mark: number): void {
     this.#take(mark);
   }
 
-  /** What is there after a power cut. */
-  survivor(mood: Mood, random: SeededRandom): Inode {
+  /** Returns the file as it is after a power loss. */
+  survivor(outcome: Mood, random: SeededRandom): Inode {
     const left = this.#durable.copy();
-    if (mood !== 'lost') {
+    if (outcome !== 'lost') {
       for (const change of this.#changes) {
-        if (mood === 'kept') apply(change, left);
+        if (outcome === 'kept') apply(change, left);
         else tear(change, left, random);
       }
-      // The length may be on disk before the bytes are: they read as zeros.
-      if (mood === 'torn' && left.length < this.live.length && random.chance(0.5)) left.truncate(this.live.length);
+      // The new length may be persisted before the data, which then reads as zeros.
+      if (outcome === 'torn' && left.length < this.live.length && random.chance(0.5)) left.truncate(this.live.length);
     }
     return new Inode(left.copy(), left);
   }
@@ -116,7 +113,7 @@ function apply(change: Change, to: SparseBytes): void {
   else to.truncate(change.length);
 }
 
-/** Where an earlier change meets bytes that survive, it can only bring those. */
+/** Patches an earlier unsynced write, so that applying it later cannot undo a newer durable write. */
 function overwrite(change: Change & { kind: 'write' }, position: number, bytes: Uint8Array): void {
   const from = Math.max(change.position, position);
   const to = Math.min(change.position + change.bytes.length, position + bytes.length);

@@ -1,7 +1,6 @@
 /**
- * A simulated internet and each host's view of it, the network port. Hosts are names; connections are reliable and
- * ordered as TCP's, and fail as they do: refused, reset, timed out, cut one way or both, or silent because the other host
- * is gone. Every choice comes from its seed.
+ * A deterministic simulated network, and the network port of each host on it. Connections are reliable and ordered like
+ * TCP. They can be refused, reset, timed out, partitioned in either direction, or left half-open by a crash.
  */
 import type { Listening, ListenOptions, Network, Socket, SocketHandlers } from '../ports.ts';
 import type { SimulatedClock } from './clock.ts';
@@ -11,20 +10,20 @@ import { SimulatedSocket, type Wire } from './socket.ts';
 export interface InternetOptions {
   readonly clock: SimulatedClock;
   readonly random: SeededRandom;
-  /** One way; default 0.05 to 0.5. */
+  /** One-way latency range. Default: 0.05 to 0.5. */
   readonly latencyMs?: readonly [least: number, most: number];
   /** Default: 256 KiB. */
   readonly windowBytes?: number;
   /** Default: 30 s. */
   readonly timeoutMs?: number;
-  /** Told what arrives and what closes. */
+  /** Receives one line per delivery and close. */
   readonly trace?: (line: string) => void;
 }
 
 interface Listener {
   readonly network: SimulatedNetwork;
   readonly shared: boolean;
-  /** Only its own host reaches it. */
+  /** Reachable only from the same host. */
   readonly loopback: boolean;
   readonly port: number;
   readonly accept: (socket: Socket) => SocketHandlers;
@@ -40,11 +39,11 @@ export class Internet implements Wire {
   readonly timeoutMs: number;
   readonly #latencyMs: readonly [number, number];
   readonly #trace: (line: string) => void;
-  /** Those that are alive; a host with none is down. */
+  /** The network ports of live threads. A host without any is down. */
   readonly #networks = new Set<SimulatedNetwork>();
   readonly #listeners = new Set<Listener>();
   #sockets: SimulatedSocket[] = [];
-  /** `from>to` */
+  /** Blocked directions, as `from>to`. */
   readonly #cuts = new Set<string>();
   readonly #slowMs = new Map<string, number>();
   #nextPort = FIRST_FREE_PORT;
@@ -58,32 +57,32 @@ export class Internet implements Wire {
     this.#trace = options.trace ?? (() => {});
   }
 
-  /** The network as one thread on a host sees it. The first one brings the host up. */
+  /** Creates the network port for one thread of a host, which brings the host up. */
   host(name: string): SimulatedNetwork {
     const network = new SimulatedNetwork(name, this);
     this.#networks.add(network);
     return network;
   }
 
-  // ---- what goes wrong
+  // ---- fault injection
 
-  /** Nothing gets from one host to the other any more; one way. */
+  /** Blocks traffic in one direction. */
   cut(from: string, to: string): void {
     this.#cuts.add(`${from}>${to}`);
   }
 
-  /** What was held up arrives after all. */
+  /** Unblocks a direction and delivers the delayed traffic. */
   heal(from: string, to: string): void {
     this.#cuts.delete(`${from}>${to}`);
     for (const socket of this.#open()) if (socket.host === from) socket.flow();
   }
 
-  /** Everything from one host to the other takes so much longer; 0 takes it back. */
+  /** Adds latency in one direction; 0 removes it. */
   slow(from: string, to: string, ms: number): void {
     this.#slowMs.set(`${from}>${to}`, ms);
   }
 
-  /** Breaks the connections that are open between two hosts. */
+  /** Resets all open connections between two hosts. */
   reset(a: string, b: string): void {
     for (const socket of this.#open()) {
       const pair = [socket.host, socket.peer.host];
@@ -91,13 +90,13 @@ export class Internet implements Wire {
     }
   }
 
-  /** A host goes without a word: its listeners and ends are no more, the other ends stay half-open. */
+  /** Removes a host without notifying its peers, whose connections stay half-open. */
   crash(host: string): void {
     for (const network of this.#networks) if (network.name === host) this.#remove(network);
     for (const socket of this.#open()) if (socket.host === host) socket.vanish();
   }
 
-  /** A thread ends and its host lives on: what the thread had open is closed, and told to the other sides alone. */
+  /** Closes the listeners and sockets of a thread that has exited. Only the peers are notified. */
   close(network: SimulatedNetwork): void {
     this.#remove(network);
     for (const socket of network.sockets) socket.abandon();
@@ -109,7 +108,7 @@ export class Internet implements Wire {
     for (const listener of this.#listeners) if (listener.network === network) this.#listeners.delete(listener);
   }
 
-  // ---- what sockets ask
+  // ---- used by sockets
 
   delayMs(from: string, to: string): number {
     return this.random.between(...this.#latencyMs) + (this.#slowMs.get(`${from}>${to}`) ?? 0);
@@ -128,9 +127,9 @@ export class Internet implements Wire {
     this.#trace(`${this.clock.monotonic()} ${line}`);
   }
 
-  // ---- what the port asks
+  // ---- used by SimulatedNetwork
 
-  /** The port, or why not. */
+  /** Binds a listener. Returns an error message if the port is taken. */
   add(listener: Omit<Listener, 'port'>, wanted: number): Listener | string {
     const port = wanted === 0 ? this.#nextPort++ : wanted;
     for (const other of this.#listeners) {
@@ -146,7 +145,7 @@ export class Internet implements Wire {
     this.#listeners.delete(listener);
   }
 
-  /** Whom a connection from `from` reaches, spread over those that share the port. */
+  /** Finds the listener for a new connection, choosing randomly if the port is shared. */
   listenerAt(from: string, to: string, port: number): Listener | undefined {
     const found: Listener[] = [];
     for (const listener of this.#listeners) {
@@ -178,9 +177,8 @@ export class Internet implements Wire {
 
 export class SimulatedNetwork implements Network {
   readonly name: string;
-  /** Its ends of connections. */
   readonly sockets = new Set<SimulatedSocket>();
-  /** False after the crash of its host or the end of its thread: nothing it has asked for is answered. */
+  /** False after the host crashes or the thread exits. No callbacks run afterwards. */
   alive = true;
   readonly #internet: Internet;
 
@@ -219,13 +217,13 @@ export class SimulatedNetwork implements Network {
     const to = LOOPBACK.has(host) ? this.name : host;
     this.#after(internet.delayMs(this.name, to), () => {
       if (!internet.isUp(to) || !internet.passes(this.name, to) || !internet.passes(to, this.name)) {
-        this.#after(internet.timeoutMs, () => done(`ETIMEDOUT: ${host}:${port} does not answer`));
+        this.#after(internet.timeoutMs, () => done(`ETIMEDOUT: ${host}:${port} does not respond`));
         return;
       }
       const back = internet.delayMs(to, this.name);
       const listener = internet.listenerAt(this.name, to, port);
       if (listener === undefined) {
-        this.#after(back, () => done(`ECONNREFUSED: nobody listens at ${host}:${port}`));
+        this.#after(back, () => done(`ECONNREFUSED: no listener at ${host}:${port}`));
         return;
       }
       const [client, server] = internet.pair(this, listener);

@@ -1,17 +1,17 @@
 /**
- * The pool of threads without threads: a job runs in one go when its time has come. Arguments and results are copied as
- * between threads, so that nobody comes to share what he could not.
+ * A job pool that runs each job synchronously after a simulated delay. Arguments and results are cloned, as they are
+ * between real threads.
  */
 import type { Clock, Pool } from '../ports.ts';
 import type { SeededRandom } from './random.ts';
 
 export interface SimulatedPoolOptions {
-  /** The host's: its jobs end with it. */
+  /** The host's clock, so that a crash cancels its jobs. */
   readonly clock: Clock;
   readonly random: SeededRandom;
-  /** The functions themselves, by job; they must not be asynchronous. */
+  /** Synchronous job functions, by name. */
   readonly jobs: Readonly<Record<string, (argument: never) => unknown>>;
-  /** Each job takes something between; default 1 to 10. */
+  /** Latency range per job. Default: 1 to 10. */
   readonly latencyMs?: readonly [least: number, most: number];
 }
 
@@ -39,7 +39,7 @@ export class SimulatedPool implements Pool {
     try {
       return { error: null, result: structuredClone(perform(structuredClone(argument) as never)) };
     } catch (error) {
-      // The loop of a thread: what a job throws is its answer.
+      // Like the real pool, report an exception as the job's error.
       return { error: error instanceof Error ? error.message : String(error) };
     }
   }

@@ -1,7 +1,4 @@
-/**
- * Seeded randomness: the same seed gives the same numbers on every machine. Knows no other source, and is good for
- * nothing that must not be guessed.
- */
+/** A seeded generator that yields the same sequence on every machine. It is not cryptographically secure. */
 import { assert } from '../../src/model/assert.ts';
 import type { Random } from '../ports.ts';
 
@@ -14,13 +11,13 @@ export class SeededRandom implements Random {
   readonly #state = new Uint32Array(4);
 
   constructor(seed: number) {
-    assert(Number.isSafeInteger(seed) && seed >= 0, `seed is ${seed}`);
+    assert(Number.isSafeInteger(seed) && seed >= 0, `seed must be a non-negative integer, got ${seed}`);
     this.#state.set([seed % TWO_32, Math.floor(seed / TWO_32), 0x9e3779b9, 1]);
-    // The first numbers still show the seed.
+    // Discard the first outputs, which correlate with the seed.
     for (let round = 0; round < 16; round += 1) this.uint32();
   }
 
-  /** A generator of its own, so that what one part draws does not move what another gets. */
+  /** Returns an independent generator, so that one component's draws do not change another's sequence. */
   fork(): SeededRandom {
     return new SeededRandom(this.uint32() * TWO_21 + (this.uint32() >>> 11));
   }
@@ -44,7 +41,7 @@ export class SeededRandom implements Random {
   }
 
   below(bound: number): number {
-    assert(Number.isSafeInteger(bound) && bound > 0, `bound of a random integer is ${bound}`);
+    assert(Number.isSafeInteger(bound) && bound > 0, `bound must be a positive integer, got ${bound}`);
     return Math.floor(this.next() * bound);
   }
 

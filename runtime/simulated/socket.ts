@@ -1,19 +1,19 @@
 /**
- * One end of a simulated TCP connection: bytes in order, cut into segments of any size, within a window; ends, resets and
- * silence as TCP has them. What travels, how long and whether at all is the internet's to say.
+ * One end of a simulated TCP connection: ordered segments of random size, a flow-control window, FIN, reset and
+ * timeout. network.ts controls latency and partitions.
  */
 import { assert } from '../../src/model/assert.ts';
 import type { Done, Socket, SocketHandlers, TimerHandle } from '../ports.ts';
 import type { SimulatedClock } from './clock.ts';
 import type { SeededRandom } from './random.ts';
 
-/** What an end needs to know of the world between it and the other. */
+/** The network conditions between two sockets. */
 export interface Wire {
   readonly clock: SimulatedClock;
   readonly random: SeededRandom;
-  /** Bytes sent and not yet taken by the other side's handler; a write beyond is not done before there is room. */
+  /** Maximum bytes sent but not yet read by the peer. Further writes wait. */
   readonly windowBytes: number;
-  /** A side that hears nothing of what it has sent for so long gives up. */
+  /** The connection times out if sent data stays unacknowledged for this long. */
   readonly timeoutMs: number;
   delayMs(from: string, to: string): number;
   passes(from: string, to: string): boolean;
@@ -28,7 +28,7 @@ interface Write {
 }
 
 const SEGMENT_BYTES_MAX = 65_536;
-/** As Node's sockets here: after `end` the other side has this long to close. */
+/** Time the peer gets to close after `end`, as in net/socket.ts. */
 const LINGER_MS = 2_000;
 
 export class SimulatedSocket implements Socket {
@@ -39,21 +39,21 @@ export class SimulatedSocket implements Socket {
   #peer: SimulatedSocket | null = null;
   #handlers: SocketHandlers | null = null;
   #state: 'open' | 'ending' | 'closed' = 'open';
-  /** Its host has crashed: it never answers and is never called. */
+  /** True after its host crashed. The socket sends nothing and runs no callbacks. */
   #vanished = false;
   #reason: string | null = null;
   // sending
   readonly #writes: Write[] = [];
   #unread = 0;
   #endSent = false;
-  readonly #travelling: (() => void)[] = [];
+  readonly #inFlight: (() => void)[] = [];
   #arrivals = 0;
   #nextArrivalMs = 0;
   #overdue: TimerHandle | null = null;
   // receiving
   readonly #inbox: Uint8Array[] = [];
   #paused = false;
-  #deaf = false;
+  #discardsInput = false;
   #peerEnded = false;
 
   constructor(host: string, local: string, remote: string, wire: Wire) {
@@ -63,7 +63,7 @@ export class SimulatedSocket implements Socket {
     this.#wire = wire;
   }
 
-  /** Two ends of one connection. */
+  /** Connects two sockets to each other. */
   static join(a: SimulatedSocket, b: SimulatedSocket): void {
     a.#peer = b;
     b.#peer = a;
@@ -96,7 +96,7 @@ export class SimulatedSocket implements Socket {
   end(): void {
     if (this.#state !== 'open') return;
     this.#reason ??= 'ended';
-    this.#deaf = true;
+    this.#discardsInput = true;
     this.#state = 'ending';
     this.#pump();
     this.#drain();
@@ -105,34 +105,34 @@ export class SimulatedSocket implements Socket {
   destroy(): void {
     if (this.#state === 'closed') return;
     this.#reason ??= 'destroyed';
-    this.#travel((peer) => peer.#reset());
+    this.#transmit((peer) => peer.#reset());
     this.#close(this.#reason);
   }
 
-  // ---- what the internet does to it
+  // ---- fault injection
 
-  /** Silent from now on: the other side finds out by itself. */
+  /** Disappears without notifying the peer. */
   vanish(): void {
     this.#vanished = true;
     this.#state = 'closed';
   }
 
-  /** Its thread has ended: the other side is told, this one hears nothing more. */
+  /** Resets the peer and suppresses local callbacks, as when the owning thread exits. */
   abandon(): void {
     this.destroy();
     this.#vanished = true;
   }
 
-  /** The connection breaks in the middle: both sides hear it. */
+  /** Simulates an incoming TCP reset. */
   break(): void {
     this.#reset();
   }
 
-  /** What was held up goes on, in order. */
+  /** Delivers the segments that are due, in order, unless the path is blocked. */
   flow(): void {
-    while (this.#arrivals > 0 && this.#travelling.length > 0 && this.#outgoingPasses()) {
+    while (this.#arrivals > 0 && this.#inFlight.length > 0 && this.#outgoingPasses()) {
       this.#arrivals -= 1;
-      this.#travelling.shift()?.();
+      this.#inFlight.shift()?.();
     }
     if (this.#arrivals > 0) this.#startOverdue();
   }
@@ -142,7 +142,7 @@ export class SimulatedSocket implements Socket {
   }
 
   get peer(): SimulatedSocket {
-    assert(this.#peer !== null, 'a socket without another end');
+    assert(this.#peer !== null, 'the socket has no peer');
     return this.#peer;
   }
 
@@ -152,10 +152,10 @@ export class SimulatedSocket implements Socket {
     for (;;) {
       const write = this.#writes[0];
       if (write === undefined) break;
-      const room = this.#wire.windowBytes - this.#unread;
+      const available = this.#wire.windowBytes - this.#unread;
       const left = write.length - write.taken;
-      if (left > 0 && room <= 0) return;
-      const count = Math.min(room, left, 1 + this.#wire.random.below(SEGMENT_BYTES_MAX));
+      if (left > 0 && available <= 0) return;
+      const count = Math.min(available, left, 1 + this.#wire.random.below(SEGMENT_BYTES_MAX));
       if (left > 0) this.#sendSegment(write, count);
       if (write.taken < write.length) continue;
       this.#writes.shift();
@@ -168,21 +168,21 @@ export class SimulatedSocket implements Socket {
     const segment = copyOf(write.views, write.taken, count);
     write.taken += count;
     this.#unread += count;
-    this.#travel((peer) => peer.#receive(segment));
+    this.#transmit((peer) => peer.#receive(segment));
   }
 
   #sendEnd(): void {
     this.#endSent = true;
-    this.#travel((peer) => peer.#receiveEnd());
+    this.#transmit((peer) => peer.#receiveEnd());
     if (this.#peerEnded) this.#close(this.#reason ?? 'ended');
     else this.#wire.clock.after(LINGER_MS, () => this.destroy());
   }
 
-  /** In order, whatever the delays are. */
-  #travel(arrive: (peer: SimulatedSocket) => void): void {
+  /** Schedules an event at the peer. Events arrive in order despite random latency. */
+  #transmit(arrive: (peer: SimulatedSocket) => void): void {
     const { clock } = this.#wire;
     const peer = this.peer;
-    this.#travelling.push(() => arrive(peer));
+    this.#inFlight.push(() => arrive(peer));
     this.#nextArrivalMs = Math.max(this.#nextArrivalMs, clock.monotonic() + this.#wire.delayMs(this.host, peer.host));
     clock.after(this.#nextArrivalMs - clock.monotonic(), () => {
       this.#arrivals += 1;
@@ -194,7 +194,7 @@ export class SimulatedSocket implements Socket {
     return this.#wire.passes(this.host, this.peer.host);
   }
 
-  /** Nothing comes back for what was sent: waits, then gives up. */
+  /** Starts the timeout for unacknowledged data. */
   #startOverdue(): void {
     if (this.#overdue !== null || this.#state === 'closed') return;
     this.#overdue = this.#wire.clock.after(this.#wire.timeoutMs, () => {
@@ -207,8 +207,8 @@ export class SimulatedSocket implements Socket {
   // ---- receiving
 
   #receive(segment: Uint8Array): void {
-    if (this.#vanished) this.#unheard();
-    else if (this.#state === 'closed') this.#travel((peer) => peer.#reset());
+    if (this.#vanished) this.#receiveAfterCrash();
+    else if (this.#state === 'closed') this.#transmit((peer) => peer.#reset());
     else {
       this.#inbox.push(segment);
       this.#drain();
@@ -216,15 +216,15 @@ export class SimulatedSocket implements Socket {
     }
   }
 
-  /** Something came for an end that is no more: its host says so when it is back, and nothing while it is down. */
-  #unheard(): void {
-    if (this.#wire.isUp(this.host)) this.#travel((peer) => peer.#reset());
+  /** Handles traffic for a crashed socket: a restarted host sends a reset, and a host that is down stays silent. */
+  #receiveAfterCrash(): void {
+    if (this.#wire.isUp(this.host)) this.#transmit((peer) => peer.#reset());
     else this.peer.#startOverdue();
   }
 
   #receiveEnd(): void {
     if (this.#vanished) {
-      this.#unheard();
+      this.#receiveAfterCrash();
       return;
     }
     this.#peerEnded = true;
@@ -238,14 +238,14 @@ export class SimulatedSocket implements Socket {
 
   #drain(): void {
     if (this.#handlers === null) return;
-    while (this.#state !== 'closed' && (!this.#paused || this.#deaf)) {
+    while (this.#state !== 'closed' && (!this.#paused || this.#discardsInput)) {
       const segment = this.#inbox.shift();
       if (segment === undefined) {
         if (this.#peerEnded) this.#otherSideEnded();
         return;
       }
       this.#wire.trace(`${this.remote} > ${this.local} ${segment.length}`);
-      if (!this.#deaf) this.#handlers.data(segment);
+      if (!this.#discardsInput) this.#handlers.data(segment);
       this.peer.#taken(segment.length);
     }
   }
@@ -255,13 +255,13 @@ export class SimulatedSocket implements Socket {
     this.#pump();
   }
 
-  /** No half-open connections: what is written goes out, then this side closes too. */
+  /** Half-close is not supported: after the peer's FIN, pending writes are flushed and this side closes. */
   #otherSideEnded(): void {
     this.#reason ??= 'ended by the other side';
     if (this.#endSent) this.#close(this.#reason);
     else if (this.#state === 'open') {
       this.#state = 'ending';
-      this.#deaf = true;
+      this.#discardsInput = true;
       this.#pump();
     }
   }
@@ -282,7 +282,7 @@ export class SimulatedSocket implements Socket {
   }
 }
 
-/** `count` bytes of all views together, from the one at `from`. */
+/** Copies `count` bytes at offset `from` of the concatenated views. */
 function copyOf(views: readonly Uint8Array[], from: number, count: number): Uint8Array {
   const copy = new Uint8Array(count);
   let filled = 0;

@@ -1,6 +1,6 @@
 /**
- * Names of the simulated disk: folders as they are seen, and as a power cut would leave them. A creation, a move or a
- * removal survives once a folder it touched was synced, as POSIX has it; syncing the file alone does not save its name.
+ * The simulated disk's directory tree, in visible and durable form. As in POSIX, a creation, rename or removal is only
+ * durable after its directory is synced; syncing the file is not enough.
  */
 import { diskError } from '../disk/disk-error.ts';
 import { folderOf } from '../disk/disk-rules.ts';
@@ -15,13 +15,13 @@ export class Folder {
 }
 type Node = Inode | Folder;
 
-/** A change of names that no power cut leaves half done. */
+/** A directory change that is atomic across a power loss. */
 interface NameChange {
   readonly folders: readonly Folder[];
   apply(): void;
 }
 
-/** A node, or why there is none. */
+/** The result of a path lookup. */
 export type Found<T> =
   | { readonly node: T; readonly error?: never }
   | { readonly error: DiskError; readonly node?: never };
@@ -29,7 +29,7 @@ export type Found<T> =
 export class Tree {
   readonly root: Folder;
   #pending: NameChange[] = [];
-  /** Bytes of the files that have a name. */
+  /** Total size of all linked files. */
   usedBytes = 0;
 
   constructor(root = new Folder()) {
@@ -60,7 +60,7 @@ export class Tree {
     return { error: diskError('OTHER', `is a folder: ${path}`) };
   }
 
-  /** All that have a name, in order of their names. */
+  /** Returns all linked files, sorted by path. */
   files(): Inode[] {
     return filesBelow(this.root);
   }
@@ -108,7 +108,7 @@ export class Tree {
     return null;
   }
 
-  /** Name by name, the deepest first: a power cut may leave a part. */
+  /** Removes entries one at a time, deepest first, so a power loss may leave some of them. */
   remove(path: string): DiskError | null {
     const { node: folder, error } = this.folder(folderOf(path));
     if (error !== undefined) return error.code === 'ENOENT' ? null : error;
@@ -122,7 +122,7 @@ export class Tree {
     return null;
   }
 
-  /** What touched `folder` survives from now on, and what had to come before it. */
+  /** Persists the changes to `folder` and the earlier changes that they depend on. */
   syncFolder(folder: Folder): void {
     const touched = new Set([folder]);
     const taken: NameChange[] = [];
@@ -137,18 +137,18 @@ export class Tree {
     this.#pending = left.toReversed();
   }
 
-  /** What is there after a power cut. This tree is of no use any more. */
+  /** Returns the tree as it is after a power loss. This instance must not be used afterwards. */
   survivor(random: SeededRandom): Tree {
-    const mood = MOODS[random.below(MOODS.length)] as Mood;
+    const outcome = MOODS[random.below(MOODS.length)] as Mood;
     for (const change of this.#pending) {
-      if (mood === 'kept' || (mood === 'torn' && random.chance(0.5))) change.apply();
+      if (outcome === 'kept' || (outcome === 'torn' && random.chance(0.5))) change.apply();
     }
     const tree = new Tree();
     tree.#copy(this.root, tree.root, new Map(), random);
     return tree;
   }
 
-  /** A file has grown or shrunk. */
+  /** Updates `usedBytes` after a file changed size. */
   resized(inode: Inode, byBytes: number): void {
     if (inode.named) this.usedBytes += byBytes;
   }

@@ -1,6 +1,6 @@
 /**
- * A whole world from one seed: a clock, an internet, and for each host the ports that an actor system takes. Its trace is
- * every call of disk and network, in order: equal seeds give equal traces.
+ * A simulated environment built from one seed: a clock, a network and the ports of each host. Its trace lists all disk
+ * and network events in order, and equal seeds give equal traces.
  */
 import type { Counters, Disk, Logger, Ports } from '../ports.ts';
 import { HostClock, SimulatedClock } from './clock.ts';
@@ -11,7 +11,7 @@ import { SeededRandom } from './random.ts';
 
 export interface WorldOptions {
   readonly seed: number;
-  /** Heavy jobs, as plain functions, by name. */
+  /** Pool job functions, by name. */
   readonly jobs?: Readonly<Record<string, (argument: never) => unknown>>;
   readonly trace?: (line: string) => void;
 }
@@ -19,11 +19,10 @@ export interface WorldOptions {
 export interface ThreadPorts extends Ports {
   readonly counters: SimulatedCounters;
   /**
-   * The thread ends from one moment to the next and its host lives on: its connections are closed, what it had asked the
-   * disk for happens, and nothing is answered any more.
+   * Kills the thread but not its host. Its connections close; pending disk operations take effect without callbacks.
    */
   end(): void;
-  /** Tells when nothing that it had asked the disk for is under way any more: a thread does not exit before. */
+  /** Calls `done` when the killed thread's disk operations have finished. A real thread cannot exit before that. */
   whenQuiet(done: () => void): void;
 }
 
@@ -43,7 +42,7 @@ export class World {
     this.internet = new Internet({ clock: this.clock, random: this.random.fork(), trace: this.#trace });
   }
 
-  /** The host's disk as it is now; the first call brings it into the world, empty. */
+  /** Returns the host's current disk, creating an empty one on first use. */
   disk(host: string): SimulatedDisk {
     const known = this.#disks.get(host);
     if (known !== undefined) return known;
@@ -53,7 +52,7 @@ export class World {
     return disk;
   }
 
-  /** The host's clock as it is now; a new one after a crash. */
+  /** Returns the host's current clock. A crash replaces it. */
   hostClock(host: string): HostClock {
     const known = this.#clocks.get(host);
     if (known !== undefined) return known;
@@ -62,7 +61,7 @@ export class World {
     return clock;
   }
 
-  /** What a system on `host` gets to start with, or one of its threads. */
+  /** Creates the ports for one thread on `host`. */
   ports(host: string): ThreadPorts {
     const clock = new HostClock(this.hostClock(host));
     const network = this.internet.host(host);
@@ -84,7 +83,7 @@ export class World {
     };
   }
 
-  /** A host goes down in one moment, its clock, network and disk; {@link ports} brings it up again with what is left. */
+  /** Crashes a host's clock, network and disk at once. {@link ports} restarts it with the surviving data. */
   crash(host: string, kind: CrashKind): void {
     this.#clocks.get(host)?.stop();
     this.#clocks.delete(host);
@@ -101,7 +100,7 @@ export class World {
   }
 }
 
-/** The disk for one thread, which hears its answers only while it is alive. Every call's last argument is its callback. */
+/** Wraps a disk to drop callbacks after the thread dies. The callback is the last argument of every disk method. */
 class ThreadDisk {
   alive = true;
   readonly port: Disk;
@@ -131,7 +130,7 @@ class ThreadDisk {
   }
 }
 
-/** Counters that take every name, for tests to read. */
+/** Counters that accept any name and expose their values to tests. */
 export class SimulatedCounters implements Counters {
   readonly values = new Map<string, number>();
 

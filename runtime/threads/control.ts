@@ -1,14 +1,16 @@
-/** Control of a shard from main's thread, by comlink; the one file that imports it. About 70 µs a call: never for messages. */
+/**
+ * RPC from the main thread to a shard, and the only comlink import. At about 70 µs per call, it is for control only.
+ */
 import type { MessagePort, Worker } from 'node:worker_threads';
 import { type Endpoint, expose, wrap } from 'comlink';
 import type { ShardControl } from './shard-host.ts';
 
-/** In the worker: carries out what main asks. */
+/** Serves control calls in the worker. */
 export function exposeControl(control: ShardControl, port: MessagePort): void {
   expose(control, endpoint(port));
 }
 
-/** In main. A call to a thread that ends is never answered: race it with the thread's exit. */
+/** Returns the main thread's proxy. A call never settles if the worker exits, so race it with the exit. */
 export function controlOf(worker: Worker): ShardControl {
   return wrap<ShardControl>(endpoint(worker));
 }
@@ -17,22 +19,22 @@ type Listener =
   | ((event: { readonly data: unknown }) => void)
   | { handleEvent(event: { readonly data: unknown }): void };
 
-/** A port of Node as comlink wants it. */
+/** Adapts a Node message port to comlink's browser-style interface. */
 function endpoint(port: MessagePort | Worker): Endpoint {
   const listeners = new Map<unknown, (data: unknown) => void>();
   return {
     postMessage: (message: unknown, transfer?: []) => port.postMessage(message, transfer ?? []),
     addEventListener(_type: string, listener: Listener) {
-      const heard = (data: unknown): void => {
+      const onMessage = (data: unknown): void => {
         if (typeof listener === 'function') listener({ data });
         else listener.handleEvent({ data });
       };
-      listeners.set(listener, heard);
-      port.on('message', heard);
+      listeners.set(listener, onMessage);
+      port.on('message', onMessage);
     },
     removeEventListener(_type: string, listener: Listener) {
-      const heard = listeners.get(listener);
-      if (heard !== undefined) port.off('message', heard);
+      const onMessage = listeners.get(listener);
+      if (onMessage !== undefined) port.off('message', onMessage);
       listeners.delete(listener);
     },
   };

@@ -1,6 +1,6 @@
 /**
- * Several shards in one thread, joined by pipes that encode and decode as rings do: for tests and simulated worlds. It
- * can kill a shard as a thread dies, from one message to the next, and bring a replacement.
+ * Runs several shards in one thread, for tests and the simulator. Messages between shards are serialized as in
+ * production. A shard can be killed between any two messages and then replaced.
  */
 import { assert } from '../../src/model/assert.ts';
 import { id, type NodeId, type ShardId } from '../../src/model/ids.ts';
@@ -19,11 +19,11 @@ export interface InProcessOptions {
   readonly tree: Tree;
   readonly init: unknown;
   readonly arenaBytes: number;
-  /** Of each pipe. */
+  /** Capacity of each pipe. */
   readonly pipeBytes: number;
-  /** Called anew for a replacement: the ports of the dead one are the caller's to cut off. */
+  /** Called again for a replacement shard. The caller must shut down the dead shard's ports. */
   readonly ports: (shard: number) => Ports;
-  /** The shard escalated at the top of its tree; it does nothing any more. */
+  /** Called when a shard stops because a top-level actor escalated. */
   readonly failed: (shard: number, error: Error) => void;
 }
 
@@ -57,7 +57,7 @@ interface Lane {
 export class InProcessShards {
   readonly #options: InProcessOptions;
   readonly #memories: readonly ArenaMemory[];
-  /** From, to. */
+  /** Indexed by sender, then receiver. */
   readonly #lanes: Lane[][];
   readonly #bells: (LocalBell | null)[];
   readonly #shards: (Shard | null)[];
@@ -77,14 +77,14 @@ export class InProcessShards {
     for (const shard of this.#shards) shard?.start();
   }
 
-  /** @throws AssertionError for one that is dead. */
+  /** @throws AssertionError if the shard is dead. */
   shard(index: number): Shard {
     const shard = this.#shards[index];
-    assert(shard, `shard ${index} is not there`);
+    assert(shard, `shard ${index} is not running`);
     return shard;
   }
 
-  /** Nothing of it runs any more. The others hear of it; once they hold nothing of its memory, `done` is called. */
+  /** Kills a shard and notifies the others. Calls `done` when they have released its memory. */
   kill(index: number, done: () => void): void {
     this.shard(index).abandon();
     this.#shards[index] = null;
@@ -93,22 +93,22 @@ export class InProcessShards {
     let waiting = others.length;
     const died = (): void => {
       waiting -= 1;
-      if (waiting <= 0) this.#layAnew(index, done);
+      if (waiting <= 0) this.#resetMemory(index, done);
     };
     if (others.length === 0) died();
     for (const other of others) other.shardDied(index, died);
   }
 
-  /** A replacement for one that was killed. */
+  /** Starts a replacement for a killed shard. */
   replace(index: number): void {
-    assert(this.#shards[index] === null, 'replaces the dead');
+    assert(this.#shards[index] === null, 'only a dead shard can be replaced');
     const shard = this.#create(index);
     this.#shards[index] = shard;
     for (const other of this.#others(index)) other.shardCameBack(index, this.#ends(other.shard, index));
     shard.start();
   }
 
-  #layAnew(index: number, done: () => void): void {
+  #resetMemory(index: number, done: () => void): void {
     resetArena(this.#memories[index] as ArenaMemory);
     for (let other = 0; other < this.#lanes.length; other++) {
       (this.#lanes[index] as Lane[])[other] = this.#lane();

@@ -1,35 +1,34 @@
 /**
- * CPU-heavy jobs in threads of their own, by piscina; the one file that imports it. No thread before the first job, none
- * long after the last. A job is an exported function, found by its name in the module that main names for it; it gets
- * copies, or shares what lies in shared memory. Costs about 70 µs a call: never on the path of a message.
+ * The thread pool for CPU-heavy jobs, and the only piscina import. Threads start on demand and exit when idle. A job is
+ * an exported function, looked up by name. A call costs about 70 µs, so keep it off the hot path.
  */
 import { fileURLToPath } from 'node:url';
 import type { Piscina } from 'piscina';
 import type { Pool } from '../ports.ts';
 
 export interface PoolOptions {
-  /** URL of the module that exports the function, by job. Either form: `.ts` of a clone, `.js` of a build. */
+  /** Maps each job name to the URL of the `.ts` or `.js` module that exports it. */
   readonly jobs: Readonly<Record<string, string>>;
   readonly threadsMax: number;
-  /** Jobs that wait for a thread; one more is answered with an error. */
+  /** Maximum number of queued jobs. Further jobs fail. */
   readonly queueMax: number;
 }
 
-/** A thread without work ends after this: long enough that a burst of compactions starts it once. */
+/** Idle time before a thread exits, long enough for a burst of compactions to reuse it. */
 const IDLE_MS = 10_000;
-/** Of a thread: where objects are born. */
+/** V8 young generation size per thread. */
 const YOUNG_HEAP_MIB = 6;
 
 interface Threads {
   readonly piscina: Piscina;
-  /** Why they were given up. */
+  /** The error for which this pool was discarded. */
   failure: Error | null;
 }
 
 export class ThreadPool implements Pool {
   readonly #options: PoolOptions;
   readonly #modules: ReadonlyMap<string, string>;
-  /** Loaded with the first job: most nodes never have one. */
+  /** Created at the first job, since most nodes never run one. */
   #threads: Promise<Threads> | null = null;
   #closed = false;
 
@@ -57,7 +56,7 @@ export class ThreadPool implements Pool {
       );
   }
 
-  /** Ends the threads; jobs under way, and any later one, answer with an error. */
+  /** Terminates the threads. Running and later jobs fail. */
   close(done: () => void): void {
     this.#closed = true;
     const ended = (): void => {
@@ -67,11 +66,11 @@ export class ThreadPool implements Pool {
     else this.#threads.then(({ piscina }) => piscina.destroy()).then(ended, ended);
   }
 
-  /** What does not come up, such as for want of descriptors, is given up: the next job tries anew. */
+  /** If the pool fails to start, for example with EMFILE, it is discarded and the next job creates a new one. */
   async #start(): Promise<Threads> {
     try {
       const threads: Threads = { piscina: await startThreads(this.#options), failure: null };
-      // Without a listener it would throw, and the jobs that wait for such a thread would wait for ever.
+      // Without this listener the error would be thrown, and queued jobs would never complete.
       threads.piscina.on('error', (error: Error) => {
         if (threads.failure !== null) return;
         threads.failure = error;
@@ -93,14 +92,14 @@ async function startThreads({ threadsMax, queueMax }: PoolOptions): Promise<Pisc
     maxThreads: threadsMax,
     maxQueue: queueMax,
     idleTimeout: IDLE_MS,
-    // A large one would hold what jobs have left behind long after them.
+    // A large young generation would retain garbage long after a job.
     resourceLimits: { maxYoungGenerationSizeMb: YOUNG_HEAP_MIB },
-    // Where an idle thread waits in Atomics.wait, it cannot be ended gently.
+    // A thread that idles in Atomics.wait cannot be stopped gracefully.
     atomics: 'disabled',
   });
 }
 
-/** Out of the promise, where a throw of `done` would become an unhandled rejection instead of the kernel's affair. */
+/** Calls `done` outside the promise chain, so that an exception in it does not become an unhandled rejection. */
 function later(done: (error: string | null, result?: unknown) => void, error: string | null, result?: unknown): void {
   setImmediate(done, error, result);
 }

@@ -1,6 +1,6 @@
 /**
- * A shard and its ports under main's control: the same object in a worker thread, behind control.ts, and in the caller's
- * thread. Imports the tree by its URL, since actors cannot be posted.
+ * Builds a shard with its ports and executes the main thread's control calls, in a worker or in the caller's thread.
+ * The supervision tree is imported by URL because functions cannot be posted to a worker.
  */
 import { assert } from '../../src/model/assert.ts';
 import { id, type NodeId, type ShardId } from '../../src/model/ids.ts';
@@ -15,29 +15,29 @@ import type { Disk } from '../ports.ts';
 import { Doorbell } from '../transport/doorbell.ts';
 import type { LinkEnds } from '../transport/link.ts';
 
-/** What the module at `treeUrl` exports as `compose`: called once in every shard with what main handed over. */
+/** The `compose` export of the module at `treeUrl`. Called once per shard with the argument of `System.start`. */
 export type Compose = (
   init: unknown,
   where: {
     readonly node: NodeId;
     readonly shard: ShardId;
     readonly shards: number;
-    /** Of all shards. */
+    /** Indexed by shard. */
     readonly arenas: readonly ArenaMemory[];
-    /** For code of WebAssembly: those of the arenas, in order. To be asked for once, late: see {@link Borrow}. */
+    /** Call at most once, and as late as possible: see {@link Borrow}. */
     readonly borrow: Borrow;
   },
 ) => Composition;
 /**
- * The engine takes the whole of a memory that reaches a thread for something that the thread has allocated, and collects all
- * garbage for it: 20 to 60 ms. A start has no time for that, and a node at rest no need.
+ * Returns the arenas' WebAssembly memories. V8 counts a received memory as a new allocation and runs a full GC (20 to
+ * 60 ms), so this is deferred until they are needed.
  */
 export type Borrow = () => readonly SharedMemory[];
 export interface Composition {
   readonly tree: Tree;
-  /** For actors that begin at start or on demand. */
+  /** Passed to actors that are created at startup or on demand. */
   readonly init: unknown;
-  /** Stands between the actors and the disk, for tests that record what is written or let it fail. */
+  /** Wraps the disk port, for tests that record writes or inject faults. */
   readonly disk?: (disk: Disk) => Disk;
 }
 
@@ -53,19 +53,19 @@ export interface ShardStart {
   readonly away: readonly number[];
 }
 
-/** What main asks of a shard. */
+/** The calls that the main thread makes to a shard. */
 export interface ShardControl {
-  /** @returns the phases of a clean stop. */
+  /** Returns the tree's shutdown phases. */
   start(start: ShardStart): Promise<number[]>;
-  /** @returns the names of those that were not done in time. */
+  /** Returns the names of the actors that missed the deadline. */
   drain(phase: number, deadlineMs: number): Promise<string[]>;
   stop(deadlineMs: number): Promise<string[]>;
   inspect(): Promise<ShardView>;
-  /** Answers when its thread comes round to it. */
+  /** Resolves if the shard's event loop is responsive. */
   ping(): Promise<void>;
-  /** Answers once nothing here touches what the dead shard had. */
+  /** Resolves when this shard no longer uses the dead shard's memory. */
   shardDied(shard: number): Promise<void>;
-  /** Its rings are laid anew; a replacement is on its way. */
+  /** Reconnects to a shard whose rings have been reset and whose replacement is about to start. */
   shardCameBack(shard: number): Promise<void>;
 }
 
@@ -76,19 +76,19 @@ export class ShardHost implements ShardControl {
   #ports: NodePorts | null = null;
   #start: ShardStart | null = null;
 
-  /** @param failed the shard has escalated and runs nothing any more. */
+  /** @param failed called when the shard stops with a fatal error. */
   constructor(failed: (error: Error) => void, borrow: Borrow) {
     this.#failed = failed;
     this.#borrow = borrow;
   }
 
-  /** Ahead of {@link ShardHost.start}, which then finds it imported. */
+  /** Preloads the tree module to speed up {@link ShardHost.start}. */
   async load(treeUrl: string): Promise<void> {
     await import(treeUrl);
   }
 
   async start(start: ShardStart): Promise<number[]> {
-    assert(this.#shard === null, 'starts once');
+    assert(this.#shard === null, 'the shard has already been started');
     const { compose } = (await import(start.treeUrl)) as { readonly compose: Compose };
     const { node, shards, arenas } = start.memory;
     const where = { node, shard: id<ShardId>(start.shard), shards, arenas, borrow: this.#borrow };
@@ -129,7 +129,7 @@ export class ShardHost implements ShardControl {
   }
 
   get #running(): Shard {
-    assert(this.#shard !== null, 'the shard has been started');
+    assert(this.#shard !== null, 'the shard has not been started');
     return this.#shard;
   }
 
@@ -147,10 +147,10 @@ export class ShardHost implements ShardControl {
       arena,
       arenas: new ArenaMap(arena, memory.arenas, (owner) => bells[owner]?.ring()),
       links: memory.arenas.map((_, other) => linkEnds(memory, shard, other)),
-      bell: memory.shards === 1 ? nobodyRings : (bells[shard] as Doorbell),
+      bell: memory.shards === 1 ? noopDoorbell : (bells[shard] as Doorbell),
       failed: this.#failed,
     });
   }
 }
 
-const nobodyRings: ShardDoorbell = { arm() {}, disarm() {} };
+const noopDoorbell: ShardDoorbell = { arm() {}, disarm() {} };

@@ -1,4 +1,4 @@
-/** What a worker thread runs: one shard, controlled by main. What it throws ends the thread; main replaces it. */
+/** Runs one shard in a worker thread. An uncaught exception ends the thread, and the main thread replaces it. */
 import { parentPort, receiveMessageOnPort, workerData } from 'node:worker_threads';
 import { assert } from '../../src/model/assert.ts';
 import type { SharedMemory } from '../memory/arena-memory.ts';
@@ -6,10 +6,10 @@ import { exposeControl } from './control.ts';
 import { ShardHost } from './shard-host.ts';
 import type { WorkerData } from './thread.ts';
 
-assert(parentPort !== null, 'runs in a worker thread');
+assert(parentPort !== null, 'this module must run in a worker thread');
 const { treeUrl, memories } = workerData as WorkerData;
 const failed = (error: Error): void => {
-  // Out of the handler that failed, so that nothing can catch it but the thread's end.
+  // Throw from a fresh stack, so that nothing catches the error and the thread exits.
   setImmediate(() => {
     throw error;
   });

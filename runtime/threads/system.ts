@@ -1,6 +1,6 @@
 /**
- * A node's shards, as main sees them: starts them, replaces those that die while the others go on, stops them phase by
- * phase. It owns the shared memory. Messages never pass here.
+ * Supervises the shards from the main thread: starts them, replaces any that die, and shuts them down in phases. It
+ * owns the shared memory but handles no actor messages.
  */
 import { setTimeout } from 'node:timers/promises';
 import { assert } from '../../src/model/assert.ts';
@@ -18,38 +18,38 @@ import { endWhenSilent, type HeapBounds, type ShardThread, startHere, startWorke
 export interface SystemOptions {
   readonly node: NodeId;
   readonly shards: number;
-  /** The only shard runs in the caller's thread: no heap of its own to bound, none to replace. Else each has a worker. */
+  /** Runs the single shard in the caller's thread instead of a worker. Heap limits then do not apply. */
   readonly here?: boolean;
   /** URL of a module that exports `compose` (see shard-host.ts). */
   readonly treeUrl: string;
-  /** Of each shard. */
+  /** Arena size per shard. */
   readonly arenaBytes: number;
-  /** Of each ring, a power of two. */
+  /** Capacity of each ring, a power of two. */
   readonly ringBytes: number;
-  /** Of each worker; null: Node's default. */
+  /** Heap limits per worker, or null for Node's defaults. */
   readonly heap: HeapBounds | null;
   readonly ports: PortSettings;
-  /** Beside the kernel's own. */
+  /** Counters in addition to `kernelCounters`. */
   readonly counters: readonly CounterDefinition[];
   readonly logger: Logger;
-  /** Of the shards themselves; {@link shardSupervision} where absent. Directive `restart`. */
+  /** Restart policy for shards; the directive must be `restart`. Default: {@link shardSupervision}. */
   readonly supervision?: Supervision;
-  /** A worker that has not answered for so long is ended and replaced; {@link SILENT_MS_MAX} where absent. */
+  /** A worker that is unresponsive for this long is replaced. Default: {@link SILENT_MS_MAX}. */
   readonly silentMsMax?: number;
-  /** Shards died more often than the budget allows: the system has stopped. */
+  /** Called after the system has stopped because shards exceeded their restart limit. */
   readonly failed: (error: Error) => void;
 }
 
 export interface SystemShardView {
   readonly shard: number;
-  /** Counts its replacements, from 1. */
+  /** Starts at 1 and increases with each replacement. */
   readonly incarnation: number;
   readonly state: 'running' | 'starting';
   /** Null while it is starting. */
   readonly view: ShardView | null;
 }
 
-/** Deaths of shards that a node survives within the window; with more it would only burn the machine. */
+/** If shards die more often than this, the node stops instead of restarting them in a loop. */
 export const shardSupervision: Supervision = {
   directive: 'restart',
   crashesMax: 10,
@@ -57,20 +57,20 @@ export const shardSupervision: Supervision = {
   backoffMs: [50, 5_000],
 };
 
-/** Turns of a shard take milliseconds, collections of garbage less than a second: what is silent for longer hangs. */
+/** A turn takes milliseconds and a GC under a second, so a shard that is unresponsive for this long has hung. */
 const SILENT_MS_MAX = 30_000;
-/** Beyond the deadline of a stop: what a thread needs to answer at all. One that hangs is ended. */
-const ANSWER_MS_MAX = 1_000;
+/** Extra time for a thread to respond after the shutdown deadline, before it is terminated. */
+const RESPONSE_GRACE_MS = 1_000;
 
 interface Slot {
   incarnation: number;
-  /** Null while it is dead. */
+  /** Null while the shard is dead. */
   thread: ShardThread | null;
-  /** It has started: it can be asked. */
+  /** True once the shard has started and accepts control calls. */
   running: boolean;
 }
 
-/** Its threads come up from the start, while whoever made it finds out what `start` wants. */
+/** The constructor spawns the workers, so that they load their modules while the caller prepares for `start`. */
 export class System {
   readonly counters: CounterBoard;
   readonly #options: SystemOptions;
@@ -78,19 +78,19 @@ export class System {
   readonly #counterRows: CounterRows;
   readonly #slots: readonly Slot[];
   readonly #crashes = new CrashHistory();
-  /** Replacements happen one after the other. */
+  /** Serializes shard replacements. */
   #replacing: Promise<void> = Promise.resolve();
   #stopping = false;
   #stopped: Promise<string[]> | null = null;
-  #askToStop: () => void = () => {};
-  readonly #stopAsked = new Promise<void>((resolve) => {
-    this.#askToStop = resolve;
+  #requestStop: () => void = () => {};
+  readonly #stopRequested = new Promise<void>((resolve) => {
+    this.#requestStop = resolve;
   });
   #phases: readonly number[] = [];
   #init: unknown;
 
   constructor(options: SystemOptions) {
-    assert(options.here !== true || options.shards === 1, 'one thread runs one shard');
+    assert(options.here !== true || options.shards === 1, 'only one shard can run in the calling thread');
     this.#options = options;
     this.#created = createNodeMemory(options.node, options.shards, options.arenaBytes, options.ringBytes);
     const definitions = [...kernelCounters, ...options.counters];
@@ -103,20 +103,20 @@ export class System {
       for (let shard = 0; shard < options.shards; shard++)
         slots.push({ incarnation: 0, thread: this.#isHere ? null : this.#worker(shard), running: false });
     } catch (error) {
-      // Those that there are would keep the process from its end.
+      // Workers that did start would keep the process alive.
       void this.#endAll();
       throw error;
     }
   }
 
-  /** All shards run. */
+  /** True if all shards are running. */
   get ready(): boolean {
     return !this.#stopping && this.#slots.every(({ running }) => running);
   }
 
   /**
-   * @param init structured-cloneable; handed to `compose` in every shard.
-   * @throws when a shard does not come up; all are ended then.
+   * @param init passed to `compose` in every shard; must be structured-cloneable.
+   * @throws if a shard fails to start, after terminating all shards.
    */
   async start(init: unknown): Promise<void> {
     this.#init = init;
@@ -127,10 +127,10 @@ export class System {
       await this.#endAll();
       throw error;
     }
-    for (const shard of this.#slots.keys()) this.#watchOver(shard);
+    for (const shard of this.#slots.keys()) this.#supervise(shard);
   }
 
-  /** Without asking them: cheap. */
+  /** The state of each shard. Cheap, because it makes no call to the workers. */
   get states(): { readonly shard: number; readonly incarnation: number; readonly state: 'running' | 'starting' }[] {
     return this.#slots.map(({ incarnation, running }, shard) => ({
       shard,
@@ -139,19 +139,19 @@ export class System {
     }));
   }
 
-  /** Everything about every actor, for people. */
+  /** Returns a diagnostic snapshot of every actor. */
   async inspect(): Promise<SystemShardView[]> {
     return Promise.all(
       this.#slots.map(async ({ incarnation, thread, running }, shard) => {
-        const view = thread === null || !running ? null : await answer(thread, thread.control.inspect());
+        const view = thread === null || !running ? null : await resultOrExit(thread, thread.control.inspect());
         return { shard, incarnation, state: view === null ? 'starting' : 'running', view };
       }),
     );
   }
 
   /**
-   * Clean stop: phase by phase, each on all shards before the next, all of it within `deadlineMs`.
-   * @returns the names of actors that were not done in time.
+   * Shuts down gracefully within `deadlineMs`. Each phase completes on all shards before the next begins.
+   * @returns the names of the actors that missed the deadline.
    */
   stop(deadlineMs: number): Promise<string[]> {
     this.#stopped ??= this.#stop(deadlineMs);
@@ -160,8 +160,8 @@ export class System {
 
   async #stop(deadlineMs: number): Promise<string[]> {
     this.#stopping = true;
-    this.#askToStop();
-    const tooLate = setTimeout(deadlineMs + ANSWER_MS_MAX, ['a shard that does not answer'], { ref: false });
+    this.#requestStop();
+    const tooLate = setTimeout(deadlineMs + RESPONSE_GRACE_MS, ['an unresponsive shard'], { ref: false });
     const left = await Promise.race([this.#stopInOrder(performance.now() + deadlineMs), tooLate]);
     await this.#endAll();
     if (left.length > 0) this.#options.logger.warn({ actors: left }, 'stopped before these actors were done');
@@ -173,10 +173,10 @@ export class System {
     await this.#replacing;
     const left: string[] = [];
     for (const phase of this.#phases) {
-      left.push(...(await this.#askAll((thread) => thread.control.drain(phase, remaining()))).flat());
-      this.#options.logger.debug({ phase, remainingMs: remaining() }, 'a phase of the stop is over');
+      left.push(...(await this.#callAll((thread) => thread.control.drain(phase, remaining()))).flat());
+      this.#options.logger.debug({ phase, remainingMs: remaining() }, 'shutdown phase completed');
     }
-    left.push(...(await this.#askAll((thread) => thread.control.stop(remaining()))).flat());
+    left.push(...(await this.#callAll((thread) => thread.control.stop(remaining()))).flat());
     return left;
   }
 
@@ -209,19 +209,19 @@ export class System {
     try {
       return startWorker(shard, this.#options.heap, this.#options.treeUrl, this.#created.lendable);
     } catch (error) {
-      const why = `the machine has no thread for shard ${shard} (${(error as Error).message})`;
-      throw new Error(`${why}: allow this process more of them, or choose fewer shards`, { cause: error });
+      const why = `cannot create a thread for shard ${shard} (${(error as Error).message})`;
+      throw new Error(`${why}: raise the process's thread limit, or configure fewer shards`, { cause: error });
     }
   }
 
-  /** From now on its death is followed by a replacement. */
-  #watchOver(shard: number): void {
+  /** Arranges for the shard to be replaced if it dies or hangs. */
+  #supervise(shard: number): void {
     const thread = this.#slots[shard]?.thread as ShardThread;
     void thread.ended.then((reason) => this.#died(shard, reason));
     const { logger, silentMsMax = SILENT_MS_MAX } = this.#options;
     if (!this.#isHere)
       endWhenSilent(thread, silentMsMax, () =>
-        logger.error({ shard, silentMsMax }, 'a shard does not answer, and will be ended'),
+        logger.error({ shard, silentMsMax }, 'a shard is unresponsive and will be terminated'),
       );
   }
 
@@ -230,8 +230,8 @@ export class System {
     slot.thread = null;
     slot.running = false;
     if (this.#stopping) {
-      // It is not replaced, but who waits for its answers would do so until the deadline.
-      void this.#askAll((other) => other.control.shardDied(shard));
+      // There is no replacement during shutdown, but other shards must stop waiting for its replies.
+      void this.#callAll((other) => other.control.shardDied(shard));
       return;
     }
     const verdict = this.#crashes.judge(this.#options.supervision ?? shardSupervision, performance.now());
@@ -240,32 +240,32 @@ export class System {
       this.#replacing = this.#replacing.then(() => this.#replace(shard, verdict.waitMs));
       return;
     }
-    const error = new Error(`shards died too often, the last one of: ${reason.message}`, { cause: reason });
+    const error = new Error(`shards died too often; last error: ${reason.message}`, { cause: reason });
     void this.stop(0).then(() => this.#options.failed(error));
   }
 
   async #replace(shard: number, waitMs: number): Promise<void> {
-    await this.#askAll((thread) => thread.control.shardDied(shard));
-    await Promise.race([setTimeout(waitMs, undefined, { ref: false }), this.#stopAsked]);
+    await this.#callAll((thread) => thread.control.shardDied(shard));
+    await Promise.race([setTimeout(waitMs, undefined, { ref: false }), this.#stopRequested]);
     if (this.#stopping) return;
     layAnew(this.#created.memory, shard);
-    await this.#askAll((thread) => thread.control.shardCameBack(shard));
+    await this.#callAll((thread) => thread.control.shardCameBack(shard));
     try {
       await this.#startShard(shard);
       this.#options.logger.info({ shard }, 'the shard was replaced');
     } catch (error) {
       this.#options.logger.error({ shard, error }, 'a replacement did not start');
-      // The system had no thread for it: there is none whose end would be heard.
+      // No thread could be created, so no exit event will trigger the next attempt.
       if (this.#slots[shard]?.thread === null) return this.#died(shard, error as Error);
     }
-    this.#watchOver(shard);
+    this.#supervise(shard);
   }
 
-  /** Asks the shards that are alive; one that dies meanwhile has no answer. */
-  async #askAll<T>(ask: (thread: ShardThread) => Promise<T>): Promise<T[]> {
+  /** Calls every running shard. Shards that die during the call are omitted from the result. */
+  async #callAll<T>(call: (thread: ShardThread) => Promise<T>): Promise<T[]> {
     const threads = this.#slots.flatMap(({ thread, running }) => (thread === null || !running ? [] : [thread]));
-    const answers = await Promise.all(threads.map((thread) => answer(thread, ask(thread))));
-    return answers.filter((given) => given !== null);
+    const results = await Promise.all(threads.map((thread) => resultOrExit(thread, call(thread))));
+    return results.filter((given) => given !== null);
   }
 
   async #endAll(): Promise<void> {
@@ -274,7 +274,7 @@ export class System {
   }
 }
 
-/** @returns null when the thread ends before it answers. */
-function answer<T>(thread: ShardThread, asked: Promise<T>): Promise<T | null> {
-  return Promise.race([asked, thread.ended.then(() => null)]);
+/** Returns null if the thread exits before it responds. */
+function resultOrExit<T>(thread: ShardThread, pending: Promise<T>): Promise<T | null> {
+  return Promise.race([pending, thread.ended.then(() => null)]);
 }

@@ -1,7 +1,4 @@
-/**
- * Where a shard runs: a worker thread, or the caller's own where there is only one and it is asked for. It ends once; whoever started it
- * decides what then.
- */
+/** Starts and monitors the thread that runs a shard: a worker, or the caller's own thread. */
 import { MessageChannel, type MessagePort, type ResourceLimits, Worker } from 'node:worker_threads';
 import type { SharedMemory } from '../memory/arena-memory.ts';
 import { controlOf } from './control.ts';
@@ -9,17 +6,17 @@ import type { ShardControl } from './shard-host.ts';
 
 export interface ShardThread {
   readonly control: ShardControl;
-  /** Why it ended, when it has: nothing of it runs any more, its files and sockets are closed. */
+  /** Resolves with the cause after the thread has stopped and its files and sockets are closed. */
   readonly ended: Promise<Error>;
-  /** Ends it at once. */
+  /** Terminates the thread immediately. */
   end(): Promise<void>;
 }
 
-/** What the engine may take for objects, MiB. */
+/** V8 heap limits, in MiB. */
 export interface HeapBounds {
-  /** Those that live long: a worker that needs more dies, and is replaced. */
+  /** Old generation. A worker that exceeds it dies and is replaced. */
   readonly oldMibMax: number;
-  /** Those just born: with more it only collects less often, and touches more memory. */
+  /** Young generation. A larger one trades memory for fewer collections. */
   readonly youngMibMax: number;
 }
 
@@ -30,18 +27,17 @@ const limitsOf = ({ oldMibMax, youngMibMax }: HeapBounds): ResourceLimits => ({
 
 /** `.ts` in a clone, `.js` in a build. */
 const WORKER_URL = new URL(`./worker${import.meta.url.endsWith('.ts') ? '.ts' : '.js'}`, import.meta.url);
-/** A shard in the caller's thread that failed gives its actors this long to let go of what they hold. */
-const COLLAPSE_MS_MAX = 10_000;
+/** Time for a failed shard in the caller's thread to release its actors' resources. */
+const CLEANUP_TIMEOUT_MS = 10_000;
 
-/** What a worker has before it is started. */
 export interface WorkerData {
-  /** What it imports while it waits. */
+  /** The module to preload while waiting for `start`. */
   readonly treeUrl: string;
-  /** One message lies in it: the memories of the arenas, to be taken when they are wanted. */
+  /** Holds one message with the arenas' WebAssembly memories, which the worker receives on first use. */
   readonly memories: MessagePort;
 }
 
-/** @param lendable the memories of the arenas, in order. */
+/** @param lendable the arenas' WebAssembly memories, indexed by shard. */
 export function startWorker(
   shard: number,
   heap: HeapBounds | null,
@@ -71,42 +67,42 @@ export function startWorker(
 }
 
 export async function startHere(lendable: readonly SharedMemory[]): Promise<ShardThread> {
-  // Only here: main has no use for a shard whose thread is a worker.
+  // Imported lazily, because the main thread does not need the kernel when shards run in workers.
   const { ShardHost } = await import('./shard-host.ts');
   let over: (reason: Error) => void = () => {};
   const ended = new Promise<Error>((resolve) => {
     over = resolve;
   });
-  const failed = (error: Error): void => void control.stop(COLLAPSE_MS_MAX).then(() => over(error));
+  const failed = (error: Error): void => void control.stop(CLEANUP_TIMEOUT_MS).then(() => over(error));
   const control: ShardControl = new ShardHost(failed, () => lendable);
   return { control, ended, end: async () => over(new Error('ended')) };
 }
 
-/** Of the time that a thread may be silent: how often it is looked at. So many looks count, not the clock: it runs on while a machine sleeps. */
-const LOOKS = 6;
+/** Watchdog checks per timeout. Counting checks instead of elapsed time avoids false alarms after a system suspend. */
+const CHECKS = 6;
 
-/** Then a thread may stand at a breakpoint. */
+/** With a debugger enabled, an unresponsive thread may just be at a breakpoint. */
 const isDebugged = (): boolean => process.getBuiltinModule('node:inspector').url() !== undefined;
 
 /**
- * Ends a thread that hangs, as in a loop that lost its bound: nothing else would, and who waits for its actors would wait for ever.
- *
- * @param hangs is told one look before: where it waits for a log that nobody reads, as the thread may, both have time to go on.
+ * A watchdog that terminates a thread that stops responding to pings, for example in an infinite loop.
+ * @param hangs called one check before termination. If it and the thread are both blocked on a full log pipe, the
+ * thread has time to recover.
  */
 export function endWhenSilent(thread: ShardThread, silentMsMax: number, hangs: () => void): void {
-  const lookMs = silentMsMax / LOOKS;
+  const checkIntervalMs = silentMsMax / CHECKS;
   let silent = 0;
-  let toldAt = 0;
+  let warnedAt = 0;
   const timer = setInterval(() => {
     silent++;
     if (silent === 1) void thread.control.ping().then(() => (silent = 0));
-    else if (silent < LOOKS || isDebugged()) return;
-    else if (silent === LOOKS) {
+    else if (silent < CHECKS || isDebugged()) return;
+    else if (silent === CHECKS) {
       hangs();
-      toldAt = performance.now();
+      warnedAt = performance.now();
     }
-    // The look after one that took long comes at once.
-    else if (performance.now() - toldAt > lookMs / 2) void thread.end();
-  }, lookMs).unref();
+    // If `hangs` blocked, the next check fires immediately and must not count.
+    else if (performance.now() - warnedAt > checkIntervalMs / 2) void thread.end();
+  }, checkIntervalMs).unref();
   void thread.ended.then(() => clearInterval(timer));
 }

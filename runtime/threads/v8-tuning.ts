@@ -1,27 +1,27 @@
-/** What the engine is told of its own work, in a process or thread that is a node's alone. It never touches that of other programs. */
+/** V8 settings for processes and threads that the broker owns. They are not applied to an embedding application. */
 import { flushCompileCache } from 'node:module';
 import { setFlagsFromString } from 'node:v8';
 
 const FLAGS = [
-  // By default the memory that a compilation took is freed by a thread that compiles whatever else there is first: 10 to
-  // 20 MiB lie about after a rush, such as that of many who connect.
+  // By default, compiler memory is freed by a low-priority background task, which leaves 10 to 20 MiB allocated after a
+  // burst of activity.
   '--no-maglev-destroy-on-background',
-  // A collection of young objects takes a shard half a millisecond by itself. Shared with V8's helpers it takes as long as
-  // the last of them needs to get a processor: beside busy clients ten milliseconds and more for one in a hundred.
+  // A single-threaded scavenge takes about 0.5 ms. A parallel one waits for its helper threads to be scheduled, which
+  // takes over 10 ms at p99 on a busy machine.
   '--no-parallel-scavenge',
 ] as const;
 
-/** Once the node runs, not before: code that was compiled under other flags is refused, Node's own too, and 20 ms go by. */
+/** Call after startup. Changing flags invalidates cached code, including Node's own, which would cost 20 ms. */
 export function tuneEngine(): void {
   for (const flag of FLAGS) setFlagsFromString(flag);
 }
 
-/** After a start, ms: by then what a start needs has run, and what is written of it is whole. */
+/** Delay before the compile cache is flushed. All startup code has been compiled by then. */
 const KEEP_AFTER_MS = 2_000;
 
 /**
- * Has the next start find what this thread has compiled, even when the node is killed: by itself the engine writes it down
- * only when the process ends in order. It takes a shard 90 ms, once after each change of the program.
+ * Flushes this thread's compile cache, which Node otherwise only does on a clean exit. It takes about 90 ms per shard,
+ * once after each code change.
  */
 export function keepCompiled(): void {
   setTimeout(flushCompileCache, KEEP_AFTER_MS).unref();

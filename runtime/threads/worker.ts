@@ -1,4 +1,4 @@
-/** The first file of a worker thread: all that the next one imports is found the fast way, and taken from what an earlier start has compiled. */
+/** The worker entry point. Enables the compile cache and the fast module resolver before loading the shard. */
 import { enableCompileCache } from 'node:module';
 import { findNearbyFaster } from '../module-resolver.ts';
 import { keepCompiled } from './v8-tuning.ts';

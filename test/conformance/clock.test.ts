@@ -1,10 +1,10 @@
-/** One judge for every clock, and clocks with one defect each that the judge must find. */
+/** Conformance suite for the real and simulated clocks, and deliberately broken clocks that it must reject. */
 import assert from 'node:assert/strict';
 import test from 'ava';
 import type { Clock } from '../../runtime/ports.ts';
 import { type Clause, firstBroken, judge, type PortsWorld, simulatedWorld } from './worlds.ts';
 
-/** Notes what ran, and fails when it ran inside the call that asked for it. */
+/** Records callbacks, and fails if one runs synchronously. */
 function recorder(): { ran: string[]; note(name: string): () => void; returned(): void } {
   const ran: string[] = [];
   let inside = true;
@@ -22,7 +22,7 @@ function recorder(): { ran: string[]; note(name: string): () => void; returned()
 
 const clauses: readonly Clause[] = [
   {
-    promise: 'a timer comes once, not before its time',
+    promise: 'a timer fires once and never early',
     async run({ clock, until, pass }) {
       const { ran, note, returned } = recorder();
       const start = clock.monotonic();
@@ -36,13 +36,13 @@ const clauses: readonly Clause[] = [
       returned();
       await until(() => ran.length === 4);
       await pass(30);
-      // Each once; in which order those come that are late together, the port does not say.
+      // The order of timers that are overdue together is unspecified.
       assert.deepEqual(ran.toSorted(), ['1', '20', '7', '7.5']);
       for (const late of times) assert(late >= -1e-6, `${-late} ms early`);
     },
   },
   {
-    promise: 'a timer of no time or of the past comes in a later turn',
+    promise: 'a timer with a zero or negative delay fires asynchronously',
     async run({ clock, until }) {
       const { ran, note, returned } = recorder();
       clock.after(0, note('none'));
@@ -52,7 +52,7 @@ const clauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'soon comes in a later turn, in the order of asking',
+    promise: 'soon() runs callbacks asynchronously and in order',
     async run({ clock, until }) {
       const { ran, note, returned } = recorder();
       clock.soon(note('first'));
@@ -67,7 +67,7 @@ const clauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'a cancelled timer never comes, and cancelling twice or late does no harm',
+    promise: 'a cancelled timer never fires, and repeated or late cancellation is harmless',
     async run({ clock, pass }) {
       const ran: string[] = [];
       const gone = clock.after(1, () => ran.push('gone'));
@@ -80,7 +80,7 @@ const clauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'a timer of a month does not come at once',
+    promise: 'a one-month timer does not fire immediately',
     async run({ clock, pass }) {
       let came = false;
       const timer = clock.after(31 * 24 * 3_600_000, () => {
@@ -92,7 +92,7 @@ const clauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'monotonic time only goes on, wall time is in this century',
+    promise: 'monotonic time increases and wall time is plausible',
     async run({ clock, pass }) {
       let last = clock.monotonic();
       for (let step = 0; step < 5; step += 1) {
@@ -123,7 +123,7 @@ const defects: Readonly<Record<string, (clock: Clock) => Partial<Clock>>> = {
 };
 
 for (const [name, defect] of Object.entries(defects)) {
-  test(`the judge finds ${name}`, async (t) => {
+  test(`the suite detects ${name}`, async (t) => {
     const make = (): PortsWorld => {
       const world = simulatedWorld();
       const { clock } = world;

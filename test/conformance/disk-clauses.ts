@@ -1,4 +1,4 @@
-/** What every disk promises, as runtime/ports.ts has it. */
+/** The contract of the disk port in runtime/ports.ts, as executable checks. */
 import assert from 'node:assert/strict';
 import type { DiskEntry, DiskFile, DiskSpace, DoneWith, OpenOptions } from '../../runtime/ports.ts';
 import { AssertionError } from '../../src/model/assert.ts';
@@ -33,7 +33,7 @@ async function list(world: PortsWorld, path: string): Promise<string[]> {
 
 export const diskClauses: readonly Clause[] = [
   {
-    promise: 'writes views one after the other where it is told, and reads them back; holes are zeros',
+    promise: 'writes views contiguously at a position, and reads holes as zeros',
     async run(world) {
       const file = await open(world, 'a', { mode: 'exclusive' });
       await write(world, file, [bytes(1, 2), bytes(), bytes(3)], 5);
@@ -47,7 +47,7 @@ export const diskClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'a read answers how many bytes there were',
+    promise: 'a read reports the number of bytes read',
     async run(world) {
       const file = await fileWith(world, 'a', bytes(1, 2, 3));
       const into = new Uint8Array(4).fill(7);
@@ -57,7 +57,7 @@ export const diskClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'takes memory that threads share',
+    promise: 'reads and writes shared memory',
     async run(world) {
       const shared = new Uint8Array(new SharedArrayBuffer(6), 1, 4).fill(5);
       const file = await open(world, 'a', { mode: 'write' });
@@ -68,7 +68,7 @@ export const diskClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'opens for reading what exists, for writing what may, exclusively what must not',
+    promise: 'enforces the read, write and exclusive open modes',
     async run(world) {
       const at = (path: string, mode: OpenOptions['mode']): Promise<string> =>
         refusal(world, (done) => world.disk.open(path, { mode }, done as DoneWith<DiskFile>));
@@ -83,7 +83,7 @@ export const diskClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'opening for writing keeps what is there',
+    promise: 'opening for writing preserves the contents',
     async run(world) {
       await close(world, await fileWith(world, 'a', bytes(1, 2)));
       await close(world, await open(world, 'a', { mode: 'write' }));
@@ -91,7 +91,7 @@ export const diskClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'says how long a file is, cuts it and grows it with zeros',
+    promise: 'reports the file size, truncates, and extends with zeros',
     async run(world) {
       const file = await fileWith(world, 'a', bytes(1, 2, 3, 4));
       const size = (): Promise<number> => ask<number>(world, (done) => world.disk.size(file, done));
@@ -103,7 +103,7 @@ export const diskClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'makes folders with those above, lists by name and tells files from folders',
+    promise: 'creates nested folders and lists entries by name and kind',
     async run(world) {
       await makeFolder(world, 'f/b/c');
       await makeFolder(world, 'f/b');
@@ -117,7 +117,7 @@ export const diskClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'moves files and folders, over what is there',
+    promise: 'renames files and folders, replacing an existing file',
     async run(world) {
       const move = (from: string, to: string): Promise<string> =>
         refusal(world, (done) => world.disk.rename(from, to, done));
@@ -135,7 +135,7 @@ export const diskClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'removes files, and folders with what is in them; what is missing is no error',
+    promise: 'removes recursively and ignores missing paths',
     async run(world) {
       const remove = (path: string): Promise<void> => ask<void>(world, (done) => world.disk.remove(path, done));
       await makeFolder(world, 'f/g');
@@ -149,7 +149,7 @@ export const diskClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'a file that is open stays what it is when its name goes elsewhere or away',
+    promise: 'an open file stays readable after it is renamed or removed',
     async run(world) {
       const file = await fileWith(world, 'a', bytes(1));
       await ask(world, (done) => world.disk.rename('a', 'b', done));
@@ -163,7 +163,7 @@ export const diskClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'replaces a file whole, the last of several, and leaves nothing else behind',
+    promise: 'concurrent replacements leave the last contents and no temporary file',
     async run(world) {
       const replace = (content: Uint8Array): Promise<void> =>
         ask<void>(world, (done) => world.disk.replace('m', content, done));
@@ -202,7 +202,7 @@ export const diskClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'incarnations of open files only rise',
+    promise: 'each open gets a higher incarnation',
     async run(world) {
       const first = await open(world, 'a', { mode: 'write' });
       const second = await open(world, 'a', { mode: 'read' });
@@ -212,7 +212,7 @@ export const diskClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'a close waits for what is under way, and ends the file',
+    promise: 'close waits for pending operations and rejects later ones',
     async run(world) {
       const file = await open(world, 'a', { mode: 'write' });
       const order: string[] = [];
@@ -229,7 +229,7 @@ export const diskClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'many calls at once on one file all happen',
+    promise: 'concurrent writes to one file all take effect',
     async run(world) {
       const file = await open(world, 'a', { mode: 'write' });
       const pieces = Array.from({ length: 40 }, (_, index) => new Uint8Array(1_000).fill(index));
@@ -241,7 +241,7 @@ export const diskClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'writes more views than the system takes in one call',
+    promise: 'writes more views than one writev call accepts',
     async run(world) {
       const file = await open(world, 'a', { mode: 'write' });
       const views = Array.from({ length: 3_000 }, (_, index) => bytes(index % 251));
@@ -253,7 +253,7 @@ export const diskClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'writes whole blocks directly, and refuses what is not aligned',
+    promise: 'direct I/O accepts whole blocks and rejects unaligned requests',
     async run(world) {
       const { disk } = world;
       const file = await open(world, 'a', { mode: 'write', direct: true });
@@ -263,7 +263,7 @@ export const diskClauses: readonly Clause[] = [
       await write(world, file, blocks, BLOCK_BYTES);
       await ask(world, (done) => disk.sync(file, done));
       memory.fill(9);
-      // Four blocks asked for, three are there.
+      // Request four blocks from a file of three.
       assert.equal(await ask(world, (done) => disk.read(file, memory, 0, done)), 3 * BLOCK_BYTES);
       assert.deepEqual(
         [0, 1, 2].map((block) => memory[block * BLOCK_BYTES]),
@@ -278,7 +278,7 @@ export const diskClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'a durable file is written as any other, directly or not, beside a handle that is not',
+    promise: 'durable handles work with buffered and direct I/O, alongside a plain handle',
     async run(world) {
       const plain = await open(world, 'a', { mode: 'write' });
       const durable = await open(world, 'a', { mode: 'write', durable: true });
@@ -295,7 +295,7 @@ export const diskClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'a durable write that is under way when its file is closed is answered before the close is',
+    promise: 'a pending durable write completes before close',
     async run(world) {
       const file = await open(world, 'a', { mode: 'write', durable: true });
       const order: string[] = [];
@@ -310,7 +310,7 @@ export const diskClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'a direct read at an end inside a block answers what is there',
+    promise: 'a direct read returns a partial last block',
     async run(world) {
       await close(world, await fileWith(world, 'a', new Uint8Array(BLOCK_BYTES + 100).fill(4)));
       const file = await open(world, 'a', { mode: 'read', direct: true });
@@ -320,7 +320,7 @@ export const diskClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'a place in a file that is none is a defect of the caller',
+    promise: 'an invalid file position throws',
     async run(world) {
       const file = await open(world, 'a', { mode: 'write' });
       for (const position of [-1, 0.5, Number.NaN, 2 ** 53]) {
@@ -331,7 +331,7 @@ export const diskClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'syncs files and folders, and says when a folder is missing',
+    promise: 'syncs files and folders, and reports a missing folder',
     async run(world) {
       await makeFolder(world, 'f');
       const file = await fileWith(world, 'f/a', bytes(1));
@@ -342,7 +342,7 @@ export const diskClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'knows how much room there is',
+    promise: 'reports free and total space',
     async run(world) {
       const space = await ask<DiskSpace>(world, (done) => world.disk.space(done));
       assert(space.freeBytes > 0 && space.freeBytes <= space.totalBytes && Number.isSafeInteger(space.totalBytes));

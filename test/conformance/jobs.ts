@@ -1,4 +1,4 @@
-/** Jobs that the pool's judge runs, in threads and in the simulated world. */
+/** Jobs for the pool conformance suite. */
 export function sum(numbers: readonly number[]): number {
   return numbers.reduce((total, number) => total + number, 0);
 }

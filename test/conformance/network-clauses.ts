@@ -1,14 +1,14 @@
-/** What every network promises, as runtime/ports.ts has it. */
+/** The contract of the network port in runtime/ports.ts, as executable checks. */
 import assert from 'node:assert/strict';
 import type { Listening, ListenOptions, Socket, SocketHandlers } from '../../runtime/ports.ts';
 import { ask, type Clause, type PortsWorld, Refused } from './worlds.ts';
 
-/** One end of a connection and what came to it. */
+/** One end of a connection, recording the events it receives. */
 export class Side {
   socket: Socket | null = null;
   readonly received: Uint8Array[] = [];
   readonly closings: string[] = [];
-  /** Called with each chunk, after it was noted. */
+  /** Called after each chunk has been recorded. */
   onData: (chunk: Uint8Array) => void = () => {};
   readonly handlers: SocketHandlers = {
     data: (chunk) => {
@@ -50,7 +50,7 @@ async function connect(world: PortsWorld, port: number, side: Side): Promise<voi
   side.socket = await ask<Socket>(world, (done) => world.network.connect(world.host, port, side.handlers, done));
 }
 
-/** A listener, and a connection to it with both its sides. */
+/** Opens a listener and one connection to it. */
 async function connected(world: PortsWorld): Promise<{ client: Side; server: Side; listening: Listening }> {
   const client = new Side();
   const server = new Side();
@@ -68,7 +68,7 @@ const write = (world: PortsWorld, side: Side, ...views: Uint8Array[]): Promise<v
 const closeListener = (world: PortsWorld, listening: Listening): Promise<void> =>
   ask<void>(world, (done) => listening.close(() => done(null)));
 
-/** Ends what a clause has opened, so that nothing keeps the process. */
+/** Closes the listener and sockets so that the process can exit. */
 async function tidy(world: PortsWorld, listening: Listening, ...sides: Side[]): Promise<void> {
   for (const side of sides) side.socket?.destroy();
   await closeListener(world, listening);
@@ -83,7 +83,7 @@ const text = (value: string): Uint8Array => Buffer.from(value);
 
 export const networkClauses: readonly Clause[] = [
   {
-    promise: 'carries bytes both ways, all views in order, also from memory that threads share',
+    promise: 'transfers views in order in both directions, including shared memory',
     async run(world) {
       const { client, server, listening } = await connected(world);
       const shared = new Uint8Array(new SharedArrayBuffer(3)).fill(0x21);
@@ -96,7 +96,7 @@ export const networkClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'each side knows the other by the same place',
+    promise: 'both sides report matching addresses',
     async run(world) {
       const { client, server, listening } = await connected(world);
       assert.equal(client.open.remote, server.open.local);
@@ -106,7 +106,7 @@ export const networkClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'writes of many turns arrive in order',
+    promise: 'many separate writes arrive in order',
     async run(world) {
       const { client, server, listening } = await connected(world);
       const words = Array.from({ length: 200 }, (_, index) => `${index} `);
@@ -118,7 +118,7 @@ export const networkClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'a side that has paused gets nothing, and whoever writes to it is not told done for ever',
+    promise: 'a paused socket receives nothing and applies back-pressure to the writer',
     async run(world) {
       const { client, server, listening } = await connected(world);
       server.open.pause();
@@ -136,7 +136,7 @@ export const networkClauses: readonly Clause[] = [
       assert(done < 24, 'every write was done though nobody reads');
       server.open.resume();
       await world.until(() => done === 24 && server.bytes === 24 * piece.length);
-      assert(server.received.every((chunk) => chunk.every((byte) => byte === 6)));
+      assert(server.received.every((chunk) => Buffer.alloc(chunk.length, 6).equals(chunk)));
       await tidy(world, listening, client, server);
     },
   },
@@ -160,7 +160,7 @@ export const networkClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'pausing inside the handler holds what comes after',
+    promise: 'pausing inside the data handler defers later data',
     async run(world) {
       const { client, server, listening } = await connected(world);
       server.onData = () => server.open.pause();
@@ -177,7 +177,7 @@ export const networkClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'end sends what was written, then both sides are closed, once',
+    promise: 'end flushes pending writes and closes each side once',
     async run(world) {
       const { client, server, listening } = await connected(world);
       const large = new Uint8Array(3_000_000).fill(1);
@@ -197,7 +197,7 @@ export const networkClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'the last answer arrives though the other side goes on sending',
+    promise: 'the last response arrives even if the peer keeps sending',
     async run(world) {
       const { client, server, listening } = await connected(world);
       server.onData = () => {
@@ -212,7 +212,7 @@ export const networkClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'nothing is heard after end',
+    promise: 'no data is delivered after end',
     async run(world) {
       const { client, server, listening } = await connected(world);
       server.open.end();
@@ -223,7 +223,7 @@ export const networkClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'destroy closes both sides, once, and nothing is heard after it',
+    promise: 'destroy closes each side once and delivers no more data',
     async run(world) {
       const { client, server, listening } = await connected(world);
       client.open.write([text('x')], () => {});
@@ -237,7 +237,7 @@ export const networkClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'a write after the end, or on a connection that is gone, is answered with an error',
+    promise: 'a write to an ended or closed socket fails',
     async run(world) {
       const { client, server, listening } = await connected(world);
       client.open.end();
@@ -249,7 +249,7 @@ export const networkClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'writes that wait when the connection breaks are answered with an error',
+    promise: 'pending writes fail when the connection breaks',
     async run(world) {
       const { client, server, listening } = await connected(world);
       server.open.pause();
@@ -264,7 +264,7 @@ export const networkClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'a connection to nobody is refused',
+    promise: 'a connection to a closed port is refused',
     async run(world) {
       const listening = await listen(world, () => new Side().handlers);
       await closeListener(world, listening);
@@ -294,7 +294,7 @@ export const networkClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'a shared port takes several listeners, and its connections are spread over them',
+    promise: 'a shared port spreads connections over its listeners',
     async run(world) {
       const counts = [0, 0];
       const servers: Side[] = [];

@@ -1,25 +1,22 @@
-/** One judge for every network, and networks with one defect each that the judge must find. */
+/** Conformance suite for the real and simulated networks, and deliberately broken networks that it must reject. */
 import test from 'ava';
 import { PORTS_CAN_BE_SHARED } from '../../runtime/net/listener.ts';
 import type { Network, Socket, SocketHandlers } from '../../runtime/ports.ts';
 import { networkClauses } from './network-clauses.ts';
 import { firstBroken, judge, type PortsWorld, simulatedWorld } from './worlds.ts';
 
-/** By world: the clauses that it does not support, with the reason. */
+/** The checks that each implementation skips, with the reason. */
 const unsupported: Readonly<Record<string, ReadonlyMap<string, string>>> = PORTS_CAN_BE_SHARED
   ? {}
   : {
       Node: new Map([
-        [
-          'a shared port takes several listeners, and its connections are spread over them',
-          `${process.platform} gives a port to one listener alone`,
-        ],
+        ['a shared port spreads connections over its listeners', `${process.platform} does not balance shared ports`],
       ]),
     };
 
 judge(test, networkClauses, unsupported);
 
-/** Stands between a network and its user: `socket` is what the user gets, `handlers` what the network gets. */
+/** Overrides that inject a bug into a network, its sockets or their handlers. */
 interface Defect {
   socket?(socket: Socket): Partial<Socket>;
   handlers?(handlers: SocketHandlers): SocketHandlers;
@@ -27,7 +24,7 @@ interface Defect {
 }
 
 const defects: Readonly<Record<string, Defect>> = {
-  'writes that are done at once': {
+  'writes that complete synchronously': {
     socket: (socket) => ({
       write: (views, done) => {
         socket.write(views, () => {});
@@ -35,7 +32,7 @@ const defects: Readonly<Record<string, Defect>> = {
       },
     }),
   },
-  'writes that are done though nobody reads': {
+  'writes without back-pressure': {
     socket: (socket) => ({
       write: (views, done) => {
         socket.write(views, () => {});
@@ -46,9 +43,9 @@ const defects: Readonly<Record<string, Defect>> = {
   'views in the wrong order': {
     socket: (socket) => ({ write: (views, done) => socket.write(views.toReversed(), done) }),
   },
-  'a pause that does not hold': { socket: () => ({ pause: () => {} }) },
+  'a pause that has no effect': { socket: () => ({ pause: () => {} }) },
   'an end that drops what was written': { socket: (socket) => ({ end: () => socket.destroy() }) },
-  'a closing that is told twice': {
+  'a duplicate close event': {
     handlers: (handlers) => ({
       data: (chunk) => handlers.data(chunk),
       closed: (reason) => {
@@ -57,7 +54,7 @@ const defects: Readonly<Record<string, Defect>> = {
       },
     }),
   },
-  'bytes that come twice': {
+  'duplicated data': {
     handlers: (handlers) => ({
       data: (chunk) => {
         handlers.data(chunk);
@@ -107,11 +104,11 @@ function withDefect(defect: Defect): PortsWorld {
   return { ...world, network: plain };
 }
 
-test('the judge finds nothing wrong with a network passed through as it is', async (t) => {
+test('the suite accepts an unmodified network behind the proxy', async (t) => {
   t.is(await firstBroken(networkClauses, () => withDefect({})), null);
 });
 for (const [name, defect] of Object.entries(defects)) {
-  test(`the judge finds ${name}`, async (t) => {
+  test(`the suite detects ${name}`, async (t) => {
     t.not(await firstBroken(networkClauses, () => withDefect(defect)), null);
   });
 }

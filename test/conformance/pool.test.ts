@@ -1,4 +1,4 @@
-/** One judge for every pool of heavy jobs, and pools with one defect each that the judge must find. */
+/** Conformance suite for the real and simulated job pools, and deliberately broken pools that it must reject. */
 import assert from 'node:assert/strict';
 import test from 'ava';
 import type { Pool } from '../../runtime/ports.ts';
@@ -19,7 +19,7 @@ async function reason(call: Promise<unknown>): Promise<string> {
 
 const clauses: readonly Clause[] = [
   {
-    promise: 'runs jobs by name, several at once, and answers each with its result',
+    promise: 'runs concurrent jobs by name and returns their results',
     async run(world) {
       const sums = await Promise.all([1, 2, 3].map((number) => run<number>(world, 'sum', [number, 10])));
       assert.deepEqual(sums, [11, 12, 13]);
@@ -45,14 +45,14 @@ const clauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'a job that throws is answered with its message, and others run on',
+    promise: 'a job that throws reports its message and does not affect later jobs',
     async run(world) {
       assert.equal(await reason(run(world, 'fail', 'no reason')), 'no reason');
       assert.equal(await run(world, 'sum', [1]), 1);
     },
   },
   {
-    promise: 'a job that nobody named is refused',
+    promise: 'an unknown job is rejected',
     async run(world) {
       for (const job of ['other', '__proto__', 'constructor', 'toString'])
         assert.equal(await reason(run(world, job, null)), `no job is named ${job}`);
@@ -63,20 +63,20 @@ const clauses: readonly Clause[] = [
 judge(test, clauses);
 
 const defects: Readonly<Record<string, (pool: Pool) => Pool>> = {
-  'answers before the call has returned': () => ({ run: (_job, _argument, done) => done(null, 11) }),
+  'synchronous callbacks': () => ({ run: (_job, _argument, done) => done(null, 11) }),
   'arguments that are not copied': (pool) => ({
     run: (job, argument, done) => pool.run(job, argument, (error) => done(error, argument)),
   }),
   'shared memory that is copied': (pool) => ({
     run: (job, argument, done) => pool.run(job, argument instanceof Uint8Array ? argument.slice() : argument, done),
   }),
-  'errors that are results': (pool) => ({
+  'errors reported as results': (pool) => ({
     run: (job, argument, done) => pool.run(job, argument, (error, result) => done(null, error ?? result)),
   }),
 };
 
 for (const [name, defect] of Object.entries(defects)) {
-  test(`the judge finds ${name}`, async (t) => {
+  test(`the suite detects ${name}`, async (t) => {
     const make = (): PortsWorld => {
       const world = simulatedWorld();
       return { ...world, pool: defect(world.pool) };

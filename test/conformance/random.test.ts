@@ -1,4 +1,4 @@
-/** One judge for every source of randomness, and sources with one defect each that the judge must find. */
+/** Conformance suite for the real and seeded random sources, and deliberately broken ones that it must reject. */
 import assert from 'node:assert/strict';
 import test from 'ava';
 import type { Random } from '../../runtime/ports.ts';
@@ -8,8 +8,8 @@ import { type Clause, firstBroken, judge, simulatedWorld } from './worlds.ts';
 const DRAWS = 20_000;
 
 /**
- * Chi-square of `DRAWS` draws over `bins`, each as likely. Far above `bins` it is no chance: with 15 degrees of freedom a
- * good source gets beyond 60 once in some millions of tries.
+ * The chi-square statistic of `DRAWS` draws over equally likely bins. With 16 bins, a uniform source exceeds 60 once in
+ * several million runs.
  */
 function chiSquare(bins: number, draw: () => number): number {
   const counts = new Float64Array(bins);
@@ -49,13 +49,13 @@ const clauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'a bound that is none is a defect of the caller',
+    promise: 'an invalid bound throws',
     async run({ random }) {
       for (const bound of [0, -1, 0.5, Number.NaN, 2 ** 53]) assert.throws(() => random.below(bound), AssertionError);
     },
   },
   {
-    promise: 'bytes are as many as asked for, uniform, and no two strings the same',
+    promise: 'bytes() returns uniform, non-repeating data of the requested length',
     async run({ random }) {
       assert.equal(random.bytes(0).length, 0);
       const many = random.bytes(DRAWS);
@@ -70,7 +70,7 @@ const clauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'bytes are memory of their own',
+    promise: 'bytes() returns an unshared buffer',
     async run({ random }) {
       const first = random.bytes(8);
       const copy = [...first];
@@ -85,13 +85,13 @@ judge(test, clauses);
 
 const defects: Readonly<Record<string, (random: Random) => Partial<Random>>> = {
   'a constant': () => ({ next: () => 0.5 }),
-  'a bound that is reached': (random) => ({ below: (bound) => random.below(bound + 1) }),
+  'an inclusive bound': (random) => ({ below: (bound) => random.below(bound + 1) }),
   'one bit that never changes': (random) => ({ bytes: (length) => random.bytes(length).map((byte) => byte & 0xfe) }),
-  'bytes that come again': () => ({ bytes: (length) => Uint8Array.from({ length }, (_, index) => (index * 7) & 255) }),
+  'repeating bytes': () => ({ bytes: (length) => Uint8Array.from({ length }, (_, index) => (index * 7) & 255) }),
 };
 
 for (const [name, defect] of Object.entries(defects)) {
-  test(`the judge finds ${name}`, async (t) => {
+  test(`the suite detects ${name}`, async (t) => {
     const make = () => {
       const world = simulatedWorld();
       const { random } = world;

@@ -1,7 +1,4 @@
-/**
- * The two worlds that the judges know: Node's and the simulated one, each with a way to wait for an answer. Asking checks
- * what holds for every call of every port: never answered before the call has returned, and answered once.
- */
+/** The real and simulated environments in which the conformance suites run, and helpers to call their ports. */
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -24,13 +21,13 @@ export interface PortsWorld {
   readonly random: Random;
   readonly disk: Disk;
   readonly network: Network;
-  /** Has the jobs of jobs.ts. */
+  /** Runs the jobs in jobs.ts. */
   readonly pool: Pool;
-  /** Where {@link network} is reached from itself. */
+  /** The host name for connecting to a local listener. */
   readonly host: string;
-  /** One to listen on that nobody else takes, also when it is free again; 0 for any. */
+  /** Returns a port that no other test will take, even after it is closed, or 0 if any port will do. */
   port(): Promise<number>;
-  /** Lets the world go on until `ready`, or fails. */
+  /** Waits until `ready` returns true, and fails on timeout. */
   until(ready: () => boolean): Promise<void>;
   /** Lets at least `ms` pass. */
   pass(ms: number): Promise<void>;
@@ -57,12 +54,12 @@ export function realWorld(): PortsWorld {
     async until(ready) {
       const start = performance.now();
       while (!ready()) {
-        assert(performance.now() - start < WAIT_MS_MAX, 'no answer');
+        assert(performance.now() - start < WAIT_MS_MAX, 'timed out');
         await sleep(1);
       }
     },
     async pass(ms) {
-      // A turn that stood still before it has asked for a timer gets it too early.
+      // Node's timers use the event loop's cached time, so they can fire early after a stall.
       const end = performance.now() + ms;
       do await sleep(ms + 1);
       while (performance.now() < end);
@@ -82,7 +79,7 @@ export function simulatedWorld(seed = 1): PortsWorld {
     host: 'here',
     port: async () => 0,
     async until(ready) {
-      assert(world.clock.advanceUntil(ready, WAIT_MS_MAX), 'no answer');
+      assert(world.clock.advanceUntil(ready, WAIT_MS_MAX), 'timed out');
     },
     async pass(ms) {
       world.clock.advance(ms);
@@ -96,7 +93,7 @@ export const worlds: readonly { readonly name: string; readonly make: () => Port
   { name: 'simulated', make: () => simulatedWorld() },
 ];
 
-/** Thrown by {@link ask} for an answer with an error. */
+/** Thrown by {@link callPort} when the operation reports an error. */
 export class Refused extends Error {
   readonly code: string;
   constructor(error: DiskError | string) {
@@ -105,31 +102,31 @@ export class Refused extends Error {
   }
 }
 
-/** Makes the call and waits for its answer. */
+/** Runs a port operation and checks that it calls back asynchronously and exactly once. */
 export async function ask<T>(
   world: PortsWorld,
   call: (done: (error: DiskError | string | null, value?: T) => void) => void,
 ): Promise<T> {
-  let answers = 0;
+  let callbacks = 0;
   let returned = false;
   let early = false;
-  let answer: { error: DiskError | string | null; value: T | undefined } | undefined;
+  let result: { error: DiskError | string | null; value: T | undefined } | undefined;
   call((error, value) => {
-    answers += 1;
+    callbacks += 1;
     early ||= !returned;
-    answer = { error, value };
+    result = { error, value };
   });
   returned = true;
-  await world.until(() => answers > 0);
+  await world.until(() => callbacks > 0);
   await world.pass(0);
-  assert.equal(early, false, 'answered before the call had returned');
-  assert.equal(answers, 1, 'answered more than once');
-  const { error, value } = answer as NonNullable<typeof answer>;
+  assert.equal(early, false, 'called back synchronously');
+  assert.equal(callbacks, 1, 'called back more than once');
+  const { error, value } = result as NonNullable<typeof result>;
   if (error !== null) throw new Refused(error);
   return value as T;
 }
 
-/** The code that a call of the disk is refused with. */
+/** Returns the error code of a disk operation, or `not refused`. */
 export async function refusal(world: PortsWorld, call: (done: DoneWith<unknown>) => void): Promise<string> {
   try {
     await ask(world, call as (done: (error: DiskError | string | null, value?: unknown) => void) => void);
@@ -140,18 +137,18 @@ export async function refusal(world: PortsWorld, call: (done: DoneWith<unknown>)
   return 'not refused';
 }
 
-/** `bytes` of memory that starts on a page, as direct I/O wants it. */
+/** Allocates page-aligned memory for direct I/O. */
 export function alignedMemory(bytes: number): Uint8Array {
   return new Uint8Array(createArena(bytes).pages, 0, bytes);
 }
 
-/** One thing that a port promises. Throws when it does not hold. */
+/** One rule of a port's contract. `run` throws if it is violated. */
 export interface Clause {
   readonly promise: string;
   run(world: PortsWorld): Promise<void>;
 }
 
-/** Runs every clause in every world as a test of its own, but for those that a world does not support. */
+/** Registers a test for each clause in each environment that supports it. */
 export function judge(
   test: TestFn,
   clauses: readonly Clause[],
@@ -170,14 +167,14 @@ export function judge(
   }
 }
 
-/** The first clause that `world` breaks, or null. For showing that a judge judges. */
+/** Returns the first clause that an implementation violates, or null. Used to show that a suite detects bugs. */
 export async function firstBroken(clauses: readonly Clause[], make: () => PortsWorld): Promise<string | null> {
   for (const clause of clauses) {
     const world = make();
     try {
       await clause.run(world);
     } catch {
-      // What is looked for: which clause it was is the answer.
+      // The failure is the expected result.
       return clause.promise;
     } finally {
       world.end();

@@ -1,7 +1,7 @@
-/** For processes that are to run out of descriptors: start them under a low `ulimit -n`. */
+/** Exhausts a process's file descriptors. Start the process with a low `ulimit -n`. */
 import { openSync } from 'node:fs';
 
-/** Takes all that the system gives. */
+/** Opens files until that fails, and returns their descriptors. */
 export function takeDescriptors(): number[] {
   const taken: number[] = [];
   for (;;) {

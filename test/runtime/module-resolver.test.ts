@@ -1,4 +1,4 @@
-/** Judges the short way to the project's own files: every import there is names a file, and nothing else is taken for one. */
+/** The fast module resolver must handle the project's relative imports and nothing else. */
 import { existsSync, globSync, readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import test from 'ava';
@@ -6,7 +6,7 @@ import { nearby } from '../../runtime/module-resolver.ts';
 
 const ROOT = new URL('../..', import.meta.url);
 
-test('every import of the project’s own files is found, and is a file that is there', (t) => {
+test('every relative import resolves to an existing file', (t) => {
   const cwd = fileURLToPath(ROOT);
   let found = 0;
   for (const file of globSync(['src/**/*.ts', 'actors/**/*.ts', 'runtime/**/*.ts'], { cwd })) {
@@ -20,12 +20,12 @@ test('every import of the project’s own files is found, and is a file that is 
   t.true(found > 1_000, `${found}`);
 });
 
-test('what is not the project’s own is left to Node', (t) => {
+test('other imports are left to Node', (t) => {
   const own = new URL('src/main.ts', ROOT).href;
   t.is(nearby('pino', own), null);
   t.is(nearby('node:fs', own), null);
   t.is(nearby('../package.json', own), null, 'another kind of file');
-  t.is(nearby('./main.ts', undefined), null, 'the first file of all');
-  t.is(nearby('./other.ts', 'file:///elsewhere/plugin.ts'), null, 'an actor from elsewhere');
+  t.is(nearby('./main.ts', undefined), null, 'the entry module');
+  t.is(nearby('./other.ts', 'file:///elsewhere/plugin.ts'), null, 'a module outside the project');
   t.is(nearby('./other.ts', new URL('node_modules/a/index.ts', ROOT).href), null, 'a package');
 });

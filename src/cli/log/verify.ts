@@ -111,6 +111,8 @@ function partitionsOf(files: readonly FoundFile[], journaled: readonly Partition
 /** Reports files that belong to neither the journal nor a partition. */
 function reportStrangers({ files, report }: Verification): void {
   for (const { path } of files) {
+    // A running or killed node has a lease file, which holds no data.
+    if (/^lease\.[0-9a-f]+$/.test(path)) continue;
     if (path === IDENTITY_FILE || path === OPENING_FILE || /^(journal|partitions\/\d+)\//.test(path)) continue;
     const [folder, name = ''] = path.split('/');
     const isStray = folder === PARTITIONS_FOLDER && parseOrphanName(name) !== null;

@@ -1,4 +1,4 @@
-/** The data folder: whose it is, in which format, and that one process at a time has it, whatever way the last one ended. */
+/** The data directory's identity and format checks, and its lock between processes on one host. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import fs, { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
@@ -11,6 +11,7 @@ import { type DataFolder, FolderError, openFolder } from '../../../runtime/disk/
 import { lockHolder, takeLock } from '../../../runtime/disk/lock.ts';
 import { NodeClock } from '../../../runtime/platform/clock.ts';
 import { NodeRandom } from '../../../runtime/platform/random.ts';
+import { sized } from '../../long.ts';
 
 const world = { clock: new NodeClock(), random: new NodeRandom() };
 const self = { pid: 1, startedAt: '2026-01-01T00:00:00.000Z' };
@@ -33,7 +34,7 @@ function refusal(folder: string, nodeId = 1, clusterId?: string): Promise<Folder
   );
 }
 
-/** Starts another process on the folder; answers what it says. */
+/** Starts a process that tries to lock the folder, and returns its first line of output. */
 async function holder(t: ExecutionContext, folder: string): Promise<{ child: ChildProcess; says: string }> {
   const child = spawn(process.execPath, [holderModule, folder], { stdio: ['ignore', 'pipe', 'inherit'] });
   t.teardown(() => child.kill('SIGKILL'));
@@ -41,7 +42,7 @@ async function holder(t: ExecutionContext, folder: string): Promise<{ child: Chi
   return { child, says: line.toString().trim() };
 }
 
-test('creates a folder once and finds itself in it again', async (t) => {
+test('a new folder keeps its identity when reopened', async (t) => {
   const folder = join(temporary(t), 'deep', 'data');
   const first = await openFolder(folder, { nodeId: 3 }, world);
   t.true(first.fresh);
@@ -54,7 +55,7 @@ test('creates a folder once and finds itself in it again', async (t) => {
   await again.release();
 });
 
-test('numbers its openings upwards, though the clock was set back or the file was lost', async (t) => {
+test('the opening number increases even if the clock is set back or its file is corrupt', async (t) => {
   const folder = temporary(t);
   const open = async (year: number): Promise<number> => {
     const clock = { ...world.clock, now: () => Date.UTC(year, 0, 1) } as typeof world.clock;
@@ -70,7 +71,7 @@ test('numbers its openings upwards, though the clock was set back or the file wa
   t.is(await open(2100), 2 ** 31 - 1);
 });
 
-test('refuses a newer format, another node, another cluster and a file it cannot read, each by name', async (t) => {
+test('a newer format, another node, another cluster and a corrupt node.json have distinct error codes', async (t) => {
   const folder = temporary(t);
   const path = join(folder, 'node.json');
   await (await openFolder(folder, { nodeId: 1, clusterId: 'c' }, world)).release();
@@ -95,7 +96,7 @@ test('refuses a newer format, another node, another cluster and a file it cannot
   await (await openFolder(folder, { nodeId: 1 }, world)).release();
 });
 
-test('refuses a folder with other things in it, and leaves it alone', async (t) => {
+test('rejects a folder with unrelated files without modifying it', async (t) => {
   const folder = temporary(t);
   writeFileSync(join(folder, 'letters.txt'), 'dear');
   const error = await refusal(folder);
@@ -104,7 +105,7 @@ test('refuses a folder with other things in it, and leaves it alone', async (t) 
   t.deepEqual(readdirSync(folder), ['letters.txt']);
 });
 
-test('refuses a folder that is in use and names who uses it', async (t) => {
+test('rejects a locked folder and names the holder', async (t) => {
   const folder = temporary(t);
   const { child, says } = await holder(t, folder);
   t.is(says, 'held');
@@ -113,16 +114,16 @@ test('refuses a folder that is in use and names who uses it', async (t) => {
   t.true(error.message.includes(`process ${child.pid}, started 20`), error.message);
 });
 
-test('refuses a folder whose holder is paused and cannot say who it is', async (t) => {
+test('a paused process still holds the lock', async (t) => {
   const folder = temporary(t);
   const { child } = await holder(t, folder);
   child.kill('SIGSTOP');
   const error = await refusal(folder);
   t.is(error.code, 'LOCKED');
-  t.true(error.message.includes('does not say'), error.message);
+  t.true(error.message.includes('unidentified process'), error.message);
 });
 
-test('a killed holder leaves nothing that stands in the way, however often', async (t) => {
+test('the lock can be taken after each of several kills', async (t) => {
   const folder = temporary(t);
   for (let round = 0; round < 3; round += 1) {
     const { child, says } = await holder(t, folder);
@@ -131,11 +132,16 @@ test('a killed holder leaves nothing that stands in the way, however often', asy
     await once(child, 'exit');
   }
   const own = await openFolder(folder, { nodeId: 1 }, world);
-  t.deepEqual(readdirSync(folder).sort(), ['lock.4', 'node.json', 'opening.json']);
+  t.deepEqual(
+    readdirSync(folder)
+      .map((name) => name.replace(/^lease\..*/, 'lease'))
+      .sort(),
+    ['lease', 'lock.4', 'node.json', 'opening.json'],
+  );
   await own.release();
 });
 
-test('of many that start at once on a stale lock, in processes of their own, one gets it', async (t) => {
+test('exactly one of several processes takes a stale lock', async (t) => {
   const folder = temporary(t);
   const { child } = await holder(t, folder);
   child.kill('SIGKILL');
@@ -145,9 +151,9 @@ test('of many that start at once on a stale lock, in processes of their own, one
   t.is(starters.filter(({ says }) => says.includes('is in use by')).length, 2);
 });
 
-test('of many that start at once in one process, one gets it, round after round', async (t) => {
+test('exactly one of several concurrent attempts in one process takes the lock', async (t) => {
   const folder = temporary(t);
-  for (let round = 0; round < 20; round += 1) {
+  for (let round = 0; round < sized(5, 20); round += 1) {
     const tries = Array.from({ length: 6 }, () =>
       openFolder(folder, { nodeId: 1 }, world).catch((error: unknown) => error),
     );
@@ -157,18 +163,18 @@ test('of many that start at once in one process, one gets it, round after round'
   }
 });
 
-test('numbers go on from the highest, dead or alive, and lower ones are cleared away', async (t) => {
+test('takes the next lock number and removes the lower ones', async (t) => {
   const folder = temporary(t);
   writeFileSync(join(folder, 'lock.3'), '');
   writeFileSync(join(folder, 'lock.8'), '');
   const holding = await takeLock(folder, self, 'aa');
   t.true('lock' in holding);
   t.deepEqual(await takeLock(folder, { ...self, pid: 2 }, 'bb'), { heldBy: self });
-  t.deepEqual(readdirSync(folder), ['lock.9']);
+  t.deepEqual(readdirSync(folder), ['lease.aa', 'lock.9']);
   if ('lock' in holding) await holding.lock.release();
 });
 
-test.serial('a starter that was overtaken between its look and its link withdraws', async (t) => {
+test.serial('a contender withdraws if a higher lock appears before it links its own', async (t) => {
   const folder = temporary(t);
   const other = createServer((socket) => socket.end(JSON.stringify({ ...self, pid: 7 })));
   await once(other.listen(join(folder, 'other')), 'listening');
@@ -191,7 +197,7 @@ test.serial('a starter that was overtaken between its look and its link withdraw
   );
 });
 
-/** How the folder is refused where the system answers `call` with that error, for names that end so. */
+/** Returns the error from opening the folder while `call` fails with `code` for paths that end in `end`. */
 async function refusalBy(
   call: 'linkSync' | 'accessSync',
   code: string,
@@ -200,7 +206,7 @@ async function refusalBy(
 ): Promise<FolderError> {
   const real = fs[call];
   fs[call] = (path: fs.PathLike) => {
-    if (String(path).endsWith(end)) throw Object.assign(new Error(`${code}: as the test wants it`), { code });
+    if (String(path).endsWith(end)) throw Object.assign(new Error(`${code}: injected by the test`), { code });
   };
   syncBuiltinESMExports();
   try {
@@ -211,7 +217,7 @@ async function refusalBy(
   }
 }
 
-test.serial('a file system without hard links is refused in words, and the folder is left clean', async (t) => {
+test.serial('a file system without hard links gives a clear error and no leftover files', async (t) => {
   const folder = temporary(t);
   const error = await refusalBy('linkSync', 'EPERM', folder);
   t.is(error.code, 'UNLOCKABLE');
@@ -219,31 +225,31 @@ test.serial('a file system without hard links is refused in words, and the folde
   t.deepEqual(readdirSync(folder), []);
 });
 
-test('a file in place of the folder is refused in words', async (t) => {
+test('a file in place of the folder gives a clear error', async (t) => {
   const file = join(temporary(t), 'data');
   writeFileSync(file, '');
   const error = await refusal(file);
   t.is(error.code, 'UNUSABLE');
-  t.regex(error.message, /data cannot be used \(EEXIST.*Name a folder/);
+  t.regex(error.message, /data cannot be used \(EEXIST.*Choose a folder/);
 });
 
 const onLinux = process.platform === 'linux' ? test : test.skip;
-onLinux('a place where nobody can make a folder is refused in words, and at once', async (t) => {
+onLinux('a path under /proc gives a clear error instead of hanging', async (t) => {
   const error = await refusal('/proc/callboard/data');
   t.is(error.code, 'UNUSABLE');
-  t.regex(error.message, /data cannot be used \(ENOENT.*Name a folder/);
+  t.regex(error.message, /data cannot be used \(ENOENT.*Choose a folder/);
 });
 
-test.serial('a folder of another user is refused in words, not as a file system that is too poor', async (t) => {
+test.serial('an inaccessible folder is reported as a permission problem', async (t) => {
   const folder = temporary(t);
-  // the tests may run as root, who is refused nothing
+  // Inject the error, because the tests may run as root.
   const error = await refusalBy('accessSync', 'EACCES', folder);
   t.is(error.code, 'UNUSABLE');
   t.regex(error.message, /EACCES.*may read and write/);
   t.deepEqual(readdirSync(folder), []);
 });
 
-test.serial('what a node of another user has left is told as that, not as a node that runs', async (t) => {
+test.serial('files owned by another user are not mistaken for a running node', async (t) => {
   const folder = temporary(t);
   await (await openFolder(folder, { nodeId: 1 }, world)).release();
   for (const name of ['lock.1', 'node.json']) {
@@ -255,14 +261,14 @@ test.serial('what a node of another user has left is told as that, not as a node
   await (await openFolder(folder, { nodeId: 1 }, world)).release();
 });
 
-test('works in a folder whose path is longer than a socket may be named', async (t) => {
+test('locks a folder whose path exceeds the socket path limit', async (t) => {
   const folder = join(temporary(t), 'x'.repeat(120), 'y'.repeat(120));
   const own = await openFolder(folder, { nodeId: 1 }, world);
   t.is((await refusal(folder)).code, 'LOCKED');
   await own.release();
 });
 
-test('the same folder by another path is the same folder', async (t) => {
+test('the lock holds through a symbolic link', async (t) => {
   const base = temporary(t);
   mkdirSync(join(base, 'data'));
   symlinkSync(join(base, 'data'), join(base, 'link'));
@@ -271,7 +277,7 @@ test('the same folder by another path is the same folder', async (t) => {
   await own.release();
 });
 
-test('tells who has a folder without taking it', async (t) => {
+test('lockHolder reports the holder without taking the lock', async (t) => {
   const folder = temporary(t);
   t.is(await lockHolder(folder), 'dead');
   const answer = await takeLock(folder, self, '0c');

@@ -1,4 +1,4 @@
-/** What Node's disk does beyond the common judge: falling back where direct I/O is refused, and the system's real errors. */
+/** Behaviour specific to the real disk: short writes, the direct I/O fallback and system errors. */
 import fs, { mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { syncBuiltinESMExports } from 'node:module';
 import { tmpdir } from 'node:os';
@@ -9,16 +9,16 @@ import { NodeDisk } from '../../../runtime/disk/disk.ts';
 import { fromErrno } from '../../../runtime/disk/disk-error.ts';
 import type { DiskError, DiskFile, DiskSpace, DoneWith } from '../../../runtime/ports.ts';
 
-interface Answer<T> {
+interface Completion<T> {
   readonly error: DiskError | null;
   readonly value: T | undefined;
 }
-function answer<T>(call: (done: DoneWith<T>) => void): Promise<Answer<T>> {
+function complete<T>(call: (done: DoneWith<T>) => void): Promise<Completion<T>> {
   return new Promise((resolve) => call((error, value) => resolve({ error, value })));
 }
 
 async function opened(call: (done: DoneWith<DiskFile>) => void): Promise<DiskFile> {
-  const { error, value } = await answer(call);
+  const { error, value } = await complete(call);
   if (value === undefined) throw new Error(error?.message);
   return value;
 }
@@ -29,7 +29,7 @@ function temporary(t: ExecutionContext): string {
   return folder;
 }
 
-/** The system takes `most` bytes a call while `run` is under way. */
+/** Limits each write system call to `most` bytes during `run`. */
 async function takingAtMost(most: number, run: () => Promise<void>): Promise<void> {
   const { write, writev } = fs;
   const first = (views: readonly NodeJS.ArrayBufferView[]): Uint8Array => views[0] as Uint8Array;
@@ -48,27 +48,27 @@ async function takingAtMost(most: number, run: () => Promise<void>): Promise<voi
   }
 }
 
-test.serial('goes on where the system took a part, and gives up when it takes nothing', async (t) => {
+test.serial('continues after a short write and fails on a zero-length one', async (t) => {
   const disk = new NodeDisk({ folder: temporary(t) });
   const file = await opened((done) => disk.open('a', { mode: 'write' }, done));
   const views = ['one', '', 'three', 'fourteen', '5'].map((text) => Buffer.from(text));
   await takingAtMost(3, async () => {
-    t.is((await answer((done) => disk.write(file, views, 2, done))).error, null);
+    t.is((await complete((done) => disk.write(file, views, 2, done))).error, null);
   });
-  const { value } = await answer<Uint8Array>((done) => disk.readAll('a', done));
+  const { value } = await complete<Uint8Array>((done) => disk.readAll('a', done));
   t.is(Buffer.from(value ?? []).toString(), '\0\0onethreefourteen5');
   await takingAtMost(0, async () => {
-    t.is((await answer((done) => disk.write(file, views, 0, done))).error?.code, 'SHORT');
+    t.is((await complete((done) => disk.write(file, views, 0, done))).error?.code, 'SHORT');
   });
   await takingAtMost(3, async () => {
-    const written = answer((done) => disk.write(file, views, 2, done));
-    const closed = answer((done) => disk.close(file, done));
+    const written = complete((done) => disk.write(file, views, 2, done));
+    const closed = complete((done) => disk.close(file, done));
     t.is((await written).error, null, 'a close waits for all of it');
     t.is((await closed).error, null);
   });
 });
 
-test('falls back to the page cache where the folder refuses direct I/O, asks once and says why', async (t) => {
+test('probes direct I/O once, and reports the fallback to buffered I/O', async (t) => {
   const reasons: string[] = [];
   let probes = 0;
   const disk = new NodeDisk({
@@ -88,12 +88,12 @@ test('falls back to the page cache where the folder refuses direct I/O, asks onc
     [false, false, false],
   );
   t.deepEqual([probes, reasons], [1, ['EINVAL: of all things']]);
-  const { error } = await answer((done) => disk.write(files[0] as DiskFile, [Uint8Array.of(1, 2, 3)], 1, done));
+  const { error } = await complete((done) => disk.write(files[0] as DiskFile, [Uint8Array.of(1, 2, 3)], 1, done));
   t.is(error, null, 'buffered writes need no alignment');
 });
 
 for (const dsync of [true, false]) {
-  test.serial(`a durable write is one ${dsync ? 'call by a flag' : 'write with an fsync behind it'}`, async (t) => {
+  test.serial(`a durable write uses ${dsync ? 'O_DSYNC' : 'fdatasync'}`, async (t) => {
     const { open, fdatasync } = fs;
     const calls: string[] = [];
     fs.open = ((path: string, flags: number, mode: number, done: never) => {
@@ -111,7 +111,7 @@ for (const dsync of [true, false]) {
     });
     const disk = new NodeDisk({ folder: temporary(t), dsync });
     const file = await opened((done) => disk.open('a', { mode: 'write', durable: true }, done));
-    const { error } = await answer((done) => disk.write(file, [Uint8Array.of(1)], 0, done));
+    const { error } = await complete((done) => disk.write(file, [Uint8Array.of(1)], 0, done));
     t.is(error, null);
     t.deepEqual(calls, [dsync ? 'opened with O_DSYNC' : 'fdatasync']);
   });
@@ -126,7 +126,7 @@ test('the probe leaves nothing in the folder', async (t) => {
 });
 
 if (process.platform === 'linux') {
-  test('a file below another file system that refuses direct I/O is opened buffered', async (t) => {
+  test('a file on a nested mount without direct I/O is opened buffered', async (t) => {
     const reasons: string[] = [];
     const disk = new NodeDisk({
       folder: '/proc/self',
@@ -137,23 +137,23 @@ if (process.platform === 'linux') {
     t.false(file.direct);
     t.is(reasons.length, 1);
     const into = new Uint8Array(5);
-    t.is((await answer((done) => disk.read(file, into, 0, done))).value, 5);
+    t.is((await complete((done) => disk.read(file, into, 0, done))).value, 5);
     t.is(Buffer.from(into).toString(), 'Name:');
   });
 
   test('a full device is ENOSPC', async (t) => {
     const disk = new NodeDisk({ folder: '/dev' });
     const file = await opened((done) => disk.open('full', { mode: 'write' }, done));
-    const { error } = await answer((done) => disk.write(file, [Uint8Array.of(1), Uint8Array.of(2)], 0, done));
+    const { error } = await complete((done) => disk.write(file, [Uint8Array.of(1), Uint8Array.of(2)], 0, done));
     t.is(error?.code, 'ENOSPC');
-    await answer((done) => disk.close(file, done));
+    await complete((done) => disk.close(file, done));
   });
 }
 
-test.serial('a full disk does not hide that it takes direct I/O', async (t) => {
+test.serial('a full disk does not change the result of the direct I/O probe', async (t) => {
   const folder = temporary(t);
   const probe = (): Promise<string | null> => new Promise((resolve) => probeDirect(folder, resolve));
-  const withRoom = await probe();
+  const withSpace = await probe();
   const { write } = fs;
   const full = Object.assign(new Error('no space left on device'), { code: 'ENOSPC' });
   fs.write = ((...call: unknown[]) => setImmediate(call.at(-1) as (error: Error) => void, full)) as never;
@@ -162,10 +162,10 @@ test.serial('a full disk does not hide that it takes direct I/O', async (t) => {
     fs.write = write;
     syncBuiltinESMExports();
   });
-  t.is(await probe(), withRoom);
+  t.is(await probe(), withSpace);
 });
 
-test.serial('room is counted in the blocks of the file system, not in what is best read at once', async (t) => {
+test.serial('space is computed from frsize, not bsize', async (t) => {
   const { statfs } = fs;
   const shared = { bsize: 1_048_576, frsize: 4_096, blocks: 1_000, bavail: 100 };
   fs.statfs = ((_path: string, done: (error: null, stats: object) => void) =>
@@ -176,11 +176,11 @@ test.serial('room is counted in the blocks of the file system, not in what is be
     syncBuiltinESMExports();
   });
   const disk = new NodeDisk({ folder: temporary(t) });
-  const { value } = await answer<DiskSpace>((done) => disk.space(done));
+  const { value } = await complete<DiskSpace>((done) => disk.space(done));
   t.deepEqual(value, { freeBytes: 409_600, totalBytes: 4_096_000 });
 });
 
-test('the errors of the system keep their text', (t) => {
+test('system errors keep their message', (t) => {
   const named = (code: string): NodeJS.ErrnoException => Object.assign(new Error(`${code}: text`), { code });
   t.deepEqual(fromErrno(named('EDQUOT')), { code: 'ENOSPC', message: 'EDQUOT: text' });
   t.deepEqual(fromErrno(named('ENFILE')), { code: 'EMFILE', message: 'ENFILE: text' });

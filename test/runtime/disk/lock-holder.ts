@@ -1,4 +1,4 @@
-/** A process that tries to lock the folder given, says how that went, and stays: the other side of the lock's tests. */
+/** A child process that tries to lock the given folder, prints the result and keeps running. */
 
 import { openFolder } from '../../../runtime/disk/data-directory.ts';
 import { NodeClock } from '../../../runtime/platform/clock.ts';

@@ -1,4 +1,4 @@
-/** Disk, pool and sockets of an actor: answers as messages, and the ledger when it crashes in the middle. */
+/** An actor's disk, pool and socket operations: completion messages, and cleanup after a crash. */
 import test from 'ava';
 import type { Context, Kind, Message } from '../../../runtime/actor.ts';
 import type { DiskFile, Listening, Socket } from '../../../runtime/ports.ts';
@@ -7,11 +7,11 @@ import { address, kind, World } from './kernel-world.ts';
 type Any = Message & Record<string, unknown>;
 
 function acting(shards = 1, rest: Partial<Kind> = {}) {
-  const heard: Any[] = [];
+  const received: Any[] = [];
   const contexts: Context[] = [];
   const actor = kind(
     (message, context) => {
-      heard.push(message);
+      received.push(message);
       if (message.type === 'boom') throw new Error('boom');
       if (message.type === 'stop') context.stop();
     },
@@ -23,27 +23,27 @@ function acting(shards = 1, rest: Partial<Kind> = {}) {
     contexts.at(-1)?.send(address<Any>('actor/0'), { type });
     world.clock.settle();
   };
-  return { world, heard, contexts, context: contexts[0] as Context, tell };
+  return { world, heard: received, contexts, context: contexts[0] as Context, tell };
 }
 
-test('a disk operation answers with the message that its actor made', (t) => {
-  const { world, heard, context } = acting();
+test('a disk operation completes as a message to its actor', (t) => {
+  const { world, heard: received, context } = acting();
   context.disk.open('a', { mode: 'write' }, (error, file) => ({ type: 'opened', error, path: file?.path }) as Message);
   context.disk.sync({} as DiskFile, (error) => ({ type: 'synced', code: error?.code }) as Message);
-  t.deepEqual(heard, []);
+  t.deepEqual(received, []);
   const [open, sync] = world.disk.pending.splice(0);
   open?.finish();
   sync?.finish({ code: 'EIO', message: 'broken' });
-  t.deepEqual(heard, [], 'the port never runs the actor');
+  t.deepEqual(received, [], 'the port never runs the actor');
   world.clock.settle();
-  t.deepEqual(heard, [
+  t.deepEqual(received, [
     { type: 'opened', error: null, path: 'a' },
     { type: 'synced', code: 'EIO' },
   ]);
 });
 
-test('after a crash its I/O is waited for, then memory is given back and files are closed, then it begins again', (t) => {
-  const { world, heard, contexts, context, tell } = acting();
+test('a crashed actor restarts only after its I/O completes and its memory and files are released', (t) => {
+  const { world, heard: received, contexts, context, tell } = acting();
   context.disk.open('a', { mode: 'write' }, () => ({ type: 'opened' }));
   world.disk.finishAll();
   world.clock.settle();
@@ -67,29 +67,29 @@ test('after a crash its I/O is waited for, then memory is given back and files a
   t.deepEqual(world.disk.closed, ['a', 'late']);
   t.is(contexts.length, 2);
   t.deepEqual(
-    heard.map(({ type }) => type),
+    received.map(({ type }) => type),
     ['opened', 'boom'],
   );
 });
 
 test('timers end with their incarnation', (t) => {
-  const { world, heard, context, tell } = acting();
+  const { world, heard: received, context, tell } = acting();
   context.after(100, { type: 'never' });
   tell('boom');
   t.is(world.clock.timers, 1, 'only the back-off is left');
   world.clock.advance(1_000);
   t.deepEqual(
-    heard.map(({ type }) => type),
+    received.map(({ type }) => type),
     ['boom'],
   );
 });
 
-test('a job answers; one of an actor that crashed meanwhile does not', (t) => {
-  const { world, heard, contexts, context, tell } = acting();
+test('a job result is delivered unless its actor has crashed', (t) => {
+  const { world, heard: received, contexts, context, tell } = acting();
   context.run('sum', 1, (error, result) => ({ type: 'first', error, result }) as Message);
   world.jobs.splice(0)[0]?.finish(null, 42);
   world.clock.settle();
-  t.deepEqual(heard, [{ type: 'first', error: null, result: 42 }]);
+  t.deepEqual(received, [{ type: 'first', error: null, result: 42 }]);
   context.run('sum', 1, () => ({ type: 'second' }));
   tell('boom');
   world.clock.advance(100);
@@ -98,7 +98,7 @@ test('a job answers; one of an actor that crashed meanwhile does not', (t) => {
   world.clock.settle();
   t.is(contexts.length, 2);
   t.deepEqual(
-    heard.map(({ type }) => type),
+    received.map(({ type }) => type),
     ['first', 'boom'],
   );
 });
@@ -108,10 +108,10 @@ test('an incarnation that has ended cannot act any more', (t) => {
   tell('boom');
   t.throws(() => context.send(address<Any>('actor/0'), { type: 'x' }), { message: /has ended/ });
   t.throws(() => context.lease(10), { message: /has ended/ });
-  t.throws(() => context.disk.sync({} as DiskFile, () => ({ type: 'x' })), { message: /gone/ });
+  t.throws(() => context.disk.sync({} as DiskFile, () => ({ type: 'x' })), { message: /has ended/ });
 });
 
-/** A listener that spawns a connection for every socket; the connection answers the bytes it gets. */
+/** A listener that spawns an actor for each socket. That actor records the data it receives. */
 function serving() {
   const events: string[] = [];
   const state: { listening: Listening | undefined } = { listening: undefined };
@@ -158,7 +158,7 @@ function serving() {
   return { world, events, connections };
 }
 
-test('a connection comes paused to its listener, and its bytes to the actor that attached to it', (t) => {
+test('an accepted socket stays paused until an actor attaches', (t) => {
   const { world, events } = serving();
   t.true(world.network.listening);
   const socket = world.network.connect();
@@ -175,7 +175,7 @@ test('a connection comes paused to its listener, and its bytes to the actor that
   t.deepEqual(events, ['bytes 5', 'closed: gone']);
 });
 
-test('a full mailbox is an answer to the handler, which pauses its socket', (t) => {
+test('deliver reports a full mailbox so that the handler can pause the socket', (t) => {
   const { world } = serving();
   const socket = world.network.connect();
   world.clock.settle();
@@ -185,7 +185,7 @@ test('a full mailbox is an answer to the handler, which pauses its socket', (t) 
   t.true(socket.paused);
 });
 
-test('more connections than the listener takes in are closed at once', (t) => {
+test('connections that overflow the listener mailbox are closed', (t) => {
   const { world } = serving();
   const sockets = [1, 2, 3].map(() => world.network.connect());
   t.deepEqual(
@@ -194,7 +194,7 @@ test('more connections than the listener takes in are closed at once', (t) => {
   );
 });
 
-test('a connection that was closed before anybody attached hears of it', (t) => {
+test('an actor that attaches to a closed socket gets the close event', (t) => {
   const { world, events } = serving();
   const socket = world.network.connect();
   socket.handlers?.closed('reset');
@@ -202,7 +202,7 @@ test('a connection that was closed before anybody attached hears of it', (t) => 
   t.deepEqual(events, ['closed: reset']);
 });
 
-test('a crash cuts the socket and waits for its writes before memory is given back; a throw in a handler is a crash', (t) => {
+test('a throwing socket handler crashes the actor, destroys the socket and releases its memory', (t) => {
   const { world, events, connections } = serving();
   const socket = world.network.connect();
   world.clock.settle();
@@ -217,7 +217,7 @@ test('a crash cuts the socket and waits for its writes before memory is given ba
   t.deepEqual(world.alive(), ['listener/0']);
 });
 
-test('an actor that stops lets its socket send what was written', (t) => {
+test('stopping an actor closes its socket gracefully', (t) => {
   const { world, connections } = serving();
   const socket = world.network.connect();
   world.clock.settle();
@@ -233,10 +233,10 @@ test('an actor that stops lets its socket send what was written', (t) => {
   connections[1]?.send(connections[1].self, { type: 'stop' });
   world.clock.settle();
   polite.destroy();
-  t.is(world.clock.timers, 0, 'nobody waits for one that did');
+  t.is(world.clock.timers, 0, 'the linger timer is cancelled when the peer closes');
 });
 
-test('close answers once the port is free; open connections stay', (t) => {
+test('closing a listener frees the port and keeps open connections', (t) => {
   const { world, events } = serving();
   const socket = world.network.connect();
   world.clock.settle();

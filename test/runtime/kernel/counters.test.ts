@@ -1,4 +1,4 @@
-/** Counters in shared memory: a row a shard, added up by main, and what a replaced shard finds. */
+/** Shared-memory counters: totals across shards, and their values after a shard is replaced. */
 import test from 'ava';
 import {
   CounterBoard,
@@ -14,7 +14,7 @@ const definitions: readonly CounterDefinition[] = Array.from({ length: 9 }, (_, 
   help: 'for the test',
 }));
 
-test('adds the rows of all shards up, each name by itself', (t) => {
+test('sums each counter across shards', (t) => {
   const memory = createCounterMemory(definitions, 3);
   const shards = [0, 1, 2].map((shard) => new ShardCounters(definitions, memory, shard));
   const board = new CounterBoard(definitions, memory, 3);
@@ -40,7 +40,7 @@ test('counters outlive their shard, gauges do not', (t) => {
   t.deepEqual([board.total('n0'), board.total('n8')], [5, 0]);
 });
 
-test('a name that is not defined, or twice, is a defect', (t) => {
+test('an unknown or duplicate counter name throws', (t) => {
   const memory = createCounterMemory(definitions, 1);
   const counters = new ShardCounters(definitions, memory, 0);
   t.throws(() => counters.add('other', 1), { instanceOf: AssertionError });

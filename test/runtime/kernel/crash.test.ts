@@ -5,7 +5,7 @@ import { address, kind, restart, World } from './kernel-world.ts';
 
 type Any = Message & Record<string, unknown>;
 
-/** An actor that throws at `boom` and notes everything; messages are put in from outside. */
+/** An actor that records every message and throws on `boom`. */
 function crashing(rest: Partial<Kind>) {
   const seen: string[] = [];
   let incarnations = 0;
@@ -32,7 +32,7 @@ function crashing(rest: Partial<Kind>) {
   return { world, seen, send };
 }
 
-test('restart: what waited is a dead letter, what comes later waits for the next incarnation', (t) => {
+test('restart: queued messages become dead letters and later ones go to the next incarnation', (t) => {
   const { world, seen, send } = crashing({});
   send('a', 'boom', 'lost');
   world.clock.settle();
@@ -52,7 +52,7 @@ test('resume: the same incarnation goes on with the next message', (t) => {
   t.deepEqual(seen, ['a in 1', 'boom in 1', 'b in 1']);
 });
 
-test('stop: it is gone; a kind on demand comes back with the next message', (t) => {
+test('stop: the actor ends, and the next message starts an on-demand actor again', (t) => {
   const { world, seen, send } = crashing({ supervision: { ...restart, directive: 'stop' } });
   send('boom');
   world.clock.settle();
@@ -72,7 +72,7 @@ test('more crashes than the budget escalate: at the top of the tree the shard fa
   t.deepEqual(world.failures, ['0: victim/0 escalated: boom']);
 });
 
-test('a start that throws is a crash of the incarnation, with back-off', (t) => {
+test('a factory that throws is retried with backoff', (t) => {
   let attempts = 0;
   const failing = kind(
     () => {},
@@ -139,7 +139,7 @@ test('a child restarts alone; its parent and its siblings do not notice', (t) =>
   t.deepEqual(world.alive(), ['parent/0', 'child/0.a', 'child/0.b']);
 });
 
-test('a child that escalates crashes its parent, which begins anew with new children', (t) => {
+test('an escalating child restarts its parent with new children', (t) => {
   const { world, events, tell } = family({ ...restart, directive: 'escalate' });
   tell('child/0.a', 'boom');
   t.deepEqual(world.alive(), ['parent/0 (resting)']);
@@ -161,7 +161,7 @@ test('a child that stops is gone, and not started again by a message', (t) => {
   t.deepEqual(world.alive(), ['parent/0', 'child/0.b']);
 });
 
-test('stopped() is called at every end, and its own throw ends nothing else', (t) => {
+test('stopped() runs after a crash, and an exception in it does not prevent the restart', (t) => {
   const calls: string[] = [];
   const actor: Kind = {
     ...kind(() => {}),

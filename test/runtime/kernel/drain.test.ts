@@ -1,4 +1,4 @@
-/** Clean stop, phase by phase. */
+/** The phases of a graceful shutdown. */
 import test from 'ava';
 import type { Context, Message } from '../../../runtime/actor.ts';
 import { address, kind, World } from './kernel-world.ts';
@@ -30,7 +30,7 @@ function stopping() {
   return { world, events, send, shard: world.shards.shard(0) };
 }
 
-test('a phase asks its kinds, waits until they are done, and leaves the others alone', (t) => {
+test('a phase drains only its own kinds and waits for them', (t) => {
   const { world, events, send, shard } = stopping();
   send('store/0', 'hello');
   world.clock.settle();
@@ -51,7 +51,7 @@ test('a phase asks its kinds, waits until they are done, and leaves the others a
   t.deepEqual(world.alive(), []);
 });
 
-test('who is not done by the deadline is named and stopped as it is', (t) => {
+test('an actor that misses the deadline is reported and terminated', (t) => {
   const { world, send, shard } = stopping();
   send('store/0', 'hello');
   world.clock.settle();
@@ -62,7 +62,7 @@ test('who is not done by the deadline is named and stopped as it is', (t) => {
   t.deepEqual(world.alive(), ['front/0', 'helper/0']);
 });
 
-test('none of a kind begins once its phase has come: not on demand, not after a crash', (t) => {
+test('no actor starts or restarts after its shutdown phase has begun', (t) => {
   const { world, events, send, shard } = stopping();
   send('store/0', 'boom');
   world.clock.settle();
@@ -80,7 +80,7 @@ test('none of a kind begins once its phase has come: not on demand, not after a 
   });
 });
 
-test('a phase with nobody in it is done', (t) => {
+test('an empty phase completes', (t) => {
   const { world, shard } = stopping();
   const done: string[][] = [];
   shard.drain(5, 1_000, (left) => done.push(left));

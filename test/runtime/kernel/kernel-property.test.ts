@@ -1,8 +1,9 @@
-/** Whatever is sent, crashed, watched and killed in whatever order: nothing is lost in silence, nothing leaks, all comes to rest. */
+/** Random sequences of sends, crashes, watches and shard kills must not duplicate messages or leak memory. */
 import test from 'ava';
 import fc from 'fast-check';
 import type { Context, Directive, Lease, Message } from '../../../runtime/actor.ts';
 import type { DeadLettersView } from '../../../runtime/dead-letters.ts';
+import { sized } from '../../long.ts';
 import { address, isDown, kind, restart, World } from './kernel-world.ts';
 
 type Any = Message & Record<string, unknown>;
@@ -15,7 +16,7 @@ type Step =
 
 const SHARDS = 2;
 const VICTIMS = 4;
-/** Small leases share a slab, which stays. */
+/** The current slab for small leases stays allocated. */
 const OPEN_SLAB_BYTES = 65_536;
 
 const send = fc.record({
@@ -122,25 +123,25 @@ class Run {
 }
 
 for (const directive of ['restart', 'resume', 'stop'] as const) {
-  test(`${directive}: every message that was taken is handled once or a dead letter; its memory is free again`, (t) => {
+  test(`${directive}: every accepted message is handled once or becomes a dead letter, and its memory is freed`, (t) => {
     fc.assert(
       fc.property(fc.array(quietSteps, { maxLength: 80, size: 'max' }), (steps) => {
         const run = new Run(directive);
         for (const step of steps) run.step(step);
         run.world.clock.advance(5_000);
         t.is(run.handled + run.deadLetters, run.sent);
-        // Who resumes keeps what a crash left with it.
+        // A resumed actor keeps its leases until it stops.
         if (directive === 'resume') for (const shard of [0, 1]) run.world.shards.shard(shard).stop(0, () => {});
         run.world.clock.settle();
         for (const shard of [0, 1]) t.true(run.world.shards.shard(shard).inspect().bytesLeased <= OPEN_SLAB_BYTES);
         t.deepEqual(run.world.failures, []);
       }),
-      { numRuns: 60 },
+      { numRuns: sized(15, 60) },
     );
   });
 }
 
-test('with a shard that dies now and then, nothing is handled twice and its memory comes back', (t) => {
+test('killing a shard neither duplicates messages nor leaks memory', (t) => {
   fc.assert(
     fc.property(fc.array(deadlySteps, { maxLength: 80, size: 'max' }), (steps) => {
       const run = new Run('restart');
@@ -150,6 +151,6 @@ test('with a shard that dies now and then, nothing is handled twice and its memo
       for (const shard of [0, 1]) t.true(run.world.shards.shard(shard).inspect().bytesLeased <= OPEN_SLAB_BYTES);
       t.deepEqual(run.world.failures, []);
     }),
-    { numRuns: 60 },
+    { numRuns: sized(15, 60) },
   );
 });

@@ -1,7 +1,4 @@
-/**
- * Shards in one thread on a clock that stands still until told: for tests of the kernel. Disk, network and pool answer
- * when the test says so. Nothing here touches the machine.
- */
+/** A kernel test harness: shards in one thread, with a manual clock and I/O that completes when the test says so. */
 import type { Actor, Address, Context, Down, Kind, Message, Supervision, Tree } from '../../../runtime/actor.ts';
 import { deadLetters } from '../../../runtime/dead-letters.ts';
 import type {
@@ -29,7 +26,7 @@ export const address = <In extends Message>(name: string, incarnation = 0): Addr
   incarnation,
 });
 
-/** Stands still; `settle` runs what is to come soon, `advance` lets time pass. */
+/** A manual clock. `settle` runs the `soon` callbacks, and `advance` moves time forward. */
 export class TestClock implements Clock {
   #time = 0;
   readonly #soon: (() => void)[] = [];
@@ -57,20 +54,20 @@ export class TestClock implements Clock {
     return this.#timers.length;
   }
 
-  /** One round of what is to come soon. */
+  /** Runs the `soon` callbacks that are queued now. */
   tick(): void {
     for (const run of this.#soon.splice(0)) run();
   }
 
-  /** @throws when there is no end to it: somebody polls. */
+  /** Runs `soon` callbacks until none remain. Throws on a busy loop. */
   settle(): void {
     for (let round = 0; this.#soon.length > 0; round++) {
-      if (round > 10_000) throw new Error('the world does not come to rest');
+      if (round > 10_000) throw new Error('callbacks keep rescheduling themselves');
       this.tick();
     }
   }
 
-  /** Time passes, and nothing runs: what was due comes late. */
+  /** Advances time without running timers, as if the thread had stalled. */
   standStill(ms: number): void {
     this.#time += ms;
   }
@@ -90,7 +87,7 @@ export class TestClock implements Clock {
   }
 }
 
-/** Every operation waits until the test finishes it, but for lists: each folder has what the test says. */
+/** A disk whose operations stay pending until the test finishes them. `list` returns `entries` immediately. */
 export class HeldDisk {
   entries: readonly DiskEntry[] = [];
   readonly pending: { readonly what: string; finish(error?: DiskError): void }[] = [];
@@ -187,7 +184,7 @@ export class TestNetwork {
 
   connect(): TestSocket {
     const socket = new TestSocket();
-    if (this.#accept === null) throw new Error('nobody listens');
+    if (this.#accept === null) throw new Error('no listener is open');
     socket.handlers = this.#accept(socket);
     return socket;
   }
@@ -197,12 +194,12 @@ export interface WorldOptions {
   readonly shards?: number;
   readonly arenaBytes?: number;
   readonly pipeBytes?: number;
-  /** What an earlier life has drawn of chance is not drawn again. */
+  /** Initial value of the fake random counter, so that a restarted world does not repeat ids. */
   readonly drawn?: number;
 }
 
 export class World {
-  /** How often chance was asked. */
+  /** The number of calls to `random.bytes`. */
   drawn: number;
   readonly clock = new TestClock();
   readonly disk = new HeldDisk();
@@ -229,7 +226,7 @@ export class World {
     this.clock.settle();
   }
 
-  /** Names of actors that are there, without the dead letters. */
+  /** Returns the names of the shard's actors, except the dead-letter actor. */
   alive(shard = 0): string[] {
     return this.shards
       .shard(shard)
@@ -251,13 +248,13 @@ export class World {
     const logger: Logger = { debug: log, info: log, warn: log, error: log };
     return {
       clock,
-      // No two ids are the same.
+      // A counter makes generated ids distinct.
       random: { next: () => 0.5, below: () => 0, bytes: (length) => new Uint8Array(length).fill(++this.drawn) },
       disk: this.disk.port,
       network: {
         listen: (options, accept, done) => network.listen(options, accept, done, clock),
         connect: () => {
-          throw new Error('nothing here connects');
+          throw new Error('the test network does not support connect');
         },
       },
       pool: { run: (job, _, done) => void this.jobs.push({ job, finish: done }) },

@@ -1,12 +1,13 @@
-/** Mailboxes and pipes against a plain list. */
+/** Checks queues, mailboxes and pipes against an array model. */
 import test from 'ava';
 import fc from 'fast-check';
 import type { Message } from '../../../runtime/actor.ts';
 import { Fifo, Mailbox } from '../../../runtime/kernel/mailbox.ts';
 import { Pipe } from '../../../runtime/transport/pipe.ts';
+import { sized } from '../../long.ts';
 import { address } from './kernel-world.ts';
 
-test('a queue gives back what was put in, in order, through growth and wrap', (t) => {
+test('a queue preserves order when it grows and wraps', (t) => {
   fc.assert(
     fc.property(fc.array(fc.integer({ min: -40, max: 60 }), { maxLength: 60, size: 'max' }), (steps) => {
       const queue = new Fifo<number>();
@@ -22,6 +23,7 @@ test('a queue gives back what was put in, in order, through growth and wrap', (t
         t.is(queue.first(), model[0]);
       }
     }),
+    { numRuns: sized(25, 100) },
   );
 });
 
@@ -39,7 +41,7 @@ test('a mailbox bounds requests, never replies, and gives replies first', (t) =>
   t.deepEqual([take(), take(), take(), take(), take(), take()], ['r', 's', 't', 'a', 'b', null]);
 });
 
-test('a pipe carries records in order and whole, and a writer that was refused hears of room', (t) => {
+test('a pipe delivers whole records in order and signals a blocked writer', (t) => {
   const operations = fc.array(
     fc.oneof(fc.record({ write: fc.nat(60) }), fc.record({ read: fc.integer({ min: 1, max: 4 }) })),
   );
@@ -69,5 +71,6 @@ test('a pipe carries records in order and whole, and a writer that was refused h
         t.is(pipe.empty, model.length === 0);
       }
     }),
+    { numRuns: sized(25, 100) },
   );
 });

@@ -5,36 +5,40 @@ import { address, kind, World } from './kernel-world.ts';
 
 type Any = Message & Record<string, unknown>;
 
-/** Two kinds: `echo` answers what it gets; `driver` does what the test tells it, outside of its own code. */
+/** `echo` replies with each message it receives. The test acts through the context of `driver`. */
 function drivenWorld(shards: number, echo = kind((message, context, from) => context.reply(from, message))) {
-  const heard: Any[] = [];
+  const received: Any[] = [];
   const contexts: Context[] = [];
   const driver = kind(
-    (message) => void heard.push(message),
+    (message) => void received.push(message),
     { begins: 'start', keys: () => ['0'] },
     (context) => {
       contexts.push(context);
     },
   );
   const world = new World({ driver, echo }, { shards });
-  return { world, heard, context: contexts[0] as Context };
+  return { world, heard: received, context: contexts[0] as Context };
 }
 
 for (const [where, shards, key] of [
   ['on the same shard', 1, '0'],
   ['on another shard', 2, '1'],
 ] as const) {
-  test(`a message ${where} begins its actor on demand and is answered`, (t) => {
-    const { world, heard, context } = drivenWorld(shards);
+  test(`a request ${where} starts its on-demand actor and gets a reply`, (t) => {
+    const { world, heard: received, context } = drivenWorld(shards);
     t.is(context.send(address<Any>(`echo/${key}`), { type: 'hello', n: 1 }), 'sent');
-    t.deepEqual(heard, [], 'send never runs the receiver');
+    t.deepEqual(received, [], 'send never runs the receiver');
     world.clock.settle();
-    t.deepEqual(heard, [{ type: 'hello', n: 1 }]);
+    t.deepEqual(received, [{ type: 'hello', n: 1 }]);
     t.true(world.alive(Number(key)).includes(`echo/${key}`));
   });
 
-  test(`a full receiver ${where} says so, and the sender hears when there is room`, (t) => {
-    const { world, heard, context } = drivenWorld(
+  test(`a full receiver ${where} rejects the send and later notifies the sender`, (t) => {
+    const {
+      world,
+      heard: received,
+      context,
+    } = drivenWorld(
       shards,
       kind(() => {}, { mailboxMax: 4 }),
     );
@@ -44,13 +48,13 @@ for (const [where, shards, key] of [
     while (context.send(echo, { type: 'hello', bytes: body }) === 'sent') sent += 1;
     t.true(sent >= 3 && sent <= 4, `${sent} fitted`);
     context.whenWritable(echo, { type: 'again' });
-    t.deepEqual(heard, []);
+    t.deepEqual(received, []);
     world.clock.settle();
-    t.deepEqual(heard, [{ type: 'again' }]);
+    t.deepEqual(received, [{ type: 'again' }]);
     t.is(context.send(echo, { type: 'hello' }), 'sent');
   });
 
-  test(`bytes in a lease move ${where} to the receiver, which alone releases them`, (t) => {
+  test(`a lease passes to a receiver ${where}`, (t) => {
     const seen: number[] = [];
     const { world, context } = drivenWorld(
       shards,
@@ -61,7 +65,7 @@ for (const [where, shards, key] of [
     );
     for (const length of [100, 10_000]) {
       const lease = context.lease(length);
-      if (lease === null) return t.fail('no room');
+      if (lease === null) return t.fail('the arena is full');
       lease.bytes.fill(length & 0xff);
       context.send(address<Any>(`echo/${key}`), { type: 'take', bytes: lease.bytes, lease });
       t.is(
@@ -78,7 +82,7 @@ for (const [where, shards, key] of [
     return undefined;
   });
 
-  test(`an answer for an incarnation ${where} that is gone is a dead letter`, (t) => {
+  test(`a reply to an ended incarnation ${where} is a dead letter`, (t) => {
     const { world, context } = drivenWorld(shards);
     const echo = address<Any>(`echo/${key}`);
     context.send(echo, { type: 'hello' });
@@ -90,12 +94,12 @@ for (const [where, shards, key] of [
     world.clock.advance(60_000);
     t.false(
       world.logged.some((line) => line.includes('could not be delivered')),
-      'nobody can do anything about it',
+      'no warning is logged',
     );
   });
 }
 
-test('a name that the tree does not have is a dead letter, logged once for its kind', (t) => {
+test('a message to an unknown kind is a dead letter, logged once per kind', (t) => {
   const { world, context } = drivenWorld(1);
   for (let i = 0; i < 3; i++) context.send(address<Any>(`nobody/${i}`), { type: 'hello' });
   world.clock.settle();
@@ -105,7 +109,7 @@ test('a name that the tree does not have is a dead letter, logged once for its k
   t.is(world.logged.filter((line) => line.includes('could not be delivered')).length, 2);
 });
 
-test('replies come before requests that wait', (t) => {
+test('replies take priority over queued requests', (t) => {
   const order: string[] = [];
   const actor = kind((message, context) => {
     order.push(message.type);
@@ -133,26 +137,30 @@ test('messages from one sender to one receiver on another shard keep their order
   );
 });
 
-test('whoever sends memory that it has released throws, and the way to the other shard stays open to all', (t) => {
-  const { world, heard, context } = drivenWorld(2);
+test('sending a released lease throws and leaves the link usable', (t) => {
+  const { world, heard: received, context } = drivenWorld(2);
   for (const length of [100, 10_000]) {
     const lease = context.lease(length);
-    if (lease === null) return t.fail('no room');
+    if (lease === null) return t.fail('the arena is full');
     lease.release();
     const message = { type: 'stale', bytes: lease.bytes, lease };
     t.throws(() => context.send(address<Any>('echo/1'), message), { message: /released/ });
   }
   t.is(context.send(address<Any>('echo/1'), { type: 'hello' }), 'sent');
   world.clock.settle();
-  t.deepEqual(heard, [{ type: 'hello' }]);
+  t.deepEqual(received, [{ type: 'hello' }]);
   return undefined;
 });
 
-test('replies that the ring has no room for wait and arrive in order', (t) => {
-  const { world, heard, context } = drivenWorld(
+test('replies that overflow the ring arrive in order', (t) => {
+  const {
+    world,
+    heard: received,
+    context,
+  } = drivenWorld(
     2,
     kind((message, own, from) => {
-      // Small ones would still fit where a large one waits.
+      // A small reply could fit and overtake a queued large one.
       for (let n = 0; n < 200; n++)
         own.reply(from, { type: message.type, n, bytes: new Uint8Array(n % 2 === 0 ? 3_000 : 10) } as Message);
     }),
@@ -160,16 +168,16 @@ test('replies that the ring has no room for wait and arrive in order', (t) => {
   context.send(address<Any>('echo/1'), { type: 'flood' });
   world.clock.settle();
   t.deepEqual(
-    heard.map(({ n }) => n),
+    received.map(({ n }) => n),
     Array.from({ length: 200 }, (_, n) => n),
   );
 });
 
-test('a long answer that finds no memory keeps back none but those for the same actor, and comes once there is some', (t) => {
-  const heard: string[] = [];
+test('a large reply that waits for memory only delays replies to the same actor', (t) => {
+  const received: string[] = [];
   const contexts: Context[] = [];
   const asker = kind(
-    (message, context) => void heard.push(`${context.self.name} ${message.type}`),
+    (message, context) => void received.push(`${context.self.name} ${message.type}`),
     { begins: 'start', keys: () => ['0', '2'], place: () => 0 },
     (context) => contexts.push(context),
   );
@@ -189,61 +197,65 @@ test('a long answer that finds no memory keeps back none but those for the same 
   tell(0, 'long');
   tell(0, 'short');
   tell(1, 'short');
-  t.deepEqual(heard, ['asker/2 short']);
+  t.deepEqual(received, ['asker/2 short']);
   tell(1, 'free');
-  t.deepEqual(heard, ['asker/2 short', 'asker/0 long', 'asker/0 short']);
+  t.deepEqual(received, ['asker/2 short', 'asker/0 long', 'asker/0 short']);
 });
 
-test('a long question that finds no memory is full, and tried again after a while, not all the time', (t) => {
-  const { world, heard, context } = drivenWorld(2);
+test('a large request without memory is rejected and retried after a delay', (t) => {
+  const { world, heard: received, context } = drivenWorld(2);
   const leases: Lease[] = [];
   for (let lease = context.lease(4_096); lease !== null; lease = context.lease(4_096)) leases.push(lease);
   const echo = address<Any>('echo/1');
-  const question = { type: 'long', text: 'x'.repeat(100_000) };
-  t.is(context.send(echo, question), 'full');
+  const request = { type: 'long', text: 'x'.repeat(100_000) };
+  t.is(context.send(echo, request), 'full');
   context.whenWritable(echo, { type: 'again' });
   world.clock.settle();
-  t.deepEqual(heard, []);
+  t.deepEqual(received, []);
   for (const lease of leases) lease.release();
   world.clock.advance(10);
-  t.deepEqual(heard, [{ type: 'again' }]);
-  t.is(context.send(echo, question), 'sent');
+  t.deepEqual(received, [{ type: 'again' }]);
+  t.is(context.send(echo, request), 'sent');
 });
 
-test('a timer comes to its actor after its time, and not once cancelled', (t) => {
-  const { world, heard, context } = drivenWorld(1);
+test('a timer fires after its delay unless cancelled', (t) => {
+  const { world, heard: received, context } = drivenWorld(1);
   context.after(50, { type: 'due' });
   context.after(50, { type: 'cancelled' }).cancel();
   world.clock.advance(49);
-  t.deepEqual(heard, []);
+  t.deepEqual(received, []);
   world.clock.advance(1);
-  t.deepEqual(heard, [{ type: 'due' }]);
+  t.deepEqual(received, [{ type: 'due' }]);
 });
 
-test('who found the arena full hears when a lease was released, also by another shard', (t) => {
-  const { world, heard, context } = drivenWorld(
+test('whenLeasable fires when another shard releases a lease', (t) => {
+  const {
+    world,
+    heard: received,
+    context,
+  } = drivenWorld(
     2,
     kind((message) => message.lease?.release()),
   );
   const lease = context.lease(1 << 20);
-  if (lease === null) return t.fail('no room');
+  if (lease === null) return t.fail('the arena is full');
   t.is(context.lease(8_192), null);
   context.whenLeasable({ type: 'room' });
   context.send(address<Any>('echo/1'), { type: 'take', bytes: lease.bytes, lease });
-  t.deepEqual(heard, []);
+  t.deepEqual(received, []);
   world.clock.settle();
-  t.deepEqual(heard, [{ type: 'room' }]);
+  t.deepEqual(received, [{ type: 'room' }]);
   t.not(context.lease(8_192), null);
   return undefined;
 });
 
-test('a shard at rest does nothing', (t) => {
+test('an idle shard schedules no work', (t) => {
   const { world } = drivenWorld(2);
   t.is(world.clock.timers, 0);
   t.notThrows(() => world.clock.settle());
 });
 
-test('a receiver that is slower than its sender pushes back through the ring: what waits is bounded', (t) => {
+test('a slow receiver applies back-pressure through the ring', (t) => {
   let handled = 0;
   const slow = kind(
     () => {
@@ -267,7 +279,7 @@ test('a receiver that is slower than its sender pushes back through the ring: wh
   t.is(handled, sent);
 });
 
-test('an actor that gathers runs behind the others of a turn, and in every turn however busy they are', (t) => {
+test('a batching actor runs last in each turn and is not starved', (t) => {
   const order: string[] = [];
   // Each message leads to another one for the chatterer, and to one for the gatherer.
   const chatterer = kind((message, context) => {
@@ -290,7 +302,7 @@ test('an actor that gathers runs behind the others of a turn, and in every turn 
   t.is(order.filter((what) => what === 'news').length, 5_001);
 });
 
-test('behind the messages of a turn an actor is called once more, and may end or crash there', (t) => {
+test('afterTurn runs once per run of messages and may stop or crash the actor', (t) => {
   const order: string[] = [];
   const worker: Kind = {
     ...kind(() => {}),

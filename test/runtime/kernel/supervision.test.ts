@@ -1,4 +1,4 @@
-/** What supervision decides, from data alone. */
+/** Restart backoff and escalation rules. */
 import test from 'ava';
 import fc from 'fast-check';
 import type { Supervision } from '../../../runtime/actor.ts';
@@ -6,7 +6,7 @@ import { CrashHistory } from '../../../runtime/kernel/supervision.ts';
 
 const restart: Supervision = { directive: 'restart', crashesMax: 3, windowMs: 1_000, backoffMs: [10, 25] };
 
-test('a restart waits twice as long after each crash within the window, up to the most', (t) => {
+test('the restart delay doubles with each crash, up to the maximum', (t) => {
   const crashes = new CrashHistory();
   t.deepEqual(crashes.judge(restart, 0), { directive: 'restart', waitMs: 10 });
   t.deepEqual(crashes.judge(restart, 1), { directive: 'restart', waitMs: 20 });
@@ -20,7 +20,7 @@ test('one crash more than the budget escalates, until the window has passed', (t
   t.deepEqual(crashes.judge(restart, 1_300), { directive: 'restart', waitMs: 10 });
 });
 
-test('no directive but stop outlives its budget, and none escalates within it', (t) => {
+test('every directive except stop escalates when the crash limit is exceeded', (t) => {
   const directives = fc.constantFrom('resume', 'restart', 'stop', 'escalate') as fc.Arbitrary<Supervision['directive']>;
   const gaps = fc.array(fc.nat(400), { maxLength: 60 });
   fc.assert(

@@ -8,12 +8,12 @@ type Any = Message & Record<string, unknown>;
 
 function watching(shards: number) {
   const downs: Down[] = [];
-  const heard: string[] = [];
+  const received: string[] = [];
   const contexts: Context[] = [];
   const watcher = kind(
     (message) => {
       if (isDown(message)) downs.push(message);
-      else heard.push(message.type);
+      else received.push(message.type);
     },
     { begins: 'start', keys: () => ['0'] },
     (context) => contexts.push(context),
@@ -32,14 +32,14 @@ function watching(shards: number) {
     world.clock.settle();
   };
   const reasons = (): string[] => downs.map((down) => `${down.address.name} ${down.reason}`);
-  return { world, context, downs, heard, tell, reasons };
+  return { world, context, downs, heard: received, tell, reasons };
 }
 
 for (const [where, shards, key] of [
   ['on the same shard', 1, '0'],
   ['on another shard', 2, '1'],
 ] as const) {
-  test(`down comes once, ${where}, with the incarnation that ended`, (t) => {
+  test(`a watch ${where} delivers one down with the ended incarnation`, (t) => {
     const { world, context, downs, tell } = watching(shards);
     const target = address(`target/${key}`);
     tell(key, 'hello');
@@ -55,16 +55,16 @@ for (const [where, shards, key] of [
     t.is(downs.length, 1, 'the next incarnation is not watched');
   });
 
-  test(`watching a kind on demand ${where} begins it; a watch and a message that cross do not miss each other`, (t) => {
-    const { world, context, downs, heard } = watching(shards);
+  test(`watching an on-demand actor ${where} starts it without a false down`, (t) => {
+    const { world, context, downs, heard: received } = watching(shards);
     context.watch(address(`target/${key}`));
     context.send(address<Any>(`target/${key}`), { type: 'hello' });
     world.clock.settle();
     t.deepEqual(downs, []);
-    t.deepEqual(heard, ['hello done']);
+    t.deepEqual(received, ['hello done']);
   });
 
-  test(`a watch after a crash ${where} is on the coming incarnation`, (t) => {
+  test(`a watch after a crash ${where} applies to the next incarnation`, (t) => {
     const { world, context, tell, reasons } = watching(shards);
     tell(key, 'boom');
     context.watch(address(`target/${key}`));
@@ -75,7 +75,7 @@ for (const [where, shards, key] of [
     t.deepEqual(reasons(), [`target/${key} stopped`]);
   });
 
-  test(`an incarnation ${where} that is not there is unknown at once`, (t) => {
+  test(`watching a missing actor ${where} reports unknown`, (t) => {
     const { world, context, reasons } = watching(shards);
     context.watch(address(`target/${key}`, 12_345));
     context.watch(address(`nobody/${key}`));
@@ -83,7 +83,7 @@ for (const [where, shards, key] of [
     t.deepEqual(reasons().sort(), [`nobody/${key} unknown`, `target/${key} unknown`]);
   });
 
-  test(`unwatch ${where} ends it`, (t) => {
+  test(`unwatch ${where} cancels the watch`, (t) => {
     const { world, context, tell, reasons } = watching(shards);
     context.watch(address(`target/${key}`));
     world.clock.settle();
@@ -94,13 +94,13 @@ for (const [where, shards, key] of [
   });
 }
 
-/** Runs `act` once, behind the `nth` look into a ring from now on: where another thread may be at work. */
+/** Runs `act` after the `nth` pipe read, to simulate another thread acting at that point. */
 function between(nth: number, act: () => void, run: () => void): void {
   const { drain } = Pipe.prototype;
-  let looks = 0;
+  let reads = 0;
   Pipe.prototype.drain = function (this: Pipe, ...parameters) {
     const taken = drain.apply(this, parameters);
-    if (++looks === nth) act();
+    if (++reads === nth) act();
     return taken;
   };
   try {
@@ -110,7 +110,7 @@ function between(nth: number, act: () => void, run: () => void): void {
   }
 }
 
-test('who watches and then asks hears of the crash that the question leads to, whatever the other shard reads just then', (t) => {
+test('a watch sent before a request sees the crash that it causes, in every interleaving', (t) => {
   for (let nth = 1; nth <= 8; nth++) {
     const { world, context, tell, reasons } = watching(2);
     const target = address<Any>('target/1');
@@ -121,11 +121,11 @@ test('who watches and then asks hears of the crash that the question leads to, w
       context.send(target, { type: 'boom' });
     };
     between(nth, act, () => world.clock.settle());
-    t.deepEqual(reasons(), ['target/1 crashed'], `behind look ${nth}`);
+    t.deepEqual(reasons(), ['target/1 crashed'], `after read ${nth}`);
   }
 });
 
-test('a question does not pass by the watch that waits for room in the ring', (t) => {
+test('a request does not overtake a queued watch', (t) => {
   const { world, context, tell, reasons } = watching(2);
   const target = address<Any>('target/1');
   tell('1', 'hello');
@@ -139,8 +139,8 @@ test('a question does not pass by the watch that waits for room in the ring', (t
   t.deepEqual(reasons(), ['target/1 crashed']);
 });
 
-test('who watches one that rests after a crash, and asks it more than it has room for, hears that it is down', (t) => {
-  const { world, context, heard, tell, reasons } = watching(2);
+test('a watcher gets down if its request overflows the mailbox of a restarting actor', (t) => {
+  const { world, context, heard: received, tell, reasons } = watching(2);
   const target = address<Any>('target/1');
   tell('1', 'boom');
   context.send(target, { type: 'first' });
@@ -149,33 +149,33 @@ test('who watches one that rests after a crash, and asks it more than it has roo
   world.clock.settle();
   t.deepEqual(reasons(), ['target/1 crashed']);
   world.clock.advance(10);
-  t.is(heard.length, 100, 'who had room is answered');
+  t.is(received.length, 100, 'the requests that fit get replies');
   tell('1', 'boom');
   t.is(reasons().length, 1, 'it is not watched any more');
 });
 
-test('who does not watch hears nothing of a message that found no room', (t) => {
-  const { world, context, heard, tell, reasons } = watching(2);
+test('a sender without a watch is not told about a dropped request', (t) => {
+  const { world, context, heard: received, tell, reasons } = watching(2);
   tell('1', 'boom');
   for (let n = 0; n <= 100; n++) context.send(address<Any>('target/1'), { type: 'more' });
   world.clock.advance(10);
-  t.is(heard.length, 100);
+  t.is(received.length, 100);
   t.deepEqual(reasons(), []);
 });
 
-test('a shard that dies is down for those who watch it, full for senders, and there again once replaced', (t) => {
-  const { world, context, heard, reasons } = watching(2);
+test('a dead shard reports down to watchers and full to senders until it is replaced', (t) => {
+  const { world, context, heard: received, reasons } = watching(2);
   const target = address<Any>('target/1');
   context.watch(target);
   context.send(target, { type: 'before' });
   world.clock.settle();
   context.send(target, { type: 'unread' });
-  let laidAnew = false;
+  let wasReset = false;
   world.shards.kill(1, () => {
-    laidAnew = true;
+    wasReset = true;
   });
   world.clock.settle();
-  t.true(laidAnew);
+  t.true(wasReset);
   t.deepEqual(reasons(), ['target/1 shard died']);
   t.is(context.send(target, { type: 'away' }), 'full');
   context.whenWritable(target, { type: 'back' });
@@ -184,24 +184,24 @@ test('a shard that dies is down for those who watch it, full for senders, and th
   t.deepEqual(reasons(), ['target/1 shard died', 'target/1 shard died']);
   world.shards.replace(1);
   world.clock.settle();
-  t.deepEqual(heard, ['before done', 'back']);
+  t.deepEqual(received, ['before done', 'back']);
   t.is(context.send(target, { type: 'after' }), 'sent');
   world.clock.settle();
-  t.deepEqual(heard, ['before done', 'back', 'after done']);
+  t.deepEqual(received, ['before done', 'back', 'after done']);
 });
 
-test('what a shard had published before it died still arrives', (t) => {
-  const { world, context, heard } = watching(2);
+test('messages that a shard published before dying are delivered', (t) => {
+  const { world, context, heard: received } = watching(2);
   context.send(address<Any>('target/1'), { type: 'last' });
-  // One turn of the other shard: it answers, and is dead before anybody reads it.
+  // Let the other shard reply, then kill it before the reply is read.
   const before = world.shards.shard(1).inspect().actors.length;
   for (let turn = 0; turn < 10 && world.shards.shard(1).inspect().actors.length === before; turn++) world.clock.tick();
   world.shards.kill(1, () => {});
   world.clock.settle();
-  t.deepEqual(heard, ['last done']);
+  t.deepEqual(received, ['last done']);
 });
 
-test('what a shard had sent before it died keeps its order, also where a full mailbox held some of it up', (t) => {
+test('messages from a dead shard keep their order despite a full mailbox', (t) => {
   const seen: unknown[] = [];
   const contexts: Context[] = [];
   const sender = kind(
@@ -220,7 +220,7 @@ test('what a shard had sent before it died keeps its order, also where a full ma
   t.deepEqual(seen, numbers);
 });
 
-test("leases across a death: the living give back what is the dead shard's, and get back what it held", (t) => {
+test('leases in both directions are reclaimed when a shard dies', (t) => {
   const held: Message[] = [];
   const contexts = new Map<number, Context>();
   const keeper = kind(
@@ -238,21 +238,21 @@ test("leases across a death: the living give back what is the dead shard's, and 
   give(0, 1);
   give(1, 0);
   t.is(held.length, 2);
-  let laidAnew = false;
+  let wasReset = false;
   world.shards.kill(1, () => {
-    laidAnew = true;
+    wasReset = true;
   });
   world.clock.advance(1_000);
-  t.false(laidAnew, 'its memory is still held here');
+  t.false(wasReset, 'its memory is still held here');
   world.clock.advance(2_000);
-  t.true(laidAnew, 'who held it for too long has crashed');
+  t.true(wasReset, 'the actor that held it too long has crashed');
   t.true(world.logged.some((line) => line.includes('crashed')));
   world.shards.replace(1);
   world.clock.advance(100);
   for (const shard of [0, 1]) t.is(world.shards.shard(shard).inspect().bytesLeased, 0);
 });
 
-test('who watched from a shard that died is forgotten', (t) => {
+test('watches held by a dead shard are removed', (t) => {
   const watcher = kind(
     () => {},
     { begins: 'start', keys: () => ['1'] },

@@ -1,4 +1,4 @@
-/** The faster checksum is the plain one, bit for bit, wherever in an arena the bytes lie and whatever came before. */
+/** The WebAssembly CRC must equal plain CRC-32C for every offset, length and seed. */
 import { once } from 'node:events';
 import { MessageChannel, Worker } from 'node:worker_threads';
 import { crc32c } from '@node-rs/crc32';
@@ -8,6 +8,7 @@ import { crcInArenas, FOLDED_BYTES_MIN } from '../../../runtime/memory/arena-crc
 import { createArena } from '../../../runtime/memory/arena-memory.ts';
 import type { Crc32c } from '../../../src/model/crc.ts';
 import { BLOCK_BYTES, KIB, MIB } from '../../../src/model/limits.ts';
+import { sized } from '../../long.ts';
 
 const created = createArena(2 * MIB);
 const arena = new Uint8Array(created.pages);
@@ -17,7 +18,7 @@ for (let at = 0; at < arena.length; at++) {
   arena[at] = state >>> 24;
 }
 
-/** Counts what the plain one is asked for. */
+/** Counts the bytes passed to the plain CRC. */
 function counting(): { crc: Crc32c; bytes: number } {
   const counted = {
     bytes: 0,
@@ -29,7 +30,7 @@ function counting(): { crc: Crc32c; bytes: number } {
   return counted;
 }
 
-test('it is the plain checksum', (t) => {
+test('matches plain CRC-32C', (t) => {
   const folded = crcInArenas(crc32c, [created], () => [created.memory]);
   const length = fc.oneof(
     fc.integer({ min: FOLDED_BYTES_MIN - 70, max: FOLDED_BYTES_MIN + 70 }),
@@ -42,11 +43,11 @@ test('it is the plain checksum', (t) => {
       const bytes = arena.subarray(at, at + length);
       t.is(folded(bytes, seed), crc32c(bytes, seed));
     }),
-    { numRuns: 500 },
+    { numRuns: sized(125, 500) },
   );
 });
 
-test('it reads to the very end of an arena, and not beyond', (t) => {
+test('handles a buffer at the very end of an arena', (t) => {
   const folded = crcInArenas(crc32c, [created], () => [created.memory]);
   for (let length = 100 * KIB; length < 100 * KIB + 130; length++) {
     const bytes = arena.subarray(arena.length - length);
@@ -54,7 +55,7 @@ test('it reads to the very end of an arena, and not beyond', (t) => {
   }
 });
 
-test('every flipped bit changes it', (t) => {
+test('detects single-bit flips', (t) => {
   const folded = crcInArenas(crc32c, [created], () => [created.memory]);
   const bytes = arena.subarray(5, 5 + 64 * KIB);
   const whole = folded(bytes);
@@ -66,7 +67,7 @@ test('every flipped bit changes it', (t) => {
   t.is(folded(bytes), whole);
 });
 
-test('the plain one is asked for the end alone, and for what is short or lies elsewhere', (t) => {
+test('uses the plain CRC only for the tail, short buffers and buffers outside arenas', (t) => {
   const plain = counting();
   const other = createArena(BLOCK_BYTES);
   const folded = crcInArenas(plain.crc, [other, created], () => [other.memory, created.memory]);
@@ -81,7 +82,7 @@ test('the plain one is asked for the end alone, and for what is short or lies el
   t.is(plain.bytes, MIB);
 });
 
-test('memories are borrowed once, with the first bytes that are worth it', (t) => {
+test('borrows the memories once, at the first large buffer', (t) => {
   let borrowed = 0;
   const folded = crcInArenas(crc32c, [created], () => {
     borrowed += 1;
@@ -94,7 +95,7 @@ test('memories are borrowed once, with the first bytes that are worth it', (t) =
   t.is(borrowed, 1);
 });
 
-test('an arena that was posted to another thread, and its memory by itself, is known there', async (t) => {
+test('recognizes an arena that was posted to a worker separately from its memory', async (t) => {
   const { pages, table, memory } = created;
   const { port1, port2 } = new MessageChannel();
   port1.postMessage([memory]);

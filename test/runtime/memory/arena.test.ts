@@ -1,4 +1,4 @@
-/** Leases of shared memory: never two holders of one place, nothing lost, given back from anywhere. */
+/** Arena allocation and reference counting, within and across shards. */
 import test from 'ava';
 import fc from 'fast-check';
 import { Arena } from '../../../runtime/memory/arena.ts';
@@ -6,6 +6,7 @@ import type { ArenaLease } from '../../../runtime/memory/arena-lease.ts';
 import { ArenaMap } from '../../../runtime/memory/arena-map.ts';
 import { createArena, resetArena } from '../../../runtime/memory/arena-memory.ts';
 import { BLOCK_BYTES, KIB, MIB } from '../../../src/model/limits.ts';
+import { sized } from '../../long.ts';
 
 test('leases of a block or more start on a page and are exactly as long as asked for', (t) => {
   const arena = new Arena(0, createArena(MIB));
@@ -16,7 +17,7 @@ test('leases of a block or more start on a page and are exactly as long as asked
   }
 });
 
-test('whatever is leased and let go of, holders never share a byte, and in the end all is free', (t) => {
+test('live leases never overlap, and releasing them frees their memory', (t) => {
   const step = fc.oneof(
     fc.record({ lease: fc.oneof(fc.integer({ min: 1, max: 3_000 }), fc.integer({ min: 4_096, max: 300_000 })) }),
     fc.record({ release: fc.nat() }),
@@ -42,27 +43,27 @@ test('whatever is leased and let go of, holders never share a byte, and in the e
       for (const { lease } of held) lease.release();
       t.true(arena.bytesLeased <= 16 * BLOCK_BYTES, 'at most the slab for small leases is left');
     }),
-    { numRuns: 30 },
+    { numRuns: sized(8, 30) },
   );
 });
 
-test('no room is an answer, and who waits is told once when there is some', (t) => {
+test('a full arena returns null and notifies once when space is freed', (t) => {
   const arena = new Arena(0, createArena(64 * KIB));
-  let told = 0;
+  let notifications = 0;
   arena.onRoom = () => {
-    told += 1;
+    notifications += 1;
   };
   const lease = arena.lease(64 * KIB);
   t.is(arena.lease(BLOCK_BYTES), null);
   arena.awaitRoom();
-  t.is(told, 0);
+  t.is(notifications, 0);
   lease?.release();
-  t.is(told, 1);
+  t.is(notifications, 1);
   arena.lease(64 * KIB)?.release();
-  t.is(told, 1);
+  t.is(notifications, 1);
 });
 
-test('a slot stays as long as anybody holds it', (t) => {
+test('a slot stays allocated until its last reference is released', (t) => {
   const arena = new Arena(0, createArena(64 * KIB));
   const first = arena.lease(64 * KIB);
   const second = first?.retain();
@@ -72,7 +73,7 @@ test('a slot stays as long as anybody holds it', (t) => {
   t.truthy(arena.lease(BLOCK_BYTES));
 });
 
-test('released twice is a crash', (t) => {
+test('a double release throws', (t) => {
   const lease = new Arena(0, createArena(64 * KIB)).lease(BLOCK_BYTES);
   lease?.release();
   t.throws(() => lease?.release(), { message: /twice/ });
@@ -87,7 +88,7 @@ function pair(): { arenas: Arena[]; maps: ArenaMap[]; memories: ReturnType<typeo
   return { arenas, maps, memories, rung };
 }
 
-test('a hold travels to another shard, which lets go of it there, and the owner that waits is woken', (t) => {
+test('releasing a lease on another shard wakes the waiting owner', (t) => {
   const { arenas, maps, rung } = pair();
   const [owner] = arenas as [Arena, Arena];
   const [here, there] = maps as [ArenaMap, ArenaMap];
@@ -98,9 +99,9 @@ test('a hold travels to another shard, which lets go of it there, and the owner 
   t.is(adopted?.bytes.length, 5_000);
   t.true(adopted?.bytes.every((byte) => byte === 42));
   t.is(there.foreignHolds(0), 1);
-  let told = 0;
+  let notifications = 0;
   owner.onRoom = () => {
-    told += 1;
+    notifications += 1;
   };
   t.is(owner.lease(BLOCK_BYTES), null);
   owner.awaitRoom();
@@ -108,11 +109,11 @@ test('a hold travels to another shard, which lets go of it there, and the owner 
   t.is(there.foreignHolds(0), 0);
   t.deepEqual(rung, [0]);
   owner.collect();
-  t.is(told, 1);
+  t.is(notifications, 1);
   t.is(owner.bytesLeased, 0);
 });
 
-test('a descriptor of an arena that was laid anew is worth nothing', (t) => {
+test('a descriptor is invalid after its arena is reset', (t) => {
   const { arenas, maps, memories } = pair();
   const [owner] = arenas as [Arena, Arena];
   const [here, there] = maps as [ArenaMap, ArenaMap];
@@ -121,12 +122,12 @@ test('a descriptor of an arena that was laid anew is worth nothing', (t) => {
   const descriptor = here.describe(lease, lease.bytes, 1);
   resetArena(memories[0] as ReturnType<typeof createArena>);
   t.is(there.adopt(descriptor), null);
-  const anew = new Arena(0, memories[0] as ReturnType<typeof createArena>);
-  t.is(anew.incarnation, owner.incarnation + 1);
-  t.truthy(anew.lease(256 * KIB), 'all of it is free again');
+  const replacement = new Arena(0, memories[0] as ReturnType<typeof createArena>);
+  t.is(replacement.incarnation, owner.incarnation + 1);
+  t.truthy(replacement.lease(256 * KIB), 'all of it is free again');
 });
 
-test('a hold from before an arena was laid anew harms nobody when it is let go of late', (t) => {
+test('releasing a lease from before a reset does not affect new leases', (t) => {
   const { arenas, maps, memories } = pair();
   const [owner] = arenas as [Arena, Arena];
   const [here, there] = maps as [ArenaMap, ArenaMap];
@@ -134,16 +135,16 @@ test('a hold from before an arena was laid anew harms nobody when it is let go o
   if (lease === null) return t.fail();
   const late = there.adopt(here.describe(lease, lease.bytes, 1));
   resetArena(memories[0] as ReturnType<typeof createArena>);
-  const anew = new Arena(0, memories[0] as ReturnType<typeof createArena>);
-  const fresh = anew.lease(BLOCK_BYTES);
+  const replacement = new Arena(0, memories[0] as ReturnType<typeof createArena>);
+  const fresh = replacement.lease(BLOCK_BYTES);
   late?.release();
-  anew.collect();
-  t.is(anew.bytesLeased, BLOCK_BYTES, 'the new holder keeps its slot');
+  replacement.collect();
+  t.is(replacement.bytesLeased, BLOCK_BYTES, 'the new holder keeps its slot');
   fresh?.release();
-  t.is(anew.bytesLeased, 0);
+  t.is(replacement.bytesLeased, 0);
 });
 
-test('what a dead shard held comes back to the owner: adopted, retained, unread in a ring; what others hold stays', (t) => {
+test('the owner reclaims all references of a dead shard and keeps its own', (t) => {
   const { arenas, maps } = pair();
   const [owner] = arenas as [Arena, Arena];
   const [here, there] = maps as [ArenaMap, ArenaMap];
@@ -165,21 +166,21 @@ test('what a dead shard held comes back to the owner: adopted, retained, unread 
   t.is(owner.bytesLeased, 0);
 });
 
-test('what small leases have shared keeps no long one waiting once they are gone', (t) => {
+test('an unused slab does not block a large allocation', (t) => {
   const arena = new Arena(0, createArena(64 * BLOCK_BYTES));
   const before = arena.lease(24 * BLOCK_BYTES);
   const small = arena.lease(100);
   before?.release();
   small?.release();
-  t.is(arena.lease(32 * BLOCK_BYTES), null, 'what they share lies in the middle');
-  let told = 0;
-  arena.onRoom = () => told++;
+  t.is(arena.lease(32 * BLOCK_BYTES), null, 'the slab splits the free space');
+  let notifications = 0;
+  arena.onRoom = () => notifications++;
   arena.awaitRoom();
-  t.is(told, 1);
+  t.is(notifications, 1);
   const long = arena.lease(64 * BLOCK_BYTES);
   t.truthy(long);
   t.is(arena.lease(100), null);
   arena.awaitRoom();
   long?.release();
-  t.is(told, 2);
+  t.is(notifications, 2);
 });

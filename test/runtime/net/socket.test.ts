@@ -1,4 +1,4 @@
-/** How a TCP socket of Node reads, beyond what the common judge of networks sees. */
+/** Behaviour specific to real TCP sockets: the shared read buffer and address formatting. */
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, Socket as NetSocket } from 'node:net';
 import test from 'ava';
@@ -28,7 +28,7 @@ test('reads into the memory it was given, without a buffer of its own', async (t
   t.is(echoed, sent.toString());
 });
 
-test('where a handle cannot be moved, the socket reads in its own way', async (t) => {
+test('falls back to data events if the socket has no handle', async (t) => {
   const heard: string[] = [];
   const raw = new NetSocket();
   raw.pause();
@@ -45,7 +45,7 @@ test('where a handle cannot be moved, the socket reads in its own way', async (t
   t.deepEqual(heard, ['heard', 'destroyed']);
 });
 
-test('places are written so that they can be told from each other', (t) => {
+test('formats IPv4, IPv6 and unknown addresses', (t) => {
   t.is(place('10.0.0.1', 80), '10.0.0.1:80');
   t.is(place('::1', 80), '[::1]:80');
   t.is(place(undefined, undefined), 'unknown');

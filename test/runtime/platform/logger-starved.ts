@@ -1,4 +1,4 @@
-/** A process that has no descriptor left when its log is loaded, by itself and for a line; later it has some again. */
+/** A process that logs once without free file descriptors, and again after freeing them. */
 import { closeSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { createLogger } from '../../../runtime/platform/logger.ts';

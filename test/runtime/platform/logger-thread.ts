@@ -1,4 +1,4 @@
-/** A thread that logs and is gone in the same moment. */
+/** A worker that exits immediately after logging. */
 import { createLogger } from '../../../runtime/platform/logger.ts';
 
 const log = createLogger({ level: 'info', format: 'json', fields: { shard: 1 } });

@@ -1,4 +1,4 @@
-/** A process that logs more than a pipe holds, and goes on. Who touches its standard error makes it answer that it is full. */
+/** A process that logs more than a pipe can hold. Using `process.stderr` first makes the pipe non-blocking. */
 import { createLogger } from '../../../runtime/platform/logger.ts';
 
 process.stderr.write('');

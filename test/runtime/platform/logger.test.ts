@@ -1,4 +1,4 @@
-/** The log: what stands on a line, which levels are heard, and that a thread which exits has lost none. */
+/** The logger's formats and levels, and its behaviour when output fails. */
 import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { closeSync, openSync } from 'node:fs';
@@ -21,7 +21,7 @@ test('writes one JSON object a line, with level, time, shard, fields and message
   t.true(Math.abs(Date.parse(time) - Date.now()) < 60_000);
 });
 
-test('hears its level and those above', (t) => {
+test('logs only at or above the configured level', (t) => {
   for (const [level, heard] of [
     ['debug', 4],
     ['info', 3],
@@ -67,8 +67,8 @@ test('a thread that exits after logging has lost no line', async (t) => {
   t.is(lines[500].error.message, 'last words');
 });
 
-test('a line that cannot be written is lost, and whoever logged it goes on', async (t) => {
-  // Open to read alone: each write fails, as on a full disk.
+test('a failed write drops the line without throwing', async (t) => {
+  // A read-only descriptor makes every write fail.
   const refusing = openSync(new URL(import.meta.url), 'r');
   const child = spawn(process.execPath, [new URL('./logger-process.ts', import.meta.url).pathname], {
     stdio: ['ignore', 'inherit', refusing],
@@ -78,7 +78,7 @@ test('a line that cannot be written is lost, and whoever logged it goes on', asy
   t.is(code, 7);
 });
 
-test('a log that nobody reads holds nobody up for long', async (t) => {
+test('an unread log pipe does not block the process', async (t) => {
   const child = spawn(process.execPath, [new URL('./logger-unread.ts', import.meta.url).pathname], {
     stdio: ['ignore', 'inherit', 'pipe'],
   });
@@ -89,7 +89,7 @@ test('a log that nobody reads holds nobody up for long', async (t) => {
 
 const unlessWindows = process.platform === 'win32' ? test.skip : test;
 
-unlessWindows('without descriptors to load it with the log ends nobody, and says what it can', async (t) => {
+unlessWindows('falls back to plain JSON when pino cannot be loaded', async (t) => {
   const script = new URL('./logger-starved.ts', import.meta.url).pathname;
   const { stderr } = await promisify(execFile)('sh', ['-c', 'ulimit -n 128; exec "$0" "$1"', process.execPath, script]);
   const [starved, well] = stderr

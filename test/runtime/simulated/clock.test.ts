@@ -1,4 +1,4 @@
-/** The clock that is told to go on: its order, its jumps, and a host's view of it that ends with the host. */
+/** The simulated clock: callback order, wall-clock jumps and per-host clocks. */
 
 import test from 'ava';
 import fc from 'fast-check';
@@ -6,7 +6,7 @@ import type { TimerHandle } from '../../../runtime/ports.ts';
 import { HostClock, SimulatedClock } from '../../../runtime/simulated/clock.ts';
 import { AssertionError } from '../../../src/model/assert.ts';
 
-test('runs nothing until it is told to, and then everything that is due at its time', (t) => {
+test('runs callbacks at their due time, only when advanced', (t) => {
   const clock = new SimulatedClock();
   const ran: string[] = [];
   clock.after(10, () => ran.push(`ten at ${clock.monotonic()}`));
@@ -23,7 +23,7 @@ test('runs nothing until it is told to, and then everything that is due at its t
   t.false(clock.step());
 });
 
-test('runs by time, then by order of asking, but for what was cancelled', (t) => {
+test('runs uncancelled timers by deadline, then by scheduling order', (t) => {
   const timer = fc.record({ ms: fc.integer({ min: 0, max: 20 }), cancelled: fc.boolean() });
   fc.assert(
     fc.property(fc.array(timer), (timers) => {
@@ -43,7 +43,7 @@ test('runs by time, then by order of asking, but for what was cancelled', (t) =>
   );
 });
 
-test('waits for a condition, or until the time is over or nothing more comes', (t) => {
+test('advanceUntil stops at the condition, the timeout or an empty queue', (t) => {
   const clock = new SimulatedClock();
   let ready = false;
   clock.after(5, () => {
@@ -56,7 +56,7 @@ test('waits for a condition, or until the time is over or nothing more comes', (
   t.false(clock.advanceUntil(() => false, 1_000));
 });
 
-test('the wall clock jumps and time does not, for the world or for one host', (t) => {
+test('global and per-host wall-clock jumps do not affect monotonic time', (t) => {
   const world = new SimulatedClock();
   const one = new HostClock(world);
   const other = new HostClock(world);
@@ -68,7 +68,7 @@ test('the wall clock jumps and time does not, for the world or for one host', (t
   t.deepEqual([one.now(), other.now(), one.monotonic()], [start - 3_990, start + 1_010, 10]);
 });
 
-test('nothing that a stopped host has asked for happens', (t) => {
+test('a stopped host runs no callbacks', (t) => {
   const world = new SimulatedClock();
   const host = new HostClock(world);
   const ran: string[] = [];
@@ -80,7 +80,7 @@ test('nothing that a stopped host has asked for happens', (t) => {
   t.deepEqual(ran, ['world']);
 });
 
-test('a loop that lets no time pass is found', (t) => {
+test('detects an infinite callback loop', (t) => {
   const clock = new SimulatedClock();
   const again = (): void => clock.soon(again);
   again();

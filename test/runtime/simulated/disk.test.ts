@@ -1,4 +1,4 @@
-/** What the simulated disk leaves behind after a crash, and how it fails when told to. */
+/** The simulated disk's crash semantics and fault injection. */
 import test from 'ava';
 import type { DiskEntry, DiskError, DiskFile, DiskSpace, Done, DoneWith } from '../../../runtime/ports.ts';
 import { SimulatedClock } from '../../../runtime/simulated/clock.ts';
@@ -6,7 +6,7 @@ import { SimulatedDisk, type SimulatedDiskOptions } from '../../../runtime/simul
 import { SeededRandom } from '../../../runtime/simulated/random.ts';
 import { AssertionError } from '../../../src/model/assert.ts';
 
-/** A disk with synchronous calls: the clock goes on until the answer. */
+/** Makes disk calls synchronous by advancing the clock until they complete. */
 class Bench {
   readonly clock = new SimulatedClock();
   disk: SimulatedDisk;
@@ -54,7 +54,7 @@ class Bench {
 const SEEDS = Array.from({ length: 60 }, (_, seed) => seed);
 const fill = (value: number, length: number): Uint8Array => new Uint8Array(length).fill(value);
 
-/** How often each outcome came, over many seeds. */
+/** Counts the outcomes of `run` over all seeds. */
 function outcomes(run: (bench: Bench) => string): Map<string, number> {
   const counts = new Map<string, number>();
   for (const seed of SEEDS) {
@@ -64,7 +64,7 @@ function outcomes(run: (bench: Bench) => string): Map<string, number> {
   return counts;
 }
 
-test('a power cut keeps what was synced, whatever else it does', (t) => {
+test('a power loss keeps synced data and may lose, keep or tear the rest', (t) => {
   const torn = outcomes((bench) => {
     const file = bench.open('a');
     bench.write(file, fill(1, 4_096));
@@ -103,7 +103,7 @@ test('a power cut may leave any sectors of an overwrite', (t) => {
   t.deepEqual([...torn.keys()].sort(), ['1', '12', '2']);
 });
 
-test('a power cut keeps what was written to a durable file, and nothing else for its sake', (t) => {
+test('a durable write survives a power loss without syncing other writes', (t) => {
   const left = outcomes((bench) => {
     const plain = bench.open('a');
     const durable = bench.open('a', true);
@@ -119,7 +119,7 @@ test('a power cut keeps what was written to a durable file, and nothing else for
   t.true((left.get('1 1') ?? 0) > 0, 'or kept');
 });
 
-test('a durable write fails as a sync does: it is seen, and a power cut takes it', (t) => {
+test('a failed durable write is readable but lost on power loss', (t) => {
   const bench = new Bench(1);
   const file = bench.open('a', true);
   bench.syncFolder('.');
@@ -133,7 +133,7 @@ test('a durable write fails as a sync does: it is seen, and a power cut takes it
   t.deepEqual(bench.disk.peek('a'), fill(1, 1_024));
 });
 
-test('a name that was not synced may be gone with a file that was', (t) => {
+test('a synced file may be lost if its folder was not synced', (t) => {
   const found = outcomes((bench) => {
     const file = bench.open('a');
     bench.write(file, fill(1, 10));
@@ -144,7 +144,7 @@ test('a name that was not synced may be gone with a file that was', (t) => {
   t.deepEqual([...found.keys()].sort(), ['', 'a']);
 });
 
-test('a rename that was not synced is there or not, and never half', (t) => {
+test('an unsynced rename is atomic across a power loss', (t) => {
   const found = outcomes((bench) => {
     for (const [path, value] of [
       ['old', 1],
@@ -162,7 +162,7 @@ test('a rename that was not synced is there or not, and never half', (t) => {
   t.deepEqual([...found.keys()].sort(), ['new old: 1', 'old: 2']);
 });
 
-test('a folder that was not synced into its parent may be gone with all that is in it', (t) => {
+test('a folder may be lost if its parent was not synced', (t) => {
   const found = outcomes((bench) => {
     bench.get((done) => bench.disk.makeFolder('f/g', done as Done));
     bench.sync(bench.open('f/g/a'));
@@ -174,7 +174,7 @@ test('a folder that was not synced into its parent may be gone with all that is 
   t.deepEqual([...found.keys()].sort(), ['', 'f']);
 });
 
-test('syncing a folder saves what moved into it from another', (t) => {
+test('syncing a folder persists a rename into it', (t) => {
   for (const seed of SEEDS) {
     const bench = new Bench(seed);
     bench.get((done) => bench.disk.makeFolder('f', done as Done));
@@ -187,7 +187,7 @@ test('syncing a folder saves what moved into it from another', (t) => {
   }
 });
 
-test('a replaced file is the old or the new one, whole, wherever the power goes', (t) => {
+test('replace is atomic at every point of power loss', (t) => {
   const found = new Set<string>();
   for (const seed of SEEDS) {
     const bench = new Bench(seed);
@@ -203,7 +203,7 @@ test('a replaced file is the old or the new one, whole, wherever the power goes'
   t.is(found.size, 2);
 });
 
-test('a crashed process leaves its writes with the system, which a power cut may still take', (t) => {
+test('unsynced writes survive a process crash but may not survive a later power loss', (t) => {
   const found = outcomes((bench) => {
     const file = bench.open('a');
     bench.write(file, fill(1, 1_000));
@@ -216,7 +216,7 @@ test('a crashed process leaves its writes with the system, which a power cut may
   t.deepEqual([...found.keys()].sort(), ['false', 'true']);
 });
 
-test('a write that is under way in a crash may be there in part; its answer never comes', (t) => {
+test('a write interrupted by a crash may be partly applied and never completes', (t) => {
   const lengths = new Set<number>();
   for (const seed of SEEDS) {
     const bench = new Bench(seed);
@@ -229,7 +229,7 @@ test('a write that is under way in a crash may be there in part; its answer neve
   t.true(lengths.has(0) && lengths.size > 10);
 });
 
-test('a sync saves what was written before it was called, not what came meanwhile', (t) => {
+test('a sync only covers writes that completed before it started', (t) => {
   const found = outcomes((bench) => {
     const file = bench.open('a');
     bench.syncFolder('.');
@@ -249,7 +249,7 @@ test('a sync saves what was written before it was called, not what came meanwhil
   t.true(found.has('2') && found.size > 1);
 });
 
-test('after a failed sync the next one succeeds, and what the first was to save is lost all the same', (t) => {
+test('a successful sync does not recover data lost by a failed one', (t) => {
   const bench = new Bench(1);
   const file = bench.open('a');
   bench.syncFolder('.');
@@ -263,7 +263,7 @@ test('after a failed sync the next one succeeds, and what the first was to save 
   t.deepEqual([...bench.disk.peek('a')], [...fill(0, 512), ...fill(2, 512)]);
 });
 
-test('rules choose the calls they spoil: operation, path, how many to skip, how many to hit', (t) => {
+test('fault rules filter by operation, path, count and probability', (t) => {
   const bench = new Bench(1);
   const a = bench.open('a');
   const b = bench.open('b');
@@ -287,7 +287,7 @@ test('rules choose the calls they spoil: operation, path, how many to skip, how 
   t.true(failed > 25 && failed < 75);
 });
 
-test('a flipped bit is one bit, in what is written, read, or at rest', (t) => {
+test('a flip fault changes one bit on write, on read or at rest', (t) => {
   const bits = (bytes: Uint8Array): number =>
     bytes.reduce((sum, byte) => sum + byte.toString(2).replaceAll('0', '').length, 0);
   const bench = new Bench(3);
@@ -309,7 +309,7 @@ test('a flipped bit is one bit, in what is written, read, or at rest', (t) => {
   t.is(bench.disk.peek('a')[500], before ^ 8);
 });
 
-test('a misdirected write is done, and is anywhere but where it should be', (t) => {
+test('a misdirected write reports success but lands elsewhere', (t) => {
   const places = new Set<string>();
   for (const seed of SEEDS) {
     const bench = new Bench(seed);
@@ -326,7 +326,7 @@ test('a misdirected write is done, and is anywhere but where it should be', (t) 
   t.deepEqual([...places].sort(), ['a', 'b']);
 });
 
-test('a full disk takes what it has room for, says so, and takes more when there is room again', (t) => {
+test('a full disk writes partially, reports ENOSPC and recovers when space is freed', (t) => {
   const bench = new Bench(1, { capacityBytes: 10_000 });
   const free = (): number => bench.get<DiskSpace>((done) => bench.disk.space(done)).freeBytes;
   const file = bench.open('a');
@@ -345,7 +345,7 @@ test('a full disk takes what it has room for, says so, and takes more when there
   t.is(free(), 10_000);
 });
 
-test('a file loses its end at rest', (t) => {
+test('injected truncation is durable', (t) => {
   const bench = new Bench(1);
   const file = bench.open('a');
   bench.write(file, fill(1, 1_000));

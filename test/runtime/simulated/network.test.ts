@@ -1,4 +1,4 @@
-/** How connections fail in the simulated internet: cut, healed, slow, reset, and silent because the other host is gone. */
+/** Simulated network faults: partitions, latency, resets and host crashes. */
 import test from 'ava';
 import type { Socket, SocketHandlers } from '../../../runtime/ports.ts';
 import { SimulatedClock } from '../../../runtime/simulated/clock.ts';
@@ -47,7 +47,7 @@ function connect(internet: Internet, clock: SimulatedClock, from: string, to: st
   return answer;
 }
 
-test('a cut holds bytes back, in order, until it is healed', (t) => {
+test('a partition delays data until it heals, preserving order', (t) => {
   const { clock, internet, client, server } = start();
   internet.cut('a', 'b');
   client.say('one');
@@ -63,7 +63,7 @@ test('a cut holds bytes back, in order, until it is healed', (t) => {
   t.deepEqual([client.closing, server.closing], [null, null]);
 });
 
-test('a cut that stays times both sides out that have something to say', (t) => {
+test('a lasting one-way partition times out both senders', (t) => {
   const { clock, internet, client, server } = start();
   internet.cut('a', 'b');
   client.say('one');
@@ -72,7 +72,7 @@ test('a cut that stays times both sides out that have something to say', (t) => 
   t.deepEqual([client.closing, server.closing], ['timed out', 'timed out']);
 });
 
-test('a slow way is slow, in order, one way', (t) => {
+test('added latency affects one direction and preserves order', (t) => {
   const { clock, internet, client, server } = start();
   internet.slow('a', 'b', 100);
   client.say('one');
@@ -92,7 +92,7 @@ test('a reset closes both sides', (t) => {
   t.deepEqual([client.closing, server.closing], ['connection reset', 'connection reset']);
 });
 
-test('the other end of a crashed host stays half-open until it speaks, then it times out', (t) => {
+test('the peer of a crashed host stays half-open until a write times out', (t) => {
   const { clock, internet, client, server } = start();
   internet.crash('b');
   clock.advance(60_000);
@@ -103,7 +103,7 @@ test('the other end of a crashed host stays half-open until it speaks, then it t
   t.is(server.closing, null, 'a crashed host hears nothing');
 });
 
-test('a host that is back answers what came for its former life with a reset', (t) => {
+test('a restarted host resets its old connections', (t) => {
   const { clock, internet, client } = start();
   internet.crash('b');
   internet.host('b');
@@ -112,7 +112,7 @@ test('a host that is back answers what came for its former life with a reset', (
   t.is(client.closing, 'connection reset');
 });
 
-test('connecting to a host that is down or cut off times out, to one without listener is refused', (t) => {
+test('connect times out for an unreachable host and is refused without a listener', (t) => {
   const { clock, internet } = start();
   t.is(connect(internet, clock, 'a', 'b'), null);
   internet.cut('b', 'a');
@@ -124,7 +124,7 @@ test('connecting to a host that is down or cut off times out, to one without lis
   t.regex(String(connect(internet, clock, 'a', 'b')), /^ECONNREFUSED/);
 });
 
-test('nothing that a crashed host has asked for is answered', (t) => {
+test('a crashed host receives no callbacks', (t) => {
   const { clock, internet, client, server } = start();
   internet.host('a').connect('b', 80, new End(), () => t.fail('connected after the crash'));
   client.socket?.write([Buffer.from('x')], () => t.fail('written after the crash'));
@@ -154,7 +154,7 @@ test('a listener on loopback is reached from its own host alone', (t) => {
   t.regex(String(errors[1]), /^ECONNREFUSED/);
 });
 
-test('segments are cut anywhere', (t) => {
+test('writes are split into segments of random size', (t) => {
   const { clock, client, server } = start(4);
   const sizes: number[] = [];
   server.data = (chunk) => sizes.push(chunk.length);

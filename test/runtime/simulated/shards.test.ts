@@ -1,4 +1,4 @@
-/** Actors on the simulated world: the kernel with its shards in one thread, on a seeded clock and disk. */
+/** Runs the actor kernel on the simulated clock and disk. */
 import test from 'ava';
 import type { Address, Context, Message, Tree } from '../../../runtime/actor.ts';
 import { deadLetters } from '../../../runtime/dead-letters.ts';
@@ -12,7 +12,7 @@ interface Note extends Message {
   readonly at: number;
 }
 
-/** Writes a byte a message to its file and answers once it is durable. */
+/** Appends one byte per request and replies when it is durable. */
 class Writer {
   readonly #context: Context;
   #file: DiskFile | null = null;
@@ -111,7 +111,7 @@ function run(seed: number, kill: boolean): { acked: number[]; downs: number; byt
   return { acked, downs, bytes: world.disk('node').peek('log'), trace: lines.join('\n') };
 }
 
-test('a system of actors runs on it, and the same way for the same seed', (t) => {
+test('an actor system runs identically for the same seed', (t) => {
   const first = run(5, true);
   t.true(first.acked.length > 100);
   t.true(first.trace.length > 1_000);
@@ -121,7 +121,7 @@ test('a system of actors runs on it, and the same way for the same seed', (t) =>
   t.not(run(6, true).trace, first.trace);
 });
 
-test('a shard whose thread ends is replaced, and what was acknowledged is on the disk', (t) => {
+test('acknowledged writes survive the replacement of a shard', (t) => {
   t.is(run(5, false).downs, 0);
   const { acked, downs, bytes } = run(5, true);
   t.is(downs, 1);

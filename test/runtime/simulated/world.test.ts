@@ -1,4 +1,4 @@
-/** That a seed is the whole world: equal seeds, equal traces; another seed, another trace; and what a crash takes along. */
+/** Determinism of the simulated environment, and the scope of host and thread crashes. */
 
 import test from 'ava';
 import fc from 'fast-check';
@@ -7,7 +7,7 @@ import { SimulatedPool } from '../../../runtime/simulated/pool.ts';
 import { SeededRandom } from '../../../runtime/simulated/random.ts';
 import { World } from '../../../runtime/simulated/world.ts';
 
-/** Writes and syncs for ever, a next one when the last was answered. */
+/** Writes and syncs in an endless loop. */
 function keepWriting({ disk, random, clock }: Ports, path: string): void {
   disk.open(path, { mode: 'write' }, (_error, file) => {
     if (file === undefined) return;
@@ -20,7 +20,7 @@ function keepWriting({ disk, random, clock }: Ports, path: string): void {
   });
 }
 
-/** Talks to itself over the network for ever. */
+/** Sends data to a local echo server in an endless loop. */
 function keepTalking({ network, random, clock }: Ports): void {
   const echo: SocketHandlers = { data() {}, closed() {} };
   network.listen(
@@ -55,7 +55,7 @@ function traceOf(seed: number): string {
   return lines.join('\n');
 }
 
-test('equal seeds give equal traces, other seeds others', (t) => {
+test('equal seeds give equal traces and different seeds give different ones', (t) => {
   const first = traceOf(7);
   t.true(first.split('\n').length > 200);
   t.true(first.includes(' EIO'));
@@ -64,37 +64,37 @@ test('equal seeds give equal traces, other seeds others', (t) => {
   t.not(traceOf(8), first);
 });
 
-test('a crash takes timers, calls and connections of its host along, and leaves the others theirs', (t) => {
+test('a crash cancels the callbacks of its own host only', (t) => {
   const world = new World({ seed: 1, jobs: { none: () => null } });
   const [crashing, staying] = [world.ports('a'), world.ports('b')];
-  const heard: string[] = [];
+  const events: string[] = [];
   for (const [name, ports] of [
     ['a', crashing],
     ['b', staying],
   ] as const) {
-    ports.clock.after(5, () => heard.push(`${name} timer`));
-    ports.disk.open('f', { mode: 'write' }, () => heard.push(`${name} disk`));
+    ports.clock.after(5, () => events.push(`${name} timer`));
+    ports.disk.open('f', { mode: 'write' }, () => events.push(`${name} disk`));
     ports.network.listen(
       { host: 'localhost', port: 1, shared: false },
       () => ({ data() {}, closed() {} }),
-      () => heard.push(`${name} network`),
+      () => events.push(`${name} network`),
     );
-    ports.pool.run('none', null, () => heard.push(`${name} pool`));
+    ports.pool.run('none', null, () => events.push(`${name} pool`));
   }
   world.crash('a', 'process');
   world.clock.advance(100);
-  t.deepEqual(heard.toSorted(), ['b disk', 'b network', 'b pool', 'b timer']);
+  t.deepEqual(events.toSorted(), ['b disk', 'b network', 'b pool', 'b timer']);
 });
 
-test('a thread that ends leaves its host, its disk and the other threads as they are', (t) => {
+test('killing a thread does not affect its host, disk or sibling threads', (t) => {
   const world = new World({ seed: 1, jobs: { none: () => null } });
   const [ending, staying] = [world.ports('a'), world.ports('a')];
-  const heard: string[] = [];
-  const remote: SocketHandlers = { data() {}, closed: (reason) => heard.push(`other side: ${reason}`) };
+  const events: string[] = [];
+  const remote: SocketHandlers = { data() {}, closed: (reason) => events.push(`other side: ${reason}`) };
   const listen = { host: '0.0.0.0', port: 1, shared: false };
   ending.network.listen(
     listen,
-    () => ({ data() {}, closed: () => heard.push('ended: closed') }),
+    () => ({ data() {}, closed: () => events.push('ended: closed') }),
     () => {},
   );
   world.clock.advance(1);
@@ -104,22 +104,22 @@ test('a thread that ends leaves its host, its disk and the other threads as they
     ['ended', ending],
     ['stayed', staying],
   ] as const) {
-    ports.clock.after(5, () => heard.push(`${name}: timer`));
-    ports.disk.open(name, { mode: 'write' }, () => heard.push(`${name}: disk`));
-    ports.pool.run('none', null, () => heard.push(`${name}: pool`));
+    ports.clock.after(5, () => events.push(`${name}: timer`));
+    ports.disk.open(name, { mode: 'write' }, () => events.push(`${name}: disk`));
+    ports.pool.run('none', null, () => events.push(`${name}: pool`));
   }
   ending.end();
   ending.whenQuiet(() =>
-    heard.push(`ended: quiet, and the file is ${world.disk('a').peek('ended') ? 'there' : 'not there'}`),
+    events.push(`ended: quiet, and the file is ${world.disk('a').peek('ended') ? 'there' : 'not there'}`),
   );
-  t.deepEqual(heard, [], 'its call of the disk is under way');
+  t.deepEqual(events, [], 'its disk operation is still pending');
   staying.network.listen(
     listen,
     () => ({ data() {}, closed() {} }),
-    (error) => heard.push(`port free: ${error}`),
+    (error) => events.push(`port free: ${error}`),
   );
   world.clock.advance(100);
-  t.deepEqual(heard.toSorted(), [
+  t.deepEqual(events.toSorted(), [
     'ended: quiet, and the file is there',
     'other side: connection reset',
     'port free: null',
@@ -127,10 +127,10 @@ test('a thread that ends leaves its host, its disk and the other threads as they
     'stayed: pool',
     'stayed: timer',
   ]);
-  t.deepEqual([...world.disk('a').peek('ended')], [], 'what was asked of the disk has happened');
+  t.deepEqual([...world.disk('a').peek('ended')], [], 'the pending disk operation took effect');
 });
 
-test('seeded numbers are the same for ever', (t) => {
+test('the seeded sequence is stable', (t) => {
   const random = new SeededRandom(42);
   const drawn = [random.uint32(), random.below(1_000), random.fork().below(1_000), ...random.bytes(2)];
   t.deepEqual(drawn, [145_076_852, 755, 707, 40, 45]);
@@ -138,7 +138,7 @@ test('seeded numbers are the same for ever', (t) => {
   t.notDeepEqual([...new SeededRandom(1).bytes(8)], [...new SeededRandom(2 ** 32 + 1).bytes(8)]);
 });
 
-test('a fork is a stream of its own: what one draws does not move the other', (t) => {
+test('a forked generator is independent of its parent', (t) => {
   fc.assert(
     fc.property(fc.nat(), fc.nat(50), (seed, draws) => {
       const [quiet, busy] = [new SeededRandom(seed), new SeededRandom(seed)];
@@ -149,7 +149,7 @@ test('a fork is a stream of its own: what one draws does not move the other', (t
   );
 });
 
-test('simulated jobs get copies, and answer what they return or throw', (t) => {
+test('simulated jobs return cloned results or their error', (t) => {
   const world = new World({ seed: 1 });
   const seen: number[][] = [];
   const pool = new SimulatedPool({
@@ -165,15 +165,15 @@ test('simulated jobs get copies, and answer what they return or throw', (t) => {
       },
     },
   });
-  const answers: unknown[] = [];
+  const results: unknown[] = [];
   const mine = [1, 2];
-  pool.run('keep', mine, (error, result) => answers.push([error, result]));
-  pool.run('fail', null, (error) => answers.push(error));
-  pool.run('__proto__', null, (error) => answers.push(error));
-  t.deepEqual(answers, []);
+  pool.run('keep', mine, (error, result) => results.push([error, result]));
+  pool.run('fail', null, (error) => results.push(error));
+  pool.run('__proto__', null, (error) => results.push(error));
+  t.deepEqual(results, []);
   world.clock.advance(100);
-  t.is(answers.length, 3);
-  t.deepEqual(answers.find(Array.isArray), [null, [1, 2]]);
-  t.true(answers.includes('no reason') && answers.includes('no job is named __proto__'));
-  t.not((answers.find(Array.isArray) as unknown[])[1], seen[0]);
+  t.is(results.length, 3);
+  t.deepEqual(results.find(Array.isArray), [null, [1, 2]]);
+  t.true(results.includes('no reason') && results.includes('no job is named __proto__'));
+  t.not((results.find(Array.isArray) as unknown[])[1], seen[0]);
 });

@@ -1,4 +1,4 @@
-/** A tree with nothing to do. */
+/** A supervision tree whose actors stay idle. */
 import { deadLetters } from '../../../runtime/dead-letters.ts';
 import type { Composition } from '../../../runtime/threads/shard-host.ts';
 

@@ -1,4 +1,4 @@
-/** A process that has no descriptor left when it wants its first job done, nor when it wants the first thread of a second pool. */
+/** A process that runs out of file descriptors, first while loading piscina and then while starting a pool thread. */
 import { closeSync } from 'node:fs';
 import { ThreadPool } from '../../../runtime/threads/pool.ts';
 import { takeDescriptors } from '../descriptors.ts';

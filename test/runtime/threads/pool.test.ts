@@ -1,4 +1,4 @@
-/** The pool of threads for heavy jobs: that it runs them elsewhere, says what went wrong, and survives a thread's death. */
+/** The real job pool: worker threads, error reporting and recovery. */
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
 import test from 'ava';
@@ -25,7 +25,7 @@ function run(threads: ThreadPool, job: string, argument: unknown): Promise<{ err
   });
 }
 
-test('runs a job in a thread of its own, with copies of values and shared memory as it is', async (t) => {
+test('runs jobs in a worker thread with access to shared memory', async (t) => {
   const threads = pool();
   t.deepEqual(await run(threads, 'sum', [1, 2, 3]), { error: null, result: 6 });
   const shared = new Uint8Array(new SharedArrayBuffer(4));
@@ -36,7 +36,7 @@ test('runs a job in a thread of its own, with copies of values and shared memory
   await new Promise<void>((resolve) => threads.close(resolve));
 });
 
-test('answers a throwing job, an unknown one and one that its module lacks with what went wrong', async (t) => {
+test('reports errors for throwing, unknown and unexported jobs', async (t) => {
   const threads = pool();
   t.is((await run(threads, 'fail', 'no reason')).error, 'no reason');
   t.is((await run(threads, 'other', null)).error, 'no job is named other');
@@ -45,7 +45,7 @@ test('answers a throwing job, an unknown one and one that its module lacks with 
   await new Promise<void>((resolve) => threads.close(resolve));
 });
 
-test('a job whose thread dies is answered, and the next one gets a new thread', async (t) => {
+test('a job fails if its thread dies, and the next job gets a new thread', async (t) => {
   const threads = pool();
   t.not((await run(threads, 'exit', null)).error, null);
   t.deepEqual(await run(threads, 'sum', [4]), { error: null, result: 4 });
@@ -54,7 +54,7 @@ test('a job whose thread dies is answered, and the next one gets a new thread', 
 
 const unlessWindows = process.platform === 'win32' ? test.skip : test;
 
-unlessWindows('without descriptors for a thread a job is answered, and the next one is done', async (t) => {
+unlessWindows('a job fails without file descriptors, and the pool then recovers', async (t) => {
   const script = new URL('./pool-process.ts', import.meta.url).pathname;
   const { stdout } = await promisify(execFile)('sh', ['-c', 'ulimit -n 128; exec "$0" "$1"', process.execPath, script]);
   const [first, second, third, fourth] = JSON.parse(stdout) as (string | null)[];
@@ -64,7 +64,7 @@ unlessWindows('without descriptors for a thread a job is answered, and the next 
   t.is(fourth, null);
 });
 
-test('refuses more jobs than may wait', async (t) => {
+test('rejects jobs when the queue is full', async (t) => {
   const threads = pool(2);
   const answers = await Promise.all(Array.from({ length: 8 }, () => run(threads, 'sum', [1])));
   t.true(answers.some(({ error }) => error !== null));
@@ -72,7 +72,7 @@ test('refuses more jobs than may wait', async (t) => {
   await new Promise<void>((resolve) => threads.close(resolve));
 });
 
-test('jobs under way when the pool closes are answered, and later ones are refused', async (t) => {
+test('closing the pool fails running and later jobs', async (t) => {
   const threads = pool();
   const under = run(threads, 'sum', [1]);
   await new Promise<void>((resolve) => threads.close(resolve));

@@ -1,6 +1,6 @@
 /**
- * Actors for tests of shards as threads: pingers on every shard talk to counters on every shard, inline and by lease, and
- * a saboteur on the last shard (of three: on the last two) kills its thread in the way it is told, when it is told.
+ * Actors for the worker thread tests. Pingers exchange inline and leased messages with counters on every shard. A
+ * saboteur on the last shard (the last two, if there are three) makes its thread fail on request.
  */
 import type { Actor, Address, Context, Message, Tree } from '../../../runtime/actor.ts';
 import { deadLetters } from '../../../runtime/dead-letters.ts';
@@ -10,9 +10,9 @@ import type { Compose, Composition } from '../../../runtime/threads/shard-host.t
 export type Sabotage = 'exit' | 'uncaught' | 'memory' | 'escalate' | 'crash' | 'hang' | 'stop' | 'none';
 export interface TestInit {
   readonly sabotage: Sabotage;
-  /** Word 0: sabotages so far. Then one for each shard: those that are ordered of it. Shared by all shards and their replacements. */
+  /** Word 0 counts the failures injected so far. Word `1 + shard` counts those still requested of that shard. */
   readonly words: SharedArrayBuffer;
-  /** One word for each shard: how many arenas it reaches through the memories that it borrowed. */
+  /** For each shard, the number of arenas it can access through its borrowed WebAssembly memories. */
   readonly reached: SharedArrayBuffer;
 }
 
@@ -125,7 +125,7 @@ function sabotage(context: Context, { sabotage, words }: TestInit): Actor {
           throw new Error('sabotage');
         });
       if (sabotage === 'escalate' || sabotage === 'crash') throw new Error('sabotage');
-      // It never ends by itself, as a loop that lost its bound.
+      // Blocks forever, like an infinite loop.
       if (sabotage === 'hang') Atomics.wait(counts, 0, Atomics.load(counts, 0));
       const hoard: number[][] = [];
       while (sabotage === 'memory') hoard.push(new Array(100_000).fill(hoard.length));
@@ -133,7 +133,7 @@ function sabotage(context: Context, { sabotage, words }: TestInit): Actor {
   };
 }
 
-/** Has business with the last shard, whose own one dies of the stop. */
+/** Waits during shutdown for its peer on the last shard, which kills its thread when drained. */
 function mourner(context: Context): Actor {
   const last = context.shards - 1;
   if (context.shard !== last) context.watch({ node: context.node, name: `mourner/${last}`, incarnation: 0 });
@@ -145,7 +145,7 @@ function mourner(context: Context): Actor {
   };
 }
 
-/** Leaves a mark at the end of each arena, where nobody leases anything, and looks for it in the memory of the same. */
+/** Writes a marker at the unused end of each arena, and counts those visible through the borrowed memories. */
 function reachedBy({ shard, arenas, borrow }: Parameters<Compose>[1]): number {
   const memories = borrow();
   return arenas.filter(({ pages }, arena) => {

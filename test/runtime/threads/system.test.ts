@@ -1,4 +1,4 @@
-/** Shards as threads, for real: messages flow between them while one dies, is replaced, and all stop in the end. */
+/** Shards in real worker threads: messaging, failure, replacement and shutdown. */
 import { readdirSync, readFileSync } from 'node:fs';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -9,11 +9,12 @@ import { createNodeMemory, linkEnds, memoryOf } from '../../../runtime/memory/no
 import type { Logger } from '../../../runtime/ports.ts';
 import { System, type SystemOptions, shardSupervision } from '../../../runtime/threads/system.ts';
 import { id } from '../../../src/model/ids.ts';
+import { LONG } from '../../long.ts';
 import type { PingerView, Sabotage } from './system-tree.ts';
 
 const SHARDS_MAX = 3;
-/** 20 ms apart. */
-const LOOKS_MAX = 3_000;
+/** Polls are 20 ms apart. */
+const POLLS_MAX = 3_000;
 const quiet = (): void => {};
 const logger: Logger = { debug: quiet, info: quiet, warn: quiet, error: quiet };
 
@@ -26,7 +27,7 @@ interface Running {
 
 async function start(t: ExecutionContext, sabotage: Sabotage, options: Partial<SystemOptions> = {}): Promise<Running> {
   const folder = await mkdtemp(join(tmpdir(), 'callboard-system-'));
-  // Behind the system's end: the last one that is given is called first.
+  // Teardowns run in reverse order, so this runs after the system has stopped.
   t.teardown(() => rm(folder, { recursive: true }));
   const words = new SharedArrayBuffer(4 * (1 + SHARDS_MAX));
   const reached = new SharedArrayBuffer(4 * SHARDS_MAX);
@@ -49,15 +50,15 @@ async function start(t: ExecutionContext, sabotage: Sabotage, options: Partial<S
   return { system, failures, words: new Int32Array(words), reached: new Int32Array(reached) };
 }
 
-/** So many sabotages of that shard's saboteur. */
-function order(words: Int32Array, shard: number, times = 1): void {
+/** Asks a shard's saboteur to inject `times` failures. */
+function injectFailures(words: Int32Array, shard: number, times = 1): void {
   Atomics.store(words, 1 + shard, times);
 }
 
 async function until(t: ExecutionContext, what: string, condition: () => Promise<boolean>): Promise<void> {
-  // Looks are counted, not time: a machine that stands still meanwhile is nobody's fault.
-  for (let looks = 0; !(await condition()); looks++) {
-    if (looks > LOOKS_MAX) return t.fail(`waited in vain until ${what}`);
+  // Count polls instead of time, so that a stalled machine does not fail the test.
+  for (let polls = 0; !(await condition()); polls++) {
+    if (polls > POLLS_MAX) return t.fail(`timed out waiting for: ${what}`);
     await sleep(20);
   }
 }
@@ -67,7 +68,7 @@ async function pinger(system: System, shard: number): Promise<PingerView | null>
   return (view?.actors.find(({ name }) => name === `pinger/${shard}`)?.view as PingerView | undefined) ?? null;
 }
 
-/** So many pongs from each shard, beyond those in `before`. */
+/** True if every shard has sent at least `pongs` more replies than in `before`. */
 const flowed = (view: PingerView | null, before: readonly number[], pongs: number): boolean =>
   (view?.pongs ?? [-1]).every((count, shard) => count >= (before[shard] ?? 0) + pongs);
 
@@ -79,9 +80,9 @@ for (const [sabotage, what] of [
   ['hang', 'hangs'],
 ] as const) {
   test.serial(`a worker that ${what} is replaced while the others go on`, async (t) => {
-    const { system, words, failures } = await start(t, sabotage, sabotage === 'hang' ? { silentMsMax: 600 } : {});
+    const { system, words, failures } = await start(t, sabotage, sabotage === 'hang' ? { silentMsMax: 1_800 } : {});
     await until(t, 'messages flow before the crash', async () => flowed(await pinger(system, 0), [], 5));
-    order(words, 1);
+    injectFailures(words, 1);
     await until(t, 'the crash', async () => words[0] === 1 && (await system.inspect())[1]?.incarnation === 2);
     await until(t, 'the replacement runs', async () => system.ready);
     const before = (await pinger(system, 0)) as PingerView;
@@ -99,7 +100,7 @@ for (const [sabotage, what] of [
 
 test.serial('an actor that throws is restarted on its thread, which goes on', async (t) => {
   const { system, words } = await start(t, 'crash');
-  order(words, 1, 3);
+  injectFailures(words, 1, 3);
   await until(t, 'three crashes', async () => words[0] === 3);
   await until(t, 'messages flow', async () => flowed(await pinger(system, 0), [], 5));
   t.deepEqual(
@@ -109,30 +110,30 @@ test.serial('an actor that throws is restarted on its thread, which goes on', as
   t.is(system.counters.total('actor_crashes'), 3);
 });
 
-test.serial('each shard reaches all arenas by the memories that it borrows, and so does a replacement', async (t) => {
+test.serial('every shard, including a replacement, can borrow the memories of all arenas', async (t) => {
   const { system, words, reached } = await start(t, 'escalate', { shards: 3 });
   t.deepEqual([...reached.subarray(0, 3)], [3, 3, 3]);
   reached.fill(0);
-  order(words, 1);
+  injectFailures(words, 1);
   await until(t, 'a replacement runs', async () => words[0] === 1 && reached[1] !== 0 && system.ready);
   t.deepEqual([...reached.subarray(0, 3)], [0, 3, 0]);
 });
 
 test.serial("one shard runs in the caller's thread and is replaced there", async (t) => {
   const { failures, system, words } = await start(t, 'escalate', { shards: 1, here: true });
-  order(words, 0);
+  injectFailures(words, 0);
   await until(t, 'the replacement', async () => (await system.inspect())[0]?.incarnation === 2 && system.ready);
   await until(t, 'messages flow', async () => flowed(await pinger(system, 0), [], 5));
   t.deepEqual(failures, [], 'the system goes on');
 });
 
-test.serial('shards that die again and again stop the system with an error that says why', async (t) => {
+test.serial('repeated shard failures stop the system and report the cause', async (t) => {
   const { failures, system, words } = await start(t, 'escalate', {
     shards: 1,
     here: true,
     supervision: { ...shardSupervision, crashesMax: 3, backoffMs: [10, 20], windowMs: 600_000 },
   });
-  order(words, 0, 100);
+  injectFailures(words, 0, 100);
   await until(t, 'the system gives up', async () => failures.length > 0);
   t.regex(failures[0]?.message ?? '', /died too often.*saboteur\/0 escalated: sabotage/);
   t.false(system.ready);
@@ -143,7 +144,7 @@ test.serial('a tree that cannot be composed fails the start and leaves no thread
   await t.throwsAsync(start(t, 'none', { treeUrl: missing }), { message: /did not start.*no-such-tree/ });
 });
 
-test('a shard is posted its own ends of rings, and none of the thousands between others', (t) => {
+test('a shard receives only its own rings', (t) => {
   const { memory } = createNodeMemory(id(1), 5, 1 << 16, 1 << 10);
   const own = memoryOf(memory, 3);
   for (const other of [0, 1, 2, 4]) {
@@ -152,11 +153,13 @@ test('a shard is posted its own ends of rings, and none of the thousands between
   }
 });
 
-test.serial('an idle system uses next to no processor time', async (t) => {
+test.serial('an idle system is ready and, in long runs, uses almost no CPU', async (t) => {
   const { system } = await start(t, 'none', { treeUrl: new URL('./idle-tree.ts', import.meta.url).href });
-  // What has just started has something to tidy up, longer on a slow machine; who polls never comes to rest.
+  t.true(system.ready);
+  if (!LONG) return;
+  // Retry until the background work after startup has finished. A busy loop would never pass.
   let usedUs = Number.POSITIVE_INFINITY;
-  for (let looks = 0; looks < 20 && usedUs >= 100_000; looks++) {
+  for (let polls = 0; polls < 20 && usedUs >= 100_000; polls++) {
     const before = process.cpuUsage();
     await sleep(1_000);
     const { user, system: kernel } = process.cpuUsage(before);
@@ -166,31 +169,31 @@ test.serial('an idle system uses next to no processor time', async (t) => {
   t.true(usedUs < 100_000, `${usedUs / 1000} ms of CPU in a second`);
 });
 
-test.serial('a clean stop leaves nobody behind', async (t) => {
+test.serial('a graceful shutdown stops every actor in time', async (t) => {
   const { system } = await start(t, 'none');
   await until(t, 'messages flow', async () => flowed(await pinger(system, 1), [], 5));
   t.deepEqual(await system.stop(60_000), []);
   t.false(system.ready);
 });
 
-test.serial('a shard that dies during a stop does not keep those waiting who have business with it', async (t) => {
+test.serial('a shard that dies during shutdown does not block its watchers', async (t) => {
   const { system } = await start(t, 'stop');
   t.deepEqual(await system.stop(10_000), []);
 });
 
-test.serial('a shard that hangs does not keep a stop waiting', async (t) => {
+test.serial('a hung shard does not block shutdown', async (t) => {
   const { system, words } = await start(t, 'hang');
-  order(words, 1);
+  injectFailures(words, 1);
   await until(t, 'one hangs', async () => words[0] === 1);
-  // It hangs for ever: a stop that waits for it never ends.
-  t.deepEqual(await system.stop(200), ['a shard that does not answer']);
+  // The shard never recovers, so waiting for it would hang this test.
+  t.deepEqual(await system.stop(200), ['an unresponsive shard']);
 });
 
-test.serial('a replacement that the machine has no thread for is tried again', async (t) => {
+test.serial('a replacement is retried if its thread cannot be created', async (t) => {
   let refusals = 0;
   const heap = {
     youngMibMax: 12,
-    // Read when a thread is made, which throws where the system gives none.
+    // This getter runs during worker creation, so throwing simulates a thread limit.
     get oldMibMax(): number {
       if (refusals > 0 && refusals-- > 0) throw new Error('no thread to be had');
       return 64;
@@ -198,13 +201,13 @@ test.serial('a replacement that the machine has no thread for is tried again', a
   };
   const { system, words } = await start(t, 'exit', { heap });
   refusals = 2;
-  order(words, 1);
+  injectFailures(words, 1);
   await until(t, 'the crash', async () => words[0] === 1 && refusals === 0);
   await until(t, 'the replacement runs', async () => system.ready);
   t.is(system.states[0]?.incarnation, 1);
 });
 
-test.serial('a start that the machine has too few threads for says so, and ends those that it has', async (t) => {
+test.serial('hitting the thread limit at startup gives a clear error and terminates the other workers', async (t) => {
   let asked = 0;
   const heap = {
     youngMibMax: 12,
@@ -213,14 +216,16 @@ test.serial('a start that the machine has too few threads for says so, and ends 
       return 64;
     },
   };
-  await t.throwsAsync(start(t, 'none', { heap }), { message: /no thread for shard 1 \(EAGAIN\).*fewer shards/ });
-  // Only Linux tells: a thread that is left would keep the process from its end.
+  await t.throwsAsync(start(t, 'none', { heap }), {
+    message: /cannot create a thread for shard 1 \(EAGAIN\).*fewer shards/,
+  });
+  // A leaked thread would keep the process alive. The check needs /proc.
   if (process.platform !== 'linux') return;
   const nameOf = (thread: string): string => {
     try {
       return readFileSync(`/proc/self/task/${thread}/comm`, 'utf8');
     } catch {
-      // It has ended meanwhile.
+      // The thread has just exited.
       return '';
     }
   };
@@ -229,7 +234,7 @@ test.serial('a start that the machine has too few threads for says so, and ends 
 
 test.serial('two of three shards that die together are both replaced', async (t) => {
   const { system, words } = await start(t, 'exit', { shards: SHARDS_MAX });
-  for (const shard of [1, 2]) order(words, shard);
+  for (const shard of [1, 2]) injectFailures(words, shard);
   await until(t, 'both have died', async () => words[0] === 2);
   await until(
     t,

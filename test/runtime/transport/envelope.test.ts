@@ -1,4 +1,4 @@
-/** Messages as bytes: what goes in comes out, bytes untouched, and leases change hands exactly once. */
+/** Message serialization: round trips and the transfer of leases. */
 import test from 'ava';
 import fc from 'fast-check';
 import type { Address, Message } from '../../../runtime/actor.ts';
@@ -31,7 +31,7 @@ function carry(from: ArenaMap, to: ArenaMap, message: Message, kind = 0): Return
   return readEnvelope(record, 16, length, to);
 }
 
-test('fields, names and incarnations come out as they went in', (t) => {
+test('fields and addresses round-trip', (t) => {
   const { here, there } = world();
   const fields = fc.dictionary(
     fc.string().filter((key) => !['type', 'bytes', 'lease', '__proto__'].includes(key)),
@@ -62,7 +62,7 @@ test('bytes without a lease travel inside the record', (t) => {
   t.is(got.message?.lease, undefined);
 });
 
-test('the bytes of a lease stay where they are, and the hold moves to the receiver', (t) => {
+test('leased bytes pass to the receiver without a copy', (t) => {
   const { arena, here, there } = world();
   const lease = arena.lease(100_000);
   if (lease === null) return t.fail();
@@ -76,7 +76,7 @@ test('the bytes of a lease stay where they are, and the hold moves to the receiv
   t.is(arena.bytesLeased, 0);
 });
 
-test('fields longer than a ring takes travel through the arena, alone or beside bytes, and leave nothing behind', (t) => {
+test('large fields go through the arena without leaking, with or without a body', (t) => {
   const { arena, here, there } = world();
   const list = Array.from({ length: 20_000 }, (_, index) => `place ${index}`);
   const alone = carry(here, there, { type: 'answer', list } as Message);
@@ -92,7 +92,7 @@ test('fields longer than a ring takes travel through the arena, alone or beside 
   t.is(arena.bytesLeased, 0);
 });
 
-test('long fields that find no memory are refused, and nothing is taken', (t) => {
+test('large fields are rejected without leaking when the arena is full', (t) => {
   const { arena, here } = world();
   const all = arena.lease(MIB);
   const writer = new EnvelopeWriter(here, 1);
@@ -100,12 +100,12 @@ test('long fields that find no memory are refused, and nothing is taken', (t) =>
   t.is(writer.prepare(0, target, sender, { type: 'answer', list } as Message), -1);
   all?.release();
   t.true(writer.prepare(0, target, sender, { type: 'answer', list } as Message) > 0);
-  // The ring was full: the next message begins anew.
+  // Skip `write`, as the link does when the ring is full.
   writer.prepare(0, target, sender, { type: 'short' });
   t.is(arena.bytesLeased, 0);
 });
 
-test('the memory that a long value needed is not kept for the next one', (t) => {
+test('the encoder frees its buffer after a large value', (t) => {
   const long = fieldsCodec.encode('x'.repeat(MIB));
   const short = fieldsCodec.encode('x');
   t.true(long.buffer.byteLength > MIB);

@@ -1,4 +1,4 @@
-/** The writer's thread of the ring's interleaving test: records of random sizes whose content says which one it is. */
+/** The writer thread of the ring test. Writes numbered records of random size. */
 import { parentPort, workerData } from 'node:worker_threads';
 import { Doorbell } from '../../../runtime/transport/doorbell.ts';
 import { RingWriter } from '../../../runtime/transport/ring.ts';
@@ -9,7 +9,7 @@ export interface WriterData {
   readonly records: number;
   readonly seed: number;
   readonly bytesMax: number;
-  /** One pause in so many records. */
+  /** The number of records between pauses. */
   readonly pauseEvery: number;
 }
 
@@ -35,7 +35,7 @@ function write(data: WriterData): void {
     while (index < data.records) {
       const at = writer.claim(size);
       if (at < 0) {
-        // Full: sleep until the reader says that there is room. A lost bell hangs here and the test times out.
+        // Sleep until the reader frees space. A lost wake-up makes the test time out.
         ownBell.arm(pump);
         if (writer.waits) return;
         ownBell.disarm();

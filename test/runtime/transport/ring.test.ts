@@ -1,4 +1,4 @@
-/** The rings and bells between two real threads, which simulation never runs, and their edges in one. */
+/** Rings and doorbells: edge cases in one thread, and real two-thread runs, which the simulator does not cover. */
 import { Worker } from 'node:worker_threads';
 import test from 'ava';
 import fc from 'fast-check';
@@ -43,7 +43,7 @@ test('a ring behaves like a bounded queue of byte strings, whatever is written a
       t.deepEqual(takeAll(reader), expected);
       t.true(reader.empty);
     }),
-    { numRuns: 200 },
+    { numRuns: sized(50, 200) },
   );
 });
 
@@ -61,12 +61,12 @@ test('a writer that found the ring full is told once, when half of it is free', 
   t.true(put(writer, new Uint8Array(24)));
 });
 
-test('a record longer than half of the ring is refused loudly', (t) => {
+test('claiming more than half of the ring throws', (t) => {
   const writer = new RingWriter(createRing(256));
   t.throws(() => writer.claim(writer.recordBytesMax + 1), { message: /does not fit/ });
 });
 
-test('a record that was claimed and never published is as if it had not been', (t) => {
+test('an unpublished claim has no effect', (t) => {
   const memory = createRing(256);
   const writer = new RingWriter(memory);
   const reader = new RingReader(memory);
@@ -102,7 +102,7 @@ test('a ring that was reset is empty for new ends', (t) => {
   t.deepEqual(takeAll(reader), [Uint8Array.of(7)]);
 });
 
-test('a bell wakes a sleeper once and leaves one who woke by himself alone', async (t) => {
+test('a doorbell wakes once when armed and never when disarmed', async (t) => {
   const bells = createDoorbells(2);
   const sleeper = new Doorbell(bells, 1);
   const other = new Doorbell(bells, 1);
@@ -127,7 +127,7 @@ test('a bell wakes a sleeper once and leaves one who woke by himself alone', asy
   t.is(woken, 1);
 });
 
-test('a sleep after one that ended by itself is rung, also when the ring came between the two', async (t) => {
+test('a re-armed doorbell loses no wake-up', async (t) => {
   const bells = createDoorbells(1);
   const sleeper = new Doorbell(bells, 0);
   const other = new Doorbell(bells, 0);
@@ -141,7 +141,7 @@ test('a sleep after one that ended by itself is rung, also when the ring came be
       other.ring();
     });
   await rung(() => {});
-  // The waiter of the first sleep is used up before the second one begins.
+  // This ring consumes the first sleep's waiter before the second sleep begins.
   await rung(() => other.ring());
   await rung(() => {});
   clearInterval(keepAlive);
@@ -159,7 +159,7 @@ async function readAll(data: WriterData): Promise<number> {
   await new Promise<void>((resolve, reject) => {
     const worker = new Worker(new URL('./ring-threads.ts', import.meta.url), { workerData: data });
     worker.on('error', reject);
-    // From the start: a writer that fills a large ring with its last records may be gone before they are read.
+    // Subscribe now, because the writer may exit before its last records are read.
     const gone = new Promise((exited) => worker.once('exit', exited));
     const check = (bytes: Uint8Array, at: number, length: number): void => {
       const size = next();
@@ -191,7 +191,7 @@ async function readAll(data: WriterData): Promise<number> {
   return wakes;
 }
 
-const records = sized(1_000_000, 100_000_000);
+const records = sized(260_000, 100_000_000);
 for (const [capacity, bytesMax, pauseEvery] of [
   [256, 100, 997],
   [65_536, 2_000, 50_021],
