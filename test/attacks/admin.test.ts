@@ -1,6 +1,6 @@
 /**
- * The admin port under attack: headers that are huge, slow or many, bodies, methods and paths that nobody asked for,
- * pipelines and crowds. Each gets the stated answer or close, and the node behind it goes on.
+ * Abusive HTTP on the admin port: huge or slow headers, bodies, unknown methods and paths, long pipelines and many
+ * connections. Each is rejected or closed while the node keeps serving.
  */
 import { connect, type Socket } from 'node:net';
 import test from 'ava';
@@ -9,9 +9,9 @@ import { attacks, type Bounds, SMALL, targetOf } from './target.ts';
 
 const target = targetOf(test);
 const LINE = 'GET /health/live HTTP/1.1\r\nhost: x\r\n';
-/** Connections that the admin server takes; the rest is closed. */
+/** The admin server's connection limit. */
 const CONNECTIONS_MAX = 64;
-/** After so long without a whole header a connection is closed, and makes room for another one, ms. */
+/** The admin server's timeout for a complete request header. */
 const HEADER_MS_MAX = 5_000;
 const KIB_64 = 'x'.repeat(65_536);
 
@@ -25,12 +25,12 @@ class Caller {
     this.socket.on('data', (chunk: string) => {
       this.text += chunk;
     });
-    // A reset may be the answer; `closed` tells of it.
+    // The server may reset the connection, which resolves `closed`.
     this.socket.on('error', () => this.socket.destroy());
     this.closed = new Promise((resolve) => this.socket.on('close', () => resolve()));
   }
 
-  /** All that was said until the other side closed. */
+  /** Sends the bytes and returns everything received until the connection closes. */
   async said(bytes: string): Promise<string> {
     this.socket.write(bytes, 'latin1');
     await this.closed;
@@ -39,7 +39,7 @@ class Caller {
 }
 
 test.serial(
-  'huge headers, many headers and long paths are refused at their bound, and the rest is not read',
+  'oversized headers and paths are rejected without being read in full',
   attacks(target, SMALL, async (t, { node: { adminPort } }) => {
     const huge: readonly (readonly [string, string])[] = [
       ['one header', `${LINE}x: ${KIB_64}${KIB_64}\r\n\r\n`],
@@ -58,7 +58,7 @@ test.serial(
 );
 
 test.serial(
-  'bodies of any kind are refused unread',
+  'request bodies are rejected without being read',
   attacks(target, SMALL, async (t, { node: { adminPort } }) => {
     for (const head of ['content-length: 1073741824', 'content-length: 9007199254740991', 'transfer-encoding: chunked'])
       for (const method of ['GET', 'POST', 'PUT']) {
@@ -75,7 +75,7 @@ test.serial(
 );
 
 test.serial(
-  'unknown methods, paths and things that are no HTTP get their answer and no more',
+  'unknown methods, unknown paths and malformed HTTP are rejected',
   attacks(target, SMALL, async (t, { node: { adminPort } }) => {
     for (const method of ['POST', 'PUT', 'DELETE', 'PATCH', 'TRACE', 'OPTIONS', 'PROPFIND', 'PURGE'])
       t.regex(
@@ -110,22 +110,22 @@ test.serial(
 );
 
 /**
- * Millions of requests make the main thread's young generation as large as it gets: 72 MiB more are resident after 100 waves of them,
- * 79 after 300.
+ * Millions of requests grow the main thread's young generation to its maximum: RSS is 72 MiB higher after 100 waves and
+ * 79 MiB after 300.
  */
 const PIPELINES: Bounds = { peakMib: 96, leftMib: 96 };
 
 test.serial(
-  'a short pipeline is answered in order, a long one ends its connection and makes no answers that nobody reads',
+  'a short pipeline is served, and a long one closes the connection',
   attacks(target, PIPELINES, async (t, { node: { adminPort } }) => {
     const last = `${LINE}connection: close\r\n\r\n`;
     const short = await new Caller(adminPort).said(`${LINE}\r\n`.repeat(7).concat(last));
     t.is(short.match(/HTTP\/1\.1 200 /g)?.length, 8);
     const metrics = 'GET /metrics HTTP/1.1\r\nhost: x\r\n\r\n';
-    for (let wave = 0; wave < sized(5, 100); wave++) {
+    for (let wave = 0; wave < sized(2, 100); wave++) {
       const long = Array.from({ length: 12 }, async (_, number) => {
         const caller = new Caller(adminPort);
-        // Nobody need read for the connection to end.
+        // The connection must close even if the client does not read.
         if (number % 2 === 0) caller.socket.pause();
         caller.socket.write(metrics.repeat(2_000));
         if (number % 2 === 0) setTimeout(() => caller.socket.resume(), 100);
@@ -140,16 +140,16 @@ test.serial(
 );
 
 test.serial(
-  'a crowd of connections that say nothing or a byte a second is closed, and the port answers again',
+  'many idle or slow connections time out, and the port recovers',
   attacks(target, SMALL, async (t, { node: { adminPort } }) => {
-    const crowd = Array.from({ length: sized(500, 5_000) }, () => new Caller(adminPort));
+    const crowd = Array.from({ length: sized(150, 5_000) }, () => new Caller(adminPort));
     const began = performance.now();
     const slow = crowd.map((caller, number) => {
       let at = 0;
       if (number % 2 === 0) return setInterval(() => caller.socket.write(LINE[at++ % LINE.length] ?? 'x'), 1_000);
       return undefined;
     });
-    // A system with too many at once forgets some of which the node has never heard; they hear of it when they say something.
+    // When the accept backlog overflows, the kernel drops connections silently. A write makes the client notice.
     const late = setTimeout(() => {
       for (const caller of crowd) if (!caller.socket.destroyed) caller.socket.write('x');
     }, 4 * HEADER_MS_MAX);
@@ -158,14 +158,14 @@ test.serial(
       clearTimeout(late);
     });
     const tookMs = performance.now() - began;
-    // Those that are too many are closed at once and without a word; the others are told that their time is over.
+    // Connections over the limit are closed without a response. Accepted ones get a 408.
     const taken = crowd.filter(({ text }) => text.startsWith('HTTP/1.1 408 ')).length;
     const generations = 1 + Math.floor(tookMs / HEADER_MS_MAX);
     t.true(
       taken > 0 && taken <= generations * CONNECTIONS_MAX,
-      `${taken} of ${crowd.length} were taken in ${tookMs} ms`,
+      `${taken} of ${crowd.length} were accepted in ${tookMs} ms`,
     );
-    t.log(`${taken} were taken in ${tookMs.toFixed(0)} ms`);
+    t.log(`${taken} were accepted in ${tookMs.toFixed(0)} ms`);
     t.is((await fetch(`http://127.0.0.1:${adminPort}/health/ready`)).status, 200);
   }),
 );

@@ -1,4 +1,4 @@
-/** Record batches that lie: about their length, counts, checksum, version, or that they are the broker's own. */
+/** Record batches with a false length, count, checksum, magic byte or control flag. */
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import type { FaultCode } from '../../src/model/faults.ts';
@@ -9,7 +9,7 @@ import { attacks, SMALL, type Target, targetOf } from './target.ts';
 
 const target = targetOf(test);
 
-/** The honest client's topic, so that a batch that were stored would be read there. */
+/** Returns the id of the canary client's topic. The canary would notice a batch that was wrongly stored there. */
 async function honestTopic(hostile: Hostile): Promise<number> {
   const { fields } = await hostile.ask('resolve', { names: ['honest'], create: false });
   const [first] = fields.topics as readonly { readonly topic: { readonly id: number } }[];
@@ -21,7 +21,7 @@ function produce(hostile: Hostile, topic: number, batch: Uint8Array, length = ba
   return hostile.ask('produce', { acks: 'all', timeoutMs: 60_000, parts }, batch);
 }
 
-/** A batch with some bytes changed, and its checksum made right again. */
+/** Returns a modified batch with a recomputed checksum. */
 function changed(change: (bytes: Buffer) => void, records = 3): Buffer {
   const bytes = Buffer.from(smallBatch(records));
   change(bytes);
@@ -31,10 +31,10 @@ function changed(change: (bytes: Buffer) => void, records = 3): Buffer {
 
 const CORRUPT = /^CORRUPT_BATCH$/;
 const UNSUPPORTED = /^UNSUPPORTED_BATCH$/;
-/** Where the fields of a batch lie: length 8, magic 16, CRC 17, attributes 21, last offset delta 23, count 57, records 61. */
+/** Batch header offsets: length 8, magic 16, CRC 17, attributes 21, last offset delta 23, count 57, records 61. */
 const lies: readonly (readonly [string, Buffer, RegExp])[] = [
-  ['length above what is there', changed((bytes) => bytes.writeInt32BE(bytes.length, 8)), CORRUPT],
-  ['length below what is there', changed((bytes) => bytes.writeInt32BE(bytes.length - 13, 8)), CORRUPT],
+  ['length too large', changed((bytes) => bytes.writeInt32BE(bytes.length, 8)), CORRUPT],
+  ['length too small', changed((bytes) => bytes.writeInt32BE(bytes.length - 13, 8)), CORRUPT],
   ['length of 2^31 - 1', changed((bytes) => bytes.writeInt32BE(0x7fff_ffff, 8)), CORRUPT],
   ['negative length', changed((bytes) => bytes.writeInt32BE(-1, 8)), CORRUPT],
   ['magic 0', changed((bytes) => bytes.writeInt8(0, 16)), UNSUPPORTED],
@@ -67,31 +67,31 @@ const ends = async (on: Target): Promise<unknown> => {
 };
 
 test.serial(
-  'batches that lie are refused by name, and none is stored',
+  'malformed batches get specific errors and are not stored',
   attacks(target, SMALL, async (t, on) => {
     const hostile = await Hostile.greeted(on.port);
     const made = await hostile.ask('createTopic', { name: 'victim', partitions: 1, settings: {} });
     const { id } = made.fields.topic as { readonly id: number };
-    t.is(codeOf(partsOf(await produce(hostile, id, smallBatch(2)))[0]), '', 'an honest one is taken');
+    t.is(codeOf(partsOf(await produce(hostile, id, smallBatch(2)))[0]), '', 'a valid batch is accepted');
     for (const [what, batch, code] of lies) {
       const answer = await produce(hostile, id, batch);
       t.regex(codeOf(partsOf(answer)[0]), code, what);
     }
     for (let at = 8; at < smallBatch(3).length; at++) {
-      // The leader epoch is the broker's to write.
+      // The broker overwrites the leader epoch, which the CRC does not cover.
       if (at >= 12 && at < 16) continue;
       const batch = Buffer.from(smallBatch(3));
       batch[at] = (batch[at] ?? 0) ^ 1;
       t.regex(codeOf(partsOf(await produce(hostile, id, batch))[0]), /^(CORRUPT|UNSUPPORTED)_BATCH$/, `bit ${8 * at}`);
     }
-    t.is(await ends(on), 2, 'nothing but the honest one is stored');
+    t.is(await ends(on), 2, 'only the valid batch is stored');
     await hostile.ask('deleteTopic', { name: 'victim' });
     await hostile.close();
   }),
 );
 
 test.serial(
-  'lengths of parts that do not match the raw bytes refuse the whole request',
+  'part lengths that do not match the payload fail the whole request',
   attacks(target, SMALL, async (t, { port }) => {
     const hostile = await Hostile.greeted(port);
     const topic = await honestTopic(hostile);
@@ -117,7 +117,7 @@ const one = (topic: number, length: unknown): Fields => ({
 });
 
 test.serial(
-  'a batch above the limit of its topic is refused, and ten thousand parts are answered one by one',
+  'an oversized batch is rejected, and thousands of parts each get a result',
   attacks(target, { peakMib: 96, leftMib: 96 }, async (t, { port }) => {
     const hostile = await Hostile.greeted(port);
     const topic = await honestTopic(hostile);

@@ -1,7 +1,6 @@
 /**
- * Batches of less than a megabyte that become gigabytes once they are opened, or say that they would, in every codec and
- * wherever a node opens batches: at the door of topics that look inside, where a codec is changed, by compaction, and
- * where a time is looked for. None is opened as a whole, and at the door each gets the protocol's own error.
+ * Decompression bombs: batches under 1 MiB that expand, or claim to expand, to gigabytes. Covers every codec and every
+ * place that decompresses: validation on produce, recompression, compaction and lookup by timestamp.
  */
 import { setTimeout as pause } from 'node:timers/promises';
 import { gzipSync } from 'node:zlib';
@@ -22,7 +21,7 @@ import { Wire } from '../clients/kafka/wire.ts';
 import { attacks, type Target, targetOf } from './target.ts';
 
 const target = targetOf(test);
-/** What opening a batch may take, whatever it would become; and the first use of each codec. */
+/** Allows for one bounded decompression and for loading each codec. */
 const BOUNDS = { peakMib: 192, leftMib: 192 };
 
 interface Bomb {
@@ -34,16 +33,16 @@ interface Bomb {
 const repeated = (piece: Uint8Array, times: number): Buffer =>
   Buffer.concat(Array.from({ length: times }, () => piece));
 
-/** Members of a stream follow each other: 960 MiB of zeros. */
+/** Concatenated gzip members that expand to 960 MiB of zeros. */
 const gzip = (): Buffer => repeated(gzipSync(Buffer.alloc(64 * MIB)), 15);
-/** One frame of blocks that are each 128 KiB of the same byte: 30 GiB (RFC 8878, 3.1.1). */
+/** One frame of 128 KiB RLE blocks that expands to 30 GiB (RFC 8878, 3.1.1). */
 function zstd(): Buffer {
   const block = Buffer.alloc(4);
   block.writeUIntLE((1 << 1) | ((128 * 1024) << 3), 0, 3);
   return Buffer.concat([Buffer.from([0x28, 0xb5, 0x2f, 0xfd, 0x00, 0x38]), repeated(block, 250_000)]);
 }
 const XERIAL = Buffer.from([0x82, 0x53, 0x4e, 0x41, 0x50, 0x50, 0x59, 0, 0, 0, 0, 1, 0, 0, 0, 1]);
-/** Raw snappy that says how long it becomes, and is not. */
+/** Raw snappy with a false uncompressed length. */
 const claiming = (length: number): Buffer => {
   const said: number[] = [];
   for (let left = length; left > 0 || said.length === 0; left = Math.floor(left / 128))
@@ -56,7 +55,7 @@ const framed = (block: Buffer, times: number): Buffer => {
   return Buffer.concat([XERIAL, repeated(Buffer.concat([length, block]), times)]);
 };
 
-/** What becomes too much. */
+/** Payloads above the decompression limit. */
 const bombs: readonly Bomb[] = [
   { what: 'gzip', codec: 'gzip', body: gzip() },
   { what: 'zstd', codec: 'zstd', body: zstd() },
@@ -65,19 +64,19 @@ const bombs: readonly Bomb[] = [
   { what: 'snappy that says 1 TiB', codec: 'snappy', body: claiming(2 ** 40) },
   { what: 'snappy, in blocks that say 60 GiB', codec: 'snappy', body: framed(claiming(MIB), 60_000) },
 ];
-/** What says that it becomes as much as may be, and holds nothing. */
+/** Payloads that claim a size within the limit but contain no data. */
 const lies: readonly Bomb[] = [
   { what: 'snappy that says 7 MiB', codec: 'snappy', body: claiming(7 * MIB) },
   { what: 'snappy, in blocks that say 7 MiB', codec: 'snappy', body: framed(claiming(MIB), 7) },
 ];
-/** What may just be opened: how much memory it takes has to be bounded too. */
+/** Large valid payloads, whose memory use must be bounded too. */
 const large: readonly Bomb[] = (['gzip', 'zstd', 'lz4'] as const).map((codec) => ({
   what: `${codec} of 7 MiB`,
   codec,
   body: compress(codec, recordOf(7 * MIB)),
 }));
 
-/** In half an hour: however long all this takes, nothing is too old for a topic that bounds its times, or for its retention. */
+/** Half an hour ahead, so that timestamp bounds and retention do not affect a slow run. */
 const LATER = Date.now() + 1_800_000;
 
 /** One record of zeros, with a key. */
@@ -87,12 +86,12 @@ function recordOf(bytes: number): Uint8Array {
   return builder.finish(crc32c).slice(61);
 }
 
-/** In front there is all that a batch of one record has. */
+/** Wraps the payload in a valid one-record batch header. */
 function batchOf({ codec, body }: Bomb): Uint8Array {
   const builder = new BatchBuilder();
   builder.add(LATER, 'key', 'value');
   const batch = builder.finish(crc32c, { compression: { codec, compress: () => body } });
-  if (batch.length > MIB) throw new Error(`${codec}: ${batch.length} bytes are more than a topic takes`);
+  if (batch.length > MIB) throw new Error(`${codec}: ${batch.length} bytes exceed the batch size limit`);
   return batch;
 }
 
@@ -116,10 +115,10 @@ async function withWire(on: Target, run: (wire: Wire) => Promise<void>): Promise
   await run(wire).finally(() => wire.end());
 }
 
-/** As soon as it can be. */
+/** Topic configs that trigger compaction as early as possible. */
 const COMPACT = { 'cleanup.policy': 'compact', 'segment.ms': '1000', 'min.cleanable.dirty.ratio': '0' };
 
-/** Topics that open what comes. */
+/** Topic configs that make the broker decompress produced batches. */
 const opening: readonly (readonly [name: string, settings: Readonly<Record<string, string>>])[] = [
   ['compacted', { 'cleanup.policy': 'compact' }],
   ['bounded', { 'message.timestamp.before.max.ms': '60000' }],
@@ -127,7 +126,7 @@ const opening: readonly (readonly [name: string, settings: Readonly<Record<strin
 ];
 
 test.serial(
-  'what would become gigabytes is refused where batches are opened, and never stored',
+  'decompression bombs are rejected on produce and never stored',
   attacks(target, BOUNDS, async (t, on) =>
     withWire(on, async (wire) => {
       for (const [name, settings] of opening) {
@@ -144,7 +143,7 @@ test.serial(
 );
 
 test.serial(
-  'what may just be opened takes no more than a few times of what it becomes',
+  'decompressing a large valid batch uses bounded memory',
   attacks(target, BOUNDS, async (t, on) =>
     withWire(on, async (wire) => {
       for (const [name, settings] of opening) {
@@ -158,7 +157,7 @@ test.serial(
   ),
 );
 
-/** The bytes of all batches from `offset` on that a reader gets. */
+/** Fetches all batches of partition 0. */
 async function stored(by: Wire, name: string): Promise<Buffer[]> {
   const batches: Buffer[] = [];
   for (let fetchOffset = 0; ; ) {
@@ -172,14 +171,14 @@ async function stored(by: Wire, name: string): Promise<Buffer[]> {
   }
 }
 
-/** Base offset and epoch are the node's. */
+/** Skips the base offset and leader epoch, which the broker sets. */
 const asSent = (batch: Uint8Array): string => Buffer.from(batch.subarray(16)).toString('base64');
 
 test.serial(
-  'compaction leaves what is too large to be opened as it is, and does the rest',
+  'compaction keeps batches that it cannot decompress and compacts the others',
   attacks(target, BOUNDS, async (t, on) =>
     withWire(on, async (wire) => {
-      // Whose time is so short is looked at often.
+      // A short retention makes partition maintenance run often.
       await makeTopic(wire, 'mined', { 'segment.ms': '1000', 'retention.ms': '20000' });
       const mines = [...bombs, ...lies].map(batchOf);
       const others = Array.from({ length: 20 }, () => large.map(batchOf)).flat();
@@ -191,14 +190,14 @@ test.serial(
         const told = await wire.ask(listOffsets, 9, { replicaId: -1, isolationLevel: 0, topics });
         return told?.topics[0]?.partitions[0]?.offset;
       };
-      // The first batch is a mine: it is told as a whole.
+      // The first batch cannot be decompressed, so lookups return its base offset.
       for (let times = 0; times < 20; times++) t.deepEqual([await at(0), await at(-3)], [0, 0]);
       const configs = Object.entries(COMPACT).map(([name, value]) => ({ name, value }));
       const altered = [{ resourceType: 2, resourceName: 'mined', configs }];
       const answer = await wire.ask(alterConfigs, 2, { resources: altered, validateOnly: false });
       t.is(answer?.responses[0]?.errorCode, errors.NONE);
       let left = await stored(wire, 'mined');
-      // All that can be opened have the same key, of which the newest stays.
+      // All valid batches have the same key, so only the latest remains.
       for (let looks = 0; left.length > mines.length + 1 && looks < 600; looks++) {
         await pause(200);
         left = await stored(wire, 'mined');

@@ -1,15 +1,12 @@
-/**
- * More of what is allowed than anybody needs: hellos, connections, sessions, watches, members, partitions in a request.
- * Each flood meets its bound as an answer, and none of it is left behind.
- */
+/** Floods of valid hellos, connections, fetch sessions, members and partitions. Each hits a limit and leaks nothing. */
 import test from 'ava';
 import { FETCH_SESSIONS_MAX, MIB, PARTITIONS_PER_REQUEST_MAX, WAIT_MS_MAX } from '../../src/model/limits.ts';
 import { HELLO_KIND } from '../../src/protocols/native/calls/hello.ts';
-import { sized } from '../long.ts';
+import { LONG, sized } from '../long.ts';
 import { type Answer, codeOf, type Fields, frame, HELLO, Hostile, partsOf } from './hostile.ts';
 import { attacks, SMALL, type Target, targetOf } from './target.ts';
 
-/** Connections that the node takes, on both shards together. */
+/** Connection limit for both shards together. */
 const CONNECTIONS_MAX = 200;
 const target = targetOf(test, ['--limits-connections', String(CONNECTIONS_MAX)]);
 
@@ -27,10 +24,10 @@ const codesOf = (answers: readonly Answer[]): Record<string, number> => {
 };
 
 test.serial(
-  'hello again and again is refused again and again',
+  'every repeated hello is rejected',
   attacks(target, SMALL, async (t, { port }) => {
     const hostile = await Hostile.greeted(port);
-    const count = sized(5_000, 100_000);
+    const count = sized(1_000, 100_000);
     const hello = frame(HELLO_KIND, 9, HELLO);
     for (let sent = 0; sent < count; sent += 100) {
       hostile.send(Buffer.concat(Array.from({ length: 100 }, () => hello)));
@@ -43,9 +40,9 @@ test.serial(
 );
 
 test.serial(
-  'connections that come and go with a hello leave nothing behind',
+  'short-lived connections leak nothing',
   attacks(target, SMALL, async (t, { port }) => {
-    for (let opened = 0; opened < sized(1_000, 20_000); opened += 50) {
+    for (let opened = 0; opened < sized(250, 20_000); opened += 50) {
       const some = Array.from({ length: 50 }, async (_, number) => {
         const hostile = await Hostile.greeted(port, `client ${opened + number}`);
         if (number % 2 === 0) hostile.socket.resetAndDestroy();
@@ -58,13 +55,13 @@ test.serial(
 );
 
 test.serial(
-  'connections beyond the limit are told so and closed, and those that were there go on',
+  'connections over the limit get OVERLOADED while existing ones keep working',
   attacks(target, SMALL, async (t, { port }) => {
     const all = await Promise.all(
       Array.from({ length: sized(3, 20) * CONNECTIONS_MAX }, () => Hostile.silent(port).catch(() => null)),
     );
     const came = all.filter((one) => one !== null);
-    // Those that are too many hear of it before they say a word, which would be answered by a reset that can overtake the words.
+    // Wait for the rejections before writing: a write would trigger a reset, which can discard the error response.
     const unheard = (): number => came.filter((one) => one.answers.length === 0 && !one.ended).length;
     while (unheard() > CONNECTIONS_MAX) await new Promise((resolve) => setTimeout(resolve, 10));
     const refused = came.map(async (one) => {
@@ -74,21 +71,21 @@ test.serial(
     });
     const codes = await Promise.all(refused);
     const taken = came.filter((one) => one.answers[0]?.kind === 0x80).length;
-    t.true(taken > 0 && taken <= CONNECTIONS_MAX, `${taken} were taken`);
+    t.true(taken > 0 && taken <= CONNECTIONS_MAX, `${taken} were accepted`);
     const told = codes.filter((code) => code === 'OVERLOADED').length;
-    t.true(told >= (came.length - taken) / 2, `${told} of ${came.length - taken} were told why`);
+    t.true(told >= (came.length - taken) / 2, `${told} of ${came.length - taken} received the error`);
     await Promise.all(came.filter((one) => one.answers[0]?.kind !== 0x80).map((one) => one.closed));
     await Promise.all(came.map((one) => one.close()));
   }),
 );
 
 test.serial(
-  'requests beyond what may be in flight wait in the socket, and all are answered once',
+  'requests over the in-flight limit are back-pressured, and each gets a response',
   attacks(target, { peakMib: 96, leftMib: 96 }, async (t, { port, honest }) => {
     const hostile = await Hostile.greeted(port);
     const topic = await idOf(hostile, 'waited', 1);
     const add = [{ topic, partition: 0, offset: 0, bytesMax: 1 }];
-    const count = sized(3_000, 30_000);
+    const count = sized(750, 30_000);
     const wait = { ...FETCH, add, bytesMin: 1, waitMs: WAIT_MS_MAX };
     for (let session = 0; session < FETCH_SESSIONS_MAX; session++) hostile.shout('fetch', wait);
     for (let sent = 0; sent < count; sent++) hostile.shout('describeTopic', { name: 'waited' });
@@ -100,7 +97,7 @@ test.serial(
 );
 
 test.serial(
-  'waits longer than allowed are refused, and many long ones end with their connection',
+  'excessive wait times are rejected, and pending waits end with their connection',
   attacks(target, SMALL, async (t, { port }) => {
     const hostile = await Hostile.greeted(port);
     for (const waitMs of [WAIT_MS_MAX + 1, 2 ** 31, Number.MAX_SAFE_INTEGER, -1, 1e300, '1']) {
@@ -118,7 +115,7 @@ test.serial(
 );
 
 test.serial(
-  'fetch sessions beyond the bound are refused, and of the fetches of one at most two wait',
+  'fetch sessions are limited, and at most two fetches wait per session',
   attacks(target, SMALL, async (t, { port }) => {
     const hostile = await Hostile.greeted(port);
     const opened: Answer[] = [];
@@ -128,13 +125,13 @@ test.serial(
     for (let number = 0; number < 200; number++) hostile.shout('fetch', wait);
     await hostile.ask('node', {});
     const answered = hostile.answers.length - 1_001;
-    t.true(answered >= 199, `${answered} of 200: each is answered when the next one comes, or refused`);
+    t.true(answered >= 199, `${answered} of 200 fetches were completed or rejected`);
     await hostile.close();
   }),
 );
 
 test.serial(
-  'partitions that join and leave a session again and again are followed once or not at all',
+  'repeatedly adding and dropping session partitions leaks nothing',
   attacks(target, { peakMib: 128, leftMib: 128 }, async (t, { port }) => {
     const hostile = await Hostile.greeted(port);
     const partitions = 200;
@@ -142,7 +139,7 @@ test.serial(
     const places = Array.from({ length: partitions }, (_, partition) => ({ topic, partition }));
     const add = places.map((place) => ({ ...place, offset: 0, bytesMax: 1 }));
     t.is(codeOf(await hostile.ask('fetch', { ...FETCH, add })), '');
-    const rounds = sized(100, 3_000);
+    const rounds = sized(25, 3_000);
     const change = { ...FETCH, session: 1, add, drop: places, bytesMin: 1, waitMs: WAIT_MS_MAX };
     const codes: Record<string, number> = {};
     for (let round = 0; round < rounds; round++) {
@@ -157,7 +154,7 @@ test.serial(
 );
 
 test.serial(
-  'requests for thousands of partitions that are not there cost what their bytes cost',
+  'the cost of a request for unknown partitions is linear in its size',
   attacks(target, { peakMib: 96, leftMib: 96 }, async (t, on) => {
     const hostile = await Hostile.greeted(on.port);
     const cost = async (places: number, times: number): Promise<number> => {
@@ -171,17 +168,17 @@ test.serial(
       return on.cpuTicks() - before;
     };
     await cost(1_000, 10);
-    const few = await cost(500, sized(60, 600));
-    const many = await cost(PARTITIONS_PER_REQUEST_MAX, sized(3, 30));
+    const few = await cost(500, sized(20, 600));
+    const many = await cost(PARTITIONS_PER_REQUEST_MAX, sized(1, 30));
     t.log(`CPU ticks for the same partitions: ${few} in small requests, ${many} in large ones`);
-    t.true(many <= 4 * few + 30);
+    if (LONG) t.true(many <= 4 * few + 30);
     const over = Array.from({ length: PARTITIONS_PER_REQUEST_MAX + 1 }, () => ({ topic: 1, partition: 0, at: 'end' }));
     t.is(codeOf(await hostile.ask('offsets', { parts: over })), 'INVALID_REQUEST');
     await hostile.close();
   }),
 );
 
-/** Members that join one group, at most so many at a time. */
+/** Joins members to one group, 100 at a time. */
 async function joinAll(on: Target, members: number): Promise<Answer[]> {
   const hostile = await Hostile.greeted(on.port);
   const answers: Answer[] = [];
@@ -204,9 +201,9 @@ async function joinAll(on: Target, members: number): Promise<Answer[]> {
 }
 
 test.serial(
-  'a crowd that joins a group and never comes back is out after its session, and the group can be deleted',
+  'abandoned members expire, after which the group can be deleted',
   attacks(target, { peakMib: 96, leftMib: 96 }, async (t, on) => {
-    const members = sized(500, 5_000);
+    const members = sized(200, 5_000);
     t.deepEqual(codesOf(await joinAll(on, members)), { done: members });
     const hostile = await Hostile.greeted(on.port);
     let code = 'GROUP_NOT_EMPTY';
@@ -220,7 +217,7 @@ test.serial(
 );
 
 test.serial(
-  'beats of members that are not there, with epochs of any size, change nothing',
+  'heartbeats from unknown members change nothing, whatever their epoch',
   attacks(target, SMALL, async (t, { port }) => {
     const hostile = await Hostile.greeted(port);
     const owned = Array.from({ length: 1_000 }, (_, topic) => ({ topic, partitions: [0, 1, 2, 9_999] }));

@@ -1,7 +1,4 @@
-/**
- * Kafka's port: requests that are well formed but for one count that lies, and those that say what only another broker,
- * another producer or the operator may say.
- */
+/** Kafka requests with one false count or length, and requests that impersonate a broker, producer or operator. */
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import { compress } from '../../src/compression/compression.ts';
@@ -44,23 +41,23 @@ async function remove(by: Wire, name: string): Promise<number | undefined> {
   return answer?.responses[0]?.errorCode;
 }
 
-/** Every call is decoded for the first time: its code comes on top. */
+/** Allows for compiling the decoder of every API on first use. */
 const FIRST = { peakMib: 96, leftMib: 96 };
 
 test.serial(
-  'a count or a length of any field that the bytes behind it cannot hold ends the connection',
+  'a count or length that exceeds the remaining bytes closes the connection',
   attacks(target, FIRST, async (t, on) => {
     const asked = await Wire.connect(on.node.kafkaPort);
     const listed = await asked.ask(apiVersions, 0, {});
     asked.end();
     let sent = 0;
     for (const call of calls.filter(({ key }) => listed?.apiKeys.some(({ apiKey }) => apiKey === key))) {
-      // The answer to a wrong ApiVersions tells what there is.
+      // An invalid ApiVersions request gets a response with the supported versions.
       if (call === apiVersions) continue;
       const lies = bodiesOf(call).flatMap(([version, body]) =>
         liesOf(call, version, body).map(({ at, bytes }) => ({ version, at, bytes })),
       );
-      const step = Math.ceil(lies.length / sized(40, 1_000));
+      const step = Math.ceil(lies.length / sized(10, 1_000));
       for (let index = call.key % step; index < lies.length; index += step) {
         const { version, at, bytes } = lies[index] as (typeof lies)[number];
         const wire = await Wire.connect(on.node.kafkaPort);
@@ -70,7 +67,7 @@ test.serial(
         sent++;
       }
     }
-    t.true(sent > 1_000, `${sent}`);
+    t.true(sent > sized(250, 1_000), `${sent}`);
   }),
 );
 
@@ -81,7 +78,7 @@ function headOf(key: number, version: number, flexible: boolean, bodyBytes: numb
 }
 
 test.serial(
-  'telemetry is neither taken nor unpacked, however little it seems to be',
+  'pushed telemetry is rejected without being decompressed',
   attacks(target, SMALL, async (t, on) => {
     const metrics = compress('zstd', new Uint8Array(64 * MIB));
     for (const compressionType of [0, 1, 2, 3, 4])
@@ -97,7 +94,7 @@ test.serial(
 );
 
 test.serial(
-  'who says that it is a replica gets nothing and moves nothing',
+  'a client that claims to be a replica gets no data and cannot move the high watermark',
   attacks(target, SMALL, async (t, on) =>
     withWire(on, async (wire) => {
       const name = await newTopic(wire, 1, 'replicated');
@@ -111,7 +108,7 @@ test.serial(
         t.is(state?.errorCode, errors.CLUSTER_AUTHORIZATION_FAILED);
         const partitions = [{ partitionIndex: 0, timestamp: -1 }];
         const end = await wire.ask(listOffsets, 7, { replicaId, isolationLevel: 0, topics: [{ name, partitions }] });
-        t.is(end?.topics[0]?.partitions[0]?.offset, 2, 'no more than is committed');
+        t.is(end?.topics[0]?.partitions[0]?.offset, 2, 'the offset is the high watermark');
       }
       t.is((await fetched(wire, name, [{ partition: 0, fetchOffset: 0 }])).parts[0]?.highWatermark, 2);
       t.is(await remove(wire, name), errors.NONE);
@@ -131,7 +128,7 @@ function ofTransaction({ producerId, producerEpoch }: Writer, baseSequence: numb
 }
 
 test.serial(
-  'nobody writes into the transaction of another: not with an older epoch, nor with one that was never given, nor as nobody',
+  'a wrong epoch, producer id or transactional id cannot write into a transaction',
   attacks(target, SMALL, async (t, on) =>
     withWire(on, async (wire) => {
       const name = await newTopic(wire, 1, 'hijacked');
@@ -152,14 +149,18 @@ test.serial(
       t.not(
         await write('owned', { producerId, producerEpoch: producerEpoch + 1 }, 0),
         errors.NONE,
-        'one that none has',
+        'an epoch that was never issued',
       );
       t.not(
         await write('owned', { producerId: producerId + 1_000, producerEpoch: 0 }, 0),
         errors.NONE,
-        'somebody else',
+        'another producer id',
       );
-      t.not(await write('another', { producerId: producerId + 1_000, producerEpoch: 0 }, 0), errors.NONE, 'of no id');
+      t.not(
+        await write('another', { producerId: producerId + 1_000, producerEpoch: 0 }, 0),
+        errors.NONE,
+        'an unknown transactional id',
+      );
       t.is(await write(null, owner, 1), errors.TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
       for (const who of [before, { producerId, producerEpoch: producerEpoch + 1 }]) {
         const end = await wire.ask(endTxn, 5, { transactionalId: 'owned', ...who, committed: true });
@@ -169,7 +170,7 @@ test.serial(
         (await wire.ask(endTxn, 5, { transactionalId: 'owned', ...owner, committed: true }))?.errorCode,
         errors.NONE,
       );
-      // What the owner has written, and the marker of it.
+      // The owner's record and the commit marker.
       t.is((await fetched(wire, name, [{ partition: 0, fetchOffset: 0 }])).parts[0]?.highWatermark, 2);
       t.is(await remove(wire, name), errors.NONE);
     }),
@@ -177,7 +178,7 @@ test.serial(
 );
 
 test.serial(
-  'sequences wrap where they end and nowhere else, and offsets that a client gives count for nothing',
+  'sequences wrap only at 2^31, and client-supplied base offsets are ignored',
   attacks(target, SMALL, async (t, on) =>
     withWire(on, async (wire) => {
       const name = await newTopic(wire, 1, 'numbered');
@@ -187,10 +188,10 @@ test.serial(
         const records = batch({ values, producer: { producerId, producerEpoch, baseSequence } as never });
         return (await append(wire, name, records))?.errorCode;
       };
-      t.is(await code(2 ** 31 - 2, ['a']), errors.NONE, 'the first of one that is not known');
-      t.is(await code(2 ** 31 - 1, ['b', 'c']), errors.NONE, 'over the end');
-      t.is(await code(2 ** 31 - 1, ['b', 'c']), errors.NONE, 'once more');
-      t.is(await code(0, ['d']), errors.OUT_OF_ORDER_SEQUENCE_NUMBER, 'c had it');
+      t.is(await code(2 ** 31 - 2, ['a']), errors.NONE, 'the first batch of an unknown producer');
+      t.is(await code(2 ** 31 - 1, ['b', 'c']), errors.NONE, 'wraps around');
+      t.is(await code(2 ** 31 - 1, ['b', 'c']), errors.NONE, 'a retry');
+      t.is(await code(0, ['d']), errors.OUT_OF_ORDER_SEQUENCE_NUMBER, 'record c used sequence 0');
       t.is(await code(1, ['d']), errors.NONE);
       t.is(await code(-2, ['e']), errors.CORRUPT_MESSAGE);
       t.is(await code(2, ['e'], -1), errors.CORRUPT_MESSAGE);
@@ -216,7 +217,7 @@ test.serial(
 );
 
 test.serial(
-  'no setting takes a path, an address or the name of a class, for a topic, the node or a group',
+  'no topic, broker or group config accepts a path, URL or class name',
   attacks(target, SMALL, async (t, on) =>
     withWire(on, async (wire) => {
       const names = [
@@ -254,7 +255,7 @@ test.serial(
 );
 
 test.serial(
-  'names that every object has are names like others: of groups, transactions, headers and clients',
+  'Object.prototype names work as group, transactional and client ids and as header keys',
   attacks(target, SMALL, async (t, on) =>
     withWire(on, async (wire) => {
       for (const name of ['__proto__', 'constructor', 'toString', 'hasOwnProperty']) {

@@ -1,7 +1,4 @@
-/**
- * A connection that says what no client should: any bytes, any fields, any raw parts, read or not read at will. Reads
- * answers only to tell what the node said; decides nothing about what is right.
- */
+/** A raw native-protocol connection that can send arbitrary bytes and fields, and can stop reading. */
 import { connect, type Socket } from 'node:net';
 import { decode, encode } from '@msgpack/msgpack';
 import type { FaultCode } from '../../src/model/faults.ts';
@@ -20,7 +17,7 @@ export interface Answer {
 
 export const HELLO: Fields = { versions: [1], client: 'somebody', features: [] };
 
-/** A frame with whatever is given; `fields` as bytes or as a value to encode. */
+/** Builds a frame without validation. `fields` is either raw bytes or a value to encode. */
 export function frame(kind: number, correlation: number, fields: unknown, raw: Uint8Array = new Uint8Array(0)): Buffer {
   const encoded = fields instanceof Uint8Array ? fields : encode(fields);
   const bytes = Buffer.alloc(HEADER_BYTES + encoded.length + raw.length);
@@ -34,7 +31,7 @@ export function frame(kind: number, correlation: number, fields: unknown, raw: U
   return bytes;
 }
 
-/** The code of a fault that stands in an answer or in a part of it; empty where there is none. */
+/** Returns the fault code of a response or of one of its parts, or '' if there is none. */
 export function codeOf(answer: Answer | Fields | undefined): FaultCode | '' {
   if (answer === undefined) return '';
   const fields = 'kind' in answer ? (answer.kind === REFUSED_KIND ? answer.fields : {}) : answer.fault;
@@ -44,10 +41,10 @@ export function codeOf(answer: Answer | Fields | undefined): FaultCode | '' {
 export const partsOf = (answer: Answer): readonly Fields[] => answer.fields.parts as readonly Fields[];
 
 export class Hostile {
-  /** All that are open, so that an attack that failed leaves none behind. */
+  /** Open connections, tracked so that a failed test can close them. */
   static readonly #open = new Set<Hostile>();
   readonly socket: Socket;
-  /** Every answer that came, in order. */
+  /** All responses, in order of arrival. */
   readonly answers: Answer[] = [];
   /** Resolves when the connection has ended, from either side. */
   readonly closed: Promise<void>;
@@ -62,7 +59,7 @@ export class Hostile {
     this.socket = connect({ port, host: '127.0.0.1', localAddress, noDelay: true });
     Hostile.#open.add(this);
     this.socket.on('data', (piece: Buffer) => this.#take(piece));
-    // A reset is one of the ways in which a node may end what it does not like; `closed` tells of it.
+    // The node may reset the connection, which resolves `closed`.
     this.socket.on('error', () => this.socket.destroy());
     this.closed = new Promise((resolve) =>
       this.socket.on('close', () => {
@@ -73,17 +70,17 @@ export class Hostile {
     );
   }
 
-  /** A connection that has not said hello. */
+  /** Connects without sending hello. */
   static async silent(port: number, localAddress?: string): Promise<Hostile> {
     const hostile = new Hostile(port, localAddress);
     await new Promise<void>((resolve, reject) => {
       hostile.socket.once('connect', resolve);
-      hostile.socket.once('close', () => reject(new Error('refused by the system')));
+      hostile.socket.once('close', () => reject(new Error('the connection failed')));
     });
     return hostile;
   }
 
-  /** A connection that was polite so far. */
+  /** Connects and completes the hello handshake. */
   static async greeted(port: number, client = 'somebody'): Promise<Hostile> {
     const hostile = await Hostile.silent(port);
     const answer = await hostile.say(HELLO_KIND, { ...HELLO, client });
@@ -103,28 +100,27 @@ export class Hostile {
     if (!this.#ended) this.socket.write(bytes);
   }
 
-  /** A call, and its answer. */
   ask(call: NativeCallName, fields: unknown, raw?: Uint8Array): Promise<Answer> {
     return this.say(calls[call].kind, fields, raw);
   }
 
-  /** Sends a frame and waits for its answer. @throws when the connection ends without one. */
+  /** Sends a frame and returns its response. Throws if the connection closes first. */
   say(kind: number, fields: unknown, raw?: Uint8Array): Promise<Answer> {
     const correlation = ++this.#correlation;
     const answer = new Promise<Answer>((resolve) => this.#waiting.set(correlation, resolve));
     this.send(frame(kind, correlation, fields, raw));
     const lost = this.closed.then(() => {
-      throw new Error(`the connection ended without an answer to ${kind}`);
+      throw new Error(`the connection closed without a response to call ${kind}`);
     });
     return Promise.race([answer, lost]);
   }
 
-  /** Sends and does not wait. */
+  /** Sends a request without waiting for the response. */
   shout(call: NativeCallName, fields: unknown, raw?: Uint8Array): void {
     this.send(frame(calls[call].kind, ++this.#correlation, fields, raw));
   }
 
-  /** All that was said until the node ended the connection: the code of its last words. */
+  /** Waits for the connection to close and returns the fault code of the last response. */
   async lastWords(): Promise<FaultCode | ''> {
     await this.closed;
     return codeOf(this.answers.at(-1));

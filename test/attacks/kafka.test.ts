@@ -1,4 +1,4 @@
-/** Kafka's port: sizes and counts that lie, batches that lie, names that are objects' own, clients that do not read. */
+/** Abuse of the Kafka port: false sizes and counts, malformed batches, special names and clients that never read. */
 import { randomBytes } from 'node:crypto';
 import { crc32c } from '@node-rs/crc32';
 import test, { type ExecutionContext } from 'ava';
@@ -16,13 +16,13 @@ import { NO_UUID } from '../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../src/protocols/kafka/faults.ts';
 import { append, fetched, fetching, newTopic, produced } from '../clients/kafka/asking.ts';
 import { Wire } from '../clients/kafka/wire.ts';
-import { sized } from '../long.ts';
+import { LONG, sized } from '../long.ts';
 import { smallBatch } from '../model/batches.ts';
 import { calls } from '../protocols/kafka/calls.ts';
 import { attacks, type Bounds, SMALL, type Target, targetOf } from './target.ts';
 
 const target = targetOf(test);
-/** With all its connections gone afterwards. */
+/** Like `attacks`, and closes the test's Kafka connections afterwards. */
 function kafkaAttack(
   bounds: Bounds,
   attack: (t: ExecutionContext, open: () => Promise<Wire>, on: Target) => Promise<void>,
@@ -48,7 +48,7 @@ function head(length: number, key = 3, version = 0): Buffer {
   return bytes;
 }
 
-/** A frame of a call with any bytes as its body. */
+/** Builds a request frame with an arbitrary body. */
 function withBody(call: Pick<AnyCall, 'key' | 'flexible'>, version: number, body: Uint8Array): Buffer {
   const client = Buffer.from([0xff, 0xff, ...(version >= call.flexible ? [0] : [])]);
   return Buffer.concat([head(8 + client.length + body.length, call.key, version), client, body]);
@@ -60,7 +60,7 @@ const served = async (open: () => Promise<Wire>): Promise<AnyCall[]> => {
 };
 
 test.serial(
-  'frames that claim more than is allowed, or less than a head, end the connection before memory is taken',
+  'an oversized or undersized frame closes the connection before memory is allocated',
   kafkaAttack(SMALL, async (t, open) => {
     for (const length of [FRAME_BYTES_MAX - 3, 0x7fff_ffff, 0x8000_0000, 0xffff_ffff, 0, 7]) {
       const wire = await open();
@@ -71,14 +71,14 @@ test.serial(
 );
 
 test.serial(
-  'frames that claim the most that is allowed and never come take no memory that nobody wrote to',
+  'maximum-size frames that never arrive do not make memory resident',
   kafkaAttack({ peakMib: 96, leftMib: 64 }, async (_t, open, { honest }) => {
     for (let count = sized(100, 1_000); count > 0; count--) (await open()).send(head(FRAME_BYTES_MAX - 4));
     await honest.advance(5);
   }),
 );
 
-/** As long as is wanted, with bytes behind the last field. */
+/** Pads a frame to `length` with trailing zeros. */
 function lengthened(frame: Uint8Array, length: number): Buffer {
   const longer = Buffer.alloc(length);
   longer.set(frame);
@@ -87,7 +87,7 @@ function lengthened(frame: Uint8Array, length: number): Buffer {
 }
 
 test.serial(
-  'a produce that is longer than a frame costs what it brings: with very many empty parts, a batch of 90 MiB, or no end',
+  'Produce above the frame limit uses bounded memory: many parts, a 90 MiB batch, or stalled',
   kafkaAttack({ peakMib: 96, leftMib: 96 }, async (t, open, { honest }) => {
     const wire = await open();
     const partitionData = Array.from({ length: 9_000 }, (_none, index) => ({ index, records: null }));
@@ -97,7 +97,7 @@ test.serial(
     t.is((await append(wire, 'honest', Buffer.alloc(90 * MIB)))?.errorCode, errors.MESSAGE_TOO_LARGE);
     const names = { ...many, topicData: [{ name: 'x'.repeat(5_000), topicId: NO_UUID, partitionData }] };
     wire.send(lengthened(wire.frame(produce, 9, names), FRAME_BYTES_MAX + 1));
-    t.is(await wire.answer(), null, 'long names, once more for each part');
+    t.is(await wire.answer(), null, 'a long name would be repeated for every part');
     const batch = wire.frame(produce, 9, produced('honest', Buffer.alloc(FRAME_BYTES_MAX - KIB)));
     const endless = lengthened(batch, FRAME_BYTES_MAX + 1).subarray(0, KIB);
     for (let count = sized(100, 1_000); count > 0; count--) (await open()).send(endless);
@@ -105,7 +105,7 @@ test.serial(
   }),
 );
 
-/** What counts and lengths may be: four bytes, or a varint of one more. */
+/** Extreme counts and lengths, as int32 and as varints. */
 const lies: readonly Buffer[] = [
   Buffer.from([0x7f, 0xff, 0xff, 0xff]),
   Buffer.from([0xff, 0xff, 0xff, 0xfe]),
@@ -118,11 +118,11 @@ const lies: readonly Buffer[] = [
 ];
 
 test.serial(
-  'counts and lengths that lie, in every call and version, end the connection or are answered',
+  'false counts and lengths get a response or a close in every API version',
   kafkaAttack(SMALL, async (t, open) => {
     for (const call of await served(open))
       for (let version = call.versions[0]; version <= call.versions[1]; version++)
-        for (const lie of lies) {
+        for (const lie of lies.filter((_, index) => LONG || (index + version) % 4 === 0)) {
           const before = randomBytes(Math.floor(Math.random() * 12));
           const wire = await open();
           wire.send(withBody(call, version, Buffer.concat([before, lie])));
@@ -135,7 +135,7 @@ test.serial(
 );
 
 test.serial(
-  'tagged fields in floods: as many as claimed are not looked for, and those that are there are stepped over',
+  'invalid tagged fields close the connection, and thousands of unknown ones do no harm',
   kafkaAttack(SMALL, async (t, open) => {
     const named = Buffer.from([2, 0x61, 2, 0x61]);
     const claimed = await open();
@@ -149,7 +149,7 @@ test.serial(
       wire.send(withBody(apiVersions, 3, Buffer.concat([named, Buffer.from(tags)])));
       t.is(await wire.answer(), null, what);
     }
-    // Each tag rises by one, and is empty.
+    // Consecutive tags with empty values.
     const tags = Buffer.concat(
       Array.from({ length: 16_000 }, (_none, tag) => Buffer.from([(tag & 0x7f) | 0x80, (tag >> 7) | 0, 0])),
     );
@@ -160,20 +160,22 @@ test.serial(
   }),
 );
 
-/** A batch with some bytes changed, and its checksum made right again. */
+/** Returns a modified batch with a recomputed checksum. */
 function changed(change: (bytes: Buffer) => unknown): Buffer {
   const bytes = Buffer.from(smallBatch(3));
   change(bytes);
   bytes.writeUInt32BE(crc32c(bytes.subarray(21)), 17);
   return bytes;
 }
-/** Of a producer whose request names no transaction. */
+/** Marks the batch as transactional, although the request has no transactional id. */
 function transactional(bytes: Buffer): void {
   bytes.writeInt16BE(0x10, 21);
   bytes.fill(0, 43, 57);
 }
 const { CORRUPT_MESSAGE, INVALID_RECORD } = errors;
-/** Where the fields of a batch lie: length 8, magic 16, CRC 17, attributes 21, last offset delta 23, base sequence 53, count 57. */
+/**
+ * Batch header offsets: length 8, magic 16, CRC 17, attributes 21, last offset delta 23, base sequence 53, count 57.
+ */
 const batches: readonly (readonly [what: string, code: number, records: Uint8Array])[] = [
   ['bad checksum', CORRUPT_MESSAGE, Buffer.from(smallBatch(3)).fill(1, 17, 18)],
   ['length above what is there', CORRUPT_MESSAGE, changed((bytes) => bytes.writeInt32BE(bytes.length, 8))],
@@ -201,19 +203,19 @@ const batches: readonly (readonly [what: string, code: number, records: Uint8Arr
 ];
 
 test.serial(
-  'batches that lie are refused and never stored',
+  'malformed batches are rejected and never stored',
   kafkaAttack(SMALL, async (t, open) => {
     const wire = await open();
     const end = async (): Promise<number | undefined> =>
       (await fetched(wire, 'honest', [{ partition: 0, fetchOffset: 0 }], { maxBytes: 1 })).parts[0]?.highWatermark;
     for (const [what, code, records] of batches) t.is((await append(wire, 'honest', records))?.errorCode, code, what);
-    // The honest client stores one record a round, and reads back nothing but its own.
+    // The canary client reads this topic and fails on any record that it did not write.
     t.true(((await end()) ?? 0) > 0);
   }),
 );
 
 test.serial(
-  'names that every object has are names like others, and paths and bad characters are none',
+  'Object.prototype names are valid topic names; paths and illegal characters are not',
   kafkaAttack(SMALL, async (t, open) => {
     const wire = await open();
     for (const name of ['constructor', 'toString', 'hasOwnProperty', 'CON']) {
@@ -239,7 +241,7 @@ test.serial(
 );
 
 test.serial(
-  'a client that asks and never reads holds no more than its share',
+  'a client that never reads its responses holds bounded memory',
   kafkaAttack({ peakMib: 160, leftMib: 128 }, async (t, open, { honest }) => {
     const writer = await open();
     const name = await newTopic(writer);
@@ -264,10 +266,10 @@ test.serial(
 );
 
 test.serial(
-  'requests in floods, and one that asks for very many topics, are answered in their order',
+  'a flood of requests is served in order, as is a request for 20,000 topics',
   kafkaAttack({ peakMib: 96, leftMib: 96 }, async (t, open) => {
     const flood = await open();
-    const frames = Array.from({ length: 20_000 }, () => flood.frame(apiVersions, 0, {}));
+    const frames = Array.from({ length: sized(5_000, 20_000) }, () => flood.frame(apiVersions, 0, {}));
     flood.send(Buffer.concat(frames));
     for (const _frame of frames) await flood.answer();
     t.true(

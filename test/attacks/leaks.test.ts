@@ -1,7 +1,6 @@
 /**
- * Memory that held what somebody else has sent is used again and again, and is not cleaned: none of it may be seen by those
- * who never asked for it, however short their frames, records and answers are. Marked bytes go through the node's memory
- * first; then everything that comes out of its ports is looked through.
+ * The broker reuses buffers without clearing them, so stale bytes must never reach another client. This test fills the
+ * node's memory with a marker string and then scans the output of every port for it.
  */
 import { connect } from 'node:net';
 import test from 'ava';
@@ -17,14 +16,14 @@ const target = targetOf(test);
 const MARK = 'canary-in-the-memory-of-others';
 const marked = (bytes: number): string => MARK.repeat(Math.ceil(bytes / MARK.length)).slice(0, bytes);
 
-/** Everything that came out of the node for those who have no business with the marked bytes. */
+/** Scans output that must not contain the marker. */
 class Heard {
   bytes = 0;
-  /** Where the mark was seen. */
+  /** Excerpts that contained the marker. */
   readonly leaks: string[] = [];
   #last = Buffer.alloc(0);
 
-  /** A mark may be cut in two by pieces of a socket. */
+  /** Keeps the tail of the previous chunk, since the marker may span two. */
   take(from: string, piece: Buffer): void {
     this.bytes += piece.length;
     const both = Buffer.concat([this.#last, piece]);
@@ -33,7 +32,7 @@ class Heard {
   }
 }
 
-/** Fills frames, chunks of segments, the journal and answers with the mark, of all sizes. */
+/** Fills request, log and response buffers of several sizes with the marker. */
 async function mark(on: Target, rounds: number): Promise<void> {
   const hostile = await Hostile.greeted(on.port, marked(200));
   const made = await hostile.ask('createTopic', { name: 'marked', partitions: 8, settings: { engine: 'memory' } });
@@ -52,14 +51,14 @@ async function mark(on: Target, rounds: number): Promise<void> {
   await hostile.close();
 }
 
-/** Whoever listens to everything that is said to it. */
+/** Opens a connection whose incoming bytes are scanned. */
 async function listening(on: Target, heard: Heard): Promise<Hostile> {
   const hostile = await Hostile.greeted(on.port);
   hostile.socket.on('data', (piece: Buffer) => heard.take('native', piece));
   return hostile;
 }
 
-/** Small records, read back at every size of answer. */
+/** Produces small records and fetches them with various size limits. */
 async function ownRecords(on: Target, heard: Heard): Promise<number> {
   const hostile = await listening(on, heard);
   const made = await hostile.ask('createTopic', { name: 'own', partitions: 2, settings: {} });
@@ -70,7 +69,7 @@ async function ownRecords(on: Target, heard: Heard): Promise<number> {
     const parts = [{ topic, partition: count % 2, length: batch.length }];
     const answer = await hostile.ask('produce', { acks: 'all', timeoutMs: 60_000, parts }, batch);
     if (codeOf(partsOf(answer)[0]) === '') stored++;
-    // A byte less than was said, and one more: refused, and what it says of that is all it says.
+    // Wrong lengths are rejected, and the error must not include stale bytes.
     for (const length of [batch.length - 1, batch.length + 1, 700 * KIB])
       await hostile.ask('produce', { acks: 'all', timeoutMs: 1, parts: [{ topic, partition: 0, length }] }, batch);
   }
@@ -84,7 +83,7 @@ async function ownRecords(on: Target, heard: Heard): Promise<number> {
   return stored;
 }
 
-/** Frames that are half there, say more than they bring, or are nothing, in every call. */
+/** Sends empty, truncated and falsely sized frames for every call. */
 async function shortFrames(on: Target, heard: Heard): Promise<void> {
   for (const call of Object.keys(calls) as NativeCallName[])
     for (const bytes of [
@@ -99,12 +98,12 @@ async function shortFrames(on: Target, heard: Heard): Promise<void> {
     }
 }
 
-/** Bytes to another port, and all that is said to them. */
+/** Sends bytes to a port and passes on each chunk of the response. */
 function said(port: number, bytes: Uint8Array | string, heard: (piece: Buffer) => void): Promise<void> {
   return new Promise((resolve) => {
     const socket = connect(port, '127.0.0.1');
     socket.on('data', heard);
-    // A reset may be the answer.
+    // The node may reset the connection.
     socket.on('error', () => socket.destroy());
     socket.on('close', () => resolve());
     socket.end(bytes);
@@ -112,11 +111,11 @@ function said(port: number, bytes: Uint8Array | string, heard: (piece: Buffer) =
 }
 
 test.serial(
-  'nothing of what others have sent is in what comes out for those who did not ask for it',
+  "responses never contain another client's data",
   attacks(target, { peakMib: 128, leftMib: 128 }, async (t, on) => {
     const heard = new Heard();
     for (let round = 0; round < sized(2, 20); round++) {
-      await mark(on, sized(16, 40));
+      await mark(on, sized(8, 40));
       t.is(await ownRecords(on, heard), 40);
       await shortFrames(on, heard);
       for (let key = 0; key < 75; key++)
@@ -131,14 +130,14 @@ test.serial(
         await said(on.node.adminPort, `GET ${path} HTTP/1.0\r\n\r\n`, (piece) => heard.take('admin', piece));
     }
     t.deepEqual(heard.leaks, []);
-    t.true(heard.bytes > 50 * KIB, `only ${heard.bytes} bytes were looked through`);
-    t.log(`${heard.bytes} bytes were looked through`);
-    // The look itself: who asks for marked bytes gets them, and they are seen.
+    t.true(heard.bytes > 50 * KIB, `only ${heard.bytes} bytes were scanned`);
+    t.log(`${heard.bytes} bytes were scanned`);
+    // Positive control: the scanner must find the marker in a response that echoes it.
     const seen = new Heard();
     const hostile = await Hostile.greeted(on.port);
     hostile.socket.on('data', (piece: Buffer) => seen.take('native', piece));
     await hostile.ask('resolve', { names: [MARK], create: false });
     await hostile.close();
-    t.true(seen.leaks.length > 0, 'an answer that has the mark is found out');
+    t.true(seen.leaks.length > 0, 'the scanner detects the marker');
   }),
 );

@@ -1,6 +1,6 @@
 /**
- * Loaded into every thread of the node that is attacked, see target.ts: tells how long the event loops of those that serve
- * clients were held. Each adds lines to a file of its own in the folder that the address of this module names.
+ * Preloaded into every thread of the node under test (see target.ts). Each serving thread appends its maximum event
+ * loop delay to its own file, in the folder given by this module's URL.
  */
 import { appendFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -9,7 +9,7 @@ import { isMainThread, threadId, threadName } from 'node:worker_threads';
 
 const LOOK_MS = 100;
 
-/** A thread for jobs has no clients: its loop is held for as long as a job takes. */
+/** Job pool threads are excluded: they block for the length of a job by design. */
 const isServing = isMainThread || threadName?.startsWith('shard') === true;
 const folder = new URL(import.meta.url).searchParams.get('folder') ?? '';
 if (isServing) {

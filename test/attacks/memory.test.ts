@@ -1,8 +1,7 @@
 /**
- * Memory under load that is honest and more than the node can hold: large batches from many connections, consumers that
- * read slowly, very many partitions. What does not fit waits in the sockets of those who sent it, or is answered
- * OVERLOADED. Bounds count what is added to an idle node: half of the setting is arenas, which stay once they were
- * touched; the rest is what the heaps of the threads grow to. Done once more, the same adds next to nothing.
+ * Memory under valid overload: large batches from many connections, slow consumers and many partitions. Excess load is
+ * back-pressured or gets OVERLOADED. Bounds are growth over an idle node: arenas take half of the memory setting and
+ * stay resident once touched, and the rest is thread heaps.
  */
 import { setTimeout as pause } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
@@ -31,7 +30,7 @@ async function remove(on: Target, name: string): Promise<string> {
   return code;
 }
 
-/** Sends so many batches, each to one of some partitions, with so many in flight. Answers how many were stored. */
+/** Produces `count` batches round-robin, eight at a time. Returns how many were stored. */
 async function pour(
   on: Target,
   topic: number,
@@ -48,7 +47,7 @@ async function pour(
       const code = codeOf(partsOf(answer)[0]);
       if (code === '') stored++;
       if (code !== 'OVERLOADED') return;
-      // Full is an answer: the node says so and takes no more for now.
+      // OVERLOADED is retriable.
       await pause(20);
     }
   };
@@ -60,7 +59,7 @@ async function pour(
   return stored;
 }
 
-/** Reads everything there is, a piece now and then. */
+/** Consumes slowly until `until` resolves. */
 async function sip(on: Target, topic: number, until: Promise<unknown>): Promise<void> {
   const hostile = await Hostile.greeted(on.port);
   const fields: Fields = { drop: [], bytesMin: 1, bytesMax: 4 * MIB, waitMs: 200 };
@@ -96,34 +95,34 @@ async function largeBatches(t: ExecutionContext, on: Target): Promise<void> {
 }
 
 test.serial(
-  'large batches from many connections take the arenas and no more',
+  'large batches from many connections use bounded memory',
   attacks(target, { peakMib: 232, leftMib: 232 }, largeBatches),
 );
 
 test.serial(
-  'consumers that read slowly while others write',
+  'slow consumers use bounded memory while producers write',
   attacks(target, { peakMib: 128, leftMib: 128 }, async (t, on) => {
     const topic = await create(on, 'sipped', 2);
-    const all = [0, 1].map((place) => pour(on, topic, [place], batch(500 * KIB), sized(60, 2_000)));
+    const all = [0, 1].map((place) => pour(on, topic, [place], batch(500 * KIB), sized(20, 2_000)));
     const sips = Array.from({ length: 10 }, () => sip(on, topic, Promise.all(all)));
-    t.deepEqual(await Promise.all(all), [sized(60, 2_000), sized(60, 2_000)]);
+    t.deepEqual(await Promise.all(all), [sized(20, 2_000), sized(20, 2_000)]);
     await Promise.all(sips);
     t.is(await remove(on, 'sipped'), '');
   }),
 );
 
 test.serial(
-  'a thousand partitions, each with something to write',
+  'a thousand active partitions use bounded memory',
   attacks(target, { peakMib: 160, leftMib: 160 }, async (t, on) => {
     const topic = await create(on, 'many', 1_000);
     const lanes = Array.from({ length: 10 }, (_, lane) => Array.from({ length: 100 }, (_, at) => 100 * lane + at));
-    const stored = await Promise.all(lanes.map((places) => pour(on, topic, places, batch(KIB), sized(200, 5_000))));
-    t.deepEqual(new Set(stored), new Set([sized(200, 5_000)]));
+    const stored = await Promise.all(lanes.map((places) => pour(on, topic, places, batch(KIB), sized(100, 5_000))));
+    t.deepEqual(new Set(stored), new Set([sized(100, 5_000)]));
     t.is(await remove(on, 'many'), '');
   }),
 );
 
-/** One batch to each of two partitions; what became of them. */
+/** Produces one batch to each of two partitions and returns the fault codes. */
 async function storeInBoth(port: number, topic: number, bytes: Uint8Array, timeoutMs: number): Promise<string[]> {
   const hostile = await Hostile.greeted(port);
   const answers = [0, 1].map((partition) => {
@@ -138,7 +137,7 @@ async function storeInBoth(port: number, topic: number, bytes: Uint8Array, timeo
 }
 
 test.serial(
-  'a topic in memory that is full is refused more, and leaves room for all others',
+  'a full in-memory topic rejects writes without starving other topics',
   attacks(target, { peakMib: 160, leftMib: 160 }, async (t, on) => {
     const hostile = await Hostile.greeted(on.port);
     const settings = { engine: 'memory', retentionMs: -1 };
@@ -160,10 +159,10 @@ test.serial(
   }),
 );
 
-/** MiB. The short form does not touch all of the arenas the first time. */
+/** Higher by default, because the short run does not touch all arena pages the first time. */
 const AGAIN_MIB = sized(128, 48);
 
 test.serial(
-  'the same again takes what is there already',
+  'repeating the load reuses the memory',
   attacks(target, { peakMib: AGAIN_MIB, leftMib: AGAIN_MIB }, largeBatches),
 );

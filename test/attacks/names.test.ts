@@ -1,7 +1,4 @@
-/**
- * Names that mean something to JavaScript, to a file system or to a terminal, in every field that takes a name: refused
- * by name or ordinary names like any other, and no file is made of them.
- */
+/** Names that are special to JavaScript, file systems or terminals are rejected or treated as ordinary names. */
 import { readdirSync } from 'node:fs';
 import test from 'ava';
 import { calls } from '../../src/protocols/native/calls.ts';
@@ -11,7 +8,7 @@ import { attacks, SMALL, targetOf } from './target.ts';
 
 const target = targetOf(test);
 
-/** Names that every object of JavaScript has already; allowed as names of topics and groups, where their letters are. */
+/** Built-in property names, which are valid topic and group names. */
 const PROTOTYPE = [
   '__proto__',
   'constructor',
@@ -41,7 +38,7 @@ const FORBIDDEN = [
   '$(reboot)',
 ];
 
-/** What each call that takes names asks, with the name in every field that takes one. */
+/** Builds the request fields of each call that takes a topic name. */
 const withTopic: Readonly<Partial<Record<NativeCallName, (name: unknown) => Fields>>> = {
   createTopic: (name) => ({ name, settings: {} }),
   alterTopic: (name) => ({ name, settings: {} }),
@@ -60,7 +57,7 @@ const withGroup: Readonly<Partial<Record<NativeCallName, (name: unknown) => Fiel
 };
 
 test.serial(
-  'forbidden names are refused in every call, and nothing is made of them',
+  'invalid names are rejected in every call',
   attacks(target, SMALL, async (t, { port }) => {
     const hostile = await Hostile.greeted(port);
     for (const table of [withTopic, withGroup]) {
@@ -78,7 +75,7 @@ test.serial(
 );
 
 test.serial(
-  'names that every object has are names like any other, for topics',
+  'Object.prototype names work as topic names',
   attacks(target, SMALL, async (t, { port, node }) => {
     const hostile = await Hostile.greeted(port, '__proto__');
     for (const name of PROTOTYPE) {
@@ -95,14 +92,14 @@ test.serial(
     const folders = readdirSync(node.data, { recursive: true, encoding: 'utf8' });
     t.false(
       folders.some((path) => PROTOTYPE.some((name) => path.includes(name))),
-      'files have numbers, not names',
+      'paths use ids instead of names',
     );
     await hostile.close();
   }),
 );
 
 test.serial(
-  'names that every object has are names like any other, for groups, members, instances and clients',
+  'Object.prototype names work as group, member, instance and client ids',
   attacks(target, SMALL, async (t, { port }) => {
     for (const name of PROTOTYPE) {
       const hostile = await Hostile.greeted(port, name);
@@ -126,7 +123,7 @@ test.serial(
 );
 
 test.serial(
-  'keys that every object has are refused as fields and settings, in every call',
+  'Object.prototype names are rejected as field and setting keys',
   attacks(target, SMALL, async (t, { port }) => {
     const hostile = await Hostile.greeted(port);
     for (const key of ['__proto__', 'constructor', 'toString']) {
@@ -148,7 +145,7 @@ test.serial(
 );
 
 test.serial(
-  'ids with control characters, halves of characters or too many are refused',
+  'ids with control characters, lone surrogates or excessive length are rejected',
   attacks(target, SMALL, async (t, { port }) => {
     const hostile = await Hostile.greeted(port);
     for (const id of ['', '\0', 'a\u001b[2Jb', '\ud800', 'x'.repeat(256), 'x'.repeat(10_000)]) {
@@ -162,7 +159,7 @@ test.serial(
 );
 
 test.serial(
-  'partitions, topics and sessions that are not there are refused one by one, whatever their number',
+  'unknown topic, partition and session ids are rejected individually',
   attacks(target, SMALL, async (t, { port }) => {
     const hostile = await Hostile.greeted(port);
     const places = [0, 1, 15, 16, 17, 0xffff_ffff, Number.MAX_SAFE_INTEGER].flatMap((topic) =>

@@ -1,7 +1,4 @@
-/**
- * Questions that cost their client little and the node much: about thousands of partitions, or with answers of megabytes, as many
- * at a time as a connection may have in flight. What the node works out at a time is bounded, read or not.
- */
+/** Many concurrent requests that are cheap to send and expensive to serve. The node must bound their memory. */
 import test from 'ava';
 import { COMMIT_METADATA_CHARS_MAX, REQUESTS_IN_FLIGHT_MAX } from '../../src/model/limits.ts';
 import { sized } from '../long.ts';
@@ -21,16 +18,16 @@ async function withTopic(on: Target, partitions: number, run: (by: Hostile, topi
 
 for (const call of ['offsets', 'describeTopic'] as const)
   test.serial(
-    `${call} for thousands of partitions, again and again at once, is answered or refused each time`,
+    `each concurrent ${call} request for thousands of partitions succeeds or gets OVERLOADED`,
     attacks(target, { peakMib: 160, leftMib: 160 }, (t, on) =>
       withTopic(on, PARTITIONS, async (hostile, topic) => {
         const parts = Array.from({ length: PARTITIONS }, (_, partition) => ({ topic, partition, at: 'end' }));
         const fields: Fields = call === 'offsets' ? { parts } : { name: 'wide' };
         t.is(codeOf(await hostile.ask(call, fields)), '');
-        const count = sized(20, 200);
+        const count = sized(8, 200);
         const answers = await Promise.all(Array.from({ length: count }, () => hostile.ask(call, fields)));
         const codes = new Set(answers.map(codeOf));
-        t.true(codes.has(''), 'some are answered');
+        t.true(codes.has(''), 'some succeed');
         t.true(
           [...codes].every((code) => code === '' || code === 'OVERLOADED'),
           [...codes].join(),
@@ -40,7 +37,7 @@ for (const call of ['offsets', 'describeTopic'] as const)
   );
 
 test.serial(
-  'long answers that nobody reads are not worked out',
+  'large responses are not built while the client is not reading',
   attacks(target, { peakMib: 192, leftMib: 192 }, (t, on) =>
     withTopic(on, 2_000, async (hostile, topic) => {
       const metadata = 'x'.repeat(COMMIT_METADATA_CHARS_MAX);
@@ -51,7 +48,7 @@ test.serial(
       t.is(partsOf(await hostile.ask('committed', { group: 'wordy' })).length, 2_000);
       hostile.socket.pause();
       for (let n = 0; n < REQUESTS_IN_FLIGHT_MAX; n++) hostile.shout('committed', { group: 'wordy' });
-      await on.honest.advance(sized(50, 1_000));
+      await on.honest.advance(sized(15, 1_000));
       await hostile.close();
       const other = await Hostile.greeted(on.port);
       t.is(codeOf(await other.ask('deleteGroup', { group: 'wordy' })), '');

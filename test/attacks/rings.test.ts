@@ -1,14 +1,16 @@
-/** Requests and answers as large as their limits allow, between shards: longer than any record of a ring. */
+/**
+ * Maximum-size requests and responses that cross shards, and exceed the message size of the inter-shard ring buffer.
+ */
 import test, { type ExecutionContext } from 'ava';
 import { COMMIT_METADATA_CHARS_MAX } from '../../src/model/limits.ts';
 import { codeOf, Hostile, partsOf } from './hostile.ts';
 import { attacks, type Target, targetOf } from './target.ts';
 
 const target = targetOf(test);
-/** Enough names that some are looked after by the other shard. */
+/** Enough groups that some have their coordinator on the other shard. */
 const GROUPS = ['a', 'b', 'c', 'd', 'e', 'f'];
 
-/** Commits with as much metadata as is allowed, for so many places at a time, and reads them back at once. */
+/** Commits offsets with maximum-size metadata, `atATime` partitions per request, and fetches them in one request. */
 async function commitAndRead(t: ExecutionContext, { port }: Target, atATime: number): Promise<void> {
   const hostile = await Hostile.greeted(port);
   const made = await hostile.ask('createTopic', { name: 'places', partitions: 240, settings: { engine: 'memory' } });
@@ -32,11 +34,11 @@ async function commitAndRead(t: ExecutionContext, { port }: Target, atATime: num
 }
 
 test.serial(
-  'a commit as large as a request may be is answered, whatever shard looks after its group',
+  'a maximum-size commit succeeds on either shard',
   attacks(target, { peakMib: 128, leftMib: 128 }, (t, on) => commitAndRead(t, on, 240)),
 );
 
 test.serial(
-  'a group with much to tell is told of, whatever shard looks after it',
+  'a large offsets response is returned from either shard',
   attacks(target, { peakMib: 128, leftMib: 128 }, (t, on) => commitAndRead(t, on, 30)),
 );

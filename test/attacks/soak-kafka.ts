@@ -1,7 +1,6 @@
 /**
- * The part of the mixed load that speaks Kafka's protocol: compressed batches, a compacted topic, transactions under ids that
- * come back, groups of both kinds whose members come and go, topics and groups that are made and deleted, and bytes that no
- * client should send.
+ * The Kafka part of the soak load: compressed batches, compaction, transactions, member churn in both group protocols,
+ * topic and group churn, and malformed requests.
  */
 import { randomBytes } from 'node:crypto';
 import { connect as connectSocket } from 'node:net';
@@ -11,10 +10,10 @@ import kafkajs from 'kafkajs';
 import { KIB } from '../../src/model/limits.ts';
 import { SoakRounds } from './soak-rounds.ts';
 
-/** Transactional ids, and keys of the compacted topic: each comes back again and again. */
+/** Numbers of distinct transactional ids and record keys, which are reused throughout. */
 const IDS = 20;
 const KEYS = 500;
-/** A member stays for so long, then leaves and comes back, ms. */
+/** Average time that a member stays in its group before rejoining. */
 const STAY_MS = 15_000;
 const PARTITIONS = 4;
 
@@ -63,7 +62,7 @@ export class KafkaSoak {
     this.rounds.again(200, () => this.#attack());
   }
 
-  /** An idempotent producer of its own, as long as it lasts. */
+  /** Sends a series of batches with a new idempotent producer. */
   async #produce(): Promise<void> {
     const producer = this.#kafka.producer({ idempotent: true });
     await producer.connect();
@@ -84,7 +83,7 @@ export class KafkaSoak {
     await producer.disconnect();
   }
 
-  /** A transaction each: most are committed, some aborted, some left behind for the next one to fence. */
+  /** Runs one transaction, which is committed, aborted, or abandoned for the next producer to fence. */
   async #move(): Promise<void> {
     const producer = this.#kafka.producer({
       transactionalId: `mover ${Math.floor(Math.random() * IDS)}`,
@@ -145,7 +144,7 @@ export class KafkaSoak {
     while (performance.now() < until && !this.rounds.stopping) await pause(100);
   }
 
-  /** A topic and a group that nobody hears of again. */
+  /** Creates and deletes a uniquely named topic and group. */
   async #makeAndDelete(): Promise<void> {
     const admin = this.#kafka.admin();
     await admin.connect();
@@ -160,7 +159,7 @@ export class KafkaSoak {
     }
   }
 
-  /** A request of any key and version with anything behind, or a few bytes without sense; and gone. */
+  /** Sends random bytes, with or without a plausible header, and disconnects. */
   async #attack(): Promise<void> {
     const socket = connectSocket(this.#port, '127.0.0.1');
     socket.on('error', () => {});

@@ -1,7 +1,6 @@
 /**
- * A mixed load that could go on for ever: producers of all sizes and promises, a group whose members come and go, a slow
- * reader, topics that are made and deleted, connections that come and go, and bytes that no client should send. What it
- * counts is for people.
+ * The native part of the soak load: producers of all sizes and durabilities, a slow reader, malformed bytes, and churn
+ * of members, topics and connections. The counters are informational.
  */
 import { randomBytes } from 'node:crypto';
 import { setTimeout as pause } from 'node:timers/promises';
@@ -13,7 +12,7 @@ import { SoakRounds } from './soak-rounds.ts';
 const VALUE_BYTES = [20, KIB, 8 * KIB, 100 * KIB] as const;
 const TOPICS = ['mixed', 'mixed-interval', 'mixed-memory'] as const;
 const MEMBERS = 3;
-/** A member stays for so many messages, then leaves and comes back. */
+/** Messages that a member consumes before it leaves and rejoins. */
 const STAY = 2_000;
 
 export class SoakLoad {
@@ -54,7 +53,7 @@ export class SoakLoad {
     const bursts = 200;
     for (let burst = 0; burst < bursts && !this.rounds.stopping; burst++) {
       const sends = Array.from({ length: 10 }, async () => {
-        // Mostly small ones: each size brings about as many bytes as the others.
+        // Skew towards small values, so that large ones do not dominate.
         const size = VALUE_BYTES[Math.floor(4 * Math.random() ** 3)] ?? 20;
         await producer.send({ topic, key: String(Math.random()), value: randomBytes(size) });
         this.counts.sent++;

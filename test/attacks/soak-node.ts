@@ -1,10 +1,10 @@
-/** The process of a node that is watched from outside: started with the settings as one JSON argument; tells its heaps when asked. */
+/** The node process of the soak test. Takes its settings as one JSON argument and reports heap use over IPC. */
 
 import { tuneEngine } from '../../runtime/threads/v8-tuning.ts';
 import { resolveSettings, thisMachine } from '../../src/config.ts';
 import { runNode } from '../../src/node.ts';
 
-/** The part of Node's report that counts here: each thread's heap. */
+/** The heap figures in Node's diagnostic report. */
 interface HeapReport {
   readonly javascriptHeap: { readonly usedMemory: number };
   readonly workers?: readonly HeapReport[];
@@ -19,11 +19,11 @@ process.on('message', (order: 'heap' | 'stop') => {
   if (order === 'stop') void node.stop().then(() => process.disconnect?.());
   else process.send?.({ heap: heapBytes(process.report.getReport() as unknown as HeapReport) });
 });
-// Looking up the names of its peers takes seconds; the types do not know of it yet.
+// The report's reverse DNS lookups take seconds. @types/node does not have this option yet.
 Object.assign(process.report, { excludeNetwork: true });
 process.send?.('ready');
 
-/** Used by all threads together, garbage included. */
+/** Heap bytes used by all threads, including garbage. */
 function heapBytes({ javascriptHeap, workers = [] }: HeapReport): number {
   return workers.reduce((sum, worker) => sum + heapBytes(worker), javascriptHeap.usedMemory);
 }

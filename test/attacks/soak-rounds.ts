@@ -1,14 +1,14 @@
-/** What a load does again and again until it is stopped; what is refused while the node is busy is tried again later. */
+/** Repeats load actions until stopped, counting failures instead of throwing. */
 import { setTimeout as pause } from 'node:timers/promises';
 
 export class SoakRounds {
   refused = 0;
-  /** Why, the last time. */
+  /** The most recent error message. */
   refusal = '';
   stopping = false;
   readonly #work: Promise<void>[] = [];
 
-  /** Does it for ever, with pauses around `pauseMs` in between. */
+  /** Repeats `act` with randomized pauses that average `pauseMs`. */
   again(pauseMs: number, act: () => Promise<void>): void {
     this.#work.push(this.#repeat(pauseMs, act));
   }

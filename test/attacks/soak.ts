@@ -1,8 +1,7 @@
 /**
- * A real node under a mixed load for as long as is asked: `node test/attacks/soak.ts --minutes 60`. Heaps, resident memory
- * and descriptors are sampled from outside; after a warm-up of a third of the time they must be flat, an honest client
- * must always be served, and resident memory stays under its bound. Prints every sample and the verdict. The node's threads
- * have a cache of what was compiled, as those of `callboard start`.
+ * Soak test: `npm run soak -- --minutes 60` runs a real node under mixed load and samples its heap, RSS and file
+ * descriptors. After a warm-up of one third of the run these must be flat. RSS must stay under the memory setting, and
+ * a canary client must be served throughout. The node uses the compile cache, as `callboard start` does.
  */
 import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
@@ -24,7 +23,7 @@ const HELP = `Usage: npm run soak -- [options]
 A node under a mixed load; its memory and descriptors must be flat in the last third of the time.
 
   --minutes N   how long (default 5)
-  --memory MIB  what the node is told to stay below (default 384)`;
+  --memory MIB  the node's memory setting (default 384)`;
 
 const { values } = parseArgs({
   options: {
@@ -34,7 +33,7 @@ const { values } = parseArgs({
   },
 });
 const SAMPLE_MS = 5_000;
-/** What may differ between two parts of the load, which is never quite the same: heap, resident memory, descriptors. */
+/** Allowed growth between two periods, since the load is random. */
 const MARGIN = { heapMib: 12, rssMib: 24, descriptors: 24 };
 
 interface Sample {
@@ -43,7 +42,7 @@ interface Sample {
   readonly descriptors: number;
 }
 
-/** @param lost rejects when the node ends before it was asked to. */
+/** @param lost rejects if the node exits unexpectedly. */
 async function sample(child: ChildProcess, lost: Promise<never>): Promise<Sample> {
   const answer = once(child, 'message');
   child.send('heap');
@@ -56,7 +55,7 @@ const least = (samples: readonly Sample[], of: keyof Sample): number => Math.min
 const mean = (samples: readonly Sample[], of: keyof Sample): number =>
   samples.reduce((sum, one) => sum + one[of], 0) / samples.length;
 
-/** Compares the last third with the one before. Of the heap the floors: what lies above is garbage. */
+/** Compares the last third of the samples with the middle third. Uses the heap's minimum, to exclude garbage. */
 function judge(samples: readonly Sample[], memoryMib: number): string[] {
   const third = Math.floor(samples.length / 3);
   const [before, after] = [samples.slice(third, 2 * third), samples.slice(2 * third)];
@@ -66,7 +65,7 @@ function judge(samples: readonly Sample[], memoryMib: number): string[] {
     console.log(`${what}: ${from.toFixed(0)} before, ${to.toFixed(0)} in the last third`);
     if (to > from + margin) wrong.push(`${what} rose from ${from.toFixed(0)} to ${to.toFixed(0)}`);
   };
-  compare('least heap, MiB', least(before, 'heapMib'), least(after, 'heapMib'), MARGIN.heapMib);
+  compare('minimum heap, MiB', least(before, 'heapMib'), least(after, 'heapMib'), MARGIN.heapMib);
   compare('mean resident memory, MiB', mean(before, 'rssMib'), mean(after, 'rssMib'), MARGIN.rssMib);
   compare('mean descriptors', mean(before, 'descriptors'), mean(after, 'descriptors'), MARGIN.descriptors);
   console.log(`highest resident memory: ${peak.toFixed(0)} MiB of ${memoryMib}`);
@@ -95,7 +94,7 @@ async function soak(minutes: number, memoryMib: number): Promise<string[]> {
   const lost = exit.then(([code]): never => {
     throw new Error(`the node ended with ${code}`);
   });
-  // Who waits for the node hears of it; at the end nobody does.
+  // The normal exit also rejects this promise, when nothing awaits it.
   lost.catch(() => undefined);
   try {
     await Promise.race([once(child, 'message'), lost]);
@@ -112,10 +111,10 @@ async function soak(minutes: number, memoryMib: number): Promise<string[]> {
       samples.push(one);
       console.log(
         `${samples.length * (SAMPLE_MS / 1_000)} s: heap ${one.heapMib.toFixed(0)}, resident ${one.rssMib.toFixed(0)} MiB, ` +
-          `${one.descriptors} descriptors; honest rounds ${honest.rounds}, slowest ${honest.slowestMs.toFixed(0)} ms; ${JSON.stringify(load.counts)}, by Kafka's protocol ${JSON.stringify(kafka.counts)}, refused ${load.rounds.refused + kafka.rounds.refused} ${kafka.rounds.refusal || load.rounds.refusal}`,
+          `${one.descriptors} descriptors; canary rounds ${honest.rounds}, slowest ${honest.slowestMs.toFixed(0)} ms; ${JSON.stringify(load.counts)}, by Kafka's protocol ${JSON.stringify(kafka.counts)}, refused ${load.rounds.refused + kafka.rounds.refused} ${kafka.rounds.refusal || load.rounds.refusal}`,
       );
     }
-    if (honest.failure !== null) wrong.push(`the honest client was not served: ${honest.failure.message}`);
+    if (honest.failure !== null) wrong.push(`the canary client failed: ${honest.failure.message}`);
     await Promise.all([load.stop(), kafka.rounds.stop()]);
     await honest.stop();
     wrong.push(...judge(samples, memoryMib));

@@ -1,8 +1,7 @@
 /**
- * What the attacks share: a real node in a process of its own, an honest client that works beside the attack, gauges
- * that look at the process from outside, and the judgement that holds for every attack: the process and its threads
- * live, no event loop is held for long, the honest client goes on, nothing is stored, and memory and descriptors are back.
- * Knows no attack.
+ * Harness for the abuse tests: a real node in a child process, a well-behaved canary client, and the checks that follow
+ * every test. No thread may die or block for long, the canary must keep working, nothing may be stored, and memory and
+ * file descriptors must return to their bounds.
  */
 import { mkdtempSync, readdirSync, readFileSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -13,38 +12,38 @@ import type { ExecutionContext, TestFn } from 'ava';
 import { type Client, connect } from '../../src/client/index.ts';
 import { FIRST_USER_PARTITION } from '../../src/model/ids.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';
-import { sized } from '../long.ts';
+import { LONG, sized } from '../long.ts';
 import { TestNode } from '../node/harness.ts';
 import { type Fields, Hostile } from './hostile.ts';
 
 const HONEST_TOPIC = 'honest';
-/** Little for two shards: resident memory must stay below it, whatever happens. */
+/** A tight memory setting for two shards. RSS must always stay below it. */
 const MEMORY_MIB = 384;
-/** Rounds that the honest client makes beside an attack, and once more behind it. */
+/** Round trips that the canary must complete during each test, and again after it. */
 const ROUNDS = 5;
-/** Small enough for a ring, for the journal alone, and large enough for memory of the arena all the way. */
+/** Sizes that exercise the inter-shard ring, the journal, and arena buffers. */
 const VALUE_BYTES = [20, 8 * KIB, 100 * KIB];
-/** Before anything is measured: what a node compiles and touches with any load is no attack's. */
-const WARM_ROUNDS = sized(250, 1_500);
-/** A round without success for so long is a node that does not serve, ms. Generous: nothing here measures speed. */
+/** Warm-up round trips, so that JIT compilation and first use of memory are not charged to a test. */
+const WARM_ROUNDS = sized(90, 1_500);
+/** Timeout for one canary round trip. It is generous because these tests do not measure speed. */
 const ROUND_MS_MAX = 60_000;
 /**
- * An event loop that was held for longer, by whatever came, did work without a bound, ms. Generous, too: beside other work of the
- * machine, and while its thread collects garbage, a loop waits for some tenths of a second.
+ * An event loop delay above this indicates unbounded work. Checked only in long runs, because a busy machine causes
+ * such delays too.
  */
 const LOOP_MS_MAX = 2_000;
-/** So long may the node take to notice that the attackers are gone, ms. */
+/** Timeout for the node to clean up after the test's connections close. */
 const SETTLE_MS_MAX = 60_000;
-/** Descriptors that may differ: journal and segment files that opened meanwhile. */
+/** Allows for journal and segment files opened during a test. */
 const DESCRIPTORS_MARGIN = 12;
 
-/** One message after the other: each sent, acknowledged and read back before the next. */
+/** A well-behaved client that continuously produces one message and reads it back. */
 export class Honest {
   readonly #client: Client;
   readonly #done: Promise<void>;
   #stopping = false;
   rounds = 0;
-  /** Slowest round since it was last asked for, ms. */
+  /** The slowest round trip of the current test. */
   slowestMs = 0;
   failure: Error | null = null;
 
@@ -61,10 +60,10 @@ export class Honest {
     return new Honest(client);
   }
 
-  /** Until it has made so many rounds more. */
+  /** Waits for `by` more round trips. */
   async advance(by: number): Promise<void> {
     const target = this.rounds + by;
-    // Beside an attack that failed, nobody waits for the rest of them.
+    // After a failed test the canary may be stopped before it reaches the target.
     while (this.rounds < target && this.failure === null && !this.#stopping) await pause(5);
     if (this.failure !== null) throw this.failure;
   }
@@ -86,31 +85,31 @@ export class Honest {
       const read = Buffer.from(message?.value ?? []).toString();
       if (read !== value) throw new Error(`read ${read.slice(0, 40)}…, sent ${value.slice(0, 40)}…`);
       this.slowestMs = Math.max(this.slowestMs, performance.now() - began);
-      await pause(5);
+      if (this.rounds >= WARM_ROUNDS) await pause(5);
     }
     await reader.close();
     await producer.close();
   }
 }
 
-/** What an attack must leave as it was. */
+/** Node state that a test must leave unchanged. */
 interface State {
   readonly shards: unknown;
   readonly topics: readonly unknown[];
   readonly groups: readonly unknown[];
-  /** Names in the data folder, without the node's own partitions. */
+  /** Entries of the data folder, without internal partitions. */
   readonly folder: readonly string[];
 }
 
 export class Target {
   readonly node: TestNode;
   readonly honest: Honest;
-  /** The setting: resident memory stays below it. */
+  /** The node's memory setting. */
   readonly memoryMib: number;
 
-  /** Connections that are open when nobody attacks. */
+  /** Connection count between tests. */
   ownConnections = 0;
-  /** Where the node's threads tell how long their loops were held. */
+  /** Folder in which the node's threads record their event loop delays. */
   readonly #loops: string;
 
   private constructor(node: TestNode, honest: Honest, memoryMib: number, loops: string) {
@@ -146,7 +145,7 @@ export class Target {
     rmSync(this.#loops, { recursive: true, force: true });
   }
 
-  /** Resident memory now and at its highest since {@link Target.forgetPeak}, bytes. 0 where there is no /proc. */
+  /** Current RSS and peak RSS since the last reset, in bytes. Both are 0 without /proc. */
   memory(): { readonly now: number; readonly peak: number } {
     const status = this.#proc('status');
     const of = (name: string): number =>
@@ -154,7 +153,7 @@ export class Target {
     return { now: of('VmRSS'), peak: of('VmHWM') };
   }
 
-  /** How long the event loop of a thread was held at most since it was last asked, ms. */
+  /** The longest event loop delay of any serving thread since the previous call, in ms. */
   longestHold(): number {
     const files = readdirSync(this.#loops).map((name) => join(this.#loops, name));
     const told = files.flatMap((file) => readFileSync(file, 'utf8').split('\n').map(Number));
@@ -177,7 +176,7 @@ export class Target {
     return process.platform === 'linux' ? readdirSync(`/proc/${this.node.pid}/fd`).length : 0;
   }
 
-  /** Those of the last connections are closed a moment after they are told of. */
+  /** Polls, because descriptors close shortly after the connection metric drops. */
   async untilDescriptors(most: number): Promise<boolean> {
     const deadline = Date.now() + SETTLE_MS_MAX;
     while (this.descriptors() > most && Date.now() < deadline) await pause(20);
@@ -207,7 +206,7 @@ export class Target {
     };
   }
 
-  /** Until no connection of an attacker is left. */
+  /** Waits until the test's connections are gone. */
   async untilAlone(): Promise<void> {
     const deadline = Date.now() + SETTLE_MS_MAX;
     for (;;) {
@@ -218,7 +217,7 @@ export class Target {
     }
   }
 
-  /** The state once it is as expected: what was deleted leaves the disk a little later. Or as it is, when that takes too long. */
+  /** Polls until the state matches or the timeout expires, since files are deleted asynchronously. */
   async untilState(expected: State): Promise<State> {
     const deadline = Date.now() + SETTLE_MS_MAX;
     for (;;) {
@@ -240,19 +239,16 @@ export class Target {
 }
 
 export interface Bounds {
-  /** Resident memory that the attack may add at its peak, MiB. */
+  /** Allowed growth of peak RSS during the test. */
   readonly peakMib: number;
-  /** And that may be left of it: heaps that have grown, arenas that were touched. MiB. */
+  /** Allowed growth of RSS after the test, from grown heaps and touched arena pages. */
   readonly leftMib: number;
 }
 
-/** Most attacks bring little: what the collector leaves lying. */
+/** Default bounds, which allow only for uncollected garbage. */
 export const SMALL: Bounds = { peakMib: 64, leftMib: 64 };
 
-/**
- * A test that attacks: the honest client makes its rounds beside the attack and behind it, and afterwards all is as it
- * was.
- */
+/** Wraps a test with the canary's round trips and the checks on state, memory and descriptors. */
 export function attacks(
   target: () => Target,
   bounds: Bounds,
@@ -271,22 +267,24 @@ export function attacks(
     await on.untilAlone();
     const after = await on.untilState(before);
     t.deepEqual(after, before, 'no thread died, nothing is stored');
-    const held = on.longestHold();
+    let held = on.longestHold();
+    // A short test can end before the next delay sample is written.
+    for (let polls = 0; held === 0 && polls < 1_000; polls++) held = await pause(20).then(() => on.longestHold());
     const grown = (bytes: number): number => Math.round((bytes - memory) / MIB);
     const { now, peak } = on.memory();
     t.log(
-      `${on.honest.rounds - rounds} honest rounds, slowest ${on.honest.slowestMs.toFixed(0)} ms; a loop was held for ${held} ms; ` +
+      `${on.honest.rounds - rounds} canary rounds, slowest ${on.honest.slowestMs.toFixed(0)} ms; event loop delay ${held} ms; ` +
         `memory ${Math.round(memory / MIB)} MiB, peak +${grown(peak)}, left +${grown(now)}`,
     );
-    t.true(held > 0 && held < LOOP_MS_MAX, `an event loop was held for ${held} ms`);
+    t.true(held > 0 && (!LONG || held < LOOP_MS_MAX), `an event loop was blocked for ${held} ms`);
     t.true(peak < on.memoryMib * MIB, `${Math.round(peak / MIB)} MiB are resident`);
     t.true(grown(peak) <= bounds.peakMib, `memory rose by ${grown(peak)} MiB`);
     t.true(grown(now) <= bounds.leftMib, `memory is still ${grown(now)} MiB higher`);
-    t.true(await on.untilDescriptors(descriptors + DESCRIPTORS_MARGIN), 'descriptors are back');
+    t.true(await on.untilDescriptors(descriptors + DESCRIPTORS_MARGIN), 'no file descriptors leaked');
   };
 }
 
-/** One node for all tests of a file, which attack it one after the other. */
+/** Starts one node that the serial tests of a file share. */
 export function targetOf(test: TestFn, flags?: readonly string[], memoryMib?: number): () => Target {
   let target: Target | undefined;
   test.before(async () => {

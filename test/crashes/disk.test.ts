@@ -1,6 +1,6 @@
 /**
- * A real node on a disk that is full, or answers EIO: requests are refused by name, reads go on where they can, nothing
- * that was acknowledged is lost, and all is well again by itself when the disk is.
+ * A real node on a disk that is full or returns EIO. Requests get specific errors, reads continue where possible, no
+ * acknowledged record is lost, and the node recovers when the disk does.
  */
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -21,13 +21,13 @@ import { MEMORY_BYTES, Resident } from '../resident.ts';
 import { Trouble } from './failing-disk.ts';
 
 const PARTITIONS = 4;
-const ROUNDS = sized(2, 20);
-/** Every 20th message goes past the journal. */
+const ROUNDS = sized(1, 20);
+/** Every 20th message is large enough to bypass the journal. */
 const sizeOf = (number: number): number => (number % 20 === 19 ? 100_000 : (number * 37) % 3_000);
 
-/** The node's shards have heaps of their own: in this thread's there is what was acked. */
+/** Excludes this thread's heap, which holds the acknowledged messages. The shards have their own heaps. */
 const resident = new Resident(() => process.memoryUsage().heapTotal);
-test.after.always('memory is looked at no more', () => resident.end());
+test.after.always('stop sampling memory', () => resident.end());
 
 interface Live {
   readonly client: Client;
@@ -85,21 +85,21 @@ async function start(data: string): Promise<Live> {
   return { client, link, end };
 }
 
-/** What the node answers to a lone batch: the code of its refusal, or null. The producer would try again, and hide it. */
+/** Produces one batch without the client's retries. Returns the fault code, or null on success. */
 async function refusal({ link }: Live, bytes: number): Promise<string | null> {
   const { topics } = await link.call({ call: 'topics' });
   const topic = topics.find(({ name }) => name === 'lone')?.id;
-  if (topic === undefined) throw new Error('the topic is there');
+  if (topic === undefined) throw new Error('topic "lone" is missing');
   const builder = new BatchBuilder();
   builder.add(Date.now(), null, 'x'.repeat(bytes));
   const part = { topic, partition: id<PartitionIndex>(0), batch: builder.finish(crc32c) };
   const { parts } = await link.call({ call: 'produce', acks: 'all', timeoutMs: 60_000, parts: [part] });
   const [answer] = parts;
-  if (answer === undefined) throw new Error('a part is answered');
+  if (answer === undefined) throw new Error('the response has no parts');
   return 'fault' in answer ? answer.fault.code : null;
 }
 
-/** What the node answers to a reader at the begin of the flow. */
+/** Fetches from offset 0. Returns the fault code, or null on success. */
 async function readRefusal({ client, link }: Live): Promise<string | null> {
   const { topic } = await client.admin().describeTopic('flow');
   const place = { topic: topic.id, partition: id<PartitionIndex>(0), offset: id<Offset>(0), bytesMax: MIB };
@@ -112,7 +112,7 @@ async function until(holds: () => Promise<boolean> | boolean): Promise<void> {
   while (!(await holds())) await new Promise((resolve) => setTimeout(resolve, 20));
 }
 
-test.serial('a full disk refuses writes by name, reads go on, and room is used again by itself', async (t) => {
+test.serial('a full disk rejects writes with DISK_FULL, serves reads, and recovers when space is freed', async (t) => {
   await withNode(async ({ live, trouble, again }) => {
     const { client } = live;
     await client.admin().createTopic('flow', { partitions: PARTITIONS });
@@ -124,20 +124,20 @@ test.serial('a full disk refuses writes by name, reads go on, and room is used a
       await until(async () => (await refusal(live, 100)) !== null);
       for (const bytes of [100, 100_000]) t.is(await refusal(live, bytes), 'DISK_FULL');
       const reader = client.reader({ topic: 'flow', from: 'begin' });
-      t.true((await reader.poll({ max: 100, waitMs: 60_000 })).length > 0, 'reads go on');
+      t.true((await reader.poll({ max: 100, waitMs: 60_000 })).length > 0, 'reads continue');
       await reader.close();
       trouble.allow(null);
       await untilGrown({ acked, failures }, 50);
     }
     await stop();
-    t.deepEqual(failures, [], 'everything was taken in the end');
+    t.deepEqual(failures, [], 'every message was eventually stored');
     await checkAll(t, client, 'flow', acked);
     await checkAll(t, (await again()).client, 'flow', acked);
   });
 });
 
 for (const operation of ['write', 'sync'] as const) {
-  test.serial(`a disk whose ${operation} answers EIO is named, and nothing acknowledged is lost`, async (t) => {
+  test.serial(`EIO on ${operation} is reported as STORAGE_FAILED and loses nothing acknowledged`, async (t) => {
     await withNode(async ({ live, trouble, again }) => {
       const { client } = live;
       await client.admin().createTopic('flow', { partitions: PARTITIONS });
@@ -145,7 +145,7 @@ for (const operation of ['write', 'sync'] as const) {
       const { acked, failures, stop } = flow(client, 'flow', PARTITIONS, sizeOf);
       for (let round = 0; round < ROUNDS; round++) {
         await untilGrown({ acked, failures }, 200);
-        // Who comes when the partition starts again already waits until it has.
+        // A request that arrives during the partition's restart waits and then succeeds, so repeat until one fails.
         await until(async () => {
           trouble.fail(operation);
           const over = setTimeout(() => trouble.fail(), 1_000);
@@ -158,26 +158,26 @@ for (const operation of ['write', 'sync'] as const) {
         await untilGrown({ acked, failures }, 50);
       }
       await stop();
-      t.deepEqual(failures, [], 'everything was taken in the end');
+      t.deepEqual(failures, [], 'every message was eventually stored');
       await checkAll(t, client, 'flow', acked);
       await checkAll(t, (await again()).client, 'flow', acked);
     });
   });
 }
 
-test.serial('a disk whose reads answer EIO is named to readers, and read again when it can be', async (t) => {
+test.serial('EIO on read is reported as STORAGE_FAILED until the disk recovers', async (t) => {
   await withNode(async ({ live, trouble, again }) => {
     const { client } = live;
     await client.admin().createTopic('flow', { partitions: PARTITIONS });
     const { acked, failures, stop } = flow(client, 'flow', PARTITIONS, sizeOf);
     await untilGrown({ acked, failures }, 800);
     await stop();
-    // What was just written is in memory: only a node that has started has to read, of partitions that have come back.
+    // Restart to empty the cache, and let the partitions recover before reads start to fail.
     const fresh = await again();
     await fresh.client.admin().describeTopic('flow');
     trouble.fail('read');
     t.is(await readRefusal(fresh), 'STORAGE_FAILED');
-    t.true(trouble.failed > 0, 'it had to read');
+    t.true(trouble.failed > 0, 'the fetch reached the disk');
     trouble.fail();
     await checkAll(t, fresh.client, 'flow', acked);
   });

@@ -1,7 +1,6 @@
 /**
- * A disk that fails on a word from the test, also from other threads: answers EIO, or ENOSPC once files have grown by more
- * than a quota. What it does not fail it does. A write that is durable by itself fails as a sync does: after its bytes
- * were written.
+ * Disk fault injection, controlled across threads through shared memory: EIO on chosen operations, or ENOSPC beyond a
+ * quota. A durable (O_DSYNC) write fails like an fsync, after its bytes were written.
  */
 import { getEnvironmentData, setEnvironmentData } from 'node:worker_threads';
 import { diskError } from '../../runtime/disk/disk-error.ts';
@@ -10,22 +9,22 @@ import type { Disk, Done } from '../../runtime/ports.ts';
 const WORDS = 'callboard-failing-disk';
 const NO_QUOTA = 0x7fff_ffff;
 const KIB = 1024;
-/** Places in the shared words. */
+/** Indexes into the shared control array. */
 const [FAILING, QUOTA_KIB, USED_KIB, FAILED] = [0, 1, 2, 3] as const;
 const OPERATIONS = { write: 1, sync: 2, read: 4 } as const;
 type Operation = keyof typeof OPERATIONS;
 
-/** The test's end of it. */
+/** The test's handle for injecting faults. */
 export class Trouble {
   readonly #words = new Int32Array(new SharedArrayBuffer(4 * 4));
 
-  /** Before the node starts: its threads are handed the words. */
+  /** Must run before the node starts, so that its threads inherit the shared memory. */
   constructor() {
     this.#words[QUOTA_KIB] = NO_QUOTA;
     setEnvironmentData(WORDS, this.#words.buffer);
   }
 
-  /** These answer EIO from now on; none: all is well again. */
+  /** Makes these operations return EIO. Call without arguments to clear the fault. */
   fail(...operations: Operation[]): void {
     Atomics.store(
       this.#words,
@@ -34,18 +33,18 @@ export class Trouble {
     );
   }
 
-  /** Files may grow by so much from now on; null: without bound. */
+  /** Limits further file growth to `kib`; null removes the limit. */
   allow(kib: number | null): void {
     Atomics.store(this.#words, QUOTA_KIB, kib === null ? NO_QUOTA : Atomics.load(this.#words, USED_KIB) + kib);
   }
 
-  /** How many calls were refused. */
+  /** Number of injected failures. */
   get failed(): number {
     return Atomics.load(this.#words, FAILED);
   }
 }
 
-/** Changes the disk itself, so that the steps of its own calls fail, too. */
+/** Patches the disk in place, so that compound operations such as `replace` see the faults too. */
 export function failingDisk(disk: Disk): Disk {
   const words = new Int32Array(getEnvironmentData(WORDS) as SharedArrayBuffer);
   const write = disk.write.bind(disk);
@@ -56,7 +55,7 @@ export function failingDisk(disk: Disk): Disk {
   const fails = (operation: Operation): boolean => (Atomics.load(words, FAILING) & OPERATIONS[operation]) !== 0;
   const refuse = (done: (error: ReturnType<typeof diskError>) => void, code: 'EIO' | 'ENOSPC', what: string): void => {
     Atomics.add(words, FAILED, 1);
-    setImmediate(done, diskError(code, `${code}: on a word from the test, ${what}`));
+    setImmediate(done, diskError(code, `${code}: injected by the test, ${what}`));
   };
   const grows = (path: string, end: number): boolean => {
     const kib = Math.ceil(Math.max(0, end - (sizes.get(path) ?? 0)) / KIB);

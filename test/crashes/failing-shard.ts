@@ -1,4 +1,4 @@
-/** The door of a shard as src/shard.ts has it, over a disk that fails on a word from the test. All else is the real node. */
+/** The shard entry point of src/shard.ts with a fault-injecting disk. */
 import type { Compose } from '../../runtime/threads/shard-host.ts';
 import { compose as composeShard } from '../../src/shard.ts';
 import { failingDisk } from './failing-disk.ts';

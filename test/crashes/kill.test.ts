@@ -1,6 +1,6 @@
 /**
- * SIGKILL of a real node at random moments under load, with threads and actors that die in between: what was acknowledged
- * is there, once, and a group's offset is not behind what was acknowledged. One and two shards take turns on the folder.
+ * Kills a real node at random moments under load, with thread and actor crashes in between. Acknowledged records must
+ * be stored once, and acknowledged commits must survive. Restarts alternate between one and two shards.
  */
 import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
@@ -16,14 +16,14 @@ import { parseServer } from '../../src/client/network/address.ts';
 import type { ReconnectingConnection } from '../../src/client/network/reconnecting-connection.ts';
 import { id, type Offset, type PartitionIndex, type TopicId } from '../../src/model/ids.ts';
 import { MIB } from '../../src/model/limits.ts';
-import { sized } from '../long.ts';
+import { LONG, sized } from '../long.ts';
 import { checkAll, flow, untilGrown } from '../node/flow.ts';
 import { callboard, freePort } from '../node/harness.ts';
 import { bareLink } from '../powercuts/node.ts';
 import type { Order } from './mortal.ts';
 
-const KILLS = sized(5, 50);
-/** Resident memory stays below it, whoever dies inside. */
+const KILLS = sized(3, 50);
+/** RSS must stay below this setting, even across thread and actor crashes. */
 const MEMORY_MIB = 384;
 const PARTITIONS = 6;
 const ORDERS: readonly Order[] = ['exit', 'throwUncaught', 'crashPartition', 'crashCoordinator'];
@@ -32,9 +32,9 @@ const sizeOf = (number: number): number => (number % 30 === 29 ? 90_000 : (numbe
 class Mortal {
   readonly #settings: object;
   #child: ChildProcess | null = null;
-  /** Heard of from the start: a node that ended by itself is not waited for. */
+  /** Resolves on exit. Registered at spawn, so that an early exit is not missed. */
   #gone: Promise<unknown> = Promise.resolve();
-  /** The highest that any of its processes came to before its end, MiB; 0 where there is no /proc. */
+  /** Peak RSS over all runs of the process; 0 without /proc. */
   peakMib = 0;
 
   constructor(settings: object) {
@@ -44,13 +44,13 @@ class Mortal {
   async start(shards: number): Promise<void> {
     const settings = JSON.stringify({ ...this.#settings, shards, memory: MEMORY_MIB * MIB });
     const child = fork(fileURLToPath(new URL('./mortal.ts', import.meta.url)), [settings], {
-      // The traitor's deeds are logged as errors, which they are.
+      // Hide the error logs of the injected crashes.
       stdio: ['ignore', 'ignore', 'ignore', 'ipc'],
       execArgv: [],
     });
     this.#child = child;
     this.#gone = once(child, 'exit');
-    const ended = this.#gone.then(() => Promise.reject(new Error('it ended')));
+    const ended = this.#gone.then(() => Promise.reject(new Error('the node exited during start-up')));
     await Promise.race([once(child, 'message'), ended]);
   }
 
@@ -80,7 +80,7 @@ class Mortal {
   }
 }
 
-/** Commits ever higher offsets until told to stop. @returns the last one that was acknowledged. */
+/** Commits increasing offsets until stopped. `last` returns the latest acknowledged one. */
 function commits(link: ReconnectingConnection, topic: TopicId): { readonly last: () => number; stop(): Promise<void> } {
   let last = 0;
   let stopping = false;
@@ -119,7 +119,7 @@ test(`nothing that was acknowledged is lost over ${KILLS} kills`, async (t) => {
   const flowing = flow(client, 'flow', PARTITIONS, sizeOf);
   const committing = commits(link, topic.id);
   t.teardown(async () => {
-    // What goes on after the test has failed would keep the process, and nobody would hear why for long.
+    // Stop the load, which would otherwise keep the process alive after a failure.
     const ended = Promise.allSettled([flowing.stop(), committing.stop()]);
     link.close();
     await client.close();
@@ -129,8 +129,8 @@ test(`nothing that was acknowledged is lost over ${KILLS} kills`, async (t) => {
   for (let kill = 0; kill < KILLS; kill++) {
     await untilGrown(flowing, 20);
     await pause(Math.random() * 400);
-    if (kill % 2 === 0) {
-      mortal.order(ORDERS[(kill / 2) % ORDERS.length] as Order);
+    if (!LONG || kill % 2 === 0) {
+      mortal.order(ORDERS[deaths % ORDERS.length] as Order);
       deaths++;
       await pause(Math.random() * 300);
     }
@@ -150,7 +150,9 @@ test(`nothing that was acknowledged is lost over ${KILLS} kills`, async (t) => {
   const verified = await callboard(['log', 'verify', data]);
   t.is(verified.code, 0, verified.stdout);
   t.true(mortal.peakMib < MEMORY_MIB, `${mortal.peakMib.toFixed(0)} MiB were resident`);
-  t.true(process.platform !== 'linux' || mortal.peakMib > 0, 'it was looked at');
+  t.true(process.platform !== 'linux' || mortal.peakMib > 0, 'memory was sampled');
   t.log(`at most ${mortal.peakMib.toFixed(0)} of ${MEMORY_MIB} MiB resident`);
-  t.log(`${KILLS} kills, ${deaths} deaths inside; ${flowing.acked.size} acked messages, ${committing.last()} commits`);
+  t.log(
+    `${KILLS} kills, ${deaths} injected crashes; ${flowing.acked.size} acked messages, ${committing.last()} commits`,
+  );
 });

@@ -1,6 +1,6 @@
 /**
- * The process of a node that is to be killed: the real node with a traitor inside its threads, which its parent orders
- * about. Started with the settings as one JSON argument; says `ready` once it takes requests.
+ * A node process whose parent can crash its threads and actors over IPC. Takes its settings as one JSON argument and
+ * sends `ready` once it accepts requests.
  */
 import { resolveSettings, thisMachine } from '../../src/config.ts';
 import { runNode } from '../../src/node.ts';

@@ -1,4 +1,4 @@
-/** Under which settings a history takes place, as its seed draws them, and how they change on the way. */
+/** Random topic and journal settings for a storage history, and random changes to them. */
 import type { SeededRandom } from '../../runtime/simulated/random.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';
 import type { TopicSettings } from '../../src/model/topic.ts';
@@ -23,7 +23,10 @@ export function drawConditions(random: SeededRandom): Required<Pick<StorageOptio
   return { settings, init: { journalFileBytes: oneOf(random, JOURNAL_FILE_BYTES) } };
 }
 
-/** Changes what may change without another promise: what is fsynced at once stays so, what is never compacted never is. */
+/**
+ * Changes settings without weakening the initial guarantees: fsync stays fsync, and a delete-only topic is never
+ * compacted.
+ */
 export function changeSettings(random: SeededRandom, before: TopicSettings, first: TopicSettings): TopicSettings {
   return {
     ...before,

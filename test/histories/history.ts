@@ -1,6 +1,6 @@
 /**
- * One seed from start to end: a few lives of a node's storage, each with producers, readers, deletions, changes of settings
- * and a disk that fails now and then. After each everybody comes to an end, and what is there is compared with what is owed.
+ * Runs one seeded storage history: several rounds of writes, reads, deletions, setting changes and disk faults, each
+ * ending in a restart. After each restart the producers finish and the log is compared with the expected records.
  */
 import { SeededRandom } from '../../runtime/simulated/random.ts';
 import { id, type Offset } from '../../src/model/ids.ts';
@@ -15,37 +15,37 @@ import { Reader } from './reader.ts';
 
 const PARTITIONS = [64, 65];
 const LIVES = 6;
-/** Producers of each partition: so many of either kind. */
+/** Each partition has this many transactional and this many non-transactional producers. */
 const PRODUCERS = 2;
-/** Everybody has so many turns to come to an end, with a pause between; now and then an answer is taken for lost. */
+/** Turns that producers get to finish after a restart. Pending requests are periodically treated as lost. */
 const LAST_TURNS = 800;
 const TURN_MS = 60;
 const TURNS_PER_ANSWER = 100;
 const READ_BYTES = [1, 10 * KIB, 100 * KIB, 1_000 * KIB];
-/** Under `interval` nothing is promised before an fsync had its time, ms. */
+/** Time after which `interval` records must have been fsynced. */
 const FSYNCED_MS = 10_000;
-/** What a node never says when nothing but its disk and its power have failed. */
+/** Log messages that disk errors and power loss must never cause. */
 const ALARMS = /assert|is wrong|damaged/i;
 
 interface Place {
   readonly owed: Owed;
   readonly reader: Reader;
   readonly producers: readonly Producer[];
-  /** Deletions without answer yet: the request, and up to where. */
+  /** Target offsets of record deletions, by request id. */
   readonly deletions: Map<number, number>;
 }
 
 export interface Verdict {
-  /** Null: all was well. */
+  /** The first violation, or null. */
   readonly wrong: string | null;
-  /** The settings, and then what happened, with the time. */
+  /** The initial settings, followed by timestamped events. */
   readonly steps: readonly string[];
   readonly logged: readonly string[];
-  /** Records that were owed in the end. */
+  /** Number of expected records at the end. */
   readonly owed: number;
 }
 
-/** Lives through the history of a seed, up to the first thing that is wrong. */
+/** Runs a seed's history up to the first violation. */
 export function judgeHistory(seed: number): Verdict {
   const history = new History(seed);
   let wrong: string | null = null;
@@ -100,7 +100,7 @@ class History {
       this.#finish();
       for (const place of this.#places) this.#judge(place);
       const alarm = this.world.logged.find((line) => ALARMS.test(line));
-      if (alarm !== undefined) throw new Error(`the node says: ${alarm}`);
+      if (alarm !== undefined) throw new Error(`unexpected log line: ${alarm}`);
     }
   }
 
@@ -128,7 +128,7 @@ class History {
     const to = this.#random.below(owed.end + 1);
     owed.deletionAsked(to);
     deletions.set(this.world.send(owed.partition, { type: 'trim', offset: id<Offset>(to) }), to);
-    this.#note(`records of ${owed.partition} are to be deleted up to ${to}`);
+    this.#note(`delete records of ${owed.partition} before ${to}`);
   }
 
   #change(): void {
@@ -138,7 +138,7 @@ class History {
     this.#note(`settings become ${JSON.stringify({ durability, cleanup, segmentBytes, flushIntervalMs })}`);
   }
 
-  /** Everybody hears what was answered; with `ended` what was not never will be. */
+  /** Delivers responses to the clients. With `ended`, pending requests count as lost. */
   #collect(ended: boolean): void {
     for (const { owed, producers, reader, deletions } of this.#places) {
       for (const producer of producers) producer.collect(ended);
@@ -155,14 +155,14 @@ class History {
       this.world.run(FSYNCED_MS);
     }
     this.#collect(false);
-    this.#note(`end of ${how}`);
+    this.#note(`restart: ${how}`);
     endLife(this.world, how, PARTITIONS[0] as number);
     this.world.disk.faults.clear();
     this.world.run(100);
     this.#collect(true);
   }
 
-  /** Nothing hinders anybody now: every batch is acked, and every transaction ends. */
+  /** With faults cleared, runs until every batch is acknowledged and every transaction has ended. */
   #finish(): void {
     const isDone = (): boolean => this.#producers.every((producer) => producer.isDone);
     for (let turn = 1; turn <= LAST_TURNS && !isDone(); turn++) {
@@ -171,7 +171,7 @@ class History {
       this.world.run(TURN_MS);
     }
     const stuck = this.#producers.find((producer) => !producer.isDone);
-    if (stuck !== undefined) throw new Error(`${stuck.state}: it comes to no end`);
+    if (stuck !== undefined) throw new Error(`${stuck.state}: it did not finish`);
   }
 
   #judge({ owed, reader }: Place): void {

@@ -1,17 +1,17 @@
 /**
- * What a partition owes to its readers: every record that was acked and not taken back, at its offset, until it is deleted or
- * replaced by a newer one of its key. Judges what readers were given; never talks to the partition.
+ * A model of what a partition must contain: every acknowledged, non-aborted record at its offset, until it is deleted
+ * or compacted away. The checks return a description of the violation, or null.
  */
 
 export type KeyedRecord = readonly [key: string, value: string | null];
 
-/** What a reader was given, by offset. */
+/** Records that a reader received, by offset. */
 export type Found = ReadonlyMap<number, KeyedRecord>;
 
 export interface Compaction {
-  /** Only the newest record of each key is owed, and a tombstone no longer than readers need to see it. */
+  /** Only the latest record of each key is required, and tombstones may be removed. */
   readonly compacts: boolean;
-  /** Readers have time to see a tombstone before it goes. */
+  /** Tombstones are retained long enough for readers to see them. */
   readonly tombstonesStay: boolean;
 }
 
@@ -19,9 +19,9 @@ export class Owed {
   readonly partition: number;
   readonly #compaction: Compaction;
   readonly #records = new Map<number, KeyedRecord>();
-  /** Up to here records were deleted, as was answered. */
+  /** Highest acknowledged deletion offset. */
   #deleted = 0;
-  /** Up to here they may have been, as was asked for. */
+  /** Highest requested deletion offset. */
   #doomed = 0;
 
   constructor(partition: number, compaction: Compaction) {
@@ -29,7 +29,7 @@ export class Owed {
     this.#compaction = compaction;
   }
 
-  /** The offset behind the last record that is owed. */
+  /** The offset after the last expected record. */
   get end(): number {
     return Math.max(-1, ...this.#records.keys()) + 1;
   }
@@ -38,7 +38,7 @@ export class Owed {
     return this.#records.size;
   }
 
-  /** Acked; and, if they belong to a transaction, that was committed. */
+  /** Adds records that were acknowledged and, if transactional, committed. */
   keep(baseOffset: number, records: readonly KeyedRecord[]): void {
     for (const [index, record] of records.entries()) this.#records.set(baseOffset + index, record);
   }
@@ -52,33 +52,33 @@ export class Owed {
   }
 
   /**
-   * The partition says where it begins: never before what was deleted, nor behind what was to be. A deletion without answer
-   * may be forgotten by the next life.
+   * The log start offset must lie between the acknowledged and the requested deletion offsets, since a restart may lose
+   * an unacknowledged deletion.
    */
   judgeBegin(begin: number): string | null {
     if (begin >= this.#deleted && begin <= this.#doomed) return null;
     return `it begins at ${begin}; deleted up to ${this.#deleted}, to be deleted up to ${this.#doomed}`;
   }
 
-  /** Judges all that is there from an offset on, once every producer knows what became of its records. */
+  /** Checks a complete read from offset `from`. All producers must have finished. */
   judge(found: Found, from: number): string | null {
     return this.#judgeGiven(found, from) ?? this.#judgeMissing(found, from) ?? this.#judgeReturned(found);
   }
 
   /**
-   * Judges what a reader was shown at any time since the last judgement. A record may have been deleted before its producer
-   * heard of it, and sent again.
+   * Checks reads made while producers were active. Skips offsets that may have been deleted: a record can be deleted
+   * before it is acknowledged and then be sent again.
    */
   judgeShown(shown: Found): string | null {
     return this.#judgeGiven(shown, this.#doomed);
   }
 
-  /** Nothing is given that was taken back, stored twice, or never sent. */
+  /** Detects records that were aborted, duplicated or never sent. */
   #judgeGiven(given: Found, from: number): string | null {
     for (const [offset, record] of given) {
       const owed = this.#records.get(offset);
       const isOwed = owed !== undefined && owed[0] === record[0] && owed[1] === record[1];
-      if (offset >= from && !isOwed) return `at ${offset} is ${named(record)}, and should be ${named(owed)}`;
+      if (offset >= from && !isOwed) return `offset ${offset}: found ${named(record)}, expected ${named(owed)}`;
     }
     return null;
   }
@@ -88,18 +88,18 @@ export class Owed {
     for (const [offset, record] of this.#records) {
       const [key, value] = record;
       const isReplaced = this.#compaction.compacts && (newest.get(key) !== offset || value === null);
-      if (offset >= from && !isReplaced && !found.has(offset)) return `at ${offset} was ${named(record)}, and is lost`;
+      if (offset >= from && !isReplaced && !found.has(offset)) return `offset ${offset}: ${named(record)} is lost`;
     }
     return null;
   }
 
-  /** A key that was taken out does not come back when its tombstone goes. */
+  /** A deleted key must not reappear when its tombstone is removed. */
   #judgeReturned(found: Found): string | null {
     const newest = this.#newest();
     for (const [offset, record] of found) {
       const last = newest.get(record[0]) ?? offset;
       if (this.#compaction.tombstonesStay && this.#records.get(last)?.[1] === null && !found.has(last))
-        return `at ${offset} is ${named(record)}, whose key was taken out at ${last}`;
+        return `offset ${offset}: found ${named(record)}, whose key was deleted at ${last}`;
     }
     return null;
   }

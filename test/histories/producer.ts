@@ -1,6 +1,6 @@
 /**
- * One idempotent producer of one partition, with transactions or without. It sends again what was refused or had no answer,
- * as often as it takes, and tells what is owed once that is sure: when a batch is acked, or its transaction committed.
+ * An idempotent, optionally transactional producer for one partition. Retries until acknowledged, and adds records to
+ * the model once they are acknowledged or committed.
  */
 import { crc32c } from '@node-rs/crc32';
 import type { SeededRandom } from '../../runtime/simulated/random.ts';
@@ -12,21 +12,21 @@ import { KIB } from '../../src/model/limits.ts';
 import type { StorageWorld } from '../actors/storage-world.ts';
 import type { KeyedRecord, Owed } from './owed.ts';
 
-/** Batches of one producer that are under way at the same time; one with transactions waits for each answer. */
+/** Limit on in-flight batches. A transactional producer sends one at a time. */
 const UNDER_WAY_MAX = 4;
 const BATCHES_OF_TRANSACTION_MAX = 3;
 const RECORDS_MAX = 3;
 const KEYS = 12;
-/** Who is refused more often will be for ever. */
+/** After this many attempts the producer counts as stuck. */
 const TRIES_MAX = 60;
 
-/** A batch, or the end of a transaction. */
+/** A batch or a transaction marker. */
 interface Sent {
   readonly message: Parameters<StorageWorld['send']>[1];
   readonly records: readonly KeyedRecord[];
-  /** Of an end: was it a commit? */
+  /** Set only for markers: true to commit, false to abort. */
   readonly commits?: boolean;
-  /** Null: it was refused, or its answer is lost. */
+  /** Request id; null if the request was rejected or its response lost. */
   request: number | null;
   offset: number | null;
   tries: number;
@@ -44,23 +44,23 @@ export interface ProducerOptions {
 export class Producer {
   readonly #options: ProducerOptions;
   #sequence = 0;
-  /** Without answer, or behind one that has none; in the order of their sequences. */
+  /** The first unacknowledged batch and all later ones, in sequence order. */
   #open: Sent[] = [];
-  /** Acked batches of the transaction that is open. */
+  /** Acknowledged batches of the open transaction. */
   #written: Sent[] = [];
-  /** Batches that the transaction is still to have. */
+  /** Batches left to send in the open transaction. */
   #left = 0;
 
   constructor(options: ProducerOptions) {
     this.#options = options;
   }
 
-  /** Nothing is open, neither a batch nor a transaction. */
+  /** True if no batch or transaction is pending. */
   get isDone(): boolean {
     return this.#open.length === 0 && this.#written.length === 0;
   }
 
-  /** What it waits for, to be read by people. */
+  /** Describes the pending request, for failure messages. */
   get state(): string {
     const [first] = this.#open;
     const what = first?.commits === undefined ? 'a batch' : 'the end of a transaction';
@@ -68,13 +68,13 @@ export class Producer {
     return `producer ${producerId} has sent ${what} ${first?.tries} times, last refused with ${first?.refusal}`;
   }
 
-  /** Takes in answers; with `ended` what has none by now will never have one. */
+  /** Processes responses. With `ended`, pending requests count as lost. */
   collect(ended: boolean): void {
     for (const sent of this.#open) this.#hear(sent, ended);
     while (this.#open[0] !== undefined && this.#open[0].offset !== null) this.#settle(this.#open.shift() as Sent);
   }
 
-  /** Sends again what has to be, or else something new. */
+  /** Retries failed requests, or else sends the next batch or marker. */
   goOn(): void {
     if (this.#sendAgain() || this.#open.some(({ request }) => request === null)) return;
     if (this.#open.length >= (this.#options.transactional ? 1 : UNDER_WAY_MAX)) return;
@@ -82,7 +82,7 @@ export class Producer {
     else this.#sendBatch();
   }
 
-  /** Sends again what has to be, and ends its transaction; nothing new. */
+  /** Retries failed requests and ends the open transaction, without new batches. */
   finish(): void {
     if (!this.#sendAgain() && this.#open.length === 0 && this.#written.length > 0) this.#endTransaction();
   }
@@ -97,7 +97,7 @@ export class Producer {
     }
   }
 
-  /** It is acked, and all before it. */
+  /** Called once this request and all earlier ones are acknowledged. */
   #settle(sent: Sent): void {
     const { owed, transactional } = this.#options;
     if (sent.commits === undefined) this.#written.push(sent);
@@ -106,7 +106,7 @@ export class Producer {
     this.#written = [];
   }
 
-  /** Once nothing is under way any more, all that has no offset, in its order. @returns false when there was nothing. */
+  /** Once nothing is in flight, resends unacknowledged requests in order. Returns whether it sent any. */
   #sendAgain(): boolean {
     const waits = this.#open.some(({ request, offset }) => request !== null && offset === null);
     if (this.#open.length === 0 || waits) return false;
@@ -143,7 +143,7 @@ export class Producer {
     this.#begin({ type: 'append', acks: 'all', bytes: this.#batchOf(records), ...transaction }, records);
   }
 
-  /** Values are told apart by who sent them, and in which place. */
+  /** Each value is made unique by the producer id and sequence number. */
   #newRecords(): KeyedRecord[] {
     const { random, producerId } = this.#options;
     const bytes = random.chance(0.08) ? 70 * KIB : random.chance(0.03) ? 300 * KIB : random.below(3_000);

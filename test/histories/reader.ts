@@ -1,7 +1,4 @@
-/**
- * Readers of committed records, who step over transactions that were aborted, as Kafka's consumers do. They read from the
- * begin or from the middle, while producers write or when all is quiet, and say what they were shown.
- */
+/** A read_committed reader for storage histories, which skips aborted transactions as a Kafka consumer does. */
 import { batchesIn, readNextOffset, readProducerId } from '../../src/model/batch.ts';
 import { isControl, isTransactional, readMarker } from '../../src/model/control.ts';
 import { id, type Offset } from '../../src/model/ids.ts';
@@ -25,14 +22,17 @@ export class Reader {
     this.#partition = partition;
   }
 
-  /** Asks for what is there, while others write; one question at a time. */
+  /** Starts a read concurrent with the producers, unless one is pending. */
   glance(from: number, bytesMax: number): void {
     if (this.#request !== null) return;
     this.#from = from;
     this.#request = this.#world.send(this.#partition, { type: 'read', offset: id<Offset>(from), bytesMax });
   }
 
-  /** Takes in the answer, if there is one; with `ended` it never comes. A disk that fails may refuse, but not call it damage. */
+  /**
+   * Processes the response; with `ended`, a pending read counts as lost. A disk error must not be reported as
+   * corruption.
+   */
   collect(ended: boolean): void {
     if (this.#request === null) return;
     const answer = this.#world.answer(this.#request);
@@ -41,20 +41,19 @@ export class Reader {
     if (answer !== undefined || ended) this.#request = null;
   }
 
-  /** All that was shown to glances since it was last asked for. */
+  /** Returns and clears the records from concurrent reads. */
   takeShown(): Found {
     const shown = this.#shown;
     this.#shown = new Map();
     return shown;
   }
 
-  /** Everything from an offset to the end, when nothing hinders it. */
+  /** Reads from an offset to the end of the log. Faults must be cleared first. */
   readAll(from: number, bytesMax: number): Found {
     const found = new Map<number, KeyedRecord>();
     for (let offset = from; ; ) {
       const answer = ask(this.#world, this.#partition, offset, bytesMax);
-      if (answer.type !== 'records')
-        throw new Error(`a read from ${offset} was answered with ${JSON.stringify(answer)}`);
+      if (answer.type !== 'records') throw new Error(`a read from ${offset} returned ${JSON.stringify(answer)}`);
       if (answer.next === offset) return found;
       addCommitted(answer, from, found);
       offset = answer.next;
@@ -72,7 +71,7 @@ function addCommitted({ bytes, aborted = [] }: Answer, from: number, found: Map<
   let last = -1;
   for (const batch of batchesIn(bytes)) {
     const [producer, next] = [readProducerId(batch), readNextOffset(batch)];
-    if (next <= last) throw new Error(`a batch that ends at ${next} comes behind one that ends at ${last}`);
+    if (next <= last) throw new Error(`a batch that ends at ${next} follows one that ends at ${last}`);
     last = next;
     for (; ahead[0] !== undefined && ahead[0][1] < next; ahead.shift()) aborting.add(ahead[0][0]);
     if (isControl(batch)) {
@@ -83,7 +82,7 @@ function addCommitted({ bytes, aborted = [] }: Answer, from: number, found: Map<
 
 function addRecords(batch: Uint8Array, from: number, found: Map<number, KeyedRecord>): void {
   const opened = openRecords(batch, () => ({ ok: false, fault: null as never }), 0);
-  if (!opened.ok) throw new Error('a batch cannot be opened');
+  if (!opened.ok) throw new Error('failed to decode a batch');
   const records = opened.value;
   while (records.next())
     if (records.offset >= from)

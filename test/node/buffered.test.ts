@@ -1,14 +1,14 @@
-/** A real node where direct writes are refused: it says so, goes through the page cache, and keeps what it has acked. */
+/** Without direct I/O, the node falls back to the page cache, reports that, and keeps acknowledged records. */
 import { execFileSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import test from 'ava';
 import { callboard, TestNode } from './harness.ts';
 
 const REFUSE = new URL('./refuse-direct.ts', import.meta.url).href;
-/** Shows that the refusal is there. */
+/** A script that verifies that the preload makes O_DIRECT fail. */
 const OPEN_DIRECT = `const fs = require('node:fs');
 fs.open(process.execPath, fs.constants.O_DIRECT, (error) => { if (error) throw error; });`;
-/** By way of the journal, and past it. */
+/** Values that go through the journal, and one large enough to bypass it. */
 const VALUES = [20, 5_000, 200_000].map((bytes) => randomBytes(bytes / 2).toString('hex'));
 
 async function storageOf(server: string): Promise<string> {
@@ -17,11 +17,11 @@ async function storageOf(server: string): Promise<string> {
 }
 
 (process.platform === 'linux' ? test.serial : test.serial.skip)(
-  'where direct writes are refused a node writes through the page cache, and `status` says so',
+  'without direct I/O the node uses the page cache and `status` reports it',
   async (t) => {
     const direct = await TestNode.start({ shards: 2 });
     t.teardown(() => direct.dispose());
-    t.regex(await storageOf(direct.server), /^direct/, 'as it is where they are not');
+    t.regex(await storageOf(direct.server), /^direct/, 'direct I/O is the default');
     process.env.NODE_OPTIONS = `--import=${REFUSE}`;
     t.teardown(() => {
       delete process.env.NODE_OPTIONS;

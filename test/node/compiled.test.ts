@@ -1,4 +1,4 @@
-/** Judges whether a node that is killed leaves what it has compiled to the next start, which takes half of the time with it. */
+/** The compile cache, which halves start-up time, is written early so that it survives a kill. */
 import { mkdtemp, readdir, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -6,13 +6,13 @@ import { setTimeout as pause } from 'node:timers/promises';
 import test from 'ava';
 import { TestNode } from './harness.ts';
 
-test('what a node has compiled is on disk while it runs', async (t) => {
+test('the compile cache is written while the node runs', async (t) => {
   const compiled = await mkdtemp(join(tmpdir(), 'callboard-compiled-'));
   t.teardown(() => rm(compiled, { recursive: true, force: true }));
   process.env.NODE_COMPILE_CACHE = compiled;
   const node = await TestNode.start();
   t.teardown(() => node.dispose());
-  // Below a folder of Node's version.
+  // The files are in a subfolder named for the Node version.
   const files = async (): Promise<number> =>
     (await readdir(compiled, { recursive: true, withFileTypes: true })).filter((entry) => entry.isFile()).length;
   let found = 0;

@@ -1,8 +1,7 @@
 /**
- * A process with a node that produces to it and says what that cost: `copies`, bytes copied by each function of the node
- * where a batch's partition lives on the shard it came to, or on the other one; or `heap`, bytes allocated in the heap of a
- * node in this thread for a batch of one record and for one of a thousand of the same length. Started with that word; prints
- * one JSON value.
+ * Starts a node, produces to it and prints one JSON measurement. The argument `copies` reports bytes copied per
+ * function, for same-shard and cross-shard partitions. `heap` reports heap allocation per batch, for equally sized
+ * batches of 1 and 1,000 records.
  */
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -22,15 +21,15 @@ export interface Copies {
   readonly by: Copied;
 }
 export interface Said {
-  /** By the size of a batch in KiB. */
+  /** Keyed by batch size in KiB. */
   readonly copies?: Readonly<Record<number, Copies>>;
-  /** Bytes for a batch, by its number of records. */
+  /** Bytes allocated per batch, keyed by record count. */
   readonly heap?: Readonly<Record<number, number>>;
 }
 
 const SHARDS = 2;
 const COPIED_BATCHES = 64;
-/** At least: a log that begins copies more of small batches. */
+/** Minimum volume, to amortize the extra copies of small batches at the start of a log. */
 const COPIED_BYTES = MIB;
 const WARM_BATCHES = 1_000;
 const MEASURED_BATCHES = 200;
@@ -58,7 +57,7 @@ class Sender {
   }
 }
 
-/** What all shards have copied since they began. */
+/** Sums the copy counters of all shards. */
 function copied(): Promise<Copied> {
   const channel = new BroadcastChannel('copies');
   return new Promise((resolve) => {
@@ -87,7 +86,7 @@ async function copies(sender: Sender): Promise<Said> {
   return { copies: found };
 }
 
-/** One batch at a time, the two kinds in turn; the least of all rounds counts, since whatever else allocates only adds. */
+/** Alternates the two batch shapes and takes the minimum over all rounds, since unrelated allocations only add. */
 async function heap(sender: Sender): Promise<Said> {
   const many = batchOf(8, MANY).bytes;
   const one = batchOf(many.length - batchOf(1, 1).bytes.length - 4, 1).bytes;
@@ -104,7 +103,7 @@ async function heap(sender: Sender): Promise<Said> {
   return { heap: { 1: least(figures[1]), [MANY]: least(figures[MANY]) } };
 }
 
-/** In the heap of this thread since it began, collected or not. Not yet among Node's types. */
+/** Total bytes ever allocated on this thread's heap. @types/node does not have the field yet. */
 function allocated(): number {
   return (getHeapStatistics() as unknown as { readonly total_allocated_bytes: number }).total_allocated_bytes;
 }
@@ -120,9 +119,9 @@ const node = await runNode(settings, {
 });
 try {
   const link = await Link.open(node.native.port);
-  // Allocations of so many batches are counted that a slow disk would make minutes of it.
+  // The heap measurement sends too many batches to fsync each one.
   const durability = isCopies ? 'fsync' : 'interval';
-  // One partition for each shard: the connection is with one of them.
+  // One partition per shard, so that batches go both to the connection's shard and across.
   const { topic } = await link.ask({
     call: 'createTopic',
     name: 'costs',

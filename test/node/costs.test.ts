@@ -1,4 +1,4 @@
-/** What a produced batch costs a real node: how often its bytes are copied, and what is allocated for it. Counts, no times. */
+/** Counts the byte copies and heap allocations that a produced batch costs a real node. */
 import { execFile } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
@@ -7,7 +7,9 @@ import type { Copies, Said } from './costs-node.ts';
 
 const NODE = fileURLToPath(new URL('costs-node.ts', import.meta.url));
 const NAMED = ['copyIntoFrame', 'copyIntoChunk', 'copyIntoGroup'];
-/** Heads, entries, and the last block of a segment that goes on in another chunk: part of what was produced, most of it where batches are small. */
+/**
+ * Allowed overhead per produced byte, for headers, index entries and partial blocks carried over to the next buffer.
+ */
 const OTHERS_MAX = 0.06;
 
 async function measure(what: keyof Said): Promise<Said> {
@@ -15,33 +17,33 @@ async function measure(what: keyof Said): Promise<Said> {
   return JSON.parse(stdout) as Said;
 }
 
-/** How often each produced byte was copied, by function; `others`: by all that have no name for it. */
+/** Copies per produced byte, by function. `others` sums the functions that are not in `NAMED`. */
 function timesOf({ produced, by }: Copies): Record<string, number> {
   const others = Object.entries(by).filter(([name]) => !NAMED.includes(name));
   const times = Object.fromEntries(NAMED.map((name) => [name, (by[name] ?? 0) / produced]));
   return { ...times, others: others.reduce((sum, [, bytes]) => sum + bytes, 0) / produced };
 }
 
-test('a produced byte is copied twice, three times through the journal, and only by the functions named for it', async (t) => {
+test('a produced byte is copied twice, or three times if it goes through the journal', async (t) => {
   const { copies } = await measure('copies');
   for (const [kib, groups] of [
     [3, 1],
     [16, 1],
-    // Above what the journal takes behind small ones.
+    // Large enough to bypass the journal even right after small batches.
     [512, 0],
   ] as const) {
     const found = copies?.[kib];
-    if (found === undefined) return t.fail(`nothing was said of batches of ${kib} KiB`);
+    if (found === undefined) return t.fail(`no measurement for batches of ${kib} KiB`);
     const { copyIntoFrame = 0, copyIntoChunk, copyIntoGroup, others = 1 } = timesOf(found);
     t.log(`${kib} KiB:`, found);
     t.true(copyIntoFrame >= 1 && copyIntoFrame < 1 + OTHERS_MAX, `${copyIntoFrame} times into frames`);
     t.is(copyIntoChunk, 1);
     t.is(copyIntoGroup, groups);
-    t.true(others < OTHERS_MAX, `${others} of what was produced was copied by others`);
+    t.true(others < OTHERS_MAX, `other functions copied ${others} bytes per produced byte`);
   }
 });
 
-test('what is allocated for a batch does not grow with its records', async (t) => {
+test('allocation per batch does not grow with the record count', async (t) => {
   const { heap } = await measure('heap');
   const one = heap?.[1] ?? Number.NaN;
   const thousand = heap?.[1_000] ?? Number.NaN;

@@ -1,6 +1,6 @@
 /**
- * The door of a shard as src/shard.ts has it, in a thread of its own that counts how many bytes each of its functions
- * copies. Who says `tell` on the channel `copies` hears the sums so far; see costs-node.ts.
+ * The shard entry point of src/shard.ts, instrumented to count the bytes that each function copies. Posting `tell` on
+ * the `copies` channel returns the totals; see costs-node.ts.
  */
 import { BroadcastChannel } from 'node:worker_threads';
 
@@ -9,21 +9,21 @@ export { compose } from '../../src/shard.ts';
 /** Bytes by the function that copied them. */
 export type Copied = Readonly<Record<string, number>>;
 
-/** Smaller copies are heads and fields. */
+/** Smaller copies are headers and fields, not record data. */
 const COUNTED_FROM_BYTES = 512;
 
 const by: Record<string, number> = {};
 
-/** The function of the node that asked for the copy: the first one above the helper that all copies go through. */
+/** Attributes a copy to the nearest broker function on the stack, skipping the shared copy helper. */
 function count(bytes: number): void {
   if (bytes < COUNTED_FROM_BYTES) return;
   const frames = (new Error().stack ?? '').split('\n').slice(3);
   const frame = frames.find((line) => /\/(src|actors|runtime)\//.test(line) && !line.includes('/model/copy.ts'));
-  const name = frame?.match(/at (?:async )?(?:new )?(?:[\w$]+\.)?#?([\w$]+) /)?.[1] ?? `nobody: ${frame}`;
+  const name = frame?.match(/at (?:async )?(?:new )?(?:[\w$]+\.)?#?([\w$]+) /)?.[1] ?? `unknown: ${frame}`;
   by[name] = (by[name] ?? 0) + bytes;
 }
 
-/** Every way that JavaScript has to copy bytes. */
+/** Wraps the built-in methods that copy bytes. */
 function countCopies(): void {
   Error.stackTraceLimit = 12;
   const spy = (
@@ -51,7 +51,7 @@ function countCopies(): void {
 countCopies();
 const channel = new BroadcastChannel('copies');
 channel.onmessage = ({ data }) => {
-  // The answers of other shards come here, too.
+  // The channel also carries the responses of other shards.
   if (data === 'tell') channel.postMessage({ ...by });
 };
 channel.unref();

@@ -1,6 +1,5 @@
 /**
- * Threads and actors of a real node die while messages flow: the node stays up, clients notice a pause at most, and
- * everything that was acknowledged is there, once, in order.
+ * Crashes threads and actors of a real node under load. The node stays up and stores every acknowledged message once.
  */
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -9,6 +8,7 @@ import test, { type ExecutionContext } from 'ava';
 import { type Client, connect } from '../../src/client/index.ts';
 import { resolveSettings } from '../../src/config.ts';
 import { type RunningNode, runNode } from '../../src/node.ts';
+import { sized } from '../long.ts';
 import { checkAll, flow, untilGrown } from './flow.ts';
 import { Saboteur } from './sabotage.ts';
 
@@ -49,7 +49,7 @@ async function withNode(
 
 for (const [title, order] of [
   ['exits', 'exit'],
-  ['throws where nobody catches', 'throwUncaught'],
+  ['throws an uncaught exception', 'throwUncaught'],
   ['runs out of memory', 'eatMemory'],
 ] as const) {
   test.serial(`a thread that ${title} is replaced while messages flow, and nothing acknowledged is lost`, async (t) => {
@@ -68,15 +68,15 @@ for (const [title, order] of [
   });
 }
 
-test.serial('a partition that throws comes back from its log while messages flow', async (t) => {
+test.serial('a crashed partition recovers from its log under load', async (t) => {
   await withNode(t, async (_node, saboteur, client) => {
     await client.admin().createTopic('flow', { partitions: PARTITIONS });
     const { acked, failures, stop } = flow(client, 'flow', PARTITIONS);
-    for (let round = 0; round < 5; round++) {
+    for (let round = 0; round < sized(2, 5); round++) {
       await untilGrown({ acked, failures }, 50);
       saboteur.actor('crashPartition');
       await untilGrown({ acked, failures }, 50);
-      t.false(saboteur.pending, 'it has thrown');
+      t.false(saboteur.pending, 'the crash was triggered');
     }
     await stop();
     await checkAll(t, client, 'flow', acked);

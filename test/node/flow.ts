@@ -1,19 +1,16 @@
-/**
- * Messages that flow into a topic while something happens to the node, and the judgement afterwards: everything that was
- * acknowledged lies at its place, and nothing stands twice. Knows nothing of what happens to the node.
- */
+/** Background produce load for fault tests, and a check that each acknowledged message is stored exactly once. */
 import type { ExecutionContext } from 'ava';
 import type { Client } from '../../src/client/index.ts';
 
 export interface Flow {
   /** Values by partition:offset. */
   readonly acked: ReadonlyMap<string, string>;
-  /** Why messages were given up, which ends the flow; none is, while the node comes back in time. */
+  /** Delivery failures, which stop the load. Empty as long as the node recovers in time. */
   readonly failures: readonly Error[];
   stop(): Promise<void>;
 }
 
-/** Sends numbered messages to all partitions until told to stop. @param bytes of a message, by its number. */
+/** Sends numbered messages to all partitions until stopped. `bytes` gives the size for each message number. */
 export function flow(
   client: Client,
   topic: string,
@@ -46,7 +43,7 @@ export function flow(
   };
 }
 
-/** Until so many more were acknowledged. @throws when the flow has ended instead. */
+/** Waits for `by` more acknowledgements. Throws if a delivery fails. */
 export async function untilGrown({ acked, failures }: Omit<Flow, 'stop'>, by: number): Promise<void> {
   const target = acked.size + by;
   while (acked.size < target) {
@@ -55,7 +52,7 @@ export async function untilGrown({ acked, failures }: Omit<Flow, 'stop'>, by: nu
   }
 }
 
-/** Every acknowledged message lies at its place, and nothing stands twice. */
+/** Asserts that every acknowledged message is at its offset and that there are no duplicates. */
 export async function checkAll(
   t: ExecutionContext,
   client: Client,
@@ -75,7 +72,7 @@ export async function checkAll(
   }
   await reader.close();
   const wrong = [...acked].filter(([place, value]) => found.get(place) !== value).map(([place]) => place);
-  t.deepEqual(wrong, [], 'what was acknowledged is at its place');
-  t.is(new Set(found.values()).size, found.size, 'no message stands twice');
+  t.deepEqual(wrong, [], 'every acknowledged message is at its offset');
+  t.is(new Set(found.values()).size, found.size, 'no duplicates');
   t.true(acked.size > 100, `enough messages were acknowledged: ${acked.size}`);
 }

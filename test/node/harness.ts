@@ -1,6 +1,6 @@
 /**
- * A real node in a process of its own, for tests that kill, stop and start it: temporary folder, free ports, ended by
- * its process id. Nothing of a node is imported here: it is what a user has, a command and its ports.
+ * Runs a real node as a child process, with a temporary folder and free ports, for tests that kill and restart it. Uses
+ * only the CLI and the ports, as a user would.
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { createSocket } from 'node:dgram';
@@ -11,16 +11,16 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 export const BIN = fileURLToPath(new URL('../../bin/callboard.js', import.meta.url));
-/** 20 ms apart and more. */
+/** Limit on readiness polls, which are at least 20 ms apart. */
 const READY_LOOKS_MAX = 3_000;
 const EXIT_MS_MAX = 60_000;
 
 export interface NodeOptions {
   readonly shards?: number;
   readonly flags?: readonly string[];
-  /** Kept from another run; else a fresh temporary one. */
+  /** An existing data folder; by default a new temporary one. */
   readonly data?: string;
-  /** Address of a module that every thread of it loads first. */
+  /** URL of a module to preload in every thread. */
   readonly preload?: string;
   /** Path of the CLI to run, for testing another release. */
   readonly bin?: string;
@@ -32,7 +32,7 @@ export interface Finished {
   readonly stderr: string;
 }
 
-/** Runs the command to its end. */
+/** Runs a CLI command and returns its exit code and output. */
 export async function callboard(
   args: readonly string[],
   options: { readonly input?: string; readonly server?: string; readonly bin?: string } = {},
@@ -56,8 +56,8 @@ function gather(stream: NodeJS.ReadableStream): () => string {
 }
 
 /**
- * Below those that outgoing connections take, and nobody else's as long as this process lives: a node that starts, and starts
- * again, must find its port free. Two test files that run at a time would draw the same one now and then.
+ * Returns a port below the ephemeral range, reserved until this process exits. Neither an outgoing connection nor a
+ * parallel test file can then take it while a node restarts.
  */
 export async function freePort(): Promise<number> {
   for (;;) {
@@ -66,7 +66,7 @@ export async function freePort(): Promise<number> {
   }
 }
 
-/** A UDP socket of the same number, which only tests bind, keeps others away without being in the way of TCP. */
+/** Reserves a port among test processes by binding the UDP port of the same number, which leaves TCP free. */
 function isReserved(port: number): Promise<boolean> {
   const socket = createSocket('udp4').unref();
   return new Promise((resolve) => {
@@ -107,7 +107,7 @@ export class TestNode {
     this.#flags = flags;
   }
 
-  /** Starts a node and waits until it takes requests. */
+  /** Starts a node and waits until it is ready. */
   static async start(options: NodeOptions = {}): Promise<TestNode> {
     const data = options.data ?? (await mkdtemp(join(tmpdir(), 'callboard-')));
     const flags = [
@@ -123,13 +123,13 @@ export class TestNode {
   get server(): string {
     return `127.0.0.1:${this.port}`;
   }
-  /** Where Kafka clients connect. */
+  /** The Kafka bootstrap address. */
   get kafka(): string {
     return `127.0.0.1:${this.kafkaPort}`;
   }
   get pid(): number {
     const pid = this.#child?.pid;
-    if (pid === undefined) throw new Error('the node does not run');
+    if (pid === undefined) throw new Error('the node is not running');
     return pid;
   }
   get output(): string {
@@ -148,14 +148,14 @@ export class TestNode {
     await this.#untilReady();
   }
 
-  /** As a power switch for the process. */
+  /** Sends SIGKILL and waits for the exit. */
   async kill(): Promise<void> {
     this.#child?.kill('SIGKILL');
     await this.#exited;
     this.#child = null;
   }
 
-  /** Asks it to stop and answers its exit code. */
+  /** Sends SIGTERM and returns the exit code. */
   async stop(): Promise<number | null> {
     this.#child?.kill('SIGTERM');
     const late = setTimeout(() => this.#child?.kill('SIGKILL'), EXIT_MS_MAX);
@@ -165,7 +165,7 @@ export class TestNode {
     return code;
   }
 
-  /** Ends it if it still runs, and removes its folder. */
+  /** Kills the node if it is running and removes its data folder. */
   async dispose(): Promise<void> {
     if (this.#child !== null) await this.kill();
     await rm(this.data, { recursive: true, force: true });
@@ -176,13 +176,13 @@ export class TestNode {
     void this.#exited.then(() => {
       exited = true;
     });
-    // Looks are counted, not time: a machine that stands still meanwhile is nobody's fault.
+    // Count polls instead of time, to tolerate a stalled machine.
     for (let looks = 0; looks < READY_LOOKS_MAX; looks++) {
-      if (exited) throw new Error(`the node ended at once:\n${this.output}`);
+      if (exited) throw new Error(`the node exited during start-up:\n${this.output}`);
       const answer = await fetch(`http://127.0.0.1:${this.adminPort}/health/ready`).catch(() => null);
       if (answer?.status === 200) return;
       await new Promise((resolve) => setTimeout(resolve, 20));
     }
-    throw new Error(`the node is not ready after ${READY_LOOKS_MAX} looks:\n${this.output}`);
+    throw new Error(`the node is not ready after ${READY_LOOKS_MAX} polls:\n${this.output}`);
   }
 }

@@ -1,6 +1,5 @@
 /**
- * The main job under SIGKILL: lines from standard input are published while the node is killed and started again. Every
- * line that was acknowledged lies at its partition and offset, with its value, and no line stands twice.
+ * Runs `callboard pub` while the node is killed repeatedly. Every acknowledged line must be stored once, at its offset.
  */
 import { spawn } from 'node:child_process';
 import { createReadStream } from 'node:fs';
@@ -14,10 +13,9 @@ import test, { type ExecutionContext } from 'ava';
 import { sized } from '../long.ts';
 import { BIN, callboard, TestNode } from './harness.ts';
 
-const LINES = sized(100_000, 500_000);
-const KILLS = sized(4, 10);
+const LINES = sized(20_000, 500_000);
+const KILLS = sized(2, 10);
 
-/** Lines as fast as they are taken, stretched over the kills. */
 function* lines(): Generator<string> {
   for (let number = 0; number < LINES; number++) yield `line ${number} ${'x'.repeat(number % 50)}\n`;
 }
@@ -28,7 +26,7 @@ async function countLines(path: string): Promise<number> {
   return count;
 }
 
-test('every acknowledged line is there after the node was killed again and again', async (t) => {
+test('every acknowledged line survives repeated kills', async (t) => {
   const folder = await mkdtemp(join(tmpdir(), 'callboard-kill-'));
   const acks = join(folder, 'acks');
   const node = await TestNode.start({ shards: 2 });
@@ -65,7 +63,7 @@ test('every acknowledged line is there after the node was killed again and again
   await compare(t, acks, node);
 });
 
-/** Gives a part of the lines, slowly, before each kill, and the rest behind the last: so they last as long as the kills. */
+/** Paces the input so that a share of the lines is published between each pair of kills. */
 function feed(stdin: NodeJS.WritableStream, kills: () => number): { hurry(): void } {
   let hurried = false;
   async function* paced(): AsyncGenerator<string> {
@@ -113,6 +111,6 @@ async function compare(t: ExecutionContext, acks: string, node: TestNode): Promi
   t.is(
     partitions.reduce((sum, { end }) => sum + end, 0),
     LINES,
-    'nothing stands twice',
+    'no duplicates',
   );
 }

@@ -1,8 +1,9 @@
-/** Judges log verify and log dump on folders that a real node has written: stopped in order, and killed while it wrote. */
+/** `log verify` and `log dump` on folders that a real node left after a clean stop or a kill. */
 import { readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { type Client, connect } from '../../src/client/index.ts';
+import { sized } from '../long.ts';
 import { callboard, TestNode } from './harness.ts';
 
 async function startNode(t: ExecutionContext): Promise<TestNode> {
@@ -27,7 +28,7 @@ async function publish(node: TestNode): Promise<number> {
   return 20_040;
 }
 
-/** The files of a data folder that are worth a look, without the node's lock. */
+/** Lists the non-empty journal and partition files. */
 function filesOf(folder: string): string[] {
   const names = readdirSync(folder, { recursive: true, encoding: 'utf8' });
   return names.filter(
@@ -44,7 +45,7 @@ async function storedBy(admin: ReturnType<Client['admin']>): Promise<number> {
   return ends.reduce((sum, { offset }) => sum + offset, 0);
 }
 
-test('a node that was stopped leaves a folder without damage, whose records are all shown', async (t) => {
+test('after a clean stop, verify finds no damage and dump shows every record', async (t) => {
   const node = await startNode(t);
   const count = await publish(node);
   t.is(await node.stop(), 0);
@@ -60,9 +61,9 @@ test('a node that was stopped leaves a folder without damage, whose records are 
   t.is(values.length, count);
 });
 
-test('a node that was killed while it wrote leaves nothing that verify calls damage', async (t) => {
+test('after a kill during writes, verify finds no damage', async (t) => {
   const node = await startNode(t);
-  for (let round = 0; round < 3; round++) {
+  for (let round = 0; round < sized(1, 3); round++) {
     await publish(node);
     const client = await connect({ server: node.server });
     const before = await storedBy(client.admin());
@@ -77,11 +78,11 @@ test('a node that was killed while it wrote leaves nothing that verify calls dam
   }
 });
 
-test('one flipped bit in any file that a node has written is found', async (t) => {
+test('verify detects a flipped bit in every file', async (t) => {
   const node = await startNode(t);
   await publish(node);
   await node.stop();
-  // Sidecars and manifests are there; now the journal has something too.
+  // The clean stop wrote segment indexes and manifests. A kill leaves data in the journal too.
   await node.startAgain();
   await publish(node);
   await node.kill();

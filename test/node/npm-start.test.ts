@@ -1,4 +1,4 @@
-/** Judges what becomes of the node when npm, which has started it, is ended from elsewhere: a container or a service manager does that. */
+/** Containers and service managers send SIGTERM to npm, which must stop the node that it started. */
 import { spawn } from 'node:child_process';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -8,7 +8,7 @@ import { text } from 'node:stream/consumers';
 import test from 'ava';
 import { root } from '../source.ts';
 
-test('a SIGTERM to npm stops the node that it has started, in order', async (t) => {
+test('SIGTERM to npm stops the node cleanly', async (t) => {
   const data = await mkdtemp(join(tmpdir(), 'callboard-npm-'));
   t.teardown(() => rm(data, { recursive: true, force: true }));
   const ports = ['native', 'kafka', 'admin'].flatMap((name) => [`--${name}-port`, '0']);
@@ -17,14 +17,14 @@ test('a SIGTERM to npm stops the node that it has started, in order', async (t) 
     stdio: ['ignore', 'pipe', 'pipe'],
     detached: true,
   });
-  // All of them, if the node outlives npm.
+  // Kill the process group in case the node outlives npm.
   t.teardown(() => {
     if (npm.pid !== undefined && !npm.stderr.closed) process.kill(-npm.pid, 'SIGKILL');
   });
   const said = text(npm.stderr);
   for await (const line of createInterface(npm.stdout)) if (line.startsWith('Try in another terminal')) break;
   npm.kill('SIGTERM');
-  // Its standard error is the node's, and ends when both have.
-  const late = new Promise<string>((resolve) => setTimeout(resolve, 60_000, 'the node runs on').unref());
+  // npm and the node share stderr, which closes once both have exited.
+  const late = new Promise<string>((resolve) => setTimeout(resolve, 60_000, 'the node is still running').unref());
   t.regex(await Promise.race([said, late]), /Stopped\.\n$/);
 });

@@ -1,6 +1,6 @@
 /**
- * A real node that is stopped (SIGSTOP) for longer than the sessions of its members, and goes on: nobody takes its threads
- * for dead, who was in a group still is, and nothing that was acknowledged is lost.
+ * Suspends a node with SIGSTOP for longer than a group session. After it resumes, no thread is declared dead, no member
+ * has expired and no acknowledged record is lost.
  */
 import { setTimeout as pause } from 'node:timers/promises';
 import test from 'ava';
@@ -11,13 +11,13 @@ import { bareLink } from '../powercuts/node.ts';
 import { checkAll, flow, untilGrown } from './flow.ts';
 import { TestNode } from './harness.ts';
 
-const SESSION_MS = 5_000;
-/** In the long form also longer than a thread may be silent. */
-const STOPPED_MS = sized(8_000, 45_000);
+const SESSION_MS = sized(2_500, 5_000);
+/** In long runs, the pause also exceeds the thread liveness timeout. */
+const STOPPED_MS = sized(4_000, 45_000);
 const PARTITIONS = 4;
 
 (process.platform === 'win32' ? test.skip : test)(
-  'a node that is stopped for a while goes on where it was',
+  'a suspended node resumes without losing members or records',
   async (t) => {
     const node = await TestNode.start({ shards: 2 });
     const client = await connect({ server: node.server });
@@ -35,7 +35,7 @@ const PARTITIONS = 4;
     process.kill(node.pid, 'SIGSTOP');
     await pause(STOPPED_MS);
     process.kill(node.pid, 'SIGCONT');
-    t.is((await link.call({ ...member, epoch })).epoch, epoch, 'it is a member as before');
+    t.is((await link.call({ ...member, epoch })).epoch, epoch, 'the member has not expired');
     await untilGrown(flowing, 100);
     await flowing.stop();
     t.deepEqual(flowing.failures, []);

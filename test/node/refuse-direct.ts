@@ -1,4 +1,4 @@
-/** Loaded before a node, into all its threads: a file system that refuses direct I/O, as macOS and some of Linux do. */
+/** A preload that makes O_DIRECT fail, as on macOS and some Linux file systems. */
 import fs from 'node:fs';
 import { syncBuiltinESMExports } from 'node:module';
 

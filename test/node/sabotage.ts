@@ -1,4 +1,4 @@
-/** How a test speaks to the traitor in sabotaged-shard.ts: a word a shard, and one for whichever actor comes first. */
+/** Triggers crashes in a shard through shared memory: one command slot per shard, and a last one for actors. */
 import { setEnvironmentData } from 'node:worker_threads';
 
 export const SABOTAGE = 'callboard-sabotage';
@@ -14,7 +14,7 @@ export const ORDERS = {
 export class Saboteur {
   readonly #orders: Int32Array;
 
-  /** Before the node starts: its threads are handed the words. */
+  /** Must run before the node starts, so that its threads inherit the shared memory. */
   constructor(shards: number) {
     const memory = new SharedArrayBuffer((shards + 1) * 4);
     this.#orders = new Int32Array(memory);
@@ -25,7 +25,7 @@ export class Saboteur {
     Atomics.store(this.#orders, shard, ORDERS[order]);
   }
 
-  /** The next partition that takes a batch, or coordinator that is asked, throws afterwards. */
+  /** Makes the next partition or coordinator throw after it handles a request. */
   actor(order: 'crashPartition' | 'crashCoordinator'): void {
     Atomics.store(this.#orders, this.#orders.length - 1, ORDERS[order]);
   }

@@ -1,6 +1,6 @@
 /**
- * The door of a shard as src/shard.ts has it, with a traitor inside: on a word from the test its thread exits, throws, or
- * eats all memory, or a partition's handler throws in the middle of its work. All else is the real node.
+ * The shard entry point of src/shard.ts with crash injection. On command the thread exits, throws or exhausts its heap,
+ * or an actor throws.
  */
 import { getEnvironmentData } from 'node:worker_threads';
 import type { Actor, Context, Kind, Message } from '../../runtime/actor.ts';
@@ -28,14 +28,14 @@ export const compose: Compose = (init, where) => {
 
 function obey(order: number): void {
   if (order === ORDERS.exit) process.exit(7);
-  if (order === ORDERS.throwUncaught) throw new Error('sabotage: nobody catches this');
+  if (order === ORDERS.throwUncaught) throw new Error('injected uncaught exception');
   if (order === ORDERS.eatMemory) {
     const eaten: number[][] = [];
     for (;;) eaten.push(Array.from({ length: 100_000 }, (_, index) => index + eaten.length));
   }
 }
 
-/** The real actor, but for one message that it handles and then throws, when the word behind the shards' says so. */
+/** Wraps an actor so that it throws once, after handling a request, when the actor command slot holds `order`. */
 function crashing(kind: Kind, order: number, orders: Int32Array): Kind['make'] {
   const word = orders.length - 1;
   return (context: Context<never>, key: string, init: unknown): Actor<never> => {
@@ -44,8 +44,7 @@ function crashing(kind: Kind, order: number, orders: Int32Array): Kind['make'] {
     actor.receive = (message, from) => {
       receive(message, from);
       if (message.type !== 'append' && message.type !== 'ask') return;
-      if (Atomics.compareExchange(orders, word, order, ORDERS.none) === order)
-        throw new Error(`sabotage: an actor throws`);
+      if (Atomics.compareExchange(orders, word, order, ORDERS.none) === order) throw new Error('injected actor crash');
     };
     return actor as Actor<never>;
   };

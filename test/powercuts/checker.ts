@@ -1,6 +1,6 @@
 /**
- * Judges a node that starts on what a power cut has left, by what clients were told before the cut. Reads everything,
- * sends again what producers would send again, and has the folder verified before and after. Answers what is wrong, in words.
+ * Starts a node on the folder left by a simulated power cut and checks it against what clients had been acknowledged.
+ * Reads everything, replays producer retries, and verifies the folder before and after.
  */
 import { crc32c } from '@node-rs/crc32';
 import { diskFolder } from '../../src/cli/log/files.ts';
@@ -13,22 +13,22 @@ import { store } from './load.ts';
 import { startOn } from './node.ts';
 
 const READ_MS_MAX = 30_000;
-/** A partition that cannot come back does not answer. */
+/** Request timeout; a partition that fails to recover never responds. */
 const ANSWER_MS_MAX = 15_000;
-/** Sent again although they were acked: within what a node remembers of a producer. */
+/** Number of stored batches to resend, which must fit in the broker's deduplication window. */
 const ACKED_AGAIN = 2;
 
 export interface Verdict {
   readonly wrong: readonly string[];
-  /** Records that were acked before the cut and looked for. */
+  /** Number of acknowledged records that were checked. */
   readonly acked: number;
 }
 
 export async function judge(folder: string, history: History, cut: number, shards: number): Promise<Verdict> {
-  // Verify knows no topics: a folder that was being removed with its topic, and lost some files, looks like damage to it.
+  // The verifier does not read the catalog, so it reports the partly removed folder of a deleted topic as damage.
   const deleted = history.topics.filter((topic) => topic.deleted.asked <= cut);
   const going = new Set(deleted.flatMap(({ partitions }) => partitions));
-  const wrong = await damageIn(folder, 'as the cut left it', going);
+  const wrong = await damageIn(folder, 'after the power cut', going);
   if (wrong.length > 0) return { wrong, acked: 0 };
   const { node, link, end } = await startOn(folder, shards);
   let acked = 0;
@@ -88,11 +88,11 @@ class Judgement {
   #topics(topics: readonly Topic[]): void {
     for (const { name, created, deleted } of this.#history.topics) {
       const isThere = topics.some((topic) => topic.name === name);
-      if (isThere && deleted.told <= this.#cut) this.wrong.push(`topic ${name} was deleted and is there`);
+      if (isThere && deleted.told <= this.#cut) this.wrong.push(`deleted topic ${name} still exists`);
       if (!isThere && created.told <= this.#cut && deleted.asked > this.#cut)
-        this.wrong.push(`topic ${name} was created and is not there`);
+        this.wrong.push(`created topic ${name} is missing`);
     }
-    if (new Set(topics.map(({ name }) => name)).size !== topics.length) this.wrong.push('a topic is there twice');
+    if (new Set(topics.map(({ name }) => name)).size !== topics.length) this.wrong.push('duplicate topic name');
   }
 
   async #lane(topic: Topic, lane: Lane): Promise<void> {
@@ -108,13 +108,13 @@ class Judgement {
     await this.#read(topic, lane, stored, place);
   }
 
-  /** @returns the end. What stands at an offset is what was sent there, or it is wrong. */
+  /** Checks that each offset holds the value that was sent. Returns the end offset. */
   async #read(topic: Topic, lane: Lane, from: number, place: string): Promise<number> {
     const { partition } = lane;
     const admin = this.#client.admin();
     const [end] = await admin.offsets(topic.name, 'end', { partitions: [partition] });
     const [begin] = await admin.offsets(topic.name, 'begin', { partitions: [partition] });
-    if (end === undefined || begin === undefined) throw new Error('a partition has a begin and an end');
+    if (end === undefined || begin === undefined) throw new Error('the offsets response is empty');
     if (begin.offset > 0 && !lane.trimmed) this.wrong.push(`${place} begins at ${begin.offset}`);
     let next = Math.max(from, begin.offset);
     const reader = this.#client.reader({
@@ -130,7 +130,7 @@ class Judgement {
         if (offset > next && lane.trimmed) next = offset;
         if (offset !== next) this.wrong.push(`${place}: ${offset} follows ${next - 1}`);
         if (value?.toString() !== valueAt(lane, offset, this.#cut))
-          this.wrong.push(`${place}: at ${offset} stands ${value?.subarray(0, 40).toString()}`);
+          this.wrong.push(`${place}: unexpected value at ${offset}: ${value?.subarray(0, 40).toString()}`);
         next = offset + 1;
       }
     }
@@ -139,15 +139,14 @@ class Judgement {
     return end.offset;
   }
 
-  /** A producer that heard nothing sends again; what is stored is answered with its place, the rest is stored behind it. */
+  /** Resends batches as a retrying producer would. Stored ones must be deduplicated and the rest appended. */
   async #again(lane: Lane, stored: number, place: string): Promise<void> {
     const first = lane.batches.findIndex(({ base }) => base >= stored);
     const from = Math.max(0, (first < 0 ? lane.batches.length : first) - ACKED_AGAIN);
     for (const batch of lane.batches.slice(from)) {
       if (batch.asked > this.#cut) break;
       const offset = await store(this.#link, lane, batch).catch((error: Error) => error.message);
-      if (offset !== batch.base)
-        this.wrong.push(`${place}: sent again, batch ${batch.base} is answered with ${offset}`);
+      if (offset !== batch.base) this.wrong.push(`${place}: the retry of batch ${batch.base} returned ${offset}`);
     }
   }
 
@@ -161,7 +160,8 @@ class Judgement {
       const found = parts.find((part) => part.topic === topic)?.offset ?? -1;
       const told = ofGroup.findLast((commit) => commit.told <= this.#cut)?.offset ?? -1;
       const asked = ofGroup.findLast((commit) => commit.asked <= this.#cut)?.offset ?? -1;
-      if (found < told || found > asked) this.wrong.push(`${group} is at ${found}, told ${told}, asked ${asked}`);
+      if (found < told || found > asked)
+        this.wrong.push(`${group} is at ${found}; acknowledged ${told}, requested ${asked}`);
     }
   }
 
@@ -169,6 +169,6 @@ class Judgement {
     const { producerId } = await this.#link.call({ call: 'producer' });
     const given = this.#history.producers.filter(({ told }) => told <= this.#cut);
     if (given.some((producer) => producer.producerId >= producerId))
-      this.wrong.push(`producer ${producerId} is given out again`);
+      this.wrong.push(`producer id ${producerId} was reissued`);
   }
 }

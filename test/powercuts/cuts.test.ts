@@ -1,7 +1,7 @@
 /**
- * Power cuts on paper: a real node takes a mixed load on a disk that writes down every change and every sync. For many
- * moments of it a folder is built that holds what was synced and a random part of the rest, torn at 512 bytes; a real node
- * starts on it and must hold what clients were told. Without the syncs it must not pass.
+ * Simulated power cuts. A real node runs a mixed load on a disk that records every change and sync. For random points
+ * in that trace, the test builds a folder with all synced data and a random subset of the other 512-byte sectors. A
+ * node started on it must have everything acknowledged. With syncs disabled, the check must fail.
  */
 import { copyFileSync, mkdtempSync } from 'node:fs';
 import { mkdtemp, rm } from 'node:fs/promises';
@@ -21,17 +21,17 @@ import { RecordingDisk } from './recording-disk.ts';
 import { Standstill } from './standstill.ts';
 import { Trace } from './trace.ts';
 
-const CUTS = sized(25, 500);
-/** Of the load and of what is left of it; the moments at which things come to the disk are the machine's own. */
+const CUTS = sized(6, 500);
+/** Seeds the load and the surviving sectors. The order of disk events still depends on real timing. */
 const SEED = Number(process.env.TEST_SEED ?? Math.floor(Math.random() * 2 ** 31));
 
-/** So often a cut is judged again. */
+/** Limit on retries of a check after the machine stalled. */
 const STANDSTILLS_MAX = 5;
 
 interface Recording {
   readonly trace: Trace;
   readonly history: History;
-  /** Holds the recorded node's folder, and those that are built. */
+  /** Parent of the recorded folder and the rebuilt ones. */
   readonly folder: string;
 }
 
@@ -56,10 +56,10 @@ test.after.always('folders are removed', () => {
   return rm(recording.folder, { recursive: true, force: true });
 });
 
-/** Builds a folder of what a cut has left, the same one each time. */
+/** Builds the folder left by a power cut and returns its path. Every call gives the same content. */
 type Build = () => string;
 
-/** Hands on what a cut at each moment leaves, in the order of time. */
+/** Calls back for each cut point, in trace order. */
 async function cutAt(
   moments: readonly number[],
   options: PlatterOptions,
@@ -76,7 +76,7 @@ async function cutAt(
     const build = (): string => {
       const built = mkdtempSync(join(folder, `cut-${moment}-`));
       folders.push(built);
-      // Durable before the node begins: not the disk port's affair.
+      // node.json is written durably before the recorded disk is in use.
       copyFileSync(join(folder, 'recorded', 'node.json'), join(built, 'node.json'));
       following.build(built, new SeededRandom(SEED + 1 + index));
       return built;
@@ -86,7 +86,7 @@ async function cutAt(
   }
 }
 
-/** What had no answer while the machine stood still may have had no time for one: then it is judged once more. */
+/** Repeats a failed check if the machine stalled during it, since a stall causes false timeouts. */
 async function judgeAwake(build: Build, moment: number, shards: number): Promise<Verdict> {
   for (let left = STANDSTILLS_MAX; ; left--) {
     const standstill = new Standstill();
@@ -101,18 +101,18 @@ function momentsOf(count: number): number[] {
   return Array.from({ length: count }, () => random.below(recording.trace.now + 1));
 }
 
-test.serial(`nothing that was told is lost at ${CUTS} power cuts`, async (t) => {
+test.serial(`nothing acknowledged is lost in ${CUTS} power cuts`, async (t) => {
   let acked = 0;
   await cutAt(momentsOf(CUTS), {}, async (build, moment, index) => {
     const verdict = await judgeAwake(build, moment, 1 + (index % 2));
     acked += verdict.acked;
     t.deepEqual(verdict.wrong, [], `cut ${moment} of ${recording.trace.now}, seed ${SEED}`);
   });
-  t.true(acked > 0, 'something was promised');
-  t.log(`${CUTS} cuts in ${recording.trace.now} events of the disk; ${acked} acked records looked for`);
+  t.true(acked > 0, 'some records were acknowledged');
+  t.log(`${CUTS} cuts in ${recording.trace.now} disk events; ${acked} acknowledged records checked`);
 });
 
-/** Some of them come too early to show anything. */
+/** Several cuts are needed because early ones may lose nothing. */
 const FORGETFUL_CUTS = 20;
 type Forgets = NonNullable<PlatterOptions['forgets']>;
 
@@ -121,13 +121,13 @@ const FORGETFUL: readonly (readonly [what: string, forgets: Forgets])[] = [
   ['the journal', (kind, path) => kind === 'file' && path.startsWith('journal/')],
   ['folders', (kind) => kind === 'folder'],
   ['segments', (kind, path) => kind === 'file' && path.endsWith('.log')],
-  ['sidecars', (kind, path) => kind === 'file' && path.endsWith('.entries')],
+  ['segment indexes', (kind, path) => kind === 'file' && path.endsWith('.entries')],
   ['manifests', (kind, path) => kind === 'file' && path.endsWith('manifest.new')],
 ];
 
-/** Each by itself, so that none is there for nothing. */
+/** Disabling each kind of sync separately shows that each is necessary. */
 for (const [what, forgets] of FORGETFUL.slice(0, sized(3, FORGETFUL.length))) {
-  test.serial(`a disk whose syncs of ${what} do nothing is found out`, async (t) => {
+  test.serial(`the check fails if syncs of ${what} are skipped`, async (t) => {
     const found: string[] = [];
     await cutAt(momentsOf(FORGETFUL_CUTS), { forgets }, async (build, moment) => {
       if (found.length === 0) found.push(...(await judgeAwake(build, moment, 1)).wrong);

@@ -1,12 +1,12 @@
 /**
- * What a load asked for and what it was told, each with its place in the trace of the disk. A lane is a partition with one
- * idempotent producer: the record at offset n is the nth that was sent, or there is none.
+ * The load's requests and acknowledgements, each with its position in the disk trace. Every partition has one
+ * idempotent producer, so offset n can only hold the nth record sent.
  */
 import { crc32c } from '@node-rs/crc32';
 import { BatchBuilder } from '../../src/model/batch-builder.ts';
 import { id, type Offset, type PartitionIndex, type ProducerId, type TopicId } from '../../src/model/ids.ts';
 
-/** Places in the trace; infinite where it did not happen. */
+/** Trace positions of a request and its acknowledgement; Infinity if it did not happen. */
 export interface Times {
   readonly asked: number;
   told: number;
@@ -22,9 +22,9 @@ export interface Lane {
   readonly topic: TopicId;
   readonly partition: PartitionIndex;
   readonly producerId: ProducerId;
-  /** What the topic promises at a power cut: all that was acked, or nothing but order. */
+  /** The topic's guarantee on power loss: all acknowledged records, or only their order. */
   readonly promise: 'all' | 'order';
-  /** Retention may take its oldest records. */
+  /** Retention may delete the oldest records. */
   readonly trimmed: boolean;
   readonly batches: SentBatch[];
 }
@@ -47,7 +47,7 @@ export class History {
   readonly lanes: Lane[] = [];
   readonly topics: TopicHistory[] = [];
   readonly commits: Commit[] = [];
-  /** Every producer that was given out, by the time it was told. */
+  /** Issued producer ids, with the trace position of each response. */
   readonly producers: { readonly told: number; readonly producerId: ProducerId }[] = [];
 }
 
@@ -56,7 +56,7 @@ export const endOf = (lane: Lane): number => {
   return last === undefined ? 0 : last.base + last.values.length;
 };
 
-/** What stands at `offset`, as far as it was asked for before `cut`. */
+/** The value expected at `offset`, if it was sent before `cut`. */
 export function valueAt(lane: Lane, offset: number, cut: number): string | undefined {
   const batch = lane.batches.findLast(({ base }) => base <= offset);
   return batch === undefined || batch.asked > cut ? undefined : batch.values[offset - batch.base];

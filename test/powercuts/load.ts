@@ -1,6 +1,6 @@
 /**
- * A mixed load on a real node: small batches and large ones, several partitions, topics that roll, lose their oldest
- * records and are deleted, groups that commit. Writes down what it asks and what it is told; judges nothing.
+ * A mixed load of small and large batches, segment rolls, retention, topic deletions and offset commits. Records every
+ * request and acknowledgement in a `History`.
  */
 
 import type { SeededRandom } from '../../runtime/simulated/random.ts';
@@ -14,7 +14,7 @@ import type { Trace } from './trace.ts';
 
 const NEVER = Number.POSITIVE_INFINITY;
 const CALL_MS_MAX = 20_000;
-/** Batches of a producer under way at a time. */
+/** Maximum in-flight batches per producer. */
 const BURST = 3;
 const PASSING_TOPICS = 4;
 
@@ -23,7 +23,7 @@ interface Shape {
   readonly partitions: number;
   readonly batches: number;
   readonly settings: Partial<TopicSettings>;
-  /** Bytes of a value: from, to. */
+  /** Ranges of value sizes. */
   readonly bytes: readonly (readonly [number, number])[];
 }
 
@@ -76,7 +76,7 @@ export class Load {
     this.#random = random;
   }
 
-  /** Until all of it was told. */
+  /** Resolves once every request is acknowledged. */
   async run(): Promise<void> {
     const flows: Promise<void>[] = [this.#passing()];
     for (const shape of SHAPES) {
@@ -146,7 +146,7 @@ export class Load {
     batch.told = this.#trace.now;
   }
 
-  /** Offsets only ever rise, as consumers commit them. */
+  /** Commits increasing offsets. */
   async #commit(group: string, topic: TopicId): Promise<void> {
     for (let offset = 1; offset <= 40; offset++) {
       const commit = { group, topic, offset: id<Offset>(offset), asked: this.#trace.now, told: NEVER };
@@ -160,14 +160,14 @@ export class Load {
     }
   }
 
-  /** Topics that come, take something, and go. */
+  /** Creates, writes to and deletes short-lived topics. */
   async #passing(): Promise<void> {
     for (let round = 0; round < PASSING_TOPICS; round++) {
       const topic = await this.#create(`passing-${round}`, 2, {});
       const shape: Shape = { name: '', partitions: 1, batches: 3, settings: {}, bytes: [[100, 90_000]] };
       await this.#produce(await this.#lane(topic, id<PartitionIndex>(1), shape), shape);
       const history = this.#history.topics.find(({ id }) => id === topic);
-      if (history === undefined) throw new Error('it was written down');
+      if (history === undefined) throw new Error('the topic is missing from the history');
       const deleted = history.deleted as { asked: number; told: number };
       deleted.asked = this.#trace.now;
       await this.#link.call({ call: 'deleteTopic', name: history.name });
@@ -177,12 +177,12 @@ export class Load {
   }
 }
 
-/** @returns where it is stored. @throws for a refusal. */
+/** Produces a batch and returns its base offset. Throws if it is rejected. */
 export async function store(link: ReconnectingConnection, lane: Lane, batch: SentBatch): Promise<number> {
   const { topic, partition } = lane;
   const part = { topic, partition, batch: bytesOf(lane, batch) };
   const reply: ProduceReply = await link.call({ call: 'produce', acks: 'all', timeoutMs: CALL_MS_MAX, parts: [part] });
   const [answer] = reply.parts;
-  if (answer === undefined || 'fault' in answer) throw new Error(answer?.fault.message ?? 'no answer');
+  if (answer === undefined || 'fault' in answer) throw new Error(answer?.fault.message ?? 'empty response');
   return answer.baseOffset;
 }

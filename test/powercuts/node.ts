@@ -1,4 +1,4 @@
-/** A node in this process, and a bare connection to it: what power cuts need to load and to question. Judges nothing. */
+/** Starts an in-process node with a low-level connection, for the power cut tests. */
 
 import { ReconnectingConnection } from '../../src/client/network/reconnecting-connection.ts';
 import { tcp } from '../../src/client/network/tcp.ts';
@@ -40,7 +40,7 @@ export async function startOn(data: string, shards: number): Promise<Loaded> {
   return { node, link, end };
 }
 
-/** Asks what it is told and hides no answer. */
+/** A connection without the producer's and consumer's retries, so that tests see every error. */
 export function bareLink(server: ServerAddress): ReconnectingConnection {
   return new ReconnectingConnection({
     world: { transport: tcp, clock: systemClock, random: systemRandom },

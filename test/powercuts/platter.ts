@@ -1,7 +1,7 @@
 /**
- * What is on a disk after a power cut. Follows a trace: what a sync has covered is there for certain; of everything else,
- * each sector of 512 bytes and each change of a folder is there or is not, as chance decides. A sync covers what was done
- * before it was asked for, once it is done itself; a durable write covers itself.
+ * Models a disk after a power cut by replaying a trace. Synced changes survive; every other 512-byte sector and
+ * directory change survives at random. A completed sync covers the changes that completed before it was issued. A
+ * durable (O_DSYNC) write covers only itself.
  */
 import { closeSync, ftruncateSync, mkdirSync, openSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
@@ -9,16 +9,16 @@ import type { Random } from '../../runtime/ports.ts';
 import { type Change, type Entry, type Event, type Place, placeOf } from './trace.ts';
 
 const SECTOR_BYTES = 512;
-/** Runs of zeros are left out of the files that are built: they are mostly journal that was not used yet. */
+/** Zero runs of this size become holes in the built files. Most are unused journal space. */
 const HOLE_BYTES = 65_536;
 const ZEROS = Buffer.alloc(HOLE_BYTES);
 
 interface Pending {
   readonly change: Change;
-  /** It is durable by itself once it is done. */
+  /** The change becomes durable on completion, without a sync. */
   readonly durable: boolean;
   done: boolean;
-  /** Durable, though something before it is not. */
+  /** The change is durable, although an earlier one may not be. */
   certain: boolean;
 }
 
@@ -72,7 +72,7 @@ class State {
     else this.content(change.file).write(change.position, change.bytes);
   }
 
-  /** Each sector of a write, and each other change, may be there. */
+  /** Applies each sector of a write, or a whole change of another kind, with the given probability. */
   applyByChance(change: Change, random: Random, chance: number): void {
     if (change.type !== 'write') {
       if (random.next() < chance) this.apply(change);
@@ -86,7 +86,7 @@ class State {
     }
   }
 
-  /** A content of its own, since the others stay as they are. */
+  /** Copies a file's content so that changes do not affect the state that it is shared with. */
   detach(file: number): void {
     this.files.set(file, new Content(this.files.get(file)));
   }
@@ -106,7 +106,7 @@ class State {
 }
 
 export interface PlatterOptions {
-  /** Syncs of these files, or folders, are answered and do nothing. */
+  /** Selects files and folders whose syncs have no effect. */
   readonly forgets?: (kind: 'file' | 'folder', path: string) => boolean;
 }
 
@@ -114,7 +114,7 @@ export class Platter {
   readonly #forgets: NonNullable<PlatterOptions['forgets']>;
   readonly #durable = new State();
   readonly #pending = new Map<Place, Pending[]>();
-  /** By call, until it is done. */
+  /** Changes in progress, by call id. */
   readonly #begun = new Map<number, readonly Pending[]>();
   readonly #syncing = new Map<number, { readonly place: Place; readonly covers: ReadonlySet<Pending> }>();
 
@@ -122,7 +122,7 @@ export class Platter {
     this.#forgets = forgets;
   }
 
-  /** Bytes of memory for what is certain. */
+  /** Bytes of memory that hold the durable file contents. */
   get held(): number {
     let held = 0;
     for (const content of this.#durable.files.values()) held += content.held;
@@ -140,10 +140,10 @@ export class Platter {
     }
   }
 
-  /** Writes what is left when the power goes now. @param folder is there and holds nothing of it. */
+  /** Writes into the existing `folder` what a power cut at this point would leave. */
   build(folder: string, random: Random): void {
     const state = new State(this.#durable);
-    // Often all or nothing of what is not synced, else something between.
+    // Favour the extremes, where all or none of the unsynced changes survive.
     const chance = [0, 1, 0.5, random.next()][random.below(4)] as number;
     for (const [place, pending] of this.#pending) {
       if (typeof place === 'number' && pending.length > 0) state.detach(place);
@@ -177,7 +177,7 @@ export class Platter {
     this.#settle(sync.place);
   }
 
-  /** What is certain up to the first that is not. Behind that one, order is kept: both may be of the same sectors. */
+  /** Applies the durable prefix of the pending changes. Later ones stay queued in order, since they may overlap. */
   #settle(place: Place): void {
     const pending = this.#pending.get(place) ?? [];
     const open = pending.findIndex(({ certain }) => !certain);

@@ -1,6 +1,6 @@
 /**
- * The door of a shard as src/shard.ts has it, over whatever disk a test has put here, and with journal files so small that
- * they are used again all the time, and written by two groups at a time however little waits. For nodes of one shard, which runs in the thread of the test.
+ * The shard entry point of src/shard.ts with a replaceable disk. Small journal files force frequent reuse, and journal
+ * writes overlap whenever possible. Replacing the disk works only for a single shard in the test's thread.
  */
 import type { NodeInit } from '../../actors/node.ts';
 import type { Disk } from '../../runtime/ports.ts';
@@ -8,7 +8,7 @@ import type { Compose } from '../../runtime/threads/shard-host.ts';
 import { MIB } from '../../src/model/limits.ts';
 import { compose as composeShard } from '../../src/shard.ts';
 
-/** The node imports this file by its URL and hands it nothing of the test's: so the test leaves it here. */
+/** Mutable because the node imports this module by URL and cannot pass it arguments from the test. */
 export const plugged = { disk: (disk: Disk): Disk => disk };
 
 export const compose: Compose = (init, where) => {

@@ -1,6 +1,6 @@
 /**
- * A disk that does what another does and writes down every change and every sync, with the bytes as they were when the
- * call was made. Changes nothing, and keeps errors as they are: a call that failed is one that never got done.
+ * Wraps a disk and records every change and sync, copying the bytes at call time. A failed call is recorded as started
+ * but never completed.
  */
 
 import { Replacements } from '../../runtime/disk/atomic-replace.ts';
@@ -18,14 +18,14 @@ const names = (path: string, entry: number | 'folder' | null): Change => ({
 export class RecordingDisk implements Disk {
   readonly #disk: Disk;
   readonly #trace: Trace;
-  /** What is there now, by path. */
+  /** Current files and folders, by path. */
   readonly #there = new Map<string, number | 'folder'>();
   readonly #numbers = new WeakMap<DiskFile, number>();
-  /** Made of the calls of this disk, so that its steps are written down. */
+  /** Built on this disk, so that each step of an atomic replace is recorded. */
   readonly #replacements = new Replacements(this);
   #files = 0;
 
-  /** The folder of `disk` is empty, but for what others keep there. */
+  /** `disk` must not contain files that will be written through this wrapper. */
   constructor(disk: Disk, trace: Trace) {
     this.#disk = disk;
     this.#trace = trace;
@@ -96,7 +96,7 @@ export class RecordingDisk implements Disk {
   rename(from: string, to: string, done: Done): void {
     const number = this.#there.get(from);
     if (typeof number !== 'number' || folderOf(from) !== folderOf(to))
-      throw new Error(`only files are renamed, and stay in their folder: ${from} to ${to}`);
+      throw new Error(`only files can be renamed, and only within a folder: ${from} to ${to}`);
     this.#there.delete(from);
     this.#there.set(to, number);
     const both = [
@@ -107,7 +107,7 @@ export class RecordingDisk implements Disk {
     this.#disk.rename(from, to, this.#noted(call, done));
   }
 
-  /** What lies below a folder goes one by one, in any order as far as the disk is concerned. */
+  /** Records each entry under a folder as a separate change, since any subset may survive a power cut. */
   remove(path: string, done: Done): void {
     const gone = [...this.#there.keys()].filter((name) => name === path || name.startsWith(`${path}/`));
     for (const name of gone) this.#there.delete(name);
@@ -133,7 +133,7 @@ export class RecordingDisk implements Disk {
 
   #number(file: DiskFile): number {
     const number = this.#numbers.get(file);
-    if (number === undefined) throw new Error(`${file.path} was there before the recording`);
+    if (number === undefined) throw new Error(`${file.path} existed before the recording`);
     return number;
   }
 

@@ -1,9 +1,6 @@
-/**
- * Notices that this process did not run for a while: it was stopped, or the machine slept. Whoever waited for an answer
- * with a clock then has waited for nothing. Judges nothing.
- */
+/** Detects that this process was suspended, which makes timeouts fire spuriously. */
 const TICK_MS = 100;
-/** Longer between two ticks is no load any more. */
+/** A longer gap between ticks counts as a stall rather than load. */
 const STOOD_MS = 2_000;
 
 export class Standstill {
@@ -21,7 +18,7 @@ export class Standstill {
     this.#last = now;
   }
 
-  /** @returns whether it stood still since it was made. */
+  /** Stops the detector and returns whether a stall occurred. */
   end(): boolean {
     clearInterval(this.#timer);
     this.#tick();

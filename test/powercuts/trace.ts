@@ -1,18 +1,18 @@
 /**
- * What a disk was asked to change, in order: begun, done, and the syncs between. A file is known by a number that it
- * keeps when its name changes; a folder is a table of names. Judges nothing and touches no disk.
+ * An ordered trace of disk changes and syncs, with start and completion events. Files have inode-like numbers that
+ * survive renames, and a folder maps names to entries.
  */
 
-/** What a name stands for: a file by its number, a folder, or nothing any more. */
+/** A directory entry: a file number, a folder, or null once removed. */
 export type Entry = number | 'folder' | null;
 
 export type Change =
   | { readonly type: 'write'; readonly file: number; readonly position: number; readonly bytes: Uint8Array }
   | { readonly type: 'truncate'; readonly file: number; readonly length: number }
-  /** All of them or none. */
+  /** An atomic update of directory entries. */
   | { readonly type: 'names'; readonly folder: string; readonly names: readonly (readonly [name: string, Entry])[] };
 
-/** What a sync is asked for: a file's number, or a folder's path. */
+/** The target of a sync: a file number or a folder path. */
 export type Place = number | string;
 export const placeOf = (change: Change): Place => (change.type === 'names' ? change.folder : change.file);
 
@@ -21,7 +21,7 @@ export type Event =
       readonly type: 'begun';
       readonly call: number;
       readonly changes: readonly Change[];
-      /** Path of a file that is durable by itself: the change is once it is done. */
+      /** The file's path if the write is durable on completion (O_DSYNC); otherwise null. */
       readonly durable: string | null;
     }
   | { readonly type: 'syncing'; readonly call: number; readonly place: Place; readonly path: string }
@@ -29,11 +29,11 @@ export type Event =
 
 export class Trace {
   readonly events: Event[] = [];
-  /** Held for what was written. */
+  /** Bytes of write data that the trace holds. */
   bytes = 0;
   #calls = 0;
 
-  /** How much has happened: what is noted now happens after all events below. */
+  /** The current position, used as a logical clock. */
   get now(): number {
     return this.events.length;
   }

@@ -1,6 +1,6 @@
 /**
- * Somebody who creates, alters, lists and deletes topics, one thing at a time, and remembers what must be and what may be.
- * What was answered is so from then on; what had no answer may be so.
+ * A simulated admin that creates, alters, lists and deletes topics, one request at a time. An acknowledged change must
+ * persist; an unacknowledged one may or may not take effect.
  */
 import type { Topic } from '../../src/model/topic.ts';
 import type { Request, TopicsReply } from '../../src/protocols/request.ts';
@@ -12,7 +12,7 @@ type State = 'there' | 'gone' | 'unknown';
 interface Remembered {
   state: State;
   topic: Topic | null;
-  /** Until then a change that had no answer may still come to pass. */
+  /** An unacknowledged change may still take effect until this time. */
   doubtUntil: number;
 }
 
@@ -72,7 +72,7 @@ export class Admin extends Party {
     known.topic = topic;
   }
 
-  /** @param impossible the state in which it could not have been said. */
+  /** @param impossible the remembered state that would contradict the response. */
   #found(name: string, known: Remembered, impossible: State, why: string): void {
     if (known.state === impossible && this.#sure(known))
       this.checker.violate(`${why} of ${name}, which is ${known.state}`);

@@ -1,7 +1,4 @@
-/**
- * Judges the judges: each check of a history is shown the smallest history that breaks it, and one beside it that does not.
- * What this file shows to them no node has done.
- */
+/** Tests the simulation's checkers with minimal synthetic histories, both invalid and valid. */
 import test, { type ExecutionContext } from 'ava';
 import { id, type PartitionId, type PartitionIndex, type Timestamp, type TopicId } from '../../src/model/ids.ts';
 import { TOPIC_DEFAULTS, type Topic, type TopicSettings } from '../../src/model/topic.ts';
@@ -13,7 +10,7 @@ import { Owners } from './owners.ts';
 const BYTES = 100;
 const IDEMPOTENT = true;
 
-/** A topic with one partition, those who use it, and a clock. */
+/** A one-partition topic with its checkers and a clock. */
 class Scene {
   ms = 1_000;
   readonly checker = new Checker(() => this.ms);
@@ -53,13 +50,13 @@ class Scene {
     this.ms += 1;
   }
 
-  /** The last reader, who reads everything, was given these. */
+  /** Ends the history with a final read that returned these offsets. */
   ends(...offsets: number[]): void {
     for (const offset of offsets) this.place.last.add(offset);
     this.checker.finish();
   }
 
-  /** Sent, acked and read. */
+  /** Sends, acknowledges and reads a record. */
   stores(offset: number, record: string): void {
     this.sends(record);
     this.acks(offset, record);
@@ -79,7 +76,7 @@ interface Case {
   readonly what: string;
   readonly settings?: Partial<TopicSettings>;
   readonly happens: (scene: Scene) => void;
-  /** What the judge says; none: nothing. */
+  /** The expected violation; absent for a valid history. */
   readonly says?: RegExp;
 }
 
@@ -93,7 +90,7 @@ function judged(t: ExecutionContext, { what, settings, happens, says }: Case): v
 
 const INTERVAL = { durability: 'interval', flushIntervalMs: 500 } as const;
 
-/** Acked, and not there in the end. */
+/** A history in which an acknowledged record is missing at the end. */
 const loses = (s: Scene): void => {
   s.sends('a');
   s.acks(0, 'a');
@@ -153,7 +150,11 @@ const offsets: readonly Case[] = [
     happens: (s) => [s.checker.bounds(s.place, 9, 1_000), s.checker.bounds(s.place, 8, 2_000)],
     says: /saw the end at 9 and then at 8/,
   },
-  { what: 'damage where nothing was flipped', happens: (s) => s.checker.damage(s.place, 0), says: /called damaged/ },
+  {
+    what: 'damage where nothing was flipped',
+    happens: (s) => s.checker.damage(s.place, 0),
+    says: /reported as corrupt/,
+  },
   {
     what: 'damage where bits were flipped',
     happens: (s) => [s.checker.flipped(s.place.id, false), s.checker.damage(s.place, 0)],
@@ -164,7 +165,7 @@ const offsets: readonly Case[] = [
     happens: (s) => [s.stores(0, 'a'), s.checker.deleted(s.place, 1), s.ms++, s.reads(0, 'a')],
     says: /a was read, and had been deleted/,
   },
-  { what: 'a begin where all stays', happens: (s) => s.checker.begins(s.place, 1), says: /nothing of it may go/ },
+  { what: 'a begin where all stays', happens: (s) => s.checker.begins(s.place, 1), says: /has no retention limit/ },
   {
     what: 'less than retention keeps',
     settings: { retentionBytes: 10_000, segmentBytes: 1_000 },
@@ -196,7 +197,7 @@ const commits: readonly Case[] = [
       s.checker.committed('g', s.place, 8, 500),
     ],
   },
-  { what: 'one of nobody', happens: (s) => s.checker.committed('g', s.place, 1, 0), says: /nobody told it so/ },
+  { what: 'one of nobody', happens: (s) => s.checker.committed('g', s.place, 1, 0), says: /was never committed/ },
   {
     what: 'two owners at a time',
     happens: (s) => [s.owners.holds('g', 'm', 'm', [s.place], 9_000), s.owners.holds('g', 'n', 'n', [s.place], 9_000)],
@@ -329,16 +330,16 @@ const keys: readonly Case[] = [
 ];
 
 for (const [of, cases] of Object.entries({ losses, offsets, commits, transactions, keys }))
-  test(`the judge of ${of} says what is wrong, and nothing else`, (t) => {
+  test(`the checker for ${of} reports exactly the invalid histories`, (t) => {
     for (const one of cases) judged(t, one);
   });
 
-test('a reader is waited for as far as the records are that must be there', (t) => {
+test('the required end offset excludes records that may have been lost', (t) => {
   const due = (settings: Partial<TopicSettings>): number => {
     const scene = new Scene(settings);
     scene.stores(0, 'a');
     scene.ms += 60_000;
-    // Nobody was told where b lies.
+    // Record b is never acknowledged, so its offset is unknown.
     scene.sends('b');
     scene.sends('c');
     scene.acks(2, 'c');
@@ -346,5 +347,5 @@ test('a reader is waited for as far as the records are that must be there', (t) 
     return scene.checker.endDue(scene.place);
   };
   t.is(due({}), 3);
-  t.is(due(INTERVAL), 1, 'c may be gone, and what lay before it with it');
+  t.is(due(INTERVAL), 1, 'c may be lost, and b with it');
 });

@@ -1,42 +1,41 @@
 /**
- * The judge of a history: what was sent, acknowledged and read, with the times of asking and hearing. Knows what each topic
- * promises and which faults excuse what; never talks to the node. A violation is a sentence; the first one ends the run.
+ * Checks the history of sent, acknowledged and read records against each topic's guarantees, allowing for the losses
+ * that injected faults permit. The first violation ends the run.
  */
 import type { PartitionId, PartitionIndex, TopicId } from '../../src/model/ids.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import type { TopicIdPartition } from '../../src/protocols/topic-id-partition.ts';
 
-/** Longest time that a flush of an `interval` topic may take beyond its setting, ms: the disk can be slow. */
+/** Time by which a slow disk may delay the flush of an `interval` topic. */
 const FLUSH_SLACK_MS = 8_000;
-/** What a record takes at most beside its value: its name, its fields, the header of its batch. */
+/** Upper bound on a record's size apart from its value: key, fields and batch header. */
 const RECORD_OVERHEAD_BYTES = 256;
-/** Around a misdirected write, ms: what was written then may be nowhere. */
+/** Records written within this time of a misdirected write may be lost. */
 const MISDIRECTED_MS = 20_000;
 
-/** A record that somebody has sent. */
 interface Sent {
   readonly place: PlaceHistory;
   readonly bytes: number;
-  /** How often it went out. */
+  /** Number of send attempts. */
   sends: number;
   /** A retry of it must not be stored again. */
   readonly idempotent: boolean;
-  /** Where it was found. */
+  /** Offsets at which the record was observed. */
   readonly at: Set<number>;
 }
 
-/** What is known of an offset: first heard at `seen`, by a request of `asked`. */
+/** The record at an offset, with the request and response times of its first observation. */
 interface Known {
   readonly record: string;
   readonly asked: number;
   readonly seen: number;
 }
 
-/** How far a group has come in a partition. */
+/** Bounds on a group's committed offset for a partition. */
 interface Progress {
   least: number;
   since: number;
-  /** The highest offset that anybody has tried to commit. */
+  /** The highest offset in any commit request. */
   tried: number;
 }
 
@@ -44,23 +43,23 @@ export class PlaceHistory {
   readonly topic: Topic;
   readonly partition: PartitionIndex;
   readonly known = new Map<number, Known>();
-  /** Offsets that the node calls damaged. */
+  /** Offsets that the node reported as corrupt. */
   readonly damaged = new Set<number>();
-  /** Found by the last reader, who reads everything. */
+  /** Offsets returned by the final full read. */
   readonly last = new Set<number>();
-  /** Where it began when somebody was told last: what lies before was taken by retention. */
+  /** The highest log start offset reported. */
   begin = 0;
-  /** May it forget its oldest records? */
+  /** True if retention or DeleteRecords may remove old records. */
   retains: boolean;
-  /** Records below were deleted, and that was told, at that time. */
+  /** Offset and time of the last acknowledged DeleteRecords. */
   deletedTo = 0;
   deletedAt = 0;
-  /** What readers were shown, and since when. */
+  /** The highest end offset that clients observed, and when. */
   end = 0;
   endSeen = 0;
-  /** Nobody reads it any more. */
+  /** The topic was deleted. */
   deleted = false;
-  /** When memory that held it was last lost, ms; -1 for never. Only of topics in memory. */
+  /** For in-memory topics, the time in ms when the contents were last lost; otherwise -1. */
   forgottenAt = -1;
 
   constructor(topic: Topic, partition: PartitionIndex) {
@@ -81,7 +80,7 @@ export class PlaceHistory {
     return this.topic.settings.engine === 'memory';
   }
 
-  /** What readers were shown is gone, as its topic allows: the end is to be found anew. */
+  /** Resets the known end offset after a permitted loss. */
   shrunk(): void {
     this.end = 0;
   }
@@ -92,21 +91,21 @@ export class Checker {
   /** Operations that were acknowledged. */
   acked = 0;
   recordsRead = 0;
-  /** Times at which what was written and not fsynced may have gone. */
+  /** Times at which unsynced data may have been lost. */
   readonly #losses: number[] = [];
   readonly #misdirected: number[] = [];
   /** Partitions with bits flipped at rest. */
   readonly #flipped = new Set<number>();
-  /** And those whose producers may be forgotten. */
+  /** Partitions whose producer state may have been lost. */
   readonly #forgetful = new Set<number>();
   #ownFlipped = false;
-  /** The wall clock of the node has jumped: what is old, and what is not, nobody can say. */
+  /** The node's wall clock has jumped, so checks based on age do not apply. */
   jumped = false;
-  /** By so much at the most it went ahead, ms. */
+  /** Upper bound on how far the clock has jumped forward. */
   aheadMs = 0;
   readonly #places = new Map<string, PlaceHistory>();
   readonly #sent = new Map<string, Sent>();
-  /** Producer ids that were given out, and to whom. */
+  /** The client that received each producer id. */
   readonly #producerIds = new Map<number, string>();
   readonly #progress = new Map<string, Progress>();
   readonly #now: () => number;
@@ -119,7 +118,7 @@ export class Checker {
     this.violations.push(`${(this.#now() / 1_000).toFixed(3)} s: ${what}`);
   }
 
-  // ---- what has happened to the node
+  // ---- injected faults
 
   power(): void {
     this.#losses.push(this.#now());
@@ -129,28 +128,31 @@ export class Checker {
     this.#misdirected.push(this.#now());
   }
 
-  /** @param forgetful a producer's past may go with it. */
+  /** Records a bit flip. The flag says whether it may also destroy producer state. */
   flipped(partition: number, forgetful: boolean): void {
     this.#flipped.add(partition);
     if (forgetful) this.#forgetful.add(partition);
   }
 
-  /** Bits flipped in the node's own logs, of which there is one copy: it may refuse to serve, and must not make things up. */
+  /**
+   * Records a bit flip in an internal log. With no second copy, the node may become unavailable but must not return
+   * wrong data.
+   */
   ownFlipped(): void {
     this.#ownFlipped = true;
   }
 
-  /** The node cannot be held to be there any more. */
+  /** True if the faults so far permit the node to stay unavailable. */
   get excusesSilence(): boolean {
     return this.#ownFlipped || this.astray;
   }
 
-  /** May it say of this partition that its data is damaged? */
+  /** True if the node may report this partition as corrupt. */
   excusesDamage(place: PlaceHistory): boolean {
     return this.#flipped.has(place.id) || this.excusesSilence;
   }
 
-  /** An actor, a thread or the process has ended: what it held in memory alone is gone, and it goes on behind that, or from 0. */
+  /** Records that a crash emptied the matching in-memory partitions. Their offsets either continue or restart at 0. */
   forgotten(held: (partition: number) => boolean): void {
     for (const place of this.#places.values()) {
       if (!place.inMemory || !held(place.id)) continue;
@@ -161,14 +163,14 @@ export class Checker {
     }
   }
 
-  /** May acked records of a topic by interval have gone lately? A producer's sequence goes with them. */
+  /** True if the faults so far permit losing acknowledged records, and with them producer sequences. */
   excusesLoss(place: PlaceHistory): boolean {
     if (place.inMemory) return place.forgottenAt >= 0;
     if (this.#flipped.has(place.id)) return true;
     return (place.topic.settings.durability === 'interval' && this.#losses.length > 0) || this.#misdirected.length > 0;
   }
 
-  /** A write went somewhere else: what the node's own logs had promised is as uncertain as the rest. */
+  /** True after a misdirected write, which also voids the guarantees of the internal logs. */
   get astray(): boolean {
     return this.#misdirected.length > 0;
   }
@@ -183,7 +185,7 @@ export class Checker {
     return [...this.#places.values()];
   }
 
-  /** A topic is there, and its partitions may be used. */
+  /** Registers a topic's partitions. */
   topic(topic: Topic): void {
     for (const partition of topic.partitions.keys()) {
       const key = `${topic.id}/${partition}`;
@@ -209,7 +211,7 @@ export class Checker {
     }
   }
 
-  /** `records` lie at `offset` and behind, so says the node. */
+  /** Records an acknowledgement of `records` with base offset `offset`. */
   acknowledged(place: PlaceHistory, offset: number, records: readonly string[], asked: number): void {
     this.acked += 1;
     records.forEach((record, index) => {
@@ -230,7 +232,7 @@ export class Checker {
       this.violate(`${place.name} ${offset}: ${record} was read, and had been deleted`);
   }
 
-  /** What an answer says of the whole partition; `asked` when its request went out. */
+  /** Checks that a reported end offset is not below one observed before the request was sent. */
   bounds(place: PlaceHistory, end: number, asked: number): void {
     const binding = place.topic.settings.durability === 'fsync' && this.#misdirected.length === 0;
     if (binding && asked > place.endSeen && end < place.end)
@@ -238,7 +240,7 @@ export class Checker {
     this.#raiseEnd(place, end, asked);
   }
 
-  /** Somebody was told that records are gone. */
+  /** Records an acknowledged DeleteRecords. */
   deleted(place: PlaceHistory, to: number): void {
     this.acked += 1;
     this.begins(place, to);
@@ -248,14 +250,13 @@ export class Checker {
 
   begins(place: PlaceHistory, offset: number): void {
     if (!place.retains && place.forgottenAt < 0)
-      this.violate(`${place.name} begins at ${offset}, and nothing of it may go`);
+      this.violate(`${place.name} begins at ${offset}, but has no retention limit`);
     place.begin = Math.max(place.begin, offset);
   }
 
   damage(place: PlaceHistory, offset: number): void {
     place.damaged.add(offset);
-    if (!this.excusesDamage(place))
-      this.violate(`${place.name} ${offset}: is called damaged, and nothing was flipped there`);
+    if (!this.excusesDamage(place)) this.violate(`${place.name} ${offset}: reported as corrupt without a bit flip`);
   }
 
   #raiseEnd(place: PlaceHistory, end: number, asked: number): void {
@@ -272,7 +273,7 @@ export class Checker {
     if (known?.record !== record) place.known.set(offset, { record, asked, seen: this.#now() });
   }
 
-  /** A record is at as many offsets as it was sent, an idempotent one at one. */
+  /** A record may be stored once per send attempt, or only once if it is idempotent. */
   #once(place: PlaceHistory, offset: number, record: string): void {
     const sent = this.#sent.get(record);
     if (sent === undefined || sent.at.has(offset)) return;
@@ -286,7 +287,7 @@ export class Checker {
       this.violate(`${place.name}: ${record} is at ${[...sent.at].join(' and ')}, and was sent ${sent.sends} times`);
   }
 
-  /** May it be gone? Only what a promise did not cover yet when something happened. */
+  /** True if a fault occurred before the topic's durability guarantee covered the record. */
   #excused(place: PlaceHistory, { asked, seen }: Known): boolean {
     if (place.inMemory) return asked <= place.forgottenAt;
     const { durability, flushIntervalMs } = place.topic.settings;
@@ -309,14 +310,14 @@ export class Checker {
     progress.since = this.#now();
   }
 
-  /** The node says how far the group has come; -1: nowhere. */
+  /** Checks a committed offset that the node reported; -1 means none. */
   committed(group: string, place: PlaceHistory, offset: number, asked: number): void {
     const { least, since, tried } = this.#progressOf(group, place);
-    // What the power took was read, too: the group goes on where it was.
+    // If consumed records were lost in a power cut, the group's offset may move back to the new log end.
     const isLossy = place.topic.settings.durability === 'interval' && this.#losses.length > 0;
     if (asked > since && offset < least && !this.astray && !isLossy)
       this.violate(`${group} had committed ${least} of ${place.name}, and then ${offset}`);
-    if (offset > tried) this.violate(`${group} has committed ${offset} of ${place.name}, and nobody told it so`);
+    if (offset > tried) this.violate(`${group} has offset ${offset} of ${place.name}, which was never committed`);
     this.hasCommitted(group, place, offset);
   }
 
@@ -327,11 +328,11 @@ export class Checker {
     return progress;
   }
 
-  // ---- the end
+  // ---- final checks
 
   /**
-   * Where a reader who has seen everything must have come to: what may be gone from the end is not waited for, nor what lay
-   * before that and nobody was ever told of.
+   * The offset that a caught-up reader must reach. Excludes trailing records that may have been lost, and unobserved
+   * offsets just before them.
    */
   endDue(place: PlaceHistory): number {
     let end = place.end;
@@ -343,7 +344,7 @@ export class Checker {
     return end;
   }
 
-  /** Everything has been read once more: is anything missing? */
+  /** Checks the final full read for missing records. */
   finish(): void {
     for (const place of this.#places.values()) {
       if (place.deleted) continue;
@@ -359,14 +360,14 @@ export class Checker {
     }
   }
 
-  /** As long as anything is gone, at least as much as the topic asks for is there. */
+  /** Once retention has deleted anything, at least `retentionBytes` must remain. */
   #retained(place: PlaceHistory): void {
     const { retentionBytes, segmentBytes } = place.topic.settings;
     if (retentionBytes < 0 || place.begin === 0 || this.excusesDamage(place)) return;
     let bytes = 0;
     for (const offset of place.last)
       bytes += RECORD_OVERHEAD_BYTES + (this.#sent.get(place.known.get(offset)?.record ?? '')?.bytes ?? 0);
-    // The segment that is written, and one that is not sealed yet, come on top.
+    // The upper bound allows for the active segment and one that is not yet sealed.
     if (bytes < retentionBytes || bytes > retentionBytes + 3 * segmentBytes)
       this.violate(`${place.name}: ${bytes} bytes are left from ${place.begin} on, ${retentionBytes} are to be kept`);
   }

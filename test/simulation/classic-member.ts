@@ -1,6 +1,6 @@
 /**
- * Members of a classic group by Kafka's protocol, eager ones: they give up everything before they join, and the leader among
- * them assigns; or the node does, where others are in the group that leave it to the node. Static ones leave without a word.
+ * A simulated classic-protocol member with eager rebalancing: it revokes all partitions before joining. The leader
+ * assigns, or the broker does if the group has KIP-848 members. Static members usually skip LeaveGroup.
  */
 import { heartbeat } from '../../src/protocols/kafka/calls/heartbeat.ts';
 import { type JoinGroupResponse, joinGroup } from '../../src/protocols/kafka/calls/join-group.ts';
@@ -14,23 +14,23 @@ import { KafkaMember } from './kafka-member.ts';
 import { CALL_MS_MAX } from './party.ts';
 
 const SESSION_MS = 12_000;
-/** Longer than a session: who does not hear of a rebalance loses its session first, and knows it. */
+/** Longer than the session, so that a member that misses a rebalance sees its session expire first. */
 const REBALANCE_MS = 30_000;
 const CONSUMER = 'consumer';
 
 export type Roster = JoinGroupResponse['members'];
-/** What each of the members is to read, in their order. */
+/** The partitions assigned to each member, in member order. */
 export type Shares = readonly (readonly PlaceHistory[])[];
 
 export class ClassicMember extends KafkaMember {
   protected readonly bearable = [errors.REBALANCE_IN_PROGRESS, errors.ILLEGAL_GENERATION];
   #member = '';
-  /** -1: it has to join. */
+  /** -1 while the member needs to join. */
   #generation = -1;
-  /** The last that it was in. */
+  /** The last generation in which the member received an assignment. */
   #last = -1;
   #isBack = false;
-  /** Nobody led the group that it was in last, since the node assigns there. */
+  /** Whether the previous join returned no leader, which means that the broker assigned. */
   #wasGuest: boolean | null = null;
 
   protected get joined(): boolean {
@@ -45,7 +45,7 @@ export class ClassicMember extends KafkaMember {
     return this.instance ?? this.life;
   }
 
-  /** How it assigns. */
+  /** The assignor name. */
   protected get protocolName(): string {
     return 'range';
   }
@@ -60,27 +60,27 @@ export class ClassicMember extends KafkaMember {
     this.#isBack = this.instance !== null;
   }
 
-  /** It is to join, whatever it holds. */
+  /** Schedules a rejoin without revoking partitions. */
   protected rejoin(): void {
     this.#generation = -1;
   }
 
-  /** Before it joins, and when it hears that it is to. */
+  /** Called before each join and on REBALANCE_IN_PROGRESS. */
   protected prepare(): void {
     this.giveUp();
   }
 
-  /** What the others' leader is told of it. */
+  /** The subscription metadata for JoinGroup. */
   protected subscription(): Uint8Array {
     return subscriptionTo(0, this.topics, []);
   }
 
-  /** As a leader. In turn. */
+  /** Computes a round-robin assignment as the leader. */
   protected assign(members: Roster): Shares {
     return members.map((_, index) => this.places.filter((_place, at) => at % members.length === index));
   }
 
-  /** It may read these, and nothing else. */
+  /** Applies a new assignment. */
   protected given(places: readonly PlaceHistory[]): void {
     for (const place of places) this.positions.set(place, -1);
   }
@@ -104,7 +104,7 @@ export class ClassicMember extends KafkaMember {
   #sync({ generationId, memberId, leader, members, skipAssignment }: JoinGroupResponse): void {
     this.#member = memberId;
     const isGuest = leader === '';
-    if (this.#wasGuest === !isGuest) this.mark(isGuest ? 'group: left assigning to the node' : 'group: assigns again');
+    if (this.#wasGuest === !isGuest) this.mark(isGuest ? 'group: upgraded to KIP-848' : 'group: downgraded to classic');
     this.#wasGuest = isGuest;
     const assigns = leader === memberId && skipAssignment !== true;
     const assignments = assigns ? written(members, this.assign(members)) : [];
@@ -128,7 +128,7 @@ export class ClassicMember extends KafkaMember {
       named.some(({ topic, partitions }) => topic === name && partitions.includes(partition));
     const places = this.places.filter(isNamed);
     if (this.#isBack && places.length > 0 && this.#generation === this.#last)
-      this.mark('group: a static member was back, and nobody had to join anew');
+      this.mark('group: a static classic member returned without a rebalance');
     this.#isBack = false;
     this.#last = this.#generation;
     this.given(places);
@@ -155,14 +155,14 @@ export class ClassicMember extends KafkaMember {
     else this.#lost(error);
   }
 
-  /** It is no member any more, or not of this generation: what it held belongs to others. */
+  /** Drops the assignment if the error means that the member was fenced, removed or left behind by a new generation. */
   #lost(error: number | undefined): void {
     if (error === errors.FENCED_INSTANCE_ID) this.fenced();
     if (error === errors.UNKNOWN_MEMBER_ID) this.#member = '';
     if (error === errors.UNKNOWN_MEMBER_ID || error === errors.ILLEGAL_GENERATION) this.giveUp();
   }
 
-  /** A static one is expected back, unless an admin takes it out. */
+  /** A static member usually just disconnects; sometimes it is removed, as an admin would do. */
   protected goodbye(done: () => void): void {
     const members = [{ memberId: this.#member, groupInstanceId: this.instance }];
     this.giveUp();
@@ -175,7 +175,7 @@ export class ClassicMember extends KafkaMember {
   }
 }
 
-/** As a leader hands it in. */
+/** Encodes the assignments for SyncGroup. */
 function written(members: Roster, shares: Shares): { memberId: string; assignment: Uint8Array }[] {
   return members.map(({ memberId }, index) => ({
     memberId,
@@ -191,7 +191,7 @@ function byTopic(places: readonly PlaceHistory[]): { topic: string; partitions: 
   }));
 }
 
-/** What consumers tell of themselves; from version 1 on also what they hold. */
+/** Encodes a consumer subscription. Version 1 includes the owned partitions. */
 export function subscriptionTo(version: 0 | 1, topics: readonly string[], held: readonly PlaceHistory[]): Uint8Array {
   const writing = new Writer();
   writing.begin();

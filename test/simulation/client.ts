@@ -1,7 +1,6 @@
 /**
- * A client of the native protocol as a plain state machine on simulated sockets: connects when there is something to say,
- * pipelines, gives up, comes back, and goes without a word. Made of the codec alone; it has none of the manners of the real
- * client, so that what it does is what the one who drives it wants. Every call is answered exactly once.
+ * A minimal native-protocol client on simulated sockets. It connects on demand and pipelines requests, but leaves
+ * retries to its caller. Every call completes exactly once.
  */
 
 import type { Clock, Network, Socket, TimerHandle } from '../../runtime/ports.ts';
@@ -12,18 +11,18 @@ import { measure, openFrame } from '../../src/protocols/native/frame.ts';
 import type { Reply, Request } from '../../src/protocols/request.ts';
 import { HOST, PORT } from './node.ts';
 
-/** `lost`: nobody knows whether it has happened; `unsent`: it has not. */
+/** `lost`: the request may have taken effect. `unsent`: it did not. */
 export type Outcome = { readonly type: 'reply'; readonly reply: Reply } | { readonly type: 'lost' | 'unsent' };
 export type Heard = (outcome: Outcome) => void;
 
 export interface ClientOptions {
   readonly name: string;
-  /** Anew for each life of the client's host. */
+  /** Called again after each crash of the client's host. */
   readonly network: () => Network;
   readonly clock: Clock;
-  /** Every frame that comes. */
+  /** Receives every incoming frame. */
   readonly heard: (frame: Uint8Array) => void;
-  /** The node broke the protocol. */
+  /** Reports a protocol violation by the node. */
   readonly broken: (what: string) => void;
 }
 
@@ -45,13 +44,13 @@ export class SimulatedClient {
   #state: 'down' | 'connecting' | 'greeting' | 'up' = 'down';
   #socket: Socket | null = null;
   #correlation = 0;
-  /** Rises with every connection: what an earlier one still says is not heard. */
+  /** Incremented per connection, so that events from earlier connections are ignored. */
   #connection = 0;
   #received: Uint8Array = new Uint8Array(0);
-  /** Behind that, not put together before a frame is whole. */
+  /** Chunks after `#received`, concatenated only once a frame is complete. */
   #parts: Uint8Array[] = [];
   #partBytes = 0;
-  /** Without so many more bytes there is no frame. */
+  /** Bytes still needed to complete the frame. */
   #missing = 0;
   connections = 0;
 
@@ -60,7 +59,7 @@ export class SimulatedClient {
     this.#network = options.network();
   }
 
-  /** Another number for each connection, and for none. */
+  /** Changes on every connect and disconnect. */
   get connection(): number {
     return this.#connection;
   }
@@ -69,7 +68,7 @@ export class SimulatedClient {
     return this.#waiting.size;
   }
 
-  /** `done` is never called before this returns. A call that is not answered within `timeoutMs` is lost; its connection stays. */
+  /** Calls `done` asynchronously. A timeout completes the call as lost and leaves the connection open. */
   call(request: Request, timeoutMs: number, done: Heard): void {
     this.#correlation += 1;
     const correlation = this.#correlation;
@@ -79,7 +78,7 @@ export class SimulatedClient {
     else if (this.#state === 'up') this.#send(correlation);
   }
 
-  /** Says something that has no answer; nothing where there is no connection. */
+  /** Sends a request that has no response. Returns false if not connected. */
   tell(request: Request): boolean {
     if (this.#state !== 'up') return false;
     this.#correlation += 1;
@@ -87,7 +86,7 @@ export class SimulatedClient {
     return true;
   }
 
-  /** The connection ends: with `silent`, only this side knows. */
+  /** Disconnects. With `silent`, the node is not notified, as in a host crash. */
   leave(silent: boolean): void {
     if (silent) this.#network = this.#options.network();
     else this.#socket?.destroy();
@@ -125,7 +124,7 @@ export class SimulatedClient {
     this.#write(encodeHello(fieldsCodec, 0, { versions: [1], client: this.#options.name, features: [] }));
   }
 
-  /** Everything that waits hears that it is lost; the next call connects again. */
+  /** Fails all pending calls. The next call reconnects. */
   #ended(): void {
     this.#connection += 1;
     this.#state = 'down';
@@ -133,7 +132,7 @@ export class SimulatedClient {
     for (const correlation of [...this.#waiting.keys()]) this.#settle(correlation);
   }
 
-  /** Nobody answers it any more. */
+  /** Completes a call as lost or unsent. */
   #settle(correlation: number): void {
     const waiting = this.#waiting.get(correlation);
     if (waiting === undefined) return;
@@ -149,7 +148,7 @@ export class SimulatedClient {
   }
 
   #write(views: readonly Uint8Array[]): void {
-    // Copied, since the codec's memory is used again and the socket takes its time.
+    // Copy, because the codec reuses its buffer before the socket has sent it.
     this.#socket?.write(
       views.map((view) => view.slice()),
       () => {},

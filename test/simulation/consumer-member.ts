@@ -1,7 +1,6 @@
 /**
- * Members that leave it to the node who reads what, by Kafka's protocol (KIP-848): a heartbeat says what they hold, and its
- * answer what they may read from now on. Alone in a group, beside native members, or with classic ones in one that changes
- * over while it runs. Static ones say that they will be back.
+ * A simulated KIP-848 member: heartbeats report its owned partitions and return its assignment. It may share a group
+ * with native or classic members. Static members can leave temporarily.
  */
 import { consumerGroupHeartbeat } from '../../src/protocols/kafka/calls/consumer-group-heartbeat.ts';
 import { metadata } from '../../src/protocols/kafka/calls/metadata.ts';
@@ -11,9 +10,9 @@ import type { PlaceHistory } from './checker.ts';
 import { KafkaMember } from './kafka-member.ts';
 import { CALL_MS_MAX } from './party.ts';
 
-/** The node's own. */
+/** The broker's default session timeout. */
 const SESSION_MS = 45_000;
-/** Long enough to hear of a partition that is to be given up, whatever happens to the answers. */
+/** Long enough to learn of a revocation even if responses are lost. */
 const REBALANCE_MS = 120_000;
 const [LEAVES_FOR_A_WHILE, LEAVES, JOINS] = [-2, -1, 0] as const;
 const REJOINS: readonly (number | undefined)[] = [errors.UNKNOWN_MEMBER_ID, errors.FENCED_MEMBER_EPOCH];
@@ -23,15 +22,15 @@ type Given = readonly { readonly topicId: string; readonly partitions: readonly 
 export class ConsumerMember extends KafkaMember {
   protected readonly bearable = [errors.STALE_MEMBER_EPOCH, errors.FENCED_MEMBER_EPOCH];
   #epoch: number = JOINS;
-  /** The node has to be told all there is to tell: what it has heard of the last time nobody knows. */
+  /** The last heartbeat failed, so the next must carry all fields. */
   #tellsAll = false;
-  /** It holds other partitions than it has told. */
+  /** The owned partitions changed since the last heartbeat. */
   #ownedChanged = false;
-  /** The last epoch that it had, also in the life before. */
+  /** The latest member epoch, kept across restarts. */
   #last: number = JOINS;
-  /** It has said that it would be. */
+  /** The member left temporarily (epoch -2) and is returning. */
   #isBack = false;
-  /** Names by id, as the node says. */
+  /** Topic names by id, from Metadata. */
   readonly #names = new Map<string, string>();
 
   protected get joined(): boolean {
@@ -42,7 +41,7 @@ export class ConsumerMember extends KafkaMember {
     return { memberId: this.life, generationIdOrMemberEpoch: this.#epoch };
   }
 
-  /** Nobody else comes as its instance while it lives. */
+  /** KIP-848 rejects a second member with the same instance id, so each incarnation is a separate owner. */
   protected get holder(): string {
     return this.life;
   }
@@ -98,11 +97,11 @@ export class ConsumerMember extends KafkaMember {
 
   #isIn(epoch: number, given: Given): void {
     if (this.#isBack && epoch === this.#last && given.length > 0)
-      this.mark('group: a static consumer was back, and nobody else had to move');
+      this.mark('group: a static consumer returned without a rebalance');
     this.#isBack = false;
   }
 
-  /** Some say their topics by a pattern. */
+  /** Members whose name ends in "p" subscribe by regex. */
   #wishes() {
     const byPattern = this.name.endsWith('p');
     return {
@@ -132,17 +131,17 @@ export class ConsumerMember extends KafkaMember {
   }
 
   #withdrawn(place: PlaceHistory): void {
-    if (this.positions.delete(place)) this.mark('group: a consumer gave up a partition for another one');
+    if (this.positions.delete(place)) this.mark('group: a consumer revoked a partition');
   }
 
   protected refused(error: number | undefined): void {
     if (error === errors.UNRELEASED_INSTANCE_ID) {
-      this.mark('group: a double of a static consumer was kept out');
+      this.mark('group: a duplicate static consumer was rejected');
       this.pause();
     }
     if (error === errors.FENCED_INSTANCE_ID) this.fenced();
     if (!REJOINS.includes(error)) return;
-    this.mark('group: a consumer was put out');
+    this.mark('group: a consumer was removed');
     this.giveUp();
   }
 

@@ -1,6 +1,6 @@
 /**
- * Members of a classic group that go on reading while they join (KIP-429, as cooperative-sticky has it): they say what they
- * hold, the leader gives nobody what another one holds, and whoever is to give something up does so and joins again.
+ * A simulated classic member with cooperative rebalancing (KIP-429). It keeps its partitions while joining, and rejoins
+ * after it revokes any.
  */
 import { subscribed } from '../../src/protocols/kafka/subscription.ts';
 import type { PlaceHistory } from './checker.ts';
@@ -19,7 +19,7 @@ export class CooperativeMember extends ClassicMember {
     return subscriptionTo(1, this.topics, this.held);
   }
 
-  /** What moves is nobody's until it has been given up. */
+  /** A partition that moves stays unassigned until its owner has revoked it. */
   protected override assign(members: Roster): Shares {
     const held = members.map(({ metadata }) => subscribed('consumer', metadata).owned ?? []);
     const isHeld = (by: number, { topic: { name }, partition }: PlaceHistory): boolean =>

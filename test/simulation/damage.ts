@@ -1,6 +1,6 @@
 /**
- * Bits that flip at rest, and what they excuse: where in the node's folder a single copy can still be judged, so that the
- * code has to notice. Tells the judge which partitions were hit. Decides nothing about when.
+ * Flips bits in stored files, only at positions where the node must detect it, and reports the affected partitions to
+ * the checker.
  */
 import { crc32c } from '@node-rs/crc32';
 import type { SimulatedDisk } from '../../runtime/simulated/disk.ts';
@@ -15,7 +15,6 @@ import type { Checker } from './checker.ts';
 const NO_ENTRIES = new Uint8Array(0);
 
 export interface DamageEvents {
-  /** A bit was flipped. */
   flipped(where: string): void;
 }
 
@@ -33,8 +32,8 @@ export class Damage {
   }
 
   /**
-   * In what a partition has: segments as far as their sidecars name batches, sidecars, manifest, producers. A large batch
-   * behind that is in its segment alone: if it was the last thing that was written, nobody could tell it from a torn tail.
+   * Flips a bit in a segment, segment index, manifest or producer snapshot. Skips the unindexed end of a segment, where
+   * corruption cannot be told from a torn write.
    */
   flipInPartition(): void {
     const disk = this.#disk();
@@ -51,13 +50,16 @@ export class Damage {
         if (partition < FIRST_USER_PARTITION) this.#checker.ownFlipped();
         else this.#checker.flipped(partition, file.name === 'producers');
         disk.flip(path, position, this.#random.below(8));
-        const what = /\.log$/.test(file.name) ? 'segment' : /\.entries$/.test(file.name) ? 'sidecar' : file.name;
+        const what = /\.log$/.test(file.name) ? 'segment' : /\.entries$/.test(file.name) ? 'segment index' : file.name;
         this.#events.flipped(`${what} of ${partition < FIRST_USER_PARTITION ? 'the node' : 'a topic'}`);
       });
     });
   }
 
-  /** In a group of the journal that later groups prove to be durable: the last ones look torn, and nobody could tell. */
+  /**
+   * Flips a bit in a journal write group that later groups prove durable. In the last groups it would look like a torn
+   * write.
+   */
   flipInJournal(): void {
     const disk = this.#disk();
     disk.list(JOURNAL_FOLDER, (_error, entries = []) => {
@@ -75,7 +77,7 @@ export class Damage {
     });
   }
 
-  /** Of a state of producers, which is mostly zeros, something that says something. */
+  /** Picks a byte position. In a producer snapshot, avoids the zero padding. */
   #placeIn(disk: SimulatedDisk, path: string, names: ReadonlySet<string>): number | null {
     if (!path.endsWith('/producers')) {
       const length = judged(disk, path, names);
@@ -92,13 +94,13 @@ export class Damage {
   }
 }
 
-/** The node's own logs have one segment that is cut at its beginning and open at its end: only what is listed is judged. */
+/** Selects the files that may be corrupted: for internal partitions, only segments and the manifest. */
 function isKept(name: string, partition: number): boolean {
   const own = partition < FIRST_USER_PARTITION;
   return own ? /\.log$|^manifest$/.test(name) : /\.(log|entries)$|^(manifest|producers)$/.test(name);
 }
 
-/** Bytes at the beginning of a file that can be judged: of a segment those that its sidecar names, where it has one. */
+/** Length of the file prefix in which corruption is detectable: for a segment, the indexed part. */
 function judged(disk: SimulatedDisk, path: string, names: ReadonlySet<string>): number {
   if (!path.endsWith('.log')) return disk.peek(path).length;
   const sidecar = path.replace(/log$/, 'entries');
@@ -109,7 +111,7 @@ function judged(disk: SimulatedDisk, path: string, names: ReadonlySet<string>): 
   return Math.min(position + length, disk.peek(path).length);
 }
 
-/** Groups below a durable mark whose own group is below another: at least two later ones vouch for each. */
+/** Returns the write groups that are marked durable by a later group which is itself marked durable. */
 function provenIn(bytes: Uint8Array, sequence: number): FoundGroup[] {
   const scan = new FileScan(sequence, crc32c);
   const { groups } = scan.scan(bytes, 0, true);

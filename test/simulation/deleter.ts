@@ -1,4 +1,4 @@
-/** Somebody who deletes the oldest records of partitions, often all that there are. What was answered stays deleted. */
+/** A simulated client that sends DeleteRecords, often for the whole log. Acknowledged deletions must persist. */
 import { deleteRecords } from '../../src/protocols/kafka/calls/delete-records.ts';
 import { errors } from '../../src/protocols/kafka/faults.ts';
 import type { PlaceHistory } from './checker.ts';
@@ -37,7 +37,7 @@ export class Deleter extends KafkaParty {
       const { errorCode, lowWatermark = -1 } = answer?.topics[0]?.partitions[0] ?? {};
       if (errorCode === errors.NONE) this.#deleted(place, lowWatermark, offset);
       else if (errorCode === errors.OFFSET_OUT_OF_RANGE && !this.checker.excusesLoss(place))
-        this.checker.violate(`${place.name}: nothing is at ${offset}, and readers had seen ${place.end}`);
+        this.checker.violate(`${place.name}: offset ${offset} is out of range, but readers had seen ${place.end}`);
       this.begin();
     });
   }

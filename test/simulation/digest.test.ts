@@ -1,4 +1,4 @@
-/** Judges the fingerprint of a run: whatever a message, a disk or an answer has that another one has not makes it another. */
+/** The digest of a simulation run changes with any difference in messages or disk I/O. */
 import test from 'ava';
 import type { Disk, DiskFile } from '../../runtime/ports.ts';
 import { Digest } from './digest.ts';
@@ -49,7 +49,7 @@ test('messages that differ in one value of any kind have different digests', (t)
 const FILE = { path: 'a' } as DiskFile;
 const done = (): void => {};
 
-/** Every call that changes something or answers bytes; each once more with something else. */
+/** Every disk call that writes or returns bytes, with variations of its arguments. */
 const calls: readonly (readonly [what: string, call: (disk: Disk) => void])[] = [
   ['write', (disk) => disk.write(FILE, [bytes(1)], 0, done)],
   ['other bytes', (disk) => disk.write(FILE, [bytes(2)], 0, done)],
@@ -70,7 +70,7 @@ const calls: readonly (readonly [what: string, call: (disk: Disk) => void])[] = 
   ['sync of a folder', (disk) => disk.syncFolder('a', done)],
 ];
 
-test('every effect on a disk, its place and its bytes count', (t) => {
+test('the digest covers the kind, position and bytes of disk operations', (t) => {
   const disk = new Proxy({} as Disk, {
     get: (_, name) => (_path: unknown, second: unknown, _third: unknown, fourth: unknown) => {
       if (name === 'read') (fourth as (error: null, count: number) => void)(null, 1);
@@ -82,7 +82,7 @@ test('every effect on a disk, its place and its bytes count', (t) => {
   t.is(new Set([...digests, new Digest().hex]).size, calls.length + 1);
 });
 
-test('another seed is another run, and a run that is watched is the same', (t) => {
+test('the digest depends on the seed and not on tracing', (t) => {
   const short = { loadMs: 5_000 };
   const { digest } = simulate({ seed: 4, ...short });
   t.not(simulate({ seed: 5, ...short }).digest, digest);

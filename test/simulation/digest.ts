@@ -1,6 +1,6 @@
 /**
- * The fingerprint of a run: everything that is delivered, written, answered or logged goes in, in its order. Equal seeds
- * give equal digests, in any process. It is good for comparing and for nothing else: not for guarding bytes.
+ * A non-cryptographic hash of every message, write, response and log line of a run, in order. Equal seeds must give
+ * equal digests in any process.
  */
 import { crc32c } from '@node-rs/crc32';
 
@@ -11,7 +11,7 @@ export class Digest {
   #second = 0x9e3779b9;
   readonly #double = new Float64Array(1);
   readonly #words = new Uint32Array(this.#double.buffer);
-  /** Things taken in. */
+  /** Number of words hashed. */
   count = 0;
 
   text(text: string): void {
@@ -32,7 +32,7 @@ export class Digest {
     this.#mix(checksum(bytes));
   }
 
-  /** Any plain value; functions and what stands deeper than a few levels count by their kind alone. */
+  /** Hashes plain data. Functions and deeply nested objects contribute only their type. */
   value(value: unknown, depth = 0): void {
     if (typeof value === 'number') this.number(value);
     else if (typeof value === 'string') this.text(value);
@@ -55,8 +55,8 @@ export class Digest {
   }
 
   #record(record: Readonly<Record<string, unknown>>, depth: number): void {
-    // Sockets, files and leases are the kernel's own. What a socket or a file does comes in by itself; what a message shows of
-    // leased memory stands beside the lease, which is often a hundred times as long.
+    // Hash only the class name of sockets, files and leases. Their I/O is hashed separately, and a message carries its
+    // own view of a lease, which is often much smaller than the leased buffer.
     if (Object.getPrototypeOf(record) !== Object.prototype) {
       this.text(record.constructor?.name ?? 'object');
       return;

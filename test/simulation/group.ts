@@ -1,6 +1,6 @@
 /**
- * Members of a consumer group: they join, hold what they are given, commit how far they have come, leave without a word and
- * come back. What they commit is made up from what readers were shown; the records themselves are the readers' business.
+ * A simulated native-protocol group member that joins, heartbeats and commits. It does not fetch: it derives offsets
+ * from the end offsets that readers observed.
  */
 import { id, type Offset } from '../../src/model/ids.ts';
 import type {
@@ -17,14 +17,14 @@ import { CALL_MS_MAX, Party, refusalOf, type Surroundings } from './party.ts';
 export interface MemberOptions {
   readonly group: string;
   readonly owners: Owners;
-  /** Of the topics that it subscribes to. */
+  /** Partitions of the subscribed topics. */
   readonly places: readonly PlaceHistory[];
-  /** There are members of another protocol in its group. */
+  /** The group also has Kafka members. */
   readonly beside?: boolean;
 }
 
 const SESSION_MS = 12_000;
-/** Long enough to hear of a partition that is to be given up, whatever happens to the answers. */
+/** Long enough to learn of a revocation even if responses are lost. */
 const REBALANCE_MS = 120_000;
 const REJOIN: ReadonlySet<string> = new Set(['FENCED_MEMBER', 'UNKNOWN_MEMBER']);
 
@@ -32,7 +32,7 @@ export class Member extends Party {
   readonly #options: MemberOptions;
   readonly #member: string;
   #epoch = 0;
-  /** Position of each partition that it holds; -1 before it knows how far the group has come. */
+  /** Position in each owned partition; -1 until the committed offset is fetched. */
   readonly #held = new Map<PlaceHistory, number>();
   #ownedChanged = false;
   #flying = 0;
@@ -84,7 +84,7 @@ export class Member extends Party {
       const refusal = refusalOf(outcome, 'heartbeat');
       if (refusal === null) this.#answered((outcome as { readonly reply: HeartbeatReply }).reply, asked);
       else {
-        // Nobody knows whether the group has heard what this member holds.
+        // The heartbeat may not have arrived, so report the owned partitions again.
         this.#ownedChanged = true;
         this.trace(`${this.name}: ${refusal} to a heartbeat`);
         if (REJOIN.has(refusal)) this.#start();
@@ -122,7 +122,7 @@ export class Member extends Party {
 
   #withdrawn(place: PlaceHistory): void {
     this.#held.delete(place);
-    if (this.#options.beside === true) this.mark("group: a native member gave up a partition beside one of Kafka's");
+    if (this.#options.beside === true) this.mark('group: a native member revoked a partition in a mixed group');
   }
 
   #owned(): GroupPartitions[] {
@@ -164,7 +164,7 @@ export class Member extends Party {
   #commit(): void {
     const { group } = this.#options;
     const offsets = [...this.#held].map(([place, position]) => {
-      // Now and then an older one, which must change nothing.
+      // Occasionally commit an older offset, which the node must ignore.
       const back = this.random.chance(0.1) ? this.random.below(20) : 0;
       const next = Math.min(Math.max(place.end, position), position + this.random.below(30));
       this.#held.set(place, next);

@@ -1,7 +1,6 @@
 /**
- * Somebody who says what no client should, beside the honest ones: garbage, half frames, lengths that lie, batches that do
- * not match their checksum. Half of it is left open, or goes without a word. What it sends must never be stored: the judge
- * does not know its records, so whoever reads one has found it.
+ * A simulated misbehaving client: garbage, truncated frames, false lengths and corrupt batches. Its records are not
+ * registered with the checker, so reading one is a violation.
  */
 
 import type { Network, Socket } from '../../runtime/ports.ts';
@@ -17,7 +16,7 @@ import { HOST, PORT } from './node.ts';
 import { batchOf } from './party.ts';
 
 const CONNECTIONS_MAX = 20;
-/** Of the batch header: what comes before is not covered by the checksum, and the node writes most of it anew. */
+/** Offset of the batch's magic byte. Earlier bytes are not checksummed, and the broker overwrites most of them. */
 const COVERED_FROM = 16;
 const FETCHES = 50;
 
@@ -30,16 +29,16 @@ export class Hostile {
   readonly #deeds: Readonly<Record<string, (socket: Socket) => void>> = {
     garbage: (socket) => this.#say(socket, this.#random.bytes(1 + this.#random.below(3_000))),
     'garbage in a frame': (socket) => this.#say(socket, this.#frame(this.#random.bytes(this.#random.below(3_000)))),
-    'a length that lies': (socket) => this.#lie(socket),
+    'false length': (socket) => this.#lie(socket),
     'half a frame': (socket) => {
       const whole = joined(encodeRequest(fieldsCodec, 1, this.#produce(null)));
       this.#say(socket, whole.subarray(0, this.#random.below(whole.length)));
     },
-    'a batch that is damaged': (socket) => {
+    'corrupt batch': (socket) => {
       for (let count = 1 + this.#random.below(5); count > 0; count--)
         this.#say(socket, joined(encodeRequest(fieldsCodec, count, this.#produce(this.#random.below(8)))));
     },
-    'hello again and again': (socket) => {
+    'repeated hello': (socket) => {
       for (let count = this.#random.below(20); count > 0; count--) this.#greet(socket);
     },
     'never reads': (socket) => {
@@ -47,7 +46,7 @@ export class Hostile {
       for (let count = 0; count < FETCHES; count++)
         this.#say(socket, joined(encodeRequest(fieldsCodec, count, this.#fetch())));
     },
-    'a call that is none': (socket) => {
+    'unknown call': (socket) => {
       const frame = joined(encodeRequest(fieldsCodec, 1, { call: 'topics' }));
       frame[5] = this.#random.below(256);
       frame[4] = this.#random.below(3);
@@ -62,12 +61,12 @@ export class Hostile {
     this.#network = world.internet.host('hostile');
   }
 
-  /** Some connections, one deed each. */
+  /** Opens a few connections, each with one random misbehaviour. */
   act(): void {
     for (let count = 1 + this.#random.below(10); count > 0; count--) this.#connect();
   }
 
-  /** Goes away. */
+  /** Closes all connections. */
   rest(): void {
     for (const socket of this.#open.splice(0)) socket.destroy();
   }
@@ -96,7 +95,7 @@ export class Hostile {
     socket.write([bytes], () => {});
   }
 
-  /** A frame as the header wants it, with anything inside. */
+  /** Wraps an arbitrary body in a valid frame header. */
   #frame(body: Uint8Array): Uint8Array {
     const bytes = new Uint8Array(HEADER_BYTES + body.length);
     const view = new DataView(bytes.buffer);
@@ -116,12 +115,12 @@ export class Hostile {
     this.#say(socket, bytes);
   }
 
-  /** @param flips bits that are flipped where the checksum tells; null for a batch that would be taken, were it sent whole. */
+  /** @param flips number of extra bits to corrupt; null for a valid batch. */
   #produce(flips: number | null): Request {
     const { topic, partition } = this.#place();
     const batch = batchOf([`hostile ~${this.#random.below(2_000)}`], 1);
     const bits = new Set<number>();
-    // One at least, and none twice.
+    // Flip at least one bit, and none twice.
     for (let count = 0; flips !== null && count <= flips; count++)
       bits.add(8 * COVERED_FROM + this.#random.below(8 * (batch.length - COVERED_FROM)));
     for (const bit of bits) batch[bit >> 3] = (batch[bit >> 3] as number) ^ (1 << (bit & 7));

@@ -1,6 +1,6 @@
 /**
- * A client of Kafka's protocol on simulated sockets: one call at a time, on a connection that is made for it where there is
- * none. A call that has no answer in time ends its connection, and nobody knows whether it has happened. Judges nothing.
+ * A minimal Kafka client on simulated sockets, with one request at a time. It connects on demand. A timeout closes the
+ * connection and leaves the outcome unknown.
  */
 import type { Clock, Network, Socket, TimerHandle } from '../../runtime/ports.ts';
 import type { Call } from '../../src/protocols/kafka/codec/call.ts';
@@ -12,16 +12,16 @@ import { HOST, KAFKA_PORT } from './node.ts';
 const HEADER_BYTES = 8;
 
 export interface KafkaClientOptions {
-  /** Asked for each connection: the host of the one before may have gone. */
+  /** Called for each connection, since the client's host may have crashed. */
   readonly network: () => Network;
   readonly clock: Clock;
-  /** Every frame that comes. */
+  /** Receives every incoming frame. */
   readonly heard: (frame: Uint8Array) => void;
 }
 
 interface Asked {
   readonly frame: Uint8Array;
-  /** null: lost. */
+  /** Receives null if the response was lost. */
   readonly answered: (frame: Uint8Array | null) => void;
   readonly timer: TimerHandle;
 }
@@ -30,7 +30,7 @@ export class KafkaClient {
   readonly #options: KafkaClientOptions;
   #asked: Asked | null = null;
   #socket: Socket | null = null;
-  /** Rises with every connection: what an earlier one still says is not heard. */
+  /** Incremented per connection, so that events from earlier connections are ignored. */
   #connection = 0;
   #received = new Uint8Array(0);
   #correlation = 0;
@@ -43,7 +43,7 @@ export class KafkaClient {
     return this.#socket !== null;
   }
 
-  /** `done` hears null where the answer was lost; never before this returns. */
+  /** Calls `done` asynchronously, with null if the response was lost. */
   ask<Q extends Members, S extends Members>(
     call: Call<Q, S>,
     version: number,
@@ -61,7 +61,7 @@ export class KafkaClient {
     else this.#socket.write([this.#asked.frame], () => {});
   }
 
-  /** The connection ends; what was asked is lost. */
+  /** Closes the connection and fails the pending request. */
   leave(): void {
     const socket = this.#socket;
     this.#ended();
@@ -128,6 +128,7 @@ function answerIn<Q extends Members, S extends Members>(
   const reading = new Reader(frame, HEADER_BYTES);
   if (version >= call.flexible) reading.tagged([], {});
   const value = call.response.at(version).read(reading);
-  if (reading.failed || reading.left > 0) throw new Error(`${call.name} ${version}: the answer has other fields`);
+  if (reading.failed || reading.left > 0)
+    throw new Error(`${call.name} ${version}: the response does not match the schema`);
   return value;
 }

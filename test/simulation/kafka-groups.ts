@@ -1,7 +1,4 @@
-/**
- * Groups with members of Kafka's protocols, for one seed: what is drawn of each is which protocol its members speak, who of
- * them is static, and whether somebody else comes as the same instance. Makes them, and begins nothing.
- */
+/** Creates the Kafka group members for a seed, with random protocols, static membership and duplicate instance ids. */
 import type { SeededRandom } from '../../runtime/simulated/random.ts';
 import type { PlaceHistory } from './checker.ts';
 import { ClassicMember } from './classic-member.ts';
@@ -14,7 +11,7 @@ import type { Party, Surroundings } from './party.ts';
 
 type Maker = new (name: string, around: Surroundings, options: KafkaMemberOptions) => Party;
 
-/** A double comes late enough to meet one that has settled, ms. */
+/** A duplicate static member stays away long enough for the original to become stable. */
 const DOUBLE_AWAY_MS_MAX = 60_000;
 
 export function groupsOfKafka(around: Surroundings, owners: Owners, places: readonly PlaceHistory[]): Party[] {
@@ -22,7 +19,7 @@ export function groupsOfKafka(around: Surroundings, owners: Owners, places: read
   const base = { owners, places };
   const k = { ...base, group: 'k' };
   const n = { ...base, group: 'n' };
-  // Both kinds, each of which is away for long: it changes over and back again and again.
+  // Members of both protocols with long absences, so that the group migrates back and forth.
   const x = { ...base, group: 'x', awayMsMax: 60_000 };
   const [Alone, Changing] = [classic(random), classic(random)];
   return [
@@ -38,10 +35,10 @@ export function groupsOfKafka(around: Surroundings, owners: Owners, places: read
   ];
 }
 
-/** All of a group: eager and cooperative ones share no way of assigning. */
+/** Chosen once per group, because eager and cooperative members have no assignor in common. */
 const classic = (random: SeededRandom): Maker => (random.chance(0.5) ? CooperativeMember : ClassicMember);
 
-/** In half of the seeds one is static, and in half of those there are two of it. */
+/** Makes the member static in half of the seeds, and adds a duplicate instance in half of those. */
 function maybeStatic(
   random: SeededRandom,
   Kind: Maker,
@@ -56,7 +53,7 @@ function maybeStatic(
   return [one, new Kind(`${name}-double`, around, { ...known, awayMsMax: DOUBLE_AWAY_MS_MAX, double: true })];
 }
 
-/** Native members among themselves, or beside one of Kafka's. */
+/** A native member, with either a second native member or a KIP-848 member. */
 function besideNative(random: SeededRandom, around: Surroundings, options: KafkaMemberOptions): Party[] {
   const beside = random.chance(0.5);
   const native = new Member('m3', around, { ...options, beside });

@@ -1,7 +1,6 @@
 /**
- * What members of a group by Kafka's protocol have in common, whoever assigns: a connection of their own, what they hold and
- * how far they have come in it, commits, and that they leave, vanish, stay away for a while and come back under other names;
- * static ones (KIP-345) as the same instance, of which there may be two by mistake.
+ * Base class for simulated Kafka group members. They commit offsets, leave, crash, stall and return under new member
+ * ids. Static members (KIP-345) keep their instance id, which a duplicate may share.
  */
 import type { Offset } from '../../src/model/ids.ts';
 import { offsetCommit } from '../../src/protocols/kafka/calls/offset-commit.ts';
@@ -15,34 +14,34 @@ import { CALL_MS_MAX, type Surroundings } from './party.ts';
 
 const STEP_MS = [1_500, 7_000] as const;
 const AWAY_MS_LEAST = 500;
-/** Longer than any session: as a process that was suspended, and goes on as if nothing had been. */
+/** Length of a simulated process suspension, longer than any session. */
 const STILL_MS = [46_000, 60_000] as const;
 
-/** What a commit of Kafka's own consumer comes back from, by trying again or by joining anew. */
+/** Commit errors from which Kafka's Java consumer recovers by retrying or rejoining. */
 const BEARABLE: readonly number[] = [
   ...[errors.COORDINATOR_LOAD_IN_PROGRESS, errors.COORDINATOR_NOT_AVAILABLE, errors.NOT_COORDINATOR],
   ...[errors.UNKNOWN_TOPIC_OR_PARTITION, errors.REQUEST_TIMED_OUT, errors.UNKNOWN_MEMBER_ID],
 ];
 
 export interface KafkaMemberOptions extends MemberOptions {
-  /** So long it may stay away before it comes back, ms. */
+  /** Maximum absence before the member returns. */
   readonly awayMsMax?: number;
-  /** It is a static member. */
+  /** The instance id of a static member. */
   readonly instance?: string;
-  /** Another one comes as the same instance: this one is the mistake, and is gone when everything heals. */
+  /** This member duplicates another's instance id. It leaves when the faults are healed. */
   readonly double?: boolean;
 }
 
 export abstract class KafkaMember extends KafkaParty {
   readonly topics: readonly string[];
-  /** Position of each partition that it holds; -1 before it knows how far the group has come. */
+  /** Position in each owned partition; -1 until the committed offset is fetched. */
   readonly positions = new Map<PlaceHistory, number>();
   readonly #options: KafkaMemberOptions;
   #lives = 0;
-  /** How long it waits for its next step. */
+  /** Range of the delay before the next step. */
   #pauseMs: readonly [number, number] = STEP_MS;
   #idle = false;
-  /** Neither leaves nor vanishes any more. */
+  /** Stops the member from leaving or crashing. */
   stays = false;
 
   constructor(name: string, around: Surroundings, options: KafkaMemberOptions) {
@@ -59,7 +58,7 @@ export abstract class KafkaMember extends KafkaParty {
     return this.#options.group;
   }
 
-  /** Null: it is no static member. */
+  /** Null for a dynamic member. */
   protected get instance(): string | null {
     return this.#options.instance ?? null;
   }
@@ -72,23 +71,23 @@ export abstract class KafkaMember extends KafkaParty {
     return [...this.positions.keys()];
   }
 
-  /** It is in the group, as far as it knows. */
+  /** Whether the member believes that it is in the group. */
   protected abstract get joined(): boolean;
-  /** What a commit says of who it is. */
+  /** The member's identity in OffsetCommit. */
   protected abstract get credentials(): { readonly memberId: string; readonly generationIdOrMemberEpoch: number };
-  /** What it is to the judge: of static members that may be replaced while they live, their instance. */
+  /** The owner name for the ownership checker: the instance id, for members that a duplicate can replace. */
   protected abstract get holder(): string;
-  /** Beyond those that any member bears. */
+  /** Additional recoverable commit errors of this protocol. */
   protected abstract readonly bearable: readonly number[];
   protected abstract join(): void;
   protected abstract beat(): void;
-  /** Says that it goes; `done` when it knows, or does not, whether it was heard. */
+  /** Leaves the group and calls `done`, whatever the outcome. */
   protected abstract goodbye(done: () => void): void;
-  /** It is in no group, and holds nothing. */
+  /** Resets the membership state. */
   protected abstract forget(): void;
-  /** Its next life begins, under another name. */
+  /** Called when the member restarts as a new incarnation. */
   protected anew(): void {}
-  /** An error to a heartbeat or a commit. */
+  /** Handles the error code of a heartbeat or commit. */
   protected abstract refused(error: number | undefined): void;
 
   begin(): void {
@@ -107,7 +106,7 @@ export abstract class KafkaMember extends KafkaParty {
     else this.later(...STILL_MS, () => this.#step());
   }
 
-  /** What it holds is known to the judge under the name of this life. */
+  /** A name unique to this incarnation of the member. */
   get life(): string {
     return `${this.name}-${this.#lives}`;
   }
@@ -118,19 +117,18 @@ export abstract class KafkaMember extends KafkaParty {
     this.forget();
   }
 
-  /** A request that went out at `asked` was answered: until its session is over, what it holds is its own. */
+  /** After a successful heartbeat, claims the owned partitions for one session from the time it was sent. */
   protected holds(asked: number, sessionMs: number): void {
     this.#options.owners.holds(this.group, this.holder, this.life, this.held, asked + sessionMs);
   }
 
-  /** Nobody says that it has gone. */
+  /** Simulates a crash: restarts without leaving the group. */
   #vanish(): void {
     this.giveUp();
     this.disconnect();
     this.#beginAnew();
   }
 
-  /** Nobody hears from it any more. */
   protected disconnect(): void {
     this.kafka.leave();
   }
@@ -146,19 +144,19 @@ export abstract class KafkaMember extends KafkaParty {
     this.pause();
   }
 
-  /** Its next step is not due for a while. */
+  /** Delays the next step by a random absence. */
   protected pause(): void {
     this.#pauseMs = [AWAY_MS_LEAST, this.#options.awayMsMax ?? STEP_MS[1]];
   }
 
-  /** It asks to be let in, and whoever was there as its instance may be out by that. */
+  /** Notifies the ownership checker of a join that may fence another member with this instance id. */
   protected comes(): void {
     this.#options.owners.comes(this.group, this.holder, this.life);
   }
 
-  /** Somebody else has come as its instance: what it is now is over, and it is away before it tries again. */
+  /** Handles FENCED_INSTANCE_ID by restarting after a pause. */
   protected fenced(): void {
-    this.mark('group: a static member was fenced by its double');
+    this.mark('group: a static member was fenced by a duplicate');
     this.giveUp();
     this.#nextLife();
   }
@@ -168,14 +166,14 @@ export abstract class KafkaMember extends KafkaParty {
       this.goodbye(() => this.begin());
       return;
     }
-    // Cooperative ones go on holding what they had while they are to join.
+    // A cooperative member still owns partitions while it waits to rejoin.
     this.giveUp();
     this.begin();
   }
 
   // ---- offsets
 
-  /** One thing that members do between two heartbeats. */
+  /** Fetches or commits offsets once between heartbeats. */
   protected work(): void {
     const isIgnorant = [...this.positions.values()].includes(-1);
     if (isIgnorant || this.random.chance(0.2)) this.#askCommitted();
@@ -234,7 +232,7 @@ export abstract class KafkaMember extends KafkaParty {
       if (parts.length > 0) this.checker.acked += 1;
       const error = parts.find(({ errorCode }) => errorCode !== errors.NONE)?.errorCode;
       if (error !== undefined && !this.#bears(error))
-        this.checker.violate(`${this.name}: error ${error} to a commit, by which consumers of Kafka end`);
+        this.checker.violate(`${this.name}: commit error ${error} is fatal for Kafka consumers`);
       this.refused(error);
       this.begin();
     });

@@ -1,12 +1,12 @@
-/** A party that speaks Kafka's protocol, on a connection of its own. What it is answered stands in the trace. */
+/** Base class for simulated workloads that use the Kafka protocol. Responses are written to the trace. */
 import { KafkaClient } from './kafka-client.ts';
 import { CALL_MS_MAX, Party, type Surroundings } from './party.ts';
 
-/** Beyond that a transaction's answer is lost, ms. */
+/** Timeout for transactional requests. */
 export const ANSWER_MS_MAX = 2 * CALL_MS_MAX;
 
 export abstract class KafkaParty extends Party {
-  /** Another connection; those that there are stay as they are. */
+  /** Creates another connection without closing existing ones. */
   protected readonly connect: () => KafkaClient;
   protected kafka: KafkaClient;
 

@@ -1,6 +1,6 @@
 /**
- * Those who use compacted partitions: a producer with keys of its own, who sends one batch at a time until it is answered,
- * now and then a tombstone; and a reader who goes through all of a partition again and again. The judge is keyed.ts.
+ * Workloads for compacted partitions: a producer of values and tombstones for its own keys, one batch at a time, and a
+ * reader that scans each partition repeatedly.
  */
 import { crc32c } from '@node-rs/crc32';
 import { type BatchProducer, batchesIn, readNextOffset } from '../../src/model/batch.ts';
@@ -31,7 +31,7 @@ interface Batch {
 
 export class KeyedProducer extends Party {
   readonly #histories: readonly KeyedHistory[];
-  /** Of each partition: what is sent next. */
+  /** Producer id and next sequence for each partition. */
   readonly #producers = new Map<KeyedHistory, BatchProducer>();
   #flying = false;
 
@@ -77,7 +77,7 @@ export class KeyedProducer extends Party {
       const key = `${this.name}k${this.random.below(KEYS)}`;
       const isTombstone = this.random.chance(0.2);
       const serial = history.writes(key, isTombstone);
-      // A tombstone has no value to carry its serial.
+      // The serial number goes in a header because a tombstone has no value.
       const headers = [{ key: 'serial', value: new TextEncoder().encode(`${serial}`) }];
       builder.add(this.date(), key, isTombstone ? null : 'x'.repeat(this.random.below(300)), headers);
       return { key, serial };
@@ -117,10 +117,10 @@ export class KeyedReader extends Party {
   #turn = 0;
   #pass: Pass;
   #position = 0;
-  /** Where this pass may end; -1: not asked yet. */
+  /** End offset of the current scan; -1 until it is known. */
   #end = -1;
   #session = 0;
-  /** Sessions end with the connection that they were begun on. */
+  /** The connection that owns the fetch session. */
   #connection = 0;
 
   constructor(name: string, around: Surroundings, histories: readonly KeyedHistory[]) {
@@ -146,7 +146,7 @@ export class KeyedReader extends Party {
     } else this.#fetch();
   }
 
-  /** Begins a pass, through the next partition or the same. */
+  /** Starts a scan of the same partition (0) or the next (1). */
   #start(turns: number): void {
     this.#turn += turns;
     this.#end = -1;
@@ -154,7 +154,7 @@ export class KeyedReader extends Party {
     this.later(least, most, () => this.begin());
   }
 
-  /** There is no way through it: on to the next. */
+  /** Reports corruption and moves on to the next partition. */
   #damaged(): void {
     this.checker.damage(this.#history.place, this.#position);
     this.#start(1);
@@ -188,7 +188,7 @@ export class KeyedReader extends Party {
       this.#connection = this.client.connection;
       const why = part?.fault?.code;
       if (why === 'DATA_DAMAGED') this.#damaged();
-      // Retention takes what a pass stands at: it begins anew.
+      // Retention deleted the records at the scan position, so restart the scan.
       else if (why === 'OFFSET_OUT_OF_RANGE') this.#start(0);
       else {
         if (part !== undefined && part.fault === undefined) this.#records(part.bytes);
@@ -197,7 +197,7 @@ export class KeyedReader extends Party {
     });
   }
 
-  /** A session that is not known any more is begun anew; the other partitions leave it. */
+  /** The other partitions, to be removed from an existing fetch session. */
   #drop(): FetchRequest['drop'] {
     if (this.#session === 0) return [];
     const others = this.#histories.filter((history) => history !== this.#history);
@@ -207,7 +207,7 @@ export class KeyedReader extends Party {
   #records(bytes: Uint8Array): void {
     this.checker.acked += 1;
     for (const batch of batchesIn(bytes)) {
-      const opened = openRecords(batch, () => failed('UNSUPPORTED_BATCH', 'nobody compresses here'), 0);
+      const opened = openRecords(batch, () => failed('UNSUPPORTED_BATCH', 'unexpected compressed batch'), 0);
       if (!opened.ok) {
         this.checker.violate(`${this.#history.place.name} ${this.#position}: ${opened.fault.message}`);
         return;

@@ -1,19 +1,18 @@
 /**
- * The judge of compacted partitions: what was written under each key, in its order, and what a reader who goes through all
- * of it must find. The newest value of a key that was acked is there, or something newer; a key is gone only by a tombstone
- * whose time has come, or by age; nothing that was replaced is ever the newest again. Never talks to the node.
+ * Checks compacted partitions. A full scan must find each key's latest acknowledged value or a newer one. A key may
+ * vanish only through an expired tombstone or retention, and a replaced value never becomes the latest again.
  */
 import type { Checker, PlaceHistory } from './checker.ts';
 
 interface Write {
   readonly serial: number;
   readonly isTombstone: boolean;
-  /** First sent, ms; acked, ms, or never. */
+  /** Times of the first send and of the acknowledgement (Infinity if none), in ms. */
   readonly asked: number;
   acked: number;
 }
 
-/** One way through a partition, from its beginning to the end that it had. */
+/** One scan of a partition, up to the end offset at its start. */
 export interface Pass {
   readonly begun: number;
   /** Serials by key, in the order of offsets. */
@@ -24,12 +23,12 @@ export class KeyedHistory {
   readonly place: PlaceHistory;
   readonly #checker: Checker;
   readonly #now: () => number;
-  /** By key, ascending by serial: each key has one writer, who sends one batch after the other. */
+  /** Writes by key, in serial order. Each key has one producer, which sends one batch at a time. */
   readonly #writes = new Map<string, Write[]>();
-  /** What was read or acked at an offset. */
+  /** The record observed at each offset. */
   readonly #at = new Map<number, string>();
   #serial = 0;
-  /** Whole ways through it that were judged. */
+  /** Number of completed scans. */
   passes = 0;
 
   constructor(checker: Checker, place: PlaceHistory, now: () => number) {
@@ -38,7 +37,7 @@ export class KeyedHistory {
     this.#now = now;
   }
 
-  /** A value of `key` is about to be sent. @returns its serial. */
+  /** Registers a write that is about to be sent and returns its serial number. */
   writes(key: string, isTombstone: boolean): number {
     this.#serial += 1;
     const writes = this.#writes.get(key) ?? [];
@@ -70,7 +69,7 @@ export class KeyedHistory {
     found.push(serial);
   }
 
-  /** It has come to the end that the partition had when it began, or beyond. */
+  /** Checks a scan that has reached its end offset. */
   finish(pass: Pass): void {
     this.passes += 1;
     for (const [key, writes] of this.#writes) {
@@ -81,14 +80,14 @@ export class KeyedHistory {
 
   #judge(pass: Pass, key: string, newest: Write, writes: readonly Write[]): void {
     const last = pass.found.get(key)?.at(-1) ?? -1;
-    // Something later may have taken its place meanwhile, behind the end of this pass.
+    // A later write, beyond the end of this scan, may have replaced the value.
     if (last >= newest.serial || (writes.at(-1) as Write) !== newest) return;
     const what = `${this.place.name}: ${key}=${newest.serial}${newest.isTombstone ? ' (a tombstone)' : ''}`;
     if (last >= 0 && !this.#tookLong(pass)) this.#violate(`${what} was acked, and the newest is ${key}=${last} again`);
     if (last < 0 && !this.#mayBeGone(newest)) this.#violate(`${what} was acked and is lost`);
   }
 
-  /** A tombstone that it came for too late: what that took out may have been seen before. */
+  /** A scan slower than tombstone retention may see an old value and miss its tombstone. */
   #tookLong({ begun }: Pass): boolean {
     return this.#checker.jumped || this.#now() - begun > this.place.topic.settings.tombstoneRetentionMs;
   }
@@ -100,12 +99,12 @@ export class KeyedHistory {
     return cleanup !== 'compact' && retentionMs >= 0 && (this.#checker.jumped || age > retentionMs);
   }
 
-  /** One value at an offset, for ever. */
+  /** Checks that the record at an offset never changes. */
   #stands(offset: number, key: string, serial: number): void {
     const record = `${key}=${serial}`;
     const before = this.#at.get(offset);
     if (before !== undefined && before !== record)
-      this.#violate(`${this.place.name} ${offset}: ${record} stands where ${before} had been`);
+      this.#violate(`${this.place.name} ${offset}: ${record} replaced ${before}`);
     this.#at.set(offset, record);
   }
 

@@ -1,6 +1,6 @@
 /**
- * Reads what transactions have committed, as Kafka's clients do: leaves out records of transactions that the answer names
- * as aborted, up to their marker. Tells the judge every record, and in the end the offset that the group has.
+ * A simulated read_committed Kafka consumer. Reports each record, and finally the groups' offsets, to the transaction
+ * checker.
  */
 import { batchesIn, readBaseOffset, readNextOffset, readProducerId } from '../../src/model/batch.ts';
 import { isControl, isTransactional, readMarker } from '../../src/model/control.ts';
@@ -22,7 +22,7 @@ const decoder = new TextDecoder();
 interface Cursor {
   readonly place: PlaceHistory;
   position: number;
-  /** The log as far as the last answer knew it. */
+  /** The high watermark in the last response. */
   end: number;
 }
 
@@ -31,7 +31,7 @@ export class LedgerReader extends KafkaParty {
   readonly #cursors: Cursor[];
   readonly #pauseMs: readonly [least: number, most: number];
   #turn = 0;
-  /** The last answer of every partition said that there is no more, and nothing open. */
+  /** True once all partitions are read and all group offsets are checked. */
   #told = false;
 
   constructor(name: string, around: Surroundings, ledger: Ledger, pauseMs: readonly [least: number, most: number]) {
@@ -46,7 +46,6 @@ export class LedgerReader extends KafkaParty {
     return true;
   }
 
-  /** It has seen the end of every partition, and was told how far the group has come. */
   get done(): boolean {
     return this.#told || this.#ledger.excused;
   }
@@ -98,13 +97,15 @@ export class LedgerReader extends KafkaParty {
         if (readMarker(batch) === 'abort') skipped.delete(producer);
       } else if (!isTransactional(batch) || !skipped.has(producer)) this.#deliver(cursor, batch);
       if (readBaseOffset(batch) >= stable)
-        this.checker.violate(`${cursor.place.name}: ${readBaseOffset(batch)} was read, and ${stable} is open`);
+        this.checker.violate(
+          `${cursor.place.name}: ${readBaseOffset(batch)} was read, but the last stable offset is ${stable}`,
+        );
       cursor.position = readNextOffset(batch);
     }
   }
 
   #deliver({ place, position }: Cursor, batch: Uint8Array): void {
-    const opened = openRecords(batch, () => failed('UNSUPPORTED_BATCH', 'nobody compresses here'), 0);
+    const opened = openRecords(batch, () => failed('UNSUPPORTED_BATCH', 'unexpected compressed batch'), 0);
     if (!opened.ok) {
       this.checker.violate(`${place.name} ${position}: ${opened.fault.message}`);
       return;
@@ -118,7 +119,7 @@ export class LedgerReader extends KafkaParty {
     }
   }
 
-  /** Asks what the group has, once everything was read. */
+  /** Fetches the groups' offsets once every partition is read to its end. */
   conclude(): void {
     if (this.done) return;
     const complete = this.#cursors.every(({ position, end }) => position >= end);

@@ -1,54 +1,53 @@
 /**
- * The judge of transactions: what each one wrote, how it was asked to end and what was answered. Readers of committed
- * records must see all of a transaction that was committed, nothing of one that was not, and each record once; a group has
- * the offset of a committed transaction. Never talks to the node.
+ * Checks transactions. read_committed consumers must see every record of a committed transaction once and none of any
+ * other, and a group's offset must come from a committed transaction.
  *
- * Nobody may read of a transaction before its end was asked for: so no two can have read of each other. One that began when
- * another had ended lies behind it in every partition; where they ran at a time, either may be first, here and there.
+ * No record may be visible before its commit was requested, which rules out cyclic reads. A transaction that began
+ * after another ended must follow it in every partition; concurrent ones may appear in either order.
  */
 import type { Checker, PlaceHistory } from './checker.ts';
 import { keyIn } from './party.ts';
 
 /**
- * `open`: nobody has asked to commit it. `doubtful`: somebody has, and heard nothing. A transaction that was left alone is
- * `aborted` from the moment at which nobody can commit it any more.
+ * `open`: no commit was requested. `doubtful`: a commit was requested but not acknowledged. An abandoned transaction
+ * counts as `aborted` once it can no longer be committed.
  */
 type Outcome = 'open' | 'doubtful' | 'committed' | 'aborted';
 
 export interface Transaction {
   readonly name: string;
-  /** Of its producer, which commits the offset for it. */
+  /** The group for which the producer commits offsets. */
   readonly group: string;
   readonly records: Map<string, PlaceHistory>;
   outcome: Outcome;
-  /** What it commits for the group; -1: nothing. Later transactions commit more. */
+  /** The offset committed in this transaction, or -1. It increases from one transaction to the next. */
   offset: number;
-  /** How many moments had been before it began, and before it was told that it is committed. */
+  /** Logical times of the start and of the commit acknowledgement. */
   readonly begun: number;
   ended: number;
 }
 
-/** What one reader was shown: where each record of a partition lies. */
+/** The offset of each record that a reader received. */
 type Shown = Map<string, number>;
 
-/** After so long by the node's clock it forgets the offsets of a group without members, as its settings have it, ms. */
+/** The node's default retention for the offsets of an empty group. */
 const OFFSET_RETENTION_MS = 7 * 24 * 3_600_000;
 
 export class Ledger {
   readonly places: readonly PlaceHistory[];
-  /** For which groups commit offsets in its transactions. */
+  /** The partition for which the transactions commit offsets. */
   readonly source: PlaceHistory | undefined;
   readonly #checker: Checker;
   readonly #transactions: Transaction[] = [];
   readonly #of = new Map<string, Transaction>();
-  /** Where readers saw each record. */
+  /** Records received by any reader. */
   readonly #seen: Shown = new Map();
-  /** What each of them saw. */
+  /** Records received, by reader. */
   readonly #shown = new Map<string, Shown>();
   #moments = 0;
   readonly #moves: boolean;
 
-  /** @param source elsewhere: each of its records has one here, by its offset. */
+  /** @param source input partition for consume-transform-produce; each input offset must yield one output record. */
   constructor(checker: Checker, places: readonly PlaceHistory[], source?: PlaceHistory) {
     this.#checker = checker;
     this.places = places;
@@ -64,15 +63,15 @@ export class Ledger {
     return transaction;
   }
 
-  /** Its producer was told that it is committed. */
+  /** Records an acknowledged commit. */
   ends(transaction: Transaction): void {
     transaction.outcome = 'committed';
     transaction.ended = ++this.#moments;
   }
 
-  /** An instance that should be gone was told that it has written. */
+  /** Reports that a fenced producer's write was acknowledged. */
   intrudes({ name }: Transaction): void {
-    this.#violate(`${name} has written, and another instance had taken over`);
+    this.#violate(`${name} has written after it was fenced`);
   }
 
   writes(transaction: Transaction, place: PlaceHistory, record: string): void {
@@ -80,12 +79,12 @@ export class Ledger {
     this.#of.set(record, transaction);
   }
 
-  /** Somebody begins to read committed records. Whoever comes last reads all that there is in the end. */
+  /** Registers a reader. The last one registered must perform the final full read. */
   reader(name: string): void {
     this.#shown.set(name, new Map());
   }
 
-  /** A reader of committed records is given one. */
+  /** Checks a record delivered to a read_committed consumer. */
   read(place: PlaceHistory, offset: number, record: string, by: string): void {
     this.#checker.recordsRead += 1;
     const transaction = this.#of.get(record);
@@ -101,20 +100,20 @@ export class Ledger {
     this.#shown.get(by)?.set(record, offset);
   }
 
-  /** The offset that the group has, by an answer to a question after everything ended; -1: none. */
+  /** Checks a group's offset after all transactions have ended; -1 means none. */
   committed(group: string, offset: number): void {
     if (offset === -1 && this.#checker.aheadMs >= OFFSET_RETENTION_MS) return;
     const own = this.#transactions.filter((one) => one.group === group);
     const told = own.filter(({ outcome }) => outcome === 'committed').map((one) => one.offset);
     const least = Math.max(-1, ...told);
-    // What it had read went with the power: it goes on where that was.
+    // If consumed records were lost in a power cut, the offset may move back to the new log end.
     if (offset < least && this.#lossy) return;
     if (offset < least) this.#violate(`${group} had ${least} by a transaction, and has ${offset}`);
     const known = own.some((one) => one.offset === offset && one.outcome !== 'aborted');
     if (offset >= 0 && !known) this.#violate(`${group} has ${offset}, which no transaction has committed`);
   }
 
-  /** Everything was read: is a transaction torn, or lost, or out of its order? */
+  /** After the final read, checks for partial, lost and reordered transactions. */
   finish(): void {
     if (this.#lossy) return;
     const there = [...this.#shown.values()].at(-1) ?? new Map<string, number>();
@@ -124,16 +123,16 @@ export class Ledger {
     if (this.#moves) this.#judgeMoved(there);
   }
 
-  /** A group that goes on where it stands passes over nothing and does nothing twice. */
+  /** Checks that each input record was processed exactly once, in order. */
   #judgeMoved(there: Shown): void {
-    // Its offsets were forgotten, and it has begun anew.
+    // A clock jump may have expired the group's offsets, making it start over.
     if (this.#checker.aheadMs >= OFFSET_RETENTION_MS) return;
     const records = [...there].sort(([, one], [, other]) => one - other).map(([record]) => record);
     const wrong = records.findIndex((record, index) => Number.parseInt(record, 10) !== index);
     if (wrong >= 0) this.#violate(`${records[wrong]} follows ${records[wrong - 1]}: each record was to be moved once`);
   }
 
-  /** What somebody was shown was committed, whatever its producer has heard. */
+  /** Checks atomicity. A transaction with any visible record counts as committed, even if unacknowledged. */
   #judgeWhole(there: Shown): void {
     const last = this.#lastOfKeys();
     for (const { name, records, outcome } of this.#transactions) {
@@ -146,7 +145,9 @@ export class Ledger {
     }
   }
 
-  /** Who has come further than a record has seen it: compaction takes records out, and brings none. */
+  /**
+   * Checks that no reader skipped a record of the final read. Compaction only removes records, so this holds there too.
+   */
   #judgeReaders(there: Shown): void {
     for (const [name, shown] of this.#shown) {
       const ends = new Map<PlaceHistory | undefined, number>();
@@ -158,7 +159,7 @@ export class Ledger {
     }
   }
 
-  /** Does one lie behind another that began when it had ended? */
+  /** Checks that transactions that did not overlap appear in real-time order. */
   #judgeOrder(place: PlaceHistory, there: Shown): void {
     const here = [...there].filter(([record]) => this.#placeOf(record) === place);
     let newest: Transaction | undefined;
@@ -177,7 +178,7 @@ export class Ledger {
     return this.#of.get(record)?.records.get(record);
   }
 
-  /** By partition and key, the last record that was or may have been committed, in the order in which they were written. */
+  /** The last possibly committed record for each partition and key. */
   #lastOfKeys(): Map<string, string> {
     const last = new Map<string, string>();
     for (const [record, { outcome, records }] of this.#of) {
@@ -187,7 +188,7 @@ export class Ledger {
     return last;
   }
 
-  /** May compaction have taken it out? */
+  /** True if compaction may have removed the record. */
   #isReplaced(record: string, last: ReadonlyMap<string, string>): boolean {
     const place = this.#placeOf(record);
     const key = keyIn(record);
@@ -199,17 +200,16 @@ export class Ledger {
     return [...new Set(this.#transactions.map(({ group }) => group))];
   }
 
-  /** How each transaction has ended. */
   get outcomes(): readonly Outcome[] {
     return this.#transactions.map(({ outcome }) => outcome);
   }
 
-  /** What was damaged, or went astray, excuses everything: transactions span partitions and the node's own logs. */
+  /** Corruption or a misdirected write disables all checks, since transactions span partitions and internal logs. */
   get excused(): boolean {
     return this.#all.some((place) => this.#checker.excusesDamage(place));
   }
 
-  /** The power went while something of a topic by interval was not fsynced: records of transactions may be gone, too. */
+  /** True if unsynced records of an `interval` topic may have been lost. */
   get #lossy(): boolean {
     return this.#all.some((place) => this.#checker.excusesLoss(place));
   }
@@ -218,7 +218,7 @@ export class Ledger {
     return this.source === undefined ? this.places : [...this.places, this.source];
   }
 
-  /** A reader is told that there is nothing where it stands: it begins anew where that is excused. */
+  /** Handles OFFSET_OUT_OF_RANGE, which is a violation unless records may have been lost. */
   nothingAt(place: PlaceHistory, offset: number): void {
     if (!this.#lossy) this.#violate(`${place.name} has nothing at ${offset}, where it was read`);
   }

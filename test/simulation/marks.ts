@@ -1,6 +1,6 @@
 /**
- * Branches of the code that only faults lead to, by what the node's log or the simulation says there. A run that is long
- * enough tells which of them it never came to: those it has proven nothing about.
+ * Coverage markers for code paths that only faults reach, taken from the node's log or emitted by the simulation. A run
+ * lists the markers that it never hit.
  */
 export const MARKS: readonly string[] = [
   'journal: a torn tail was cut off the journal',
@@ -30,16 +30,16 @@ export const MARKS: readonly string[] = [
   'crash at a sync of journal',
   'clean restart that left something',
   'the process ended by itself',
-  'group: left assigning to the node',
-  'group: assigns again',
-  'group: a consumer gave up a partition for another one',
-  'group: a consumer was put out',
+  'group: upgraded to KIP-848',
+  'group: downgraded to classic',
+  'group: a consumer revoked a partition',
+  'group: a consumer was removed',
   'group: a cooperative member gave up a partition and joined again',
-  'group: a static member was back, and nobody had to join anew',
-  'group: a static member was fenced by its double',
-  'group: a static consumer was back, and nobody else had to move',
-  'group: a double of a static consumer was kept out',
-  "group: a native member gave up a partition beside one of Kafka's",
-  'transaction: the end of the one before came late, and ended nothing',
+  'group: a static classic member returned without a rebalance',
+  'group: a static member was fenced by a duplicate',
+  'group: a static consumer returned without a rebalance',
+  'group: a duplicate static consumer was rejected',
+  'group: a native member revoked a partition in a mixed group',
+  'transaction: a delayed EndTxn was rejected',
   'unavailable after damage to its only copy',
 ];

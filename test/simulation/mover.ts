@@ -1,7 +1,6 @@
 /**
- * Consumes, transforms and produces in transactions, as streams of Kafka's clients do: reads a partition from where its group
- * stands, writes one record for each that it has read, and commits its place in the same transaction. When anything goes
- * wrong another instance begins where the group stands then. So each record comes to the other side once, in its order.
+ * A simulated consume-transform-produce application. It writes one output record per input record and commits the input
+ * offset in the same transaction. After any error, a new instance resumes from the committed offset.
  */
 import { batchesIn, readBaseOffset, readNextOffset } from '../../src/model/batch.ts';
 import { KIB } from '../../src/model/limits.ts';
@@ -22,7 +21,7 @@ const TIMEOUT_MS = 30_000;
 const PAUSE_MS = [1_000, 10_000] as const;
 const GROUP = 'movers';
 
-/** An instance, in one epoch, and where it reads next. */
+/** A producer epoch and its next input offset. */
 interface Instance {
   readonly producerId: number;
   readonly producerEpoch: number;
@@ -36,7 +35,6 @@ export class Mover extends KafkaParty {
   #number = 0;
   #idle = false;
 
-  /** @param ledger of where it writes to. */
   constructor(name: string, around: Surroundings, from: PlaceHistory, ledger: Ledger) {
     super(name, around);
     this.#ledger = ledger;
@@ -55,7 +53,7 @@ export class Mover extends KafkaParty {
     });
   }
 
-  /** What the instance before had open is over when this is answered: only then the group's place is what it is. */
+  /** InitProducerId ends the previous instance's transaction, so it must complete before offsets are fetched. */
   #open(): void {
     const asked = { transactionalId: this.name, transactionTimeoutMs: TIMEOUT_MS, producerId: -1, producerEpoch: -1 };
     this.ask(initProducerId, 5, asked, ANSWER_MS_MAX, (opened) => {
@@ -132,7 +130,7 @@ export class Mover extends KafkaParty {
     });
   }
 
-  /** Where its end was asked for nobody knows how it ended; the next instance will. */
+  /** Abandons the instance. If a commit was already requested, its outcome stays unknown. */
   #giveUp(transaction: Transaction): void {
     if (transaction.outcome === 'open') transaction.outcome = 'aborted';
     this.#instance = null;

@@ -1,6 +1,6 @@
 /**
- * A whole node on a simulated host: the real tree of actors on as many shards as asked, started, stopped phase by phase,
- * killed by process or power, its shards dying and being replaced as runtime/threads/system.ts does it. Knows no clients.
+ * A whole node on a simulated host, running the real actors. Supports clean stops, process crashes, power loss, and
+ * shard replacement as in runtime/threads/system.ts.
  */
 
 import { greetKafka, greetOutside } from '../../actors/listener/kafka.ts';
@@ -29,17 +29,17 @@ const REREAD_BYTES = 4 * MIB;
 const STOP_MS_MAX = 20_000;
 
 export interface NodeEvents {
-  /** A shard ended by itself, or because it was told to. */
+  /** A shard crashed or was killed. */
   shardDied(shard: number, error: Error): void;
   /** A line of the node's log. */
   logged(level: string, message: string, fields: Readonly<Record<string, unknown>>): void;
-  /** Shards died too often: the process has ended and somebody has to start it. */
+  /** The process exited after too many shard crashes and must be restarted. */
   ended(): void;
-  /** What a shard held in memory is gone; null: what all of them held. */
+  /** A shard lost its in-memory data; null means all shards. */
   forgot(shard: number | null): void;
 }
 
-/** At once: what is loaded comes when the machine likes, and no two runs would be the same. */
+/** Loads protocols synchronously, because the timing of a dynamic import is not deterministic. */
 const dialects: NodeInit['dialects'] = {
   native: (done) => done(greetNative),
   kafka: (done) => done(greetKafka),
@@ -54,13 +54,13 @@ export class SimulatedNode {
   #system: InProcessShards | null = null;
   #ports: ThreadPorts[] = [];
   #crashes = new CrashHistory();
-  /** Rises with every start: what was asked of an earlier life is nobody's business any more. */
+  /** Incremented on every start and crash, so that callbacks from an earlier incarnation are ignored. */
   #life = 0;
   #dying: { readonly shard: number; readonly error: Error }[] = [];
   #replacing = false;
   #stopping = false;
   readonly #reserve: boolean;
-  /** Groups of the journal go beside each other however little waits. */
+  /** Overlap journal writes however little data is pending. */
   readonly #eager: boolean;
 
   constructor(world: World, tap: Tap, events: NodeEvents) {
@@ -75,14 +75,14 @@ export class SimulatedNode {
     return this.#system !== null && !this.#stopping;
   }
 
-  /** Names of the actors that are there, by shard and in the order in which they came. */
+  /** The live actors, by shard and in creation order. */
   get actors(): readonly CellView[] {
     const system = this.#system;
     if (system === null || this.#replacing) return [];
     return Array.from({ length: this.shards }, (_, shard) => system.shard(shard).inspect().actors).flat();
   }
 
-  /** One that is still about to stop is killed: nobody runs two on one folder. */
+  /** Kills any previous process first, since only one may use the data folder. */
   start(shards: number): void {
     this.crash('process');
     this.shards = shards;
@@ -109,7 +109,7 @@ export class SimulatedNode {
     this.#system.start();
   }
 
-  /** From one moment to the next. */
+  /** Stops the node instantly. */
   crash(kind: CrashKind): void {
     const system = this.#system;
     if (system === null) return;
@@ -121,13 +121,13 @@ export class SimulatedNode {
     this.#events.forgot(null);
   }
 
-  /** A worker thread dies. */
+  /** Kills a shard's worker thread. */
   kill(shard: number): void {
     const life = this.#life;
-    this.#world.clock.soon(() => this.#died(life, shard, new Error('the thread was made to die')));
+    this.#world.clock.soon(() => this.#died(life, shard, new Error('injected thread crash')));
   }
 
-  /** A clean stop; then the process ends. */
+  /** Stops cleanly. `done` receives the actors that did not drain in time. */
   stop(done: (left: string[]) => void): void {
     const system = this.#system;
     if (system === null || this.#replacing) {
@@ -180,13 +180,13 @@ export class SimulatedNode {
     };
   }
 
-  /** As main does it: replacements one after the other, and an end when there are too many. */
+  /** Mirrors the main thread's supervision: replaces the shard, or exits after too many crashes. */
   #died(life: number, shard: number, error: Error): void {
     if (life !== this.#life || this.#dying.some((one) => one.shard === shard)) return;
     this.#events.shardDied(shard, error);
     this.#events.forgot(shard);
     const verdict = this.#crashes.judge(shardSupervision, this.#world.clock.monotonic());
-    // A second death before the first is dealt with has no counterpart here: the process ends.
+    // Overlapping shard replacements are not simulated; the process exits instead.
     if (verdict.directive !== 'restart' || this.#replacing || this.#stopping) {
       this.crash('process');
       this.#events.ended();
@@ -210,7 +210,7 @@ export class SimulatedNode {
   }
 }
 
-/** @param reserve the node refuses writes before the disk is full; without, it meets the end of the disk. */
+/** @param reserve keep the free space reserve. Without it, the node writes until ENOSPC. */
 function planOf(shards: number, now: number, life: number, reserve: boolean): ShardPlan {
   const { settings } = resolveSettings({
     machine: { cores: 2, memoryBytes: GIB, terminal: false },

@@ -1,16 +1,15 @@
 /**
- * Who may read what of a group, at every moment: a member from the answer that gives it a partition until the answer that
- * takes it away, and never longer than its session after the last request that was answered. Two at a time are two owners.
- * Judges with the patience of a member that keeps to its session; knows nothing of how the node decides. Of several that
- * come as the same static member the last that came counts: who was there before has yet to hear that it is fenced.
+ * Checks that no partition has two owners in a group. A member owns a partition from assignment until revocation, and
+ * at most one session past its last successful heartbeat. Among static members with one instance id only the latest
+ * counts, since earlier ones may not know yet that they are fenced.
  */
 import type { Checker, PlaceHistory } from './checker.ts';
 
 interface Holding {
-  /** Whoever came last as this member; nobody else's word counts. */
+  /** The latest incarnation to join as this member. Reports from others are ignored. */
   readonly by: string;
   readonly places: ReadonlySet<PlaceHistory>;
-  /** The node cannot have given it up before: its session is counted from when the node heard of it. */
+  /** The earliest time at which the node may expire the session. */
   readonly until: number;
 }
 
@@ -25,7 +24,7 @@ export class Owners {
     this.#now = now;
   }
 
-  /** A heartbeat was answered: the member holds these, by what it was told, until its session ends. */
+  /** Records a member's assignment after a successful heartbeat and checks for overlap. */
   holds(group: string, member: string, by: string, places: readonly PlaceHistory[], until: number): void {
     const members = this.#membersOf(group);
     if ((members.get(member)?.by ?? by) !== by) return;
@@ -39,17 +38,17 @@ export class Owners {
     }
   }
 
-  /** It asks to be let in, as a static member that somebody else may be at the moment. */
+  /** Records a static member's join, which supersedes any other incarnation. */
   comes(group: string, member: string, by: string): void {
     const members = this.#membersOf(group);
     if (members.get(member)?.by !== by) members.set(member, { by, places: new Set(), until: 0 });
   }
 
-  /** It has given up everything. */
+  /** Records that a member released all partitions. */
   holdsNothing(group: string, member: string, by: string): void {
     const members = this.#membersOf(group);
     if (members.get(member)?.by !== by) return;
-    // What somebody else may come as is remembered to be this one's.
+    // For a static member, keep track of which incarnation is the latest.
     if (member === by) members.delete(member);
     else members.set(member, { by, places: new Set(), until: 0 });
   }

@@ -1,6 +1,6 @@
 /**
- * What everybody in a simulated world shares who uses the node: a clock, a client, chance, and the judge. A party does one
- * thing after another until it is told to end; it decides nothing about faults.
+ * Base class for simulated workloads, with a clock, a client, a random source and the checker. Also builds their
+ * batches.
  */
 import { crc32c } from '@node-rs/crc32';
 import type { SeededRandom } from '../../runtime/simulated/random.ts';
@@ -17,9 +17,9 @@ export interface Surroundings {
   readonly world: World;
   readonly checker: Checker;
   readonly heard: (frame: Uint8Array) => void;
-  /** What goes on, for people. */
+  /** Adds a line to the debug trace. */
   readonly trace: (line: string) => void;
-  /** It came to something that is to be met. */
+  /** Records a coverage marker. */
   readonly mark: (what: string) => void;
 }
 
@@ -33,7 +33,7 @@ export abstract class Party {
   readonly trace: (line: string) => void;
   readonly mark: (what: string) => void;
   readonly #world: World;
-  /** Told to come to an end: nothing new. */
+  /** When set, the workload starts no new operations. */
   ending = false;
 
   constructor(name: string, { world, checker, heard, trace, mark }: Surroundings) {
@@ -57,7 +57,7 @@ export abstract class Party {
   }
 
   abstract begin(): void;
-  /** Nothing of it is under way. */
+  /** True if no operation is in flight. */
   abstract get idle(): boolean;
 
   now(): number {
@@ -74,7 +74,7 @@ export abstract class Party {
   }
 }
 
-/** Why it was not done; null for an answer of that call. */
+/** Returns why a call failed, or null if it succeeded. */
 export function refusalOf(outcome: Outcome, call: Reply['call']): FaultCode | 'lost' | 'unsent' | null {
   if (outcome.type !== 'reply') return outcome.type;
   if (outcome.reply.call === 'refused') return outcome.reply.fault.code;
@@ -84,8 +84,8 @@ export function refusalOf(outcome: Outcome, call: Reply['call']): FaultCode | 'l
 const PADDING = 'x'.repeat(100_000);
 
 /**
- * Records with a name as key, and as many bytes of value as the last part of the name says; where the name has a key in it,
- * behind `@`, that is the key and the name is the value.
+ * Builds a batch from record names. The name is the key, and its `~N` suffix gives the value size. If the name contains
+ * `@key`, that is the key and the name is the value.
  */
 export function batchOf(records: readonly string[], timestamp: number, producer?: BatchProducer): Uint8Array {
   const builder = new BatchBuilder(512);
@@ -97,7 +97,7 @@ export function batchOf(records: readonly string[], timestamp: number, producer?
   return builder.finish(crc32c, producer === undefined ? {} : { producer });
 }
 
-/** The same, as part of a transaction. */
+/** Like `batchOf`, with the transactional flag. */
 export function transactionalBatchOf(
   records: readonly string[],
   timestamp: number,
@@ -109,7 +109,7 @@ export function transactionalBatchOf(
   return bytes;
 }
 
-/** What several records share; undefined where the name stands for one alone. */
+/** Returns the `@key` part of a record name, if any. */
 export function keyIn(record: string): string | undefined {
   return /@\S+/.exec(record)?.[0];
 }

@@ -1,7 +1,6 @@
 /**
- * Plants one bug after the other in a copy of the sources and runs seeds until it is caught: a harness that catches nothing
- * proves nothing. What caught it must fail once more by the command that it names, and pass on a copy without the bug.
- * `node test/simulation/planted.ts [--seeds N] [--only NAME]`. The checkout itself is never touched.
+ * Mutation test of the simulation: plants each bug in a copy of the sources and runs seeds until one fails. The failure
+ * must reproduce with the printed command and disappear without the bug. Usage: `npm run simulate:planted`.
  */
 import { spawnSync } from 'node:child_process';
 import { cpSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
@@ -12,10 +11,10 @@ import { bugs, type PlantedBug } from './planted/bugs.ts';
 
 const ROOT = join(import.meta.dirname, '../..');
 const HELP = `Usage: npm run simulate:planted -- [options]
-Plants one bug after the other in a copy of the sources and says what caught it; about a quarter of an hour.
+Plants each bug in a copy of the sources and reports the seed or test that catches it. Takes about 15 minutes.
 
-  --only NAME  this one alone:${bugs.map(({ name }) => `\n               ${name}`).join('')}
-  --seeds N    at most so many worlds for each (default 200)`;
+  --only NAME  plant only this bug:${bugs.map(({ name }) => `\n               ${name}`).join('')}
+  --seeds N    maximum seeds per bug (default 200)`;
 
 const { values } = parseArgs({
   options: {
@@ -25,10 +24,10 @@ const { values } = parseArgs({
   },
 });
 
-/** What cannot come to its end has failed, ms. */
+/** Timeout for reproducing a failure. */
 const AGAIN_MS_MAX = 300_000;
 
-/** A checkout of its own. */
+/** Copies the sources to a temporary folder. */
 function copy(): string {
   const folder = mkdtempSync(join(tmpdir(), 'callboard-planted-'));
   for (const part of ['src', 'actors', 'runtime', 'test', 'package.json', 'tsconfig.json'])
@@ -43,7 +42,7 @@ function plant(bug: PlantedBug): string {
   const path = join(folder, bug.file);
   const text = readFileSync(path, 'utf8');
   const places = text.split(bug.old).length - 1;
-  if (places !== 1) throw new Error(`${bug.name}: its place stands ${places} times in ${bug.file}`);
+  if (places !== 1) throw new Error(`${bug.name}: the snippet occurs ${places} times in ${bug.file}, expected once`);
   writeFileSync(
     path,
     text.replace(bug.old, () => bug.planted),
@@ -58,7 +57,7 @@ function passes(test: string, folder: string): boolean {
   return status === 0;
 }
 
-/** Does the command that a failing seed names bring the failure again? Its trace is for people. */
+/** Runs the reproduction command of a seed and returns whether it fails. */
 function failsAgain(command: string, folder: string): boolean {
   const [program, ...given] = command.split(' ');
   const executable = program === 'node' ? process.execPath : String(program);
@@ -67,7 +66,7 @@ function failsAgain(command: string, folder: string): boolean {
   return status !== 0;
 }
 
-/** What caught it, or null. It fails with the bug alone: what also fails without it has caught nothing. */
+/** Returns the test or seed that caught the bug, or null. Throws if it also fails without the bug. */
 function hunt(bug: PlantedBug, folder: string, sound: string): string | null {
   if (bug.test !== undefined) {
     if (!passes(bug.test, sound)) throw new Error(`${bug.test} fails without ${bug.name}`);

@@ -1,6 +1,6 @@
 /**
- * Producers: idempotent ones, which pipeline, send again what has no answer, and must never be stored twice; and plain ones,
- * which send once, twice, or without wanting an answer. They tell the judge what they sent and what they were told.
+ * Simulated producers. Idempotent ones pipeline and retry; plain ones send once, twice, or without acks. Both report
+ * every send and acknowledgement to the checker.
  */
 import { type BatchProducer, SEQUENCE_MAX } from '../../src/model/batch.ts';
 import type { Offset } from '../../src/model/ids.ts';
@@ -16,15 +16,15 @@ interface Batch {
   state: 'flying' | 'failed';
 }
 
-/** One partition, as an idempotent producer sees it. */
+/** An idempotent producer's state for one partition. */
 interface Lane {
   readonly place: PlaceHistory;
   producer: BatchProducer | null;
   asking: boolean;
-  /** In the order of their sequences; all of them without answer. */
+  /** Unacknowledged batches, in sequence order. */
   batches: Batch[];
   flying: number;
-  /** The batches at hand are sent again, once none is under way. */
+  /** Resend the batches once none is in flight. */
   again: boolean;
 }
 
@@ -34,7 +34,7 @@ export interface ProducerOptions {
   readonly places: readonly PlaceHistory[];
   /** Pause between two batches, ms. */
   readonly pauseMs: readonly [least: number, most: number];
-  /** Chance of a batch that goes past the journal. */
+  /** Probability of a batch large enough to bypass the journal. */
   readonly large: number;
 }
 
@@ -57,7 +57,7 @@ abstract class AnyProducer extends Party {
 
   abstract produce(): void;
 
-  /** Names of new records, each with its size. */
+  /** Returns unique record names, each ending in its value size. */
   newRecords(place: PlaceHistory): string[] {
     const large = this.random.chance(this.options.large);
     const count = large ? 1 : 1 + this.random.below(4);
@@ -78,7 +78,7 @@ abstract class AnyProducer extends Party {
     for (const record of records) this.checker.sent(where, record, bytesIn(record), idempotent);
   }
 
-  /** The offset, or why there is none. */
+  /** Returns the base offset or the error code. */
   verdict(outcome: Outcome): Offset | string {
     const refusal = refusalOf(outcome, 'produce');
     if (refusal !== null) return refusal;
@@ -89,7 +89,7 @@ abstract class AnyProducer extends Party {
   }
 }
 
-/** What may be answered while things go wrong; anything else is a defect, since all batches are well made. */
+/** Errors that faults may cause. Any other is a bug, since all batches are valid. */
 const PASSING = new Set([
   ...['lost', 'unsent', 'UNAVAILABLE', 'OVERLOADED', 'TIMED_OUT', 'SHUTTING_DOWN', 'DISK_FULL', 'STORAGE_FAILED'],
   'TOO_MANY_REQUESTS',
@@ -147,7 +147,7 @@ export class IdempotentProducer extends AnyProducer {
   #send(lane: Lane, batch: Batch): void {
     const { producer } = lane;
     batch.state = 'flying';
-    // An answer may be that of an earlier attempt: what is promised is promised since the first.
+    // A retry may be deduplicated, so the record could have been written as early as the first attempt.
     if (batch.asked === 0) batch.asked = this.now();
     lane.flying += 1;
     this.tellSent(lane.place, batch.records, true);
@@ -167,15 +167,17 @@ export class IdempotentProducer extends AnyProducer {
     batch.state = 'failed';
     lane.again = true;
     if (GONE.has(why)) {
-      if (!lane.place.deleted)
-        this.checker.violate(`${lane.place.name}: ${why} to a producer of a topic that is there`);
+      if (!lane.place.deleted) this.checker.violate(`${lane.place.name}: ${why} for an existing topic`);
       lane.batches = [];
     } else if (why === 'OUT_OF_ORDER_SEQUENCE' || why === 'UNKNOWN_PRODUCER') this.#outOfOrder(lane, batch);
     else if (!PASSING.has(why) && !(why === 'DATA_DAMAGED' && this.checker.excusesDamage(lane.place)))
       this.checker.violate(`${lane.place.name}: ${why} to ${batch.records[0]}`);
   }
 
-  /** Behind a batch that failed that is what must be said; of the first one it means that the ones before are gone. */
+  /**
+   * A sequence error is expected after a failed batch. On the first pending batch, it means that acknowledged ones were
+   * lost.
+   */
   #outOfOrder(lane: Lane, batch: Batch): void {
     if (lane.batches[0] !== batch) return;
     if (!this.checker.excusesLoss(lane.place))

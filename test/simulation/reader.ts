@@ -1,6 +1,6 @@
 /**
- * Readers: follow partitions in fetch sessions, sometimes jump, and look at every record. A reader judges what a single one
- * can see (no skip, no inversion, nothing beyond the end that it was told) and tells the judge the rest.
+ * A simulated consumer that uses fetch sessions and sometimes seeks. It checks for gaps, reordering and records beyond
+ * the high watermark, and reports each record to the checker.
  */
 import { crc32c } from '@node-rs/crc32';
 import { batchesIn, crcHolds, readNextOffset } from '../../src/model/batch.ts';
@@ -17,9 +17,9 @@ type Part = FetchReply['parts'][number];
 interface Cursor {
   readonly place: PlaceHistory;
   position: number;
-  /** The session does not know where it stands. */
+  /** The position must be sent with the next fetch. */
   astray: boolean;
-  /** It has asked where the partition begins. */
+  /** A lookup of the log start offset is in flight. */
   asking: boolean;
 }
 
@@ -30,9 +30,9 @@ export interface ReaderOptions {
   readonly places: readonly PlaceHistory[];
   /** Longest wait that a fetch asks for, ms. */
   readonly waitMs: number;
-  /** Chance to go on elsewhere, after each fetch. */
+  /** Probability of a seek after each fetch. */
   readonly jump: number;
-  /** Reads everything once more, for the judge's last word. */
+  /** This reader performs the final full read. */
   readonly last?: boolean;
 }
 
@@ -40,7 +40,7 @@ export class Reader extends Party {
   readonly #options: ReaderOptions;
   readonly #cursors: Cursor[];
   #session = 0;
-  /** Sessions end with the connection that they were begun on. */
+  /** The connection that owns the fetch session. */
   #connection = 0;
   #flying = false;
 
@@ -54,12 +54,12 @@ export class Reader extends Party {
     return !this.#flying;
   }
 
-  /** It has seen all that the judge knows to be there. */
+  /** True once the reader has reached the required end of every partition. */
   get caughtUp(): boolean {
     return this.#cursors.every(({ place, position }) => place.deleted || position >= this.checker.endDue(place));
   }
 
-  /** Partitions where it has not, for people. */
+  /** Describes the lagging partitions, for failure messages. */
   get behind(): string[] {
     const late = this.#cursors.filter(({ place, position }) => !place.deleted && position < this.checker.endDue(place));
     return late.map(({ place, position }) => `${place.name} at ${position} of ${this.checker.endDue(place)}`);
@@ -99,7 +99,7 @@ export class Reader extends Party {
     });
   }
 
-  /** Nobody knows what the session knows: another one, on another connection. */
+  /** After a failed fetch the session's state is unknown, so reconnect and open a new one. */
   #refused(why: string): void {
     if (why !== 'lost' && why !== 'unsent' && !RETRYABLE.has(why))
       this.checker.violate(`${this.name}: ${why} to a fetch`);
@@ -122,7 +122,7 @@ export class Reader extends Party {
     const cursor = this.#cursors.find(
       ({ place }) => place.topic.id === part.topic && place.partition === part.partition,
     );
-    if (cursor === undefined) this.checker.violate(`${this.name}: was given what it did not ask for`);
+    if (cursor === undefined) this.checker.violate(`${this.name}: received a partition that it did not request`);
     else if (part.fault !== undefined) this.#fault(cursor, part.fault.code);
     else if (!cursor.astray) {
       this.checker.bounds(cursor.place, part.end, asked);
@@ -145,7 +145,7 @@ export class Reader extends Party {
       this.checker.violate(`${this.name}: ${code} at ${place.name} ${cursor.position}`);
   }
 
-  /** Retention has taken what it stood at, or it would stand where nothing is. */
+  /** After OFFSET_OUT_OF_RANGE, looks up the log start offset to tell retention from data loss. */
   #askBegin(cursor: Cursor): void {
     const { place } = cursor;
     cursor.asking = true;
@@ -175,7 +175,7 @@ export class Reader extends Party {
       const next = readNextOffset(batch);
       if (next <= cursor.position)
         this.checker.violate(`${place.name}: records before ${next} came again at ${cursor.position}`);
-      const opened = openRecords(batch, () => failed('UNSUPPORTED_BATCH', 'nobody compresses here'), 0);
+      const opened = openRecords(batch, () => failed('UNSUPPORTED_BATCH', 'unexpected compressed batch'), 0);
       if (!opened.ok) {
         this.checker.violate(`${place.name} ${cursor.position}: ${opened.fault.message}`);
         return;

@@ -1,6 +1,6 @@
 /**
- * Runs seeds, several at a time in processes of their own: `node test/simulation/run.ts --seeds N --from S [--hours H]`.
- * Prints what goes on, what was met, and for a seed that fails the one command that repeats it with a trace.
+ * Runs simulation seeds in child processes: `npm run simulate -- --seeds N --from S`. Prints progress, fault coverage,
+ * and a reproduction command for each failing seed.
  */
 import { type ChildProcess, fork } from 'node:child_process';
 import { availableParallelism } from 'node:os';
@@ -9,29 +9,29 @@ import { MARKS } from './marks.ts';
 import { type SimulationResult, simulate } from './simulation.ts';
 import { FAULTS } from './trouble.ts';
 
-/** What a simulated hour must have to count. */
+/** Minimum activity for a simulated hour to count. */
 const ACKED_PER_HOUR_LEAST = 10_000;
 const FAULTS_PER_HOUR_LEAST = 20;
-/** One takes four minutes of it or a little less, and an hour is made of whole ones. */
+/** A seed simulates just under four minutes. */
 const SEEDS_PER_HOUR = 16;
 const HOUR_MS = 3_600_000;
 const PROCESSES_MAX = 2;
 const PROGRESS_MS = 5_000;
-/** A seed takes about a second; this is a loop without end, also on a busy machine that stands still now and then. */
+/** A seed takes about a second, so this timeout indicates an infinite loop even on a busy machine. */
 const SEED_MS_MAX = 240_000;
 
-/** Worlds are made and dropped by the second: with room for what is young, less of it is copied; and what one has compiled, the next one needs. */
+/** A larger young generation reduces GC copying of short-lived simulations, and later seeds reuse the bytecode. */
 const NODE_OPTIONS = [...process.execArgv, '--max-semi-space-size=64', '--no-flush-bytecode'];
 
 const HELP = `Usage: npm run simulate -- [options]
-A whole node in one thread, world after world, while things go wrong. Without options: 200 worlds, two to four minutes.
+Simulates a whole node under random faults, once per seed. The default 200 seeds take two to four minutes.
 
-  --seeds N        how many worlds (default 200)
-  --hours H        as many as it takes for H simulated hours; 100 take 15 to 35 minutes
+  --seeds N        number of seeds (default 200)
+  --hours H        run H simulated hours; 100 hours take 15 to 35 minutes
   --from S         the first seed (default 1)
-  --until-failure  stops at the first that fails
-  --trace          one world alone, that of --from, with all that happens in it
-  --digests        prints the fingerprint of each: equal seeds have equal ones`;
+  --until-failure  stop at the first failing seed
+  --trace          run only the seed given by --from and print every event
+  --digests        print the digest of each run, to check determinism`;
 
 const { values } = parseArgs({
   options: {
@@ -42,7 +42,7 @@ const { values } = parseArgs({
     digests: { type: 'boolean', default: false },
     'until-failure': { type: 'boolean', default: false },
     help: { type: 'boolean', default: false },
-    // what it starts itself with
+    // Internal: marks a worker process.
     child: { type: 'boolean', default: false },
   },
 });
@@ -58,17 +58,17 @@ else if (values.trace) {
   process.exitCode = (await runAll(Number(values.from), count)) ? 0 : 1;
 }
 
-/** A process that runs the seeds it is told. */
+/** Worker process: runs the seeds that it receives over IPC. */
 function serve(): void {
   process.on('message', (seed: number) => process.send?.(attempt(seed)));
 }
 
-/** A harness that throws has failed, too. */
+/** Reports an exception in the harness as a failed seed. */
 function attempt(seed: number): SimulationResult {
   try {
     return simulate({ seed });
   } catch (error) {
-    return nothing(seed, `the world came to an end: ${error instanceof Error ? error.stack : String(error)}`);
+    return nothing(seed, `the simulation threw: ${error instanceof Error ? error.stack : String(error)}`);
   }
 }
 
@@ -102,14 +102,14 @@ async function runAll(from: number, count: number): Promise<boolean> {
   return report(results, performance.now() - begun);
 }
 
-/** One process after the other runs what there is; one that does not come to the end of a seed is ended. */
+/** Feeds seeds to a worker process, replacing the worker if it hangs or exits. */
 async function work(give: () => number | null, take: (result: SimulationResult) => void): Promise<void> {
   for (let seed = give(); seed !== null; ) {
     const child = fork(import.meta.filename, ['--child'], { execArgv: NODE_OPTIONS });
     const ended = new Promise((resolve) => child.once('exit', resolve));
     while (seed !== null) {
       const result = await runIn(child, seed);
-      take(result ?? nothing(seed, `no end after ${SEED_MS_MAX / 1_000} s`));
+      take(result ?? nothing(seed, `no result within ${SEED_MS_MAX / 1_000} s`));
       seed = give();
       if (result === null) break;
     }
@@ -118,7 +118,7 @@ async function work(give: () => number | null, take: (result: SimulationResult) 
   }
 }
 
-/** @returns null when the process ends, or has not answered in time. */
+/** @returns null if the worker exits or times out. */
 function runIn(child: ChildProcess, seed: number): Promise<SimulationResult | null> {
   return new Promise((resolve) => {
     const settle = (result: SimulationResult | null): void => {
@@ -147,7 +147,7 @@ function tell({ seed, digest, violations, chosen }: SimulationResult): void {
   console.log(`  again: node test/simulation/run.ts --from ${seed} --trace`);
 }
 
-/** Adds up by name, most frequent first. */
+/** Formats the summed counts by name, most frequent first. */
 function table(counts: readonly Readonly<Record<string, number>>[]): string {
   const sums = new Map<string, number>();
   for (const each of counts)
@@ -160,7 +160,7 @@ function sum(numbers: readonly number[]): number {
   return numbers.reduce((total, each) => total + each, 0);
 }
 
-/** Seeds in their order, gathered to whole hours: each counts by what happened in it. @returns how many do, of how many. */
+/** Groups consecutive seeds into simulated hours. Returns how many hours had enough activity, and the total. */
 function hoursOf(results: readonly SimulationResult[]): readonly [counting: number, whole: number] {
   let [counting, whole, ms, acked, faults] = [0, 0, 0, 0, 0];
   for (const result of results.toSorted((one, other) => one.seed - other.seed)) {
@@ -176,16 +176,16 @@ function hoursOf(results: readonly SimulationResult[]): readonly [counting: numb
   return [counting, whole];
 }
 
-/** @returns true when all passed, and the hours count. */
+/** Prints the summary. Returns true if all seeds passed and enough hours had the minimum activity. */
 function report(results: readonly SimulationResult[], ms: number): boolean {
   const hours = sum(results.map(({ simulatedMs }) => simulatedMs)) / HOUR_MS;
   const acked = sum(results.map((result) => result.acked));
   const faults = sum(results.flatMap((result) => Object.values(result.faults)));
-  console.log(`\nfaults met\n${table(results.map((result) => result.faults))}`);
-  console.log(`\nwhat came of them\n${table(results.map(({ marks }) => marks))}`);
+  console.log(`\nfaults injected\n${table(results.map((result) => result.faults))}`);
+  console.log(`\ncoverage markers\n${table(results.map(({ marks }) => marks))}`);
   const met = new Set(results.flatMap((result) => [...Object.keys(result.faults), ...Object.keys(result.marks)]));
   const unmet = [...FAULTS, ...MARKS].filter((name) => !met.has(name));
-  console.log(`\nnever met: ${unmet.join('; ') || 'none'}`);
+  console.log(`\nnever hit: ${unmet.join('; ') || 'none'}`);
   const rates = `${Math.round(acked / hours)} acknowledged operations and ${Math.round(faults / hours)} faults an hour`;
   console.log(
     `\n${results.length} seeds, ${hours.toFixed(1)} simulated hours in ${(ms / 1_000).toFixed(0)} s: ${rates}`,

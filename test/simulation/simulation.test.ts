@@ -1,4 +1,4 @@
-/** A handful of seeds of the simulated world, and the proof that a seed is one run: `run.ts` has the rest of them. */
+/** Runs a few simulation seeds and checks determinism. `npm run simulate` runs many more. */
 import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
@@ -9,7 +9,7 @@ import { simulate } from './simulation.ts';
 const RUN = fileURLToPath(new URL('run.ts', import.meta.url));
 const SEEDS = [1, 2, 3, 9];
 
-test('nothing acknowledged is lost and nothing read is undone, whatever goes wrong', (t) => {
+test('under random faults, no acknowledged record is lost and no read is rolled back', (t) => {
   let faults = 0;
   for (const seed of SEEDS) {
     const result = simulate({ seed });
@@ -18,19 +18,19 @@ test('nothing acknowledged is lost and nothing read is undone, whatever goes wro
     faults += Object.values(result.faults).reduce((sum, count) => sum + count, 0);
     t.true(result.acked > 500, `seed ${seed}: only ${result.acked} operations were acknowledged`);
   }
-  t.true(faults > 50, `only ${faults} faults were met`);
+  t.true(faults > 50, `only ${faults} faults were injected`);
 });
 
-test('a seed is the same run in another process, to the last byte', (t) => {
+test('a seed gives the same digest in another process', (t) => {
   const printed = execFileSync(process.execPath, [RUN, '--from', '4', '--seeds', '1', '--digests'], {
     encoding: 'utf8',
   });
   t.true(printed.includes(`4 ${simulate({ seed: 4 }).digest}\n`), printed);
 });
 
-test('every bug that is to be planted has its place', (t) => {
+test('the snippet of every planted bug occurs exactly once', (t) => {
   for (const { name, file, old } of bugs) {
     const text = readFileSync(new URL(`../../${file}`, import.meta.url), 'utf8');
-    t.is(text.split(old).length - 1, 1, `${name}: its place in ${file}`);
+    t.is(text.split(old).length - 1, 1, `${name} in ${file}`);
   }
 });

@@ -1,7 +1,6 @@
 /**
- * Stands between a simulated node and its world: sees every message that an actor gets, every write to disk and socket,
- * and every line of the log. It changes nothing by itself; faults hang on it. It also judges what the ports demand: bytes
- * of a write stay as they are until it is answered.
+ * Intercepts a simulated node's actor messages, disk calls and socket writes, to feed the digest and provide fault
+ * injection hooks. Also checks that a buffer is not modified while it is being written.
  */
 import type { Actor, Address, Context, Kind, Message, Tree } from '../../runtime/actor.ts';
 import type { Disk, Done, Listening, ListenOptions, Network, Socket, SocketHandlers } from '../../runtime/ports.ts';
@@ -10,17 +9,16 @@ import { checksumOf, type Digest } from './digest.ts';
 
 export type Effect = 'write' | 'sync' | 'rename' | 'replace' | 'remove' | 'truncate' | 'makeFolder' | 'syncFolder';
 
-/** What the one who runs the world wants to hear. */
 export interface TapEvents {
-  /** A disk call that changes something is about to begin. */
+  /** Called before each mutating disk operation. */
   effect(operation: Effect, path: string): void;
-  /** Throwing crashes the actor. */
+  /** Called before each message is delivered. Throwing crashes the actor. */
   message(actor: string, message: Message): void;
-  /** A write begins while another one of the same file is on its way. */
+  /** Called when two writes to one file overlap in time. */
   beside(path: string): void;
-  /** Where a write goes instead of its place, in blocks behind it; 0: where it belongs. */
+  /** Returns the number of blocks by which to misdirect a write, normally 0. */
   astray(path: string): number;
-  /** A port's rule was broken. */
+  /** Reports a violation of the disk or socket contract. */
   broken(what: string): void;
 }
 
@@ -117,7 +115,7 @@ export class Tap {
         answer(error);
       };
       this.digest.number(position);
-      // What follows in the last block of a segment is not named yet, and is written once more.
+      // Appends may fill a segment's partial last block during the write; that block is written again later.
       const unsteady = file.path.endsWith('.log') ? BLOCK_BYTES : 0;
       const astray = events.astray(file.path) * BLOCK_BYTES;
       disk.write(
@@ -129,7 +127,7 @@ export class Tap {
     };
   }
 
-  /** What comes from the disk counts as what goes to it. */
+  /** Adds the bytes that are read to the digest. */
   #reads(tapped: Disk, disk: Disk): void {
     tapped.read = (file, into, position, done) => {
       disk.read(file, into, position, (error, count) => {
@@ -166,7 +164,7 @@ export class Tap {
     return {
       remote: socket.remote,
       local: socket.local,
-      write: (views, done) => socket.write(views, this.#unchanged(views, `an answer to ${socket.remote}`, 0, done)),
+      write: (views, done) => socket.write(views, this.#unchanged(views, `a response to ${socket.remote}`, 0, done)),
       pause: () => socket.pause(),
       resume: () => socket.resume(),
       end: () => socket.end(),
@@ -174,7 +172,7 @@ export class Tap {
     };
   }
 
-  /** Takes the bytes into the digest, and compares them when the call is answered; all but the last few. */
+  /** Hashes the buffers and checks on completion that they are unchanged, apart from a mutable tail. */
   #unchanged(views: readonly Uint8Array[], what: string, ununsteadyBytes: number, done: Done): Done {
     this.digest.number(checksumOf(views));
     const last = views.at(-1) as Uint8Array;

@@ -1,8 +1,6 @@
 /**
- * A producer of transactions, as Kafka's clients have them since KIP-890, or had them before: opens its transactional id,
- * writes to some partitions and maybe the group's offset, ends, and begins again when anything went wrong. An instance of it
- * that should be gone sometimes says one more thing, and so does a connection that it has given up. Tells the judge what it
- * wrote and how it ended.
+ * A simulated transactional producer, using transaction version 1 or 2 (KIP-890). It reinitializes after any error, and
+ * sometimes sends stale requests from a fenced instance or an abandoned connection.
  */
 import { addOffsetsToTxn } from '../../src/protocols/kafka/calls/add-offsets-to-txn.ts';
 import { addPartitionsToTxn } from '../../src/protocols/kafka/calls/add-partitions-to-txn.ts';
@@ -21,12 +19,12 @@ import { CALL_MS_MAX, type Surroundings, transactionalBatchOf } from './party.ts
 const TIMEOUT_MS = 30_000;
 const PAUSE_MS = [1_000, 12_000] as const;
 const AGAIN_MS = [50, 1_500] as const;
-/** That it writes under again and again: where its topic is compacted, the last one committed stays. */
+/** Number of keys that the producer reuses, so that compaction has records to remove. */
 const KEYS = 6;
 const ATTEMPTS_MAX = 3;
-/** Of calls that both protocols have. */
+/** API versions for each transaction version. */
 const VERSIONS = { 1: { produce: 11, offsets: 4, end: 4 }, 2: { produce: 12, offsets: 5, end: 5 } } as const;
-/** Told to come again, as somebody is who may have come late. */
+/** Errors with which the broker asks for a retry of a possibly stale request. */
 const COME_AGAIN: readonly (number | undefined)[] = [
   errors.CONCURRENT_TRANSACTIONS,
   errors.COORDINATOR_LOAD_IN_PROGRESS,
@@ -42,21 +40,21 @@ interface Writer {
 
 export class TransactionalProducer extends KafkaParty {
   readonly #ledger: Ledger;
-  /** 1: partitions and groups join before anything is written to them, and the epoch stays. */
+  /** Transaction version. In version 1, partitions and groups are added explicitly and EndTxn keeps the epoch. */
   readonly #protocol: 1 | 2;
-  /** A connection that it has given up, on which something may still be on its way. */
+  /** An abandoned connection, used to deliver a delayed request. */
   #old: KafkaClient | null = null;
-  /** It was told to come again, and did: from then on it is believed on every connection. */
+  /** The producer has retried, which may have disabled the broker's stale connection check. */
   #isBelieved = false;
-  /** What has joined the transaction. */
+  /** Partitions added to the current transaction. */
   #joined = new Set<PlaceHistory>();
   #writer: Writer | null = null;
-  /** What an instance that was fenced still has. */
+  /** The state of a fenced instance. */
   #zombie: Writer | null = null;
   readonly #group: string;
   #number = 0;
   #records = 0;
-  /** Of them, those that the partition has whose offset is committed. */
+  /** Records stored in the partition for which offsets are committed. */
   #written = 0;
   #idle = false;
 
@@ -71,7 +69,7 @@ export class TransactionalProducer extends KafkaParty {
     return this.#idle;
   }
 
-  /** It ends with nothing open: the last one opened its id, or has ended its transaction. */
+  /** Goes idle only after InitProducerId or EndTxn, so that no transaction stays open. */
   begin(): void {
     this.later(...PAUSE_MS, () => {
       if (this.#writer === null) this.#open();
@@ -100,7 +98,7 @@ export class TransactionalProducer extends KafkaParty {
     this.#write(writer, transaction, 1 + this.random.below(4));
   }
 
-  /** Goes on with another connection, and leaves the one that it had as it is. */
+  /** Switches to a new connection and leaves the old one open. */
   #move(): void {
     this.#old?.leave();
     this.#old = this.kafka;
@@ -150,7 +148,7 @@ export class TransactionalProducer extends KafkaParty {
     join(ATTEMPTS_MAX);
   }
 
-  /** Once more, where the answer was that. */
+  /** Retries a retriable error while attempts remain; otherwise continues. */
   #again(error: number | undefined, attempts: number, ask: (attempts: number) => void, otherwise: () => void): void {
     if (!COME_AGAIN.includes(error) || attempts <= 1) {
       otherwise();
@@ -184,7 +182,7 @@ export class TransactionalProducer extends KafkaParty {
 
   #commitOffset(writer: Writer, transaction: Transaction): void {
     const [place] = this.#ledger.places;
-    // Nobody has read what was never there: a start would take it for lost.
+    // Never commit beyond the log end: recovery would take that as a sign of lost records.
     if (place === undefined || this.#number > this.#written || !this.random.chance(0.5)) {
       this.#end(writer, transaction);
       return;
@@ -244,7 +242,7 @@ export class TransactionalProducer extends KafkaParty {
     });
   }
 
-  /** Something had no answer, or another one than it should: the next instance aborts what is open. */
+  /** Abandons this instance after an error. The next InitProducerId aborts the open transaction. */
   #giveUp(writer: Writer, transaction: Transaction): void {
     if (transaction.outcome === 'open') transaction.outcome = 'aborted';
     this.#zombie = writer;
@@ -252,7 +250,7 @@ export class TransactionalProducer extends KafkaParty {
     this.begin();
   }
 
-  /** What should be gone is not gone yet: what it still writes, or ends, must change nothing. */
+  /** Sometimes sends a stale Produce or EndTxn, which must have no effect. */
   #haunt(writer: Writer, done: () => void): void {
     const zombie = this.#zombie;
     if (this.random.chance(0.3) && this.#mayComeLate) this.#endLate(writer, done);
@@ -267,12 +265,12 @@ export class TransactionalProducer extends KafkaParty {
     } else this.#askEnd(zombie, true, 1, done);
   }
 
-  /** By its connection alone can be told that it is late: not where the clock was set back, nor of who uses several. */
+  /** The broker detects a delayed request by its connection's age, which fails after a clock jump or a retry. */
   get #mayComeLate(): boolean {
     return this.#old?.connected === true && !this.#isBelieved && !this.checker.jumped;
   }
 
-  /** The end of the transaction before, which was asked for twice: bit for bit the same as that of this one. */
+  /** Sends a delayed duplicate of the previous EndTxn, which is identical to one for the current transaction. */
   #endLate({ producerId, producerEpoch }: Writer, done: () => void): void {
     const old = this.#old;
     this.#old = null;
@@ -280,7 +278,7 @@ export class TransactionalProducer extends KafkaParty {
     old?.ask(endTxn, VERSIONS[1].end, request, CALL_MS_MAX, (answer) => {
       this.trace(`${this.name}: late EndTxn ${JSON.stringify(answer)}`);
       if (answer?.errorCode === errors.COORDINATOR_LOAD_IN_PROGRESS)
-        this.mark('transaction: the end of the one before came late, and ended nothing');
+        this.mark('transaction: a delayed EndTxn was rejected');
       old.leave();
       done();
     });

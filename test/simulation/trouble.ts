@@ -1,6 +1,6 @@
 /**
- * What goes wrong in one seed: a subset of all faults, none included, at times of its own choosing; and how all of it heals.
- * It tells the judge what it did where that excuses something, and counts what was met.
+ * Injects a random, possibly empty subset of faults at random times, and heals them at the end. Notifies the checker of
+ * faults that permit data loss.
  */
 import type { DiskError } from '../../runtime/ports.ts';
 import type { CrashKind } from '../../runtime/simulated/disk.ts';
@@ -19,13 +19,13 @@ export interface Scene {
   readonly node: SimulatedNode;
   readonly checker: Checker;
   readonly parties: readonly Party[];
-  /** A fault was met. */
+  /** Counts an injected fault. */
   meet(what: string): void;
-  /** Something came of it. */
+  /** Records a coverage marker. */
   mark(what: string): void;
 }
 
-/** All that goes wrong. Seeds draw by this order. */
+/** All kinds of fault. Reordering them changes what each seed does. */
 export const FAULTS = [
   'process crash',
   'power cut',
@@ -51,13 +51,13 @@ export const FAULTS = [
 ] as const;
 type Fault = (typeof FAULTS)[number];
 
-/** Thrown into an actor. */
+/** The error that crashes an actor on purpose. */
 export class Injected extends Error {}
 
 const DISK_CHANGES: readonly DiskOperation[] = ['write', 'truncate', 'rename', 'remove', 'syncFolder', 'makeFolder'];
 const SHARDS_MAX = 3;
 const DISK_BYTES = 1024 * GIB;
-/** Left on a disk that is about to be full. */
+/** Maximum free space left by the fault that shrinks the disk. */
 const ROOM_BYTES_MAX = 256 * KIB;
 /** Pause between two faults, ms. */
 const PAUSE_MS = [1_500, 16_000] as const;
@@ -67,7 +67,7 @@ export class Trouble {
   readonly #scene: Scene;
   readonly #random: SeededRandom;
   #ended = false;
-  /** The node ends in the midst of the disk call that brings this to 0. */
+  /** Countdown of disk operations; the node crashes during the one that reaches 0. */
   #trap = 0;
   #trapKind: CrashKind = 'process';
   #misdirect = 0;
@@ -138,7 +138,7 @@ export class Trouble {
     if (!node.up) this.#startSoon();
   }
 
-  // ---- what the tap tells
+  // ---- interception hooks
 
   effect(operation: string, path: string): void {
     if (this.#trap === 0) return;
@@ -153,10 +153,10 @@ export class Trouble {
     if (!this.#doomed.delete(actor)) return;
     this.#scene.meet('actor death');
     this.#scene.mark(`death of a ${actor.split('/')[0]}`);
-    throw new Injected('the actor was made to die');
+    throw new Injected('injected actor crash');
   }
 
-  /** Another position for a write, in blocks; 0 for its own. */
+  /** Returns the number of blocks by which to misdirect a write, normally 0. */
   astray(path: string): number {
     if (this.#misdirect === 0 || !/^journal\/|^partitions\/\d+\/(.*log|manifest)$/.test(path)) return 0;
     this.#misdirect -= 1;
@@ -166,13 +166,13 @@ export class Trouble {
     return 1 + this.#random.below(8);
   }
 
-  /** A shard or the process has ended by itself. */
+  /** Restarts the node after it exited by itself. */
   nodeEnded(): void {
     this.#scene.mark('the process ended by itself');
     this.#startSoon();
   }
 
-  // ---- the node
+  // ---- process faults
 
   #crash(kind: CrashKind): void {
     const { node, checker } = this.#scene;
@@ -202,7 +202,7 @@ export class Trouble {
     this.#scene.meet('clean restart');
     node.stop((left) => {
       if (left.length > 0) this.#scene.mark('clean restart that left something');
-      // What a clean stop has left behind survives everything.
+      // Only an incomplete stop may lose unsynced data.
       if (left.length > 0) checker.power();
       this.#startSoon();
     });
@@ -225,12 +225,12 @@ export class Trouble {
     const hours = this.#random.chance(0.2) ? 24 * 30 : this.#random.chance(0.5) ? 1 : 0.01;
     const ms = Math.floor(this.#random.between(-1, 1) * hours * 3_600_000);
     this.#scene.checker.jumped = true;
-    // One that went back is right again after the next boot, which is as if it went ahead.
+    // A backward jump is corrected at the next boot, which acts as a forward jump.
     this.#scene.checker.aheadMs += Math.abs(ms);
     this.#scene.world.hostClock(HOST).jump(ms);
   }
 
-  // ---- its disk
+  // ---- disk faults
 
   #diskError(name: string, operations: readonly DiskOperation[], code: DiskError['code']): void {
     this.#scene.meet(name);
@@ -240,7 +240,7 @@ export class Trouble {
     this.#forAWhile(() => this.#scene.world.disk(HOST).faults.add(fault), 15_000);
   }
 
-  /** Full for real: what is written fits in part, and what is removed makes room. */
+  /** Shrinks the disk, so that writes fit only partly and deletions free space. */
   #fill(): void {
     const { world } = this.#scene;
     this.#scene.meet('disk without room');
@@ -265,7 +265,7 @@ export class Trouble {
     this.#misdirect = 1 + this.#random.below(60);
   }
 
-  // ---- its network
+  // ---- network faults
 
   #cut(bothWays: boolean): void {
     const name = this.#someParty();

@@ -35,31 +35,28 @@ async function send({ server }: TestNode, name: string, count: number): Promise<
 }
 
 for (const kind of memberKinds.filter((each) => each.validates === true))
-  test.serial(
-    `${kind.name}: misses no records when an in-memory topic is reset while it is disconnected`,
-    async (t) => {
-      const door = new Door();
-      const port = await door.listen();
-      t.teardown(() => door.close());
-      const node = await start(t, ['--kafka-advertised', `127.0.0.1:${port}`]);
-      door.to = node.kafkaPort;
-      const values = await send(node, 'first', 5);
-      const member = await kind.join(`127.0.0.1:${port}`, 'readers', TOPIC);
-      const readAll = async (): Promise<void> => {
-        for (let looks = 0; looks < LOOKS_MAX && !values.every((value) => member.read.includes(value)); looks++)
-          await new Promise((resolve) => setTimeout(resolve, 25));
-      };
-      await readAll();
-      door.shut();
-      await node.kill();
-      await node.startAgain();
-      values.push(...(await send(node, 'second', 20)));
-      door.open();
-      await readAll();
-      t.deepEqual([...member.read], values);
-      await member.leave();
-    },
-  );
+  test(`${kind.name}: misses no records when an in-memory topic is reset while it is disconnected`, async (t) => {
+    const door = new Door();
+    const port = await door.listen();
+    t.teardown(() => door.close());
+    const node = await start(t, ['--kafka-advertised', `127.0.0.1:${port}`]);
+    door.to = node.kafkaPort;
+    const values = await send(node, 'first', 5);
+    const member = await kind.join(`127.0.0.1:${port}`, 'readers', TOPIC);
+    const readAll = async (): Promise<void> => {
+      for (let looks = 0; looks < LOOKS_MAX && !values.every((value) => member.read.includes(value)); looks++)
+        await new Promise((resolve) => setTimeout(resolve, 25));
+    };
+    await readAll();
+    door.shut();
+    await node.kill();
+    await node.startAgain();
+    values.push(...(await send(node, 'second', 20)));
+    door.open();
+    await readAll();
+    t.deepEqual([...member.read], values);
+    await member.leave();
+  });
 
 /** Sends the requests with which a client validates its position (KIP-320). */
 class Careful {
@@ -96,7 +93,7 @@ class Careful {
 /** The leader epoch in the first batch's header. */
 const stamped = (records: Uint8Array | null | undefined): number => Buffer.from(records ?? []).readInt32BE(12);
 
-test.serial('every API reports the same leader epoch, which increases on restart', async (t) => {
+test('every API reports the same leader epoch, which increases on restart', async (t) => {
   const node = await start(t);
   await send(node, 'first', 5);
   const first = await Wire.connect(node.kafkaPort);

@@ -15,6 +15,7 @@ import { metadata } from '../../../src/protocols/kafka/calls/metadata.ts';
 import { produce } from '../../../src/protocols/kafka/calls/produce.ts';
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
+import { sized } from '../../long.ts';
 import { callboard, TestNode } from '../../node/harness.ts';
 import { append, fetched, produced } from './asking.ts';
 import type { Message, Stored } from './message.ts';
@@ -181,7 +182,9 @@ test.serial('large batches survive validation and recompression intact', async (
   for (const settings of [COMPACT, { 'compression.type': 'uncompressed' }, { 'compression.type': 'zstd' }]) {
     const topic = `large-${Object.values(settings)[0]}`;
     t.is(await makeTopic(topic, settings), 0);
-    const values = Array.from({ length: 12 }, (_none, index) => randomBytes(index % 2 === 0 ? 700_000 : 90_000));
+    const values = Array.from({ length: sized(4, 12) }, (_none, index) =>
+      randomBytes(index % 2 === 0 ? 700_000 : 90_000),
+    );
     for (const [index, value] of values.entries()) {
       const builder = new BatchBuilder(1_000_000);
       builder.add(Date.now(), `key ${index}`, value);
@@ -268,7 +271,7 @@ test('all clients read the same compacted log after the node is killed repeatedl
     let by = await Wire.connect(own.kafkaPort);
     t.is(await makeTopic('cities', COMPACT, by), 0);
     const all: Message[] = [];
-    for (let round = 0; round < 3; round++) {
+    for (let round = 0; round < sized(2, 3); round++) {
       for (const writer of kafkaWriters) {
         const some = messages(round, 40);
         await writer.write(own, 'cities', some);

@@ -6,6 +6,7 @@ import { metadata } from '../../../src/protocols/kafka/calls/metadata.ts';
 import { produce } from '../../../src/protocols/kafka/calls/produce.ts';
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
+import { sized } from '../../long.ts';
 import { append, batch, fetched, fetching, newName, newTopic, produced, told } from './asking.ts';
 import { nodeByHand } from './own-node.ts';
 
@@ -226,7 +227,7 @@ test('a fetch of too many partitions is rejected and the connection stays usable
   await append(client, name, batch());
   const start = [{ partition: 0, fetchOffset: 0 }];
   const tooMany = Array.from({ length: 10_001 }, (_none, partition) => ({ partition, fetchOffset: 0 }));
-  for (let count = 0; count < 20; count++) {
+  for (let count = 0; count < sized(5, 20); count++) {
     t.is((await fetched(client, name, tooMany)).errorCode, errors.INVALID_REQUEST);
     t.deepEqual(told((await fetched(client, name, start)).parts), [[0, batch().length]]);
   }

@@ -119,7 +119,7 @@ for (const kind of memberKinds.filter((each) => each.static && !each.name.endsWi
   });
 
 for (const kind of memberKinds.filter((each) => each.givesUp !== true))
-  test.serial(`${kind.name}: commits survive a node kill, and members resume`, async (t) => {
+  test(`${kind.name}: commits survive a node kill, and members resume`, async (t) => {
     const own = await TestNode.start({
       shards: 1,
       flags: ['--topics-partitions', String(PARTITIONS), '--log-level', 'error'],

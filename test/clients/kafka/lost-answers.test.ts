@@ -1,6 +1,7 @@
 /** Idempotent producers behind a proxy that drops Produce responses. Retried batches must be stored once, in order. */
 import test from 'ava';
 import { listOffsets } from '../../../src/protocols/kafka/calls/list-offsets.ts';
+import { sized } from '../../long.ts';
 import { TestNode } from '../../node/harness.ts';
 import { LosingProxy } from './losing-proxy.ts';
 import { sampleMessages, stored } from './message.ts';
@@ -8,10 +9,10 @@ import { readers } from './readers.ts';
 import { Wire } from './wire.ts';
 import { kafkaWriters } from './writers.ts';
 
-const ROUNDS = 3;
+const ROUNDS = sized(2, 3);
 
 for (const { name, write } of kafkaWriters)
-  test.serial(`${name}: a retry after a lost response is stored once`, async (t) => {
+  test(`${name}: a retry after a lost response is stored once`, async (t) => {
     const proxy = new LosingProxy();
     const advertised = `127.0.0.1:${await proxy.listen()}`;
     const flags = ['--topics-partitions', '1', '--log-level', 'warn', '--kafka-advertised', advertised];

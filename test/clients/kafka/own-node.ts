@@ -33,11 +33,14 @@ export const PARTITIONS = 4;
 /** Limit on polls, 25 ms apart. Counting polls instead of time tolerates a stalled machine. */
 export const LOOKS_MAX = 3_000;
 
+/** A KIP-848 rebalance takes several heartbeats, which are 5 s apart by default. */
+const FAST_HEARTBEATS = ['--groups-heartbeat-ms=500', '--groups-heartbeat-ms-min=500'];
+
 export function nodeOfGroups() {
   let node: TestNode;
   let client: Client;
   test.before(async () => {
-    const flags = ['--topics-partitions', String(PARTITIONS), '--log-level', 'warn'];
+    const flags = ['--topics-partitions', String(PARTITIONS), '--log-level', 'warn', ...FAST_HEARTBEATS];
     node = await TestNode.start({ shards: 2, flags });
     client = await connect({ server: node.server });
   });

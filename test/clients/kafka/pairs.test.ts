@@ -20,7 +20,7 @@ test.before('log the librdkafka version', (t) => {
 
 for (const { name, codecs, framesSnappy, write } of writers)
   for (const codec of codecs)
-    test.serial(`all clients read records from ${name} with codec ${codec}`, async (t) => {
+    test(`all clients read records from ${name} with codec ${codec}`, async (t) => {
       const topic = `${name}-${codec}`.replaceAll(' ', '-');
       const messages = sampleMessages();
       await write(node, topic, messages, { ...PLAIN, codec });
@@ -37,7 +37,7 @@ for (const { name, codecs, framesSnappy, write } of writers)
       }
     });
 
-test.serial('all clients read records from callboard pub', async (t) => {
+test('all clients read records from callboard pub', async (t) => {
   const before = Date.now();
   const args = ['pub', 'by-hand', 'hello', '--key', 'k', '--header', 'trace=t1'];
   const { code, stderr } = await callboard(args, { server: node.server });
@@ -56,7 +56,7 @@ for (const { name, write } of kafkaWriters)
     [-1, false],
     [-1, true],
   ] as const)
-    test.serial(`${name} writes with acks ${acks}${idempotent ? ', idempotent' : ''}`, async (t) => {
+    test(`${name} writes with acks ${acks}${idempotent ? ', idempotent' : ''}`, async (t) => {
       const topic = `${name}-acks-${acks}-${idempotent}`.replaceAll(' ', '-');
       // Create the topic first, because acks=0 would hide an unknown-topic error.
       await write(node, topic, sampleMessages().slice(0, 1));

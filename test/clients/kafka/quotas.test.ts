@@ -11,11 +11,12 @@ import { findCoordinator } from '../../../src/protocols/kafka/calls/find-coordin
 import { listGroups } from '../../../src/protocols/kafka/calls/list-groups.ts';
 import { produce } from '../../../src/protocols/kafka/calls/produce.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
+import { sized } from '../../long.ts';
 import { append, batch, fetched, fetching, newTopic, produced } from './asking.ts';
 import { Wire } from './wire.ts';
 
 const RATE = 200_000;
-const MEASURED_MS = 3_000;
+const MEASURED_MS = sized(1_500, 3_000);
 const MEASUREMENTS_MAX = 8;
 
 let node: RunningNode;

@@ -67,7 +67,7 @@ const kafkajsReader: Reader = {
   codecs: ['none', 'gzip'],
   async read(node, topic, from, count) {
     const kafka = new kafkajs.Kafka({ brokers: [node.kafka], clientId: 'kafkajs', logLevel: kafkajs.logLevel.NOTHING });
-    const consumer = kafka.consumer({ groupId: `readers of ${topic} from ${from}` });
+    const consumer = kafka.consumer({ groupId: `readers of ${topic} from ${from}`, maxWaitTimeInMs: 100 });
     const read: Stored[] = [];
     await consumer.connect();
     await consumer.subscribe({ topic, fromBeginning: true });

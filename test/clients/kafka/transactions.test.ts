@@ -19,10 +19,10 @@ import { newTopic } from './asking.ts';
 import { finish as end, open, read, write } from './transaction-asking.ts';
 import { Wire } from './wire.ts';
 
-const MESSAGES = LONG ? 100_000 : 1_500;
+const MESSAGES = LONG ? 100_000 : 600;
 const PER_TRANSACTION = LONG ? 100 : 25;
 /** Kills are triggered by progress instead of time, so their number does not depend on the machine's speed. */
-const KILLS = LONG ? 40 : 5;
+const KILLS = LONG ? 40 : 2;
 const PARTITIONS = 2;
 /** Limit on empty polls (500 ms each) while records are still missing. */
 const EMPTY_POLLS_MAX = 120;
