@@ -7,6 +7,9 @@ import { parseDuration } from './parse.ts';
 /** A node that does not complete the handshake within this time is reported as unreachable. */
 const CONNECT_MS_MAX = 5_000;
 const TIMEOUT_DEFAULT = '30s';
+const CONNECTION_CHECK_MS = 100;
+/** An outage is reported on standard error once it has lasted a full second. */
+const CHECKS_BEFORE_NOTICE = 11;
 
 /** Adds `--timeout` to a request/response command. */
 export function withTimeout(target: Command): Command {
@@ -20,12 +23,25 @@ export async function withClient<T>(
   connectTimeoutMs: number,
   work: (client: Client) => Promise<T>,
 ): Promise<T> {
-  const { servers } = globalsOf(command, around);
-  const client = await connect({ servers, clientId: 'callboard-cli', connectTimeoutMs, signal: around.signal });
+  const { server, servers, json } = globalsOf(command, around);
+  const { errors } = around.console;
+  let client: Client | undefined;
+  let failedChecks = 0;
+  const monitor = setInterval(() => {
+    if (client?.connected && failedChecks >= CHECKS_BEFORE_NOTICE && errors.isTTY) errors.write('Connected.\n');
+    failedChecks = client?.connected ? 0 : failedChecks + 1;
+    if (failedChecks !== CHECKS_BEFORE_NOTICE) return;
+    if (client !== undefined) errors.write(`Lost the connection to ${server}; reconnecting.\n`);
+    // With --json, scripts expect a failure to connect to print nothing but the JSON error.
+    else if (!json || errors.isTTY)
+      errors.write(`No node answers at ${server}; trying for ${Math.round(connectTimeoutMs / 1_000)} s.\n`);
+  }, CONNECTION_CHECK_MS);
   try {
+    client = await connect({ servers, clientId: 'callboard-cli', connectTimeoutMs, signal: around.signal });
     return await work(client);
   } finally {
-    await client.close();
+    clearInterval(monitor);
+    await client?.close();
   }
 }
 

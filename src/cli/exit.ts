@@ -23,11 +23,11 @@ export type ExitCode = (typeof EXIT)[keyof typeof EXIT];
 export const EXIT_HELP = `Exit codes:
   0  done
   1  failed
-  2  the command or a setting was not understood; nothing was done
+  2  invalid arguments, settings or input
   3  no node answered in time
   4  the node refused; its reason is printed
   5  damage found (log verify)
-  6  torn or damaged, nobody can tell (log verify)
+  6  either damage or a torn write (log verify)
   130  interrupted`;
 
 /** An expected failure of a command. */

@@ -95,7 +95,7 @@ async function program(around: Surroundings, argv: readonly string[]): Promise<C
   return root;
 }
 
-const EXAMPLES = `A minute with it:
+const EXAMPLES = `Quick start:
   $ callboard start
   $ callboard pub orders "first message"
   $ seq 100000 | callboard pub orders

@@ -9,6 +9,8 @@ const GATHERED_CHARS = 64 * 1024;
 export class Lines {
   readonly #stream: Writable;
   #gathered = '';
+  /** Binary output is buffered as latin1, which maps each byte to one character. */
+  #encoding: 'utf8' | 'latin1' = 'utf8';
   #scheduled = false;
   #drained: Promise<void> | null = null;
 
@@ -18,7 +20,18 @@ export class Lines {
 
   /** Appends a line. If a promise is returned, await it before adding more. */
   add(line: string): Promise<void> | undefined {
-    this.#gathered += `${line}\n`;
+    return this.#append(`${line}\n`, 'utf8');
+  }
+
+  /** Like {@link add}, but appends the bytes unchanged and without a line feed. */
+  addBytes(bytes: Buffer): Promise<void> | undefined {
+    return this.#append(bytes.toString('latin1'), 'latin1');
+  }
+
+  #append(text: string, encoding: 'utf8' | 'latin1'): Promise<void> | undefined {
+    if (encoding !== this.#encoding) void this.#write();
+    this.#encoding = encoding;
+    this.#gathered += text;
     if (this.#gathered.length >= GATHERED_CHARS) return this.#write();
     if (!this.#scheduled) {
       this.#scheduled = true;
@@ -42,7 +55,8 @@ export class Lines {
   #write(): Promise<void> | undefined {
     const text = this.#gathered;
     this.#gathered = '';
-    if (text === '' || this.#stream.destroyed || this.#stream.write(text)) return this.#drained ?? undefined;
+    if (text === '' || this.#stream.destroyed || this.#stream.write(text, this.#encoding))
+      return this.#drained ?? undefined;
     this.#drained ??= new Promise((resolve) => {
       const done = (): void => {
         this.#stream.off('drain', done);

@@ -6,23 +6,6 @@ import { usage } from './exit.ts';
 
 export const DEFAULT_SERVER = '127.0.0.1:7625';
 
-/** Where reading starts: begin, end, an offset, or the first record at a time (ms since 1970). */
-export type Position = 'begin' | 'end' | { readonly offset: number } | { readonly timestamp: number };
-
-export const POSITION_HELP = `beginning, end, an offset, a time such as 2026-11-21T08:00Z, or an age such as 15min`;
-
-/** An offset is a bare number; a time has the form of ISO 8601; an age has a unit. */
-export function parsePosition(text: string, now: number): Position {
-  if (text === 'beginning' || text === 'begin') return 'begin';
-  if (text === 'end') return 'end';
-  if (/^\d+$/.test(text) && Number.isSafeInteger(Number(text))) return { offset: Number(text) };
-  const age = parseQuantity(text, TIME_UNITS);
-  if (age !== undefined && age >= 0) return { timestamp: Math.max(0, now - age) };
-  const time = /^\d{4}-\d{2}/.test(text) ? Date.parse(text) : Number.NaN;
-  if (Number.isNaN(time) || time < 0) throw usage(`"${text}" is no position`, `Give ${POSITION_HELP}.`);
-  return { timestamp: time };
-}
-
 /** Parses a duration such as `10s` or `2min` into milliseconds. A bare number means seconds. */
 export function parseDuration(text: string): number {
   const ms = /^\d+$/.test(text) ? Number(text) * 1_000 : parseQuantity(text, TIME_UNITS);
@@ -76,4 +59,11 @@ export function parseServers(text: string): string[] {
       throw usage(`"${one}" is not a valid server address`, `Write it as host:port, for example ${DEFAULT_SERVER}.`);
     return `${host}:${port ?? DEFAULT_SERVER.split(':')[1]}`;
   });
+}
+
+const ESCAPES: Readonly<Record<string, string>> = { n: '\n', t: '\t', r: '\r', 0: '\0', '\\': '\\' };
+
+/** Expands backslash escapes for characters that are awkward to type in a shell. Unknown escapes are kept. */
+export function expandEscapes(text: string): string {
+  return text.replace(/\\(.)/g, (whole, letter: string) => ESCAPES[letter] ?? whole);
 }

@@ -29,13 +29,31 @@ export function plain(bytes: Uint8Array | null): string {
 }
 
 /** Formats tab-separated partition, offset, timestamp, key and value. */
-export function messageLine({ partition, offset, timestamp, key, value }: Message): string {
+export function messageLine({ partition, offset, timestamp, key, value }: Message, time: TimeFormat = String): string {
   const quotedKey = plain(key);
   const shownKey = quotedKey.includes('\t') ? JSON.stringify(quotedKey) : quotedKey;
-  return `${partition}\t${offset}\t${timestamp}\t${shownKey}\t${plain(value)}`;
+  return `${partition}\t${offset}\t${time(timestamp)}\t${shownKey}\t${plain(value)}`;
 }
 
 export function messageJson({ topic, partition, offset, timestamp, key, value, headers }: Message): string {
   const shown = headers.map((header) => ({ key: header.key, value: show(header.value) }));
   return JSON.stringify({ topic, partition, offset, timestamp, key: show(key), value: show(value), headers: shown });
 }
+
+export type TimeFormat = (timestamp: number) => string;
+
+/** Formats a timestamp in UTC. The "no timestamp" value -1 and values outside the range of Date stay numbers. */
+export function isoTime(timestamp: number): string {
+  const date = new Date(timestamp);
+  return timestamp === -1 || Number.isNaN(date.getTime()) ? String(timestamp) : date.toISOString();
+}
+
+/** Formats a timestamp in the local time zone, with its UTC offset so that `--from` reads it back exactly. */
+function localTime(timestamp: number): string {
+  const offsetMs = -new Date(timestamp).getTimezoneOffset() * 60_000;
+  if (timestamp === -1 || Number.isNaN(offsetMs)) return String(timestamp);
+  const hoursAndMinutes = isoTime(Math.abs(offsetMs)).slice(11, 16);
+  return isoTime(timestamp + offsetMs).replace('Z', `${offsetMs < 0 ? '-' : '+'}${hoursAndMinutes}`);
+}
+
+export const TIME_FORMATS = { ms: String, iso: isoTime, local: localTime } satisfies Record<string, TimeFormat>;

@@ -4,6 +4,7 @@
  */
 import { Admin } from './admin.ts';
 import { Broadcast, type BroadcastOptions } from './consumer/broadcast.ts';
+import { isInCallback, outsideCallback } from './consumer/callback-scope.ts';
 import { Consumer, type ConsumerOptions } from './consumer/consumer.ts';
 import { Reader, type ReaderOptions } from './consumer/reader.ts';
 import { aborted, CallboardError } from './errors.ts';
@@ -16,6 +17,7 @@ import type { Clock, Random, ServerAddress, Transport, World } from './ports.ts'
 import { Producer, type ProducerOptions } from './producer/producer.ts';
 import { systemClock, systemRandom } from './system.ts';
 import { Topics } from './topics.ts';
+import { ignore } from './wait.ts';
 
 export interface ConnectOptions {
   /** Comma-separated `host:port` list. Defaults to CALLBOARD_SERVER, or else 127.0.0.1:7625. */
@@ -133,8 +135,15 @@ export class Client {
    * for the node; unacknowledged messages then fail and are reported to `onError`.
    */
   close(options: { readonly signal?: AbortSignal } = {}): Promise<void> {
-    this.#closing ??= this.#close(options);
-    return this.#closing;
+    const open = [...this.#open];
+    if (!open.some(isInCallback)) {
+      this.#closing ??= this.#close(options);
+      return this.#closing;
+    }
+    // The full close waits for the calling handler. Give the handler a promise for everything else, with the same errors.
+    this.#closing ??= outsideCallback(() => this.#close(options));
+    this.#closing.catch(ignore);
+    return Promise.all(open.map((closable) => closable.close(options))).then(ignore);
   }
 
   [Symbol.asyncDispose](): Promise<void> {

@@ -22,3 +22,4 @@ export type { Clock, Random, ServerAddress, Socket, SocketHandlers, Transport } 
 export type { Position, TimedPosition } from './position.ts';
 export { murmur2, type Partitioner, partitionOfKey } from './producer/partitioner.ts';
 export { Producer, type ProducerOptions, type SendOptions } from './producer/producer.ts';
+export { ReceivedMessage } from './received-message.ts';

@@ -1,4 +1,5 @@
 /** Validates read positions and resolves them to offsets. */
+import { inspect } from 'node:util';
 import { id, type Offset } from '../model/ids.ts';
 import type { OffsetAt, TopicIdPartition } from '../protocols/topic-id-partition.ts';
 import { CallboardError } from './errors.ts';
@@ -9,7 +10,7 @@ import type { ReconnectingConnection } from './network/reconnecting-connection.t
  * The start of a partition (`begin`, `beginning` or `earliest`), its end (`end` or `latest`), or the first message at
  * or after a timestamp in ms since the Unix epoch.
  */
-export type TimedPosition = 'begin' | 'end' | { readonly timestamp: number };
+export type TimedPosition = 'begin' | 'beginning' | 'earliest' | 'end' | 'latest' | { readonly timestamp: number };
 /** A {@link TimedPosition} or an exact offset. */
 export type Position = TimedPosition | { readonly offset: number };
 
@@ -23,10 +24,14 @@ export function wireOffset(offset: number): Offset {
  * Converts a position to its protocol form.
  * @throws CallboardError INVALID_OPTION, naming `option`, if the position is invalid.
  */
-export function wirePosition(position: TimedPosition): OffsetAt {
-  if (position === 'begin' || position === 'end') return position;
-  if (typeof position !== 'object')
-    throw new CallboardError('INVALID_OPTION', `position ${String(position)} is neither begin nor end`);
+export function wirePosition(position: TimedPosition, option = 'position'): OffsetAt {
+  if (position === 'begin' || position === 'beginning' || position === 'earliest') return 'begin';
+  if (position === 'end' || position === 'latest') return 'end';
+  if (typeof position !== 'object' || position === null || !('timestamp' in position)) {
+    const accepted =
+      "'begin', 'beginning', 'earliest', 'end', 'latest' or { timestamp } (readers also take { offset })";
+    throw new CallboardError('INVALID_OPTION', `${option} must be ${accepted}, not ${inspect(position)}`);
+  }
   const { timestamp } = position;
   if (Number.isSafeInteger(timestamp) && timestamp >= 0) return { timestamp: id(timestamp) };
   throw new CallboardError(
@@ -64,4 +69,10 @@ export async function findOffsets(
     found[slot] = part.offset;
   }
   return found;
+}
+
+/** Validates a position that may also be an offset. @throws CallboardError INVALID_OPTION */
+export function checkPosition(position: Position, option: string): void {
+  if (typeof position === 'object' && position !== null && 'offset' in position) wireOffset(position.offset);
+  else wirePosition(position, option);
 }

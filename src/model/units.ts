@@ -3,8 +3,30 @@ import { GIB, KIB, MIB } from './limits.ts';
 
 export type Units = Readonly<Record<string, number>>;
 export const NO_UNITS: Units = {};
-export const BYTE_UNITS: Units = { B: 1, KiB: KIB, MiB: MIB, GiB: GIB, TiB: 1024 * GIB };
-export const TIME_UNITS: Units = { ms: 1, s: 1_000, min: 60_000, h: 3_600_000, d: 86_400_000 };
+/** KB, MB, GB and TB are decimal. Single letters are binary, as in the JVM and Docker. */
+export const BYTE_UNITS: Units = {
+  B: 1,
+  ...aliases(KIB, 'KiB Ki K'),
+  ...aliases(MIB, 'MiB Mi M'),
+  ...aliases(GIB, 'GiB Gi G'),
+  ...aliases(1024 * GIB, 'TiB Ti T'),
+  KB: 1e3,
+  MB: 1e6,
+  GB: 1e9,
+  TB: 1e12,
+};
+export const TIME_UNITS: Units = {
+  ms: 1,
+  ...aliases(1_000, 's sec secs second seconds'),
+  ...aliases(60_000, 'm min mins minute minutes'),
+  ...aliases(3_600_000, 'h hr hrs hour hours'),
+  ...aliases(86_400_000, 'd day days'),
+  ...aliases(604_800_000, 'w week weeks'),
+};
+
+function aliases(factor: number, names: string): Units {
+  return Object.fromEntries(names.split(' ').map((name) => [name, factor]));
+}
 
 /** Derives a setting's units from the suffix of its name (`retentionMs`, `batchBytesMax`). */
 export function unitsOf(name: string): Units {
@@ -18,14 +40,37 @@ export function unitsHelp(units: Units): string {
   return units === TIME_UNITS ? ' (ms, or like 500ms, 90s, 12h, 7d)' : ' (bytes, or like 64KiB, 256MiB)';
 }
 
-/** Parses an integer with an optional unit. Returns undefined for invalid input. */
+/** One number with its unit. Three decimals are not allowed, because `1.000MB` means a thousand in many countries. */
+const TERM = /(\d+)(?:\.(\d{1,2}))?\s?([a-z]+)\s?/giy;
+
+/**
+ * Parses a bare integer, or numbers with units such as `300MB`, `1.5h` or `1h30m`. Fractions of a byte or millisecond are
+ * rounded. Returns undefined for invalid input.
+ */
 export function parseQuantity(given: unknown, units: Units): number | undefined {
   if (typeof given !== 'string' && typeof given !== 'number') return undefined;
-  const [, digits, unit = ''] = /^(-?\d+) ?([A-Za-z]*)$/.exec(String(given).trim()) ?? [];
-  const factor = unit === '' ? 1 : Object.hasOwn(units, unit) ? units[unit] : undefined;
-  if (digits === undefined || factor === undefined) return undefined;
-  const value = Number(digits) * factor;
-  return Number.isSafeInteger(value) ? value : undefined;
+  const text = String(given).trim();
+  const unsigned = text.replace(/^-/, '');
+  const value = /^\d+$/.test(unsigned) ? Number(unsigned) : sumTerms(unsigned, units);
+  if (!Number.isSafeInteger(value)) return undefined;
+  return text === unsigned ? value : -value;
+}
+
+/** Returns NaN unless `text` consists entirely of terms with known units. */
+function sumTerms(text: string, units: Units): number {
+  let sum = 0;
+  let length = 0;
+  for (const [term, whole, fraction = '0', unit = ''] of text.matchAll(TERM)) {
+    sum += Number(`${whole}.${fraction}`) * factorOf(unit, units);
+    length += term.length;
+  }
+  return length > 0 && length === text.length ? Math.round(sum) : Number.NaN;
+}
+
+function factorOf(unit: string, units: Units): number {
+  // Case is ignored, except that `1M` may mean a month: as a retention of one minute it would delete data.
+  if (units === TIME_UNITS && unit === 'M') return Number.NaN;
+  return Object.entries(units).find(([name]) => name.toLowerCase() === unit.toLowerCase())?.[1] ?? Number.NaN;
 }
 
 /** Formats a size in the largest unit that divides it, so that {@link parseQuantity} reads it back exactly. */

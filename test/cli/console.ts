@@ -1,4 +1,4 @@
-/** A console for tests: what goes in is given, what comes out is kept, interrupts are sent by the test. */
+/** Test doubles for the CLI: a console with fixed input, captured output and simulated signals, and a stub node. */
 import { PassThrough, Readable } from 'node:stream';
 import type { Console, Doors, RunningNode, SettingInForce } from '../../src/cli/index.ts';
 
@@ -6,7 +6,7 @@ export interface TestConsole extends Console {
   readonly out: () => string;
   readonly err: () => string;
   readonly exits: number[];
-  /** Would somebody hear it? */
+  /** True once the command has installed its interrupt handler. */
   readonly interruptible: () => boolean;
   interrupt(): void;
 }
@@ -52,7 +52,7 @@ const inForce: readonly SettingInForce[] = [
 
 export interface FakeNode extends RunningNode {
   readonly stops: () => number;
-  /** Ends it by itself. */
+  /** Simulates an unexpected stop. */
   fail(error?: Error): void;
 }
 

@@ -1,4 +1,4 @@
-/** Judges the command line as a program: what it prints where, and which exit code it ends with. */
+/** Tests the CLI's help, usage errors, exit codes and signal handling, and the `start` and `config` commands. */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -15,34 +15,23 @@ async function deadServer(): Promise<string> {
 }
 
 async function until(condition: () => boolean): Promise<void> {
-  // Looks are counted, not time: a machine that stands still meanwhile is nobody's fault.
+  // Count polls rather than time, so that a stalled machine does not fail the test.
   for (let looks = 0; !condition(); looks++) {
-    if (looks > 6_000) throw new Error(`not so: ${condition}`);
+    if (looks > 6_000) throw new Error(`condition never held: ${condition}`);
     await sleep(10);
   }
 }
 
-test('help teaches: commands, examples, exit codes, shared options', async (t) => {
+test('help lists commands, examples, exit codes and global options', async (t) => {
   const console = testConsole();
   t.is(await cli(['--help'], testDoors(), console), 0);
-  for (const word of [
-    'start',
-    'pub',
-    'sub',
-    'topic',
-    'group',
-    'log',
-    'status',
-    'config',
-    'A minute with it',
-    'Exit codes',
-  ])
+  for (const word of ['start', 'pub', 'sub', 'topic', 'group', 'log', 'status', 'config', 'Quick start', 'Exit codes'])
     t.true(console.out().includes(word), word);
   const sub = testConsole();
   t.is(await cli(['sub', '--help'], testDoors(), sub), 0);
   for (const word of ['Examples:', '--from <position>', '15min', '--json', '--server'])
     t.true(sub.out().includes(word), word);
-  t.regex(sub.out(), /several times\n/, 'an empty list is no default that tells anything');
+  t.regex(sub.out(), /\(repeatable\)\n/, 'an empty list is not shown as a default');
   const nested = testConsole();
   t.is(await cli(['topic', 'create', '--help'], testDoors(), nested), 0);
   t.regex(nested.out(), /--partitions <number>[\s\S]*callboard topic create orders --partitions 8/);
@@ -54,20 +43,20 @@ test('the version is printed', async (t) => {
   t.is(console.out(), '1.2.3\n');
 });
 
-test('what is not understood ends with 2, and says what would be', async (t) => {
+test('invalid arguments exit with 2 and describe the accepted values', async (t) => {
   const wrong: [string[], RegExp][] = [
     [['topci'], /^callboard: unknown command 'topci'\n\(Did you mean topic\?\)\nSee "callboard --help"\.\n$/],
     [['topic', 'create'], /missing required argument 'name'\nSee "callboard topic create --help"\./],
     [['pub', 'orders', 'x', '--acks', 'some'], /Allowed choices are all, leader, none/],
-    [['pub', 'orders', 'x', '--header', 'nonsense'], /"nonsense" is no header\nWrite it as name=value/],
-    [['pub', 'orders', 'x', '--timeout', 'soon'], /no duration/],
+    [['pub', 'orders', 'x', '--header', 'nonsense'], /"nonsense" is not a valid header\nWrite it as name=value/],
+    [['pub', 'orders', 'x', '--timeout', 'soon'], /not a valid duration/],
     [['pub', 'orders', '--file', '/does/not/exist'], /cannot be read/],
-    [['sub', 'orders', '--from', 'yesterday'], /"yesterday" is no position/],
-    [['sub', 'orders', '--count', '0'], /whole number from 1/],
-    [['topic', 'create', 'x', '--set', 'colour=1'], /unknown topic setting "colour"\nKnown are engine, /],
+    [['sub', 'orders', '--from', 'yesterday'], /"yesterday" is not a valid position/],
+    [['sub', 'orders', '--count', '0'], /integer of at least 1/],
+    [['topic', 'create', 'x', '--set', 'colour=1'], /unknown topic setting "colour"\nKnown settings: engine, /],
     [
       ['topic', 'create', 'x', '--set', 'retention.ms=1'],
-      /"retention\.ms"; did you mean retentionMs\?\nKnown are engine, /,
+      /"retention\.ms"; did you mean retentionMs\?\nKnown settings: engine, /,
     ],
     [
       ['topic', 'create', 'x', '--set', 'segmentBytes=3parsecs'],
@@ -75,7 +64,7 @@ test('what is not understood ends with 2, and says what would be', async (t) => 
     ],
     [['topic', 'alter', 'x'], /nothing to change/],
     [['group', 'reset', 'g', '--topic', 'x'], /required option '--to/],
-    [['status', '--server', 'a b'], /no server\nWrite it as host:port/],
+    [['status', '--server', 'a b'], /not a valid server address\nWrite it as host:port/],
   ];
   for (const [argv, message] of wrong) {
     const console = testConsole();
@@ -85,7 +74,7 @@ test('what is not understood ends with 2, and says what would be', async (t) => 
   }
 });
 
-test('a node that is not there ends with 3, names the place and says what to do', async (t) => {
+test('an unreachable node exits with 3, with its address and a hint', async (t) => {
   const server = await deadServer();
   const console = testConsole('', { CALLBOARD_SERVER: server });
   t.is(await cli(['status', '--timeout', '300ms'], testDoors(), console), 3);
@@ -99,7 +88,7 @@ test('a node that is not there ends with 3, names the place and says what to do'
   t.true(joined.err().startsWith(`callboard: no node answers at ${server}: `), joined.err());
 });
 
-test('an interrupt ends a command that waits', async (t) => {
+test('an interrupt ends a command that is waiting for the node', async (t) => {
   const server = await deadServer();
   const console = testConsole('one\n', { CALLBOARD_SERVER: server });
   const running = cli(['pub', 'orders'], testDoors(), console);
@@ -109,7 +98,7 @@ test('an interrupt ends a command that waits', async (t) => {
   t.deepEqual(console.exits, []);
 });
 
-test('start says what the node is, and stops it in order at an interrupt', async (t) => {
+test('start prints a banner and stops the node gracefully on an interrupt', async (t) => {
   const node = fakeNode();
   const started: unknown[] = [];
   const console = testConsole();
@@ -133,7 +122,7 @@ test('start says what the node is, and stops it in order at an interrupt', async
   t.regex(console.err(), /Stopping: [\s\S]*Stopped\./);
 });
 
-test('the address that start tells to try is one that the commands take, IPv6 too', async (t) => {
+test('the banner formats IPv6 addresses so that --server accepts them', async (t) => {
   const node = { ...fakeNode(), native: { host: '::1', port: 7625 }, admin: { host: '::1', port: 7680 } };
   const console = testConsole();
   const running = cli(['start'], testDoors(node), console);
@@ -144,7 +133,7 @@ test('the address that start tells to try is one that the commands take, IPv6 to
   t.is(await running, 0);
 });
 
-test('the second interrupt does not wait', async (t) => {
+test('a second interrupt exits immediately', async (t) => {
   const node = { ...fakeNode(), stop: () => new Promise<void>(() => undefined) };
   const console = testConsole();
   const running = cli(['start', '--json'], testDoors(node), console);
@@ -156,7 +145,7 @@ test('the second interrupt does not wait', async (t) => {
   t.is(await Promise.race([running, sleep(20, 'still stopping')]), 'still stopping');
 });
 
-test('a node that ends by itself, or cannot start, is a failure', async (t) => {
+test('start fails if the node crashes or cannot start', async (t) => {
   const node = fakeNode();
   const console = testConsole();
   const running = cli(['start'], testDoors(node), console);
@@ -171,20 +160,20 @@ test('a node that ends by itself, or cannot start, is a failure', async (t) => {
   t.regex(settings.err(), /callboard\.yaml:3: shard/);
 });
 
-test('a folder that is named is looked into whatever the settings say', async (t) => {
+test('log verify ignores invalid settings when it is given a folder', async (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'callboard-named-'));
   t.teardown(() => rmSync(folder, { recursive: true }));
   const wrong = Object.assign(new Error('CALLBOARD_SHARDS: must be a number'), { problems: [] });
   const doors = { ...testDoors(), settingsInForce: () => Promise.reject(wrong) };
   const named = testConsole();
   t.is(await cli(['log', 'verify', folder], doors, named), 2);
-  t.regex(named.err(), /is no data folder/);
+  t.regex(named.err(), /is not a data folder/);
   const unnamed = testConsole();
   t.is(await cli(['log', 'verify'], doors, unnamed), 2);
   t.regex(unnamed.err(), /CALLBOARD_SHARDS/);
 });
 
-test('config prints what is in force and from where', async (t) => {
+test('config prints the effective settings and their sources', async (t) => {
   const console = testConsole();
   t.is(await cli(['config'], testDoors(), console), 0);
   t.is(
@@ -198,17 +187,17 @@ test('config prints what is in force and from where', async (t) => {
   t.deepEqual(JSON.parse(json.out())[1], { key: 'memory', value: 268435456, from: 'file', where: 'callboard.yaml:2' });
 });
 
-test('a reader that has gone away is no failure', async (t) => {
+test('a closed output pipe is not an error', async (t) => {
   const gone = new Writable({
     write: (_chunk, _encoding, done) => done(Object.assign(new Error('write EPIPE'), { code: 'EPIPE' })),
   });
   const console: Console = { ...testConsole(), output: gone };
   t.is(await cli(['config'], testDoors(), console), 0);
-  // the error comes when the command has ended
+  // The EPIPE error is emitted after the command has returned.
   await sleep(10);
 });
 
-test('output that could not be written is a failure that is told', async (t) => {
+test('an output write error is reported and exits with 1', async (t) => {
   const full = new Writable({
     write: (_chunk, _encoding, done) => done(Object.assign(new Error('ENOSPC: no space left'), { code: 'ENOSPC' })),
   });
@@ -217,7 +206,7 @@ test('output that could not be written is a failure that is told', async (t) => 
   t.regex(console.err(), /the output could not be written: ENOSPC: no space left/);
 });
 
-test('Ctrl-C at a question is an interrupt, though the terminal sends it as a key', async (t) => {
+test('Ctrl-C at a confirmation prompt exits with 130', async (t) => {
   const input = Object.assign(new PassThrough(), { isTTY: true });
   const plain = testConsole();
   const console = { ...plain, input, errors: Object.assign(plain.errors, { isTTY: true }) };

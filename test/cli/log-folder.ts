@@ -1,6 +1,6 @@
 /**
- * A small data folder in memory, laid out as the node does it, for the judges of the inspection tools: one partition at
- * rest, with a sealed and an open segment; one whose newest batches are in the journal alone; a journal of three groups.
+ * An in-memory data folder for the `log` command tests. It has a cleanly closed partition with a sealed and an active
+ * segment, a partition whose newest batches are only in the journal, and three journal write groups.
  */
 import { crc32 } from 'node:zlib';
 import { crc32c } from '@node-rs/crc32';
@@ -35,13 +35,13 @@ export class MemoryFolder implements LogFolder {
   }
 }
 
-/** A batch with its entry. */
+/** A batch and its index entry. */
 export interface Placed {
   readonly entry: Entry;
   readonly bytes: Uint8Array;
 }
 
-/** Lays batches of `counts` records one behind the other into a segment. */
+/** Builds consecutive batches of a segment, with the record counts in `counts`. */
 export function place(
   partition: PartitionId,
   segment: Offset,
@@ -74,7 +74,7 @@ export function place(
   });
 }
 
-/** Writes segment and sidecar of `listed`; `unlisted` lie in the segment alone. Answers the segment's record. */
+/** Writes a segment and its index, and returns its manifest record. Batches in the last argument get no index entry. */
 export function writeSegment(
   folder: MemoryFolder,
   listed: readonly Placed[],
@@ -83,7 +83,7 @@ export function writeSegment(
 ): SegmentRecord {
   const last = listed.at(-1)?.entry;
   const first = listed[0]?.entry;
-  if (first === undefined || last === undefined) throw new Error('a segment has batches');
+  if (first === undefined || last === undefined) throw new Error('a segment needs at least one batch');
   const all = [...listed, ...unlisted];
   const bytes = last.position + last.length;
   const end = all.at(-1)?.entry ?? last;
@@ -99,7 +99,7 @@ export function writeSegment(
   return { base, generation: 0, tombstonesUntil: -1, ...told };
 }
 
-/** One group of a journal file. */
+/** Encodes one journal write group. */
 export function groupOf(batches: readonly Placed[], sequence: number, number: number, durable: number): Uint8Array {
   const writer = new GroupWriter(new Uint8Array(64 * 1024), crc32c);
   writer.begin(batches.length);

@@ -1,4 +1,4 @@
-/** Judges the parts of the command line: arguments, lines of input, printed records, tables, the file of acks. */
+/** Unit tests for the CLI's argument parsers, line splitting, output formatting and `--acked` file. */
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -9,37 +9,43 @@ import fc from 'fast-check';
 import { AckedFile } from '../../src/cli/acked.ts';
 import { statusText } from '../../src/cli/commands/status.ts';
 import { endingOf } from '../../src/cli/exit.ts';
+import { lineParser } from '../../src/cli/input.ts';
 import { LineSplitter, linesOf } from '../../src/cli/lines.ts';
 import { bar, Lines, Progress, table } from '../../src/cli/output.ts';
-import { parseDuration, parsePosition, parseServers, parseTopicSettings } from '../../src/cli/parse.ts';
+import { parseDuration, parseServers, parseTopicSettings } from '../../src/cli/parse.ts';
+import { parsePosition } from '../../src/cli/position.ts';
 import { processConsole } from '../../src/cli/process.ts';
 import { messageJson, messageLine, plain, show } from '../../src/cli/record.ts';
 import { CallboardError } from '../../src/client/errors.ts';
 import { id, type Timestamp } from '../../src/model/ids.ts';
+import { BYTE_UNITS, parseQuantity, showBytes, showTime, TIME_UNITS } from '../../src/model/units.ts';
 
 const NOW = Date.parse('2026-11-21T12:00:00Z');
 
 test('a position is a word, an offset, a time or an age', (t) => {
   t.is(parsePosition('beginning', NOW), 'begin');
   t.is(parsePosition('end', NOW), 'end');
+  t.is(parsePosition('latest', NOW), 'end');
+  t.deepEqual(parsePosition('@5', NOW), { timestamp: 5 });
+  t.deepEqual(parsePosition(`offset:${NOW}`, NOW), { offset: NOW });
   t.deepEqual(parsePosition('1200', NOW), { offset: 1200 });
   t.deepEqual(parsePosition('2026-11-21T10:00Z', NOW), { timestamp: NOW - 7_200_000 });
   t.deepEqual(parsePosition('2026-11-20', NOW), { timestamp: Date.parse('2026-11-20') });
   t.deepEqual(parsePosition('15min', NOW), { timestamp: NOW - 900_000 });
-  for (const wrong of ['', '-1', '1.5', 'soon', '99999999999999999999', '15 parsecs', '2026-99-99'])
-    t.throws(() => parsePosition(wrong, NOW), { message: /is no position/ }, wrong);
+  for (const wrong of ['', '-1', '1.5', 'soon', '99999999999999999999', '15 parsecs', '2026-99-99', '2026-02-30'])
+    t.throws(() => parsePosition(wrong, NOW), { message: /is not a valid position/ }, wrong);
 });
 
-test('durations and servers are read, and refused by name', (t) => {
+test('durations and server lists are parsed, and invalid ones rejected', (t) => {
   t.deepEqual(['30', '500ms', '2min'].map(parseDuration), [30_000, 500, 120_000]);
   for (const wrong of ['', '0', '-5s', '30d', 'x'])
-    t.throws(() => parseDuration(wrong), { message: /no duration/ }, wrong);
+    t.throws(() => parseDuration(wrong), { message: /not a valid duration/ }, wrong);
   t.deepEqual(parseServers('a, b:9000,[::1]:7,[::1]'), ['a:7625', 'b:9000', '[::1]:7', '[::1]:7625']);
   for (const wrong of ['', 'a:', 'a:0', 'a:70000', 'a b', 'a,,b', '::1'])
-    t.throws(() => parseServers(wrong), { message: /no server/ }, wrong);
+    t.throws(() => parseServers(wrong), { message: /not a valid server/ }, wrong);
 });
 
-test('settings of topics take units and are checked before anybody is asked', (t) => {
+test('topic settings accept units and are validated locally', (t) => {
   const given = ['retentionMs=7d', 'segmentBytes=64MiB', 'engine=memory', 'retentionBytes=-1'];
   t.deepEqual(parseTopicSettings(given), {
     retentionMs: 604_800_000,
@@ -58,32 +64,31 @@ test('settings of topics take units and are checked before anybody is asked', (t
     t.throws(() => parseTopicSettings([wrong]), { message: /unknown topic setting|cannot be/ }, wrong);
 });
 
-test('lines are the bytes between line feeds, however the stream is cut', (t) => {
+test('line splitting does not depend on chunk boundaries', (t) => {
   const text = fc.array(fc.constantFrom('\n', 'a', 'ü', '\r', '\0', 'bc'), { maxLength: 40 });
   fc.assert(
-    fc.property(text, fc.array(fc.nat(20)), (letters, cuts) => {
+    fc.property(text, fc.array(fc.nat(20)), fc.boolean(), (letters, cuts, raw) => {
       const bytes = Buffer.from(letters.join(''));
-      const splitter = new LineSplitter();
-      const lines: Buffer[] = [];
+      const splitter = new LineSplitter(raw);
+      const lines: (Buffer | null)[] = [];
       let from = 0;
       for (const cut of [...cuts, bytes.length]) {
         lines.push(...splitter.split(bytes.subarray(from, from + cut)));
         from += cut;
       }
       lines.push(...splitter.rest());
-      const expected = bytes.toString().split('\n');
+      const expected = bytes.toString().split(raw ? '\n' : /\r?\n/);
       if (expected.at(-1) === '') expected.pop();
       t.deepEqual(lines.map(String), expected);
     }),
   );
 });
 
-test('a line without end is refused before it fills the memory', async (t) => {
-  const endless = Readable.from(Array.from({ length: 20 }, () => Buffer.alloc(1024 * 1024, 'x')));
-  const read = async (): Promise<void> => {
-    for await (const lines of linesOf(endless, new AbortController().signal)) t.is(lines.length, 0);
-  };
-  await t.throwsAsync(read, { message: /longer than/ });
+test('an overlong line is discarded and reported once', async (t) => {
+  const input = Readable.from([...Array(20).fill(Buffer.alloc(1024 * 1024, 'x')), Buffer.from('\nnext')]);
+  const lines: (Buffer | null)[] = [];
+  for await (const list of linesOf(input, new AbortController().signal)) lines.push(...list);
+  t.deepEqual(lines, [null, Buffer.from('next')]);
 });
 
 test('an interrupt ends the reading of lines, without an error', async (t) => {
@@ -109,7 +114,7 @@ const message = {
   headers: [{ key: 'h', value: Buffer.from([0xff]) }],
 };
 
-test('a record is printed for people and as JSON', (t) => {
+test('a message is formatted as text and as JSON', (t) => {
   t.is(messageLine(message), `3\t17\t${NOW}\tk\tgrüße`);
   t.is(messageLine({ ...message, key: null, value: null }), `3\t17\t${NOW}\t\t`);
   t.deepEqual(JSON.parse(messageJson(message)), {
@@ -124,7 +129,7 @@ test('a record is printed for people and as JSON', (t) => {
   t.is(JSON.parse(messageJson({ ...message, value: null })).value, null);
 });
 
-test('what would break the line or steer the terminal is quoted', (t) => {
+test('control characters and binary data are quoted', (t) => {
   t.is(plain(Buffer.from('two\nlines')), '"two\\nlines"');
   t.is(plain(Buffer.from('\x1b[2Jgone')), '"\\u001b[2Jgone"');
   t.is(plain(Buffer.from('a\tb')), 'a\tb');
@@ -132,7 +137,7 @@ test('what would break the line or steer the terminal is quoted', (t) => {
   t.is(plain(Buffer.from([0xc3, 0x28])), '{"base64":"wyg="}');
 });
 
-test('every value comes back from what is shown', (t) => {
+test('any bytes survive a round trip through their JSON form', (t) => {
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 40 }), (bytes) => {
       const shown = JSON.parse(JSON.stringify(show(bytes)));
@@ -142,7 +147,7 @@ test('every value comes back from what is shown', (t) => {
   );
 });
 
-test('acks are written down as they come, one line each', async (t) => {
+test('the acked file gets one line per acknowledgement without waiting for close', async (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'callboard-acked-'));
   t.teardown(() => rmSync(folder, { recursive: true }));
   const path = join(folder, 'acked.tsv');
@@ -164,7 +169,7 @@ test('acks are written down as they come, one line each', async (t) => {
   t.throws(() => new AckedFile(folder), { message: /cannot be written/ });
 });
 
-test('bulk output waits for a slow reader, and ends when it goes away', async (t) => {
+test('buffered output applies backpressure and ends when the stream is destroyed', async (t) => {
   const stream = new PassThrough({ highWaterMark: 1024 });
   const lines = new Lines(stream);
   let waits: Promise<void> | undefined;
@@ -184,7 +189,7 @@ test('bulk output waits for a slow reader, and ends when it goes away', async (t
   await lines.end();
 });
 
-test('tables line up, numbers to the right', (t) => {
+test('tables are aligned, with numbers on the right', (t) => {
   t.is(table([]), '');
   const rows = [
     { name: 'a', count: 5, last: 'x' },
@@ -195,7 +200,7 @@ test('tables line up, numbers to the right', (t) => {
   t.is(bar(0, 0), '[####################] 100 %');
 });
 
-test('progress shows on a terminal and nowhere else', async (t) => {
+test('progress is shown only on a terminal', async (t) => {
   const shown = async (isTTY: boolean): Promise<string> => {
     const stream = Object.assign(new PassThrough(), { isTTY });
     const progress = new Progress(stream, () => 'half way');
@@ -208,7 +213,7 @@ test('progress shows on a terminal and nowhere else', async (t) => {
   t.is(await shown(false), '');
 });
 
-test('one Ctrl-C is heard once, though the terminal, npm and the bin each send it', async (t) => {
+test('signals that arrive in quick succession count as one interrupt', async (t) => {
   let heard = 0;
   const forget = processConsole.onInterrupt(() => {
     heard += 1;
@@ -226,7 +231,7 @@ test('one Ctrl-C is heard once, though the terminal, npm and the bin each send i
   t.is(heard, 2);
 });
 
-test('errors of the client become exit codes', (t) => {
+test('client errors map to exit codes', (t) => {
   const codes = (['DISCONNECTED', 'TIMED_OUT', 'ABORTED', 'INVALID_OPTION', 'UNKNOWN_TOPIC', 'CLOSED'] as const).map(
     (code) => endingOf(new CallboardError(code, 'x'), 'a:1').exitCode,
   );
@@ -234,7 +239,7 @@ test('errors of the client become exit codes', (t) => {
   t.is(endingOf('thrown', 'a:1').exitCode, 1);
 });
 
-test('status tells what matters: shards that start again, refused writes, buffered disks', (t) => {
+test('status shows restarting shards, refused writes and buffered I/O', (t) => {
   const node = {
     version: '1.2.3',
     node: 1,
@@ -250,7 +255,40 @@ test('status tells what matters: shards that start again, refused writes, buffer
   } as const;
   const text = statusText(node, NOW);
   t.regex(text, /up {10}1 d 1 h, since 2026-11-20T10:58:59/);
-  t.regex(text, /shards {6}2, 1 starting again/);
+  t.regex(text, /shards {6}2, 1 restarting/);
   t.regex(text, /writes {6}buffered/);
   t.regex(text, /1\.0 GiB of 2\.0 GiB free; WRITES ARE REFUSED/);
+});
+
+test('quantities accept common unit spellings and reject ambiguous ones', (t) => {
+  const times = { '60m': 3_600_000, '1w': 604_800_000, '1h30m': 5_400_000, '1.5H': 5_400_000, '2 days': 172_800_000 };
+  for (const [text, ms] of Object.entries(times)) t.is(parseQuantity(text, TIME_UNITS), ms, text);
+  const sizes = { '512M': 2 ** 29, '1G': 2 ** 30, '300MB': 3e8, '64kb': 64_000, '0.5Gi': 2 ** 29 };
+  for (const [text, bytes] of Object.entries(sizes)) t.is(parseQuantity(text, BYTE_UNITS), bytes, text);
+  for (const text of ['', '-', '1M', '1.5', '1.000s', '1,5h', '1h30', '1MB', '1constructor'])
+    t.is(parseQuantity(text, TIME_UNITS), undefined, text);
+  fc.assert(
+    fc.property(fc.nat(), fc.constantFrom(1, 1024, 60_000), (count, factor) => {
+      t.is(parseQuantity(showBytes(count * factor), BYTE_UNITS), count * factor);
+      t.is(parseQuantity(showTime(count * factor), TIME_UNITS), count * factor);
+    }),
+    { seed: 1 },
+  );
+});
+
+test('JSON input restores any message that JSON output printed', (t) => {
+  const bytes = fc.option(fc.oneof(fc.uint8Array(), fc.string({ unit: 'binary' })).map((data) => Buffer.from(data)));
+  const parse = lineParser('orders', { input: 'json', header: [] });
+  fc.assert(
+    fc.property(bytes, bytes, fc.array(fc.tuple(fc.string(), bytes)), (key, value, headers) => {
+      const line = messageJson({
+        ...message,
+        key,
+        value,
+        headers: headers.map(([name, data]) => ({ key: name, value: data })),
+      });
+      t.deepEqual(parse(Buffer.from(line), 4), { topic: 'orders', partition: 3, timestamp: NOW, key, value, headers });
+    }),
+    { seed: 1 },
+  );
 });

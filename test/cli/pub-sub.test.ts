@@ -1,4 +1,4 @@
-/** Judges pub and sub against a node over a real socket: what is stored, printed, written down, and how they end. */
+/** Tests `pub` and `sub` against a fake node on a real socket, including outages, interrupts and output errors. */
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -30,14 +30,14 @@ function folderOf(t: ExecutionContext): string {
 }
 
 async function until(condition: () => boolean): Promise<void> {
-  // Looks are counted, not time: a machine that stands still meanwhile is nobody's fault.
+  // Count polls rather than time, so that a stalled machine does not fail the test.
   for (let looks = 0; !condition(); looks++) {
-    if (looks > 6_000) throw new Error(`not so: ${condition}`);
+    if (looks > 6_000) throw new Error(`condition never held: ${condition}`);
     await sleep(10);
   }
 }
 
-test('one message: where it went is told', async (t) => {
+test('pub prints the partition and offset of a single message', async (t) => {
   const { node, server } = await serveFake(t);
   node.createTopic('orders', 1);
   const text = await run(server, ['pub', 'orders', 'grüße']);
@@ -47,7 +47,7 @@ test('one message: where it went is told', async (t) => {
   t.deepEqual(valuesOf(node.partition('orders', 0)), ['grüße', 'more']);
 });
 
-test('without acks nothing is said to be stored', async (t) => {
+test('pub --acks none reports messages as sent, not stored', async (t) => {
   const { node, server } = await serveFake(t);
   node.createTopic('orders', 1);
   t.is((await run(server, ['pub', 'orders', 'x', '--acks', 'none'])).out, 'Sent to orders, partition 0.\n');
@@ -55,23 +55,23 @@ test('without acks nothing is said to be stored', async (t) => {
   const path = join(folderOf(t), 'acked.tsv');
   const wrong = await run(server, ['pub', 'orders', 'x', '--acks', 'none', '--acked', path]);
   t.is(wrong.code, 2);
-  t.regex(wrong.err, /without acks there is nothing to write down/i);
+  t.regex(wrong.err, /--acked cannot be used with --acks none/);
   t.false(existsSync(path));
 });
 
-test('without a line nothing is sent, and that is told', async (t) => {
+test('pub reports empty input', async (t) => {
   const { server } = await serveFake(t);
   const { code, out } = await run(server, ['pub', 'orders']);
-  t.deepEqual([code, out], [0, 'Nothing was sent: no line came in.\n']);
+  t.deepEqual([code, out], [0, 'Nothing was sent: the input had no messages.\n']);
 });
 
-test('lines, files and repetitions are stored as they are, with key and headers', async (t) => {
+test('pub stores lines, files and repeats with their key and headers', async (t) => {
   const { node, server } = await serveFake(t);
   node.createTopic('orders', 2);
   const lines = await run(server, ['pub', 'orders', '--partition', '1', '--compression', 'gzip'], 'one\n\ntwo\r\nlast');
   t.is(lines.code, 0, lines.err);
   t.regex(lines.out, /^4 messages stored in orders in /);
-  t.deepEqual(valuesOf(node.partition('orders', 1)), ['one', '', 'two\r', 'last']);
+  t.deepEqual(valuesOf(node.partition('orders', 1)), ['one', '', 'two', 'last']);
   const path = join(folderOf(t), 'picture');
   writeFileSync(path, Buffer.from([0, 255, 10, 13]));
   const file = ['pub', 'orders', '--file', path, '--repeat', '2', '--partition', '0'];
@@ -100,7 +100,7 @@ test('lines, files and repetitions are stored as they are, with key and headers'
   t.is(second.offset, 1);
 });
 
-test('what was acked is written down, all of it, through lost connections', async (t) => {
+test('pub --acked records every acknowledgement across disconnects', async (t) => {
   const { node, server } = await serveFake(t);
   node.createTopic('orders', 3);
   let requests = 0;
@@ -127,14 +127,14 @@ test('what was acked is written down, all of it, through lost connections', asyn
   t.deepEqual(wrong, []);
 });
 
-test('Ctrl-C ends pub, and what was stored until then is told', async (t) => {
+test('Ctrl-C ends pub with a count of the stored messages', async (t) => {
   const { node, server } = await serveFake(t);
   node.createTopic('orders', 1);
   const console = testConsole('', { CALLBOARD_SERVER: server });
   let requests = 0;
   node.fate = (request) => {
     if (request.call === 'produce') requests += 1;
-    // the producer is full now, and pub waits for room
+    // By now the producer is full and pub is waiting for memory.
     if (requests === 3) console.interrupt();
     return undefined;
   };
@@ -144,7 +144,7 @@ test('Ctrl-C ends pub, and what was stored until then is told', async (t) => {
   t.regex(console.err(), /interrupted/);
 });
 
-test('Ctrl-C while the node is away: what was stored before is told all the same', async (t) => {
+test('pub prints its summary when interrupted during an outage', async (t) => {
   const { node, server } = await serveFake(t);
   node.createTopic('orders', 1);
   const input = new PassThrough();
@@ -162,7 +162,7 @@ test('Ctrl-C while the node is away: what was stored before is told all the same
   t.like(JSON.parse(console.out()), { acked: 1, failed: 1 });
 });
 
-test('a refusal ends with 4 and the reason of the node', async (t) => {
+test('a rejected message exits with 4 and prints the fault', async (t) => {
   const { node, server } = await serveFake(t);
   node.createTopic('orders', 1);
   node.fate = (request) =>
@@ -182,7 +182,7 @@ test('a refusal ends with 4 and the reason of the node', async (t) => {
   t.regex(err, /the message was not stored: BATCH_TOO_LARGE: a batch of 2 MiB\nSend smaller batches/);
 });
 
-test('while the node is away pub keeps trying, inside its deadline', async (t) => {
+test('pub retries an unreachable node until its timeout', async (t) => {
   const { node, server } = await serveFake(t);
   node.createTopic('orders', 1);
   node.up = false;
@@ -198,7 +198,7 @@ test('while the node is away pub keeps trying, inside its deadline', async (t) =
   t.regex(late.err, /no node answers at/);
 });
 
-test('pub sends all the same when nobody reads what it says of its trouble', async (t) => {
+test('pub continues if standard error is closed', async (t) => {
   const { node, server } = await serveFake(t);
   node.createTopic('orders', 1);
   node.up = false;
@@ -217,7 +217,7 @@ test('pub sends all the same when nobody reads what it says of its trouble', asy
   t.deepEqual(valuesOf(node.partition('orders', 0)), ['patient']);
 });
 
-test('the list of topics tells how long each keeps its records, however short that is', async (t) => {
+test('topic list shows each retention in a fitting unit', async (t) => {
   const { node, server } = await serveFake(t);
   for (const retentionMs of [60_000, 604_800_000, 1_500, -1]) {
     const topic = node.createTopic(`t${node.topics.size}`, 1);
@@ -225,7 +225,7 @@ test('the list of topics tells how long each keeps its records, however short th
   }
   const { out } = await run(server, ['topic', 'list']);
   const told = out.split('\n').map((line) => line.split(/ {2,}/).at(-1));
-  t.deepEqual(told, ['RETENTION', '1min', '7d', '1500ms', 'for ever', '']);
+  t.deepEqual(told, ['RETENTION', '1min', '7d', '1500ms', 'forever', '']);
 });
 
 test('sub prints from a position, and ends at its count', async (t) => {
@@ -246,7 +246,7 @@ test('sub prints from a position, and ends at its count', async (t) => {
   );
 });
 
-test('sub follows the end until Ctrl-C, and ends well', async (t) => {
+test('sub prints new messages until Ctrl-C and exits with 0', async (t) => {
   const { node, server } = await serveFake(t);
   node.createTopic('orders', 1);
   await run(server, ['pub', 'orders', 'before']);
@@ -261,7 +261,7 @@ test('sub follows the end until Ctrl-C, and ends well', async (t) => {
   t.deepEqual(console.exits, []);
 });
 
-test('sub that is interrupted before its count has not done its work', async (t) => {
+test('sub exits with 130 if interrupted before reaching --count', async (t) => {
   const { node, server } = await serveFake(t);
   node.createTopic('orders', 1);
   await run(server, ['pub', 'orders', 'one']);
@@ -272,7 +272,7 @@ test('sub that is interrupted before its count has not done its work', async (t)
   t.is(await running, 130);
 });
 
-test('sub ends well when its pipe is closed', async (t) => {
+test('sub exits with 0 when its pipe is closed', async (t) => {
   const { node, server } = await serveFake(t);
   node.createTopic('orders', 1);
   await run(server, ['pub', 'orders'], 'line\n'.repeat(5_000));
@@ -284,7 +284,7 @@ test('sub ends well when its pipe is closed', async (t) => {
   t.is(console.err(), '');
 });
 
-test('a group remembers exactly what was printed', async (t) => {
+test('sub --group commits exactly the printed messages', async (t) => {
   const { node, server } = await serveFake(t);
   const topic = node.createTopic('orders', 1);
   await run(server, ['pub', 'orders'], 'a\nb\nc\nd\ne\n');
@@ -312,7 +312,7 @@ test('a group remembers exactly what was printed', async (t) => {
   t.regex(wrong.err, /cannot begin at an offset/);
 });
 
-test('a group that waits for a topic says so: the name may be wrong', async (t) => {
+test('sub --group reports that it is waiting for a missing topic', async (t) => {
   const { server } = await serveFake(t);
   const console = testConsole('', { CALLBOARD_SERVER: server });
   const running = cli(['sub', 'odrers', '--group', 'g'], testDoors(), console);
@@ -322,7 +322,7 @@ test('a group that waits for a topic says so: the name may be wrong', async (t) 
   t.is(console.err(), 'Topic "odrers" does not exist yet; waiting for it.\n');
 });
 
-test('a group remembers nothing that found a full disk', async (t) => {
+test('sub --group commits nothing if the output cannot be written', async (t) => {
   const { node, server } = await serveFake(t);
   const topic = node.createTopic('orders', 1);
   await run(server, ['pub', 'orders'], 'line\n'.repeat(5_000));
@@ -336,7 +336,7 @@ test('a group remembers nothing that found a full disk', async (t) => {
 });
 
 (existsSync('/dev/full') ? test : test.skip)(
-  'acks that can not be written down end pub with a reason, after what is under way',
+  'pub flushes and fails if the --acked file cannot be written',
   async (t) => {
     const { node, server } = await serveFake(t);
     node.createTopic('orders', 1);
@@ -345,6 +345,24 @@ test('a group remembers nothing that found a full disk', async (t) => {
     t.is(code, 1);
     const stored = valuesOf(node.partition('orders', 0)).length;
     t.true(out.startsWith(`${stored.toLocaleString('en')} messages stored in orders`), out);
-    t.regex(err, /^callboard: \/dev\/full does not hold all that was acked: ENOSPC/);
+    t.regex(err, /^callboard: \/dev\/full is missing acknowledged messages: ENOSPC/);
   },
 );
+
+test('sub, pub and status each report a lost connection once', async (t) => {
+  const { node, server } = await serveFake(t);
+  node.fate = () => 'hold';
+  const commands = [['sub', 'orders'], ['pub', 'orders', 'x'], ['status']].map((args) => {
+    const console = testConsole('', { CALLBOARD_SERVER: server });
+    return { console, running: cli(args, testDoors(), console) };
+  });
+  await until(() => node.requests.length === 3);
+  node.up = false;
+  node.disconnect();
+  for (const { console, running } of commands) {
+    await until(() => console.err().includes('Lost'));
+    console.interrupt();
+    await running;
+    t.is(console.err().split(`Lost the connection to ${server}; reconnecting.\n`).length, 2);
+  }
+});

@@ -1,4 +1,4 @@
-/** The fake node of the client's tests behind a real socket, so that the command line reaches it as it reaches any node. */
+/** Serves the client tests' fake node on a loopback socket, so that the CLI can connect to it. */
 import { createServer, type Server } from 'node:net';
 import type { ExecutionContext } from 'ava';
 import { systemClock } from '../../src/client/system.ts';

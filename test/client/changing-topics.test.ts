@@ -1,11 +1,11 @@
-/** Judges what a producer makes of topics that change, vanish and come back under it, and of a node that can't say so. */
+/** Tests the producer when topics are altered, deleted or recreated, and when metadata lookups fail. */
 import test from 'ava';
 import { CallboardError } from '../../src/client/errors.ts';
 import { fault } from '../../src/model/faults.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import { connected, type TestWorld, valuesOf } from './world.ts';
 
-/** Longer than a producer relies on what it knows of a topic, ms. */
+/** Longer than the maximum age of the client's topic cache. */
 const AGE_MS = 31_000;
 
 function remove({ node }: TestWorld, name: string): void {
@@ -14,7 +14,7 @@ function remove({ node }: TestWorld, name: string): void {
   for (const index of partitions.keys()) node.partitions.delete(`${id}/${index}`);
 }
 
-test('sends go on while the node can not look topics up; partitions that were added get theirs when it can', async (t) => {
+test('sends continue while metadata lookups fail, and new partitions are used afterwards', async (t) => {
   const { node, clock, client } = await connected();
   node.createTopic('a', 1);
   const producer = client.producer({ lingerMs: 0 });
@@ -37,7 +37,7 @@ test('sends go on while the node can not look topics up; partitions that were ad
   t.true(valuesOf(node.partition('a', 1)).length > 0);
 });
 
-test('without acks, too, a topic that was made anew gets what is sent', async (t) => {
+test('a producer without acks discovers a recreated topic', async (t) => {
   const world = await connected();
   const { node, clock, client } = world;
   node.createTopic('a', 1);
@@ -54,7 +54,7 @@ test('without acks, too, a topic that was made anew gets what is sent', async (t
   t.deepEqual(valuesOf(node.partition('a', 0)), ['new']);
 });
 
-test('no message goes to a topic that is known to have been made anew, and others do not wait for it', async (t) => {
+test('batches for a deleted topic fail without blocking its replacement or other topics', async (t) => {
   const world = await connected();
   const { node, clock, client } = world;
   for (const name of ['a', 'b']) node.createTopic(name, 1);
@@ -64,7 +64,7 @@ test('no message goes to a topic that is known to have been made anew, and other
   const outcomes = [producer.send({ topic: 'a', value })];
   remove(world, 'a');
   node.createTopic('a', 1);
-  // Somebody else in this process looks it up.
+  // An admin call refreshes the topic cache that the producer shares.
   await clock.until(client.admin().offsets('a', 'end'));
   for (const topic of ['a', 'a', 'b']) outcomes.push(producer.send({ topic, value }));
   const told = await clock.until(Promise.allSettled(outcomes));
@@ -74,7 +74,7 @@ test('no message goes to a topic that is known to have been made anew, and other
   );
 });
 
-test('a lower bound for batches refuses what was under way, and is kept from then on', async (t) => {
+test('a lowered batch size limit fails the in-flight batch and applies to later ones', async (t) => {
   const { node, clock, client } = await connected();
   const topic = node.createTopic('a', 1);
   const producer = client.producer();
@@ -91,7 +91,7 @@ test('a lower bound for batches refuses what was under way, and is kept from the
   t.is((await clock.until(producer.sendBatch(some))).length, 50);
 });
 
-test('a partition that was added a moment ago can be named at once', async (t) => {
+test('a newly added partition accepts sends immediately', async (t) => {
   const { node, clock, client } = await connected();
   node.createTopic('t', 1);
   const producer = client.producer();

@@ -1,4 +1,4 @@
-/** Judges consumers where something ends at a bad moment: a handler by an error, a topic, the consumer itself. */
+/** Tests consumer edge cases: failing handlers, deleted topics, node restarts and races with `close`. */
 import test from 'ava';
 import { crc32c } from '../../src/client/checksum.ts';
 import { stampBatch } from '../../src/model/batch.ts';
@@ -17,7 +17,7 @@ function fill({ node }: TestWorld, partitions: number): void {
   for (let index = 0; index < partitions; index++) node.partition('t', index).append(batchOf(['0', '1', '2', '3']));
 }
 
-test('a message whose handler failed is the first of its partition in the next run', async (t) => {
+test('a message whose handler failed is redelivered first in the next run', async (t) => {
   const world = await connected();
   fill(world, 1);
   const consumer = world.client.consumer(OPTIONS);
@@ -35,7 +35,7 @@ test('a message whose handler failed is the first of its partition in the next r
   await running;
 });
 
-test('a partition in which a handler failed can be given up at once', async (t) => {
+test('a failed handler does not delay the revocation of its partition', async (t) => {
   const world = await connected();
   fill(world, 2);
   const first = world.client.consumer(OPTIONS);
@@ -50,7 +50,7 @@ test('a partition in which a handler failed can be given up at once', async (t) 
   await world.clock.until(world.client.close());
 });
 
-test('close ends a run that lets others have their turn at that moment', async (t) => {
+test('close ends a run that is yielding to the event loop', async (t) => {
   const world = await connected();
   fill(world, 1);
   const consumer = world.client.consumer(OPTIONS);
@@ -66,13 +66,13 @@ test('close ends a run that lets others have their turn at that moment', async (
   t.deepEqual(world.node.groups.members('g'), []);
 });
 
-test('a consumer that is closed while it joins is not left in its group', async (t) => {
+test('a consumer that is closed while joining leaves the group', async (t) => {
   const world = await connected();
   fill(world, 1);
   const consumer = world.client.consumer(OPTIONS);
   let closed: Promise<void> | undefined;
   world.node.fate = (request) => {
-    // The node has the request, and its answer will find nobody.
+    // Close after the node has received the join and before it responds.
     if (request.call === 'heartbeat') closed ??= consumer.close();
     return undefined;
   };
@@ -82,7 +82,7 @@ test('a consumer that is closed while it joins is not left in its group', async 
   t.deepEqual(world.node.groups.members('g'), []);
 });
 
-test('a topic that is deleted while its partitions are taken on does not end a consumer of several', async (t) => {
+test('deleting one topic during assignment does not stop a consumer of several', async (t) => {
   const world = await connected();
   const { node, clock, client } = world;
   fill(world, 1);
@@ -91,7 +91,7 @@ test('a topic that is deleted while its partitions are taken on does not end a c
   node.fate = (request) => {
     if (request.call !== 'offsets' || !node.topics.delete('gone')) return undefined;
     node.partitions.delete(`${id}/0`);
-    // The group hears of it a moment later.
+    // The coordinator learns of the deletion later.
     clock.after(500, () => node.groups.forget(id));
     return undefined;
   };
@@ -100,7 +100,7 @@ test('a topic that is deleted while its partitions are taken on does not end a c
   await clock.until(client.close());
 });
 
-test('a partition that the node has not heard of everywhere is read as soon as it has', async (t) => {
+test('a fetch is retried while the node does not know a new partition yet', async (t) => {
   const { node, clock, client } = await connected();
   const { id } = node.createTopic('t', 1);
   node.partition('t', 0).append(batchOf(['0']));
@@ -116,11 +116,11 @@ test('a partition that the node has not heard of everywhere is read as soon as i
   await clock.until(client.close());
 });
 
-test('a partition whose topic could not be looked up is taken on later, though the group tells of it only once', async (t) => {
+test('an assignment is retried after a failed metadata lookup', async (t) => {
   const { node, clock, client } = await connected();
   node.createTopic('t', 1);
   node.partition('t', 0).append(batchOf(['0']));
-  const away = fault('UNAVAILABLE', 'the directory is starting again');
+  const away = fault('UNAVAILABLE', 'the metadata cache is restarting');
   const calls = { heartbeat: 0, resolve: 0 };
   node.fate = (request) => {
     if (request.call === 'heartbeat' && request.epoch >= 0 && ++calls.heartbeat > 1) return 'hold';
@@ -132,7 +132,7 @@ test('a partition whose topic could not be looked up is taken on later, though t
   await clock.until(client.close());
 });
 
-test('a group is past the end of a transaction, though that is no message: its lag goes to 0', async (t) => {
+test('a consumer commits past a trailing transaction marker', async (t) => {
   const { node, clock, client } = await connected();
   const topic = node.createTopic('t', 1);
   const partition = node.partition('t', 0);
@@ -151,7 +151,7 @@ test('a group is past the end of a transaction, though that is no message: its l
 });
 
 for (const kind of ['consumer', 'reader'] as const) {
-  test(`a ${kind} passes over nothing where a topic in memory began anew while it was away`, async (t) => {
+  test(`a ${kind} rewinds an in-memory topic after a node restart`, async (t) => {
     const { node, clock, client } = await connected();
     const { id, ...rest } = node.createTopic('t', 1);
     node.topics.set('t', { id, ...rest, settings: { ...rest.settings, engine: 'memory' } });
@@ -170,8 +170,35 @@ for (const kind of ['consumer', 'reader'] as const) {
     t.deepEqual(seen, ['0', '1', 'a', 'b', 'c', 'd']);
     node.disconnect();
     await clock.advance(5_000);
-    t.is(seen.length, 6, 'the same node goes on');
+    t.is(seen.length, 6, 'a reconnect without a restart does not rewind');
     await clock.until(client.close());
     await reading;
   });
 }
+
+for (const target of ['consumer', 'client'] as const) {
+  test(`awaiting ${target}.close() in a handler commits its message and leaves the group`, async (t) => {
+    const world = await connected();
+    fill(world, 1);
+    const { node, clock, client } = world;
+    const consumer = client.consumer(OPTIONS);
+    const running = consumer.run(async ({ offset }) => {
+      await clock.pause(1);
+      if (offset === 1) await (target === 'client' ? client : consumer).close();
+    });
+    await clock.until(running, 5_000);
+    t.is(node.groups.committed('g', node.topics.get('t') as Topic, 0), 2);
+    t.deepEqual(node.groups.members('g'), []);
+  });
+}
+
+test('awaiting close in a rebalance callback does not deadlock', async (t) => {
+  const world = await connected();
+  fill(world, 1);
+  const consumer = world.client.consumer({ ...OPTIONS, onAssigned: (): Promise<void> => consumer.close() });
+  await world.clock.until(
+    consumer.run(() => undefined),
+    5_000,
+  );
+  t.deepEqual(world.node.groups.members('g'), []);
+});

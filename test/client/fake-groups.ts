@@ -1,4 +1,4 @@
-/** Groups for the fake node, by the real machine: so that a client which holds on to what it gave up is found out. */
+/** The fake node's group coordinator. It runs the real state machine, so client protocol violations fail the tests. */
 import { beat, expel, settle } from '../../src/group/consumer/heartbeat.ts';
 import { Groups, Topics } from '../../src/group/groups.ts';
 import { commit } from '../../src/group/offsets/offsets.ts';
@@ -16,7 +16,7 @@ export class FakeGroups {
     for (const group of this.#groups.all()) this.#apply(settle(this.#groups, this.#topics, group.name));
   }
 
-  /** The group hears that a topic was deleted. */
+  /** Notifies the groups that a topic was deleted. */
   forget(topic: Topic['id']): void {
     this.#topics.drop(topic);
     for (const group of this.#groups.all()) this.#apply(settle(this.#groups, this.#topics, group.name));
@@ -28,7 +28,7 @@ export class FakeGroups {
     return request.call === 'committed' ? this.#committed(request) : undefined;
   }
 
-  /** Throws a member out, as when its session ends. */
+  /** Removes a member as if its session had expired. */
   expel(group: string, member: string): void {
     const found = this.#groups.get(group);
     if (found !== undefined) this.#apply(expel(this.#groups, this.#topics, found, [member]));

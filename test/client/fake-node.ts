@@ -1,6 +1,6 @@
 /**
- * A node in memory behind the client's transport, speaking the real codec, with the real check of batches and the real
- * state of idempotent producers, so that a client that gets sequences wrong is found out. What goes wrong is scripted.
+ * An in-memory node that implements the client's transport, with scriptable failures. It uses the real codec, batch
+ * validation and producer state, so wrong sequence numbers fail the tests.
  */
 
 import { isDeepStrictEqual } from 'node:util';
@@ -20,16 +20,18 @@ import type { FetchRequest, ProduceRequest, Reply, Request } from '../../src/pro
 import type { TopicIdPartition } from '../../src/protocols/topic-id-partition.ts';
 import { FakeGroups } from './fake-groups.ts';
 
-/** What happens to a request. `drop`: the stream ends before it is done. `forget`: it is done, then the stream ends. */
+/**
+ * A request's scripted outcome. `drop` disconnects before executing it, `forget` disconnects after, and `hold` never
+ * responds.
+ */
 export type Fate = 'drop' | 'forget' | 'hold' | Reply | undefined;
 
-/** One partition. */
 export class FakePartition {
   readonly batches: Uint8Array[] = [];
   readonly producers = new Producers();
   end = 0;
   begin = 0;
-  /** Behind the last record that any fetch was given. */
+  /** The offset after the last record returned by any fetch. */
   given = 0;
 
   append(bytes: Uint8Array): { baseOffset: Offset; beginOffset: Offset } | { fault: Fault } {
@@ -58,12 +60,12 @@ export class FakeNode implements Transport {
   readonly partitions = new Map<string, FakePartition>();
   readonly requests: Request[] = [];
   readonly groups = new FakeGroups();
-  /** Decides what happens to a request before it is carried out. */
+  /** Scripts the outcome of each request. Undefined means normal handling. */
   fate: (request: Request) => Fate = () => undefined;
   partitionsDefault = 4;
   /** While false every attempt to connect fails. */
   up = true;
-  /** Another one says that the node was started again. */
+  /** Change this to simulate a restart. */
   startedAt = 1;
   readonly clock: Clock;
   #connections = new Set<FakeConnection>();
@@ -85,7 +87,7 @@ export class FakeNode implements Transport {
     return connection;
   }
 
-  /** Ends every stream. */
+  /** Closes all connections. */
   disconnect(): void {
     for (const connection of [...this.#connections]) connection.close();
   }
@@ -184,7 +186,7 @@ export class FakeNode implements Transport {
     return { call: 'fetch', session: number, parts };
   }
 
-  /** Whole batches up to `bytesMax`, the first one whatever its size. */
+  /** Returns whole batches up to `bytesMax`. The first batch may exceed it. */
   #part(
     entry: { place: TopicIdPartition; next: number },
     bytesMax: number,
@@ -219,11 +221,11 @@ const placeOf = ({
   partition,
 });
 
-/** How often a held request is looked at again, and how long it is held at most, ms. */
+/** Recheck interval and maximum duration of a long poll. */
 const LOOK_MS = 5;
 const HELD_MS_MAX = 1_000;
 
-/** Is there nothing to say yet? */
+/** True if the response has no new data, so the request should long-poll. */
 function holds(request: Request, reply: Reply): boolean {
   if (request.call === 'fetch') return reply.call === 'fetch' && reply.parts.length === 0;
   return request.call === 'heartbeat' && reply.call === 'heartbeat' && reply.epoch === request.epoch;
@@ -307,7 +309,7 @@ class FakeConnection implements Socket {
     else if (request.call !== 'produce' || request.acks !== 'none') this.#answer(correlation, reply, request);
   }
 
-  /** Holds the answer while there is nothing new, as a node does that waits. */
+  /** Sends the response, or long-polls first if it has no new data. */
   #answer(correlation: number, reply: Reply, request: Request): void {
     const heldMs = holds(request, reply)
       ? request.call === 'fetch' || request.call === 'heartbeat'
@@ -335,7 +337,7 @@ class FakeConnection implements Socket {
 
   #send(views: readonly Uint8Array[]): void {
     const bytes = Uint8Array.from(Buffer.concat(views));
-    // What was sent before the end of the stream arrives before it.
+    // `close` also uses setImmediate, so data sent earlier arrives before the close event.
     setImmediate(() => this.#handlers.data(bytes));
   }
 }

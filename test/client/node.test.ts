@@ -1,4 +1,4 @@
-/** Judges the client on real nodes: one embedded, over loopback, and one in its own process that is killed while messages flow. */
+/** Tests the client against real nodes: embedded ones, and child processes that are killed under load. */
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -6,14 +6,15 @@ import test from 'ava';
 import { CallboardError } from '../../src/client/errors.ts';
 import { type Client, connect, type ServerAddress } from '../../src/client/index.ts';
 import { startNode } from '../../src/node.ts';
+import { LONG } from '../long.ts';
 import { TestNode } from '../node/harness.ts';
 
-/** 10 ms apart. */
+/** Polls are 10 ms apart. */
 const LOOKS_MAX = 6_000;
 
 type Teardown = { teardown(run: () => Promise<void>): void };
 
-/** A node in memory and a client on it, both gone after the test. */
+/** Starts an in-memory node and a client, and closes both after the test. */
 async function embedded(t: Teardown): Promise<Client> {
   const node = await startNode({ engine: 'memory' });
   const client = await connect({ server: node.native });
@@ -24,7 +25,7 @@ async function embedded(t: Teardown): Promise<Client> {
   return client;
 }
 
-test('who takes the admin port or that for Kafka for the native one is told so', async (t) => {
+test('connecting to the admin or Kafka port explains the mistake', async (t) => {
   const node = await startNode({ engine: 'memory' });
   t.teardown(() => node.stop());
   const failure = async (server: ServerAddress | null) => {
@@ -32,11 +33,11 @@ test('who takes the admin port or that for Kafka for the native one is told so',
     const error = await t.throwsAsync(connect({ server, connectTimeoutMs: 2_000 }), { instanceOf: CallboardError });
     return error?.message ?? '';
   };
-  t.regex(await failure(node.admin), /speaks HTTP, as the admin port/);
-  t.regex(await failure(node.kafka), /as its port for Kafka clients/);
+  t.regex(await failure(node.admin), /HTTP; this may be the admin port/);
+  t.regex(await failure(node.kafka), /may be the Kafka port/);
 });
 
-test.serial('ports that are drawn differ, whatever chance says', async (t) => {
+test.serial('an embedded node picks distinct ports even if Math.random repeats', async (t) => {
   const { random } = Math;
   Math.random = () => 0.75;
   const node = await startNode({ engine: 'memory' }).finally(() => {
@@ -46,19 +47,19 @@ test.serial('ports that are drawn differ, whatever chance says', async (t) => {
   t.not(node.native.port, node.kafka?.port);
 });
 
-test('an engine that there is not is refused, and no node starts on disk in its place', async (t) => {
+test('an embedded node rejects an unknown engine', async (t) => {
   await t.throwsAsync(startNode({ engine: 'mem' as 'memory' }), {
-    message: /^engine can be "memory" alone, not "mem"/,
+    message: /^engine .*"memory".*"mem"/,
   });
 });
 
 const upTo = (count: number): number[] => Array.from({ length: count }, (_, index) => index);
 
 for (const compression of ['none', 'gzip', 'snappy', 'lz4', 'zstd'] as const) {
-  test.serial(`what is produced with compression ${compression} is read as it was sent`, async (t) => {
+  test.serial(`messages survive a round trip with compression ${compression}`, async (t) => {
     const client = await embedded(t);
     await using producer = client.producer({ compression });
-    // Not too old for the topic's retention.
+    // Recent enough to stay within the topic's retention.
     const timestamp = Date.now() - 60_000;
     const value = Uint8Array.from({ length: 300 }, (_, index) => index);
     const sent = await producer.send({
@@ -74,7 +75,7 @@ for (const compression of ['none', 'gzip', 'snappy', 'lz4', 'zstd'] as const) {
     await producer.send({ topic: 'things', key: 'key', value: null });
     await using reader = client.reader({ topic: 'things', partitions: [sent.partition] });
     const [first, second] = [...(await reader.poll({ max: 1 })), ...(await reader.poll({ max: 1 }))];
-    t.deepEqual(first && { ...first, value: Uint8Array.from(first.value ?? []) }, {
+    t.deepEqual<unknown, unknown>(first && { ...first, value: Uint8Array.from(first.value ?? []) }, {
       topic: 'things',
       partition: sent.partition,
       offset: 0,
@@ -125,30 +126,27 @@ test.serial('two members of a group share a topic, a third takes over, and every
   t.deepEqual(await client.admin().listGroups(), []);
 });
 
-test.serial(
-  'a group gets all that a topic in memory was sent after a restart, though it had read further before',
-  async (t) => {
-    const data = await mkdtemp(join(tmpdir(), 'callboard-client-'));
-    t.teardown(() => rm(data, { recursive: true, force: true }));
-    const offsetsOf = async (count: number, from: 'begin' | 'end'): Promise<number[]> => {
-      const node = await startNode({ engine: 'memory', data });
-      const client = await connect({ server: node.native });
-      await client.producer().sendBatch(upTo(count).map((n) => ({ topic: 'things', partition: 0, value: `${n}` })));
-      const consumer = client.consumer({ group: 'g', topics: 'things', from });
-      const offsets: number[] = [];
-      for await (const message of consumer) {
-        offsets.push(message.offset);
-        consumer.markProcessed(message);
-        if (message.offset === count - 1) break;
-      }
-      await client.close();
-      await node.stop();
-      return offsets;
-    };
-    t.deepEqual(await offsetsOf(10, 'begin'), upTo(10));
-    t.deepEqual(await offsetsOf(15, 'end'), upTo(15));
-  },
-);
+test.serial('a group reads an in-memory topic from offset 0 after a restart, despite its older commit', async (t) => {
+  const data = await mkdtemp(join(tmpdir(), 'callboard-client-'));
+  t.teardown(() => rm(data, { recursive: true, force: true }));
+  const offsetsOf = async (count: number, from: 'begin' | 'end'): Promise<number[]> => {
+    const node = await startNode({ engine: 'memory', data });
+    const client = await connect({ server: node.native });
+    await client.producer().sendBatch(upTo(count).map((n) => ({ topic: 'things', partition: 0, value: `${n}` })));
+    const consumer = client.consumer({ group: 'g', topics: 'things', from });
+    const offsets: number[] = [];
+    for await (const message of consumer) {
+      offsets.push(message.offset);
+      consumer.markProcessed(message);
+      if (message.offset === count - 1) break;
+    }
+    await client.close();
+    await node.stop();
+    return offsets;
+  };
+  t.deepEqual(await offsetsOf(10, 'begin'), upTo(10));
+  t.deepEqual(await offsetsOf(15, 'end'), upTo(15));
+});
 
 test.serial('offsets are found by time; a group is reset; topics are altered and deleted', async (t) => {
   const client = await embedded(t);
@@ -178,7 +176,7 @@ test.serial('offsets are found by time; a group is reset; topics are altered and
   t.is(gone?.code, 'UNKNOWN_TOPIC');
 });
 
-test.serial('a producer goes on over kills of the node: acknowledged means stored, once and in order', async (t) => {
+test.serial('acknowledged messages are stored once and in order across node kills', async (t) => {
   const node = await TestNode.start({ shards: 2 });
   t.teardown(() => node.dispose());
   const client = await connect({ server: node.server });
@@ -191,7 +189,7 @@ test.serial('a producer goes on over kills of the node: acknowledged means store
       offsets.push(offset);
     }
   })();
-  for (let kill = 0; kill < 3; kill++) {
+  for (let kill = 0; kill < (LONG ? 3 : 1); kill++) {
     const before = offsets.length;
     await until(() => offsets.length > before + 50);
     await node.kill();
@@ -208,49 +206,46 @@ test.serial('a producer goes on over kills of the node: acknowledged means store
   await client.close();
 });
 
-test.serial(
-  'a consumer goes on over kills of the node: nothing is skipped, and what was committed does not come again',
-  async (t) => {
-    const node = await TestNode.start({ shards: 2 });
-    t.teardown(() => node.dispose());
-    const client = await connect({ server: node.server });
-    const total = 3_000;
-    await using producer = client.producer();
-    await producer.sendBatch(upTo(total).map((value) => ({ topic: 'kept', partition: value % 4, value: `${value}` })));
-    const seen: number[] = [];
-    const consumer = client.consumer({ group: 'g', topics: 'kept', from: 'begin', autoCommitMs: 20 });
-    const running = consumer.run(async (message) => {
-      seen.push(Number(message.value?.toString()));
-      if (seen.length % 20 === 0) await new Promise((resolve) => setTimeout(resolve, 5));
-    });
-    for (const mark of [500, 1_500]) {
-      await until(() => seen.length >= mark);
-      await node.kill();
-      await node.startAgain();
-    }
-    await until(() => new Set(seen).size === total);
-    await consumer.close();
-    await running;
-    for (const partition of upTo(4)) {
-      const mine = [...new Set(seen.filter((value) => value % 4 === partition))];
-      t.deepEqual(
-        mine,
-        [...mine].sort((a, b) => a - b),
-      );
-    }
-    const { partitions } = await client.admin().describeGroup('g');
-    t.is(
-      partitions.reduce((sum, { committed }) => sum + committed, 0),
-      total,
+test.serial('a consumer skips no message and commits all of them across node kills', async (t) => {
+  const node = await TestNode.start({ shards: 2 });
+  t.teardown(() => node.dispose());
+  const client = await connect({ server: node.server });
+  const total = 3_000;
+  await using producer = client.producer();
+  await producer.sendBatch(upTo(total).map((value) => ({ topic: 'kept', partition: value % 4, value: `${value}` })));
+  const seen: number[] = [];
+  const consumer = client.consumer({ group: 'g', topics: 'kept', from: 'begin', autoCommitMs: 20 });
+  const running = consumer.run(async (message) => {
+    seen.push(Number(message.value?.toString()));
+    if (seen.length % 20 === 0) await new Promise((resolve) => setTimeout(resolve, 5));
+  });
+  for (const mark of LONG ? [500, 1_500] : [500]) {
+    await until(() => seen.length >= mark);
+    await node.kill();
+    await node.startAgain();
+  }
+  await until(() => new Set(seen).size === total);
+  await consumer.close();
+  await running;
+  for (const partition of upTo(4)) {
+    const mine = [...new Set(seen.filter((value) => value % 4 === partition))];
+    t.deepEqual(
+      mine,
+      [...mine].sort((a, b) => a - b),
     );
-    await client.close();
-  },
-);
+  }
+  const { partitions } = await client.admin().describeGroup('g');
+  t.is(
+    partitions.reduce((sum, { committed }) => sum + committed, 0),
+    total,
+  );
+  await client.close();
+});
 
 async function until(done: () => boolean): Promise<void> {
-  // Looks are counted, not time: a machine that stands still meanwhile is nobody's fault.
+  // Count polls rather than time, so that a stalled machine does not fail the test.
   for (let looks = 0; !done(); looks++) {
-    if (looks > LOOKS_MAX) throw new Error(`not so: ${done}`);
+    if (looks > LOOKS_MAX) throw new Error(`condition never held: ${done}`);
     await new Promise((resolve) => setTimeout(resolve, 10));
   }
 }

@@ -1,4 +1,4 @@
-/** A clock that goes on only when told, for the client's tests; between two timers all that is waiting runs. */
+/** A manually advanced clock and a seeded random source. Pending callbacks run between any two timers. */
 import { setImmediate as turn } from 'node:timers/promises';
 import type { Clock, Random } from '../../src/client/ports.ts';
 
@@ -27,7 +27,7 @@ export class SimulatedClock implements Clock {
     };
   }
 
-  /** Time that somebody spends without letting go of the processor. */
+  /** Advances time without running timers, as synchronous work would. */
   pass(ms: number): void {
     this.#nowMs += ms;
   }
@@ -46,7 +46,7 @@ export class SimulatedClock implements Clock {
     return this.#timers.length;
   }
 
-  /** Lets what is under way come to rest, then goes on, timer by timer. */
+  /** Runs pending callbacks, then advances time and fires the due timers in order. */
   async advance(ms: number): Promise<void> {
     const untilMs = this.#nowMs + ms;
     await settle();
@@ -63,7 +63,7 @@ export class SimulatedClock implements Clock {
     this.#nowMs = Math.max(this.#nowMs, untilMs);
   }
 
-  /** Goes on in steps of 10 ms until the promise is settled, at most `msMax`. */
+  /** Advances in 10 ms steps until `work` settles. Throws after `msMax`. */
   async until<T>(work: Promise<T>, msMax = 300_000): Promise<T> {
     let settled = false;
     const mark = (): void => {
@@ -76,12 +76,12 @@ export class SimulatedClock implements Clock {
   }
 }
 
-/** Enough turns of the event loop for a request to reach the fake node and its answer to come back. */
+/** Waits enough event loop turns for one round trip to the fake node. */
 async function settle(): Promise<void> {
   for (let left = 6; left > 0; left--) await turn();
 }
 
-/** The same numbers for the same seed. */
+/** A deterministic linear congruential generator. */
 export class SeededRandom implements Random {
   #state: number;
   #uuids = 0;

@@ -1,9 +1,9 @@
-/** Judges time as clients have it outside of tests. */
+/** Tests the client's default clock. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import test from 'ava';
 import { systemClock } from '../../src/client/system.ts';
 
-test('a wait that is longer than a timer of Node can be does not end at once', async (t) => {
+test("a delay beyond the limit of Node's timers does not fire immediately", async (t) => {
   let ended = false;
   const cancel = systemClock.after(Number.MAX_SAFE_INTEGER, () => {
     ended = true;

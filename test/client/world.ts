@@ -1,4 +1,4 @@
-/** A client on a fake node, with time that goes on only when told. */
+/** Test fixture: a client connected to a fake node, on a simulated clock. */
 
 import { crc32c } from '../../src/client/checksum.ts';
 import { type Client, connect } from '../../src/client/client.ts';

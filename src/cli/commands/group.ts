@@ -5,7 +5,8 @@ import { ask, withTimeout } from '../client.ts';
 import { collect, command, globalsOf, print, type Surroundings } from '../command.ts';
 import { EXIT } from '../exit.ts';
 import { type Row, table } from '../output.ts';
-import { POSITION_HELP, parseCount, parsePosition } from '../parse.ts';
+import { parseCount } from '../parse.ts';
+import { POSITION_HELP, POSITION_RULES, parsePosition, showResolvedTime } from '../position.ts';
 
 export function groupCommand(around: Surroundings): Command {
   return new Command('group')
@@ -87,9 +88,11 @@ function reset(around: Surroundings): Command {
     .requiredOption('--topic <name>', 'topic whose offsets are reset')
     .option('--partition <number>', 'reset only this partition (repeatable)', collect, [])
     .requiredOption('--to <position>', POSITION_HELP)
-    .option('--dry-run', 'show the new offsets without committing them');
+    .option('--dry-run', 'show the new offsets without committing them')
+    .addHelpText('after', POSITION_RULES);
   return withTimeout(self).action(async (group: string, options: ResetOptions, own: Command) => {
     const to = parsePosition(options.to, Date.now());
+    showResolvedTime(around.console, to);
     const chosen = options.partition.map((one) => parseCount(one, 0, 'partition'));
     const dryRun = options.dryRun === true;
     const parts = await ask(own, around, (client, bounds) => {

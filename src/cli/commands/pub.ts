@@ -1,182 +1,152 @@
 /**
- * `pub`: sends messages from arguments, a file or the lines of standard input, as fast as the node takes them and no
- * faster. Keeps trying while the node is away, inside the deadline of each message. What was acked can be written down.
+ * `callboard pub`: sends messages from arguments, a file or standard input. While the node is unreachable, each message
+ * is retried until its timeout.
  */
+import { createReadStream } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { type Command, Option } from 'commander';
-import type { OutgoingMessage } from '../../client/message.ts';
+import { toError } from '../../client/errors.ts';
 import type { Producer, ProducerOptions } from '../../client/producer/producer.ts';
 import { AckedFile } from '../acked.ts';
 import { withClient } from '../client.ts';
 import { collect, command, globalsOf, print, type Surroundings } from '../command.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
-import { linesOf } from '../lines.ts';
+import { type InputOptions, lineParser } from '../input.ts';
+import { type Line, linesOf } from '../lines.ts';
 import { Progress } from '../output.ts';
-import { parseCount, parseDuration, parsePair } from '../parse.ts';
+import { parseCount, parseDuration } from '../parse.ts';
+import { type Input, Publisher } from '../publisher.ts';
 import { Tally } from '../tally.ts';
 
-interface PubOptions {
-  readonly key?: string;
-  readonly header: readonly string[];
+interface PubOptions extends InputOptions {
   readonly file?: string;
+  readonly raw?: boolean;
+  readonly skipInvalid?: boolean;
   readonly repeat: string;
-  readonly partition?: string;
   readonly acks: NonNullable<ProducerOptions['acks']>;
   readonly acked?: string;
   readonly compression: NonNullable<ProducerOptions['compression']>;
   readonly timeout: string;
 }
 
-export function pubCommand(around: Surroundings): Command {
-  return command('pub', 'Send messages: arguments, a file, or the lines of standard input.', [
+export function pubCommand(context: Surroundings): Command {
+  return command('pub', 'Send messages from arguments, a file, or the lines of standard input.', [
     'callboard pub orders "hello"',
     'callboard pub orders --key customer-7 --header source=web \'{"total": 12}\'',
     'seq 100000 | callboard pub orders --compression zstd',
+    'callboard pub prices --key-separator , < prices.txt',
+    'callboard sub orders --exit-at-end --json | callboard pub copy --input json',
     'callboard pub backups --file picture.jpg',
     'tail -f app.log | callboard pub logs --acked stored.tsv',
   ])
     .argument('<topic>')
-    .argument('[messages...]', 'each argument is one message; without any, every line of standard input is one')
-    .option('--key <text>', 'key of every message: messages of one key stay in order in one partition')
-    .option('--header <name=value>', 'a header on every message, several times', collect, [])
-    .option('--file <path>', 'the whole file is one message')
-    .option('--repeat <times>', 'send every message so many times', '1')
-    .option('--partition <number>', 'send to this partition, whatever the key')
-    .addOption(choice('--acks <who>', 'who must have a message before it counts', ['all', 'leader', 'none'], 'all'))
-    .option(
-      '--acked <file>',
-      'write partition, offset and value of every acked message, with tabs between, as the acks come',
+    .argument('[messages...]', 'one message per argument (default: one per line of standard input)')
+    .option('-k, --key <text>', 'message key; messages with the same key stay in order in one partition')
+    .option('-K, --key-separator <text>', 'split each line into key and value at the first separator (\\t for a tab)')
+    .option('-H, --header <name=value>', 'add a header to every message (repeatable)', collect, [])
+    .option('-f, --file <path>', 'send the file as one message, or line by line with --input or --key-separator')
+    .addOption(choice('-i, --input <format>', 'line format; json reads the output of "sub --json"', ['lines', 'json']))
+    .option('--raw', 'keep carriage returns and byte order marks; only a line feed ends a line')
+    .option('--skip-invalid', 'report and skip lines that are too long or malformed, instead of stopping')
+    .option('--repeat <times>', 'number of times to send each message', '1')
+    .option('-p, --partition <number>', 'send to this partition regardless of the key')
+    .option('--repartition', 'with --input json, partition by key instead of keeping partition numbers')
+    .addOption(choice('--acks <level>', 'acknowledgement to wait for', ['all', 'leader', 'none']).default('all'))
+    .option('--acked <file>', 'write the partition, offset and value of each acknowledged message, tab-separated')
+    .addOption(
+      choice('-z, --compression <codec>', 'batch compression', ['none', 'gzip', 'snappy', 'lz4', 'zstd']).default(
+        'none',
+      ),
     )
-    .addOption(choice('--compression <codec>', 'of batches', ['none', 'gzip', 'snappy', 'lz4', 'zstd'], 'none'))
-    .option('--timeout <duration>', 'keep trying each message so long, also while the node is away', '120s')
-    .action((topic: string, messages: readonly string[], options: PubOptions, own: Command) =>
-      publish(around, own, topic, messages, options),
+    .option('--timeout <duration>', 'how long to retry each message, including while the node is unreachable', '120s')
+    .action((topic: string, messages: readonly string[], options: PubOptions, invoked: Command) =>
+      publish(context, invoked, topic, messages, options),
     );
 }
 
-function choice(flags: string, description: string, choices: readonly string[], byDefault: string): Option {
-  return new Option(flags, description).choices(choices).default(byDefault);
+function choice(flags: string, description: string, choices: readonly string[]): Option {
+  return new Option(flags, description).choices(choices);
 }
 
-/** A word to those who wait for a node that is not there. */
-const PATIENCE_MS = 2_000;
-
 async function publish(
-  around: Surroundings,
-  own: Command,
+  context: Surroundings,
+  invoked: Command,
   topic: string,
   messages: readonly string[],
   options: PubOptions,
 ): Promise<void> {
-  const { console } = around;
-  const { server, json } = globalsOf(own, around);
+  const { console } = context;
+  const { json } = globalsOf(invoked, context);
+  const { acks, acked, compression, skipInvalid = false } = options;
   const timeoutMs = parseDuration(options.timeout);
-  const make = messageMaker(topic, options);
-  const repeat = parseCount(options.repeat, 1, 'number of times');
-  const values = await valuesOf(around, messages, options.file);
-  if (options.acked !== undefined && options.acks === 'none')
-    throw usage('--acked and --acks none were given', 'Without acks there is nothing to write down.');
-  const tally = new Tally(options.acked === undefined ? null : new AckedFile(options.acked), options.acks);
-  const patience = setTimeout(() => {
-    console.errors.write(`No node answers at ${server}; trying for ${Math.round(timeoutMs / 1_000)} s.\n`);
-  }, PATIENCE_MS);
-  try {
-    await withClient(own, around, timeoutMs, async (client) => {
-      clearTimeout(patience);
-      const { acks, compression } = options;
-      const producer = client.producer({ acks, compression, deliveryTimeoutMs: timeoutMs, onError: tally.lost });
-      const progress = new Progress(console.errors, () => tally.progress());
-      try {
-        await sendAll(producer, values, repeat, make, tally, around.signal);
-        await finish(producer, around.signal);
-      } finally {
-        progress.end();
-        tally.close();
-      }
-    });
-  } finally {
-    clearTimeout(patience);
-  }
-  print(around, json, { topic, ...tally.summary() }, () => tally.text(topic));
-  if (around.interrupted.aborted) throw new CommandError(EXIT.interrupted, 'interrupted');
+  const parse = lineParser(topic, options);
+  const repeat = parseCount(options.repeat, 1, 'repeat count');
+  const input = await openInput(context, messages, options);
+  const unit = Array.isArray(input) ? 'message' : 'line';
+  if (acked !== undefined && acks === 'none') throw usage('--acked cannot be used with --acks none');
+  const isTyped = console.input.isTTY && messages.length === 0 && options.file === undefined;
+  if (isTyped) console.errors.write('Each line is sent as a message. Press Ctrl-D to finish.\n');
+
+  const tally = new Tally(acked === undefined ? null : new AckedFile(acked), acks);
+  const stopReason = await withClient(invoked, context, timeoutMs, async (client) => {
+    const producer = client.producer({ acks, compression, deliveryTimeoutMs: timeoutMs, onError: tally.lost });
+    // A progress line would overwrite the text that the user is typing.
+    const progress = isTyped ? null : new Progress(console.errors, () => tally.progress());
+    try {
+      const publisher = new Publisher(context, producer, tally, { topic, parse, repeat, skipInvalid, unit });
+      const reason = await publisher.run(input);
+      await closeProducer(producer, context.signal);
+      return reason;
+    } finally {
+      progress?.end();
+      tally.close();
+    }
+  });
+  print(context, json, { topic, ...tally.summary() }, () => tally.text(topic));
+  if (context.interrupted.aborted) throw new CommandError(EXIT.interrupted, 'interrupted');
   tally.check();
+  if (stopReason !== null) throw stopReason;
 }
 
-type MessageMaker = (value: Buffer) => OutgoingMessage;
-
-function messageMaker(topic: string, options: PubOptions): MessageMaker {
-  const headers = options.header.map((one) => parsePair(one, 'header'));
-  const partition = options.partition === undefined ? undefined : parseCount(options.partition, 0, 'partition');
-  const key = options.key === undefined ? null : Buffer.from(options.key);
-  const fixed = { topic, key, ...(headers.length > 0 && { headers }), ...(partition !== undefined && { partition }) };
-  return (value) => ({ ...fixed, value });
-}
-
-/** Where the messages come from: lists of values, so that a chunk of input costs one turn. */
-async function valuesOf(
+async function openInput(
   { console, signal }: Surroundings,
   messages: readonly string[],
-  file: string | undefined,
-): Promise<Iterable<readonly Buffer[]> | AsyncIterable<readonly Buffer[]>> {
-  if (file !== undefined && messages.length > 0)
-    throw usage('both messages and --file were given', 'Give one of them.');
-  if (file !== undefined) return [[await readWhole(file)]];
+  { file, raw = false, input, keySeparator }: PubOptions,
+): Promise<Input> {
+  if (file !== undefined && messages.length > 0) throw usage('--file cannot be used with message arguments');
   if (messages.length > 0) return [messages.map((message) => Buffer.from(message))];
-  if (console.input.isTTY) console.errors.write('Every line is a message; Ctrl-D ends.\n');
-  return linesOf(console.input, signal);
-}
-
-async function readWhole(path: string): Promise<Buffer> {
+  if (file === undefined) return linesOf(console.input, signal, raw);
+  if (input !== undefined || keySeparator !== undefined) return fileLines(file, signal, raw);
   try {
-    return await readFile(path);
+    return [[await readFile(file)]];
   } catch (error) {
-    throw usage(`${path} cannot be read: ${error instanceof Error ? error.message : String(error)}`);
+    throw unreadable(file, error);
   }
 }
 
-async function sendAll(
-  producer: Producer,
-  values: Iterable<readonly Buffer[]> | AsyncIterable<readonly Buffer[]>,
-  repeat: number,
-  make: MessageMaker,
-  tally: Tally,
-  signal: AbortSignal,
-): Promise<void> {
-  for await (const list of values) {
-    for (const value of list) {
-      const message = make(value);
-      for (let time = 0; time < repeat; time++) {
-        // a failure that trying again cannot heal would meet every message that follows
-        if (tally.hopeless || signal.aborted) return;
-        if (producer.full) await room(producer, signal);
-        if (signal.aborted) return;
-        tally.send(producer, message, value);
-      }
-    }
+async function* fileLines(path: string, signal: AbortSignal, raw: boolean): AsyncGenerator<readonly Line[]> {
+  try {
+    yield* linesOf(createReadStream(path), signal, raw);
+  } catch (error) {
+    throw unreadable(path, error);
   }
 }
 
-/** Ends at an interrupt too, without an error: what was sent until then is still to be finished and counted. */
-async function room(producer: Producer, signal: AbortSignal): Promise<void> {
-  try {
-    await producer.writable({ signal });
-  } catch (error) {
-    if (!signal.aborted) throw error;
-  }
-}
+const unreadable = (path: string, error: unknown): CommandError =>
+  usage(`${path} cannot be read: ${toError(error).message}`);
 
-/** After an interrupt what is under way gets a moment, not its whole deadline. */
-const LAST_MS_MAX = 3_000;
+/** After an interrupt, in-flight messages get this long instead of their full timeout. */
+const INTERRUPT_GRACE_MS = 3_000;
 
-async function finish(producer: Producer, signal: AbortSignal): Promise<void> {
-  const ending = new AbortController();
-  const soon = (): void => void setTimeout(() => ending.abort(), LAST_MS_MAX).unref();
-  if (signal.aborted) soon();
-  else signal.addEventListener('abort', soon, { once: true });
+async function closeProducer(producer: Producer, signal: AbortSignal): Promise<void> {
+  const deadline = new AbortController();
+  const startGrace = (): void => void setTimeout(() => deadline.abort(), INTERRUPT_GRACE_MS).unref();
+  if (signal.aborted) startGrace();
+  else signal.addEventListener('abort', startGrace, { once: true });
   try {
-    await producer.close({ signal: ending.signal });
+    await producer.close({ signal: deadline.signal });
   } catch (error) {
-    // what was not stored by now has been counted
-    if (!ending.signal.aborted) throw error;
+    // Messages abandoned at the deadline were already counted as failed.
+    if (!deadline.signal.aborted) throw error;
   }
 }

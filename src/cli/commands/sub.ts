@@ -1,147 +1,125 @@
-/**
- * `sub`: prints messages as they come, for people or as JSON lines, from any position or as a member of a group. Ends
- * cleanly at `--count`, without one at Ctrl-C, or when its pipe is closed; a group remembers what was printed.
- */
-import type { Command } from 'commander';
-import type { Client } from '../../client/client.ts';
-import type { CallboardError } from '../../client/errors.ts';
-import type { Message } from '../../client/message.ts';
+/** `callboard sub`: prints messages from one or more topics, from a given position or as a member of a consumer group. */
+import { type Command, Option } from 'commander';
+import { toError } from '../../client/errors.ts';
 import { withClient } from '../client.ts';
 import { collect, command, globalsOf, type Surroundings } from '../command.ts';
-import type { Console } from '../dependencies.ts';
-import { CommandError, EXIT, usage } from '../exit.ts';
-import { Lines } from '../output.ts';
-import { POSITION_HELP, parseCount, parseDuration, parsePosition } from '../parse.ts';
-import { messageJson, messageLine } from '../record.ts';
+import { EXIT, usage } from '../exit.ts';
+import { compileFormat, FORMAT_HELP } from '../format.ts';
+import { parseCount, parseDuration } from '../parse.ts';
+import { POSITION_RULES, parseStartPosition, type StartPosition, showResolvedTime } from '../position.ts';
+import { messageJson, messageLine, TIME_FORMATS } from '../record.ts';
+import { Subscriber, type SubscriberOptions } from '../subscriber.ts';
 
 interface SubOptions {
   readonly from?: string;
   readonly group?: string;
   readonly count?: string;
   readonly partition: readonly string[];
+  readonly exitAtEnd?: boolean;
+  readonly regex?: boolean;
+  readonly wait?: boolean;
+  readonly format?: string;
+  readonly time?: keyof typeof TIME_FORMATS;
   readonly timeout: string;
 }
 
-/** Where messages come from: a reader, or a member of a group. */
-interface Source extends AsyncIterable<Message> {
-  /** The last message before a `break` is done as well. */
-  markProcessed?(message: Message): void;
-  close(options?: { readonly signal?: AbortSignal }): Promise<void>;
-}
-
-export function subCommand(around: Surroundings): Command {
-  return command('sub', 'Print messages: partition, offset, timestamp (ms), key, value, with tabs between.', [
+export function subCommand(context: Surroundings): Command {
+  return command('sub', 'Print messages as tab-separated partition, offset, timestamp, key and value.', [
     'callboard sub orders',
     'callboard sub orders --from beginning --count 10',
     'callboard sub orders --from 15min --json',
+    'callboard sub orders --from -5 --exit-at-end',
     'callboard sub orders --partition 3 --from 1200',
+    "callboard sub orders 'audit.*' --format '%t %k=%s\\n'",
     'callboard sub orders --group billing --from beginning',
   ])
-    .argument('<topic>')
-    .option('--from <position>', `${POSITION_HELP} (default: end; a group goes on where it was)`)
-    .option('--group <name>', 'share the partitions with other members of this group, and remember what was printed')
-    .option('--count <number>', 'end after so many messages')
-    .option('--partition <number>', 'only this partition, several times', collect, [])
-    .option('--timeout <duration>', 'longest wait for the node at the start', '5s')
-    .action((topic: string, options: SubOptions, own: Command) => subscribe(around, own, topic, options));
+    .argument('<topics...>', 'topic names, or patterns with * and ?; several topics add a leading topic column')
+    .option('-o, --from <position>', "where to start (default: end); a group's committed offsets take precedence")
+    .option('-e, --exit-at-end', 'exit after the messages that exist now; --from then defaults to beginning')
+    .option('-n, --count <number>', 'exit after this many messages')
+    .option('-g, --group <name>', 'join this consumer group and commit the printed messages')
+    .option('-p, --partition <number>', 'read only this partition (repeatable)', collect, [])
+    .option('-r, --regex', 'treat the topics as regular expressions that match whole names')
+    .option('-w, --wait', 'wait for topics that do not exist yet (the default on a terminal or with --group)')
+    .option('-f, --format <template>', 'print each message with this template')
+    .addOption(
+      new Option('--time <style>', 'timestamp style; iso on a terminal, otherwise ms').choices(
+        Object.keys(TIME_FORMATS),
+      ),
+    )
+    .option('--timeout <duration>', 'how long to wait for the initial connection', '5s')
+    .addHelpText(
+      'after',
+      `${POSITION_RULES}\n  -5                  the last 5 messages of each partition\n${FORMAT_HELP}`,
+    )
+    .action((topics: readonly string[], options: SubOptions, invoked: Command) =>
+      subscribe(context, invoked, topics, options),
+    );
 }
 
-async function subscribe(around: Surroundings, own: Command, topic: string, options: SubOptions): Promise<void> {
-  const { json } = globalsOf(own, around);
-  const open = sourceOf(topic, options, troubleTo(around.console));
-  const count = options.count === undefined ? Number.POSITIVE_INFINITY : parseCount(options.count, 1, 'number');
-  const lines = new Lines(around.console.output);
-  const show = json ? messageJson : messageLine;
-  let left = count;
+async function subscribe(
+  context: Surroundings,
+  invoked: Command,
+  names: readonly string[],
+  options: SubOptions,
+): Promise<void> {
+  const { exitAtEnd = false } = options;
+  const isTerminal = context.console.output.isTTY === true;
+  const from = parseStartPosition(options.from ?? (exitAtEnd ? 'beginning' : 'end'), Date.now());
+  const run = readMode(options, from);
+  const topics = parseTopics(names, options.regex === true);
+  const showTopic = topics instanceof RegExp || topics.length > 1;
+  const settings: SubscriberOptions = {
+    topics,
+    exitAtEnd,
+    partitions: [...new Set(options.partition.map((text) => parseCount(text, 0, 'partition')))],
+    count: options.count === undefined ? Number.POSITIVE_INFINITY : parseCount(options.count, 1, 'count'),
+    wait: options.wait ?? (!exitAtEnd && (isTerminal || options.group !== undefined)),
+    format: globalsOf(invoked, context).json ? jsonFormat(options) : textFormat(options, showTopic, isTerminal),
+  };
+  const timeoutMs = parseDuration(options.timeout);
+  showResolvedTime(context.console, from);
   try {
-    left = await withClient(own, around, parseDuration(options.timeout), (client) => {
-      if (options.group !== undefined) tellMissing(client, topic, around.console);
-      return printAll(open(client), count, lines, show, around.signal);
-    });
+    await withClient(invoked, context, timeoutMs, (client) => run(new Subscriber(context, client, settings)));
   } catch (error) {
-    // Ctrl-C, and a reader of the pipe that has seen enough, are how this command ends
-    if (!around.signal.aborted) throw error;
-  } finally {
-    await lines.end();
+    // Ctrl-C and a closed pipe are the normal ways to end this command.
+    if (!context.signal.aborted) throw error;
   }
-  if (options.count !== undefined && left > 0 && around.interrupted.aborted) around.ends(EXIT.interrupted);
+  if ((options.count !== undefined || exitAtEnd) && context.interrupted.aborted) context.ends(EXIT.interrupted);
 }
 
-/** Checks the options before anybody is asked. */
-function sourceOf(
-  topic: string,
-  { from, group, partition }: SubOptions,
-  onError: (error: CallboardError) => void,
-): (client: Client) => Source {
-  const position = parsePosition(from ?? 'end', Date.now());
-  const partitions = partition.map((one) => parseCount(one, 0, 'partition'));
-  if (group === undefined) {
-    const chosen = partitions.length === 0 ? {} : { partitions };
-    return (client) => client.reader({ topic, from: position, onError, ...chosen });
-  }
-  if (partitions.length > 0) throw usage('--group and --partition were given', 'A group gives out the partitions.');
-  if (typeof position === 'object' && 'offset' in position)
+/** Chooses between reading with and without a group, and rejects the options that a group cannot honour. */
+function readMode({ group, partition }: SubOptions, from: StartPosition): (subscriber: Subscriber) => Promise<void> {
+  if (group === undefined) return (subscriber) => subscriber.read(from);
+  if (partition.length > 0) throw usage('--partition cannot be used with --group', 'The group assigns the partitions.');
+  if (typeof from === 'object' && !('timestamp' in from))
     throw usage('a group cannot begin at an offset', 'Move it with "callboard group reset", or give a time.');
-  return (client) => client.consumer({ group, topics: [topic], from: position, onError });
+  return (subscriber) => subscriber.consume(group, from);
 }
 
-/** After Ctrl-C a group is left in order, if the node answers so soon. */
-const LEAVE_MS_MAX = 3_000;
-
-/** @returns how many are still to come. */
-async function printAll(
-  source: Source,
-  count: number,
-  lines: Lines,
-  show: (message: Message) => string,
-  signal: AbortSignal,
-): Promise<number> {
-  let left = count;
-  let closing: Promise<void> | undefined;
-  const close = (): void => {
-    // what found a full disk was printed nowhere: a group must not take it for done
-    const isLost = signal.reason instanceof CommandError;
-    closing ??= source.close({ signal: isLost ? AbortSignal.abort() : AbortSignal.timeout(LEAVE_MS_MAX) });
-  };
-  signal.addEventListener('abort', close);
-  if (signal.aborted) close();
-  for await (const message of source) {
-    const full = lines.add(show(message));
-    if (full !== undefined) await full;
-    left -= 1;
-    if (left > 0 && !signal.aborted) continue;
-    source.markProcessed?.(message);
-    break;
+/** Returns the distinct names, or a single pattern if any argument is a glob or a regular expression. */
+function parseTopics(given: readonly string[], isRegex: boolean): SubscriberOptions['topics'] {
+  const names = isRegex ? given : given.flatMap((text) => text.split(','));
+  if (!isRegex && !names.some((name) => /[*?]/.test(name))) return [...new Set(names)];
+  const fromGlob = (glob: string): string =>
+    glob
+      .replace(/[^\w*?-]/g, '\\$&')
+      .replace(/\*+/g, '.*')
+      .replaceAll('?', '.');
+  try {
+    return new RegExp(`^(?:${(isRegex ? names : names.map(fromGlob)).join('|')})$`);
+  } catch (error) {
+    throw usage(toError(error).message, 'Without --regex, * matches any text and ? matches one character.');
   }
-  await lines.end();
-  close();
-  await closing;
-  return left;
 }
 
-/** A group waits for a topic that is not there yet, which looks like one without messages; the name may be wrong. */
-function tellMissing(client: Client, topic: string, { errors }: Console): void {
-  client
-    .admin()
-    .offsets(topic, 'end')
-    .catch(({ code }: CallboardError) => {
-      if (code === 'UNKNOWN_TOPIC') errors.write(`Topic "${topic}" does not exist yet; waiting for it.\n`);
-    });
+function jsonFormat({ format, time = 'ms' }: SubOptions): SubscriberOptions['format'] {
+  if (format !== undefined || time !== 'ms') throw usage('--format and --time cannot be used with --json');
+  return messageJson;
 }
 
-/** The same trouble is told again only after this. */
-const TOLD_MS = 10_000;
-
-/** What goes wrong on the way and is tried again: told, but not with every attempt. */
-function troubleTo({ errors }: Console): (error: CallboardError) => void {
-  let lastCode = '';
-  let lastMs = Number.NEGATIVE_INFINITY;
-  return ({ code, message }) => {
-    // our own doing, at the end
-    if (code === 'ABORTED') return;
-    if (code === lastCode && performance.now() - lastMs < TOLD_MS) return;
-    lastCode = code;
-    lastMs = performance.now();
-    errors.write(`callboard: ${code}: ${message}; trying again\n`);
-  };
+function textFormat(options: SubOptions, showTopic: boolean, isTerminal: boolean): SubscriberOptions['format'] {
+  const time = TIME_FORMATS[options.time ?? (isTerminal ? 'iso' : 'ms')];
+  if (options.format !== undefined) return compileFormat(options.format, time, isTerminal);
+  return (message) => (showTopic ? `${message.topic}\t` : '') + messageLine(message, time);
 }

@@ -3,10 +3,10 @@
  * survive restarts. A message counts as processed when the next one is requested.
  */
 import { CallboardError, toError } from '../errors.ts';
-import type { Message } from '../message.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
 import { positive } from '../options.ts';
-import type { Position, TimedPosition } from '../position.ts';
+import { checkPosition, type Position, type TimedPosition } from '../position.ts';
+import type { ReceivedMessage } from '../received-message.ts';
 import type { Topics } from '../topics.ts';
 import { ignore } from '../wait.ts';
 import { readOffsets, writeOffsets } from './offset-file.ts';
@@ -48,6 +48,7 @@ export class Broadcast {
     options: BroadcastOptions,
     onClose: (broadcast: Broadcast) => void,
   ) {
+    checkPosition(options.from ?? 'end', 'from');
     this.#link = link;
     this.#newLink = newLink;
     this.#topics = topics;
@@ -57,7 +58,7 @@ export class Broadcast {
   }
 
   /** Yields messages until `break`, `close` or an error. */
-  async *[Symbol.asyncIterator](): AsyncGenerator<Message, void, undefined> {
+  async *[Symbol.asyncIterator](): AsyncGenerator<ReceivedMessage, void, undefined> {
     await this.open();
     for await (const message of this.#reader as Reader) {
       yield message;

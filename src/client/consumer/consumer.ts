@@ -10,10 +10,12 @@ import type { PartitionStream } from '../fetch/partition-stream.ts';
 import type { Message, TopicPartition } from '../message.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
 import { notNegative, positive } from '../options.ts';
-import type { Position, TimedPosition } from '../position.ts';
+import { checkPosition, type Position, type TimedPosition } from '../position.ts';
+import type { ReceivedMessage } from '../received-message.ts';
 import type { Topics } from '../topics.ts';
 import { EventLoopYield, ignore } from '../wait.ts';
 import { Assignment, type Holding, partitionOf } from './assignment.ts';
+import { isInCallback, runCallback } from './callback-scope.ts';
 import { Commits } from './commits.ts';
 import { Membership } from './membership.ts';
 import type { Progress } from './progress.ts';
@@ -73,6 +75,7 @@ export class Consumer {
   readonly #onClose: (consumer: Consumer) => void;
   readonly #breath: EventLoopYield;
   #started = false;
+  #closedFromCallback = false;
   #failure: CallboardError | null = null;
   #closing: Promise<void> | null = null;
   #closeSignal: AbortSignal | undefined;
@@ -96,6 +99,7 @@ export class Consumer {
     const intervalMs = notNegative('autoCommitMs', options.autoCommitMs ?? 1_000);
     const { group, instance, assignor = 'sticky', from = 'end' } = options;
     if (names.length === 0) throw new CallboardError('INVALID_OPTION', 'topics must name at least one topic');
+    checkPosition(from, 'from');
     const feed = feedOptions(options);
     this.#fetchLink = newLink();
     this.#groupLink = newLink();
@@ -165,7 +169,7 @@ export class Consumer {
    * Yields messages until `break`, `close` or an error. A message counts as processed when the next one is requested,
    * so call {@link markProcessed} for the last one if you `break`.
    */
-  async *[Symbol.asyncIterator](): AsyncGenerator<Message, void, undefined> {
+  async *[Symbol.asyncIterator](): AsyncGenerator<ReceivedMessage, void, undefined> {
     this.join();
     for (let message = await this.#next(); message !== null; message = await this.#next()) yield message;
   }
@@ -187,11 +191,11 @@ export class Consumer {
       failure: () => this.#failure,
       closed: () => this.#closing !== null,
     };
-    const running = runHandler(source, handler, options).finally(() => {
+    const running = runHandler(source, (message) => runCallback(this, handler, message), options).finally(() => {
       this.#running = null;
     });
     this.#running = running;
-    return running;
+    return running.finally(() => (this.#closedFromCallback ? this.#closing : undefined));
   }
 
   /** Marks a message as ready to commit. Use it before `break`, or when work completes out of order. */
@@ -238,13 +242,20 @@ export class Consumer {
 
   /**
    * Waits for running handlers, commits processed messages, leaves the group (temporarily, for a static member) and
-   * disconnects. Aborting `signal` stops waiting for the node. Inside a `run` handler it resolves immediately, and the
+   * disconnects. Aborting `signal` stops waiting for the node. Inside a `run` handler it resolves early, and the
    * consumer closes after the handler returns and before `run` settles.
    */
   close(options: { readonly signal?: AbortSignal } = {}): Promise<void> {
     if (this.#closing === null) this.#closeSignal = options.signal;
     this.#closing ??= this.#close(options.signal);
-    return this.#closing;
+    return isInCallback(this) ? this.#closeFromCallback() : this.#closing;
+  }
+
+  /** A callback still running after one turn may be awaiting this promise, so it must not wait for the close to finish. */
+  async #closeFromCallback(): Promise<void> {
+    this.#closedFromCallback = true;
+    await this.#breath.taken();
+    if (!isInCallback(this)) await this.#closing;
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -270,7 +281,7 @@ export class Consumer {
     }
   }
 
-  async #next(): Promise<Message | null> {
+  async #next(): Promise<ReceivedMessage | null> {
     if (this.#inHand !== null) this.#holdings.processed(this.#inHand.progress, this.#inHand.offset);
     this.#inHand = null;
     for (;;) {
@@ -315,7 +326,7 @@ export class Consumer {
   ): Promise<void> {
     if (partitions.length === 0) return;
     try {
-      await callback?.(partitions);
+      if (callback !== undefined) await runCallback(this, callback, partitions);
     } catch (thrown) {
       // A failing callback must not block the rebalance, because other members are waiting.
       this.#options.onError?.(toError(thrown));

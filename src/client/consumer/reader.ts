@@ -8,11 +8,11 @@ import type { Topic } from '../../model/topic.ts';
 import { CallboardError, toError } from '../errors.ts';
 import { Feed } from '../fetch/feed.ts';
 import { PartitionStream } from '../fetch/partition-stream.ts';
-import type { Message } from '../message.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
 import { notNegative, positive } from '../options.ts';
-import { findOffsets, type Position, type TimedPosition } from '../position.ts';
+import { checkPosition, findOffsets, type Position, type TimedPosition } from '../position.ts';
 import { checkPartition } from '../producer/partitioner.ts';
+import type { ReceivedMessage } from '../received-message.ts';
 import type { Topics } from '../topics.ts';
 import { ignore } from '../wait.ts';
 
@@ -71,6 +71,8 @@ export class Reader {
     options: ReaderOptions,
     onClose: (reader: Reader) => void,
   ) {
+    const { from = 'begin' } = options;
+    for (const position of isMap(from) ? from.values() : [from]) checkPosition(position, 'from');
     const feed = feedOptions(options);
     const link = newLink();
     this.#link = link;
@@ -94,9 +96,9 @@ export class Reader {
   }
 
   /** Returns as soon as messages are available, or returns an empty array after `waitMs`. */
-  async poll(options: PollOptions = {}): Promise<Message[]> {
+  async poll(options: PollOptions = {}): Promise<ReceivedMessage[]> {
     await this.open(options);
-    const messages: Message[] = [];
+    const messages: ReceivedMessage[] = [];
     const max = options.max ?? 500;
     const first = await this.#feed.next({ timeoutMs: options.waitMs ?? 1_000, signal: options.signal });
     for (let message = first; message !== null; ) {
@@ -108,7 +110,7 @@ export class Reader {
   }
 
   /** Yields messages until `break`, `close` or an error. */
-  async *[Symbol.asyncIterator](): AsyncGenerator<Message, void, undefined> {
+  async *[Symbol.asyncIterator](): AsyncGenerator<ReceivedMessage, void, undefined> {
     while (!this.#closed) {
       // Take one message at a time, so that leaving the loop does not discard any.
       const message = this.#takeMore() ?? (await this.#pollOpen())[0];
@@ -173,7 +175,7 @@ export class Reader {
   }
 
   /** Polls for the iterator, which must finish without an error when the reader is closed. */
-  async #pollOpen(): Promise<Message[]> {
+  async #pollOpen(): Promise<ReceivedMessage[]> {
     try {
       return await this.poll({ max: 1, signal: this.#abandon.signal });
     } catch (error) {
@@ -186,7 +188,7 @@ export class Reader {
    * Takes a buffered message. A stream's error is left for the next poll, so that messages already collected are
    * returned.
    */
-  #takeMore(): Message | null {
+  #takeMore(): ReceivedMessage | null {
     const { fetcher } = this.#feed;
     return fetcher.take((stream) => stream.peek() !== null);
   }
@@ -270,6 +272,7 @@ export function feedOptions(options: ReadOptions): {
   fetchWaitMs: number;
   outOfRange: TimedPosition | 'fail';
 } {
+  if (options.outOfRange !== 'fail') checkPosition(options.outOfRange ?? 'begin', 'outOfRange');
   return {
     prefetchBytes: positive('prefetchBytes', options.prefetchBytes ?? 8 * MIB),
     fetchWaitMs: notNegative('fetchWaitMs', options.fetchWaitMs ?? 500),

@@ -5,14 +5,14 @@
 import type { CallboardError } from '../errors.ts';
 import type { Feed } from '../fetch/feed.ts';
 import type { PartitionStream } from '../fetch/partition-stream.ts';
-import type { Message } from '../message.ts';
 import { positive } from '../options.ts';
 import type { Clock } from '../ports.ts';
+import type { ReceivedMessage } from '../received-message.ts';
 import { EventLoopYield } from '../wait.ts';
 import type { Progress } from './progress.ts';
 
 /** Processes one message. The message counts as processed when the handler returns or its promise resolves. */
-export type Handler = (message: Message) => void | Promise<void>;
+export type Handler = (message: ReceivedMessage) => void | Promise<void>;
 
 export interface RunOptions {
   /** Maximum concurrent handlers per partition. The default of 1 preserves order. */
@@ -25,7 +25,7 @@ export interface WorkSource {
   readonly feed: Feed;
   readonly clock: Clock;
   /** Records a message as in flight. Returns null if its partition is no longer owned. */
-  handed(message: Message): Progress | null;
+  handed(message: ReceivedMessage): Progress | null;
   processed(progress: Progress, offset: number): void;
   /** Rewinds streams whose handlers failed. Called after all handlers have finished. */
   again(streams: Iterable<PartitionStream>): void;
@@ -87,7 +87,7 @@ class Workers {
     while (this.#running > 0) await feed.arrived.wait({ clock });
   }
 
-  #start(message: Message): void {
+  #start(message: ReceivedMessage): void {
     const stream = this.#source.feed.fetcher.current as PartitionStream;
     const progress = this.#source.handed(message);
     if (progress === null) return;
@@ -102,7 +102,7 @@ class Workers {
     });
   }
 
-  async #work(message: Message, progress: Progress, stream: PartitionStream): Promise<void> {
+  async #work(message: ReceivedMessage, progress: Progress, stream: PartitionStream): Promise<void> {
     try {
       await this.#handler(message);
       this.#source.processed(progress, message.offset);

@@ -2,9 +2,9 @@
 import { id, type Offset } from '../../model/ids.ts';
 import type { CallboardError } from '../errors.ts';
 import { toError } from '../errors.ts';
-import type { Message } from '../message.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
 import { findOffsets, type Position, type TimedPosition } from '../position.ts';
+import type { ReceivedMessage } from '../received-message.ts';
 import { Gate, ignore } from '../wait.ts';
 import { Fetcher, type FetcherOptions } from './fetcher.ts';
 import type { PartitionStream } from './partition-stream.ts';
@@ -69,7 +69,7 @@ export class Feed {
   async next(options: {
     readonly timeoutMs?: number;
     readonly signal?: AbortSignal | undefined;
-  }): Promise<Message | null> {
+  }): Promise<ReceivedMessage | null> {
     const { clock } = this.#link.options.world;
     const deadlineMs = clock.monotonicMs() + (options.timeoutMs ?? Number.POSITIVE_INFINITY);
     for (;;) {

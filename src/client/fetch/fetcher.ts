@@ -7,11 +7,10 @@ import { KIB, MIB } from '../../model/limits.ts';
 import type { FetchReply, FetchRequest, Reply } from '../../protocols/request.ts';
 import type { TopicIdPartition } from '../../protocols/topic-id-partition.ts';
 import { CallboardError } from '../errors.ts';
-import type { Message } from '../message.ts';
 import { Backoff } from '../network/backoff.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
+import type { ReceivedMessage } from '../received-message.ts';
 import { ignore } from '../wait.ts';
-import { FetchSession, type PartitionKey, placeKey } from './fetch-session.ts';
 import type { PartitionStream } from './partition-stream.ts';
 
 export interface FetcherOptions {
@@ -98,7 +97,7 @@ export class Fetcher {
    * Takes the next buffered message, rotating through the partitions, or returns null.
    * @throws CallboardError once for each failed stream.
    */
-  take(wanted: (stream: PartitionStream) => boolean = every): Message | null {
+  take(wanted: (stream: PartitionStream) => boolean = every): ReceivedMessage | null {
     for (let left = this.#order.length; left > 0; left--) {
       if (this.#turn >= this.#order.length) this.#turn = 0;
       const stream = this.#order[this.#turn] as PartitionStream;
@@ -242,3 +241,33 @@ export class Fetcher {
 
 const isActive = (stream: PartitionStream): boolean => !stream.paused && !stream.seeking;
 const every = (): boolean => true;
+
+type PartitionKey = number;
+/** Packs a topic id and a partition index, which is below 2^14, into one map key. */
+const placeKey = (place: TopicIdPartition): PartitionKey => place.topic * 16_384 + place.partition;
+
+/** Mirrors the node's fetch session, so that each request lists only the partitions that changed. */
+class FetchSession {
+  /** The session id assigned by the node, or 0 before the first response. */
+  number = 0;
+  #streams: ReadonlyMap<PartitionKey, PartitionStream> = new Map();
+
+  /** Returns the additions and removals that make the session match `wanted`. Repositioned streams are added again. */
+  change(wanted: ReadonlyMap<PartitionKey, PartitionStream>, bytesMax: number): Pick<FetchRequest, 'add' | 'drop'> {
+    const add: FetchRequest['add'][number][] = [];
+    const drop: TopicIdPartition[] = [];
+    for (const [key, stream] of wanted) {
+      const { topic, partition, fetchOffset, moved } = stream;
+      stream.moved = false;
+      if (moved || this.#streams.get(key) !== stream) add.push({ topic, partition, offset: fetchOffset, bytesMax });
+    }
+    for (const [key, { topic, partition }] of this.#streams) if (!wanted.has(key)) drop.push({ topic, partition });
+    this.#streams = wanted;
+    return { add, drop };
+  }
+
+  /** Finds the stream for a partition in a fetch response. */
+  streamOf(place: TopicIdPartition): PartitionStream | undefined {
+    return this.#streams.get(placeKey(place));
+  }
+}

@@ -4,21 +4,21 @@
  */
 
 import { decompress } from '../../compression/compression.ts';
-import { batchesIn, readNextOffset } from '../../model/batch.ts';
+import { batchesIn, readBaseOffset, readNextOffset, readProducerId } from '../../model/batch.ts';
+import { isControl, isTransactional } from '../../model/control.ts';
 import type { Offset, PartitionIndex, TopicId } from '../../model/ids.ts';
 import { MIB } from '../../model/limits.ts';
 import { openRecords, type Records } from '../../model/record.ts';
 import type { AbortedRecords } from '../../protocols/request.ts';
 import { CallboardError } from '../errors.ts';
 import { Fifo } from '../fifo.ts';
-import type { Message } from '../message.ts';
-import { committedIn } from './committed.ts';
+import { ReceivedMessage } from '../received-message.ts';
 
 /** Limit on a batch's decompressed size, as a guard against decompression bombs. */
 const OPENED_BYTES_MAX = 256 * MIB;
 
 const NONE_ABORTED: readonly AbortedRecords[] = [];
-const NO_HEADERS: Message['headers'] = [];
+const NO_HEADERS: ReceivedMessage['headers'] = [];
 
 export class PartitionStream {
   readonly topicName: string;
@@ -46,7 +46,7 @@ export class PartitionStream {
   #batches = new Fifo<Uint8Array>();
   #records: Records | null = null;
   #recordsBytes = 0;
-  #next: Message | null = null;
+  #next: ReceivedMessage | null = null;
 
   constructor(topicName: string, topic: TopicId, partition: PartitionIndex, position: Offset, inMemory = false) {
     this.topicName = topicName;
@@ -103,7 +103,7 @@ export class PartitionStream {
   }
 
   /** The next message without taking it. */
-  peek(): Message | null {
+  peek(): ReceivedMessage | null {
     if (this.#next === null) this.#next = this.#read();
     return this.#next;
   }
@@ -112,7 +112,7 @@ export class PartitionStream {
    * Takes the next buffered message, or returns null.
    * @throws CallboardError once, if the stream has failed.
    */
-  take(): Message | null {
+  take(): ReceivedMessage | null {
     const message = this.peek();
     if (message !== null) {
       this.#next = null;
@@ -124,7 +124,7 @@ export class PartitionStream {
     return message;
   }
 
-  #read(): Message | null {
+  #read(): ReceivedMessage | null {
     for (;;) {
       if (this.#records === null && !this.#open()) {
         // The buffer is empty, so advance past any trailing transaction markers and aborted records.
@@ -168,8 +168,8 @@ export class PartitionStream {
     this.fault = error;
   }
 
-  #message(records: Records): Message {
-    return {
+  #message(records: Records): ReceivedMessage {
+    return new ReceivedMessage({
       topic: this.topicName,
       partition: this.partition,
       offset: records.offset,
@@ -177,11 +177,11 @@ export class PartitionStream {
       key: bufferOf(records.key),
       value: bufferOf(records.value),
       headers: headersOf(records),
-    };
+    });
   }
 }
 
-function headersOf(records: Records): Message['headers'] {
+function headersOf(records: Records): ReceivedMessage['headers'] {
   const { headers } = records;
   if (headers.length === 0) return NO_HEADERS;
   return headers.map(({ key, value }) => ({ key, value: bufferOf(value) }));
@@ -190,4 +190,23 @@ function headersOf(records: Records): Message['headers'] {
 /** Wraps bytes in a Buffer without copying. */
 function bufferOf(bytes: Uint8Array | null): Buffer | null {
   return bytes === null ? null : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
+}
+
+/**
+ * Yields the fetched batches except control batches and those of aborted transactions.
+ * @param aborted producer id and first offset of each aborted transaction, which ends at that producer's next control
+ * batch
+ */
+function* committedIn(bytes: Uint8Array, aborted: readonly AbortedRecords[]): Generator<Uint8Array> {
+  const waiting = [...aborted].sort(([, one], [, other]) => one - other);
+  const off = new Set<number>();
+  for (const batch of batchesIn(bytes)) {
+    const producer = readProducerId(batch);
+    for (let next = waiting[0]; next !== undefined && next[1] <= readBaseOffset(batch); next = waiting[0]) {
+      off.add(next[0]);
+      waiting.shift();
+    }
+    if (isControl(batch)) off.delete(producer);
+    else if (!off.has(producer) || !isTransactional(batch)) yield batch;
+  }
 }

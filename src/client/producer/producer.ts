@@ -8,6 +8,7 @@ import { type CompressionCodec, compressorFor } from '../../compression/compress
 import { CODECS } from '../../model/batch.ts';
 import type { FaultCode } from '../../model/faults.ts';
 import { KIB, MIB } from '../../model/limits.ts';
+import type { Topic } from '../../model/topic.ts';
 import type { Acks } from '../../protocols/request.ts';
 import { aborted, CallboardError } from '../errors.ts';
 import { Fifo } from '../fifo.ts';
@@ -65,6 +66,7 @@ const CHANGED: ReadonlySet<CallboardError['code']> = new Set<FaultCode>([
 
 export class Producer {
   readonly #link: ReconnectingConnection;
+  readonly #topics: Topics;
   readonly #options: ProducerOptions;
   readonly #memoryBytesMax: number;
   readonly #deliveryTimeoutMs: number;
@@ -92,6 +94,7 @@ export class Producer {
     if (idempotent && acks === 'none')
       throw new CallboardError('INVALID_OPTION', 'idempotent needs acks other than none');
     this.#link = link;
+    this.#topics = topics;
     this.#options = options;
     this.#onClose = onClose;
     this.#memoryBytesMax = positive('memoryBytes', options.memoryBytes ?? 32 * MIB);
@@ -128,6 +131,15 @@ export class Producer {
   /** True while the memory limit would make `send` wait. */
   get full(): boolean {
     return this.#blocked.size > 0 || this.#usedBytes >= this.#memoryBytesMax;
+  }
+
+  /** Returns a topic's partitions and settings. Like `send`, it creates a missing topic unless `createTopics` is false. */
+  topic(name: string, { signal }: SendOptions = {}): Promise<Topic> {
+    return this.#topics.resolve(name, {
+      create: this.#options.createTopics ?? true,
+      timeoutMs: this.#deliveryTimeoutMs,
+      signal,
+    });
   }
 
   /** Sends a message and resolves when it is acknowledged. Waits first if the producer is full. */

@@ -1,4 +1,4 @@
-/** Judges `log dump` and the two commands around it: what is shown, in which order, for people and as JSON, and exit codes. */
+/** Tests the rows of `log dump`, and the text output, JSON output and exit codes of both `log` commands. */
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
@@ -39,7 +39,7 @@ test('shows manifests, segments and batches of every partition in order', async 
   t.like(rows[3], { partition: RESTING, base: 1 as Offset, next: 3 as Offset, count: 2 });
 });
 
-test('shows entries and records where they are wanted', async (t) => {
+test('shows index entries and records on request', async (t) => {
   const rows = await dump({ partitions: [LIVE], entries: true, records: true });
   t.is(kinds(rows), 'manifest segment entry batch record record');
   t.like(rows[2], { partition: LIVE, base: 0 as Offset, next: 2 as Offset, position: 0 });
@@ -52,20 +52,20 @@ test('shows entries and records where they are wanted', async (t) => {
   });
 });
 
-test('begins at an offset and ends after so many batches', async (t) => {
+test('starts at an offset and stops after the batch count', async (t) => {
   const rows = await dump({ partitions: [RESTING], from: 1, count: 1 });
   t.is(kinds(rows), 'manifest segment batch');
   t.like(rows[2], { base: 1 as Offset });
 });
 
-test('shows the journal’s groups with their batches; large ones have only an entry there', async (t) => {
+test('shows journal write groups with their batches, and only the entry of a large batch', async (t) => {
   const rows = await dump({ partitions: [LIVE], journal: true });
   const journal = rows.slice(rows.findIndex(({ row }) => row === 'group'));
   t.is(kinds(journal), 'group batch group entry group batch batch');
   t.like(journal[2], { number: 41, durable: 40, entries: 1, faults: [] });
 });
 
-test('shows what does not match beside the rest', async (t) => {
+test('flags corrupt items and continues', async (t) => {
   const folder = smallFolder();
   const flip = (path: string, at: number): void => {
     const bytes = folder.files.get(path);
@@ -77,13 +77,13 @@ test('shows what does not match beside the rest', async (t) => {
   flip(JOURNAL_FILE, 4096 + 8);
   const rows = await dump({ folder, records: true, journal: true });
   const faults = rows.flatMap((row) => ('fault' in row && row.fault !== undefined ? [`${row.row}: ${row.fault}`] : []));
-  t.deepEqual(faults, ['batch: checksum', 'entry: its checksum does not hold']);
-  t.true(rows.some((row) => row.row === 'manifest' && row.content === 'its checksum does not hold'));
+  t.deepEqual(faults, ['batch: checksum', 'entry: checksum mismatch']);
+  t.true(rows.some((row) => row.row === 'manifest' && typeof row.content === 'string' && /checksum/.test(row.content)));
   const groups = rows.flatMap((row) => (row.row === 'group' ? [row.faults.length] : []));
   t.deepEqual(groups, [0, 1, 0]);
 });
 
-/** The command line on a folder, as if no node were there. */
+/** Copies the folder to disk and runs the CLI on it. */
 async function run(
   t: ExecutionContext,
   folder: MemoryFolder,
@@ -121,20 +121,20 @@ async function run(
     settingsInForce: () =>
       Promise.resolve([{ key: 'data', value: path, text: path, from: 'default', where: 'default' }]),
     holderOf: () => Promise.resolve(holder),
-    startNode: () => Promise.reject(new Error('no node is to be started')),
+    startNode: () => Promise.reject(new Error('the log commands must not start a node')),
   };
   const code = await cli(argv, doors, console);
   return { code, ...written };
 }
 
-test('verify of a sound folder ends with 0 and says what it read', async (t) => {
+test('verify exits with 0 and prints a summary for an intact folder', async (t) => {
   const { code, output, errors } = await run(t, smallFolder(), ['log', 'verify']);
   t.is(code, 0);
-  t.regex(output, /^2 partitions, 3 segments, 5 batches, 3 groups of the journal, \d+ bytes: no damage\n$/);
+  t.regex(output, /^2 partitions, 3 segments, 5 batches, 3 journal write groups, \d+ bytes: no damage\n$/);
   t.is(errors, '');
 });
 
-test('verify of a damaged folder ends with 5 and names the place, also as JSON', async (t) => {
+test('verify exits with 5 and locates the damage, in text and JSON', async (t) => {
   const folder = smallFolder();
   const file = paths.segmentPath(RESTING, id<Offset>(0));
   folder.files.get(file)?.fill(0xff, 70, 71);
@@ -155,13 +155,13 @@ test('verify of a damaged folder ends with 5 and names the place, also as JSON',
   t.like(summary, { kind: 'summary', damage: 1 });
 });
 
-test('a node that runs on the folder is named', async (t) => {
+test('verify warns if a process is using the folder', async (t) => {
   const { code, errors } = await run(t, smallFolder(), ['log', 'verify'], { pid: 4711 });
   t.is(code, 0);
-  t.regex(errors, /^Process 4711 runs on /);
+  t.regex(errors, /^Process 4711 is using /);
 });
 
-test('dump prints a line a piece, and JSON that is the same', async (t) => {
+test('dump prints the same rows as text and as JSON', async (t) => {
   const argv = ['log', 'dump', '--partition', '65', '--records', '--entries', '--journal'];
   const text = await run(t, smallFolder(), argv);
   t.is(text.code, 0);
@@ -182,7 +182,7 @@ test('dump prints a line a piece, and JSON that is the same', async (t) => {
   );
 });
 
-test('a partition that has no files is told, not shown as empty', async (t) => {
+test('dump rejects a partition that has no files', async (t) => {
   const { code, output, errors } = await run(t, smallFolder(), [
     'log',
     'dump',
@@ -193,11 +193,11 @@ test('a partition that has no files is told, not shown as empty', async (t) => {
   ]);
   t.is(code, 2);
   t.is(output, '');
-  t.regex(errors, /no files of partition 9 /);
+  t.regex(errors, /partition 9 has no files/);
   t.is((await run(t, smallFolder(), ['log', 'dump', '--partition', '9', '--journal'])).code, 0);
 });
 
-test('a folder that is none, and numbers that are none, are usage errors', async (t) => {
+test('invalid folders and numbers are usage errors', async (t) => {
   for (const argv of [
     ['log', 'verify', '/nowhere/at/all'],
     ['log', 'dump', tmpdir()],
@@ -210,7 +210,7 @@ test('a folder that is none, and numbers that are none, are usage errors', async
   }
 });
 
-test('Ctrl-C ends verify and dump as it ends every command', async (t) => {
+test('Ctrl-C ends verify and dump with 130', async (t) => {
   for (const command of ['verify', 'dump']) {
     const { code, errors } = await run(t, smallFolder(), ['log', command], 'dead', true);
     t.deepEqual([code, errors], [130, 'callboard: interrupted\n'], command);

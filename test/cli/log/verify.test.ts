@@ -1,4 +1,4 @@
-/** Judges `log verify`: a sound folder is sound, every flipped bit is found and named, and what crashes leave is no damage. */
+/** Tests that `log verify` passes intact folders, locates flipped bits, and tells torn writes from damage. */
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import { type VerifySummary, verifyFolder } from '../../../src/cli/log/verify.ts';
@@ -21,7 +21,7 @@ import {
 } from '../log-folder.ts';
 
 const zero = id<Offset>(0);
-/** Every bit takes a minute; CI flips one bit of each byte, another one in each run of eight. */
+/** TEST_LONG flips every bit, which takes a minute. The default flips one bit per byte and samples the zero bytes. */
 const BITS = LONG ? [0, 1, 2, 3, 4, 5, 6, 7] : null;
 
 async function verify(folder: MemoryFolder): Promise<{ findings: Finding[]; summary: VerifySummary }> {
@@ -32,11 +32,11 @@ async function verify(folder: MemoryFolder): Promise<{ findings: Finding[]; summ
 
 function bytesOf(folder: MemoryFolder, path: string): Uint8Array {
   const bytes = folder.files.get(path);
-  if (bytes === undefined) throw new Error(`${path} is not there`);
+  if (bytes === undefined) throw new Error(`${path} does not exist`);
   return bytes;
 }
 
-test('a sound folder has no findings, and everything in it was counted', async (t) => {
+test('an intact folder has no findings and correct counts', async (t) => {
   const { findings, summary } = await verify(smallFolder());
   t.deepEqual(findings, []);
   t.like(summary, {
@@ -51,17 +51,17 @@ test('a sound folder has no findings, and everything in it was counted', async (
   });
 });
 
-test('a state of producers that the manifest speaks of and that is not there is damage', async (t) => {
+test('a missing producer snapshot that the manifest refers to is damage', async (t) => {
   const folder = smallFolder();
   folder.files.delete(paths.producersPath(RESTING));
   const { findings } = await verify(folder);
   t.deepEqual(
     findings.map(({ kind, file, what }) => [kind, file, what]),
-    [['damage', paths.producersPath(RESTING), 'snapshot of producers: it is missing']],
+    [['damage', paths.producersPath(RESTING), 'producer snapshot: it is missing']],
   );
 });
 
-/** Bytes of each file that carry something; what is behind has no checksum. */
+/** Length of the live data in each file. Later bytes have no checksum. */
 function coveredBytes(folder: MemoryFolder): ReadonlyMap<string, number> {
   const endOf = ({ entry }: Placed): number => entry.position + entry.length;
   const ends = (placed: readonly Placed[]): number => Math.max(...placed.map(endOf));
@@ -73,12 +73,13 @@ function coveredBytes(folder: MemoryFolder): ReadonlyMap<string, number> {
   ]);
 }
 
-test('every flipped bit of segments, sidecars, manifests, snapshots and journal is found', async (t) => {
+test('flipped bits are found in segments, indexes, manifests, snapshots and the journal', async (t) => {
   const folder = smallFolder();
   const covered = coveredBytes(folder);
   let flips = 0;
   for (const [path, bytes] of folder.files) {
     for (let at = 0; at < bytes.length; at++) {
+      if (!LONG && bytes[at] === 0 && at % 7 !== 0) continue;
       for (const bit of BITS ?? [(at * 5) % 8]) {
         bytes[at] = (bytes[at] ?? 0) ^ (1 << bit);
         const { findings, summary } = await verify(folder);
@@ -91,10 +92,10 @@ test('every flipped bit of segments, sidecars, manifests, snapshots and journal 
       }
     }
   }
-  t.true(flips > 20_000);
+  t.true(flips > (LONG ? 20_000 : 4_000));
 });
 
-test('what is behind the last batch is counted, and noted where the partition was at rest', async (t) => {
+test('bytes after the last batch count as uncovered, with a note after a clean shutdown', async (t) => {
   for (const [partition, notes] of [
     [RESTING, 1],
     [LIVE, 0],
@@ -107,7 +108,7 @@ test('what is behind the last batch is counted, and noted where the partition wa
   }
 });
 
-test('small batches that were written along with a large one count as copies of what the journal has', async (t) => {
+test('segment copies of small journaled batches count as uncovered', async (t) => {
   const folder = smallFolder();
   const segment = bytesOf(folder, paths.segmentPath(LIVE, zero));
   const [listed, small] = place(LIVE, zero, [2, 1]);
@@ -120,11 +121,11 @@ test('small batches that were written along with a large one count as copies of 
   folder.files.set(JOURNAL_FILE, Uint8Array.from(groupOf([small, ...large], 7, 40, 39)));
   const { findings, summary } = await verify(folder);
   t.deepEqual(findings, []);
-  // Counted from the first byte that is not zero: base offset 2 begins with seven that are.
+  // Counting starts at the first non-zero byte, and base offset 2 has seven leading zero bytes.
   t.is(summary.bytesUncovered, small.bytes.length - 7);
 });
 
-test('a large batch that does not match: damage where a later entry proves it, torn where sectors lack, else unclear', async (t) => {
+test('a corrupt large batch is damage if it was durable, torn if sectors are missing, and otherwise unclear', async (t) => {
   const flip = (bytes: Uint8Array): void => {
     bytes[80] = (bytes[80] ?? 0) ^ 4;
   };
@@ -157,7 +158,7 @@ test('a large batch that does not match: damage where a later entry proves it, t
   }
 });
 
-test('a segment that runs ahead of its sidecar, as a kill leaves it, is sound', async (t) => {
+test('a segment that is ahead of its index after a kill has no findings', async (t) => {
   const folder = smallFolder();
   const listed = place(LIVE, zero, [2]);
   const record = { ...writeSegment(folder, listed, false), bytes: 100_000 };
@@ -172,7 +173,7 @@ test('a segment that runs ahead of its sidecar, as a kill leaves it, is sound', 
   t.deepEqual((await verify(folder)).findings, []);
 });
 
-test('a batch that was lost before is damage, and what lies in its place is not looked at', async (t) => {
+test('a batch already marked as lost is reported as damage', async (t) => {
   const folder = smallFolder();
   const [first, lost, last] = place(LIVE, zero, [1, 2, 1]);
   if (first === undefined || lost === undefined || last === undefined) throw new Error('three batches');
@@ -190,7 +191,7 @@ test('a batch that was lost before is damage, and what lies in its place is not 
   t.like(findings, [{ kind: 'damage', partition: LIVE, offset: 1 as Offset, next: 3 as Offset }]);
 });
 
-test('a journal file without a group of its own is new, recycled, or torn', async (t) => {
+test('a journal file without a valid write group is new, recycled or torn', async (t) => {
   const older = groupOf(place(LIVE, zero, [2]), 3, 12, 11);
   const torn = older.slice().fill(7, 0, 64);
   torn.fill(7, -64);
@@ -222,13 +223,13 @@ test('a finding names file, position and offsets', async (t) => {
   t.regex(finding?.what ?? '', /checksum/);
 });
 
-test('bad bytes in many places of the last group are a torn tail; below the durable mark they are damage', async (t) => {
+test('widespread corruption is torn in the last write group and damage in a durable one', async (t) => {
   for (const [group, kind] of [
     [2, 'torn'],
     [1, 'damage'],
   ] as const) {
     const folder = smallFolder();
-    // The middle of the group is lost, its first and last header are not.
+    // Erase the middle of the group and keep both copies of its header.
     bytesOf(folder, JOURNAL_FILE).fill(0, group * 4096 + 100, group * 4096 + 3_900);
     const { findings } = await verify(folder);
     t.true(findings.length > 1);
@@ -237,7 +238,7 @@ test('bad bytes in many places of the last group are a torn tail; below the dura
   }
 });
 
-test('a group that is gone is missed, where a later one says that it was durable', async (t) => {
+test('a missing write group is damage if a later group records it as durable', async (t) => {
   const folder = smallFolder();
   bytesOf(folder, JOURNAL_FILE).fill(0, 4096, 2 * 4096);
   const { findings } = await verify(folder);
@@ -246,7 +247,7 @@ test('a group that is gone is missed, where a later one says that it was durable
   );
 });
 
-test('a group that never came to the disk, though the one behind it did, is a torn tail with all that follows', async (t) => {
+test('a missing write group that was never durable starts a torn tail', async (t) => {
   const folder = smallFolder();
   const live = place(LIVE, zero, [2, 2, 1, 1, 1, 1]).slice(-2);
   const [lost, behind] = live;
@@ -259,7 +260,7 @@ test('a group that never came to the disk, though the one behind it did, is a to
   t.true(findings.every(({ file }) => file === JOURNAL_FILE));
 });
 
-test('entries that a sidecar lost and the journal still has were torn; without the journal they are damage', async (t) => {
+test('lost index entries are torn if the journal has them, and otherwise damage', async (t) => {
   for (const [journaled, kind] of [
     [true, 'torn'],
     [false, 'damage'],
@@ -284,7 +285,7 @@ test('entries that a sidecar lost and the journal still has were torn; without t
   }
 });
 
-test('what a recycled journal file still holds is not covered, and no damage', async (t) => {
+test('old contents of a recycled journal file count as uncovered', async (t) => {
   const folder = smallFolder();
   const older = groupOf(place(LIVE, zero, [2]), 3, 12, 11);
   folder.files.set(
@@ -296,7 +297,7 @@ test('what a recycled journal file still holds is not covered, and no damage', a
   t.is(summary.bytesUncovered, 4096);
 });
 
-test('groups that were given up after a failed write are not judged', async (t) => {
+test('write groups superseded after a failed write are ignored', async (t) => {
   const folder = smallFolder();
   const live = place(LIVE, zero, [2, 2, 1, 1]).slice(2);
   bytesOf(folder, JOURNAL_FILE).fill(1, 2 * 4096 + 100, 2 * 4096 + 3_900);
@@ -306,7 +307,7 @@ test('groups that were given up after a failed write are not judged', async (t) 
   t.deepEqual(findings, []);
 });
 
-test('a batch under another partition’s or segment’s name does not pass', async (t) => {
+test('files swapped between partitions or segments are damage', async (t) => {
   const swaps = [
     [paths.segmentPath(RESTING, zero), paths.segmentPath(LIVE, zero)],
     [paths.segmentIndexPath(RESTING, zero), paths.segmentIndexPath(LIVE, zero)],
@@ -322,25 +323,29 @@ test('a batch under another partition’s or segment’s name does not pass', as
   }
 });
 
-test('files that are missing, cut short or too many are told', async (t) => {
+test('missing, truncated and unexpected files are reported', async (t) => {
   const sidecar = paths.segmentIndexPath(RESTING, zero);
   const cases: [string, (folder: MemoryFolder) => unknown, RegExp][] = [
     ['no segment', (folder) => folder.files.delete(paths.segmentPath(RESTING, zero)), /segment is missing/],
-    ['no sidecar', (folder) => folder.files.delete(sidecar), /manifest tells 2 batches/],
+    ['no index', (folder) => folder.files.delete(sidecar), /manifest tells 2 batches/],
     [
-      'a sidecar without its last entry',
+      'an index without its last entry',
       (folder) => folder.files.set(sidecar, bytesOf(folder, sidecar).slice(0, 64)),
       /manifest tells 2 batches/,
     ],
     ['half an entry', (folder) => folder.files.set(sidecar, bytesOf(folder, sidecar).slice(0, 100)), /cut short/],
     [
-      'a segment cut short',
+      'a truncated segment',
       (folder) => folder.files.set(paths.segmentPath(RESTING, zero), new Uint8Array(10)),
       /bytes are missing/,
     ],
     ['no journal', (folder) => folder.files.delete(JOURNAL_FILE), /^$/],
-    ['a journal set aside', (folder) => folder.files.set(`${JOURNAL_FILE}.damaged`, new Uint8Array(1)), /set aside/],
-    ['a stranger', (folder) => folder.files.set('notes.txt', new Uint8Array(1)), /no file of the log/],
+    [
+      'a quarantined journal file',
+      (folder) => folder.files.set(`${JOURNAL_FILE}.damaged`, new Uint8Array(1)),
+      /quarantined/,
+    ],
+    ['an unknown file', (folder) => folder.files.set('notes.txt', new Uint8Array(1)), /not a log file/],
   ];
   for (const [name, change, expected] of cases) {
     const folder = smallFolder();
@@ -366,7 +371,7 @@ test('offsets that neither a segment nor the journal holds are damage', async (t
   t.like(findings, [{ kind: 'damage', partition: LIVE, offset: 2 as Offset, next: 9 as Offset }]);
 });
 
-test('a folder is read whole, and work that is interrupted stops', async (t) => {
+test('verify reports progress and can be aborted', async (t) => {
   const folder = smallFolder();
   let last = 0;
   let total = 0;

@@ -1,4 +1,4 @@
-/** Judges consumers against the real group machine: at least once, in order, given up before others get it, committed when processed. */
+/** Tests delivery order, commits and rebalances of consumers against the real group state machine. */
 import test from 'ava';
 import type { Consumer, ConsumerOptions } from '../../../src/client/consumer/consumer.ts';
 import { CallboardError } from '../../../src/client/errors.ts';
@@ -6,7 +6,7 @@ import type { Message } from '../../../src/client/message.ts';
 import { fault } from '../../../src/model/faults.ts';
 import { batchOf, connected, type TestWorld } from '../world.ts';
 
-/** A topic with `count` messages in each partition, valued `partition:number`, in batches of ten. */
+/** Appends `count` messages with values `partition:offset` to each partition, in batches of ten. */
 function fill({ node }: TestWorld, topic: string, partitions: number, count: number): void {
   const known = node.topics.get(topic) ?? node.createTopic(topic, partitions);
   for (const index of known.partitions.keys()) {
@@ -20,7 +20,7 @@ function fill({ node }: TestWorld, topic: string, partitions: number, count: num
 
 const textOf = (message: Message): string => message.value?.toString() ?? '';
 
-/** Reads until `count` messages came. */
+/** Reads `count` messages and marks them as processed. */
 async function read(consumer: Consumer, count: number): Promise<string[]> {
   const values: string[] = [];
   if (count === 0) return values;
@@ -32,7 +32,7 @@ async function read(consumer: Consumer, count: number): Promise<string[]> {
   return values;
 }
 
-/** Messages of one partition, as they came. */
+/** The offsets received from one partition, in delivery order. */
 const of = (values: readonly string[], partition: number): number[] =>
   values.filter((value) => value.startsWith(`${partition}:`)).map((value) => Number(value.split(':')[1]));
 
@@ -45,7 +45,7 @@ const group = (options: Partial<ConsumerOptions> = {}): ConsumerOptions => ({
   ...options,
 });
 
-test('a consumer alone gets everything, each partition in order, and commits what it processed', async (t) => {
+test('a single consumer receives each partition in order and commits what it processed', async (t) => {
   const world = await connected();
   fill(world, 't', 3, 25);
   const consumer = world.client.consumer(group());
@@ -57,7 +57,7 @@ test('a consumer alone gets everything, each partition in order, and commits wha
   t.deepEqual(world.node.groups.members('g'), []);
 });
 
-test('the next consumer goes on where the last one stopped; what was in hands comes again', async (t) => {
+test('the next consumer resumes at the first unprocessed message', async (t) => {
   const world = await connected();
   fill(world, 't', 1, 20);
   const first = world.client.consumer(group());
@@ -65,7 +65,7 @@ test('the next consumer goes on where the last one stopped; what was in hands co
   const reading = (async () => {
     for await (const message of first) {
       values.push(textOf(message));
-      // The loop ends before the eighth was marked or followed by another.
+      // The eighth message stays unprocessed: it is not marked, and no further message is requested.
       if (values.length === 8) break;
     }
   })();
@@ -75,7 +75,7 @@ test('the next consumer goes on where the last one stopped; what was in hands co
   t.deepEqual(of(await world.clock.until(read(second, 13)), 0), upTo(13, 7));
 });
 
-test('a group without offsets begins at the end by default, and that place is committed at once', async (t) => {
+test('a new group starts at the end by default and commits that offset', async (t) => {
   const world = await connected();
   fill(world, 't', 1, 10);
   const consumer = world.client.consumer({ group: 'g', topics: 't', autoCommitMs: 100 });
@@ -88,7 +88,7 @@ test('a group without offsets begins at the end by default, and that place is co
   t.deepEqual(of(await world.clock.until(values), 0), upTo(10, 10));
 });
 
-test('a second member takes over only after the first has committed and given up', async (t) => {
+test('a second member takes over partitions only after the first has committed and released them', async (t) => {
   const world = await connected();
   fill(world, 't', 4, 50);
   const events: string[] = [];
@@ -108,7 +108,7 @@ test('a second member takes over only after the first has committed and given up
   t.is(first.assignment().length, 2);
   t.is(second.assignment().length, 2);
   t.deepEqual(events, ['revoked 2']);
-  // Every message came, and none twice: the hand-over lost nothing and repeated nothing.
+  // The rebalance neither lost nor duplicated a message.
   const all = [...seen, ...taken];
   t.is(all.length, 200);
   t.is(new Set(all).size, 200);
@@ -117,7 +117,7 @@ test('a second member takes over only after the first has committed and given up
   await other;
 });
 
-test('a revocation waits for the message in hands', async (t) => {
+test('a revocation waits for in-flight messages', async (t) => {
   const world = await connected();
   fill(world, 't', 2, 5);
   const first = world.client.consumer(group());
@@ -130,7 +130,7 @@ test('a revocation waits for the message in hands', async (t) => {
   const second = world.client.consumer(group());
   second.join();
   await world.clock.advance(10_000);
-  t.is(second.assignment().length, 0, 'the first still has both in hands');
+  t.is(second.assignment().length, 0, 'the first member is still processing both partitions');
   finish();
   await world.clock.advance(5_000);
   t.is(second.assignment().length, 1);
@@ -138,7 +138,7 @@ test('a revocation waits for the message in hands', async (t) => {
   await running;
 });
 
-test('a fenced member loses its partitions, tells so, and joins again', async (t) => {
+test('a fenced member calls onLost and rejoins', async (t) => {
   const world = await connected();
   fill(world, 't', 2, 10);
   const events: string[] = [];
@@ -158,7 +158,7 @@ test('a fenced member loses its partitions, tells so, and joins again', async (t
   for (const partition of [0, 1]) t.deepEqual(of(values, partition), upTo(10, 10));
 });
 
-test('connections that break lose no message and repeat none that was processed', async (t) => {
+test('disconnects neither lose nor repeat messages', async (t) => {
   const world = await connected();
   fill(world, 't', 2, 200);
   const consumer = world.client.consumer(group({ prefetchBytes: 2_000 }));
@@ -173,7 +173,7 @@ test('connections that break lose no message and repeat none that was processed'
   await running;
 });
 
-test('handlers of one partition run in turn, of several side by side; concurrency allows more', async (t) => {
+test('the concurrency limit of handlers applies per partition', async (t) => {
   for (const [concurrency, most] of [
     [1, 2],
     [3, 6],
@@ -200,7 +200,7 @@ test('handlers of one partition run in turn, of several side by side; concurrenc
   }
 });
 
-test('a handler that fails ends the run with its error, and its message comes again', async (t) => {
+test('a failing handler rejects the run, and its message is redelivered', async (t) => {
   const world = await connected();
   fill(world, 't', 1, 10);
   const consumer = world.client.consumer(group());
@@ -215,7 +215,7 @@ test('a handler that fails ends the run with its error, and its message comes ag
   t.deepEqual(of(await world.clock.until(read(next, 7)), 0), upTo(7, 3));
 });
 
-test('without auto commit only what the caller commits is committed', async (t) => {
+test('without auto-commit, only explicit commits take effect', async (t) => {
   const world = await connected();
   fill(world, 't', 1, 10);
   const consumer = world.client.consumer(group({ autoCommitMs: 0 }));
@@ -225,7 +225,7 @@ test('without auto commit only what the caller commits is committed', async (t) 
   await world.clock.advance(10_000);
   t.is(topic && world.node.groups.committed('g', topic, 0), -1);
   await world.clock.until(consumer.commit());
-  t.is(topic && world.node.groups.committed('g', topic, 0), 4, 'the fifth is still in hands');
+  t.is(topic && world.node.groups.committed('g', topic, 0), 4, 'the fifth message is still in flight');
   const sixth = await world.clock.until(iterator.next());
   if (sixth.done !== true) await world.clock.until(consumer.commit(sixth.value));
   t.is(topic && world.node.groups.committed('g', topic, 0), 6);
@@ -238,7 +238,7 @@ test('without auto commit only what the caller commits is committed', async (t) 
   t.is(topic && world.node.groups.committed('g', topic, 0), 8);
 });
 
-test('pause holds a partition back, resume goes on; seek moves and drops what came ahead', async (t) => {
+test('pause, resume and seek control delivery per partition', async (t) => {
   const world = await connected();
   fill(world, 't', 2, 20);
   const consumer = world.client.consumer(group({ onAssigned: () => consumer.pause([{ topic: 't', partition: 1 }]) }));
@@ -253,7 +253,7 @@ test('pause holds a partition back, resume goes on; seek moves and drops what ca
   t.deepEqual(of(await world.clock.until(read(consumer, 20)), 0), upTo(20));
 });
 
-test('messages that retention took: on from the begin by default, which is told, or an error', async (t) => {
+test('an out-of-range offset is reported and reset to the beginning, or fails if so configured', async (t) => {
   const world = await connected();
   fill(world, 't', 1, 20);
   const first = world.client.consumer(group());
@@ -272,7 +272,7 @@ test('messages that retention took: on from the begin by default, which is told,
   t.deepEqual(told, ['OFFSET_OUT_OF_RANGE']);
 });
 
-test('a slow partition does not hold up the others, and memory ahead is bounded', async (t) => {
+test('a slow partition does not block the others, and prefetching is bounded', async (t) => {
   const world = await connected();
   world.node.createTopic('t', 2);
   for (const index of [0, 1])
@@ -288,14 +288,14 @@ test('a slow partition does not hold up the others, and memory ahead is bounded'
   await world.clock.advance(3_000);
   t.deepEqual(of(seen, 0), [0]);
   t.deepEqual(of(seen, 1), upTo(500));
-  // 64 KiB ahead and one answer of 64 KiB, of messages of 2 KiB each.
+  // At most 64 KiB of prefetch plus one 64 KiB response, at 2 KiB per message.
   t.true(world.node.partition('t', 0).given < 80);
   stuck = false;
   await world.clock.until(consumer.close());
   await running;
 });
 
-test('what can not work ends the consumer with the reason', async (t) => {
+test('a fatal heartbeat error is thrown to the caller', async (t) => {
   const world = await connected();
   world.node.createTopic('t');
   world.node.fate = (request) =>
@@ -306,7 +306,7 @@ test('what can not work ends the consumer with the reason', async (t) => {
   await world.clock.until(consumer.close());
 });
 
-test('a topic that comes later is taken up', async (t) => {
+test('a topic created after subscribing is consumed', async (t) => {
   const world = await connected();
   const consumer = world.client.consumer(group({ topics: ['later'] }));
   const reading = read(consumer, 5);
@@ -315,7 +315,7 @@ test('a topic that comes later is taken up', async (t) => {
   t.deepEqual(of(await world.clock.until(reading), 0), upTo(5));
 });
 
-test('a static member that comes back gets its partitions without others noticing', async (t) => {
+test('a returning static member regains its partitions without a rebalance', async (t) => {
   const world = await connected();
   fill(world, 't', 2, 10);
   const moves: string[] = [];
@@ -336,7 +336,7 @@ test('a static member that comes back gets its partitions without others noticin
   t.deepEqual(moves, []);
 });
 
-test('after close nothing is left: no timer, no connection, and the loop has ended', async (t) => {
+test('close ends the loop and leaves no timer or connection', async (t) => {
   const world = await connected();
   fill(world, 't', 1, 3);
   const consumer = world.client.consumer(group());
@@ -354,7 +354,7 @@ test('after close nothing is left: no timer, no connection, and the loop has end
   t.throws(() => consumer.join(), { instanceOf: CallboardError });
 });
 
-test('a loop that never waits lets heartbeats through', async (t) => {
+test('a CPU-bound loop does not starve heartbeats', async (t) => {
   const world = await connected();
   fill(world, 't', 1, 300);
   const consumer = world.client.consumer(group({ sessionMs: 3_000 }));
@@ -364,7 +364,7 @@ test('a loop that never waits lets heartbeats through', async (t) => {
   const reading = (async () => {
     for await (const _ of consumer) {
       if (++count === 1) before = beats();
-      // Work of 20 ms a message, without a promise in it.
+      // Simulate 20 ms of synchronous work per message.
       world.clock.pass(20);
       if (count === 300) break;
     }
@@ -374,13 +374,16 @@ test('a loop that never waits lets heartbeats through', async (t) => {
   await world.clock.until(consumer.close());
 });
 
-test('a consumer of no topics is refused by name', async (t) => {
+test('a consumer without topics is rejected', async (t) => {
   const { client } = await connected();
   for (const topics of [[], undefined as unknown as string])
-    t.throws(() => client.consumer(group({ topics })), { code: 'INVALID_OPTION', message: 'topics names none' });
+    t.throws(() => client.consumer(group({ topics })), {
+      code: 'INVALID_OPTION',
+      message: 'topics must name at least one topic',
+    });
 });
 
-test('close does not wait for a node that is away, when its signal says so', async (t) => {
+test('aborting close stops waiting for an unreachable node', async (t) => {
   const world = await connected();
   fill(world, 't', 1, 5);
   const consumer = world.client.consumer(group({ autoCommitMs: 60_000 }));

@@ -1,4 +1,4 @@
-/** Judges readers without a group, and broadcast readers with their file: every message in order, from where was said. */
+/** Tests start positions, seeking and ordering of readers, and the offset file of broadcast readers. */
 import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -21,7 +21,7 @@ async function folder(t: { teardown(run: () => Promise<void>): void }): Promise<
   return path;
 }
 
-/** Reads until `count` messages came. */
+/** Reads the values of the next `count` messages. */
 async function read(source: AsyncIterable<{ readonly value: Buffer | null }>, count: number): Promise<string[]> {
   const values: string[] = [];
   for await (const message of source) {
@@ -31,12 +31,15 @@ async function read(source: AsyncIterable<{ readonly value: Buffer | null }>, co
   return values;
 }
 
-test('a reader begins where it was told, in all partitions or in each', async (t) => {
+test('a reader starts at a common or per-partition position', async (t) => {
   const world = await connected();
   fill(world, 2, 10);
   for (const [from, expected] of [
     ['begin', [0, 0]],
+    ['beginning', [0, 0]],
+    ['earliest', [0, 0]],
     ['end', [10, 10]],
+    ['latest', [10, 10]],
     [{ offset: 7 }, [7, 7]],
     [{ timestamp: 1_700_000_000_001 }, [10, 10]],
     [new Map([[1, { offset: 3 }]]), [0, 3]],
@@ -48,7 +51,7 @@ test('a reader begins where it was told, in all partitions or in each', async (t
   }
 });
 
-test('poll answers what is there, waits for what is not, and gives up after its time or by its signal', async (t) => {
+test('poll returns available messages, or waits until its timeout or signal', async (t) => {
   const world = await connected();
   fill(world, 1, 5);
   const reader = world.client.reader({ topic: 't' });
@@ -69,10 +72,10 @@ test('poll answers what is there, waits for what is not, and gives up after its 
   controller.abort();
   t.is((await t.throwsAsync(given, { instanceOf: CallboardError }))?.code, 'ABORTED');
   fill(world, 1, 1);
-  t.is((await world.clock.until(reader.poll()))[0]?.offset, 6, 'nothing is lost by giving up');
+  t.is((await world.clock.until(reader.poll()))[0]?.offset, 6, 'an aborted poll loses no message');
 });
 
-test('seek to offset, begin, end; a seek while the node holds an answer does not wait for it', async (t) => {
+test('seek takes effect without waiting for an outstanding long poll', async (t) => {
   const world = await connected();
   fill(world, 1, 20);
   const reader = world.client.reader({ topic: 't', from: 'end', fetchWaitMs: 60_000 });
@@ -88,12 +91,12 @@ test('seek to offset, begin, end; a seek while the node holds an answer does not
   t.deepEqual([...(await world.clock.until(reader.ends()))], [[0, 20]]);
 });
 
-test('what the node says of the old place after a seek is not handed out, however many seeks there are', async (t) => {
+test('stale fetch responses are discarded after repeated seeks', async (t) => {
   const world = await connected();
   fill(world, 1, 20);
   const reader = world.client.reader({ topic: 't', from: 'end', fetchWaitMs: 60_000 });
   t.deepEqual(await world.clock.until(reader.poll({ waitMs: 50 })), []);
-  // More than may be left waiting at the node.
+  // More seeks than the limit on abandoned fetch sessions.
   for (let seeks = 0; seeks < 6; seeks++) {
     await reader.seek({ offset: 20 });
     await world.clock.advance(1);
@@ -108,7 +111,7 @@ test('what the node says of the old place after a seek is not handed out, howeve
   );
 });
 
-test('assign reads exactly these partitions, and pause holds them back', async (t) => {
+test('assign replaces the partitions, and pause suspends them', async (t) => {
   const world = await connected();
   fill(world, 3, 2);
   const reader = world.client.reader({ topic: 't', partitions: [0] });
@@ -122,7 +125,7 @@ test('assign reads exactly these partitions, and pause holds them back', async (
   t.is(wrong?.code, 'UNKNOWN_PARTITION');
 });
 
-test('a partition that is damaged stops with its fault once, the others go on, and a seek leads past it', async (t) => {
+test('a damaged partition throws once, and a seek continues past the damage', async (t) => {
   const world = await connected();
   fill(world, 2, 5);
   let damaged = true;
@@ -141,7 +144,7 @@ test('a partition that is damaged stops with its fault once, the others go on, a
   t.is((await world.clock.until(reader.poll()))[0]?.offset, 3);
 });
 
-test('partitions that are added to the topic are read from their begin', async (t) => {
+test('added partitions are read from the beginning', async (t) => {
   const world = await connected();
   fill(world, 1, 2);
   const reader = world.client.reader({ topic: 't', from: 'end' });
@@ -151,7 +154,7 @@ test('partitions that are added to the topic are read from their begin', async (
   t.deepEqual(await world.clock.until(read(reader, 1)), ['new']);
 });
 
-test('a partition that was added is read, too, when nobody could say at first where it begins', async (t) => {
+test('an added partition is read even if its first offset lookup fails', async (t) => {
   const world = await connected();
   fill(world, 1, 0);
   const reader = world.client.reader({ topic: 't' });
@@ -169,7 +172,7 @@ test('a partition that was added is read, too, when nobody could say at first wh
 });
 
 for (const kind of ['reader', 'broadcast'] as const) {
-  test(`a loop over a ${kind} goes on where the one before was left`, async (t) => {
+  test(`a second loop over a ${kind} resumes where the first stopped`, async (t) => {
     const world = await connected();
     fill(world, 1, 5);
     const file = join(await folder(t), 'offsets.json');
@@ -183,7 +186,7 @@ for (const kind of ['reader', 'broadcast'] as const) {
   });
 }
 
-test('connections that break leave no gap and repeat nothing', async (t) => {
+test('disconnects neither skip nor repeat messages', async (t) => {
   const world = await connected();
   fill(world, 2, 100);
   const reader = world.client.reader({ topic: 't', prefetchBytes: 1_000 });
@@ -208,7 +211,7 @@ test('connections that break leave no gap and repeat nothing', async (t) => {
   }
 });
 
-test('a reader of a topic that is not there says so, and its loop ends at close', async (t) => {
+test('a reader rejects a missing topic, and close ends its loop', async (t) => {
   const world = await connected();
   const reader = world.client.reader({ topic: 'missing' });
   const error = await t.throwsAsync(world.clock.until(reader.poll()), { instanceOf: CallboardError });
@@ -222,7 +225,7 @@ test('a reader of a topic that is not there says so, and its loop ends at close'
   t.is(world.clock.timers, 0);
 });
 
-test('a broadcast reader goes on where its file says, with what was in hands once more', async (t) => {
+test('a broadcast reader resumes from its file and redelivers the unprocessed message', async (t) => {
   const world = await connected();
   const file = join(await folder(t), 'deep', 'offsets.json');
   fill(world, 2, 5);
@@ -233,11 +236,11 @@ test('a broadcast reader goes on where its file says, with what was in hands onc
   const stored = JSON.parse(await readFile(file, 'utf8'));
   t.is(stored.topic, 't');
   const second = world.client.broadcast(options);
-  t.is((await untilReal(world, read(second, 7))).length, 7, 'the fourth was in hands');
+  t.is((await untilReal(world, read(second, 7))).length, 7, 'the fourth message was not processed');
   await untilReal(world, second.close());
 });
 
-test('a broadcast reader without a file begins at the end, and that place is kept at once', async (t) => {
+test('a broadcast reader without a file starts at the end and saves that offset immediately', async (t) => {
   const world = await connected();
   const file = join(await folder(t), 'offsets.json');
   fill(world, 1, 5);
@@ -250,7 +253,7 @@ test('a broadcast reader without a file begins at the end, and that place is kep
   await untilReal(world, second.close());
 });
 
-test('the file is written every so often while messages come', async (t) => {
+test('the offset file is saved periodically', async (t) => {
   const world = await connected();
   const file = join(await folder(t), 'offsets.json');
   fill(world, 1, 5);
@@ -262,15 +265,37 @@ test('the file is written every so often while messages come', async (t) => {
   await untilReal(world, broadcast.close());
 });
 
-test('a position that there is not is named, as the command line calls one of them', async (t) => {
-  const world = await connected();
-  fill(world, 1, 1);
-  const reader = world.client.reader({ topic: 't', from: 'beginning' as 'begin' });
-  const error = await t.throwsAsync(world.clock.until(reader.open()), { instanceOf: CallboardError });
-  t.is(error?.message, 'position beginning is neither begin nor end');
+test('an invalid start position is rejected on creation', async (t) => {
+  const { client } = await connected();
+  const expected = { code: 'INVALID_OPTION', message: /^from must be 'begin', 'beginning'/ };
+  for (const from of ['start', 5, {}] as 'begin'[]) {
+    t.throws(() => client.reader({ topic: 't', from }), expected);
+    t.throws(() => client.consumer({ group: 'g', topics: 't', from }), expected);
+    t.throws(() => client.broadcast({ topic: 't', file: 'unused', from }), expected);
+  }
 });
 
-test('a file of something else is refused by name and left alone', async (t) => {
+test('messages decode their headers, text and JSON', async (t) => {
+  const { client, clock, node } = await connected();
+  node.createTopic('t', 1);
+  const headers = [
+    ['a', 'old'],
+    ['a', 'ä'],
+    ['b', null],
+  ] as const;
+  await clock.until(
+    client.producer().sendBatch(['{"n":1}', null, 'text'].map((value) => ({ topic: 't', value, headers }))),
+  );
+  const [json, tombstone, text] = await clock.until(client.reader({ topic: 't' }).poll());
+  t.deepEqual(
+    ['a', 'b', 'c'].map((name) => json?.header(name)),
+    ['ä', null, undefined],
+  );
+  t.deepEqual([json?.json(), tombstone?.json(), tombstone?.text(), text?.text()], [{ n: 1 }, null, null, 'text']);
+  t.throws(() => text?.json(), { code: 'LOCAL_FAILURE', message: /^t\/0 offset 2 is not valid JSON/ });
+});
+
+test('an invalid offset file is rejected and left unchanged', async (t) => {
   const world = await connected();
   fill(world, 1, 1);
   for (const text of [
@@ -290,7 +315,7 @@ test('a file of something else is refused by name and left alone', async (t) => 
   }
 });
 
-/** For work that also waits for the real file system: simulated time goes on beside it. */
+/** Awaits work that does real file I/O, while advancing the simulated clock. */
 async function untilReal<T>(world: TestWorld, work: Promise<T>): Promise<T> {
   let settled = false;
   const mark = (): void => {
@@ -304,7 +329,7 @@ async function untilReal<T>(world: TestWorld, work: Promise<T>): Promise<T> {
   return work;
 }
 
-test('a broadcast reader that could not be opened leaves no connection behind, however often it is tried', async (t) => {
+test('failed attempts to open a broadcast reader leak no connections', async (t) => {
   const world = await connected();
   fill(world, 1, 1);
   const broken = { call: 'refused', fault: fault('INTERNAL', 'broken') } as const;
@@ -316,7 +341,7 @@ test('a broadcast reader that could not be opened leaves no connection behind, h
   t.is(world.node.connections, 1);
 });
 
-test('a broadcast reader that is closed while it opens leaves no timer behind', async (t) => {
+test('closing a broadcast reader while it opens leaks no timer', async (t) => {
   const world = await connected();
   fill(world, 1, 1);
   const file = join(await folder(t), 'offsets.json');
@@ -330,7 +355,7 @@ test('a broadcast reader that is closed while it opens leaves no timer behind', 
   t.is(world.clock.timers, 0);
 });
 
-test('a poll that meets the end of its reader is told, however long it would wait', async (t) => {
+test('closing a reader rejects a pending poll', async (t) => {
   const world = await connected();
   fill(world, 1, 0);
   const reader = world.client.reader({ topic: 't' });
@@ -341,7 +366,7 @@ test('a poll that meets the end of its reader is told, however long it would wai
   t.is(error?.code, 'CLOSED');
 });
 
-test('a partition that was added a moment ago can be read by its number at once', async (t) => {
+test('a newly added partition can be assigned immediately', async (t) => {
   const world = await connected();
   fill(world, 1, 1);
   const reader = world.client.reader({ topic: 't' });
@@ -356,7 +381,7 @@ test('a partition that was added a moment ago can be read by its number at once'
   t.is(error?.code, 'UNKNOWN_PARTITION');
 });
 
-test('an assignment that can not be leaves the one before as it was', async (t) => {
+test('a failed assign keeps the previous partitions', async (t) => {
   const world = await connected();
   fill(world, 2, 1);
   const reader = world.client.reader({ topic: 't' });

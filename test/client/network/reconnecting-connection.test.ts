@@ -1,4 +1,4 @@
-/** Judges connecting, calling and coming back: what is repeated, what is not, and that every wait can be given up. */
+/** Tests connecting, failover, request retries, cancellation and frame reassembly. */
 
 import test from 'ava';
 import fc from 'fast-check';
@@ -17,7 +17,7 @@ import { connected, valuesOf } from '../world.ts';
 
 const isError = { instanceOf: CallboardError };
 
-test('connect rejects when nobody answers in time, and leaves nothing behind', async (t) => {
+test('connect rejects at its timeout and leaks no timer', async (t) => {
   const clock = new SimulatedClock();
   const node = new FakeNode(clock);
   node.up = false;
@@ -29,7 +29,7 @@ test('connect rejects when nobody answers in time, and leaves nothing behind', a
   t.is(clock.timers, 0);
 });
 
-test('connect can be given up by its signal', async (t) => {
+test('connect can be aborted', async (t) => {
   const clock = new SimulatedClock();
   const node = new FakeNode(clock);
   node.up = false;
@@ -42,7 +42,7 @@ test('connect can be given up by its signal', async (t) => {
   t.like(error?.cause, { message: 'enough' });
 });
 
-test('of several servers the one that answers is used', async (t) => {
+test('connect tries the servers in order until one responds', async (t) => {
   const clock = new SimulatedClock();
   const node = new FakeNode(clock);
   const tried: number[] = [];
@@ -60,7 +60,7 @@ test('of several servers the one that answers is used', async (t) => {
   await clock.until(client.close());
 });
 
-test('a server that takes everything and says nothing leaves time for the next', async (t) => {
+test('an unresponsive server leaves time for the next', async (t) => {
   const clock = new SimulatedClock();
   const node = new FakeNode(clock);
   const open: FakeNode['open'] = (server, handlers) => {
@@ -73,7 +73,7 @@ test('a server that takes everything and says nothing leaves time for the next',
   await clock.until(client.close());
 });
 
-test('requests that wait for room in the socket are written once, in order, also those that nobody answers', async (t) => {
+test('requests without acks are written once and in order under socket backpressure', async (t) => {
   const clock = new SimulatedClock();
   const node = new FakeNode(clock);
   let writes = 0;
@@ -95,7 +95,7 @@ test('requests that wait for room in the socket are written once, in order, also
   t.deepEqual(valuesOf(node.partition('a', 0)), values);
 });
 
-test('a read that was under way when the stream ended is asked again', async (t) => {
+test('an in-flight read is retried after a disconnect', async (t) => {
   const { node, clock, client } = await connected();
   node.createTopic('t');
   let seen = 0;
@@ -104,7 +104,7 @@ test('a read that was under way when the stream ended is asked again', async (t)
   t.is(seen, 4);
 });
 
-test('a change that was under way when the stream ended is not made twice: its error says that it may help to try', async (t) => {
+test('an in-flight mutation is not retried after a disconnect, and fails as retryable', async (t) => {
   const { node, clock, client } = await connected();
   const creations = (): Request[] => node.requests.filter(({ call }) => call === 'createTopic');
   node.fate = (request) => (request.call === 'createTopic' ? 'forget' : undefined);
@@ -114,7 +114,7 @@ test('a change that was under way when the stream ended is not made twice: its e
   t.is(creations().length, 1);
 });
 
-test('what time heals is asked again inside the deadline; what it does not is answered at once', async (t) => {
+test('transient faults are retried until the deadline, and permanent ones fail immediately', async (t) => {
   const { node, clock, client } = await connected();
   let refusals = 3;
   node.fate = (request) =>
@@ -134,7 +134,7 @@ test('what time heals is asked again inside the deadline; what it does not is an
   t.is(node.requests.length, asked + 1);
 });
 
-test('every call can be given up by a signal, before and while it waits', async (t) => {
+test('a call can be aborted before or while it waits', async (t) => {
   const { node, clock, client } = await connected();
   node.fate = () => 'hold';
   const controller = new AbortController();
@@ -145,7 +145,7 @@ test('every call can be given up by a signal, before and while it waits', async 
   t.is((await t.throwsAsync(client.admin().node({ signal: controller.signal }), isError))?.code, 'ABORTED');
 });
 
-test('a stream on which an answer is overdue is given up, and the call goes on over the next', async (t) => {
+test('an overdue response causes a reconnect and a retry', async (t) => {
   const { node, clock, client } = await connected();
   node.createTopic('t');
   let held = false;
@@ -157,7 +157,7 @@ test('a stream on which an answer is overdue is given up, and the call goes on o
   t.is((await clock.until(client.admin().listTopics({ timeoutMs: 60_000 }))).length, 1);
 });
 
-test('close tells everybody who waits, also while there is no connection', async (t) => {
+test('close rejects pending calls while disconnected', async (t) => {
   const { node, clock, client } = await connected();
   node.up = false;
   node.disconnect();
@@ -170,7 +170,7 @@ test('close tells everybody who waits, also while there is no connection', async
   t.is(clock.timers, 0);
 });
 
-test('bytes that are no protocol end the stream and harm nobody', async (t) => {
+test('the client reconnects after receiving invalid bytes', async (t) => {
   const clock = new SimulatedClock();
   const node = new FakeNode(clock);
   let garbage = 2;
@@ -183,7 +183,7 @@ test('bytes that are no protocol end the stream and harm nobody', async (t) => {
   t.deepEqual(await clock.until(client.admin().listTopics()), []);
 });
 
-test('frames come out as they went in, however the stream is cut', (t) => {
+test('frame reassembly does not depend on chunk boundaries', (t) => {
   const frames = fc.array(fc.uint8Array({ minLength: 0, maxLength: 300 }), { maxLength: 12 });
   const cuts = fc.infiniteStream(fc.integer({ min: 1, max: 200 }));
   fc.assert(
@@ -214,7 +214,7 @@ function frameOf(body: Uint8Array): Buffer {
   return frame;
 }
 
-test('pauses double up to a bound, with chance in them, and start small again', (t) => {
+test('backoff doubles with jitter up to its limit, and can be reset', (t) => {
   const backoff = new Backoff(new SeededRandom(), { firstMs: 100, mostMs: 1_000 });
   const ceilings = [100, 200, 400, 800, 1_000, 1_000];
   for (const ceiling of ceilings) {
@@ -225,7 +225,7 @@ test('pauses double up to a bound, with chance in them, and start small again', 
   t.true(backoff.nextMs() <= 100);
 });
 
-test('servers are read as people write them', (t) => {
+test('server addresses are parsed with a default port', (t) => {
   t.deepEqual(parseServer('localhost'), { host: 'localhost', port: 7625 });
   t.deepEqual(parseServer('10.0.0.1:99'), { host: '10.0.0.1', port: 99 });
   t.deepEqual(parseServer('[::1]:99'), { host: '::1', port: 99 });
@@ -233,7 +233,7 @@ test('servers are read as people write them', (t) => {
     t.throws(() => parseServer(wrong), isError);
 });
 
-test('a server that is given as an object with a port that there is not is refused at once, not when its turn comes', async (t) => {
+test('an invalid port in a fallback address is rejected before connecting', async (t) => {
   for (const port of [0, 70_000, 1.5, undefined as unknown as number]) {
     const clock = new SimulatedClock();
     const servers = ['fake:1', { host: 'fake', port }];
@@ -242,7 +242,7 @@ test('a server that is given as an object with a port that there is not is refus
   }
 });
 
-test('servers are named as the command line takes them: several with commas, and an empty variable is none', async (t) => {
+test('CALLBOARD_SERVER takes a comma-separated list, and is ignored if empty', async (t) => {
   const clock = new SimulatedClock();
   const asked: string[] = [];
   const node = new FakeNode(clock);

@@ -1,4 +1,4 @@
-/** Judges the partitioners: Kafka's own vectors, and what keyless messages do. */
+/** Tests key hashing against Kafka's test vectors, and sticky partitioning. */
 import test from 'ava';
 import { CallboardError } from '../../../src/client/errors.ts';
 import { checkPartition, murmur2, partitionOfKey, Sticky } from '../../../src/client/producer/partitioner.ts';
@@ -20,7 +20,7 @@ for (const [key, hash] of [
   });
 }
 
-test('keyless messages stay with a partition until its batch is closed, then go on to the next', (t) => {
+test('the sticky partition advances only when its own batch closes', (t) => {
   const sticky = new Sticky(new SeededRandom());
   const first = sticky.of(3);
   t.is(sticky.of(3), first);
@@ -33,7 +33,7 @@ test('keyless messages stay with a partition until its batch is closed, then go 
   t.is(sticky.of(3), first);
 });
 
-test('a partition that the topic does not have is refused by name', (t) => {
+test('an out-of-range partition is rejected', (t) => {
   t.is(checkPartition(2, 3, 'orders'), 2);
   for (const wrong of [3, -1, 1.5, Number.NaN]) {
     const error = t.throws(() => checkPartition(wrong, 3, 'orders'), { instanceOf: CallboardError });

@@ -1,21 +1,22 @@
-/** Judges the producer against a node that drops, forgets, refuses and restarts: each message once, in order, or a typed error. */
+/** Tests that under disconnects and faults the producer stores each message once and in order, or reports an error. */
 import test from 'ava';
 import { CallboardError } from '../../../src/client/errors.ts';
 import type { Sent } from '../../../src/client/message.ts';
 import { fault } from '../../../src/model/faults.ts';
 import type { ProduceRequest, Reply, Request } from '../../../src/protocols/request.ts';
+import { LONG } from '../../long.ts';
 import { SeededRandom } from '../simulated-clock.ts';
 import { connected, valuesOf } from '../world.ts';
 
 const numbers = (count: number): string[] => Array.from({ length: count }, (_, index) => `v${index}`);
 
-/** A fault for every part. */
+/** Builds a response that rejects every partition with `code`. */
 const refuse = (request: ProduceRequest, code: Parameters<typeof fault>[0]): Reply => ({
   call: 'produce',
   parts: request.parts.map(({ topic, partition }) => ({ topic, partition, fault: fault(code, 'scripted') })),
 });
 
-/** Gives the n-th produce request a fate. */
+/** Scripts produce requests by their ordinal number, starting at 1. */
 function onProduce(decide: (nth: number, request: ProduceRequest) => ReturnType<FateOf>): FateOf {
   let seen = 0;
   return (request) => (request.call === 'produce' ? decide(++seen, request) : undefined);
@@ -32,7 +33,7 @@ test('a send creates the topic and resolves with partition, offset and timestamp
   t.deepEqual(valuesOf(node.partition('orders', sent.partition)), ['one', 'two']);
 });
 
-test('messages that come within the linger share one batch, and one request', async (t) => {
+test('messages sent within the linger time share one batch', async (t) => {
   const { node, clock, client } = await connected();
   const producer = client.producer({ lingerMs: 20 });
   const sends = numbers(50).map((value) => producer.send({ topic: 'orders', partition: 1, value }));
@@ -59,7 +60,7 @@ test('a batch is closed at its size without waiting for the linger', async (t) =
 });
 
 for (const lossy of ['drop', 'forget'] as const) {
-  test(`batches in flight when the stream ends (${lossy}) are stored once, in order`, async (t) => {
+  test(`batches in flight during a disconnect (${lossy}) are stored once, in order`, async (t) => {
     const { node, clock, client } = await connected();
     const producer = client.producer({ lingerMs: 0, batchBytes: 200 });
     node.fate = onProduce((nth) => (nth % 4 === 2 ? lossy : undefined));
@@ -76,7 +77,7 @@ for (const lossy of ['drop', 'forget'] as const) {
 }
 
 for (const code of ['UNAVAILABLE', 'OVERLOADED', 'DISK_FULL', 'TIMED_OUT'] as const) {
-  test(`a batch refused with ${code} goes again, and those behind it do not pass it`, async (t) => {
+  test(`a batch rejected with ${code} is retried without reordering`, async (t) => {
     const { node, clock, client } = await connected();
     const producer = client.producer({ lingerMs: 0, batchBytes: 200 });
     node.fate = onProduce((nth, request) => ([2, 3, 7, 8, 9].includes(nth) ? refuse(request, code) : undefined));
@@ -86,7 +87,7 @@ for (const code of ['UNAVAILABLE', 'OVERLOADED', 'DISK_FULL', 'TIMED_OUT'] as co
   });
 }
 
-test('the first batch of a producer is not passed by the second, though a node takes any first sequence', async (t) => {
+test("a producer's second batch cannot overtake its first", async (t) => {
   const { node, clock, client } = await connected();
   const producer = client.producer({ lingerMs: 0, batchBytes: 200 });
   node.fate = onProduce((nth, request) => (nth === 1 ? refuse(request, 'OVERLOADED') : undefined));
@@ -95,7 +96,7 @@ test('the first batch of a producer is not passed by the second, though a node t
   t.deepEqual(valuesOf(node.partition('a', 0)), values);
 });
 
-test('a batch that is given up leaves a gap, and the producer goes on under a new id', async (t) => {
+test('the producer gets a new id after a failed batch leaves a sequence gap', async (t) => {
   const { node, clock, client } = await connected();
   const producer = client.producer({ lingerMs: 0 });
   await clock.until(producer.send({ topic: 'a', partition: 0, value: 'before' }));
@@ -124,7 +125,7 @@ test('a message that is not stored by its deadline fails with TIMED_OUT and the 
   t.deepEqual(lost, [1]);
 });
 
-test('messages that meet a full disk until their deadline fail with DISK_FULL, also those behind that were never sent', async (t) => {
+test('sent and queued messages fail with DISK_FULL if the disk stays full until their deadline', async (t) => {
   const { node, clock, client } = await connected();
   const producer = client.producer({ deliveryTimeoutMs: 2_000, lingerMs: 0 });
   await clock.until(producer.send({ topic: 'a', partition: 0, value: 'x' }));
@@ -153,7 +154,7 @@ test('a message that may have been stored before the disk was full fails with TI
   t.like(error?.cause, { code: 'DISK_FULL' });
 });
 
-test('a node that is away longer than the deadline: a typed error, no unhandled rejection, and it goes on afterwards', async (t) => {
+test('the producer recovers from a long outage without an unhandled rejection', async (t) => {
   const { node, clock, client } = await connected();
   const producer = client.producer({ deliveryTimeoutMs: 1_000, lingerMs: 0 });
   await clock.until(producer.send({ topic: 'a', partition: 0, value: 'first' }));
@@ -167,7 +168,7 @@ test('a node that is away longer than the deadline: a typed error, no unhandled 
   await t.throwsAsync(forgotten, { instanceOf: CallboardError });
 });
 
-test('without idempotence a batch of unknown fate is not sent again', async (t) => {
+test('without idempotence, a batch with an unknown outcome is not retried', async (t) => {
   const { node, clock, client } = await connected();
   const producer = client.producer({ idempotent: false });
   await clock.until(producer.send({ topic: 'a', partition: 0, value: 'x' }));
@@ -180,7 +181,7 @@ test('without idempotence a batch of unknown fate is not sent again', async (t) 
   t.deepEqual(valuesOf(node.partition('a', 0)), ['x', 'y']);
 });
 
-test('sends wait while memory is full, in their order, and one-way sends are refused', async (t) => {
+test('at the memory limit, sends wait in order and one-way sends return false', async (t) => {
   const { node, clock, client } = await connected();
   node.createTopic('a');
   const producer = client.producer({ memoryBytes: 1_000, lingerMs: 0 });
@@ -206,7 +207,7 @@ test('sends wait while memory is full, in their order, and one-way sends are ref
   );
 });
 
-test('acks none: nobody tells, and the offset is -1', async (t) => {
+test('without acks, send resolves with offset -1', async (t) => {
   const { node, clock, client } = await connected();
   const producer = client.producer({ acks: 'none' });
   t.is((await clock.until(producer.send({ topic: 'a', partition: 0, value: 'x' }))).offset, -1);
@@ -214,7 +215,7 @@ test('acks none: nobody tells, and the offset is -1', async (t) => {
   t.deepEqual(valuesOf(node.partition('a', 0)), ['x']);
 });
 
-test('close stores everything that was taken, and refuses what comes after', async (t) => {
+test('close flushes accepted messages and rejects new ones', async (t) => {
   const { node, clock, client } = await connected();
   const producer = client.producer({ lingerMs: 60_000 });
   for (const value of numbers(1_000)) t.true(producer.sendOneWay({ topic: 'a', partition: 2, value }));
@@ -230,7 +231,7 @@ test('close stores everything that was taken, and refuses what comes after', asy
   t.is(node.connections, 0);
 });
 
-test('flush sends at once what waits for company, and does not wait for what is sent later', async (t) => {
+test('flush skips the linger time and does not wait for later sends', async (t) => {
   const { node, clock, client } = await connected();
   node.createTopic('a');
   const producer = client.producer({ lingerMs: 1_000_000 });
@@ -244,7 +245,7 @@ test('flush sends at once what waits for company, and does not wait for what is 
   t.is((await later).offset, 1);
 });
 
-test('flush waits for no company either for what finds its topic, or room, only while it lasts', async (t) => {
+test('flush also skips the linger time of messages that were waiting for metadata or memory', async (t) => {
   const { node, clock, client } = await connected();
   const producer = client.producer({ lingerMs: 1_000_000, memoryBytes: 1_000 });
   const values = numbers(10).map((value) => value.padEnd(300));
@@ -255,7 +256,7 @@ test('flush waits for no company either for what finds its topic, or room, only 
 });
 
 for (const compression of ['gzip', 'snappy', 'lz4', 'zstd'] as const) {
-  test(`batches compressed with ${compression} come out as they went in`, async (t) => {
+  test(`batches compressed with ${compression} decode to the original messages`, async (t) => {
     const { node, clock, client } = await connected();
     const producer = client.producer({ compression });
     const messages = numbers(200).map((value) => ({ topic: 'a', partition: 0, value: `${value} `.repeat(20) }));
@@ -268,7 +269,7 @@ for (const compression of ['gzip', 'snappy', 'lz4', 'zstd'] as const) {
   });
 }
 
-test('what can not be sent is refused by name and nothing is stored', async (t) => {
+test('invalid messages are rejected and not stored', async (t) => {
   const { node, clock, client } = await connected();
   const producer = client.producer({ partitioner: () => 99 });
   for (const [message, code] of [
@@ -284,7 +285,7 @@ test('what can not be sent is refused by name and nothing is stored', async (t) 
   t.is(node.partition('a', 0).end, 0);
 });
 
-test('a codec or acks that there are not are refused when the producer is made, not from a timer', async (t) => {
+test('invalid compression and acks options are rejected when the producer is created', async (t) => {
   const { client } = await connected();
   const wrong = { instanceOf: CallboardError, code: 'INVALID_OPTION' };
   const compression = 'gz' as 'gzip';
@@ -295,7 +296,7 @@ test('a codec or acks that there are not are refused when the producer is made, 
   t.throws(() => client.producer({ acks: -1 as unknown as 'all' }), { ...wrong, message: /^acks .*, not -1$/ });
 });
 
-test('after a topic was deleted and made anew, messages go to the new one', async (t) => {
+test('messages go to the new topic after it is recreated', async (t) => {
   const { node, clock, client } = await connected();
   const producer = client.producer();
   const old = await clock.until(producer.send({ topic: 'a', partition: 0, value: 'old' }));
@@ -309,7 +310,7 @@ test('after a topic was deleted and made anew, messages go to the new one', asyn
   t.deepEqual(valuesOf(node.partition('a', 0)), ['new']);
 });
 
-test('a node that forgot the producer: what is certainly not stored goes under a new id, what may be is an error', async (t) => {
+test('after UNKNOWN_PRODUCER, a batch is resent under a new id only if it cannot have been stored', async (t) => {
   const { node, clock, client } = await connected();
   const producer = client.producer({ lingerMs: 0 });
   await clock.until(producer.send({ topic: 'a', partition: 0, value: '0' }));
@@ -324,11 +325,11 @@ test('a node that forgot the producer: what is certainly not stored goes under a
     instanceOf: CallboardError,
   });
   t.is(error?.code, 'UNKNOWN_PRODUCER');
-  t.deepEqual(valuesOf(node.partition('a', 0)), ['0', '1', '2'], 'it was stored, and not twice');
+  t.deepEqual(valuesOf(node.partition('a', 0)), ['0', '1', '2'], 'the message was stored exactly once');
 });
 
-test('whatever goes wrong by chance: every message is stored once, in the order of its partition', async (t) => {
-  for (let seed = 1; seed <= 25; seed++) {
+test('under random failures, every message is stored once and in partition order', async (t) => {
+  for (let seed = 1; seed <= (LONG ? 25 : 6); seed++) {
     const { node, clock, client } = await connected();
     const random = new SeededRandom(seed * 7_919);
     const codes = ['UNAVAILABLE', 'OVERLOADED', 'TIMED_OUT', 'DISK_FULL', 'STORAGE_FAILED', 'INTERNAL'] as const;
@@ -355,7 +356,7 @@ test('whatever goes wrong by chance: every message is stored once, in the order 
   }
 });
 
-test('a batch of messages that is given up while it waits for room is not sent later', async (t) => {
+test('a sendBatch aborted while waiting for memory is never sent', async (t) => {
   const { node, clock, client } = await connected();
   node.createTopic('t', 1);
   const producer = client.producer({ memoryBytes: 100 });
