@@ -20,6 +20,7 @@ import type { Admin } from './admin/server.ts';
 import type { RunningNode } from './cli/index.ts';
 import { resolveSettings, thisMachine } from './config.ts';
 import { resolvePorts } from './listen-ports.ts';
+import { partitionFolder } from './log/format/paths.ts';
 import { planMemory } from './memory.ts';
 import { parseHostPort } from './model/host-port.ts';
 import { type Epoch, id, type NodeId, type Timestamp } from './model/ids.ts';
@@ -155,6 +156,16 @@ function warnIfUnreachable(settings: Settings, { kafka }: RunningNode, logger: L
   }
 }
 
+/** Names the partitions among the actors that did not finish a clean stop. Returns null if there are none. */
+function unflushedError(unfinished: readonly string[]): Error | null {
+  const folders = unfinished.flatMap((actor) => {
+    const [kind, key] = actor.split('/');
+    return kind === 'partition' ? [partitionFolder(id(Number(key)))] : [];
+  });
+  if (folders.length === 0) return null;
+  return new Error(`failed to flush ${folders.join(', ')}; records acknowledged with interval durability may be lost`);
+}
+
 async function runIn(
   folder: DataFolder,
   settings: Settings,
@@ -163,15 +174,14 @@ async function runIn(
 ): Promise<RunningNode> {
   const plan = await planOf(folder, settings);
   const admin = await serve(plan, system, failure);
-  const { promise: stopped, resolve: stoppedInOrder } = deferred<null>();
+  const { promise: stopped, resolve: stoppedInOrder } = deferred<Error | null>();
   const ended = Promise.race([failure, stopped]).then(async (error) => {
     await admin.close();
     await folder.release();
     return error;
   });
   const stop = async (): Promise<void> => {
-    await system.stop(STOP_MS_MAX);
-    stoppedInOrder(null);
+    stoppedInOrder(unflushedError(await system.stop(STOP_MS_MAX)));
     await ended;
   };
   return {

@@ -60,21 +60,19 @@ export class JournalScanner {
    */
   scan(name: string, scan: FileScan, take: TakeWindow, done: () => void, onMissing: (() => void) | null = null): void {
     const path = `${JOURNAL_FOLDER}/${name}`;
-    const { disk } = this.#context;
-    disk.open(path, { mode: 'read', direct: true }, (error, file) =>
+    this.#context.disk.open(path, { mode: 'read', direct: true }, (error, file) =>
       resume(() => {
-        if (error?.code === 'ENOENT' && onMissing !== null) {
-          onMissing();
-          return;
-        }
-        const opened = expect(error, file, path);
-        disk.size(opened, (failure, size) =>
-          resume(() => {
-            const bytes = expect(failure, size, path);
-            this.#windows(opened, bytes, scan, 0, take, () => disk.close(opened, () => resume(done)));
-          }),
-        );
+        if (error?.code === 'ENOENT' && onMissing !== null) onMissing();
+        else this.#scanAndClose(expect(error, file, path), scan, take, done);
       }),
+    );
+  }
+
+  #scanAndClose(file: DiskFile, scan: FileScan, take: TakeWindow, done: () => void): void {
+    const { disk } = this.#context;
+    const close = (): void => disk.close(file, () => resume(done));
+    disk.size(file, (error, size) =>
+      resume(() => this.#windows(file, expect(error, size, file.path), scan, 0, take, close)),
     );
   }
 

@@ -3,7 +3,7 @@
  * torn tails and makes the remaining data durable.
  */
 import type { Context } from '../../runtime/actor.ts';
-import type { DiskEntry, DiskError } from '../../runtime/ports.ts';
+import type { DiskEntry, DiskError, DiskFile } from '../../runtime/ports.ts';
 import { JOURNAL_FOLDER, PARTITIONS_FOLDER, parseJournalName } from '../../src/log/format/paths.ts';
 import { type FileJudgement, type FileReport, judge } from '../../src/log/journal/scan.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
@@ -141,13 +141,17 @@ class Start {
     disk.open(path, { mode: 'write', direct: true }, (error, file) =>
       resume(() => {
         throwOnError(error);
-        if (file === undefined) return;
-        disk.truncate(file, position, (failure) =>
-          resume(() => {
-            throwOnError(failure);
-            disk.close(file, () => resume(done));
-          }),
-        );
+        if (file !== undefined) this.#truncateAndClose(file, position, done);
+      }),
+    );
+  }
+
+  #truncateAndClose(file: DiskFile, position: number, done: () => void): void {
+    const { disk } = this.#context;
+    disk.truncate(file, position, (error) =>
+      resume(() => {
+        throwOnError(error);
+        disk.close(file, () => resume(done));
       }),
     );
   }

@@ -123,16 +123,21 @@ export class SegmentFiles {
           done(readFault(path, error), null);
           return;
         }
-        disk.read(file, lease.bytes, 0, (failure, count) =>
-          resume(() => {
-            disk.close(file, IGNORE_RESULT);
-            if (failure === null) done(null, this.#keep(segment, end, lease, count ?? 0));
-            else {
-              lease.release();
-              done(readFault(path, failure), null);
-            }
-          }),
-        );
+        this.#readIndex(file, segment, end, lease, done);
+      }),
+    );
+  }
+
+  #readIndex(file: DiskFile, segment: Segment, end: Offset, lease: Lease, done: OnSegmentIndex): void {
+    const { disk } = this.#context;
+    disk.read(file, lease.bytes, 0, (error, count) =>
+      resume(() => {
+        disk.close(file, IGNORE_RESULT);
+        if (error === null) done(null, this.#keep(segment, end, lease, count ?? 0));
+        else {
+          lease.release();
+          done(readFault(file.path, error), null);
+        }
       }),
     );
   }

@@ -302,13 +302,16 @@ export class PartitionWriter {
     disk.makeFolder(partitionFolder(this.#log.partition), (error) =>
       resume(() => {
         if (error !== null) done(error);
-        else
-          disk.syncFolder(PARTITIONS_FOLDER, (failure) =>
-            resume(() => {
-              this.#folder = failure === null;
-              done(failure);
-            }),
-          );
+        else this.#syncParentFolder(done);
+      }),
+    );
+  }
+
+  #syncParentFolder(done: OnDisk): void {
+    this.#context.disk.syncFolder(PARTITIONS_FOLDER, (error) =>
+      resume(() => {
+        this.#folder = error === null;
+        done(error);
       }),
     );
   }

@@ -1,6 +1,7 @@
 /** Acknowledged records of `interval` topics survive a failed journal fsync, whenever the process exits afterwards. */
 import test from 'ava';
 import { KIB } from '../../../src/model/limits.ts';
+import { sized } from '../../long.ts';
 import { batch, StorageWorld } from '../storage-world.ts';
 
 const PROMPT = 64;
@@ -42,7 +43,7 @@ for (const [name, each] of [
 ] as const)
   for (const times of [1, 3])
     test(`acknowledged records survive ${times} failed fsyncs: ${name}`, (t) => {
-      for (let ms = 0; ms < 40 * times; ms += times) {
+      for (let ms = 0; ms < 40 * times; ms += times * sized(4, 1)) {
         const world = afterFailure(each, times, ms);
         world.restart('process');
         for (const partition of LAZY) t.is(world.readAll(partition).length, each.length, `${partition} after ${ms} ms`);
@@ -50,7 +51,7 @@ for (const [name, each] of [
     });
 
 test('records survive a kill during the first write to a preallocated replacement file', (t) => {
-  for (let seed = 1; seed <= 6; seed++)
+  for (let seed = 1; seed <= sized(2, 6); seed++)
     for (const ms of [10, 11]) {
       const world = new StorageWorld({ seed, settings: { durability: 'interval', flushIntervalMs: 100 } });
       const value = 'x'.repeat(40 * KIB);

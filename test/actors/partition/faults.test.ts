@@ -6,6 +6,7 @@ import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import { decodeManifest } from '../../../src/log/format/manifest.ts';
 import { KIB } from '../../../src/model/limits.ts';
+import { sized } from '../../long.ts';
 import { batch, StorageWorld } from '../storage-world.ts';
 
 const P = 64;
@@ -290,7 +291,7 @@ test('interval durability keeps acknowledged direct writes when the process is k
 
 test('interval durability loses only the unsynced tail in a power failure', (t) => {
   let lost = 0;
-  for (let seed = 1; seed <= 20; seed++) {
+  for (let seed = 1; seed <= sized(5, 20); seed++) {
     const world = new StorageWorld({ ...lazily, seed });
     for (let i = 0; i < 4; i++) t.is(world.appended(P, batch([giant(`${i}`)])), i);
     world.run(400);

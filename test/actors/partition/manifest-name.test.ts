@@ -1,13 +1,14 @@
 /** After a failed directory fsync, a manifest can survive a restart and still be lost in a power failure. */
 import test from 'ava';
 import { KIB } from '../../../src/model/limits.ts';
+import { sized } from '../../long.ts';
 import { batch, StorageWorld } from '../storage-world.ts';
 
 const P = 64;
 
 test('recovery fsyncs the directory of the manifest before the journal discards data', (t) => {
   const value = 'v'.repeat(8 * KIB);
-  for (let seed = 1; seed <= 8; seed++) {
+  for (let seed = 1; seed <= sized(3, 8); seed++) {
     const world = new StorageWorld({ seed, init: { journalFileBytes: 1100 * KIB } });
     const append = (count: number): void => {
       for (let sent = 0; sent < count; sent++) world.written(P, batch([value]));

@@ -359,8 +359,9 @@ for (const kind of ['process', 'power'] as const)
   test(`a ${kind} failure during compaction leaves the old or the new segments`, (t) => {
     const begin = beginOfCompaction();
     const seen = new Set<string>();
-    const step = sized(3, 0.5);
-    for (let after = 0; after < 150; after += step) {
+    // The first files change soon after the start, so the default run samples that part densely.
+    const step = (after: number): number => sized(after < 36 ? 3 : 25, 0.5);
+    for (let after = 0; after < 150; after += step(after)) {
       const { world, model } = loaded();
       world.run(begin + after);
       world.restart(kind);
