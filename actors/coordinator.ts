@@ -1,6 +1,7 @@
 /**
- * Consumer groups: members, assignment, committed offsets, lag. Kind `coordinator`, key = 1..GROUP_PARTITIONS, on demand.
- * Each holds the groups whose names hash to it and lives beside its log, the internal partition of the same number.
+ * The group coordinator: membership, assignment, committed offsets and lag. Kind `coordinator`, keyed
+ * 1..GROUP_PARTITIONS, started on demand. Each owns the groups that hash to its key and stores them in the internal
+ * partition of that number.
  * Lives on: shard `key % shards`. View: its groups.
  */
 
@@ -18,7 +19,7 @@ import { StateLog, type StateLogMessage, type StateLogWake, type StateMachine } 
 import type { StateCodec } from './state/record.ts';
 import type { TransactionsAnswer } from './transactions/contract.ts';
 
-/** To self. `tick`: time has passed. `expire`: much of it has. `follow`: try to reach the directory again. */
+/** Messages to self. `tick`: check deadlines. `expire`: expire offsets. `follow`: resubscribe to the metadata cache. */
 type Wake = { readonly type: 'wake'; readonly what: 'tick' | 'expire' | 'follow' };
 type Inbox = TransactionsAnswer | CoordinatorRequest | MetadataResponse | StateLogMessage | Down | Drain | Wake;
 
@@ -26,12 +27,12 @@ export interface CoordinatorInit extends GroupRules {
   readonly codec: StateCodec;
 }
 
-/** How exact sessions and waits are. Runs only while there are members, or somebody waits. */
+/** Longest interval between deadline checks, which run only while there are members or pending requests. */
 const TICK_MS = 250;
-/** Between two attempts to reach the directory. */
+/** Delay before resubscribing after the metadata cache terminates. */
 const DIRECTORY_RETRY_MS = 200;
 const EXPIRE_MS_MAX = 600_000;
-/** Requests that wait for the replay. */
+/** Maximum number of requests queued while the log is replayed. */
 const EARLY_MAX = 10_000;
 
 export function makeCoordinator(context: Context<Inbox>, key: string, init: unknown): Actor<Inbox> {
@@ -42,13 +43,13 @@ class Coordinator implements Actor<Inbox>, StateMachine<GroupRecord> {
   readonly #context: Context<Inbox>;
   readonly #log: StateLog<GroupRecord>;
   readonly #calls: GroupCalls;
-  /** Told by the directory; until then groups would take topics for deleted that it has not heard of. */
+  /** False until the topic list arrives. Serving earlier would treat every topic as deleted. */
   #topicsKnown = false;
   #early: { readonly message: CoordinatorRequest; readonly from: Address }[] = [];
   #requests = 0;
   #ticking = false;
   #draining = false;
-  /** Between two looks for offsets that are too old; also before the first: who was away with the node has to come back. */
+  /** Interval of the expiry scan. The first scan waits as long, so that consumers can reconnect after a restart. */
   readonly #expireMs: number;
 
   constructor(context: Context<Inbox>, partition: PartitionId, init: CoordinatorInit) {
@@ -80,7 +81,7 @@ class Coordinator implements Actor<Inbox>, StateMachine<GroupRecord> {
     this.#calls.groups.leave();
   }
 
-  // ---- the machine, as its log sees it
+  // ---- StateMachine
 
   reset(): void {
     this.#calls.reset();
@@ -150,13 +151,13 @@ class Coordinator implements Actor<Inbox>, StateMachine<GroupRecord> {
       case 'resolved':
       case 'configure':
       case 'gone':
-        throw new Error(`a coordinator never asks for ${message.type}`);
+        throw new Error(`unexpected message to a group coordinator: ${message.type}`);
       default:
         unreachable(message);
     }
   }
 
-  /** The log's failure, too, is something to answer with. */
+  /** Also true if the log has failed, because requests can then be rejected with that failure. */
   get #servable(): boolean {
     return this.#log.failure !== null || (this.#log.loaded && this.#topicsKnown);
   }
@@ -165,7 +166,7 @@ class Coordinator implements Actor<Inbox>, StateMachine<GroupRecord> {
     if (this.#draining) this.#refuse(message, from, fault('SHUTTING_DOWN', 'the node is stopping'));
     else if (this.#servable && !this.#log.overloaded) this.#serve(message, from);
     else if (!this.#servable && this.#early.length < EARLY_MAX) this.#early.push({ message, from });
-    else this.#refuse(message, from, fault('OVERLOADED', 'many wait for the groups, or for their log'));
+    else this.#refuse(message, from, fault('OVERLOADED', 'too many group coordinator requests are pending'));
   }
 
   #serve(message: CoordinatorRequest, from: Address): void {
@@ -174,12 +175,12 @@ class Coordinator implements Actor<Inbox>, StateMachine<GroupRecord> {
     else this.#calls.serve(message, from);
   }
 
-  /** Late answers of surveys have no reader any more; memory that came with one is given back. */
+  /** Routes a partition's response to its query. A late response is dropped and its buffer released. */
   #partitionAnswered(message: PartitionAnswer, from: Address): void {
     if (!this.#calls.surveyed(message, from) && message.type === 'records') message.lease?.release();
   }
 
-  // ---- the directory, time, the end
+  // ---- metadata, timers and shutdown
 
   get #directory(): Address<MetadataRequest> {
     return metadataCacheAddress(this.#context.node, this.#context.shard);
@@ -209,7 +210,7 @@ class Coordinator implements Actor<Inbox>, StateMachine<GroupRecord> {
     if (this.#servable && this.#log.failure === null) this.#calls.tick();
   }
 
-  /** Who waits for news is answered now; what is on its way to the log is waited for. */
+  /** Rejects held requests immediately. The actor stops once its pending writes are committed. */
   #drain(): void {
     this.#draining = true;
     const reason = fault('SHUTTING_DOWN', 'the node is stopping');

@@ -1,9 +1,7 @@
 /**
- * Transactions: who writes under a transactional id, what belongs to its transaction, how it ends. Kind `transactions`, key
- * = FIRST_TRANSACTION_PARTITION and those behind it, at start: what was decided before the node ended has to reach its
- * partitions and groups although nobody asks. Each holds the ids that hash to it and lives beside its log, the internal
- * partition of the same number. Records it never sees: they go from producers to partitions, which ask here before one of
- * them begins a transaction.
+ * The transaction coordinator. Kind `transactions`, keyed from FIRST_TRANSACTION_PARTITION upwards. Each owns the
+ * transactional ids that hash to its key and stores them in the internal partition of that number. It starts with the
+ * node, because transactions decided before a restart need their markers even if no client returns.
  * Lives on: shard `key % shards`. View: its transactions.
  */
 import type { Actor, Address, Context, Down, Drain, Timer } from '../runtime/actor.ts';
@@ -50,18 +48,18 @@ interface Waiting extends Asked {
   readonly deadline: number;
 }
 
-/** The log is read after this, when nobody asks before: starting has more urgent things to do, ms. */
+/** The replay is deferred by this long, or until the first request, to keep node startup fast. */
 const BEGIN_MS = 1_500;
-/** How exact waits are; of time-outs; of ids that are forgotten, ms. */
+/** Check intervals for pending requests, transaction timeouts and idle transactional ids. */
 const TICK_MS = 250;
 const TIMEOUT_TICK_MS = 1_000;
 const EXPIRY_TICK_MS = 60_000;
-/** A request that waits for the end of a transaction hears after this that it should come again, ms. */
+/** A request that waits longer fails with a retriable error. */
 const WAIT_MS_MAX = 10_000;
-/** Requests that wait for the replay, and those that wait for something else. */
+/** Limit for each of the two request queues. */
 const WAITING_MAX = 10_000;
 
-const COME_AGAIN = 'the producer was heard on a newer connection: it is to ask again';
+const COME_AGAIN = 'the producer has since used a newer connection; retry the request';
 
 export function makeTransactions(context: Context<Inbox>, key: string, init: unknown): Actor<Inbox> {
   return new TransactionsActor(context, id<PartitionId>(Number(key)), init as TransactionsInit);
@@ -78,11 +76,11 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
   #draining = false;
   #early: Asked[] = [];
   #waiting: Waiting[] = [];
-  /** Everybody in them knows, and the log could not take it. */
+  /** Transactions whose markers are written, but whose `ended` record awaits a writable log. */
   readonly #toldOf = new Set<Transaction>();
-  /** Producer ids that nobody has. */
+  /** Unused producer ids obtained from the catalog. */
   readonly #fresh: number[] = [];
-  /** What the catalog was asked with; 0: nothing. */
+  /** Id of the pending catalog request for a producer id; 0 if none. */
   #freshAsked = 0;
   #freshAskedAt = 0;
   #requests = 0;
@@ -122,7 +120,7 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
     this.#log.start();
   }
 
-  // ---- the machine, as its log sees it
+  // ---- StateMachine
 
   reset(): void {
     this.#transactions.leave();
@@ -130,7 +128,7 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
     this.#voices = new ConnectionGuards(this.#context.now());
     this.#marks.reset();
     this.#toldOf.clear();
-    const reason = fault('UNAVAILABLE', 'the transactions are being read from their log again');
+    const reason = fault('UNAVAILABLE', 'the transaction coordinator is reloading its state');
     for (const { message, from } of this.#waiting.splice(0)) this.#answer(message, from, { ok: false, fault: reason });
   }
 
@@ -146,9 +144,9 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
     return this.#transactions.snapshot();
   }
 
-  /** What is in the log is committed: who has not heard of it is told. */
+  /** Resumes writing markers for decided transactions, and serves the queued requests. */
   loaded(): void {
-    // Told a second time once the log takes records again: those who know are not asked again.
+    // This runs again after a backoff, so skip transactions whose markers are already written.
     for (const one of this.#transactions.ending) if (!this.#toldOf.has(one)) this.#marks.begin(one);
     for (const { message, from } of this.#early.splice(0)) this.#serve(message, from);
   }
@@ -183,7 +181,7 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
       case 'down':
         break;
       default:
-        throw new Error(`a coordinator of transactions never asks for ${message.type}`);
+        throw new Error(`unexpected message to a transaction coordinator: ${message.type}`);
     }
   }
 
@@ -193,7 +191,7 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
     if (this.#draining) refuse(fault('SHUTTING_DOWN', 'the node is stopping'));
     else if (servable && !this.#log.overloaded) this.#serve(message, from);
     else if (!servable && this.#early.length < WAITING_MAX) this.#early.push({ message, from });
-    else refuse(fault('OVERLOADED', 'many wait for the transactions, or for their log'));
+    else refuse(fault('OVERLOADED', 'too many transaction coordinator requests are pending'));
   }
 
   #serve(message: TransactionsRequest, from: Address): void {
@@ -235,7 +233,9 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
     return { now: this.#context.now(), fresh: this.#fresh[0] ?? null, timeoutMsMax: this.#init.transactionMsMax };
   }
 
-  /** All who were in it know: that it is also in the log that they do is not waited for, a restart tells them again. */
+  /**
+   * Responds once the markers are written, without waiting for the `ended` record: a restart would just resend them.
+   */
   #end(asked: Asked, ask: End): void {
     const decision = end(this.#transactions, ask, this.#world);
     const replyOf = (writer: Writer): TransactionsReply => ({ call: 'end', ...writer });
@@ -244,7 +244,7 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
     else this.#answer(asked.message, asked.from, { ok: true, value: replyOf(decision.reply) });
   }
 
-  /** With protocol 1 it may be of a transaction that has ended. */
+  /** In protocol 1, a request on an older connection may belong to a finished transaction. */
   #doubts({ from }: Asked, { transaction, openedAt }: Join | End, decision: Decision<unknown>): boolean {
     const one = this.#transactions.get(transaction);
     return openedAt !== undefined && this.#voices.doubts(one, { name: from.name, openedAt }, decision);
@@ -277,7 +277,7 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
 
   #wait({ message, from }: Asked, until: Waiting['until']): void {
     if (this.#waiting.length >= WAITING_MAX) {
-      this.#refuse({ message, from }, fault('OVERLOADED', 'many wait for the end of transactions'));
+      this.#refuse({ message, from }, fault('OVERLOADED', 'too many requests are waiting for transactions to end'));
       return;
     }
     this.#waiting.push({ message, from, until, deadline: this.#context.monotonic() + WAIT_MS_MAX });
@@ -292,7 +292,7 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
     this.#freshAskedAt = this.#context.monotonic();
   }
 
-  /** In the order in which they came. */
+  /** Re-evaluates the matching requests in arrival order. */
   #decideAgain(which: (waiting: Waiting) => boolean): void {
     const again = this.#waiting.filter(which);
     if (again.length === 0) return;
@@ -300,9 +300,9 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
     for (const { message, from } of again) this.#serve(message, from);
   }
 
-  // ---- the end of transactions
+  // ---- completion and timers
 
-  /** Everybody in it knows how it ended. */
+  /** Completes a transaction whose markers are all written. */
   #told(one: Transaction): void {
     if (this.#transactions.get(one.id) !== one || !one.ending) return;
     if (this.#log.refusal !== null) {
@@ -323,8 +323,8 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
     for (const one of late) {
       const reason =
         one.until === 'ended'
-          ? fault('CONCURRENT_TRANSACTIONS', 'not everybody in the transaction has heard of its end yet')
-          : fault('UNAVAILABLE', 'there is no producer id at hand');
+          ? fault('CONCURRENT_TRANSACTIONS', 'transaction markers are still being written')
+          : fault('UNAVAILABLE', 'no producer id is available yet');
       this.#refuse(one, reason);
     }
     if (this.#waiting.some(({ until }) => until === 'producer')) this.#askFresh();
@@ -335,7 +335,7 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
       this.#told(one);
     }
     for (const record of overdue(this.#transactions, this.#context.now())) {
-      this.#context.log.info({ transaction: record.transaction }, 'transaction aborted: it was open too long');
+      this.#context.log.info({ transaction: record.transaction }, 'transaction aborted: timeout exceeded');
       this.#propose(record);
     }
     if (now < this.#expiryAt) return;
@@ -344,7 +344,7 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
       this.#propose(record);
   }
 
-  /** One timer, for whatever comes first. */
+  /** Schedules the single timer for the most urgent check. */
   #arm(): void {
     const { ending, ongoing, size } = this.#transactions;
     if (ending.size > 0 || this.#waiting.length > 0) this.#wakeAfter(TICK_MS);
@@ -360,7 +360,7 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
     this.#timer = this.#context.after(ms, { type: 'wake' });
   }
 
-  /** Ends that are under way go on after the next start. */
+  /** Rejects waiting requests. Unfinished markers are resent after the next start. */
   #drain(): void {
     this.#draining = true;
     const reason = fault('SHUTTING_DOWN', 'the node is stopping');
@@ -368,7 +368,7 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
       this.#answer(message, from, { ok: false, fault: reason });
   }
 
-  // ---- answers
+  // ---- responses
 
   #inspect(asked: Asked, transaction: string): void {
     const one = this.#transactions.get(transaction);
@@ -377,7 +377,7 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
     else this.#reply(asked, { call: 'inspect', report: reportOf(one, this.#context.now()) });
   }
 
-  /** Once all that it shows is committed. */
+  /** Responds once all earlier proposals are committed. */
   #reply({ message, from }: Asked, value: TransactionsReply): void {
     this.#log.whenCommitted((refused) => {
       this.#answer(message, from, refused === null ? { ok: true, value } : { ok: false, fault: refused });

@@ -1,7 +1,4 @@
-/**
- * Looking after groups: listed, shown with or without their lag, their offsets reset, deleted. A plain class inside the
- * coordinator.
- */
+/** The coordinator's admin requests: list, describe, configure and delete groups, and reset their offsets. */
 import type { Address, Context } from '../../runtime/actor.ts';
 import { summaries } from '../../src/group/describe.ts';
 import { Group } from '../../src/group/group.ts';
@@ -52,7 +49,7 @@ export class GroupAdministration {
     this.surveys = new PartitionQueries(context, nextRequest);
   }
 
-  /** Partitions are being asked: `tick` is to be called. */
+  /** True while partition queries are pending and need `tick` calls. */
   get busy(): boolean {
     return this.surveys.busy;
   }
@@ -113,7 +110,7 @@ export class GroupAdministration {
   #describe(asked: Asked<DescribeGroupRequest>): void {
     const { group: name } = asked.ask;
     const barrier = this.#state.groups.barriers.get(name);
-    // Somebody may be joining a group of which there is no record yet.
+    // A classic group has no persisted state until its first join phase completes.
     const group = this.#state.groups.get(name) ?? (barrier === undefined ? undefined : new Group(name));
     if (group === undefined) {
       this.#log.refuse(asked, fault('UNKNOWN_GROUP', `group ${asked.ask.group} does not exist`));
@@ -132,7 +129,7 @@ export class GroupAdministration {
     const { places, dryRun } = asked.ask;
     const plan = planReset(places, this.#state.topics);
     this.surveys.ask(plan.questions, (answers) => {
-      // Members may have come while the partitions were asked.
+      // Members may have joined while the partitions were queried.
       const still = emptyGroup(this.#state.groups, asked.ask.group);
       if (!still.ok) {
         this.#log.refuse(asked, still.fault);
@@ -152,7 +149,7 @@ export class GroupAdministration {
     else this.#log.answer(asked, { call: 'deleteGroup', group: asked.ask.group });
   }
 
-  /** Of groups that nobody has heard of, too: they have them before they have members. */
+  /** Also works for unknown groups, because settings can be made before a group exists. */
   #settings(asked: Asked<GroupSettingsRequest>): void {
     const { groups } = this.#state;
     const { group } = asked.ask;

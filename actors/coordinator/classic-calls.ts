@@ -1,6 +1,6 @@
 /**
- * Groups whose members wait for each other: carries out what their barriers decide, and keeps the answers of joins and
- * syncs until the barrier opens. A plain class inside the coordinator; what it keeps is memory, and gone with a restart.
+ * Serves requests for classic groups: runs their effects and holds JoinGroup and SyncGroup requests in memory until the
+ * rebalance phase completes.
  */
 import type { Context } from '../../runtime/actor.ts';
 import type { Effect } from '../../src/group/classic/member.ts';
@@ -25,7 +25,7 @@ export class ClassicCalls {
   readonly #context: Context<never>;
   readonly #log: GroupLog;
   readonly #state: CoordinatorState;
-  /** By a number of our own: those of several connections may be the same. */
+  /** Keyed by a local id, because request ids from different connections can collide. */
   readonly #waiting = new Map<number, Waiting>();
   #number = 0;
 
@@ -45,7 +45,7 @@ export class ClassicCalls {
     this.#wait(asked, (request) => sync(this.#state.groups, asked.ask, request, this.#state.now));
   }
 
-  /** Also while nothing can be written: a disk that is full does not make anybody dead. */
+  /** Works while the log is not writable, so that a full disk does not expire sessions. */
   keepAlive(asked: Asked<KeepAliveRequest>): void {
     const refused = keepAlive(this.#state.groups, asked.ask, this.#state.now);
     if (refused !== null) this.#log.refuse(asked, refused);
@@ -64,13 +64,13 @@ export class ClassicCalls {
     else this.#log.refuse(asked, left.fault);
   }
 
-  /** The node assigns from now on: who waits is to join again. */
+  /** Clears a group's classic state after an upgrade to KIP-848. Waiting members are told to rejoin. */
   dissolve(group: string): void {
     this.#state.groups.barriers.get(group)?.dissolve();
     this.#carryOn(group);
   }
 
-  /** Only while something can be written. */
+  /** Enforces deadlines. The log must be writable. */
   tick(): void {
     for (const barrier of [...this.#state.groups.barriers.all()]) {
       barrier.tick(this.#state.now);
@@ -83,7 +83,7 @@ export class ClassicCalls {
       barrier.refuseAll(reason);
       this.#carryOn(barrier.group);
     }
-    assert(this.#waiting.size === 0, 'who waits, waits at a barrier');
+    assert(this.#waiting.size === 0, 'a held request belongs to no classic group');
   }
 
   #wait(asked: Waiting, step: (request: number) => Fault | null): void {
@@ -97,7 +97,7 @@ export class ClassicCalls {
     this.#carryOn(asked.ask.group);
   }
 
-  /** Brings about what a barrier has decided; forgets the group where that was its end. */
+  /** Runs a classic group's accumulated effects. */
   #carryOn(group: string): void {
     const { groups, topics } = this.#state;
     const effects = groups.barriers.take(group);
@@ -109,7 +109,7 @@ export class ClassicCalls {
     switch (effect.type) {
       case 'record': {
         const refused = this.#log.carryOut([effect.record]);
-        assert(refused === null, 'a barrier moves only while something can be written');
+        assert(refused === null, 'a classic group changed while the log was not writable');
         break;
       }
       case 'joined':
@@ -128,7 +128,7 @@ export class ClassicCalls {
 
   #take(request: number): Waiting {
     const asked = this.#waiting.get(request);
-    assert(asked !== undefined, 'an answer that nobody waits for');
+    assert(asked !== undefined, 'response effect without a pending request');
     this.#waiting.delete(request);
     return asked;
   }

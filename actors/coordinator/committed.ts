@@ -1,8 +1,8 @@
 /**
- * How far a group has come, as it is asked. With the power a topic by interval may lose its last records, while the group's own
- * log keeps that they were read: so what was committed before the node started is held against where its partition ended
- * then, once, and goes back to there. Else the group would miss what is written in their place. A plain class inside the
- * coordinator.
+ * Serves offset fetches. After a power failure, a topic with `interval` durability may have lost records that a group
+ * had already committed. Each offset from before the restart is therefore checked once against the partition's
+ * recovered end offset, and rewound to it if necessary. Otherwise the group would skip the new records written at those
+ * offsets.
  */
 import type { Context } from '../../runtime/actor.ts';
 import type { Committed, Group } from '../../src/group/group.ts';
@@ -19,9 +19,9 @@ import type { Asked, CoordinatorState } from './parts.ts';
 type Ask = Asked<CommittedRequest>;
 type Doubt = readonly [key: PartitionKey, committed: Committed, question: Question];
 
-/** A partition that does not start for so long is broken: the group is not to be kept from all others, ms. */
+/** How long to wait for a partition to start, so that a broken one cannot block the group's other offsets. */
 const PATIENCE_MS = 60_000;
-/** Nobody has asked for it. */
+/** Marks an unverified offset that no request has waited for yet. */
 const NEVER = Number.POSITIVE_INFINITY;
 
 const NOTHING: Committed = { offset: -1 as Committed['offset'], metadata: '', leaderEpoch: -1, at: 0 };
@@ -31,9 +31,9 @@ export class CommittedOffsets {
   readonly #log: GroupLog;
   readonly #state: CoordinatorState;
   readonly #surveys: PartitionQueries;
-  /** Committed before the node started, and not held against a partition yet; since when its group waits for that, by the monotonic clock. */
+  /** Unverified offsets from before the restart, with the monotonic time at which a request first waited for each. */
   #doubtful = new WeakMap<Committed, number>();
-  /** Whose offsets were looked through for that. */
+  /** The state that was last scanned for unverified offsets. */
   #known: Groups | null = null;
 
   constructor(context: Context<never>, log: GroupLog, state: CoordinatorState, surveys: PartitionQueries) {
@@ -43,7 +43,10 @@ export class CommittedOffsets {
     this.#surveys = surveys;
   }
 
-  /** A replay is over. @param startedAt when the process began, ms since 1970. */
+  /**
+   * Collects the offsets to verify after a replay.
+   * @param startedAt process start, in Unix ms.
+   */
   replayed(startedAt: number): void {
     const { groups, topics } = this.#state;
     if (this.#known === groups) return;
@@ -94,12 +97,12 @@ export class CommittedOffsets {
     }
     const refused = offsets.length === 0 ? null : this.#goBack(name, offsets);
     if (refused !== null) this.#log.refuse(asked, refused);
-    // Of what may pass, Kafka's older consumers come again to this question only where the coordinator is loading.
+    // OVERLOADED maps to COORDINATOR_LOAD_IN_PROGRESS, which older Kafka consumers retry on OffsetFetch.
     else if (waits) this.#log.refuse(asked, fault('OVERLOADED', `partitions that ${name} has read are starting`));
     else this.#answer(asked);
   }
 
-  /** Answered as it was committed after that, and held against the partition when that is there. */
+  /** False once the wait has timed out. The offset is then returned as committed, and verified by a later fetch. */
   #isPatient(committed: Committed): boolean {
     const now = this.#context.monotonic();
     const since = Math.min(this.#doubtful.get(committed) ?? now, now);
@@ -111,7 +114,7 @@ export class CommittedOffsets {
     const partitions = offsets.length;
     this.#context.log.warn(
       { group, partitions },
-      'records that the group had read were lost: it goes on where they were',
+      'committed offsets rewound: records that the group had consumed were lost',
     );
     return this.#log.carryOut([...portions({ group, type: 'offsets', offsets })]);
   }
@@ -129,7 +132,7 @@ export class CommittedOffsets {
   }
 }
 
-/** Those that are asked for, or all that there are. */
+/** The requested partitions, or all that have a committed offset. */
 function keysOf({ ask: { places } }: Ask, group: Group | undefined): Iterable<PartitionKey> {
   return places?.map(({ topic, partition }) => placeKey(topic, partition)) ?? group?.offsets.keys() ?? [];
 }

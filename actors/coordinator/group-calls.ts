@@ -1,6 +1,6 @@
 /**
- * What each call on groups does, once there is state to do it on: carries the machine's steps to the log and holds every
- * answer until what it shows is committed. A plain class inside the coordinator, which owns the inbox and the life of it.
+ * Dispatches the coordinator's requests, timers and topic changes to the group state machines, writes the resulting
+ * records and responds once they are committed.
  */
 import type { Address, Context } from '../../runtime/actor.ts';
 import { beat, expel, JOIN, nudge, releases, settle, type Who } from '../../src/group/consumer/heartbeat.ts';
@@ -44,16 +44,16 @@ import { GroupTransactions } from './transactions.ts';
 type ClassicCall = JoinGroupRequest | SyncGroupRequest | KeepAliveRequest | LeaveGroupRequest;
 
 export interface GroupRules {
-  /** How long a classic group that was empty waits for more members, ms. */
+  /** How long the first rebalance of an empty classic group waits for more members. */
   readonly initialRebalanceMs: number;
-  /** How long committed offsets are kept that nobody needs, ms. */
+  /** How long unused committed offsets are kept. */
   readonly offsetRetentionMs: number;
   readonly migration: Migration;
-  /** Times of members that leave them to their group. */
+  /** Defaults and limits for the timeouts of KIP-848 members. */
   readonly groupBounds: GroupBounds;
-  /** When the process began, ms since 1970: topics in memory have nothing older. */
+  /** Process start, in Unix ms. In-memory topics have no older records. */
   readonly startedAt: number;
-  /** Of the shard's groups. */
+  /** Memory budget shared by the shard's group coordinators. */
   readonly groupRoom: CoordinatorStateBudget;
 }
 
@@ -92,17 +92,17 @@ export class GroupCalls {
     return this.#groups;
   }
 
-  /** As members are judged by it, ms. */
+  /** The session clock, in ms; see {@link RunningTime}. */
   get now(): number {
     return this.#time.now;
   }
 
-  /** What is older than the process is held against what partitions have lost. */
+  /** Never before the process start, because older commits are checked for lost records. */
   get committedAt(): number {
     return Math.max(this.#context.now(), this.#rules.startedAt);
   }
 
-  /** Somebody waits for time to pass. */
+  /** True while there are deadlines that need `tick` calls. */
   get waits(): boolean {
     const { barriers, occupied } = this.#groups;
     return (
@@ -118,10 +118,10 @@ export class GroupCalls {
     return { groups: this.#groups.size, occupied: this.#groups.occupied.size, held: this.#heartbeats.size };
   }
 
-  /** Before a replay: nobody waits any longer. */
+  /** Rejects all held requests and clears the state before a replay. */
   reset(): void {
-    this.refuseHeld(fault('UNAVAILABLE', 'the groups are being read from their log again'));
-    // Before they are gone, or who waits for a reset would hear that there is no such group.
+    this.refuseHeld(fault('UNAVAILABLE', 'the group coordinator is reloading its state'));
+    // Finish queries before clearing the groups, or a pending offset reset would fail with UNKNOWN_GROUP.
     this.#administration.reset();
     this.#groups.leave();
     this.#groups = emptyGroups(this.#rules);
@@ -185,7 +185,7 @@ export class GroupCalls {
     }
   }
 
-  /** By those who wait for each other, or by guests among those who do not. */
+  /** Routes a classic-protocol request according to whether its group is classic or KIP-848. */
   #classicCall({ ask, ...asked }: Asked<ClassicCall>, who: Who): void {
     const group = this.#groups.get(ask.group);
     const assigned = group !== undefined && group.members.size > 0 ? group : undefined;
@@ -223,15 +223,15 @@ export class GroupCalls {
     this.#transactions.transacted(answer);
   }
 
-  // ---- what happens by itself
+  // ---- replay, topic changes and timers
 
-  /** The replay is over: members of classic groups go on, each with a new session. */
+  /** Rebuilds in-memory state after a replay. Classic members get fresh sessions. */
   restore(): void {
     this.#committed.replayed(this.#rules.startedAt);
     this.#groups.barriers.restore(this.#groups.all(), this.now);
   }
 
-  /** After a replay, and after a time in which nothing could be written. */
+  /** Catches up with the topic changes missed during a replay or while the log was not writable. */
   settleAll(): void {
     for (const group of [...this.#groups.all()]) {
       this.#log.carryOut(beginAnew(group, this.#rules.startedAt, (topic) => this.topics.inMemory(topic)));
@@ -242,7 +242,7 @@ export class GroupCalls {
   topicChanged(topic: Topic): void {
     const before = this.topics.byId(topic.id)?.partitions;
     this.topics.add(topic);
-    // Its settings are nothing to groups, and all topics may get others at once.
+    // Skip changes to settings only: they do not affect groups, and can hit every topic at once.
     if (this.#log.refusal !== null || before === topic.partitions.length) return;
     for (const group of [...this.#groups.occupied]) if (wants(group, this.topics, topic.name)) this.#adapt(group);
   }
@@ -250,12 +250,12 @@ export class GroupCalls {
   topicGone(topic: TopicId): void {
     this.topics.drop(topic);
     if (this.#log.refusal !== null) return;
-    // Most are names used once, and there may be very many.
+    // Update only the affected groups, since there may be very many.
     for (const group of [...this.#groups.all()])
       if (group.topics.has(topic) || group.hasCommitted(topic)) this.#adapt(group);
   }
 
-  /** Offsets that nobody has needed for too long go; to be called now and then. */
+  /** Expires unused offsets and empty groups. Called periodically. */
   expire(): void {
     if (this.#log.refusal !== null) return;
     for (const group of [...this.#groups.all()])
@@ -273,7 +273,7 @@ export class GroupCalls {
     for (const held of this.#heartbeats.all()) if (now >= held.until) this.#answerHeld(held);
   }
 
-  /** To the topics as they are now. */
+  /** Updates a group's offsets and target assignment to the current topics. */
   #adapt(group: Group): void {
     this.#log.carryOut(forgetTopics(this.#groups, group, (topic) => this.topics.byId(topic) !== undefined));
     this.#log.carryOut(settle(this.#groups, this.topics, group.name));
@@ -283,7 +283,7 @@ export class GroupCalls {
   #expelOverdue(group: Group): void {
     const members = overdue(this.#groups, group, this.now);
     if (members.length === 0) return;
-    this.#context.log.info({ group: group.name, members: members.length }, 'members out of time');
+    this.#context.log.info({ group: group.name, members: members.length }, 'removing group members that timed out');
     this.#log.carryOut(expel(this.#groups, this.topics, group, members));
     this.changed(group.name);
   }
@@ -298,13 +298,13 @@ export class GroupCalls {
     const asked = this.#named(beaten);
     const { ask } = asked;
     if (this.#doubts(asked, openedAt)) {
-      this.#log.refuse(asked, fault('OVERLOADED', 'the member was heard on a newer connection; come again'));
+      this.#log.refuse(asked, fault('OVERLOADED', 'the member has since used a newer connection; retry the request'));
       return;
     }
     this.#supersede(ask.group, ask.member);
     const refused = this.#log.carryOut(beat(this.#groups, this.topics, ask, who));
     const member = this.#groups.get(ask.group)?.members.get(ask.member);
-    // A disk that is full does not make anybody dead.
+    // Renew the session even if the log is not writable, so that a full disk does not expire members.
     if (member !== undefined && refused !== null && refused === this.#log.refusal) this.#heard(ask.group, member);
     if (refused !== null) this.#log.refuse(asked, refused);
     else if (member === undefined || ask.epoch < 0) this.#log.answer(asked, farewell(ask));
@@ -317,7 +317,7 @@ export class GroupCalls {
     this.changed(ask.group);
   }
 
-  /** Was it on its way for so long that the member reads by now what it would lose? */
+  /** True if the heartbeat would release partitions and may have been delayed on an abandoned connection. */
   #doubts({ ask, from: { name } }: Asked<HeartbeatRequest>, openedAt: number): boolean {
     const member = this.#groups.get(ask.group)?.members.get(ask.member);
     if (member === undefined || !releases(ask, member)) return false;
@@ -328,20 +328,20 @@ export class GroupCalls {
     touch(this.#groups, group, member, this.now);
   }
 
-  /** Members of some dialects have no id until they are given one. */
+  /** Generates a member id for a client that joins without one. */
   #named(asked: Asked<HeartbeatRequest>): Asked<HeartbeatRequest> {
     const { ask } = asked;
     if (ask.member !== '' || ask.epoch !== JOIN) return asked;
     return { ...asked, ask: { ...ask, member: freshUuid(this.#context.random) } };
   }
 
-  /** A member has one heartbeat at a time: the older one is answered with what it knows. */
+  /** Completes the member's held heartbeat, because only one may be pending at a time. */
   #supersede(group: string, member: string): void {
     const held = this.#heartbeats.take(group, member);
     if (held !== undefined) this.#answerTaken(held);
   }
 
-  /** Who assigns may have changed: either there are members at the barrier, or some that the node assigns to. */
+  /** Drops or rebuilds the in-memory classic group after a possible upgrade or downgrade. */
   #sortOut(name: string): void {
     const group = this.#groups.get(name);
     if (group === undefined) return;
@@ -349,7 +349,7 @@ export class GroupCalls {
     else this.#groups.barriers.restore([group], this.now);
   }
 
-  /** Lets every member that waits make its next step, and tells those for whom something has changed. */
+  /** Reconciles the members with a held heartbeat, and responds to those that have an update. */
   changed(name: string): void {
     this.#sortOut(name);
     for (const held of this.#heartbeats.of(name)) {
@@ -369,7 +369,7 @@ export class GroupCalls {
     if (!isMember(this.#groups.get(held.ask.group), held))
       this.#log.refuse(held, fault('FENCED_MEMBER', `${held.member.id} is no longer a member of ${held.ask.group}`));
     else {
-      // It was there all the time that it waited.
+      // Time spent in a held heartbeat does not count against the session.
       this.#heard(held.ask.group, held.member);
       this.#log.answer(held, this.#heartbeats.reply(held, held.member));
     }

@@ -1,6 +1,6 @@
 /**
- * Heartbeats that wait for news, and what each member was told last. A plain class inside the coordinator, all of it
- * memory: after a restart everybody is told anew. Decides when a member has to hear something, never what.
+ * Holds long-polled heartbeats and tracks the last assignment sent to each member. This is not persisted, so
+ * assignments are sent again after a restart.
  */
 import type { Address } from '../../runtime/actor.ts';
 import { MemberConnectionGuards } from '../../src/group/connection-guards.ts';
@@ -14,11 +14,11 @@ import type { Asked } from './parts.ts';
 
 export interface Held extends Asked<HeartbeatRequest> {
   readonly member: Member;
-  /** When it is answered with nothing new, by the time of members. */
+  /** When to respond even without an update, on the session clock. */
   readonly until: number;
 }
 
-/** Over which connection, and what. */
+/** The connection and assignment version of a member's last response. */
 interface Told {
   readonly from: Address;
   readonly epoch: number;
@@ -39,7 +39,7 @@ export class Heartbeats {
     return this.#held.size;
   }
 
-  /** Keeps a heartbeat until there is news, but never so long that the member could be taken for dead. */
+  /** Holds a heartbeat until there is an update, for at most one heartbeat interval so that the session stays alive. */
   hold(asked: Asked<HeartbeatRequest>, member: Member, now: number): void {
     const { group } = asked.ask;
     const held = this.#held.get(group) ?? new Map<string, Held>();
@@ -48,7 +48,7 @@ export class Heartbeats {
     held.set(member.id, { ...asked, member, until: now + waitMs });
   }
 
-  /** Takes back the one that is held for a member. */
+  /** Removes and returns a member's held heartbeat. */
   take(group: string, member: string): Held | undefined {
     const held = this.#held.get(group);
     const taken = held?.get(member);
@@ -57,7 +57,7 @@ export class Heartbeats {
     return taken;
   }
 
-  /** Those of one group. A copy: they may be taken on the way. */
+  /** A copy of a group's held heartbeats, so that the caller can take them while iterating. */
   of(group: string): Held[] {
     return [...(this.#held.get(group)?.values() ?? [])];
   }
@@ -66,12 +66,12 @@ export class Heartbeats {
     return [...this.#held.values()].flatMap((held) => [...held.values()]);
   }
 
-  /** Does the member have to hear something that it may not know? */
+  /** True if the member may not have its current epoch or assignment. */
   news(asked: Asked<HeartbeatRequest>, member: Member): boolean {
     return asked.ask.epoch !== member.epoch || this.#unknown(asked, member);
   }
 
-  /** The answer, with the assignment where it may be news; from now on the member knows. */
+  /** Builds the response, including the assignment if the member may lack it, and records it as sent. */
   reply(asked: Asked<HeartbeatRequest>, member: Member): HeartbeatReply {
     const base = {
       call: 'heartbeat',
@@ -87,19 +87,19 @@ export class Heartbeats {
   #unknown({ ask, from }: Asked<HeartbeatRequest>, member: Member): boolean {
     const told = this.#told.get(member);
     if (told === undefined || told.epoch !== member.epoch || told.moves !== member.moves) return true;
-    // An answer over a connection that has broken since may never have come.
+    // A response sent on an earlier connection may have been lost.
     if (told.from.name !== from.name || told.from.incarnation !== from.incarnation) return true;
-    // It was told over this connection and gave up waiting for that answer: what it holds shows what it does not know.
+    // The client may have timed out on the last response; its owned partitions reveal that.
     return ask.owned !== undefined && !sameKeys(fromTopicPartitions(ask.owned), member.assigned);
   }
 }
 
-/** Answer to one who leaves, for good or for a while. */
+/** The response to a permanent or temporary leave. */
 export function farewell(ask: HeartbeatRequest): HeartbeatReply {
   return { call: 'heartbeat', member: ask.member, epoch: ask.epoch, heartbeatMs: 0 };
 }
 
-/** Is the one who was held still the same member of its group? */
+/** False if the heartbeat's member has since been removed or has rejoined. */
 export function isMember(group: Group | undefined, held: Held): boolean {
   return group?.members.get(held.member.id) === held.member;
 }

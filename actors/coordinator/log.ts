@@ -1,6 +1,6 @@
 /**
- * The coordinator's way to its log and back to who asked: steps are applied and brought to the log, answers wait until
- * what they show is committed. A plain class inside the coordinator; decides nothing.
+ * Wraps the coordinator's state log: proposes records, and delays responses until the state that they reveal is
+ * committed.
  */
 import type { Context } from '../../runtime/actor.ts';
 import type { Steps } from '../../src/group/consumer/heartbeat.ts';
@@ -20,12 +20,12 @@ export class GroupLog {
     this.#log = log;
   }
 
-  /** Why nothing can be written now; null when something can. */
+  /** The reason that writes are currently rejected, or null if they are accepted. */
   get refusal(): Fault | null {
     return this.#log.refusal;
   }
 
-  /** Applies step by step. When nothing can be written now, it stops before the first, and nothing has happened. */
+  /** Proposes each record in turn. If the log is not writable, returns its fault without changing anything. */
   carryOut(steps: Steps | readonly GroupRecord[]): Fault | null {
     const iterator = steps[Symbol.iterator]();
     for (;;) {
@@ -37,7 +37,7 @@ export class GroupLog {
     }
   }
 
-  /** A change of committed offsets: its record, then the answer by partition. */
+  /** Writes an offset change and responds with the per-partition results. */
   decided(
     asked: Pick<Asked<never>, 'request' | 'from'>,
     call: 'commit' | 'commitInTransaction' | 'commitOffsets' | 'dropOffsets',
@@ -57,12 +57,12 @@ export class GroupLog {
     this.#answer(asked, { type: 'answered', request: asked.request, reply });
   }
 
-  /** The end of a transaction is known here. */
+  /** Acknowledges a transaction marker. */
   settled(asked: Pick<Asked<never>, 'request' | 'from'>): void {
     this.#answer(asked, { type: 'settled', request: asked.request });
   }
 
-  /** Once all that the answer may show is committed. */
+  /** Sends a response once all earlier proposals are committed. */
   #answer({ request, from }: Pick<Asked<never>, 'request' | 'from'>, answer: CoordinatorAnswer): void {
     this.#log.whenCommitted((refused) => {
       const refusal: CoordinatorAnswer | null = refused === null ? null : { type: 'refused', request, fault: refused };

@@ -1,7 +1,4 @@
-/**
- * Calls of members that could assign by themselves, in a group in which the node assigns: carries their steps out and
- * answers at once, because nobody waits for the others there. A plain class inside the coordinator.
- */
+/** Serves classic-protocol requests in KIP-848 groups. These requests never wait for other members. */
 import type { Context } from '../../runtime/actor.ts';
 import { joinAsGuest, joinedAsGuest, keepGuest, leaving, syncAsGuest } from '../../src/group/classic/mixed-group.ts';
 import { expel, type Who } from '../../src/group/consumer/heartbeat.ts';
@@ -19,7 +16,7 @@ import type { GroupLog } from './log.ts';
 import type { Asked, CoordinatorState } from './parts.ts';
 
 interface Coordinating extends CoordinatorState {
-  /** Tells the others what a step means for them. */
+  /** Propagates a group change to the members with a held heartbeat. */
   changed(group: string): void;
 }
 
@@ -34,7 +31,7 @@ export class GuestCalls {
     this.#state = state;
   }
 
-  /** @returns the id by which it waits for the others, where there is nobody left but guests. */
+  /** @returns the member id if the group was downgraded and the join must continue as a classic one; otherwise null. */
   join(asked: Asked<JoinGroupRequest>, who: Who): string | null {
     const { ask } = asked;
     const id = ask.member === '' ? `${ask.instance ?? who.client}-${freshUuid(this.#context.random)}` : ask.member;
@@ -72,7 +69,7 @@ export class GuestCalls {
     this.#log.answer(asked, { call: 'syncGroup', ...synced.value });
   }
 
-  /** Also while nothing can be written: a disk that is full does not make anybody dead. */
+  /** Works while the log is not writable, so that a full disk does not expire sessions. */
   keepAlive(asked: Asked<KeepAliveRequest>, group: Group): void {
     const kept = keepGuest(group, asked.ask);
     const guest = group.members.get(asked.ask.member);
@@ -82,7 +79,7 @@ export class GuestCalls {
     else this.#log.answer(asked, { call: 'keepAlive' });
   }
 
-  /** An admin takes out members of any kind; by itself a guest leaves so, and others with a heartbeat. */
+  /** Handles LeaveGroup from a classic member, or from an administrator removing members of either protocol. */
   leave(asked: Asked<LeaveGroupRequest>): void {
     const { groups, topics } = this.#state;
     const { group: name, members } = asked.ask;

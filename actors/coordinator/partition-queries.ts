@@ -1,7 +1,4 @@
-/**
- * Questions to many partitions at once, for lag and resets: a bounded number in flight, one time limit for all. A plain
- * class inside the coordinator. What is not answered in time is null: never a guess.
- */
+/** Queries many partitions, for lag reports and offset resets, with bounded concurrency and one overall timeout. */
 import type { Address, Context } from '../../runtime/actor.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import { type PartitionAnswer, type PartitionRequest, partitionAddress } from '../partition/contract.ts';
@@ -10,12 +7,12 @@ export interface Question {
   readonly partition: PartitionId;
   ask(request: number): PartitionRequest;
 }
-/** By the order of the questions. */
+/** In query order; null where the partition did not respond in time. */
 export type QueryResponses = readonly (PartitionAnswer | null)[];
 
-/** Questions of one survey in flight: a group of 10,000 partitions must not fill rings that others need. */
+/** Concurrency per batch of queries, so that a large group cannot fill the shared cross-thread rings. */
 const IN_FLIGHT_MAX = 64;
-/** People wait for it. */
+/** Kept short because interactive commands wait for the result. */
 const SURVEY_MS_MAX = 2_000;
 
 interface Survey {
@@ -38,12 +35,12 @@ export class PartitionQueries {
     this.#nextRequest = nextRequest;
   }
 
-  /** Some are under way: `tick` is to be called. */
+  /** True while queries are pending and need `tick` calls. */
   get busy(): boolean {
     return this.#surveys.size > 0;
   }
 
-  /** Calls `done` once, maybe before this returns. */
+  /** Calls `done` exactly once, possibly synchronously. */
   ask(questions: readonly Question[], done: (answers: QueryResponses) => void): void {
     const until = this.#context.monotonic() + SURVEY_MS_MAX;
     const answers = questions.map(() => null);
@@ -52,7 +49,7 @@ export class PartitionQueries {
     this.#goOn(survey);
   }
 
-  /** True when it was the answer to a question. Late ones are nobody's. */
+  /** Returns true if the response matches a pending query. */
   receive(answer: PartitionAnswer, from: Address): boolean {
     const asked = this.#asked.get(answer.request);
     if (asked === undefined) return false;
@@ -65,7 +62,7 @@ export class PartitionQueries {
     return true;
   }
 
-  /** Ends those whose time is over, and tries again what found no room. */
+  /** Enforces timeouts and retries sends that hit a full mailbox. */
   tick(): void {
     const now = this.#context.monotonic();
     for (const survey of [...this.#surveys]) {
@@ -74,7 +71,7 @@ export class PartitionQueries {
     }
   }
 
-  /** The state that the questions came from is gone. */
+  /** Finishes all queries with the responses received so far, before the coordinator reloads. */
   reset(): void {
     for (const survey of [...this.#surveys]) this.#finish(survey);
   }

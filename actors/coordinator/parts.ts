@@ -1,4 +1,4 @@
-/** What the parts of a coordinator have in common: a question and who asked it, and the state that it is about. */
+/** Types shared by the coordinator's request handlers. */
 import type { Address } from '../../runtime/actor.ts';
 import type { Groups } from '../../src/group/groups.ts';
 import type { GroupTopics } from './topics.ts';
@@ -9,12 +9,12 @@ export interface Asked<Ask> {
   readonly from: Address;
 }
 
-/** A replay makes all of it anew: it is looked up each time, and never kept. */
+/** A replay replaces these values, so handlers must not cache them. */
 export interface CoordinatorState {
   readonly groups: Groups;
   readonly topics: GroupTopics;
-  /** As members are judged by it, ms. */
+  /** The session clock, in ms. */
   readonly now: number;
-  /** When what is committed now was committed, ms since 1970: never before the process began, though the clock was set back. */
+  /** Timestamp for new commits, in Unix ms. Never before the process start, even if the clock is set back. */
   readonly committedAt: number;
 }

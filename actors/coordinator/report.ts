@@ -1,4 +1,4 @@
-/** The description of a group: what its state says, and the lag from what the partitions answer. Asks nothing itself. */
+/** Builds a group's description from its state and from the partition queries needed for lag. */
 import type { ClassicGroup } from '../../src/group/classic/classic-group.ts';
 import {
   classicMembersOf,
@@ -18,20 +18,20 @@ import type { GroupTopics } from './topics.ts';
 
 export interface GroupDescription {
   readonly questions: readonly Question[];
-  /** @param now ms since 1970. */
+  /** @param now Unix time in ms. */
   reply(answers: QueryResponses, now: number): DescribeGroupReply;
 }
 
 type Row = Omit<DescribeGroupReply['partitions'][number], 'begin' | 'end' | 'lag'>;
 
-/** The state is taken now, the measures when they come. */
+/** Captures the group's state immediately; `reply` adds the partitions' responses later. */
 export function describeGroup(group: Group, barrier: ClassicGroup | undefined, topics: GroupTopics): GroupDescription {
   const rows: Row[] = [];
   const questions: Question[] = [];
   for (const { topic, partition, key } of placesOf(group)) {
     const partitionId = topics.partition(topic, partition);
     const topicName = topics.byId(topic)?.name;
-    // Deleted a moment ago: its part of the group goes, too.
+    // Skip a topic that was just deleted.
     if (partitionId === undefined || topicName === undefined) continue;
     const committed = committedAt(group, key);
     rows.push({ topic, partition, topicName, committed, member: group.owner(key)?.member ?? '' });
@@ -56,7 +56,7 @@ function present(
   return { state, epoch, assignor, members: classicMembersOf(barrier) };
 }
 
-/** Begin and end are -1 where the partition did not answer in time. */
+/** `begin` and `end` are -1 if the partition did not respond in time. */
 function measures(
   committed: number,
   answer: QueryResponses[number],

@@ -1,4 +1,4 @@
-/** A reset of committed offsets: which partition is asked what, and what comes out of their answers. Asks nothing itself. */
+/** Plans an offset reset: builds the partition queries and turns their responses into new offsets. */
 import { committedAt } from '../../src/group/describe.ts';
 import type { Group } from '../../src/group/group.ts';
 import { placeKey } from '../../src/group/partition-sets.ts';
@@ -13,7 +13,7 @@ import type { GroupTopics } from './topics.ts';
 type Place = ResetGroupRequest['places'][number];
 
 export interface ResetDecision {
-  /** Null when no offset could be told. */
+  /** Null if no offset could be resolved. */
   readonly record: GroupRecord | null;
   readonly parts: ResetGroupReply['parts'];
 }
@@ -25,7 +25,7 @@ export interface GroupReset {
 
 export function planReset(places: readonly Place[], topics: GroupTopics): GroupReset {
   const questions: Question[] = [];
-  // Bound now: topics may come and go until the answers are there.
+  // Resolve partition ids now, because topics may change before the responses arrive.
   const targets = places.map(({ topic, partition, to }) => {
     const partitionId = topics.partition(topic, partition);
     if (partitionId === undefined) return unknownPlace(topic, topics);
@@ -49,16 +49,16 @@ export function planReset(places: readonly Place[], topics: GroupTopics): GroupR
 function questionFor(to: Place['to'], request: number): PartitionRequest {
   if (typeof to === 'string') return { type: 'find', request, at: to };
   if ('timestamp' in to) return { type: 'find', request, at: to.timestamp };
-  // Any offset may be asked for; the answer says where the partition begins and ends.
+  // An explicit offset only needs the partition's range, which any `measure` returns.
   return { type: 'measure', request, offset: id(0) };
 }
 
 function offsetOf(to: Place['to'], answer: QueryResponses[number]): Result<Offset> {
-  if (answer === null) return failed('TIMED_OUT', 'the partition did not answer in time');
+  if (answer === null) return failed('TIMED_OUT', 'the partition did not respond in time');
   if (answer.type === 'refused') return { ok: false, fault: answer.fault };
   if (answer.type === 'found') return ok(answer.offset);
   if (answer.type !== 'measured' || typeof to === 'string' || !('offset' in to))
-    return failed('INTERNAL', `the partition answered ${answer.type}`);
+    return failed('INTERNAL', `unexpected partition response: ${answer.type}`);
   if (to.offset >= answer.begin && to.offset <= answer.end) return ok(to.offset);
   return failed('OFFSET_OUT_OF_RANGE', `${to.offset} is outside of ${answer.begin} to ${answer.end}`);
 }

@@ -1,10 +1,9 @@
 /**
- * Time as members of groups are judged by it: that in which the node did not run is none. A machine that slept, or a process
- * that was stopped, goes on with everybody's session where it was, and so those have time to be heard who could not be. Only
- * to be compared with itself; never goes back.
+ * The session clock: monotonic time that excludes periods when the process was suspended. Members could not send
+ * heartbeats then, so their sessions must not expire. Values are comparable only with each other.
  */
 
-/** Between two looks. Whoever has members looks several times a second. */
+/** Any more time between two readings counts as suspension. A coordinator with members reads several times a second. */
 const PASSED_MS_MAX = 1_000;
 
 export class RunningTime {
@@ -17,7 +16,7 @@ export class RunningTime {
     this.#seen = monotonic();
   }
 
-  /** Ms. */
+  /** In milliseconds. */
   get now(): number {
     const now = this.#monotonic();
     this.#stood += Math.max(0, now - this.#seen - PASSED_MS_MAX);

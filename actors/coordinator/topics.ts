@@ -1,4 +1,4 @@
-/** The topics that exist, as a coordinator knows them: for the group machine by count, for its surveys by partition id. */
+/** The coordinator's topic index, extended with partition ids and storage settings. */
 import { Topics } from '../../src/group/groups.ts';
 import type { PartitionId, PartitionIndex, TopicId } from '../../src/model/ids.ts';
 import type { Topic } from '../../src/model/topic.ts';
@@ -25,7 +25,7 @@ export class GroupTopics extends Topics {
     return this.#topics.get(topic)?.settings.engine === 'memory';
   }
 
-  /** Its last records may go with the power. */
+  /** True if a power failure can lose the topic's latest acknowledged records. */
   byInterval(topic: TopicId): boolean {
     return this.#topics.get(topic)?.settings.durability === 'interval' && !this.inMemory(topic);
   }

@@ -1,6 +1,6 @@
 /**
- * Offsets that are committed with a transaction: kept aside until its coordinator says how it ended. The first of a
- * transaction asks there whether the group is part of it. A plain class inside the groups' coordinator.
+ * Handles transactional offset commits, which stay pending until the transaction ends. A transaction's first commit to
+ * a group is verified with the transaction coordinator.
  */
 import type { Context } from '../../runtime/actor.ts';
 import { commitInTransaction, settleOffsets } from '../../src/group/offsets/pending-commits.ts';
@@ -19,9 +19,9 @@ export class GroupTransactions {
   readonly #log: GroupLog;
   readonly #state: CoordinatorState;
   readonly #nextRequest: () => number;
-  /** By group: a producer may commit offsets of several. */
+  /** Keyed by group, because a producer may commit to several. */
   readonly #verifications = new Map<string, Verifications<Commit>>();
-  /** Of all groups. Memory alone: no connection outlives the node. */
+  /** Shared by all groups. Not persisted, because connections do not survive a restart. */
   readonly #voices = new CommitConnectionGuards();
 
   constructor(context: Context<never>, log: GroupLog, state: CoordinatorState, nextRequest: () => number) {
@@ -31,16 +31,16 @@ export class GroupTransactions {
     this.#nextRequest = nextRequest;
   }
 
-  /** Somebody waits: `tick` is to be called. */
+  /** True while verifications are pending and need `tick` calls. */
   get busy(): boolean {
     return this.#verifications.size > 0;
   }
 
   commit(asked: Commit, openedAt: number): void {
     const { group, producer, epoch, transaction, joins } = asked.ask;
-    // With protocol 2 the epoch tells what is late.
+    // Protocol 2 needs no guard, because the epoch fences delayed requests.
     if (!joins && this.#voices.doubts(asked.ask, { name: asked.from.name, openedAt })) {
-      this.#log.refuse(asked, fault('OVERLOADED', 'the producer was heard on a newer connection; come again'));
+      this.#log.refuse(asked, fault('OVERLOADED', 'the producer has since used a newer connection; retry the request'));
       return;
     }
     if (this.#verifications.get(group)?.hold(producer, epoch, asked) === true) return;
@@ -74,7 +74,7 @@ export class GroupTransactions {
     this.#log.decided(asked, 'commitInTransaction', decision);
   }
 
-  /** How the transaction ended: from its coordinator. */
+  /** Applies a commit or abort marker from the transaction coordinator. */
   settle({ ask, ...asked }: Asked<SettleOffsetsRequest>): void {
     this.#verifications.get(ask.group)?.ended(ask.producer);
     const decision = settleOffsets(this.#state.groups, ask);

@@ -1,4 +1,4 @@
-/** What everybody may ask of the coordinators of transactions, and what they answer; and what they are begun with. */
+/** Configuration, requests and responses of the transaction coordinator actor. */
 import type { Address } from '../../runtime/actor.ts';
 import type { CoordinatorStateBudget } from '../../src/model/coordinator-state-budget.ts';
 import type { Result } from '../../src/model/faults.ts';
@@ -8,23 +8,23 @@ import type { StateCodec } from '../state/record.ts';
 
 export interface TransactionsInit {
   readonly codec: StateCodec;
-  /** Longest time-out that a transaction may have, ms. */
+  /** Maximum transaction timeout that a producer may request. */
   readonly transactionMsMax: number;
-  /** An id that nobody has used for so long is forgotten, ms. */
+  /** A transactional id expires after being idle for this long. */
   readonly transactionalIdMs: number;
-  /** Of the shard's ids. */
+  /** Memory budget shared by the shard's transaction coordinators. */
   readonly transactionRoom: CoordinatorStateBudget;
 }
 
-/** `list` is asked of every coordinator; all else of the one that `transactionsOf` names. */
+/** `list` goes to every coordinator, other calls to `transactionsOf(id)`. */
 export type TransactionsAsk =
   | ({ readonly call: 'open' } & Open & Spoken)
-  /** By the producer itself (protocol 1), and from partitions and groups before a transaction begins there. */
+  /** Sent by the producer (protocol 1), and by a partition or group before a transaction's first write to it. */
   | ({ readonly call: 'join' } & Join & Partial<Spoken>)
   | ({ readonly call: 'end' } & End & Spoken)
   | { readonly call: 'inspect'; readonly transaction: string }
   | { readonly call: 'list' };
-/** When the connection was opened that says it, ms since 1970. */
+/** When the client's connection was opened, in Unix ms. */
 interface Spoken {
   readonly openedAt: number;
 }
@@ -39,7 +39,6 @@ export interface TransactionsRequest {
   readonly request: number;
   readonly ask: TransactionsAsk;
 }
-/** The answer to each request. */
 export interface TransactionsAnswer {
   readonly type: 'transacted';
   readonly request: number;

@@ -1,7 +1,6 @@
 /**
- * Tells the partitions and groups of transactions how they ended, until each has heard it. What was told is told again
- * when no answer comes: whoever hears it twice has nothing to end any more. A plain class inside the transactions'
- * coordinator; decides nothing.
+ * Sends commit and abort markers to a transaction's partitions and groups, retrying until each has acknowledged.
+ * Duplicate markers have no effect.
  */
 import type { Address, Context, Message } from '../../runtime/actor.ts';
 import { coordinatorOf } from '../../src/group/hash.ts';
@@ -11,17 +10,17 @@ import type { Transaction } from '../../src/transaction/transaction.ts';
 import { type CoordinatorRequest, coordinatorAddress } from '../coordinator/contract.ts';
 import { type PartitionRequest, partitionAddress } from '../partition/contract.ts';
 
-/** Told of one transaction at a time: one of 10,000 partitions must not fill rings that others need. */
+/** Concurrency per transaction, so that a large one cannot fill the shared cross-thread rings. */
 const IN_FLIGHT_MAX = 64;
-/** Without an answer it is told again, ms. */
+/** An unacknowledged marker is resent after this time. */
 const AGAIN_MS = 2_000;
-/** There is nothing to end, or somebody has ended it for good. */
+/** Faults that need no retry: the target was deleted or has already seen a newer epoch. */
 const OVER: readonly FaultCode[] = ['UNKNOWN_PARTITION', 'UNKNOWN_TOPIC', 'UNKNOWN_GROUP', 'PRODUCER_FENCED'];
 
 interface Target {
   readonly address: Address;
   make(request: number): Message;
-  /** Of the last attempt; 0: none is under way. */
+  /** Id of the in-flight request; 0 if none. */
   request: number;
   sentAt: number;
 }
@@ -33,7 +32,7 @@ interface Marking {
 export class TransactionMarkers {
   readonly #context: Context<never>;
   readonly #nextRequest: () => number;
-  /** Everybody in it knows. */
+  /** Called when all of a transaction's markers are acknowledged. */
   readonly #told: (transaction: Transaction) => void;
   readonly #markings = new Map<Transaction, Marking>();
   readonly #asked = new Map<number, { readonly marking: Marking; readonly target: Target }>();
@@ -44,7 +43,7 @@ export class TransactionMarkers {
     this.#told = told;
   }
 
-  /** The decision is committed. */
+  /** Starts sending markers. The decision must already be committed to the log. */
   begin(transaction: Transaction): void {
     if (this.#markings.has(transaction)) return;
     const marking: Marking = { transaction, targets: new Set(this.#targetsOf(transaction)) };
@@ -52,7 +51,7 @@ export class TransactionMarkers {
     this.#goOn(marking);
   }
 
-  /** True when it was an answer to something told. Late ones are nobody's. */
+  /** Returns true if the response matches an in-flight marker. */
   answered(request: number, refused: Fault | null): boolean {
     const asked = this.#asked.get(request);
     if (asked === undefined) return false;
@@ -63,14 +62,14 @@ export class TransactionMarkers {
     if (refused === null || OVER.includes(refused.code)) marking.targets.delete(target);
     else {
       const { address } = target;
-      this.#context.log.warn({ to: address.name, fault: refused.code }, 'the end of a transaction is told again');
+      this.#context.log.warn({ to: address.name, fault: refused.code }, 'transaction marker rejected; retrying');
       return true;
     }
     this.#goOn(marking);
     return true;
   }
 
-  /** Tells again what found no room or no answer. */
+  /** Resends markers that timed out, were rejected or hit a full mailbox. */
   tick(): void {
     const now = this.#context.monotonic();
     for (const marking of [...this.#markings.values()]) {
@@ -83,12 +82,12 @@ export class TransactionMarkers {
     }
   }
 
-  /** It is over: what was not answered yet has nothing to end any more, and must not pass for the end of the next one. */
+  /** Stops tracking a finished transaction, so that late responses cannot complete the next one. */
   forget(transaction: Transaction): void {
     this.#markings.delete(transaction);
   }
 
-  /** The state is read anew. */
+  /** Drops all progress before the coordinator reloads. */
   reset(): void {
     this.#markings.clear();
     this.#asked.clear();

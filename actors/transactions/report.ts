@@ -1,4 +1,3 @@
-/** Transactions as people are told of them. */
 import { id, type PartitionIndex, type TopicId } from '../../src/model/ids.ts';
 import type { InspectTransactionReply, TransactionSummary } from '../../src/protocols/transactions.ts';
 import type { Transaction } from '../../src/transaction/transaction.ts';

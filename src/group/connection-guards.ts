@@ -1,6 +1,6 @@
 /**
- * On which connection each member speaks (see {@link StaleConnectionGuard}): one that says late what it holds, that it joins or leaves, would
- * lose what it reads by now. Memory alone.
+ * An in-memory {@link StaleConnectionGuard} per member. A heartbeat delayed on an abandoned connection could otherwise
+ * release partitions that the member has since been assigned.
  */
 import { type Connection, StaleConnectionGuard } from '../model/stale-connection-guard.ts';
 import type { Member } from './group.ts';
@@ -14,7 +14,7 @@ export class MemberConnectionGuards {
     else voice.hear(openedAt);
   }
 
-  /** Is it to ask again before this is done? */
+  /** True if the request may be stale, so the client must send it again. */
   doubts(member: Member, by: Connection): boolean {
     return this.#voices.get(member)?.requiresRetry(by) ?? false;
   }

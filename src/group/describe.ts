@@ -1,4 +1,4 @@
-/** Groups as people see them: state, members, what is committed. Lag needs the partitions' own word and is computed here from it. */
+/** Builds group listings and descriptions: state, members, committed offsets and lag. */
 import type { PartitionIndex, TopicId } from '../model/ids.ts';
 import type { ClassicGroup } from './classic/classic-group.ts';
 import { CONSUMER } from './classic/member.ts';
@@ -9,8 +9,8 @@ import { type PartitionKey, partitionOf, type TopicPartitions, topicOf, toTopicP
 import type { GroupKind } from './record.ts';
 
 /**
- * `assigning`: a new target is due. `reconciling`: members are on their way to it. `preparing`, `completing`: members wait
- * for each other, or for the one of them who assigns.
+ * `assigning` and `reconciling` are the KIP-848 states. `preparing` and `completing` are the join and sync phases of a
+ * classic rebalance.
  */
 export type GroupState = 'empty' | 'assigning' | 'reconciling' | 'preparing' | 'completing' | 'stable';
 
@@ -24,15 +24,15 @@ export interface MemberReport {
   readonly target: readonly TopicPartitions[];
 }
 
-/** What a partition says from an offset on. */
+/** A partition's offset range, and its size from a given offset onwards. */
 export interface Measured {
   readonly begin: number;
   readonly end: number;
   readonly sizeBytes: number;
-  /** Of the record at the offset; -1 at the end. */
+  /** Timestamp of the record at that offset; -1 at the end of the log. */
   readonly timestamp: number;
 }
-/** `unknown` is a state of its own, never 0 or -1. */
+/** Unknown lag is reported as `unknown`, never as 0 or -1. */
 export type Lag = { readonly messages: number; readonly bytes: number; readonly seconds: number } | 'unknown';
 
 export interface GroupSummary {
@@ -40,7 +40,7 @@ export interface GroupSummary {
   readonly state: GroupState;
   readonly members: number;
   readonly kind: GroupKind;
-  /** What its members say that they are; empty: there were none. */
+  /** Empty if the group has never had members. */
   readonly protocolType: string;
 }
 
@@ -62,7 +62,7 @@ function summaryOf(group: string, { phase, members, protocolType }: ClassicGroup
   return { group, state: phase, members: members.size, kind: 'classic', protocolType };
 }
 
-/** Of a group whose partitions the node assigns. */
+/** The state of a KIP-848 group. */
 export function stateOf(group: Group): Exclude<GroupState, 'preparing' | 'completing'> {
   if (group.members.size === 0) return 'empty';
   if (group.stale) return 'assigning';
@@ -70,7 +70,7 @@ export function stateOf(group: Group): Exclude<GroupState, 'preparing' | 'comple
   return 'stable';
 }
 
-/** Members that assign by themselves keep what they hold to themselves. */
+/** Describes classic members. An assignment that could not be decoded is reported as empty. */
 export function classicMembersOf(barrier: ClassicGroup): MemberReport[] {
   return [...barrier.members.values()].map((member) => {
     const { id, client, instance } = member;
@@ -90,7 +90,7 @@ export function membersOf(group: Group): MemberReport[] {
   });
 }
 
-/** Partitions that the group reads or has committed, in order. */
+/** The partitions that are assigned or have a committed offset, sorted. */
 export function placesOf(
   group: Group,
 ): { readonly topic: TopicId; readonly partition: PartitionIndex; readonly key: PartitionKey }[] {
@@ -99,14 +99,14 @@ export function placesOf(
   return [...keys].sort((a, b) => a - b).map((key) => ({ topic: topicOf(key), partition: partitionOf(key), key }));
 }
 
-/** Offset up to which the group has come, or -1. Of Kafka's clients some commit -1 and -2, too: it begins where its members say. */
+/** The committed offset, or -1 if there is none. Some Kafka clients commit -1 or -2, which also count as none. */
 export const committedAt = (group: Group, key: PartitionKey): number =>
   Math.max(-1, group.offsets.get(key)?.offset ?? -1);
 
 /**
- * What a group has still to read. Records that retention took are not counted: nobody can read them. A group that has
- * committed nothing has no lag that could be known: its members decide where they start.
- * @param now ms since 1970.
+ * Lag excludes records deleted by retention. It is unknown without a committed offset, because the consumer then
+ * chooses where to start.
+ * @param now Unix time in ms.
  */
 export function lagOf(committed: number, measured: Measured | null, now: number): Lag {
   if (committed < 0 || measured === null) return 'unknown';

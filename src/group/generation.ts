@@ -1,15 +1,15 @@
-/** What the log keeps of a group whose members assign by themselves: its last whole generation. Decides nothing. */
+/** The persisted state of a classic group: its last completed generation. */
 import { assert } from '../model/assert.ts';
 import type { GroupRecord } from './record.ts';
 
 type Assigned = Extract<GroupRecord, { readonly type: 'assigned' }>;
 
-/** A member as the generation has it. */
+/** Spread into snapshot records, so these property names are part of the disk format. */
 export interface StoredMember extends Omit<Assigned, 'group' | 'type' | 'member'> {
   readonly id: string;
 }
 
-/** Shared by all that everybody has left. */
+/** Shared by all empty generations to save memory. Never modified. */
 const NOBODY = new Map<string, StoredMember>();
 
 export class Generation {

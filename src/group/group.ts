@@ -1,7 +1,6 @@
 /**
- * The state of one consumer group: members, who owns what, who should, committed offsets. Changes by `apply` alone, which
- * asserts that a partition never has two owners. Decides nothing and knows no time, but for two marks per member that
- * are memory and not state.
+ * The state of one group: members, current and target assignments, and committed offsets. Persisted state changes only
+ * through `apply`, which asserts that no partition has two owners.
  */
 import { assert, unreachable } from '../model/assert.ts';
 import type { Offset, TopicId } from '../model/ids.ts';
@@ -20,38 +19,38 @@ import type { Assignor, CommittedEntry, GroupKind, GroupRecord, Subscription } f
 export interface Member {
   readonly id: string;
   subscription: Subscription;
-  /** Of the last step it made; 0 until the first. */
+  /** The member epoch; 0 until the first reconciliation step. */
   epoch: number;
-  /** The one before: its answer may have been lost on the way. */
+  /** The previous epoch, still accepted in case a response was lost. */
   previous: number;
-  /** It may read these. */
+  /** Partitions that the member may consume. */
   readonly assigned: Set<PartitionKey>;
-  /** It was told to give these up and has not said that it did. */
+  /** Revoked partitions whose release the member has not acknowledged yet. */
   readonly revoking: Set<PartitionKey>;
-  /** What it should own. */
+  /** The member's share of the target assignment. */
   target: ReadonlySet<PartitionKey>;
-  /** Static, put down what it had, expected back. */
+  /** A static member that has left temporarily. It owns nothing but keeps its target. */
   away: boolean;
-  /** Memory: how often {@link assigned} has changed. */
+  /** Number of changes to {@link assigned}. Not persisted. */
   moves: number;
-  /** Memory: when its session is over, ms; 0 before it is first heard of, or looked at, since the replay. */
+  /** Session deadline in ms; 0 until first set after a replay. Not persisted. */
   dueAt: number;
-  /** Memory: since when it has something to give up, or to come for, ms; 0 when it has not. */
+  /** When the rebalance timeout started, in ms; 0 if it is not running. Not persisted. */
   revokingSince: number;
-  /** Memory: a guest has joined, and not asked for its assignment. */
+  /** A classic member has sent JoinGroup but not yet SyncGroup. Not persisted. */
   unsynced: boolean;
 }
 
 export interface Committed {
   readonly offset: Offset;
   readonly metadata: string;
-  /** Of the record before the offset; -1: unknown. */
+  /** Leader epoch of the last consumed record; -1 if unknown. */
   readonly leaderEpoch: number;
-  /** When, ms since 1970. */
+  /** Commit time, in Unix ms. */
   readonly at: number;
 }
 
-/** One for all that a step gives; `since`: the epoch that came with it. */
+/** A partition's owner, and the member epoch at which it was assigned. */
 export interface Owner {
   readonly member: string;
   readonly since: number;
@@ -60,27 +59,30 @@ export interface Owner {
 const NOTHING: ReadonlySet<PartitionKey> = new Set();
 const NO_TOPICS: ReadonlyMap<TopicId, number> = new Map();
 
-/** What a group has for its members. */
+/** A group's members and the indexes over them. */
 class Crew {
   readonly members = new Map<string, Member>();
-  /** Topics by name, with the number of members that want each. */
+  /** Number of subscribers per topic name. */
   readonly wanted = new Map<string, number>();
-  /** As {@link Crew.wanted}, for patterns. */
+  /** Number of subscribers per pattern. */
   readonly patterns = new Map<string, number>();
   readonly instances = new Map<string, string>();
   readonly owners = new Map<PartitionKey, Owner>();
 }
-/** Shared by all groups that nobody is in: most of them are names used once, which keep offsets until those are too old. */
+/**
+ * Shared by all empty groups to save memory, since most groups are used once and then only hold offsets. Never
+ * modified.
+ */
 const NOBODY = new Crew();
 
-/** Could it assign by itself, and leaves that to the node as long as others can't? */
+/** True for a classic-protocol member of a KIP-848 group. */
 export const isGuest = ({ subscription }: Member): boolean => subscription.classic !== null;
 
 export class Group {
   readonly name: string;
   #epoch = 0;
   #stale = false;
-  /** Of the members that it has or had last; a group that only keeps offsets is none of a coordinator's assigning. */
+  /** The protocol of the current or last members. A group that only stores offsets counts as classic. */
   #kind: GroupKind = 'classic';
   #generation: Generation | null = null;
   #assignor: Assignor = 'sticky';
@@ -99,17 +101,17 @@ export class Group {
     return this.#kind;
   }
 
-  /** The last whole one, while its members assign by themselves. */
+  /** The last completed generation; null for a KIP-848 group. */
   get generation(): Generation | null {
     return this.#generation;
   }
 
-  /** Rises with every new target and every generation. */
+  /** Increases with each target assignment or classic generation. */
   get epoch(): number {
     return this.#epoch;
   }
 
-  /** Members or their wishes have changed since the target was made. */
+  /** Membership or subscriptions have changed since the target assignment was computed. */
   get stale(): boolean {
     return this.#stale;
   }
@@ -131,12 +133,12 @@ export class Group {
     return false;
   }
 
-  /** The topics that the target was made for, with how many partitions they had. */
+  /** The partition counts that the target assignment was computed from. */
   get topics(): ReadonlyMap<TopicId, number> {
     return this.#topics;
   }
 
-  /** Names of the topics that anybody wants, whether they exist or not. */
+  /** Subscribed topic names, including topics that do not exist. */
   wanted(): IterableIterator<string> {
     return this.#crew.wanted.keys();
   }
@@ -145,12 +147,12 @@ export class Group {
     return this.#crew.wanted.has(topic);
   }
 
-  /** Patterns of names that anybody wants. */
+  /** The members' distinct subscription patterns. */
   patterns(): IterableIterator<string> {
     return this.#crew.patterns.keys();
   }
 
-  /** All of them could assign by themselves, and there is somebody. */
+  /** True if the group has members and all use the classic protocol. */
   get guestsOnly(): boolean {
     for (const member of this.#crew.members.values()) if (!isGuest(member)) return false;
     return this.#crew.members.size > 0;
@@ -161,23 +163,23 @@ export class Group {
     return this.#crew.members.get(this.#crew.instances.get(instance) ?? '');
   }
 
-  /** Who may read a partition, or still has to give it up. */
+  /** The member that is assigned the partition or is still revoking it. */
   owner(key: PartitionKey): Owner | undefined {
     return this.#crew.owners.get(key);
   }
 
-  /** Since when it has been known to have no members, ms since 1970; null: it has some, or nobody has looked yet. */
+  /** When the expiry scan first found the group empty, in Unix ms; null if it has not. */
   get emptiedAt(): number | null {
     return this.#emptiedAt;
   }
 
-  /** The log would miss nothing; somebody may be about to join all the same. */
+  /** True if the persisted state has no members and no offsets. A classic join may still be in progress. */
   get forgettable(): boolean {
     const classic = this.#generation?.members.size ?? 0;
     return this.#crew.members.size === 0 && classic === 0 && this.#offsets.size === 0 && this.pending.size === 0;
   }
 
-  /** About what members and offsets take in memory. */
+  /** Estimated memory used by members and offsets. */
   get bytes(): number {
     return this.#bytes + this.pending.bytes;
   }
@@ -270,7 +272,7 @@ export class Group {
   }
 
   #begin(record: Extract<GroupRecord, { readonly type: 'generation' }>): void {
-    assert(this.#crew.members.size === 0, `group ${this.name} has members that do not assign`);
+    assert(this.#crew.members.size === 0, `group ${this.name} starts a classic generation while it has KIP-848 members`);
     this.#kind = 'classic';
     this.#generation = new Generation(record);
     this.#epoch = Math.max(this.#epoch, record.generation);
@@ -344,7 +346,7 @@ export class Group {
       member.revoking.clear();
     }
     for (const key of unpackPartitions(record.revoke)) {
-      assert(member.assigned.delete(key), `${member.id} is to give up what it does not own`);
+      assert(member.assigned.delete(key), `cannot revoke a partition that ${member.id} does not own`);
       member.revoking.add(key);
     }
     const owner = { member: member.id, since: record.epoch };
@@ -379,10 +381,10 @@ export class Group {
   }
 }
 
-/** Of a member without its wishes, as the engine lays it out. */
+/** Estimated heap size of a member, excluding its subscription. */
 const MEMBER_BYTES = 1_024;
 
-/** Of topics that a member names: characters, and a place each in the list and in the count of who wants it. */
+/** Estimated heap size of subscribed topic names, including their list and index entries. */
 export const topicsBytes = (topics: readonly string[]): number =>
   topics.reduce((sum, topic) => sum + 64 + 2 * topic.length, 0);
 
@@ -398,7 +400,7 @@ function count(counts: Map<string, number>, name: string, by: 1 | -1): void {
   else counts.delete(name);
 }
 
-/** Does the change of a subscription leave everybody's target as it is? */
+/** True if two subscriptions lead to the same target assignment. */
 function sameWish(a: Subscription, b: Subscription): boolean {
   if (a.assignor !== b.assignor || a.pattern !== b.pattern || a.topics.length !== b.topics.length) return false;
   const topics = new Set(a.topics);

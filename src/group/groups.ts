@@ -1,4 +1,4 @@
-/** All groups of one coordinator, by name, and the topics that exist. State changes by `apply` alone. */
+/** A coordinator's groups, whose persisted state changes only through `apply`, and its index of existing topics. */
 
 import { CoordinatorStateBudget } from '../model/coordinator-state-budget.ts';
 import { type Fault, fault, ok, type Result } from '../model/faults.ts';
@@ -20,18 +20,18 @@ import { Group } from './group.ts';
 import { Pattern, TOO_MUCH } from './pattern.ts';
 import { type GroupRecord, portions } from './record.ts';
 
-/** For whoever would add to groups that are heavy. */
+/** Returned for requests that would add state beyond the coordinator's memory limit. */
 export const TOO_HEAVY: Fault = fault(
   'OVERLOADED',
-  'members and offsets of the groups here take all the memory they may; delete groups that are not used',
+  'the coordinator has reached its memory limit for members and offsets; delete unused groups',
 );
 
-/** Which way groups may change while members are in them. */
+/** Allowed directions of online migration between the classic and KIP-848 protocols. */
 export type Migration = 'bidirectional' | 'upgrade' | 'downgrade' | 'disabled';
 
 const NO_SETTINGS: GroupSettings = {};
 
-/** Of a group without members and offsets, beside its name. Measured: 380. */
+/** Heap size of an empty group, excluding its name (measured: 380 bytes). */
 const GROUP_BYTES = 384;
 
 const bytesOf = (group: Group): number => GROUP_BYTES + 2 * group.name.length + group.bytes;
@@ -41,15 +41,15 @@ export class Groups {
   readonly #settings = new Map<string, GroupSettings>();
   readonly #occupied = new Set<Group>();
   #bytes = 0;
-  /** Memory: who waits for whom in groups whose members assign by themselves. */
+  /** In-memory rebalance state of the classic groups. */
   readonly barriers: ClassicGroups;
 
   readonly #migration: Migration;
   readonly #room: CoordinatorStateBudget;
-  /** Of the times that groups may be given. */
+  /** Defaults and limits for per-group timeouts. */
   readonly bounds: GroupBounds;
 
-  /** @param initialRebalanceMs how long a group that was empty waits for more members who assign by themselves. */
+  /** @param initialRebalanceMs how long the first rebalance of an empty classic group waits for more members. */
   constructor(
     initialRebalanceMs = 0,
     migration: Migration = 'bidirectional',
@@ -62,18 +62,18 @@ export class Groups {
     this.#room = room;
   }
 
-  /** They are not used any more, and hold nothing of the room that they share with others. */
+  /** Returns these groups' memory to the shared budget. Call when discarding this object. */
   leave(): void {
     this.#room.note(-this.#bytes);
     this.#bytes = 0;
   }
 
-  /** Members who assign by themselves may become guests of the node. */
+  /** A classic group with members may be converted to KIP-848. */
   get mayUpgrade(): boolean {
     return this.#migration === 'bidirectional' || this.#migration === 'upgrade';
   }
 
-  /** Guests who are left alone may assign by themselves again. */
+  /** A KIP-848 group with only classic members may be converted back. */
   get mayDowngrade(): boolean {
     return this.#migration === 'bidirectional' || this.#migration === 'downgrade';
   }
@@ -82,27 +82,27 @@ export class Groups {
     return this.#groups.size;
   }
 
-  /** Those with members. */
+  /** The KIP-848 groups that have members. */
   get occupied(): ReadonlySet<Group> {
     return this.#occupied;
   }
 
-  /** No more may come. */
+  /** No more groups may be created. */
   get full(): boolean {
     return this.#room.full || Math.max(this.#groups.size, this.barriers.size) >= GROUPS_PER_COORDINATOR_MAX;
   }
 
-  /** They hold as much as they may: nothing may be added, until members leave or offsets are dropped. */
+  /** The memory limit is reached: no members or offsets may be added. */
   get heavy(): boolean {
     return this.#bytes >= GROUP_BYTES_PER_COORDINATOR_MAX;
   }
 
-  /** Nobody is in the group, of whichever kind. */
+  /** True if the group has no members of either protocol. */
   vacant(name: string): boolean {
     return (this.#groups.get(name)?.members.size ?? 0) === 0 && !this.barriers.occupied(name);
   }
 
-  /** Nobody would miss it. */
+  /** True if the group has no members, pending joins or offsets. */
   forgettable(name: string): boolean {
     return this.#groups.get(name)?.forgettable === true && this.barriers.get(name) === undefined;
   }
@@ -115,7 +115,7 @@ export class Groups {
     return this.#groups.values();
   }
 
-  /** Those that were given settings of their own, whether anybody is in them or not. */
+  /** Per-group setting overrides, which can exist without the group. */
   get withSettings(): ReadonlyMap<string, GroupSettings> {
     return this.#settings;
   }
@@ -124,12 +124,12 @@ export class Groups {
     return this.#settings.get(name) ?? NO_SETTINGS;
   }
 
-  /** Of members that leave them to their group. */
+  /** Session timeout and heartbeat interval for members that do not set their own. */
   timesOf(name: string): GroupTimes {
     return timesInForce(this.settingsOf(name), this.bounds);
   }
 
-  /** The first record of a group makes it; its settings are none of it. */
+  /** Any record other than `settings` creates its group if necessary. */
   apply(record: GroupRecord): void {
     if (record.type === 'settings') {
       if (Object.keys(record.settings).length === 0) this.#settings.delete(record.group);
@@ -155,21 +155,21 @@ export class Groups {
   }
 }
 
-/** A topic, as far as groups care. */
+/** The topic metadata that groups need. */
 export interface KnownTopic {
   readonly id: TopicId;
   readonly name: string;
-  /** How many. */
+  /** Partition count. */
   readonly partitions: number;
 }
 
-/** Of as many patterns as one group may have; the topics of others are looked for each time. */
+/** A cached pattern and its matching topics. The cache holds as many patterns as one group may use. */
 interface Matches {
   readonly pattern: Pattern;
   readonly topics: Map<TopicId, KnownTopic>;
 }
 
-/** The topics that exist. No state: told by the directory. */
+/** Index of existing topics, fed by the metadata cache. Not persisted. */
 export class Topics {
   readonly #matches = new Map<string, Matches>();
   readonly #byId = new Map<TopicId, KnownTopic>();
@@ -186,7 +186,7 @@ export class Topics {
     if (topic === undefined) return;
     this.#byId.delete(id);
     for (const { topics } of this.#matches.values()) topics.delete(id);
-    // Its name may belong to a newer topic by now.
+    // The name may already belong to a newer topic.
     if (this.#byName.get(topic.name) === topic) this.#byName.delete(topic.name);
   }
 
@@ -194,20 +194,20 @@ export class Topics {
     return this.#byId.get(id);
   }
 
-  /** Those whose whole name a pattern fits; refused where it is no pattern, or one that takes too long. */
+  /** The topics that match a new subscription pattern. Fails if it is invalid or exceeds its work budget. */
   fitting(text: string): Result<ReadonlyMap<TopicId, KnownTopic>> {
     const found = this.#look(text);
     if (!found.ok) return found;
     return found.value.pattern.tooMuch ? { ok: false, fault: TOO_MUCH } : ok(found.value.topics);
   }
 
-  /** For who has been let in with the pattern: what was found before it took too long stays. */
+  /** The topics that match an already accepted pattern. If it later exceeds its budget, earlier matches are kept. */
   matching(text: string): ReadonlyMap<TopicId, KnownTopic> {
     const found = this.#look(text);
     return found.ok ? found.value.topics : new Map();
   }
 
-  /** Is a topic one of those? Does not look at all others for it. */
+  /** Tests one topic against a pattern without scanning the others. */
   isFitting(text: string, topic: KnownTopic): boolean {
     const known = this.#matches.get(text);
     if (known !== undefined) return known.topics.has(topic.id);

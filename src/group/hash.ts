@@ -1,11 +1,11 @@
 /**
- * Which of the 16 coordinators holds a group. Part of the folder's format: with another function the groups of a folder
- * would not be found again.
+ * Maps a group to one of the 16 coordinators. Part of the disk format: changing it would make stored groups
+ * unreachable.
  */
 import { GROUP_PARTITIONS } from '../model/ids.ts';
 import { fnv1a } from '../model/text.ts';
 
-/** 1..GROUP_PARTITIONS, by FNV-1a over the name's UTF-16 units. Names are ASCII at the edge. */
+/** Returns 1..GROUP_PARTITIONS, from the FNV-1a hash of the name's UTF-16 code units. */
 export function coordinatorOf(group: string): number {
   return 1 + (fnv1a(group) % GROUP_PARTITIONS);
 }

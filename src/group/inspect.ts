@@ -1,4 +1,4 @@
-/** A group as its own dialect wants to see it: all that is known of each member, and no lag. Changes nothing. */
+/** Builds the member details for Kafka's DescribeGroups and ConsumerGroupDescribe. */
 import type { PartitionIndex, TopicId } from '../model/ids.ts';
 import type { ClassicGroup, Phase } from './classic/classic-group.ts';
 import { NO_BYTES } from './classic/member.ts';
@@ -35,7 +35,7 @@ export interface InspectedMember {
   readonly epoch: number;
   readonly topics: readonly string[];
   readonly pattern?: string;
-  /** Speaks the protocol of those who assign by themselves. */
+  /** The member uses the classic protocol. */
   readonly classic: boolean;
   readonly owned: readonly InspectedPartitions[];
   readonly target: readonly InspectedPartitions[];
@@ -44,13 +44,13 @@ export interface ConsumerReport {
   readonly kind: 'consumer';
   readonly state: ReturnType<typeof stateOf>;
   readonly epoch: number;
-  /** Of the target. */
+  /** Epoch of the target assignment. */
   readonly targetEpoch: number;
   readonly assignor: string;
   readonly members: readonly InspectedMember[];
 }
 
-/** Undefined: there is no such group. */
+/** Returns undefined if the group does not exist. */
 export function inspect(groups: Groups, topics: Topics, name: string): ClassicReport | ConsumerReport | undefined {
   const barrier = groups.barriers.get(name);
   if (barrier !== undefined && barrier.members.size > 0) return classic(barrier);
@@ -66,7 +66,7 @@ function classic(barrier: ClassicGroup): ClassicReport {
   const stable = state === 'stable';
   const members = [...barrier.members.values()].map((member) => {
     const { id, client, host, assignment, instance } = member;
-    // Between two generations there is no way of assigning to show the metadata of.
+    // During a rebalance there is no selected protocol, and so no metadata to report.
     const metadata = stable ? (barrier.protocolOf(member)?.metadata ?? NO_BYTES) : NO_BYTES;
     const report = { member: id, client, host, metadata, assignment: stable ? assignment : NO_BYTES };
     return instance === null ? report : { ...report, instance };
@@ -93,7 +93,7 @@ function inspectMember(member: Member, topics: Topics): InspectedMember {
   };
 }
 
-/** Topics that are gone have no name any more, and nobody to hold them in a moment. */
+/** Omits deleted topics, whose partitions are about to be revoked. */
 function inspectPlaces(keys: Iterable<PartitionKey>, topics: Topics): InspectedPartitions[] {
   return toTopicPartitions(keys).flatMap(({ topic, partitions }) => {
     const known = topics.byId(topic);

@@ -1,27 +1,27 @@
-/** Partitions as one number each, so that sets of them are sets of numbers; and the forms in which they travel. */
+/** Encodes a topic partition as one number for cheap sets, and converts such sets to their wire and log forms. */
 import { assert } from '../model/assert.ts';
 import type { PartitionIndex, TopicId } from '../model/ids.ts';
 import { PARTITIONS_PER_TOPIC_MAX } from '../model/limits.ts';
 
 declare const placeBrand: unique symbol;
-/** Topic id times {@link STRIDE} plus the partition's index: sorts by topic, then by partition. */
+/** Topic id times {@link STRIDE}, plus the partition index. Sorts by topic, then by partition. */
 export type PartitionKey = number & { readonly [placeBrand]: 'PlaceKey' };
 
 /** A power of two above any partition index. */
 const STRIDE = 16_384;
 assert(PARTITIONS_PER_TOPIC_MAX <= STRIDE, 'a partition index must fit below the topic id');
 
-/** As clients name them. */
+/** Partitions by topic id. */
 export interface TopicPartitions {
   readonly topic: TopicId;
   readonly partitions: readonly PartitionIndex[];
 }
-/** As members name them that assign by themselves. */
+/** Partitions by topic name, as in the classic protocol. */
 export interface NamedPartitions {
   readonly topic: string;
   readonly partitions: readonly number[];
 }
-/** As the log holds them: the topic, then its partitions. */
+/** The log form: one `[topic id, ...partition indexes]` array per topic. */
 export type PackedPartitions = readonly (readonly number[])[];
 
 export const placeKey = (topic: number, partition: number): PartitionKey =>
@@ -36,7 +36,7 @@ export function toTopicPartitions(keys: Iterable<PartitionKey>): TopicPartitions
   }));
 }
 
-/** From outside: what cannot be a partition is left out, because nobody can hold it. */
+/** Converts client input, ignoring partition indexes too large to exist. */
 export function fromTopicPartitions(places: readonly TopicPartitions[]): Set<PartitionKey> {
   const keys = new Set<PartitionKey>();
   for (const { topic, partitions } of places) {

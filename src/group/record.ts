@@ -1,6 +1,6 @@
 /**
- * What the log of a coordinator says about its groups. Each record holds the outcome of a decision, so that applying
- * needs no rules and no clock. Values that msgpack keeps as they are.
+ * Records of a group coordinator's log, stored as msgpack. Each holds the result of a decision, so applying it needs
+ * neither validation nor a clock.
  */
 import type { GroupSettings } from '../model/group-settings.ts';
 import type { TopicId } from '../model/ids.ts';
@@ -9,24 +9,24 @@ import type { NamedPartitions, PackedPartitions } from './partition-sets.ts';
 export const ASSIGNORS = ['sticky', 'range', 'roundrobin'] as const;
 export type Assignor = (typeof ASSIGNORS)[number];
 
-/** What a member said of itself when it joined, or since. */
+/** A member's subscription and client details. */
 export interface Subscription {
-  /** Null: not a static member. */
+  /** Group instance id; null for a dynamic member. */
   readonly instance: string | null;
-  /** For people. */
+  /** Client id, for display only. */
   readonly client: string;
   readonly topics: readonly string[];
-  /** Every topic whose whole name it fits; empty: none. */
+  /** A regular expression matched against whole topic names; empty if none. */
   readonly pattern: string;
-  /** Where the member is, for people; empty: it does not say. */
+  /** For display only; empty if not given. */
   readonly rack: string;
   readonly host: string;
-  /** Null: whatever the others want. */
+  /** Null if the member has no preference. */
   readonly assignor: Assignor | null;
-  /** Null: as long as its group has it. */
+  /** Null to use the group's session timeout. */
   readonly sessionMs: number | null;
   readonly rebalanceMs: number;
-  /** Ways of assigning that a member brought along which could do so itself; null: it leaves that to the node. */
+  /** The protocols offered by a classic member; null for a KIP-848 member. */
   readonly classic: readonly GuestProtocol[] | null;
 }
 export interface GuestProtocol {
@@ -36,61 +36,64 @@ export interface GuestProtocol {
 
 export type GroupRecord = { readonly group: string } & (
   | {
-      /** Joins, or says anew what it wants. `replaces`: comes back in place of that static member, maybe by the same id. */
+      /**
+       * Adds a member or updates its subscription. `replaces` names the static member that it takes over from, which
+       * may have the same id.
+       */
       readonly type: 'member';
       readonly member: string;
       readonly subscription: Subscription;
       readonly replaces: string | null;
     }
-  /** Left, timed out, or was thrown out. */
+  /** A member left, timed out or was removed. */
   | { readonly type: 'gone'; readonly member: string }
-  /** A static member has put down its partitions and will be back for them. */
+  /** A static member left temporarily and released its partitions. */
   | { readonly type: 'away'; readonly member: string }
   | {
-      /** A new group epoch with who should own what. Members that are not named keep their target. */
+      /** A new group epoch and target assignment. Unlisted members keep their target. */
       readonly type: 'target';
       readonly epoch: number;
       readonly assignor: Assignor;
-      /** The topics it was made for. Without their names: those of all topics may be more than a batch of the log holds. */
+      /** The topics assigned. Names are omitted because they could exceed the log's batch size limit. */
       readonly topics: readonly (readonly [id: TopicId, partitions: number])[];
       readonly targets: readonly (readonly [member: string, places: PackedPartitions])[];
     }
   | {
-      /** A step of one member towards its target. */
+      /** One reconciliation step of a member. */
       readonly type: 'step';
       readonly member: string;
       readonly epoch: number;
       readonly previous: number;
-      /** It has given up all that it was told to give up. */
+      /** The member has released all previously revoked partitions. */
       readonly released: boolean;
-      /** It is to give up these. */
+      /** Partitions that the member must release. */
       readonly revoke: PackedPartitions;
-      /** It owns these from now on. */
+      /** Partitions newly assigned to the member. */
       readonly give: PackedPartitions;
     }
   | { readonly type: 'offsets'; readonly offsets: readonly CommittedEntry[] }
-  /** To be committed with the transaction of a producer. */
+  /** Offsets that take effect if the producer's transaction commits. */
   | {
       readonly type: 'pending';
       readonly producer: number;
       readonly epoch: number;
       readonly offsets: readonly CommittedEntry[];
     }
-  /** That transaction has ended. */
+  /** Commits or aborts a producer's pending offsets. */
   | { readonly type: 'settled'; readonly producer: number; readonly commit: boolean }
-  /** Committed offsets of topics that are gone. */
+  /** Drops the offsets of deleted topics. */
   | { readonly type: 'forget'; readonly topics: readonly TopicId[] }
-  /** Found without members: offsets are kept for so long from then on. */
+  /** The group was found empty. Offset retention counts from `at`. */
   | { readonly type: 'emptied'; readonly at: number }
-  /** Committed offsets that an admin has taken away, or that were too old. */
+  /** Drops offsets that expired or were deleted by an administrator. */
   | { readonly type: 'dropped'; readonly places: PackedPartitions }
   | {
-      /** A generation of members that assign by themselves; they follow, one record each. */
+      /** A classic generation, followed by one `assigned` record per member. */
       readonly type: 'generation';
       readonly generation: number;
       readonly protocolType: string;
       readonly protocol: string;
-      /** Empty: nobody yet, the node has assigned until now. */
+      /** Empty after a downgrade from KIP-848, until a leader is elected. */
       readonly leader: string;
     }
   | {
@@ -104,20 +107,20 @@ export type GroupRecord = { readonly group: string } & (
       readonly metadata: Uint8Array;
       readonly topics: readonly string[];
       readonly assignment: Uint8Array;
-      /** What the assignment comes to; null: nobody here can tell. */
+      /** The decoded assignment; null if it could not be decoded. */
       readonly places: readonly NamedPartitions[] | null;
-      /** What it said that it held as it joined; cooperative ones may have some of it still to give up. */
+      /** Partitions reported as owned in JoinGroup. A cooperative member may still have to revoke some. */
       readonly owned: readonly NamedPartitions[];
     }
-  /** A generation has begun with this number, whatever becomes of it. */
+  /** Reserves a generation number, even if that generation never completes. */
   | { readonly type: 'epoch'; readonly epoch: number }
   | { readonly type: 'deleted' }
-  /** What the group has of its own from now on; it stays when the group is deleted, and makes none. */
+  /** Replaces the group's setting overrides. They do not create the group, and they outlive its deletion. */
   | { readonly type: 'settings'; readonly settings: GroupSettings }
-  /** In snapshots, behind the records of a group: what they do not say. */
+  /** Ends a group in a snapshot, with the fields that the preceding records do not restore. */
   | { readonly type: 'group'; readonly epoch: number; readonly stale: boolean; readonly kind: GroupKind }
 );
-/** `leaderEpoch` of the record before the offset; -1: unknown. `at`: when it was committed, ms since 1970. */
+/** `leaderEpoch` is that of the last consumed record, or -1. `at` is the commit time in Unix ms. */
 export type CommittedEntry = readonly [
   topic: number,
   partition: number,
@@ -126,7 +129,7 @@ export type CommittedEntry = readonly [
   leaderEpoch: number,
   at: number,
 ];
-/** Who assigns: `consumer`: the coordinator; `classic`: the members themselves. */
+/** `consumer`: the coordinator assigns partitions (KIP-848). `classic`: the group leader does. */
 export type GroupKind = 'consumer' | 'classic';
 
 const TYPES: readonly string[] = [
@@ -149,16 +152,16 @@ const TYPES: readonly string[] = [
   'group',
 ] satisfies GroupRecord['type'][];
 
-/** Null for what a newer version wrote. The checksum of its batch has vouched for the rest. */
+/** Returns null for an unknown record type. Fields are not validated, because the batch checksum covers them. */
 export function decodeGroupRecord(value: unknown): GroupRecord | null {
   if (typeof value !== 'object' || value === null || !('type' in value)) return null;
   return typeof value.type === 'string' && TYPES.includes(value.type) ? (value as GroupRecord) : null;
 }
 
-/** Offsets in one record: so many fit a batch of the log, however long their metadata is. */
+/** This many offsets fit one log batch even with metadata of maximum length. */
 const OFFSETS_PER_RECORD_MAX = 256;
 
-/** The same in records that each fit a batch of the log. */
+/** Splits a large offsets record into records that each fit a log batch. */
 export function* portions(record: GroupRecord): Generator<GroupRecord, void, undefined> {
   if ((record.type !== 'offsets' && record.type !== 'pending') || record.offsets.length <= OFFSETS_PER_RECORD_MAX)
     yield record;

@@ -1,4 +1,4 @@
-/** Changes of a group's own settings: what may be, and the record of it. A group needs no members to have some. */
+/** Validates changes to per-group settings. The group does not have to exist. */
 import { type Fault, fault, ok, type Result } from '../model/faults.ts';
 import {
   changed,
@@ -12,7 +12,7 @@ import { GROUP_SETTINGS_PER_COORDINATOR_MAX } from '../model/limits.ts';
 import type { Groups } from './groups.ts';
 import type { GroupRecord } from './record.ts';
 
-/** The record of the change; null: nothing changes by it. */
+/** Returns the record for the change, or null if it changes nothing. */
 export function alterSettings(groups: Groups, group: string, change: GroupSettingsChange): Result<GroupRecord | null> {
   const before = groups.settingsOf(group);
   const after = changed(before, change);
@@ -22,18 +22,18 @@ export function alterSettings(groups: Groups, group: string, change: GroupSettin
   return ok({ group, type: 'settings', settings: after });
 }
 
-/** Whoever is in time with its heartbeats has to stay in its session. */
+/** The session timeout must exceed the heartbeat interval, or healthy members would expire. */
 function checkTogether(groups: Groups, after: GroupSettings): Fault | null {
   const { sessionMs, heartbeatMs } = timesInForce(after, groups.bounds);
   if (sessionMs > heartbeatMs) return null;
   return fault(
     'INVALID_SETTING',
-    `a session must be longer than the time between heartbeats; they would be ${sessionMs} and ${heartbeatMs} ms`,
+    `the session timeout (${sessionMs} ms) must be longer than the heartbeat interval (${heartbeatMs} ms)`,
   );
 }
 
 function checkRoom(groups: Groups, group: string, after: GroupSettings): Fault | null {
   const isNew = Object.keys(after).length > 0 && Object.keys(groups.settingsOf(group)).length === 0;
   if (!isNew || groups.withSettings.size < GROUP_SETTINGS_PER_COORDINATOR_MAX) return null;
-  return fault('INVALID_REQUEST', `too many groups beside ${group} have settings of their own`);
+  return fault('INVALID_REQUEST', `cannot configure ${group}: too many groups have their own settings`);
 }

@@ -1,7 +1,7 @@
 /**
- * On which connection each producer speaks (see {@link StaleConnectionGuard}). With protocol 1 a request that comes late of an ended
- * transaction is the same, bit for bit, as one of the next. Memory alone: once it is lost, all connections that there were
- * are doubted.
+ * An in-memory {@link StaleConnectionGuard} per producer. In transaction protocol 1, a delayed request from a finished
+ * transaction is identical to one from the next, so only its connection gives it away. After a reload, all existing
+ * connections are treated as possibly stale.
  */
 import { type Connection, StaleConnectionGuard } from '../model/stale-connection-guard.ts';
 import type { Decision, Writer } from './decide.ts';
@@ -11,17 +11,17 @@ export class ConnectionGuards {
   readonly #voices = new WeakMap<Transaction, StaleConnectionGuard>();
   readonly #since: number;
 
-  /** @param since who was heard before is not known: connections from then on are believed, ms since 1970. */
+  /** @param since connections opened from this Unix time (ms) onwards are trusted. */
   constructor(since = 0) {
     this.#since = since;
   }
 
-  /** It began anew: whatever comes late has an older epoch. */
+  /** Resets the guard after InitProducerId, whose new epoch fences earlier requests. */
   hear(one: Transaction | undefined, openedAt: number): void {
     if (one !== undefined) this.#voices.set(one, new StaleConnectionGuard(openedAt));
   }
 
-  /** Is it to ask again before this is done? */
+  /** True if the request would change state and may be stale, so the client must send it again. */
   doubts(one: Transaction | undefined, by: Connection, decision: Decision<unknown>): boolean {
     if (one === undefined || decision.kind === 'refused' || decision.records.length === 0) return false;
     const voice = this.#voices.get(one) ?? new StaleConnectionGuard(this.#since);
@@ -30,7 +30,7 @@ export class ConnectionGuards {
   }
 }
 
-/** Beyond, the producer whose first offsets came longest ago is forgotten, and not doubted. */
+/** Maximum number of tracked producers. The oldest is evicted, and its next request is trusted. */
 const COMMITTERS_MAX = 10_000;
 
 interface Committer {
@@ -38,11 +38,11 @@ interface Committer {
   readonly voice: StaleConnectionGuard;
 }
 
-/** The same of offsets, which come on connections to the coordinator of their group: who commits is known by its producer id. */
+/** Guards transactional offset commits, by producer id. They arrive on connections to the group coordinator. */
 export class CommitConnectionGuards {
   readonly #committers = new Map<number, Committer>();
 
-  /** Is it to ask again before this is done? One at an older epoch is not doubted here, but fenced. */
+  /** True if the request may be stale and must be sent again. An older epoch passes here and is fenced later. */
   doubts({ producer, epoch }: Writer, by: Connection): boolean {
     const known = this.#committers.get(producer);
     if (known !== undefined && known.epoch === epoch) return known.voice.requiresRetry(by);

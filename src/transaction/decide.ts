@@ -1,11 +1,11 @@
 /**
- * What a coordinator says to a request about transactions: records and a reply, or what is to be waited for, or the fault
- * that stands in the way. Reads the state, never changes it; a request that waits is decided again from the beginning.
+ * The transaction coordinator's rules. Each function reads the state and returns records with a reply, a condition to
+ * wait for, or a fault. A request that waited is evaluated again from scratch.
  *
- * Who may write under a transactional id is a producer id and an epoch; a new instance gets the next epoch, and what the
- * one before had open is aborted first. With protocol 2 (KIP-890) every end of a transaction takes an epoch of its own, so
- * that what comes late of an ended transaction finds an older epoch than the present one and is refused. With protocol 1
- * the epoch stays: a partition takes no first batch of a transaction that does not have it (see {@link join}).
+ * A transactional id belongs to one producer id and epoch. A new producer instance bumps the epoch and aborts any open
+ * transaction. Protocol 2 (KIP-890) also bumps it at the end of each transaction, which fences delayed requests. In
+ * protocol 1 the epoch stays, so a partition verifies that it is part of the transaction before accepting its first
+ * batch (see {@link join}).
  */
 
 import type { Fault } from '../model/faults.ts';
@@ -17,19 +17,19 @@ import type { Transactions } from './transactions.ts';
 
 export type Decision<Reply> =
   | { readonly kind: 'done'; readonly records: readonly TransactionRecord[]; readonly reply: Reply }
-  /** Once the records are applied: until the transaction has ended, or there is a fresh producer id. */
+  /** Apply the records, then retry once the transaction has ended or an unused producer id is available. */
   | { readonly kind: 'wait'; readonly records: readonly TransactionRecord[]; readonly until: 'ended' | 'producer' }
   | { readonly kind: 'refused'; readonly fault: Fault };
 
-/** Who writes under a transactional id. */
+/** A producer id and epoch. */
 export interface Writer {
   readonly producer: number;
   readonly epoch: number;
 }
 export interface World {
-  /** Ms since 1970. */
+  /** Unix time in ms. */
   readonly now: number;
-  /** A producer id that nobody has; null: there is none at hand. */
+  /** An unused producer id; null if one must first be fetched from the catalog. */
   readonly fresh: number | null;
   readonly timeoutMsMax: number;
 }
@@ -42,18 +42,18 @@ type Refused = Extract<Decision<never>, { readonly kind: 'refused' }>;
 type Code = Parameters<typeof failed>[0];
 const refuse = (code: Code, message: string): Refused => ({ kind: 'refused', fault: failed(code, message).fault });
 const fenced = (id: string, epoch: number): Refused =>
-  refuse('PRODUCER_FENCED', `${id} is another producer's by now, or at another epoch than ${epoch}`);
+  refuse('PRODUCER_FENCED', `producer epoch ${epoch} of transactional id ${id} has been fenced`);
 const unmapped = (id: string): Refused =>
   id === ''
-    ? refuse('INVALID_REQUEST', 'a transactional id is not empty')
-    : refuse('PRODUCER_UNMAPPED', `${id} has no such producer id`);
+    ? refuse('INVALID_REQUEST', 'the transactional id must not be empty')
+    : refuse('PRODUCER_UNMAPPED', `the producer id is not assigned to transactional id ${id}`);
 
-// ---- an instance of a producer begins
+// ---- InitProducerId
 
 export interface Open {
   readonly transaction: string;
   readonly timeoutMs: number;
-  /** What the producer had before, for one that goes on after a loss (KIP-360); -1: it begins. */
+  /** The current id and epoch of a producer that is recovering from an error (KIP-360); -1 for a new instance. */
   readonly before: Writer;
 }
 
@@ -62,10 +62,10 @@ export function open(all: Transactions, request: Open, world: World): Decision<W
   if (id === '' || id.length > TRANSACTIONAL_ID_CHARS_MAX)
     return refuse('INVALID_REQUEST', `transactional ids have 1 to ${TRANSACTIONAL_ID_CHARS_MAX} characters`);
   if (timeoutMs <= 0 || timeoutMs > world.timeoutMsMax)
-    return refuse('INVALID_TRANSACTION_TIMEOUT', `${timeoutMs} ms is not between 1 and ${world.timeoutMsMax}`);
+    return refuse('INVALID_TRANSACTION_TIMEOUT', `transaction timeout must be from 1 to ${world.timeoutMsMax} ms, got ${timeoutMs}`);
   const one = all.get(id);
   if (one !== undefined) return reopen(one, request, world);
-  if (all.full) return refuse('INVALID_REQUEST', `there are too many transactional ids beside ${id}`);
+  if (all.full) return refuse('INVALID_REQUEST', `cannot create ${id}: too many transactional ids`);
   if (world.fresh === null) return NEEDS_PRODUCER;
   return opened(request, world, { producer: world.fresh, epoch: 0, lastProducer: NONE, lastEpoch: NONE });
 }
@@ -77,7 +77,7 @@ function reopen(one: Transaction, request: Open, world: World): Decision<Writer>
   if (one.ending) return WAITS_FOR_END;
   if (one.state === 'ongoing') {
     if (goesOn && before.epoch !== one.epoch) return fenced(one.id, before.epoch);
-    // Whoever had it open is fenced by the epoch; the present one asked for the end itself.
+    // Abort the open transaction. A recovering producer may retry with its epoch; a replaced instance is fenced.
     return { ...WAITS_FOR_END, records: [fence(one, world.now, goesOn ? one.epoch : NONE)] };
   }
   const { producer, epoch, lastProducer, lastEpoch } = one;
@@ -92,7 +92,10 @@ function reopen(one: Transaction, request: Open, world: World): Decision<Writer>
   return opened(request, world, { producer, epoch: epoch + 1, lastProducer, lastEpoch: goesOn ? epoch : NONE });
 }
 
-/** The answer that gave it a new producer id was lost. Where another instance got that, there is no last epoch. */
+/**
+ * True for a retry by a producer that exhausted its epochs and missed the response with its new id. If another instance
+ * got that id, `lastEpoch` is unset.
+ */
 function isUsedUp(one: Transaction, { producer, epoch }: Writer): boolean {
   return producer !== NONE && producer === one.lastProducer && isLast(one, epoch) && one.epoch === 0;
 }
@@ -108,7 +111,7 @@ function opened(
   return { kind: 'done', records: [record], reply: { producer: who.producer, epoch: who.epoch } };
 }
 
-/** Aborts what is open, by an epoch that nobody writes with. */
+/** Aborts the open transaction and bumps the epoch to fence its producer. */
 export function fence(one: Transaction, at: number, lastEpoch = one.epoch): TransactionRecord {
   return {
     ...{ transaction: one.id, at, type: 'ending', commit: false },
@@ -116,20 +119,20 @@ export function fence(one: Transaction, at: number, lastEpoch = one.epoch): Tran
   };
 }
 
-// ---- partitions and groups join
+// ---- AddPartitionsToTxn and AddOffsetsToTxn
 
 export interface Join extends Writer {
   readonly transaction: string;
   readonly places: readonly PackedPlace[];
   readonly groups: readonly string[];
-  /** Changes nothing: are they all in it? */
+  /** Only check that the partitions and groups are already in the transaction. */
   readonly verify: boolean;
 }
 
 export interface Joined {
-  /** All are in it now. */
+  /** All requested partitions and groups are in the transaction. */
   readonly all: boolean;
-  /** Partitions that are not, for who verifies. */
+  /** With `verify`, the partitions that are not in the transaction. */
   readonly missing: readonly number[];
 }
 
@@ -137,7 +140,7 @@ export function join(all: Transactions, request: Join, now: number): Decision<Jo
   const one = all.get(request.transaction);
   if (one === undefined || one.producer !== request.producer) return unmapped(request.transaction);
   if (one.epoch !== request.epoch) return fenced(one.id, request.epoch);
-  // Not held back until the end: a request of the transaction that ends would begin the next one.
+  // Reject instead of waiting: a late request from the ending transaction would otherwise start the next one.
   if (one.ending) return refuse('CONCURRENT_TRANSACTIONS', `the transaction of ${one.id} is being ended`);
   const isOpen = one.state === 'ongoing';
   const places = request.places.filter(([partition]) => !isOpen || !one.places.has(partition));
@@ -148,28 +151,28 @@ export function join(all: Transactions, request: Join, now: number): Decision<Jo
   const room =
     one.places.size + places.length <= TRANSACTION_PLACES_MAX &&
     one.groups.size + groups.length <= TRANSACTION_GROUPS_MAX;
-  if (!room) return refuse('INVALID_REQUEST', `a transaction has at most ${TRANSACTION_PLACES_MAX} partitions`);
+  if (!room) return refuse('INVALID_REQUEST', `a transaction may have at most ${TRANSACTION_PLACES_MAX} partitions and ${TRANSACTION_GROUPS_MAX} groups`);
   const record = { transaction: one.id, at: now, type: 'joined', places, groups } as const;
   return { kind: 'done', records: [record], reply: { all: true, missing: [] } };
 }
 
-// ---- the end
+// ---- EndTxn
 
 export interface End extends Writer {
   readonly transaction: string;
   readonly commit: boolean;
-  /** 2: every end takes an epoch of its own (KIP-890). */
+  /** Protocol 2 bumps the epoch at the end of every transaction (KIP-890). */
   readonly protocol: 1 | 2;
 }
 
 /**
- * Answered when all partitions and groups of the transaction know: who reads committed records then sees it, and the next
- * transaction finds nothing in its way.
+ * Succeeds only after all markers are written, so that read_committed consumers see the result and the next transaction
+ * can start immediately.
  */
 export function end(all: Transactions, request: End, world: World): Decision<Writer> {
   const one = all.get(request.transaction);
   if (one === undefined) return unmapped(request.transaction);
-  // Protocol 2: the answer that told the new epoch was lost.
+  // In protocol 2, a retry after a lost response carries the previous epoch.
   const isRetry = request.protocol === 2 && (isBefore(one, request) || isUsedUp(one, request));
   if (!isRetry && request.producer !== one.producer) return unmapped(one.id);
   const isPresent = request.epoch === one.epoch && request.producer === one.producer;
@@ -187,7 +190,7 @@ export function end(all: Transactions, request: End, world: World): Decision<Wri
       if (one.commit !== request.commit) return contradiction(one, request);
       return one.epoch > EPOCH_LAST ? renewed(one, request, world) : done(one);
     case 'empty':
-      // The answer to its abort was lost, see {@link renewed}.
+      // A retried abort whose response carried a new producer id; see {@link renewed}.
       if (isUsedUp(one, request) && !request.commit) return done(one);
       return isPresent ? nothingToEnd(one, request, world) : fenced(one.id, request.epoch);
   }
@@ -200,7 +203,7 @@ function done({ producer, epoch }: Transaction): Decision<Writer> {
   return { kind: 'done', records: NO_RECORDS, reply: { producer, epoch } };
 }
 
-/** Its time-out took the epoch that is for markers: it goes on with another producer id. */
+/** A timeout abort used the final epoch, which is reserved for markers, so the producer needs a new id. */
 function renewed({ id, producer, timeoutMs }: Transaction, { epoch }: End, world: World): Decision<Writer> {
   if (world.fresh === null) return NEEDS_PRODUCER;
   const last = { lastProducer: producer, lastEpoch: epoch };
@@ -209,10 +212,10 @@ function renewed({ id, producer, timeoutMs }: Transaction, { epoch }: End, world
 
 function contradiction(one: Transaction, { commit }: End): Refused {
   const [asked, is] = commit ? ['commit', one.state] : ['abort', one.state];
-  return refuse('INVALID_TRANSACTION_STATE', `${asked} came, the transaction of ${one.id} is ${is}`);
+  return refuse('INVALID_TRANSACTION_STATE', `cannot ${asked}: the transaction of ${one.id} is ${is}`);
 }
 
-/** An abort before anything was written is a new epoch alone; a commit of nothing is none. */
+/** EndTxn without an open transaction. A protocol 2 abort just bumps the epoch; anything else is invalid. */
 function nothingToEnd(one: Transaction, request: End, world: World): Decision<Writer> {
   if (request.protocol === 2 && !request.commit) return decided(one, request, world);
   return refuse('INVALID_TRANSACTION_STATE', `${one.id} has no transaction`);
@@ -228,9 +231,9 @@ function decided(one: Transaction, { commit, protocol }: End, { now: at, fresh }
   return { ...WAITS_FOR_END, records: [{ ...ending, epoch: one.epoch + 1, lastEpoch: one.epoch, next }] };
 }
 
-// ---- time
+// ---- timeouts
 
-/** What time has come for: transactions that are open too long are aborted, ids that nobody uses are forgotten. */
+/** Aborts the transactions that have exceeded their timeout. */
 export function* overdue(all: Transactions, now: number): Generator<TransactionRecord> {
   for (const one of [...all.ongoing]) if (now - one.startedAt >= one.timeoutMs) yield fence(one, now);
 }

@@ -1,15 +1,15 @@
 /**
- * What the log of a coordinator says about its transactions. Each record holds the outcome of a decision, so that
- * applying needs no rules and no clock. Values that msgpack keeps as they are.
+ * Records of a transaction coordinator's log, stored as msgpack. Each holds the result of a decision, so applying it
+ * needs neither validation nor a clock.
  */
 
-/** A partition: its own id, and the topic and index under which people know it. */
+/** A partition's internal id, its topic id and its index in the topic. */
 export type PackedPlace = readonly [partition: number, topic: number, index: number];
 
-/** `at`: when it was decided, ms since 1970. -1: none. */
+/** `at` is the decision time in Unix ms. An absent producer id or epoch is -1. */
 export type TransactionRecord = { readonly transaction: string; readonly at: number } & (
   | {
-      /** The id got this producer and epoch, and is in no transaction. */
+      /** Assigns a producer id and epoch. No transaction is open. */
       readonly type: 'opened';
       readonly producer: number;
       readonly epoch: number;
@@ -17,21 +17,21 @@ export type TransactionRecord = { readonly transaction: string; readonly at: num
       readonly lastEpoch: number;
       readonly timeoutMs: number;
     }
-  /** These belong to the transaction, which begins with the first of them. */
+  /** Adds partitions and groups, starting a transaction if none is open. */
   | { readonly type: 'joined'; readonly places: readonly PackedPlace[]; readonly groups: readonly string[] }
   | {
-      /** Decided for good; everybody in it is to be told. */
+      /** The final decision to commit or abort (Kafka's PrepareCommit and PrepareAbort). Markers follow. */
       readonly type: 'ending';
       readonly commit: boolean;
-      /** What markers carry. */
+      /** The producer epoch written in the markers. */
       readonly epoch: number;
       readonly lastEpoch: number;
-      /** The producer id from then on, where the epochs of the present one are used up. */
+      /** The replacement producer id, if the current one has exhausted its epochs. */
       readonly next: number;
     }
-  /** Everybody in it knows. */
+  /** All markers are written. */
   | { readonly type: 'ended' }
-  /** Nobody has used it for long. */
+  /** Removes a transactional id that has been idle for too long. */
   | { readonly type: 'expired' }
 );
 
@@ -43,7 +43,7 @@ const TYPES: readonly string[] = [
   'expired',
 ] satisfies TransactionRecord['type'][];
 
-/** Null for what a newer version wrote. The checksum of its batch has vouched for the rest. */
+/** Returns null for an unknown record type. Fields are not validated, because the batch checksum covers them. */
 export function decodeTransactionRecord(value: unknown): TransactionRecord | null {
   if (typeof value !== 'object' || value === null || !('type' in value)) return null;
   return typeof value.type === 'string' && TYPES.includes(value.type) ? (value as TransactionRecord) : null;

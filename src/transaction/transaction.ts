@@ -1,19 +1,16 @@
-/**
- * The state of one transactional id: who may write under it, and the transaction that is open or being ended. Changes by
- * `apply` alone. Decides nothing and knows no time.
- */
+/** The state of one transactional id: its producer and its current transaction. Changes only through `apply`. */
 import { assert, unreachable } from '../model/assert.ts';
 import type { PackedPlace, TransactionRecord } from './record.ts';
 
-/** `committing`, `aborting`: decided, and not everybody in it knows. */
+/** In `committing` and `aborting`, the outcome is decided but markers are outstanding. */
 export type TransactionState = 'empty' | 'ongoing' | 'committing' | 'aborting' | 'committed' | 'aborted';
 
-/** Stands for no producer and no epoch. */
+/** An absent producer id, epoch or time. */
 export const NONE = -1;
-/** The last epoch that a producer gets; the one behind it is for the markers that end its last transaction. */
+/** The highest epoch given to a producer. The next is reserved for the markers of its last transaction. */
 export const EPOCH_LAST = 32_766;
 
-/** Shared by all ids that nothing belongs to now: most are names used once. */
+/** Shared by all idle transactional ids to save memory. Never modified. */
 const NO_PLACES = new Map<number, PackedPlace>();
 const NO_GROUPS = new Set<string>();
 
@@ -21,14 +18,14 @@ export class Transaction {
   readonly id: string;
   producer = NONE;
   epoch = NONE;
-  /** Before the present ones, for who asks again because the answer was lost. */
+  /** The previous producer id and epoch, used to recognize a retry after a lost response. */
   lastProducer = NONE;
   lastEpoch = NONE;
   timeoutMs = 0;
   state: TransactionState = 'empty';
-  /** Of the transaction that is open or being ended, ms since 1970. */
+  /** Start of the current transaction, in Unix ms. */
   startedAt = NONE;
-  /** Of the last record. */
+  /** Time of the latest record, in Unix ms. */
   usedAt = NONE;
   #next = NONE;
   #places = NO_PLACES;
@@ -46,12 +43,12 @@ export class Transaction {
     return this.#groups;
   }
 
-  /** Decided for good, and not done. */
+  /** The outcome is decided but markers are outstanding. */
   get ending(): boolean {
     return this.state === 'committing' || this.state === 'aborting';
   }
 
-  /** How the last one ended, or is ending. */
+  /** True if the latest transaction is committing or committed. */
   get commit(): boolean {
     return this.state === 'committing' || this.state === 'committed';
   }
@@ -108,7 +105,7 @@ export class Transaction {
     this.#next = NONE;
   }
 
-  /** Records that lead here. */
+  /** Records that rebuild this state. */
   *snapshot(): Generator<TransactionRecord> {
     const { id: transaction, producer, epoch, lastProducer, lastEpoch, timeoutMs, usedAt } = this;
     yield { transaction, type: 'opened', at: usedAt, producer, epoch, lastProducer, lastEpoch, timeoutMs };

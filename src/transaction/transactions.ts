@@ -5,7 +5,7 @@ import { TRANSACTIONS_PER_COORDINATOR_MAX } from '../model/limits.ts';
 import type { TransactionRecord } from './record.ts';
 import { Transaction } from './transaction.ts';
 
-/** Of an id that is in no transaction, beside its name. Measured: 200. */
+/** Heap size of an idle transactional id, excluding its name (measured: 200 bytes). */
 const TRANSACTION_BYTES = 208;
 
 const bytesOf = ({ id }: Transaction): number => TRANSACTION_BYTES + 2 * id.length;
@@ -20,7 +20,7 @@ export class Transactions {
     this.#room = room;
   }
 
-  /** They are not used any more, and hold nothing of the room that they share with others. */
+  /** Returns all memory to the shared budget. Call when discarding this object. */
   leave(): void {
     for (const one of this.#transactions.values()) this.#room.note(-bytesOf(one));
     this.#transactions.clear();
@@ -30,7 +30,7 @@ export class Transactions {
     return this.#transactions.size;
   }
 
-  /** No more may come. */
+  /** No more transactional ids may be created. */
   get full(): boolean {
     return this.#room.full || this.#transactions.size >= TRANSACTIONS_PER_COORDINATOR_MAX;
   }

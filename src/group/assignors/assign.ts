@@ -1,7 +1,4 @@
-/**
- * Who should own what: the assignor that most members want, applied to members in an order that does not depend on when
- * they came. Every partition of a topic goes to exactly one of its subscribers, if it has any.
- */
+/** Selects and runs a server-side assignor. Each partition of a subscribed topic goes to exactly one subscriber. */
 
 import { unreachable } from '../../model/assert.ts';
 import { ASSIGNORS, type Assignor } from '../record.ts';
@@ -10,7 +7,10 @@ import { assignRange } from './range.ts';
 import { assignRoundRobin } from './round-robin.ts';
 import { assignSticky } from './sticky.ts';
 
-/** @param candidates in the order in which leftovers are dealt out. @param topics by rising id. */
+/**
+ * @param candidates in the order in which remaining partitions are handed out.
+ * @param topics sorted by id.
+ */
 export function assign(
   assignor: Assignor,
   candidates: readonly Candidate[],
@@ -28,7 +28,7 @@ export function assign(
   }
 }
 
-/** The one with most votes; with equally many, the first of {@link ASSIGNORS}. */
+/** Returns the assignor that most members request. Ties go to the earliest in {@link ASSIGNORS}. */
 export function elect(votes: Iterable<Assignor | null>): Assignor {
   const counts = new Map<Assignor, number>();
   for (const vote of votes) if (vote !== null) counts.set(vote, (counts.get(vote) ?? 0) + 1);

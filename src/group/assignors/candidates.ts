@@ -1,11 +1,11 @@
-/** What all assignors are given, and what they answer. Chooses nothing. */
+/** Input and output types shared by the assignors. */
 import type { TopicId } from '../../model/ids.ts';
 import { type PartitionKey, placeKey } from '../partition-sets.ts';
 
 export interface Candidate {
   readonly member: string;
   readonly topics: ReadonlySet<TopicId>;
-  /** Its target so far, first what it is to keep rather than the rest. Disjoint from all others'. */
+  /** The member's previous target, with the partitions most worth keeping first. Disjoint between members. */
   readonly before: ReadonlySet<PartitionKey>;
 }
 
@@ -14,10 +14,10 @@ export interface TopicShape {
   readonly partitions: number;
 }
 
-/** By the candidates' order. */
+/** One partition set per candidate, in candidate order. */
 export type Assignment = readonly ReadonlySet<PartitionKey>[];
 
-/** The candidates that want a topic, by their index. */
+/** Indexes of the candidates that subscribe to a topic. */
 export function subscribersOf(topic: TopicId, candidates: readonly Candidate[]): number[] {
   const subscribers: number[] = [];
   for (const [index, candidate] of candidates.entries()) if (candidate.topics.has(topic)) subscribers.push(index);

@@ -1,4 +1,7 @@
-/** Range: each topic by itself, cut into consecutive runs, longer ones first, so that topics with equal counts align. */
+/**
+ * The range assignor splits each topic into consecutive ranges, so topics with equal partition counts are
+ * co-partitioned.
+ */
 import { type PartitionKey, placeKey } from '../partition-sets.ts';
 import { type Assignment, type Candidate, subscribersOf, type TopicShape } from './candidates.ts';
 
@@ -8,7 +11,7 @@ export function assignRange(candidates: readonly Candidate[], topics: readonly T
     const subscribers = subscribersOf(topic, candidates);
     let next = 0;
     for (const [order, index] of subscribers.entries()) {
-      // Those who are left share what is left: the earlier ones get one more.
+      // Rounding up gives the extra partitions to the first members.
       const end = next + Math.ceil((partitions - next) / (subscribers.length - order));
       for (; next < end; next++) assignment[index]?.add(placeKey(topic, next));
     }

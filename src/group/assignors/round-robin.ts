@@ -1,4 +1,4 @@
-/** Round-robin: all partitions in order, dealt out in turn, past those who do not want the topic. */
+/** The round-robin assignor hands out partitions in turn, skipping members that do not subscribe to the topic. */
 import { type PartitionKey, placeKey } from '../partition-sets.ts';
 import type { Assignment, Candidate, TopicShape } from './candidates.ts';
 

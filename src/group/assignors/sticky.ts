@@ -1,7 +1,7 @@
 /**
- * Sticky: everybody keeps what it has, as far as that leaves the loads balanced; only the rest moves. Balanced means that
- * no partition can go, directly or by way of others, to a member with at least two less: within one of each other where
- * all want the same topics. Where they do, the fewest possible partitions move.
+ * The sticky assignor keeps existing assignments as far as balance allows. An assignment is balanced if no chain of
+ * moves can shift load from a member to one with at least two fewer partitions. With identical subscriptions, loads
+ * differ by at most one and the number of moves is minimal.
  */
 import type { TopicId } from '../../model/ids.ts';
 import { type PartitionKey, topicOf } from '../partition-sets.ts';
@@ -14,7 +14,7 @@ export function assignSticky(candidates: readonly Candidate[], topics: readonly 
   return uniform ? byQuota(candidates, free) : byLoad(candidates, wanted, free);
 }
 
-/** All want the same: each gets the floor of the average, some one more. `free` is used up. */
+/** Identical subscriptions: each member gets the average, rounded down or up. Modifies `free`. */
 function byQuota(candidates: readonly Candidate[], free: Set<PartitionKey>): Assignment {
   if (candidates.length === 0) return [];
   const least = Math.floor(free.size / candidates.length);
@@ -22,7 +22,7 @@ function byQuota(candidates: readonly Candidate[], free: Set<PartitionKey>): Ass
   const assignment: Set<PartitionKey>[] = [];
   for (const { before } of candidates) {
     const had = [...before].filter((key) => free.has(key));
-    // The ones that may have one more are first of all those that have it already.
+    // Members that already have an extra partition get the larger quotas first.
     const quota = had.length > least && extras > 0 ? least + 1 : least;
     if (quota > least) extras--;
     assignment.push(new Set(had.slice(0, quota)));

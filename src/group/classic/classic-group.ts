@@ -1,11 +1,11 @@
 /**
- * The barrier of one group whose members assign by themselves: all who are expected join, then all wait for the leader's
- * assignment. Who waits is memory, as are sessions; what a generation came to is a record, and after a restart its members
- * go on in it as if nothing had been. Knows no clock but the numbers that come in, and answers through effects.
+ * The JoinGroup/SyncGroup state machine of one classic-protocol group. Sessions and pending requests live in memory.
+ * Completed generations are persisted, so members survive a coordinator restart without a rebalance. Callers pass in
+ * the time and collect the resulting effects.
  *
- *     empty ─join─▶ preparing ─all joined, or time over─▶ completing ─the leader has assigned─▶ stable
- *       ▲              ▲  │                                   │                                   │
- *       └──nobody left────┘ ◀──────────── join, leave, crash ─┴───────────────────────────────────┘
+ * The phases match Kafka's Empty, PreparingRebalance, CompletingRebalance and Stable. A join, leave or expired session
+ * starts `preparing`; `completing` follows when all members have joined or the rebalance times out; the leader's
+ * assignment makes the group `stable`.
  */
 import { assert } from '../../model/assert.ts';
 import { type Fault, type FaultCode, fault } from '../../model/faults.ts';
@@ -29,25 +29,27 @@ export class ClassicGroup {
   readonly group: string;
   readonly #shared: Shared;
   #phase: Phase = 'empty';
-  /** The present one, or the last. */
   #generation: number;
-  /** The highest that anybody may have heard of. */
+  /** Highest generation or epoch that any client may have seen. */
   #last: number;
   #protocolType = '';
   #protocol = '';
   readonly #roll: ClassicMembers;
-  /** Were told an id and have not come back with it yet: until when they may. */
+  /** Member ids issued with MEMBER_ID_REQUIRED, and the deadline for joining with each. */
   readonly #pending = new Map<string, number>();
-  /** When the wait for joins is over. */
+  /** Deadline for JoinGroup in the current rebalance. */
   #joinUntil: number | null = null;
-  /** Of the first wait of a group that was empty: how much longer it may get, and whether anybody came meanwhile. */
+  /**
+   * During the initial rebalance delay: how much longer it may be extended, and whether a member has joined since the
+   * last extension.
+   */
   #initial: { leftMs: number; grown: boolean } | null = null;
-  /** When those are out who have not asked for their assignment. */
+  /** Deadline for SyncGroup; members that miss it are removed. */
   #syncUntil: number | null = null;
   readonly #unsynced = new Set<string>();
   #effects: Effect[] = [];
 
-  /** @param last epoch or generation that the group has used. */
+  /** @param last the highest epoch or generation that the group has used. */
   constructor(group: string, last: number, shared: Shared) {
     this.group = group;
     this.#shared = shared;
@@ -56,7 +58,7 @@ export class ClassicGroup {
     this.#last = last;
   }
 
-  /** As its last generation left it; every session starts anew. */
+  /** Rebuilds a group from its last persisted generation, with fresh session deadlines. */
   static restore(group: string, generation: Generation, last: number, shared: Shared, now: number): ClassicGroup {
     const barrier = new ClassicGroup(group, last, shared);
     barrier.#generation = generation.number;
@@ -69,7 +71,7 @@ export class ClassicGroup {
       barrier.#roll.add({ ...stored, protocols, joining: null, syncing: null, fresh: false, dueAt });
     }
     if (barrier.members.size > 0) barrier.#phase = 'stable';
-    // The node has assigned until now: somebody is to lead, and all have to join for it.
+    // A group downgraded from KIP-848 has no leader, and must rebalance to elect one.
     if (generation.leader === '') barrier.rebalance(now);
     else barrier.#roll.leader = generation.leader;
     return barrier;
@@ -96,23 +98,23 @@ export class ClassicGroup {
   get pending(): ReadonlyMap<string, number> {
     return this.#pending;
   }
-  /** The way of assigning that a vote would take now. */
+  /** The protocol that the current members would select. */
   get voted(): string {
     return this.#roll.vote();
   }
-  /** Nobody would miss it. */
+  /** True if there are no members or pending joins, so this object can be discarded. */
   get idle(): boolean {
     return this.members.size === 0 && this.#pending.size === 0 && this.#phase === 'empty';
   }
 
-  /** Effects since the last call. */
+  /** Returns and clears the accumulated effects. */
   take(): Effect[] {
     const effects = this.#effects;
     this.#effects = [];
     return effects;
   }
 
-  /** Is there a way of assigning that all know, and one more who knows these? */
+  /** True if every member supports one same protocol out of `offered`. */
   agrees(offered: readonly Protocol[]): boolean {
     return this.#roll.agrees(offered);
   }
@@ -121,7 +123,7 @@ export class ClassicGroup {
     return this.#roll.holder(instance);
   }
 
-  /** Is a member subscribed to a topic, by the way of assigning that the group has taken? While there is none, it may be. */
+  /** True if a member may be subscribed to the topic. Assumed while no protocol is selected. */
   subscribes(topic: string): boolean {
     for (const member of this.members.values()) if (mayRead(this.protocolOf(member), topic)) return true;
     return false;
@@ -131,15 +133,15 @@ export class ClassicGroup {
     return member.protocols.find(({ name }) => name === this.#protocol);
   }
 
-  // ---- for the calls beside this file
+  // ---- operations for the request handlers
 
-  /** No generation up to this one is used any more. */
+  /** Ensures that future generations are greater than `last`. */
   skipTo(last: number): void {
     this.#last = Math.max(this.#last, last);
     if (this.members.size === 0) this.#generation = this.#last;
   }
 
-  /** A new member waits: the first of a group says what kind of group it is. */
+  /** Adds a member and rebalances. The first member sets the group's protocol type. */
   admit(member: ClassicMember, protocolType: string, now: number): void {
     this.#expected(member.id);
     if (this.members.size === 0) this.#protocolType = protocolType;
@@ -153,7 +155,7 @@ export class ClassicGroup {
     this.#pending.set(id, until);
   }
 
-  /** Takes a static member's place, and all that it had. */
+  /** Replaces a static member, fencing the old member id and transferring leadership. */
   succeed(old: ClassicMember, successor: ClassicMember): void {
     const led = this.leader === old.id;
     this.#remove(old, 'FENCED_INSTANCE', `${successor.id} has taken over instance id ${old.instance}`);
@@ -165,19 +167,19 @@ export class ClassicGroup {
     this.#roll.change(member, change);
   }
 
-  /** Waits for the others; a request of it that waited before is told to. */
+  /** Holds a JoinGroup request until the join phase ends, rejecting the member's previous one. */
   wait(member: ClassicMember, request: number): void {
-    if (member.joining !== null) this.refuse(member.joining, 'REBALANCE_IN_PROGRESS', 'the member has joined anew');
+    if (member.joining !== null) this.refuse(member.joining, 'REBALANCE_IN_PROGRESS', 'superseded by a newer JoinGroup request');
     member.joining = request;
   }
 
-  /** Begins a rebalance, or goes on with the one there is. */
+  /** Starts a rebalance, or completes the current join phase if all members have joined. */
   rebalance(now: number): void {
     if (this.#phase !== 'preparing') this.#prepare(now);
     else if (this.#initial === null) this.#completeIfAll(now);
   }
 
-  /** Out, or given up. Returns false for a stranger. */
+  /** Removes a member or a pending member id. Returns false if the id is unknown. */
   drop(id: string, now: number): boolean {
     if (this.#expected(id)) {
       if (this.#phase === 'preparing') this.rebalance(now);
@@ -201,7 +203,7 @@ export class ClassicGroup {
     this.#effects.push({ type: 'refused', request, fault: fault(code, message) });
   }
 
-  /** The answer to a member's join, as the group is now. */
+  /** Emits a JoinGroup response for the current generation. */
   welcome(member: ClassicMember, request: number, more: Partial<Joined> = {}): void {
     const leads = this.leader === member.id;
     const { id } = member;
@@ -211,13 +213,13 @@ export class ClassicGroup {
     this.#effects.push({ type: 'joined', request, joined: { ...joined, members, ...more } });
   }
 
-  /** Tells a new member its id and no more. */
+  /** Emits a JoinGroup error response that carries only the new member id (KIP-394). */
   name(request: number, id: string, reason: Fault): void {
     const nothing = { generation: -1, protocolType: '', protocol: '', leader: '', skip: false, members: [] };
     this.#effects.push({ type: 'joined', request, joined: { member: id, fault: reason, ...nothing } });
   }
 
-  /** Everybody with the metadata of the way that was taken: for the leader. */
+  /** The member list sent to the leader, with each member's metadata for the selected protocol. */
   roster(): Joined['members'] {
     return [...this.members.values()].map((member) => {
       const metadata = this.protocolOf(member)?.metadata ?? NO_BYTES;
@@ -226,13 +228,13 @@ export class ClassicGroup {
     });
   }
 
-  /** The member has asked for its assignment. */
+  /** Notes that the member has sent SyncGroup. */
   synced(member: ClassicMember): void {
     this.#unsynced.delete(member.id);
     if (this.#unsynced.size === 0) this.#syncUntil = null;
   }
 
-  /** What the leader says holds from now on. */
+  /** Installs the leader's assignment and responds to the pending SyncGroup requests. */
   settle(assignments: ReadonlyMap<string, Given>, now: number): void {
     assert(this.#phase === 'completing', `group ${this.group} is assigned while ${this.#phase}`);
     this.#phase = 'stable';
@@ -251,7 +253,7 @@ export class ClassicGroup {
     this.#effects.push({ type: 'synced', request, synced });
   }
 
-  /** The generation as it is, for the log. */
+  /** Emits the records that store the current generation. */
   persist(): void {
     const { group } = this;
     const head = { protocolType: this.#protocolType, protocol: this.#protocol, leader: this.leader };
@@ -265,7 +267,7 @@ export class ClassicGroup {
     }
   }
 
-  /** Time has passed. */
+  /** Enforces the session, join and sync deadlines. */
   tick(now: number): void {
     for (const [id, until] of [...this.#pending]) if (now >= until) this.drop(id, now);
     for (const member of [...this.members.values()]) {
@@ -276,18 +278,18 @@ export class ClassicGroup {
     if (this.#syncUntil !== null && now >= this.#syncUntil) this.#syncTimeOver(now);
   }
 
-  /** The node assigns from now on: nobody is a member here any more, and who waits is to join again. */
+  /** Clears this state after an upgrade to KIP-848. Members with a pending request are told to rejoin. */
   dissolve(): void {
     for (const id of [...this.#pending.keys()]) this.#expected(id);
     for (const member of [...this.members.values()])
-      this.#remove(member, 'REBALANCE_IN_PROGRESS', `the node assigns the partitions of ${this.group} from now on`);
+      this.#remove(member, 'REBALANCE_IN_PROGRESS', `group ${this.group} has been upgraded to the consumer protocol`);
     this.#phase = 'empty';
     this.#initial = null;
     this.#joinUntil = null;
     this.#syncUntil = null;
   }
 
-  /** Everybody who waits is told so and waits no more. */
+  /** Rejects all pending JoinGroup and SyncGroup requests. */
   refuseAll(reason: Fault): void {
     for (const member of this.members.values()) {
       for (const request of [member.joining, member.syncing])
@@ -334,7 +336,10 @@ export class ClassicGroup {
     if (this.#roll.complete) this.#complete(now);
   }
 
-  /** Whoever has not joined is out, static members aside: they have their session. */
+  /**
+   * Ends the join phase. Dynamic members that did not rejoin are removed; static members stay until their session
+   * expires.
+   */
   #complete(now: number): void {
     this.#initial = null;
     this.#joinUntil = null;
@@ -357,7 +362,7 @@ export class ClassicGroup {
     this.persist();
   }
 
-  /** The generation begins. Its number goes to the log first, so that none is ever used twice. */
+  /** Starts a generation. Its number is persisted before any response, so it is never reused. */
   #open(now: number): void {
     this.#phase = 'completing';
     this.#protocol = this.#roll.vote();
@@ -380,7 +385,7 @@ export class ClassicGroup {
     for (const id of this.#unsynced) {
       const member = this.members.get(id);
       if (member !== undefined)
-        this.#remove(member, 'UNKNOWN_MEMBER', `${id} has not asked for its assignment in time`);
+        this.#remove(member, 'UNKNOWN_MEMBER', `${id} did not send SyncGroup in time`);
     }
     this.#unsynced.clear();
     if (this.members.size === 0) this.#complete(now);

@@ -1,6 +1,6 @@
 /**
- * The barriers of one coordinator's groups: memory beside its state, made when somebody joins and after a replay, gone
- * with the last member. Decides nothing.
+ * A coordinator's in-memory classic groups. An entry is created by a join or a replay, and removed with its last
+ * member.
  */
 import type { Group } from '../group.ts';
 import { ClassicGroup } from './classic-group.ts';
@@ -11,7 +11,7 @@ export class ClassicGroups {
   readonly #barriers = new Map<string, ClassicGroup>();
   readonly #shared: Shared;
 
-  /** @param initialRebalanceMs how long a group that was empty waits for more members. */
+  /** @param initialRebalanceMs how long the first rebalance of an empty group waits for more members. */
   constructor(initialRebalanceMs: number) {
     this.#shared = { bytes: 0, initialRebalanceMs };
   }
@@ -20,7 +20,7 @@ export class ClassicGroups {
     return this.#barriers.size;
   }
 
-  /** Metadata and assignments of all. */
+  /** Memory used by all members' metadata and assignments. */
   get bytes(): number {
     return this.#shared.bytes;
   }
@@ -33,21 +33,21 @@ export class ClassicGroups {
     return this.#barriers.values();
   }
 
-  /** Has the group members that assign by themselves? */
+  /** True if the group is a classic group with members. */
   occupied(group: string): boolean {
     return (this.#barriers.get(group)?.members.size ?? 0) > 0;
   }
 
-  /** @param group undefined: there is none of that name yet. */
+  /** Gets or creates a classic group. `group` is its persisted state, if any. */
   open(name: string, group: Group | undefined): ClassicGroup {
     const barrier = this.#barriers.get(name) ?? new ClassicGroup(name, 0, this.#shared);
     this.#barriers.set(name, barrier);
-    // Members of the other kind may have been there meanwhile.
+    // KIP-848 members may have advanced the epoch in the meantime.
     barrier.skipTo(group?.epoch ?? 0);
     return barrier;
   }
 
-  /** After a replay: the members go on, each with a new session. */
+  /** Rebuilds classic groups from their persisted generations, with fresh session deadlines. */
   restore(groups: Iterable<Group>, now: number): void {
     for (const { name, generation, epoch } of groups) {
       if (generation === null || generation.members.size === 0 || this.#barriers.has(name)) continue;
@@ -55,7 +55,7 @@ export class ClassicGroups {
     }
   }
 
-  /** What the last step of a group led to. A barrier at which nobody is left is forgotten. */
+  /** Takes a group's accumulated effects, and discards the entry if it is idle. */
   take(name: string): readonly Effect[] {
     const barrier = this.#barriers.get(name);
     if (barrier?.idle === true) this.#barriers.delete(name);

@@ -1,7 +1,7 @@
 /**
- * From members who assign by themselves to the node, and back, while they go on: the first member that leaves assigning
- * to the node makes the others its guests (upgrade), and when the last such member has left, they are among themselves
- * again (downgrade). Each keeps what it holds until it is told otherwise, so that no partition has two readers.
+ * Online migration between the classic and KIP-848 protocols. A group is upgraded when its first KIP-848 member joins,
+ * and downgraded when the last one leaves. Members keep their partitions across the change, so no partition has two
+ * owners.
  */
 import { assert } from '../../model/assert.ts';
 import { viewOf } from '../consumer/reconcile.ts';
@@ -18,7 +18,7 @@ import type { GroupRecord, Subscription } from '../record.ts';
 import type { ClassicGroup } from './classic-group.ts';
 import { type ClassicMember, CONSUMER, NO_BYTES } from './member.ts';
 
-/** Consumers all of them, and it is known what each of them wants and holds. */
+/** An upgrade requires consumers whose subscriptions and assignments could all be decoded. */
 export function canUpgrade({ protocolType, members }: ClassicGroup): boolean {
   if (protocolType !== CONSUMER) return false;
   for (const { protocols, places } of members.values())
@@ -26,7 +26,9 @@ export function canUpgrade({ protocolType, members }: ClassicGroup): boolean {
   return true;
 }
 
-/** Whoever has heard its id becomes a guest; others join anew. The barrier is to be dissolved once this was carried out. */
+/**
+ * Converts the members that know their member id; the others must rejoin. The caller then dissolves the classic group.
+ */
 export function* upgrade(
   groups: Groups,
   barrier: ClassicGroup,
@@ -50,18 +52,18 @@ export function* upgrade(
   }
 }
 
-/** Guests that are left to themselves: they go on in one generation, which nobody leads until they have joined anew. */
+/** Converts the remaining classic members into a generation without a leader, which forces a rebalance. */
 export function* downgrade(group: Group, topics: Topics): Generator<GroupRecord, void, undefined> {
   const guests = [...group.members.values()];
   const { name, epoch } = group;
   const protocol = commonOf(guests.map(({ subscription }) => subscription));
-  // Before they are gone: with a member goes what it holds.
+  // Read the assignments first, because removing a member clears them.
   const held = guests.map(({ assigned, revoking }) => namedPlaces([...assigned, ...revoking], topics));
   for (const { id: member } of guests) yield { group: name, type: 'gone', member };
   yield { group: name, type: 'generation', generation: epoch, protocolType: CONSUMER, protocol, leader: '' };
   for (const [index, { id: member, subscription }] of guests.entries()) {
     const { instance, client, host, sessionMs, rebalanceMs, classic } = subscription;
-    assert(sessionMs !== null, `${member} joined as one who says how long its session is`);
+    assert(sessionMs !== null, `classic member ${member} has no session timeout`);
     const metadata = classic?.find((one) => one.name === protocol)?.metadata ?? NO_BYTES;
     const stored = { instance, client, host, sessionMs, rebalanceMs, metadata, topics: subscription.topics };
     yield {
@@ -76,7 +78,7 @@ export function* downgrade(group: Group, topics: Topics): Generator<GroupRecord,
   }
 }
 
-/** Topics that are gone have nobody to read them. */
+/** Groups partitions by topic name, omitting deleted topics. */
 export function namedPlaces(keys: Iterable<PartitionKey>, topics: Topics): NamedPartitions[] {
   return toTopicPartitions(keys).flatMap(({ topic, partitions }) => {
     const known = topics.byId(topic);
@@ -96,9 +98,9 @@ export function subscriptionOf(
 type Times = Pick<ClassicMember, 'sessionMs' | 'rebalanceMs'>;
 
 /**
- * What each member may be reading: what it was given, and what it said that it holds as it joined, which is nothing where it
- * gives up all before it joins. Whoever is to give up some of that has maybe not heard it. Of what two of them name it
- * belongs to the one that it was given to; while nothing has been assigned, nobody was given anything.
+ * The partitions that each member may be consuming: its assignment, plus those that it reported as owned when joining
+ * (a cooperative member may not have revoked them yet). In a conflict the assignment wins. While the group is
+ * `completing`, there is no assignment.
  */
 function holdingsOf({ phase }: ClassicGroup, guests: readonly ClassicMember[], topics: Topics): PartitionKey[][] {
   const taken = new Set<PartitionKey>();
@@ -111,7 +113,7 @@ function holdingsOf({ phase }: ClassicGroup, guests: readonly ClassicMember[], t
   return guests.map(({ protocols }, index) => [...(given[index] ?? []), ...take(protocols[0]?.owned)]);
 }
 
-/** Those that exist. */
+/** Resolves topic names to partition keys, omitting partitions that do not exist. */
 export function knownPlaces(named: readonly NamedPartitions[], topics: Topics): Set<PartitionKey> {
   const keys = new Set<PartitionKey>();
   for (const { topic, partitions } of named) {
@@ -123,7 +125,7 @@ export function knownPlaces(named: readonly NamedPartitions[], topics: Topics): 
   return keys;
 }
 
-/** A way of assigning that all know: they could not have come together without one. */
+/** A protocol that all members support. Join validation guarantees that there is one. */
 function commonOf(subscriptions: readonly Subscription[]): string {
   const [first, ...others] = subscriptions;
   const common = first?.classic?.find(({ name }) =>

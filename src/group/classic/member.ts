@@ -1,22 +1,22 @@
 /**
- * One member of a group that assigns by itself, what it may ask, and what it is told. Metadata and assignments are its
- * own bytes, which nobody here reads; beside them stands what they say, as far as the dialect could tell.
+ * Members, requests and effects of classic groups. Metadata and assignments are opaque bytes here; the protocol layer
+ * supplies their decoded form where it can.
  */
 import type { Fault } from '../../model/faults.ts';
 import type { NamedPartitions } from '../partition-sets.ts';
 import type { GroupRecord } from '../record.ts';
 
-/** A way of assigning. */
+/** A protocol (for consumers, an assignor) offered in JoinGroup. */
 export interface Protocol {
   readonly name: string;
   readonly metadata: Uint8Array;
-  /** Topics that the metadata subscribes to, as far as the dialect could tell. */
+  /** Subscribed topics, if the metadata could be decoded. */
   readonly topics: readonly string[];
-  /** What the member holds, as its metadata says; null: nobody here can tell. */
+  /** Owned partitions according to the metadata; null if it could not be decoded. */
   readonly owned: readonly NamedPartitions[] | null;
 }
 
-/** Where nobody here can tell what a member wants, it may be anything. */
+/** A member with an unknown subscription is assumed to read every topic. */
 export const mayRead = (said: Protocol | undefined, topic: string): boolean =>
   said === undefined || said.topics.includes(topic) || (said.topics.length === 0 && said.owned === null);
 
@@ -27,19 +27,19 @@ export interface ClassicMember {
   readonly host: string;
   sessionMs: number;
   rebalanceMs: number;
-  /** In the order in which it likes them. */
+  /** In order of preference. */
   protocols: readonly Protocol[];
-  /** Of the present generation; empty until the leader has assigned. */
+  /** Empty until the leader has sent the current generation's assignment. */
   assignment: Uint8Array;
-  /** What the assignment comes to; null: nobody here can tell. */
+  /** The decoded assignment; null if it could not be decoded. */
   places: readonly NamedPartitions[] | null;
-  /** The request in which it waits for the others. */
+  /** Id of the pending JoinGroup request. */
   joining: number | null;
-  /** The request in which it waits for its assignment. */
+  /** Id of the pending SyncGroup request. */
   syncing: number | null;
-  /** Has had no answer to its first join, and so does not know its id. */
+  /** True until the member's first join completes; it may not know its member id yet. */
   fresh: boolean;
-  /** It is out if it was not heard by then. */
+  /** Session deadline, in ms. */
   dueAt: number;
 }
 
@@ -54,13 +54,13 @@ export interface Join {
   readonly twoSteps: boolean;
   readonly maySkip: boolean;
 }
-/** Who asks, beside what it says of itself. */
+/** Context of a JoinGroup request, supplied by the coordinator. */
 export interface Joiner {
-  /** By which its answer finds it. */
+  /** Correlates the response effect with the request. */
   readonly request: number;
   readonly client: string;
   readonly host: string;
-  /** An id for a new member; nobody had it before. */
+  /** An unused member id, in case the member is new. */
   readonly freshId: string;
 }
 export interface Joined {
@@ -74,7 +74,7 @@ export interface Joined {
   readonly members: readonly { readonly member: string; readonly instance?: string; readonly metadata: Uint8Array }[];
 }
 
-/** A member, as it names itself. */
+/** Identifies a member in a request. */
 export interface Named {
   readonly member: string;
   readonly instance?: string;
@@ -88,38 +88,38 @@ export interface Sync extends InGeneration {
   readonly protocol?: string;
   readonly assignments: readonly ({ readonly member: string } & Given)[];
 }
-/** What a leader gives one member. */
+/** The leader's assignment for one member. */
 export type Given = Pick<ClassicMember, 'assignment' | 'places'>;
 export interface Synced {
   readonly protocolType: string;
   readonly protocol: string;
   readonly assignment: Uint8Array;
-  /** In place of `assignment`, where the node assigns. */
+  /** Replaces `assignment` for a classic member of a KIP-848 group. */
   readonly places?: readonly NamedPartitions[];
 }
 
-/** What a step of a barrier leads to, in this order: answers show what the records before them say. */
+/** Output of a classic group. Effects must run in order, because responses depend on the preceding records. */
 export type Effect =
   | { readonly type: 'record'; readonly record: GroupRecord }
   | { readonly type: 'joined'; readonly request: number; readonly joined: Joined }
   | { readonly type: 'synced'; readonly request: number; readonly synced: Synced }
   | { readonly type: 'refused'; readonly request: number; readonly fault: Fault };
 
-/** A name of a topic is a string beside the bytes that it was read from. */
+/** Estimated memory per decoded topic name. */
 const TOPIC_OVERHEAD_BYTES = 64;
 
 export const NO_BYTES = new Uint8Array(0);
 export const NOTHING: Given = { assignment: NO_BYTES, places: [] };
 
-/** What all consumers say of themselves. */
+/** The protocol type of Kafka consumers. */
 export const CONSUMER = 'consumer';
 
-/** What a member takes beside its own bytes, about: many small ones are a load, too. */
+/** Estimated fixed memory per member, so that many small members also count against the limit. */
 const MEMBER_OVERHEAD_BYTES = 512;
-/** As much for an id that was given out and has not come back yet. */
+/** Estimated memory per pending member id. */
 export const EXPECTED_BYTES = 256;
 
-/** And what they hold of it are numbers beside those bytes. */
+/** Estimated memory of a decoded partition list. */
 const placesBytes = (places: readonly NamedPartitions[] | null): number =>
   (places ?? []).reduce((sum, { partitions }) => sum + TOPIC_OVERHEAD_BYTES + 8 * partitions.length, 0);
 
@@ -130,7 +130,7 @@ export const bytesOf = ({ protocols, assignment, places }: Pick<ClassicMember, '
     assignment.length + placesBytes(places) + MEMBER_OVERHEAD_BYTES,
   );
 
-/** The same ways of assigning with the same metadata in the same order? */
+/** Compares names, metadata and order. */
 export function sameProtocols(a: readonly Protocol[], b: readonly Protocol[]): boolean {
   return a.length === b.length && a.every((one, index) => one.name === b[index]?.name && same(one, b[index]));
 }

@@ -1,7 +1,7 @@
 /**
- * Members that could assign by themselves, in a group in which the node assigns: guests. They join, sync and send heartbeats
- * as they are used to, and what they are told comes from the machine of the others: the generation is their epoch, and
- * REBALANCE_IN_PROGRESS sends them to their next step, which they make by joining again.
+ * Serves classic-protocol members of a KIP-848 group by mapping JoinGroup, SyncGroup and Heartbeat onto reconciliation.
+ * The member epoch acts as the generation, and REBALANCE_IN_PROGRESS makes the member rejoin for its next
+ * reconciliation step.
  */
 import { type Fault, failed, fault, ok, type Result } from '../../model/faults.ts';
 import { CLIENT_ID_CHARS_MAX, GROUP_MEMBERS_MAX } from '../../model/limits.ts';
@@ -23,17 +23,20 @@ import {
 } from './member.ts';
 import { checkJoin } from './requests.ts';
 
-/** A member that comes back with its id is taken at its word; ids that were given out are a client id and a UUID. */
+/** Pending member ids are not tracked here, so only their length is checked: a client id, a hyphen and a UUID. */
 const MEMBER_ID_CHARS_MAX = CLIENT_ID_CHARS_MAX + 37;
 
-/** Who asks; `id` is its own, or a new one. */
+/** The joining client, with its existing or newly generated member id. */
 export interface Guest {
   readonly id: string;
   readonly client: string;
   readonly host: string;
 }
 
-/** In the end the group may have no guests any more, because nobody else is left: then the member is at the barrier. */
+/**
+ * Handles JoinGroup. If only classic members remain, this downgrades the group, and the caller must repeat the join
+ * there.
+ */
 export function* joinAsGuest(groups: Groups, topics: Topics, ask: Join, { id, client, host }: Guest): Steps {
   const group = groups.get(ask.group);
   if (group === undefined) return fault('UNKNOWN_MEMBER', `group ${ask.group} does not exist`);
@@ -59,7 +62,7 @@ export function* joinAsGuest(groups: Groups, topics: Topics, ask: Join, { id, cl
   return null;
 }
 
-/** Two steps where it has given up already what it is to give up. */
+/** Reconciles twice if the member has already released the partitions that the first step revokes. */
 function* arrive(group: Group, guest: Member, owned: ReadonlySet<PartitionKey>): Steps {
   const first = reconcile(group, guest, owned);
   if (first === null) return null;
@@ -69,7 +72,7 @@ function* arrive(group: Group, guest: Member, owned: ReadonlySet<PartitionKey>):
   return null;
 }
 
-/** Consumers alone can have the node assign; and one way must be left that all guests know. */
+/** The member must be a consumer with decodable metadata that shares a protocol with the other classic members. */
 function checkWays(group: Group, { protocolType, protocols }: Join): Fault | null {
   const guests = [...group.members.values()].filter(isGuest);
   const common = protocols.some(({ name }) =>
@@ -78,7 +81,7 @@ function checkWays(group: Group, { protocolType, protocols }: Join): Fault | nul
   if (protocolType === CONSUMER && common && protocols.every(({ owned }) => owned !== null)) return null;
   return fault(
     'INCONSISTENT_PROTOCOL',
-    `${group.name} has partitions assigned by the node, or shares no way of assigning`,
+    `group ${group.name} accepts only consumers that share an assignor with its classic members`,
   );
 }
 
@@ -92,7 +95,7 @@ function checkPlace(
   if (holder !== undefined && ask.member !== '' && holder.id !== ask.member)
     return fault('FENCED_INSTANCE', `${holder.id} holds instance id ${ask.instance} in ${group.name}`);
   if (existing !== undefined && (!isGuest(existing) || existing.subscription.instance !== (ask.instance ?? null)))
-    return fault('UNKNOWN_MEMBER', `${existing.id} is another member of ${group.name}`);
+    return fault('UNKNOWN_MEMBER', `member id ${existing.id} is used by another member of ${group.name}`);
   if (holder !== undefined && !isGuest(holder) && !holder.away)
     return fault('MEMBER_EXISTS', `${holder.id} holds instance id ${ask.instance} in ${group.name}`);
   if (existing !== undefined || holder !== undefined) return null;
@@ -118,13 +121,13 @@ function same(a: Uint8Array, b: Uint8Array): boolean {
   return true;
 }
 
-/** The answer to its join: nobody leads, so nobody assigns. */
+/** The JoinGroup response. It names no leader, so no client computes an assignment. */
 export function joinedAsGuest({ id, epoch, subscription }: Member): Joined {
   const protocol = subscription.classic?.[0]?.name ?? '';
   return { member: id, generation: epoch, protocolType: CONSUMER, protocol, leader: '', skip: false, members: [] };
 }
 
-/** What it may read, once it has heard of all that is new. */
+/** Handles SyncGroup: returns the member's assignment, unless it must rejoin first. */
 export function syncAsGuest(group: Group, topics: Topics, ask: Sync): Result<Synced> {
   const found = guestAt(group, ask);
   if (!found.ok) return found;
@@ -132,21 +135,21 @@ export function syncAsGuest(group: Group, topics: Topics, ask: Sync): Result<Syn
   const { protocol } = joinedAsGuest(guest);
   const { protocolType = CONSUMER } = ask;
   if (protocolType !== CONSUMER || (ask.protocol ?? protocol) !== protocol)
-    return failed('INCONSISTENT_PROTOCOL', `${guest.id} is a ${CONSUMER}, and would assign by ${protocol}`);
-  // Who has something to give up learns it by what it gets now.
+    return failed('INCONSISTENT_PROTOCOL', `${guest.id} joined with protocol type ${CONSUMER} and protocol ${protocol}`);
+  // A member that must revoke partitions learns so from this response, even though its epoch is behind.
   if (guest.epoch < group.epoch && guest.revoking.size === 0)
-    return failed('REBALANCE_IN_PROGRESS', `${group.name} has moved on`);
+    return failed('REBALANCE_IN_PROGRESS', `group ${group.name} is being rebalanced`);
   return ok({ protocolType, protocol, assignment: NO_BYTES, places: namedPlaces(guest.assigned, topics) });
 }
 
-/** REBALANCE_IN_PROGRESS counts as heard, too. */
+/** Handles Heartbeat. An `ok` result renews the session, even if its value is REBALANCE_IN_PROGRESS. */
 export function keepGuest(group: Group, ask: InGeneration): Result<Fault | null> {
   const found = guestAt(group, ask);
   if (!found.ok) return found;
-  return ok(isBehind(group, found.value) ? fault('REBALANCE_IN_PROGRESS', `${group.name} has moved on`) : null);
+  return ok(isBehind(group, found.value) ? fault('REBALANCE_IN_PROGRESS', `group ${group.name} is being rebalanced`) : null);
 }
 
-/** Who is taken out by this call, guest or not: by its id or by its instance id. */
+/** Finds the member, of either protocol, that a LeaveGroup entry names by member id or instance id. */
 export function leaving(group: Group, named: Named): Result<Member> {
   if (named.member !== '') return memberOf(group, named);
   const holder = named.instance === undefined ? undefined : group.holder(named.instance);
@@ -157,7 +160,7 @@ export function leaving(group: Group, named: Named): Result<Member> {
 function guestOf(group: Group, named: Named): Result<Member> {
   const found = memberOf(group, named);
   if (!found.ok || isGuest(found.value)) return found;
-  return failed('UNKNOWN_MEMBER', `group ${group.name} has no member ${named.member} of this kind`);
+  return failed('UNKNOWN_MEMBER', `group ${group.name} has no classic member ${named.member}`);
 }
 
 function memberOf(group: Group, { member: id, instance }: Named): Result<Member> {

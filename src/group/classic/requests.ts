@@ -1,6 +1,6 @@
 /**
- * Joining a group whose members assign by themselves: who may, what becomes of one who has joined before, and static
- * members, who take the place of their predecessor and disturb nobody where nothing changes (KIP-345, KIP-394, KIP-814).
+ * JoinGroup, SyncGroup, Heartbeat and LeaveGroup for classic groups, including required member ids (KIP-394) and static
+ * membership (KIP-345, KIP-814).
  */
 import { assert } from '../../model/assert.ts';
 import { type Fault, fault } from '../../model/faults.ts';
@@ -19,10 +19,10 @@ import { whoIs } from './stay.ts';
 
 const SESSION_MS_LEAST = 6_000;
 const SESSION_MS_MOST = 1_800_000;
-/** A new member does not know its id and can send no heartbeats: it is out if the join takes so long, ms. */
+/** Timeout for a member's first join, during which it cannot send heartbeats. */
 const FIRST_JOIN_MS_MAX = 300_000;
 
-/** The fault, or null: then the barrier's effects have the answer, now or later. */
+/** Handles JoinGroup. Returns null if accepted; the response then arrives as an effect, possibly later. */
 export function join(groups: Groups, ask: Join, joiner: Joiner, now: number): Fault | null {
   const wrong = checkJoin(ask) ?? fits(groups, ask);
   if (wrong !== null) return wrong;
@@ -33,33 +33,33 @@ export function join(groups: Groups, ask: Join, joiner: Joiner, now: number): Fa
   return ask.member === '' ? welcome(barrier, ask, joiner, now) : again(barrier, ask, joiner, now);
 }
 
-/** What may be asked in a group of either kind. */
+/** JoinGroup validation common to classic and KIP-848 groups. */
 export function checkJoin(ask: Join): Fault | null {
-  if (ask.group === '') return fault('INVALID_NAME', 'the group has no name');
+  if (ask.group === '') return fault('INVALID_NAME', 'the group id must not be empty');
   if (ask.sessionMs < SESSION_MS_LEAST || ask.sessionMs > SESSION_MS_MOST)
-    return fault('INVALID_SESSION', `${ask.sessionMs} is not from ${SESSION_MS_LEAST} to ${SESSION_MS_MOST} ms`);
+    return fault('INVALID_SESSION', `session timeout must be from ${SESSION_MS_LEAST} to ${SESSION_MS_MOST} ms, got ${ask.sessionMs}`);
   if (ask.instance !== undefined && (ask.instance === '' || ask.instance.length > CLIENT_ID_CHARS_MAX))
-    return fault('INVALID_REQUEST', `an instance id has 1 to ${CLIENT_ID_CHARS_MAX} characters`);
+    return fault('INVALID_REQUEST', `instance id must have 1 to ${CLIENT_ID_CHARS_MAX} characters`);
   if (ask.protocolType === '' || ask.protocols.length === 0)
-    return fault('INCONSISTENT_PROTOCOL', 'a member names its kind and at least one way of assigning');
+    return fault('INCONSISTENT_PROTOCOL', 'a protocol type and at least one protocol are required');
   if (ask.protocols.length > MEMBER_PROTOCOLS_MAX || bytesOf({ ...ask, ...NOTHING }) > MEMBER_BYTES_MAX)
     return fault(
       'INVALID_REQUEST',
-      `more than ${MEMBER_PROTOCOLS_MAX} ways, or ${MEMBER_BYTES_MAX} bytes, of a member`,
+      `a member may have at most ${MEMBER_PROTOCOLS_MAX} protocols and ${MEMBER_BYTES_MAX} bytes of metadata`,
     );
   return null;
 }
 
-/** Is there room for what it brings, in a group of this kind? */
+/** Checks protocol compatibility and the limits on groups, members and memory. */
 function fits(groups: Groups, ask: Join): Fault | null {
   const group = groups.get(ask.group);
-  assert((group?.members.size ?? 0) === 0, `the node assigns the partitions of ${ask.group}`);
+  assert((group?.members.size ?? 0) === 0, `${ask.group} is not a classic group`);
   const barrier = groups.barriers.get(ask.group);
   if (barrier === undefined && group === undefined && groups.full)
-    return fault('INVALID_REQUEST', `there are too many groups beside ${ask.group}; delete some`);
+    return fault('INVALID_REQUEST', `cannot create group ${ask.group}: too many groups; delete unused ones`);
   if (barrier !== undefined && barrier.members.size > 0) {
     if (ask.protocolType !== barrier.protocolType || !barrier.agrees(ask.protocols))
-      return fault('INCONSISTENT_PROTOCOL', `${ask.group} is ${barrier.protocolType}, and shares no way of assigning`);
+      return fault('INCONSISTENT_PROTOCOL', `group ${ask.group} requires protocol type ${barrier.protocolType} and a protocol that all members support`);
     const known = barrier.members.has(ask.member) || barrier.pending.has(ask.member);
     const crowd = barrier.members.size + barrier.pending.size;
     if (!known && crowd >= GROUP_MEMBERS_MAX) return fault('GROUP_FULL', `group ${ask.group} has ${crowd} members`);
@@ -67,11 +67,11 @@ function fits(groups: Groups, ask: Join): Fault | null {
   const before = barrier?.members.get(ask.member);
   const more = bytesOf({ ...ask, ...NOTHING }) - (before === undefined ? 0 : bytesOf(before));
   if (groups.barriers.bytes + more > GROUP_BYTES_MAX)
-    return fault('GROUP_FULL', `the members of groups hold ${groups.barriers.bytes} bytes of metadata`);
+    return fault('GROUP_FULL', `group metadata would exceed the limit of ${GROUP_BYTES_MAX} bytes`);
   return null;
 }
 
-// ---- a new member
+// ---- new members
 
 function welcome(barrier: ClassicGroup, ask: Join, joiner: Joiner, now: number): Fault | null {
   const { freshId, request } = joiner;
@@ -95,11 +95,12 @@ function made(id: string, ask: Join, { client, host }: Joiner, dueAt: number): C
   return { id, instance: ask.instance ?? null, client, host, sessionMs, rebalanceMs, protocols, ...waits };
 }
 
-// ---- a static member that is back under a new id
+// ---- restarted static members
 
 /**
- * Where the group would go on as it is, it goes on: the successor has the assignment of the one before. But for what that one
- * was to give up: it would have joined again for that, and nobody else has a reason to.
+ * A restarted static member inherits its assignment without a rebalance if the group is stable and keeps its protocol.
+ * An unfinished cooperative revocation also forces a rebalance, because only the old instance would have triggered the
+ * follow-up round.
  */
 function replace(barrier: ClassicGroup, old: ClassicMember, ask: Join, joiner: Joiner, now: number): void {
   const { request, freshId } = joiner;
@@ -114,19 +115,19 @@ function replace(barrier: ClassicGroup, old: ClassicMember, ask: Join, joiner: J
     return;
   }
   barrier.persist();
-  // Who does not know that it may skip is not told that it leads, or it would assign anew.
+  // A client without SkipAssignment (KIP-814) must not learn that it is the leader, or it would reassign.
   if (ask.maySkip) barrier.welcome(successor, request, { skip: barrier.leader === freshId });
   else barrier.welcome(successor, request, { leader: leaderBefore, members: [] });
 }
 
-/** Has it said that it holds what it was not given? */
+/** True if the member reported owning a partition that is not in its assignment. */
 function isToGiveUp({ places }: ClassicMember, said: readonly NamedPartitions[]): boolean {
   if (places === null) return false;
   const given = new Set(places.flatMap(({ topic, partitions }) => partitions.map((one) => `${topic}/${one}`)));
   return said.some(({ topic, partitions }) => partitions.some((one) => !given.has(`${topic}/${one}`)));
 }
 
-// ---- one who knows its id
+// ---- known members
 
 function again(barrier: ClassicGroup, ask: Join, joiner: Joiner, now: number): Fault | null {
   if (barrier.pending.has(ask.member)) {
@@ -149,8 +150,8 @@ function again(barrier: ClassicGroup, ask: Join, joiner: Joiner, now: number): F
 }
 
 /**
- * Its last answer was lost, or it would hear the same again. A leader of a stable group that joins has a reason: it wants
- * to assign anew.
+ * True if a repeated join can get the current generation without a rebalance, as after a lost response. A join by the
+ * leader of a stable group is a request to reassign.
  */
 function standsAsIs(barrier: ClassicGroup, member: ClassicMember, ask: Join): boolean {
   if (!sameProtocols(member.protocols, ask.protocols)) return false;

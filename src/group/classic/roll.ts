@@ -1,12 +1,11 @@
-/** The members of one group that assigns by itself: who they are, who leads, what they left with us. Waits for nobody. */
 import { assert } from '../../model/assert.ts';
 import { bytesOf, type ClassicMember, type Protocol } from './member.ts';
 
-/** What all barriers of a coordinator share. */
+/** State shared by all classic groups of a coordinator. */
 export interface Shared {
-  /** Metadata and assignments that members left with us. */
+  /** Memory used by member metadata and assignments. */
   bytes: number;
-  /** How long a group that was empty waits for more members, ms. */
+  /** How long the first rebalance of an empty group waits for more members. */
   readonly initialRebalanceMs: number;
 }
 
@@ -14,9 +13,9 @@ export class ClassicMembers {
   readonly #shared: Shared;
   readonly #members = new Map<string, ClassicMember>();
   readonly #instances = new Map<string, string>();
-  /** Ways of assigning, with the number of members that know each. */
+  /** Number of members that support each protocol. */
   readonly #known = new Map<string, number>();
-  /** Empty where there is nobody. */
+  /** Empty if there are no members. */
   leader = '';
 
   constructor(shared: Shared) {
@@ -27,25 +26,25 @@ export class ClassicMembers {
     return this.#members;
   }
 
-  /** All wait for the others. */
+  /** True if every member has a pending JoinGroup request. */
   get complete(): boolean {
     for (const { joining } of this.#members.values()) if (joining === null) return false;
     return true;
   }
 
-  /** The slowest member's. */
+  /** The longest rebalance timeout of any member. */
   get rebalanceMs(): number {
     let most = 0;
     for (const { rebalanceMs } of this.#members.values()) most = Math.max(most, rebalanceMs);
     return most;
   }
 
-  /** Is there a way that all know, and one more who knows these? */
+  /** True if `offered` includes a protocol that all members support. */
   agrees(offered: readonly Protocol[]): boolean {
     return offered.some(({ name }) => (this.#known.get(name) ?? 0) === this.#members.size);
   }
 
-  /** The way that all know and most of them like best; with equally many votes, the one that was voted for first. */
+  /** Each member votes for its preferred protocol among those that all support. Ties go to the one voted for first. */
   vote(): string {
     const votes = new Map<string, number>();
     for (const { protocols } of this.#members.values()) {
@@ -94,7 +93,7 @@ export class ClassicMembers {
     }
   }
 
-  /** The leader stays, if it has joined. False: nobody has. */
+  /** Keeps the leader if it has rejoined, or else picks a member that has. Returns false if none has. */
   elect(): boolean {
     if ((this.#members.get(this.leader)?.joining ?? null) !== null) return true;
     for (const { id, joining } of this.#members.values()) {

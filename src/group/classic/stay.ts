@@ -1,11 +1,10 @@
-/** What members of a running generation ask: their assignment, to be kept, to leave. Strangers and latecomers are refused. */
 import { type Fault, failed, fault, ok, type Result } from '../../model/faults.ts';
 import { GROUP_BYTES_MAX, MEMBER_BYTES_MAX } from '../../model/limits.ts';
 import type { Groups } from '../groups.ts';
 import type { ClassicGroup } from './classic-group.ts';
 import type { ClassicMember, InGeneration, Named, Sync } from './member.ts';
 
-/** The member that a call is of. An instance id belongs to one member at a time. */
+/** Finds a request's member, fencing it if another member has taken over its instance id. */
 export function whoIs(barrier: ClassicGroup, { member: id, instance }: Named): Result<ClassicMember> {
   if (instance !== undefined) {
     const holder = barrier.holder(instance);
@@ -18,7 +17,7 @@ export function whoIs(barrier: ClassicGroup, { member: id, instance }: Named): R
   return ok(member);
 }
 
-/** A member of the present generation. */
+/** Finds a request's member and validates its generation. */
 export function inGeneration(
   groups: Groups,
   ask: InGeneration,
@@ -32,19 +31,19 @@ export function inGeneration(
   return ok({ barrier, member: found.value });
 }
 
-/** The fault, or null: then the barrier's effects have the answer, now or later. */
+/** Handles SyncGroup. Returns null if accepted; the response then arrives as an effect, possibly later. */
 export function sync(groups: Groups, ask: Sync, request: number, now: number): Fault | null {
   const found = inGeneration(groups, ask);
   if (!found.ok) return found.fault;
   const { barrier, member } = found.value;
   const { protocolType = barrier.protocolType, protocol = barrier.protocol } = ask;
   if (protocolType !== barrier.protocolType || protocol !== barrier.protocol)
-    return fault('INCONSISTENT_PROTOCOL', `${ask.group} is ${barrier.protocolType}, assigned by ${barrier.protocol}`);
+    return fault('INCONSISTENT_PROTOCOL', `group ${ask.group} uses protocol type ${barrier.protocolType} and protocol ${barrier.protocol}`);
   if (barrier.phase === 'preparing') return fault('REBALANCE_IN_PROGRESS', `group ${ask.group} is being rebalanced`);
   if (barrier.phase === 'completing' && barrier.leader === member.id && tooMuch(groups, ask))
     return fault(
       'INVALID_REQUEST',
-      `assignments of more than ${MEMBER_BYTES_MAX} bytes for one, or ${GROUP_BYTES_MAX} for all`,
+      `assignments exceed ${MEMBER_BYTES_MAX} bytes per member or ${GROUP_BYTES_MAX} bytes in total`,
     );
   member.dueAt = now + member.sessionMs;
   barrier.synced(member);
@@ -52,7 +51,7 @@ export function sync(groups: Groups, ask: Sync, request: number, now: number): F
     barrier.give(member, request);
     return null;
   }
-  if (member.syncing !== null) barrier.refuse(member.syncing, 'REBALANCE_IN_PROGRESS', 'the member has asked again');
+  if (member.syncing !== null) barrier.refuse(member.syncing, 'REBALANCE_IN_PROGRESS', 'superseded by a newer SyncGroup request');
   member.syncing = request;
   if (barrier.leader === member.id)
     barrier.settle(new Map(ask.assignments.map(({ member: id, ...given }) => [id, given])), now);
@@ -65,7 +64,7 @@ function tooMuch({ barriers }: Groups, { assignments }: Sync): boolean {
   return bytes > GROUP_BYTES_MAX || assignments.some(({ assignment }) => assignment.length > MEMBER_BYTES_MAX);
 }
 
-/** REBALANCE_IN_PROGRESS counts as heard, too. */
+/** Handles Heartbeat. The session is renewed even if the result is REBALANCE_IN_PROGRESS. */
 export function keepAlive(groups: Groups, ask: InGeneration, now: number): Fault | null {
   const found = inGeneration(groups, ask);
   if (!found.ok) return found.fault;
@@ -79,7 +78,7 @@ export interface Left extends Named {
   readonly fault?: Fault;
 }
 
-/** Several at once; with an empty member id, whoever holds the instance id. */
+/** Handles LeaveGroup. An entry with an empty member id is resolved by its instance id. */
 export function leave(groups: Groups, group: string, members: readonly Named[], now: number): Result<readonly Left[]> {
   const barrier = groups.barriers.get(group);
   if (barrier === undefined) return failed('UNKNOWN_MEMBER', `group ${group} has no members`);

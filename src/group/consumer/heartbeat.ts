@@ -1,6 +1,6 @@
 /**
- * What a heartbeat does to a group, as steps: each record is to be applied before the next is asked for, so that every
- * decision sees the outcome of the one before. Stops before the first record where nothing may be written.
+ * Handles KIP-848 heartbeats. Handlers are generators: the caller applies each yielded record before resuming, so each
+ * decision sees the previous one. If the log is not writable, the caller stops at the first record and nothing changes.
  */
 import { type Fault, fault } from '../../model/faults.ts';
 import {
@@ -16,7 +16,7 @@ import { fromTopicPartitions, isSubset, type PartitionKey, type TopicPartitions 
 import { ASSIGNORS, type Assignor, type GroupRecord, type Subscription } from '../record.ts';
 import { intersects, reconcile, retarget } from './reconcile.ts';
 
-/** Records one after the other; in the end why it was refused, or null. */
+/** Yields the records to apply, then returns a fault, or null on success. */
 export type Steps = Generator<GroupRecord, Fault | null, undefined>;
 
 export interface Beat {
@@ -33,7 +33,7 @@ export interface Beat {
   readonly rebalanceMs?: number;
 }
 
-/** Epochs of a heartbeat that are none. */
+/** Special member epochs: join, leave, and the temporary leave of a static member. */
 export const JOIN = 0;
 export const LEAVE = -1;
 export const LEAVE_FOR_A_WHILE = -2;
@@ -41,7 +41,7 @@ export const LEAVE_FOR_A_WHILE = -2;
 const SESSION_MS = { least: 1_000, most: 1_800_000 };
 const REBALANCE_MS = { least: 1_000, most: 3_600_000, default: 300_000 };
 
-/** Who asks, for people: the client id of its connection, and where it is. */
+/** Client id and host, shown when the group is described. */
 export interface Who {
   readonly client: string;
   readonly host: string;
@@ -62,7 +62,7 @@ export function* beat(groups: Groups, topics: Topics, request: Beat, who: Who): 
   }
 }
 
-/** Throws members out: their sessions, or their time to give something up, are over. */
+/** Removes members and recomputes the target assignment. */
 export function* expel(groups: Groups, topics: Topics, group: Group, members: readonly string[]): Steps {
   for (const member of members) yield { group: group.name, type: 'gone', member };
   yield* settle(groups, topics, group.name);
@@ -70,12 +70,12 @@ export function* expel(groups: Groups, topics: Topics, group: Group, members: re
 }
 
 /**
- * Makes a new target where one is due; forgets a group that nobody would miss; and leaves assigning to the members again,
- * where all who are left could do it themselves and are allowed to.
+ * Brings a group up to date after a change: downgrades it if only classic members remain, or recomputes a stale target
+ * assignment.
  */
 export function* settle(groups: Groups, topics: Topics, name: string): Steps {
   const group = groups.get(name);
-  // Groups whose members assign by themselves have no target.
+  // Classic groups have no target assignment.
   if (group === undefined || (group.members.size === 0 && groups.barriers.occupied(name))) return null;
   if (groups.forgettable(name)) yield { group: name, type: 'deleted' };
   else if (group.guestsOnly && groups.mayDowngrade) yield* downgrade(group, topics);
@@ -86,13 +86,13 @@ export function* settle(groups: Groups, topics: Topics, name: string): Steps {
   return null;
 }
 
-/** Does it take from a member what that may be reading? */
+/** True if the heartbeat would release partitions that the member may be consuming. */
 export function releases({ epoch, owned }: Beat, { assigned, revoking }: Member): boolean {
   if (epoch <= JOIN) return assigned.size + revoking.size > 0;
   return revoking.size > 0 && owned !== undefined && !intersects(fromTopicPartitions(owned), revoking);
 }
 
-/** One member's next step. */
+/** Runs one reconciliation step for a member. */
 function* advance(group: Group, member: Member, owned?: ReadonlySet<PartitionKey>): Steps {
   const step = reconcile(group, member, owned);
   if (step !== null) yield step;
@@ -100,8 +100,8 @@ function* advance(group: Group, member: Member, owned?: ReadonlySet<PartitionKey
 }
 
 /**
- * The next step of a member that has not asked, but would be told. A new epoch alone waits until it asks: or everybody
- * would be told something whenever anybody joins.
+ * Reconciles a member whose heartbeat is being long-polled. A step that only bumps the epoch is skipped, so that a join
+ * does not wake every member.
  */
 export function* nudge(group: Group, member: Member): Steps {
   const step = reconcile(group, member, undefined);
@@ -121,7 +121,7 @@ function* join(groups: Groups, topics: Topics, request: Beat, who: Who): Steps {
   const existing = group?.members.get(member);
   const holder = request.instance === undefined ? undefined : group?.holder(request.instance);
   const replaced = holder !== undefined && (holder.away || isGuest(holder)) ? holder : undefined;
-  // Who joins holds nothing. Whoever else acts under the same id is fenced, because the epoch rises with the new target.
+  // A rejoining member starts without partitions. The new epoch fences any other client with the same member id.
   if (existing !== undefined && existing !== replaced) yield { group: name, type: 'gone', member };
   const subscription = subscribe(request, who);
   yield { group: name, type: 'member', member, subscription, replaces: replaced?.id ?? null };
@@ -129,16 +129,16 @@ function* join(groups: Groups, topics: Topics, request: Beat, who: Who): Steps {
   return yield* step(groups, request);
 }
 
-/** Is there room for one more? Members that assign by themselves are asked, too: they become guests. */
+/** Checks limits, instance id conflicts and, for a classic group, whether it can be upgraded. */
 function admits(groups: Groups, { group: name, member, instance }: Beat): Fault | null {
   const group = groups.get(name);
   const barrier = groups.barriers.occupied(name) ? groups.barriers.get(name) : undefined;
   if (barrier !== undefined && !canUpgrade(barrier))
-    return fault('INCONSISTENT_PROTOCOL', `the members of ${name} assign their partitions themselves`);
+    return fault('INCONSISTENT_PROTOCOL', `classic group ${name} cannot be upgraded: its members do not use the standard consumer format`);
   if (barrier !== undefined && !groups.mayUpgrade)
-    return fault('INCONSISTENT_PROTOCOL', `groups.migration keeps ${name} as it is while it has members`);
+    return fault('INCONSISTENT_PROTOCOL', `groups.migration does not allow upgrading ${name} while it has members`);
   if (group === undefined && barrier === undefined && groups.full)
-    return fault('INVALID_REQUEST', `there are too many groups beside ${name}; delete some`);
+    return fault('INVALID_REQUEST', `cannot create group ${name}: too many groups; delete unused ones`);
   const holder = instance === undefined ? undefined : group?.holder(instance);
   if (holder !== undefined && holder.id !== member && !holder.away && !isGuest(holder))
     return fault('MEMBER_EXISTS', `${holder.id} holds instance id ${instance} in ${name}`);
@@ -185,13 +185,13 @@ function* leaveForAWhile(groups: Groups, topics: Topics, request: Beat): Steps {
   if (member.subscription.instance === null)
     return fault(
       'INVALID_REQUEST',
-      `${request.member} has no instance id to come back with; leave with epoch ${LEAVE}`,
+      `${request.member} is not a static member; leave with epoch ${LEAVE}`,
     );
   if (!member.away) yield { group: group.name, type: 'away', member: member.id };
   return yield* settle(groups, topics, group.name);
 }
 
-// ---- between
+// ---- regular heartbeats
 
 function* report(groups: Groups, topics: Topics, request: Beat, who: Who): Steps {
   const found = find(groups, request);
@@ -209,7 +209,7 @@ function* report(groups: Groups, topics: Topics, request: Beat, who: Who): Steps
   return yield* advance(group, member, owned);
 }
 
-/** The epoch before the present one is that of a member whose last answer was lost, if it holds nothing it should not. */
+/** Also accepts the previous epoch, in case a response was lost, provided the member owns only assigned partitions. */
 function checkEpoch(member: Member, request: Beat, owned: ReadonlySet<PartitionKey> | undefined): Fault | null {
   const { epoch } = request;
   if (member.away) return fault('FENCED_MEMBER', `${member.id} has left ${request.group} and has to join again`);
@@ -217,7 +217,7 @@ function checkEpoch(member: Member, request: Beat, owned: ReadonlySet<PartitionK
     return fault('FENCED_MEMBER', `${member.id} does not hold instance id ${request.instance}`);
   if (epoch === member.epoch) return null;
   if (epoch > 0 && epoch === member.previous && (owned === undefined || isSubset(owned, member.assigned))) return null;
-  return fault('FENCED_MEMBER', `${member.id} came with epoch ${epoch}, it is ${member.epoch}`);
+  return fault('FENCED_MEMBER', `${member.id} sent epoch ${epoch}, expected ${member.epoch}`);
 }
 
 function changes(request: Beat, { subscription }: Member): boolean {
@@ -243,13 +243,13 @@ function find(groups: Groups, request: Beat): { readonly group: Group; readonly 
   return fault('UNKNOWN_MEMBER', `${request.group} has no member ${request.member}`);
 }
 
-// ---- what may be asked
+// ---- validation
 
 function check(request: Beat): Fault | null {
   if (!Number.isSafeInteger(request.epoch) || request.epoch < LEAVE_FOR_A_WHILE)
-    return fault('INVALID_REQUEST', `epoch ${request.epoch} is none`);
+    return fault('INVALID_REQUEST', `epoch must be an integer of at least ${LEAVE_FOR_A_WHILE}, got ${request.epoch}`);
   if (request.epoch === JOIN && request.topics === undefined && request.pattern === undefined)
-    return fault('INVALID_REQUEST', 'topics, or a pattern of them, must be given with epoch 0');
+    return fault('INVALID_REQUEST', 'topics or a pattern must be given with epoch 0');
   if (request.assignor !== undefined && !ASSIGNORS.includes(request.assignor))
     return fault('UNKNOWN_ASSIGNOR', `assignor ${String(request.assignor).slice(0, 40)} is not known`);
   if (topicsBytes(request.topics ?? []) > MEMBER_BYTES_MAX)

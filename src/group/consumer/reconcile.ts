@@ -1,6 +1,6 @@
 /**
- * The two kinds of steps that bring a group to balance: a new target when members, wishes or topics have changed, and
- * one member's next step towards it. Only what moves is revoked; what moves is given on after its owner has given it up.
+ * KIP-848 rebalancing: computes the target assignment and moves each member towards it. Only partitions that change
+ * owner are revoked, and they are reassigned only after the old owner has released them.
  */
 import type { TopicId } from '../../model/ids.ts';
 import { assign, elect } from '../assignors/assign.ts';
@@ -13,7 +13,7 @@ import type { GroupRecord } from '../record.ts';
 type Target = Extract<GroupRecord, { readonly type: 'target' }>;
 type Step = Extract<GroupRecord, { readonly type: 'step' }>;
 
-/** A new epoch with its target, or null when the present one still fits. */
+/** Returns a new group epoch and target assignment, or null if the current target is up to date. */
 export function retarget(group: Group, topics: Topics): Target | null {
   const view = viewOf(group, topics);
   if (!group.stale && sameView(view, group.topics)) return null;
@@ -43,9 +43,9 @@ export function retarget(group: Group, topics: Topics): Target | null {
 }
 
 /**
- * What a member has comes first, and what it still has to get behind it: where others get a part of that, nothing moves that need
- * not. What it was to give up for somebody who is gone counts as its own again.
- * @param claimed all that is anybody's target.
+ * The partitions that a member would like to keep: first those that it owns, then the rest of its target, which can
+ * move without a revocation. Partitions being revoked for a member that has since left count as owned again.
+ * @param claimed the union of all members' targets.
  */
 function claimsOf(
   { assigned, revoking, target }: Member,
@@ -56,8 +56,8 @@ function claimsOf(
 }
 
 /**
- * The next step of a member, or null when it has to wait or has arrived.
- * @param owned what it says it holds; undefined when it says nothing.
+ * Returns a member's next reconciliation step, or null if it must wait or has reached its target.
+ * @param owned the partitions that its heartbeat reports, if any.
  */
 export function reconcile(group: Group, member: Member, owned: ReadonlySet<PartitionKey> | undefined): Step | null {
   if (member.away) return null;
@@ -66,7 +66,7 @@ export function reconcile(group: Group, member: Member, owned: ReadonlySet<Parti
   const step = { group: group.name, type: 'step', member: member.id, released } as const;
   const { epoch, previous } = member;
   const revoke = [...member.assigned].filter((key) => !member.target.has(key));
-  // Its epoch stays until it has given up: what it commits meanwhile counts.
+  // Keep the epoch until the revocation is acknowledged, so that the member can still commit offsets.
   if (revoke.length > 0) return { ...step, epoch, previous, revoke: packPartitions(revoke), give: [] };
   const give = [...member.target].filter((key) => !member.assigned.has(key) && isFree(group, key, member));
   if (give.length === 0 && !released && epoch === group.epoch) return null;
@@ -74,25 +74,25 @@ export function reconcile(group: Group, member: Member, owned: ReadonlySet<Parti
   return { ...step, epoch: group.epoch, previous: moved, revoke: [], give: packPartitions(give) };
 }
 
-/** Does it own what it should, and nothing else? It may have to hear of the epoch yet. */
+/** True if the member owns exactly its target, even if its epoch is behind. */
 export function settled(member: Member): boolean {
   return member.away || (member.revoking.size === 0 && sameKeys(member.assigned, member.target));
 }
 
-/** Is a guest to come for its next step? It has something to give up, or could have more than it has. */
+/** True if a classic member must rejoin to get a new epoch, revoke partitions or receive free ones. */
 export function isBehind(group: Group, member: Member): boolean {
   if (member.epoch < group.epoch || member.revoking.size > 0) return true;
   for (const key of member.target) if (!member.assigned.has(key) && isFree(group, key, member)) return true;
   return false;
 }
 
-/** Called only when the member has nothing to give up any more, so that what it revokes is free, too. */
+/** Called only after the member has released its revoked partitions, so those count as free. */
 function isFree(group: Group, key: PartitionKey, member: Member): boolean {
   const owner = group.owner(key);
   return owner === undefined || owner.member === member.id;
 }
 
-/** The topics that exist out of those that anybody wants, by rising id, with how many partitions they have. */
+/** Partition counts of the existing subscribed topics, sorted by topic id. */
 export function viewOf(group: Group, topics: Topics): Map<TopicId, number> {
   const known = [...named(group.wanted(), group.patterns(), topics)].sort((a, b) => a.id - b.id);
   return new Map(known.map(({ id, partitions }) => [id, partitions]));
@@ -103,7 +103,7 @@ function wishes({ subscription }: Member, topics: Topics): Set<TopicId> {
   return new Set([...named(subscription.topics, patterns, topics)].map(({ id }) => id));
 }
 
-/** Those that exist, each once. */
+/** Resolves names and patterns to existing topics. */
 function named(names: Iterable<string>, patterns: Iterable<string>, topics: Topics): Set<KnownTopic> {
   const known = new Set<KnownTopic>();
   for (const name of names) {
@@ -114,7 +114,7 @@ function named(names: Iterable<string>, patterns: Iterable<string>, topics: Topi
   return known;
 }
 
-/** Does a topic of this name concern the group, as it comes or grows? */
+/** True if any member subscribes to the topic, by name or by pattern. */
 export function wants(group: Group, topics: Topics, name: string): boolean {
   if (group.wants(name)) return true;
   const topic = topics.byName(name);
@@ -122,7 +122,7 @@ export function wants(group: Group, topics: Topics, name: string): boolean {
   return false;
 }
 
-/** Static members keep their place in the order when they come back with another member id. */
+/** Sort key for assignment. The instance id keeps a static member's position across restarts. */
 function rank(member: Member): string {
   return member.subscription.instance ?? member.id;
 }

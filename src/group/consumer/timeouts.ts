@@ -1,25 +1,25 @@
 /**
- * Who is out of time. Time comes in as a number; the marks on members are memory: after a replay every session starts
- * anew, so that a restart throws nobody out.
+ * Session and rebalance timeouts of KIP-848 groups. Deadlines are not persisted, so a coordinator restart gives every
+ * member a fresh session.
  */
 import { type Group, isGuest, type Member } from '../group.ts';
 import type { Groups } from '../groups.ts';
 import { isBehind } from './reconcile.ts';
 
-/** Where a member says how long its session is, three heartbeats come in it, so that two may be lost. */
+/** The group's heartbeat interval, or a third of the session timeout if the member sets its own. */
 export function heartbeatMsOf(groups: Groups, group: string, { subscription }: Member): number {
   const { sessionMs } = subscription;
   return sessionMs === null ? groups.timesOf(group).heartbeatMs : Math.floor(sessionMs / 3);
 }
 
-/** The member was heard: its session begins anew, and is as long as sessions are now. */
+/** Renews a member's session with the timeout currently in effect. */
 export function touch(groups: Groups, group: string, member: Member, now: number): void {
   member.dueAt = now + (member.subscription.sessionMs ?? groups.timesOf(group).sessionMs);
 }
 
 /**
- * Members that are out: silent for longer than their session, or holding on for too long to what was revoked; guests, too,
- * that do not come for what is next.
+ * Members whose session has expired, or that exceeded the rebalance timeout while revoking partitions (or, for classic
+ * members, while due to rejoin or sync).
  */
 export function overdue(groups: Groups, group: Group, now: number): string[] {
   const out: string[] = [];

@@ -1,6 +1,7 @@
 /**
- * Committed offsets that nobody has needed for too long, and with the last of them their group. What counts is when they were
- * committed and when the group was found empty; where it has members, only offsets of topics that they do not read grow old.
+ * Expires committed offsets (KIP-211), and deletes groups that have neither members nor offsets. Retention counts from
+ * the commit or from when the group was found empty, whichever is later. In a group with members, only offsets of
+ * unsubscribed topics expire.
  */
 
 import { CONSUMER } from '../classic/member.ts';
@@ -9,10 +10,10 @@ import type { Group } from '../group.ts';
 import type { Groups, Topics } from '../groups.ts';
 import { type PartitionKey, packPartitions, topicOf } from '../partition-sets.ts';
 
-/** Of one record: a group may have committed very many. */
+/** Maximum number of partitions in one `dropped` record. */
 const PLACES_MAX = 5_000;
 
-/** @param at ms since 1970. */
+/** @param at Unix time in ms. */
 export function* expire(groups: Groups, topics: Topics, group: Group, at: number, retentionMs: number): Steps {
   const vacant = groups.vacant(group.name);
   if (vacant && group.emptiedAt === null) yield { group: group.name, type: 'emptied', at };
@@ -32,7 +33,7 @@ export function* expire(groups: Groups, topics: Topics, group: Group, at: number
   return null;
 }
 
-/** Between two generations nobody can tell. */
+/** True if no member subscribes to the topic. False during a classic rebalance, when subscriptions are unknown. */
 function isUnread(groups: Groups, topics: Topics, group: Group, key: PartitionKey): boolean {
   if (group.members.size > 0) return !group.topics.has(topicOf(key));
   const barrier = groups.barriers.get(group.name);

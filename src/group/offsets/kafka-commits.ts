@@ -1,6 +1,6 @@
 /**
- * Commits and removals of offsets that may go back, for dialects in which a commit is what the client says. Who may
- * commit: members of the present generation or epoch, and anybody while the group has none.
+ * OffsetCommit and OffsetDelete with Kafka's semantics, where a commit may move an offset backwards. Members of the
+ * current generation or epoch may commit, and so may any client while the group is empty.
  */
 import { type Fault, failed, fault, ok, type Result } from '../../model/faults.ts';
 import type { Offset, PartitionIndex, TopicId } from '../../model/ids.ts';
@@ -19,19 +19,19 @@ export interface SeekingCommit extends InGeneration {
     readonly topic: TopicId;
     readonly partition: PartitionIndex;
     readonly offset: Offset;
-    /** Of the record before the offset; -1: unknown. */
+    /** Leader epoch of the last consumed record; -1 if unknown. */
     readonly leaderEpoch: number;
     readonly metadata: string;
   }[];
 }
 
-/** By the two clocks: ms of the one that only goes on, and since 1970. */
+/** The current time in ms: `now` is monotonic, `at` is Unix time. */
 export interface Moment {
   readonly now: number;
   readonly at: number;
 }
 
-/** A member that commits was heard, too. `inTransaction`: {@link mayInTransaction} says who may. */
+/** Validates a commit and builds its record. A commit also renews a classic member's session. */
 export function commitAsSaid(
   groups: Groups,
   topics: Topics,
@@ -56,8 +56,8 @@ export function commitAsSaid(
 }
 
 /**
- * Members need not have their new assignment: what they commit they have processed before, and producers know no refusal
- * that would have them ask again.
+ * Transactional commits are accepted during a rebalance: they cover records that were already processed, and producers
+ * do not retry on REBALANCE_IN_PROGRESS.
  */
 function mayInTransaction(groups: Groups, request: SeekingCommit, now: number): Fault | null {
   const { group, generation, member, instance } = request;
@@ -69,11 +69,12 @@ function mayInTransaction(groups: Groups, request: SeekingCommit, now: number): 
 function mayCommit(groups: Groups, request: SeekingCommit, now: number): Fault | null {
   const { group: name, generation, member, instance } = request;
   if (groups.vacant(name) && generation < 0) return mayBegin(groups, name);
-  // With its last member a group may be forgotten: whoever it was is to join again, and not to think that something is wrong.
+  // The group may have expired after its last member timed out. UNKNOWN_MEMBER makes the client rejoin instead of
+  // failing.
   if (groups.get(name) === undefined && groups.barriers.get(name) === undefined)
     return fault('UNKNOWN_MEMBER', `group ${name} has no members`);
   if (generation < 0 && member === '' && instance === undefined)
-    return fault('UNKNOWN_MEMBER', `group ${name} has members; only they commit`);
+    return fault('UNKNOWN_MEMBER', `group ${name} is not empty, so only its members may commit`);
   const consumer = groups.get(name)?.members.get(member);
   if (consumer === undefined) return inThisGeneration(groups, request, now);
   if (isGuest(consumer)) return guestMayCommit(groups, consumer, request, now);
@@ -82,7 +83,10 @@ function mayCommit(groups: Groups, request: SeekingCommit, now: number): Fault |
   return fault('STALE_MEMBER_EPOCH', `${member} is at epoch ${consumer.epoch}, not ${generation}`);
 }
 
-/** The answer with the new epoch may be under way: what a member has had since the one that it names is still its own (KIP-1251). */
+/**
+ * An older epoch may commit partitions that the member has owned since then, because the new epoch may still be in
+ * transit (KIP-1251).
+ */
 function holdsSince(group: Group | undefined, { member, generation, offsets }: SeekingCommit): boolean {
   return offsets.every(({ topic, partition }) => {
     const owner = group?.owner(placeKey(topic, partition));
@@ -104,7 +108,7 @@ function guestMayCommit(
 
 function mayBegin(groups: Groups, name: string): Fault | null {
   if (groups.get(name) !== undefined || !groups.full) return null;
-  return fault('INVALID_REQUEST', `there are too many groups beside ${name}; delete some`);
+  return fault('INVALID_REQUEST', `cannot create group ${name}: too many groups; delete unused ones`);
 }
 
 function inThisGeneration(groups: Groups, request: SeekingCommit, now: number): Fault | null {
@@ -113,7 +117,7 @@ function inThisGeneration(groups: Groups, request: SeekingCommit, now: number): 
   const { barrier, member } = found.value;
   member.dueAt = now + member.sessionMs;
   if (barrier.phase !== 'completing') return null;
-  return fault('REBALANCE_IN_PROGRESS', `group ${request.group} is being assigned`);
+  return fault('REBALANCE_IN_PROGRESS', `group ${request.group} is being rebalanced`);
 }
 
 function noPlace(topic: TopicId, known: ReturnType<Topics['byId']>): Fault {
@@ -134,7 +138,7 @@ interface Removal {
   readonly places: readonly { readonly topic: TopicId; readonly partition: PartitionIndex }[];
 }
 
-/** Takes committed offsets away, of topics that no member is subscribed to. */
+/** Deletes committed offsets, except those of subscribed topics. */
 export function dropOffsets(groups: Groups, topics: Topics, { group: name, places }: Removal): Result<CommitDecision> {
   const group = groups.get(name);
   if (group === undefined) return failed('UNKNOWN_GROUP', `group ${name} does not exist`);
@@ -142,7 +146,7 @@ export function dropOffsets(groups: Groups, topics: Topics, { group: name, place
   if (barrier !== undefined && barrier.members.size > 0 && barrier.protocolType !== CONSUMER)
     return failed(
       'GROUP_NOT_EMPTY',
-      `nobody can tell what the members of ${name} read: they are ${barrier.protocolType}`,
+      `group ${name} has members of protocol type ${barrier.protocolType}, whose subscriptions are unknown`,
     );
   const keys = new Set<ReturnType<typeof placeKey>>();
   const parts = places.map(({ topic, partition }) => {

@@ -1,6 +1,6 @@
 /**
- * Committed offsets: who may commit what, and what goes with a deleted topic. A commit never takes an
- * offset back: a lower one than is there is answered as done and changes nothing. Only a reset by an admin goes back.
+ * Offset commits of the native protocol, and offset cleanup. These commits are monotonic: a lower offset is
+ * acknowledged but ignored. Only an administrative reset moves an offset backwards.
  */
 import { type Fault, failed, fault, ok, type Result } from '../../model/faults.ts';
 import type { Offset, PartitionIndex, TopicId } from '../../model/ids.ts';
@@ -17,7 +17,7 @@ interface Place {
 }
 export interface Commit {
   readonly group: string;
-  /** Empty with epoch -1: a reader without membership. */
+  /** Empty, with epoch -1, for a consumer that is not a group member. */
   readonly member: string;
   readonly epoch: number;
   readonly offsets: readonly (Place & { readonly offset: Offset; readonly metadata?: string })[];
@@ -28,12 +28,12 @@ export interface CommitDecision {
   readonly parts: readonly (Place & { readonly fault?: Fault })[];
 }
 
-/** What says the same again is written down from time to time, or it would be taken for old: so often at least. */
+/** An unchanged offset is rewritten at least this often, so that it does not expire. */
 const REFRESH_MS = 3_600_000;
 
 /**
- * @param at ms since 1970.
- * @param retentionMs how long offsets are kept that nobody needs.
+ * @param at Unix time in ms.
+ * @param retentionMs the offset retention period.
  */
 export function commit(
   groups: Groups,
@@ -65,13 +65,13 @@ export function commit(
   return ok({ record, parts });
 }
 
-/** Is there room for an offset, and what is said with it? One that takes no more than before is always let through. */
+/** Enforces the memory limit. A commit that needs no more memory than the one it replaces always passes. */
 export function checkRoom(groups: Groups, before: Committed | undefined, metadata: string): Fault | null {
   if (!groups.heavy || (before !== undefined && metadata.length <= before.metadata.length)) return null;
-  return fault('OFFSETS_FULL', 'members and offsets of the groups here take all the memory they may');
+  return fault('OFFSETS_FULL', 'the coordinator has reached its memory limit for members and offsets');
 }
 
-/** Where a member asks for committed offsets, it is to be one at that epoch; groups that assign by themselves have none. */
+/** Validates the member id and epoch of an offset fetch, if given. Classic groups are not checked. */
 export function mayAsk(
   groups: Groups,
   { group: name, member: id, epoch }: { readonly group: string; readonly member?: string; readonly epoch?: number },
@@ -84,7 +84,7 @@ export function mayAsk(
   return fault('STALE_MEMBER_EPOCH', `${id} is at epoch ${member.epoch}, not ${epoch}`);
 }
 
-/** The group, when it is there and nobody is in it. */
+/** Returns the group if it exists and has no members. */
 export function emptyGroup(groups: Groups, name: string): Result<Group> {
   const group = groups.get(name);
   if (!groups.vacant(name)) return failed('GROUP_NOT_EMPTY', `group ${name} has members`);
@@ -92,7 +92,7 @@ export function emptyGroup(groups: Groups, name: string): Result<Group> {
   return ok(group);
 }
 
-/** Drops what was committed for topics that are gone; the group, too, where that was all. */
+/** Drops the offsets of deleted topics, and the group too if that leaves it without state. */
 export function* forgetTopics(groups: Groups, group: Group, exists: (topic: TopicId) => boolean): Steps {
   const gone = new Set<TopicId>();
   for (const key of group.offsets.keys()) if (!exists(topicOf(key))) gone.add(topicOf(key));
@@ -102,8 +102,8 @@ export function* forgetTopics(groups: Groups, group: Group, exists: (topic: Topi
 }
 
 /**
- * Topics in memory begin anew with the process: what was committed before `startedAt` speaks of messages that are gone,
- * and all that came since is new to the group, wherever groups without offsets begin.
+ * Resets to 0 the offsets of in-memory topics committed before `startedAt`. Those topics restart empty, so every record
+ * is new to the group, regardless of its offset reset policy.
  */
 export function* beginAnew(group: Group, startedAt: number, inMemory: (topic: TopicId) => boolean): Steps {
   const offsets: CommittedEntry[] = [];
@@ -113,13 +113,13 @@ export function* beginAnew(group: Group, startedAt: number, inMemory: (topic: To
   return null;
 }
 
-/** The member that commits, or null for one who is none. */
+/** Validates the committing member. Returns null for a commit from outside the group. */
 function committer(groups: Groups, group: Group | undefined, request: Commit): Result<Member | null> {
   if (request.member === '' && request.epoch === -1) {
     if (group === undefined && groups.full)
-      return failed('INVALID_REQUEST', `there are too many groups beside ${request.group}; delete some`);
+      return failed('INVALID_REQUEST', `cannot create group ${request.group}: too many groups; delete unused ones`);
     if (groups.vacant(request.group)) return ok(null);
-    return failed('GROUP_NOT_EMPTY', `group ${request.group} has members; only they commit`);
+    return failed('GROUP_NOT_EMPTY', `group ${request.group} is not empty, so only its members may commit`);
   }
   const member = group?.members.get(request.member);
   if (member === undefined) return failed('UNKNOWN_MEMBER', `${request.group} has no member ${request.member}`);
@@ -138,9 +138,9 @@ function checkPart(topics: Topics, member: Member | null, group: Group | undefin
   if (part.partition >= topic.partitions)
     return fault('UNKNOWN_PARTITION', `topic ${topic.name} has ${topic.partitions} partitions`);
   if (!Number.isSafeInteger(part.offset) || part.offset < 0)
-    return fault('INVALID_REQUEST', `offset ${part.offset} is none`);
+    return fault('INVALID_REQUEST', `offset must be a non-negative integer, got ${part.offset}`);
   if ((part.metadata?.length ?? 0) > COMMIT_METADATA_CHARS_MAX)
     return fault('INVALID_REQUEST', `metadata is longer than ${COMMIT_METADATA_CHARS_MAX} characters`);
   if (member === null || group?.owner(placeKey(part.topic, part.partition))?.member === member.id) return null;
-  return fault('FENCED_MEMBER', `partition ${part.partition} of ${topic.name} is not ${member.id}'s`);
+  return fault('FENCED_MEMBER', `partition ${part.partition} of ${topic.name} is not assigned to ${member.id}`);
 }

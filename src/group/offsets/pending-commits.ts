@@ -1,6 +1,6 @@
 /**
- * Commits that count once their transaction is committed. Who may: members of the present generation or epoch (KIP-447);
- * who names no member is trusted, because the transactional id fences it.
+ * Transactional offset commits, which take effect when the transaction commits. A member's generation or epoch is
+ * validated (KIP-447); a request without a member id is fenced only by its transactional id.
  */
 import { failed, ok, type Result } from '../../model/faults.ts';
 import type { Groups, Topics } from '../groups.ts';
@@ -34,7 +34,7 @@ interface Settlement {
   readonly commit: boolean;
 }
 
-/** How the transaction of a producer ended; null: there is nothing of it, or not any more. */
+/** The record that commits or aborts a producer's pending offsets; null if it has none. */
 export function settleOffsets(
   groups: Groups,
   { group, producer, epoch, commit }: Settlement,

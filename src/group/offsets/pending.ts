@@ -1,4 +1,4 @@
-/** Offsets that transactions are going to commit in one group: by producer, until its transaction has ended. Decides nothing. */
+/** A group's offsets from open transactions, by producer id. */
 import { type PartitionKey, placeKey } from '../partition-sets.ts';
 import type { CommittedEntry, GroupRecord } from '../record.ts';
 
@@ -7,17 +7,17 @@ interface Pending {
   readonly entries: Map<PartitionKey, CommittedEntry>;
 }
 
-/** Shared by all groups without any: most have none. */
+/** Shared by all groups without pending offsets to save memory. Never modified. */
 const NONE = new Map<number, Pending>();
 
-/** About what an offset takes in memory, as the engine lays it out. */
+/** Estimated heap size of one committed offset. */
 export const offsetBytes = (metadata: string): number => 192 + 2 * metadata.length;
 
 export class PendingOffsets {
   #byProducer = NONE;
   #bytes = 0;
 
-  /** About what they take in memory. */
+  /** Estimated memory use. */
   get bytes(): number {
     return this.#bytes;
   }
@@ -26,12 +26,12 @@ export class PendingOffsets {
     return this.#byProducer.size;
   }
 
-  /** Of the transaction that a producer has open here; -1: none. */
+  /** Producer epoch of the producer's pending offsets; -1 if it has none. */
   epochOf(producer: number): number {
     return this.#byProducer.get(producer)?.epoch ?? -1;
   }
 
-  /** A transaction is about to commit this one. */
+  /** True if an open transaction has an offset for this partition. */
   has(key: PartitionKey): boolean {
     for (const { entries } of this.#byProducer.values()) if (entries.has(key)) return true;
     return false;
@@ -50,7 +50,7 @@ export class PendingOffsets {
     }
   }
 
-  /** What the transaction was going to commit, which is not pending any more. */
+  /** Removes and returns a producer's pending offsets. */
   take(producer: number): readonly CommittedEntry[] {
     const entries = [...(this.#byProducer.get(producer)?.entries.values() ?? [])];
     this.#byProducer.delete(producer);
@@ -59,7 +59,7 @@ export class PendingOffsets {
     return entries;
   }
 
-  /** The topics are gone. */
+  /** Drops the pending offsets of deleted topics. */
   forget(topics: ReadonlySet<number>): void {
     for (const pending of this.#byProducer.values())
       for (const [topic, partition] of [...pending.entries.values()])
