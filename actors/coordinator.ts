@@ -29,6 +29,8 @@ export interface CoordinatorInit extends GroupRules {
 
 /** Longest interval between deadline checks, which run only while there are members or pending requests. */
 const TICK_MS = 250;
+/** Shortest interval. Each check visits every member, so deadlines that are close together share one. */
+const TICK_MS_MIN = 10;
 /** Delay before resubscribing after the metadata cache terminates. */
 const DIRECTORY_RETRY_MS = 200;
 const EXPIRE_MS_MAX = 600_000;
@@ -68,7 +70,7 @@ class Coordinator implements Actor<Inbox>, StateMachine<GroupRecord> {
     this.#log.flush();
     if (this.#calls.waits && !this.#ticking) {
       this.#ticking = true;
-      this.#wakeAfter(TICK_MS, 'tick');
+      this.#wakeAfter(Math.max(TICK_MS_MIN, Math.min(TICK_MS, this.#calls.msUntilDeadline())), 'tick');
     }
     if (this.#draining && this.#log.idle) this.#context.stop();
   }

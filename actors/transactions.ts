@@ -7,7 +7,8 @@
 import type { Actor, Address, Context, Down, Drain, Timer } from '../runtime/actor.ts';
 import { unreachable } from '../src/model/assert.ts';
 import { type Fault, failed, fault, type Result } from '../src/model/faults.ts';
-import { id, type PartitionId } from '../src/model/ids.ts';
+import { id, type PartitionId, type PartitionIndex, type TopicId } from '../src/model/ids.ts';
+import type { InspectTransactionReply, TransactionSummary } from '../src/protocols/transactions.ts';
 import { ConnectionGuards } from '../src/transaction/connection-guards.ts';
 import {
   type Decision,
@@ -33,7 +34,6 @@ import type {
   TransactionsRequest,
 } from './transactions/contract.ts';
 import { TransactionMarkers } from './transactions/markers.ts';
-import { listOf, reportOf } from './transactions/report.ts';
 
 type Wake = { readonly type: 'wake' };
 type Inbox = TransactionsRequest | CatalogAnswer | CoordinatorAnswer | StateLogMessage | Down | Drain | Wake;
@@ -395,4 +395,24 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
     const answer: TransactionsAnswer = { type: 'transacted', request: message.request, result };
     this.#context.reply(to, answer);
   }
+}
+
+function summaryOf(
+  { id: transaction, producer, epoch, state, startedAt }: Transaction,
+  now: number,
+): TransactionSummary {
+  const openMs = startedAt < 0 ? -1 : Math.max(0, now - startedAt);
+  return { transaction, producer, epoch, state, startedAt, openMs };
+}
+
+function listOf(all: Transactions, now: number): Extract<TransactionsReply, { readonly call: 'list' }> {
+  return { call: 'list', transactions: [...all.all()].map((one) => summaryOf(one, now)) };
+}
+
+function reportOf(one: Transaction, now: number): InspectTransactionReply {
+  const places = [...one.places.values()].map(([, topic, index]) => ({
+    topic: id<TopicId>(topic),
+    partition: id<PartitionIndex>(index),
+  }));
+  return { call: 'inspectTransaction', ...summaryOf(one, now), timeoutMs: one.timeoutMs, places };
 }

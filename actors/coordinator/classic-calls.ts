@@ -4,8 +4,7 @@
  */
 import type { Context } from '../../runtime/actor.ts';
 import type { Effect } from '../../src/group/classic/member.ts';
-import { join } from '../../src/group/classic/requests.ts';
-import { keepAlive, leave, sync } from '../../src/group/classic/stay.ts';
+import { join, keepAlive, leave, sync } from '../../src/group/classic/requests.ts';
 import { settle, type Who } from '../../src/group/consumer/heartbeat.ts';
 import { assert, unreachable } from '../../src/model/assert.ts';
 import type { Fault } from '../../src/model/faults.ts';

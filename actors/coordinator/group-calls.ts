@@ -8,7 +8,7 @@ import { wants } from '../../src/group/consumer/reconcile.ts';
 import { overdue, touch } from '../../src/group/consumer/timeouts.ts';
 import type { Group, Member } from '../../src/group/group.ts';
 import { Groups, type Migration } from '../../src/group/groups.ts';
-import { expire } from '../../src/group/offsets/expiry.ts';
+import { evictUnused, expire } from '../../src/group/offsets/expiry.ts';
 import { commitAsSaid, dropOffsets, type Moment } from '../../src/group/offsets/kafka-commits.ts';
 import { beginAnew, commit, forgetTopics } from '../../src/group/offsets/offsets.ts';
 import type { GroupRecord } from '../../src/group/record.ts';
@@ -71,6 +71,7 @@ export class GroupCalls {
   readonly #committed: CommittedOffsets;
   readonly #time: RunningTime;
   #groups: Groups;
+  #tickedAt = 0;
   #heartbeats: Heartbeats;
   topics = new GroupTopics([]);
 
@@ -114,6 +115,18 @@ export class GroupCalls {
     );
   }
 
+  /** Time until the next session or classic rebalance deadline has passed; Infinity if there is none. */
+  msUntilDeadline(): number {
+    let next = Infinity;
+    const consider = (deadline: number): void => {
+      // Earlier deadlines were seen by the last tick and are suspended, as for a member that waits in JoinGroup.
+      if (deadline >= this.#tickedAt) next = Math.min(next, deadline);
+    };
+    for (const group of this.#groups.occupied) for (const member of group.members.values()) consider(member.dueAt);
+    for (const group of this.#groups.barriers.all()) for (const deadline of group.deadlines()) consider(deadline);
+    return Math.ceil(next - this.now) + 1;
+  }
+
   counts(): unknown {
     return { groups: this.#groups.size, occupied: this.#groups.occupied.size, held: this.#heartbeats.size };
   }
@@ -138,6 +151,7 @@ export class GroupCalls {
   }
 
   serve({ request, ask, client, host, openedAt }: CoordinatorRequest, from: Address): void {
+    if (this.#groups.unused.size > 0) this.#log.carryOut(evictUnused(this.#groups));
     switch (ask.call) {
       case 'heartbeat':
         this.#heartbeat({ request, ask, from }, { client, host }, openedAt);
@@ -263,6 +277,7 @@ export class GroupCalls {
   }
 
   tick(): void {
+    this.#tickedAt = this.now;
     this.#administration.tick();
     this.#transactions.tick();
     if (this.#log.refusal === null) {
@@ -275,7 +290,7 @@ export class GroupCalls {
 
   /** Updates a group's offsets and target assignment to the current topics. */
   #adapt(group: Group): void {
-    this.#log.carryOut(forgetTopics(this.#groups, group, (topic) => this.topics.byId(topic) !== undefined));
+    this.#log.carryOut(forgetTopics(group, (topic) => this.topics.byId(topic) !== undefined));
     this.#log.carryOut(settle(this.#groups, this.topics, group.name));
     this.changed(group.name);
   }

@@ -11,6 +11,7 @@ import {
   stateOf,
 } from '../../src/group/describe.ts';
 import type { Group } from '../../src/group/group.ts';
+import { fromTopicPartitions, type PartitionKey } from '../../src/group/partition-sets.ts';
 import { id } from '../../src/model/ids.ts';
 import type { DescribeGroupReply } from '../../src/protocols/request.ts';
 import type { QueryResponses, Question } from './partition-queries.ts';
@@ -26,19 +27,21 @@ type Row = Omit<DescribeGroupReply['partitions'][number], 'begin' | 'end' | 'lag
 
 /** Captures the group's state immediately; `reply` adds the partitions' responses later. */
 export function describeGroup(group: Group, barrier: ClassicGroup | undefined, topics: GroupTopics): GroupDescription {
+  const head = { call: 'describeGroup', group: group.name, ...present(group, barrier, topics) } as const;
+  const owners = new Map<PartitionKey, string>();
+  for (const { member, owned } of head.members) for (const key of fromTopicPartitions(owned)) owners.set(key, member);
   const rows: Row[] = [];
   const questions: Question[] = [];
-  for (const { topic, partition, key } of placesOf(group)) {
+  for (const { topic, partition, key } of placesOf(group, owners.keys())) {
     const partitionId = topics.partition(topic, partition);
     const topicName = topics.byId(topic)?.name;
     // Skip a topic that was just deleted.
     if (partitionId === undefined || topicName === undefined) continue;
     const committed = committedAt(group, key);
-    rows.push({ topic, partition, topicName, committed, member: group.owner(key)?.member ?? '' });
+    rows.push({ topic, partition, topicName, committed, member: owners.get(key) ?? '' });
     const offset = id<never>(Math.max(0, committed));
     questions.push({ partition: partitionId, ask: (request) => ({ type: 'measure', request, offset }) });
   }
-  const head = { call: 'describeGroup', group: group.name, ...present(group, barrier) } as const;
   const reply = (answers: QueryResponses, now: number): DescribeGroupReply => ({
     ...head,
     partitions: rows.map((row, index) => ({ ...row, ...measures(row.committed, answers[index] ?? null, now) })),
@@ -49,11 +52,12 @@ export function describeGroup(group: Group, barrier: ClassicGroup | undefined, t
 function present(
   group: Group,
   barrier: ClassicGroup | undefined,
+  topics: GroupTopics,
 ): Pick<DescribeGroupReply, 'state' | 'epoch' | 'assignor' | 'members'> {
   if (barrier === undefined || barrier.members.size === 0)
     return { state: stateOf(group), epoch: group.epoch, assignor: group.assignor, members: membersOf(group) };
   const { phase: state, generation: epoch, protocol: assignor } = barrier;
-  return { state, epoch, assignor, members: classicMembersOf(barrier) };
+  return { state, epoch, assignor, members: classicMembersOf(barrier, topics) };
 }
 
 /** `begin` and `end` are -1 if the partition did not respond in time. */

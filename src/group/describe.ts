@@ -1,10 +1,11 @@
 /** Builds group listings and descriptions: state, members, committed offsets and lag. */
 import type { PartitionIndex, TopicId } from '../model/ids.ts';
 import type { ClassicGroup } from './classic/classic-group.ts';
+import { knownPlaces } from './classic/conversion.ts';
 import { CONSUMER } from './classic/member.ts';
 import { settled } from './consumer/reconcile.ts';
 import type { Group } from './group.ts';
-import type { Groups } from './groups.ts';
+import type { Groups, Topics } from './groups.ts';
 import { type PartitionKey, partitionOf, type TopicPartitions, topicOf, toTopicPartitions } from './partition-sets.ts';
 import type { GroupKind } from './record.ts';
 
@@ -71,11 +72,12 @@ export function stateOf(group: Group): Exclude<GroupState, 'preparing' | 'comple
 }
 
 /** Describes classic members. An assignment that could not be decoded is reported as empty. */
-export function classicMembersOf(barrier: ClassicGroup): MemberReport[] {
+export function classicMembersOf(barrier: ClassicGroup, known: Topics): MemberReport[] {
   return [...barrier.members.values()].map((member) => {
     const { id, client, instance } = member;
     const topics = barrier.protocolOf(member)?.topics ?? [];
-    const report = { member: id, client, epoch: barrier.generation, topics, owned: [], target: [] };
+    const owned = toTopicPartitions(knownPlaces(member.places ?? [], known));
+    const report = { member: id, client, epoch: barrier.generation, topics, owned, target: owned };
     return instance === null ? report : { ...report, instance };
   });
 }
@@ -93,8 +95,9 @@ export function membersOf(group: Group): MemberReport[] {
 /** The partitions that are assigned or have a committed offset, sorted. */
 export function placesOf(
   group: Group,
+  owned: Iterable<PartitionKey>,
 ): { readonly topic: TopicId; readonly partition: PartitionIndex; readonly key: PartitionKey }[] {
-  const keys = new Set<PartitionKey>(group.offsets.keys());
+  const keys = new Set<PartitionKey>([...group.offsets.keys(), ...owned]);
   for (const member of group.members.values()) for (const key of member.target) keys.add(key);
   return [...keys].sort((a, b) => a - b).map((key) => ({ topic: topicOf(key), partition: partitionOf(key), key }));
 }

@@ -272,7 +272,10 @@ export class Group {
   }
 
   #begin(record: Extract<GroupRecord, { readonly type: 'generation' }>): void {
-    assert(this.#crew.members.size === 0, `group ${this.name} starts a classic generation while it has KIP-848 members`);
+    assert(
+      this.#crew.members.size === 0,
+      `group ${this.name} starts a classic generation while it has KIP-848 members`,
+    );
     this.#kind = 'classic';
     this.#generation = new Generation(record);
     this.#epoch = Math.max(this.#epoch, record.generation);

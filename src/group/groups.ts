@@ -40,6 +40,7 @@ export class Groups {
   readonly #groups = new Map<string, Group>();
   readonly #settings = new Map<string, GroupSettings>();
   readonly #occupied = new Set<Group>();
+  readonly #unused = new Set<Group>();
   #bytes = 0;
   /** In-memory rebalance state of the classic groups. */
   readonly barriers: ClassicGroups;
@@ -85,6 +86,11 @@ export class Groups {
   /** The KIP-848 groups that have members. */
   get occupied(): ReadonlySet<Group> {
     return this.#occupied;
+  }
+
+  /** Groups without persisted members or offsets, oldest first. */
+  get unused(): ReadonlySet<Group> {
+    return this.#unused;
   }
 
   /** No more groups may be created. */
@@ -145,6 +151,8 @@ export class Groups {
     this.#room.note(more);
     if (group.members.size > 0) this.#occupied.add(group);
     else this.#occupied.delete(group);
+    if (group.forgettable && record.type !== 'deleted') this.#unused.add(group);
+    else this.#unused.delete(group);
     if (record.type === 'deleted') this.#groups.delete(record.group);
     else if (known === undefined) this.#groups.set(record.group, group);
   }

@@ -1,25 +1,39 @@
-/**
- * Patterns of topic names, read: the part of RE2's syntax that says which names are meant. What would make the work of a
- * match unbounded (look-around, back-references), or means nothing for a name, is refused. Runs nothing.
- */
+/** Parses subscription patterns in RE2 syntax, which Kafka uses (KIP-848). RE2 has no lookaround or backreferences. */
 import { failed, ok, type Result } from '../model/faults.ts';
-import { PATTERN_CHARS_MAX } from '../model/limits.ts';
+import { NAME_CHARS_MAX, PATTERN_CHARS_MAX } from '../model/limits.ts';
+import { ALPHABET, type CharSet, caseFolded, inverted, namedClass, range, union } from './pattern-classes.ts';
 
-/** Topic names are ASCII: a set of characters is a mark for each of these. */
-export const ALPHABET = 128;
-export type CharSet = Uint8Array;
+export type Assertion = 'begin' | 'end' | 'boundary' | 'notBoundary';
 
 export type Node =
   | { readonly type: 'set'; readonly set: CharSet }
-  | { readonly type: 'begin' | 'end' }
+  | { readonly type: Assertion }
   | { readonly type: 'sequence'; readonly parts: readonly Node[] }
   | { readonly type: 'choice'; readonly parts: readonly Node[] }
-  /** `most` may be Infinity. */
-  | { readonly type: 'repeat'; readonly of: Node; readonly least: number; readonly most: number };
+  /** `max` may be Infinity. */
+  | { readonly type: 'repeat'; readonly of: Node; readonly min: number; readonly max: number };
 
 const NESTING_MAX = 50;
-/** As RE2's. */
+/** RE2's limit on counted repetition. */
 const REPEATS_MAX = 1_000;
+
+const ASSERTIONS = new Map<string, Assertion>([
+  ['^', 'begin'],
+  ['\\A', 'begin'],
+  ['$', 'end'],
+  ['\\z', 'end'],
+  ['\\b', 'boundary'],
+  ['\\B', 'notBoundary'],
+]);
+const CONTROL_ESCAPES = new Map([
+  ['a', 7],
+  ['t', 9],
+  ['n', 10],
+  ['v', 11],
+  ['f', 12],
+  ['r', 13],
+]);
+const NO_CHARS: CharSet = new Uint8Array(ALPHABET);
 
 export function parsePattern(pattern: string): Result<Node> {
   if (pattern.length > PATTERN_CHARS_MAX)
@@ -27,58 +41,29 @@ export function parsePattern(pattern: string): Result<Node> {
   return new Parser(unquoted(pattern)).parse();
 }
 
-/** What stands between \Q and \E, or behind \Q, stands for itself: each character of it that could mean more is escaped. */
+/** Replaces each `\Q...\E` section with its escaped text. An unclosed section runs to the end of the pattern. */
 function unquoted(pattern: string): string {
   return pattern.replace(/\\(?:Q(.*?)(?:\\E|$)|.)/gs, (escaped, quoted: string | undefined) =>
-    quoted === undefined ? escaped : quoted.replace(/\W/g, '\\$&'),
+    quoted === undefined ? escaped : quoted.replace(/\W/gu, '\\$&'),
   );
 }
 
-const range = (from: number, to: number): CharSet => {
-  const set = new Uint8Array(ALPHABET);
-  set.fill(1, from, Math.min(to + 1, ALPHABET));
-  return set;
-};
-const codeOf = (char: string): number => char.charCodeAt(0);
-const inverted = (set: CharSet): CharSet => set.map((mark) => 1 - mark);
-const union = (...sets: readonly CharSet[]): CharSet => {
-  const all = new Uint8Array(ALPHABET);
-  for (const set of sets) for (let code = 0; code < ALPHABET; code++) all[code] = (all[code] ?? 0) | (set[code] ?? 0);
-  return all;
-};
-
-const DIGITS = range(codeOf('0'), codeOf('9'));
-const SPACES = union(range(9, 10), range(12, 13), range(32, 32));
-const WORD = union(DIGITS, range(codeOf('a'), codeOf('z')), range(codeOf('A'), codeOf('Z')), range(95, 95));
-const CLASSES: ReadonlyMap<string, CharSet> = new Map([
-  ['d', DIGITS],
-  ['D', inverted(DIGITS)],
-  ['s', SPACES],
-  ['S', inverted(SPACES)],
-  ['w', WORD],
-  ['W', inverted(WORD)],
-  ['t', range(9, 9)],
-  ['n', range(10, 10)],
-  ['r', range(13, 13)],
-]);
-
-/** Recursive descent. After the first refusal it reads on to nothing: the end of the pattern is put where it stands. */
+/** A recursive-descent parser. The first error skips to the end of the input, which unwinds the recursion. */
 class Parser {
   readonly #text: string;
   #at = 0;
   #depth = 0;
-  #anyCase = false;
-  #wrong: string | null = null;
+  #ignoreCase = false;
+  #error: string | null = null;
 
   constructor(text: string) {
     this.#text = text;
   }
 
   parse(): Result<Node> {
-    if (this.#take('(?i)')) this.#anyCase = true;
     const node = this.#choice();
-    if (this.#wrong === null && this.#at < this.#text.length) this.#refuse(`nothing opens the ) at ${this.#at}`);
-    return this.#wrong === null ? ok(node) : failed('INVALID_PATTERN', this.#wrong);
+    if (this.#peek() !== '') this.#fail('unmatched )');
+    return this.#error === null ? ok(node) : failed('INVALID_PATTERN', this.#error);
   }
 
   #choice(): Node {
@@ -89,121 +74,138 @@ class Parser {
 
   #sequence(): Node {
     const parts: Node[] = [];
-    while (this.#wrong === null && this.#at < this.#text.length && !'|)'.includes(this.#peek()))
-      parts.push(this.#repeated());
+    while (!['', '|', ')'].includes(this.#peek())) {
+      const flags = this.#match(/^\(\?([imsU]*)(?:-([imsU]+))?\)/);
+      if (flags === null) parts.push(this.#repeated());
+      else this.#setFlags(flags);
+    }
     return parts.length === 1 ? (parts[0] as Node) : { type: 'sequence', parts };
   }
 
+  /** Only `i` has an effect: topic names have no line breaks (`m`, `s`) and are matched in full (`U`). */
+  #setFlags([, enabled, disabled]: RegExpExecArray): void {
+    if (enabled?.includes('i')) this.#ignoreCase = true;
+    if (disabled?.includes('i')) this.#ignoreCase = false;
+  }
+
   #repeated(): Node {
+    if (this.#bounds() !== null) this.#fail('repetition operator without an operand');
     const of = this.#atom();
     const bounds = this.#bounds();
     if (bounds === null) return of;
-    // Greedy or not is the same where the whole name has to fit.
+    // Lazy and greedy repetition accept the same names.
     this.#take('?');
-    if ('*+?'.includes(this.#peek() || ' ')) this.#refuse(`a repetition of a repetition at ${this.#at}`);
     return { type: 'repeat', of, ...bounds };
   }
 
-  #bounds(): { readonly least: number; readonly most: number } | null {
-    if (this.#take('*')) return { least: 0, most: Infinity };
-    if (this.#take('+')) return { least: 1, most: Infinity };
-    if (this.#take('?')) return { least: 0, most: 1 };
-    const counted = /^\{(\d{1,4})(,(\d{0,4}))?\}/.exec(this.#text.slice(this.#at, this.#at + 12));
+  #bounds(): { readonly min: number; readonly max: number } | null {
+    if (this.#take('*')) return { min: 0, max: Infinity };
+    if (this.#take('+')) return { min: 1, max: Infinity };
+    if (this.#take('?')) return { min: 0, max: 1 };
+    const counted = this.#match(/^\{(\d+)(?:,(\d*))?\}/);
     if (counted === null) return null;
-    this.#at += counted[0].length;
-    const least = Number(counted[1]);
-    const most = counted[2] === undefined ? least : counted[3] === '' ? Infinity : Number(counted[3]);
-    if (least > REPEATS_MAX || (most !== Infinity && (most > REPEATS_MAX || most < least)))
-      this.#refuse(`${counted[0]} is no number of repetitions`);
-    return { least, most };
+    const min = Number(counted[1]);
+    const max = counted[2] === '' ? Infinity : Number(counted[2] ?? min);
+    if (min > REPEATS_MAX || max < min || (counted[2] !== '' && max > REPEATS_MAX))
+      this.#fail(`repetition counts must be ascending and at most ${REPEATS_MAX}`);
+    // A bound that no topic name can exceed compiles to a loop instead of hundreds of copies.
+    return { min, max: max >= NAME_CHARS_MAX ? Infinity : max };
   }
 
   #atom(): Node {
-    const char = this.#next();
-    if (char === '(') return this.#group();
-    if (char === '[') return { type: 'set', set: this.#cased(this.#set()) };
-    if (char === '.') return { type: 'set', set: inverted(range(10, 10)) };
-    if (char === '^') return { type: 'begin' };
-    if (char === '$') return { type: 'end' };
-    if (char === '\\') return this.#escaped();
-    if ('*+?'.includes(char)) this.#refuse(`nothing stands before the ${char} at ${this.#at - 1}`);
-    return { type: 'set', set: this.#cased(one(char)) };
+    for (const [text, type] of ASSERTIONS) if (this.#take(text)) return { type };
+    if (this.#take('(')) return this.#group();
+    if (this.#take('[')) return { type: 'set', set: this.#bracketClass() };
+    if (this.#take('.') || this.#take('\\C')) return { type: 'set', set: inverted(NO_CHARS) };
+    return { type: 'set', set: this.#escapedClass() ?? this.#applyCase(range(this.#character()), false) };
   }
 
   #group(): Node {
-    if (this.#take('?') && !this.#take(':') && !this.#named())
-      this.#refuse(`look-around and flags are not understood, at ${this.#at}`);
-    if (++this.#depth > NESTING_MAX) this.#refuse(`groups are nested more than ${NESTING_MAX} deep`);
-    const node: Node = this.#wrong === null ? this.#choice() : { type: 'begin' };
+    const outerIgnoreCase = this.#ignoreCase;
+    const flags = this.#match(/^\?([imsU]*)(?:-([imsU]+))?:/);
+    if (flags !== null) this.#setFlags(flags);
+    else if (this.#take('?') && this.#match(/^P?<\w+>/) === null) this.#fail('lookaround or unknown group syntax');
+    if (++this.#depth > NESTING_MAX) this.#fail(`groups are nested more than ${NESTING_MAX} deep`);
+    const node = this.#choice();
     this.#depth--;
-    if (!this.#take(')')) this.#refuse('a group is not closed');
+    this.#ignoreCase = outerIgnoreCase;
+    if (!this.#take(')')) this.#fail('missing )');
     return node;
   }
 
-  #named(): boolean {
-    const name = /^P?<[A-Za-z_]\w*>/.exec(this.#text.slice(this.#at));
-    this.#at += name?.[0].length ?? 0;
-    return name !== null;
+  /** Parses the rest of `[...]`. A `]` in first position is a literal. */
+  #bracketClass(): CharSet {
+    const negated = this.#take('^');
+    let set = NO_CHARS;
+    do {
+      if (this.#peek() === '') this.#fail('missing ]');
+      set = union(set, this.#classItem());
+    } while (this.#error === null && !this.#take(']'));
+    return this.#applyCase(set, negated);
   }
 
-  #escaped(): Node {
-    const char = this.#next();
-    if (char === 'A') return { type: 'begin' };
-    if (char === 'z') return { type: 'end' };
-    return { type: 'set', set: this.#cased(this.#escape(char)) };
+  #classItem(): CharSet {
+    const posix = this.#match(/^\[:(\^?)(\w*):\]/);
+    if (posix !== null) return this.#namedClass('posix', posix[2] ?? '', posix[1] === '^');
+    const escaped = this.#escapedClass();
+    if (escaped !== null) return escaped;
+    const from = this.#character();
+    const to = this.#match(/^-(?!\])/) === null ? from : this.#character();
+    if (to < from) this.#fail('character range is out of order');
+    return range(from, to);
   }
 
-  #escape(char: string): CharSet {
-    const named = CLASSES.get(char);
-    if (named !== undefined) return named;
-    if (char === '' || /[a-zA-Z0-9]/.test(char)) this.#refuse(`\\${char} is not understood`);
-    return one(char);
+  /** Parses `\d`, `\pL`, `\P{Greek}` and the like. Returns null if the input continues with something else. */
+  #escapedClass(): CharSet | null {
+    const perl = this.#match(/^\\([dsw])/i)?.[1];
+    if (perl !== undefined) return this.#namedClass('perl', perl.toLowerCase(), perl !== perl.toLowerCase());
+    const unicode = this.#match(/^\\([pP])(?:(\w)|\{(\^?)(\w+)\})/);
+    if (unicode === null) return null;
+    const [, letter, shortName, caret, name] = unicode;
+    return this.#namedClass('unicode', shortName ?? name ?? '', (letter === 'P') !== (caret === '^'));
   }
 
-  /** Behind the [. */
-  #set(): CharSet {
-    const not = this.#take('^');
-    const sets: CharSet[] = [];
-    // A ] that comes first is one of the set.
-    for (let first = true; this.#wrong === null && (first || this.#peek() !== ']'); first = false) {
-      if (this.#at >= this.#text.length || this.#text.startsWith('[:', this.#at)) this.#refuse('a set is not closed');
-      else sets.push(this.#member());
+  #namedClass(family: Parameters<typeof namedClass>[0], name: string, negated: boolean): CharSet {
+    const set = namedClass(family, name);
+    if (set === null) this.#fail(`unknown character class ${name}`);
+    return this.#applyCase(set ?? NO_CHARS, negated);
+  }
+
+  /** Folds case before negating, so that `(?i)[^a]` excludes `A` too. */
+  #applyCase(set: CharSet, negated: boolean): CharSet {
+    const folded = this.#ignoreCase ? caseFolded(set) : set;
+    return negated ? inverted(folded) : folded;
+  }
+
+  /** Parses a literal or escaped character and returns its code point. */
+  #character(): number {
+    // A lone digit from 1 to 7 would be a backreference.
+    const octal = this.#match(/^\\(0[0-7]{0,2}|[1-7][0-7]{1,2})/)?.[1];
+    if (octal !== undefined) return Number.parseInt(octal, 8);
+    const hex = this.#match(/^\\x(?:([\dA-Fa-f]{2})|\{([\dA-Fa-f]+)\})/);
+    if (hex !== null) {
+      const code = Number.parseInt(hex[1] ?? hex[2] ?? '', 16);
+      if (code > 0x10ffff) this.#fail('code point above 10FFFF');
+      return code;
     }
-    this.#take(']');
-    return not ? inverted(union(...sets)) : union(...sets);
-  }
-
-  #member(): CharSet {
-    const from = this.#next();
-    const escaped = from === '\\' ? this.#next() : from;
-    const set = from === '\\' ? this.#escape(escaped) : one(from);
-    if (this.#peek() !== '-' || this.#text[this.#at + 1] === ']' || CLASSES.has(from === '\\' ? escaped : ''))
-      return set;
-    this.#next();
-    const end = this.#next();
-    const to = end === '\\' ? this.#next() : end;
-    if (to === '' || to < escaped) this.#refuse(`${escaped}-${to} is no range`);
-    return range(codeOf(escaped), codeOf(to));
-  }
-
-  #cased(set: CharSet): CharSet {
-    if (!this.#anyCase) return set;
-    const both = set.slice();
-    for (let upper = 65; upper <= 90; upper++) {
-      both[upper] = (set[upper] ?? 0) | (set[upper + 32] ?? 0);
-      both[upper + 32] = both[upper] ?? 0;
-    }
-    return both;
+    const escaped = this.#take('\\');
+    const char = this.#match(/^./su)?.[0] ?? '';
+    const control = escaped ? CONTROL_ESCAPES.get(char) : undefined;
+    if (control !== undefined) return control;
+    if (char === '') this.#fail('unexpected end of the pattern');
+    else if (escaped && /[A-Za-z0-9]/.test(char)) this.#fail(`invalid escape \\${char}`);
+    return char.codePointAt(0) ?? 0;
   }
 
   #peek(): string {
     return this.#text[this.#at] ?? '';
   }
 
-  #next(): string {
-    const char = this.#peek();
-    this.#at += char.length;
-    return char;
+  /** Consumes a match of `token`, which must be anchored with `^`. */
+  #match(token: RegExp): RegExpExecArray | null {
+    const found = token.exec(this.#text.slice(this.#at));
+    this.#at += found?.[0].length ?? 0;
+    return found;
   }
 
   #take(text: string): boolean {
@@ -212,13 +214,8 @@ class Parser {
     return true;
   }
 
-  #refuse(why: string): void {
-    this.#wrong ??= why;
+  #fail(reason: string): void {
+    this.#error ??= `${reason} (near position ${this.#at})`;
     this.#at = this.#text.length;
   }
-}
-
-/** A character that no name has stands for nothing. */
-function one(char: string): CharSet {
-  return range(codeOf(char), codeOf(char));
 }

@@ -1,49 +1,59 @@
 /**
- * Patterns of topic names, run: all ways to fit are followed at once, so that the work is bounded by the length of the
- * pattern times that of the name, whatever both say. What was met before is remembered, and then it is one step a character.
+ * Matches topic names against a subscription pattern, using a Thompson NFA with a lazily built DFA. There is no
+ * backtracking, and a work budget across all names keeps a costly pattern from blocking the shard.
  */
 import { type Fault, failed, fault, ok, type Result } from '../model/faults.ts';
-import { ALPHABET, type CharSet, type Node, parsePattern } from './pattern-syntax.ts';
+import { ALPHABET, type CharSet, WORD } from './pattern-classes.ts';
+import { type Assertion, type Node, parsePattern } from './pattern-syntax.ts';
 
-/** One instruction; `next` are the places where it goes on. */
+/** An NFA instruction. `next` holds the indexes of its successors. */
 interface Instruction {
-  readonly type: 'set' | 'split' | 'begin' | 'end' | 'fits';
+  readonly type: 'set' | 'split' | 'match' | Assertion;
   readonly set: CharSet | null;
   readonly next: number[];
 }
 
-/** A set of places where a match can stand, and where each character leads from there. */
-interface Standing {
-  readonly places: Uint16Array;
-  readonly atBegin: boolean;
-  /** The name may end here; null: none has yet. */
-  fits: boolean | null;
-  readonly by: (Standing | undefined)[];
+/** What assertions need to know about one side of a position. `edge` is the start or end of the name. */
+type Neighbor = 'edge' | 'word' | 'other';
+
+interface DfaState {
+  /** Active instructions. Splits and assertions are followed later, once the next character is known. */
+  readonly instructions: Uint16Array;
+  readonly previous: Neighbor;
+  /** Whether a name may end in this state; null until computed. */
+  accepts: boolean | null;
+  readonly transitions: (DfaState | undefined)[];
 }
 
-/** {3,5} and the like are written out: a short pattern can be a long program. */
-const INSTRUCTIONS_MAX = 2_000;
-const STANDINGS_MAX = 500;
+/** Counted repetitions are expanded, so a short pattern can compile to a long program. */
+const INSTRUCTIONS_MAX = 5_000;
+/** The DFA cache is cleared at this size. */
+const STATES_MAX = 500;
 /**
- * Places that a pattern may look at beside one for each character of the names: what is remembered costs none, and so only a
- * pattern that meets something new in every name comes to its end. That takes about 50 ms.
+ * Budget of NFA instruction visits, refilled by one per input character. Cached transitions are free, so only a pattern
+ * that keeps producing new DFA states exhausts it, after about 50 ms.
  */
-const LOOKS_MAX = 300_000;
+const WORK_MAX = 300_000;
 
-/** For whoever brings a pattern that {@link Pattern.tooMuch | is too much}. */
-export const TOO_MUCH: Fault = fault('INVALID_PATTERN', 'the pattern takes too long with the names that there are');
+export const TOO_MUCH: Fault = fault(
+  'INVALID_PATTERN',
+  'the pattern is too costly to match against the existing topic names',
+);
 
 export class Pattern {
   readonly #program: readonly Instruction[];
   readonly #start: number;
-  readonly #standings = new Map<string, Standing>();
-  #first: Standing | null = null;
+  /** Without word boundaries, word characters need not be told apart, which saves DFA states. */
+  readonly #hasBoundaries: boolean;
+  readonly #states = new Map<string, DfaState>();
+  #initial: DfaState | null = null;
   readonly #seen: Uint8Array;
-  #looks = LOOKS_MAX;
+  #budget = WORK_MAX;
 
   private constructor(program: readonly Instruction[], start: number) {
     this.#program = program;
     this.#start = start;
+    this.#hasBoundaries = program.some(({ type }) => type === 'boundary' || type === 'notBoundary');
     this.#seen = new Uint8Array(program.length);
   }
 
@@ -51,83 +61,96 @@ export class Pattern {
     const node = parsePattern(text);
     if (!node.ok) return node;
     if (sizeOf(node.value) > INSTRUCTIONS_MAX)
-      return failed('INVALID_PATTERN', `the pattern is longer than ${INSTRUCTIONS_MAX} when it is written out`);
-    const program: Instruction[] = [{ type: 'fits', set: null, next: [] }];
+      return failed('INVALID_PATTERN', `the pattern expands to more than ${INSTRUCTIONS_MAX} instructions`);
+    const program: Instruction[] = [{ type: 'match', set: null, next: [] }];
     const start = emit(program, node.value, 0);
     return ok(new Pattern(program, start));
   }
 
-  /** It has taken too long, and fits no name any more. */
+  /** True once the work budget is exhausted. The pattern then matches nothing. */
   get tooMuch(): boolean {
-    return this.#looks < 0;
+    return this.#budget < 0;
   }
 
-  /** The whole name. */
+  /** True if the pattern matches the whole topic name. */
   fits(name: string): boolean {
     if (this.tooMuch) return false;
-    this.#looks = Math.min(LOOKS_MAX, this.#looks + name.length);
-    this.#first ??= this.#stand([this.#start], true);
-    let standing = this.#first;
+    this.#budget = Math.min(WORK_MAX, this.#budget + name.length);
+    this.#initial ??= this.#state([this.#start], 'edge');
+    let state = this.#initial;
     for (let at = 0; at < name.length; at++) {
       const code = name.charCodeAt(at);
-      if (code >= ALPHABET || standing.places.length === 0 || this.tooMuch) return false;
-      standing = standing.by[code] ?? this.#step(standing, code);
+      if (code >= ALPHABET || state.instructions.length === 0 || this.tooMuch) return false;
+      state = state.transitions[code] ?? this.#step(state, code);
     }
-    standing.fits ??= this.#reach(standing.places, standing.atBegin, true)[0] === 0;
-    return standing.fits && !this.tooMuch;
+    state.accepts ??= this.#closure(state, 'edge').includes(0);
+    return state.accepts && !this.tooMuch;
   }
 
-  #step(standing: Standing, code: number): Standing {
-    const places: number[] = [];
-    for (const place of standing.places) {
-      const { set, next } = this.#program[place] as Instruction;
-      if (set?.[code] === 1) places.push(...next);
+  #step(state: DfaState, code: number): DfaState {
+    const neighbor = this.#hasBoundaries && WORD[code] === 1 ? 'word' : 'other';
+    const successors = new Set<number>();
+    for (const index of this.#closure(state, neighbor)) {
+      const { set, next } = this.#program[index] as Instruction;
+      if (set?.[code] === 1) successors.add(next[0] as number);
     }
-    const stepped = this.#stand(places, false);
-    standing.by[code] = stepped;
-    return stepped;
+    const target = this.#state(successors, neighbor);
+    state.transitions[code] = target;
+    return target;
   }
 
-  #stand(from: readonly number[], atBegin: boolean): Standing {
-    const places = this.#reach(from, atBegin, false);
-    const key = `${atBegin}:${String.fromCharCode(...places)}`;
-    const known = this.#standings.get(key);
-    if (known !== undefined) return known;
-    if (this.#standings.size >= STANDINGS_MAX) {
-      this.#standings.clear();
-      this.#first = null;
+  #state(active: Iterable<number>, previous: Neighbor): DfaState {
+    const instructions = Uint16Array.from(active).sort();
+    const key = `${previous}:${String.fromCharCode(...instructions)}`;
+    const cached = this.#states.get(key);
+    if (cached !== undefined) return cached;
+    if (this.#states.size >= STATES_MAX) {
+      this.#states.clear();
+      this.#initial = null;
     }
-    const standing: Standing = { places, atBegin, fits: null, by: new Array<Standing | undefined>(ALPHABET) };
-    this.#standings.set(key, standing);
-    return standing;
+    const state: DfaState = { instructions, previous, accepts: null, transitions: new Array(ALPHABET) };
+    this.#states.set(key, state);
+    return state;
   }
 
-  /** All places that can be reached without a character, in their order. */
-  #reach(from: Iterable<number>, atBegin: boolean, atEnd: boolean): Uint16Array {
-    const open = [...from];
+  /** The instructions reachable from a state without consuming a character. */
+  #closure({ instructions, previous }: DfaState, following: Neighbor): number[] {
+    const boundary = (previous === 'word') !== (following === 'word');
+    const passes = {
+      set: false,
+      match: false,
+      split: true,
+      begin: previous === 'edge',
+      end: following === 'edge',
+      boundary,
+      notBoundary: !boundary,
+    };
+    const stack = [...instructions];
     const reached: number[] = [];
-    for (let place = open.pop(); place !== undefined; place = open.pop()) {
-      this.#looks--;
-      if (this.#seen[place] === 1) continue;
-      this.#seen[place] = 1;
-      reached.push(place);
-      const { type, next } = this.#program[place] as Instruction;
-      if (type === 'split' || (type === 'begin' && atBegin) || (type === 'end' && atEnd)) open.push(...next);
+    for (let index = stack.pop(); index !== undefined; index = stack.pop()) {
+      this.#budget--;
+      if (this.#seen[index] === 1) continue;
+      this.#seen[index] = 1;
+      reached.push(index);
+      const { type, next } = this.#program[index] as Instruction;
+      if (passes[type]) stack.push(...next);
     }
-    for (const place of reached) this.#seen[place] = 0;
-    return Uint16Array.from(reached).sort();
+    for (const index of reached) this.#seen[index] = 0;
+    return reached;
   }
 }
 
-/** Instructions that a node is written out to. */
+/** An upper bound on the number of instructions that a node compiles to. */
 function sizeOf(node: Node): number {
   switch (node.type) {
     case 'set':
     case 'begin':
     case 'end':
+    case 'boundary':
+    case 'notBoundary':
       return 1;
     case 'repeat':
-      return (sizeOf(node.of) + 1) * Math.max(1, node.most === Infinity ? node.least + 1 : node.most);
+      return (sizeOf(node.of) + 1) * Math.max(1, node.max === Infinity ? node.min + 1 : node.max);
     case 'sequence':
     case 'choice':
       return node.parts.reduce((sum, part) => sum + sizeOf(part), 1);
@@ -136,13 +159,15 @@ function sizeOf(node: Node): number {
   }
 }
 
-/** Writes a node in front of what comes behind it. @returns where it begins. */
+/** Compiles a node that continues at instruction `next`, and returns its first instruction. */
 function emit(program: Instruction[], node: Node, next: number): number {
   switch (node.type) {
     case 'set':
       return program.push({ type: 'set', set: node.set, next: [next] }) - 1;
     case 'begin':
     case 'end':
+    case 'boundary':
+    case 'notBoundary':
       return program.push({ type: node.type, set: null, next: [next] }) - 1;
     case 'sequence':
       return node.parts.reduceRight((behind, part) => emit(program, part, behind), next);
@@ -159,16 +184,16 @@ function emit(program: Instruction[], node: Node, next: number): number {
 
 function emitRepeat(program: Instruction[], node: Extract<Node, { readonly type: 'repeat' }>, next: number): number {
   let start = next;
-  if (node.most === Infinity) {
+  if (node.max === Infinity) {
     const loop: Instruction = { type: 'split', set: null, next: [next] };
     start = program.push(loop) - 1;
     loop.next.push(emit(program, node.of, start));
   } else {
-    for (let extra = node.least; extra < node.most; extra++) {
+    for (let extra = node.min; extra < node.max; extra++) {
       const inside = emit(program, node.of, start);
       start = program.push({ type: 'split', set: null, next: [inside, next] }) - 1;
     }
   }
-  for (let each = 0; each < node.least; each++) start = emit(program, node.of, start);
+  for (let each = 0; each < node.min; each++) start = emit(program, node.of, start);
   return start;
 }

@@ -62,7 +62,10 @@ export function open(all: Transactions, request: Open, world: World): Decision<W
   if (id === '' || id.length > TRANSACTIONAL_ID_CHARS_MAX)
     return refuse('INVALID_REQUEST', `transactional ids have 1 to ${TRANSACTIONAL_ID_CHARS_MAX} characters`);
   if (timeoutMs <= 0 || timeoutMs > world.timeoutMsMax)
-    return refuse('INVALID_TRANSACTION_TIMEOUT', `transaction timeout must be from 1 to ${world.timeoutMsMax} ms, got ${timeoutMs}`);
+    return refuse(
+      'INVALID_TRANSACTION_TIMEOUT',
+      `transaction timeout must be from 1 to ${world.timeoutMsMax} ms, got ${timeoutMs}`,
+    );
   const one = all.get(id);
   if (one !== undefined) return reopen(one, request, world);
   if (all.full) return refuse('INVALID_REQUEST', `cannot create ${id}: too many transactional ids`);
@@ -151,7 +154,11 @@ export function join(all: Transactions, request: Join, now: number): Decision<Jo
   const room =
     one.places.size + places.length <= TRANSACTION_PLACES_MAX &&
     one.groups.size + groups.length <= TRANSACTION_GROUPS_MAX;
-  if (!room) return refuse('INVALID_REQUEST', `a transaction may have at most ${TRANSACTION_PLACES_MAX} partitions and ${TRANSACTION_GROUPS_MAX} groups`);
+  if (!room)
+    return refuse(
+      'INVALID_REQUEST',
+      `a transaction may have at most ${TRANSACTION_PLACES_MAX} partitions and ${TRANSACTION_GROUPS_MAX} groups`,
+    );
   const record = { transaction: one.id, at: now, type: 'joined', places, groups } as const;
   return { kind: 'done', records: [record], reply: { all: true, missing: [] } };
 }

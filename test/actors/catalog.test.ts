@@ -1,4 +1,4 @@
-/** Topics and producer ids through the real kernel: what is answered when, what every shard knows, what survives. */
+/** The catalog and metadata caches on the real actor kernel: response ordering, propagation to shards and recovery. */
 import test from 'ava';
 import type { Topic } from '../../src/model/topic.ts';
 import { type Answer, StateWorld } from './state-world.ts';
@@ -8,7 +8,7 @@ const create = (name: string, rest: Record<string, unknown> = {}): Answer =>
 const topicOf = (answer: Answer | undefined): Topic => answer?.topic as Topic;
 const codeOf = (answer: Answer | undefined): unknown => (answer?.fault as { code?: string } | undefined)?.code;
 
-test('a created topic can be used on every shard once it is answered', (t) => {
+test('a topic is usable on every shard once its creation is acknowledged', (t) => {
   const world = new StateWorld({ shards: 3 });
   const created = world.asker.ask('catalog', create('orders', { partitions: 5 }));
   t.is(created?.type, 'changed');
@@ -19,7 +19,7 @@ test('a created topic can be used on every shard once it is answered', (t) => {
   t.deepEqual(topicOf(created).partitions.length, 5);
 });
 
-test('nothing is told or answered before the log has committed', (t) => {
+test('a change is neither published nor acknowledged before it commits', (t) => {
   const world = new StateWorld({ shards: 2 });
   world.log(0).hold = true;
   const request = world.asker.send('catalog', create('orders'));
@@ -48,7 +48,7 @@ test('deleted topics do not come back, and their ids are not used again after a 
   t.true((second.partitions[0] ?? 0) > (first.partitions.at(-1) ?? 0));
 });
 
-test('a full disk refuses politely, leaves nothing behind, and is forgotten when there is room', (t) => {
+test('a full disk rejects changes without side effects, and writes resume when space is freed', (t) => {
   const world = new StateWorld();
   world.asker.ask('catalog', create('before'));
   const fault = { code: 'DISK_FULL', message: 'full', retryable: true, hint: '' } as const;
@@ -65,7 +65,7 @@ test('a full disk refuses politely, leaves nothing behind, and is forgotten when
   t.is(created?.type, 'changed', 'the refused creation has left no topic of that name');
 });
 
-test('a dead directory holds nobody back, and knows everything when it is there again', (t) => {
+test('a dead metadata cache does not delay changes, and catches up after its restart', (t) => {
   const world = new StateWorld({ shards: 2 });
   world.world.shards.kill(1, () => {});
   const created = world.asker.ask('catalog', create('orders'));
@@ -76,7 +76,7 @@ test('a dead directory holds nobody back, and knows everything when it is there 
   t.deepEqual(found?.topic, created?.topic);
 });
 
-test('look-ups of one new name from all sides make one topic', (t) => {
+test('concurrent auto-creations of one name create one topic', (t) => {
   const world = new StateWorld({ shards: 2 });
   const requests = world.askers.map((asker, shard) =>
     Array.from({ length: 20 }, () =>
@@ -99,7 +99,7 @@ test('without topics.autoCreate a look-up names the setting', (t) => {
   t.regex(JSON.stringify(answer), /topics\.autoCreate/);
 });
 
-test('producer ids are never given out twice, and few of them cost a record', (t) => {
+test('producer ids are unique across restarts and are reserved in blocks', (t) => {
   const world = new StateWorld();
   const ids = new Set<unknown>();
   for (let n = 0; n < 1_500; n++) ids.add(world.asker.ask('catalog', { type: 'producer' })?.producerId);
@@ -109,7 +109,7 @@ test('producer ids are never given out twice, and few of them cost a record', (t
   t.false(ids.has(after));
 });
 
-test('who looked a topic up hears of its changes and of its end; partitions hear, too', (t) => {
+test('subscribers and partitions are notified of topic changes and deletion', (t) => {
   const world = new StateWorld();
   const { asker } = world;
   const topic = asker.ask('catalog', create('orders', { partitions: 1 }))?.topic as Topic;
@@ -121,12 +121,12 @@ test('who looked a topic up hears of its changes and of its end; partitions hear
   t.deepEqual(pushed, ['configure', 'configure', 'topicChanged', 'gone', 'topicGone']);
 });
 
-// Very many go with a whole copy, for which the rings of this world are too small.
+// The larger case sends a full snapshot, which does not fit this harness's cross-shard rings.
 for (const [count, shards] of [
   [1, 2],
   [150, 1],
 ] as const)
-  test(`${count} topics follow an altered default, and everybody knows once that is answered`, (t) => {
+  test(`${count} topics inherit a changed default on all shards before it is acknowledged`, (t) => {
     const world = new StateWorld({ shards });
     const { asker } = world;
     let last = '';
@@ -148,7 +148,7 @@ for (const [count, shards] of [
     for (const { settings } of told) t.like(settings, { retentionMs: 5_000 });
   });
 
-test('a partition that no topic has is told to go, but not while the catalog may just have made it', (t) => {
+test('an unknown partition is reported as deleted, after a delay if its topic may be new', (t) => {
   const world = new StateWorld();
   const { asker } = world;
   const topic = asker.ask('catalog', create('orders', { partitions: 2 }))?.topic as Topic;
@@ -165,10 +165,10 @@ test('a partition that no topic has is told to go, but not while the catalog may
   world.advance(4_000);
   t.is(asker.heard.filter(({ type }) => type === 'gone').length, 1);
   world.advance(2_000);
-  t.is(asker.heard.filter(({ type }) => type === 'gone').length, 2, 'nobody made it in all that time');
+  t.is(asker.heard.filter(({ type }) => type === 'gone').length, 2, 'its topic was not published in time');
 });
 
-test('the catalog, its log and the directories crash, and everything goes on from the log', (t) => {
+test('state survives crashes of the catalog, its log and a metadata cache', (t) => {
   const world = new StateWorld({ shards: 2 });
   const { asker } = world;
   asker.ask('catalog', create('one'));
@@ -190,7 +190,7 @@ test('the catalog, its log and the directories crash, and everything goes on fro
   );
 });
 
-test('an append in flight when the catalog crashes is part of what its successor reads', (t) => {
+test('an append in flight during a catalog crash is included in the replay', (t) => {
   const world = new StateWorld();
   world.log(0).hold = true;
   world.asker.send('catalog', create('orders'));
@@ -202,7 +202,7 @@ test('an append in flight when the catalog crashes is part of what its successor
   t.is(codeOf(world.asker.ask('catalog', create('orders'))), 'TOPIC_EXISTS');
 });
 
-test('requests are refused by name for what is wrong with them', (t) => {
+test('invalid requests are rejected with specific fault codes', (t) => {
   const { asker } = new StateWorld();
   const cases: readonly [Answer, string][] = [
     [create('../x'), 'INVALID_NAME'],
@@ -220,7 +220,7 @@ test('requests are refused by name for what is wrong with them', (t) => {
     t.is(asker.ask('catalog', create(name))?.type, 'changed', name);
 });
 
-test('nobody looks for a catalog that has stopped with its node', (t) => {
+test('metadata caches do not resubscribe during shutdown', (t) => {
   const { world } = new StateWorld({ shards: 2 });
   world.clock.settle();
   const left: string[][] = [];
@@ -230,7 +230,7 @@ test('nobody looks for a catalog that has stopped with its node', (t) => {
   for (const shard of [0, 1]) t.like(world.deadLetters(shard), { total: 0 });
 });
 
-test('numbers of partitions that were set aside stay taken, though the log does not take their record at first', (t) => {
+test('orphaned partition ids are not reused, even if the log rejects writes at first', (t) => {
   const world = new StateWorld();
   const { disk } = world.world;
   world.asker.ask('catalog', create('before'));

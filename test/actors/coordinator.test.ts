@@ -1,4 +1,4 @@
-/** Members of groups through the real kernel: long polls, restarts, full disks, topics that come and go, the end. */
+/** KIP-848 groups on the real actor kernel: long polls, restarts, full disks, topic changes and shutdown. */
 import test from 'ava';
 import type { CommittedReply, DescribeGroupReply, HeartbeatReply } from '../../src/protocols/request.ts';
 import { batchOf } from '../model/batches.ts';
@@ -6,19 +6,19 @@ import { beatOf, codeOf, GROUP, GroupWorld, joining, owned, partitionsOf, world 
 import { codec, coordinatorName, RETENTION_MS } from './state-world.ts';
 
 for (const shards of [1, 3]) {
-  test(`a second member gets half, after the first has given it up, over ${shards} shard(s)`, (t) => {
+  test(`a second member gets half the partitions after the first releases them, on ${shards} shard(s)`, (t) => {
     const { world: it, topic } = world(shards);
     const first = it.call<HeartbeatReply>(joining('a'));
     t.deepEqual(partitionsOf(first.assignment), [0, 1, 2, 3]);
     const held = it.asker.sendCall(beatOf({ member: 'a', epoch: first.epoch, waitMs: 5_000 }));
     it.settle();
-    t.is(it.asker.answer(held), undefined, 'nothing is new: it waits');
+    t.is(it.asker.answer(held), undefined, 'the heartbeat is held until there is an update');
 
     const second = it.call<HeartbeatReply>(joining('b'));
     t.deepEqual(second.assignment, [], 'nothing is free yet');
     const told = it.asker.reply(held) as HeartbeatReply;
     t.deepEqual(partitionsOf(told.assignment), [0, 1]);
-    t.is(told.epoch, first.epoch, 'its epoch stays while it gives up, so that it can still commit');
+    t.is(told.epoch, first.epoch, 'the epoch stays during revocation, so that the member can commit');
 
     const waiting = it.asker.sendCall(beatOf({ member: 'b', epoch: second.epoch, waitMs: 5_000 }));
     it.settle();
@@ -29,7 +29,7 @@ for (const shards of [1, 3]) {
   });
 }
 
-test('a heartbeat that is held is answered when its time is over, without an assignment', (t) => {
+test('a held heartbeat times out with a response that has no assignment', (t) => {
   const { world: it } = world();
   const { epoch } = it.call<HeartbeatReply>(joining('a'));
   const held = it.asker.sendCall(beatOf({ member: 'a', epoch, waitMs: 60_000 }));
@@ -43,7 +43,7 @@ test('a heartbeat that is held is answered when its time is over, without an ass
   );
 });
 
-test('a restart of the node fences nobody and uses no epoch twice', (t) => {
+test('a node restart fences no member and reuses no epoch', (t) => {
   const { world: it, topic } = world();
   const first = it.call<HeartbeatReply>(joining('a'));
   it.call(joining('b'));
@@ -54,21 +54,25 @@ test('a restart of the node fences nobody and uses no epoch twice', (t) => {
   const c = after.call<HeartbeatReply>(joining('c'));
   t.true(c.epoch > back.epoch);
   after.advance(5_000);
-  t.is(after.code(beatOf({ member: 'b', epoch: 2 })), undefined, 'sessions start anew');
+  t.is(after.code(beatOf({ member: 'b', epoch: 2 })), undefined, 'sessions restart');
 });
 
-test('a member that says it holds what was taken from it is told once more', (t) => {
+test('the assignment is resent to a member that still reports revoked partitions', (t) => {
   const { world: it, topic } = world();
   const { epoch } = it.call<HeartbeatReply>(joining('a'));
   it.call(joining('b'));
-  // The answer that takes two of them away gets lost, and the connection stays.
+  // Ignore the response that revokes two partitions, as if it were lost on a live connection.
   it.beat({ member: 'a', epoch });
   const again = it.beat({ member: 'a', epoch, owned: owned(topic, 0, 1, 2, 3) });
   t.deepEqual(partitionsOf(again.assignment), [0, 1]);
-  t.is(it.beat({ member: 'a', epoch, owned: owned(topic, 0, 1) }).assignment?.length, 1, 'a new epoch is news');
+  t.is(
+    it.beat({ member: 'a', epoch, owned: owned(topic, 0, 1) }).assignment?.length,
+    1,
+    'a new epoch comes with the assignment',
+  );
 });
 
-test('members that fall silent are out, and the others get what they had', (t) => {
+test('a member whose session expires is removed and its partitions are reassigned', (t) => {
   const { world: it, topic } = world();
   const { epoch } = it.call<HeartbeatReply>(joining('a'));
   it.call(joining('b'));
@@ -83,7 +87,7 @@ test('members that fall silent are out, and the others get what they had', (t) =
   t.is(it.code(beatOf({ member: 'b', epoch: 2 })), 'UNKNOWN_MEMBER');
 });
 
-test('a member that does not give up in time is out', (t) => {
+test('a member that does not release partitions within the rebalance timeout is removed', (t) => {
   const { world: it } = world();
   const { epoch } = it.call<HeartbeatReply>(joining('a', { rebalanceMs: 2_000 }));
   it.call(joining('b', { sessionMs: 60_000 }));
@@ -96,7 +100,7 @@ test('a member that does not give up in time is out', (t) => {
   t.deepEqual(partitionsOf(b.assignment), [0, 1, 2, 3]);
 });
 
-test('a static member comes back to its partitions, and nobody else moves', (t) => {
+test('a returning static member gets its partitions back without a rebalance', (t) => {
   const { world: it, topic } = world();
   const { epoch } = it.call<HeartbeatReply>(joining('a1', { instance: 'a' }));
   t.is(it.code(joining('a2', { instance: 'a' })), 'MEMBER_EXISTS');
@@ -110,7 +114,7 @@ test('a static member comes back to its partitions, and nobody else moves', (t) 
   t.is(it.beat({ member: 'a2', epoch: -1 }).epoch, -1);
 });
 
-test('with a full disk a group goes on as it is; what would change it is refused until there is room', (t) => {
+test('a full disk keeps sessions alive and rejects membership changes', (t) => {
   const { world: it } = world();
   const { epoch } = it.call<HeartbeatReply>(joining('a'));
   it.logOf(GROUP).refuse = { code: 'DISK_FULL', message: 'full', retryable: true, hint: '' };
@@ -125,7 +129,7 @@ test('with a full disk a group goes on as it is; what would change it is refused
   t.is(it.call<HeartbeatReply>(joining('b')).epoch, epoch + 1, 'the refused joins have left nothing behind');
 });
 
-test('after a refused write nobody waits for what was on its way then', (t) => {
+test('a failed write releases held requests and does not delay later ones', (t) => {
   const { world: it, topic } = world();
   const { epoch } = it.call<HeartbeatReply>(joining('a'));
   const held = it.asker.sendCall(beatOf({ member: 'a', epoch, waitMs: 60_000 }));
@@ -133,17 +137,17 @@ test('after a refused write nobody waits for what was on its way then', (t) => {
   it.logOf(GROUP).refuse = { code: 'DISK_FULL', message: 'full', retryable: true, hint: '' };
   const offsets = [{ topic: topic.id, partition: 1 as never, offset: 3 as never }];
   t.is(it.code({ call: 'commit', group: GROUP, member: 'a', epoch, offsets }), 'DISK_FULL');
-  t.is(codeOf(it.asker.answer(held) as never), 'UNAVAILABLE', 'who waited for news comes again');
+  t.is(codeOf(it.asker.answer(held) as never), 'UNAVAILABLE', 'the held heartbeat gets a retriable error');
   it.logOf(GROUP).refuse = null;
   it.advance(1_000);
   const b = it.asker.call(joining('b'));
-  t.is(b?.type, 'answered', 'as soon as the log has it, however much was written before');
+  t.is(b?.type, 'answered', 'the join completes as soon as it commits');
 });
 
-test('topics that come, grow and vanish move through the group; what was committed for them goes, too', (t) => {
+test('assignments and offsets follow topic creation, growth and deletion', (t) => {
   const it = new GroupWorld({ shards: 2 });
   const { epoch, assignment } = it.call<HeartbeatReply>(joining('a'));
-  t.deepEqual(assignment, [], 'a topic that does not exist yet may be wanted');
+  t.deepEqual(assignment, [], 'a member may subscribe to a topic that does not exist yet');
   const held = it.asker.sendCall(beatOf({ member: 'a', epoch, waitMs: 60_000 }));
   it.settle();
   const topic = it.topic('orders', 1);
@@ -159,7 +163,7 @@ test('topics that come, grow and vanish move through the group; what was committ
   t.deepEqual(it.restart().call<CommittedReply>({ call: 'committed', group: GROUP }).parts, []);
 });
 
-test('names that objects have of themselves are ordinary names', (t) => {
+test('Object.prototype property names work as group, member and topic names', (t) => {
   const it = new GroupWorld();
   const names = ['__proto__', 'constructor', 'toString', 'hasOwnProperty'];
   it.topic('constructor', 4);
@@ -172,7 +176,7 @@ test('names that objects have of themselves are ordinary names', (t) => {
   }
 });
 
-test('a coordinator or its log that crashes comes back with everything, and refuses whom it could not answer', (t) => {
+test('a crash of the coordinator or its log keeps all state and fails held requests', (t) => {
   const { world: it } = world();
   const { epoch } = it.call<HeartbeatReply>(joining('a'));
   const name = coordinatorName(GROUP);
@@ -189,7 +193,7 @@ test('a coordinator or its log that crashes comes back with everything, and refu
   t.is(it.groupRoom.bytes, bytes, 'its groups are counted once');
 });
 
-test('a log from a newer version is not guessed at: every request says so', (t) => {
+test('a log written by a newer version fails requests with UNSUPPORTED_VERSION', (t) => {
   const { world: it } = world();
   const batch = batchOf([{ timestamp: 1, key: null, value: codec.encode([2, 0, {}]), headers: [] }]);
   it.asker.ask(coordinatorName(GROUP).replace('coordinator', 'partition'), {
@@ -200,7 +204,7 @@ test('a log from a newer version is not guessed at: every request says so', (t) 
   t.is(it.code(joining('a')), 'UNSUPPORTED_VERSION');
 });
 
-test('a clean stop answers what is on its way to the log, sends those away who wait for news, and lets nobody in', (t) => {
+test('a clean stop completes pending writes and rejects held and new requests', (t) => {
   const { world: it, topic } = world();
   const { epoch } = it.call<HeartbeatReply>(joining('a'));
   const held = it.asker.sendCall(beatOf({ member: 'a', epoch, waitMs: 60_000 }));
@@ -221,13 +225,13 @@ test('a clean stop answers what is on its way to the log, sends those away who w
   t.deepEqual(left, [[]]);
 });
 
-test('who was away as long as the node finds what it committed, and keeps it', (t) => {
+test('offsets do not expire before consumers can reconnect after a long downtime', (t) => {
   const { world: it, topic } = world();
   const offsets = [{ topic: topic.id, partition: 0, offset: 3 }];
   it.call({ call: 'commit', group: GROUP, member: '', epoch: -1, offsets } as never);
   it.advance(RETENTION_MS / 2);
   const after = it.restart();
-  // Nobody has asked for groups yet: none of them has begun.
+  // Coordinators start on demand, so none runs during this time.
   after.advance(RETENTION_MS * 2);
   const committed = (): number | undefined =>
     after.call<CommittedReply>({ call: 'committed', group: GROUP }).parts[0]?.offset;
@@ -237,7 +241,7 @@ test('who was away as long as the node finds what it committed, and keeps it', (
   t.is(committed(), 3);
 });
 
-test('what a group has committed is forgotten when nobody came for too long, and the group with it', (t) => {
+test('an empty group and its offsets expire after the retention period', (t) => {
   const { world: it, topic } = world();
   it.beat(joining('a'));
   const offsets = [{ topic: topic.id, partition: 0, offset: 3 }];
@@ -248,5 +252,5 @@ test('what a group has committed is forgotten when nobody came for too long, and
   t.is(after.code({ call: 'inspectGroup', group: GROUP }), undefined);
   after.advance(RETENTION_MS * 1.2);
   t.is(after.code({ call: 'inspectGroup', group: GROUP }), 'UNKNOWN_GROUP');
-  t.is(after.restart().code({ call: 'inspectGroup', group: GROUP }), 'UNKNOWN_GROUP', 'and stays so');
+  t.is(after.restart().code({ call: 'inspectGroup', group: GROUP }), 'UNKNOWN_GROUP', 'the deletion is durable');
 });

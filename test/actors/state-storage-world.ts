@@ -1,4 +1,4 @@
-/** Catalog and groups on the real log, the real journal and a simulated disk, of which the power may be cut; and a client of them. */
+/** Runs the catalog and group coordinators on the real log and journal, over a simulated disk that can lose power. */
 import { crc32c } from '@node-rs/crc32';
 import { makeCatalog } from '../../actors/catalog.ts';
 import { type CoordinatorAnswer, coordinatorAddress, type GroupRequest } from '../../actors/coordinator/contract.ts';
@@ -99,7 +99,7 @@ export class StorageNode {
     return this.#heard.get(request);
   }
 
-  /** Asks until it is answered by something that is not to be tried again. */
+  /** Retries until the request succeeds or fails permanently. */
   ask(name: string, message: Answer): Answer {
     for (let attempt = 0; attempt < 50; attempt++) {
       const request = this.send(name, message);

@@ -1,4 +1,4 @@
-/** Catalog and groups while power is cut with commits under way: what was answered is there afterwards, and nothing goes back. */
+/** Acknowledged catalog and group state survives power failures with commits in flight. */
 import test from 'ava';
 import { id } from '../../src/model/ids.ts';
 import type { Topic } from '../../src/model/topic.ts';
@@ -12,7 +12,7 @@ for (const [seed, shards] of [
   [2, 2],
   [3, 2],
 ] as const) {
-  test(`power cuts take back no answered commit, topic or epoch: seed ${seed}, ${shards} shard(s)`, (t) => {
+  test(`power failures lose no acknowledged commit, topic or epoch: seed ${seed}, ${shards} shard(s)`, (t) => {
     const node = new StorageNode(seed, shards);
     const create = { type: 'create', name: 'orders', partitions: 2, settings: {}, onDemand: true };
     const topic = node.ask('catalog', create).topic as Topic;
@@ -25,8 +25,11 @@ for (const [seed, shards] of [
       const found = node.ask(`metadata-cache/${shards - 1}`, { type: 'resolve', topic: 'orders', create: false });
       t.deepEqual(found.topic, topic);
       const { parts } = node.call<CommittedReply>({ call: 'committed', group: GROUP, places: [place] });
-      t.true((parts[0]?.offset ?? -1) >= answered, `life ${life}: ${parts[0]?.offset} after ${answered} was answered`);
-      // The member of the life before is still there: nobody was fenced by the restart.
+      t.true(
+        (parts[0]?.offset ?? -1) >= answered,
+        `run ${life}: offset is ${parts[0]?.offset}, but ${answered} was acknowledged`,
+      );
+      // The previous run's member must have survived the restart.
       const base = { call: 'heartbeat', group: GROUP, waitMs: 0 } as const;
       if (life > 0) t.is(node.call<HeartbeatReply>({ ...base, member: `m${life - 1}`, epoch: -1 }).epoch, -1);
       const member = `m${life}`;
@@ -46,12 +49,12 @@ for (const [seed, shards] of [
       for (const [request, offset] of requests) if (node.answer(request)?.type === 'answered') answered = offset;
       node.cutPower();
     }
-    t.true(answered > 0, 'some commits were answered before the power went');
+    t.true(answered > 0, 'some commits were acknowledged before the power failure');
     t.deepEqual(node.problems, []);
   });
 }
 
-test('partitions that the catalog has forgotten are set aside, neither deleted nor given to the next topic', (t) => {
+test('orphaned partition directories are renamed, not deleted or reused', (t) => {
   const node = new StorageNode(4, 2);
   const create = (name: string): Topic =>
     node.ask('catalog', { type: 'create', name, partitions: 2, settings: {}, onDemand: false }).topic as Topic;
@@ -80,5 +83,5 @@ test('partitions that the catalog has forgotten are set aside, neither deleted n
     t.true(names.includes(`${partition}.unknown`));
     t.false(names.includes(String(partition)));
   }
-  t.is(node.problems.splice(0).length, 1, 'it is told of');
+  t.is(node.problems.splice(0).length, 1, 'one error is logged');
 });

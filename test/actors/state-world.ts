@@ -1,7 +1,4 @@
-/**
- * Catalog, directories and coordinators on shards in one thread, on a clock that stands still, above partitions in memory.
- * `Asker` is a client of them: sends and keeps what it is answered.
- */
+/** Runs the catalog, metadata caches and coordinators in one thread, with a manual clock and in-memory partitions. */
 import { crc32c } from '@node-rs/crc32';
 import { makeCatalog } from '../../actors/catalog.ts';
 import {
@@ -37,14 +34,14 @@ const transactionsInit = {
   transactionalIdMs: 3_600_000,
 };
 
-/** How long committed offsets are kept that nobody needs. */
+/** Retention of unused committed offsets. */
 export const RETENTION_MS = 3_600_000;
 
 export type Answer = Message & Record<string, unknown>;
 
-/** What one actor of the test was told, in order. */
+/** A test actor that sends requests and records every message it receives. */
 export class Asker {
-  /** Another one after its shard has died. */
+  /** Looked up on each use, because a shard restart replaces the context. */
   readonly #find: () => Context;
   readonly #world: World;
   readonly heard: Answer[] = [];
@@ -59,14 +56,14 @@ export class Asker {
     return this.#find().self;
   }
 
-  /** Sends, without waiting for anything. */
+  /** Sends a request and returns its id without running any actor. */
   send(to: string, message: Message & Record<string, unknown>): number {
     const request = ++this.#requests;
     if (this.#find().send(address<Message>(to), { request, ...message }) === 'full') throw new Error(`${to} is full`);
     return request;
   }
 
-  /** Sends and lets the world come to rest; the answer, if there is one by then. */
+  /** Sends a request, runs all actors until idle, and returns the response if there is one. */
   ask(to: string, message: Message & Record<string, unknown>): Answer | undefined {
     const request = this.send(to, message);
     this.#world.clock.settle();
@@ -77,7 +74,7 @@ export class Asker {
     return this.heard.find((message) => message.request === request);
   }
 
-  /** Asks the coordinator of a group. */
+  /** Sends a request to its group's coordinator. */
   call(ask: GroupRequest & { readonly group: string }, openedAt = 0): CoordinatorAnswer | undefined {
     return this.ask(coordinatorName(ask.group), asking(ask, openedAt)) as CoordinatorAnswer | undefined;
   }
@@ -105,7 +102,7 @@ export interface StateWorldOptions {
   readonly shards?: number;
   readonly autoCreate?: boolean;
   readonly drawn?: number;
-  /** When the process began, ms since 1970; by default before everything. */
+  /** Process start in Unix ms; 0 by default. */
   readonly startedAt?: number;
 }
 
@@ -114,7 +111,7 @@ export class StateWorld {
   readonly world: World;
   readonly askers: Asker[] = [];
 
-  /** @param logs of an earlier world: this one is its restart. */
+  /** @param logs the logs of an earlier instance, to simulate a restart. */
   constructor(options: StateWorldOptions = {}, logs = new Map<number, FakeLog>()) {
     this.logs = logs;
     const { shards = 1, autoCreate = true, drawn = 0, startedAt = 0 } = options;
@@ -135,7 +132,7 @@ export class StateWorld {
     }
   }
 
-  /** Of the groups of all shards. */
+  /** One group memory budget for all shards. */
   readonly groupRoom = new CoordinatorStateBudget();
 
   get asker(): Asker {
@@ -163,7 +160,7 @@ export class StateWorld {
     this.world.clock.advance(ms);
   }
 
-  /** The same disks, everything else new. */
+  /** Simulates a node restart, keeping only the logs. */
   restart(options: StateWorldOptions = {}): StateWorld {
     return new StateWorld({ drawn: this.world.drawn, ...options }, this.logs);
   }

@@ -1,4 +1,4 @@
-/** Transactions through the real kernel: who is told of their end and how often, restarts at every step, a disk that is full. */
+/** The transaction coordinator on the real actor kernel: marker delivery, restarts and full disks. */
 import test from 'ava';
 import { coordinatorOf } from '../../src/group/hash.ts';
 import { type FaultCode, fault } from '../../src/model/faults.ts';
@@ -9,14 +9,14 @@ import { type Answer, type Asker, StateWorld } from './state-world.ts';
 const ID = 'pay';
 const KEY = transactionsOf(ID);
 const GROUP = 'billing';
-/** A partition of a topic, as far as anybody here cares. */
+/** An arbitrary user partition id. */
 const P = 1_000;
 type Result<T> =
   | { readonly ok: true; readonly value: T }
   | { readonly ok: false; readonly fault: { readonly code: FaultCode } };
 
 class TransactionWorld extends StateWorld {
-  /** Sends, and does not wait. */
+  /** Sends a request and returns its id without waiting. */
   start(ask: Record<string, unknown>): number {
     const asked = { transaction: ID, openedAt: this.world.clock.now(), ...ask };
     return this.asker.send(`transactions/${KEY}`, { type: 'transact', ask: asked });
@@ -26,7 +26,7 @@ class TransactionWorld extends StateWorld {
     return (this.asker.answer(request) as (Answer & { readonly result: Result<T> }) | undefined)?.result;
   }
 
-  /** The answer, or the fault's code, or that there is none yet. */
+  /** Summarizes a request's outcome for assertions. */
   said(request: number): string {
     const result = this.result<Partial<Writer & Joined>>(request);
     if (result === undefined) return 'nothing yet';
@@ -41,7 +41,7 @@ class TransactionWorld extends StateWorld {
     return this.said(request);
   }
 
-  /** Opens the id; its producer. */
+  /** Performs InitProducerId. */
   open(): Writer {
     const request = this.start({ call: 'open', timeoutMs: 60_000, before: { producer: -1, epoch: -1 } });
     this.settle();
@@ -60,7 +60,7 @@ class TransactionWorld extends StateWorld {
     return request;
   }
 
-  /** A topic, for which a group may commit offsets; its number. */
+  /** Creates a topic and returns its id. */
   topic(): number {
     const made = this.asker.ask('catalog', {
       type: 'create',
@@ -72,7 +72,7 @@ class TransactionWorld extends StateWorld {
     return (made as { readonly topic: { readonly id: number } } & Answer).topic.id;
   }
 
-  /** What the group has of partition 0. */
+  /** Fetches the group's committed offset for partition 0. */
   committed(topic: number): unknown {
     const ask = { call: 'committed', group: GROUP, places: [{ topic, partition: 0 }] };
     return (this.asker.call(ask as never) as Answer).reply;
@@ -83,7 +83,7 @@ class TransactionWorld extends StateWorld {
   }
 }
 
-test('an end is answered when everybody was told', (t) => {
+test('EndTxn completes once all markers are acknowledged', (t) => {
   const world = new TransactionWorld();
   const who = world.open();
   t.is(world.join(who, [GROUP]), 'all true');
@@ -93,12 +93,12 @@ test('an end is answered when everybody was told', (t) => {
   t.deepEqual(world.log(P).marks, [{ producer: who.producer, epoch: 1, commit: true }]);
   world.log(P).marking = 'answers';
   world.advance(3_000);
-  t.is(world.said(end), 'epoch 1', 'it was told again');
+  t.is(world.said(end), 'epoch 1', 'the marker was resent');
   t.is(world.log(P).marks.length, 2);
 });
 
 for (const over of ['UNKNOWN_PARTITION', 'PRODUCER_FENCED'] as const)
-  test(`a partition that refuses is told again, until it says ${over}: there is nothing left to end`, (t) => {
+  test(`a rejected marker is retried until the partition reports ${over}`, (t) => {
     const world = new TransactionWorld();
     const who = world.open();
     world.join(who);
@@ -111,7 +111,7 @@ for (const over of ['UNKNOWN_PARTITION', 'PRODUCER_FENCED'] as const)
     t.is(world.said(end), 'epoch 1');
   });
 
-test('who waits too long hears that the transaction is still being ended', (t) => {
+test('EndTxn times out with CONCURRENT_TRANSACTIONS while markers are outstanding', (t) => {
   const world = new TransactionWorld();
   const who = world.open();
   world.join(who);
@@ -124,7 +124,7 @@ test('who waits too long hears that the transaction is still being ended', (t) =
   t.is(world.said(world.end(who)), 'epoch 1');
 });
 
-test('what was decided is told after a restart, although nobody asks; what was not is aborted by its time-out', (t) => {
+test('after a restart, decided transactions complete and open ones time out', (t) => {
   const world = new TransactionWorld();
   const who = world.open();
   world.join(who);
@@ -142,7 +142,7 @@ test('what was decided is told after a restart, although nobody asks; what was n
   t.is(again.join(next), 'PRODUCER_FENCED');
 });
 
-test('a decision that the log does not have is told to nobody', (t) => {
+test('no marker is sent before the decision is durable', (t) => {
   const world = new TransactionWorld();
   const who = world.open();
   world.join(who);
@@ -155,7 +155,7 @@ test('a decision that the log does not have is told to nobody', (t) => {
   t.deepEqual([world.log(P).marks.length, world.said(end)], [1, 'epoch 1']);
 });
 
-test('a log that refuses leaves the transaction as it was', (t) => {
+test('a failed log write leaves the transaction open', (t) => {
   const world = new TransactionWorld();
   const who = world.open();
   world.join(who);
@@ -168,7 +168,7 @@ test('a log that refuses leaves the transaction as it was', (t) => {
   t.is(world.said(world.end(who)), 'epoch 1');
 });
 
-test('who was still to be told of an end that is over does not pass for those of the next one', (t) => {
+test('marker retries of a finished transaction do not complete the next one', (t) => {
   const world = new TransactionWorld();
   const who = world.open();
   world.join(who);
@@ -178,7 +178,7 @@ test('who was still to be told of an end that is over does not pass for those of
   t.is(world.join(again), 'all true');
   world.log(P).marking = 'silent';
   world.end(again);
-  // Everybody knows, and the log cannot take that; then it can, and the partition says nothing any more.
+  // The marker is acknowledged while the log rejects writes. Then the log recovers and the partition stops responding.
   world.log(KEY).refuse = fault('DISK_FULL', 'no room');
   world.log(P).marking = 'answers';
   world.advance(2_500);
@@ -192,7 +192,7 @@ test('who was still to be told of an end that is over does not pass for those of
   t.deepEqual(world.log(P).marks.at(-1), { producer: who.producer, epoch: 3, commit: true });
 });
 
-test('a new instance waits until what the one before had open is aborted', (t) => {
+test('a new producer instance waits until the previous transaction is aborted', (t) => {
   const world = new TransactionWorld();
   const before = world.open();
   world.join(before);
@@ -208,7 +208,7 @@ test('a new instance waits until what the one before had open is aborted', (t) =
 });
 
 for (const trouble of ['a refused write', 'a crash'])
-  test(`what comes late on an old connection is still told from the next transaction after ${trouble}`, (t) => {
+  test(`a delayed EndTxn on an old connection is still detected after ${trouble}`, (t) => {
     const world = new TransactionWorld();
     const old = { openedAt: world.world.clock.now() };
     const who = world.open();
@@ -226,21 +226,21 @@ for (const trouble of ['a refused write', 'a crash'])
     world.advance(10_000);
     const told = world.log(P).marks.length;
     t.is(world.ask({ ...end, ...old }), 'OVERLOADED');
-    t.is(world.log(P).marks.length, told, 'half of it would be committed');
+    t.is(world.log(P).marks.length, told, 'a marker would commit half of the next transaction');
   });
 
-/** Offset 42, by who is no member. */
+/** A transactional commit of offset 42 without a member id. */
 function committing(who: Writer, topic: number): Parameters<Asker['call']>[0] {
   const offsets = [{ topic, partition: 0, offset: 42, leaderEpoch: -1, metadata: '' }];
   const ask = { call: 'commitInTransaction', group: GROUP, transaction: ID, ...who, joins: true };
   return { ...ask, generation: -1, member: '', offsets } as never;
 }
 
-test('an end that a group is told while it asks makes the answer void', (t) => {
+test('a marker that reaches a group during verification invalidates that verification', (t) => {
   const world = new TransactionWorld();
   const topic = world.topic();
   const who = world.open();
-  // The group joins, and its coordinator hears that only when the log has it; the end is decided behind that.
+  // Stall the log, so that the transaction ends before the group coordinator gets its verification response.
   world.log(KEY).hold = true;
   const commit = world.asker.sendCall(committing(who, topic));
   world.settle();
@@ -252,16 +252,16 @@ test('an end that a group is told while it asks makes the answer void', (t) => {
   t.like(world.committed(topic), { parts: [{ offset: -1 }] });
 });
 
-test('offsets of a group wait for the end of the transaction, through restarts of everybody', (t) => {
+test('transactional offsets stay pending until the transaction ends, across a restart', (t) => {
   const world = new TransactionWorld();
   const topic = world.topic();
   const who = world.open();
   const answer = world.asker.call(committing(who, topic));
   t.is(answer?.type, 'answered');
   const late = { call: 'settleOffsets', group: GROUP, ...who, epoch: who.epoch - 1, commit: true };
-  t.like(world.asker.call(late as never), { fault: { code: 'PRODUCER_FENCED' } }, 'the end of one before it');
+  t.like(world.asker.call(late as never), { fault: { code: 'PRODUCER_FENCED' } }, 'a marker from an older epoch');
   t.like(world.committed(topic), { parts: [{ offset: -1, unstable: true }] });
-  // Its own log takes nothing now, so that it can't say that it knows.
+  // Stall the group coordinator's log, so that it cannot acknowledge the marker.
   world.log(coordinatorOf(GROUP)).hold = true;
   const end = world.end(who);
   t.is(world.said(end), 'nothing yet');

@@ -1,4 +1,4 @@
-/** The catalog's machine: replay is the live state, ids are never used again, whatever is asked of it. */
+/** The catalog state machine: replay equals live state, and ids are never reused. */
 import test from 'ava';
 import fc from 'fast-check';
 import { Catalog } from '../../src/catalog/catalog.ts';
@@ -6,6 +6,7 @@ import { type CatalogChange, decideChange, decideProducers, PRODUCER_BLOCK } fro
 import { type CatalogRecord, decodeCatalogRecord } from '../../src/catalog/record.ts';
 import { FIRST_USER_PARTITION } from '../../src/model/ids.ts';
 import { TOPIC_DEFAULTS } from '../../src/model/topic.ts';
+import { sized } from '../long.ts';
 import { replayed } from './replayed.ts';
 
 const DEFAULTS = { partitions: 4, settings: TOPIC_DEFAULTS };
@@ -18,7 +19,7 @@ const change: fc.Arbitrary<CatalogChange> = fc.oneof(
   fc.record({ type: fc.constant('remove' as const), name }),
 );
 
-/** Without the count where there is none. */
+/** Omits `partitions` if it is undefined. */
 function given<T extends { readonly partitions: number | undefined }>(
   value: T,
 ): Omit<T, 'partitions'> & { readonly partitions?: number } {
@@ -59,11 +60,11 @@ test('replaying the log, or a snapshot, gives the live state; ids of topics and 
         [...live.topics()].reduce((sum, topic) => sum + topic.partitions.length, 0),
       );
     }),
-    { numRuns: 100 },
+    { numRuns: sized(25, 100) },
   );
 });
 
-test('a change that changes nothing is no record', (t) => {
+test('a no-op change writes no record', (t) => {
   const catalog = new Catalog();
   const created = decideChange(catalog, { type: 'create', name: 'a', settings: {}, onDemand: false }, DEFAULTS, 1);
   if (!created.ok) return t.fail();
@@ -77,7 +78,7 @@ test('a change that changes nothing is no record', (t) => {
   }
 });
 
-test('engine and number of partitions only change as far as that can be done', (t) => {
+test('the engine cannot change and the partition count cannot shrink', (t) => {
   const catalog = new Catalog();
   const created = decideChange(catalog, { type: 'create', name: 'a', settings: {}, onDemand: false }, DEFAULTS, 1);
   if (!created.ok) return t.fail();
@@ -91,7 +92,7 @@ test('engine and number of partitions only change as far as that can be done', (
   }
 });
 
-test('producer ids of a block that a restart has cut off stay unused', (t) => {
+test('a restart skips the rest of the producer id block', (t) => {
   const catalog = new Catalog();
   const record = decideProducers(catalog, 1);
   catalog.apply(record);
@@ -104,7 +105,7 @@ test('producer ids of a block that a restart has cut off stay unused', (t) => {
   t.is(after.takeProducer(), (first + PRODUCER_BLOCK) as never);
 });
 
-test('a catalog that has lost its last records gives no producer id again', (t) => {
+test('producer ids are not reused after the log loses its tail', (t) => {
   const given = [1_000_000, 1_000_001].flatMap((now) => {
     const catalog = new Catalog();
     catalog.apply(decideProducers(catalog, now));
@@ -114,7 +115,7 @@ test('a catalog that has lost its last records gives no producer id again', (t) 
   t.is(new Set(given).size, 2 * PRODUCER_BLOCK);
 });
 
-test('a record of a newer version is not guessed at', (t) => {
+test('unknown record types are rejected', (t) => {
   for (const value of [null, 7, 'topic', {}, { type: 'constructor' }, { type: 'lease', limit: 1 }])
     t.is(decodeCatalogRecord(value), null);
 });

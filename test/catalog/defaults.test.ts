@@ -1,4 +1,4 @@
-/** Defaults of topics that are altered: who counts first, who takes them, what is refused, and that replay is the live state. */
+/** Dynamic topic defaults: precedence, inheritance, validation and replay. */
 import test from 'ava';
 import fc from 'fast-check';
 import { Catalog } from '../../src/catalog/catalog.ts';
@@ -10,7 +10,7 @@ import { replayed } from './replayed.ts';
 
 const SET = { partitions: 1, settings: { ...TOPIC_DEFAULTS, retentionMs: 9_000 } };
 
-/** The fault, or what a topic gets that is made now. */
+/** Applies a change. Returns its fault code, or the settings of a topic created afterwards. */
 function altered(catalog: Catalog, change: DefaultsChange): string | TopicSettings {
   const decision = decideDefaults(catalog, change, SET);
   if (!decision.ok) return decision.fault.code;
@@ -29,7 +29,7 @@ function made(catalog: Catalog, settings: Partial<TopicSettings>): TopicSettings
 
 const alter = (scope: DefaultsScope, settings: DefaultsChange['settings']): DefaultsChange => ({ scope, settings });
 
-test('the word for this node counts first, then that for all, then what its settings say; a topic its own', (t) => {
+test('precedence is topic override, node default, cluster default, static configuration', (t) => {
   const catalog = new Catalog();
   t.like(altered(catalog, alter('all', { retentionMs: 1_000, retentionBytes: 5 })), {
     retentionMs: 1_000,
@@ -41,17 +41,17 @@ test('the word for this node counts first, then that for all, then what its sett
   t.deepEqual(altered(catalog, alter('all', { retentionMs: null, retentionBytes: null })), SET.settings);
 });
 
-/** Of the first topic. */
+/** The first topic's settings. */
 const first = (catalog: Catalog): TopicSettings | undefined => [...catalog.topics()][0]?.settings;
 
-test('topics that are there follow, but for what they were given themselves', (t) => {
+test('existing topics inherit new defaults unless they override them', (t) => {
   const catalog = new Catalog();
   made(catalog, { retentionMs: 9_000, segmentMs: 50_000 });
   altered(catalog, alter('all', { segmentMs: 60_000, retentionBytes: 7, retentionMs: 8_000 }));
   t.like(first(catalog), { segmentMs: 50_000, retentionBytes: 7, retentionMs: 9_000 });
   altered(catalog, alter('node', { retentionBytes: 8 }));
   altered(catalog, alter('all', { retentionBytes: 9 }));
-  t.like(first(catalog), { retentionBytes: 8 }, 'the word for this node counts first');
+  t.like(first(catalog), { retentionBytes: 8 }, 'the node default wins');
   const { name = '' } = [...catalog.topics()][0] ?? {};
   const back = { type: 'alter', name, settings: {}, byDefault: ['segmentMs'] } as const;
   const decision = decideChange(catalog, back, SET, 1);
@@ -62,7 +62,7 @@ test('topics that are there follow, but for what they were given themselves', (t
   t.deepEqual(first(catalog), SET.settings);
 });
 
-test('a topic that could not have a new default beside its own settings keeps what it has', (t) => {
+test('a topic ignores a new default that conflicts with its overrides', (t) => {
   const catalog = new Catalog();
   made(catalog, { compactionLagMsMin: 50_000 });
   altered(catalog, alter('all', { compactionLagMsMax: 10_000 }));
@@ -71,7 +71,7 @@ test('a topic that could not have a new default beside its own settings keeps wh
   t.like(first(catalog), { retentionMs: 5 });
 });
 
-test('topics of older logs, which do not say what these were given, keep all they have until they are altered', (t) => {
+test('topics stored without a list of overrides keep their settings until altered', (t) => {
   const catalog = new Catalog();
   made(catalog, {});
   const [topic] = catalog.topics();
@@ -86,7 +86,7 @@ test('topics of older logs, which do not say what these were given, keep all the
   t.like(first(older), { segmentMs: topic.settings.segmentMs, retentionBytes: 7, retentionMs: 5 });
 });
 
-test('a node that is started with other settings makes topics, whatever these say to what was altered before', (t) => {
+test('topics can be created when the static configuration conflicts with stored defaults', (t) => {
   const catalog = new Catalog();
   altered(catalog, alter('all', { compactionLagMsMin: 50_000, cleanup: 'compact' }));
   const lag = { partitions: 1, settings: { ...TOPIC_DEFAULTS, compactionLagMsMax: 10_000 } };
@@ -98,12 +98,12 @@ test('a node that is started with other settings makes topics, whatever these sa
   ] as const) {
     const decision = decideChange(catalog, create, set, 1);
     t.like(decision.ok && decision.value.topic.settings, wanted);
-    t.true(decideDefaults(catalog, alter('node', { retentionMs: 5 }), set).ok, 'nor is anything else refused for it');
+    t.true(decideDefaults(catalog, alter('node', { retentionMs: 5 }), set).ok, 'unrelated changes are still accepted');
     t.false(decideDefaults(catalog, alter('node', { compactionLagMsMax: 5_000 }), set).ok);
   }
 });
 
-test('what no topic may have is no default, nor what contradicts itself; nothing is changed by it', (t) => {
+test('invalid or conflicting defaults are rejected without effect', (t) => {
   const catalog = new Catalog();
   altered(catalog, alter('all', { compactionLagMsMin: 50_000 }));
   const before = catalog.defaults;
@@ -122,11 +122,11 @@ test('what no topic may have is no default, nor what contradicts itself; nothing
   t.is(
     altered(catalog, alter('all', { compactionLagMsMin: 70_000 })),
     'INVALID_SETTING',
-    'seen with those of the node',
+    'validated together with the node defaults',
   );
 });
 
-test('a default that contradicts another one once it is given back stays', (t) => {
+test('a default cannot be removed if that would cause a conflict', (t) => {
   const catalog = new Catalog();
   altered(catalog, alter('all', { compactionLagMsMax: 10_000 }));
   altered(catalog, alter('node', { compactionLagMsMax: 60_000, compactionLagMsMin: 50_000 }));

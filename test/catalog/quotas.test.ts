@@ -1,4 +1,4 @@
-/** Quotas: whose counts, how long who is ahead has to be quiet, and what the catalog keeps of them. */
+/** Quota precedence, throttle times and persistence. */
 import test from 'ava';
 import { Catalog } from '../../src/catalog/catalog.ts';
 import { decideQuota } from '../../src/catalog/decide.ts';
@@ -6,7 +6,7 @@ import { Quotas } from '../../src/catalog/quotas.ts';
 import { DEBT_MS_MAX, QUOTAS_MAX, type QuotaChange, THROTTLE_MS_MAX } from '../../src/model/quota.ts';
 import { replayed } from './replayed.ts';
 
-test("a client's own quota counts, else that of all others, each kind by itself", (t) => {
+test('a client quota overrides the default quota, separately for each kind', (t) => {
   const quotas = new Quotas();
   quotas.put({ client: null, produceRate: 10, fetchRate: 20 });
   quotas.put({ client: '__proto__', produceRate: 5 });
@@ -18,7 +18,7 @@ test("a client's own quota counts, else that of all others, each kind by itself"
   t.is(quotas.charge('constructor', 'produce', 1e9, 0), 0);
 });
 
-test('a client that waits as it is told uses what it may, however large its pieces are', (t) => {
+test('a client that honours throttling achieves its rate at any request size', (t) => {
   for (const piece of [100, 5_000, 40_000]) {
     const quotas = new Quotas();
     quotas.put({ client: 'a', produceRate: 100_000 });
@@ -32,11 +32,11 @@ test('a client that waits as it is told uses what it may, however large its piec
   }
 });
 
-test('time is counted in percent of a thread; who took too much waits for a second at most, again and again', (t) => {
+test('request quotas are a percentage of a thread and throttle for at most one second at a time', (t) => {
   const quotas = new Quotas();
   quotas.put({ client: 'a', requestPercentage: 0.5 });
   t.is(quotas.rateOf('a', 'request'), 5);
-  t.is(quotas.charge('a', 'request', 1, 0), 0, '1 ms is what it gets in 200');
+  t.is(quotas.charge('a', 'request', 1, 0), 0, '1 ms is within the burst allowance');
   let now = 0;
   let spent = 0;
   while (now < 100_000) {
@@ -48,7 +48,7 @@ test('time is counted in percent of a thread; who took too much waits for a seco
   t.is(quotas.charge('a', 'request', 0, now + 1_000), 1_000);
 });
 
-test('many connections of a client get no more than one of them would', (t) => {
+test('the connections of a client share one quota', (t) => {
   const quotas = new Quotas();
   quotas.put({ client: 'a', fetchRate: 1_000_000 });
   const quietUntil = Array.from({ length: 100 }, () => 0);
@@ -60,7 +60,7 @@ test('many connections of a client get no more than one of them would', (t) => {
       quietUntil[one] = now + throttleMs;
       return throttleMs === 0;
     });
-    // all that were let in read at the same time, each as much as one answer may have
+    // All admitted connections fetch a full response concurrently.
     for (const _ of admitted) {
       quotas.charge('a', 'fetch', 1_000_000, now);
       given += 1_000_000;
@@ -69,7 +69,7 @@ test('many connections of a client get no more than one of them would', (t) => {
   t.true(given < 1_200_000_000, `${given} in 1,000 s`);
 });
 
-test('a debt is of bytes: a higher rate pays it sooner', (t) => {
+test('debt is counted in bytes, so a higher rate clears it sooner', (t) => {
   const quotas = new Quotas();
   quotas.put({ client: 'a', fetchRate: 1_000 });
   quotas.charge('a', 'fetch', 100_000, 0);
@@ -78,7 +78,7 @@ test('a debt is of bytes: a higher rate pays it sooner', (t) => {
   t.true(quotas.charge('a', 'fetch', 0, 0) <= 1_000);
 });
 
-test('clients that share an id share its quota; no wait and no debt is longer than its bound', (t) => {
+test('usage is tracked per client id, and throttle time and debt are capped', (t) => {
   const quotas = new Quotas();
   quotas.put({ client: null, fetchRate: 1_000 });
   t.is(quotas.charge('a', 'fetch', 1_250, 0), 1_000);
@@ -89,7 +89,7 @@ test('clients that share an id share its quota; no wait and no debt is longer th
   t.is(quotas.charge('a', 'fetch', 0, DEBT_MS_MAX), 0);
 });
 
-test('a change leaves what it does not name, and quotas are bounded and survive a replay', (t) => {
+test('quota changes are incremental, limited in number and survive a replay', (t) => {
   const catalog = new Catalog();
   const change = (one: QuotaChange): string => {
     const decision = decideQuota(catalog, one);

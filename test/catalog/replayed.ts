@@ -1,4 +1,4 @@
-/** The catalog that is read from a log: each record is written down as there, and read again. */
+/** Rebuilds a catalog from records, serializing each one first as a log would. */
 import { Catalog } from '../../src/catalog/catalog.ts';
 import { type CatalogRecord, decodeCatalogRecord } from '../../src/catalog/record.ts';
 
@@ -6,7 +6,7 @@ export function replayed(records: Iterable<CatalogRecord>): Catalog {
   const catalog = new Catalog();
   for (const record of records) {
     const decoded = decodeCatalogRecord(JSON.parse(JSON.stringify(record)));
-    if (decoded === null) throw new Error('a record that is not known');
+    if (decoded === null) throw new Error('unknown record type');
     catalog.apply(decoded);
   }
   return catalog;

@@ -1,8 +1,9 @@
-/** Assignors: every wanted partition goes to one who wants it; sticky is balanced and moves as little as possible. */
+/** Assignors give each partition to one subscriber. The sticky assignor also balances loads and limits movement. */
 import test from 'ava';
 import fc from 'fast-check';
 import { assign, elect } from '../../src/group/assignors/assign.ts';
 import { type Candidate, placesOf, type TopicShape } from '../../src/group/assignors/candidates.ts';
+import { assignHeterogeneous } from '../../src/group/assignors/heterogeneous.ts';
 import { type PartitionKey, placeKey, topicOf } from '../../src/group/partition-sets.ts';
 import { ASSIGNORS } from '../../src/group/record.ts';
 import { id, type TopicId } from '../../src/model/ids.ts';
@@ -29,7 +30,7 @@ const movesBetween = (from: readonly ReadonlySet<PartitionKey>[], to: readonly R
   to.reduce((sum, set, index) => sum + [...set].filter((key) => from[index]?.has(key) !== true).length, 0);
 
 for (const assignor of ASSIGNORS) {
-  test(`${assignor}: each partition that anybody wants has one owner, who wants it`, (t) => {
+  test(`${assignor}: each subscribed partition goes to exactly one subscriber`, (t) => {
     fc.assert(
       fc.property(shapes, wishes, (topics, members) => {
         const candidates = candidatesOf(members, []);
@@ -47,14 +48,14 @@ for (const assignor of ASSIGNORS) {
   });
 }
 
-test('sticky: loads are within one where all want the same, and the fewest possible partitions move', (t) => {
+test('sticky: identical subscriptions give loads within one and minimal movement', (t) => {
   fc.assert(
     fc.property(shapes, fc.integer({ min: 1, max: 8 }), fc.integer({ min: 1, max: 8 }), (topics, first, second) => {
       const before = assign('sticky', candidatesOf(Array(first).fill(everything), []), topics);
       const after = assign('sticky', candidatesOf(Array(second).fill(everything), before), topics);
       const loads = after.map((set) => set.size);
       if (Math.max(...loads) - Math.min(...loads) > 1) throw new Error(`unbalanced: ${loads.join(' ')}`);
-      // Who had more than the most that anybody may have gives up the rest; who is gone, everything. No more than that.
+      // Only partitions above a member's quota, and those of departed members, need to move.
       const total = placesOf(topics).length;
       const least = Math.floor(total / second);
       let extras = total % second;
@@ -71,12 +72,17 @@ test('sticky: loads are within one where all want the same, and the fewest possi
   );
 });
 
-test('sticky: where wishes differ, no partition can go to somebody with two less', (t) => {
+test('sticky: with different subscriptions, no partition could move to a member with two fewer', (t) => {
   fc.assert(
     fc.property(shapes, wishes, wishes, (topics, first, second) => {
       const before = assign('sticky', candidatesOf(first, []), topics);
       const candidates = candidatesOf(second, before);
       const after = assign('sticky', candidates, topics);
+      const subscribed = placesOf(topics).filter((key) => candidates.some((each) => each.topics.has(topicOf(key))));
+      t.deepEqual(
+        after.flatMap((set) => [...set]).sort((a, b) => a - b),
+        subscribed,
+      );
       for (const [from, set] of after.entries()) {
         for (const key of set) {
           for (const [to, other] of after.entries()) {
@@ -85,12 +91,16 @@ test('sticky: where wishes differ, no partition can go to somebody with two less
           }
         }
       }
-      t.deepEqual(assign('sticky', candidatesOf(second, after), topics), after, 'balance is at rest');
+      t.deepEqual(
+        assign('sticky', candidatesOf(second, after), topics),
+        after,
+        'a balanced assignment does not change',
+      );
     }),
   );
 });
 
-test('range: runs of consecutive partitions, the same ones of topics with the same size', (t) => {
+test('range: topics of equal size get the same consecutive ranges', (t) => {
   const topics: TopicShape[] = [
     { topic: id(1), partitions: 5 },
     { topic: id(2), partitions: 5 },
@@ -105,14 +115,14 @@ test('range: runs of consecutive partitions, the same ones of topics with the sa
   );
 });
 
-test('the assignor that most want is taken; members without a wish do not vote', (t) => {
+test('the most requested assignor wins, and members without a preference do not vote', (t) => {
   t.is(elect([]), 'sticky');
   t.is(elect([null, null, 'range']), 'range');
   t.is(elect(['range', 'roundrobin', 'roundrobin']), 'roundrobin');
   t.is(elect(['range', 'sticky']), 'sticky');
 });
 
-test('ten thousand partitions and a thousand members are assigned in a moment', (t) => {
+test('sticky: a join among 1,000 members moves only its share of 10,000 partitions', (t) => {
   const topics: TopicShape[] = [{ topic: id(1), partitions: 10_000 }];
   const members = Array(1_000).fill([0]);
   const before = assign('sticky', candidatesOf(members, []), topics);
@@ -120,21 +130,25 @@ test('ten thousand partitions and a thousand members are assigned in a moment', 
   t.is(movesBetween(before, after), 9);
 });
 
-test('a hundred thousand partitions are shared anew in a moment where wishes differ', (t) => {
-  const topics = Array.from({ length: 11 }, (_, index): TopicShape => ({ topic: id(index + 1), partitions: 10_000 }));
-  const most = topics.slice(1).map((_, index) => index);
-  const before = assign('sticky', candidatesOf([[...most, 10]], []), topics);
-  const begun = process.threadCpuUsage();
-  const after = assign('sticky', candidatesOf([[...most, 10], most], before), topics);
-  // Of this thread alone: whoever else uses the machine does not count.
-  t.true(process.threadCpuUsage(begun).user < 10_000_000, 'and no shard seems to hang');
-  t.deepEqual(
-    after.map(({ size }) => size),
-    [55_000, 55_000],
-  );
-});
+for (const [topicCount, partitions, members] of [
+  [11, 10_000, 2],
+  [11_000, 1, 2],
+  [200, 100, 100],
+] as const)
+  test(`sticky: ${topicCount} topics of ${partitions} partitions take a few searches for each of ${members} members`, (t) => {
+    const topics = Array.from({ length: topicCount }, (_, index): TopicShape => ({ topic: id(index + 1), partitions }));
+    const all = [...topics.keys()];
+    const before = [new Set(placesOf(topics))];
+    const candidates = candidatesOf([all, ...Array(members - 1).fill(all.slice(0, -1))], before);
+    const { assignment, searches } = assignHeterogeneous(candidates, topics);
+    t.true(searches <= 2 * members, `${searches} searches`);
+    t.deepEqual(
+      assignment.map(({ size }) => size),
+      Array(members).fill((topicCount * partitions) / members),
+    );
+  });
 
-test('sticky: what a member names last goes to others first, also where wishes differ', (t) => {
+test('sticky: the least preferred partitions move first, also with different subscriptions', (t) => {
   const keys = (...partitions: number[]) => new Set(partitions.map((partition) => placeKey(1, partition)));
   const topics = [1, 2].map((topic): TopicShape => ({ topic: id(topic), partitions: 6 }));
   for (const members of [

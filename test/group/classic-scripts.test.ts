@@ -1,4 +1,4 @@
-/** Plays the transcripts of groups whose members assign by themselves, one command at a time. */
+/** Runs the transcripts of classic groups. */
 import { inspect } from '../../src/group/inspect.ts';
 import { commitAsSaid } from '../../src/group/offsets/kafka-commits.ts';
 import { fault } from '../../src/model/faults.ts';
@@ -70,7 +70,7 @@ class Stage {
     return `${name}: ${this.#world.keepAlive(this.#member(name).here())?.code ?? 'is kept'}`;
   }
 
-  /** By name, or `instance=i`. */
+  /** `leave a b`, or `leave instance=i`. */
   #leave(words: readonly string[]): string[] {
     const named = words.map((word) => {
       if (word.startsWith('instance=')) return { member: '', instance: word.slice(9) };
@@ -81,7 +81,7 @@ class Stage {
     return left.value.map((each, index) => `${words[index]}: ${each.fault?.code ?? 'has left'}`);
   }
 
-  /** `pass ms [a b]`: those named send heartbeats meanwhile. */
+  /** `pass ms [a b]`: the named members keep sending heartbeats. */
   #pass(ms: number, names: readonly string[]): void {
     for (let left = ms; left > 0; left -= 1_000) {
       this.#world.pass(Math.min(1_000, left));
@@ -89,7 +89,7 @@ class Stage {
     }
   }
 
-  /** `commit a 5 [at=generation]`; `commit nobody 5`: by one who is no member. */
+  /** `commit a 5 [at=generation]`. An unknown name commits from outside the group. */
   #commit(name: string, offset: number, at?: string): string {
     const member = this.#members.get(name);
     const here = member?.here() ?? { group: GROUP, member: '', generation: -1 };
@@ -107,7 +107,7 @@ class Stage {
 
   #member(name: string): Member {
     const member = this.#members.get(name);
-    if (member === undefined) throw new Error(`nobody is called ${name}`);
+    if (member === undefined) throw new Error(`unknown member ${name}`);
     return member;
   }
 

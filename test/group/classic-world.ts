@@ -1,11 +1,9 @@
 /**
- * Groups whose members assign by themselves, with pretended members, for properties and transcripts: carries out what the
- * barriers decide, keeps the records, and hands every answer to the member that waits for it. No log, no clock but a number.
+ * Drives a classic group with simulated members and a manual clock. Collects its records and delivers its responses.
  */
 
 import type { Effect, Join, Joined, Sync, Synced } from '../../src/group/classic/member.ts';
-import { join } from '../../src/group/classic/requests.ts';
-import { keepAlive, leave, sync } from '../../src/group/classic/stay.ts';
+import { join, keepAlive, leave, sync } from '../../src/group/classic/requests.ts';
 import { settle } from '../../src/group/consumer/heartbeat.ts';
 import { Groups, Topics } from '../../src/group/groups.ts';
 import { decodeGroupRecord, type GroupRecord } from '../../src/group/record.ts';
@@ -55,7 +53,7 @@ export class ClassicWorld {
     return left;
   }
 
-  /** Time passes in the steps of a coordinator. */
+  /** Advances time in coordinator ticks. */
   pass(ms: number): void {
     for (let left = ms; left > 0; left -= 250) {
       this.now += Math.min(250, left);
@@ -64,7 +62,7 @@ export class ClassicWorld {
     }
   }
 
-  /** Another coordinator reads the log; who waits is told so. */
+  /** Simulates a coordinator restart: fails pending requests and replays the records. */
   restart(): void {
     for (const then of this.#waiting.values())
       then({ fault: { code: 'UNAVAILABLE', message: 'restarting', retryable: true, hint: '' } });
@@ -89,7 +87,7 @@ export class ClassicWorld {
     if (effect.type === 'record') this.record(effect.record);
     else {
       const then = this.#waiting.get(effect.request);
-      if (then === undefined) throw new Error(`nobody waits for ${JSON.stringify(effect)}`);
+      if (then === undefined) throw new Error(`no pending request for ${JSON.stringify(effect)}`);
       this.#waiting.delete(effect.request);
       if (effect.type === 'joined') then({ joined: effect.joined });
       else if (effect.type === 'synced') then({ synced: effect.synced });
@@ -115,7 +113,7 @@ export function replayed(records: readonly GroupRecord[]): Groups {
   const groups = new Groups(INITIAL_MS);
   for (const record of records) {
     const decoded = decodeGroupRecord({ ...record });
-    if (decoded === null) throw new Error('a record that is not known');
+    if (decoded === null) throw new Error('unknown record type');
     groups.apply(decoded);
   }
   return groups;
@@ -135,20 +133,20 @@ export interface Manner {
 const text = new TextEncoder();
 const asText = (bytes: Uint8Array): string => new TextDecoder().decode(bytes);
 
-/** One member, as a client library has it. As a leader it gives each member its own name and the generation. */
+/** A simulated client. As leader, it assigns each member the text `memberId@generation`. */
 export class Member {
   readonly name: string;
   manner: Manner;
   id = '';
   generation = -1;
   protocol = '';
-  /** Whom it assigns, when it leads. */
+  /** The member list received as leader. */
   roster: readonly string[] = [];
   skips = false;
   assignment: string | null = null;
-  /** Has joined, and not asked for its assignment. */
+  /** JoinGroup has completed and SyncGroup is due. */
   joined = false;
-  /** Joins that have no answer yet. */
+  /** Number of pending JoinGroup requests. */
   joining = 0;
   #lives = 0;
   readonly heard: string[] = [];
@@ -175,7 +173,7 @@ export class Member {
     );
   }
 
-  /** The leader assigns to all, unless told that it does not have to. */
+  /** Sends SyncGroup. A leader includes assignments unless it was told to skip them. */
   sync(world: ClassicWorld): void {
     this.joined = false;
     const asked = this.id;
@@ -186,7 +184,7 @@ export class Member {
     });
     world.sync({ ...this.here(), assignments: this.skips ? [] : this.roster.map(give) }, (answer) => {
       if ('synced' in answer) {
-        // It has forgotten who it was: what it asked for then is of no use to it now.
+        // Ignore a response for a member id that this client has since discarded.
         if (this.id !== asked) return;
         this.assignment = asText(answer.synced.assignment);
         this.heard.push(`gets ${this.assignment === '' ? 'nothing' : this.assignment} by ${answer.synced.protocol}`);
@@ -194,7 +192,7 @@ export class Member {
     });
   }
 
-  /** How it names itself. */
+  /** The fields that identify this member in a request. */
   here(): { group: string; member: string; generation: number; instance?: string } {
     const { instance } = this.manner;
     const here = { group: GROUP, member: this.id, generation: this.generation };

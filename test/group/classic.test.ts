@@ -1,6 +1,6 @@
 /**
- * Whatever members do: of a generation there is one leader and one assignment, every member that gets one gets its own, no
- * generation is used twice, everybody is answered, and the log tells the whole story.
+ * Property tests for classic groups: each generation is unique and has one leader and one assignment, every request
+ * gets a response, and replay equals live state.
  */
 import test from 'ava';
 import fc from 'fast-check';
@@ -8,6 +8,7 @@ import { type Join, NO_BYTES } from '../../src/group/classic/member.ts';
 import { join } from '../../src/group/classic/requests.ts';
 import { Groups } from '../../src/group/groups.ts';
 import { GROUP_BYTES_MAX, MEMBER_BYTES_MAX } from '../../src/model/limits.ts';
+import { sized } from '../long.ts';
 import { ClassicWorld, GROUP, INITIAL_MS, Member, replayed } from './classic-world.ts';
 
 type Action =
@@ -40,12 +41,12 @@ class Play {
         ...(n >= 3 ? { instance: `i${n}` } : {}),
       }),
   );
-  /** Of each generation: who was told to lead it, and what each got. */
+  /** The leader and the delivered assignments of each generation. */
   readonly #leaders = new Map<number, string>();
   readonly #given = new Map<string, string>();
 
   constructor() {
-    // A group that has committed something is not forgotten, and its generations are counted on.
+    // Start from a group that already has a committed offset.
     this.world.record({ group: GROUP, type: 'offsets', offsets: [[1, 0, 1, '', -1, 0]] });
   }
 
@@ -78,7 +79,7 @@ class Play {
     this.#leaders.set(generation, id);
   }
 
-  /** Leaders give each member its id and the generation; a successor of a static member has its predecessor's. */
+  /** Checks that an assignment names this member (or its static predecessor) and the current generation. */
   #got(member: Member, got: string): void {
     if (got === 'nothing') throw new Error(`${member.id} has no assignment in generation ${member.generation}`);
     const [owner = '', generation] = got.split('@');
@@ -91,7 +92,7 @@ class Play {
     this.#given.set(place, got);
   }
 
-  /** Members that do what they are told come to one stable generation. */
+  /** Runs well-behaved members until the group is stable. */
   rest(): void {
     for (let round = 0; round < 20; round++) {
       for (const member of this.members) {
@@ -124,12 +125,12 @@ test('a generation has one leader, each member gets its own assignment of it, an
       const play = new Play();
       for (const each of actions) play.do(each);
       play.rest();
-      t.is(play.world.waiting, 0, 'everybody was answered');
+      t.is(play.world.waiting, 0, 'every request got a response');
       play.world.pass(60_000);
-      t.is(play.world.groups.barriers.size, 0, 'silent members are out');
-      t.is(play.world.groups.barriers.bytes, 0, 'and hold nothing');
+      t.is(play.world.groups.barriers.size, 0, 'silent members expire');
+      t.is(play.world.groups.barriers.bytes, 0, 'their memory is released');
     }),
-    { numRuns: 300 },
+    { numRuns: sized(75, 300) },
   );
 });
 
@@ -142,11 +143,11 @@ test('replaying the log, or a snapshot of the state, gives the same state', (t) 
       t.deepEqual([...replayed(play.world.records).snapshot()], live);
       t.deepEqual([...replayed(live).snapshot()], live);
     }),
-    { numRuns: 100 },
+    { numRuns: sized(25, 100) },
   );
 });
 
-test('no generation is begun twice, also over restarts', (t) => {
+test('generation numbers are never reused, even across restarts', (t) => {
   fc.assert(
     fc.property(plays, (actions) => {
       const play = new Play();
@@ -159,7 +160,7 @@ test('no generation is begun twice, also over restarts', (t) => {
         last = record.epoch;
       }
     }),
-    { numRuns: 100 },
+    { numRuns: sized(25, 100) },
   );
   t.pass();
 });
@@ -169,7 +170,7 @@ const joining = (group: string, bytes: number, twoSteps: boolean): Join => ({
   protocols: [{ name: 'range', metadata: new Uint8Array(bytes), topics: [], owned: null }],
 });
 
-test('what strangers leave with the coordinator is bounded, and gone when they are', (t) => {
+test('memory for joining members is bounded and released when they expire', (t) => {
   for (const [bytes, twoSteps, most] of [
     [MEMBER_BYTES_MAX - 1_024, false, GROUP_BYTES_MAX / MEMBER_BYTES_MAX],
     [1, true, GROUP_BYTES_MAX / 64],
@@ -196,7 +197,7 @@ test('what strangers leave with the coordinator is bounded, and gone when they a
   }
 });
 
-test('a member says no more than one may, and names no more ways than one may', (t) => {
+test('metadata size and protocol count are limited per member', (t) => {
   const groups = new Groups();
   const joiner = { request: 1, client: 'c', host: 'h', freshId: 'id' };
   const ask = joining('g', MEMBER_BYTES_MAX + 1, false);

@@ -1,11 +1,11 @@
-/** Where groups lie is part of the folder's format: these numbers must never change. */
+/** The group-to-coordinator mapping is part of the disk format, so these values must never change. */
 import test from 'ava';
 import { coordinatorOf } from '../../src/group/hash.ts';
 import { GROUP_PARTITIONS } from '../../src/model/ids.ts';
 
-test('groups stay with the coordinator that has them', (t) => {
+test('group names map to fixed coordinators', (t) => {
   const pinned: readonly (readonly [group: string, coordinator: number])[] = [
-    // FNV-1a of "a" is e40c292c, as its authors publish it.
+    // The published FNV-1a test vector for "a" is e40c292c.
     ['a', 1 + 0xc],
     ['billing', 13],
     ['orders.read', 15],

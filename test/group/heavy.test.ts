@@ -1,8 +1,9 @@
-/** What the groups of one coordinator hold is bounded as a whole: whatever would add to it is refused, and the rest goes on. */
+/** At its memory limit, a coordinator rejects requests that add state and serves all others. */
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import test from 'ava';
 import { Groups } from '../../src/group/groups.ts';
+import { evictUnused } from '../../src/group/offsets/expiry.ts';
 import { commitAsSaid } from '../../src/group/offsets/kafka-commits.ts';
 import { commit } from '../../src/group/offsets/offsets.ts';
 import { commitInTransaction } from '../../src/group/offsets/pending-commits.ts';
@@ -15,7 +16,7 @@ import { GROUP, MachineWorld } from './machine-world.ts';
 const PARTITIONS = 3_000;
 const METADATA = 'x'.repeat(COMMIT_METADATA_CHARS_MAX);
 
-/** Commits by a reader without membership. Answers the codes of the faults, one a partition that has one. */
+/** Commits from outside the group, and returns the fault codes. */
 function commitBy(world: MachineWorld, group: string, partitions: readonly number[], offset: number, metadata: string) {
   const offsets = partitions.map((partition) => ({
     topic: id<never>(1),
@@ -36,18 +37,18 @@ function full(): MachineWorld {
   return world;
 }
 
-test('offsets with long metadata fill it: new ones and longer ones are refused, known ones still move', (t) => {
+test('at the memory limit, new offsets are rejected but existing ones can advance', (t) => {
   const world = full();
-  t.true(world.groups.heavy, 'fewer than there are partitions fill it');
+  t.true(world.groups.heavy, 'the limit is reached');
   t.deepEqual(commitBy(world, 'hoarder', [PARTITIONS - 1], 1, ''), ['OFFSETS_FULL']);
   t.deepEqual(commitBy(world, 'other', [0, 1], 1, ''), ['OFFSETS_FULL', 'OFFSETS_FULL']);
   t.deepEqual(commitBy(world, 'hoarder', [0], 2, METADATA), []);
   t.deepEqual(commitBy(world, 'hoarder', [0], 3, ''), []);
-  t.false(world.groups.heavy, 'a shorter text made room');
+  t.false(world.groups.heavy, 'shorter metadata freed memory');
   t.deepEqual(commitBy(world, 'other', [0], 1, ''), []);
 });
 
-test('members are refused, and come in once the offsets have gone', (t) => {
+test('joins are rejected at the memory limit and accepted once offsets are deleted', (t) => {
   const world = full();
   const join = { member: 'a', epoch: 0, topics: ['orders'] };
   t.is(world.beat(join)?.code, 'OVERLOADED');
@@ -59,7 +60,7 @@ test('members are refused, and come in once the offsets have gone', (t) => {
   t.false(world.groups.heavy);
 });
 
-test('a group that is gone, whatever it held, has left nothing in the sum', (t) => {
+test('deleting a group releases all of its memory', (t) => {
   const world = new MachineWorld();
   world.topic(1, 'orders', 4);
   for (let round = 0; round < 2_000; round++) {
@@ -70,7 +71,7 @@ test('a group that is gone, whatever it held, has left nothing in the sum', (t) 
 });
 
 for (const producer of [null, 7])
-  test(`offsets of Kafka's clients fill it, too${producer === null ? '' : ', before their transaction has ended'}`, (t) => {
+  test(`Kafka commits count against the limit${producer === null ? '' : ' while their transaction is open'}`, (t) => {
     const world = new MachineWorld();
     world.topic(1, 'orders', PARTITIONS);
     const commitAt = (partition: number, metadata = METADATA): string | undefined => {
@@ -88,14 +89,14 @@ for (const producer of [null, 7])
     };
     let at = 0;
     while (at < PARTITIONS && commitAt(at) === undefined) at++;
-    t.true(at < PARTITIONS, 'fewer than there are partitions fill it');
+    t.true(at < PARTITIONS, 'the limit is reached');
     t.is(commitAt(at, ''), 'OFFSETS_FULL');
     if (producer !== null) world.carryOut([{ group: 'hoarder', type: 'settled', producer, commit: false }]);
     else world.carryOut([{ group: 'hoarder', type: 'forget', topics: [id(1)] }]);
-    t.is(commitAt(at), undefined, 'there is room again');
+    t.is(commitAt(at), undefined, 'memory was released');
   });
 
-test('names that were used once and keep an offset take little each', (t) => {
+test('an empty group with one offset uses less than 1 KB', (t) => {
   setFlagsFromString('--expose-gc');
   const collect = runInNewContext('gc') as () => void;
   const used = (): number => {
@@ -112,7 +113,7 @@ test('names that were used once and keep an offset take little each', (t) => {
   t.true(each < 1_000, `${each} bytes`);
 });
 
-test('where names fill the room of their shard no new group comes, and those that are there go on', (t) => {
+test('an exhausted shard budget rejects new groups but serves existing ones', (t) => {
   const room = new CoordinatorStateBudget(100_000);
   const world = new MachineWorld();
   world.groups = new Groups(0, 'bidirectional', GROUP_BOUNDS, room);
@@ -126,4 +127,21 @@ test('where names fill the room of their shard no new group comes, and those tha
   t.is(world.beat({ member: 'a', epoch: 0, topics: ['orders'] }), null);
   world.groups.leave();
   t.is(room.bytes, 0);
+});
+
+test('groups without members or offsets are evicted only when they would block new groups', (t) => {
+  const world = new MachineWorld();
+  world.groups = new Groups(0, 'bidirectional', GROUP_BOUNDS, new CoordinatorStateBudget(10_000));
+  world.topic(1, 'orders', 1);
+  commitBy(world, 'kept', [0], 1, '');
+  for (let count = 1; !world.groups.full && count < 100; count++) {
+    world.carryOut(evictUnused(world.groups));
+    t.is(world.groups.size, count);
+    world.carryOut([{ group: `unused-${count}`, type: 'epoch', epoch: 1 }]);
+  }
+  world.carryOut(evictUnused(world.groups));
+  t.deepEqual(
+    [...world.groups.all()].map(({ name }) => name),
+    ['kept'],
+  );
 });

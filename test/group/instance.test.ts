@@ -1,9 +1,9 @@
-/** Static members of groups whose partitions the node assigns: who came back under another id, and who it was before. */
+/** Fencing of static members in KIP-848 groups. */
 import test from 'ava';
 import { type Beat, beat, LEAVE_FOR_A_WHILE } from '../../src/group/consumer/heartbeat.ts';
 import { Groups, Topics } from '../../src/group/groups.ts';
 
-test('who was replaced by another with the same instance id is told so, a stranger is none of the group', (t) => {
+test('a replaced static member gets FENCED_INSTANCE, and an unknown one UNKNOWN_MEMBER', (t) => {
   const groups = new Groups();
   const topics = new Topics();
   const code = (member: string, epoch: number, instance?: string): string => {

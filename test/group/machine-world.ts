@@ -1,7 +1,4 @@
-/**
- * Groups with pretended members, for properties and transcripts: carries the machine's steps out and keeps the records;
- * members do what they are told, late if they like. No log, no clock but a number.
- */
+/** Drives a KIP-848 group with simulated members and a manual clock, and collects its records. */
 import { type Beat, beat, expel, nudge, type Steps, settle } from '../../src/group/consumer/heartbeat.ts';
 import { overdue, touch } from '../../src/group/consumer/timeouts.ts';
 import type { Group } from '../../src/group/group.ts';
@@ -20,7 +17,7 @@ export class MachineWorld {
   readonly records: GroupRecord[] = [];
   now = 1;
 
-  /** Records are kept as msgpack would give them back: as plain values. */
+  /** Applies records after a serialization round trip, as a replay would see them. */
   carryOut(steps: Steps | readonly GroupRecord[]): Fault | null {
     const iterator = steps[Symbol.iterator]();
     for (;;) {
@@ -40,8 +37,7 @@ export class MachineWorld {
   dropTopic(number: number): void {
     this.topics.drop(id(number));
     const { group } = this;
-    if (group !== undefined)
-      this.carryOut(forgetTopics(this.groups, group, (topic) => this.topics.byId(topic) !== undefined));
+    if (group !== undefined) this.carryOut(forgetTopics(group, (topic) => this.topics.byId(topic) !== undefined));
     this.carryOut(settle(this.groups, this.topics, GROUP));
   }
 
@@ -49,7 +45,7 @@ export class MachineWorld {
     return this.groups.get(GROUP);
   }
 
-  /** Time passes; who is out of it is out. */
+  /** Advances time, and removes and returns the members that timed out. */
   pass(ms: number): string[] {
     this.now += ms;
     const { group } = this;
@@ -68,7 +64,7 @@ export class MachineWorld {
   }
 }
 
-/** One consumer. Holds what it was told to; gives up when asked to. */
+/** A simulated consumer. The test decides when it releases revoked partitions. */
 export class Pretender {
   readonly id: string;
   readonly instance: string | undefined;
@@ -76,7 +72,7 @@ export class Pretender {
   readonly assignor: Assignor | undefined;
   epoch = 0;
   holds = new Set<PartitionKey>();
-  /** Told to give these up, and still at it. */
+  /** Revoked partitions that are not released yet. */
   givingUp = new Set<PartitionKey>();
   joined = false;
 
@@ -103,7 +99,7 @@ export class Pretender {
     return refused;
   }
 
-  /** A heartbeat that says what it holds, and does what the answer says. */
+  /** Sends a heartbeat with the owned partitions and applies the response. */
   beat(world: MachineWorld): Fault | null {
     const owned = toTopicPartitions([...this.holds, ...this.givingUp]);
     const refused = world.beat({ member: this.id, epoch: this.epoch, owned });
@@ -112,7 +108,7 @@ export class Pretender {
     return refused;
   }
 
-  /** What a coordinator does while it holds a heartbeat: it is answered when there is something to tell. */
+  /** Simulates the coordinator completing a long-polled heartbeat. */
   nudge(world: MachineWorld): void {
     const member = world.group?.members.get(this.id);
     if (world.group === undefined || member === undefined || member.epoch !== this.epoch) return;
@@ -139,7 +135,7 @@ export class Pretender {
 
   #hear(world: MachineWorld): void {
     const member = world.group?.members.get(this.id);
-    if (member === undefined) throw new Error(`${this.id} was welcomed and is no member`);
+    if (member === undefined) throw new Error(`${this.id} was accepted but is not a member`);
     this.joined = true;
     this.epoch = member.epoch;
     for (const key of this.holds) {

@@ -1,4 +1,4 @@
-/** Whatever members do, a partition has one reader; left alone, a group comes to balance; its log tells the whole story. */
+/** Property tests for KIP-848 groups: no partition has two consumers, groups converge, and replay equals live state. */
 import test from 'ava';
 import fc from 'fast-check';
 import { encodeValue } from '../../runtime/transport/envelope.ts';
@@ -7,6 +7,7 @@ import { Groups } from '../../src/group/groups.ts';
 import { decodeGroupRecord, type GroupRecord } from '../../src/group/record.ts';
 import { id } from '../../src/model/ids.ts';
 import { MEMBER_BYTES_MAX, MIB } from '../../src/model/limits.ts';
+import { sized } from '../long.ts';
 import { GROUP, MachineWorld, Pretender } from './machine-world.ts';
 
 const TOPICS = ['a', 'b', 'c', '__proto__', 'constructor'];
@@ -48,7 +49,7 @@ const action: fc.Arbitrary<Action> = fc.oneof(
 class Play {
   readonly world = new MachineWorld();
   readonly members: Pretender[];
-  /** Topics that were deleted come back under new ids. */
+  /** Current topic ids. A recreated topic gets a new one. */
   readonly #ids = new Map<number, number>();
   #nextId = 1;
   readonly #sizes = new Map<number, number>();
@@ -87,7 +88,7 @@ class Play {
     }
   }
 
-  /** Members that time out learn of it by their next heartbeat; until then nobody may count on them. */
+  /** Members that time out are assumed to stop consuming immediately. */
   #pass(ms: number): void {
     for (const out of this.world.pass(ms)) this.members.find(({ id }) => id === out)?.lose();
   }
@@ -107,7 +108,7 @@ class Play {
     this.world.dropTopic(topic);
   }
 
-  /** Nobody reads what another one reads. */
+  /** Returns an error message if a partition has two consumers. */
   readers(): string | null {
     const readers = new Map<number, string>();
     for (const member of this.members) {
@@ -120,9 +121,9 @@ class Play {
     return null;
   }
 
-  /** Everybody who is there beats until nothing changes. @returns the rounds it took. */
+  /** Sends heartbeats until the group is stable, and returns the number of rounds. */
   rest(): number {
-    // Those who crashed and those who paused run out of time; the others beat meanwhile.
+    // Let the sessions of crashed and paused members expire while the others stay alive.
     for (let n = 0; n < 4; n++) {
       for (const member of this.members) if (member.joined) member.beat(this.world);
       this.#pass(9_000);
@@ -145,14 +146,14 @@ function replayed(records: readonly GroupRecord[]): Groups {
   const groups = new Groups();
   for (const record of records) {
     const decoded = decodeGroupRecord(JSON.parse(JSON.stringify(record)));
-    if (decoded === null) throw new Error('a record that is not known');
+    if (decoded === null) throw new Error('unknown record type');
     groups.apply(decoded);
   }
   return groups;
 }
 
 for (const assignor of ['sticky', 'range', 'roundrobin'] as const) {
-  test(`${assignor}: a partition never has two readers, and a group that is left alone comes to rest`, (t) => {
+  test(`${assignor}: a partition never has two consumers, and the group converges`, (t) => {
     fc.assert(
       fc.property(fc.array(action, { minLength: 40, maxLength: 120, size: 'max' }), (actions) => {
         const play = new Play(assignor);
@@ -162,16 +163,16 @@ for (const assignor of ['sticky', 'range', 'roundrobin'] as const) {
           if (wrong !== null) throw new Error(wrong);
         }
         const rounds = play.rest();
-        if (rounds > 6) throw new Error(`no rest after ${rounds} rounds`);
+        if (rounds > 6) throw new Error(`not stable after ${rounds} rounds`);
         checkServed(play);
       }),
-      { numRuns: 150 },
+      { numRuns: sized(37, 150) },
     );
     t.pass();
   });
 }
 
-/** Every partition that a present member wants has exactly one reader. */
+/** Checks that every subscribed partition has exactly one consumer. */
 function checkServed(play: Play): void {
   const { group, topics } = play.world;
   const wrong = play.readers();
@@ -191,7 +192,7 @@ test('replaying the log, or a snapshot of the state, gives the same state', (t) 
       t.deepEqual(snapshotOf(replayed(play.world.records)), live);
       t.deepEqual(snapshotOf(replayed(live)), live);
     }),
-    { numRuns: 100 },
+    { numRuns: sized(25, 100) },
   );
 });
 
@@ -211,18 +212,18 @@ test('an epoch is never used twice, also over a restart', (t) => {
         last = record.epoch;
         epochs.push(last);
       }
-      // Cut anywhere: what was recovered knows every epoch that anybody can have seen.
+      // Any prefix of the log must recover the last epoch written in it.
       const kept = records.slice(0, cut % (records.length + 1));
       const lastKept = kept.findLast((record) => record.type === 'target' || record.type === 'deleted');
       const recovered = replayed(kept).get(GROUP);
       if (lastKept?.type === 'target' && recovered?.epoch !== lastKept.epoch) throw new Error('an epoch was lost');
     }),
-    { numRuns: 50 },
+    { numRuns: sized(12, 50) },
   );
   t.pass();
 });
 
-test('a member may name as many topics as fit its bytes', (t) => {
+test('a subscription is limited by its size in bytes', (t) => {
   const world = new MachineWorld();
   const names = (count: number): string[] => Array.from({ length: count }, (_, n) => `topic-${n}`);
   const join = (topics: string[]) => world.beat({ member: 'a', epoch: 0, topics })?.code;
@@ -232,7 +233,7 @@ test('a member may name as many topics as fit its bytes', (t) => {
   t.is(join(names(MEMBER_BYTES_MAX / 64)), 'INVALID_REQUEST');
 });
 
-test('who should read what fits a batch of the log, however many topics there are', (t) => {
+test('the target assignment for 100,000 topics fits one log batch', (t) => {
   const world = new MachineWorld();
   for (let n = 0; n < 100_000; n++) world.topics.put({ id: id(n + 1), name: `${'x'.repeat(80)}-${n}`, partitions: 1 });
   t.is(world.beat({ member: 'a', epoch: 0, pattern: '.*' }), null);

@@ -1,10 +1,11 @@
-/** Patterns of topic names: what fits is what JavaScript's own expressions say, and no pattern costs more than its length. */
+/** Subscription patterns: RE2 syntax, agreement with JavaScript's RegExp, and bounded matching cost. */
 import test from 'ava';
 import fc from 'fast-check';
 import { Topics } from '../../src/group/groups.ts';
 import { Pattern } from '../../src/group/pattern.ts';
 import { id } from '../../src/model/ids.ts';
 import { PATTERNS_PER_GROUP_MAX } from '../../src/model/limits.ts';
+import { sized } from '../long.ts';
 import { MachineWorld } from './machine-world.ts';
 
 const compiled = (text: string): Pattern => {
@@ -32,18 +33,18 @@ for (const text of [
   ...['^orders$', 'order(s|-[0-9]{1,2})', 'o{0,1}r?d*', '(?:or)(?:der)s?', '[a-z]{2,}', '[]a]', '[a-]+-b', '$^', ''],
   ...['(a|b|)*', '(o|r|d|e|s)+?', 'x{3}', '__.+__', '[a-z&&b]', 'or.ers'],
 ])
-  test(`/${text}/ fits what it should`, (t) => {
+  test(`/${text}/ matches the same names as RegExp`, (t) => {
     const pattern = Pattern.compile(text);
     const judge = new RegExp(`^(?:${text.replace('[]a]', '[\\]a]')})$`);
     for (const name of NAMES) t.is(pattern.ok && pattern.value.fits(name), judge.test(name), name);
   });
 
-test('case is ignored where a pattern says so', (t) => {
+test('the i flag ignores case', (t) => {
   t.true(compiled('(?i)ORD[e-z]+').fits('orders'));
   t.false(compiled('ORD[e-z]+').fits('orders'));
 });
 
-test('what is quoted stands for itself, as Java quotes the names of others', (t) => {
+test('quoted sections, as produced by Pattern.quote in Java, match literally', (t) => {
   const quoted = compiled('\\Qorders.\\E.*');
   t.deepEqual(
     ['orders.eu', 'orders.', 'orders-eu', 'Qorders.E'].map((name) => quoted.fits(name)),
@@ -51,26 +52,32 @@ test('what is quoted stands for itself, as Java quotes the names of others', (t)
   );
   t.true(compiled('\\Qa|(b\\E+').fits('a|(bb'));
   t.true(compiled('\\Qto the end.*').fits('to the end.*'));
-  t.false(Pattern.compile('\\\\Q(').ok, 'a backslash that is escaped quotes nothing');
+  t.false(Pattern.compile('\\\\Q(').ok, 'an escaped backslash does not start a quoted section');
 });
 
 const atom = fc.constantFrom('a', 'b', '.', '[ab]', '[^a]', '\\w', '-', '\\.', '(a|b)', '(?:ab)', '(a*)', '(b|)');
 const piece = fc
-  .tuple(atom, fc.constantFrom('', '', '*', '+', '?', '{2}', '{1,3}', '{0,}'))
+  .tuple(atom, fc.constantFrom('', '', '*', '+', '?', '{2}', '{1,3}', '{0,}', '{1,1000}'))
   .map(([of, times]) => of + times);
 const expression = fc
-  .array(fc.oneof({ weight: 8, arbitrary: piece }, { weight: 1, arbitrary: fc.constant('|') }), { maxLength: 8 })
+  .array(
+    fc.oneof(
+      { weight: 4, arbitrary: piece },
+      { weight: 1, arbitrary: fc.constantFrom('|', '|', '\\b', '\\B', '^', '$') },
+    ),
+    { maxLength: 8 },
+  )
   .map((parts) => parts.join(''));
 const name = fc.string({ unit: fc.constantFrom('a', 'b', '.', '-'), maxLength: 12 });
 
-test('a pattern fits exactly what the same expression of JavaScript fits', (t) => {
+test('random patterns match the same names as RegExp', (t) => {
   fc.assert(
     fc.property(expression, fc.array(name, { minLength: 5, maxLength: 20 }), (text, names) => {
       const pattern = compiled(text);
       const judge = new RegExp(`^(?:${text})$`);
       for (const each of names) if (pattern.fits(each) !== judge.test(each)) throw new Error(`/${text}/ and ${each}`);
     }),
-    { numRuns: 500 },
+    { numRuns: sized(125, 500) },
   );
   t.pass();
 });
@@ -89,35 +96,43 @@ for (const text of [
     '[z-a]',
     'a{3,2}',
     'a{1001}',
-    '\\p{L}',
+    '\\p{Nope}',
+    '(?x)a',
+    '(?i-)a',
+    '\\x{110000}',
+    '[a-\\d]',
     '\\',
   ],
-  ...['a{1000}{1000}', '((a{100}){100}){100}', `${'('.repeat(60)}a${')'.repeat(60)}`, 'a'.repeat(1_001), '[[:alpha:]]'],
+  ...['a{1000}{1000}', '((a{100}){100}){100}', `${'('.repeat(60)}a${')'.repeat(60)}`, 'a'.repeat(1_001), '[[:nope:]]'],
 ])
   test(`/${text.slice(0, 30)}/ is refused`, (t) => {
     const pattern = Pattern.compile(text);
     t.is(pattern.ok ? 'taken' : pattern.fault.code, 'INVALID_PATTERN');
   });
 
-test('what any text says, it is a pattern or is refused', (t) => {
+test('arbitrary text compiles or is rejected, without throwing', (t) => {
   fc.assert(
-    fc.property(fc.oneof(fc.string(), fc.string({ unit: fc.constantFrom(...'ab()[]{}*+?|^$\\-,12.') })), (text) => {
-      const pattern = Pattern.compile(text);
-      if (pattern.ok) pattern.value.fits('abab-12');
-    }),
-    { numRuns: 5_000 },
+    fc.property(
+      fc.oneof(fc.string(), fc.string({ unit: fc.constantFrom(...'ab()[]{}*+?|^$\\-,12.:ipPxL') })),
+      (text) => {
+        const pattern = Pattern.compile(text);
+        if (pattern.ok) pattern.value.fits('abab-12');
+      },
+    ),
+    { numRuns: sized(1250, 5_000) },
   );
   t.pass();
 });
 
-test('patterns that take others for ever are done at once', (t) => {
-  const begun = performance.now();
-  for (const text of ['(a+)+b', '(a|a)*b', '(a|aa)+b', '(.*a){20}b', '(a?){100}a{100}b'])
-    t.false(compiled(text).fits('a'.repeat(249)), text);
-  t.true(performance.now() - begun < 60_000);
+test('patterns that cause catastrophic backtracking stay within the work budget', (t) => {
+  for (const text of ['(a+)+b', '(a|a)*b', '(a|aa)+b', '(.*a){20}b', '(a?){100}a{100}b']) {
+    const pattern = compiled(text);
+    t.false(pattern.fits('a'.repeat(249)), text);
+    t.false(pattern.tooMuch, text);
+  }
 });
 
-/** Long names without any order, so that many patterns find in each what they have not met before. */
+/** Long pseudo-random names, which drive some patterns into ever new DFA states. */
 function longNames(count: number): Topics {
   const topics = new Topics();
   let state = 1;
@@ -130,7 +145,7 @@ function longNames(count: number): Topics {
   return topics;
 }
 
-test('a pattern that finds something new in every name is given up and refused; others are none the worse for long names', (t) => {
+test('patterns with exploding DFA states are rejected, while others handle long names', (t) => {
   const topics = longNames(300);
   for (const text of ['(a|b)*a(a|b){150}', '(.*a.{100}){3}b', '((.?){30}){20}x']) {
     const found = topics.fitting(text);
@@ -142,7 +157,7 @@ test('a pattern that finds something new in every name is given up and refused; 
   }
 });
 
-test('the members of a group have a bounded number of patterns, and join with one that is known', (t) => {
+test('the number of distinct patterns per group is limited', (t) => {
   const world = new MachineWorld();
   const code = (member: string, pattern: string) => world.beat({ member, epoch: 0, pattern })?.code;
   for (let n = 0; n < PATTERNS_PER_GROUP_MAX; n++) t.is(code(`m${n}`, `orders-${n}`), undefined);
@@ -154,7 +169,7 @@ test('the members of a group have a bounded number of patterns, and join with on
   );
 });
 
-test('the topics of a pattern come and go', (t) => {
+test('cached matches follow topic creation and deletion', (t) => {
   const topics = new Topics();
   topics.put({ id: id(1), name: 'orders.eu', partitions: 1 });
   const names = (): string[] => [...topics.matching('orders\\..*').values()].map((topic) => topic.name);
@@ -165,3 +180,28 @@ test('the topics of a pattern come and go', (t) => {
   topics.drop(id(1));
   t.deepEqual(names(), ['orders.us']);
 });
+
+for (const [text, matching, other] of [
+  ['[[:alpha:]]+', 'Orders', 'orders1'],
+  ['[[:^digit:]7]+', 'a7', 'a8'],
+  ['[[:punct:]]+', '._-', 'a'],
+  ['\\p{L}+\\pN', 'ab1', 'a-1'],
+  ['\\P{Lu}\\p{^Ll}', 'aA', 'aa'],
+  ['[\\p{Latin}\\p{Greek}]+', 'ab', 'a1'],
+  ['.*\\beu\\b.*', 'orders.eu-1', 'orders_eu'],
+  ['a\\B.', 'ab', 'a-'],
+  ['(?i:ord)ers', 'ORDers', 'ORDERS'],
+  ['a(?i)b(?-i)c', 'aBc', 'aBC'],
+  ['((?i)a)b', 'Ab', 'AB'],
+  ['(?i)[^a]', 'b', 'A'],
+  ['(?smU)^a+$', 'aa', 'A'],
+  ['[a-z]{1,1000}-\\d{1,1000}', 'orders-12', 'orders-'],
+  ['a{1000}|b', 'b', 'a'],
+  ['\\x61\\x{62}\\143[\\x30-\\x39]', 'abc5', 'abcd'],
+  ['(?P<first>a)(?<second>b)', 'ab', 'a'],
+] as const)
+  test(`RE2 syntax: /${text}/ matches ${matching} but not ${other}`, (t) => {
+    const pattern = compiled(text);
+    t.true(pattern.fits(matching));
+    t.false(pattern.fits(other));
+  });

@@ -1,4 +1,4 @@
-/** Plays the transcripts of consumer groups: members that do what they are told, one command at a time. */
+/** Runs the transcripts of KIP-848 groups. */
 import { stateOf } from '../../src/group/describe.ts';
 import { Groups } from '../../src/group/groups.ts';
 import { commit } from '../../src/group/offsets/offsets.ts';
@@ -80,7 +80,7 @@ class Stage {
     return decision.value.parts[0]?.fault ?? null;
   }
 
-  /** Another coordinator reads the log; the members notice nothing. */
+  /** Simulates a coordinator restart by replaying the records. */
   #restart(): null {
     const groups = new Groups();
     for (const record of this.#world.records) groups.apply(record);
@@ -90,7 +90,7 @@ class Stage {
 
   #member(id: string): Pretender {
     const member = this.#members.get(id);
-    if (member === undefined) throw new Error(`nobody is called ${id}`);
+    if (member === undefined) throw new Error(`unknown member ${id}`);
     return member;
   }
 
@@ -100,7 +100,7 @@ class Stage {
     const lines = [`epoch ${group.epoch} ${stateOf(group)} ${group.assignor}`];
     for (const { id, epoch, assigned, revoking, target, away } of group.members.values()) {
       const parts = [`${id}: epoch ${epoch}${away ? ', away' : ''}, owns ${this.#places(assigned)}`];
-      if (revoking.size > 0) parts.push(`to give up ${this.#places(revoking)}`);
+      if (revoking.size > 0) parts.push(`revoking ${this.#places(revoking)}`);
       if (this.#places(target) !== this.#places(assigned)) parts.push(`target ${this.#places(target)}`);
       lines.push(`  ${parts.join('; ')}`);
     }

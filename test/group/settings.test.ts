@@ -1,4 +1,4 @@
-/** A group's own times: what may be given, whose session they are, from when on, and where they stay. */
+/** Per-group session timeout and heartbeat interval: validation, effect and persistence. */
 import test from 'ava';
 import { heartbeatMsOf } from '../../src/group/consumer/timeouts.ts';
 import { Groups } from '../../src/group/groups.ts';
@@ -18,12 +18,12 @@ function alter(groups: Groups, change: GroupSettingsChange, group = GROUP): stri
 const joined = (): MachineWorld => {
   const world = new MachineWorld();
   world.topic(1, 'orders', 2);
-  world.beat({ member: 'its own', epoch: 0, topics: ['orders'], sessionMs: 300_000 });
-  world.beat({ member: 'its group', epoch: 0, topics: ['orders'] });
+  world.beat({ member: 'custom', epoch: 0, topics: ['orders'], sessionMs: 300_000 });
+  world.beat({ member: 'default', epoch: 0, topics: ['orders'] });
   return world;
 };
 
-test('what may be given lies within the bounds, and a session is longer than the time between heartbeats', (t) => {
+test('settings must be within bounds, with a session timeout above the heartbeat interval', (t) => {
   const groups = new Groups();
   t.is(alter(groups, { sessionMs: 44_999 }), 'sessionMs must be a whole number from 45000 to 60000; it is 44999');
   t.is(alter(groups, { heartbeatMs: 15_001 }), 'heartbeatMs must be a whole number from 5000 to 15000; it is 15001');
@@ -39,40 +39,40 @@ test('what may be given lies within the bounds, and a session is longer than the
     heartbeatMs: { least: 1_000, most: 50_000, default: 5_000 },
   };
   const others = new Groups(0, 'bidirectional', wide);
-  t.regex(alter(others, { heartbeatMs: 45_000 }), /would be 45000 and 45000 ms/);
-  t.regex(alter(others, { sessionMs: 4_000 }), /would be 4000 and 5000 ms/);
+  t.regex(alter(others, { heartbeatMs: 45_000 }), /45000 ms.*longer.*45000 ms/);
+  t.regex(alter(others, { sessionMs: 4_000 }), /4000 ms.*longer.*5000 ms/);
   t.is(alter(others, { sessionMs: 4_000, heartbeatMs: 3_000 }), 'done');
-  t.regex(alter(others, { heartbeatMs: null }), /would be 4000 and 5000 ms/);
+  t.regex(alter(others, { heartbeatMs: null }), /4000 ms.*longer.*5000 ms/);
 });
 
-test('a session is as long as it was when its member was last heard', (t) => {
+test('a changed session timeout applies from the next heartbeat', (t) => {
   const world = joined();
-  const beat = () => world.beat({ member: 'its group', epoch: world.group?.members.get('its group')?.epoch ?? 0 });
+  const beat = () => world.beat({ member: 'default', epoch: world.group?.members.get('default')?.epoch ?? 0 });
   t.is(alter(world.groups, { sessionMs: 60_000 }), 'done');
   t.deepEqual(world.pass(45_000), [], 'its session is over with the next tick');
   beat();
   t.deepEqual(world.pass(60_000), [], 'it is longer now');
   t.is(alter(world.groups, { sessionMs: null }), 'done');
   beat();
-  t.deepEqual(world.pass(45_001), ['its group']);
+  t.deepEqual(world.pass(45_001), ['default']);
 });
 
-test('who says how long its session is has three heartbeats in it; others have what their group has', (t) => {
+test('the heartbeat interval is a third of a custom session timeout, or else the group setting', (t) => {
   const world = joined();
   const { groups } = world;
   const told = (name: string): number => {
     const member = world.group?.members.get(name);
     return member === undefined ? -1 : heartbeatMsOf(groups, GROUP, member);
   };
-  t.deepEqual([told('its own'), told('its group')], [100_000, 5_000]);
+  t.deepEqual([told('custom'), told('default')], [100_000, 5_000]);
   t.is(alter(groups, { heartbeatMs: 12_000 }), 'done');
-  t.deepEqual([told('its own'), told('its group')], [100_000, 12_000]);
+  t.deepEqual([told('custom'), told('default')], [100_000, 12_000]);
 });
 
-test('settings are there before their group and after it, also in a snapshot', (t) => {
+test('settings exist independently of their group, also in snapshots', (t) => {
   const { groups } = new MachineWorld();
   t.is(alter(groups, { sessionMs: 50_000 }), 'done');
-  t.is(groups.get(GROUP), undefined, 'they make no group');
+  t.is(groups.get(GROUP), undefined, 'settings do not create the group');
   groups.apply({ group: GROUP, type: 'epoch', epoch: 1 });
   groups.apply({ group: GROUP, type: 'deleted' });
   const again = new Groups();
@@ -81,14 +81,14 @@ test('settings are there before their group and after it, also in a snapshot', (
   t.is(again.size, 0);
 });
 
-test('what the node allows no more counts as the nearest that it does', (t) => {
+test('stored settings are clamped to the current bounds', (t) => {
   const narrow: GroupBounds = { ...GROUP_BOUNDS, sessionMs: { least: 45_000, most: 48_000, default: 45_000 } };
   const groups = new Groups(0, 'bidirectional', narrow);
   groups.apply({ group: GROUP, type: 'settings', settings: { sessionMs: 50_000 } });
   t.deepEqual(groups.timesOf(GROUP), { sessionMs: 48_000, heartbeatMs: 5_000 });
 });
 
-test('so many groups of a coordinator have settings of their own, and no more', (t) => {
+test('the number of groups with settings is limited', (t) => {
   const groups = new Groups();
   for (let at = 0; at < GROUP_SETTINGS_PER_COORDINATOR_MAX; at++) alter(groups, { sessionMs: 50_000 }, `group ${at}`);
   t.regex(alter(groups, { sessionMs: 50_000 }), /too many groups/);

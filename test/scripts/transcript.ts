@@ -1,16 +1,16 @@
 /**
- * Transcripts: a scenario in prose, with commands and the world as it is printed after each. A file is blocks between
- * blank lines; a block that begins with `>` is a command and what was printed, any other is prose. With
- * REWRITE_SCRIPTS=1 the files are written anew from what is printed now: read the difference before you keep it.
+ * Data-driven tests. A transcript consists of blocks separated by blank lines. A block that starts with `>` is a
+ * command followed by its expected output; any other is commentary. REWRITE_SCRIPTS=1 regenerates the expected output;
+ * review the diff before committing it.
  */
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';
 
-/** Carries out one command, given as its words, and prints the world. */
+/** Runs one command, split into words, and returns the resulting state as text. */
 export type Interpreter = (words: readonly string[]) => string;
 
-/** One test for each transcript of a folder beside this file, named by the file. */
+/** Registers one test per transcript in a folder next to this file. */
 export function judgeTranscripts(folder: string, begin: () => Interpreter): void {
   const path = join(import.meta.dirname, folder);
   for (const file of readdirSync(path).sort()) {

@@ -1,4 +1,4 @@
-/** Who is told to come again: what may have come late, and nobody twice. */
+/** Detection of transactional requests that were delayed on an old connection. */
 import test from 'ava';
 import { CommitConnectionGuards, ConnectionGuards } from '../../src/transaction/connection-guards.ts';
 import type { Decision } from '../../src/transaction/decide.ts';
@@ -11,19 +11,19 @@ const changesNothing: Decision<null> = { kind: 'done', records: [], reply: null 
 const one = new Transaction('pay');
 const at = (openedAt: number, name = `connection/0.1.${openedAt}`) => ({ name, openedAt });
 
-test('an older connection is told to come again, a newer one is heard', (t) => {
+test('a request on an older connection must be retried, and one on a newer connection passes', (t) => {
   const voices = new ConnectionGuards();
-  t.false(voices.doubts(one, at(5), changes), 'nobody was heard before');
+  t.false(voices.doubts(one, at(5), changes), 'the first connection is trusted');
   t.false(voices.doubts(one, at(7), changes));
   t.true(voices.doubts(one, at(5), changes));
   t.false(voices.doubts(one, at(7), changes));
   t.true(voices.doubts(one, at(6), changes));
-  t.true(voices.doubts(one, at(5), changes), 'another one came in between: this is not its answer');
+  t.true(voices.doubts(one, at(5), changes), 'not a retry, because another connection was rejected in between');
   t.false(voices.doubts(one, at(5), changes));
-  t.false(voices.doubts(one, at(6), changes), 'several are in use');
+  t.false(voices.doubts(one, at(6), changes), 'the client uses several connections');
 });
 
-test('what changes nothing is not doubted, nor what was opened in the same millisecond, nor another id', (t) => {
+test('no-op requests, equally old connections and other transactional ids pass', (t) => {
   const voices = new ConnectionGuards();
   voices.hear(one, 7);
   t.false(voices.doubts(one, at(5), changesNothing));
@@ -32,7 +32,7 @@ test('what changes nothing is not doubted, nor what was opened in the same milli
   t.false(voices.doubts(undefined, at(5), changes));
 });
 
-test('a new beginning is heard wherever it comes', (t) => {
+test('InitProducerId resets the guard to its connection', (t) => {
   const voices = new ConnectionGuards();
   voices.hear(one, 7);
   voices.hear(one, 5);
@@ -41,20 +41,20 @@ test('a new beginning is heard wherever it comes', (t) => {
   t.true(voices.doubts(one, at(5), changes));
 });
 
-test('offsets are doubted by producer, until it begins anew', (t) => {
+test('offset commits are guarded per producer id and epoch', (t) => {
   const voices = new CommitConnectionGuards();
   const writer = (epoch: number, producer = 1) => ({ producer, epoch }) as Parameters<typeof voices.doubts>[0];
-  t.false(voices.doubts(writer(3), at(5)), 'nobody was heard before');
+  t.false(voices.doubts(writer(3), at(5)), 'the first connection is trusted');
   t.false(voices.doubts(writer(3), at(7)));
   t.true(voices.doubts(writer(3), at(5)));
   t.false(voices.doubts(writer(3, 2), at(5)), 'another producer');
-  t.false(voices.doubts(writer(2), at(4)), 'an older epoch is fenced by others, and says nothing of connections');
-  t.false(voices.doubts(writer(4), at(6)), 'it began anew');
+  t.false(voices.doubts(writer(2), at(4)), 'an older epoch is fenced elsewhere');
+  t.false(voices.doubts(writer(4), at(6)), 'a new epoch resets the guard');
   t.true(voices.doubts(writer(4), at(5)));
-  t.false(voices.doubts(writer(4), at(5)), 'who comes again is alive');
+  t.false(voices.doubts(writer(4), at(5)), 'a retry shows that the connection is in use');
 });
 
-test('producers beyond the bound are forgotten, the oldest first', (t) => {
+test('the oldest producer is evicted at the limit', (t) => {
   const voices = new CommitConnectionGuards();
   const writer = (producer: number) => ({ producer, epoch: 0 }) as Parameters<typeof voices.doubts>[0];
   for (let producer = 0; producer <= 10_000; producer++) voices.doubts(writer(producer), at(7));

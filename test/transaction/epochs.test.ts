@@ -1,4 +1,4 @@
-/** The last epochs of a producer id, what an instance that was fenced is told, and how many ids and partitions there may be. */
+/** Producer epoch exhaustion, fencing, and the limits on transactional ids and transaction size. */
 import test from 'ava';
 import { CoordinatorStateBudget } from '../../src/model/coordinator-state-budget.ts';
 import { TRANSACTION_GROUPS_MAX, TRANSACTION_PLACES_MAX } from '../../src/model/limits.ts';
@@ -10,7 +10,7 @@ import { type Outcome, Stage, TIMEOUT_MS } from './stage.ts';
 const LAST = { producer: 7, epoch: EPOCH_LAST };
 const FENCED = { fault: { code: 'PRODUCER_FENCED' } };
 
-/** Somebody has the last epoch of its producer id. */
+/** A transactional id whose producer is at the last epoch. */
 function usedUp(): Stage {
   const stage = new Stage();
   const opened = { transaction: 'pay', at: 1, type: 'opened', timeoutMs: TIMEOUT_MS } as const;
@@ -18,11 +18,11 @@ function usedUp(): Stage {
   return stage;
 }
 function writerOf(outcome: Outcome<Writer>): Writer {
-  if (!('reply' in outcome)) throw new Error(`no answer but ${JSON.stringify(outcome)}`);
+  if (!('reply' in outcome)) throw new Error(`expected a reply, got ${JSON.stringify(outcome)}`);
   return outcome.reply;
 }
 
-test('who aborts what its time-out has ended goes on with an epoch that markers can carry', (t) => {
+test('aborting a timed-out transaction at the last epoch returns a new producer id', (t) => {
   const stage = usedUp();
   stage.join('pay', LAST, { places: [64] });
   stage.pass(TIMEOUT_MS);
@@ -30,14 +30,14 @@ test('who aborts what its time-out has ended goes on with an epoch that markers 
   const aborted = stage.end('pay', LAST, false);
   const next = writerOf(aborted);
   t.deepEqual(next, { producer: 100, epoch: 0 });
-  t.deepEqual(stage.end('pay', LAST, false), aborted, 'the answer was lost');
-  t.like(stage.end('pay', LAST, true), FENCED, 'nothing of it was committed');
+  t.deepEqual(stage.end('pay', LAST, false), aborted, 'a retry gets the same response');
+  t.like(stage.end('pay', LAST, true), FENCED, 'the aborted transaction cannot be committed');
   stage.join('pay', next, { places: [64] });
   stage.end('pay', next, true);
   t.like(stage.records.at(-1), { type: 'ending', epoch: 1 });
 });
 
-test('an instance that was fenced is not given the epoch of the present one', (t) => {
+test('a fenced instance cannot obtain the current epoch', (t) => {
   const stage = new Stage();
   const [fenced, present] = [writerOf(stage.open('pay')), writerOf(stage.open('pay'))];
   stage.join('pay', present, { places: [64] });
@@ -46,13 +46,13 @@ test('an instance that was fenced is not given the epoch of the present one', (t
   t.like(stage.end('pay', fenced, false), FENCED);
 });
 
-test('nor its producer id, where it had the last epoch of another', (t) => {
+test('an instance fenced at the last epoch cannot obtain the new producer id', (t) => {
   const stage = usedUp();
   t.deepEqual(writerOf(stage.open('pay')), { producer: 100, epoch: 0 });
   t.like(stage.open('pay', LAST), FENCED);
 });
 
-test('where names fill the room of their shard no new id comes, and those that are there go on', (t) => {
+test('an exhausted shard budget rejects new transactional ids but serves existing ones', (t) => {
   const room = new CoordinatorStateBudget(10_000);
   const stage = new Stage();
   stage.all = new Transactions(room);
@@ -62,13 +62,13 @@ test('where names fill the room of their shard no new id comes, and those that a
   t.like(stage.open('another'), { fault: { code: 'INVALID_REQUEST' } });
   t.like(writerOf(stage.open('job 0')), { epoch: 1 });
   stage.pass(1_000, 1_000);
-  t.is(room.bytes, 0, 'all were forgotten');
+  t.is(room.bytes, 0, 'all ids expired');
   writerOf(stage.open('another'));
   stage.all.leave();
   t.is(room.bytes, 0);
 });
 
-test('a transaction has room for so many partitions and groups, and stays as it is where more want to join', (t) => {
+test('partitions and groups beyond the transaction limits are rejected without effect', (t) => {
   const stage = new Stage();
   const who = writerOf(stage.open('pay'));
   const places = Array.from({ length: TRANSACTION_PLACES_MAX }, (_, index) => 64 + index);

@@ -1,4 +1,4 @@
-/** Plays the transcripts of transactions: producers and their coordinator, one command at a time. */
+/** Runs the transcripts of the transaction coordinator. */
 import { type Interpreter, judgeTranscripts } from '../scripts/transcript.ts';
 import { type Outcome, Stage } from './stage.ts';
 
@@ -55,7 +55,7 @@ class Play {
     }
   }
 
-  /** Instances come and go until the epoch is so high. */
+  /** Repeats InitProducerId until the epoch is reached. */
   #burn(epoch: number): null {
     while ((this.#stage.all.get(ID)?.epoch ?? -1) < epoch) this.#stage.open(ID);
     return null;
@@ -77,13 +77,12 @@ const who = (text: string): { readonly producer: number; readonly epoch: number 
 
 function shown(outcome: Outcome<unknown>): string {
   if ('fault' in outcome) return `refused ${outcome.fault.code}: ${outcome.fault.message}`;
-  if ('wait' in outcome)
-    return `waits until ${outcome.wait === 'ended' ? 'everybody was told' : 'a producer id is there'}`;
+  if ('wait' in outcome) return `waits for ${outcome.wait === 'ended' ? 'markers' : 'a producer id'}`;
   const { reply } = outcome;
   if (typeof reply === 'object' && reply !== null && 'producer' in reply && 'epoch' in reply)
     return `producer ${reply.producer} epoch ${reply.epoch}`;
   const { all, missing } = reply as { readonly all: boolean; readonly missing: readonly number[] };
-  return all ? 'all are in it' : `not in it: ${missing.join(' ') || 'the group'}`;
+  return all ? 'in the transaction' : `not in the transaction: ${missing.join(' ') || 'the group'}`;
 }
 
 judgeTranscripts('transactions', (): Interpreter => {

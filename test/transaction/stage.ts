@@ -1,4 +1,4 @@
-/** Transactional ids as a coordinator holds them, without a log: what is decided is applied at once, what waits is told so. */
+/** Drives the transaction state machine without a log, applying each decision immediately. */
 import type { Fault } from '../../src/model/faults.ts';
 import { type Decision, end, expired, join, open, overdue, type World } from '../../src/transaction/decide.ts';
 import type { TransactionRecord } from '../../src/transaction/record.ts';
@@ -13,7 +13,7 @@ export class Stage {
   readonly records: TransactionRecord[] = [];
   now = 1_000;
   #fresh = 100;
-  /** The catalog does not answer. */
+  /** Simulates having no producer id available from the catalog. */
   dry = false;
 
   get world(): World {
@@ -55,7 +55,7 @@ export class Stage {
     return this.carryOut(end(this.all, { transaction, ...who, commit, protocol }, this.world));
   }
 
-  /** Everybody in it has heard. */
+  /** Simulates the acknowledgement of all markers. */
   told(transaction: string): void {
     this.apply({ transaction, at: this.now, type: 'ended' });
   }
@@ -66,7 +66,7 @@ export class Stage {
     for (const record of expired(this.all, this.now, idMs)) this.apply(record);
   }
 
-  /** Another coordinator reads the log, or a snapshot of it. */
+  /** Simulates a coordinator restart from the log or from a snapshot. */
   restart(bySnapshot = false): void {
     const all = new Transactions();
     for (const record of bySnapshot ? [...this.all.snapshot()] : this.records) all.apply(record);

@@ -3,9 +3,9 @@
  * member.
  */
 import type { Group } from '../group.ts';
+import type { Shared } from './classic-group.ts';
 import { ClassicGroup } from './classic-group.ts';
 import type { Effect } from './member.ts';
-import type { Shared } from './roll.ts';
 
 export class ClassicGroups {
   readonly #barriers = new Map<string, ClassicGroup>();

@@ -135,7 +135,10 @@ export function syncAsGuest(group: Group, topics: Topics, ask: Sync): Result<Syn
   const { protocol } = joinedAsGuest(guest);
   const { protocolType = CONSUMER } = ask;
   if (protocolType !== CONSUMER || (ask.protocol ?? protocol) !== protocol)
-    return failed('INCONSISTENT_PROTOCOL', `${guest.id} joined with protocol type ${CONSUMER} and protocol ${protocol}`);
+    return failed(
+      'INCONSISTENT_PROTOCOL',
+      `${guest.id} joined with protocol type ${CONSUMER} and protocol ${protocol}`,
+    );
   // A member that must revoke partitions learns so from this response, even though its epoch is behind.
   if (guest.epoch < group.epoch && guest.revoking.size === 0)
     return failed('REBALANCE_IN_PROGRESS', `group ${group.name} is being rebalanced`);
@@ -146,7 +149,9 @@ export function syncAsGuest(group: Group, topics: Topics, ask: Sync): Result<Syn
 export function keepGuest(group: Group, ask: InGeneration): Result<Fault | null> {
   const found = guestAt(group, ask);
   if (!found.ok) return found;
-  return ok(isBehind(group, found.value) ? fault('REBALANCE_IN_PROGRESS', `group ${group.name} is being rebalanced`) : null);
+  return ok(
+    isBehind(group, found.value) ? fault('REBALANCE_IN_PROGRESS', `group ${group.name} is being rebalanced`) : null,
+  );
 }
 
 /** Finds the member, of either protocol, that a LeaveGroup entry names by member id or instance id. */

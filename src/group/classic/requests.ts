@@ -3,7 +3,7 @@
  * membership (KIP-345, KIP-814).
  */
 import { assert } from '../../model/assert.ts';
-import { type Fault, fault } from '../../model/faults.ts';
+import { type Fault, failed, fault, ok, type Result } from '../../model/faults.ts';
 import {
   CLIENT_ID_CHARS_MAX,
   GROUP_BYTES_MAX,
@@ -14,8 +14,17 @@ import {
 import type { Groups } from '../groups.ts';
 import type { NamedPartitions } from '../partition-sets.ts';
 import type { ClassicGroup } from './classic-group.ts';
-import { bytesOf, type ClassicMember, type Join, type Joiner, NOTHING, sameProtocols } from './member.ts';
-import { whoIs } from './stay.ts';
+import {
+  bytesOf,
+  type ClassicMember,
+  type InGeneration,
+  type Join,
+  type Joiner,
+  type Named,
+  NOTHING,
+  type Sync,
+  sameProtocols,
+} from './member.ts';
 
 const SESSION_MS_LEAST = 6_000;
 const SESSION_MS_MOST = 1_800_000;
@@ -37,7 +46,10 @@ export function join(groups: Groups, ask: Join, joiner: Joiner, now: number): Fa
 export function checkJoin(ask: Join): Fault | null {
   if (ask.group === '') return fault('INVALID_NAME', 'the group id must not be empty');
   if (ask.sessionMs < SESSION_MS_LEAST || ask.sessionMs > SESSION_MS_MOST)
-    return fault('INVALID_SESSION', `session timeout must be from ${SESSION_MS_LEAST} to ${SESSION_MS_MOST} ms, got ${ask.sessionMs}`);
+    return fault(
+      'INVALID_SESSION',
+      `session timeout must be from ${SESSION_MS_LEAST} to ${SESSION_MS_MOST} ms, got ${ask.sessionMs}`,
+    );
   if (ask.instance !== undefined && (ask.instance === '' || ask.instance.length > CLIENT_ID_CHARS_MAX))
     return fault('INVALID_REQUEST', `instance id must have 1 to ${CLIENT_ID_CHARS_MAX} characters`);
   if (ask.protocolType === '' || ask.protocols.length === 0)
@@ -59,7 +71,10 @@ function fits(groups: Groups, ask: Join): Fault | null {
     return fault('INVALID_REQUEST', `cannot create group ${ask.group}: too many groups; delete unused ones`);
   if (barrier !== undefined && barrier.members.size > 0) {
     if (ask.protocolType !== barrier.protocolType || !barrier.agrees(ask.protocols))
-      return fault('INCONSISTENT_PROTOCOL', `group ${ask.group} requires protocol type ${barrier.protocolType} and a protocol that all members support`);
+      return fault(
+        'INCONSISTENT_PROTOCOL',
+        `group ${ask.group} requires protocol type ${barrier.protocolType} and a protocol that all members support`,
+      );
     const known = barrier.members.has(ask.member) || barrier.pending.has(ask.member);
     const crowd = barrier.members.size + barrier.pending.size;
     if (!known && crowd >= GROUP_MEMBERS_MAX) return fault('GROUP_FULL', `group ${ask.group} has ${crowd} members`);
@@ -156,4 +171,98 @@ function again(barrier: ClassicGroup, ask: Join, joiner: Joiner, now: number): F
 function standsAsIs(barrier: ClassicGroup, member: ClassicMember, ask: Join): boolean {
   if (!sameProtocols(member.protocols, ask.protocols)) return false;
   return barrier.phase === 'completing' || (barrier.phase === 'stable' && barrier.leader !== member.id);
+}
+
+// ---- SyncGroup, Heartbeat and LeaveGroup
+
+/** Finds a request's member, fencing it if another member has taken over its instance id. */
+function whoIs(barrier: ClassicGroup, { member: id, instance }: Named): Result<ClassicMember> {
+  if (instance !== undefined) {
+    const holder = barrier.holder(instance);
+    if (holder !== undefined && holder !== id)
+      return failed('FENCED_INSTANCE', `${holder} holds instance id ${instance} in ${barrier.group}`);
+  }
+  const member = barrier.members.get(id);
+  if (member === undefined || (instance !== undefined && member.instance !== instance))
+    return failed('UNKNOWN_MEMBER', `group ${barrier.group} has no member ${id}`);
+  return ok(member);
+}
+
+/** Finds a request's member and validates its generation. */
+export function inGeneration(
+  groups: Groups,
+  ask: InGeneration,
+): Result<{ readonly barrier: ClassicGroup; readonly member: ClassicMember }> {
+  const barrier = groups.barriers.get(ask.group);
+  if (barrier === undefined) return failed('UNKNOWN_MEMBER', `group ${ask.group} has no member ${ask.member}`);
+  const found = whoIs(barrier, ask);
+  if (!found.ok) return found;
+  if (ask.generation !== barrier.generation)
+    return failed('ILLEGAL_GENERATION', `${ask.group} is in generation ${barrier.generation}, not ${ask.generation}`);
+  return ok({ barrier, member: found.value });
+}
+
+/** Handles SyncGroup. Returns null if accepted; the response then arrives as an effect, possibly later. */
+export function sync(groups: Groups, ask: Sync, request: number, now: number): Fault | null {
+  const found = inGeneration(groups, ask);
+  if (!found.ok) return found.fault;
+  const { barrier, member } = found.value;
+  const { protocolType = barrier.protocolType, protocol = barrier.protocol } = ask;
+  if (protocolType !== barrier.protocolType || protocol !== barrier.protocol)
+    return fault(
+      'INCONSISTENT_PROTOCOL',
+      `group ${ask.group} uses protocol type ${barrier.protocolType} and protocol ${barrier.protocol}`,
+    );
+  if (barrier.phase === 'preparing') return fault('REBALANCE_IN_PROGRESS', `group ${ask.group} is being rebalanced`);
+  if (barrier.phase === 'completing' && barrier.leader === member.id && tooMuch(groups, ask))
+    return fault(
+      'INVALID_REQUEST',
+      `assignments exceed ${MEMBER_BYTES_MAX} bytes per member or ${GROUP_BYTES_MAX} bytes in total`,
+    );
+  member.dueAt = now + member.sessionMs;
+  barrier.synced(member);
+  if (barrier.phase === 'stable') {
+    barrier.give(member, request);
+    return null;
+  }
+  if (member.syncing !== null)
+    barrier.refuse(member.syncing, 'REBALANCE_IN_PROGRESS', 'superseded by a newer SyncGroup request');
+  member.syncing = request;
+  if (barrier.leader === member.id)
+    barrier.settle(new Map(ask.assignments.map(({ member: id, ...given }) => [id, given])), now);
+  return null;
+}
+
+function tooMuch({ barriers }: Groups, { assignments }: Sync): boolean {
+  let bytes = barriers.bytes;
+  for (const { assignment } of assignments) bytes += assignment.length;
+  return bytes > GROUP_BYTES_MAX || assignments.some(({ assignment }) => assignment.length > MEMBER_BYTES_MAX);
+}
+
+/** Handles Heartbeat. The session is renewed even if the result is REBALANCE_IN_PROGRESS. */
+export function keepAlive(groups: Groups, ask: InGeneration, now: number): Fault | null {
+  const found = inGeneration(groups, ask);
+  if (!found.ok) return found.fault;
+  const { barrier, member } = found.value;
+  member.dueAt = now + member.sessionMs;
+  if (barrier.phase !== 'preparing') return null;
+  return fault('REBALANCE_IN_PROGRESS', `group ${ask.group} is being rebalanced`);
+}
+
+export interface Left extends Named {
+  readonly fault?: Fault;
+}
+
+/** Handles LeaveGroup. An entry with an empty member id is resolved by its instance id. */
+export function leave(groups: Groups, group: string, members: readonly Named[], now: number): Result<readonly Left[]> {
+  const barrier = groups.barriers.get(group);
+  if (barrier === undefined) return failed('UNKNOWN_MEMBER', `group ${group} has no members`);
+  const left = members.map((named): Left => {
+    const member = named.member === '' ? (barrier.holder(named.instance ?? '') ?? '') : named.member;
+    const found = barrier.pending.has(member) ? null : whoIs(barrier, { ...named, member });
+    if (found?.ok === false) return { ...named, fault: found.fault };
+    barrier.drop(member, now);
+    return named;
+  });
+  return ok(left);
 }

@@ -77,8 +77,7 @@ export function* settle(groups: Groups, topics: Topics, name: string): Steps {
   const group = groups.get(name);
   // Classic groups have no target assignment.
   if (group === undefined || (group.members.size === 0 && groups.barriers.occupied(name))) return null;
-  if (groups.forgettable(name)) yield { group: name, type: 'deleted' };
-  else if (group.guestsOnly && groups.mayDowngrade) yield* downgrade(group, topics);
+  if (group.guestsOnly && groups.mayDowngrade) yield* downgrade(group, topics);
   else {
     const target = retarget(group, topics);
     if (target !== null) yield target;
@@ -134,7 +133,10 @@ function admits(groups: Groups, { group: name, member, instance }: Beat): Fault 
   const group = groups.get(name);
   const barrier = groups.barriers.occupied(name) ? groups.barriers.get(name) : undefined;
   if (barrier !== undefined && !canUpgrade(barrier))
-    return fault('INCONSISTENT_PROTOCOL', `classic group ${name} cannot be upgraded: its members do not use the standard consumer format`);
+    return fault(
+      'INCONSISTENT_PROTOCOL',
+      `classic group ${name} cannot be upgraded: its members do not use the standard consumer format`,
+    );
   if (barrier !== undefined && !groups.mayUpgrade)
     return fault('INCONSISTENT_PROTOCOL', `groups.migration does not allow upgrading ${name} while it has members`);
   if (group === undefined && barrier === undefined && groups.full)
@@ -183,10 +185,7 @@ function* leaveForAWhile(groups: Groups, topics: Topics, request: Beat): Steps {
   if (!('group' in found)) return found;
   const { group, member } = found;
   if (member.subscription.instance === null)
-    return fault(
-      'INVALID_REQUEST',
-      `${request.member} is not a static member; leave with epoch ${LEAVE}`,
-    );
+    return fault('INVALID_REQUEST', `${request.member} is not a static member; leave with epoch ${LEAVE}`);
   if (!member.away) yield { group: group.name, type: 'away', member: member.id };
   return yield* settle(groups, topics, group.name);
 }

@@ -16,7 +16,9 @@ const PLACES_MAX = 5_000;
 /** @param at Unix time in ms. */
 export function* expire(groups: Groups, topics: Topics, group: Group, at: number, retentionMs: number): Steps {
   const vacant = groups.vacant(group.name);
-  if (vacant && group.emptiedAt === null) yield { group: group.name, type: 'emptied', at };
+  // An empty group survives the scan that first finds it, so that clients have time to describe or delete it.
+  const wasEmpty = group.emptiedAt !== null;
+  if (vacant && !wasEmpty) yield { group: group.name, type: 'emptied', at };
   const since = vacant ? (group.emptiedAt ?? at) : 0;
   const old: PartitionKey[] = [];
   if (at - since >= retentionMs)
@@ -29,7 +31,7 @@ export function* expire(groups: Groups, topics: Topics, group: Group, at: number
         old.push(key);
   for (let from = 0; from < old.length; from += PLACES_MAX)
     yield { group: group.name, type: 'dropped', places: packPartitions(old.slice(from, from + PLACES_MAX)) };
-  if (groups.forgettable(group.name)) yield { group: group.name, type: 'deleted' };
+  if (wasEmpty && groups.forgettable(group.name)) yield { group: group.name, type: 'deleted' };
   return null;
 }
 
@@ -40,4 +42,19 @@ function isUnread(groups: Groups, topics: Topics, group: Group, key: PartitionKe
   if (barrier?.phase !== 'stable' || barrier.protocolType !== CONSUMER) return false;
   const name = topics.byId(topicOf(key))?.name;
   return name === undefined || !barrier.subscribes(name);
+}
+
+/** Bounds the size of the log write that one eviction causes. */
+const EVICTIONS_MAX = 1_000;
+
+/** At the group or memory limit, deletes the oldest groups without members or offsets so that they do not block new ones. */
+export function* evictUnused(groups: Groups): Steps {
+  if (!groups.full && !groups.heavy) return null;
+  let evicted = 0;
+  for (const { name } of groups.unused) {
+    if (!groups.forgettable(name)) continue;
+    yield { group: name, type: 'deleted' };
+    if (++evicted === EVICTIONS_MAX) break;
+  }
+  return null;
 }

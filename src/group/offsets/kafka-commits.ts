@@ -6,7 +6,7 @@ import { type Fault, failed, fault, ok, type Result } from '../../model/faults.t
 import type { Offset, PartitionIndex, TopicId } from '../../model/ids.ts';
 import { COMMIT_METADATA_CHARS_MAX } from '../../model/limits.ts';
 import { CONSUMER, type InGeneration } from '../classic/member.ts';
-import { inGeneration } from '../classic/stay.ts';
+import { inGeneration } from '../classic/requests.ts';
 import { touch } from '../consumer/timeouts.ts';
 import { type Group, isGuest, type Member } from '../group.ts';
 import type { Groups, Topics } from '../groups.ts';

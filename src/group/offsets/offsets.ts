@@ -92,12 +92,11 @@ export function emptyGroup(groups: Groups, name: string): Result<Group> {
   return ok(group);
 }
 
-/** Drops the offsets of deleted topics, and the group too if that leaves it without state. */
-export function* forgetTopics(groups: Groups, group: Group, exists: (topic: TopicId) => boolean): Steps {
+/** Drops the offsets of deleted topics. */
+export function* forgetTopics(group: Group, exists: (topic: TopicId) => boolean): Steps {
   const gone = new Set<TopicId>();
   for (const key of group.offsets.keys()) if (!exists(topicOf(key))) gone.add(topicOf(key));
   if (gone.size > 0) yield { group: group.name, type: 'forget', topics: [...gone] };
-  if (groups.forgettable(group.name)) yield { group: group.name, type: 'deleted' };
   return null;
 }
 

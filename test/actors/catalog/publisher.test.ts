@@ -1,11 +1,11 @@
-/** What the catalog's publisher tells those who wait for directories, also when there is none that lives. */
+/** The catalog publisher's behaviour when no metadata cache is alive. */
 import test from 'ava';
 import { Publisher } from '../../../actors/catalog/publisher.ts';
 import { metadataCacheAddress } from '../../../actors/metadata-cache/contract.ts';
 import type { Address, Context } from '../../../runtime/actor.ts';
 import { id, type NodeId } from '../../../src/model/ids.ts';
 
-test('who waits goes on when the only directory goes down', (t) => {
+test('pending callbacks run when the only metadata cache goes down', (t) => {
   const node = id<NodeId>(1);
   const context = { node, shards: 1, watch: () => {}, send: () => 'sent' } as unknown as Context<never>;
   const publisher = new Publisher(context, () => null);

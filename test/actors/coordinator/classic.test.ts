@@ -1,4 +1,4 @@
-/** Groups whose members wait for each other, through the real kernel: answers that are held, restarts, full disks, the end. */
+/** Classic groups on the real actor kernel: held responses, restarts, full disks and shutdown. */
 import test from 'ava';
 import type { Topic } from '../../../src/model/topic.ts';
 import type {
@@ -13,7 +13,7 @@ import { codeOf, GROUP, GroupWorld, joining } from './group-world.ts';
 
 const text = new TextEncoder();
 const asText = (bytes: Uint8Array): string => new TextDecoder().decode(bytes);
-/** As the state world sets it. */
+/** The initial rebalance delay that StateWorld configures. */
 const INITIAL_MS = 500;
 
 const join = (name: string, member = ''): JoinGroupRequest => ({
@@ -35,7 +35,7 @@ interface Running {
   readonly b: JoinGroupReply;
 }
 
-/** Two members in a generation that has been assigned. */
+/** A stable group of two members. */
 function running(shards = 1): Running {
   const it = new GroupWorld({ shards });
   const orders = it.topic('orders', 4);
@@ -61,11 +61,11 @@ const alive = ({ member, generation }: JoinGroupReply) =>
   ({ call: 'keepAlive', group: GROUP, member, generation }) as const;
 
 for (const shards of [1, 3]) {
-  test(`members wait for each other, then for the leader, over ${shards} shard(s)`, (t) => {
+  test(`JoinGroup waits for all members and SyncGroup for the leader, on ${shards} shard(s)`, (t) => {
     const it = new GroupWorld({ shards });
     const [first, second] = [it.asker.sendCall(join('a')), it.asker.sendCall(join('b'))];
     it.advance(INITIAL_MS - 100);
-    t.is(it.asker.answer(first), undefined, 'more may come');
+    t.is(it.asker.answer(first), undefined, 'the initial delay is still running');
     it.advance(INITIAL_MS + 1_000);
     const [a, b] = [it.asker.reply(first) as JoinGroupReply, it.asker.reply(second) as JoinGroupReply];
     t.is(a.leader, a.member);
@@ -85,7 +85,7 @@ for (const shards of [1, 3]) {
   });
 }
 
-test('a restart of the node disturbs nobody', (t) => {
+test('a node restart causes no rebalance', (t) => {
   const { it, a, b } = running();
   const after = it.restart();
   t.is(after.code(alive(a)), undefined);
@@ -93,11 +93,11 @@ test('a restart of the node disturbs nobody', (t) => {
   after.advance(4_000);
   t.is(after.code(alive(a)), undefined);
   after.advance(3_000);
-  t.is(after.code(alive(b)), 'UNKNOWN_MEMBER', 'it had a new session, and that is over');
+  t.is(after.code(alive(b)), 'UNKNOWN_MEMBER', 'the restarted session has expired');
   t.is(after.code(alive(a)), 'REBALANCE_IN_PROGRESS');
 });
 
-test('an assignment that can not be written is given to nobody, and the generation before stands', (t) => {
+test('an assignment that fails to persist is not delivered, and the previous generation remains', (t) => {
   const { it, a, b } = running();
   const joined = it.asker.sendCall(join('b, anew', b.member));
   it.call(join('a', a.member));
@@ -111,11 +111,11 @@ test('an assignment that can not be written is given to nobody, and the generati
   t.is(it.code(join('c')), 'DISK_FULL');
   it.logOf(GROUP).refuse = null;
   it.advance(5_000);
-  t.is(it.code(alive(a)), undefined, 'as if the new generation had never been');
+  t.is(it.code(alive(a)), undefined, 'the new generation was rolled back');
   t.is(it.code(alive(again)), 'ILLEGAL_GENERATION');
 });
 
-test('who waits is answered when the node stops, and when the log is read anew', (t) => {
+test('a pending JoinGroup is rejected when the node stops', (t) => {
   const it = new GroupWorld();
   const first = it.asker.sendCall(join('a'));
   it.settle();
@@ -124,21 +124,21 @@ test('who waits is answered when the node stops, and when the log is read anew',
   t.is(codeOf(it.asker.answer(first) as never), 'SHUTTING_DOWN');
 });
 
-test('who assigns something else than partitions of topics keeps the others out', (t) => {
+test('a non-consumer classic group rejects KIP-848 members', (t) => {
   const it = new GroupWorld();
   const waiting = it.asker.sendCall({ ...join('a'), protocolType: 'connect' });
   it.advance(INITIAL_MS + 1_000);
   const a = it.asker.reply(waiting) as JoinGroupReply;
   t.is(it.code(joining('n')), 'INCONSISTENT_PROTOCOL');
   it.call({ call: 'leaveGroup', group: GROUP, members: [{ member: a.member }] });
-  t.is(it.code(joining('n')), undefined, 'when the last has left, the group takes the other kind');
+  t.is(it.code(joining('n')), undefined, 'an empty group accepts either protocol');
   it.call({ call: 'heartbeat', group: GROUP, member: 'n', epoch: -1, waitMs: 0 });
   const again = it.asker.sendCall(join('c'));
   it.advance(INITIAL_MS + 1_000);
   t.true((it.asker.reply(again) as JoinGroupReply).generation > 0);
 });
 
-test('what members commit and hold is shown; topics that they read keep their offsets', (t) => {
+test('a classic group can be described, and offsets of subscribed topics cannot be deleted', (t) => {
   const { it, orders, a } = running();
   const topic = it.topic('payments', 1);
   const commit = (of: { id: unknown }, offset: number) =>

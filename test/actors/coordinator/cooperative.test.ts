@@ -1,4 +1,4 @@
-/** Members who go on reading while they join, call by call: in the moment between what they are told and what they do then. */
+/** Cooperative rebalancing (KIP-429) in the window between a revocation and the follow-up join. */
 import test from 'ava';
 import type {
   JoinGroupReply,
@@ -26,7 +26,7 @@ const join = ({ member = '', instance, holds = [] }: Cooperative): JoinGroupRequ
 });
 const named = (instance?: string) => (instance === undefined ? {} : { instance });
 
-/** Of each member, what the leader gives it. */
+/** A SyncGroup request. `given` is the leader's assignment by member. */
 const sync = (
   of: JoinGroupReply,
   instance?: string,
@@ -39,8 +39,8 @@ const sync = (
 });
 
 /**
- * One that holds everything is told to give up half of it for another one, and has not joined again yet.
- * @param restarted the node was, since.
+ * A group in which the owner of all partitions has been told to revoke half of them, but has not rejoined yet.
+ * @param restarted also restart the node at that point.
  */
 function betweenTheSteps(instance?: string, restarted = false) {
   const it = new GroupWorld();
@@ -63,18 +63,18 @@ function betweenTheSteps(instance?: string, restarted = false) {
 }
 
 for (const restarted of [false, true])
-  test(`a static member that is back before it has joined again for what it gave up leaves nothing to nobody${restarted ? ', after a restart, too' : ''}`, (t) => {
+  test(`a static member that restarts during a revocation triggers a rebalance${restarted ? ', also after a node restart' : ''}`, (t) => {
     const { it, b } = betweenTheSteps('one', restarted);
     const back = it.asker.sendCall(join({ instance: 'one' }));
     it.settle();
     const alive = { call: 'keepAlive', group: GROUP, member: b.member, generation: b.generation } as const;
-    t.is(it.code(alive), 'REBALANCE_IN_PROGRESS', 'the other one is to have what was given up');
+    t.is(it.code(alive), 'REBALANCE_IN_PROGRESS', 'the other member must receive the revoked partitions');
     const again = it.call<JoinGroupReply>(join({ member: b.member }));
     t.is((it.asker.reply(back) as JoinGroupReply).generation, again.generation);
     t.is(again.generation, b.generation + 1);
   });
 
-test('a static member that is back when nothing is left to give up disturbs nobody', (t) => {
+test('a static member that restarts after its revocation causes no rebalance', (t) => {
   const { it, a, b } = betweenTheSteps('one');
   const second = it.asker.sendCall(join({ member: a.member, instance: 'one', holds: [0, 1] }));
   const other = it.call<JoinGroupReply>(join({ member: b.member }));
@@ -95,8 +95,8 @@ test('a static member that is back when nothing is left to give up disturbs nobo
 });
 
 for (const restarted of [false, true])
-  test(`what a member was told to give up is its own until it says that it did, also when the node begins to assign${restarted ? ' after a restart' : ''}`, (t) => {
-    // The answer that tells it is lost.
+  test(`a revoked partition stays owned across an upgrade to KIP-848${restarted ? ' after a restart' : ''}`, (t) => {
+    // Member a acts as if the SyncGroup response with the revocation was lost.
     const { it, topic, a } = betweenTheSteps(undefined, restarted);
     const n = it.call<HeartbeatReply>(joining('n'));
     t.deepEqual(partitionsOf(n.assignment), [], 'it may be reading all of them');

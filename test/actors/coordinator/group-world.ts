@@ -1,4 +1,4 @@
-/** Consumer groups on the pretended partitions of a state world: calls by what they answer, for the tests of coordinators. */
+/** Extends StateWorld with helpers for group coordinator requests. */
 import type { CoordinatorAnswer, GroupRequest } from '../../../actors/coordinator/contract.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import type { GroupPartitions, HeartbeatReply, HeartbeatRequest } from '../../../src/protocols/request.ts';
@@ -21,7 +21,7 @@ export function codeOf(answer: CoordinatorAnswer | undefined): string | undefine
   return answer?.type === 'refused' ? answer.fault.code : undefined;
 }
 export function replyOf<R>(answer: CoordinatorAnswer | undefined): R {
-  if (answer?.type !== 'answered') throw new Error(`no answer but ${JSON.stringify(answer)}`);
+  if (answer?.type !== 'answered') throw new Error(`expected a successful response, got ${JSON.stringify(answer)}`);
   return answer.reply as R;
 }
 

@@ -1,4 +1,4 @@
-/** Groups that commit more at once, or hold more, than a batch of their log may have: nobody beside them notices. */
+/** Commits and group state larger than one log batch must not disturb other groups. */
 import test from 'ava';
 import type { CoordinatorAnswer } from '../../../actors/coordinator/contract.ts';
 import { coordinatorOf } from '../../../src/group/hash.ts';
@@ -9,12 +9,12 @@ import type { HeartbeatReply } from '../../../src/protocols/request.ts';
 import { type Answer, coordinator, StorageNode } from '../state-storage-world.ts';
 
 const GROUP = 'billing';
-/** Of the same coordinator. */
+/** A second group on the same coordinator. */
 const OTHER = Array.from({ length: 1_000 }, (_, n) => `g${n}`).find(
   (name) => coordinatorOf(name) === coordinatorOf(GROUP),
 ) as string;
 const PARTITIONS = 1_900;
-/** Two bytes each in UTF-8: together more than a batch may have, and less than groups may hold. */
+/** Two UTF-8 bytes per character, so the total exceeds the batch limit but not the coordinator's memory limit. */
 const METADATA = 'é'.repeat(COMMIT_METADATA_CHARS_MAX);
 
 class Committing extends StorageNode {
@@ -26,7 +26,7 @@ class Committing extends StorageNode {
     this.topic = this.ask('catalog', create).topic as Topic;
   }
 
-  /** One attempt: what it comes to. */
+  /** Commits without retrying, and returns the fault code or response type. */
   commit(group: string, from: number, count: number, metadata: string): string {
     const offsets = Array.from({ length: count }, (_, n) => {
       const place = { topic: this.topic.id, partition: id<never>(from + n) };
@@ -42,7 +42,7 @@ class Committing extends StorageNode {
 
 const asking = (ask: Record<string, unknown>): Answer => ({ type: 'ask', client: 'test', host: '127.0.0.1', ask });
 
-test('one commit that is larger than a batch is taken, and a member of another group goes on waiting', (t) => {
+test('a commit larger than a batch succeeds without disturbing another group', (t) => {
   const node = new Committing();
   const beat = { call: 'heartbeat', group: OTHER, member: 'm' } as const;
   const joining = { ...beat, epoch: 0, waitMs: 0, topics: ['orders'], sessionMs: 60_000 };
@@ -54,13 +54,13 @@ test('one commit that is larger than a batch is taken, and a member of another g
   t.deepEqual(node.problems, []);
 });
 
-test('a group that holds more than a batch fits into the snapshots of its coordinator', (t) => {
+test('a group larger than a batch can be snapshotted', (t) => {
   const node = new Committing();
   const part = PARTITIONS / 5;
   for (let round = 0; round < 4; round++)
     for (let from = 0; from < PARTITIONS; from += part) node.commit(GROUP, from, part, METADATA);
   const log = node.ask(`partition/${coordinatorOf(GROUP)}`, { type: 'describe' });
-  t.true((log.begin as number) > 0, 'it was cut behind a snapshot');
+  t.true((log.begin as number) > 0, 'the log was trimmed after a snapshot');
   for (let n = 0; n < 5; n++) t.is(node.commit(OTHER, n, 1, ''), 'answered');
   t.deepEqual(node.problems, []);
 });

@@ -1,4 +1,4 @@
-/** Groups that had read what the power took from a topic by interval. */
+/** Committed offsets that point past records lost in a power failure under `interval` durability. */
 import test from 'ava';
 import type { Topic } from '../../../src/model/topic.ts';
 import type { CommittedReply } from '../../../src/protocols/request.ts';
@@ -20,7 +20,7 @@ const committed = (world: GroupWorld): number | undefined =>
   world.call<CommittedReply>({ call: 'committed', group: GROUP }).parts[0]?.offset;
 
 for (const durability of ['interval', 'fsync'] as const)
-  test(`by ${durability}: a group goes on where its partition ended after the power was cut, whatever came since`, (t) => {
+  test(`${durability}: a group resumes at the recovered end offset, despite later appends`, (t) => {
     const { world, topic, partition } = started(durability);
     world.fill(topic, 0, 10, 10);
     t.is(commit(world, topic, 100), undefined);
@@ -34,10 +34,10 @@ for (const durability of ['interval', 'fsync'] as const)
     after.fill(topic, 0, 5, 10);
     t.is(committed(after), durability === 'interval' ? 80 : 100);
     t.is(commit(after, topic, 110), undefined);
-    t.is(committed(after), 110, 'what is committed from now on is believed');
+    t.is(committed(after), 110, 'new commits are not rewound');
   });
 
-test('while a partition does not say where it ended, the group is to ask again', (t) => {
+test('an offset fetch fails retriably until the partition reports its end offset', (t) => {
   const { world, topic, partition } = started('interval');
   world.fill(topic, 0, 10, 10);
   commit(world, topic, 100);
@@ -50,7 +50,7 @@ test('while a partition does not say where it ended, the group is to ask again',
   t.is(committed(after), 100);
 });
 
-test('a partition that never says where it ended does not keep its group from all others for ever', (t) => {
+test('an unresponsive partition blocks offset fetches only for a limited time', (t) => {
   const { world, topic, partition } = started('interval');
   world.fill(topic, 0, 10, 10);
   commit(world, topic, 100);
@@ -63,14 +63,14 @@ test('a partition that never says where it ended does not keep its group from al
     return after.asker.answer(asked)?.type;
   };
   after.advance(300_000);
-  for (let times = 0; times < 20; times++) t.is(ask(), 'refused', 'it may be starting since it was asked');
+  for (let times = 0; times < 20; times++) t.is(ask(), 'refused', 'the wait counts from the first fetch');
   t.is(ask(), 'answered');
   log.silent = false;
   log.opened = 80;
-  t.is(committed(after), 80, 'it is asked again all the same');
+  t.is(committed(after), 80, 'the offset is still verified later');
 });
 
-test('what was committed since the process began is believed, though the clock was set back meanwhile', (t) => {
+test('commits since the process start are not rewound, even if the clock was set back', (t) => {
   const { world, topic, partition } = started('interval');
   const startedAt = 2_000_000;
   const after = world.restart({ startedAt });

@@ -1,4 +1,4 @@
-/** Plays the transcripts of groups in which consumers of both kinds come and go, one command at a time. */
+/** Runs the transcripts of groups with both classic and KIP-848 members. */
 import { type Interpreter, judgeTranscripts } from '../../scripts/transcript.ts';
 import { ClassicConsumer, MixedWorld, NewConsumer } from './mixed-world.ts';
 
@@ -40,7 +40,7 @@ class Stage {
 
   #consumer(name: string) {
     const consumer = this.#mixed.consumers.get(name);
-    if (consumer === undefined) throw new Error(`nobody is called ${name}`);
+    if (consumer === undefined) throw new Error(`unknown consumer ${name}`);
     return consumer;
   }
 
@@ -56,7 +56,7 @@ class Stage {
     if (typeof report === 'string') return 'no group';
     if (report.kind === 'classic') return `classic, ${report.state}, ${report.members.length} members`;
     const guests = report.members.filter(({ classic }) => classic).length;
-    return `consumer, ${report.state}, epoch ${report.epoch}, ${report.members.length} members, ${guests} of them guests`;
+    return `consumer, ${report.state}, epoch ${report.epoch}, ${report.members.length} members, ${guests} classic`;
   }
 }
 

@@ -1,7 +1,4 @@
-/**
- * Consumers of both kinds in one group of a coordinator, as their client libraries act: they join, give up what they are
- * told to, and remember what they read. Nobody may read what another one reads.
- */
+/** Simulates classic and KIP-848 clients in one group, and checks that no partition ever has two consumers. */
 import type { GroupRequest } from '../../../actors/coordinator/contract.ts';
 import type {
   InspectGroupReply,
@@ -19,10 +16,10 @@ type Ask = GroupRequest & { readonly group: string };
 
 interface Consumer {
   readonly reads: Set<number>;
-  /** What it does of itself, as time passes. */
+  /** Runs one iteration of the client's poll loop. */
   act(world: MixedWorld): void;
   leave(world: MixedWorld): void;
-  /** The coordinator is another one; what was asked of the one before is lost. */
+  /** Called after a coordinator restart, which loses pending requests. */
   restarted(): void;
 }
 
@@ -31,7 +28,7 @@ export class MixedWorld {
   readonly topic = this.world.topic(TOPIC, PARTITIONS).id;
   readonly consumers = new Map<string, Consumer>();
 
-  /** A second of everybody's life. */
+  /** Lets every consumer act, then advances time by one second. */
   pass(): void {
     for (const consumer of this.consumers.values()) this.act(consumer);
     this.world.advance(1_000);
@@ -101,7 +98,10 @@ export class NewConsumer implements Consumer {
 
 type Waiting = { readonly call: 'join' | 'sync'; readonly request: number };
 
-/** Eager ones give up everything before they join; cooperative ones what they are told to, and join again for the rest. */
+/**
+ * An eager consumer releases all partitions before joining. A cooperative one releases only revoked partitions, then
+ * rejoins.
+ */
 export class ClassicConsumer implements Consumer {
   readonly reads = new Set<number>();
   readonly #instance: { instance?: string };
@@ -197,8 +197,8 @@ export class ClassicConsumer implements Consumer {
 }
 
 /**
- * As a leader deals out, one byte a partition: what another one still reads is withheld, until that one has given it up and
- * all join again. Eager ones read nothing as they join.
+ * The leader's assignment, encoded as one byte per partition. A partition that another member still owns is withheld
+ * until the next rebalance.
  */
 function dealtOut(members: JoinGroupReply['members']): SyncGroupRequest['assignments'] {
   const readers = new Map<number, string>();

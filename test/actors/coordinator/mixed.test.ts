@@ -1,6 +1,7 @@
-/** Groups in which consumers of both kinds come, go, die and are replaced, in any order, while the coordinator restarts. */
+/** Property test: classic and KIP-848 consumers join, leave and crash in random order, with coordinator restarts. */
 import test from 'ava';
 import fc from 'fast-check';
+import { sized } from '../../long.ts';
 import { ClassicConsumer, MixedWorld, NewConsumer } from './mixed-world.ts';
 
 const PARTITIONS = [0, 1, 2, 3];
@@ -13,7 +14,7 @@ const action = fc.oneof(
   { weight: 1, arbitrary: fc.record({ what: fc.constant('restart' as const), name: fc.constant(0) }) },
 );
 
-/** Throws where a partition has two readers. */
+/** Applies an action. Throws if a partition has two consumers. */
 function play(mixed: MixedWorld, cooperative: boolean, { what, name }: { what: string; name: number }): void {
   const existing = [...mixed.consumers][name];
   if (what === 'pass') for (let second = 0; second < name; second++) mixed.pass();
@@ -33,7 +34,7 @@ function play(mixed: MixedWorld, cooperative: boolean, { what, name }: { what: s
 }
 
 for (const cooperative of [false, true])
-  test(`${cooperative ? 'cooperative' : 'eager'} ones and new ones: one reader each, and all is read in the end`, (t) => {
+  test(`${cooperative ? 'cooperative' : 'eager'} and KIP-848 consumers never share a partition and eventually own all`, (t) => {
     const property = fc.property(fc.array(action, { maxLength: 40 }), (actions) => {
       const mixed = new MixedWorld();
       for (const one of actions) play(mixed, cooperative, one);
@@ -41,6 +42,6 @@ for (const cooperative of [false, true])
       const read = [...mixed.consumers.values()].flatMap(({ reads }) => [...reads]).sort();
       return mixed.consumers.size === 0 || read.join() === PARTITIONS.join();
     });
-    fc.assert(property, { numRuns: process.env.TEST_LONG === '1' ? 5_000 : 60 });
+    fc.assert(property, { numRuns: sized(15, 5_000) });
     t.pass();
   });

@@ -1,4 +1,4 @@
-/** Committed offsets through the real kernel: who may commit, lag, resets, deletion, logs that grow, disks that hang. */
+/** Committed offsets on the real actor kernel: fencing, lag, resets, deletion, snapshots and stalled disks. */
 import test from 'ava';
 import type { GroupRequest } from '../../../actors/coordinator/contract.ts';
 import { Topics } from '../../../src/group/groups.ts';
@@ -13,7 +13,7 @@ import type {
 import { smallBatch } from '../../model/batches.ts';
 import { GROUP, type GroupWorld, joining, world } from './group-world.ts';
 
-test('commits count only from owners at the present epoch, and never go back', (t) => {
+test('native commits require the owner and its current epoch, and never move backwards', (t) => {
   const { world: it, topic } = world();
   const { epoch } = it.call<HeartbeatReply>(joining('a'));
   const place = { topic: topic.id, partition: 0 as never };
@@ -28,7 +28,7 @@ test('commits count only from owners at the present epoch, and never go back', (
     it.call<CommittedReply>({ call: 'committed', group: GROUP, places: [place] }).parts[0];
   t.is(committed()?.offset, -1);
   t.is(it.code(commit(5)), undefined);
-  t.is(it.code(commit(3)), undefined, 'a lower one is answered as done');
+  t.is(it.code(commit(3)), undefined, 'a lower offset is acknowledged but ignored');
   t.deepEqual(committed(), { ...place, offset: 5, metadata: 'x' });
   t.is(it.code(commit(9, 'a', epoch + 1)), 'FENCED_MEMBER');
   t.is(it.code(commit(9, 'a', 0)), 'STALE_MEMBER_EPOCH');
@@ -52,7 +52,7 @@ test('commits count only from owners at the present epoch, and never go back', (
   t.is(it.restart().call<CommittedReply>({ call: 'committed', group: GROUP }).parts[0]?.offset, 5);
 });
 
-test('a commit is not answered, and not seen, before the log has it', (t) => {
+test('a commit is neither acknowledged nor visible before it is durable', (t) => {
   const { world: it, topic } = world();
   it.logOf(GROUP).hold = true;
   const offsets = [{ topic: topic.id, partition: 0 as never, offset: 7 as never }];
@@ -67,7 +67,7 @@ test('a commit is not answered, and not seen, before the log has it', (t) => {
   t.is((it.asker.reply(look) as CommittedReply).parts[0]?.offset, 7);
 });
 
-test('describe shows the lag exactly; what a partition does not say is unknown', (t) => {
+test('describe reports exact lag, or unknown for an unresponsive partition', (t) => {
   const { world: it, topic } = world(1, 2);
   it.fill(topic, 0, 3, 10);
   const offsets = [{ topic: topic.id, partition: 0 as never, offset: 12 as never }];
@@ -89,7 +89,7 @@ test('describe shows the lag exactly; what a partition does not say is unknown',
   t.is(late.partitions[1]?.end, 0);
 });
 
-test('a reset goes to begin, end and offset, refuses what is outside, and changes nothing in a dry run', (t) => {
+test('a reset accepts begin, end or an offset in range, and a dry run changes nothing', (t) => {
   const { world: it, topic } = world(1, 3);
   it.fill(topic, 0, 2, 10);
   const at = (partition: number, to: unknown) => ({ topic: topic.id, partition, to }) as never;
@@ -119,7 +119,7 @@ test('a reset goes to begin, end and offset, refuses what is outside, and change
   t.is(it.code(reset(false, at(0, 'end'))), 'GROUP_NOT_EMPTY');
 });
 
-test('whose reset is cut off by a replay does not hear that there is no such group', (t) => {
+test('a reset interrupted by a replay reports a timeout, not an unknown group', (t) => {
   const { world: it, topic } = world();
   const place = { topic: topic.id, partition: 0 as never };
   it.call({ call: 'commit', group: GROUP, member: '', epoch: -1, offsets: [{ ...place, offset: 5 as never }] });
@@ -145,17 +145,17 @@ test('a group can be deleted when it is empty, and is gone after a restart', (t)
   t.is(it.restart().code({ call: 'describeGroup', group: GROUP }), 'UNKNOWN_GROUP');
 });
 
-test('a topic that was deleted while the coordinator was away is dropped when it is back', (t) => {
+test('offsets of a topic deleted while the coordinator was stopped are dropped when it starts', (t) => {
   const { world: it, topic } = world();
   const offsets = [{ topic: topic.id, partition: 0 as never, offset: 3 as never }];
   it.call({ call: 'commit', group: GROUP, member: '', epoch: -1, offsets });
   const second = it.restart();
-  // No coordinator has started in this world: they begin on demand.
+  // No coordinator is running yet, because they start on demand.
   second.asker.ask('catalog', { type: 'remove', name: 'orders' });
   t.deepEqual(second.call<CommittedReply>({ call: 'committed', group: GROUP }).parts, []);
 });
 
-test('after a restart all of a topic in memory is new to its groups; other topics go on', (t) => {
+test('a restart resets the offsets of in-memory topics only', (t) => {
   const { world: it, topic } = world();
   const message = { type: 'create', partitions: 1, settings: { engine: 'memory' }, onDemand: false } as const;
   const fleeting = it.asker.ask('catalog', { ...message, name: 'fleeting' })?.topic as Topic;
@@ -172,7 +172,7 @@ test('after a restart all of a topic in memory is new to its groups; other topic
   t.deepEqual(committed(second.restart({ startedAt })), [3, 3], 'the process is the same');
 });
 
-test('a log that grows is cut behind a snapshot, and says the same as before', (t) => {
+test('the log is trimmed after a snapshot and replays to the same state', (t) => {
   const { world: it, topic } = world();
   const log = it.logOf(GROUP);
   it.call(joining('a', { group: GROUP }));
@@ -195,7 +195,7 @@ test('a log that grows is cut behind a snapshot, and says the same as before', (
   t.is(after.beat({ member: 'a', epoch: 1 }).epoch, 1);
 });
 
-test('a disk that hangs fills no memory: beyond a bound requests are refused, and all are answered in the end', (t) => {
+test('a stalled disk queues a bounded number of commits and rejects the rest', (t) => {
   const { world: it, topic } = world();
   it.call({ call: 'committed', group: GROUP });
   it.logOf(GROUP).hold = true;
@@ -213,7 +213,7 @@ test('a disk that hangs fills no memory: beyond a bound requests are refused, an
   t.is(requests.filter((request) => it.asker.reply(request)?.call === 'commit').length, 10_000);
 });
 
-test.serial('a topic goes without a look at the groups that never read it, however many there are', (t) => {
+test.serial('deleting a topic updates only the groups that used it', (t) => {
   const { world: it, topic } = world();
   it.topic('other', 1);
   const offsets = [{ topic: topic.id, partition: 0 as never, offset: 3 as never }];
@@ -232,5 +232,6 @@ test.serial('a topic goes without a look at the groups that never read it, howev
   t.is(looks, 0);
   it.asker.ask('catalog', { type: 'remove', name: 'orders' });
   it.settle();
-  t.is(it.code({ call: 'inspectGroup', group: 'job 7' }), 'UNKNOWN_GROUP');
+  t.deepEqual(it.call<CommittedReply>({ call: 'committed', group: 'job 7' }).parts, []);
+  t.is(it.code({ call: 'deleteGroup', group: 'job 7' }), undefined, 'the group outlives its topic');
 });

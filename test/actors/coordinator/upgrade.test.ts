@@ -1,13 +1,13 @@
-/** The first member that leaves assigning to the node comes while the log refuses a write: all that it changes is kept, or nothing. */
+/** An upgrade to KIP-848 is written atomically, even if the log rejects a write. */
 import test from 'ava';
 import { fault } from '../../../src/model/faults.ts';
 import type { JoinGroupReply } from '../../../src/protocols/classic.ts';
 import { GROUP, GroupWorld, joining } from './group-world.ts';
 
-/** More than a batch of the log has, but for one step. */
+/** Exceeds the target batch size, so the records share a batch only because they form one step. */
 const METADATA = new Uint8Array(600_000);
 
-/** One member, which has given all partitions to itself. */
+/** A classic group whose only member owns all partitions. */
 function assigned(): GroupWorld {
   const it = new GroupWorld();
   it.topic('orders', 4);
@@ -23,7 +23,7 @@ function assigned(): GroupWorld {
   return it;
 }
 
-test('who assigned by itself keeps what it reads when the second write is refused', (t) => {
+test('a classic member keeps its partitions if the second write of an upgrade fails', (t) => {
   const it = assigned();
   const log = it.logOf(GROUP);
   const append = log.append.bind(log);
@@ -36,5 +36,5 @@ test('who assigned by itself keeps what it reads when the second write is refuse
   it.code(joining('b'));
   log.append = append;
   it.advance(200);
-  t.deepEqual(it.beat(joining('b')).assignment, [], 'the other one has all, and was not told otherwise');
+  t.deepEqual(it.beat(joining('b')).assignment, [], 'the classic member still owns all partitions');
 });

@@ -1,11 +1,11 @@
-/** How a state log is read: snapshots that were cut short, logs that were trimmed, batches of any size. */
+/** State log packing and replay: incomplete snapshots, trimmed logs and batch sizes. */
 import test from 'ava';
 import { type Packed, packSnapshot, packSteps, Replay } from '../../../actors/state/record.ts';
 import { batchesIn, readNextOffset, stampBatch } from '../../../src/model/batch.ts';
 import { id } from '../../../src/model/ids.ts';
 import { codec } from '../state-world.ts';
 
-/** A state that is the list of its records. */
+/** A state machine that collects its records in a list. */
 class Listed {
   records: string[] = [];
   reset(): void {
@@ -29,7 +29,7 @@ const packRecords = (records: readonly unknown[]): Packed[] =>
 const plain = (...records: string[]): Uint8Array[] => packRecords(records).map(({ bytes }) => bytes);
 const snapshot = (...records: string[]): Uint8Array[] => packSnapshot(records, codec, 1).map(({ bytes }) => bytes);
 
-/** Batches one after the other, with the offsets that a log would give them. */
+/** Concatenates batches and assigns offsets as a log would. */
 function logOf(...batches: Uint8Array[]): Uint8Array {
   let next = 0;
   for (const batch of batches) {
@@ -51,14 +51,14 @@ function read(bytes: Uint8Array, trimmed = false): { readonly records: string[];
   return { records: state.records, whole: replay.whole };
 }
 
-test('records are read in order, and those of a batch before the offset only once', (t) => {
+test('records are replayed in order, skipping those before the start offset', (t) => {
   t.deepEqual(read(logOf(...plain('a', 'b'), ...plain('c'))).records, ['a', 'b', 'c']);
   const state = new Listed();
   new Replay(codec, state, false).add(logOf(...plain('a', 'b', 'c')), 2);
   t.deepEqual(state.records, ['c']);
 });
 
-test('bytes in a record stay as they are when the memory that was read into is used again', (t) => {
+test('replayed byte fields do not alias the read buffer', (t) => {
   const found: unknown[] = [];
   const state = { reset: () => {}, apply: (record: unknown) => found.push(record), decode: (value: unknown) => value };
   const bytes = Uint8Array.from(
@@ -69,11 +69,11 @@ test('bytes in a record stay as they are when the memory that was read into is u
   t.deepEqual(found, [{ assignment: Uint8Array.of(1, 2, 3) }]);
 });
 
-test('a snapshot stands for all before it', (t) => {
+test('a snapshot replaces all earlier records', (t) => {
   t.deepEqual(read(logOf(...plain('a', 'b'), ...snapshot('ab'), ...plain('c'))).records, ['ab', 'c']);
 });
 
-test('a snapshot whose end is missing never happened', (t) => {
+test('a snapshot without an end marker is ignored', (t) => {
   const large = 'x'.repeat(300_000);
   const parts = snapshot(large, large, large);
   t.true(parts.length > 1, 'it takes several batches');
@@ -84,7 +84,7 @@ test('a snapshot whose end is missing never happened', (t) => {
   t.deepEqual(read(logOf(...plain('a'), ...cut, ...plain('b'), ...again)).records, ['ab']);
 });
 
-test('a trimmed log is nothing without a whole snapshot', (t) => {
+test('a trimmed log requires a complete snapshot', (t) => {
   const tail = snapshot('x'.repeat(600_000), 'y').slice(-1);
   t.deepEqual(read(logOf(...plain('b')), true), { records: [], whole: false });
   t.deepEqual(read(logOf(...tail, ...plain('b')), true), { records: [], whole: false });
@@ -94,11 +94,11 @@ test('a trimmed log is nothing without a whole snapshot', (t) => {
   });
 });
 
-test('a snapshot of nothing is a snapshot', (t) => {
+test('an empty snapshot clears the state', (t) => {
   t.deepEqual(read(logOf(...plain('a'), ...snapshot())).records, []);
 });
 
-test('a batch holds what fits, a record larger than that has one to itself', (t) => {
+test('an oversized record gets its own batch', (t) => {
   const records = ['a', 'x'.repeat(700_000), 'b', 'c'];
   const packed = packRecords(records);
   t.deepEqual(
@@ -108,7 +108,7 @@ test('a batch holds what fits, a record larger than that has one to itself', (t)
   t.deepEqual(read(logOf(...packed.map(({ bytes }) => bytes))).records, records);
 });
 
-test('the records of a step are in one batch, whatever else is in it, as long as the log has batches so large', (t) => {
+test('the records of a step share one batch, up to the batch size limit', (t) => {
   const counts = (...steps: string[][]): number[] => packSteps(steps, codec, 1).map(({ count }) => count);
   const [small, large] = ['a', 'x'.repeat(300_000)];
   t.deepEqual(counts([small], [small, small], [small]), [4]);
@@ -116,7 +116,7 @@ test('the records of a step are in one batch, whatever else is in it, as long as
   t.deepEqual(counts(Array(30).fill(large)), [24, 6]);
 });
 
-test('a record that this version does not know ends the replay by name', (t) => {
+test('an unknown record fails the replay with UNSUPPORTED_VERSION', (t) => {
   const [batch] = packRecords([7]);
   const replay = new Replay(codec, new Listed(), false);
   t.is(replay.add(logOf(batch?.bytes as Uint8Array), 0)?.code, 'UNSUPPORTED_VERSION');

@@ -1,4 +1,4 @@
-/** Committed offsets grow old when nobody needs them: without members, or of topics that the members do not read. */
+/** Offset expiry for empty groups and for unsubscribed topics. */
 import test from 'ava';
 import { expire } from '../../../src/group/offsets/expiry.ts';
 import { commit as decide } from '../../../src/group/offsets/offsets.ts';
@@ -17,14 +17,14 @@ function made(): MachineWorld {
 }
 const commit = (world: MachineWorld, ...offsets: CommittedEntry[]): void =>
   void world.carryOut([{ group: GROUP, type: 'offsets', offsets }]);
-/** Topics of which there are still offsets. */
+/** Runs an expiry scan. Returns the topics that still have offsets, or null if the group is deleted. */
 function left(world: MachineWorld, at: number): number[] | null {
   const { group } = world;
   if (group !== undefined) world.carryOut(expire(world.groups, world.topics, group, at, RETENTION_MS));
   return world.group === undefined ? null : [...world.group.offsets.keys()].map((key) => Math.floor(key / 16_384));
 }
 
-test('of a group without members they are kept from the commit on, and the group goes with the last', (t) => {
+test('offsets of an empty group expire by commit time, and the group is deleted with the last', (t) => {
   const world = made();
   commit(world, [1, 0, 5, '', -1, 100], [2, 0, 5, '', -1, 800]);
   t.deepEqual(left(world, 100), [1, 2]);
@@ -34,12 +34,12 @@ test('of a group without members they are kept from the commit on, and the group
   t.is(left(world, 1_800), null);
 });
 
-test('they are kept from when the members were found gone, also over a restart', (t) => {
+test('retention counts from when the group was found empty, across a restart', (t) => {
   const world = made();
   const member = new Pretender('a', ['orders']);
   member.join(world);
   commit(world, [1, 0, 5, '', -1, 100]);
-  t.deepEqual(left(world, 50_000), [1], 'somebody reads the topic');
+  t.deepEqual(left(world, 50_000), [1], 'the topic is subscribed');
   member.leave(world, -1);
   t.deepEqual(left(world, 50_000), [1]);
   const before = world.records.splice(0);
@@ -50,7 +50,7 @@ test('they are kept from when the members were found gone, also over a restart',
   t.is(left(again, 51_000), null);
 });
 
-test('who comes back in time keeps them', (t) => {
+test('a member that joins in time restarts the retention period', (t) => {
   const world = made();
   commit(world, [1, 0, 5, '', -1, 100]);
   t.deepEqual(left(world, 900), [1]);
@@ -63,7 +63,7 @@ test('who comes back in time keeps them', (t) => {
   t.is(left(world, 6_100), null);
 });
 
-test('of topics that members do not read they go, whoever is there', (t) => {
+test('offsets of unsubscribed topics expire in a group with members', (t) => {
   const world = made();
   new Pretender('a', ['orders']).join(world);
   commit(world, [1, 0, 5, '', -1, 100], [2, 0, 5, '', -1, 100]);
@@ -71,7 +71,7 @@ test('of topics that members do not read they go, whoever is there', (t) => {
   t.deepEqual(left(world, 1_100), [1]);
 });
 
-test('what a transaction is about to commit stays until it has ended', (t) => {
+test('an offset with a pending transactional commit does not expire', (t) => {
   const world = made();
   commit(world, [1, 0, 5, '', -1, 100]);
   left(world, 100);
@@ -81,7 +81,7 @@ test('what a transaction is about to commit stays until it has ended', (t) => {
   t.is(left(world, 9_000), null);
 });
 
-test('a reader that commits the same offset again and again keeps it, however short they are kept', (t) => {
+test('recommitting the same offset keeps it from expiring', (t) => {
   const world = made();
   const offsets = [{ topic: id<never>(1), partition: id<never>(0), offset: id<never>(7) }];
   for (let at = 1; at < 3 * RETENTION_MS; at += RETENTION_MS / 10) {
@@ -97,7 +97,7 @@ test('a reader that commits the same offset again and again keeps it, however sh
   }
 });
 
-test('of a topic that is gone they go, too, where members assign by themselves', (t) => {
+test('offsets of deleted topics expire in a classic group', (t) => {
   const world = made();
   const { groups } = world;
   const who = { instance: null, client: '', host: '', sessionMs: 6_000, rebalanceMs: 6_000 };
@@ -106,13 +106,13 @@ test('of a topic that is gone they go, too, where members assign by themselves',
   groups.apply({ group: GROUP, type: 'generation', ...generation });
   groups.apply({ group: GROUP, type: 'assigned', member: 'a', ...who, ...told, places: null, owned: [] });
   groups.barriers.restore(groups.all(), 1);
-  // By a transaction that ended after the topic did.
+  // Topic 9 does not exist, as when a transaction commits after its topic was deleted.
   commit(world, [1, 0, 5, '', -1, 100], [9, 0, 5, '', -1, 100]);
   t.deepEqual(left(world, 1_099), [1, 9]);
   t.deepEqual(left(world, 1_100), [1]);
 });
 
-test('of members that assign by themselves and say what nobody here can read all is kept, also over a restart', (t) => {
+test('offsets are kept while a classic subscription cannot be decoded, across a restart', (t) => {
   const world = new ClassicWorld();
   const protocols = [{ name: 'own', metadata: new Uint8Array(1), topics: [], owned: null }];
   const times = { sessionMs: 6_000, rebalanceMs: 6_000, twoSteps: false, maySkip: true };
