@@ -32,10 +32,10 @@ const TICK_MS = 250;
 /** Shortest interval. Each check visits every member, so deadlines that are close together share one. */
 const TICK_MS_MIN = 10;
 /** Delay before resubscribing after the metadata cache terminates. */
-const DIRECTORY_RETRY_MS = 200;
+const RESUBSCRIBE_MS = 200;
 const EXPIRE_MS_MAX = 600_000;
 /** Maximum number of requests queued while the log is replayed. */
-const EARLY_MAX = 10_000;
+const QUEUED_MAX = 10_000;
 
 export function makeCoordinator(context: Context<Inbox>, key: string, init: unknown): Actor<Inbox> {
   return new Coordinator(context, id<PartitionId>(Number(key)), init as CoordinatorInit);
@@ -47,7 +47,7 @@ class Coordinator implements Actor<Inbox>, StateMachine<GroupRecord> {
   readonly #calls: GroupCalls;
   /** False until the topic list arrives. Serving earlier would treat every topic as deleted. */
   #topicsKnown = false;
-  #early: { readonly message: CoordinatorRequest; readonly from: Address }[] = [];
+  #queued: { readonly message: CoordinatorRequest; readonly from: Address }[] = [];
   #requests = 0;
   #ticking = false;
   #draining = false;
@@ -105,7 +105,7 @@ class Coordinator implements Actor<Inbox>, StateMachine<GroupRecord> {
     if (!this.#servable) return;
     this.#calls.restore();
     if (this.#log.refusal === null) this.#calls.settleAll();
-    for (const { message, from } of this.#early.splice(0)) this.#serve(message, from);
+    for (const { message, from } of this.#queued.splice(0)) this.#serve(message, from);
   }
 
   // ---- inbox
@@ -130,7 +130,7 @@ class Coordinator implements Actor<Inbox>, StateMachine<GroupRecord> {
         this.#calls.topicGone(message.topic);
         break;
       case 'down':
-        if (message.address.name === this.#directory.name) this.#wakeAfter(DIRECTORY_RETRY_MS, 'follow');
+        if (message.address.name === this.#metadataCache.name) this.#wakeAfter(RESUBSCRIBE_MS, 'follow');
         break;
       case 'wake':
         this.#woken(message.what);
@@ -167,7 +167,7 @@ class Coordinator implements Actor<Inbox>, StateMachine<GroupRecord> {
   #admit(message: CoordinatorRequest, from: Address): void {
     if (this.#draining) this.#refuse(message, from, fault('SHUTTING_DOWN', 'the node is stopping'));
     else if (this.#servable && !this.#log.overloaded) this.#serve(message, from);
-    else if (!this.#servable && this.#early.length < EARLY_MAX) this.#early.push({ message, from });
+    else if (!this.#servable && this.#queued.length < QUEUED_MAX) this.#queued.push({ message, from });
     else this.#refuse(message, from, fault('OVERLOADED', 'too many group coordinator requests are pending'));
   }
 
@@ -184,14 +184,14 @@ class Coordinator implements Actor<Inbox>, StateMachine<GroupRecord> {
 
   // ---- metadata, timers and shutdown
 
-  get #directory(): Address<MetadataRequest> {
+  get #metadataCache(): Address<MetadataRequest> {
     return metadataCacheAddress(this.#context.node, this.#context.shard);
   }
 
   #follow(): void {
-    this.#context.watch(this.#directory);
-    const sent = this.#context.send(this.#directory, { type: 'follow', request: ++this.#requests });
-    if (sent === 'full') this.#context.whenWritable(this.#directory, { type: 'wake', what: 'follow' });
+    this.#context.watch(this.#metadataCache);
+    const sent = this.#context.send(this.#metadataCache, { type: 'follow', request: ++this.#requests });
+    if (sent === 'full') this.#context.whenWritable(this.#metadataCache, { type: 'wake', what: 'follow' });
   }
 
   #wakeAfter(ms: number, what: Wake['what']): void {
@@ -217,11 +217,11 @@ class Coordinator implements Actor<Inbox>, StateMachine<GroupRecord> {
     this.#draining = true;
     const reason = fault('SHUTTING_DOWN', 'the node is stopping');
     this.#calls.refuseHeld(reason);
-    for (const { message, from } of this.#early.splice(0)) this.#refuse(message, from, reason);
+    for (const { message, from } of this.#queued.splice(0)) this.#refuse(message, from, reason);
   }
 
   #refuse(message: CoordinatorRequest, to: Address, reason: Fault): void {
-    const answer: CoordinatorAnswer = { type: 'refused', request: message.request, fault: reason };
-    this.#context.reply(to, answer);
+    const response: CoordinatorAnswer = { type: 'refused', request: message.request, fault: reason };
+    this.#context.reply(to, response);
   }
 }

@@ -39,11 +39,11 @@ type Wake = { readonly type: 'wake' };
 type Inbox = TransactionsRequest | CatalogAnswer | CoordinatorAnswer | StateLogMessage | Down | Drain | Wake;
 type Join = Extract<TransactionsAsk, { readonly call: 'join' }>;
 type End = Extract<TransactionsAsk, { readonly call: 'end' }>;
-interface Asked {
+interface Incoming {
   readonly message: TransactionsRequest;
   readonly from: Address;
 }
-interface Waiting extends Asked {
+interface Waiting extends Incoming {
   readonly until: 'ended' | 'producer';
   readonly deadline: number;
 }
@@ -59,7 +59,7 @@ const WAIT_MS_MAX = 10_000;
 /** Limit for each of the two request queues. */
 const WAITING_MAX = 10_000;
 
-const COME_AGAIN = 'the producer has since used a newer connection; retry the request';
+const STALE_CONNECTION = 'the producer has since used a newer connection; retry the request';
 
 export function makeTransactions(context: Context<Inbox>, key: string, init: unknown): Actor<Inbox> {
   return new TransactionsActor(context, id<PartitionId>(Number(key)), init as TransactionsInit);
@@ -69,20 +69,20 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
   readonly #context: Context<Inbox>;
   readonly #init: TransactionsInit;
   readonly #log: StateLog<TransactionRecord>;
-  readonly #marks: TransactionMarkers;
+  readonly #markers: TransactionMarkers;
   #transactions: Transactions;
-  #voices = new ConnectionGuards();
+  #guards = new ConnectionGuards();
   #begun = false;
   #draining = false;
-  #early: Asked[] = [];
+  #queued: Incoming[] = [];
   #waiting: Waiting[] = [];
   /** Transactions whose markers are written, but whose `ended` record awaits a writable log. */
-  readonly #toldOf = new Set<Transaction>();
+  readonly #awaitingEndRecord = new Set<Transaction>();
   /** Unused producer ids obtained from the catalog. */
-  readonly #fresh: number[] = [];
+  readonly #unusedProducerIds: number[] = [];
   /** Id of the pending catalog request for a producer id; 0 if none. */
-  #freshAsked = 0;
-  #freshAskedAt = 0;
+  #producerIdRequest = 0;
+  #producerIdRequestedAt = 0;
   #requests = 0;
   #timer: Timer | null = null;
   #wakesAt = Number.POSITIVE_INFINITY;
@@ -94,7 +94,9 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
     this.#transactions = new Transactions(init.transactionRoom);
     const nextRequest = (): number => ++this.#requests;
     this.#log = new StateLog(context, partition, this, init.codec, nextRequest);
-    this.#marks = new TransactionMarkers(context as unknown as Context<never>, nextRequest, (one) => this.#told(one));
+    this.#markers = new TransactionMarkers(context as unknown as Context<never>, nextRequest, (one) =>
+      this.#markersWritten(one),
+    );
     this.#wakeAfter(BEGIN_MS);
   }
 
@@ -125,11 +127,11 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
   reset(): void {
     this.#transactions.leave();
     this.#transactions = new Transactions(this.#init.transactionRoom);
-    this.#voices = new ConnectionGuards(this.#context.now());
-    this.#marks.reset();
-    this.#toldOf.clear();
+    this.#guards = new ConnectionGuards(this.#context.now());
+    this.#markers.reset();
+    this.#awaitingEndRecord.clear();
     const reason = fault('UNAVAILABLE', 'the transaction coordinator is reloading its state');
-    for (const { message, from } of this.#waiting.splice(0)) this.#answer(message, from, { ok: false, fault: reason });
+    for (const { message, from } of this.#waiting.splice(0)) this.#respond(message, from, { ok: false, fault: reason });
   }
 
   apply(record: TransactionRecord): void {
@@ -147,8 +149,8 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
   /** Resumes writing markers for decided transactions, and serves the queued requests. */
   loaded(): void {
     // This runs again after a backoff, so skip transactions whose markers are already written.
-    for (const one of this.#transactions.ending) if (!this.#toldOf.has(one)) this.#marks.begin(one);
-    for (const { message, from } of this.#early.splice(0)) this.#serve(message, from);
+    for (const one of this.#transactions.ending) if (!this.#awaitingEndRecord.has(one)) this.#markers.begin(one);
+    for (const { message, from } of this.#queued.splice(0)) this.#serve(message, from);
   }
 
   // ---- inbox
@@ -159,8 +161,8 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
         this.#admit(message, from);
         break;
       case 'producer':
-        this.#freshAsked = 0;
-        this.#fresh.push(message.producerId);
+        this.#producerIdRequest = 0;
+        this.#unusedProducerIds.push(message.producerId);
         this.#decideAgain((one) => one.until === 'producer');
         break;
       case 'wake':
@@ -172,11 +174,11 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
         break;
       case 'appended':
       case 'settled':
-        this.#marks.answered(message.request, null);
+        this.#markers.answered(message.request, null);
         break;
       case 'refused':
-        if (message.request === this.#freshAsked) this.#freshAsked = 0;
-        else this.#marks.answered(message.request, message.fault);
+        if (message.request === this.#producerIdRequest) this.#producerIdRequest = 0;
+        else this.#markers.answered(message.request, message.fault);
         break;
       case 'down':
         break;
@@ -187,42 +189,43 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
 
   #admit(message: TransactionsRequest, from: Address): void {
     const servable = this.#log.loaded || this.#log.failure !== null;
-    const refuse = (reason: Fault): void => this.#answer(message, from, { ok: false, fault: reason });
+    const refuse = (reason: Fault): void => this.#respond(message, from, { ok: false, fault: reason });
     if (this.#draining) refuse(fault('SHUTTING_DOWN', 'the node is stopping'));
     else if (servable && !this.#log.overloaded) this.#serve(message, from);
-    else if (!servable && this.#early.length < WAITING_MAX) this.#early.push({ message, from });
+    else if (!servable && this.#queued.length < WAITING_MAX) this.#queued.push({ message, from });
     else refuse(fault('OVERLOADED', 'too many transaction coordinator requests are pending'));
   }
 
   #serve(message: TransactionsRequest, from: Address): void {
     const failure = this.#log.failure;
-    if (failure !== null) this.#answer(message, from, { ok: false, fault: failure });
-    else this.#ask({ message, from });
+    if (failure !== null) this.#respond(message, from, { ok: false, fault: failure });
+    else this.#dispatch({ message, from });
   }
 
-  #ask(asked: Asked): void {
-    const { ask } = asked.message;
+  #dispatch(incoming: Incoming): void {
+    const { ask } = incoming.message;
     switch (ask.call) {
       case 'open':
-        this.#carryOut(asked, open(this.#transactions, ask, this.#world), (writer) => {
-          this.#voices.hear(this.#transactions.get(ask.transaction), ask.openedAt);
+        this.#carryOut(incoming, open(this.#transactions, ask, this.#world), (writer) => {
+          this.#guards.hear(this.#transactions.get(ask.transaction), ask.openedAt);
           return { call: 'open', ...writer };
         });
         break;
       case 'join': {
         const decision = join(this.#transactions, ask, this.#context.now());
-        if (this.#doubts(asked, ask, decision)) this.#refuse(asked, fault('CONCURRENT_TRANSACTIONS', COME_AGAIN));
-        else this.#carryOut(asked, decision, (joined) => ({ call: 'join', ...joined }));
+        if (this.#mayBeStale(incoming, ask, decision))
+          this.#refuse(incoming, fault('CONCURRENT_TRANSACTIONS', STALE_CONNECTION));
+        else this.#carryOut(incoming, decision, (joined) => ({ call: 'join', ...joined }));
         break;
       }
       case 'end':
-        this.#end(asked, ask);
+        this.#end(incoming, ask);
         break;
       case 'inspect':
-        this.#inspect(asked, ask.transaction);
+        this.#inspect(incoming, ask.transaction);
         break;
       case 'list':
-        this.#reply(asked, listOf(this.#transactions, this.#context.now()));
+        this.#reply(incoming, listOf(this.#transactions, this.#context.now()));
         break;
       default:
         unreachable(ask);
@@ -230,66 +233,72 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
   }
 
   get #world(): World {
-    return { now: this.#context.now(), fresh: this.#fresh[0] ?? null, timeoutMsMax: this.#init.transactionMsMax };
+    return {
+      now: this.#context.now(),
+      fresh: this.#unusedProducerIds[0] ?? null,
+      timeoutMsMax: this.#init.transactionMsMax,
+    };
   }
 
   /**
    * Responds once the markers are written, without waiting for the `ended` record: a restart would just resend them.
    */
-  #end(asked: Asked, ask: End): void {
+  #end(incoming: Incoming, ask: End): void {
     const decision = end(this.#transactions, ask, this.#world);
     const replyOf = (writer: Writer): TransactionsReply => ({ call: 'end', ...writer });
-    if (ask.protocol === 1 && this.#doubts(asked, ask, decision)) this.#refuse(asked, fault('OVERLOADED', COME_AGAIN));
-    else if (decision.kind !== 'done') this.#carryOut(asked, decision, replyOf);
-    else this.#answer(asked.message, asked.from, { ok: true, value: replyOf(decision.reply) });
+    if (ask.protocol === 1 && this.#mayBeStale(incoming, ask, decision))
+      this.#refuse(incoming, fault('OVERLOADED', STALE_CONNECTION));
+    else if (decision.kind !== 'done') this.#carryOut(incoming, decision, replyOf);
+    else this.#respond(incoming.message, incoming.from, { ok: true, value: replyOf(decision.reply) });
   }
 
   /** In protocol 1, a request on an older connection may belong to a finished transaction. */
-  #doubts({ from }: Asked, { transaction, openedAt }: Join | End, decision: Decision<unknown>): boolean {
+  #mayBeStale({ from }: Incoming, { transaction, openedAt }: Join | End, decision: Decision<unknown>): boolean {
     const one = this.#transactions.get(transaction);
-    return openedAt !== undefined && this.#voices.doubts(one, { name: from.name, openedAt }, decision);
+    return openedAt !== undefined && this.#guards.doubts(one, { name: from.name, openedAt }, decision);
   }
 
-  #carryOut<R>(asked: Asked, decision: Decision<R>, replyOf: (reply: R) => TransactionsReply): void {
-    if (decision.kind === 'refused') this.#refuse(asked, decision.fault);
+  #carryOut<R>(incoming: Incoming, decision: Decision<R>, replyOf: (reply: R) => TransactionsReply): void {
+    if (decision.kind === 'refused') this.#refuse(incoming, decision.fault);
     else {
       const refusal = decision.records.length === 0 ? null : this.#log.refusal;
       if (refusal !== null) {
-        this.#refuse(asked, refusal);
+        this.#refuse(incoming, refusal);
         return;
       }
       for (const record of decision.records) this.#propose(record);
-      if (decision.kind === 'done') this.#reply(asked, replyOf(decision.reply));
-      else this.#wait(asked, decision.until);
+      if (decision.kind === 'done') this.#reply(incoming, replyOf(decision.reply));
+      else this.#wait(incoming, decision.until);
     }
   }
 
   #propose(record: TransactionRecord): void {
     const used = record.type === 'opened' ? record.producer : record.type === 'ending' ? record.next : -1;
-    if (used === this.#fresh[0]) this.#fresh.shift();
+    if (used === this.#unusedProducerIds[0]) this.#unusedProducerIds.shift();
     this.#log.propose(record);
     if (record.type !== 'ending') return;
     const one = this.#transactions.get(record.transaction);
     this.#log.whenCommitted((refused) => {
-      if (refused === null && one !== undefined) this.#marks.begin(one);
+      if (refused === null && one !== undefined) this.#markers.begin(one);
     });
   }
 
-  #wait({ message, from }: Asked, until: Waiting['until']): void {
+  #wait({ message, from }: Incoming, until: Waiting['until']): void {
     if (this.#waiting.length >= WAITING_MAX) {
       this.#refuse({ message, from }, fault('OVERLOADED', 'too many requests are waiting for transactions to end'));
       return;
     }
     this.#waiting.push({ message, from, until, deadline: this.#context.monotonic() + WAIT_MS_MAX });
-    if (until === 'producer') this.#askFresh();
+    if (until === 'producer') this.#requestProducerId();
   }
 
-  #askFresh(): void {
-    if (this.#freshAsked !== 0 && this.#context.monotonic() < this.#freshAskedAt + TIMEOUT_TICK_MS) return;
+  #requestProducerId(): void {
+    if (this.#producerIdRequest !== 0 && this.#context.monotonic() < this.#producerIdRequestedAt + TIMEOUT_TICK_MS)
+      return;
     const request = ++this.#requests;
     if (this.#context.send(catalogAddress(this.#context.node), { type: 'producer', request }) === 'full') return;
-    this.#freshAsked = request;
-    this.#freshAskedAt = this.#context.monotonic();
+    this.#producerIdRequest = request;
+    this.#producerIdRequestedAt = this.#context.monotonic();
   }
 
   /** Re-evaluates the matching requests in arrival order. */
@@ -303,13 +312,13 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
   // ---- completion and timers
 
   /** Completes a transaction whose markers are all written. */
-  #told(one: Transaction): void {
+  #markersWritten(one: Transaction): void {
     if (this.#transactions.get(one.id) !== one || !one.ending) return;
     if (this.#log.refusal !== null) {
-      this.#toldOf.add(one);
+      this.#awaitingEndRecord.add(one);
       return;
     }
-    this.#marks.forget(one);
+    this.#markers.forget(one);
     this.#log.propose({ transaction: one.id, at: this.#context.now(), type: 'ended' });
     this.#decideAgain(
       ({ until, message: { ask } }) => until === 'ended' && 'transaction' in ask && ask.transaction === one.id,
@@ -327,12 +336,12 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
           : fault('UNAVAILABLE', 'no producer id is available yet');
       this.#refuse(one, reason);
     }
-    if (this.#waiting.some(({ until }) => until === 'producer')) this.#askFresh();
+    if (this.#waiting.some(({ until }) => until === 'producer')) this.#requestProducerId();
     if (this.#log.refusal !== null) return;
-    this.#marks.tick();
-    for (const one of [...this.#toldOf]) {
-      this.#toldOf.delete(one);
-      this.#told(one);
+    this.#markers.tick();
+    for (const one of [...this.#awaitingEndRecord]) {
+      this.#awaitingEndRecord.delete(one);
+      this.#markersWritten(one);
     }
     for (const record of overdue(this.#transactions, this.#context.now())) {
       this.#context.log.info({ transaction: record.transaction }, 'transaction aborted: timeout exceeded');
@@ -364,36 +373,36 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
   #drain(): void {
     this.#draining = true;
     const reason = fault('SHUTTING_DOWN', 'the node is stopping');
-    for (const { message, from } of [...this.#early.splice(0), ...this.#waiting.splice(0)])
-      this.#answer(message, from, { ok: false, fault: reason });
+    for (const { message, from } of [...this.#queued.splice(0), ...this.#waiting.splice(0)])
+      this.#respond(message, from, { ok: false, fault: reason });
   }
 
   // ---- responses
 
-  #inspect(asked: Asked, transaction: string): void {
+  #inspect(incoming: Incoming, transaction: string): void {
     const one = this.#transactions.get(transaction);
     if (one === undefined)
-      this.#refuse(asked, fault('UNKNOWN_TRANSACTION', `there is no transactional id ${transaction}`));
-    else this.#reply(asked, { call: 'inspect', report: reportOf(one, this.#context.now()) });
+      this.#refuse(incoming, fault('UNKNOWN_TRANSACTION', `there is no transactional id ${transaction}`));
+    else this.#reply(incoming, { call: 'inspect', report: reportOf(one, this.#context.now()) });
   }
 
   /** Responds once all earlier proposals are committed. */
-  #reply({ message, from }: Asked, value: TransactionsReply): void {
+  #reply({ message, from }: Incoming, value: TransactionsReply): void {
     this.#log.whenCommitted((refused) => {
-      this.#answer(message, from, refused === null ? { ok: true, value } : { ok: false, fault: refused });
+      this.#respond(message, from, refused === null ? { ok: true, value } : { ok: false, fault: refused });
     });
   }
 
-  #refuse({ message, from }: Asked, reason: Fault): void {
+  #refuse({ message, from }: Incoming, reason: Fault): void {
     this.#log.whenCommitted((refused) => {
       const { code, message: text } = refused ?? reason;
-      this.#answer(message, from, failed(code, text));
+      this.#respond(message, from, failed(code, text));
     });
   }
 
-  #answer(message: TransactionsRequest, to: Address, result: Result<TransactionsReply>): void {
-    const answer: TransactionsAnswer = { type: 'transacted', request: message.request, result };
-    this.#context.reply(to, answer);
+  #respond(message: TransactionsRequest, to: Address, result: Result<TransactionsReply>): void {
+    const response: TransactionsAnswer = { type: 'transacted', request: message.request, result };
+    this.#context.reply(to, response);
   }
 }
 

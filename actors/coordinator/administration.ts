@@ -54,8 +54,8 @@ export class GroupAdministration {
     return this.surveys.busy;
   }
 
-  surveyed(answer: PartitionAnswer, from: Address): boolean {
-    return this.surveys.receive(answer, from);
+  surveyed(response: PartitionAnswer, from: Address): boolean {
+    return this.surveys.receive(response, from);
   }
 
   tick(): void {
@@ -66,31 +66,31 @@ export class GroupAdministration {
     this.surveys.reset();
   }
 
-  serve({ ask, ...asked }: Asked<Ask>): void {
+  serve({ ask, ...incoming }: Asked<Ask>): void {
     switch (ask.call) {
       case 'groups':
-        this.#log.answer(asked, this.#list());
+        this.#log.answer(incoming, this.#list());
         break;
       case 'describeGroup':
-        this.#describe({ ...asked, ask });
+        this.#describe({ ...incoming, ask });
         break;
       case 'inspectGroup':
-        this.#inspect({ ...asked, ask });
+        this.#inspect({ ...incoming, ask });
         break;
       case 'resetGroup':
-        this.#reset({ ...asked, ask });
+        this.#reset({ ...incoming, ask });
         break;
       case 'deleteGroup':
-        this.#delete({ ...asked, ask });
+        this.#delete({ ...incoming, ask });
         break;
       case 'groupSettings':
-        this.#settings({ ...asked, ask });
+        this.#settings({ ...incoming, ask });
         break;
       case 'alteredGroups':
-        this.#log.answer(asked, { call: 'alteredGroups', groups: [...this.#state.groups.withSettings.keys()] });
+        this.#log.answer(incoming, { call: 'alteredGroups', groups: [...this.#state.groups.withSettings.keys()] });
         break;
       case 'alterGroup':
-        this.#alter({ ...asked, ask });
+        this.#alter({ ...incoming, ask });
         break;
       default:
         unreachable(ask);
@@ -101,68 +101,68 @@ export class GroupAdministration {
     return { call: 'groups', groups: [...summaries(this.#state.groups)] };
   }
 
-  #inspect(asked: Asked<InspectGroupRequest>): void {
-    const report = inspect(this.#state.groups, this.#state.topics, asked.ask.group);
-    if (report !== undefined) this.#log.answer(asked, { call: 'inspectGroup', report });
-    else this.#log.refuse(asked, fault('UNKNOWN_GROUP', `group ${asked.ask.group} does not exist`));
+  #inspect(incoming: Asked<InspectGroupRequest>): void {
+    const report = inspect(this.#state.groups, this.#state.topics, incoming.ask.group);
+    if (report !== undefined) this.#log.answer(incoming, { call: 'inspectGroup', report });
+    else this.#log.refuse(incoming, fault('UNKNOWN_GROUP', `group ${incoming.ask.group} does not exist`));
   }
 
-  #describe(asked: Asked<DescribeGroupRequest>): void {
-    const { group: name } = asked.ask;
-    const barrier = this.#state.groups.barriers.get(name);
+  #describe(incoming: Asked<DescribeGroupRequest>): void {
+    const { group: name } = incoming.ask;
+    const classicGroup = this.#state.groups.barriers.get(name);
     // A classic group has no persisted state until its first join phase completes.
-    const group = this.#state.groups.get(name) ?? (barrier === undefined ? undefined : new Group(name));
+    const group = this.#state.groups.get(name) ?? (classicGroup === undefined ? undefined : new Group(name));
     if (group === undefined) {
-      this.#log.refuse(asked, fault('UNKNOWN_GROUP', `group ${asked.ask.group} does not exist`));
+      this.#log.refuse(incoming, fault('UNKNOWN_GROUP', `group ${incoming.ask.group} does not exist`));
       return;
     }
-    const { questions, reply } = describeGroup(group, barrier, this.#state.topics);
-    this.surveys.ask(questions, (answers) => this.#log.answer(asked, reply(answers, this.#context.now())));
+    const { questions: queries, reply } = describeGroup(group, classicGroup, this.#state.topics);
+    this.surveys.ask(queries, (responses) => this.#log.answer(incoming, reply(responses, this.#context.now())));
   }
 
-  #reset(asked: Asked<ResetGroupRequest>): void {
-    const group = emptyGroup(this.#state.groups, asked.ask.group);
+  #reset(incoming: Asked<ResetGroupRequest>): void {
+    const group = emptyGroup(this.#state.groups, incoming.ask.group);
     if (!group.ok) {
-      this.#log.refuse(asked, group.fault);
+      this.#log.refuse(incoming, group.fault);
       return;
     }
-    const { places, dryRun } = asked.ask;
+    const { places, dryRun } = incoming.ask;
     const plan = planReset(places, this.#state.topics);
-    this.surveys.ask(plan.questions, (answers) => {
+    this.surveys.ask(plan.questions, (responses) => {
       // Members may have joined while the partitions were queried.
-      const still = emptyGroup(this.#state.groups, asked.ask.group);
+      const still = emptyGroup(this.#state.groups, incoming.ask.group);
       if (!still.ok) {
-        this.#log.refuse(asked, still.fault);
+        this.#log.refuse(incoming, still.fault);
         return;
       }
-      const { record, parts } = plan.decide(still.value, answers, this.#state.committedAt);
+      const { record, parts } = plan.decide(still.value, responses, this.#state.committedAt);
       const refused = record === null || dryRun ? null : this.#log.carryOut([record]);
-      if (refused !== null) this.#log.refuse(asked, refused);
-      else this.#log.answer(asked, { call: 'resetGroup', parts });
+      if (refused !== null) this.#log.refuse(incoming, refused);
+      else this.#log.answer(incoming, { call: 'resetGroup', parts });
     });
   }
 
-  #delete(asked: Asked<DeleteGroupRequest>): void {
-    const group = emptyGroup(this.#state.groups, asked.ask.group);
-    const refused = group.ok ? this.#log.carryOut([{ group: asked.ask.group, type: 'deleted' }]) : group.fault;
-    if (refused !== null) this.#log.refuse(asked, refused);
-    else this.#log.answer(asked, { call: 'deleteGroup', group: asked.ask.group });
+  #delete(incoming: Asked<DeleteGroupRequest>): void {
+    const group = emptyGroup(this.#state.groups, incoming.ask.group);
+    const refused = group.ok ? this.#log.carryOut([{ group: incoming.ask.group, type: 'deleted' }]) : group.fault;
+    if (refused !== null) this.#log.refuse(incoming, refused);
+    else this.#log.answer(incoming, { call: 'deleteGroup', group: incoming.ask.group });
   }
 
   /** Also works for unknown groups, because settings can be made before a group exists. */
-  #settings(asked: Asked<GroupSettingsRequest>): void {
+  #settings(incoming: Asked<GroupSettingsRequest>): void {
     const { groups } = this.#state;
-    const { group } = asked.ask;
+    const { group } = incoming.ask;
     const own = Object.keys(groups.settingsOf(group)) as GroupTime[];
-    this.#log.answer(asked, { call: 'groupSettings', inForce: groups.timesOf(group), own });
+    this.#log.answer(incoming, { call: 'groupSettings', inForce: groups.timesOf(group), own });
   }
 
-  #alter(asked: Asked<AlterGroupRequest>): void {
-    const { group, change, validateOnly } = asked.ask;
+  #alter(incoming: Asked<AlterGroupRequest>): void {
+    const { group, change, validateOnly } = incoming.ask;
     const record = alterSettings(this.#state.groups, group, change);
     const isAltered = record.ok && record.value !== null && !validateOnly;
     const refused = isAltered ? this.#log.carryOut([record.value]) : record.ok ? null : record.fault;
-    if (refused !== null) this.#log.refuse(asked, refused);
-    else this.#log.answer(asked, { call: 'alterGroup' });
+    if (refused !== null) this.#log.refuse(incoming, refused);
+    else this.#log.answer(incoming, { call: 'alterGroup' });
   }
 }

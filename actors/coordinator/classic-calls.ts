@@ -34,77 +34,77 @@ export class ClassicCalls {
     this.#state = state;
   }
 
-  join(asked: Asked<JoinGroupRequest>, who: Who): void {
-    const { ask } = asked;
+  join(incoming: Asked<JoinGroupRequest>, who: Who): void {
+    const { ask } = incoming;
     const freshId = `${ask.instance ?? who.client}-${freshUuid(this.#context.random)}`;
-    this.#wait(asked, (request) => join(this.#state.groups, ask, { ...who, request, freshId }, this.#state.now));
+    this.#wait(incoming, (request) => join(this.#state.groups, ask, { ...who, request, freshId }, this.#state.now));
   }
 
-  sync(asked: Asked<SyncGroupRequest>): void {
-    this.#wait(asked, (request) => sync(this.#state.groups, asked.ask, request, this.#state.now));
+  sync(incoming: Asked<SyncGroupRequest>): void {
+    this.#wait(incoming, (request) => sync(this.#state.groups, incoming.ask, request, this.#state.now));
   }
 
   /** Works while the log is not writable, so that a full disk does not expire sessions. */
-  keepAlive(asked: Asked<KeepAliveRequest>): void {
-    const refused = keepAlive(this.#state.groups, asked.ask, this.#state.now);
-    if (refused !== null) this.#log.refuse(asked, refused);
-    else this.#log.answer(asked, { call: 'keepAlive' });
+  keepAlive(incoming: Asked<KeepAliveRequest>): void {
+    const refused = keepAlive(this.#state.groups, incoming.ask, this.#state.now);
+    if (refused !== null) this.#log.refuse(incoming, refused);
+    else this.#log.answer(incoming, { call: 'keepAlive' });
   }
 
-  leave(asked: Asked<LeaveGroupRequest>): void {
-    const { group, members } = asked.ask;
+  leave(incoming: Asked<LeaveGroupRequest>): void {
+    const { group, members } = incoming.ask;
     const refusal = this.#log.refusal;
     const left =
       refusal === null
         ? leave(this.#state.groups, group, members, this.#state.now)
         : ({ ok: false, fault: refusal } as const);
-    this.#carryOn(group);
-    if (left.ok) this.#log.answer(asked, { call: 'leaveGroup', members: left.value });
-    else this.#log.refuse(asked, left.fault);
+    this.#runEffects(group);
+    if (left.ok) this.#log.answer(incoming, { call: 'leaveGroup', members: left.value });
+    else this.#log.refuse(incoming, left.fault);
   }
 
   /** Clears a group's classic state after an upgrade to KIP-848. Waiting members are told to rejoin. */
   dissolve(group: string): void {
     this.#state.groups.barriers.get(group)?.dissolve();
-    this.#carryOn(group);
+    this.#runEffects(group);
   }
 
   /** Enforces deadlines. The log must be writable. */
   tick(): void {
-    for (const barrier of [...this.#state.groups.barriers.all()]) {
-      barrier.tick(this.#state.now);
-      this.#carryOn(barrier.group);
+    for (const classicGroup of [...this.#state.groups.barriers.all()]) {
+      classicGroup.tick(this.#state.now);
+      this.#runEffects(classicGroup.group);
     }
   }
 
   refuseHeld(reason: Fault): void {
-    for (const barrier of this.#state.groups.barriers.all()) {
-      barrier.refuseAll(reason);
-      this.#carryOn(barrier.group);
+    for (const classicGroup of this.#state.groups.barriers.all()) {
+      classicGroup.refuseAll(reason);
+      this.#runEffects(classicGroup.group);
     }
     assert(this.#waiting.size === 0, 'a held request belongs to no classic group');
   }
 
-  #wait(asked: Waiting, step: (request: number) => Fault | null): void {
+  #wait(incoming: Waiting, step: (request: number) => Fault | null): void {
     const request = ++this.#number;
-    this.#waiting.set(request, asked);
+    this.#waiting.set(request, incoming);
     const refused = this.#log.refusal ?? step(request);
     if (refused !== null) {
       this.#waiting.delete(request);
-      this.#log.refuse(asked, refused);
+      this.#log.refuse(incoming, refused);
     }
-    this.#carryOn(asked.ask.group);
+    this.#runEffects(incoming.ask.group);
   }
 
   /** Runs a classic group's accumulated effects. */
-  #carryOn(group: string): void {
+  #runEffects(group: string): void {
     const { groups, topics } = this.#state;
     const effects = groups.barriers.take(group);
-    for (const effect of effects) this.#carryOut(effect);
+    for (const effect of effects) this.#runEffect(effect);
     if (effects.length > 0 && this.#log.refusal === null) this.#log.carryOut(settle(groups, topics, group));
   }
 
-  #carryOut(effect: Effect): void {
+  #runEffect(effect: Effect): void {
     switch (effect.type) {
       case 'record': {
         const refused = this.#log.carryOut([effect.record]);
@@ -126,9 +126,9 @@ export class ClassicCalls {
   }
 
   #take(request: number): Waiting {
-    const asked = this.#waiting.get(request);
-    assert(asked !== undefined, 'response effect without a pending request');
+    const incoming = this.#waiting.get(request);
+    assert(incoming !== undefined, 'response effect without a pending request');
     this.#waiting.delete(request);
-    return asked;
+    return incoming;
   }
 }

@@ -17,10 +17,10 @@ import type { PartitionQueries, QueryResponses, Question } from './partition-que
 import type { Asked, CoordinatorState } from './parts.ts';
 
 type Ask = Asked<CommittedRequest>;
-type Doubt = readonly [key: PartitionKey, committed: Committed, question: Question];
+type OffsetCheck = readonly [key: PartitionKey, committed: Committed, question: Question];
 
 /** How long to wait for a partition to start, so that a broken one cannot block the group's other offsets. */
-const PATIENCE_MS = 60_000;
+const VERIFY_TIMEOUT_MS = 60_000;
 /** Marks an unverified offset that no request has waited for yet. */
 const NEVER = Number.POSITIVE_INFINITY;
 
@@ -30,17 +30,17 @@ export class CommittedOffsets {
   readonly #context: Context<never>;
   readonly #log: GroupLog;
   readonly #state: CoordinatorState;
-  readonly #surveys: PartitionQueries;
+  readonly #queries: PartitionQueries;
   /** Unverified offsets from before the restart, with the monotonic time at which a request first waited for each. */
-  #doubtful = new WeakMap<Committed, number>();
+  #unverified = new WeakMap<Committed, number>();
   /** The state that was last scanned for unverified offsets. */
   #known: Groups | null = null;
 
-  constructor(context: Context<never>, log: GroupLog, state: CoordinatorState, surveys: PartitionQueries) {
+  constructor(context: Context<never>, log: GroupLog, state: CoordinatorState, queries: PartitionQueries) {
     this.#context = context;
     this.#log = log;
     this.#state = state;
-    this.#surveys = surveys;
+    this.#queries = queries;
   }
 
   /**
@@ -51,66 +51,66 @@ export class CommittedOffsets {
     const { groups, topics } = this.#state;
     if (this.#known === groups) return;
     this.#known = groups;
-    this.#doubtful = new WeakMap();
+    this.#unverified = new WeakMap();
     for (const group of groups.all())
       for (const [key, committed] of group.offsets)
-        if (committed.at < startedAt && topics.byInterval(topicOf(key))) this.#doubtful.set(committed, NEVER);
+        if (committed.at < startedAt && topics.byInterval(topicOf(key))) this.#unverified.set(committed, NEVER);
   }
 
-  serve(asked: Ask): void {
+  serve(incoming: Ask): void {
     const { groups } = this.#state;
-    const stranger = mayAsk(groups, asked.ask);
-    const group = groups.get(asked.ask.group);
-    const doubts = group === undefined ? [] : this.#doubts(group, keysOf(asked, group));
-    if (stranger !== null) this.#log.refuse(asked, stranger);
-    else if (doubts.length === 0) this.#answer(asked);
+    const invalidMember = mayAsk(groups, incoming.ask);
+    const group = groups.get(incoming.ask.group);
+    const checks = group === undefined ? [] : this.#checksFor(group, keysOf(incoming, group));
+    if (invalidMember !== null) this.#log.refuse(incoming, invalidMember);
+    else if (checks.length === 0) this.#respond(incoming);
     else
-      this.#surveys.ask(
-        doubts.map(([, , question]) => question),
-        (answers) => this.#settle(asked, doubts, answers),
+      this.#queries.ask(
+        checks.map(([, , query]) => query),
+        (responses) => this.#settle(incoming, checks, responses),
       );
   }
 
-  #doubts(group: Group, keys: Iterable<PartitionKey>): Doubt[] {
-    const doubts: Doubt[] = [];
+  #checksFor(group: Group, keys: Iterable<PartitionKey>): OffsetCheck[] {
+    const checks: OffsetCheck[] = [];
     for (const key of keys) {
       const committed = group.offsets.get(key);
-      if (committed === undefined || !this.#doubtful.has(committed)) continue;
+      if (committed === undefined || !this.#unverified.has(committed)) continue;
       const partition = this.#state.topics.partition(topicOf(key), partitionOf(key));
       if (partition === undefined) continue;
-      doubts.push([key, committed, { partition, ask: (request) => ({ type: 'describe', request }) }]);
+      checks.push([key, committed, { partition, ask: (request) => ({ type: 'describe', request }) }]);
     }
-    return doubts;
+    return checks;
   }
 
-  #settle(asked: Ask, doubts: readonly Doubt[], answers: QueryResponses): void {
-    const { group: name } = asked.ask;
+  #settle(incoming: Ask, checks: readonly OffsetCheck[], responses: QueryResponses): void {
+    const { group: name } = incoming.ask;
     const offsets: CommittedEntry[] = [];
     let waits = false;
-    for (const [index, [key, committed]] of doubts.entries()) {
-      const answer = answers[index] ?? null;
-      if (answer?.type !== 'described')
-        waits ||= (answer?.type !== 'refused' || answer.fault.retryable) && this.#isPatient(committed);
-      else if (committed.offset <= answer.opened) this.#doubtful.delete(committed);
+    for (const [index, [key, committed]] of checks.entries()) {
+      const response = responses[index] ?? null;
+      if (response?.type !== 'described')
+        waits ||= (response?.type !== 'refused' || response.fault.retryable) && this.#keepWaiting(committed);
+      else if (committed.offset <= response.opened) this.#unverified.delete(committed);
       else if (this.#state.groups.get(name)?.offsets.get(key) === committed)
-        offsets.push([topicOf(key), partitionOf(key), answer.opened, '', -1, this.#state.committedAt]);
+        offsets.push([topicOf(key), partitionOf(key), response.opened, '', -1, this.#state.committedAt]);
     }
-    const refused = offsets.length === 0 ? null : this.#goBack(name, offsets);
-    if (refused !== null) this.#log.refuse(asked, refused);
+    const refused = offsets.length === 0 ? null : this.#rewind(name, offsets);
+    if (refused !== null) this.#log.refuse(incoming, refused);
     // OVERLOADED maps to COORDINATOR_LOAD_IN_PROGRESS, which older Kafka consumers retry on OffsetFetch.
-    else if (waits) this.#log.refuse(asked, fault('OVERLOADED', `partitions that ${name} has read are starting`));
-    else this.#answer(asked);
+    else if (waits) this.#log.refuse(incoming, fault('OVERLOADED', `partitions that ${name} has read are starting`));
+    else this.#respond(incoming);
   }
 
   /** False once the wait has timed out. The offset is then returned as committed, and verified by a later fetch. */
-  #isPatient(committed: Committed): boolean {
+  #keepWaiting(committed: Committed): boolean {
     const now = this.#context.monotonic();
-    const since = Math.min(this.#doubtful.get(committed) ?? now, now);
-    this.#doubtful.set(committed, since);
-    return now - since < PATIENCE_MS;
+    const since = Math.min(this.#unverified.get(committed) ?? now, now);
+    this.#unverified.set(committed, since);
+    return now - since < VERIFY_TIMEOUT_MS;
   }
 
-  #goBack(group: string, offsets: CommittedEntry[]): ReturnType<GroupLog['carryOut']> {
+  #rewind(group: string, offsets: CommittedEntry[]): ReturnType<GroupLog['carryOut']> {
     const partitions = offsets.length;
     this.#context.log.warn(
       { group, partitions },
@@ -119,16 +119,16 @@ export class CommittedOffsets {
     return this.#log.carryOut([...portions({ group, type: 'offsets', offsets })]);
   }
 
-  #answer(asked: Ask): void {
-    const group = this.#state.groups.get(asked.ask.group);
+  #respond(incoming: Ask): void {
+    const group = this.#state.groups.get(incoming.ask.group);
     const parts: CommittedReply['parts'][number][] = [];
-    for (const key of keysOf(asked, group)) {
+    for (const key of keysOf(incoming, group)) {
       const { offset, metadata, leaderEpoch } = group?.offsets.get(key) ?? NOTHING;
       const part = { topic: topicOf(key), partition: partitionOf(key), offset, metadata };
       const whole = leaderEpoch < 0 ? part : { ...part, leaderEpoch };
       parts.push(group?.pending.has(key) === true ? { ...whole, unstable: true } : whole);
     }
-    this.#log.answer(asked, { call: 'committed', parts });
+    this.#log.answer(incoming, { call: 'committed', parts });
   }
 }
 

@@ -65,7 +65,7 @@ export class GroupCalls {
   readonly #log: GroupLog;
   readonly #classic: ClassicCalls;
   readonly #rules: GroupRules;
-  readonly #guests: GuestCalls;
+  readonly #mixed: GuestCalls;
   readonly #administration: GroupAdministration;
   readonly #transactions: GroupTransactions;
   readonly #committed: CommittedOffsets;
@@ -83,7 +83,7 @@ export class GroupCalls {
     this.#groups = emptyGroups(rules);
     this.#heartbeats = new Heartbeats(this.#groups);
     this.#classic = new ClassicCalls(context, this.#log, this);
-    this.#guests = new GuestCalls(context, this.#log, this);
+    this.#mixed = new GuestCalls(context, this.#log, this);
     this.#administration = new GroupAdministration(context, this.#log, this, nextRequest);
     this.#transactions = new GroupTransactions(context, this.#log, this, nextRequest);
     this.#committed = new CommittedOffsets(context, this.#log, this, this.#administration.surveys);
@@ -200,41 +200,41 @@ export class GroupCalls {
   }
 
   /** Routes a classic-protocol request according to whether its group is classic or KIP-848. */
-  #classicCall({ ask, ...asked }: Asked<ClassicCall>, who: Who): void {
+  #classicCall({ ask, ...incoming }: Asked<ClassicCall>, who: Who): void {
     const group = this.#groups.get(ask.group);
     const assigned = group !== undefined && group.members.size > 0 ? group : undefined;
     switch (ask.call) {
       case 'joinGroup':
-        this.#join({ ...asked, ask }, who, assigned !== undefined);
+        this.#join({ ...incoming, ask }, who, assigned !== undefined);
         break;
       case 'syncGroup':
-        if (assigned !== undefined) this.#guests.sync({ ...asked, ask }, assigned);
-        else this.#classic.sync({ ...asked, ask });
+        if (assigned !== undefined) this.#mixed.sync({ ...incoming, ask }, assigned);
+        else this.#classic.sync({ ...incoming, ask });
         break;
       case 'keepAlive':
-        if (assigned !== undefined) this.#guests.keepAlive({ ...asked, ask }, assigned);
-        else this.#classic.keepAlive({ ...asked, ask });
+        if (assigned !== undefined) this.#mixed.keepAlive({ ...incoming, ask }, assigned);
+        else this.#classic.keepAlive({ ...incoming, ask });
         break;
       case 'leaveGroup':
-        if (assigned !== undefined) this.#guests.leave({ ...asked, ask });
-        else this.#classic.leave({ ...asked, ask });
+        if (assigned !== undefined) this.#mixed.leave({ ...incoming, ask });
+        else this.#classic.leave({ ...incoming, ask });
         break;
       default:
         unreachable(ask);
     }
   }
 
-  #join(asked: Asked<JoinGroupRequest>, who: Who, assigned: boolean): void {
-    const member = assigned ? this.#guests.join(asked, who) : asked.ask.member;
-    if (member !== null) this.#classic.join({ ...asked, ask: { ...asked.ask, member } }, who);
+  #join(incoming: Asked<JoinGroupRequest>, who: Who, assigned: boolean): void {
+    const member = assigned ? this.#mixed.join(incoming, who) : incoming.ask.member;
+    if (member !== null) this.#classic.join({ ...incoming, ask: { ...incoming.ask, member } }, who);
   }
 
-  surveyed(answer: PartitionAnswer, from: Address): boolean {
-    return this.#administration.surveyed(answer, from);
+  surveyed(response: PartitionAnswer, from: Address): boolean {
+    return this.#administration.surveyed(response, from);
   }
 
-  transacted(answer: TransactionsAnswer): void {
-    this.#transactions.transacted(answer);
+  transacted(response: TransactionsAnswer): void {
+    this.#transactions.transacted(response);
   }
 
   // ---- replay, topic changes and timers
@@ -309,45 +309,49 @@ export class GroupCalls {
 
   // ---- heartbeats
 
-  #heartbeat(beaten: Asked<HeartbeatRequest>, who: Who, openedAt: number): void {
-    const asked = this.#named(beaten);
-    const { ask } = asked;
-    if (this.#doubts(asked, openedAt)) {
-      this.#log.refuse(asked, fault('OVERLOADED', 'the member has since used a newer connection; retry the request'));
+  #heartbeat(received: Asked<HeartbeatRequest>, who: Who, openedAt: number): void {
+    const incoming = this.#withMemberId(received);
+    const { ask } = incoming;
+    if (this.#mayBeStale(incoming, openedAt)) {
+      this.#log.refuse(
+        incoming,
+        fault('OVERLOADED', 'the member has since used a newer connection; retry the request'),
+      );
       return;
     }
     this.#supersede(ask.group, ask.member);
     const refused = this.#log.carryOut(beat(this.#groups, this.topics, ask, who));
     const member = this.#groups.get(ask.group)?.members.get(ask.member);
     // Renew the session even if the log is not writable, so that a full disk does not expire members.
-    if (member !== undefined && refused !== null && refused === this.#log.refusal) this.#heard(ask.group, member);
-    if (refused !== null) this.#log.refuse(asked, refused);
-    else if (member === undefined || ask.epoch < 0) this.#log.answer(asked, farewell(ask));
+    if (member !== undefined && refused !== null && refused === this.#log.refusal)
+      this.#renewSession(ask.group, member);
+    if (refused !== null) this.#log.refuse(incoming, refused);
+    else if (member === undefined || ask.epoch < 0) this.#log.answer(incoming, farewell(ask));
     else {
-      this.#heard(ask.group, member);
+      this.#renewSession(ask.group, member);
       this.#heartbeats.voices.hear(member, openedAt);
-      if (ask.waitMs > 0 && !this.#heartbeats.news(asked, member)) this.#heartbeats.hold(asked, member, this.now);
-      else this.#log.answer(asked, this.#heartbeats.reply(asked, member));
+      if (ask.waitMs > 0 && !this.#heartbeats.news(incoming, member)) this.#heartbeats.hold(incoming, member, this.now);
+      else this.#log.answer(incoming, this.#heartbeats.reply(incoming, member));
     }
     this.changed(ask.group);
   }
 
   /** True if the heartbeat would release partitions and may have been delayed on an abandoned connection. */
-  #doubts({ ask, from: { name } }: Asked<HeartbeatRequest>, openedAt: number): boolean {
+  #mayBeStale({ ask, from: { name } }: Asked<HeartbeatRequest>, openedAt: number): boolean {
     const member = this.#groups.get(ask.group)?.members.get(ask.member);
     if (member === undefined || !releases(ask, member)) return false;
     return this.#heartbeats.voices.doubts(member, { name, openedAt });
   }
 
-  #heard(group: string, member: Member): void {
+  #renewSession(group: string, member: Member): void {
     touch(this.#groups, group, member, this.now);
   }
 
   /** Generates a member id for a client that joins without one. */
-  #named(asked: Asked<HeartbeatRequest>): Asked<HeartbeatRequest> {
-    const { ask } = asked;
-    if (ask.member !== '' || ask.epoch !== JOIN) return asked;
-    return { ...asked, ask: { ...ask, member: freshUuid(this.#context.random) } };
+  #withMemberId(incoming: Asked<HeartbeatRequest>): Asked<HeartbeatRequest> {
+    const { ask } = incoming;
+    if (ask.member !== '' || ask.epoch !== JOIN) return incoming;
+    return { ...incoming, ask: { ...ask, member: freshUuid(this.#context.random) } };
   }
 
   /** Completes the member's held heartbeat, because only one may be pending at a time. */
@@ -357,7 +361,7 @@ export class GroupCalls {
   }
 
   /** Drops or rebuilds the in-memory classic group after a possible upgrade or downgrade. */
-  #sortOut(name: string): void {
+  #syncClassicState(name: string): void {
     const group = this.#groups.get(name);
     if (group === undefined) return;
     if (group.members.size > 0) this.#classic.dissolve(name);
@@ -366,7 +370,7 @@ export class GroupCalls {
 
   /** Reconciles the members with a held heartbeat, and responds to those that have an update. */
   changed(name: string): void {
-    this.#sortOut(name);
+    this.#syncClassicState(name);
     for (const held of this.#heartbeats.of(name)) {
       const group = this.#groups.get(name);
       if (group !== undefined && isMember(group, held) && this.#log.refusal === null)
@@ -385,15 +389,15 @@ export class GroupCalls {
       this.#log.refuse(held, fault('FENCED_MEMBER', `${held.member.id} is no longer a member of ${held.ask.group}`));
     else {
       // Time spent in a held heartbeat does not count against the session.
-      this.#heard(held.ask.group, held.member);
+      this.#renewSession(held.ask.group, held.member);
       this.#log.answer(held, this.#heartbeats.reply(held, held.member));
     }
   }
 
   // ---- offsets
 
-  #commit({ ask, ...asked }: Asked<CommitRequest>): void {
+  #commit({ ask, ...incoming }: Asked<CommitRequest>): void {
     const { offsetRetentionMs } = this.#rules;
-    this.#log.decided(asked, 'commit', commit(this.#groups, this.topics, ask, this.committedAt, offsetRetentionMs));
+    this.#log.decided(incoming, 'commit', commit(this.#groups, this.topics, ask, this.committedAt, offsetRetentionMs));
   }
 }

@@ -19,7 +19,7 @@ export interface Held extends Asked<HeartbeatRequest> {
 }
 
 /** The connection and assignment version of a member's last response. */
-interface Told {
+interface LastSent {
   readonly from: Address;
   readonly epoch: number;
   readonly moves: number;
@@ -27,7 +27,7 @@ interface Told {
 
 export class Heartbeats {
   readonly #held = new Map<string, Map<string, Held>>();
-  readonly #told = new WeakMap<Member, Told>();
+  readonly #lastSent = new WeakMap<Member, LastSent>();
   readonly #groups: Groups;
   readonly voices = new MemberConnectionGuards();
 
@@ -40,12 +40,12 @@ export class Heartbeats {
   }
 
   /** Holds a heartbeat until there is an update, for at most one heartbeat interval so that the session stays alive. */
-  hold(asked: Asked<HeartbeatRequest>, member: Member, now: number): void {
-    const { group } = asked.ask;
+  hold(incoming: Asked<HeartbeatRequest>, member: Member, now: number): void {
+    const { group } = incoming.ask;
     const held = this.#held.get(group) ?? new Map<string, Held>();
     this.#held.set(group, held);
-    const waitMs = Math.min(asked.ask.waitMs, heartbeatMsOf(this.#groups, group, member));
-    held.set(member.id, { ...asked, member, until: now + waitMs });
+    const waitMs = Math.min(incoming.ask.waitMs, heartbeatMsOf(this.#groups, group, member));
+    held.set(member.id, { ...incoming, member, until: now + waitMs });
   }
 
   /** Removes and returns a member's held heartbeat. */
@@ -67,28 +67,28 @@ export class Heartbeats {
   }
 
   /** True if the member may not have its current epoch or assignment. */
-  news(asked: Asked<HeartbeatRequest>, member: Member): boolean {
-    return asked.ask.epoch !== member.epoch || this.#unknown(asked, member);
+  news(incoming: Asked<HeartbeatRequest>, member: Member): boolean {
+    return incoming.ask.epoch !== member.epoch || this.#unknown(incoming, member);
   }
 
   /** Builds the response, including the assignment if the member may lack it, and records it as sent. */
-  reply(asked: Asked<HeartbeatRequest>, member: Member): HeartbeatReply {
+  reply(incoming: Asked<HeartbeatRequest>, member: Member): HeartbeatReply {
     const base = {
       call: 'heartbeat',
       member: member.id,
       epoch: member.epoch,
-      heartbeatMs: heartbeatMsOf(this.#groups, asked.ask.group, member),
+      heartbeatMs: heartbeatMsOf(this.#groups, incoming.ask.group, member),
     } as const;
-    const assignment = this.news(asked, member) ? toTopicPartitions(member.assigned) : undefined;
-    this.#told.set(member, { from: asked.from, epoch: member.epoch, moves: member.moves });
+    const assignment = this.news(incoming, member) ? toTopicPartitions(member.assigned) : undefined;
+    this.#lastSent.set(member, { from: incoming.from, epoch: member.epoch, moves: member.moves });
     return assignment === undefined ? base : { ...base, assignment };
   }
 
   #unknown({ ask, from }: Asked<HeartbeatRequest>, member: Member): boolean {
-    const told = this.#told.get(member);
-    if (told === undefined || told.epoch !== member.epoch || told.moves !== member.moves) return true;
+    const sent = this.#lastSent.get(member);
+    if (sent === undefined || sent.epoch !== member.epoch || sent.moves !== member.moves) return true;
     // A response sent on an earlier connection may have been lost.
-    if (told.from.name !== from.name || told.from.incarnation !== from.incarnation) return true;
+    if (sent.from.name !== from.name || sent.from.incarnation !== from.incarnation) return true;
     // The client may have timed out on the last response; its owned partitions reveal that.
     return ask.owned !== undefined && !sameKeys(fromTopicPartitions(ask.owned), member.assigned);
   }

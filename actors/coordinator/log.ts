@@ -39,41 +39,41 @@ export class GroupLog {
 
   /** Writes an offset change and responds with the per-partition results. */
   decided(
-    asked: Pick<Asked<never>, 'request' | 'from'>,
+    incoming: Pick<Asked<never>, 'request' | 'from'>,
     call: 'commit' | 'commitInTransaction' | 'commitOffsets' | 'dropOffsets',
     decision: Result<CommitDecision>,
   ): void {
     if (!decision.ok) {
-      this.refuse(asked, decision.fault);
+      this.refuse(incoming, decision.fault);
       return;
     }
     const { record, parts } = decision.value;
     const refused = record === null ? null : this.carryOut([...portions(record)]);
-    if (refused !== null) this.refuse(asked, refused);
-    else this.answer(asked, { call, parts });
+    if (refused !== null) this.refuse(incoming, refused);
+    else this.answer(incoming, { call, parts });
   }
 
-  answer(asked: Pick<Asked<never>, 'request' | 'from'>, reply: GroupReply): void {
-    this.#answer(asked, { type: 'answered', request: asked.request, reply });
+  answer(incoming: Pick<Asked<never>, 'request' | 'from'>, reply: GroupReply): void {
+    this.#respond(incoming, { type: 'answered', request: incoming.request, reply });
   }
 
   /** Acknowledges a transaction marker. */
-  settled(asked: Pick<Asked<never>, 'request' | 'from'>): void {
-    this.#answer(asked, { type: 'settled', request: asked.request });
+  settled(incoming: Pick<Asked<never>, 'request' | 'from'>): void {
+    this.#respond(incoming, { type: 'settled', request: incoming.request });
   }
 
   /** Sends a response once all earlier proposals are committed. */
-  #answer({ request, from }: Pick<Asked<never>, 'request' | 'from'>, answer: CoordinatorAnswer): void {
+  #respond({ request, from }: Pick<Asked<never>, 'request' | 'from'>, response: CoordinatorAnswer): void {
     this.#log.whenCommitted((refused) => {
       const refusal: CoordinatorAnswer | null = refused === null ? null : { type: 'refused', request, fault: refused };
-      this.#context.reply(from, refusal ?? answer);
+      this.#context.reply(from, refusal ?? response);
     });
   }
 
-  refuse(asked: Pick<Asked<never>, 'request' | 'from'>, reason: Fault): void {
+  refuse(incoming: Pick<Asked<never>, 'request' | 'from'>, reason: Fault): void {
     this.#log.whenCommitted((refused) => {
-      const answer: CoordinatorAnswer = { type: 'refused', request: asked.request, fault: refused ?? reason };
-      this.#context.reply(asked.from, answer);
+      const response: CoordinatorAnswer = { type: 'refused', request: incoming.request, fault: refused ?? reason };
+      this.#context.reply(incoming.from, response);
     });
   }
 }

@@ -32,57 +32,57 @@ export class GuestCalls {
   }
 
   /** @returns the member id if the group was downgraded and the join must continue as a classic one; otherwise null. */
-  join(asked: Asked<JoinGroupRequest>, who: Who): string | null {
-    const { ask } = asked;
+  join(incoming: Asked<JoinGroupRequest>, who: Who): string | null {
+    const { ask } = incoming;
     const id = ask.member === '' ? `${ask.instance ?? who.client}-${freshUuid(this.#context.random)}` : ask.member;
     if (ask.member === '' && ask.instance === undefined && ask.twoSteps) {
       const nothing = { generation: -1, protocolType: '', protocol: '', leader: '', skip: false, members: [] };
       const named = { member: id, fault: fault('MEMBER_ID_REQUIRED', `join again as ${id}`) };
-      this.#log.answer(asked, { call: 'joinGroup', ...named, ...nothing });
+      this.#log.answer(incoming, { call: 'joinGroup', ...named, ...nothing });
       return null;
     }
     const { groups, topics } = this.#state;
     const refused = this.#log.carryOut(joinAsGuest(groups, topics, ask, { id, ...who }));
     this.#state.changed(ask.group);
-    const guest = groups.get(ask.group)?.members.get(id);
-    if (refused !== null) this.#log.refuse(asked, refused);
-    else if (guest === undefined) return id;
+    const classicMember = groups.get(ask.group)?.members.get(id);
+    if (refused !== null) this.#log.refuse(incoming, refused);
+    else if (classicMember === undefined) return id;
     else {
-      touch(groups, ask.group, guest, this.#state.now);
-      guest.unsynced = true;
-      this.#log.answer(asked, { call: 'joinGroup', ...joinedAsGuest(guest) });
+      touch(groups, ask.group, classicMember, this.#state.now);
+      classicMember.unsynced = true;
+      this.#log.answer(incoming, { call: 'joinGroup', ...joinedAsGuest(classicMember) });
     }
     return null;
   }
 
-  sync(asked: Asked<SyncGroupRequest>, group: Group): void {
-    const synced = syncAsGuest(group, this.#state.topics, asked.ask);
+  sync(incoming: Asked<SyncGroupRequest>, group: Group): void {
+    const synced = syncAsGuest(group, this.#state.topics, incoming.ask);
     if (!synced.ok) {
-      this.#log.refuse(asked, synced.fault);
+      this.#log.refuse(incoming, synced.fault);
       return;
     }
-    const guest = group.members.get(asked.ask.member);
-    if (guest !== undefined) {
-      touch(this.#state.groups, group.name, guest, this.#state.now);
-      guest.unsynced = false;
+    const classicMember = group.members.get(incoming.ask.member);
+    if (classicMember !== undefined) {
+      touch(this.#state.groups, group.name, classicMember, this.#state.now);
+      classicMember.unsynced = false;
     }
-    this.#log.answer(asked, { call: 'syncGroup', ...synced.value });
+    this.#log.answer(incoming, { call: 'syncGroup', ...synced.value });
   }
 
   /** Works while the log is not writable, so that a full disk does not expire sessions. */
-  keepAlive(asked: Asked<KeepAliveRequest>, group: Group): void {
-    const kept = keepGuest(group, asked.ask);
-    const guest = group.members.get(asked.ask.member);
-    if (kept.ok && guest !== undefined) touch(this.#state.groups, group.name, guest, this.#state.now);
+  keepAlive(incoming: Asked<KeepAliveRequest>, group: Group): void {
+    const kept = keepGuest(group, incoming.ask);
+    const classicMember = group.members.get(incoming.ask.member);
+    if (kept.ok && classicMember !== undefined) touch(this.#state.groups, group.name, classicMember, this.#state.now);
     const refused = kept.ok ? kept.value : kept.fault;
-    if (refused !== null) this.#log.refuse(asked, refused);
-    else this.#log.answer(asked, { call: 'keepAlive' });
+    if (refused !== null) this.#log.refuse(incoming, refused);
+    else this.#log.answer(incoming, { call: 'keepAlive' });
   }
 
   /** Handles LeaveGroup from a classic member, or from an administrator removing members of either protocol. */
-  leave(asked: Asked<LeaveGroupRequest>): void {
+  leave(incoming: Asked<LeaveGroupRequest>): void {
     const { groups, topics } = this.#state;
-    const { group: name, members } = asked.ask;
+    const { group: name, members } = incoming.ask;
     const left = members.map((named) => {
       const group = groups.get(name);
       if (group === undefined) return { ...named, fault: fault('UNKNOWN_MEMBER', `group ${name} does not exist`) };
@@ -92,6 +92,6 @@ export class GuestCalls {
       return refused === null ? named : { ...named, fault: refused };
     });
     this.#state.changed(name);
-    this.#log.answer(asked, { call: 'leaveGroup', members: left });
+    this.#log.answer(incoming, { call: 'leaveGroup', members: left });
   }
 }

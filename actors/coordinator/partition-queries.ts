@@ -13,13 +13,13 @@ export type QueryResponses = readonly (PartitionAnswer | null)[];
 /** Concurrency per batch of queries, so that a large group cannot fill the shared cross-thread rings. */
 const IN_FLIGHT_MAX = 64;
 /** Kept short because interactive commands wait for the result. */
-const SURVEY_MS_MAX = 2_000;
+const TIMEOUT_MS = 2_000;
 
-interface Survey {
+interface QueryBatch {
   readonly questions: readonly Question[];
   readonly answers: (PartitionAnswer | null)[];
   readonly until: number;
-  readonly done: (answers: QueryResponses) => void;
+  readonly done: (responses: QueryResponses) => void;
   next: number;
   inFlight: number;
 }
@@ -27,8 +27,8 @@ interface Survey {
 export class PartitionQueries {
   readonly #context: Context<never>;
   readonly #nextRequest: () => number;
-  readonly #surveys = new Set<Survey>();
-  readonly #asked = new Map<number, { readonly survey: Survey; readonly index: number }>();
+  readonly #batches = new Set<QueryBatch>();
+  readonly #inFlight = new Map<number, { readonly survey: QueryBatch; readonly index: number }>();
 
   constructor(context: Context<never>, nextRequest: () => number) {
     this.#context = context;
@@ -37,64 +37,64 @@ export class PartitionQueries {
 
   /** True while queries are pending and need `tick` calls. */
   get busy(): boolean {
-    return this.#surveys.size > 0;
+    return this.#batches.size > 0;
   }
 
   /** Calls `done` exactly once, possibly synchronously. */
-  ask(questions: readonly Question[], done: (answers: QueryResponses) => void): void {
-    const until = this.#context.monotonic() + SURVEY_MS_MAX;
-    const answers = questions.map(() => null);
-    const survey: Survey = { questions, answers, until, done, next: 0, inFlight: 0 };
-    this.#surveys.add(survey);
-    this.#goOn(survey);
+  ask(queries: readonly Question[], done: (responses: QueryResponses) => void): void {
+    const until = this.#context.monotonic() + TIMEOUT_MS;
+    const responses = queries.map(() => null);
+    const batch: QueryBatch = { questions: queries, answers: responses, until, done, next: 0, inFlight: 0 };
+    this.#batches.add(batch);
+    this.#sendMore(batch);
   }
 
   /** Returns true if the response matches a pending query. */
-  receive(answer: PartitionAnswer, from: Address): boolean {
-    const asked = this.#asked.get(answer.request);
-    if (asked === undefined) return false;
-    const { survey, index } = asked;
-    if (from.name !== `partition/${survey.questions[index]?.partition}`) return false;
-    this.#asked.delete(answer.request);
-    survey.inFlight--;
-    survey.answers[index] = answer;
-    this.#goOn(survey);
+  receive(response: PartitionAnswer, from: Address): boolean {
+    const incoming = this.#inFlight.get(response.request);
+    if (incoming === undefined) return false;
+    const { survey: batch, index } = incoming;
+    if (from.name !== `partition/${batch.questions[index]?.partition}`) return false;
+    this.#inFlight.delete(response.request);
+    batch.inFlight--;
+    batch.answers[index] = response;
+    this.#sendMore(batch);
     return true;
   }
 
   /** Enforces timeouts and retries sends that hit a full mailbox. */
   tick(): void {
     const now = this.#context.monotonic();
-    for (const survey of [...this.#surveys]) {
-      if (now >= survey.until) this.#finish(survey);
-      else this.#goOn(survey);
+    for (const batch of [...this.#batches]) {
+      if (now >= batch.until) this.#finish(batch);
+      else this.#sendMore(batch);
     }
   }
 
   /** Finishes all queries with the responses received so far, before the coordinator reloads. */
   reset(): void {
-    for (const survey of [...this.#surveys]) this.#finish(survey);
+    for (const batch of [...this.#batches]) this.#finish(batch);
   }
 
-  #goOn(survey: Survey): void {
-    while (survey.next < survey.questions.length && survey.inFlight < IN_FLIGHT_MAX) {
-      const question = survey.questions[survey.next];
-      if (question === undefined) break;
+  #sendMore(batch: QueryBatch): void {
+    while (batch.next < batch.questions.length && batch.inFlight < IN_FLIGHT_MAX) {
+      const query = batch.questions[batch.next];
+      if (query === undefined) break;
       const request = this.#nextRequest();
-      const address = partitionAddress(this.#context.node, question.partition);
-      if (this.#context.send(address, question.ask(request)) === 'full') return;
-      this.#asked.set(request, { survey, index: survey.next });
-      survey.next++;
-      survey.inFlight++;
+      const address = partitionAddress(this.#context.node, query.partition);
+      if (this.#context.send(address, query.ask(request)) === 'full') return;
+      this.#inFlight.set(request, { survey: batch, index: batch.next });
+      batch.next++;
+      batch.inFlight++;
     }
-    if (survey.inFlight === 0 && survey.next === survey.questions.length) this.#finish(survey);
+    if (batch.inFlight === 0 && batch.next === batch.questions.length) this.#finish(batch);
   }
 
-  #finish(survey: Survey): void {
-    if (!this.#surveys.delete(survey)) return;
-    if (survey.inFlight > 0) {
-      for (const [request, asked] of this.#asked) if (asked.survey === survey) this.#asked.delete(request);
+  #finish(batch: QueryBatch): void {
+    if (!this.#batches.delete(batch)) return;
+    if (batch.inFlight > 0) {
+      for (const [request, incoming] of this.#inFlight) if (incoming.survey === batch) this.#inFlight.delete(request);
     }
-    survey.done(survey.answers);
+    batch.done(batch.answers);
   }
 }

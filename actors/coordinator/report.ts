@@ -20,18 +20,22 @@ import type { GroupTopics } from './topics.ts';
 export interface GroupDescription {
   readonly questions: readonly Question[];
   /** @param now Unix time in ms. */
-  reply(answers: QueryResponses, now: number): DescribeGroupReply;
+  reply(responses: QueryResponses, now: number): DescribeGroupReply;
 }
 
 type Row = Omit<DescribeGroupReply['partitions'][number], 'begin' | 'end' | 'lag'>;
 
 /** Captures the group's state immediately; `reply` adds the partitions' responses later. */
-export function describeGroup(group: Group, barrier: ClassicGroup | undefined, topics: GroupTopics): GroupDescription {
-  const head = { call: 'describeGroup', group: group.name, ...present(group, barrier, topics) } as const;
+export function describeGroup(
+  group: Group,
+  classicGroup: ClassicGroup | undefined,
+  topics: GroupTopics,
+): GroupDescription {
+  const head = { call: 'describeGroup', group: group.name, ...present(group, classicGroup, topics) } as const;
   const owners = new Map<PartitionKey, string>();
   for (const { member, owned } of head.members) for (const key of fromTopicPartitions(owned)) owners.set(key, member);
   const rows: Row[] = [];
-  const questions: Question[] = [];
+  const queries: Question[] = [];
   for (const { topic, partition, key } of placesOf(group, owners.keys())) {
     const partitionId = topics.partition(topic, partition);
     const topicName = topics.byId(topic)?.name;
@@ -40,32 +44,32 @@ export function describeGroup(group: Group, barrier: ClassicGroup | undefined, t
     const committed = committedAt(group, key);
     rows.push({ topic, partition, topicName, committed, member: owners.get(key) ?? '' });
     const offset = id<never>(Math.max(0, committed));
-    questions.push({ partition: partitionId, ask: (request) => ({ type: 'measure', request, offset }) });
+    queries.push({ partition: partitionId, ask: (request) => ({ type: 'measure', request, offset }) });
   }
-  const reply = (answers: QueryResponses, now: number): DescribeGroupReply => ({
+  const reply = (responses: QueryResponses, now: number): DescribeGroupReply => ({
     ...head,
-    partitions: rows.map((row, index) => ({ ...row, ...measures(row.committed, answers[index] ?? null, now) })),
+    partitions: rows.map((row, index) => ({ ...row, ...measures(row.committed, responses[index] ?? null, now) })),
   });
-  return { questions, reply };
+  return { questions: queries, reply };
 }
 
 function present(
   group: Group,
-  barrier: ClassicGroup | undefined,
+  classicGroup: ClassicGroup | undefined,
   topics: GroupTopics,
 ): Pick<DescribeGroupReply, 'state' | 'epoch' | 'assignor' | 'members'> {
-  if (barrier === undefined || barrier.members.size === 0)
+  if (classicGroup === undefined || classicGroup.members.size === 0)
     return { state: stateOf(group), epoch: group.epoch, assignor: group.assignor, members: membersOf(group) };
-  const { phase: state, generation: epoch, protocol: assignor } = barrier;
-  return { state, epoch, assignor, members: classicMembersOf(barrier, topics) };
+  const { phase: state, generation: epoch, protocol: assignor } = classicGroup;
+  return { state, epoch, assignor, members: classicMembersOf(classicGroup, topics) };
 }
 
 /** `begin` and `end` are -1 if the partition did not respond in time. */
 function measures(
   committed: number,
-  answer: QueryResponses[number],
+  response: QueryResponses[number],
   now: number,
 ): { readonly begin: number; readonly end: number; readonly lag: Lag } {
-  const measured: Measured | null = answer?.type === 'measured' ? answer : null;
+  const measured: Measured | null = response?.type === 'measured' ? response : null;
   return { begin: measured?.begin ?? -1, end: measured?.end ?? -1, lag: lagOf(committed, measured, now) };
 }

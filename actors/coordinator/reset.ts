@@ -20,22 +20,22 @@ export interface ResetDecision {
 
 export interface GroupReset {
   readonly questions: readonly Question[];
-  decide(group: Group, answers: QueryResponses, at: number): ResetDecision;
+  decide(group: Group, responses: QueryResponses, at: number): ResetDecision;
 }
 
 export function planReset(places: readonly Place[], topics: GroupTopics): GroupReset {
-  const questions: Question[] = [];
+  const queries: Question[] = [];
   // Resolve partition ids now, because topics may change before the responses arrive.
   const targets = places.map(({ topic, partition, to }) => {
     const partitionId = topics.partition(topic, partition);
     if (partitionId === undefined) return unknownPlace(topic, topics);
-    return ok(questions.push({ partition: partitionId, ask: (request) => questionFor(to, request) }) - 1);
+    return ok(queries.push({ partition: partitionId, ask: (request) => questionFor(to, request) }) - 1);
   });
-  const decide = (group: Group, answers: QueryResponses, at: number): ResetDecision => {
+  const decide = (group: Group, responses: QueryResponses, at: number): ResetDecision => {
     const offsets: CommittedEntry[] = [];
     const parts = places.map(({ topic, partition, to }, index) => {
-      const asked = targets[index];
-      const target = asked?.ok === true ? offsetOf(to, answers[asked.value] ?? null) : asked;
+      const incoming = targets[index];
+      const target = incoming?.ok === true ? offsetOf(to, responses[incoming.value] ?? null) : incoming;
       if (target?.ok !== true) return { topic, partition, fault: target?.fault ?? unknownPlace(topic, topics).fault };
       offsets.push([topic, partition, target.value, '', -1, at]);
       const from = committedAt(group, placeKey(topic, partition));
@@ -43,7 +43,7 @@ export function planReset(places: readonly Place[], topics: GroupTopics): GroupR
     });
     return { parts, record: offsets.length === 0 ? null : { group: group.name, type: 'offsets', offsets } };
   };
-  return { questions, decide };
+  return { questions: queries, decide };
 }
 
 function questionFor(to: Place['to'], request: number): PartitionRequest {
@@ -53,14 +53,14 @@ function questionFor(to: Place['to'], request: number): PartitionRequest {
   return { type: 'measure', request, offset: id(0) };
 }
 
-function offsetOf(to: Place['to'], answer: QueryResponses[number]): Result<Offset> {
-  if (answer === null) return failed('TIMED_OUT', 'the partition did not respond in time');
-  if (answer.type === 'refused') return { ok: false, fault: answer.fault };
-  if (answer.type === 'found') return ok(answer.offset);
-  if (answer.type !== 'measured' || typeof to === 'string' || !('offset' in to))
-    return failed('INTERNAL', `unexpected partition response: ${answer.type}`);
-  if (to.offset >= answer.begin && to.offset <= answer.end) return ok(to.offset);
-  return failed('OFFSET_OUT_OF_RANGE', `${to.offset} is outside of ${answer.begin} to ${answer.end}`);
+function offsetOf(to: Place['to'], response: QueryResponses[number]): Result<Offset> {
+  if (response === null) return failed('TIMED_OUT', 'the partition did not respond in time');
+  if (response.type === 'refused') return { ok: false, fault: response.fault };
+  if (response.type === 'found') return ok(response.offset);
+  if (response.type !== 'measured' || typeof to === 'string' || !('offset' in to))
+    return failed('INTERNAL', `unexpected partition response: ${response.type}`);
+  if (to.offset >= response.begin && to.offset <= response.end) return ok(to.offset);
+  return failed('OFFSET_OUT_OF_RANGE', `${to.offset} is outside of ${response.begin} to ${response.end}`);
 }
 
 function unknownPlace(topic: Place['topic'], topics: GroupTopics): { readonly ok: false; readonly fault: Fault } {

@@ -9,7 +9,7 @@ const PASSED_MS_MAX = 1_000;
 export class RunningTime {
   readonly #monotonic: () => number;
   #seen: number;
-  #stood = 0;
+  #suspendedMs = 0;
 
   constructor(monotonic: () => number) {
     this.#monotonic = monotonic;
@@ -19,8 +19,8 @@ export class RunningTime {
   /** In milliseconds. */
   get now(): number {
     const now = this.#monotonic();
-    this.#stood += Math.max(0, now - this.#seen - PASSED_MS_MAX);
+    this.#suspendedMs += Math.max(0, now - this.#seen - PASSED_MS_MAX);
     this.#seen = now;
-    return now - this.#stood;
+    return now - this.#suspendedMs;
   }
 }

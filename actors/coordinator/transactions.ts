@@ -22,7 +22,7 @@ export class GroupTransactions {
   /** Keyed by group, because a producer may commit to several. */
   readonly #verifications = new Map<string, Verifications<Commit>>();
   /** Shared by all groups. Not persisted, because connections do not survive a restart. */
-  readonly #voices = new CommitConnectionGuards();
+  readonly #guards = new CommitConnectionGuards();
 
   constructor(context: Context<never>, log: GroupLog, state: CoordinatorState, nextRequest: () => number) {
     this.#context = context;
@@ -36,20 +36,23 @@ export class GroupTransactions {
     return this.#verifications.size > 0;
   }
 
-  commit(asked: Commit, openedAt: number): void {
-    const { group, producer, epoch, transaction, joins } = asked.ask;
+  commit(incoming: Commit, openedAt: number): void {
+    const { group, producer, epoch, transaction, joins } = incoming.ask;
     // Protocol 2 needs no guard, because the epoch fences delayed requests.
-    if (!joins && this.#voices.doubts(asked.ask, { name: asked.from.name, openedAt })) {
-      this.#log.refuse(asked, fault('OVERLOADED', 'the producer has since used a newer connection; retry the request'));
+    if (!joins && this.#guards.doubts(incoming.ask, { name: incoming.from.name, openedAt })) {
+      this.#log.refuse(
+        incoming,
+        fault('OVERLOADED', 'the producer has since used a newer connection; retry the request'),
+      );
       return;
     }
-    if (this.#verifications.get(group)?.hold(producer, epoch, asked) === true) return;
+    if (this.#verifications.get(group)?.hold(producer, epoch, incoming) === true) return;
     const open = this.#state.groups.get(group)?.pending.epochOf(producer) ?? -1;
-    if (open === epoch) this.#commit(asked);
+    if (open === epoch) this.#commit(incoming);
     else
       this.#verificationsOf(group).ask(
         { transaction, producer, epoch, places: [], groups: [group], verify: !joins },
-        asked,
+        incoming,
       );
   }
 
@@ -58,24 +61,24 @@ export class GroupTransactions {
     if (known !== undefined) return known;
     const made = new Verifications<Commit>(this.#context, this.#nextRequest, {
       granted: (held) => {
-        for (const asked of held) this.#commit(asked);
+        for (const incoming of held) this.#commit(incoming);
       },
-      refused: (asked, reason) => this.#log.refuse(asked, reason),
+      refused: (incoming, reason) => this.#log.refuse(incoming, reason),
     });
     this.#verifications.set(group, made);
     return made;
   }
 
-  #commit(asked: Commit): void {
-    const decision = commitInTransaction(this.#state.groups, this.#state.topics, asked.ask, {
+  #commit(incoming: Commit): void {
+    const decision = commitInTransaction(this.#state.groups, this.#state.topics, incoming.ask, {
       now: this.#state.now,
       at: this.#state.committedAt,
     });
-    this.#log.decided(asked, 'commitInTransaction', decision);
+    this.#log.decided(incoming, 'commitInTransaction', decision);
   }
 
   /** Applies a commit or abort marker from the transaction coordinator. */
-  settle({ ask, ...asked }: Asked<SettleOffsetsRequest>): void {
+  settle({ ask, ...incoming }: Asked<SettleOffsetsRequest>): void {
     this.#verifications.get(ask.group)?.ended(ask.producer);
     const decision = settleOffsets(this.#state.groups, ask);
     const refused: Fault | null = !decision.ok
@@ -83,12 +86,12 @@ export class GroupTransactions {
       : decision.value === null
         ? null
         : this.#log.carryOut([decision.value]);
-    if (refused !== null) this.#log.refuse(asked, refused);
-    else this.#log.settled(asked);
+    if (refused !== null) this.#log.refuse(incoming, refused);
+    else this.#log.settled(incoming);
   }
 
-  transacted(answer: TransactionsAnswer): void {
-    for (const one of [...this.#verifications.values()]) one.answered(answer);
+  transacted(response: TransactionsAnswer): void {
+    for (const one of [...this.#verifications.values()]) one.answered(response);
     this.#forgetIdle();
   }
 

@@ -18,14 +18,14 @@ export interface TransactionsInit {
 
 /** `list` goes to every coordinator, other calls to `transactionsOf(id)`. */
 export type TransactionsAsk =
-  | ({ readonly call: 'open' } & Open & Spoken)
+  | ({ readonly call: 'open' } & Open & ConnectionInfo)
   /** Sent by the producer (protocol 1), and by a partition or group before a transaction's first write to it. */
-  | ({ readonly call: 'join' } & Join & Partial<Spoken>)
-  | ({ readonly call: 'end' } & End & Spoken)
+  | ({ readonly call: 'join' } & Join & Partial<ConnectionInfo>)
+  | ({ readonly call: 'end' } & End & ConnectionInfo)
   | { readonly call: 'inspect'; readonly transaction: string }
   | { readonly call: 'list' };
 /** When the client's connection was opened, in Unix ms. */
-interface Spoken {
+interface ConnectionInfo {
   readonly openedAt: number;
 }
 export type TransactionsReply =

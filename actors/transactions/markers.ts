@@ -13,9 +13,9 @@ import { type PartitionRequest, partitionAddress } from '../partition/contract.t
 /** Concurrency per transaction, so that a large one cannot fill the shared cross-thread rings. */
 const IN_FLIGHT_MAX = 64;
 /** An unacknowledged marker is resent after this time. */
-const AGAIN_MS = 2_000;
+const RETRY_MS = 2_000;
 /** Faults that need no retry: the target was deleted or has already seen a newer epoch. */
-const OVER: readonly FaultCode[] = ['UNKNOWN_PARTITION', 'UNKNOWN_TOPIC', 'UNKNOWN_GROUP', 'PRODUCER_FENCED'];
+const FINAL_FAULTS: readonly FaultCode[] = ['UNKNOWN_PARTITION', 'UNKNOWN_TOPIC', 'UNKNOWN_GROUP', 'PRODUCER_FENCED'];
 
 interface Target {
   readonly address: Address;
@@ -33,14 +33,14 @@ export class TransactionMarkers {
   readonly #context: Context<never>;
   readonly #nextRequest: () => number;
   /** Called when all of a transaction's markers are acknowledged. */
-  readonly #told: (transaction: Transaction) => void;
+  readonly #onComplete: (transaction: Transaction) => void;
   readonly #markings = new Map<Transaction, Marking>();
-  readonly #asked = new Map<number, { readonly marking: Marking; readonly target: Target }>();
+  readonly #inFlight = new Map<number, { readonly marking: Marking; readonly target: Target }>();
 
-  constructor(context: Context<never>, nextRequest: () => number, told: (transaction: Transaction) => void) {
+  constructor(context: Context<never>, nextRequest: () => number, onComplete: (transaction: Transaction) => void) {
     this.#context = context;
     this.#nextRequest = nextRequest;
-    this.#told = told;
+    this.#onComplete = onComplete;
   }
 
   /** Starts sending markers. The decision must already be committed to the log. */
@@ -48,24 +48,24 @@ export class TransactionMarkers {
     if (this.#markings.has(transaction)) return;
     const marking: Marking = { transaction, targets: new Set(this.#targetsOf(transaction)) };
     this.#markings.set(transaction, marking);
-    this.#goOn(marking);
+    this.#sendMore(marking);
   }
 
   /** Returns true if the response matches an in-flight marker. */
   answered(request: number, refused: Fault | null): boolean {
-    const asked = this.#asked.get(request);
-    if (asked === undefined) return false;
-    this.#asked.delete(request);
-    const { marking, target } = asked;
+    const incoming = this.#inFlight.get(request);
+    if (incoming === undefined) return false;
+    this.#inFlight.delete(request);
+    const { marking, target } = incoming;
     target.request = 0;
     if (this.#markings.get(marking.transaction) !== marking) return true;
-    if (refused === null || OVER.includes(refused.code)) marking.targets.delete(target);
+    if (refused === null || FINAL_FAULTS.includes(refused.code)) marking.targets.delete(target);
     else {
       const { address } = target;
       this.#context.log.warn({ to: address.name, fault: refused.code }, 'transaction marker rejected; retrying');
       return true;
     }
-    this.#goOn(marking);
+    this.#sendMore(marking);
     return true;
   }
 
@@ -74,11 +74,11 @@ export class TransactionMarkers {
     const now = this.#context.monotonic();
     for (const marking of [...this.#markings.values()]) {
       for (const target of marking.targets)
-        if (target.request !== 0 && now - target.sentAt >= AGAIN_MS) {
-          this.#asked.delete(target.request);
+        if (target.request !== 0 && now - target.sentAt >= RETRY_MS) {
+          this.#inFlight.delete(target.request);
           target.request = 0;
         }
-      this.#goOn(marking);
+      this.#sendMore(marking);
     }
   }
 
@@ -90,28 +90,28 @@ export class TransactionMarkers {
   /** Drops all progress before the coordinator reloads. */
   reset(): void {
     this.#markings.clear();
-    this.#asked.clear();
+    this.#inFlight.clear();
   }
 
-  #goOn(marking: Marking): void {
+  #sendMore(marking: Marking): void {
     if (marking.targets.size === 0) {
       this.#markings.delete(marking.transaction);
-      this.#told(marking.transaction);
+      this.#onComplete(marking.transaction);
       return;
     }
     let inFlight = 0;
     for (const target of marking.targets) {
       if (inFlight++ >= IN_FLIGHT_MAX) return;
-      if (target.request === 0 && !this.#tell(marking, target)) return;
+      if (target.request === 0 && !this.#send(marking, target)) return;
     }
   }
 
-  #tell(marking: Marking, target: Target): boolean {
+  #send(marking: Marking, target: Target): boolean {
     const request = this.#nextRequest();
     if (this.#context.send(target.address, target.make(request)) === 'full') return false;
     target.request = request;
     target.sentAt = this.#context.monotonic();
-    this.#asked.set(request, { marking, target });
+    this.#inFlight.set(request, { marking, target });
     return true;
   }
 

@@ -6,16 +6,16 @@ import { type Connection, StaleConnectionGuard } from '../model/stale-connection
 import type { Member } from './group.ts';
 
 export class MemberConnectionGuards {
-  readonly #voices = new WeakMap<Member, StaleConnectionGuard>();
+  readonly #guards = new WeakMap<Member, StaleConnectionGuard>();
 
   hear(member: Member, openedAt: number): void {
-    const voice = this.#voices.get(member);
-    if (voice === undefined) this.#voices.set(member, new StaleConnectionGuard(openedAt));
-    else voice.hear(openedAt);
+    const guard = this.#guards.get(member);
+    if (guard === undefined) this.#guards.set(member, new StaleConnectionGuard(openedAt));
+    else guard.hear(openedAt);
   }
 
   /** True if the request may be stale, so the client must send it again. */
   doubts(member: Member, by: Connection): boolean {
-    return this.#voices.get(member)?.requiresRetry(by) ?? false;
+    return this.#guards.get(member)?.requiresRetry(by) ?? false;
   }
 }

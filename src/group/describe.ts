@@ -46,11 +46,12 @@ export interface GroupSummary {
 }
 
 export function* summaries(groups: Groups): Generator<GroupSummary> {
-  for (const barrier of groups.barriers.all())
-    if (groups.get(barrier.group) === undefined && barrier.members.size > 0) yield summaryOf(barrier.group, barrier);
+  for (const classicGroup of groups.barriers.all())
+    if (groups.get(classicGroup.group) === undefined && classicGroup.members.size > 0)
+      yield summaryOf(classicGroup.group, classicGroup);
   for (const group of groups.all()) {
-    const barrier = groups.barriers.get(group.name);
-    if (barrier !== undefined && barrier.members.size > 0) yield summaryOf(group.name, barrier);
+    const classicGroup = groups.barriers.get(group.name);
+    if (classicGroup !== undefined && classicGroup.members.size > 0) yield summaryOf(group.name, classicGroup);
     else {
       const { kind, generation, name } = group;
       const protocolType = kind === 'consumer' ? CONSUMER : (generation?.protocolType ?? '');
@@ -72,12 +73,12 @@ export function stateOf(group: Group): Exclude<GroupState, 'preparing' | 'comple
 }
 
 /** Describes classic members. An assignment that could not be decoded is reported as empty. */
-export function classicMembersOf(barrier: ClassicGroup, known: Topics): MemberReport[] {
-  return [...barrier.members.values()].map((member) => {
+export function classicMembersOf(classicGroup: ClassicGroup, known: Topics): MemberReport[] {
+  return [...classicGroup.members.values()].map((member) => {
     const { id, client, instance } = member;
-    const topics = barrier.protocolOf(member)?.topics ?? [];
+    const topics = classicGroup.protocolOf(member)?.topics ?? [];
     const owned = toTopicPartitions(knownPlaces(member.places ?? [], known));
-    const report = { member: id, client, epoch: barrier.generation, topics, owned, target: owned };
+    const report = { member: id, client, epoch: classicGroup.generation, topics, owned, target: owned };
     return instance === null ? report : { ...report, instance };
   });
 }

@@ -10,14 +10,14 @@ export interface StoredMember extends Omit<Assigned, 'group' | 'type' | 'member'
 }
 
 /** Shared by all empty generations to save memory. Never modified. */
-const NOBODY = new Map<string, StoredMember>();
+const NO_MEMBERS = new Map<string, StoredMember>();
 
 export class Generation {
   readonly number: number;
   readonly protocolType: string;
   readonly protocol: string;
   readonly leader: string;
-  #members = NOBODY;
+  #members = NO_MEMBERS;
 
   constructor(record: Extract<GroupRecord, { readonly type: 'generation' }>) {
     this.number = record.generation;
@@ -32,7 +32,7 @@ export class Generation {
 
   apply({ group, type: _, member: id, ...stored }: Assigned): void {
     assert(!this.#members.has(id), `${id} is in generation ${this.number} of ${group} twice`);
-    if (this.#members === NOBODY) this.#members = new Map();
+    if (this.#members === NO_MEMBERS) this.#members = new Map();
     this.#members.set(id, { id, ...stored });
   }
 

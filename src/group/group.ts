@@ -60,7 +60,7 @@ const NOTHING: ReadonlySet<PartitionKey> = new Set();
 const NO_TOPICS: ReadonlyMap<TopicId, number> = new Map();
 
 /** A group's members and the indexes over them. */
-class Crew {
+class Membership {
   readonly members = new Map<string, Member>();
   /** Number of subscribers per topic name. */
   readonly wanted = new Map<string, number>();
@@ -73,7 +73,7 @@ class Crew {
  * Shared by all empty groups to save memory, since most groups are used once and then only hold offsets. Never
  * modified.
  */
-const NOBODY = new Crew();
+const NO_MEMBERS = new Membership();
 
 /** True for a classic-protocol member of a KIP-848 group. */
 export const isGuest = ({ subscription }: Member): boolean => subscription.classic !== null;
@@ -86,7 +86,7 @@ export class Group {
   #kind: GroupKind = 'classic';
   #generation: Generation | null = null;
   #assignor: Assignor = 'sticky';
-  #crew = NOBODY;
+  #membership = NO_MEMBERS;
   readonly #offsets = new Map<PartitionKey, Committed>();
   readonly pending = new PendingOffsets();
   #emptiedAt: number | null = null;
@@ -121,7 +121,7 @@ export class Group {
   }
 
   get members(): ReadonlyMap<string, Member> {
-    return this.#crew.members;
+    return this.#membership.members;
   }
 
   get offsets(): ReadonlyMap<PartitionKey, Committed> {
@@ -140,32 +140,32 @@ export class Group {
 
   /** Subscribed topic names, including topics that do not exist. */
   wanted(): IterableIterator<string> {
-    return this.#crew.wanted.keys();
+    return this.#membership.wanted.keys();
   }
 
   wants(topic: string): boolean {
-    return this.#crew.wanted.has(topic);
+    return this.#membership.wanted.has(topic);
   }
 
   /** The members' distinct subscription patterns. */
   patterns(): IterableIterator<string> {
-    return this.#crew.patterns.keys();
+    return this.#membership.patterns.keys();
   }
 
   /** True if the group has members and all use the classic protocol. */
   get guestsOnly(): boolean {
-    for (const member of this.#crew.members.values()) if (!isGuest(member)) return false;
-    return this.#crew.members.size > 0;
+    for (const member of this.#membership.members.values()) if (!isGuest(member)) return false;
+    return this.#membership.members.size > 0;
   }
 
   /** The member that holds an instance id. */
   holder(instance: string): Member | undefined {
-    return this.#crew.members.get(this.#crew.instances.get(instance) ?? '');
+    return this.#membership.members.get(this.#membership.instances.get(instance) ?? '');
   }
 
   /** The member that is assigned the partition or is still revoking it. */
   owner(key: PartitionKey): Owner | undefined {
-    return this.#crew.owners.get(key);
+    return this.#membership.owners.get(key);
   }
 
   /** When the expiry scan first found the group empty, in Unix ms; null if it has not. */
@@ -176,7 +176,7 @@ export class Group {
   /** True if the persisted state has no members and no offsets. A classic join may still be in progress. */
   get forgettable(): boolean {
     const classic = this.#generation?.members.size ?? 0;
-    return this.#crew.members.size === 0 && classic === 0 && this.#offsets.size === 0 && this.pending.size === 0;
+    return this.#membership.members.size === 0 && classic === 0 && this.#offsets.size === 0 && this.pending.size === 0;
   }
 
   /** Estimated memory used by members and offsets. */
@@ -187,17 +187,17 @@ export class Group {
   apply(record: Exclude<GroupRecord, { readonly type: 'settings' }>): void {
     switch (record.type) {
       case 'member':
-        this.#welcome(record.member, record.subscription, record.replaces);
+        this.#putMember(record.member, record.subscription, record.replaces);
         break;
       case 'gone':
         this.#remove(this.#known(record.member));
         this.#stale = true;
         break;
       case 'away':
-        this.#putDown(this.#known(record.member));
+        this.#releaseAll(this.#known(record.member));
         break;
       case 'target':
-        this.#aim(record);
+        this.#setTarget(record);
         break;
       case 'step':
         this.#step(record);
@@ -237,7 +237,7 @@ export class Group {
         this.#kind = record.kind;
         break;
       case 'deleted':
-        assert(this.#crew.members.size === 0, `group ${this.name} is deleted with members`);
+        assert(this.#membership.members.size === 0, `group ${this.name} is deleted with members`);
         break;
       default:
         unreachable(record);
@@ -246,11 +246,13 @@ export class Group {
 
   *snapshot(): Generator<GroupRecord> {
     const group = this.name;
-    for (const { id: member, subscription } of this.#crew.members.values())
+    for (const { id: member, subscription } of this.#membership.members.values())
       yield { group, type: 'member', member, subscription, replaces: null };
-    const targets = [...this.#crew.members.values()].map(({ id, target }) => [id, packPartitions(target)] as const);
+    const targets = [...this.#membership.members.values()].map(
+      ({ id, target }) => [id, packPartitions(target)] as const,
+    );
     yield { group, type: 'target', epoch: this.#epoch, assignor: this.#assignor, topics: [...this.#topics], targets };
-    for (const member of this.#crew.members.values()) yield* this.#memberSnapshot(member);
+    for (const member of this.#membership.members.values()) yield* this.#memberSnapshot(member);
     if (this.#generation !== null) yield* this.#generation.snapshot(group);
     const offsets: CommittedEntry[] = [];
     for (const [key, { offset, metadata, leaderEpoch, at }] of this.#offsets)
@@ -273,7 +275,7 @@ export class Group {
 
   #begin(record: Extract<GroupRecord, { readonly type: 'generation' }>): void {
     assert(
-      this.#crew.members.size === 0,
+      this.#membership.members.size === 0,
       `group ${this.name} starts a classic generation while it has KIP-848 members`,
     );
     this.#kind = 'classic';
@@ -283,57 +285,57 @@ export class Group {
   }
 
   #known(id: string): Member {
-    const member = this.#crew.members.get(id);
+    const member = this.#membership.members.get(id);
     assert(member !== undefined, `group ${this.name} has no member ${id}`);
     return member;
   }
 
-  #welcome(id: string, subscription: Subscription, replaces: string | null): void {
+  #putMember(id: string, subscription: Subscription, replaces: string | null): void {
     this.#kind = 'consumer';
     this.#generation = null;
     this.#emptiedAt = null;
-    const before = this.#crew.members.get(replaces ?? id);
-    if (before === undefined || !sameWish(before.subscription, subscription)) this.#stale = true;
+    const before = this.#membership.members.get(replaces ?? id);
+    if (before === undefined || !sameAssignorInput(before.subscription, subscription)) this.#stale = true;
     if (before !== undefined && replaces === null) {
-      this.#want(before.subscription, -1);
-      this.#want(subscription, 1);
+      this.#countSubscription(before.subscription, -1);
+      this.#countSubscription(subscription, 1);
       before.subscription = subscription;
       return;
     }
     if (before !== undefined) this.#remove(before);
-    assert(!this.#crew.members.has(id), `${id} is a member of ${this.name} already`);
-    if (this.#crew === NOBODY) this.#crew = new Crew();
+    assert(!this.#membership.members.has(id), `${id} is a member of ${this.name} already`);
+    if (this.#membership === NO_MEMBERS) this.#membership = new Membership();
     const fresh = { epoch: 0, previous: 0, away: false, moves: 0, dueAt: 0, revokingSince: 0, unsynced: false };
     const target = before?.target ?? NOTHING;
-    this.#crew.members.set(id, { id, subscription, assigned: new Set(), revoking: new Set(), target, ...fresh });
-    this.#want(subscription, 1);
-    if (subscription.instance !== null) this.#crew.instances.set(subscription.instance, id);
+    this.#membership.members.set(id, { id, subscription, assigned: new Set(), revoking: new Set(), target, ...fresh });
+    this.#countSubscription(subscription, 1);
+    if (subscription.instance !== null) this.#membership.instances.set(subscription.instance, id);
   }
 
-  #want(subscription: Subscription, by: 1 | -1): void {
+  #countSubscription(subscription: Subscription, by: 1 | -1): void {
     this.#bytes += by * bytesOf(subscription);
     const { topics, pattern } = subscription;
-    for (const topic of topics) count(this.#crew.wanted, topic, by);
-    if (pattern !== '') count(this.#crew.patterns, pattern, by);
+    for (const topic of topics) count(this.#membership.wanted, topic, by);
+    if (pattern !== '') count(this.#membership.patterns, pattern, by);
   }
 
   #remove(member: Member): void {
-    this.#putDown(member);
-    this.#crew.members.delete(member.id);
-    this.#want(member.subscription, -1);
-    if (member.subscription.instance !== null) this.#crew.instances.delete(member.subscription.instance);
-    if (this.#crew.members.size === 0) this.#crew = NOBODY;
+    this.#releaseAll(member);
+    this.#membership.members.delete(member.id);
+    this.#countSubscription(member.subscription, -1);
+    if (member.subscription.instance !== null) this.#membership.instances.delete(member.subscription.instance);
+    if (this.#membership.members.size === 0) this.#membership = NO_MEMBERS;
   }
 
-  #putDown(member: Member): void {
-    for (const key of member.assigned) this.#crew.owners.delete(key);
-    for (const key of member.revoking) this.#crew.owners.delete(key);
+  #releaseAll(member: Member): void {
+    for (const key of member.assigned) this.#membership.owners.delete(key);
+    for (const key of member.revoking) this.#membership.owners.delete(key);
     member.assigned.clear();
     member.revoking.clear();
     member.away = true;
   }
 
-  #aim(record: Extract<GroupRecord, { readonly type: 'target' }>): void {
+  #setTarget(record: Extract<GroupRecord, { readonly type: 'target' }>): void {
     assert(record.epoch >= this.#epoch, `epoch ${record.epoch} of group ${this.name} comes after ${this.#epoch}`);
     this.#epoch = record.epoch;
     this.#stale = false;
@@ -345,7 +347,7 @@ export class Group {
   #step(record: Extract<GroupRecord, { readonly type: 'step' }>): void {
     const member = this.#known(record.member);
     if (record.released) {
-      for (const key of member.revoking) this.#crew.owners.delete(key);
+      for (const key of member.revoking) this.#membership.owners.delete(key);
       member.revoking.clear();
     }
     for (const key of unpackPartitions(record.revoke)) {
@@ -356,7 +358,7 @@ export class Group {
     for (const key of unpackPartitions(record.give)) {
       const before = this.owner(key)?.member;
       assert(before === undefined, `a partition of group ${this.name} is given to ${member.id} and owned by ${before}`);
-      this.#crew.owners.set(key, owner);
+      this.#membership.owners.set(key, owner);
       member.assigned.add(key);
     }
     if (record.revoke.length > 0 || record.give.length > 0) member.moves++;
@@ -404,7 +406,7 @@ function count(counts: Map<string, number>, name: string, by: 1 | -1): void {
 }
 
 /** True if two subscriptions lead to the same target assignment. */
-function sameWish(a: Subscription, b: Subscription): boolean {
+function sameAssignorInput(a: Subscription, b: Subscription): boolean {
   if (a.assignor !== b.assignor || a.pattern !== b.pattern || a.topics.length !== b.topics.length) return false;
   const topics = new Set(a.topics);
   return b.topics.every((topic) => topics.has(topic));

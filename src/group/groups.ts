@@ -46,7 +46,7 @@ export class Groups {
   readonly barriers: ClassicGroups;
 
   readonly #migration: Migration;
-  readonly #room: CoordinatorStateBudget;
+  readonly #budget: CoordinatorStateBudget;
   /** Defaults and limits for per-group timeouts. */
   readonly bounds: GroupBounds;
 
@@ -55,17 +55,17 @@ export class Groups {
     initialRebalanceMs = 0,
     migration: Migration = 'bidirectional',
     bounds = GROUP_BOUNDS,
-    room = new CoordinatorStateBudget(),
+    budget = new CoordinatorStateBudget(),
   ) {
     this.barriers = new ClassicGroups(initialRebalanceMs);
     this.#migration = migration;
     this.bounds = bounds;
-    this.#room = room;
+    this.#budget = budget;
   }
 
   /** Returns these groups' memory to the shared budget. Call when discarding this object. */
   leave(): void {
-    this.#room.note(-this.#bytes);
+    this.#budget.note(-this.#bytes);
     this.#bytes = 0;
   }
 
@@ -95,7 +95,7 @@ export class Groups {
 
   /** No more groups may be created. */
   get full(): boolean {
-    return this.#room.full || Math.max(this.#groups.size, this.barriers.size) >= GROUPS_PER_COORDINATOR_MAX;
+    return this.#budget.full || Math.max(this.#groups.size, this.barriers.size) >= GROUPS_PER_COORDINATOR_MAX;
   }
 
   /** The memory limit is reached: no members or offsets may be added. */
@@ -148,7 +148,7 @@ export class Groups {
     group.apply(record);
     const more = (record.type === 'deleted' ? 0 : bytesOf(group)) - bytes;
     this.#bytes += more;
-    this.#room.note(more);
+    this.#budget.note(more);
     if (group.members.size > 0) this.#occupied.add(group);
     else this.#occupied.delete(group);
     if (group.forgettable && record.type !== 'deleted') this.#unused.add(group);
@@ -204,14 +204,14 @@ export class Topics {
 
   /** The topics that match a new subscription pattern. Fails if it is invalid or exceeds its work budget. */
   fitting(text: string): Result<ReadonlyMap<TopicId, KnownTopic>> {
-    const found = this.#look(text);
+    const found = this.#lookup(text);
     if (!found.ok) return found;
     return found.value.pattern.tooMuch ? { ok: false, fault: TOO_MUCH } : ok(found.value.topics);
   }
 
   /** The topics that match an already accepted pattern. If it later exceeds its budget, earlier matches are kept. */
   matching(text: string): ReadonlyMap<TopicId, KnownTopic> {
-    const found = this.#look(text);
+    const found = this.#lookup(text);
     return found.ok ? found.value.topics : new Map();
   }
 
@@ -223,7 +223,7 @@ export class Topics {
     return pattern.ok && pattern.value.fits(topic.name);
   }
 
-  #look(text: string): Result<Matches> {
+  #lookup(text: string): Result<Matches> {
     const known = this.#matches.get(text);
     if (known !== undefined) return ok(known);
     const pattern = Pattern.compile(text);

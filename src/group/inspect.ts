@@ -52,8 +52,8 @@ export interface ConsumerReport {
 
 /** Returns undefined if the group does not exist. */
 export function inspect(groups: Groups, topics: Topics, name: string): ClassicReport | ConsumerReport | undefined {
-  const barrier = groups.barriers.get(name);
-  if (barrier !== undefined && barrier.members.size > 0) return classic(barrier);
+  const classicGroup = groups.barriers.get(name);
+  if (classicGroup !== undefined && classicGroup.members.size > 0) return classic(classicGroup);
   const group = groups.get(name);
   if (group === undefined) return undefined;
   if (group.kind === 'consumer') return consumer(group, topics);
@@ -61,17 +61,17 @@ export function inspect(groups: Groups, topics: Topics, name: string): ClassicRe
   return { kind: 'classic', state: 'empty', protocolType, protocol: '', members: [] };
 }
 
-function classic(barrier: ClassicGroup): ClassicReport {
-  const { phase: state, protocolType } = barrier;
+function classic(classicGroup: ClassicGroup): ClassicReport {
+  const { phase: state, protocolType } = classicGroup;
   const stable = state === 'stable';
-  const members = [...barrier.members.values()].map((member) => {
+  const members = [...classicGroup.members.values()].map((member) => {
     const { id, client, host, assignment, instance } = member;
     // During a rebalance there is no selected protocol, and so no metadata to report.
-    const metadata = stable ? (barrier.protocolOf(member)?.metadata ?? NO_BYTES) : NO_BYTES;
+    const metadata = stable ? (classicGroup.protocolOf(member)?.metadata ?? NO_BYTES) : NO_BYTES;
     const report = { member: id, client, host, metadata, assignment: stable ? assignment : NO_BYTES };
     return instance === null ? report : { ...report, instance };
   });
-  return { kind: 'classic', state, protocolType, protocol: stable ? barrier.protocol : '', members };
+  return { kind: 'classic', state, protocolType, protocol: stable ? classicGroup.protocol : '', members };
 }
 
 function consumer(group: Group, topics: Topics): ConsumerReport {

@@ -1,6 +1,6 @@
 /** Parses subscription patterns in RE2 syntax, which Kafka uses (KIP-848). RE2 has no lookaround or backreferences. */
 import { failed, ok, type Result } from '../model/faults.ts';
-import { NAME_CHARS_MAX, PATTERN_CHARS_MAX } from '../model/limits.ts';
+import { NAME_CHARS_MAX, PATTERN_CHARS_MAX, TRANSACTIONAL_ID_CHARS_MAX } from '../model/limits.ts';
 import { ALPHABET, type CharSet, caseFolded, inverted, namedClass, range, union } from './pattern-classes.ts';
 
 export type Assertion = 'begin' | 'end' | 'boundary' | 'notBoundary';
@@ -13,6 +13,8 @@ export type Node =
   /** `max` may be Infinity. */
   | { readonly type: 'repeat'; readonly of: Node; readonly min: number; readonly max: number };
 
+/** Patterns are matched against topic names and, in ListTransactions, transactional ids. */
+const INPUT_CHARS_MAX = Math.max(NAME_CHARS_MAX, TRANSACTIONAL_ID_CHARS_MAX);
 const NESTING_MAX = 50;
 /** RE2's limit on counted repetition. */
 const REPEATS_MAX = 1_000;
@@ -33,6 +35,7 @@ const CONTROL_ESCAPES = new Map([
   ['f', 12],
   ['r', 13],
 ]);
+const NEWLINE = range(10);
 const NO_CHARS: CharSet = new Uint8Array(ALPHABET);
 
 export function parsePattern(pattern: string): Result<Node> {
@@ -54,6 +57,7 @@ class Parser {
   #at = 0;
   #depth = 0;
   #ignoreCase = false;
+  #dotAll = false;
   #error: string | null = null;
 
   constructor(text: string) {
@@ -82,10 +86,12 @@ class Parser {
     return parts.length === 1 ? (parts[0] as Node) : { type: 'sequence', parts };
   }
 
-  /** Only `i` has an effect: topic names have no line breaks (`m`, `s`) and are matched in full (`U`). */
+  /** `U` is irrelevant to a full match. `m` is accepted, but `^` and `$` match only at the ends of the name. */
   #setFlags([, enabled, disabled]: RegExpExecArray): void {
     if (enabled?.includes('i')) this.#ignoreCase = true;
     if (disabled?.includes('i')) this.#ignoreCase = false;
+    if (enabled?.includes('s')) this.#dotAll = true;
+    if (disabled?.includes('s')) this.#dotAll = false;
   }
 
   #repeated(): Node {
@@ -108,27 +114,28 @@ class Parser {
     const max = counted[2] === '' ? Infinity : Number(counted[2] ?? min);
     if (min > REPEATS_MAX || max < min || (counted[2] !== '' && max > REPEATS_MAX))
       this.#fail(`repetition counts must be ascending and at most ${REPEATS_MAX}`);
-    // A bound that no topic name can exceed compiles to a loop instead of hundreds of copies.
-    return { min, max: max >= NAME_CHARS_MAX ? Infinity : max };
+    // A bound that no input can exceed compiles to a loop instead of hundreds of copies.
+    return { min, max: max >= INPUT_CHARS_MAX ? Infinity : max };
   }
 
   #atom(): Node {
     for (const [text, type] of ASSERTIONS) if (this.#take(text)) return { type };
     if (this.#take('(')) return this.#group();
     if (this.#take('[')) return { type: 'set', set: this.#bracketClass() };
-    if (this.#take('.') || this.#take('\\C')) return { type: 'set', set: inverted(NO_CHARS) };
+    if (this.#take('.')) return { type: 'set', set: inverted(this.#dotAll ? NO_CHARS : NEWLINE) };
+    if (this.#take('\\C')) return { type: 'set', set: inverted(NO_CHARS) };
     return { type: 'set', set: this.#escapedClass() ?? this.#applyCase(range(this.#character()), false) };
   }
 
   #group(): Node {
-    const outerIgnoreCase = this.#ignoreCase;
+    const outerFlags = [this.#ignoreCase, this.#dotAll] as const;
     const flags = this.#match(/^\?([imsU]*)(?:-([imsU]+))?:/);
     if (flags !== null) this.#setFlags(flags);
     else if (this.#take('?') && this.#match(/^P?<\w+>/) === null) this.#fail('lookaround or unknown group syntax');
     if (++this.#depth > NESTING_MAX) this.#fail(`groups are nested more than ${NESTING_MAX} deep`);
     const node = this.#choice();
     this.#depth--;
-    this.#ignoreCase = outerIgnoreCase;
+    [this.#ignoreCase, this.#dotAll] = outerFlags;
     if (!this.#take(')')) this.#fail('missing )');
     return node;
   }

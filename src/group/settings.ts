@@ -16,8 +16,9 @@ import type { GroupRecord } from './record.ts';
 export function alterSettings(groups: Groups, group: string, change: GroupSettingsChange): Result<GroupRecord | null> {
   const before = groups.settingsOf(group);
   const after = changed(before, change);
-  const wrong = checkChange(change, groups.bounds) ?? checkTogether(groups, after) ?? checkRoom(groups, group, after);
-  if (wrong !== null) return { ok: false, fault: wrong };
+  const error =
+    checkChange(change, groups.bounds) ?? checkTogether(groups, after) ?? checkCapacity(groups, group, after);
+  if (error !== null) return { ok: false, fault: error };
   if (GROUP_TIMES.every((name) => before[name] === after[name])) return ok(null);
   return ok({ group, type: 'settings', settings: after });
 }
@@ -32,7 +33,7 @@ function checkTogether(groups: Groups, after: GroupSettings): Fault | null {
   );
 }
 
-function checkRoom(groups: Groups, group: string, after: GroupSettings): Fault | null {
+function checkCapacity(groups: Groups, group: string, after: GroupSettings): Fault | null {
   const isNew = Object.keys(after).length > 0 && Object.keys(groups.settingsOf(group)).length === 0;
   if (!isNew || groups.withSettings.size < GROUP_SETTINGS_PER_COORDINATOR_MAX) return null;
   return fault('INVALID_REQUEST', `cannot configure ${group}: too many groups have their own settings`);

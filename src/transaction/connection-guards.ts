@@ -8,7 +8,7 @@ import type { Decision, Writer } from './decide.ts';
 import type { Transaction } from './transaction.ts';
 
 export class ConnectionGuards {
-  readonly #voices = new WeakMap<Transaction, StaleConnectionGuard>();
+  readonly #guards = new WeakMap<Transaction, StaleConnectionGuard>();
   readonly #since: number;
 
   /** @param since connections opened from this Unix time (ms) onwards are trusted. */
@@ -17,16 +17,16 @@ export class ConnectionGuards {
   }
 
   /** Resets the guard after InitProducerId, whose new epoch fences earlier requests. */
-  hear(one: Transaction | undefined, openedAt: number): void {
-    if (one !== undefined) this.#voices.set(one, new StaleConnectionGuard(openedAt));
+  hear(transaction: Transaction | undefined, openedAt: number): void {
+    if (transaction !== undefined) this.#guards.set(transaction, new StaleConnectionGuard(openedAt));
   }
 
   /** True if the request would change state and may be stale, so the client must send it again. */
-  doubts(one: Transaction | undefined, by: Connection, decision: Decision<unknown>): boolean {
-    if (one === undefined || decision.kind === 'refused' || decision.records.length === 0) return false;
-    const voice = this.#voices.get(one) ?? new StaleConnectionGuard(this.#since);
-    this.#voices.set(one, voice);
-    return voice.requiresRetry(by);
+  doubts(transaction: Transaction | undefined, by: Connection, decision: Decision<unknown>): boolean {
+    if (transaction === undefined || decision.kind === 'refused' || decision.records.length === 0) return false;
+    const guard = this.#guards.get(transaction) ?? new StaleConnectionGuard(this.#since);
+    this.#guards.set(transaction, guard);
+    return guard.requiresRetry(by);
   }
 }
 

@@ -66,44 +66,45 @@ export function open(all: Transactions, request: Open, world: World): Decision<W
       'INVALID_TRANSACTION_TIMEOUT',
       `transaction timeout must be from 1 to ${world.timeoutMsMax} ms, got ${timeoutMs}`,
     );
-  const one = all.get(id);
-  if (one !== undefined) return reopen(one, request, world);
+  const txn = all.get(id);
+  if (txn !== undefined) return reopen(txn, request, world);
   if (all.full) return refuse('INVALID_REQUEST', `cannot create ${id}: too many transactional ids`);
   if (world.fresh === null) return NEEDS_PRODUCER;
   return opened(request, world, { producer: world.fresh, epoch: 0, lastProducer: NONE, lastEpoch: NONE });
 }
 
-function reopen(one: Transaction, request: Open, world: World): Decision<Writer> {
+function reopen(txn: Transaction, request: Open, world: World): Decision<Writer> {
   const { before } = request;
-  const goesOn = before.producer !== NONE;
-  if (goesOn && before.producer !== one.producer && !isUsedUp(one, before)) return fenced(one.id, before.epoch);
-  if (one.ending) return WAITS_FOR_END;
-  if (one.state === 'ongoing') {
-    if (goesOn && before.epoch !== one.epoch) return fenced(one.id, before.epoch);
+  const recovering = before.producer !== NONE;
+  if (recovering && before.producer !== txn.producer && !isRetryAfterNewId(txn, before))
+    return fenced(txn.id, before.epoch);
+  if (txn.ending) return WAITS_FOR_END;
+  if (txn.state === 'ongoing') {
+    if (recovering && before.epoch !== txn.epoch) return fenced(txn.id, before.epoch);
     // Abort the open transaction. A recovering producer may retry with its epoch; a replaced instance is fenced.
-    return { ...WAITS_FOR_END, records: [fence(one, world.now, goesOn ? one.epoch : NONE)] };
+    return { ...WAITS_FOR_END, records: [fence(txn, world.now, recovering ? txn.epoch : NONE)] };
   }
-  const { producer, epoch, lastProducer, lastEpoch } = one;
-  if (goesOn && before.epoch !== epoch && before.epoch !== lastEpoch) return fenced(one.id, before.epoch);
+  const { producer, epoch, lastProducer, lastEpoch } = txn;
+  if (recovering && before.epoch !== epoch && before.epoch !== lastEpoch) return fenced(txn.id, before.epoch);
   if (epoch >= EPOCH_LAST) {
     if (world.fresh === null) return NEEDS_PRODUCER;
     const last = { lastProducer: producer, lastEpoch: before.epoch };
     return opened(request, world, { producer: world.fresh, epoch: 0, ...last });
   }
-  if (goesOn && before.epoch === lastEpoch && before.epoch !== epoch)
+  if (recovering && before.epoch === lastEpoch && before.epoch !== epoch)
     return opened(request, world, { producer, epoch, lastProducer, lastEpoch });
-  return opened(request, world, { producer, epoch: epoch + 1, lastProducer, lastEpoch: goesOn ? epoch : NONE });
+  return opened(request, world, { producer, epoch: epoch + 1, lastProducer, lastEpoch: recovering ? epoch : NONE });
 }
 
 /**
  * True for a retry by a producer that exhausted its epochs and missed the response with its new id. If another instance
  * got that id, `lastEpoch` is unset.
  */
-function isUsedUp(one: Transaction, { producer, epoch }: Writer): boolean {
-  return producer !== NONE && producer === one.lastProducer && isLast(one, epoch) && one.epoch === 0;
+function isRetryAfterNewId(txn: Transaction, { producer, epoch }: Writer): boolean {
+  return producer !== NONE && producer === txn.lastProducer && isLast(txn, epoch) && txn.epoch === 0;
 }
 
-const isLast = (one: Transaction, epoch: number): boolean => epoch !== NONE && epoch === one.lastEpoch;
+const isLast = (txn: Transaction, epoch: number): boolean => epoch !== NONE && epoch === txn.lastEpoch;
 
 function opened(
   { transaction, timeoutMs }: Pick<Open, 'transaction' | 'timeoutMs'>,
@@ -115,10 +116,10 @@ function opened(
 }
 
 /** Aborts the open transaction and bumps the epoch to fence its producer. */
-export function fence(one: Transaction, at: number, lastEpoch = one.epoch): TransactionRecord {
+export function fence(txn: Transaction, at: number, lastEpoch = txn.epoch): TransactionRecord {
   return {
-    ...{ transaction: one.id, at, type: 'ending', commit: false },
-    ...{ epoch: one.epoch + 1, lastEpoch, next: NONE },
+    ...{ transaction: txn.id, at, type: 'ending', commit: false },
+    ...{ epoch: txn.epoch + 1, lastEpoch, next: NONE },
   };
 }
 
@@ -140,26 +141,26 @@ export interface Joined {
 }
 
 export function join(all: Transactions, request: Join, now: number): Decision<Joined> {
-  const one = all.get(request.transaction);
-  if (one === undefined || one.producer !== request.producer) return unmapped(request.transaction);
-  if (one.epoch !== request.epoch) return fenced(one.id, request.epoch);
+  const txn = all.get(request.transaction);
+  if (txn === undefined || txn.producer !== request.producer) return unmapped(request.transaction);
+  if (txn.epoch !== request.epoch) return fenced(txn.id, request.epoch);
   // Reject instead of waiting: a late request from the ending transaction would otherwise start the next one.
-  if (one.ending) return refuse('CONCURRENT_TRANSACTIONS', `the transaction of ${one.id} is being ended`);
-  const isOpen = one.state === 'ongoing';
-  const places = request.places.filter(([partition]) => !isOpen || !one.places.has(partition));
-  const groups = request.groups.filter((group) => !isOpen || !one.groups.has(group));
-  const news = places.length + groups.length > 0;
+  if (txn.ending) return refuse('CONCURRENT_TRANSACTIONS', `the transaction of ${txn.id} is being ended`);
+  const isOpen = txn.state === 'ongoing';
+  const places = request.places.filter(([partition]) => !isOpen || !txn.places.has(partition));
+  const groups = request.groups.filter((group) => !isOpen || !txn.groups.has(group));
+  const adds = places.length + groups.length > 0;
   const missing = places.map(([partition]) => partition);
-  if (request.verify || !news) return { kind: 'done', records: NO_RECORDS, reply: { all: !news, missing } };
-  const room =
-    one.places.size + places.length <= TRANSACTION_PLACES_MAX &&
-    one.groups.size + groups.length <= TRANSACTION_GROUPS_MAX;
-  if (!room)
+  if (request.verify || !adds) return { kind: 'done', records: NO_RECORDS, reply: { all: !adds, missing } };
+  const withinLimits =
+    txn.places.size + places.length <= TRANSACTION_PLACES_MAX &&
+    txn.groups.size + groups.length <= TRANSACTION_GROUPS_MAX;
+  if (!withinLimits)
     return refuse(
       'INVALID_REQUEST',
       `a transaction may have at most ${TRANSACTION_PLACES_MAX} partitions and ${TRANSACTION_GROUPS_MAX} groups`,
     );
-  const record = { transaction: one.id, at: now, type: 'joined', places, groups } as const;
+  const record = { transaction: txn.id, at: now, type: 'joined', places, groups } as const;
   return { kind: 'done', records: [record], reply: { all: true, missing: [] } };
 }
 
@@ -177,34 +178,34 @@ export interface End extends Writer {
  * can start immediately.
  */
 export function end(all: Transactions, request: End, world: World): Decision<Writer> {
-  const one = all.get(request.transaction);
-  if (one === undefined) return unmapped(request.transaction);
+  const txn = all.get(request.transaction);
+  if (txn === undefined) return unmapped(request.transaction);
   // In protocol 2, a retry after a lost response carries the previous epoch.
-  const isRetry = request.protocol === 2 && (isBefore(one, request) || isUsedUp(one, request));
-  if (!isRetry && request.producer !== one.producer) return unmapped(one.id);
-  const isPresent = request.epoch === one.epoch && request.producer === one.producer;
-  switch (one.state) {
+  const isRetry = request.protocol === 2 && (isBefore(txn, request) || isRetryAfterNewId(txn, request));
+  if (!isRetry && request.producer !== txn.producer) return unmapped(txn.id);
+  const isPresent = request.epoch === txn.epoch && request.producer === txn.producer;
+  switch (txn.state) {
     case 'ongoing':
-      return isPresent ? decided(one, request, world) : fenced(one.id, request.epoch);
+      return isPresent ? decided(txn, request, world) : fenced(txn.id, request.epoch);
     case 'committing':
     case 'aborting':
-      if (request.protocol === 2 ? !isRetry : !isPresent) return fenced(one.id, request.epoch);
-      return one.commit === request.commit ? WAITS_FOR_END : contradiction(one, request);
+      if (request.protocol === 2 ? !isRetry : !isPresent) return fenced(txn.id, request.epoch);
+      return txn.commit === request.commit ? WAITS_FOR_END : contradiction(txn, request);
     case 'committed':
     case 'aborted':
-      if (!isRetry && !isPresent) return fenced(one.id, request.epoch);
-      if (request.protocol === 2 && !isRetry) return nothingToEnd(one, request, world);
-      if (one.commit !== request.commit) return contradiction(one, request);
-      return one.epoch > EPOCH_LAST ? renewed(one, request, world) : done(one);
+      if (!isRetry && !isPresent) return fenced(txn.id, request.epoch);
+      if (request.protocol === 2 && !isRetry) return nothingToEnd(txn, request, world);
+      if (txn.commit !== request.commit) return contradiction(txn, request);
+      return txn.epoch > EPOCH_LAST ? renewed(txn, request, world) : done(txn);
     case 'empty':
       // A retried abort whose response carried a new producer id; see {@link renewed}.
-      if (isUsedUp(one, request) && !request.commit) return done(one);
-      return isPresent ? nothingToEnd(one, request, world) : fenced(one.id, request.epoch);
+      if (isRetryAfterNewId(txn, request) && !request.commit) return done(txn);
+      return isPresent ? nothingToEnd(txn, request, world) : fenced(txn.id, request.epoch);
   }
 }
 
-const isBefore = (one: Transaction, { producer, epoch }: Writer): boolean =>
-  producer === one.producer && epoch === one.epoch - 1 && isLast(one, epoch);
+const isBefore = (txn: Transaction, { producer, epoch }: Writer): boolean =>
+  producer === txn.producer && epoch === txn.epoch - 1 && isLast(txn, epoch);
 
 function done({ producer, epoch }: Transaction): Decision<Writer> {
   return { kind: 'done', records: NO_RECORDS, reply: { producer, epoch } };
@@ -217,36 +218,36 @@ function renewed({ id, producer, timeoutMs }: Transaction, { epoch }: End, world
   return opened({ transaction: id, timeoutMs }, world, { producer: world.fresh, epoch: 0, ...last });
 }
 
-function contradiction(one: Transaction, { commit }: End): Refused {
-  const [asked, is] = commit ? ['commit', one.state] : ['abort', one.state];
-  return refuse('INVALID_TRANSACTION_STATE', `cannot ${asked}: the transaction of ${one.id} is ${is}`);
+function contradiction(txn: Transaction, { commit }: End): Refused {
+  const [requested, is] = commit ? ['commit', txn.state] : ['abort', txn.state];
+  return refuse('INVALID_TRANSACTION_STATE', `cannot ${requested}: the transaction of ${txn.id} is ${is}`);
 }
 
 /** EndTxn without an open transaction. A protocol 2 abort just bumps the epoch; anything else is invalid. */
-function nothingToEnd(one: Transaction, request: End, world: World): Decision<Writer> {
-  if (request.protocol === 2 && !request.commit) return decided(one, request, world);
-  return refuse('INVALID_TRANSACTION_STATE', `${one.id} has no transaction`);
+function nothingToEnd(txn: Transaction, request: End, world: World): Decision<Writer> {
+  if (request.protocol === 2 && !request.commit) return decided(txn, request, world);
+  return refuse('INVALID_TRANSACTION_STATE', `${txn.id} has no transaction`);
 }
 
-function decided(one: Transaction, { commit, protocol }: End, { now: at, fresh }: World): Decision<Writer> {
-  const { id: transaction, lastEpoch } = one;
+function decided(txn: Transaction, { commit, protocol }: End, { now: at, fresh }: World): Decision<Writer> {
+  const { id: transaction, lastEpoch } = txn;
   const ending = { transaction, at, type: 'ending', commit } as const;
-  if (protocol === 1) return { ...WAITS_FOR_END, records: [{ ...ending, epoch: one.epoch, lastEpoch, next: NONE }] };
-  const usedUp = one.epoch >= EPOCH_LAST;
+  if (protocol === 1) return { ...WAITS_FOR_END, records: [{ ...ending, epoch: txn.epoch, lastEpoch, next: NONE }] };
+  const usedUp = txn.epoch >= EPOCH_LAST;
   if (usedUp && fresh === null) return NEEDS_PRODUCER;
   const next = usedUp ? (fresh as number) : NONE;
-  return { ...WAITS_FOR_END, records: [{ ...ending, epoch: one.epoch + 1, lastEpoch: one.epoch, next }] };
+  return { ...WAITS_FOR_END, records: [{ ...ending, epoch: txn.epoch + 1, lastEpoch: txn.epoch, next }] };
 }
 
 // ---- timeouts
 
 /** Aborts the transactions that have exceeded their timeout. */
 export function* overdue(all: Transactions, now: number): Generator<TransactionRecord> {
-  for (const one of [...all.ongoing]) if (now - one.startedAt >= one.timeoutMs) yield fence(one, now);
+  for (const txn of [...all.ongoing]) if (now - txn.startedAt >= txn.timeoutMs) yield fence(txn, now);
 }
 
 export function* expired(all: Transactions, now: number, idMs: number): Generator<TransactionRecord> {
-  for (const one of [...all.all()])
-    if (one.state !== 'ongoing' && !one.ending && now - one.usedAt >= idMs)
-      yield { transaction: one.id, at: now, type: 'expired' };
+  for (const txn of [...all.all()])
+    if (txn.state !== 'ongoing' && !txn.ending && now - txn.usedAt >= idMs)
+      yield { transaction: txn.id, at: now, type: 'expired' };
 }

@@ -14,15 +14,15 @@ export class Transactions {
   readonly #transactions = new Map<string, Transaction>();
   readonly #ongoing = new Set<Transaction>();
   readonly #ending = new Set<Transaction>();
-  readonly #room: CoordinatorStateBudget;
+  readonly #budget: CoordinatorStateBudget;
 
-  constructor(room = new CoordinatorStateBudget()) {
-    this.#room = room;
+  constructor(budget = new CoordinatorStateBudget()) {
+    this.#budget = budget;
   }
 
   /** Returns all memory to the shared budget. Call when discarding this object. */
   leave(): void {
-    for (const one of this.#transactions.values()) this.#room.note(-bytesOf(one));
+    for (const transaction of this.#transactions.values()) this.#budget.note(-bytesOf(transaction));
     this.#transactions.clear();
   }
 
@@ -32,7 +32,7 @@ export class Transactions {
 
   /** No more transactional ids may be created. */
   get full(): boolean {
-    return this.#room.full || this.#transactions.size >= TRANSACTIONS_PER_COORDINATOR_MAX;
+    return this.#budget.full || this.#transactions.size >= TRANSACTIONS_PER_COORDINATOR_MAX;
   }
 
   get(id: string): Transaction | undefined {
@@ -53,20 +53,20 @@ export class Transactions {
 
   apply(record: TransactionRecord): void {
     const known = this.#transactions.get(record.transaction);
-    const one = known ?? new Transaction(record.transaction);
-    one.apply(record);
+    const transaction = known ?? new Transaction(record.transaction);
+    transaction.apply(record);
     if (record.type === 'expired') {
-      if (this.#transactions.delete(one.id)) this.#room.note(-bytesOf(one));
+      if (this.#transactions.delete(transaction.id)) this.#budget.note(-bytesOf(transaction));
     } else if (known === undefined) {
-      this.#transactions.set(one.id, one);
-      this.#room.note(bytesOf(one));
+      this.#transactions.set(transaction.id, transaction);
+      this.#budget.note(bytesOf(transaction));
     }
-    put(this.#ongoing, one, one.state === 'ongoing');
-    put(this.#ending, one, one.ending);
+    put(this.#ongoing, transaction, transaction.state === 'ongoing');
+    put(this.#ending, transaction, transaction.ending);
   }
 
   *snapshot(): Generator<TransactionRecord> {
-    for (const one of this.#transactions.values()) yield* one.snapshot();
+    for (const transaction of this.#transactions.values()) yield* transaction.snapshot();
   }
 }
 

@@ -14,16 +14,16 @@ const shapes = fc
   .map((sizes) => sizes.map((partitions, index): TopicShape => ({ topic: id(index + 1), partitions })));
 
 const candidatesOf = (
-  wishes: readonly (readonly number[])[],
+  subscriptions: readonly (readonly number[])[],
   before: readonly ReadonlySet<PartitionKey>[],
 ): Candidate[] =>
-  wishes.map((topics, index) => ({
+  subscriptions.map((topics, index) => ({
     member: `m${index}`,
     topics: new Set(topics.map((topic) => id<TopicId>(topic + 1))),
     before: before[index] ?? NOTHING,
   }));
 
-const wishes = fc.array(fc.uniqueArray(fc.nat({ max: 4 }), { maxLength: 5 }), { minLength: 1, maxLength: 7 });
+const subscriptions = fc.array(fc.uniqueArray(fc.nat({ max: 4 }), { maxLength: 5 }), { minLength: 1, maxLength: 7 });
 const everything = [0, 1, 2, 3, 4];
 
 const movesBetween = (from: readonly ReadonlySet<PartitionKey>[], to: readonly ReadonlySet<PartitionKey>[]): number =>
@@ -32,7 +32,7 @@ const movesBetween = (from: readonly ReadonlySet<PartitionKey>[], to: readonly R
 for (const assignor of ASSIGNORS) {
   test(`${assignor}: each subscribed partition goes to exactly one subscriber`, (t) => {
     fc.assert(
-      fc.property(shapes, wishes, (topics, members) => {
+      fc.property(shapes, subscriptions, (topics, members) => {
         const candidates = candidatesOf(members, []);
         const assignment = assign(assignor, candidates, topics);
         const owned = assignment.flatMap((set) => [...set]);
@@ -74,7 +74,7 @@ test('sticky: identical subscriptions give loads within one and minimal movement
 
 test('sticky: with different subscriptions, no partition could move to a member with two fewer', (t) => {
   fc.assert(
-    fc.property(shapes, wishes, wishes, (topics, first, second) => {
+    fc.property(shapes, subscriptions, subscriptions, (topics, first, second) => {
       const before = assign('sticky', candidatesOf(first, []), topics);
       const candidates = candidatesOf(second, before);
       const after = assign('sticky', candidates, topics);

@@ -27,7 +27,7 @@ class Stage {
       case 'sync':
         for (const name of words) this.#member(name).sync(this.#world);
         return [];
-      case 'alive':
+      case 'heartbeat':
         return words.map((name) => this.#alive(name));
       case 'leave':
         return this.#leave(words);
@@ -101,8 +101,8 @@ class Stage {
       at: this.#world.now,
     });
     if (decided.ok && decided.value.record !== null) this.#world.record(decided.value.record);
-    const wrong = decided.ok ? decided.value.parts[0]?.fault : decided.fault;
-    return `${name}: ${wrong === undefined ? 'has committed' : fault(wrong.code, '').code}`;
+    const error = decided.ok ? decided.value.parts[0]?.fault : decided.fault;
+    return `${name}: ${error === undefined ? 'has committed' : fault(error.code, '').code}`;
   }
 
   #member(name: string): Member {
@@ -115,14 +115,15 @@ class Stage {
     const { groups, topics } = this.#world;
     const report = inspect(groups, topics, GROUP);
     if (report?.kind !== 'classic') return ['no group'];
-    const barrier = groups.barriers.get(GROUP);
-    const generation = barrier?.generation ?? groups.get(GROUP)?.epoch;
+    const classicGroup = groups.barriers.get(GROUP);
+    const generation = classicGroup?.generation ?? groups.get(GROUP)?.epoch;
     const lines = [`${report.state}, generation ${generation}`];
-    for (const { id: member, joining, syncing } of barrier?.members.values() ?? []) {
+    for (const { id: member, joining, syncing } of classicGroup?.members.values() ?? []) {
       const waits = joining !== null ? ', waits for the others' : syncing !== null ? ', waits for the leader' : '';
-      lines.push(`  ${member}${barrier?.leader === member ? ' leads' : ''}${waits}`);
+      lines.push(`  ${member}${classicGroup?.leader === member ? ' leads' : ''}${waits}`);
     }
-    if ((barrier?.pending.size ?? 0) > 0) lines.push(`  expected: ${[...(barrier?.pending.keys() ?? [])].join(' ')}`);
+    if ((classicGroup?.pending.size ?? 0) > 0)
+      lines.push(`  expected: ${[...(classicGroup?.pending.keys() ?? [])].join(' ')}`);
     for (const { offset } of groups.get(GROUP)?.offsets.values() ?? []) lines.push(`  committed ${offset}`);
     return lines;
   }

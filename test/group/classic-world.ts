@@ -21,7 +21,7 @@ export class ClassicWorld {
   readonly records: GroupRecord[] = [];
   now = 1;
   #requests = 0;
-  readonly #waiting = new Map<number, (answer: Answer) => void>();
+  readonly #waiting = new Map<number, (response: Answer) => void>();
 
   constructor() {
     this.topics.put({ id: id(1), name: 'orders', partitions: 4 });
@@ -32,13 +32,13 @@ export class ClassicWorld {
     return this.#waiting.size;
   }
 
-  join(ask: Omit<Join, 'group'>, freshId: string, then: (answer: Answer) => void): void {
+  join(ask: Omit<Join, 'group'>, freshId: string, then: (response: Answer) => void): void {
     const request = this.#wait(then);
     const joiner = { request, client: 'test', host: '127.0.0.1', freshId };
     this.#refused(request, join(this.groups, { group: GROUP, ...ask }, joiner, this.now));
   }
 
-  sync(ask: Parameters<typeof sync>[1], then: (answer: Answer) => void): void {
+  sync(ask: Parameters<typeof sync>[1], then: (response: Answer) => void): void {
     const request = this.#wait(then);
     this.#refused(request, sync(this.groups, ask, request, this.now));
   }
@@ -95,7 +95,7 @@ export class ClassicWorld {
     }
   }
 
-  #wait(then: (answer: Answer) => void): number {
+  #wait(then: (response: Answer) => void): number {
     this.#waiting.set(++this.#requests, then);
     return this.#requests;
   }
@@ -168,27 +168,27 @@ export class Member {
     const ask = { member: this.id, protocolType, protocols: offers, sessionMs, rebalanceMs, twoSteps, maySkip };
     this.assignment = null;
     this.joining++;
-    world.join(instance === undefined ? ask : { ...ask, instance }, `${this.name}-${++this.#lives}`, (answer) =>
-      this.#joined(answer),
+    world.join(instance === undefined ? ask : { ...ask, instance }, `${this.name}-${++this.#lives}`, (response) =>
+      this.#joined(response),
     );
   }
 
   /** Sends SyncGroup. A leader includes assignments unless it was told to skip them. */
   sync(world: ClassicWorld): void {
     this.joined = false;
-    const asked = this.id;
+    const incoming = this.id;
     const give = (member: string): Sync['assignments'][number] => ({
       member,
       assignment: text.encode(`${member}@${this.generation}`),
       places: [],
     });
-    world.sync({ ...this.here(), assignments: this.skips ? [] : this.roster.map(give) }, (answer) => {
-      if ('synced' in answer) {
+    world.sync({ ...this.here(), assignments: this.skips ? [] : this.roster.map(give) }, (response) => {
+      if ('synced' in response) {
         // Ignore a response for a member id that this client has since discarded.
-        if (this.id !== asked) return;
-        this.assignment = asText(answer.synced.assignment);
-        this.heard.push(`gets ${this.assignment === '' ? 'nothing' : this.assignment} by ${answer.synced.protocol}`);
-      } else if ('fault' in answer) this.#refused(answer.fault);
+        if (this.id !== incoming) return;
+        this.assignment = asText(response.synced.assignment);
+        this.heard.push(`gets ${this.assignment === '' ? 'nothing' : this.assignment} by ${response.synced.protocol}`);
+      } else if ('fault' in response) this.#refused(response.fault);
     });
   }
 
@@ -199,11 +199,11 @@ export class Member {
     return instance === undefined ? here : { ...here, instance };
   }
 
-  #joined(answer: Answer): void {
+  #joined(response: Answer): void {
     this.joining--;
-    if ('fault' in answer) this.#refused(answer.fault);
-    if (!('joined' in answer)) return;
-    const { joined } = answer;
+    if ('fault' in response) this.#refused(response.fault);
+    if (!('joined' in response)) return;
+    const { joined } = response;
     this.id = joined.member;
     if (joined.fault !== undefined) {
       this.#refused(joined.fault);

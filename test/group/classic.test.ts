@@ -111,9 +111,11 @@ class Play {
   }
 
   #settled(): boolean {
-    const barrier = this.world.groups.barriers.get(GROUP);
-    if (barrier?.phase !== 'stable' || barrier.members.size !== this.members.length) return false;
-    return this.members.every(({ generation, assignment }) => generation === barrier.generation && assignment !== null);
+    const classicGroup = this.world.groups.barriers.get(GROUP);
+    if (classicGroup?.phase !== 'stable' || classicGroup.members.size !== this.members.length) return false;
+    return this.members.every(
+      ({ generation, assignment }) => generation === classicGroup.generation && assignment !== null,
+    );
   }
 }
 
@@ -187,9 +189,9 @@ test('memory for joining members is bounded and released when they expire', (t) 
     t.is(refused, 'GROUP_FULL', `${joined} joins`);
     t.true(groups.barriers.bytes <= GROUP_BYTES_MAX);
     for (const now of [10_000, 400_000, 800_000])
-      for (const barrier of [...groups.barriers.all()]) {
-        barrier.tick(now);
-        for (const effect of groups.barriers.take(barrier.group))
+      for (const classicGroup of [...groups.barriers.all()]) {
+        classicGroup.tick(now);
+        for (const effect of groups.barriers.take(classicGroup.group))
           if (effect.type === 'record') groups.apply(effect.record);
       }
     t.is(groups.barriers.bytes, 0);

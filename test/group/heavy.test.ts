@@ -114,9 +114,9 @@ test('an empty group with one offset uses less than 1 KB', (t) => {
 });
 
 test('an exhausted shard budget rejects new groups but serves existing ones', (t) => {
-  const room = new CoordinatorStateBudget(100_000);
+  const budget = new CoordinatorStateBudget(100_000);
   const world = new MachineWorld();
-  world.groups = new Groups(0, 'bidirectional', GROUP_BOUNDS, room);
+  world.groups = new Groups(0, 'bidirectional', GROUP_BOUNDS, budget);
   world.topic(1, 'orders', PARTITIONS);
   let groups = 0;
   while (groups < 1_000 && commitBy(world, `job ${groups}`, [0], 1, '').length === 0) groups++;
@@ -126,7 +126,7 @@ test('an exhausted shard budget rejects new groups but serves existing ones', (t
   for (let group = 0; group < 5; group++) world.carryOut([{ group: `job ${group}`, type: 'deleted' }]);
   t.is(world.beat({ member: 'a', epoch: 0, topics: ['orders'] }), null);
   world.groups.leave();
-  t.is(room.bytes, 0);
+  t.is(budget.bytes, 0);
 });
 
 test('groups without members or offsets are evicted only when they would block new groups', (t) => {

@@ -159,8 +159,8 @@ for (const assignor of ['sticky', 'range', 'roundrobin'] as const) {
         const play = new Play(assignor);
         for (const each of actions) {
           play.do(each);
-          const wrong = play.readers();
-          if (wrong !== null) throw new Error(wrong);
+          const error = play.readers();
+          if (error !== null) throw new Error(error);
         }
         const rounds = play.rest();
         if (rounds > 6) throw new Error(`not stable after ${rounds} rounds`);
@@ -175,8 +175,8 @@ for (const assignor of ['sticky', 'range', 'roundrobin'] as const) {
 /** Checks that every subscribed partition has exactly one consumer. */
 function checkServed(play: Play): void {
   const { group, topics } = play.world;
-  const wrong = play.readers();
-  if (wrong !== null) throw new Error(wrong);
+  const error = play.readers();
+  if (error !== null) throw new Error(error);
   const held = play.members.reduce((sum, { holds }) => sum + holds.size, 0);
   let wanted = 0;
   for (const name of group?.wanted() ?? []) wanted += topics.byName(name)?.partitions ?? 0;

@@ -35,8 +35,8 @@ for (const text of [
 ])
   test(`/${text}/ matches the same names as RegExp`, (t) => {
     const pattern = Pattern.compile(text);
-    const judge = new RegExp(`^(?:${text.replace('[]a]', '[\\]a]')})$`);
-    for (const name of NAMES) t.is(pattern.ok && pattern.value.fits(name), judge.test(name), name);
+    const reference = new RegExp(`^(?:${text.replace('[]a]', '[\\]a]')})$`);
+    for (const name of NAMES) t.is(pattern.ok && pattern.value.fits(name), reference.test(name), name);
   });
 
 test('the i flag ignores case', (t) => {
@@ -74,8 +74,9 @@ test('random patterns match the same names as RegExp', (t) => {
   fc.assert(
     fc.property(expression, fc.array(name, { minLength: 5, maxLength: 20 }), (text, names) => {
       const pattern = compiled(text);
-      const judge = new RegExp(`^(?:${text})$`);
-      for (const each of names) if (pattern.fits(each) !== judge.test(each)) throw new Error(`/${text}/ and ${each}`);
+      const reference = new RegExp(`^(?:${text})$`);
+      for (const each of names)
+        if (pattern.fits(each) !== reference.test(each)) throw new Error(`/${text}/ and ${each}`);
     }),
     { numRuns: sized(125, 500) },
   );
@@ -196,11 +197,12 @@ for (const [text, matching, other] of [
   ['(?i)[^a]', 'b', 'A'],
   ['(?smU)^a+$', 'aa', 'A'],
   ['[a-z]{1,1000}-\\d{1,1000}', 'orders-12', 'orders-'],
+  ['.(?s).', 'a\n', '\na'],
   ['a{1000}|b', 'b', 'a'],
   ['\\x61\\x{62}\\143[\\x30-\\x39]', 'abc5', 'abcd'],
   ['(?P<first>a)(?<second>b)', 'ab', 'a'],
 ] as const)
-  test(`RE2 syntax: /${text}/ matches ${matching} but not ${other}`, (t) => {
+  test(`RE2 syntax: /${text}/`, (t) => {
     const pattern = compiled(text);
     t.true(pattern.fits(matching));
     t.false(pattern.fits(other));

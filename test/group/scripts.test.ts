@@ -31,12 +31,12 @@ class Stage {
         return null;
       case 'join':
         return this.#join(first, words.slice(1));
-      case 'beat':
+      case 'heartbeat':
         return this.#member(first).beat(this.#world);
-      case 'give-up':
+      case 'release':
         this.#member(first).giveUp();
         return this.#member(first).beat(this.#world);
-      case 'beat-at':
+      case 'heartbeat-at':
         return this.#world.beat({ member: first, epoch: Number(second) });
       case 'leave':
         return this.#member(first).leave(this.#world, -1);

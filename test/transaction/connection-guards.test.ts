@@ -12,52 +12,52 @@ const one = new Transaction('pay');
 const at = (openedAt: number, name = `connection/0.1.${openedAt}`) => ({ name, openedAt });
 
 test('a request on an older connection must be retried, and one on a newer connection passes', (t) => {
-  const voices = new ConnectionGuards();
-  t.false(voices.doubts(one, at(5), changes), 'the first connection is trusted');
-  t.false(voices.doubts(one, at(7), changes));
-  t.true(voices.doubts(one, at(5), changes));
-  t.false(voices.doubts(one, at(7), changes));
-  t.true(voices.doubts(one, at(6), changes));
-  t.true(voices.doubts(one, at(5), changes), 'not a retry, because another connection was rejected in between');
-  t.false(voices.doubts(one, at(5), changes));
-  t.false(voices.doubts(one, at(6), changes), 'the client uses several connections');
+  const guards = new ConnectionGuards();
+  t.false(guards.doubts(one, at(5), changes), 'the first connection is trusted');
+  t.false(guards.doubts(one, at(7), changes));
+  t.true(guards.doubts(one, at(5), changes));
+  t.false(guards.doubts(one, at(7), changes));
+  t.true(guards.doubts(one, at(6), changes));
+  t.true(guards.doubts(one, at(5), changes), 'not a retry, because another connection was rejected in between');
+  t.false(guards.doubts(one, at(5), changes));
+  t.false(guards.doubts(one, at(6), changes), 'the client uses several connections');
 });
 
 test('no-op requests, equally old connections and other transactional ids pass', (t) => {
-  const voices = new ConnectionGuards();
-  voices.hear(one, 7);
-  t.false(voices.doubts(one, at(5), changesNothing));
-  t.false(voices.doubts(one, at(7, 'connection/1.1.1'), changes));
-  t.false(voices.doubts(new Transaction('other'), at(5), changes));
-  t.false(voices.doubts(undefined, at(5), changes));
+  const guards = new ConnectionGuards();
+  guards.hear(one, 7);
+  t.false(guards.doubts(one, at(5), changesNothing));
+  t.false(guards.doubts(one, at(7, 'connection/1.1.1'), changes));
+  t.false(guards.doubts(new Transaction('other'), at(5), changes));
+  t.false(guards.doubts(undefined, at(5), changes));
 });
 
 test('InitProducerId resets the guard to its connection', (t) => {
-  const voices = new ConnectionGuards();
-  voices.hear(one, 7);
-  voices.hear(one, 5);
-  t.false(voices.doubts(one, at(5), changes));
-  t.false(voices.doubts(one, at(6), changes));
-  t.true(voices.doubts(one, at(5), changes));
+  const guards = new ConnectionGuards();
+  guards.hear(one, 7);
+  guards.hear(one, 5);
+  t.false(guards.doubts(one, at(5), changes));
+  t.false(guards.doubts(one, at(6), changes));
+  t.true(guards.doubts(one, at(5), changes));
 });
 
 test('offset commits are guarded per producer id and epoch', (t) => {
-  const voices = new CommitConnectionGuards();
-  const writer = (epoch: number, producer = 1) => ({ producer, epoch }) as Parameters<typeof voices.doubts>[0];
-  t.false(voices.doubts(writer(3), at(5)), 'the first connection is trusted');
-  t.false(voices.doubts(writer(3), at(7)));
-  t.true(voices.doubts(writer(3), at(5)));
-  t.false(voices.doubts(writer(3, 2), at(5)), 'another producer');
-  t.false(voices.doubts(writer(2), at(4)), 'an older epoch is fenced elsewhere');
-  t.false(voices.doubts(writer(4), at(6)), 'a new epoch resets the guard');
-  t.true(voices.doubts(writer(4), at(5)));
-  t.false(voices.doubts(writer(4), at(5)), 'a retry shows that the connection is in use');
+  const guards = new CommitConnectionGuards();
+  const writer = (epoch: number, producer = 1) => ({ producer, epoch }) as Parameters<typeof guards.doubts>[0];
+  t.false(guards.doubts(writer(3), at(5)), 'the first connection is trusted');
+  t.false(guards.doubts(writer(3), at(7)));
+  t.true(guards.doubts(writer(3), at(5)));
+  t.false(guards.doubts(writer(3, 2), at(5)), 'another producer');
+  t.false(guards.doubts(writer(2), at(4)), 'an older epoch is fenced elsewhere');
+  t.false(guards.doubts(writer(4), at(6)), 'a new epoch resets the guard');
+  t.true(guards.doubts(writer(4), at(5)));
+  t.false(guards.doubts(writer(4), at(5)), 'a retry shows that the connection is in use');
 });
 
 test('the oldest producer is evicted at the limit', (t) => {
-  const voices = new CommitConnectionGuards();
-  const writer = (producer: number) => ({ producer, epoch: 0 }) as Parameters<typeof voices.doubts>[0];
-  for (let producer = 0; producer <= 10_000; producer++) voices.doubts(writer(producer), at(7));
-  t.false(voices.doubts(writer(0), at(5)));
-  t.true(voices.doubts(writer(2), at(5)));
+  const guards = new CommitConnectionGuards();
+  const writer = (producer: number) => ({ producer, epoch: 0 }) as Parameters<typeof guards.doubts>[0];
+  for (let producer = 0; producer <= 10_000; producer++) guards.doubts(writer(producer), at(7));
+  t.false(guards.doubts(writer(0), at(5)));
+  t.true(guards.doubts(writer(2), at(5)));
 });

@@ -53,19 +53,19 @@ test('an instance fenced at the last epoch cannot obtain the new producer id', (
 });
 
 test('an exhausted shard budget rejects new transactional ids but serves existing ones', (t) => {
-  const room = new CoordinatorStateBudget(10_000);
+  const budget = new CoordinatorStateBudget(10_000);
   const stage = new Stage();
-  stage.all = new Transactions(room);
+  stage.all = new Transactions(budget);
   let ids = 0;
   while (ids < 1_000 && 'reply' in stage.open(`job ${ids}`)) ids++;
   t.true(ids > 30 && ids < 60, `${ids} ids`);
   t.like(stage.open('another'), { fault: { code: 'INVALID_REQUEST' } });
   t.like(writerOf(stage.open('job 0')), { epoch: 1 });
   stage.pass(1_000, 1_000);
-  t.is(room.bytes, 0, 'all ids expired');
+  t.is(budget.bytes, 0, 'all ids expired');
   writerOf(stage.open('another'));
   stage.all.leave();
-  t.is(room.bytes, 0);
+  t.is(budget.bytes, 0);
 });
 
 test('partitions and groups beyond the transaction limits are rejected without effect', (t) => {

@@ -33,7 +33,7 @@ class Play {
       case 'commit':
       case 'abort':
         return shown(stage.end(ID, who(first), command === 'commit', second === 'v1' ? 1 : 2));
-      case 'told':
+      case 'markers-written':
         stage.told(ID);
         return null;
       case 'pass':

@@ -159,10 +159,12 @@ function choosePartitions(members: readonly Member[], pools: readonly Pool[]): A
     for (const [pool, keys] of previous) for (const key of keys.splice(quotas.get(pool) ?? 0)) pool.unassigned.add(key);
   const unassigned = new Map(pools.map((pool) => [pool, pool.unassigned.values()]));
   return members.map(({ previous, quotas }) => {
-    const assigned = new Set([...previous.values()].flat());
-    for (const [pool, quota] of quotas)
-      for (let count = previous.get(pool)?.length ?? 0; count < quota; count++)
-        assigned.add(unassigned.get(pool)?.next().value as PartitionKey);
+    const assigned = new Set<PartitionKey>();
+    for (const pool of new Set([...previous.keys(), ...quotas.keys()])) {
+      const kept = previous.get(pool) ?? [];
+      for (let index = 0; index < (quotas.get(pool) ?? 0); index++)
+        assigned.add(kept[index] ?? (unassigned.get(pool)?.next().value as PartitionKey));
+    }
     return assigned;
   });
 }

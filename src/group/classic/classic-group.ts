@@ -34,7 +34,7 @@ export class ClassicGroup {
   #last: number;
   #protocolType = '';
   #protocol = '';
-  readonly #roll: ClassicMembers;
+  readonly #membership: ClassicMembers;
   /** Member ids issued with MEMBER_ID_REQUIRED, and the deadline for joining with each. */
   readonly #pending = new Map<string, number>();
   /** Deadline for JoinGroup in the current rebalance. */
@@ -53,28 +53,28 @@ export class ClassicGroup {
   constructor(group: string, last: number, shared: Shared) {
     this.group = group;
     this.#shared = shared;
-    this.#roll = new ClassicMembers(shared);
+    this.#membership = new ClassicMembers(shared);
     this.#generation = last;
     this.#last = last;
   }
 
   /** Rebuilds a group from its last persisted generation, with fresh session deadlines. */
   static restore(group: string, generation: Generation, last: number, shared: Shared, now: number): ClassicGroup {
-    const barrier = new ClassicGroup(group, last, shared);
-    barrier.#generation = generation.number;
-    barrier.#protocolType = generation.protocolType;
-    barrier.#protocol = generation.protocol;
+    const classicGroup = new ClassicGroup(group, last, shared);
+    classicGroup.#generation = generation.number;
+    classicGroup.#protocolType = generation.protocolType;
+    classicGroup.#protocol = generation.protocol;
     for (const stored of generation.members.values()) {
       const { metadata, topics, places, owned } = stored;
       const protocols = [{ name: generation.protocol, metadata, topics, owned: places === null ? null : owned }];
       const dueAt = now + stored.sessionMs;
-      barrier.#roll.add({ ...stored, protocols, joining: null, syncing: null, fresh: false, dueAt });
+      classicGroup.#membership.add({ ...stored, protocols, joining: null, syncing: null, fresh: false, dueAt });
     }
-    if (barrier.members.size > 0) barrier.#phase = 'stable';
+    if (classicGroup.members.size > 0) classicGroup.#phase = 'stable';
     // A group downgraded from KIP-848 has no leader, and must rebalance to elect one.
-    if (generation.leader === '') barrier.rebalance(now);
-    else barrier.#roll.leader = generation.leader;
-    return barrier;
+    if (generation.leader === '') classicGroup.rebalance(now);
+    else classicGroup.#membership.leader = generation.leader;
+    return classicGroup;
   }
 
   get phase(): Phase {
@@ -90,17 +90,17 @@ export class ClassicGroup {
     return this.#protocol;
   }
   get leader(): string {
-    return this.#roll.leader;
+    return this.#membership.leader;
   }
   get members(): ReadonlyMap<string, ClassicMember> {
-    return this.#roll.members;
+    return this.#membership.members;
   }
   get pending(): ReadonlyMap<string, number> {
     return this.#pending;
   }
   /** The protocol that the current members would select. */
   get voted(): string {
-    return this.#roll.vote();
+    return this.#membership.vote();
   }
   /** True if there are no members or pending joins, so this object can be discarded. */
   get idle(): boolean {
@@ -116,11 +116,11 @@ export class ClassicGroup {
 
   /** True if every member supports one same protocol out of `offered`. */
   agrees(offered: readonly Protocol[]): boolean {
-    return this.#roll.agrees(offered);
+    return this.#membership.agrees(offered);
   }
 
   holder(instance: string): string | undefined {
-    return this.#roll.holder(instance);
+    return this.#membership.holder(instance);
   }
 
   /** True if a member may be subscribed to the topic. Assumed while no protocol is selected. */
@@ -143,10 +143,10 @@ export class ClassicGroup {
 
   /** Adds a member and rebalances. The first member sets the group's protocol type. */
   admit(member: ClassicMember, protocolType: string, now: number): void {
-    this.#expected(member.id);
+    this.#removePending(member.id);
     if (this.members.size === 0) this.#protocolType = protocolType;
     if (this.#initial !== null) this.#initial.grown = true;
-    this.#roll.add(member);
+    this.#membership.add(member);
     this.rebalance(now);
   }
 
@@ -159,12 +159,12 @@ export class ClassicGroup {
   succeed(old: ClassicMember, successor: ClassicMember): void {
     const led = this.leader === old.id;
     this.#remove(old, 'FENCED_INSTANCE', `${successor.id} has taken over instance id ${old.instance}`);
-    this.#roll.add(successor);
-    if (led) this.#roll.leader = successor.id;
+    this.#membership.add(successor);
+    if (led) this.#membership.leader = successor.id;
   }
 
   update(member: ClassicMember, change: Pick<ClassicMember, 'protocols' | 'sessionMs' | 'rebalanceMs'>): void {
-    this.#roll.change(member, change);
+    this.#membership.change(member, change);
   }
 
   /** Holds a JoinGroup request until the join phase ends, rejecting the member's previous one. */
@@ -182,7 +182,7 @@ export class ClassicGroup {
 
   /** Removes a member or a pending member id. Returns false if the id is unknown. */
   drop(id: string, now: number): boolean {
-    if (this.#expected(id)) {
+    if (this.#removePending(id)) {
       if (this.#phase === 'preparing') this.rebalance(now);
       return true;
     }
@@ -194,7 +194,7 @@ export class ClassicGroup {
     return true;
   }
 
-  #expected(id: string): boolean {
+  #removePending(id: string): boolean {
     if (!this.#pending.delete(id)) return false;
     this.#shared.bytes -= EXPECTED_BYTES;
     return true;
@@ -239,7 +239,7 @@ export class ClassicGroup {
   settle(assignments: ReadonlyMap<string, Given>, now: number): void {
     assert(this.#phase === 'completing', `group ${this.group} is assigned while ${this.#phase}`);
     this.#phase = 'stable';
-    for (const member of this.members.values()) this.#roll.change(member, assignments.get(member.id) ?? NOTHING);
+    for (const member of this.members.values()) this.#membership.change(member, assignments.get(member.id) ?? NOTHING);
     this.persist();
     for (const member of this.members.values()) {
       if (member.syncing === null) continue;
@@ -283,13 +283,13 @@ export class ClassicGroup {
       const waits = !member.fresh && (member.joining !== null || member.syncing !== null);
       if (!waits && now >= member.dueAt) this.drop(member.id, now);
     }
-    if (this.#joinUntil !== null && now >= this.#joinUntil) this.#joinTimeOver(now);
-    if (this.#syncUntil !== null && now >= this.#syncUntil) this.#syncTimeOver(now);
+    if (this.#joinUntil !== null && now >= this.#joinUntil) this.#onJoinTimeout(now);
+    if (this.#syncUntil !== null && now >= this.#syncUntil) this.#onSyncTimeout(now);
   }
 
   /** Clears this state after an upgrade to KIP-848. Members with a pending request are told to rejoin. */
   dissolve(): void {
-    for (const id of [...this.#pending.keys()]) this.#expected(id);
+    for (const id of [...this.#pending.keys()]) this.#removePending(id);
     for (const member of [...this.members.values()])
       this.#remove(member, 'REBALANCE_IN_PROGRESS', `group ${this.group} has been upgraded to the consumer protocol`);
     this.#phase = 'empty';
@@ -322,16 +322,16 @@ export class ClassicGroup {
     this.#phase = 'preparing';
     const { initialRebalanceMs } = this.#shared;
     if (wasEmpty && initialRebalanceMs > 0) {
-      this.#initial = { leftMs: Math.max(0, this.#roll.rebalanceMs - initialRebalanceMs), grown: false };
+      this.#initial = { leftMs: Math.max(0, this.#membership.rebalanceMs - initialRebalanceMs), grown: false };
       this.#joinUntil = now + initialRebalanceMs;
     } else if (wasEmpty) this.#complete(now);
     else {
-      this.#joinUntil = now + this.#roll.rebalanceMs;
+      this.#joinUntil = now + this.#membership.rebalanceMs;
       this.#completeIfAll(now);
     }
   }
 
-  #joinTimeOver(now: number): void {
+  #onJoinTimeout(now: number): void {
     const { initialRebalanceMs } = this.#shared;
     if (this.#initial?.grown === true && this.#initial.leftMs > 0) {
       const moreMs = Math.min(initialRebalanceMs, this.#initial.leftMs);
@@ -342,7 +342,7 @@ export class ClassicGroup {
 
   #completeIfAll(now: number): void {
     if (this.#pending.size > 0) return;
-    if (this.#roll.complete) this.#complete(now);
+    if (this.#membership.complete) this.#complete(now);
   }
 
   /**
@@ -355,8 +355,8 @@ export class ClassicGroup {
     for (const member of [...this.members.values()])
       if (member.joining === null && member.instance === null)
         this.#remove(member, 'UNKNOWN_MEMBER', `${member.id} has not joined in time`);
-    if (this.members.size > 0 && !this.#roll.elect()) {
-      this.#joinUntil = now + this.#roll.rebalanceMs;
+    if (this.members.size > 0 && !this.#membership.elect()) {
+      this.#joinUntil = now + this.#membership.rebalanceMs;
       return;
     }
     this.#generation = ++this.#last;
@@ -374,11 +374,11 @@ export class ClassicGroup {
   /** Starts a generation. Its number is persisted before any response, so it is never reused. */
   #open(now: number): void {
     this.#phase = 'completing';
-    this.#protocol = this.#roll.vote();
-    this.#syncUntil = now + this.#roll.rebalanceMs;
+    this.#protocol = this.#membership.vote();
+    this.#syncUntil = now + this.#membership.rebalanceMs;
     this.#record({ group: this.group, type: 'epoch', epoch: this.#generation });
     for (const member of this.members.values()) {
-      this.#roll.change(member, NOTHING);
+      this.#membership.change(member, NOTHING);
       this.#unsynced.add(member.id);
       if (member.joining !== null) {
         this.welcome(member, member.joining);
@@ -389,7 +389,7 @@ export class ClassicGroup {
     }
   }
 
-  #syncTimeOver(now: number): void {
+  #onSyncTimeout(now: number): void {
     this.#syncUntil = null;
     for (const id of this.#unsynced) {
       const member = this.members.get(id);
@@ -401,7 +401,7 @@ export class ClassicGroup {
   }
 
   #remove(member: ClassicMember, code: FaultCode, message: string): void {
-    this.#roll.remove(member);
+    this.#membership.remove(member);
     this.#unsynced.delete(member.id);
     for (const request of [member.joining, member.syncing]) if (request !== null) this.refuse(request, code, message);
   }

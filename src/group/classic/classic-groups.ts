@@ -8,7 +8,7 @@ import { ClassicGroup } from './classic-group.ts';
 import type { Effect } from './member.ts';
 
 export class ClassicGroups {
-  readonly #barriers = new Map<string, ClassicGroup>();
+  readonly #groups = new Map<string, ClassicGroup>();
   readonly #shared: Shared;
 
   /** @param initialRebalanceMs how long the first rebalance of an empty group waits for more members. */
@@ -17,7 +17,7 @@ export class ClassicGroups {
   }
 
   get size(): number {
-    return this.#barriers.size;
+    return this.#groups.size;
   }
 
   /** Memory used by all members' metadata and assignments. */
@@ -26,39 +26,39 @@ export class ClassicGroups {
   }
 
   get(group: string): ClassicGroup | undefined {
-    return this.#barriers.get(group);
+    return this.#groups.get(group);
   }
 
   all(): IterableIterator<ClassicGroup> {
-    return this.#barriers.values();
+    return this.#groups.values();
   }
 
   /** True if the group is a classic group with members. */
   occupied(group: string): boolean {
-    return (this.#barriers.get(group)?.members.size ?? 0) > 0;
+    return (this.#groups.get(group)?.members.size ?? 0) > 0;
   }
 
   /** Gets or creates a classic group. `group` is its persisted state, if any. */
   open(name: string, group: Group | undefined): ClassicGroup {
-    const barrier = this.#barriers.get(name) ?? new ClassicGroup(name, 0, this.#shared);
-    this.#barriers.set(name, barrier);
+    const classicGroup = this.#groups.get(name) ?? new ClassicGroup(name, 0, this.#shared);
+    this.#groups.set(name, classicGroup);
     // KIP-848 members may have advanced the epoch in the meantime.
-    barrier.skipTo(group?.epoch ?? 0);
-    return barrier;
+    classicGroup.skipTo(group?.epoch ?? 0);
+    return classicGroup;
   }
 
   /** Rebuilds classic groups from their persisted generations, with fresh session deadlines. */
   restore(groups: Iterable<Group>, now: number): void {
     for (const { name, generation, epoch } of groups) {
-      if (generation === null || generation.members.size === 0 || this.#barriers.has(name)) continue;
-      this.#barriers.set(name, ClassicGroup.restore(name, generation, epoch, this.#shared, now));
+      if (generation === null || generation.members.size === 0 || this.#groups.has(name)) continue;
+      this.#groups.set(name, ClassicGroup.restore(name, generation, epoch, this.#shared, now));
     }
   }
 
   /** Takes a group's accumulated effects, and discards the entry if it is idle. */
   take(name: string): readonly Effect[] {
-    const barrier = this.#barriers.get(name);
-    if (barrier?.idle === true) this.#barriers.delete(name);
-    return barrier?.take() ?? [];
+    const classicGroup = this.#groups.get(name);
+    if (classicGroup?.idle === true) this.#groups.delete(name);
+    return classicGroup?.take() ?? [];
   }
 }

@@ -31,22 +31,28 @@ export function canUpgrade({ protocolType, members }: ClassicGroup): boolean {
  */
 export function* upgrade(
   groups: Groups,
-  barrier: ClassicGroup,
+  classicGroup: ClassicGroup,
   topics: Topics,
 ): Generator<GroupRecord, void, undefined> {
-  const { group, generation } = barrier;
-  const guests = [...barrier.members.values()].filter(({ fresh }) => !fresh);
-  for (const guest of guests)
-    yield { group, type: 'member', member: guest.id, subscription: subscriptionOf(guest), replaces: null };
+  const { group, generation } = classicGroup;
+  const classicMembers = [...classicGroup.members.values()].filter(({ fresh }) => !fresh);
+  for (const classicMember of classicMembers)
+    yield {
+      group,
+      type: 'member',
+      member: classicMember.id,
+      subscription: subscriptionOf(classicMember),
+      replaces: null,
+    };
   const upgraded = groups.get(group);
-  if (upgraded === undefined || guests.length === 0) return;
-  const held = holdingsOf(barrier, guests, topics);
+  if (upgraded === undefined || classicMembers.length === 0) return;
+  const held = ownedPartitions(classicGroup, classicMembers, topics);
   yield {
     ...{ group, type: 'target', epoch: Math.max(upgraded.epoch, generation), assignor: upgraded.assignor },
     topics: [...viewOf(upgraded, topics)],
-    targets: guests.map(({ id }, index) => [id, packPartitions(held[index] ?? [])] as const),
+    targets: classicMembers.map(({ id }, index) => [id, packPartitions(held[index] ?? [])] as const),
   };
-  for (const [index, { id: member }] of guests.entries()) {
+  for (const [index, { id: member }] of classicMembers.entries()) {
     const step = { group, type: 'step', member, epoch: generation, previous: generation } as const;
     yield { ...step, released: false, revoke: [], give: packPartitions(held[index] ?? []) };
   }
@@ -54,14 +60,14 @@ export function* upgrade(
 
 /** Converts the remaining classic members into a generation without a leader, which forces a rebalance. */
 export function* downgrade(group: Group, topics: Topics): Generator<GroupRecord, void, undefined> {
-  const guests = [...group.members.values()];
+  const classicMembers = [...group.members.values()];
   const { name, epoch } = group;
-  const protocol = commonOf(guests.map(({ subscription }) => subscription));
+  const protocol = commonProtocol(classicMembers.map(({ subscription }) => subscription));
   // Read the assignments first, because removing a member clears them.
-  const held = guests.map(({ assigned, revoking }) => namedPlaces([...assigned, ...revoking], topics));
-  for (const { id: member } of guests) yield { group: name, type: 'gone', member };
+  const held = classicMembers.map(({ assigned, revoking }) => namedPlaces([...assigned, ...revoking], topics));
+  for (const { id: member } of classicMembers) yield { group: name, type: 'gone', member };
   yield { group: name, type: 'generation', generation: epoch, protocolType: CONSUMER, protocol, leader: '' };
-  for (const [index, { id: member, subscription }] of guests.entries()) {
+  for (const [index, { id: member, subscription }] of classicMembers.entries()) {
     const { instance, client, host, sessionMs, rebalanceMs, classic } = subscription;
     assert(sessionMs !== null, `classic member ${member} has no session timeout`);
     const metadata = classic?.find((one) => one.name === protocol)?.metadata ?? NO_BYTES;
@@ -91,8 +97,8 @@ export function subscriptionOf(
 ): Subscription {
   const { instance, client, host, sessionMs, rebalanceMs, protocols } = member;
   const classic = protocols.map(({ name, metadata }) => ({ name, metadata }));
-  const wishes = { topics: [...new Set(protocols[0]?.topics)], pattern: '', rack: '', assignor: null };
-  return { instance, client, host, sessionMs, rebalanceMs, classic, ...wishes };
+  const subscribed = { topics: [...new Set(protocols[0]?.topics)], pattern: '', rack: '', assignor: null };
+  return { instance, client, host, sessionMs, rebalanceMs, classic, ...subscribed };
 }
 
 type Times = Pick<ClassicMember, 'sessionMs' | 'rebalanceMs'>;
@@ -102,15 +108,19 @@ type Times = Pick<ClassicMember, 'sessionMs' | 'rebalanceMs'>;
  * (a cooperative member may not have revoked them yet). In a conflict the assignment wins. While the group is
  * `completing`, there is no assignment.
  */
-function holdingsOf({ phase }: ClassicGroup, guests: readonly ClassicMember[], topics: Topics): PartitionKey[][] {
+function ownedPartitions(
+  { phase }: ClassicGroup,
+  classicMembers: readonly ClassicMember[],
+  topics: Topics,
+): PartitionKey[][] {
   const taken = new Set<PartitionKey>();
   const take = (named: readonly NamedPartitions[] | null | undefined): PartitionKey[] => {
     const free = [...knownPlaces(named ?? [], topics)].filter((key) => !taken.has(key));
     for (const key of free) taken.add(key);
     return free;
   };
-  const given = guests.map(({ places }) => (phase === 'completing' ? [] : take(places)));
-  return guests.map(({ protocols }, index) => [...(given[index] ?? []), ...take(protocols[0]?.owned)]);
+  const given = classicMembers.map(({ places }) => (phase === 'completing' ? [] : take(places)));
+  return classicMembers.map(({ protocols }, index) => [...(given[index] ?? []), ...take(protocols[0]?.owned)]);
 }
 
 /** Resolves topic names to partition keys, omitting partitions that do not exist. */
@@ -126,7 +136,7 @@ export function knownPlaces(named: readonly NamedPartitions[], topics: Topics): 
 }
 
 /** A protocol that all members support. Join validation guarantees that there is one. */
-function commonOf(subscriptions: readonly Subscription[]): string {
+function commonProtocol(subscriptions: readonly Subscription[]): string {
   const [first, ...others] = subscriptions;
   const common = first?.classic?.find(({ name }) =>
     others.every(({ classic }) => classic?.some((one) => one.name === name)),

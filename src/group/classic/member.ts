@@ -17,8 +17,10 @@ export interface Protocol {
 }
 
 /** A member with an unknown subscription is assumed to read every topic. */
-export const mayRead = (said: Protocol | undefined, topic: string): boolean =>
-  said === undefined || said.topics.includes(topic) || (said.topics.length === 0 && said.owned === null);
+export const mayRead = (protocol: Protocol | undefined, topic: string): boolean =>
+  protocol === undefined ||
+  protocol.topics.includes(topic) ||
+  (protocol.topics.length === 0 && protocol.owned === null);
 
 export interface ClassicMember {
   readonly id: string;

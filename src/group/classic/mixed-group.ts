@@ -37,46 +37,48 @@ export interface Guest {
  * Handles JoinGroup. If only classic members remain, this downgrades the group, and the caller must repeat the join
  * there.
  */
-export function* joinAsGuest(groups: Groups, topics: Topics, ask: Join, { id, client, host }: Guest): Steps {
-  const group = groups.get(ask.group);
-  if (group === undefined) return fault('UNKNOWN_MEMBER', `group ${ask.group} does not exist`);
+export function* joinAsGuest(groups: Groups, topics: Topics, request: Join, { id, client, host }: Guest): Steps {
+  const group = groups.get(request.group);
+  if (group === undefined) return fault('UNKNOWN_MEMBER', `group ${request.group} does not exist`);
   const existing = group.members.get(id);
-  const holder = ask.instance === undefined ? undefined : group.holder(ask.instance);
-  const refused = checkJoin(ask) ?? checkWays(group, ask) ?? checkPlace(groups, group, ask, existing, holder);
+  const holder = request.instance === undefined ? undefined : group.holder(request.instance);
+  const refused =
+    checkJoin(request) ?? checkProtocols(group, request) ?? checkMembership(groups, group, request, existing, holder);
   if (refused !== null) return refused;
-  const { protocols, sessionMs, rebalanceMs } = ask;
+  const { protocols, sessionMs, rebalanceMs } = request;
   const subscription = subscriptionOf({
     protocols,
     sessionMs,
     rebalanceMs,
     client,
     host,
-    instance: ask.instance ?? null,
+    instance: request.instance ?? null,
   });
   const replaces = holder !== undefined && holder !== existing ? holder.id : null;
-  if (existing === undefined || !sameWays(existing, ask))
-    yield { group: ask.group, type: 'member', member: id, subscription, replaces };
-  yield* settle(groups, topics, ask.group);
-  const guest = group.members.get(id);
-  if (guest !== undefined) yield* arrive(group, guest, knownPlaces(protocols[0]?.owned ?? [], topics));
+  if (existing === undefined || !sameJoinParameters(existing, request))
+    yield { group: request.group, type: 'member', member: id, subscription, replaces };
+  yield* settle(groups, topics, request.group);
+  const classicMember = group.members.get(id);
+  if (classicMember !== undefined)
+    yield* reconcileOnJoin(group, classicMember, knownPlaces(protocols[0]?.owned ?? [], topics));
   return null;
 }
 
 /** Reconciles twice if the member has already released the partitions that the first step revokes. */
-function* arrive(group: Group, guest: Member, owned: ReadonlySet<PartitionKey>): Steps {
-  const first = reconcile(group, guest, owned);
+function* reconcileOnJoin(group: Group, classicMember: Member, owned: ReadonlySet<PartitionKey>): Steps {
+  const first = reconcile(group, classicMember, owned);
   if (first === null) return null;
   yield first;
-  const second = first.revoke.length === 0 ? null : reconcile(group, guest, owned);
+  const second = first.revoke.length === 0 ? null : reconcile(group, classicMember, owned);
   if (second !== null) yield second;
   return null;
 }
 
 /** The member must be a consumer with decodable metadata that shares a protocol with the other classic members. */
-function checkWays(group: Group, { protocolType, protocols }: Join): Fault | null {
-  const guests = [...group.members.values()].filter(isGuest);
+function checkProtocols(group: Group, { protocolType, protocols }: Join): Fault | null {
+  const classicMembers = [...group.members.values()].filter(isGuest);
   const common = protocols.some(({ name }) =>
-    guests.every(({ subscription }) => subscription.classic?.some((one) => one.name === name)),
+    classicMembers.every(({ subscription }) => subscription.classic?.some((one) => one.name === name)),
   );
   if (protocolType === CONSUMER && common && protocols.every(({ owned }) => owned !== null)) return null;
   return fault(
@@ -85,28 +87,28 @@ function checkWays(group: Group, { protocolType, protocols }: Join): Fault | nul
   );
 }
 
-function checkPlace(
+function checkMembership(
   groups: Groups,
   group: Group,
-  ask: Join,
+  request: Join,
   existing: Member | undefined,
   holder: Member | undefined,
 ): Fault | null {
-  if (holder !== undefined && ask.member !== '' && holder.id !== ask.member)
-    return fault('FENCED_INSTANCE', `${holder.id} holds instance id ${ask.instance} in ${group.name}`);
-  if (existing !== undefined && (!isGuest(existing) || existing.subscription.instance !== (ask.instance ?? null)))
+  if (holder !== undefined && request.member !== '' && holder.id !== request.member)
+    return fault('FENCED_INSTANCE', `${holder.id} holds instance id ${request.instance} in ${group.name}`);
+  if (existing !== undefined && (!isGuest(existing) || existing.subscription.instance !== (request.instance ?? null)))
     return fault('UNKNOWN_MEMBER', `member id ${existing.id} is used by another member of ${group.name}`);
   if (holder !== undefined && !isGuest(holder) && !holder.away)
-    return fault('MEMBER_EXISTS', `${holder.id} holds instance id ${ask.instance} in ${group.name}`);
+    return fault('MEMBER_EXISTS', `${holder.id} holds instance id ${request.instance} in ${group.name}`);
   if (existing !== undefined || holder !== undefined) return null;
-  if (ask.member !== '' && (ask.instance !== undefined || ask.member.length > MEMBER_ID_CHARS_MAX))
-    return fault('UNKNOWN_MEMBER', `group ${group.name} has no member ${ask.member}`);
+  if (request.member !== '' && (request.instance !== undefined || request.member.length > MEMBER_ID_CHARS_MAX))
+    return fault('UNKNOWN_MEMBER', `group ${group.name} has no member ${request.member}`);
   if (group.members.size >= GROUP_MEMBERS_MAX)
     return fault('GROUP_FULL', `group ${group.name} has ${GROUP_MEMBERS_MAX} members`);
   return groups.heavy ? TOO_HEAVY : null;
 }
 
-function sameWays({ subscription }: Member, { protocols, sessionMs, rebalanceMs }: Join): boolean {
+function sameJoinParameters({ subscription }: Member, { protocols, sessionMs, rebalanceMs }: Join): boolean {
   const { classic } = subscription;
   if (classic === null || classic.length !== protocols.length) return false;
   if (sessionMs !== subscription.sessionMs || rebalanceMs !== subscription.rebalanceMs) return false;
@@ -128,26 +130,26 @@ export function joinedAsGuest({ id, epoch, subscription }: Member): Joined {
 }
 
 /** Handles SyncGroup: returns the member's assignment, unless it must rejoin first. */
-export function syncAsGuest(group: Group, topics: Topics, ask: Sync): Result<Synced> {
-  const found = guestAt(group, ask);
+export function syncAsGuest(group: Group, topics: Topics, request: Sync): Result<Synced> {
+  const found = findInGeneration(group, request);
   if (!found.ok) return found;
-  const guest = found.value;
-  const { protocol } = joinedAsGuest(guest);
-  const { protocolType = CONSUMER } = ask;
-  if (protocolType !== CONSUMER || (ask.protocol ?? protocol) !== protocol)
+  const classicMember = found.value;
+  const { protocol } = joinedAsGuest(classicMember);
+  const { protocolType = CONSUMER } = request;
+  if (protocolType !== CONSUMER || (request.protocol ?? protocol) !== protocol)
     return failed(
       'INCONSISTENT_PROTOCOL',
-      `${guest.id} joined with protocol type ${CONSUMER} and protocol ${protocol}`,
+      `${classicMember.id} joined with protocol type ${CONSUMER} and protocol ${protocol}`,
     );
   // A member that must revoke partitions learns so from this response, even though its epoch is behind.
-  if (guest.epoch < group.epoch && guest.revoking.size === 0)
+  if (classicMember.epoch < group.epoch && classicMember.revoking.size === 0)
     return failed('REBALANCE_IN_PROGRESS', `group ${group.name} is being rebalanced`);
-  return ok({ protocolType, protocol, assignment: NO_BYTES, places: namedPlaces(guest.assigned, topics) });
+  return ok({ protocolType, protocol, assignment: NO_BYTES, places: namedPlaces(classicMember.assigned, topics) });
 }
 
 /** Handles Heartbeat. An `ok` result renews the session, even if its value is REBALANCE_IN_PROGRESS. */
-export function keepGuest(group: Group, ask: InGeneration): Result<Fault | null> {
-  const found = guestAt(group, ask);
+export function keepGuest(group: Group, request: InGeneration): Result<Fault | null> {
+  const found = findInGeneration(group, request);
   if (!found.ok) return found;
   return ok(
     isBehind(group, found.value) ? fault('REBALANCE_IN_PROGRESS', `group ${group.name} is being rebalanced`) : null,
@@ -162,7 +164,7 @@ export function leaving(group: Group, named: Named): Result<Member> {
   return failed('UNKNOWN_MEMBER', `${group.name} has no member with instance id ${named.instance}`);
 }
 
-function guestOf(group: Group, named: Named): Result<Member> {
+function findClassicMember(group: Group, named: Named): Result<Member> {
   const found = memberOf(group, named);
   if (!found.ok || isGuest(found.value)) return found;
   return failed('UNKNOWN_MEMBER', `group ${group.name} has no classic member ${named.member}`);
@@ -178,8 +180,11 @@ function memberOf(group: Group, { member: id, instance }: Named): Result<Member>
   return ok(member);
 }
 
-function guestAt(group: Group, ask: InGeneration): Result<Member> {
-  const found = guestOf(group, ask);
-  if (!found.ok || found.value.epoch === ask.generation) return found;
-  return failed('ILLEGAL_GENERATION', `${ask.member} is in generation ${found.value.epoch}, not ${ask.generation}`);
+function findInGeneration(group: Group, request: InGeneration): Result<Member> {
+  const found = findClassicMember(group, request);
+  if (!found.ok || found.value.epoch === request.generation) return found;
+  return failed(
+    'ILLEGAL_GENERATION',
+    `${request.member} is in generation ${found.value.epoch}, not ${request.generation}`,
+  );
 }

@@ -32,29 +32,31 @@ const SESSION_MS_MOST = 1_800_000;
 const FIRST_JOIN_MS_MAX = 300_000;
 
 /** Handles JoinGroup. Returns null if accepted; the response then arrives as an effect, possibly later. */
-export function join(groups: Groups, ask: Join, joiner: Joiner, now: number): Fault | null {
-  const wrong = checkJoin(ask) ?? fits(groups, ask);
-  if (wrong !== null) return wrong;
-  const known = groups.barriers.get(ask.group);
-  if (known === undefined && ask.member !== '')
-    return fault('UNKNOWN_MEMBER', `group ${ask.group} has no member ${ask.member}`);
-  const barrier = groups.barriers.open(ask.group, groups.get(ask.group));
-  return ask.member === '' ? welcome(barrier, ask, joiner, now) : again(barrier, ask, joiner, now);
+export function join(groups: Groups, params: Join, joiner: Joiner, now: number): Fault | null {
+  const error = checkJoin(params) ?? checkAdmission(groups, params);
+  if (error !== null) return error;
+  const known = groups.barriers.get(params.group);
+  if (known === undefined && params.member !== '')
+    return fault('UNKNOWN_MEMBER', `group ${params.group} has no member ${params.member}`);
+  const classicGroup = groups.barriers.open(params.group, groups.get(params.group));
+  return params.member === ''
+    ? joinNewMember(classicGroup, params, joiner, now)
+    : rejoin(classicGroup, params, joiner, now);
 }
 
 /** JoinGroup validation common to classic and KIP-848 groups. */
-export function checkJoin(ask: Join): Fault | null {
-  if (ask.group === '') return fault('INVALID_NAME', 'the group id must not be empty');
-  if (ask.sessionMs < SESSION_MS_LEAST || ask.sessionMs > SESSION_MS_MOST)
+export function checkJoin(params: Join): Fault | null {
+  if (params.group === '') return fault('INVALID_NAME', 'the group id must not be empty');
+  if (params.sessionMs < SESSION_MS_LEAST || params.sessionMs > SESSION_MS_MOST)
     return fault(
       'INVALID_SESSION',
-      `session timeout must be from ${SESSION_MS_LEAST} to ${SESSION_MS_MOST} ms, got ${ask.sessionMs}`,
+      `session timeout must be from ${SESSION_MS_LEAST} to ${SESSION_MS_MOST} ms, got ${params.sessionMs}`,
     );
-  if (ask.instance !== undefined && (ask.instance === '' || ask.instance.length > CLIENT_ID_CHARS_MAX))
+  if (params.instance !== undefined && (params.instance === '' || params.instance.length > CLIENT_ID_CHARS_MAX))
     return fault('INVALID_REQUEST', `instance id must have 1 to ${CLIENT_ID_CHARS_MAX} characters`);
-  if (ask.protocolType === '' || ask.protocols.length === 0)
+  if (params.protocolType === '' || params.protocols.length === 0)
     return fault('INCONSISTENT_PROTOCOL', 'a protocol type and at least one protocol are required');
-  if (ask.protocols.length > MEMBER_PROTOCOLS_MAX || bytesOf({ ...ask, ...NOTHING }) > MEMBER_BYTES_MAX)
+  if (params.protocols.length > MEMBER_PROTOCOLS_MAX || bytesOf({ ...params, ...NOTHING }) > MEMBER_BYTES_MAX)
     return fault(
       'INVALID_REQUEST',
       `a member may have at most ${MEMBER_PROTOCOLS_MAX} protocols and ${MEMBER_BYTES_MAX} bytes of metadata`,
@@ -63,24 +65,24 @@ export function checkJoin(ask: Join): Fault | null {
 }
 
 /** Checks protocol compatibility and the limits on groups, members and memory. */
-function fits(groups: Groups, ask: Join): Fault | null {
-  const group = groups.get(ask.group);
-  assert((group?.members.size ?? 0) === 0, `${ask.group} is not a classic group`);
-  const barrier = groups.barriers.get(ask.group);
-  if (barrier === undefined && group === undefined && groups.full)
-    return fault('INVALID_REQUEST', `cannot create group ${ask.group}: too many groups; delete unused ones`);
-  if (barrier !== undefined && barrier.members.size > 0) {
-    if (ask.protocolType !== barrier.protocolType || !barrier.agrees(ask.protocols))
+function checkAdmission(groups: Groups, params: Join): Fault | null {
+  const group = groups.get(params.group);
+  assert((group?.members.size ?? 0) === 0, `${params.group} is not a classic group`);
+  const classicGroup = groups.barriers.get(params.group);
+  if (classicGroup === undefined && group === undefined && groups.full)
+    return fault('INVALID_REQUEST', `cannot create group ${params.group}: too many groups; delete unused ones`);
+  if (classicGroup !== undefined && classicGroup.members.size > 0) {
+    if (params.protocolType !== classicGroup.protocolType || !classicGroup.agrees(params.protocols))
       return fault(
         'INCONSISTENT_PROTOCOL',
-        `group ${ask.group} requires protocol type ${barrier.protocolType} and a protocol that all members support`,
+        `group ${params.group} requires protocol type ${classicGroup.protocolType} and a protocol that all members support`,
       );
-    const known = barrier.members.has(ask.member) || barrier.pending.has(ask.member);
-    const crowd = barrier.members.size + barrier.pending.size;
-    if (!known && crowd >= GROUP_MEMBERS_MAX) return fault('GROUP_FULL', `group ${ask.group} has ${crowd} members`);
+    const known = classicGroup.members.has(params.member) || classicGroup.pending.has(params.member);
+    const size = classicGroup.members.size + classicGroup.pending.size;
+    if (!known && size >= GROUP_MEMBERS_MAX) return fault('GROUP_FULL', `group ${params.group} has ${size} members`);
   }
-  const before = barrier?.members.get(ask.member);
-  const more = bytesOf({ ...ask, ...NOTHING }) - (before === undefined ? 0 : bytesOf(before));
+  const before = classicGroup?.members.get(params.member);
+  const more = bytesOf({ ...params, ...NOTHING }) - (before === undefined ? 0 : bytesOf(before));
   if (groups.barriers.bytes + more > GROUP_BYTES_MAX)
     return fault('GROUP_FULL', `group metadata would exceed the limit of ${GROUP_BYTES_MAX} bytes`);
   return null;
@@ -88,26 +90,26 @@ function fits(groups: Groups, ask: Join): Fault | null {
 
 // ---- new members
 
-function welcome(barrier: ClassicGroup, ask: Join, joiner: Joiner, now: number): Fault | null {
+function joinNewMember(classicGroup: ClassicGroup, params: Join, joiner: Joiner, now: number): Fault | null {
   const { freshId, request } = joiner;
-  const holder = barrier.members.get(barrier.holder(ask.instance ?? '') ?? '');
-  if (holder !== undefined) replace(barrier, holder, ask, joiner, now);
-  else if (ask.instance === undefined && ask.twoSteps) {
-    barrier.expect(freshId, now + ask.sessionMs);
-    barrier.name(request, freshId, fault('MEMBER_ID_REQUIRED', `join again as ${freshId}`));
-  } else admit(barrier, freshId, ask, joiner, now);
+  const holder = classicGroup.members.get(classicGroup.holder(params.instance ?? '') ?? '');
+  if (holder !== undefined) replace(classicGroup, holder, params, joiner, now);
+  else if (params.instance === undefined && params.twoSteps) {
+    classicGroup.expect(freshId, now + params.sessionMs);
+    classicGroup.name(request, freshId, fault('MEMBER_ID_REQUIRED', `join again as ${freshId}`));
+  } else admit(classicGroup, freshId, params, joiner, now);
   return null;
 }
 
-function admit(barrier: ClassicGroup, id: string, ask: Join, joiner: Joiner, now: number): void {
-  const member = made(id, ask, joiner, now + FIRST_JOIN_MS_MAX);
-  barrier.admit({ ...member, joining: joiner.request, fresh: true }, ask.protocolType, now);
+function admit(classicGroup: ClassicGroup, id: string, params: Join, joiner: Joiner, now: number): void {
+  const member = newMember(id, params, joiner, now + FIRST_JOIN_MS_MAX);
+  classicGroup.admit({ ...member, joining: joiner.request, fresh: true }, params.protocolType, now);
 }
 
-function made(id: string, ask: Join, { client, host }: Joiner, dueAt: number): ClassicMember {
-  const { sessionMs, rebalanceMs, protocols } = ask;
+function newMember(id: string, params: Join, { client, host }: Joiner, dueAt: number): ClassicMember {
+  const { sessionMs, rebalanceMs, protocols } = params;
   const waits = { ...NOTHING, joining: null, syncing: null, fresh: false, dueAt };
-  return { id, instance: ask.instance ?? null, client, host, sessionMs, rebalanceMs, protocols, ...waits };
+  return { id, instance: params.instance ?? null, client, host, sessionMs, rebalanceMs, protocols, ...waits };
 }
 
 // ---- restarted static members
@@ -117,50 +119,50 @@ function made(id: string, ask: Join, { client, host }: Joiner, dueAt: number): C
  * An unfinished cooperative revocation also forces a rebalance, because only the old instance would have triggered the
  * follow-up round.
  */
-function replace(barrier: ClassicGroup, old: ClassicMember, ask: Join, joiner: Joiner, now: number): void {
+function replace(classicGroup: ClassicGroup, old: ClassicMember, params: Join, joiner: Joiner, now: number): void {
   const { request, freshId } = joiner;
-  const leaderBefore = barrier.leader;
+  const leaderBefore = classicGroup.leader;
   const { assignment, places } = old;
-  const givesUp = isToGiveUp(old, barrier.protocolOf(old)?.owned ?? []);
-  const successor = { ...made(freshId, ask, joiner, now + ask.sessionMs), assignment, places };
-  barrier.succeed(old, successor);
-  if (barrier.phase !== 'stable' || barrier.protocol !== barrier.voted || givesUp) {
-    barrier.wait(successor, request);
-    barrier.rebalance(now);
+  const givesUp = hasPendingRevocation(old, classicGroup.protocolOf(old)?.owned ?? []);
+  const successor = { ...newMember(freshId, params, joiner, now + params.sessionMs), assignment, places };
+  classicGroup.succeed(old, successor);
+  if (classicGroup.phase !== 'stable' || classicGroup.protocol !== classicGroup.voted || givesUp) {
+    classicGroup.wait(successor, request);
+    classicGroup.rebalance(now);
     return;
   }
-  barrier.persist();
+  classicGroup.persist();
   // A client without SkipAssignment (KIP-814) must not learn that it is the leader, or it would reassign.
-  if (ask.maySkip) barrier.welcome(successor, request, { skip: barrier.leader === freshId });
-  else barrier.welcome(successor, request, { leader: leaderBefore, members: [] });
+  if (params.maySkip) classicGroup.welcome(successor, request, { skip: classicGroup.leader === freshId });
+  else classicGroup.welcome(successor, request, { leader: leaderBefore, members: [] });
 }
 
 /** True if the member reported owning a partition that is not in its assignment. */
-function isToGiveUp({ places }: ClassicMember, said: readonly NamedPartitions[]): boolean {
+function hasPendingRevocation({ places }: ClassicMember, owned: readonly NamedPartitions[]): boolean {
   if (places === null) return false;
   const given = new Set(places.flatMap(({ topic, partitions }) => partitions.map((one) => `${topic}/${one}`)));
-  return said.some(({ topic, partitions }) => partitions.some((one) => !given.has(`${topic}/${one}`)));
+  return owned.some(({ topic, partitions }) => partitions.some((one) => !given.has(`${topic}/${one}`)));
 }
 
 // ---- known members
 
-function again(barrier: ClassicGroup, ask: Join, joiner: Joiner, now: number): Fault | null {
-  if (barrier.pending.has(ask.member)) {
-    admit(barrier, ask.member, ask, joiner, now);
+function rejoin(classicGroup: ClassicGroup, params: Join, joiner: Joiner, now: number): Fault | null {
+  if (classicGroup.pending.has(params.member)) {
+    admit(classicGroup, params.member, params, joiner, now);
     return null;
   }
-  const found = whoIs(barrier, ask);
+  const found = findMember(classicGroup, params);
   if (!found.ok) return found.fault;
   const member = found.value;
-  if (standsAsIs(barrier, member, ask)) {
+  if (isUnchangedRejoin(classicGroup, member, params)) {
     member.dueAt = now + member.sessionMs;
-    barrier.welcome(member, joiner.request);
+    classicGroup.welcome(member, joiner.request);
     return null;
   }
-  const { protocols, sessionMs, rebalanceMs } = ask;
-  barrier.update(member, { protocols, sessionMs, rebalanceMs });
-  barrier.wait(member, joiner.request);
-  barrier.rebalance(now);
+  const { protocols, sessionMs, rebalanceMs } = params;
+  classicGroup.update(member, { protocols, sessionMs, rebalanceMs });
+  classicGroup.wait(member, joiner.request);
+  classicGroup.rebalance(now);
   return null;
 }
 
@@ -168,85 +170,90 @@ function again(barrier: ClassicGroup, ask: Join, joiner: Joiner, now: number): F
  * True if a repeated join can get the current generation without a rebalance, as after a lost response. A join by the
  * leader of a stable group is a request to reassign.
  */
-function standsAsIs(barrier: ClassicGroup, member: ClassicMember, ask: Join): boolean {
-  if (!sameProtocols(member.protocols, ask.protocols)) return false;
-  return barrier.phase === 'completing' || (barrier.phase === 'stable' && barrier.leader !== member.id);
+function isUnchangedRejoin(classicGroup: ClassicGroup, member: ClassicMember, params: Join): boolean {
+  if (!sameProtocols(member.protocols, params.protocols)) return false;
+  return classicGroup.phase === 'completing' || (classicGroup.phase === 'stable' && classicGroup.leader !== member.id);
 }
 
 // ---- SyncGroup, Heartbeat and LeaveGroup
 
 /** Finds a request's member, fencing it if another member has taken over its instance id. */
-function whoIs(barrier: ClassicGroup, { member: id, instance }: Named): Result<ClassicMember> {
+function findMember(classicGroup: ClassicGroup, { member: id, instance }: Named): Result<ClassicMember> {
   if (instance !== undefined) {
-    const holder = barrier.holder(instance);
+    const holder = classicGroup.holder(instance);
     if (holder !== undefined && holder !== id)
-      return failed('FENCED_INSTANCE', `${holder} holds instance id ${instance} in ${barrier.group}`);
+      return failed('FENCED_INSTANCE', `${holder} holds instance id ${instance} in ${classicGroup.group}`);
   }
-  const member = barrier.members.get(id);
+  const member = classicGroup.members.get(id);
   if (member === undefined || (instance !== undefined && member.instance !== instance))
-    return failed('UNKNOWN_MEMBER', `group ${barrier.group} has no member ${id}`);
+    return failed('UNKNOWN_MEMBER', `group ${classicGroup.group} has no member ${id}`);
   return ok(member);
 }
 
 /** Finds a request's member and validates its generation. */
 export function inGeneration(
   groups: Groups,
-  ask: InGeneration,
+  params: InGeneration,
 ): Result<{ readonly barrier: ClassicGroup; readonly member: ClassicMember }> {
-  const barrier = groups.barriers.get(ask.group);
-  if (barrier === undefined) return failed('UNKNOWN_MEMBER', `group ${ask.group} has no member ${ask.member}`);
-  const found = whoIs(barrier, ask);
+  const classicGroup = groups.barriers.get(params.group);
+  if (classicGroup === undefined)
+    return failed('UNKNOWN_MEMBER', `group ${params.group} has no member ${params.member}`);
+  const found = findMember(classicGroup, params);
   if (!found.ok) return found;
-  if (ask.generation !== barrier.generation)
-    return failed('ILLEGAL_GENERATION', `${ask.group} is in generation ${barrier.generation}, not ${ask.generation}`);
-  return ok({ barrier, member: found.value });
+  if (params.generation !== classicGroup.generation)
+    return failed(
+      'ILLEGAL_GENERATION',
+      `${params.group} is in generation ${classicGroup.generation}, not ${params.generation}`,
+    );
+  return ok({ barrier: classicGroup, member: found.value });
 }
 
 /** Handles SyncGroup. Returns null if accepted; the response then arrives as an effect, possibly later. */
-export function sync(groups: Groups, ask: Sync, request: number, now: number): Fault | null {
-  const found = inGeneration(groups, ask);
+export function sync(groups: Groups, params: Sync, request: number, now: number): Fault | null {
+  const found = inGeneration(groups, params);
   if (!found.ok) return found.fault;
-  const { barrier, member } = found.value;
-  const { protocolType = barrier.protocolType, protocol = barrier.protocol } = ask;
-  if (protocolType !== barrier.protocolType || protocol !== barrier.protocol)
+  const { barrier: classicGroup, member } = found.value;
+  const { protocolType = classicGroup.protocolType, protocol = classicGroup.protocol } = params;
+  if (protocolType !== classicGroup.protocolType || protocol !== classicGroup.protocol)
     return fault(
       'INCONSISTENT_PROTOCOL',
-      `group ${ask.group} uses protocol type ${barrier.protocolType} and protocol ${barrier.protocol}`,
+      `group ${params.group} uses protocol type ${classicGroup.protocolType} and protocol ${classicGroup.protocol}`,
     );
-  if (barrier.phase === 'preparing') return fault('REBALANCE_IN_PROGRESS', `group ${ask.group} is being rebalanced`);
-  if (barrier.phase === 'completing' && barrier.leader === member.id && tooMuch(groups, ask))
+  if (classicGroup.phase === 'preparing')
+    return fault('REBALANCE_IN_PROGRESS', `group ${params.group} is being rebalanced`);
+  if (classicGroup.phase === 'completing' && classicGroup.leader === member.id && assignmentsTooLarge(groups, params))
     return fault(
       'INVALID_REQUEST',
       `assignments exceed ${MEMBER_BYTES_MAX} bytes per member or ${GROUP_BYTES_MAX} bytes in total`,
     );
   member.dueAt = now + member.sessionMs;
-  barrier.synced(member);
-  if (barrier.phase === 'stable') {
-    barrier.give(member, request);
+  classicGroup.synced(member);
+  if (classicGroup.phase === 'stable') {
+    classicGroup.give(member, request);
     return null;
   }
   if (member.syncing !== null)
-    barrier.refuse(member.syncing, 'REBALANCE_IN_PROGRESS', 'superseded by a newer SyncGroup request');
+    classicGroup.refuse(member.syncing, 'REBALANCE_IN_PROGRESS', 'superseded by a newer SyncGroup request');
   member.syncing = request;
-  if (barrier.leader === member.id)
-    barrier.settle(new Map(ask.assignments.map(({ member: id, ...given }) => [id, given])), now);
+  if (classicGroup.leader === member.id)
+    classicGroup.settle(new Map(params.assignments.map(({ member: id, ...given }) => [id, given])), now);
   return null;
 }
 
-function tooMuch({ barriers }: Groups, { assignments }: Sync): boolean {
+function assignmentsTooLarge({ barriers }: Groups, { assignments }: Sync): boolean {
   let bytes = barriers.bytes;
   for (const { assignment } of assignments) bytes += assignment.length;
   return bytes > GROUP_BYTES_MAX || assignments.some(({ assignment }) => assignment.length > MEMBER_BYTES_MAX);
 }
 
 /** Handles Heartbeat. The session is renewed even if the result is REBALANCE_IN_PROGRESS. */
-export function keepAlive(groups: Groups, ask: InGeneration, now: number): Fault | null {
-  const found = inGeneration(groups, ask);
+export function keepAlive(groups: Groups, params: InGeneration, now: number): Fault | null {
+  const found = inGeneration(groups, params);
   if (!found.ok) return found.fault;
-  const { barrier, member } = found.value;
+  const { barrier: classicGroup, member } = found.value;
   member.dueAt = now + member.sessionMs;
-  if (barrier.phase !== 'preparing') return null;
-  return fault('REBALANCE_IN_PROGRESS', `group ${ask.group} is being rebalanced`);
+  if (classicGroup.phase !== 'preparing') return null;
+  return fault('REBALANCE_IN_PROGRESS', `group ${params.group} is being rebalanced`);
 }
 
 export interface Left extends Named {
@@ -255,13 +262,13 @@ export interface Left extends Named {
 
 /** Handles LeaveGroup. An entry with an empty member id is resolved by its instance id. */
 export function leave(groups: Groups, group: string, members: readonly Named[], now: number): Result<readonly Left[]> {
-  const barrier = groups.barriers.get(group);
-  if (barrier === undefined) return failed('UNKNOWN_MEMBER', `group ${group} has no members`);
+  const classicGroup = groups.barriers.get(group);
+  if (classicGroup === undefined) return failed('UNKNOWN_MEMBER', `group ${group} has no members`);
   const left = members.map((named): Left => {
-    const member = named.member === '' ? (barrier.holder(named.instance ?? '') ?? '') : named.member;
-    const found = barrier.pending.has(member) ? null : whoIs(barrier, { ...named, member });
+    const member = named.member === '' ? (classicGroup.holder(named.instance ?? '') ?? '') : named.member;
+    const found = classicGroup.pending.has(member) ? null : findMember(classicGroup, { ...named, member });
     if (found?.ok === false) return { ...named, fault: found.fault };
-    barrier.drop(member, now);
+    classicGroup.drop(member, now);
     return named;
   });
   return ok(left);

@@ -47,18 +47,18 @@ export interface Who {
   readonly host: string;
 }
 
-export function* beat(groups: Groups, topics: Topics, request: Beat, who: Who): Steps {
-  const wrong = check(request) ?? checkPattern(groups.get(request.group), topics, request);
-  if (wrong !== null) return wrong;
+export function* beat(groups: Groups, topics: Topics, request: Beat, clientInfo: Who): Steps {
+  const error = check(request) ?? checkPattern(groups.get(request.group), topics, request);
+  if (error !== null) return error;
   switch (request.epoch) {
     case JOIN:
-      return yield* join(groups, topics, request, who);
+      return yield* join(groups, topics, request, clientInfo);
     case LEAVE:
       return yield* leave(groups, topics, request);
     case LEAVE_FOR_A_WHILE:
-      return yield* leaveForAWhile(groups, topics, request);
+      return yield* leaveTemporarily(groups, topics, request);
     default:
-      return yield* report(groups, topics, request, who);
+      return yield* report(groups, topics, request, clientInfo);
   }
 }
 
@@ -110,42 +110,42 @@ export function* nudge(group: Group, member: Member): Steps {
 
 // ---- join
 
-function* join(groups: Groups, topics: Topics, request: Beat, who: Who): Steps {
-  const refused = admits(groups, request);
+function* join(groups: Groups, topics: Topics, request: Beat, clientInfo: Who): Steps {
+  const refused = checkAdmission(groups, request);
   if (refused !== null) return refused;
   const { group: name, member } = request;
-  const barrier = groups.barriers.get(name);
-  if (barrier !== undefined && groups.barriers.occupied(name)) yield* upgrade(groups, barrier, topics);
+  const classicGroup = groups.barriers.get(name);
+  if (classicGroup !== undefined && groups.barriers.occupied(name)) yield* upgrade(groups, classicGroup, topics);
   const group = groups.get(name);
   const existing = group?.members.get(member);
   const holder = request.instance === undefined ? undefined : group?.holder(request.instance);
   const replaced = holder !== undefined && (holder.away || isGuest(holder)) ? holder : undefined;
   // A rejoining member starts without partitions. The new epoch fences any other client with the same member id.
   if (existing !== undefined && existing !== replaced) yield { group: name, type: 'gone', member };
-  const subscription = subscribe(request, who);
+  const subscription = subscribe(request, clientInfo);
   yield { group: name, type: 'member', member, subscription, replaces: replaced?.id ?? null };
   yield* settle(groups, topics, name);
   return yield* step(groups, request);
 }
 
 /** Checks limits, instance id conflicts and, for a classic group, whether it can be upgraded. */
-function admits(groups: Groups, { group: name, member, instance }: Beat): Fault | null {
+function checkAdmission(groups: Groups, { group: name, member, instance }: Beat): Fault | null {
   const group = groups.get(name);
-  const barrier = groups.barriers.occupied(name) ? groups.barriers.get(name) : undefined;
-  if (barrier !== undefined && !canUpgrade(barrier))
+  const classicGroup = groups.barriers.occupied(name) ? groups.barriers.get(name) : undefined;
+  if (classicGroup !== undefined && !canUpgrade(classicGroup))
     return fault(
       'INCONSISTENT_PROTOCOL',
       `classic group ${name} cannot be upgraded: its members do not use the standard consumer format`,
     );
-  if (barrier !== undefined && !groups.mayUpgrade)
+  if (classicGroup !== undefined && !groups.mayUpgrade)
     return fault('INCONSISTENT_PROTOCOL', `groups.migration does not allow upgrading ${name} while it has members`);
-  if (group === undefined && barrier === undefined && groups.full)
+  if (group === undefined && classicGroup === undefined && groups.full)
     return fault('INVALID_REQUEST', `cannot create group ${name}: too many groups; delete unused ones`);
   const holder = instance === undefined ? undefined : group?.holder(instance);
   if (holder !== undefined && holder.id !== member && !holder.away && !isGuest(holder))
     return fault('MEMBER_EXISTS', `${holder.id} holds instance id ${instance} in ${name}`);
-  if (holder !== undefined || (group?.members ?? barrier?.members)?.has(member) === true) return null;
-  if ((barrier ?? group)?.members.size === GROUP_MEMBERS_MAX)
+  if (holder !== undefined || (group?.members ?? classicGroup?.members)?.has(member) === true) return null;
+  if ((classicGroup ?? group)?.members.size === GROUP_MEMBERS_MAX)
     return fault('GROUP_FULL', `group ${name} has ${GROUP_MEMBERS_MAX} members`);
   return groups.heavy ? TOO_HEAVY : null;
 }
@@ -180,7 +180,7 @@ function* leave(groups: Groups, topics: Topics, request: Beat): Steps {
   return yield* expel(groups, topics, found.group, [request.member]);
 }
 
-function* leaveForAWhile(groups: Groups, topics: Topics, request: Beat): Steps {
+function* leaveTemporarily(groups: Groups, topics: Topics, request: Beat): Steps {
   const found = find(groups, request);
   if (!('group' in found)) return found;
   const { group, member } = found;
@@ -192,7 +192,7 @@ function* leaveForAWhile(groups: Groups, topics: Topics, request: Beat): Steps {
 
 // ---- regular heartbeats
 
-function* report(groups: Groups, topics: Topics, request: Beat, who: Who): Steps {
+function* report(groups: Groups, topics: Topics, request: Beat, clientInfo: Who): Steps {
   const found = find(groups, request);
   if (!('group' in found)) return found;
   const { group, member } = found;
@@ -201,7 +201,7 @@ function* report(groups: Groups, topics: Topics, request: Beat, who: Who): Steps
   if (stale !== null) return stale;
   if (changes(request, member)) {
     if (groups.heavy) return TOO_HEAVY;
-    const subscription = subscribe(request, who, member.subscription);
+    const subscription = subscribe(request, clientInfo, member.subscription);
     yield { group: group.name, type: 'member', member: member.id, subscription, replaces: null };
   }
   if (group.stale) yield* settle(groups, topics, group.name);

@@ -21,7 +21,7 @@ export function retarget(group: Group, topics: Topics): Target | null {
   const claimed = new Set(members.flatMap(({ target }) => [...target]));
   const candidates = members.map((member) => ({
     member: member.id,
-    topics: wishes(member, topics),
+    topics: subscribedTopics(member, topics),
     before: claimsOf(member, claimed),
   }));
   const shapes: TopicShape[] = [...view].map(([topic, partitions]) => ({ topic, partitions }));
@@ -98,7 +98,7 @@ export function viewOf(group: Group, topics: Topics): Map<TopicId, number> {
   return new Map(known.map(({ id, partitions }) => [id, partitions]));
 }
 
-function wishes({ subscription }: Member, topics: Topics): Set<TopicId> {
+function subscribedTopics({ subscription }: Member, topics: Topics): Set<TopicId> {
   const patterns = subscription.pattern === '' ? [] : [subscription.pattern];
   return new Set([...named(subscription.topics, patterns, topics)].map(({ id }) => id));
 }

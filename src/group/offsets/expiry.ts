@@ -38,10 +38,10 @@ export function* expire(groups: Groups, topics: Topics, group: Group, at: number
 /** True if no member subscribes to the topic. False during a classic rebalance, when subscriptions are unknown. */
 function isUnread(groups: Groups, topics: Topics, group: Group, key: PartitionKey): boolean {
   if (group.members.size > 0) return !group.topics.has(topicOf(key));
-  const barrier = groups.barriers.get(group.name);
-  if (barrier?.phase !== 'stable' || barrier.protocolType !== CONSUMER) return false;
+  const classicGroup = groups.barriers.get(group.name);
+  if (classicGroup?.phase !== 'stable' || classicGroup.protocolType !== CONSUMER) return false;
   const name = topics.byId(topicOf(key))?.name;
-  return name === undefined || !barrier.subscribes(name);
+  return name === undefined || !classicGroup.subscribes(name);
 }
 
 /** Bounds the size of the log write that one eviction causes. */

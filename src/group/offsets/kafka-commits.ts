@@ -46,8 +46,8 @@ export function commitAsSaid(
   const parts = request.offsets.map((part) => {
     const { topic, partition, offset, metadata, leaderEpoch } = part;
     const before = group?.offsets.get(placeKey(topic, partition));
-    const wrong = checkPart(topics, part) ?? checkRoom(groups, before, metadata);
-    if (wrong !== null) return { topic, partition, fault: wrong };
+    const error = checkPart(topics, part) ?? checkRoom(groups, before, metadata);
+    if (error !== null) return { topic, partition, fault: error };
     entries.push([topic, partition, offset, metadata, leaderEpoch, at]);
     return { topic, partition };
   });
@@ -77,7 +77,7 @@ function mayCommit(groups: Groups, request: SeekingCommit, now: number): Fault |
     return fault('UNKNOWN_MEMBER', `group ${name} is not empty, so only its members may commit`);
   const consumer = groups.get(name)?.members.get(member);
   if (consumer === undefined) return inThisGeneration(groups, request, now);
-  if (isGuest(consumer)) return guestMayCommit(groups, consumer, request, now);
+  if (isGuest(consumer)) return checkClassicCommit(groups, consumer, request, now);
   if (consumer.epoch === generation && !consumer.away) return null;
   if (consumer.epoch > generation && holdsSince(groups.get(name), request)) return null;
   return fault('STALE_MEMBER_EPOCH', `${member} is at epoch ${consumer.epoch}, not ${generation}`);
@@ -94,15 +94,18 @@ function holdsSince(group: Group | undefined, { member, generation, offsets }: S
   });
 }
 
-function guestMayCommit(
+function checkClassicCommit(
   groups: Groups,
-  guest: Member,
+  classicMember: Member,
   { group, generation }: SeekingCommit,
   now: number,
 ): Fault | null {
-  if (guest.epoch !== generation)
-    return fault('ILLEGAL_GENERATION', `${guest.id} is in generation ${guest.epoch} of ${group}, not ${generation}`);
-  touch(groups, group, guest, now);
+  if (classicMember.epoch !== generation)
+    return fault(
+      'ILLEGAL_GENERATION',
+      `${classicMember.id} is in generation ${classicMember.epoch} of ${group}, not ${generation}`,
+    );
+  touch(groups, group, classicMember, now);
   return null;
 }
 
@@ -114,20 +117,20 @@ function mayBegin(groups: Groups, name: string): Fault | null {
 function inThisGeneration(groups: Groups, request: SeekingCommit, now: number): Fault | null {
   const found = inGeneration(groups, request);
   if (!found.ok) return found.fault;
-  const { barrier, member } = found.value;
+  const { barrier: classicGroup, member } = found.value;
   member.dueAt = now + member.sessionMs;
-  if (barrier.phase !== 'completing') return null;
+  if (classicGroup.phase !== 'completing') return null;
   return fault('REBALANCE_IN_PROGRESS', `group ${request.group} is being rebalanced`);
 }
 
-function noPlace(topic: TopicId, known: ReturnType<Topics['byId']>): Fault {
+function unknownPartition(topic: TopicId, known: ReturnType<Topics['byId']>): Fault {
   if (known === undefined) return fault('UNKNOWN_TOPIC', `topic ${topic} does not exist`);
   return fault('UNKNOWN_PARTITION', `topic ${known.name} has ${known.partitions} partitions`);
 }
 
 function checkPart(topics: Topics, part: SeekingCommit['offsets'][number]): Fault | null {
   const topic = topics.byId(part.topic);
-  if (topic === undefined || part.partition >= topic.partitions) return noPlace(part.topic, topic);
+  if (topic === undefined || part.partition >= topic.partitions) return unknownPartition(part.topic, topic);
   if (part.metadata.length > COMMIT_METADATA_CHARS_MAX)
     return fault('METADATA_TOO_LARGE', `metadata is longer than ${COMMIT_METADATA_CHARS_MAX} characters`);
   return null;
@@ -142,17 +145,19 @@ interface Removal {
 export function dropOffsets(groups: Groups, topics: Topics, { group: name, places }: Removal): Result<CommitDecision> {
   const group = groups.get(name);
   if (group === undefined) return failed('UNKNOWN_GROUP', `group ${name} does not exist`);
-  const barrier = groups.barriers.get(name);
-  if (barrier !== undefined && barrier.members.size > 0 && barrier.protocolType !== CONSUMER)
+  const classicGroup = groups.barriers.get(name);
+  if (classicGroup !== undefined && classicGroup.members.size > 0 && classicGroup.protocolType !== CONSUMER)
     return failed(
       'GROUP_NOT_EMPTY',
-      `group ${name} has members of protocol type ${barrier.protocolType}, whose subscriptions are unknown`,
+      `group ${name} has members of protocol type ${classicGroup.protocolType}, whose subscriptions are unknown`,
     );
   const keys = new Set<ReturnType<typeof placeKey>>();
   const parts = places.map(({ topic, partition }) => {
     const known = topics.byId(topic);
-    if (known === undefined || partition >= known.partitions) return { topic, partition, fault: noPlace(topic, known) };
-    const subscribed = barrier?.subscribes(known.name) === true || (group.members.size > 0 && group.topics.has(topic));
+    if (known === undefined || partition >= known.partitions)
+      return { topic, partition, fault: unknownPartition(topic, known) };
+    const subscribed =
+      classicGroup?.subscribes(known.name) === true || (group.members.size > 0 && group.topics.has(topic));
     if (subscribed)
       return { topic, partition, fault: fault('TOPIC_SUBSCRIBED', `${name} is subscribed to ${known.name}`) };
     if (group.offsets.has(placeKey(topic, partition))) keys.add(placeKey(topic, partition));

@@ -49,8 +49,8 @@ export function commit(
   const entries: CommittedEntry[] = [];
   const parts = request.offsets.map((part) => {
     const { topic, partition, offset, metadata = '' } = part;
-    const wrong = checkPart(topics, who.value, group, part);
-    if (wrong !== null) return { topic, partition, fault: wrong };
+    const error = checkPart(topics, who.value, group, part);
+    if (error !== null) return { topic, partition, fault: error };
     const before = group?.offsets.get(placeKey(topic, partition));
     const changed =
       before === undefined ||

@@ -17,12 +17,12 @@ export const beatOf = ({ group = GROUP, waitMs = 0, ...rest }: Beat): HeartbeatR
 export const joining = (member: string, rest: Partial<HeartbeatRequest> = {}): HeartbeatRequest =>
   beatOf({ member, epoch: 0, topics: ['orders'], sessionMs: 6_000, ...rest });
 
-export function codeOf(answer: CoordinatorAnswer | undefined): string | undefined {
-  return answer?.type === 'refused' ? answer.fault.code : undefined;
+export function codeOf(response: CoordinatorAnswer | undefined): string | undefined {
+  return response?.type === 'refused' ? response.fault.code : undefined;
 }
-export function replyOf<R>(answer: CoordinatorAnswer | undefined): R {
-  if (answer?.type !== 'answered') throw new Error(`expected a successful response, got ${JSON.stringify(answer)}`);
-  return answer.reply as R;
+export function replyOf<R>(response: CoordinatorAnswer | undefined): R {
+  if (response?.type !== 'answered') throw new Error(`expected a successful response, got ${JSON.stringify(response)}`);
+  return response.reply as R;
 }
 
 export class GroupWorld extends StateWorld {

@@ -35,8 +35,8 @@ class Committing extends StorageNode {
     const ask = { call: 'commitOffsets', group, member: '', generation: -1, offsets };
     const request = this.send(coordinator(group), asking(ask));
     for (let ms = 0; ms < 3_000 && this.answer(request) === undefined; ms += 5) this.world.clock.advance(5);
-    const answer = this.answer(request) as unknown as CoordinatorAnswer | undefined;
-    return answer?.type === 'refused' ? answer.fault.code : (answer?.type ?? 'nothing');
+    const response = this.answer(request) as unknown as CoordinatorAnswer | undefined;
+    return response?.type === 'refused' ? response.fault.code : (response?.type ?? 'nothing');
   }
 }
 

@@ -43,9 +43,9 @@ test('an offset fetch fails retriably until the partition reports its end offset
   commit(world, topic, 100);
   const after = world.restart({ startedAt: 2_000_000 });
   after.log(partition).silent = true;
-  const asked = after.asker.sendCall({ call: 'committed', group: GROUP });
+  const incoming = after.asker.sendCall({ call: 'committed', group: GROUP });
   after.advance(3_000);
-  t.like(after.asker.answer(asked), { type: 'refused', fault: { code: 'OVERLOADED' } });
+  t.like(after.asker.answer(incoming), { type: 'refused', fault: { code: 'OVERLOADED' } });
   after.log(partition).silent = false;
   t.is(committed(after), 100);
 });
@@ -58,9 +58,9 @@ test('an unresponsive partition blocks offset fetches only for a limited time', 
   const log = after.log(partition);
   log.silent = true;
   const ask = (): unknown => {
-    const asked = after.asker.sendCall({ call: 'committed', group: GROUP });
+    const incoming = after.asker.sendCall({ call: 'committed', group: GROUP });
     after.advance(3_000);
-    return after.asker.answer(asked)?.type;
+    return after.asker.answer(incoming)?.type;
   };
   after.advance(300_000);
   for (let times = 0; times < 20; times++) t.is(ask(), 'refused', 'the wait counts from the first fetch');

@@ -55,8 +55,8 @@ class Stage {
   #summary(report: ReturnType<MixedWorld['report']>): string {
     if (typeof report === 'string') return 'no group';
     if (report.kind === 'classic') return `classic, ${report.state}, ${report.members.length} members`;
-    const guests = report.members.filter(({ classic }) => classic).length;
-    return `consumer, ${report.state}, epoch ${report.epoch}, ${report.members.length} members, ${guests} classic`;
+    const classicMembers = report.members.filter(({ classic }) => classic).length;
+    return `consumer, ${report.state}, epoch ${report.epoch}, ${report.members.length} members, ${classicMembers} classic`;
   }
 }
 

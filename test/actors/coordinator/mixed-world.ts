@@ -51,8 +51,8 @@ export class MixedWorld {
   }
 
   call<R>(ask: Ask): R | string {
-    const answer = this.world.asker.call(ask);
-    return codeOf(answer) ?? replyOf<R>(answer);
+    const response = this.world.asker.call(ask);
+    return codeOf(response) ?? replyOf<R>(response);
   }
 
   report(): InspectGroupReply['report'] | string {
@@ -159,10 +159,10 @@ export class ClassicConsumer implements Consumer {
   }
 
   #look(world: MixedWorld, { call, request }: Waiting): void {
-    const answer = world.world.asker.answer(request) as never;
-    if (answer === undefined) return;
+    const response = world.world.asker.answer(request) as never;
+    if (response === undefined) return;
     this.#waiting = null;
-    const refused = codeOf(answer);
+    const refused = codeOf(response);
     const reply = world.world.asker.reply(request);
     if (refused !== undefined) this.#refused(world, refused);
     else if (call === 'join') this.#joined(world, reply as JoinGroupReply);

@@ -34,7 +34,7 @@ test('native commits require the owner and its current epoch, and never move bac
   t.is(it.code(commit(9, 'a', 0)), 'STALE_MEMBER_EPOCH');
   t.is(it.code(commit(9, 'z')), 'UNKNOWN_MEMBER');
   t.is(it.code(commit(9, '', -1)), 'GROUP_NOT_EMPTY');
-  const wrong = it.call<{ parts: { fault?: { code: string } }[] }>({
+  const error = it.call<{ parts: { fault?: { code: string } }[] }>({
     call: 'commit',
     group: GROUP,
     member: 'a',
@@ -46,7 +46,7 @@ test('native commits require the owner and its current epoch, and never move bac
     ],
   });
   t.deepEqual(
-    wrong.parts.map(({ fault }) => fault?.code),
+    error.parts.map(({ fault }) => fault?.code),
     ['UNKNOWN_PARTITION', 'UNKNOWN_TOPIC', 'INVALID_REQUEST'],
   );
   t.is(it.restart().call<CommittedReply>({ call: 'committed', group: GROUP }).parts[0]?.offset, 5);
@@ -82,9 +82,9 @@ test('describe reports exact lag, or unknown for an unresponsive partition', (t)
   t.like(partitions[1], { committed: -1, begin: 0, end: 0, lag: 'unknown' });
 
   it.log(topic.partitions[0] as number).silent = true;
-  const asked = it.asker.sendCall({ call: 'describeGroup', group: GROUP });
+  const incoming = it.asker.sendCall({ call: 'describeGroup', group: GROUP });
   it.advance(3_000);
-  const late = it.asker.reply(asked) as DescribeGroupReply;
+  const late = it.asker.reply(incoming) as DescribeGroupReply;
   t.like(late.partitions[0], { committed: 12, end: -1, lag: 'unknown' });
   t.is(late.partitions[1]?.end, 0);
 });

@@ -28,9 +28,9 @@ test('a classic member keeps its partitions if the second write of an upgrade fa
   const log = it.logOf(GROUP);
   const append = log.append.bind(log);
   let appends = 0;
-  log.append = (message, answer) => {
+  log.append = (message, response) => {
     log.refuse = ++appends === 2 ? fault('DISK_FULL', 'no room') : null;
-    append(message, answer);
+    append(message, response);
     log.refuse = null;
   };
   it.code(joining('b'));
