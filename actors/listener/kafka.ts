@@ -8,16 +8,30 @@ import type { ListenerInit, SessionFactory } from '../listener.ts';
 export const greetOutside = (init: ListenerInit, node: number): SessionFactory => greetKafka(init, node, init.outside);
 
 export function greetKafka(init: ListenerInit, node: number, advertised = init.advertised): SessionFactory {
-  const { version, cluster } = init.requests.facts;
+  const { version, cluster, folder: logDir } = init.requests.facts;
   const { defaults, autoCreate, offsetRetentionMs, migration, groupBounds, memoryEpoch, frameBytesMax } = init;
-  const settings = { defaults, autoCreate, offsetRetentionMs, migration, groupBounds, memoryEpoch };
+  const settings = { logDir, defaults, autoCreate, offsetRetentionMs, migration, groupBounds, memoryEpoch };
   // A single batch may exceed the frame limit, unless the operator lowered that limit.
   const batchFrame = frameBytesMax < FRAME_BYTES_MAX ? 0 : (init.batchBytesLimit ?? 0) + FRAME_OVERHEAD_BYTES;
   return (socket) => {
     const { host, port } = { ...parseHostPort(socket.local), ...withoutEmpty(advertised) };
-    const broker = { node, cluster, version, host: host ?? '', port: port ?? 0, ...settings };
+    const listeners = describeListeners(init, parseHostPort(socket.local)?.host ?? '');
+    const broker = { node, cluster, version, host: host ?? '', port: port ?? 0, listeners, ...settings };
     return new KafkaSession(broker, frameBytesMax, Math.max(frameBytesMax, batchFrame));
   };
+}
+
+/** A listener without a configured advertised address is reported at `localHost`, which the client has reached. */
+function describeListeners({ listeners, advertised, outside }: ListenerInit, localHost: string) {
+  const all = [
+    ['PLAINTEXT', listeners.kafka, advertised],
+    ['OUTSIDE', listeners.outside, outside],
+  ] as const;
+  return all.flatMap(([name, bound, address]) =>
+    bound === undefined
+      ? []
+      : [{ name, bound, advertised: { host: localHost, port: bound.port, ...withoutEmpty(address) } }],
+  );
 }
 
 /** An advertised address overrides the socket's local address only if it has a host. */

@@ -93,6 +93,8 @@ interface Fetch<Hold> {
   expired: boolean;
   /** Start no more reads, and respond with the records collected so far. */
   cut: boolean;
+  /** Number of partitions moved to the front of the queue. They keep their order, for fairness. */
+  deferred: number;
   bytes: number;
   readonly parts: Part[];
   readonly holds: Hold[];
@@ -214,7 +216,7 @@ export class FetchSession<Hold> {
     fetch.cut = true;
     entry.isLate = true;
     entry.state = 'ready';
-    this.#ready.unshift(entry);
+    this.#ready.splice(fetch.deferred++, 0, entry);
   }
 
   /**
@@ -285,6 +287,7 @@ export class FetchSession<Hold> {
       strictLimits,
       expired: waitMs === 0,
       cut: false,
+      deferred: 0,
       bytes: 0,
       parts,
       holds: [],

@@ -22,13 +22,13 @@ const BY_ID_SINCE = 13;
 const UUID_BYTES = 16;
 /** Size of a partition index. */
 const INDEX_BYTES = 4;
-const NOTHING = new Uint8Array(0);
+const EMPTY = new Uint8Array(0);
 
 /** Pseudo API keys that mark the parts. Real keys are never negative. */
 export const partKeys = { batch: -1, tooLong: -2, end: -3 } as const;
 
 /** Pre-encoded constants, which differ between flexible and older versions. */
-interface Words {
+interface Encodings {
   /** Array lengths 1 and 0. */
   readonly one: Uint8Array;
   readonly empty: Uint8Array;
@@ -37,13 +37,13 @@ interface Words {
   /** The empty tagged-field sections that close a partition, its topic and the request. */
   readonly ends: Uint8Array;
 }
-const PLAIN: Words = {
+const PLAIN: Encodings = {
   one: Uint8Array.of(0, 0, 0, 1),
   empty: Uint8Array.of(0, 0, 0, 0),
   none: Uint8Array.of(0xff, 0xff, 0xff, 0xff),
-  ends: NOTHING,
+  ends: EMPTY,
 };
-const COMPACT: Words = {
+const COMPACT: Encodings = {
   one: Uint8Array.of(2),
   empty: Uint8Array.of(1),
   none: Uint8Array.of(0),
@@ -51,7 +51,7 @@ const COMPACT: Words = {
 };
 
 /** The parser's position in the request. */
-interface Place {
+interface Position {
   /** Raw bytes from the API version through the timeout, repeated in every part. */
   readonly who: Uint8Array;
   /** Topics remaining after the current one. */
@@ -69,12 +69,12 @@ export class LongProduce implements Cutter {
   /** Bytes of the frame not yet consumed. */
   #left: number;
   /** Partly received fields. */
-  #pending: Uint8Array = NOTHING;
+  #pending: Uint8Array = EMPTY;
   #version = 0;
-  #place: Place | null = null;
+  #position: Position | null = null;
   /** Bytes remaining in the section being forwarded or skipped. */
   #passing = 0;
-  #stepsOver = false;
+  #skipping = false;
   /** There are no more batches. */
   #ended = false;
   /** Total header bytes generated. Capped so that repeating the header cannot amplify a request. */
@@ -109,27 +109,27 @@ export class LongProduce implements Cutter {
 
   cut(chunk: Uint8Array): Result<readonly Uint8Array[]> {
     const bytes = this.#pending.length === 0 ? chunk : join([this.#pending, chunk]);
-    if (this.#place === null && bytes.length >= OWN_BYTES && readInt16(bytes, 4) !== produce.key)
+    if (this.#position === null && bytes.length >= OWN_BYTES && readInt16(bytes, 4) !== produce.key)
       return failed('FRAME_TOO_LARGE', `frame of ${this.#left} bytes; the limit is ${this.#frameBytesMax}`);
     const parts: Uint8Array[] = [];
     let at = 0;
     for (;;) {
       at += this.#pass(bytes.subarray(at), parts);
       if (this.#passing > 0 || this.#ended) break;
-      const there = bytes.subarray(at, at + this.#left);
-      const taken = this.#next(there, parts);
+      const available = bytes.subarray(at, at + this.#left);
+      const taken = this.#next(available, parts);
       if (this.#fieldsBytes > FIELDS_BYTES_MAX)
         return failed(
           'FRAME_TOO_LARGE',
           'oversized Produce request has too many partitions, or names that are too long',
         );
-      if (taken < 0 && (there.length === this.#left || there.length > FIELDS_TO_NEXT_MAX))
+      if (taken < 0 && (available.length === this.#left || available.length > FIELDS_TO_NEXT_MAX))
         return failed('BAD_FRAME', 'malformed oversized Produce request');
       if (taken < 0) break;
       at += taken;
       this.#left -= taken;
     }
-    this.#pending = this.#passing > 0 || this.#ended ? NOTHING : bytes.slice(at);
+    this.#pending = this.#passing > 0 || this.#ended ? EMPTY : bytes.slice(at);
     if (this.over) parts.push(...this.#end(), bytes.subarray(at));
     return ok(parts);
   }
@@ -138,103 +138,103 @@ export class LongProduce implements Cutter {
     return this.#version >= produce.flexible;
   }
 
-  get #words(): Words {
+  get #encodings(): Encodings {
     return this.#isCompact ? COMPACT : PLAIN;
   }
 
   /** Forwards or skips the available bytes of the current section, and returns how many it consumed. */
-  #pass(there: Uint8Array, parts: Uint8Array[]): number {
-    const bytes = there.subarray(0, this.#passing);
+  #pass(available: Uint8Array, parts: Uint8Array[]): number {
+    const bytes = available.subarray(0, this.#passing);
     if (bytes.length === 0) return 0;
     this.#passing -= bytes.length;
     this.#left -= bytes.length;
-    if (this.#stepsOver) return bytes.length;
+    if (this.#skipping) return bytes.length;
     parts.push(bytes);
-    if (this.#passing === 0) parts.push(this.#words.ends);
+    if (this.#passing === 0) parts.push(this.#encodings.ends);
     return bytes.length;
   }
 
   /** Parses up to the next batch or the end of the request. Returns the bytes consumed, or -1 if more are needed. */
-  #next(there: Uint8Array, parts: Uint8Array[]): number {
-    const reading = new Reader(there);
-    const place = this.#walk(reading);
-    const from = reading.position;
-    if (!reading.failed && place.partitions === 0) {
-      this.#place = place;
+  #next(available: Uint8Array, parts: Uint8Array[]): number {
+    const reader = new Reader(available);
+    const position = this.#walk(reader);
+    const from = reader.position;
+    if (!reader.failed && position.partitions === 0) {
+      this.#position = position;
       this.#ended = true;
       // Ignore trailing bytes.
       this.#passing = this.#left - from;
-      this.#stepsOver = true;
+      this.#skipping = true;
       return from;
     }
-    reading.int32();
-    const length = Math.max(0, reading.length(this.#isCompact));
-    if (reading.failed || length > this.#left - reading.position) return -1;
-    this.#place = { ...place, partitions: place.partitions - 1 };
-    this.#open(place, there.subarray(from, reading.position), length, parts);
-    return reading.position;
+    reader.int32();
+    const length = Math.max(0, reader.length(this.#isCompact));
+    if (reader.failed || length > this.#left - reader.position) return -1;
+    this.#position = { ...position, partitions: position.partitions - 1 };
+    this.#startPart(position, available.subarray(from, reader.position), length, parts);
+    return reader.position;
   }
 
-  #walk(reading: Reader): Place {
-    const before = this.#place;
-    if (before !== null) this.#tags(reading);
-    let { who, topics, topic, partitions } = before ?? this.#begin(reading);
-    while (partitions === 0 && topics > 0 && !reading.failed) {
-      if (topic !== null) this.#tags(reading);
-      topic = this.#topic(reading);
-      partitions = this.#count(reading);
+  #walk(reader: Reader): Position {
+    const before = this.#position;
+    if (before !== null) this.#tags(reader);
+    let { who: header, topics, topic, partitions } = before ?? this.#begin(reader);
+    while (partitions === 0 && topics > 0 && !reader.failed) {
+      if (topic !== null) this.#tags(reader);
+      topic = this.#topic(reader);
+      partitions = this.#count(reader);
       topics--;
     }
-    return { who, topics, topic, partitions };
+    return { who: header, topics, topic, partitions };
   }
 
-  #begin(reading: Reader): Place {
-    reading.view(OWN_BYTES);
-    this.#version = reading.int16();
-    reading.int32();
-    reading.view(Math.max(0, reading.stringLength(false)));
-    this.#tags(reading);
-    if (this.#version >= TRANSACTIONAL_SINCE) reading.view(Math.max(0, reading.stringLength(this.#isCompact)));
-    reading.int16();
-    reading.int32();
-    const who = reading.bytes.slice(OWN_BYTES, reading.position);
-    return { who, topics: this.#count(reading), topic: null, partitions: 0 };
+  #begin(reader: Reader): Position {
+    reader.view(OWN_BYTES);
+    this.#version = reader.int16();
+    reader.int32();
+    reader.view(Math.max(0, reader.stringLength(false)));
+    this.#tags(reader);
+    if (this.#version >= TRANSACTIONAL_SINCE) reader.view(Math.max(0, reader.stringLength(this.#isCompact)));
+    reader.int16();
+    reader.int32();
+    const header = reader.bytes.slice(OWN_BYTES, reader.position);
+    return { who: header, topics: this.#count(reader), topic: null, partitions: 0 };
   }
 
-  #topic(reading: Reader): Uint8Array {
-    const from = reading.position;
-    reading.view(this.#version >= BY_ID_SINCE ? UUID_BYTES : reading.stringLength(this.#isCompact));
-    return reading.bytes.slice(from, reading.position);
+  #topic(reader: Reader): Uint8Array {
+    const from = reader.position;
+    reader.view(this.#version >= BY_ID_SINCE ? UUID_BYTES : reader.stringLength(this.#isCompact));
+    return reader.bytes.slice(from, reader.position);
   }
 
-  #tags(reading: Reader): void {
-    if (this.#isCompact) reading.tagged([], {});
+  #tags(reader: Reader): void {
+    if (this.#isCompact) reader.tagged([], {});
   }
 
-  #count(reading: Reader): number {
-    const count = reading.length(this.#isCompact);
-    return count < 0 ? reading.fail() : count;
+  #count(reader: Reader): number {
+    const count = reader.length(this.#isCompact);
+    return count < 0 ? reader.fail() : count;
   }
 
   /** Emits the header of a batch's part. `partition` holds the raw partition index and batch length. */
-  #open({ who, topic }: Place, partition: Uint8Array, length: number, parts: Uint8Array[]): void {
-    const { one, none, ends } = this.#words;
-    const fields = join([who, one, topic ?? NOTHING, one, partition]);
+  #startPart({ who: header, topic }: Position, partition: Uint8Array, length: number, parts: Uint8Array[]): void {
+    const { one, none, ends } = this.#encodings;
+    const fields = join([header, one, topic ?? EMPTY, one, partition]);
     const fits = OWN_BYTES + fields.length + length + ends.length <= this.#partBytesMax;
     this.#passing = length;
-    this.#stepsOver = !fits;
+    this.#skipping = !fits;
     if (fits) parts.push(this.#part(partKeys.batch, fields, length + ends.length));
     else {
       const index = partition.subarray(0, INDEX_BYTES);
-      parts.push(this.#part(partKeys.tooLong, join([who, one, topic ?? NOTHING, one, index, none]), ends.length));
+      parts.push(this.#part(partKeys.tooLong, join([header, one, topic ?? EMPTY, one, index, none]), ends.length));
     }
     if (length === 0 || !fits) parts.push(ends);
   }
 
   #end(): readonly Uint8Array[] {
-    const { empty, ends } = this.#words;
+    const { empty, ends } = this.#encodings;
     const end = ends.subarray(0, 1);
-    return [this.#part(partKeys.end, join([this.#place?.who ?? NOTHING, empty]), end.length), end];
+    return [this.#part(partKeys.end, join([this.#position?.who ?? EMPTY, empty]), end.length), end];
   }
 
   /** Builds the header of a part, which `more` bytes will follow. */

@@ -23,8 +23,8 @@ export interface Broker {
   readonly host: string;
   readonly port: number;
   /** All Kafka listeners, with the addresses that they bind and advertise. */
-  readonly listeners?: readonly { readonly name: string; readonly bound: HostPort; readonly advertised: HostPort }[];
-  readonly logDir?: string;
+  readonly listeners: readonly { readonly name: string; readonly bound: HostPort; readonly advertised: HostPort }[];
+  readonly logDir: string;
   /** Static defaults for new topics. */
   readonly defaults: { readonly partitions: number; readonly settings: TopicSettings };
   /** Topics are created when they are first used. */

@@ -50,7 +50,7 @@ type Outcome =
   | { readonly type: 'part'; readonly value: ProduceResponse | null }
   | { readonly type: 'end'; readonly fault: Fault };
 
-const NOTHING: readonly Uint8Array[] = [];
+const EMPTY: readonly Uint8Array[] = [];
 /** Placeholder reply for a produce with acks=0. */
 const NO_REPLY: Reply = { call: 'produce', parts: [] };
 const THROTTLE: Request = { call: 'throttle' };
@@ -62,7 +62,7 @@ export class KafkaSession implements ProtocolSession {
   readonly #frameBytesMax: number;
   /** Size limit for one part of a split Produce request. */
   readonly #partBytesMax: number;
-  readonly #writing = new Writer();
+  readonly #writer = new Writer();
   readonly #peer: ConnectedPeer;
   readonly #waiting: Waiting[] = [];
   /** In request order. */
@@ -72,7 +72,7 @@ export class KafkaSession implements ProtocolSession {
    * Parts emitted by the splitter and not yet processed. Prevents clients from using the pseudo API keys themselves.
    */
   #partsDue = 0;
-  #longAnswer: LongAnswer | null = null;
+  #splitResponse: LongAnswer | null = null;
 
   constructor(broker: Broker, frameBytesMax: number, partBytesMax = frameBytesMax) {
     this.#frameBytesMax = frameBytesMax;
@@ -101,18 +101,18 @@ export class KafkaSession implements ProtocolSession {
 
   /** Kafka has no response for an invalid frame; the connection just closes. */
   refuse(): readonly Uint8Array[] {
-    return NOTHING;
+    return EMPTY;
   }
 
   rest(): void {
-    this.#writing.rest();
+    this.#writer.rest();
   }
 
   take(bytes: Uint8Array, frame: number, counted = false): readonly SessionAction[] {
     this.#waiting.push({ frame, bytes, counted });
-    const moves: SessionAction[] = [];
-    this.#goOn(moves);
-    return moves;
+    const actions: SessionAction[] = [];
+    this.#advance(actions);
+    return actions;
   }
 
   reply(frame: number, index: number, reply: Reply | null): readonly SessionAction[] {
@@ -120,53 +120,53 @@ export class KafkaSession implements ProtocolSession {
     assert(running !== undefined && running.missing > 0, 'received a reply that no request is waiting for');
     running.replies[index] = reply ?? NO_REPLY;
     if (--running.missing > 0) return [];
-    const moves: SessionAction[] = [];
-    if (running.value === undefined) this.#step(running, moves);
-    else this.#settled(running, reply);
-    this.#goOn(moves);
-    return moves;
+    const actions: SessionAction[] = [];
+    if (running.value === undefined) this.#step(running, actions);
+    else this.#applyThrottle(running, reply);
+    this.#advance(actions);
+    return actions;
   }
 
   /** Sends completed responses in order, and starts waiting requests until one blocks. */
-  #goOn(moves: SessionAction[]): void {
+  #advance(actions: SessionAction[]): void {
     for (;;) {
-      this.#answer(moves);
+      this.#flushResponses(actions);
       if (this.#running.at(-1)?.handedOver === false) return;
       const next = this.#waiting.shift();
       if (next === undefined) return;
-      this.#begin(next, moves);
+      this.#begin(next, actions);
     }
   }
 
-  #answer(moves: SessionAction[]): void {
+  #flushResponses(actions: SessionAction[]): void {
     for (let first = this.#running[0]; first?.outcome !== undefined; first = this.#running[0]) {
       this.#running.shift();
       const { frame, head, outcome } = first;
-      if (outcome?.type === 'end') moves.push({ type: 'end', frame, fault: outcome.fault, views: NOTHING });
+      if (outcome?.type === 'end') actions.push({ type: 'end', frame, fault: outcome.fault, views: EMPTY });
       else if (outcome?.type === 'part')
-        moves.push({ type: 'answer', frame, views: this.#gather(head, outcome.value) });
-      else moves.push({ type: 'answer', frame, views: outcome?.views ?? NOTHING });
+        actions.push({ type: 'answer', frame, views: this.#gather(head, outcome.value) });
+      else actions.push({ type: 'answer', frame, views: outcome?.views ?? EMPTY });
     }
   }
 
   /** Accumulates the results of a split Produce request, and encodes the response after the last part. */
   #gather(head: Head, value: ProduceResponse | null): readonly Uint8Array[] {
-    this.#longAnswer ??= new LongAnswer();
-    const answer = this.#longAnswer;
-    if (value !== null) answer.add(value);
-    if (head.key !== partKeys.end) return NOTHING;
-    this.#longAnswer = null;
-    return value === null ? NOTHING : buildResponse(this.#writing, produce, head, answer.whole);
+    this.#splitResponse ??= new LongAnswer();
+    const response = this.#splitResponse;
+    if (value !== null) response.add(value);
+    if (head.key !== partKeys.end) return EMPTY;
+    this.#splitResponse = null;
+    return value === null ? EMPTY : buildResponse(this.#writer, produce, head, response.whole);
   }
 
-  #begin(next: Waiting, moves: SessionAction[]): void {
+  #begin(next: Waiting, actions: SessionAction[]): void {
     const { frame } = next;
     const head = readHead(next.bytes);
     const service = head.key < 0 ? this.#partService(head.key) : serviceOf(head.key);
     if (service === undefined) this.#end(frame, head, fault('UNKNOWN_CALL', `unsupported API key ${head.key}`));
     else if (head.version < service.versions[0] || head.version > service.versions[1])
       this.#wrongVersion(frame, head, service);
-    else this.#open(next, head, service, moves);
+    else this.#dispatch(next, head, service, actions);
   }
 
   #partService(key: number): Service | undefined {
@@ -175,18 +175,18 @@ export class KafkaSession implements ProtocolSession {
     return partServices.get(key);
   }
 
-  #open({ frame, bytes, counted }: Waiting, head: Head, service: Service, moves: SessionAction[]): void {
+  #dispatch({ frame, bytes, counted }: Waiting, head: Head, service: Service, actions: SessionAction[]): void {
     const opened = openRequest(service.call, head.version, bytes);
     if (!opened.ok) {
       this.#end(frame, head, opened.fault);
       return;
     }
     this.#begun = true;
-    this.#introduce(opened.value.client);
+    this.#setClientId(opened.value.client);
     const serving = service.serve(opened.value.request, this.#peer, head.version);
     // Fetch is throttled before it runs, so that a client over its quota gets no records.
-    const tells = counted && service.call !== fetch;
-    this.#step(this.#push({ frame, head, call: { service, serving }, outcome: undefined }, tells), moves);
+    const reportsThrottle = counted && service.call !== fetch;
+    this.#step(this.#push({ frame, head, call: { service, serving }, outcome: undefined }, reportsThrottle), actions);
   }
 
   /**
@@ -197,23 +197,23 @@ export class KafkaSession implements ProtocolSession {
   #wrongVersion(frame: number, { key, version, correlation }: Head, { call, versions: [first, last] }: Service): void {
     const asksVersions = call.key === apiVersions.key;
     const nearest = asksVersions || version < first ? first : last;
-    const why = fault(
+    const cause = fault(
       'UNSUPPORTED_VERSION',
       `unsupported ${call.name} version ${version}; supported: ${first} to ${last}`,
     );
     const head = { key, version: nearest, correlation };
     if (!call.hasError(nearest)) {
-      this.#end(frame, head, why);
+      this.#end(frame, head, cause);
       return;
     }
-    const refusal = asksVersions ? tooNew() : { errorCode: errorOf(why.code), errorMessage: why.message };
+    const rejection = asksVersions ? tooNew() : { errorCode: errorOf(cause.code), errorMessage: cause.message };
     // Omitted fields get their defaults. The message is encoded only if the version has that field.
-    const views = buildResponse(this.#writing, call, head, refusal as never);
+    const views = buildResponse(this.#writer, call, head, rejection as never);
     this.#push({ frame, head, call: undefined, outcome: { type: 'answer', views } });
   }
 
-  #end(frame: number, head: Head, why: Fault): void {
-    this.#push({ frame, head, call: undefined, outcome: { type: 'end', fault: why } });
+  #end(frame: number, head: Head, cause: Fault): void {
+    this.#push({ frame, head, call: undefined, outcome: { type: 'end', fault: cause } });
   }
 
   #push(begun: Pick<Running, 'frame' | 'head' | 'call' | 'outcome'>, counted = false): Running {
@@ -223,59 +223,59 @@ export class KafkaSession implements ProtocolSession {
   }
 
   /** Resumes the handler until it yields more requests or returns its response. */
-  #step(running: Running, moves: SessionAction[]): void {
+  #step(running: Running, actions: SessionAction[]): void {
     const { call } = running;
     assert(call !== undefined, 'cannot resume a request that has no handler');
     let step = call.serving.next(running.replies as readonly Reply[]);
     while (step.done !== true && step.value.length === 0) step = call.serving.next([]);
-    if (step.done === true) this.#served(running, step.value, moves);
-    else this.#ask(running, step.value, call.service, moves);
+    if (step.done === true) this.#served(running, step.value, actions);
+    else this.#ask(running, step.value, call.service, actions);
   }
 
-  #ask(running: Running, requests: readonly Request[], service: Service, moves: SessionAction[]): void {
+  #ask(running: Running, requests: readonly Request[], service: Service, actions: SessionAction[]): void {
     running.replies = new Array<Reply | undefined>(requests.length);
     running.missing = requests.length;
     running.handedOver = requests.some(isProduce);
     const last = running.handedOver || !service.readsFrame;
     requests.forEach((request, index) => {
-      moves.push({ type: 'ask', frame: running.frame, ask: index, request, last });
+      actions.push({ type: 'ask', frame: running.frame, ask: index, request, last });
     });
   }
 
-  #served(running: Running, value: unknown, moves: SessionAction[]): void {
+  #served(running: Running, value: unknown, actions: SessionAction[]): void {
     running.handedOver = true;
     if (value instanceof Ending) running.outcome = { type: 'end', fault: value.fault };
-    else if (!running.counted) this.#conclude(running, value);
+    else if (!running.counted) this.#complete(running, value);
     else {
       running.value = value;
       running.missing = 1;
-      moves.push({ type: 'ask', frame: running.frame, ask: 0, request: THROTTLE, last: true });
+      actions.push({ type: 'ask', frame: running.frame, ask: 0, request: THROTTLE, last: true });
     }
   }
 
   /** Completes a response with the larger of the byte-rate and request-time throttles. */
-  #settled(running: Running, reply: Reply | null): void {
+  #applyThrottle(running: Running, reply: Reply | null): void {
     const value = running.value as { readonly throttleTimeMs?: number } | null;
     const throttleMs = reply?.call === 'throttle' ? reply.throttleMs : 0;
     const throttleTimeMs = Math.max(value?.throttleTimeMs ?? 0, throttleMs);
-    this.#conclude(running, value === null ? null : { ...value, throttleTimeMs });
+    this.#complete(running, value === null ? null : { ...value, throttleTimeMs });
   }
 
-  #conclude(running: Running, value: unknown): void {
+  #complete(running: Running, value: unknown): void {
     const { call, head } = running;
     assert(call !== undefined, 'cannot complete a request that has no handler');
     if (head.key < 0) {
       running.outcome = { type: 'part', value: value as ProduceResponse | null };
       return;
     }
-    const views = value === null ? NOTHING : buildResponse(this.#writing, call.service.call, head, value as never);
+    const views = value === null ? EMPTY : buildResponse(this.#writer, call.service.call, head, value as never);
     running.outcome = { type: 'answer', views };
   }
 
   /**
    * Stores the client id, truncated and with control characters replaced, because it appears in logs and CLI output.
    */
-  #introduce(client: string): void {
+  #setClientId(client: string): void {
     if (client !== this.#peer.client)
       this.#peer.client = client.slice(0, CLIENT_ID_CHARS_MAX).replaceAll(CONTROL_CHARACTERS, '?');
   }
@@ -286,7 +286,7 @@ class ConnectedPeer implements Peer {
   readonly broker: Broker;
   client = '';
   #topics: TopicNames | null = null;
-  #follower: KafkaFetchSession | null = null;
+  #session: KafkaFetchSession | null = null;
 
   constructor(broker: Broker) {
     this.broker = broker;
@@ -298,8 +298,8 @@ class ConnectedPeer implements Peer {
   }
 
   get follower(): KafkaFetchSession {
-    this.#follower ??= new KafkaFetchSession();
-    return this.#follower;
+    this.#session ??= new KafkaFetchSession();
+    return this.#session;
   }
 }
 

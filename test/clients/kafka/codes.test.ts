@@ -117,7 +117,7 @@ test('numeric configs reject null, allow whitespace, and treat Long.MAX_VALUE as
   for (const [value, shown] of [
     [' 5000 ', '5000'],
     ['+6000', '6000'],
-    ['9223372036854775807', '-1'],
+    ['9223372036854775807', '9223372036854775807'],
   ] as const) {
     t.is(await alter(client, TOPIC, topic, ['retention.ms', 0, value]), errors.NONE);
     t.deepEqual(await told(client, TOPIC, topic, ['retention.ms']), { 'retention.ms': shown });
@@ -128,11 +128,11 @@ test('Long.MAX_VALUE round-trips for durations that have no other value for unli
   const client = await wire(t);
   const topic = await newTopic(client);
   const largest = '9223372036854775807';
-  for (const name of ['segment.ms', 'min.compaction.lag.ms', 'delete.retention.ms']) {
+  for (const name of ['segment.ms', 'min.compaction.lag.ms', 'delete.retention.ms', 'flush.ms']) {
     t.is(await alter(client, TOPIC, topic, [name, 0, largest]), errors.NONE, name);
     t.deepEqual(await told(client, TOPIC, topic, [name]), { [name]: largest });
   }
-  for (const name of ['segment.bytes', 'max.message.bytes', 'flush.ms'])
+  for (const name of ['segment.bytes', 'max.message.bytes'])
     t.is(await alter(client, TOPIC, topic, [name, 0, largest]), errors.INVALID_CONFIG, name);
 });
 

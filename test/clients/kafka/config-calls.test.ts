@@ -35,7 +35,7 @@ test('APPEND and SUBTRACT work on cleanup.policy and fail on scalar configs', as
   t.deepEqual(await policy(), { 'cleanup.policy': 'compact' });
   t.is(
     await alter(client, TOPIC, topic, ['cleanup.policy', SUBTRACT, 'compact']),
-    errors.INVALID_CONFIG,
+    errors.NONE,
     'the list becomes empty',
   );
   t.is(await alter(client, TOPIC, topic, ['cleanup.policy', APPEND, 'other']), errors.INVALID_CONFIG);
@@ -147,12 +147,12 @@ test('config values are checked against their bounds', async (t) => {
   const client = await wire(t);
   const topic = await newTopic(client);
   for (const [name, within, beyond] of [
-    ['max.message.bytes', ['1024', '8388608'], ['1023', '8388609']],
-    ['segment.bytes', ['1048576', '1073741824'], ['1048575', '1073741825']],
-    ['flush.ms', ['10', '3600000'], ['9', '3600001']],
-    ['segment.ms', ['1000'], ['999']],
-    ['max.compaction.lag.ms', ['1000'], ['999']],
-    ['flush.messages', ['1'], ['2', '10000']],
+    ['max.message.bytes', ['1024', '8388608'], ['-1', '2147483648']],
+    ['segment.bytes', ['1048576', '1073741824'], ['1048575', '2147483648']],
+    ['flush.ms', ['10', '3600000'], ['-1']],
+    ['segment.ms', ['1000'], ['0']],
+    ['max.compaction.lag.ms', ['1000'], ['0']],
+    ['flush.messages', ['1'], ['0']],
   ] as const) {
     for (const value of within) t.is(await alter(client, TOPIC, topic, [name, SET, value]), errors.NONE, value);
     for (const value of beyond)
@@ -207,7 +207,7 @@ test('values are parsed as in Kafka: case-insensitive booleans and Java number s
     t.is(await alter(client, TOPIC, topic, [ratio, SET, text]), errors.INVALID_CONFIG, text);
   for (const name of ['unclean.leader.election.enable', 'preallocate']) {
     t.is(await alter(client, TOPIC, topic, [name, SET, 'False']), errors.NONE);
-    t.is(await alter(client, TOPIC, topic, [name, SET, 'True']), errors.INVALID_CONFIG);
+    t.is(await alter(client, TOPIC, topic, [name, SET, 'True']), errors.NONE);
   }
 });
 
@@ -224,17 +224,16 @@ test('a duplicate config, a null value or an unknown operation is rejected', asy
   t.deepEqual(await told(client, TOPIC, topic, ['retention.ms']), { 'retention.ms': '604800000' });
 });
 
-test('configs of unsupported features accept only the value that disables them', async (t) => {
+test('tiered storage cannot be enabled, and min.insync.replicas must be positive', async (t) => {
   const client = await wire(t);
   const topic = await newTopic(client);
-  for (const name of ['unclean.leader.election.enable', 'preallocate', 'remote.storage.enable']) {
-    t.is(await alter(client, TOPIC, topic, [name, SET, 'false']), errors.NONE, name);
-    t.is(await alter(client, TOPIC, topic, [name, SET, 'true']), errors.INVALID_CONFIG, name);
-    t.deepEqual(await told(client, TOPIC, topic, [name]), { [name]: 'false' });
-  }
+  const name = 'remote.storage.enable';
+  t.is(await alter(client, TOPIC, topic, [name, SET, 'false']), errors.NONE, name);
+  t.is(await alter(client, TOPIC, topic, [name, SET, 'true']), errors.INVALID_CONFIG, name);
+  t.deepEqual(await told(client, TOPIC, topic, [name]), { [name]: 'false' });
   const replicas = 'min.insync.replicas';
   t.is(await alter(client, TOPIC, topic, [replicas, SET, '1']), errors.NONE);
-  t.is(await alter(client, TOPIC, topic, [replicas, SET, '2']), errors.INVALID_CONFIG);
+  t.is(await alter(client, TOPIC, topic, [replicas, SET, '0']), errors.INVALID_CONFIG);
   t.deepEqual(await told(client, TOPIC, topic, [replicas]), { [replicas]: '1' });
 });
 
@@ -254,23 +253,23 @@ test('ListConfigResources filters by resource type', async (t) => {
   t.deepEqual([await list(1, METRICS), await list(0)], [[], []]);
 });
 
-test('replication throttle configs can be deleted but not set', async (t) => {
+test('replication throttle configs can be deleted, but a rate cannot be set', async (t) => {
   const client = await wire(t);
   const topic = await newTopic(client);
   const [rate, replicas] = ['leader.replication.throttled.rate', 'follower.replication.throttled.replicas'] as const;
   t.is(await alter(client, NODE, '1', [rate, DELETE, null]), errors.NONE);
   t.is(await alter(client, TOPIC, topic, [replicas, DELETE, null]), errors.NONE);
   t.is(await alter(client, NODE, '1', [rate, SET, '5']), errors.INVALID_REQUEST);
-  t.is(await alter(client, TOPIC, topic, [replicas, SET, '*']), errors.INVALID_CONFIG);
+  t.is(await alter(client, TOPIC, topic, [replicas, SET, '*']), errors.NONE);
 });
 
 test('deleting an unsupported config does not fail the rest of the request', async (t) => {
   const client = await wire(t);
   const topic = await newTopic(client);
   const retention = ['retention.ms', SET, '86400000'] as const;
-  t.is(await alter(client, TOPIC, topic, retention, ['index.interval.bytes', DELETE, null]), errors.NONE);
+  t.is(await alter(client, TOPIC, topic, retention, ['no.such.config', DELETE, null]), errors.NONE);
   t.deepEqual(await told(client, TOPIC, topic, ['retention.ms']), { 'retention.ms': '86400000' });
-  t.is(await alter(client, TOPIC, topic, ['index.interval.bytes', SET, '4096']), errors.INVALID_CONFIG);
+  t.is(await alter(client, TOPIC, topic, ['no.such.config', SET, '4096']), errors.INVALID_CONFIG);
 });
 
 test('DescribeCluster rejects controller and unknown endpoint types', async (t) => {

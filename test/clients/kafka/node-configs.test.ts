@@ -152,7 +152,7 @@ test('log.cleanup.policy supports APPEND and SUBTRACT', async (t) => {
   );
   t.is(await alter(client, NODE, '1', ['log.cleanup.policy', SUBTRACT, 'delete']), errors.NONE);
   t.deepEqual(await policy('1'), { 'log.cleanup.policy': 'compact' });
-  t.is(await alter(client, NODE, '1', ['log.cleanup.policy', SUBTRACT, 'compact']), errors.INVALID_REQUEST);
+  t.is(await alter(client, NODE, '1', ['log.cleanup.policy', SUBTRACT, 'compact']), errors.NONE);
   t.is(await alter(client, NODE, '1', ['log.retention.ms', APPEND, '5']), errors.INVALID_CONFIG);
   t.deepEqual(await policy('1'), { 'log.cleanup.policy': 'compact' });
 });

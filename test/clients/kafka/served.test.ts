@@ -91,11 +91,13 @@ test('an unlisted API closes the connection', async (t) => {
 
 /** Unsupported versions that close the connection, because the nearest response has no top-level error code. */
 const ENDS_BELOW = [
+  'AlterReplicaLogDirs 0',
   'CreateAcls 0, CreateTopics 1, DeleteAcls 0, DeleteTopics 0, DescribeConfigs 0, DescribeLogDirs 0, Fetch 3',
   'ListOffsets 0, OffsetCommit 1, OffsetFetch 0, OffsetForLeaderEpoch 1, WriteTxnMarkers 0',
 ];
 const ENDS_ABOVE = [
-  'AlterClientQuotas 2, AlterConfigs 3, ConsumerGroupDescribe 2, CreateAcls 4, CreatePartitions 4, CreateTopics 8',
+  'AlterClientQuotas 2, AlterConfigs 3, AlterReplicaLogDirs 3',
+  'ConsumerGroupDescribe 2, CreateAcls 4, CreatePartitions 4, CreateTopics 8',
   'DeleteAcls 4, DeleteGroups 4, DeleteRecords 3, DeleteTopics 7, DescribeConfigs 5, DescribeGroups 7',
   'DescribeProducers 1, DescribeTopicPartitions 1, DescribeTransactions 1, FindCoordinator 7',
   'IncrementalAlterConfigs 2, ListOffsets 12, OffsetCommit 11, OffsetFetch 11, OffsetForLeaderEpoch 5, Produce 14',
@@ -136,6 +138,6 @@ test('extreme version numbers get UNSUPPORTED_VERSION with a message', async (t)
     const answer = await client.ask(unread(consumerGroupHeartbeat, nearest), version, {});
     const { errorCode, errorMessage } = answer as unknown as ConsumerGroupHeartbeatResponse;
     t.is(errorCode, errors.UNSUPPORTED_VERSION);
-    t.is(errorMessage, `ConsumerGroupHeartbeat version ${version} is not served, 0 to 1 are`);
+    t.is(errorMessage, `unsupported ConsumerGroupHeartbeat version ${version}; supported: 0 to 1`);
   }
 });

@@ -95,8 +95,11 @@ test('CreatePartitions explains a count that is too low or too high', async (t) 
     return [grown?.results[0]?.errorCode, grown?.results[0]?.errorMessage];
   };
   for (const count of [5, 2])
-    t.deepEqual(await refusal(count), [errors.INVALID_PARTITIONS, `${name} has 5 partitions, and can only get more`]);
-  t.deepEqual(await refusal(10_001), [errors.INVALID_PARTITIONS, 'a topic has 1 to 10000 partitions']);
+    t.deepEqual(await refusal(count), [
+      errors.INVALID_PARTITIONS,
+      `${name} has 5 partitions; the new count must be higher, got ${count}`,
+    ]);
+  t.deepEqual(await refusal(10_001), [errors.INVALID_PARTITIONS, 'partition count must be 1 to 10000, got 10001']);
 });
 
 test('DescribeTopicPartitions paginates with a cursor', async (t) => {

@@ -16,7 +16,7 @@ const LIKE_KAFKA = '4.0-IV3';
 
 export function staticBrokerConfigs(broker: Broker, { retentionMs, segmentMs }: TopicSettings): ShownConfig[] {
   const { node, defaults, autoCreate, offsetRetentionMs, migration, groupBounds } = broker;
-  const { listeners = [], logDir = '' } = broker;
+  const { listeners, logDir } = broker;
   const { partitions } = defaults;
   const { int, boolean, string, list } = configTypes;
   const config = (name: string, value: unknown, type: number, about: string): ShownConfig => ({

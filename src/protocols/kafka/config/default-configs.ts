@@ -13,6 +13,7 @@ import {
 } from '../../../model/topic-defaults.ts';
 import { ask, type Serving } from '../asking.ts';
 import type { Broker } from '../service.ts';
+import { configTypes, LONG_MAX } from './config-values.ts';
 import {
   type Config,
   configSources,
@@ -140,7 +141,22 @@ export function defaultsChangeOf(given: readonly Given[], scope: DefaultsScope):
     const text = value === null ? null : config.normalize(value.trim());
     if (text === undefined)
       return failed('INVALID_REQUEST', `${name} must be ${config.allowed}, got ${shown(value ?? '')}`);
+    const nearest = text === null ? null : approximation(config, text);
+    if (nearest !== null)
+      return failed('INVALID_REQUEST', `${name} cannot be ${text}; the nearest supported value is ${nearest}`);
     settings = { ...settings, ...(text === null ? { [config.setting]: null } : config.toSettings(text)) };
   }
   return ok({ scope, settings });
+}
+
+/**
+ * Returns the value that an integer would take effect as, or null if it is supported exactly. Broker defaults must be
+ * exact, because the catalog keeps the client's text only for topics.
+ */
+function approximation(config: Config, text: string): string | null {
+  if (config.type !== configTypes.int && config.type !== configTypes.long) return null;
+  const settings = config.toSettings(text);
+  const effective = config.show({ ...TOPIC_DEFAULTS, ...settings });
+  const isUnlimited = text === LONG_MAX && effective === '-1';
+  return effective === text || isUnlimited || Object.values(settings)[0] === Number(text) ? null : effective;
 }

@@ -18,7 +18,7 @@ import { namedTwice } from '../repeated-names.ts';
 import { Ending, type Peer, service } from '../service.ts';
 import { invalid, type Named } from '../topic-names.ts';
 
-type Answer = ProduceResponse['responses'][number]['partitionResponses'][number];
+type ResponseEntry = ProduceResponse['responses'][number]['partitionResponses'][number];
 type Part = ProduceRequest['parts'][number];
 type Topics = KafkaProduce['topicData'];
 
@@ -43,16 +43,16 @@ export const serveProduce = service(
       return new Ending(invalid('a transactional produce cannot use acks=0'));
     const transaction = transactionOf(request.transactionalId, version);
     let throttleTimeMs = 0;
-    const order = yield* arrange(topicData, peer, version, request.transactionalId !== null);
-    if (order.parts.length > 0) {
+    const plan = yield* planProduce(topicData, peer, version, request.transactionalId !== null);
+    if (plan.parts.length > 0) {
       const [reply] = yield [
-        { call: 'produce', acks, timeoutMs: clamp(timeoutMs), parts: order.parts, tellRefused: true, ...transaction },
+        { call: 'produce', acks, timeoutMs: clamp(timeoutMs), parts: plan.parts, tellRefused: true, ...transaction },
       ];
       if (reply?.call === 'produce') throttleTimeMs = reply.throttleMs ?? 0;
       const outcome = reply?.call === 'refused' ? reply.fault : (reply as ProduceReply).parts;
-      order.settle(outcome, yield* namesOf(outcome));
+      plan.settle(outcome, yield* namesOf(outcome));
     }
-    return acks === 'none' ? withoutAcks(order) : { responses: order.responses, throttleTimeMs };
+    return acks === 'none' ? withoutAcks(plan) : { responses: plan.responses, throttleTimeMs };
   },
   { readsFrame: true },
 );
@@ -61,9 +61,9 @@ export const serveProduce = service(
 function* namesOf(outcome: ProduceReply['parts'] | Fault): Serving<ReadonlyMap<TopicId, string>> {
   const names = new Map<TopicId, string>();
   if ('code' in outcome) return names;
-  const wrong = outcome.filter((part) => 'fault' in part && part.fault.records !== undefined);
-  if (wrong.length === 0) return names;
-  for (const one of yield* lookUpIds([...new Set(wrong.map(({ topic }) => topic))]))
+  const error = outcome.filter((part) => 'fault' in part && part.fault.records !== undefined);
+  if (error.length === 0) return names;
+  for (const one of yield* lookUpIds([...new Set(error.map(({ topic }) => topic))]))
     if (one.ok) names.set(one.value.id, one.value.name);
   return names;
 }
@@ -77,15 +77,15 @@ function transactionOf(id: string | null, version: number): Pick<ProduceRequest,
 const clamp = (timeoutMs: number): number => Math.min(Math.max(timeoutMs, DISK_MS_MIN), WAIT_MS_MAX);
 
 /** With acks=0 there is no response, so a rejected batch is signalled by closing the connection. */
-function withoutAcks({ refused }: Order): Ending | null {
+function withoutAcks({ refused }: ProducePlan): Ending | null {
   return refused === undefined ? null : new Ending(invalid(`a batch sent with acks=0 was rejected: ${refused}`));
 }
 
 /** The batches to append, and the response entry that belongs to each. */
-class Order {
+class ProducePlan {
   readonly parts: Part[] = [];
-  readonly responses: { name: string; topicId: string; partitionResponses: Answer[] }[] = [];
-  readonly #open: { readonly answers: Answer[]; readonly at: number; readonly topic: Named }[] = [];
+  readonly responses: { name: string; topicId: string; partitionResponses: ResponseEntry[] }[] = [];
+  readonly #pending: { readonly answers: ResponseEntry[]; readonly at: number; readonly topic: Named }[] = [];
   readonly #peer: Peer;
   readonly #version: number;
   readonly #byId: boolean;
@@ -105,49 +105,49 @@ class Order {
   }
 
   /** Adds a batch and reserves its response entry, in request order. */
-  open(topic: Named, answers: Answer[], part: Part): void {
-    this.#open.push({ answers, at: answers.length, topic });
+  open(topic: Named, responses: ResponseEntry[], part: Part): void {
+    this.#pending.push({ answers: responses, at: responses.length, topic });
     // Default to success: with acks=0, successful appends get no reply.
-    answers.push({ index: part.partition, errorCode: errors.NONE, baseOffset: -1 });
+    responses.push({ index: part.partition, errorCode: errors.NONE, baseOffset: -1 });
     this.parts.push(part);
   }
 
   settle(outcome: ProduceReply['parts'] | Fault, names: ReadonlyMap<TopicId, string>): void {
-    this.#open.forEach(({ answers, at, topic }, index) => {
+    this.#pending.forEach(({ answers: responses, at, topic }, index) => {
       const part = 'code' in outcome ? { fault: outcome } : outcome[index];
       const place = this.parts[index];
       if (part === undefined || place === undefined) return;
-      answers[at] = 'fault' in part ? this.#failed(place, part.fault, topic, names.get(place.topic)) : done(part);
+      responses[at] = 'fault' in part ? this.#failed(place, part.fault, topic, names.get(place.topic)) : done(part);
     });
   }
 
-  #failed({ partition }: TopicIdPartition, why: Fault, topic: Named, name = topic.name): Answer {
-    if (why.records !== undefined)
-      return { index: partition, baseOffset: -1, ...recordErrorsOf(why, why.records, `${name}-${partition}`) };
+  #failed({ partition }: TopicIdPartition, cause: Fault, topic: Named, name = topic.name): ResponseEntry {
+    if (cause.records !== undefined)
+      return { index: partition, baseOffset: -1, ...recordErrorsOf(cause, cause.records, `${name}-${partition}`) };
     // Clients retry CORRUPT_MESSAGE, which only helps if the batch was damaged in transit.
-    if (why.malformed === true) return failure(partition, errors.INVALID_RECORD, why.message);
-    const code = transactional(why, this.#version) ?? this.#peer.topics.errorOf(why, topic, this.#byId);
-    return failure(partition, code, why.message);
+    if (cause.malformed === true) return failure(partition, errors.INVALID_RECORD, cause.message);
+    const code = transactional(cause, this.#version) ?? this.#peer.topics.errorOf(cause, topic, this.#byId);
+    return failure(partition, code, cause.message);
   }
 }
 
-function* arrange(topicData: Topics, peer: Peer, version: number, transactional: boolean): Serving<Order> {
+function* planProduce(topicData: Topics, peer: Peer, version: number, transactional: boolean): Serving<ProducePlan> {
   const byId = version >= FIRST_BY_ID;
-  const order = new Order(peer, version);
+  const plan = new ProducePlan(peer, version);
   const named = topicData.map(({ name, topicId }) => ({ name, id: topicId }));
   const found = yield* peer.topics.locate(named, byId);
-  const twice = partitionsTwice(topicData, byId);
-  const told = new Set<string>();
+  const duplicates = duplicatePartitions(topicData, byId);
+  const reported = new Set<string>();
   topicData.forEach(({ name, topicId, partitionData }, index) => {
-    const partitionResponses: Answer[] = [];
+    const partitionResponses: ResponseEntry[] = [];
     const topic = found[index];
     for (const { index: partition, records } of partitionData) {
-      let wrong = judge(partition, records, version, transactional);
-      if (twice.size > 0) {
+      let error = validate(partition, records, version, transactional);
+      if (duplicates.size > 0) {
         const key = keyOf(byId ? topicId : name, partition);
-        if (told.has(key)) continue;
-        told.add(key);
-        if (twice.has(key)) wrong = errors.INVALID_REQUEST;
+        if (reported.has(key)) continue;
+        reported.add(key);
+        if (duplicates.has(key)) error = errors.INVALID_REQUEST;
       }
       if (topic?.ok !== true) {
         const code =
@@ -155,27 +155,27 @@ function* arrange(topicData: Topics, peer: Peer, version: number, transactional:
             ? errors.UNKNOWN_SERVER_ERROR
             : peer.topics.errorOf(topic.fault, { name, id: topicId }, byId);
         partitionResponses.push(failure(partition, code, topic?.fault.message ?? null));
-      } else if (wrong !== null || records === null) {
-        partitionResponses.push(failure(partition, wrong ?? errors.INVALID_RECORD, reasons.get(wrong) ?? null));
+      } else if (error !== null || records === null) {
+        partitionResponses.push(failure(partition, error ?? errors.INVALID_RECORD, reasons.get(error) ?? null));
       } else
-        order.open({ name, id: topicId }, partitionResponses, {
+        plan.open({ name, id: topicId }, partitionResponses, {
           topic: topic.value,
           partition: partition as PartitionIndex,
           batch: records,
         });
     }
-    if (partitionResponses.length > 0) order.responses.push({ name, topicId, partitionResponses });
+    if (partitionResponses.length > 0) plan.responses.push({ name, topicId, partitionResponses });
   });
-  return order;
+  return plan;
 }
 
 const keyOf = (topic: string, partition: number): string => `${topic}/${partition}`;
-const NONE_TWICE: ReadonlySet<string> = new Set();
+const NO_DUPLICATES: ReadonlySet<string> = new Set();
 
 /** Finds repeated partitions. They are rejected, because the response could report only one batch's outcome. */
-function partitionsTwice(topicData: Topics, byId: boolean): ReadonlySet<string> {
+function duplicatePartitions(topicData: Topics, byId: boolean): ReadonlySet<string> {
   const [first] = topicData;
-  if (topicData.length === 1 && first !== undefined && areOnce(first.partitionData)) return NONE_TWICE;
+  if (topicData.length === 1 && first !== undefined && areDistinct(first.partitionData)) return NO_DUPLICATES;
   return namedTwice(
     topicData.flatMap(({ name, topicId, partitionData }) =>
       partitionData.map(({ index }) => keyOf(byId ? topicId : name, index)),
@@ -187,7 +187,7 @@ function partitionsTwice(topicData: Topics, byId: boolean): ReadonlySet<string> 
 const COMPARED_MAX = 16;
 
 /** Fast path: true if the list is short and has no repeated partition. */
-function areOnce(partitionData: Topics[number]['partitionData']): boolean {
+function areDistinct(partitionData: Topics[number]['partitionData']): boolean {
   if (partitionData.length > COMPARED_MAX) return false;
   return partitionData.every(({ index }, at) => {
     for (let before = 0; before < at; before++) if (partitionData[before]?.index === index) return false;
@@ -196,7 +196,7 @@ function areOnce(partitionData: Topics[number]['partitionData']): boolean {
 }
 
 /** Checks on the batch header for which Kafka has specific error codes. */
-function judge(
+function validate(
   partition: number,
   records: Uint8Array | null,
   version: number,
@@ -229,11 +229,11 @@ function transactional({ code }: Fault, version: number): ErrorCode | null {
   return code === 'CONCURRENT_TRANSACTIONS' ? errors.NOT_ENOUGH_REPLICAS : null;
 }
 
-function failure(index: number, errorCode: number, errorMessage: string | null): Answer {
+function failure(index: number, errorCode: number, errorMessage: string | null): ResponseEntry {
   return { index, errorCode, baseOffset: -1, errorMessage };
 }
 
-function done(part: Exclude<ProduceReply['parts'][number], { readonly fault: Fault }>): Answer {
+function done(part: Exclude<ProduceReply['parts'][number], { readonly fault: Fault }>): ResponseEntry {
   return {
     index: part.partition,
     errorCode: errors.NONE,

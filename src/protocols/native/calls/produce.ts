@@ -53,11 +53,11 @@ export const produce: Call<'produce'> = {
       };
       return { fields, raw: given.map((part) => part.batch) };
     },
-    read(fields, raw, reading) {
-      const value = requestFields.read(fields, reading);
+    read(fields, raw, context) {
+      const value = requestFields.read(fields, context);
       if (value === undefined) return undefined;
-      if (namesTwice(value.parts)) return reading.refuse('parts: duplicate partition');
-      const joined = splitRaw(value.parts, raw, reading, ({ topic, partition }, batch) => ({
+      if (namesTwice(value.parts)) return context.refuse('parts: duplicate partition');
+      const joined = splitRaw(value.parts, raw, context, ({ topic, partition }, batch) => ({
         topic,
         partition,
         batch,
