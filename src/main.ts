@@ -1,11 +1,11 @@
 /** Entry point of the `callboard` command. Injects the broker functions that the CLI is not allowed to import. */
 
-import { cli, type Doors } from './cli/index.ts';
+import { cli, type Dependencies } from './cli/index.ts';
 import { loadSettings, settingsInForce } from './config.ts';
 import { settingDescriptions } from './settings.ts';
 import { VERSION } from './version.ts';
 
-const dependencies: Doors = {
+const dependencies: Dependencies = {
   version: VERSION,
   settings: settingDescriptions,
   settingsInForce: async ({ settings, config }) => settingsInForce(await loadSettings(settings, process.env, config)),

@@ -7,7 +7,7 @@ import type { Sent } from '../client/message.ts';
 import { CommandError, EXIT, usage } from './exit.ts';
 import { plain } from './record.ts';
 
-const GATHERED_BYTES = 256 * 1024;
+const BUFFER_BYTES = 256 * 1024;
 /** Enough for two safe integers and their separators. */
 const PREFIX_BYTES_MAX = 64;
 const LINE_FEED = 10;
@@ -15,7 +15,7 @@ const LINE_FEED = 10;
 export class AckedFile {
   readonly #path: string;
   readonly #descriptor: number;
-  readonly #gathered = Buffer.allocUnsafe(GATHERED_BYTES);
+  readonly #buffer = Buffer.allocUnsafe(BUFFER_BYTES);
   #used = 0;
   #scheduled = false;
   /** The first write error. Nothing is written after it. */
@@ -45,14 +45,14 @@ export class AckedFile {
   add({ partition, offset }: Sent, value: Buffer): void {
     const shown = value.includes(LINE_FEED) ? Buffer.from(plain(value)) : value;
     const bytesMax = PREFIX_BYTES_MAX + shown.length + 1;
-    if (this.#used + bytesMax > GATHERED_BYTES) this.#write();
-    if (bytesMax > GATHERED_BYTES) {
+    if (this.#used + bytesMax > BUFFER_BYTES) this.#write();
+    if (bytesMax > BUFFER_BYTES) {
       this.#writeAll(Buffer.concat([Buffer.from(`${partition}\t${offset}\t`), shown, Buffer.of(LINE_FEED)]));
       return;
     }
-    this.#used += this.#gathered.write(`${partition}\t${offset}\t`, this.#used, 'latin1');
-    this.#used += shown.copy(this.#gathered, this.#used);
-    this.#used = this.#gathered.writeUInt8(LINE_FEED, this.#used);
+    this.#used += this.#buffer.write(`${partition}\t${offset}\t`, this.#used, 'latin1');
+    this.#used += shown.copy(this.#buffer, this.#used);
+    this.#used = this.#buffer.writeUInt8(LINE_FEED, this.#used);
     if (this.#scheduled) return;
     this.#scheduled = true;
     setImmediate(() => {
@@ -67,7 +67,7 @@ export class AckedFile {
   }
 
   #write(): void {
-    const bytes = this.#gathered.subarray(0, this.#used);
+    const bytes = this.#buffer.subarray(0, this.#used);
     this.#used = 0;
     if (bytes.length > 0) this.#writeAll(bytes);
   }

@@ -19,12 +19,12 @@ export function withTimeout(target: Command): Command {
 /** Runs `work` with a connected client, and closes the client even if `work` throws. */
 export async function withClient<T>(
   command: Command,
-  around: Surroundings,
+  context: Surroundings,
   connectTimeoutMs: number,
   work: (client: Client) => Promise<T>,
 ): Promise<T> {
-  const { server, servers, json } = globalsOf(command, around);
-  const { errors } = around.console;
+  const { server, servers, json } = globalsOf(command, context);
+  const { errors } = context.console;
   let client: Client | undefined;
   let failedChecks = 0;
   const monitor = setInterval(() => {
@@ -37,7 +37,7 @@ export async function withClient<T>(
       errors.write(`No node answers at ${server}; trying for ${Math.round(connectTimeoutMs / 1_000)} s.\n`);
   }, CONNECTION_CHECK_MS);
   try {
-    client = await connect({ servers, clientId: 'callboard-cli', connectTimeoutMs, signal: around.signal });
+    client = await connect({ servers, clientId: 'callboard-cli', connectTimeoutMs, signal: context.signal });
     return await work(client);
   } finally {
     clearInterval(monitor);
@@ -54,10 +54,10 @@ export interface Bounds {
 /** Like {@link withClient}, with the limits taken from the command's `--timeout`. */
 export function ask<T>(
   command: Command,
-  around: Surroundings,
+  context: Surroundings,
   work: (client: Client, bounds: Bounds) => Promise<T>,
 ): Promise<T> {
   const timeoutMs = parseDuration(command.opts<{ timeout?: string }>().timeout ?? TIMEOUT_DEFAULT);
   const connectMs = Math.min(timeoutMs, CONNECT_MS_MAX);
-  return withClient(command, around, connectMs, (client) => work(client, { signal: around.signal, timeoutMs }));
+  return withClient(command, context, connectMs, (client) => work(client, { signal: context.signal, timeoutMs }));
 }

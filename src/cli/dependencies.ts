@@ -35,16 +35,16 @@ export interface StartFlags {
   readonly config?: string;
 }
 
-interface Place {
+interface HostPort {
   readonly host: string;
   readonly port: number;
 }
 
 export interface RunningNode {
-  readonly native: Place;
+  readonly native: HostPort;
   /** Null if the Kafka listener is disabled. */
-  readonly kafka: Place | null;
-  readonly admin: Place;
+  readonly kafka: HostPort | null;
+  readonly admin: HostPort;
   readonly shards: number;
   /** Absolute path of the data folder. */
   readonly folder: string;

@@ -58,7 +58,7 @@ export function endingOf(thrown: unknown, server: string): Ending {
     const ending = { exitCode: thrown.exitCode, code: 'COMMAND', message: thrown.message };
     return thrown.hint === undefined ? ending : { ...ending, hint: thrown.hint };
   }
-  if (thrown instanceof CallboardError) return endingOfClient(thrown, server);
+  if (thrown instanceof CallboardError) return fromClientError(thrown, server);
   if (thrown instanceof Error && thrown.name === 'AbortError')
     return { exitCode: EXIT.interrupted, code: 'ABORTED', message: 'interrupted' };
   if (thrown instanceof Error && 'problems' in thrown)
@@ -66,7 +66,7 @@ export function endingOf(thrown: unknown, server: string): Ending {
   return { exitCode: EXIT.failed, code: 'FAILED', message: thrown instanceof Error ? thrown.message : String(thrown) };
 }
 
-function endingOfClient(error: CallboardError, server: string): Ending {
+function fromClientError(error: CallboardError, server: string): Ending {
   const { code, message, hint } = error;
   switch (code) {
     case 'DISCONNECTED':

@@ -12,7 +12,7 @@ import { processConsole } from './process.ts';
 
 export type {
   Console,
-  Dependencies as Doors,
+  Dependencies,
   RunningNode,
   SettingInForce,
   SettingText,
@@ -22,14 +22,14 @@ export type {
 /** Runs the command in `argv` (without the executable and script paths) and returns its exit code. */
 export async function cli(
   argv: readonly string[],
-  doors: Dependencies,
+  dependencies: Dependencies,
   console: Console = processConsole,
 ): Promise<number> {
   const interrupt = new AbortController();
   const ending = new AbortController();
   const state = { exitCode: EXIT.ok as number, readerGone: false };
-  const around: Surroundings = {
-    doors,
+  const context: Surroundings = {
+    doors: dependencies,
     console,
     signal: AbortSignal.any([ending.signal, interrupt.signal]),
     interrupted: interrupt.signal,
@@ -56,7 +56,7 @@ export async function cli(
     interrupt.abort();
   });
   try {
-    await (await program(around, argv)).parseAsync(argv, { from: 'user' });
+    await (await program(context, argv)).parseAsync(argv, { from: 'user' });
     // When output is redirected to a file, a failure of the last write is only emitted on the next turn.
     await turn();
     const failure = unwritten();
@@ -68,11 +68,11 @@ export async function cli(
   }
 }
 
-async function program(around: Surroundings, argv: readonly string[]): Promise<Command> {
-  const { console, doors } = around;
+async function program(context: Surroundings, argv: readonly string[]): Promise<Command> {
+  const { console, doors: dependencies } = context;
   const root = new Command('callboard')
     .description('An actor-model message broker: start a node, publish, subscribe and administer.')
-    .version(doors.version)
+    .version(dependencies.version)
     .option(
       '--server <host:port>',
       `comma-separated node addresses (default: CALLBOARD_SERVER, else ${DEFAULT_SERVER})`,
@@ -80,7 +80,7 @@ async function program(around: Surroundings, argv: readonly string[]): Promise<C
     .option('--json', 'print JSON, one value per line')
     .helpCommand(false)
     .addHelpText('after', `\n${EXAMPLES}\n\n${EXIT_HELP}`);
-  for (const load of wanted(argv)) root.addCommand((await load())(around));
+  for (const load of wanted(argv)) root.addCommand((await load())(context));
   for (const command of everyCommand(root)) {
     command
       .configureHelp({ showGlobalOptions: true, optionDescription: describeOption })
@@ -102,7 +102,7 @@ const EXAMPLES = `Quick start:
   $ callboard sub orders --from beginning --count 10
   $ callboard topic describe orders`;
 
-type Load = () => Promise<(around: Surroundings) => Command>;
+type Load = () => Promise<(context: Surroundings) => Command>;
 /** Commands in help order. They load lazily so that `start` does not pay for importing the client. */
 const commands: Readonly<Record<string, Load>> = {
   start: async () => (await import('./commands/start.ts')).startCommand,

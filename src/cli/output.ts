@@ -3,12 +3,12 @@ import type { Writable } from 'node:stream';
 import type { Console } from './dependencies.ts';
 
 /** Lines are buffered up to this size, because one system call per line would dominate the cost of `sub`. */
-const GATHERED_CHARS = 64 * 1024;
+const BUFFER_CHARS = 64 * 1024;
 
 /** A buffered writer that flushes when its buffer is full or on the next event loop turn. */
 export class Lines {
   readonly #stream: Writable;
-  #gathered = '';
+  #buffer = '';
   /** Binary output is buffered as latin1, which maps each byte to one character. */
   #encoding: 'utf8' | 'latin1' = 'utf8';
   #scheduled = false;
@@ -31,8 +31,8 @@ export class Lines {
   #append(text: string, encoding: 'utf8' | 'latin1'): Promise<void> | undefined {
     if (encoding !== this.#encoding) void this.#write();
     this.#encoding = encoding;
-    this.#gathered += text;
-    if (this.#gathered.length >= GATHERED_CHARS) return this.#write();
+    this.#buffer += text;
+    if (this.#buffer.length >= BUFFER_CHARS) return this.#write();
     if (!this.#scheduled) {
       this.#scheduled = true;
       setImmediate(() => {
@@ -53,8 +53,8 @@ export class Lines {
   }
 
   #write(): Promise<void> | undefined {
-    const text = this.#gathered;
-    this.#gathered = '';
+    const text = this.#buffer;
+    this.#buffer = '';
     if (text === '' || this.#stream.destroyed || this.#stream.write(text, this.#encoding))
       return this.#drained ?? undefined;
     this.#drained ??= new Promise((resolve) => {

@@ -5,9 +5,9 @@ import type { Console } from './dependencies.ts';
  * Signals within this interval count as one. A single Ctrl-C, or a SIGTERM to the process group, arrives several times
  * because npm and bin/callboard.js also forward it.
  */
-const SAME_MS = 500;
+const SIGNAL_DEBOUNCE_MS = 500;
 /** Polling interval for the parent shell created by `npm start`. */
-const SHELL_LOOK_MS = 500;
+const SHELL_POLL_MS = 500;
 
 const { npm_lifecycle_event: script, npm_package_name: project } = process.env;
 const shell = script === 'start' && project === 'callboard' ? process.ppid : null;
@@ -23,7 +23,7 @@ function whenShellEnds(run: () => void): () => void {
     if (process.ppid === shell) return;
     clearInterval(timer);
     run();
-  }, SHELL_LOOK_MS).unref();
+  }, SHELL_POLL_MS).unref();
   return () => clearInterval(timer);
 }
 
@@ -34,18 +34,18 @@ export const processConsole: Console = {
   environment: process.env,
   onInterrupt: (run) => {
     const signals = ['SIGINT', 'SIGTERM'] as const;
-    let heardMs = Number.NEGATIVE_INFINITY;
-    const hear = (): void => {
+    let lastSignalMs = Number.NEGATIVE_INFINITY;
+    const onSignal = (): void => {
       const now = performance.now();
-      if (now - heardMs < SAME_MS) return;
-      heardMs = now;
+      if (now - lastSignalMs < SIGNAL_DEBOUNCE_MS) return;
+      lastSignalMs = now;
       run();
     };
-    for (const signal of signals) process.on(signal, hear);
-    const unwatch = whenShellEnds(hear);
+    for (const signal of signals) process.on(signal, onSignal);
+    const unwatch = whenShellEnds(onSignal);
     return () => {
       unwatch();
-      for (const signal of signals) process.off(signal, hear);
+      for (const signal of signals) process.off(signal, onSignal);
     };
   },
   exit: (code) => process.exit(code),

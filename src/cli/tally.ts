@@ -21,13 +21,13 @@ export interface PubSummary {
 export class Tally {
   readonly #acked: AckedFile | null;
   /** Wording for the summary: without acks, a message is only known to be sent. */
-  readonly #fate: 'stored in' | 'sent to';
+  readonly #verb: 'stored in' | 'sent to';
   readonly #startedMs = performance.now();
   #sent = 0;
   #failed = 0;
   #firstError: CallboardError | null = null;
   #firstSent: Sent | null = null;
-  #hopeless = false;
+  #fatal = false;
   #skipped = 0;
   /** Lines that stopped the command before they could be sent. */
   #rejected = 0;
@@ -37,12 +37,12 @@ export class Tally {
 
   constructor(acked: AckedFile | null, acks: ProducerOptions['acks']) {
     this.#acked = acked;
-    this.#fate = acks === 'none' ? 'sent to' : 'stored in';
+    this.#verb = acks === 'none' ? 'sent to' : 'stored in';
   }
 
   /** True after a non-retryable send error, or if the `--acked` file cannot be written. */
   get hopeless(): boolean {
-    return this.#hopeless || this.#acked?.failed === true;
+    return this.#fatal || this.#acked?.failed === true;
   }
 
   /** The producer's `onError` callback. */
@@ -50,7 +50,7 @@ export class Tally {
     if (this.#sendingLarge && error.code === 'BATCH_TOO_LARGE') return;
     this.#failed += messages;
     this.#firstError ??= error;
-    this.#hopeless ||= !error.retryable;
+    this.#fatal ||= !error.retryable;
   };
 
   /** Sends a message. A promise is only allocated if the offset is needed: for the first message, or with `--acked`. */
@@ -124,10 +124,10 @@ export class Tally {
     // Every message failed, so only the error is printed.
     if (acked === 0 && failed + this.#skipped > 0) return '';
     if (partition !== undefined)
-      return `${this.#fate === 'sent to' ? 'Sent to' : 'Stored in'} ${topic}, partition ${partition}${offset === -1 ? '' : `, offset ${offset}`}.`;
+      return `${this.#verb === 'sent to' ? 'Sent to' : 'Stored in'} ${topic}, partition ${partition}${offset === -1 ? '' : `, offset ${offset}`}.`;
     if (this.#sent === 0) return 'Nothing was sent: the input had no messages.';
     const perSecond = Math.round(acked / seconds).toLocaleString('en');
-    return `${acked.toLocaleString('en')} messages ${this.#fate} ${topic} in ${seconds.toFixed(1)} s (${perSecond}/s).`;
+    return `${acked.toLocaleString('en')} messages ${this.#verb} ${topic} in ${seconds.toFixed(1)} s (${perSecond}/s).`;
   }
 
   /** @throws CommandError if any message failed or the `--acked` file is incomplete. */

@@ -56,12 +56,12 @@ export interface ResetPartition extends TopicPartition {
 }
 
 export class Admin {
-  readonly #link: ReconnectingConnection;
+  readonly #connection: ReconnectingConnection;
   readonly #topics: Topics;
 
   /** Use `client.admin()` instead. */
-  constructor(link: ReconnectingConnection, topics: Topics) {
-    this.#link = link;
+  constructor(connection: ReconnectingConnection, topics: Topics) {
+    this.#connection = connection;
     this.#topics = topics;
   }
 
@@ -71,7 +71,7 @@ export class Admin {
   ): Promise<Topic> {
     const { partitions, settings = {}, ...call } = options;
     const count = partitions === undefined ? {} : { partitions };
-    return (await this.#link.call({ call: 'createTopic', name, settings, ...count }, call)).topic;
+    return (await this.#connection.call({ call: 'createTopic', name, settings, ...count }, call)).topic;
   }
 
   /** Changes settings or adds partitions. The partition count cannot be reduced. */
@@ -81,24 +81,24 @@ export class Admin {
   ): Promise<Topic> {
     const { partitions, settings = {}, ...call } = options;
     const count = partitions === undefined ? {} : { partitions };
-    const { topic } = await this.#link.call({ call: 'alterTopic', name, settings, ...count }, call);
+    const { topic } = await this.#connection.call({ call: 'alterTopic', name, settings, ...count }, call);
     this.#topics.forget(name);
     return topic;
   }
 
   /** Deletes the topic with all its messages. */
   async deleteTopic(name: string, options: CallOptions = {}): Promise<void> {
-    await this.#link.call({ call: 'deleteTopic', name }, options);
+    await this.#connection.call({ call: 'deleteTopic', name }, options);
     this.#topics.forget(name);
   }
 
   async listTopics(options: CallOptions = {}): Promise<readonly Topic[]> {
-    return (await this.#link.call({ call: 'topics' }, options)).topics;
+    return (await this.#connection.call({ call: 'topics' }, options)).topics;
   }
 
   /** Returns the topic with each partition's offsets, size and damaged ranges. */
   async describeTopic(name: string, options: CallOptions = {}): Promise<Omit<DescribeTopicReply, 'call'>> {
-    const { topic, partitions } = await this.#link.call({ call: 'describeTopic', name }, options);
+    const { topic, partitions } = await this.#connection.call({ call: 'describeTopic', name }, options);
     return { topic, partitions };
   }
 
@@ -116,7 +116,7 @@ export class Admin {
       partition: id<PartitionIndex>(partition),
       at: wirePosition(at),
     }));
-    const reply = await this.#link.call({ call: 'offsets', parts }, call);
+    const reply = await this.#connection.call({ call: 'offsets', parts }, call);
     return reply.parts.map((part) => {
       if ('fault' in part) throw CallboardError.from(part.fault);
       return { topic, partition: part.partition, offset: part.offset, timestamp: part.timestamp };
@@ -124,12 +124,17 @@ export class Admin {
   }
 
   async listGroups(options: CallOptions = {}): Promise<readonly GroupSummary[]> {
-    return (await this.#link.call({ call: 'groups' }, options)).groups;
+    return (await this.#connection.call({ call: 'groups' }, options)).groups;
   }
 
   /** Returns the group's members, their assignments and each partition's lag. */
   async describeGroup(group: string, options: CallOptions = {}): Promise<GroupDescription> {
-    const { call: _, members, partitions, ...rest } = await this.#link.call({ call: 'describeGroup', group }, options);
+    const {
+      call: _,
+      members,
+      partitions,
+      ...rest
+    } = await this.#connection.call({ call: 'describeGroup', group }, options);
     const names = await this.#namesOf(
       members.flatMap((member) => [...member.owned, ...member.target]),
       options,
@@ -161,7 +166,7 @@ export class Admin {
       partition: id<PartitionIndex>(partition),
       to: typeof to === 'object' && 'offset' in to ? { offset: wireOffset(to.offset) } : wirePosition(to),
     }));
-    const reply = await this.#link.call({ call: 'resetGroup', group, places, dryRun }, call);
+    const reply = await this.#connection.call({ call: 'resetGroup', group, places, dryRun }, call);
     return reply.parts.map((part) =>
       'fault' in part
         ? { topic, partition: part.partition, from: -1, to: -1, error: CallboardError.from(part.fault) }
@@ -171,12 +176,12 @@ export class Admin {
 
   /** Deletes an empty group and its committed offsets. */
   async deleteGroup(group: string, options: CallOptions = {}): Promise<void> {
-    await this.#link.call({ call: 'deleteGroup', group }, options);
+    await this.#connection.call({ call: 'deleteGroup', group }, options);
   }
 
   /** Returns the node's identity, shard states and storage status. */
   async node(options: CallOptions = {}): Promise<Omit<NodeReply, 'call'>> {
-    const { call: _, ...node } = await this.#link.call({ call: 'node' }, options);
+    const { call: _, ...node } = await this.#connection.call({ call: 'node' }, options);
     return node;
   }
 

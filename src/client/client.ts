@@ -52,7 +52,7 @@ export async function connect(options: ConnectOptions = {}): Promise<Client> {
   };
   const connectTimeoutMs = positive('connectTimeoutMs', options.connectTimeoutMs ?? 10_000);
   const servers = serversOf(options);
-  const link = new ReconnectingConnection({
+  const connection = new ReconnectingConnection({
     world,
     servers,
     clientId: options.clientId ?? 'callboard-client',
@@ -62,11 +62,12 @@ export async function connect(options: ConnectOptions = {}): Promise<Client> {
     backoff: options.backoff ?? {},
   });
   try {
-    await link.ready.wait({ clock: world.clock, timeoutMs: connectTimeoutMs, signal: options.signal });
-    if (link.greeting === null) throw link.failure ?? new CallboardError('DISCONNECTED', 'no server answered in time');
-    return new Client(link);
+    await connection.ready.wait({ clock: world.clock, timeoutMs: connectTimeoutMs, signal: options.signal });
+    if (connection.greeting === null)
+      throw connection.failure ?? new CallboardError('DISCONNECTED', 'no server answered in time');
+    return new Client(connection);
   } catch (error) {
-    link.close();
+    connection.close();
     throw options.signal?.aborted ? aborted(options.signal) : error;
   }
 }
@@ -82,52 +83,52 @@ function serversOf(options: ConnectOptions): readonly ServerAddress[] {
 
 /** A connected client. `await using` closes it. */
 export class Client {
-  readonly #link: ReconnectingConnection;
+  readonly #connection: ReconnectingConnection;
   readonly #topics: Topics;
   readonly #open = new Set<Closable>();
   readonly #forget = (closable: Closable): void => void this.#open.delete(closable);
   /** Opens an additional connection to the same servers. */
-  readonly #another = (): ReconnectingConnection => new ReconnectingConnection(this.#link.options);
+  readonly #newConnection = (): ReconnectingConnection => new ReconnectingConnection(this.#connection.options);
   #closing: Promise<void> | null = null;
 
   /** Use {@link connect} instead. */
-  constructor(link: ReconnectingConnection) {
-    this.#link = link;
-    this.#topics = new Topics(link);
+  constructor(connection: ReconnectingConnection) {
+    this.#connection = connection;
+    this.#topics = new Topics(connection);
   }
 
   /** True while the client's main connection is established. */
   get connected(): boolean {
-    return this.#link.greeting !== null;
+    return this.#connection.greeting !== null;
   }
 
   producer(options: ProducerOptions = {}): Producer {
     this.#checkOpen();
-    return this.#keep(new Producer(this.#link, this.#topics, options, this.#forget));
+    return this.#keep(new Producer(this.#connection, this.#topics, options, this.#forget));
   }
 
   /** Creates a reader, which reads partitions from a given position without joining a group. */
   reader(options: ReaderOptions): Reader {
     this.#checkOpen();
-    return this.#keep(new Reader(this.#another, this.#topics, options, this.#forget));
+    return this.#keep(new Reader(this.#newConnection, this.#topics, options, this.#forget));
   }
 
   /** Creates a reader of a whole topic that stores its offsets in a local file. */
   broadcast(options: BroadcastOptions): Broadcast {
     this.#checkOpen();
-    return this.#keep(new Broadcast(this.#link, this.#another, this.#topics, options, this.#forget));
+    return this.#keep(new Broadcast(this.#connection, this.#newConnection, this.#topics, options, this.#forget));
   }
 
   /** Creates a group consumer. It joins the group when the first message is requested. */
   consumer(options: ConsumerOptions): Consumer {
     this.#checkOpen();
-    return this.#keep(new Consumer(this.#another, this.#topics, options, this.#forget));
+    return this.#keep(new Consumer(this.#newConnection, this.#topics, options, this.#forget));
   }
 
   /** Returns the API for managing topics, groups and offsets. */
   admin(): Admin {
     this.#checkOpen();
-    return new Admin(this.#link, this.#topics);
+    return new Admin(this.#connection, this.#topics);
   }
 
   /**
@@ -152,7 +153,7 @@ export class Client {
 
   async #close(options: { readonly signal?: AbortSignal }): Promise<void> {
     const ends = await Promise.allSettled([...this.#open].map((closable) => closable.close(options)));
-    this.#link.close();
+    this.#connection.close();
     for (const end of ends) if (end.status === 'rejected') throw end.reason;
   }
 

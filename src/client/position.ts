@@ -45,7 +45,7 @@ export function wirePosition(position: TimedPosition, option = 'position'): Offs
  * @throws CallboardError if any lookup fails.
  */
 export async function findOffsets(
-  link: ReconnectingConnection,
+  connection: ReconnectingConnection,
   wanted: readonly { readonly place: TopicIdPartition; readonly at: Position }[],
   options: CallOptions = {},
 ): Promise<readonly Offset[]> {
@@ -60,7 +60,7 @@ export async function findOffsets(
     }
   }
   if (parts.length === 0) return found;
-  const reply = await link.call({ call: 'offsets', parts }, options);
+  const reply = await connection.call({ call: 'offsets', parts }, options);
   for (const [index, slot] of slots.entries()) {
     const part = reply.parts[index];
     if (part === undefined)

@@ -22,20 +22,20 @@ interface Known {
 const AGE_MS_MAX = 30_000;
 
 export class Topics {
-  readonly #link: ReconnectingConnection;
+  readonly #connection: ReconnectingConnection;
   readonly #byName = new Map<string, Known>();
   readonly #byId = new Map<TopicId, Topic>();
-  readonly #asking = new Map<string, Promise<Topic>>();
+  readonly #requesting = new Map<string, Promise<Topic>>();
 
-  constructor(link: ReconnectingConnection) {
-    this.#link = link;
+  constructor(connection: ReconnectingConnection) {
+    this.#connection = connection;
   }
 
   /** Returns the cached topic, and starts a background refresh if the entry is old. */
   known(name: string): Topic | undefined {
     const known = this.#byName.get(name);
     if (known === undefined) return undefined;
-    if (this.#nowMs() - known.atMs > AGE_MS_MAX && this.#link.greeting !== null) this.refresh(name).catch(ignore);
+    if (this.#nowMs() - known.atMs > AGE_MS_MAX && this.#connection.greeting !== null) this.refresh(name).catch(ignore);
     return known.topic;
   }
 
@@ -52,12 +52,12 @@ export class Topics {
   /** Fetches the topic from the node, bypassing the cache. */
   refresh(name: string, options: ResolveOptions = {}): Promise<Topic> {
     const key = `${options.create === true}/${name}`;
-    let asking = this.#asking.get(key);
-    if (asking === undefined) {
-      asking = this.#ask(name, options).finally(() => this.#asking.delete(key));
-      this.#asking.set(key, asking);
+    let request = this.#requesting.get(key);
+    if (request === undefined) {
+      request = this.#request(name, options).finally(() => this.#requesting.delete(key));
+      this.#requesting.set(key, request);
     }
-    return abortable(asking, options.signal);
+    return abortable(request, options.signal);
   }
 
   /** Fetches the named topics and omits those that do not exist. */
@@ -65,8 +65,8 @@ export class Topics {
     const found: Topic[] = [];
     for (let from = 0; from < names.length; from += NAMES_PER_REQUEST_MAX) {
       const some = names.slice(from, from + NAMES_PER_REQUEST_MAX);
-      const reply = await this.#link.call({ call: 'resolve', names: some, create: false }, options);
-      for (const answer of reply.topics) if ('topic' in answer) found.push(this.#keep(answer.topic));
+      const reply = await this.#connection.call({ call: 'resolve', names: some, create: false }, options);
+      for (const response of reply.topics) if ('topic' in response) found.push(this.#keep(response.topic));
     }
     return found;
   }
@@ -79,12 +79,12 @@ export class Topics {
     this.#byId.delete(known.topic.id);
   }
 
-  async #ask(name: string, { create = false, timeoutMs }: ResolveOptions): Promise<Topic> {
-    const reply = await this.#link.call({ call: 'resolve', names: [name], create }, { timeoutMs });
-    const answer = reply.topics[0];
-    if (answer === undefined) throw new CallboardError('BAD_FRAME', `the metadata response is missing topic ${name}`);
-    if ('topic' in answer) return this.#keep(answer.topic);
-    const error = CallboardError.from(answer.fault);
+  async #request(name: string, { create = false, timeoutMs }: ResolveOptions): Promise<Topic> {
+    const reply = await this.#connection.call({ call: 'resolve', names: [name], create }, { timeoutMs });
+    const response = reply.topics[0];
+    if (response === undefined) throw new CallboardError('BAD_FRAME', `the metadata response is missing topic ${name}`);
+    if ('topic' in response) return this.#keep(response.topic);
+    const error = CallboardError.from(response.fault);
     // A transient error does not mean that the topic changed, so the entry is kept.
     if (!error.retryable) this.forget(name);
     throw error;
@@ -98,6 +98,6 @@ export class Topics {
   }
 
   #nowMs(): number {
-    return this.#link.options.world.clock.monotonicMs();
+    return this.#connection.options.world.clock.monotonicMs();
   }
 }

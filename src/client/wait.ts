@@ -10,14 +10,14 @@ export function pause(clock: Clock, ms: number, signal?: AbortSignal): Promise<v
   return new Promise((resolve, reject) => {
     if (signal?.aborted) return reject(aborted(signal));
     const cancel = clock.after(ms, () => {
-      signal?.removeEventListener('abort', give);
+      signal?.removeEventListener('abort', onAbort);
       resolve();
     });
-    const give = (): void => {
+    const onAbort = (): void => {
       cancel();
       reject(aborted(signal as AbortSignal));
     };
-    signal?.addEventListener('abort', give, { once: true });
+    signal?.addEventListener('abort', onAbort, { once: true });
   });
 }
 
@@ -47,7 +47,7 @@ export class Gate {
       const leave = (): void => {
         this.#waiters.delete(waiter);
         cancel();
-        signal?.removeEventListener('abort', give);
+        signal?.removeEventListener('abort', onAbort);
       };
       const waiter: Waiter = {
         resolve: () => {
@@ -59,11 +59,11 @@ export class Gate {
           reject(error);
         },
       };
-      const give = (): void => waiter.reject(aborted(signal as AbortSignal));
+      const onAbort = (): void => waiter.reject(aborted(signal as AbortSignal));
       this.#waiters.add(waiter);
       // An expired deadline gives a negative timeout, which fires on the next turn.
       if (timeoutMs !== undefined) cancel = clock.after(Math.max(timeoutMs, 0), waiter.resolve);
-      signal?.addEventListener('abort', give, { once: true });
+      signal?.addEventListener('abort', onAbort, { once: true });
     });
   }
 
@@ -82,15 +82,15 @@ export class Gate {
 export function abortable<T>(work: Promise<T>, signal?: AbortSignal): Promise<T> {
   if (signal === undefined) return work;
   return new Promise((resolve, reject) => {
-    const give = (): void => reject(aborted(signal));
-    if (signal.aborted) give();
-    else signal.addEventListener('abort', give, { once: true });
-    work.then(resolve, reject).finally(() => signal.removeEventListener('abort', give));
+    const onAbort = (): void => reject(aborted(signal));
+    if (signal.aborted) onAbort();
+    else signal.addEventListener('abort', onAbort, { once: true });
+    work.then(resolve, reject).finally(() => signal.removeEventListener('abort', onAbort));
   });
 }
 
 /** Maximum time between yields to the event loop. */
-const BREATH_MS = 10;
+const YIELD_INTERVAL_MS = 10;
 
 /**
  * Lets a message loop yield to the event loop. A loop over buffered messages runs only microtasks, which starves
@@ -106,7 +106,7 @@ export class EventLoopYield {
   }
 
   get due(): boolean {
-    return this.#clock.monotonicMs() - this.#lastMs >= BREATH_MS;
+    return this.#clock.monotonicMs() - this.#lastMs >= YIELD_INTERVAL_MS;
   }
 
   taken(): Promise<void> {

@@ -4,7 +4,7 @@ import { connect } from 'node:net';
 import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { msgpack } from '../../src/client/network/msgpack.ts';
+import { msgpack } from '../../src/client/network/wire.ts';
 import { encodeHello } from '../../src/protocols/native/codec.ts';
 import { freePort } from '../node/harness.ts';
 import { Measured } from './measured.ts';

@@ -7,7 +7,7 @@
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { crc32c } from '@node-rs/crc32';
-import { msgpack } from '../../src/client/network/msgpack.ts';
+import { msgpack } from '../../src/client/network/wire.ts';
 import { assert } from '../../src/model/assert.ts';
 import { crcHolds } from '../../src/model/batch.ts';
 import { FRAME_BYTES_MAX } from '../../src/model/limits.ts';

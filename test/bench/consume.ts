@@ -2,7 +2,7 @@
  * Closed-loop consume load: sessions that read the last part of their partitions to the end, and then from its beginning
  * again, so that the load lasts as long as it should and finds everything in memory. Counts raw bytes; opens no batch.
  */
-import { msgpack } from '../../src/client/network/msgpack.ts';
+import { msgpack } from '../../src/client/network/wire.ts';
 import { id, type Offset, type PartitionIndex, type TopicId } from '../../src/model/ids.ts';
 import { MIB } from '../../src/model/limits.ts';
 import { encodeRequest } from '../../src/protocols/native/codec.ts';

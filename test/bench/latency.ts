@@ -4,7 +4,7 @@
  * so a late generator, a full socket and a slow broker all count.
  */
 import { Worker } from 'node:worker_threads';
-import { msgpack } from '../../src/client/network/msgpack.ts';
+import { msgpack } from '../../src/client/network/wire.ts';
 import { readBaseOffset, readBatchBytes, readRecordCount } from '../../src/model/batch.ts';
 import { id, type Offset, type PartitionIndex, type TopicId } from '../../src/model/ids.ts';
 import { MIB } from '../../src/model/limits.ts';

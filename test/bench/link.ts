@@ -3,7 +3,7 @@
  * into one piece of memory. It knows frames, and no call.
  */
 import { connect, type Socket } from 'node:net';
-import { msgpack } from '../../src/client/network/msgpack.ts';
+import { msgpack } from '../../src/client/network/wire.ts';
 import { decodeAnswer, encodeHello, encodeRequest } from '../../src/protocols/native/codec.ts';
 import { type Frame, HEADER_BYTES, openFrame, REFUSED_KIND } from '../../src/protocols/native/frame.ts';
 import type { NativeCallName, ReplyOf, Request } from '../../src/protocols/request.ts';

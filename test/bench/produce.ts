@@ -1,5 +1,5 @@
 /** Closed-loop produce load. Every request was built before the clock starts; sending one is writing two views. */
-import { msgpack } from '../../src/client/network/msgpack.ts';
+import { msgpack } from '../../src/client/network/wire.ts';
 import { id, type PartitionIndex, type TopicId } from '../../src/model/ids.ts';
 import { encodeRequest } from '../../src/protocols/native/codec.ts';
 import type { Frame } from '../../src/protocols/native/frame.ts';

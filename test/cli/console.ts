@@ -1,6 +1,6 @@
 /** Test doubles for the CLI: a console with fixed input, captured output and simulated signals, and a stub node. */
 import { PassThrough, Readable } from 'node:stream';
-import type { Console, Doors, RunningNode, SettingInForce } from '../../src/cli/index.ts';
+import type { Console, Dependencies, RunningNode, SettingInForce } from '../../src/cli/index.ts';
 
 export interface TestConsole extends Console {
   readonly out: () => string;
@@ -45,7 +45,7 @@ function gather(stream: PassThrough): () => string {
   return () => text;
 }
 
-const inForce: readonly SettingInForce[] = [
+const effective: readonly SettingInForce[] = [
   { key: 'native.port', value: 7625, text: '7625', from: 'default', where: 'default' },
   { key: 'memory', value: 268435456, text: '256MiB', from: 'file', where: 'callboard.yaml:2' },
 ];
@@ -83,7 +83,7 @@ export function fakeNode(): FakeNode {
   };
 }
 
-export function testDoors(node: RunningNode = fakeNode(), started: unknown[] = []): Doors {
+export function testDoors(node: RunningNode = fakeNode(), started: unknown[] = []): Dependencies {
   return {
     version: '1.2.3',
     settings: [
@@ -108,7 +108,7 @@ export function testDoors(node: RunningNode = fakeNode(), started: unknown[] = [
     ],
     settingsInForce: (flags) => {
       started.push(flags);
-      return Promise.resolve(inForce);
+      return Promise.resolve(effective);
     },
     holderOf: () => Promise.resolve(null),
     startNode: (flags) => {

@@ -16,8 +16,8 @@ async function deadServer(): Promise<string> {
 
 async function until(condition: () => boolean): Promise<void> {
   // Count polls rather than time, so that a stalled machine does not fail the test.
-  for (let looks = 0; !condition(); looks++) {
-    if (looks > 6_000) throw new Error(`condition never held: ${condition}`);
+  for (let polls = 0; !condition(); polls++) {
+    if (polls > 6_000) throw new Error(`condition never held: ${condition}`);
     await sleep(10);
   }
 }
@@ -155,8 +155,8 @@ test('start fails if the node crashes or cannot start', async (t) => {
   t.regex(console.err(), /shard 1 crashed too often/);
   const problems = Object.assign(new Error('callboard.yaml:3: shard: unknown setting'), { problems: [] });
   const settings = testConsole();
-  const doors = { ...testDoors(), startNode: () => Promise.reject(problems) };
-  t.is(await cli(['start'], doors, settings), 2);
+  const dependencies = { ...testDoors(), startNode: () => Promise.reject(problems) };
+  t.is(await cli(['start'], dependencies, settings), 2);
   t.regex(settings.err(), /callboard\.yaml:3: shard/);
 });
 
@@ -164,12 +164,12 @@ test('log verify ignores invalid settings when it is given a folder', async (t) 
   const folder = mkdtempSync(join(tmpdir(), 'callboard-named-'));
   t.teardown(() => rmSync(folder, { recursive: true }));
   const wrong = Object.assign(new Error('CALLBOARD_SHARDS: must be a number'), { problems: [] });
-  const doors = { ...testDoors(), settingsInForce: () => Promise.reject(wrong) };
+  const dependencies = { ...testDoors(), settingsInForce: () => Promise.reject(wrong) };
   const named = testConsole();
-  t.is(await cli(['log', 'verify', folder], doors, named), 2);
+  t.is(await cli(['log', 'verify', folder], dependencies, named), 2);
   t.regex(named.err(), /is not a data folder/);
   const unnamed = testConsole();
-  t.is(await cli(['log', 'verify'], doors, unnamed), 2);
+  t.is(await cli(['log', 'verify'], dependencies, unnamed), 2);
   t.regex(unnamed.err(), /CALLBOARD_SHARDS/);
 });
 

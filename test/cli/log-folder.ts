@@ -77,25 +77,25 @@ export function place(
 /** Writes a segment and its index, and returns its manifest record. Batches in the last argument get no index entry. */
 export function writeSegment(
   folder: MemoryFolder,
-  listed: readonly Placed[],
+  indexed: readonly Placed[],
   sealed: boolean,
-  unlisted: readonly Placed[] = [],
+  unindexed: readonly Placed[] = [],
 ): SegmentRecord {
-  const last = listed.at(-1)?.entry;
-  const first = listed[0]?.entry;
+  const last = indexed.at(-1)?.entry;
+  const first = indexed[0]?.entry;
   if (first === undefined || last === undefined) throw new Error('a segment needs at least one batch');
-  const all = [...listed, ...unlisted];
+  const all = [...indexed, ...unindexed];
   const bytes = last.position + last.length;
   const end = all.at(-1)?.entry ?? last;
   const segment = new Uint8Array(Math.ceil((end.position + end.length) / BLOCK_BYTES) * BLOCK_BYTES);
   for (const { entry, bytes: batch } of all) segment.set(batch, entry.position);
-  const sidecar = new Uint8Array(listed.length * ENTRY_BYTES);
-  for (const [index, { entry }] of listed.entries())
-    writeEntry(sidecar, index * ENTRY_BYTES, entry, SIDECAR_SEED, crc32c);
+  const segmentIndex = new Uint8Array(indexed.length * ENTRY_BYTES);
+  for (const [index, { entry }] of indexed.entries())
+    writeEntry(segmentIndex, index * ENTRY_BYTES, entry, SIDECAR_SEED, crc32c);
   folder.files.set(paths.segmentPath(first.partition, first.segment), segment);
-  folder.files.set(paths.segmentIndexPath(first.partition, first.segment), sidecar);
+  folder.files.set(paths.segmentIndexPath(first.partition, first.segment), segmentIndex);
   const { segment: base, maxTimestamp } = first;
-  const told = { end: last.next, bytes, entries: listed.length, maxTimestamp, openedAt: 1, sealed };
+  const told = { end: last.next, bytes, entries: indexed.length, maxTimestamp, openedAt: 1, sealed };
   return { base, generation: 0, tombstonesUntil: -1, ...told };
 }
 
@@ -135,12 +135,12 @@ export function smallFolder(): MemoryFolder {
   put(paths.producersPath(RESTING), first.bytes);
   if (second !== null) first.bytes.set(second.bytes, second.position);
 
-  const listed = place(LIVE, zero, [2]);
-  const end = listed[0]?.entry ?? { position: 0, length: 0, next: zero };
+  const indexed = place(LIVE, zero, [2]);
+  const end = indexed[0]?.entry ?? { position: 0, length: 0, next: zero };
   const direct = place(LIVE, zero, [2], end.position + end.length, end.next, DIRECT_FLAG);
   const after = direct[0]?.entry ?? end;
   const journaled = place(LIVE, zero, [1, 1], after.position + after.length, after.next);
-  const record = writeSegment(folder, listed, false, direct);
+  const record = writeSegment(folder, indexed, false, direct);
   put(
     paths.manifestPath(LIVE),
     encodeManifest(
@@ -149,7 +149,7 @@ export function smallFolder(): MemoryFolder {
     ),
   );
   const groups = [
-    groupOf(listed, 7, 40, 39),
+    groupOf(indexed, 7, 40, 39),
     groupOf(direct, 7, 41, 40),
     groupOf(
       journaled.map(({ entry, bytes }) => ({ entry: { ...entry, durable: after.next }, bytes })),

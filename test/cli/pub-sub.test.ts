@@ -31,8 +31,8 @@ function folderOf(t: ExecutionContext): string {
 
 async function until(condition: () => boolean): Promise<void> {
   // Count polls rather than time, so that a stalled machine does not fail the test.
-  for (let looks = 0; !condition(); looks++) {
-    if (looks > 6_000) throw new Error(`condition never held: ${condition}`);
+  for (let polls = 0; !condition(); polls++) {
+    if (polls > 6_000) throw new Error(`condition never held: ${condition}`);
     await sleep(10);
   }
 }

@@ -104,12 +104,12 @@ test('a fetch is retried while the node does not know a new partition yet', asyn
   const { node, clock, client } = await connected();
   const { id } = node.createTopic('t', 1);
   node.partition('t', 0).append(batchOf(['0']));
-  const unheard = fault('UNKNOWN_PARTITION', 'topic t has 0 partitions');
+  const handshakeHint = fault('UNKNOWN_PARTITION', 'topic t has 0 partitions');
   let fetches = 0;
   node.fate = (request) => {
     if (request.call !== 'fetch' || ++fetches > 3) return undefined;
     const part = { topic: id, partition: 0 as PartitionIndex, begin: 0 as Offset, end: 0 as Offset };
-    return { call: 'fetch', session: 0, parts: [{ ...part, bytes: new Uint8Array(0), fault: unheard }] };
+    return { call: 'fetch', session: 0, parts: [{ ...part, bytes: new Uint8Array(0), fault: handshakeHint }] };
   };
   const first = client.consumer(OPTIONS)[Symbol.asyncIterator]().next();
   t.is(String((await clock.until(first, 10_000)).value?.value), '0');

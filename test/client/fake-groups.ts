@@ -23,7 +23,7 @@ export class FakeGroups {
   }
 
   carryOut(request: Request): Reply | undefined {
-    if (request.call === 'heartbeat') return this.#beat(request);
+    if (request.call === 'heartbeat') return this.#heartbeat(request);
     if (request.call === 'commit') return this.#commit(request);
     return request.call === 'committed' ? this.#committed(request) : undefined;
   }
@@ -42,7 +42,7 @@ export class FakeGroups {
     return this.#groups.get(group)?.offsets.get(placeKey(topic.id, partition))?.offset ?? -1;
   }
 
-  #beat(request: HeartbeatRequest): Reply {
+  #heartbeat(request: HeartbeatRequest): Reply {
     const refusal = this.#apply(beat(this.#groups, this.#topics, request, { client: 'test', host: '' }));
     if (refusal !== null) return { call: 'refused', fault: refusal };
     const member = this.#groups.get(request.group)?.members.get(request.member);

@@ -6,7 +6,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { crc32c } from '../../src/client/checksum.ts';
 import { FrameAssembler } from '../../src/client/network/assembler.ts';
-import { msgpack } from '../../src/client/network/msgpack.ts';
+import { msgpack } from '../../src/client/network/wire.ts';
 import type { Clock, ServerAddress, Socket, SocketHandlers, Transport } from '../../src/client/ports.ts';
 import { Producers } from '../../src/log/producers/producers.ts';
 import { readLastOffsetDelta, readNextOffset, stampBatch } from '../../src/model/batch.ts';
@@ -198,12 +198,12 @@ export class FakeNode implements Transport {
     if (entry.next < partition.begin || entry.next > partition.end)
       return [{ ...nothing, fault: fault('OFFSET_OUT_OF_RANGE', `${entry.next}`) }];
     const given: Uint8Array[] = [];
-    let room = bytesMax;
+    let remainingBytes = bytesMax;
     for (const batch of partition.batches) {
       if (readNextOffset(batch) <= entry.next) continue;
-      if (given.length > 0 && batch.length > room) break;
+      if (given.length > 0 && batch.length > remainingBytes) break;
       given.push(batch);
-      room -= batch.length;
+      remainingBytes -= batch.length;
     }
     const last = given.at(-1);
     if (last !== undefined) entry.next = readNextOffset(last);
@@ -222,7 +222,7 @@ const placeOf = ({
 });
 
 /** Recheck interval and maximum duration of a long poll. */
-const LOOK_MS = 5;
+const POLL_MS = 5;
 const HELD_MS_MAX = 1_000;
 
 /** True if the response has no new data, so the request should long-poll. */
@@ -270,11 +270,11 @@ class FakeConnection implements Socket {
     if (!frame.ok) throw new Error(frame.fault.message);
     const said = decodeRequest(msgpack, frame.value);
     if (!said.ok) throw new Error(said.fault.message);
-    if (said.value.type === 'hello') this.#greet(frame.value.correlation);
-    else this.#ask(frame.value.correlation, said.value.request);
+    if (said.value.type === 'hello') this.#sendHello(frame.value.correlation);
+    else this.#request(frame.value.correlation, said.value.request);
   }
 
-  #greet(correlation: number): void {
+  #sendHello(correlation: number): void {
     const limits = {
       frameBytes: 16 * 1024 * 1024,
       requestsInFlight: 256,
@@ -283,7 +283,7 @@ class FakeConnection implements Socket {
       waitMs: 60_000,
       idleMs: 600_000,
     };
-    const answer = {
+    const response = {
       version: 1,
       software: 'fake',
       node: 1,
@@ -292,10 +292,10 @@ class FakeConnection implements Socket {
       features: [],
       limits,
     };
-    this.#send(encodeHelloAnswer(msgpack, correlation, answer));
+    this.#send(encodeHelloAnswer(msgpack, correlation, response));
   }
 
-  #ask(correlation: number, request: Request): void {
+  #request(correlation: number, request: Request): void {
     if (this.#closed) return;
     this.#node.requests.push(request);
     const fate = this.#node.fate(request);
@@ -326,7 +326,7 @@ class FakeConnection implements Socket {
       this.#send(encodeReply(msgpack, correlation, reply));
       return;
     }
-    this.#node.clock.after(LOOK_MS, () => {
+    this.#node.clock.after(POLL_MS, () => {
       if (this.#closed) return;
       const session = reply.call === 'fetch' ? { session: reply.session, add: [], drop: [] } : {};
       const next = this.#node.carryOut({ ...request, ...session } as Request, this.#sessions);

@@ -10,7 +10,7 @@ import { LONG } from '../long.ts';
 import { TestNode } from '../node/harness.ts';
 
 /** Polls are 10 ms apart. */
-const LOOKS_MAX = 6_000;
+const POLLS_MAX = 6_000;
 
 type Teardown = { teardown(run: () => Promise<void>): void };
 
@@ -244,8 +244,8 @@ test.serial('a consumer skips no message and commits all of them across node kil
 
 async function until(done: () => boolean): Promise<void> {
   // Count polls rather than time, so that a stalled machine does not fail the test.
-  for (let looks = 0; !done(); looks++) {
-    if (looks > LOOKS_MAX) throw new Error(`condition never held: ${done}`);
+  for (let polls = 0; !done(); polls++) {
+    if (polls > POLLS_MAX) throw new Error(`condition never held: ${done}`);
     await new Promise((resolve) => setTimeout(resolve, 10));
   }
 }

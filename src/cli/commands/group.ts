@@ -8,21 +8,21 @@ import { type Row, table } from '../output.ts';
 import { parseCount } from '../parse.ts';
 import { POSITION_HELP, POSITION_RULES, parsePosition, showResolvedTime } from '../position.ts';
 
-export function groupCommand(around: Surroundings): Command {
+export function groupCommand(context: Surroundings): Command {
   return new Command('group')
     .description('Inspect, reset and delete consumer groups.')
-    .addCommand(list(around))
-    .addCommand(describe(around))
-    .addCommand(reset(around))
-    .addCommand(remove(around));
+    .addCommand(list(context))
+    .addCommand(describe(context))
+    .addCommand(reset(context))
+    .addCommand(remove(context));
 }
 
-function list(around: Surroundings): Command {
+function list(context: Surroundings): Command {
   const self = command('list', 'List the groups.', ['callboard group list']);
-  return withTimeout(self).action(async (_options: unknown, own: Command) => {
-    const groups = await ask(own, around, (client, bounds) => client.admin().listGroups(bounds));
+  return withTimeout(self).action(async (_options: unknown, invoked: Command) => {
+    const groups = await ask(invoked, context, (client, bounds) => client.admin().listGroups(bounds));
     const sorted = [...groups].sort((a, b) => (a.group < b.group ? -1 : 1));
-    print(around, globalsOf(own, around).json, sorted, () =>
+    print(context, globalsOf(invoked, context).json, sorted, () =>
       sorted.length === 0
         ? 'There are no groups yet.'
         : table(sorted.map(({ group, state, members }) => ({ group, state, members }))),
@@ -30,13 +30,13 @@ function list(around: Surroundings): Command {
   });
 }
 
-function describe(around: Surroundings): Command {
+function describe(context: Surroundings): Command {
   const self = command('describe', 'Show the members of a group and the lag of every partition.', [
     'callboard group describe billing',
   ]).argument('<group>');
-  return withTimeout(self).action(async (group: string, _options: unknown, own: Command) => {
-    const answer = await ask(own, around, (client, bounds) => client.admin().describeGroup(group, bounds));
-    print(around, globalsOf(own, around).json, answer, () => describeText(answer));
+  return withTimeout(self).action(async (group: string, _options: unknown, invoked: Command) => {
+    const response = await ask(invoked, context, (client, bounds) => client.admin().describeGroup(group, bounds));
+    print(context, globalsOf(invoked, context).json, response, () => describeText(response));
   });
 }
 
@@ -78,7 +78,7 @@ interface ResetOptions {
   readonly dryRun?: boolean;
 }
 
-function reset(around: Surroundings): Command {
+function reset(context: Surroundings): Command {
   const self = command('reset', 'Reset the committed offsets of a group that has no members.', [
     'callboard group reset billing --topic orders --to beginning --dry-run',
     'callboard group reset billing --topic orders --partition 3 --to 1200',
@@ -90,17 +90,17 @@ function reset(around: Surroundings): Command {
     .requiredOption('--to <position>', POSITION_HELP)
     .option('--dry-run', 'show the new offsets without committing them')
     .addHelpText('after', POSITION_RULES);
-  return withTimeout(self).action(async (group: string, options: ResetOptions, own: Command) => {
+  return withTimeout(self).action(async (group: string, options: ResetOptions, invoked: Command) => {
     const to = parsePosition(options.to, Date.now());
-    showResolvedTime(around.console, to);
+    showResolvedTime(context.console, to);
     const chosen = options.partition.map((one) => parseCount(one, 0, 'partition'));
     const dryRun = options.dryRun === true;
-    const parts = await ask(own, around, (client, bounds) => {
+    const parts = await ask(invoked, context, (client, bounds) => {
       const partitions = chosen.length === 0 ? {} : { partitions: chosen };
       return client.admin().resetGroup(group, options.topic, to, { ...partitions, dryRun, ...bounds });
     });
-    print(around, globalsOf(own, around).json, parts.map(resetJson), () => resetText(parts, dryRun));
-    if (parts.some((part) => part.error !== undefined)) around.ends(EXIT.refused);
+    print(context, globalsOf(invoked, context).json, parts.map(resetJson), () => resetText(parts, dryRun));
+    if (parts.some((part) => part.error !== undefined)) context.ends(EXIT.refused);
   });
 }
 
@@ -117,15 +117,15 @@ function resetText(parts: readonly ResetPartition[], dryRun: boolean): string {
   return `${table(rows)}${dryRun ? '\nNothing was changed: this was a dry run.' : ''}`;
 }
 
-function remove(around: Surroundings): Command {
+function remove(context: Surroundings): Command {
   const self = command('delete', 'Delete empty groups and their committed offsets.', [
     'callboard group delete billing',
   ]).argument('<groups...>');
-  return withTimeout(self).action(async (groups: readonly string[], _options: unknown, own: Command) => {
-    await ask(own, around, async (client, bounds) => {
+  return withTimeout(self).action(async (groups: readonly string[], _options: unknown, invoked: Command) => {
+    await ask(invoked, context, async (client, bounds) => {
       for (const group of groups) {
         await client.admin().deleteGroup(group, bounds);
-        print(around, globalsOf(own, around).json, { deleted: group }, () => `Deleted ${group}.`);
+        print(context, globalsOf(invoked, context).json, { deleted: group }, () => `Deleted ${group}.`);
       }
     });
   });

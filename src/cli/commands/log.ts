@@ -14,13 +14,13 @@ import { type VerifySummary, verifyFolder } from '../log/verify.ts';
 import { bar, Lines, Progress } from '../output.ts';
 import { parseCount } from '../parse.ts';
 
-export function logCommand(around: Surroundings): Command {
+export function logCommand(context: Surroundings): Command {
   return command('log', 'Inspect a data folder offline.', ['callboard log verify', 'callboard log dump --records'])
-    .addCommand(verifyCommand(around))
-    .addCommand(dumpCommand(around));
+    .addCommand(verifyCommand(context))
+    .addCommand(dumpCommand(context));
 }
 
-function verifyCommand(around: Surroundings): Command {
+function verifyCommand(context: Surroundings): Command {
   return command(
     'verify',
     'Check every file for corruption. Exits with 5 on damage, or 6 if damage cannot be told apart from a torn write.',
@@ -28,21 +28,21 @@ function verifyCommand(around: Surroundings): Command {
   )
     .argument('[folder]', 'data folder (default: the one in the settings)')
     .action(async (given: string | undefined, _options: unknown, self: Command) => {
-      await verify(around, await folderOf(around, given), self.optsWithGlobals<{ json?: boolean }>().json === true);
+      await verify(context, await folderOf(context, given), self.optsWithGlobals<{ json?: boolean }>().json === true);
     });
 }
 
-async function verify(around: Surroundings, folder: string, json: boolean): Promise<void> {
-  await warnOfNode(around, folder);
-  const lines = new Lines(around.console.output);
+async function verify(context: Surroundings, folder: string, json: boolean): Promise<void> {
+  await warnIfInUse(context, folder);
+  const lines = new Lines(context.console.output);
   let shown = '';
-  const progress = new Progress(around.console.errors, () => shown);
+  const progress = new Progress(context.console.errors, () => shown);
   let summary: VerifySummary;
   try {
     summary = await verifyFolder({
       folder: diskFolder(folder),
       crc32c,
-      signal: around.signal,
+      signal: context.signal,
       report: (finding) => void lines.add(json ? JSON.stringify(finding) : findingLine(finding)),
       progress: (done, total) => {
         shown = `${bar(done, total)} of ${total} bytes`;
@@ -53,8 +53,8 @@ async function verify(around: Surroundings, folder: string, json: boolean): Prom
   }
   lines.add(json ? JSON.stringify({ kind: 'summary', ...summary }) : summaryText(summary));
   await lines.end();
-  if (summary.damage > 0) around.ends(EXIT.damaged);
-  else if (summary.unclear > 0) around.ends(EXIT.unclear);
+  if (summary.damage > 0) context.ends(EXIT.damaged);
+  else if (summary.unclear > 0) context.ends(EXIT.unclear);
 }
 
 function findingLine({ kind, file, position, partition, offset, next, what }: Finding): string {
@@ -84,7 +84,7 @@ interface DumpFlags {
   readonly json?: boolean;
 }
 
-function dumpCommand(around: Surroundings): Command {
+function dumpCommand(context: Surroundings): Command {
   return command('dump', 'Print segments and batches, and optionally index entries, records and the journal.', [
     'callboard log dump --partition 64 --from 1000 --count 5 --records',
     'callboard log dump /var/lib/callboard --journal --entries --json',
@@ -97,13 +97,13 @@ function dumpCommand(around: Surroundings): Command {
     .option('--records', 'also print the records of each batch')
     .option('--journal', 'also print the write groups of the journal')
     .action(async (given: string | undefined, _options: unknown, self: Command) => {
-      await dump(around, await folderOf(around, given), self.optsWithGlobals<DumpFlags>());
+      await dump(context, await folderOf(context, given), self.optsWithGlobals<DumpFlags>());
     });
 }
 
-async function dump(around: Surroundings, folder: string, flags: DumpFlags): Promise<void> {
-  await warnOfNode(around, folder);
-  const lines = new Lines(around.console.output);
+async function dump(context: Surroundings, folder: string, flags: DumpFlags): Promise<void> {
+  await warnIfInUse(context, folder);
+  const lines = new Lines(context.console.output);
   const json = flags.json === true;
   await dumpFolder({
     folder: diskFolder(folder),
@@ -116,7 +116,7 @@ async function dump(around: Surroundings, folder: string, flags: DumpFlags): Pro
     crc32c,
     decompress,
     emit: (row) => {
-      around.signal.throwIfAborted();
+      context.signal.throwIfAborted();
       return lines.add(json ? JSON.stringify(row) : rowLine(row));
     },
   });
@@ -151,8 +151,8 @@ function quoted(value: unknown): string {
 }
 
 /** Resolves the folder argument, which defaults to the `data` setting, and checks that it is a data folder. */
-async function folderOf({ doors }: Surroundings, given: string | undefined): Promise<string> {
-  const folder = resolve(given ?? (await folderInForce(doors)));
+async function folderOf({ doors: dependencies }: Surroundings, given: string | undefined): Promise<string> {
+  const folder = resolve(given ?? (await configuredFolder(dependencies)));
   if (!existsSync(folder)) throw usage(`${folder} does not exist`, 'Name the data folder of a node.');
   if (existsSync(join(folder, 'node.json'))) return folder;
   throw new CommandError(
@@ -162,13 +162,13 @@ async function folderOf({ doors }: Surroundings, given: string | undefined): Pro
   );
 }
 
-async function folderInForce(doors: Dependencies): Promise<string> {
-  const settings = await doors.settingsInForce({ settings: {} });
+async function configuredFolder(dependencies: Dependencies): Promise<string> {
+  const settings = await dependencies.settingsInForce({ settings: {} });
   return String(settings.find(({ key }) => key === 'data')?.value);
 }
 
-async function warnOfNode({ doors, console }: Surroundings, folder: string): Promise<void> {
-  const holder = await doors.holderOf(folder);
+async function warnIfInUse({ doors: dependencies, console }: Surroundings, folder: string): Promise<void> {
+  const holder = await dependencies.holderOf(folder);
   if (holder === 'dead') return;
   const who = holder === null ? 'A process' : `Process ${holder.pid}`;
   console.errors.write(`${who} is using ${folder}: writes in progress may be reported as torn or damaged.\n`);

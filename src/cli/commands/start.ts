@@ -5,21 +5,21 @@ import { command, print, type Surroundings } from '../command.ts';
 import type { Dependencies, RunningNode, StartFlags } from '../dependencies.ts';
 import { CommandError, EXIT } from '../exit.ts';
 
-export function startCommand(around: Surroundings): Command {
+export function startCommand(context: Surroundings): Command {
   const start = command('start', 'Start a node and serve until Ctrl-C or SIGTERM.', [
     'callboard start',
     'callboard start --data /var/lib/callboard --shards 4',
     'CALLBOARD_NATIVE_PORT=7700 callboard start --config callboard.yaml',
   ]);
-  return withSettings(start, around.doors).action(async (_options: unknown, self: Command) => {
-    await serve(around, flagsOf(self, around.doors), self.optsWithGlobals<{ json?: boolean }>().json === true);
+  return withSettings(start, context.doors).action(async (_options: unknown, self: Command) => {
+    await serve(context, flagsOf(self, context.doors), self.optsWithGlobals<{ json?: boolean }>().json === true);
   });
 }
 
 /** Adds a flag for every setting. */
-export function withSettings(target: Command, doors: Dependencies): Command {
+export function withSettings(target: Command, dependencies: Dependencies): Command {
   target.option('--config <file>', 'YAML settings file (default: callboard.yaml, if it exists)');
-  for (const { flag, description, defaultText, isSwitch } of doors.settings)
+  for (const { flag, description, defaultText, isSwitch } of dependencies.settings)
     target.option(isSwitch ? flag : `${flag} <value>`, `${description} (default: ${defaultText})`);
   return target.addHelpText(
     'after',
@@ -38,21 +38,22 @@ export function flagsOf(self: Command, { settings }: Dependencies): StartFlags {
   return { settings: Object.fromEntries(flags), ...(typeof config === 'string' ? { config } : {}) };
 }
 
-const LOOK = 'See its log above.';
+const LOG_HINT = 'See its log above.';
 const reason = (error: Error | null): string => (error === null ? '' : `: ${error.message}`);
 
-async function serve(around: Surroundings, flags: StartFlags, json: boolean): Promise<void> {
-  const { doors, console, interrupted } = around;
+async function serve(context: Surroundings, flags: StartFlags, json: boolean): Promise<void> {
+  const { doors: dependencies, console, interrupted } = context;
   const asked = new Promise<'asked'>((resolve) => interrupted.addEventListener('abort', () => resolve('asked')));
-  const node = await doors.startNode(flags);
+  const node = await dependencies.startNode(flags);
   const { stop, ended, ...facts } = node;
-  print(around, json, { version: doors.version, ...facts }, () => banner(doors.version, node));
+  print(context, json, { version: dependencies.version, ...facts }, () => banner(dependencies.version, node));
   const early = interrupted.aborted ? 'asked' : await Promise.race([asked, ended]);
-  if (early !== 'asked') throw new CommandError(EXIT.failed, `the node stopped unexpectedly${reason(early)}`, LOOK);
+  if (early !== 'asked') throw new CommandError(EXIT.failed, `the node stopped unexpectedly${reason(early)}`, LOG_HINT);
   if (!json) console.errors.write('Stopping: finishing in-flight requests. Press Ctrl-C again to exit immediately.\n');
   await node.stop();
   const failure = await ended;
-  if (failure !== null) throw new CommandError(EXIT.failed, `the node did not stop cleanly${reason(failure)}`, LOOK);
+  if (failure !== null)
+    throw new CommandError(EXIT.failed, `the node did not stop cleanly${reason(failure)}`, LOG_HINT);
   if (!json) console.errors.write('Stopped.\n');
 }
 
@@ -65,7 +66,7 @@ function banner(version: string, node: RunningNode): string {
   clients  ${native} (native protocol)${kafka}
   admin    http://${formatHostPort(node.admin.host, node.admin.port)} (/health/live, /health/ready, /metrics)
   data     ${node.folder} (${node.storage === 'direct' ? 'written directly' : 'written through the page cache'})
-  an ack   ${promise(node)}
+  an ack   ${ackGuarantee(node)}
 
 Try in another terminal:
   npx callboard pub orders "hello"${elsewhere}
@@ -74,7 +75,7 @@ Try in another terminal:
 }
 
 /** Describes what an acknowledgement guarantees under the default topic settings. */
-function promise({ engine, durability, flushIntervalMs }: RunningNode): string {
+function ackGuarantee({ engine, durability, flushIntervalMs }: RunningNode): string {
   if (engine === 'memory') return 'means that the record is in memory; records are lost when the node stops';
   if (durability === 'fsync')
     return 'means that the record is on disk, fsynced (unless topic settings or altered defaults override this)';

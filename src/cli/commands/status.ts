@@ -4,14 +4,14 @@ import type { NodeReply } from '../../protocols/request.ts';
 import { ask, withTimeout } from '../client.ts';
 import { command, globalsOf, print, type Surroundings } from '../command.ts';
 
-export function statusCommand(around: Surroundings): Command {
+export function statusCommand(context: Surroundings): Command {
   const self = command('status', 'Show the uptime, shards and storage of a node.', [
     'callboard status',
     'callboard status --server 127.0.0.1:7700 --json',
   ]);
-  return withTimeout(self).action(async (_options: unknown, own: Command) => {
-    const node = await ask(own, around, (client, bounds) => client.admin().node(bounds));
-    print(around, globalsOf(own, around).json, node, () => statusText(node, Date.now()));
+  return withTimeout(self).action(async (_options: unknown, invoked: Command) => {
+    const node = await ask(invoked, context, (client, bounds) => client.admin().node(bounds));
+    print(context, globalsOf(invoked, context).json, node, () => statusText(node, Date.now()));
   });
 }
 

@@ -12,14 +12,14 @@ import { CommandError, EXIT, usage } from '../exit.ts';
 import { type Row, table } from '../output.ts';
 import { parseCount, parseTopicSettings } from '../parse.ts';
 
-export function topicCommand(around: Surroundings): Command {
+export function topicCommand(context: Surroundings): Command {
   return new Command('topic')
     .description('Create, inspect, alter and delete topics.')
-    .addCommand(create(around))
-    .addCommand(list(around))
-    .addCommand(describe(around))
-    .addCommand(alter(around))
-    .addCommand(remove(around));
+    .addCommand(create(context))
+    .addCommand(list(context))
+    .addCommand(describe(context))
+    .addCommand(alter(context))
+    .addCommand(remove(context));
 }
 
 interface ChangeOptions {
@@ -49,68 +49,70 @@ function changeOf({ partitions, set }: ChangeOptions): Change {
     : { settings, partitions: parseCount(partitions, 1, 'number of partitions') };
 }
 
-function create(around: Surroundings): Command {
+function create(context: Surroundings): Command {
   const self = command('create', 'Create a topic.', [
     'callboard topic create orders --partitions 8',
     'callboard topic create clicks --set durability=interval --set retentionMs=2d',
   ]).argument('<name>');
-  return withTimeout(withChange(self)).action(async (name: string, options: ChangeOptions, own: Command) => {
+  return withTimeout(withChange(self)).action(async (name: string, options: ChangeOptions, invoked: Command) => {
     const change = changeOf(options);
-    const topic = await ask(own, around, (client, bounds) =>
+    const topic = await ask(invoked, context, (client, bounds) =>
       client.admin().createTopic(name, { ...change, ...bounds }),
     );
-    print(around, globalsOf(own, around).json, topic, () => `Created ${name} with ${partitionsOf(topic)}.`);
+    print(context, globalsOf(invoked, context).json, topic, () => `Created ${name} with ${partitionsOf(topic)}.`);
   });
 }
 
-function list(around: Surroundings): Command {
+function list(context: Surroundings): Command {
   const self = command('list', 'List the topics.', ['callboard topic list', 'callboard topic list --json']);
-  return withTimeout(self).action(async (_options: unknown, own: Command) => {
-    const topics = await ask(own, around, (client, bounds) => client.admin().listTopics(bounds));
+  return withTimeout(self).action(async (_options: unknown, invoked: Command) => {
+    const topics = await ask(invoked, context, (client, bounds) => client.admin().listTopics(bounds));
     const sorted = [...topics].sort((a, b) => (a.name < b.name ? -1 : 1));
-    print(around, globalsOf(own, around).json, sorted, () =>
+    print(context, globalsOf(invoked, context).json, sorted, () =>
       sorted.length === 0 ? 'There are no topics yet.' : table(sorted.map(summaryRow)),
     );
   });
 }
 
-function describe(around: Surroundings): Command {
+function describe(context: Surroundings): Command {
   const self = command('describe', 'Show the settings and partitions of a topic.', [
     'callboard topic describe orders',
   ]).argument('<name>');
-  return withTimeout(self).action(async (name: string, _options: unknown, own: Command) => {
-    const answer = await ask(own, around, (client, bounds) => client.admin().describeTopic(name, bounds));
-    print(around, globalsOf(own, around).json, answer, () => describeText(answer));
+  return withTimeout(self).action(async (name: string, _options: unknown, invoked: Command) => {
+    const response = await ask(invoked, context, (client, bounds) => client.admin().describeTopic(name, bounds));
+    print(context, globalsOf(invoked, context).json, response, () => describeText(response));
   });
 }
 
-function alter(around: Surroundings): Command {
+function alter(context: Surroundings): Command {
   const self = command('alter', 'Change the settings of a topic, or add partitions.', [
     'callboard topic alter orders --partitions 16',
     'callboard topic alter orders --set retentionMs=30d',
   ]).argument('<name>');
-  return withTimeout(withChange(self)).action(async (name: string, options: ChangeOptions, own: Command) => {
+  return withTimeout(withChange(self)).action(async (name: string, options: ChangeOptions, invoked: Command) => {
     const change = changeOf(options);
     if (change.partitions === undefined && options.set.length === 0)
       throw usage('nothing to change', 'Give --partitions or --set.');
-    const topic = await ask(own, around, (client, bounds) => client.admin().alterTopic(name, { ...change, ...bounds }));
-    print(around, globalsOf(own, around).json, topic, () => `Changed ${name}: ${partitionsOf(topic)}.`);
+    const topic = await ask(invoked, context, (client, bounds) =>
+      client.admin().alterTopic(name, { ...change, ...bounds }),
+    );
+    print(context, globalsOf(invoked, context).json, topic, () => `Changed ${name}: ${partitionsOf(topic)}.`);
   });
 }
 
-function remove(around: Surroundings): Command {
+function remove(context: Surroundings): Command {
   const self = command('delete', 'Delete topics and all their messages.', [
     'callboard topic delete orders',
     'callboard topic delete orders clicks --yes',
   ])
     .argument('<names...>')
     .option('--yes', 'skip the confirmation prompt');
-  return withTimeout(self).action(async (names: readonly string[], options: { yes?: boolean }, own: Command) => {
-    if (!options.yes) await confirm(around, `Delete ${names.join(', ')} and all stored messages?`);
-    await ask(own, around, async (client, bounds) => {
+  return withTimeout(self).action(async (names: readonly string[], options: { yes?: boolean }, invoked: Command) => {
+    if (!options.yes) await confirm(context, `Delete ${names.join(', ')} and all stored messages?`);
+    await ask(invoked, context, async (client, bounds) => {
       for (const name of names) {
         await client.admin().deleteTopic(name, bounds);
-        print(around, globalsOf(own, around).json, { deleted: name }, () => `Deleted ${name}.`);
+        print(context, globalsOf(invoked, context).json, { deleted: name }, () => `Deleted ${name}.`);
       }
     });
   });
@@ -121,8 +123,8 @@ async function confirm({ console, signal }: Surroundings, question: string): Pro
   if (!console.input.isTTY || !console.errors.isTTY) return;
   const terminal = createInterface({ input: console.input, output: console.errors });
   try {
-    const answer = await terminal.question(`${question} [y/N] `, { signal });
-    if (!/^y(es)?$/i.test(answer.trim())) throw new CommandError(EXIT.failed, 'nothing was deleted');
+    const response = await terminal.question(`${question} [y/N] `, { signal });
+    if (!/^y(es)?$/i.test(response.trim())) throw new CommandError(EXIT.failed, 'nothing was deleted');
   } catch (error) {
     // During a prompt, readline receives Ctrl-C as a key press and throws AbortError; no signal is raised.
     const isKey = error instanceof Error && error.name === 'AbortError';

@@ -157,18 +157,18 @@ class Dump {
 
   async #segment(partition: PartitionId, { base, generation }: paths.SegmentName): Promise<void> {
     const file = paths.segmentPath(partition, base, generation);
-    const sidecar = paths.segmentIndexPath(partition, base, generation);
-    const entries = this.#files.has(sidecar) ? await this.#reader.whole(sidecar) : new Uint8Array(0);
+    const segmentIndex = paths.segmentIndexPath(partition, base, generation);
+    const entries = this.#files.has(segmentIndex) ? await this.#reader.whole(segmentIndex) : new Uint8Array(0);
     const count = Math.floor(entries.length / ENTRY_BYTES);
     await this.#options.emit({ row: 'segment', file, bytes: this.#files.get(file) ?? 0, entries: count });
     await this.#reader.using(file, async (segment) => {
       for (let index = 0; index < count && this.#left > 0; index++)
-        await this.#listed(segment, { file, sidecar }, entries, index * ENTRY_BYTES);
+        await this.#indexedBatch(segment, { file, sidecar: segmentIndex }, entries, index * ENTRY_BYTES);
     });
   }
 
   /** Emits one segment index entry and the batch that it points to. */
-  async #listed(
+  async #indexedBatch(
     segment: LogFile,
     place: { file: string; sidecar: string },
     entries: Uint8Array,

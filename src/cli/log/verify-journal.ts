@@ -95,7 +95,7 @@ class JournalWalk {
     let previous = -1;
     for (const stretch of stretchesOf(bytes, name.sequence, crc32c)) {
       if (stretch.kind === 'group') {
-        if (previous < 0) this.#giveUp(chainOf(stretch.group), stretch.group.header.number);
+        if (previous < 0) this.#dropSuperseded(chainOf(stretch.group), stretch.group.header.number);
         if (previous >= 0 || lost !== null) this.#reportJump(file, stretch.group, previous, lost);
         chain = this.#group(file, bytes, stretch.group);
         previous = stretch.group.header.number;
@@ -110,7 +110,7 @@ class JournalWalk {
    * Drops suspects numbered `from` or higher. A new file that repeats group numbers supersedes a file whose write
    * failed.
    */
-  #giveUp(chain: string, from: number): void {
+  #dropSuperseded(chain: string, from: number): void {
     this.#suspects = this.#suspects.filter((suspect) => suspect.chain !== chain || suspect.number < from);
   }
 
@@ -153,7 +153,7 @@ class JournalWalk {
   reportSuspects(): void {
     for (const suspect of this.#suspects) {
       const { file, number, faults } = suspect;
-      const kind = this.#isTorn(suspect) ? 'torn' : this.#isProven(suspect) ? 'damage' : 'unclear';
+      const kind = this.#isTorn(suspect) ? 'torn' : this.#isDurable(suspect) ? 'damage' : 'unclear';
       const rest = kind === 'unclear' ? `; ${UNCLEAR}` : '';
       for (const { position, entry, what } of faults) {
         const hit = entry === undefined ? {} : { partition: entry.partition, offset: entry.base, next: entry.next };
@@ -168,11 +168,11 @@ class JournalWalk {
   }
 
   #isTorn(suspect: Suspect): boolean {
-    return !this.#isProven(suspect) && (suspect.hole || suspect.faults.length > 1);
+    return !this.#isDurable(suspect) && (suspect.hole || suspect.faults.length > 1);
   }
 
   /** True if a later group records the suspect group as durable. */
-  #isProven({ chain, number }: Suspect): boolean {
+  #isDurable({ chain, number }: Suspect): boolean {
     return number <= (this.#chains.get(chain)?.durable ?? -1);
   }
 

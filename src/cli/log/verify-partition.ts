@@ -105,14 +105,14 @@ class PartitionWalk {
     for (const [path, bytes] of this.#files) {
       const name = path.slice(path.lastIndexOf('/') + 1);
       const segment = paths.parseSegmentName(name);
-      if (segment === null) this.#noteStranger(path, name);
+      if (segment === null) this.#reportUnknownFile(path, name);
       else if (manifest === null || (segment.base > last && segment.generation === 0)) found.push(segment);
       else if (known.get(segment.base) !== segment.generation) this.#verification.count('bytesUncovered', bytes);
     }
     return paths.newestSegments(found);
   }
 
-  #noteStranger(file: string, name: string): void {
+  #reportUnknownFile(file: string, name: string): void {
     if (name === 'manifest' || name === 'producers' || name === paths.SPARE_NAME) return;
     this.#verification.report({
       kind: 'note',
@@ -129,13 +129,13 @@ class PartitionWalk {
     clean: boolean,
   ): Promise<void> {
     const { reader, count } = this.#verification;
-    const sidecar = this.#inspected(paths.segmentIndexPath(this.#partition, base, generation), base);
+    const segmentIndex = this.#inspected(paths.segmentIndexPath(this.#partition, base, generation), base);
     const segment = this.#inspected(paths.segmentPath(this.#partition, base, generation), base);
     count('segments', 1);
-    const entries = this.#files.has(sidecar.file)
-      ? inspect.inspectSegmentIndex(await reader.whole(sidecar.file), this.#perhapsTorn(sidecar))
+    const entries = this.#files.has(segmentIndex.file)
+      ? inspect.inspectSegmentIndex(await reader.whole(segmentIndex.file), this.#downgradeIfJournaled(segmentIndex))
       : [];
-    if (record !== undefined) inspect.inspectRecord(record, entries, sidecar);
+    if (record !== undefined) inspect.inspectRecord(record, entries, segmentIndex);
     let end = base;
     for (const entry of entries) {
       this.#cover(inspect.isCompacted(entry) ? end : entry.base, entry.next);
@@ -159,14 +159,14 @@ class PartitionWalk {
   /**
    * Downgrades index findings to `torn` if the journal still has the offset, because recovery restores those entries.
    */
-  #perhapsTorn(sidecar: Inspected): Inspected {
+  #downgradeIfJournaled(segmentIndex: Inspected): Inspected {
     const journaled = this.#journaled.ranges(this.#partition);
     const holds = (offset: Offset): boolean => journaled.some(([from, to]) => from <= offset && offset < to);
     const report = (finding: inspect.Finding): void => {
       const torn = finding.offset !== undefined && holds(finding.offset);
-      sidecar.report(torn ? { ...finding, kind: 'torn' } : finding);
+      segmentIndex.report(torn ? { ...finding, kind: 'torn' } : finding);
     };
-    return { ...sidecar, report };
+    return { ...segmentIndex, report };
   }
 
   async #batches(file: LogFile, entries: readonly Entry[], segment: Inspected, clean: boolean): Promise<void> {
@@ -180,12 +180,12 @@ class PartitionWalk {
       if (last !== undefined) reached = inspect.reachedBehind(last);
       from = to;
     }
-    await this.#unlisted(file, reached, segment, clean);
+    await this.#unindexedTail(file, reached, segment, clean);
   }
 
   /** Checks the bytes after the last indexed batch. Only large batches that the journal points to are live there. */
-  async #unlisted(file: LogFile, listed: Reached, segment: Inspected, clean: boolean): Promise<void> {
-    let position = listed.position;
+  async #unindexedTail(file: LogFile, indexed: Reached, segment: Inspected, clean: boolean): Promise<void> {
+    let position = indexed.position;
     for (const entry of this.#journaled.direct(this.#partition)) {
       if (entry.segment !== segment.base || entry.position < position) continue;
       // Small batches between the large ones are copies; the authoritative version is in the journal.
@@ -218,8 +218,8 @@ class PartitionWalk {
     this.#verification.count('batches', 1);
     if (wrong === null) return;
     // The journal entry can become durable before the batch does. Only a later entry proves that the batch was durable.
-    const isProven = entry.next <= this.#journaled.durable(this.#partition);
-    const kind = isProven ? 'damage' : lacksSector(bytes, entry.position, entry.length) ? 'torn' : 'unclear';
+    const isDurable = entry.next <= this.#journaled.durable(this.#partition);
+    const kind = isDurable ? 'damage' : lacksSector(bytes, entry.position, entry.length) ? 'torn' : 'unclear';
     inspect.reportBatch(entry, kind === 'unclear' ? `${wrong}; ${inspect.UNCLEAR}` : wrong, {
       ...segment,
       report: (finding) => segment.report({ ...finding, kind }),

@@ -86,7 +86,7 @@ export async function verifyFolder(options: VerifyOptions): Promise<VerifySummar
   const journaled = await verifyJournal(verification);
   for (const partition of partitionsOf(files, journaled.partitions))
     await verifyPartition(verification, partition, journaled);
-  reportStrangers(verification);
+  reportUnknownFiles(verification);
   return summary;
 }
 
@@ -109,14 +109,14 @@ function partitionsOf(files: readonly FoundFile[], journaled: readonly Partition
 }
 
 /** Reports files that belong to neither the journal nor a partition. */
-function reportStrangers({ files, report }: Verification): void {
+function reportUnknownFiles({ files, report }: Verification): void {
   for (const { path } of files) {
     // A running or killed node has a lease file, which holds no data.
     if (/^lease\.[0-9a-f]+$/.test(path)) continue;
     if (path === IDENTITY_FILE || path === OPENING_FILE || /^(journal|partitions\/\d+)\//.test(path)) continue;
     const [folder, name = ''] = path.split('/');
-    const isStray = folder === PARTITIONS_FOLDER && parseOrphanName(name) !== null;
-    const what = isStray ? 'was quarantined by the node: the partition is not in its catalog' : 'is not a log file';
+    const isOrphan = folder === PARTITIONS_FOLDER && parseOrphanName(name) !== null;
+    const what = isOrphan ? 'was quarantined by the node: the partition is not in its catalog' : 'is not a log file';
     report({ kind: 'note', file: path, position: 0, what });
   }
 }

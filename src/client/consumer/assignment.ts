@@ -33,7 +33,7 @@ export interface AssignmentEvents {
   /** Called before the first message of newly assigned partitions is delivered. */
   assigned(partitions: readonly TopicPartition[]): Promise<void>;
   /** Called while the partitions are still owned, after waiting for in-flight messages. The last chance to commit. */
-  revoked(holdings: readonly Holding[]): Promise<void>;
+  revoked(ownedPartitions: readonly Holding[]): Promise<void>;
   /** Called after fencing, when other members may already own the partitions. */
   lost(partitions: readonly TopicPartition[]): Promise<void>;
   failed(error: CallboardError): void;
@@ -53,12 +53,12 @@ interface Named {
 const keyOf = ({ topic, partition }: TopicIdPartition): string => `${topic}/${partition}`;
 
 export class Assignment {
-  readonly #link: ReconnectingConnection;
+  readonly #connection: ReconnectingConnection;
   readonly #topics: Topics;
   readonly #feed: Feed;
   readonly #options: AssignmentOptions;
   readonly #events: AssignmentEvents;
-  readonly #held = new Map<string, Holding>();
+  readonly #owned = new Map<string, Holding>();
   readonly #byStream = new Map<PartitionStream, Progress>();
   /** Notified when an in-flight message has been processed. */
   readonly #processed = new Gate();
@@ -69,22 +69,22 @@ export class Assignment {
   #working: Promise<void> | null = null;
 
   constructor(
-    link: ReconnectingConnection,
+    connection: ReconnectingConnection,
     topics: Topics,
     feed: Feed,
     options: AssignmentOptions,
     events: AssignmentEvents,
   ) {
-    this.#link = link;
+    this.#connection = connection;
     this.#topics = topics;
     this.#feed = feed;
     this.#options = options;
     this.#events = events;
-    this.#backoff = new Backoff(link.options.world.random, link.options.backoff);
+    this.#backoff = new Backoff(connection.options.world.random, connection.options.backoff);
   }
 
   get all(): readonly Holding[] {
-    return [...this.#held.values()];
+    return [...this.#owned.values()];
   }
 
   progressOf(stream: PartitionStream): Progress | undefined {
@@ -158,7 +158,7 @@ export class Assignment {
     // Retry for a deleted topic too: the coordinator will revoke it once it sees the deletion.
     if (error.retryable || error.code === 'UNKNOWN_TOPIC' || error.code === 'UNKNOWN_PARTITION') {
       this.#events.troubled(error);
-      await pause(this.#link.options.world.clock, this.#backoff.nextMs(), this.#stop.signal).catch(ignore);
+      await pause(this.#connection.options.world.clock, this.#backoff.nextMs(), this.#stop.signal).catch(ignore);
     } else {
       this.#target = null;
       this.#events.failed(error);
@@ -168,7 +168,7 @@ export class Assignment {
   async #lose(): Promise<void> {
     this.#fenced = false;
     const lost = this.all;
-    for (const holding of lost) this.#drop(holding);
+    for (const owned of lost) this.#drop(owned);
     if (lost.length > 0) await this.#events.lost(lost.map(({ stream }) => partitionOf(stream)));
   }
 
@@ -181,38 +181,38 @@ export class Assignment {
       await this.#revoke(revoked);
       this.#report(false);
     }
-    const added = [...wanted.values()].filter((place) => !this.#held.has(keyOf(place)));
+    const added = [...wanted.values()].filter((place) => !this.#owned.has(keyOf(place)));
     if (added.length > 0 && this.#target === target && !this.#fenced) await this.#take(added, target);
     if (this.#target !== target || this.#fenced) return;
     this.#target = null;
     this.#report(true);
   }
 
-  async #revoke(holdings: readonly Holding[]): Promise<void> {
-    for (const { stream } of holdings) this.#feed.fetcher.remove(stream);
-    const { clock } = this.#link.options.world;
+  async #revoke(ownedPartitions: readonly Holding[]): Promise<void> {
+    for (const { stream } of ownedPartitions) this.#feed.fetcher.remove(stream);
+    const { clock } = this.#connection.options.world;
     const untilMs = clock.monotonicMs() + this.#options.revokeMs;
-    while (holdings.some(({ progress }) => !progress.idle) && !this.#fenced) {
+    while (ownedPartitions.some(({ progress }) => !progress.idle) && !this.#fenced) {
       const timeoutMs = untilMs - clock.monotonicMs();
       if (timeoutMs <= 0 || this.#stop.signal.aborted) break;
       await this.#processed.wait({ clock, timeoutMs, signal: this.#stop.signal }).catch(ignore);
     }
-    if (!this.#fenced && holdings.length > 0) await this.#events.revoked(holdings);
-    for (const holding of holdings) this.#drop(holding);
+    if (!this.#fenced && ownedPartitions.length > 0) await this.#events.revoked(ownedPartitions);
+    for (const owned of ownedPartitions) this.#drop(owned);
   }
 
   async #take(places: readonly TopicIdPartition[], target: readonly GroupPartitions[]): Promise<void> {
     const named = await this.#named(places);
-    const reply = await this.#link.call(
+    const reply = await this.#connection.call(
       { call: 'committed', group: this.#options.group, places: named.map(({ place }) => place) },
       { signal: this.#stop.signal },
     );
     const started = await this.#starts(named, reply);
     // The target may have changed, or the member been fenced, during the lookups.
     if (this.#target !== target || this.#fenced) return;
-    for (const holding of started) {
-      this.#held.set(keyOf(holding.stream), holding);
-      this.#byStream.set(holding.stream, holding.progress);
+    for (const owned of started) {
+      this.#owned.set(keyOf(owned.stream), owned);
+      this.#byStream.set(owned.stream, owned.progress);
     }
     await this.#events.assigned(started.map(({ stream }) => partitionOf(stream)));
     if (this.#fenced) return;
@@ -243,7 +243,7 @@ export class Assignment {
       const offset = committed.get(keyOf(place)) ?? -1;
       return { place, at: offset >= 0 ? { offset } : this.#options.from };
     });
-    const offsets = await findOffsets(this.#link, wanted, { signal: this.#stop.signal });
+    const offsets = await findOffsets(this.#connection, wanted, { signal: this.#stop.signal });
     return named.map(({ place, known }, index) => {
       const inMemory = known.settings.engine === 'memory';
       const offset = offsets[index] ?? id<Offset>(0);
@@ -254,7 +254,7 @@ export class Assignment {
 
   #drop({ stream }: Holding): void {
     this.#feed.fetcher.remove(stream);
-    this.#held.delete(keyOf(stream));
+    this.#owned.delete(keyOf(stream));
     this.#byStream.delete(stream);
   }
 

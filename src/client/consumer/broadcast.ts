@@ -23,15 +23,15 @@ export interface BroadcastOptions extends ReadOptions {
 }
 
 export class Broadcast {
-  readonly #link: ReconnectingConnection;
+  readonly #connection: ReconnectingConnection;
   readonly #topics: Topics;
   readonly #options: BroadcastOptions;
   readonly #saveMs: number;
-  readonly #newLink: () => ReconnectingConnection;
+  readonly #newConnection: () => ReconnectingConnection;
   readonly #onClose: (broadcast: Broadcast) => void;
   /** Offset of the next message to process, by partition. */
   readonly #processed = new Map<number, number>();
-  readonly #abandon = new AbortController();
+  readonly #abort = new AbortController();
   #reader: Reader | null = null;
   #topicId = 0;
   #opening: Promise<void> | null = null;
@@ -42,15 +42,15 @@ export class Broadcast {
 
   /** Use `client.broadcast()` instead. */
   constructor(
-    link: ReconnectingConnection,
-    newLink: () => ReconnectingConnection,
+    connection: ReconnectingConnection,
+    newConnection: () => ReconnectingConnection,
     topics: Topics,
     options: BroadcastOptions,
     onClose: (broadcast: Broadcast) => void,
   ) {
     checkPosition(options.from ?? 'end', 'from');
-    this.#link = link;
-    this.#newLink = newLink;
+    this.#connection = connection;
+    this.#newConnection = newConnection;
     this.#topics = topics;
     this.#options = options;
     this.#saveMs = positive('saveMs', options.saveMs ?? 10_000);
@@ -101,7 +101,7 @@ export class Broadcast {
 
   async #close(): Promise<void> {
     this.#cancelTimer();
-    this.#abandon.abort();
+    this.#abort.abort();
     await this.#opening?.catch(ignore);
     await this.#reader?.close();
     this.#onClose(this);
@@ -110,7 +110,7 @@ export class Broadcast {
 
   async #open(): Promise<void> {
     const { topic: name, from = 'end', file } = this.#options;
-    const topic = await this.#topics.resolve(name, { signal: this.#abandon.signal });
+    const topic = await this.#topics.resolve(name, { signal: this.#abort.signal });
     const stored = await readOffsets(file);
     if (stored !== null && stored.topic !== name)
       throw new CallboardError('INVALID_OPTION', `${file} holds the offsets of topic ${stored.topic}, not of ${name}`);
@@ -122,10 +122,10 @@ export class Broadcast {
       const offset = known?.get(partition);
       start.set(partition, offset === undefined ? begin : { offset });
     }
-    const reader = new Reader(this.#newLink, this.#topics, { ...this.#options, from: start }, ignore);
+    const reader = new Reader(this.#newConnection, this.#topics, { ...this.#options, from: start }, ignore);
     this.#reader = reader;
     try {
-      await reader.open({ signal: this.#abandon.signal });
+      await reader.open({ signal: this.#abort.signal });
       for (const [partition, offset] of reader.positions()) this.#processed.set(partition, offset);
       this.#topicId = topic.id;
       // Save before the first message, so that a restart does not resolve `from` to a different offset.
@@ -141,7 +141,7 @@ export class Broadcast {
   }
 
   #saveLater(): void {
-    this.#cancelTimer = this.#link.options.world.clock.after(this.#saveMs, () => {
+    this.#cancelTimer = this.#connection.options.world.clock.after(this.#saveMs, () => {
       this.save()
         .catch((thrown: unknown) => this.#options.onError?.(toError(thrown)))
         .finally(() => {

@@ -24,26 +24,26 @@ const STALE_ATTEMPTS_MAX = 20;
 const STALE_PAUSE_MS = 100;
 
 export class Commits {
-  readonly #link: ReconnectingConnection;
+  readonly #connection: ReconnectingConnection;
   readonly #options: CommitsOptions;
   readonly #membership: Membership;
-  readonly #holdings: () => readonly Holding[];
-  readonly #troubled: (error: CallboardError) => void;
+  readonly #ownedPartitions: () => readonly Holding[];
+  readonly #onTransientError: (error: CallboardError) => void;
   #cancelTimer: () => void = ignore;
   #stopped = false;
 
   constructor(
-    link: ReconnectingConnection,
+    connection: ReconnectingConnection,
     membership: Membership,
     options: CommitsOptions,
-    holdings: () => readonly Holding[],
+    ownedPartitions: () => readonly Holding[],
     troubled: (error: CallboardError) => void,
   ) {
-    this.#link = link;
+    this.#connection = connection;
     this.#options = options;
     this.#membership = membership;
-    this.#holdings = holdings;
-    this.#troubled = troubled;
+    this.#ownedPartitions = ownedPartitions;
+    this.#onTransientError = troubled;
   }
 
   get automatic(): boolean {
@@ -51,7 +51,7 @@ export class Commits {
   }
 
   start(): void {
-    if (this.automatic && !this.#stopped) this.#later();
+    if (this.automatic && !this.#stopped) this.#schedule();
   }
 
   stop(): void {
@@ -60,11 +60,11 @@ export class Commits {
   }
 
   /** Commits the processed offset of each given partition, if it has changed. */
-  async processed(holdings: readonly Holding[], options: CallOptions = {}): Promise<void> {
-    for (const { stream, progress } of holdings) progress.reached(stream.position);
-    const dirty = holdings.filter(({ progress }) => progress.dirty);
+  async processed(ownedPartitions: readonly Holding[], options: CallOptions = {}): Promise<void> {
+    for (const { stream, progress } of ownedPartitions) progress.reached(stream.position);
+    const dirty = ownedPartitions.filter(({ progress }) => progress.dirty);
     await this.commit(
-      dirty.map((holding) => ({ holding, offset: holding.progress.done, metadata: undefined })),
+      dirty.map((owned) => ({ holding: owned, offset: owned.progress.done, metadata: undefined })),
       options,
     );
   }
@@ -84,9 +84,9 @@ export class Commits {
     });
     const { parts } = await this.#send(offsets, options);
     let refused: CallboardError | null = null;
-    for (const [index, { holding, offset }] of entries.entries()) {
+    for (const [index, { holding: owned, offset }] of entries.entries()) {
       const part = parts[index];
-      if (part?.fault === undefined) holding.progress.committed = offset;
+      if (part?.fault === undefined) owned.progress.committed = offset;
       else refused ??= CallboardError.from(part.fault);
     }
     if (refused !== null) throw refused;
@@ -99,19 +99,19 @@ export class Commits {
       if (epoch === 0)
         throw new CallboardError('UNKNOWN_MEMBER', `the consumer is not currently a member of group ${group}`);
       try {
-        return await this.#link.call({ call: 'commit', group, member, epoch, offsets }, options);
+        return await this.#connection.call({ call: 'commit', group, member, epoch, offsets }, options);
       } catch (thrown) {
         const isStale = thrown instanceof CallboardError && thrown.code === 'STALE_MEMBER_EPOCH';
         if (!isStale || attempt === STALE_ATTEMPTS_MAX) throw thrown;
-        await pause(this.#link.options.world.clock, STALE_PAUSE_MS, options.signal);
+        await pause(this.#connection.options.world.clock, STALE_PAUSE_MS, options.signal);
       }
     }
   }
 
-  #later(): void {
-    this.#cancelTimer = this.#link.options.world.clock.after(this.#options.intervalMs, () => {
-      this.processed(this.#holdings())
-        .catch((thrown: unknown) => this.#troubled(toError(thrown)))
+  #schedule(): void {
+    this.#cancelTimer = this.#connection.options.world.clock.after(this.#options.intervalMs, () => {
+      this.processed(this.#ownedPartitions())
+        .catch((thrown: unknown) => this.#onTransientError(toError(thrown)))
         .finally(() => this.start());
     });
   }

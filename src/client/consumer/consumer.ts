@@ -65,28 +65,28 @@ const REVOKE_SHARE = 0.75;
 const LAST_COMMIT_MS_MAX = 10_000;
 
 export class Consumer {
-  readonly #fetchLink: ReconnectingConnection;
-  readonly #groupLink: ReconnectingConnection;
+  readonly #fetchConnection: ReconnectingConnection;
+  readonly #groupConnection: ReconnectingConnection;
   readonly #options: ConsumerOptions;
   readonly #feed: Feed;
   readonly #membership: Membership;
-  readonly #holdings: Assignment;
+  readonly #assignment: Assignment;
   readonly #commits: Commits;
   readonly #onClose: (consumer: Consumer) => void;
-  readonly #breath: EventLoopYield;
+  readonly #eventLoop: EventLoopYield;
   #started = false;
   #closedFromCallback = false;
   #failure: CallboardError | null = null;
   #closing: Promise<void> | null = null;
   #closeSignal: AbortSignal | undefined;
-  #inHand: { readonly progress: Progress; readonly offset: number } | null = null;
+  #inFlight: { readonly progress: Progress; readonly offset: number } | null = null;
   #running: Promise<void> | null = null;
 
   /**
    * Use `client.consumer()` instead. The consumer opens and owns two connections, for fetches and for group requests.
    */
   constructor(
-    newLink: () => ReconnectingConnection,
+    newConnection: () => ReconnectingConnection,
     topics: Topics,
     options: ConsumerOptions,
     onClose: (consumer: Consumer) => void,
@@ -101,42 +101,42 @@ export class Consumer {
     if (names.length === 0) throw new CallboardError('INVALID_OPTION', 'topics must name at least one topic');
     checkPosition(from, 'from');
     const feed = feedOptions(options);
-    this.#fetchLink = newLink();
-    this.#groupLink = newLink();
-    this.#breath = new EventLoopYield(this.#fetchLink.options.world.clock);
+    this.#fetchConnection = newConnection();
+    this.#groupConnection = newConnection();
+    this.#eventLoop = new EventLoopYield(this.#fetchConnection.options.world.clock);
     const troubled = (error: CallboardError): void => options.onError?.(error);
-    this.#feed = new Feed(this.#fetchLink, { ...feed, waitsForTopics: true }, troubled, (stream) =>
-      this.#holdings.progressOf(stream)?.moved(stream.position),
+    this.#feed = new Feed(this.#fetchConnection, { ...feed, waitsForTopics: true }, troubled, (stream) =>
+      this.#assignment.progressOf(stream)?.moved(stream.position),
     );
     this.#membership = new Membership(
-      this.#groupLink,
+      this.#groupConnection,
       { group, topics: names, instance, assignor, sessionMs, rebalanceMs },
       {
-        assigned: (places) => this.#holdings.assign(places),
+        assigned: (places) => this.#assignment.assign(places),
         fenced: (error) => this.#fenced(error),
         failed: (error) => this.#fail(error),
         troubled,
       },
     );
-    this.#holdings = new Assignment(
-      this.#groupLink,
+    this.#assignment = new Assignment(
+      this.#groupConnection,
       topics,
       this.#feed,
       { group, topics: names, from, revokeMs: REVOKE_SHARE * rebalanceMs },
       {
         holds: (places, settled) => this.#membership.holds(places, settled),
-        assigned: (partitions) => this.#tell(options.onAssigned, partitions),
-        revoked: (holdings) => this.#revoked(holdings),
-        lost: (partitions) => this.#tell(options.onLost ?? options.onRevoked, partitions),
+        assigned: (partitions) => this.#invokeCallback(options.onAssigned, partitions),
+        revoked: (ownedPartitions) => this.#revoked(ownedPartitions),
+        lost: (partitions) => this.#invokeCallback(options.onLost ?? options.onRevoked, partitions),
         failed: (error) => this.#fail(error),
         troubled,
       },
     );
     this.#commits = new Commits(
-      this.#groupLink,
+      this.#groupConnection,
       this.#membership,
       { group, intervalMs },
-      () => this.#holdings.all,
+      () => this.#assignment.all,
       troubled,
     );
   }
@@ -157,12 +157,12 @@ export class Consumer {
 
   /** Returns the currently owned partitions. */
   assignment(): readonly TopicPartition[] {
-    return this.#holdings.all.map(({ stream }) => partitionOf(stream));
+    return this.#assignment.all.map(({ stream }) => partitionOf(stream));
   }
 
   /** Returns the offset of the next message to deliver from an owned partition. */
   position(partition: TopicPartition): number {
-    return this.#holding(partition).stream.position;
+    return this.#ownedPartition(partition).stream.position;
   }
 
   /**
@@ -181,13 +181,13 @@ export class Consumer {
   run(handler: Handler, options: RunOptions = {}): Promise<void> {
     this.join();
     if (this.#running !== null) throw new CallboardError('INVALID_OPTION', 'the consumer is already running a handler');
-    const { clock } = this.#fetchLink.options.world;
+    const { clock } = this.#fetchConnection.options.world;
     const source = {
       feed: this.#feed,
       clock,
-      handed: (message: Message) => this.#handed(message),
-      processed: (progress: Progress, offset: number) => this.#holdings.processed(progress, offset),
-      again: (streams: Iterable<PartitionStream>) => this.#holdings.again(streams),
+      handed: (message: Message) => this.#markDelivered(message),
+      processed: (progress: Progress, offset: number) => this.#assignment.processed(progress, offset),
+      again: (streams: Iterable<PartitionStream>) => this.#assignment.again(streams),
       failure: () => this.#failure,
       closed: () => this.#closing !== null,
     };
@@ -200,8 +200,8 @@ export class Consumer {
 
   /** Marks a message as ready to commit. Use it before `break`, or when work completes out of order. */
   markProcessed(message: Message): void {
-    const holding = this.#holdings.find(message.topic, message.partition);
-    if (holding !== undefined) this.#holdings.processed(holding.progress, message.offset);
+    const owned = this.#assignment.find(message.topic, message.partition);
+    if (owned !== undefined) this.#assignment.processed(owned.progress, message.offset);
   }
 
   /** Commits up to and including a message, or the given offsets, or by default everything processed so far. */
@@ -209,14 +209,14 @@ export class Consumer {
     what?: Message | readonly CommitOffset[],
     options: { readonly signal?: AbortSignal } = {},
   ): Promise<void> {
-    if (what === undefined) await this.#commits.processed(this.#holdings.all, options);
+    if (what === undefined) await this.#commits.processed(this.#assignment.all, options);
     else if (isMessage(what)) {
       this.markProcessed(what);
-      const entry = { holding: this.#holding(what), offset: what.offset + 1, metadata: undefined };
+      const entry = { holding: this.#ownedPartition(what), offset: what.offset + 1, metadata: undefined };
       await this.#commits.commit([entry], options);
     } else {
       const entries = what.map(({ offset, metadata, ...place }) => ({
-        holding: this.#holding(place),
+        holding: this.#ownedPartition(place),
         offset,
         metadata,
       }));
@@ -226,18 +226,18 @@ export class Consumer {
 
   /** Suspends delivery from the partitions (default: all owned) until `resume`. The member stays in the group. */
   pause(partitions?: readonly TopicPartition[]): void {
-    for (const { stream } of this.#some(partitions)) stream.paused = true;
+    for (const { stream } of this.#select(partitions)) stream.paused = true;
   }
 
   resume(partitions?: readonly TopicPartition[]): void {
-    for (const { stream } of this.#some(partitions)) stream.paused = false;
+    for (const { stream } of this.#select(partitions)) stream.paused = false;
     this.#feed.fetcher.hurry();
     this.#feed.arrived.open();
   }
 
   /** Moves the read position of an owned partition. Seeking does not move the committed offset backwards. */
   async seek(partition: TopicPartition, to: Position, options: { readonly signal?: AbortSignal } = {}): Promise<void> {
-    await this.#feed.seek(this.#holding(partition).stream, to, options.signal);
+    await this.#feed.seek(this.#ownedPartition(partition).stream, to, options.signal);
   }
 
   /**
@@ -254,7 +254,7 @@ export class Consumer {
   /** A callback still running after one turn may be awaiting this promise, so it must not wait for the close to finish. */
   async #closeFromCallback(): Promise<void> {
     this.#closedFromCallback = true;
-    await this.#breath.taken();
+    await this.#eventLoop.taken();
     if (!isInCallback(this)) await this.#closing;
   }
 
@@ -269,58 +269,58 @@ export class Consumer {
     this.#feed.arrived.open();
     try {
       await this.#running?.catch(ignore);
-      await this.#holdings.close();
+      await this.#assignment.close();
       await this.#membership.leave(this.#options.instance === undefined, signal);
     } catch (thrown) {
       this.#options.onError?.(toError(thrown));
     } finally {
       this.#feed.close(new CallboardError('CLOSED', 'the consumer was closed'));
-      this.#fetchLink.close();
-      this.#groupLink.close();
+      this.#fetchConnection.close();
+      this.#groupConnection.close();
       this.#onClose(this);
     }
   }
 
   async #next(): Promise<ReceivedMessage | null> {
-    if (this.#inHand !== null) this.#holdings.processed(this.#inHand.progress, this.#inHand.offset);
-    this.#inHand = null;
+    if (this.#inFlight !== null) this.#assignment.processed(this.#inFlight.progress, this.#inFlight.offset);
+    this.#inFlight = null;
     for (;;) {
-      if (this.#breath.due) await this.#breath.taken();
+      if (this.#eventLoop.due) await this.#eventLoop.taken();
       if (this.#closing !== null) return null;
       if (this.#failure !== null) throw this.#failure;
       const message = this.#feed.fetcher.take();
-      const progress = message === null ? null : this.#handed(message);
+      const progress = message === null ? null : this.#markDelivered(message);
       if (message !== null && progress !== null) {
-        this.#inHand = { progress, offset: message.offset };
+        this.#inFlight = { progress, offset: message.offset };
         return message;
       }
-      if (message === null) await this.#feed.arrived.wait({ clock: this.#fetchLink.options.world.clock });
+      if (message === null) await this.#feed.arrived.wait({ clock: this.#fetchConnection.options.world.clock });
     }
   }
 
   /** Records a message as in flight. Returns null if its partition is no longer owned. */
-  #handed(message: Message): Progress | null {
+  #markDelivered(message: Message): Progress | null {
     const stream = this.#feed.fetcher.current;
-    const progress = stream === null ? undefined : this.#holdings.progressOf(stream);
+    const progress = stream === null ? undefined : this.#assignment.progressOf(stream);
     progress?.handed(message.offset);
     return progress ?? null;
   }
 
-  async #revoked(holdings: readonly Holding[]): Promise<void> {
-    await this.#tell(
+  async #revoked(ownedPartitions: readonly Holding[]): Promise<void> {
+    await this.#invokeCallback(
       this.#options.onRevoked,
-      holdings.map(({ stream }) => partitionOf(stream)),
+      ownedPartitions.map(({ stream }) => partitionOf(stream)),
     );
     if (!this.#commits.automatic) return;
     try {
-      await this.#commits.processed(holdings, { timeoutMs: LAST_COMMIT_MS_MAX, signal: this.#closeSignal });
+      await this.#commits.processed(ownedPartitions, { timeoutMs: LAST_COMMIT_MS_MAX, signal: this.#closeSignal });
     } catch (thrown) {
       // The next owner will receive the uncommitted messages again, so none are lost.
       this.#options.onError?.(toError(thrown));
     }
   }
 
-  async #tell(
+  async #invokeCallback(
     callback: ((partitions: readonly TopicPartition[]) => void | Promise<void>) | undefined,
     partitions: readonly TopicPartition[],
   ): Promise<void> {
@@ -334,7 +334,7 @@ export class Consumer {
   }
 
   #fenced(error: CallboardError): void {
-    this.#holdings.fence();
+    this.#assignment.fence();
     this.#options.onError?.(error);
   }
 
@@ -343,13 +343,13 @@ export class Consumer {
     this.#feed.arrived.open();
   }
 
-  #some(partitions: readonly TopicPartition[] | undefined): readonly Holding[] {
-    return partitions?.map((partition) => this.#holding(partition)) ?? this.#holdings.all;
+  #select(partitions: readonly TopicPartition[] | undefined): readonly Holding[] {
+    return partitions?.map((partition) => this.#ownedPartition(partition)) ?? this.#assignment.all;
   }
 
-  #holding({ topic, partition }: TopicPartition): Holding {
-    const holding = this.#holdings.find(topic, partition);
-    if (holding !== undefined) return holding;
+  #ownedPartition({ topic, partition }: TopicPartition): Holding {
+    const owned = this.#assignment.find(topic, partition);
+    if (owned !== undefined) return owned;
     throw new CallboardError('UNKNOWN_PARTITION', `${topic}/${partition} is not assigned to this consumer`);
   }
 

@@ -38,26 +38,26 @@ const LEAVE_MS_MAX = 5_000;
 
 export class Membership {
   readonly member: string;
-  readonly #link: ReconnectingConnection;
+  readonly #connection: ReconnectingConnection;
   readonly #options: MembershipOptions;
   readonly #events: MembershipEvents;
   readonly #backoff: Backoff;
   readonly #stop = new AbortController();
-  readonly #news = new Gate();
+  readonly #ownedChanged = new Gate();
   #epoch = 0;
   #owned: readonly GroupPartitions[] | null = null;
   #busy = false;
   #heartbeatMs = BUSY_MS_MAX;
   /** Monotonic time at which another member was first found using this instance id. */
-  #rivalSinceMs: number | null = null;
+  #conflictSinceMs: number | null = null;
   #running: Promise<void> | null = null;
 
-  constructor(link: ReconnectingConnection, options: MembershipOptions, events: MembershipEvents) {
-    this.#link = link;
+  constructor(connection: ReconnectingConnection, options: MembershipOptions, events: MembershipEvents) {
+    this.#connection = connection;
     this.#options = options;
     this.#events = events;
-    this.#backoff = new Backoff(link.options.world.random, link.options.backoff);
-    this.member = link.options.world.random.uuid();
+    this.#backoff = new Backoff(connection.options.world.random, connection.options.backoff);
+    this.member = connection.options.world.random.uuid();
   }
 
   /** The member epoch, or 0 while not in the group. */
@@ -73,54 +73,54 @@ export class Membership {
   holds(places: readonly GroupPartitions[], settled: boolean): void {
     this.#owned = places;
     this.#busy = !settled;
-    this.#news.open();
+    this.#ownedChanged.open();
   }
 
   /** Stops heartbeating and leaves the group. A static member leaves temporarily and keeps its assignment. */
-  async leave(forGood: boolean, signal?: AbortSignal): Promise<void> {
+  async leave(permanently: boolean, signal?: AbortSignal): Promise<void> {
     const epoch = this.#epoch;
     this.#stop.abort();
     await this.#running;
     this.#epoch = 0;
     // At epoch 0 a join may have succeeded with its response still in flight, so leave unless never started or
     // disconnected.
-    if (epoch === 0 && (this.#running === null || !this.#link.isReady)) return;
+    if (epoch === 0 && (this.#running === null || !this.#connection.isReady)) return;
     const request = { call: 'heartbeat', group: this.#options.group, member: this.member, waitMs: 0 } as const;
     try {
-      await this.#link.call({ ...request, epoch: forGood ? -1 : -2 }, { timeoutMs: LEAVE_MS_MAX, signal });
+      await this.#connection.call({ ...request, epoch: permanently ? -1 : -2 }, { timeoutMs: LEAVE_MS_MAX, signal });
     } catch (error) {
       if (epoch !== 0 || toError(error).code !== 'UNKNOWN_MEMBER') throw error;
     }
   }
 
   async #run(): Promise<void> {
-    const { clock } = this.#link.options.world;
+    const { clock } = this.#connection.options.world;
     while (!this.#stop.signal.aborted) {
       try {
-        await this.#beat();
+        await this.#heartbeat();
         if (this.#busy) {
           const timeoutMs = Math.min(this.#heartbeatMs, BUSY_MS_MAX);
-          await this.#news.wait({ clock, timeoutMs, signal: this.#stop.signal });
+          await this.#ownedChanged.wait({ clock, timeoutMs, signal: this.#stop.signal });
         }
       } catch (thrown) {
-        if (this.#stop.signal.aborted || !this.#survives(toError(thrown))) return;
+        if (this.#stop.signal.aborted || !this.#handleError(toError(thrown))) return;
         await pause(clock, this.#backoff.nextMs(), this.#stop.signal).catch(ignore);
       }
     }
   }
 
-  async #beat(): Promise<void> {
+  async #heartbeat(): Promise<void> {
     const owned = this.#owned;
     const request = this.#request(owned);
     const timeoutMs = request.waitMs + this.#options.sessionMs;
-    const reply = await this.#link.call(request, { timeoutMs, signal: this.#stop.signal });
+    const reply = await this.#connection.call(request, { timeoutMs, signal: this.#stop.signal });
     if (owned !== null && this.#owned === owned) this.#owned = null;
-    this.#answered(reply);
+    this.#onResponse(reply);
   }
 
-  #answered(reply: HeartbeatReply): void {
+  #onResponse(reply: HeartbeatReply): void {
     this.#backoff.reset();
-    this.#rivalSinceMs = null;
+    this.#conflictSinceMs = null;
     this.#epoch = reply.epoch;
     this.#heartbeatMs = reply.heartbeatMs;
     if (reply.assignment === undefined) return;
@@ -138,13 +138,13 @@ export class Membership {
   }
 
   /** Handles a heartbeat error. Returns false if it is fatal. */
-  #survives(error: CallboardError): boolean {
+  #handleError(error: CallboardError): boolean {
     if (REJOIN.has(error.code)) {
       this.#epoch = 0;
       this.#owned = null;
       this.#busy = false;
       this.#events.fenced(error);
-    } else if (error.code === 'MEMBER_EXISTS' && this.#mayOutlive()) this.#events.troubled(error);
+    } else if (error.code === 'MEMBER_EXISTS' && this.#conflictMayExpire()) this.#events.troubled(error);
     else if (error.retryable) this.#events.troubled(error);
     else {
       this.#events.failed(error);
@@ -154,9 +154,9 @@ export class Membership {
   }
 
   /** True while the other holder of this instance id could be a crashed predecessor whose session has yet to expire. */
-  #mayOutlive(): boolean {
-    const now = this.#link.options.world.clock.monotonicMs();
-    this.#rivalSinceMs ??= now;
-    return now - this.#rivalSinceMs <= 1.5 * this.#options.sessionMs;
+  #conflictMayExpire(): boolean {
+    const now = this.#connection.options.world.clock.monotonicMs();
+    this.#conflictSinceMs ??= now;
+    return now - this.#conflictSinceMs <= 1.5 * this.#options.sessionMs;
   }
 }

@@ -38,19 +38,19 @@ export async function readOffsets(path: string): Promise<StoredOffsets | null> {
 
 export async function writeOffsets(path: string, { topic, topicId, offsets }: StoredOffsets): Promise<void> {
   const text = JSON.stringify({ format: FORMAT, topic, topicId, offsets: Object.fromEntries(offsets) });
-  const beside = `${path}.${process.pid}.tmp`;
+  const temporaryPath = `${path}.${process.pid}.tmp`;
   await mkdir(dirname(path), { recursive: true });
   try {
-    const file = await open(beside, 'w');
+    const file = await open(temporaryPath, 'w');
     try {
       await file.writeFile(`${text}\n`);
       await file.sync();
     } finally {
       await file.close();
     }
-    await rename(beside, path);
+    await rename(temporaryPath, path);
   } catch (error) {
-    await rm(beside, { force: true });
+    await rm(temporaryPath, { force: true });
     throw error;
   }
 }

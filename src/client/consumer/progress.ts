@@ -4,7 +4,7 @@
  */
 export class Progress {
   /** Offsets of delivered but unprocessed messages, ascending. */
-  #inHand: number[] = [];
+  #inFlight: number[] = [];
   #next: number;
   /** The last committed offset, or -1 if there is none. */
   committed: number;
@@ -17,12 +17,12 @@ export class Progress {
 
   /** True if no message is in flight. */
   get idle(): boolean {
-    return this.#inHand.length === 0;
+    return this.#inFlight.length === 0;
   }
 
   /** The offset below which every message is processed. */
   get done(): number {
-    return this.#inHand[0] ?? this.#next;
+    return this.#inFlight[0] ?? this.#next;
   }
 
   /** True if the processed offset differs from the committed one. */
@@ -31,7 +31,7 @@ export class Progress {
   }
 
   handed(offset: number): void {
-    this.#inHand.push(offset);
+    this.#inFlight.push(offset);
     this.#next = offset + 1;
   }
 
@@ -45,15 +45,15 @@ export class Progress {
 
   /** Marks an offset as processed. Returns false if it is not in flight: already marked, or discarded by a seek. */
   processed(offset: number): boolean {
-    const at = this.#inHand.indexOf(offset);
+    const at = this.#inFlight.indexOf(offset);
     if (at < 0) return false;
-    this.#inHand.splice(at, 1);
+    this.#inFlight.splice(at, 1);
     return true;
   }
 
   /** Resets to `offset` after a seek, discarding the in-flight messages. */
   moved(offset: number): void {
-    this.#inHand = [];
+    this.#inFlight = [];
     this.#next = offset;
   }
 }

@@ -49,24 +49,24 @@ export interface PollOptions {
 }
 
 /** Interval at which a reader of a whole topic checks for new partitions. */
-const FOLLOW_MS = 10_000;
+const DISCOVERY_INTERVAL_MS = 10_000;
 
 export class Reader {
-  readonly #link: ReconnectingConnection;
+  readonly #connection: ReconnectingConnection;
   readonly #topics: Topics;
   readonly #options: ReaderOptions;
   readonly #feed: Feed;
   readonly #onClose: (reader: Reader) => void;
-  readonly #abandon = new AbortController();
+  readonly #abort = new AbortController();
   #topic: Topic | null = null;
   #opening: Promise<void> | null = null;
-  #follows: boolean;
-  #cancelFollow: () => void = ignore;
+  #discoversPartitions: boolean;
+  #cancelDiscovery: () => void = ignore;
   #closed = false;
 
   /** Use `client.reader()` instead. The reader opens and owns one connection. */
   constructor(
-    newLink: () => ReconnectingConnection,
+    newConnection: () => ReconnectingConnection,
     topics: Topics,
     options: ReaderOptions,
     onClose: (reader: Reader) => void,
@@ -74,13 +74,13 @@ export class Reader {
     const { from = 'begin' } = options;
     for (const position of isMap(from) ? from.values() : [from]) checkPosition(position, 'from');
     const feed = feedOptions(options);
-    const link = newLink();
-    this.#link = link;
+    const connection = newConnection();
+    this.#connection = connection;
     this.#topics = topics;
     this.#options = options;
-    this.#follows = options.partitions === undefined;
+    this.#discoversPartitions = options.partitions === undefined;
     this.#onClose = onClose;
-    this.#feed = new Feed(link, { ...feed, waitsForTopics: false }, (error) => options.onError?.(error));
+    this.#feed = new Feed(connection, { ...feed, waitsForTopics: false }, (error) => options.onError?.(error));
   }
 
   /** Resolves the topic and the start offsets. `poll` calls this automatically. */
@@ -123,7 +123,7 @@ export class Reader {
     await this.open({ signal });
     // Do the step that can fail first, so that a failure leaves the reader unchanged.
     await this.#add(this.#unread(partitions), () => from, signal);
-    this.#follows = false;
+    this.#discoversPartitions = false;
     for (const stream of this.#feed.fetcher.streams)
       if (!partitions.includes(stream.partition)) this.#feed.fetcher.remove(stream);
   }
@@ -137,11 +137,11 @@ export class Reader {
 
   /** Suspends delivery from the partitions (default: all) until `resume`. */
   pause(partitions?: readonly number[]): void {
-    for (const stream of this.#some(partitions)) stream.paused = true;
+    for (const stream of this.#select(partitions)) stream.paused = true;
   }
 
   resume(partitions?: readonly number[]): void {
-    for (const stream of this.#some(partitions)) stream.paused = false;
+    for (const stream of this.#select(partitions)) stream.paused = false;
     this.#feed.fetcher.hurry();
     this.#feed.arrived.open();
   }
@@ -156,17 +156,17 @@ export class Reader {
     await this.open(options);
     const streams = this.#feed.fetcher.streams;
     const wanted = streams.map((place) => ({ place, at: 'end' as const }));
-    const offsets = await findOffsets(this.#link, wanted, options);
+    const offsets = await findOffsets(this.#connection, wanted, options);
     return new Map(streams.map(({ partition }, index) => [partition, offsets[index] ?? 0]));
   }
 
   async close(): Promise<void> {
     if (this.#closed) return;
     this.#closed = true;
-    this.#abandon.abort();
-    this.#cancelFollow();
+    this.#abort.abort();
+    this.#cancelDiscovery();
     this.#feed.close(closedError());
-    this.#link.close();
+    this.#connection.close();
     this.#onClose(this);
   }
 
@@ -177,7 +177,7 @@ export class Reader {
   /** Polls for the iterator, which must finish without an error when the reader is closed. */
   async #pollOpen(): Promise<ReceivedMessage[]> {
     try {
-      return await this.poll({ max: 1, signal: this.#abandon.signal });
+      return await this.poll({ max: 1, signal: this.#abort.signal });
     } catch (error) {
       if (this.#closed) return [];
       throw error;
@@ -199,7 +199,7 @@ export class Reader {
     const { from = 'begin' } = this.#options;
     const start = (partition: number): Position => (isMap(from) ? (from.get(partition) ?? 'begin') : from);
     await this.#add([...(this.#options.partitions ?? topic.partitions.keys())], start, signal);
-    if (this.#follows) this.#followLater();
+    if (this.#discoversPartitions) this.#scheduleDiscovery();
   }
 
   async #add(
@@ -218,7 +218,7 @@ export class Reader {
       },
       at: from(partition),
     }));
-    const offsets = await findOffsets(this.#link, wanted, { signal });
+    const offsets = await findOffsets(this.#connection, wanted, { signal });
     const inMemory = topic.settings.engine === 'memory';
     const streams = wanted.flatMap(({ place }, index) => {
       const offset = offsets[index];
@@ -228,24 +228,24 @@ export class Reader {
     this.#feed.fetcher.add(streams);
   }
 
-  #followLater(): void {
+  #scheduleDiscovery(): void {
     if (this.#closed) return;
-    this.#cancelFollow = this.#link.options.world.clock.after(FOLLOW_MS, () => {
-      this.#follow().catch((thrown: unknown) => this.#options.onError?.(toError(thrown)));
+    this.#cancelDiscovery = this.#connection.options.world.clock.after(DISCOVERY_INTERVAL_MS, () => {
+      this.#discoverPartitions().catch((thrown: unknown) => this.#options.onError?.(toError(thrown)));
     });
   }
 
   /** Adds new partitions, from their beginning so that messages written before they were discovered are not missed. */
-  async #follow(): Promise<void> {
+  async #discoverPartitions(): Promise<void> {
     try {
       const topic = await this.#topics.refresh(this.#options.topic);
-      if (this.#closed || !this.#follows || topic.id !== this.#topic?.id) return;
+      if (this.#closed || !this.#discoversPartitions || topic.id !== this.#topic?.id) return;
       this.#topic = topic;
       // This includes partitions discovered earlier whose offset lookup failed.
       const added = this.#unread([...topic.partitions.keys()]);
       if (added.length > 0) await this.#add(added, () => 'begin');
     } finally {
-      this.#followLater();
+      this.#scheduleDiscovery();
     }
   }
 
@@ -254,7 +254,7 @@ export class Reader {
     return partitions.filter((partition) => !read.has(partition));
   }
 
-  #some(partitions: readonly number[] | undefined): readonly PartitionStream[] {
+  #select(partitions: readonly number[] | undefined): readonly PartitionStream[] {
     return partitions?.map((partition) => this.#stream(partition)) ?? this.#feed.fetcher.streams;
   }
 

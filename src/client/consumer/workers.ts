@@ -66,12 +66,12 @@ class Workers {
 
   async run(signal: AbortSignal | undefined): Promise<void> {
     const { feed, clock } = this.#source;
-    const breath = new EventLoopYield(clock);
+    const eventLoop = new EventLoopYield(clock);
     while (!this.failed && !this.#source.closed() && signal?.aborted !== true) {
       const failure = this.#source.failure();
       if (failure !== null) throw failure;
-      if (breath.due) {
-        await breath.taken();
+      if (eventLoop.due) {
+        await eventLoop.taken();
         // Recheck the loop condition: a wake-up from `close` during the yield would have been missed.
         continue;
       }

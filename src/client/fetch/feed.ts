@@ -20,7 +20,7 @@ export class Feed {
   readonly fetcher: Fetcher;
   /** Notified when messages arrive or any other state that waiters check has changed. */
   readonly arrived = new Gate();
-  readonly #link: ReconnectingConnection;
+  readonly #connection: ReconnectingConnection;
   readonly #options: FeedOptions;
   readonly #onFailure: (error: CallboardError) => void;
   readonly #onMoved: (stream: PartitionStream) => void;
@@ -34,18 +34,18 @@ export class Feed {
    * @param onMoved called when a stream is repositioned, which invalidates progress tracked for it.
    */
   constructor(
-    link: ReconnectingConnection,
+    connection: ReconnectingConnection,
     options: FeedOptions,
     onFailure: (error: CallboardError) => void,
     onMoved: (stream: PartitionStream) => void = ignore,
   ) {
-    this.#link = link;
+    this.#connection = connection;
     this.#options = options;
     this.#onFailure = onFailure;
     this.#onMoved = onMoved;
     // Register before the fetcher does, so that streams are repositioned before it fetches on a new connection.
-    this.#stopListening = link.onReady(() => this.#greeted());
-    this.fetcher = new Fetcher(link, options, {
+    this.#stopListening = connection.onReady(() => this.#onHandshake());
+    this.fetcher = new Fetcher(connection, options, {
       arrived: () => this.arrived.open(),
       faulted: (stream, error) => this.#faulted(stream, error),
     });
@@ -56,7 +56,7 @@ export class Feed {
     const seek = stream.depart();
     let offset: Offset | null = null;
     try {
-      offset = (await findOffsets(this.#link, [{ place: stream, at: to }], { signal }))[0] ?? null;
+      offset = (await findOffsets(this.#connection, [{ place: stream, at: to }], { signal }))[0] ?? null;
     } finally {
       stream.arrive(seek, offset);
       if (offset !== null) this.#onMoved(stream);
@@ -70,7 +70,7 @@ export class Feed {
     readonly timeoutMs?: number;
     readonly signal?: AbortSignal | undefined;
   }): Promise<ReceivedMessage | null> {
-    const { clock } = this.#link.options.world;
+    const { clock } = this.#connection.options.world;
     const deadlineMs = clock.monotonicMs() + (options.timeoutMs ?? Number.POSITIVE_INFINITY);
     for (;;) {
       const message = this.fetcher.take();
@@ -95,9 +95,9 @@ export class Feed {
    * Rewinds in-memory partitions after a node restart. Their offsets restart at 0, so the old position would skip
    * messages.
    */
-  #greeted(): void {
+  #onHandshake(): void {
     const before = this.#startedAt;
-    this.#startedAt = this.#link.greeting?.startedAt;
+    this.#startedAt = this.#connection.greeting?.startedAt;
     if (before === undefined || before === this.#startedAt) return;
     for (const stream of this.fetcher.streams) {
       if (!stream.inMemory || stream.seeking) continue;

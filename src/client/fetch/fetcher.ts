@@ -33,25 +33,25 @@ export interface FetcherEvents {
 /** Per-partition size limit of a fetch response. */
 const PART_BYTES_MAX = MIB;
 /** Smallest response size limit to request, even if the prefetch budget is used up. */
-const ANSWER_BYTES_MIN = 64 * KIB;
+const RESPONSE_BYTES_MIN = 64 * KIB;
 /** Minimum prefetch budget per partition, regardless of the partition count. */
 const SHARE_BYTES_MIN = 256 * KIB;
 
 /** Fetch wait while some partitions are excluded because their buffers are full. */
 const INCOMPLETE_WAIT_MS = 10;
 /** Limit on abandoned sessions, because the node allows only a few sessions per connection. */
-const LEFT_BEHIND_MAX = 4;
+const ABANDONED_SESSIONS_MAX = 4;
 
 export class Fetcher {
-  readonly #link: ReconnectingConnection;
+  readonly #connection: ReconnectingConnection;
   readonly #options: FetcherOptions;
   readonly #events: FetcherEvents;
   readonly #backoff: Backoff;
   readonly #streams = new Map<PartitionKey, PartitionStream>();
   #session = new FetchSession();
   /** Sessions abandoned with a fetch outstanding. Each is closed when its response arrives. */
-  #leftBehind = 0;
-  #asking = false;
+  #abandonedSessions = 0;
+  #requesting = false;
   #closed = false;
   #order: PartitionStream[] = [];
   #turn = 0;
@@ -59,12 +59,12 @@ export class Fetcher {
   #cancelPause: (() => void) | null = null;
   readonly #stopListening: () => void;
 
-  constructor(link: ReconnectingConnection, options: FetcherOptions, events: FetcherEvents) {
-    this.#link = link;
+  constructor(connection: ReconnectingConnection, options: FetcherOptions, events: FetcherEvents) {
+    this.#connection = connection;
     this.#options = options;
     this.#events = events;
-    this.#backoff = new Backoff(link.options.world.random, link.options.backoff);
-    this.#stopListening = link.onReady(() => this.poke());
+    this.#backoff = new Backoff(connection.options.world.random, connection.options.backoff);
+    this.#stopListening = connection.onReady(() => this.poke());
   }
 
   /** The stream that supplied the last message. */
@@ -77,18 +77,18 @@ export class Fetcher {
   }
 
   streamOf(place: TopicIdPartition): PartitionStream | undefined {
-    return this.#streams.get(placeKey(place));
+    return this.#streams.get(partitionKey(place));
   }
 
   add(streams: readonly PartitionStream[]): void {
-    for (const stream of streams) this.#streams.set(placeKey(stream), stream);
+    for (const stream of streams) this.#streams.set(partitionKey(stream), stream);
     this.#order = [...this.#streams.values()];
     this.hurry();
   }
 
   remove(stream: PartitionStream): void {
-    if (this.#streams.get(placeKey(stream)) !== stream) return;
-    this.#streams.delete(placeKey(stream));
+    if (this.#streams.get(partitionKey(stream)) !== stream) return;
+    this.#streams.delete(partitionKey(stream));
     this.#order = [...this.#streams.values()];
     this.poke();
   }
@@ -118,9 +118,9 @@ export class Fetcher {
    * abandoned.
    */
   hurry(): void {
-    if (this.#asking && this.#leftBehind < LEFT_BEHIND_MAX) {
-      this.#leftBehind += 1;
-      this.#asking = false;
+    if (this.#requesting && this.#abandonedSessions < ABANDONED_SESSIONS_MAX) {
+      this.#abandonedSessions += 1;
+      this.#requesting = false;
       this.#session = new FetchSession();
     }
     this.poke();
@@ -128,13 +128,13 @@ export class Fetcher {
 
   /** Sends a fetch if none is outstanding and a stream needs data. */
   poke(): void {
-    if (this.#asking || this.#closed || this.#cancelPause !== null || this.#link.greeting === null) return;
+    if (this.#requesting || this.#closed || this.#cancelPause !== null || this.#connection.greeting === null) return;
     const request = this.#request();
     if (request === null) return;
-    this.#asking = true;
+    this.#requesting = true;
     const session = this.#session;
-    this.#link.submit(request, {
-      done: (reply) => this.#answered(session, reply),
+    this.#connection.submit(request, {
+      done: (reply) => this.#onResponse(session, reply),
       lost: () => this.#lost(session),
     });
   }
@@ -156,29 +156,29 @@ export class Fetcher {
     for (const [key, stream] of this.#streams) {
       if (!isActive(stream) || stream.fault !== null) continue;
       // An empty stream may always fetch, so that stalled partitions holding the budget cannot starve it.
-      const mayAsk = stream.bufferedBytes === 0 || (buffered < prefetchBytes && stream.bufferedBytes < share);
-      if (mayAsk) wanted.set(key, stream);
+      const mayFetch = stream.bufferedBytes === 0 || (buffered < prefetchBytes && stream.bufferedBytes < share);
+      if (mayFetch) wanted.set(key, stream);
       else isComplete = false;
     }
     if (wanted.size === 0) return null;
-    const limits = this.#link.greeting?.limits ?? { fetchBytes: PART_BYTES_MAX, waitMs: 0 };
+    const limits = this.#connection.greeting?.limits ?? { fetchBytes: PART_BYTES_MAX, waitMs: 0 };
     return {
       call: 'fetch',
       session: this.#session.number,
       ...this.#session.change(wanted, PART_BYTES_MAX),
       bytesMin: 1,
-      bytesMax: Math.min(Math.max(prefetchBytes - buffered, ANSWER_BYTES_MIN), limits.fetchBytes),
+      bytesMax: Math.min(Math.max(prefetchBytes - buffered, RESPONSE_BYTES_MIN), limits.fetchBytes),
       // Wait only briefly if partitions were excluded, so that they are fetched soon after they drain.
       waitMs: Math.min(isComplete ? fetchWaitMs : INCOMPLETE_WAIT_MS, fetchWaitMs, limits.waitMs),
     };
   }
 
-  #answered(session: FetchSession, reply: Reply): void {
+  #onResponse(session: FetchSession, reply: Reply): void {
     if (session !== this.#session) {
       this.#leave(reply);
       return;
     }
-    this.#asking = false;
+    this.#requesting = false;
     if (this.#closed) return;
     if (reply.call !== 'fetch') {
       this.#session = new FetchSession();
@@ -196,10 +196,10 @@ export class Fetcher {
 
   /** Closes an abandoned session and discards its response. The current session fetches the same data. */
   #leave(reply: Reply): void {
-    this.#leftBehind -= 1;
+    this.#abandonedSessions -= 1;
     if (reply.call !== 'fetch' || this.#closed) return;
     const nothing = { add: [], drop: [], bytesMin: 0, bytesMax: 1, waitMs: 0 } as const;
-    this.#link.submit(
+    this.#connection.submit(
       { call: 'fetch', session: reply.session, ...nothing, close: true },
       { done: ignore, lost: ignore },
     );
@@ -209,7 +209,7 @@ export class Fetcher {
   #read(session: FetchSession, part: FetchReply['parts'][number]): boolean {
     const stream = session.streamOf(part);
     // The stream was removed or repositioned while the fetch was in flight.
-    if (stream === undefined || stream.moved || this.#streams.get(placeKey(part)) !== stream) return false;
+    if (stream === undefined || stream.moved || this.#streams.get(partitionKey(part)) !== stream) return false;
     if (part.fault === undefined) {
       stream.end = part.end;
       stream.add(part.bytes, part.aborted);
@@ -226,13 +226,13 @@ export class Fetcher {
 
   #lost(session: FetchSession): void {
     if (session === this.#session) {
-      this.#asking = false;
+      this.#requesting = false;
       this.#session = new FetchSession();
-    } else this.#leftBehind -= 1;
+    } else this.#abandonedSessions -= 1;
   }
 
   #pause(): void {
-    this.#cancelPause = this.#link.options.world.clock.after(this.#backoff.nextMs(), () => {
+    this.#cancelPause = this.#connection.options.world.clock.after(this.#backoff.nextMs(), () => {
       this.#cancelPause = null;
       this.poke();
     });
@@ -244,7 +244,7 @@ const every = (): boolean => true;
 
 type PartitionKey = number;
 /** Packs a topic id and a partition index, which is below 2^14, into one map key. */
-const placeKey = (place: TopicIdPartition): PartitionKey => place.topic * 16_384 + place.partition;
+const partitionKey = (place: TopicIdPartition): PartitionKey => place.topic * 16_384 + place.partition;
 
 /** Mirrors the node's fetch session, so that each request lists only the partitions that changed. */
 class FetchSession {
@@ -268,6 +268,6 @@ class FetchSession {
 
   /** Finds the stream for a partition in a fetch response. */
   streamOf(place: TopicIdPartition): PartitionStream | undefined {
-    return this.#streams.get(placeKey(place));
+    return this.#streams.get(partitionKey(place));
   }
 }

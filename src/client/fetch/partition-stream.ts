@@ -42,7 +42,7 @@ export class PartitionStream {
   end = -1;
   /** An error that stops the stream until it is repositioned. Thrown once, after the buffered records are delivered. */
   fault: CallboardError | null = null;
-  #faultTold = false;
+  #faultReported = false;
   #batches = new Fifo<Uint8Array>();
   #records: Records | null = null;
   #recordsBytes = 0;
@@ -90,7 +90,7 @@ export class PartitionStream {
     this.fetchOffset = offset;
     this.moved = true;
     this.fault = null;
-    this.#faultTold = false;
+    this.#faultReported = false;
     this.#batches = new Fifo();
     this.#records = null;
     this.#next = null;
@@ -99,7 +99,7 @@ export class PartitionStream {
 
   /** True if a message or an unreported error is available. */
   get ready(): boolean {
-    return this.peek() !== null || (this.fault !== null && !this.#faultTold);
+    return this.peek() !== null || (this.fault !== null && !this.#faultReported);
   }
 
   /** The next message without taking it. */
@@ -117,8 +117,8 @@ export class PartitionStream {
     if (message !== null) {
       this.#next = null;
       this.position = (message.offset + 1) as Offset;
-    } else if (this.fault !== null && !this.#faultTold) {
-      this.#faultTold = true;
+    } else if (this.fault !== null && !this.#faultReported) {
+      this.#faultReported = true;
       throw this.fault;
     }
     return message;
@@ -199,14 +199,14 @@ function bufferOf(bytes: Uint8Array | null): Buffer | null {
  */
 function* committedIn(bytes: Uint8Array, aborted: readonly AbortedRecords[]): Generator<Uint8Array> {
   const waiting = [...aborted].sort(([, one], [, other]) => one - other);
-  const off = new Set<number>();
+  const abortedProducers = new Set<number>();
   for (const batch of batchesIn(bytes)) {
     const producer = readProducerId(batch);
     for (let next = waiting[0]; next !== undefined && next[1] <= readBaseOffset(batch); next = waiting[0]) {
-      off.add(next[0]);
+      abortedProducers.add(next[0]);
       waiting.shift();
     }
-    if (isControl(batch)) off.delete(producer);
-    else if (!off.has(producer) || !isTransactional(batch)) yield batch;
+    if (isControl(batch)) abortedProducers.delete(producer);
+    else if (!abortedProducers.has(producer) || !isTransactional(batch)) yield batch;
   }
 }

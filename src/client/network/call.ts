@@ -24,13 +24,13 @@ export interface Carrier {
   readonly failure: CallboardError | null;
   /** Notified each time a connection is established. */
   readonly ready: Gate;
-  submit(request: Request, asker: ResponseHandler): void;
+  submit(request: Request, handler: ResponseHandler): void;
 }
 
 const TIMEOUT_MS_DEFAULT = 30_000;
 
 /** Requests that are safe to retry: reads and idempotent writes. */
-const REPEATABLE: ReadonlySet<Request['call']> = new Set([
+const IDEMPOTENT_CALLS: ReadonlySet<Request['call']> = new Set([
   'offsets',
   'resolve',
   'topics',
@@ -45,7 +45,7 @@ const REPEATABLE: ReadonlySet<Request['call']> = new Set([
 ]);
 
 /** Faults that can clear by waiting. Other retryable faults need the caller to act first. */
-const HEALED_BY_TIME: ReadonlySet<FaultCode> = new Set([
+const TRANSIENT_FAULTS: ReadonlySet<FaultCode> = new Set([
   'UNAVAILABLE',
   'OVERLOADED',
   'TIMED_OUT',
@@ -56,31 +56,31 @@ const HEALED_BY_TIME: ReadonlySet<FaultCode> = new Set([
 ]);
 
 export class Call implements ResponseHandler {
-  readonly #link: Carrier;
+  readonly #connection: Carrier;
   readonly #request: Request;
   readonly #signal: AbortSignal | undefined;
   readonly #resolve: (reply: Reply) => void;
   readonly #reject: (error: CallboardError) => void;
   readonly #timeoutMs: number;
   readonly #backoff: Backoff;
-  readonly #gaveUp = new AbortController();
+  readonly #cancelled = new AbortController();
   #cancelDeadline = ignore;
   #cancelPause = ignore;
   #last: CallboardError | null = null;
   #ended = false;
 
   constructor(
-    link: Carrier,
+    connection: Carrier,
     request: Request,
     options: CallOptions,
     resolve: (reply: Reply) => void,
     reject: (error: CallboardError) => void,
   ) {
-    this.#link = link;
+    this.#connection = connection;
     this.#request = request;
     this.#signal = options.signal;
     this.#timeoutMs = options.timeoutMs ?? TIMEOUT_MS_DEFAULT;
-    this.#backoff = new Backoff(link.options.world.random, link.options.backoff);
+    this.#backoff = new Backoff(connection.options.world.random, connection.options.backoff);
     this.#resolve = resolve;
     this.#reject = reject;
   }
@@ -91,7 +91,9 @@ export class Call implements ResponseHandler {
       return;
     }
     this.#signal?.addEventListener('abort', this.#abort, { once: true });
-    this.#cancelDeadline = this.#link.options.world.clock.after(this.#timeoutMs, () => this.#fail(this.#late()));
+    this.#cancelDeadline = this.#connection.options.world.clock.after(this.#timeoutMs, () =>
+      this.#fail(this.#timeoutError()),
+    );
     this.#attempt();
   }
 
@@ -103,27 +105,27 @@ export class Call implements ResponseHandler {
       return;
     }
     this.#last = CallboardError.from(reply.fault);
-    if (REPEATABLE.has(this.#request.call) && HEALED_BY_TIME.has(reply.fault.code)) {
-      this.#cancelPause = this.#link.options.world.clock.after(this.#backoff.nextMs(), () => this.#attempt());
+    if (IDEMPOTENT_CALLS.has(this.#request.call) && TRANSIENT_FAULTS.has(reply.fault.code)) {
+      this.#cancelPause = this.#connection.options.world.clock.after(this.#backoff.nextMs(), () => this.#attempt());
     } else this.#fail(this.#last);
   }
 
   lost(error: CallboardError, sent: boolean): void {
     if (this.#ended) return;
     this.#last = error;
-    if (this.#link.closed || (sent && !REPEATABLE.has(this.#request.call))) this.#fail(error);
+    if (this.#connection.closed || (sent && !IDEMPOTENT_CALLS.has(this.#request.call))) this.#fail(error);
     else this.#attempt();
   }
 
   #attempt(): void {
-    if (this.#link.isReady) this.#link.submit(this.#request, this);
-    else if (this.#link.closed) this.#fail(this.#link.failure ?? this.#late());
+    if (this.#connection.isReady) this.#connection.submit(this.#request, this);
+    else if (this.#connection.closed) this.#fail(this.#connection.failure ?? this.#timeoutError());
     else this.#wait();
   }
 
   #wait(): void {
-    const { clock } = this.#link.options.world;
-    this.#link.ready.wait({ clock, signal: this.#gaveUp.signal }).then(
+    const { clock } = this.#connection.options.world;
+    this.#connection.ready.wait({ clock, signal: this.#cancelled.signal }).then(
       () => {
         if (!this.#ended) this.#attempt();
       },
@@ -135,8 +137,8 @@ export class Call implements ResponseHandler {
 
   readonly #abort = (): void => this.#fail(aborted(this.#signal as AbortSignal));
 
-  #late(): CallboardError {
-    const cause = this.#last ?? this.#link.failure;
+  #timeoutError(): CallboardError {
+    const cause = this.#last ?? this.#connection.failure;
     const why = cause === null ? '' : `; last error: ${cause.message}`;
     const code = cause?.code === 'DISCONNECTED' ? 'DISCONNECTED' : 'TIMED_OUT';
     return new CallboardError(code, `${this.#request.call}: no response within ${this.#timeoutMs} ms${why}`, { cause });
@@ -152,6 +154,6 @@ export class Call implements ResponseHandler {
     this.#cancelDeadline();
     this.#cancelPause();
     this.#signal?.removeEventListener('abort', this.#abort);
-    this.#gaveUp.abort();
+    this.#cancelled.abort();
   }
 }

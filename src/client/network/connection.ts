@@ -70,7 +70,7 @@ export class Connection {
     this.#assembler = new FrameAssembler(measureAnswer);
     this.#stopTimer = options.clock.after(options.connectTimeoutMs, () => this.close(this.#unreachable('no response')));
     this.#socket = options.transport.open(options.server, {
-      opened: () => this.#greet(),
+      opened: () => this.#sendHello(),
       data: (chunk) => this.#receive(chunk),
       drained: () => this.#drained(),
       closed: (error) => this.#closed(error),
@@ -81,12 +81,12 @@ export class Connection {
    * Queues a request until the socket and the in-flight limit allow writing it. Fails it if the connection is not
    * ready.
    */
-  submit(request: Request, asker: ResponseHandler): void {
-    const entry: Entry = { request, asker, dueMs: 0 };
+  submit(request: Request, handler: ResponseHandler): void {
+    const entry: Entry = { request, asker: handler, dueMs: 0 };
     if (this.#state === 'ready') {
       this.#waiting.push(entry);
       this.#flush();
-    } else asker.lost(this.#failure ?? this.#unreachable('not connected'), false);
+    } else handler.lost(this.#failure ?? this.#unreachable('not connected'), false);
   }
 
   /** Closes the connection immediately and fails all pending requests with `error`. */
@@ -95,7 +95,7 @@ export class Connection {
     this.#socket.close();
   }
 
-  #greet(): void {
+  #sendHello(): void {
     this.#state = 'greeting';
     this.#socket.write(writeHello(this.#options.clientId));
   }
@@ -116,15 +116,15 @@ export class Connection {
   #take(frame: Uint8Array): void {
     if (this.#state === 'closed') return;
     if (this.#state === 'greeting') {
-      this.#greeted(frame);
+      this.#onHandshake(frame);
       return;
     }
-    const answer = readAnswer(frame);
-    if (answer.ok) this.#answered(answer.value);
-    else this.close(CallboardError.from(answer.fault));
+    const response = readAnswer(frame);
+    if (response.ok) this.#onResponse(response.value);
+    else this.close(CallboardError.from(response.fault));
   }
 
-  #greeted(frame: Uint8Array): void {
+  #onHandshake(frame: Uint8Array): void {
     const greeting = readGreeting(frame);
     if (!greeting.ok) {
       this.close(CallboardError.from(greeting.fault));
@@ -136,7 +136,7 @@ export class Connection {
     this.#events.ready(greeting.value);
   }
 
-  #answered({ correlation, reply }: Answered): void {
+  #onResponse({ correlation, reply }: Answered): void {
     const entry = this.#pending.get(correlation);
     if (entry !== undefined) {
       this.#pending.delete(correlation);
@@ -164,7 +164,7 @@ export class Connection {
   #write(entry: Entry): void {
     const correlation = this.#nextCorrelation();
     const frames = writeRequest(correlation, entry.request);
-    if (expectsAnswer(entry.request)) {
+    if (expectsResponse(entry.request)) {
       entry.dueMs = this.#options.clock.monotonicMs() + waitOf(entry.request) + this.#options.requestTimeoutMs;
       this.#pending.set(correlation, entry);
       this.#writable = this.#socket.write(frames);
@@ -192,10 +192,10 @@ export class Connection {
 
   #closed(error?: Error): void {
     if (this.#state === 'closed') return;
-    const unheard = this.#state === 'greeting' ? ' during the handshake; this may be the Kafka port' : '';
+    const handshakeHint = this.#state === 'greeting' ? ' during the handshake; this may be the Kafka port' : '';
     this.#state = 'closed';
     this.#stopTimer();
-    const why = error?.message ?? `the node closed the connection${unheard}`;
+    const why = error?.message ?? `the node closed the connection${handshakeHint}`;
     const failure = this.#failure ?? this.#unreachable(why, error);
     this.#failure = failure;
     const sent = [...this.#pending.values()];
@@ -222,6 +222,6 @@ function waitOf(request: Request): number {
   return 0;
 }
 
-function expectsAnswer(request: Request): boolean {
+function expectsResponse(request: Request): boolean {
   return request.call !== 'produce' || request.acks !== 'none';
 }

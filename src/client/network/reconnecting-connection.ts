@@ -69,10 +69,10 @@ export class ReconnectingConnection implements Carrier {
   }
 
   /** Sends a request once, without retries. Fails it immediately while disconnected. */
-  submit(request: Request, asker: ResponseHandler): void {
+  submit(request: Request, handler: ResponseHandler): void {
     if (this.#connection === null || this.#greeting === null) {
-      asker.lost(this.failure ?? new CallboardError('DISCONNECTED', 'not connected yet'), false);
-    } else this.#connection.submit(request, asker);
+      handler.lost(this.failure ?? new CallboardError('DISCONNECTED', 'not connected yet'), false);
+    } else this.#connection.submit(request, handler);
   }
 
   /** Sends a request and retries it, where that is safe, until its deadline. */

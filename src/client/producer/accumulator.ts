@@ -50,7 +50,7 @@ export interface AccumulatorEvents {
 }
 
 interface OpenBatch {
-  readonly sink: Sink;
+  readonly sink: TopicState;
   readonly lane: PartitionQueue;
   readonly builder: BatchBuilder;
   readonly receipts: Receipt[];
@@ -62,7 +62,7 @@ interface OpenBatch {
 }
 
 /** Per-topic batching state. */
-interface Sink {
+interface TopicState {
   readonly name: string;
   readonly waiting: Fifo<Outgoing>;
   readonly sticky: Sticky;
@@ -84,7 +84,7 @@ export class Accumulator {
   readonly #topics: Topics;
   readonly #options: AccumulatorOptions;
   readonly #events: AccumulatorEvents;
-  readonly #sinks = new Map<string, Sink>();
+  readonly #topicStates = new Map<string, TopicState>();
   /** Open batches, oldest first. */
   readonly #open = new Set<OpenBatch>();
   readonly #spare: BatchBuilder[] = [];
@@ -101,15 +101,15 @@ export class Accumulator {
 
   /** Adds a message to a batch, or queues it until its topic's metadata arrives. */
   add(outgoing: Outgoing): void {
-    const sink = this.#sinkOf(outgoing.message.topic);
-    if (sink.stale) this.#renew(sink);
+    const topicState = this.#topicStateOf(outgoing.message.topic);
+    if (topicState.stale) this.#renew(topicState);
     // The partition may have been added since the metadata was cached.
-    if (sink.topic !== null && Number(outgoing.message.partition) >= sink.topic.partitions.length)
-      this.forget(sink.name);
-    if (sink.topic !== null && sink.waiting.size === 0) this.#place(sink, sink.topic, outgoing);
+    if (topicState.topic !== null && Number(outgoing.message.partition) >= topicState.topic.partitions.length)
+      this.forget(topicState.name);
+    if (topicState.topic !== null && topicState.waiting.size === 0) this.#place(topicState, topicState.topic, outgoing);
     else {
-      sink.waiting.push(outgoing);
-      if (!sink.resolving) this.#resolve(sink);
+      topicState.waiting.push(outgoing);
+      if (!topicState.resolving) this.#resolve(topicState);
     }
   }
 
@@ -128,85 +128,99 @@ export class Accumulator {
   /** Fails the messages that are waiting for metadata. Open batches are unaffected. */
   fail(error: CallboardError): void {
     this.#cancelLinger?.();
-    for (const sink of this.#sinks.values()) this.#refuseWaiting(sink, error, Number.POSITIVE_INFINITY);
+    for (const topicState of this.#topicStates.values())
+      this.#refuseWaiting(topicState, error, Number.POSITIVE_INFINITY);
   }
 
   /** Invalidates a topic's metadata, so that the next message looks it up again. */
   forget(name: string): void {
     this.#topics.forget(name);
-    const sink = this.#sinks.get(name);
-    if (sink !== undefined) sink.topic = null;
+    const topicState = this.#topicStates.get(name);
+    if (topicState !== undefined) topicState.topic = null;
   }
 
-  #sinkOf(name: string): Sink {
-    let sink = this.#sinks.get(name);
-    if (sink === undefined) {
+  #topicStateOf(name: string): TopicState {
+    let topicState = this.#topicStates.get(name);
+    if (topicState === undefined) {
       const sticky = new Sticky(this.#world.random);
-      sink = { name, waiting: new Fifo(), sticky, topic: null, lanes: [], open: [], resolving: false, stale: false };
-      this.#sinks.set(name, sink);
-      this.#learn(sink, this.#topics.known(name));
+      topicState = {
+        name,
+        waiting: new Fifo(),
+        sticky,
+        topic: null,
+        lanes: [],
+        open: [],
+        resolving: false,
+        stale: false,
+      };
+      this.#topicStates.set(name, topicState);
+      this.#applyMetadata(topicState, this.#topics.known(name));
     }
-    return sink;
+    return topicState;
   }
 
   /**
    * Reloads cached metadata. Call it only before partitioning, so that the partition and the batch use the same
    * metadata.
    */
-  #renew(sink: Sink): void {
-    sink.stale = false;
-    const topic = this.#topics.known(sink.name);
-    if (topic === undefined) sink.topic = null;
-    else this.#learn(sink, topic);
+  #renew(topicState: TopicState): void {
+    topicState.stale = false;
+    const topic = this.#topics.known(topicState.name);
+    if (topic === undefined) topicState.topic = null;
+    else this.#applyMetadata(topicState, topic);
   }
 
   /** Applies new metadata. A recreated topic gets new partition queues. */
-  #learn(sink: Sink, topic: Topic | undefined): void {
-    if (topic === undefined || topic === sink.topic) return;
-    if (sink.lanes.some((lane) => lane !== undefined && lane.topic !== topic.id)) {
-      for (const open of sink.open) if (open !== undefined) this.#seal(open);
-      sink.lanes = [];
+  #applyMetadata(topicState: TopicState, topic: Topic | undefined): void {
+    if (topic === undefined || topic === topicState.topic) return;
+    if (topicState.lanes.some((queue) => queue !== undefined && queue.topic !== topic.id)) {
+      for (const open of topicState.open) if (open !== undefined) this.#seal(open);
+      topicState.lanes = [];
     }
-    sink.topic = topic;
+    topicState.topic = topic;
   }
 
-  #resolve(sink: Sink): void {
-    sink.resolving = true;
-    this.#topics.resolve(sink.name, { create: this.#options.createTopics, timeoutMs: RESOLVE_MS }).then(
+  #resolve(topicState: TopicState): void {
+    topicState.resolving = true;
+    this.#topics.resolve(topicState.name, { create: this.#options.createTopics, timeoutMs: RESOLVE_MS }).then(
       (topic) => {
-        sink.resolving = false;
-        this.#learn(sink, topic);
-        for (let next = sink.waiting.shift(); next !== undefined; next = sink.waiting.shift())
-          this.#place(sink, topic, next);
+        topicState.resolving = false;
+        this.#applyMetadata(topicState, topic);
+        for (let next = topicState.waiting.shift(); next !== undefined; next = topicState.waiting.shift())
+          this.#place(topicState, topic, next);
         this.closeFlushed();
       },
-      (thrown: unknown) => this.#unresolved(sink, toError(thrown)),
+      (thrown: unknown) => this.#unresolved(topicState, toError(thrown)),
     );
   }
 
-  #unresolved(sink: Sink, error: CallboardError): void {
+  #unresolved(topicState: TopicState, error: CallboardError): void {
     const nowMs = this.#world.clock.monotonicMs();
-    this.#refuseWaiting(sink, error, error.retryable ? nowMs : Number.POSITIVE_INFINITY);
-    if (sink.waiting.size === 0) sink.resolving = false;
-    else this.#world.clock.after(pauseMs(0, this.#world.random, {}), () => this.#resolve(sink));
+    this.#refuseWaiting(topicState, error, error.retryable ? nowMs : Number.POSITIVE_INFINITY);
+    if (topicState.waiting.size === 0) topicState.resolving = false;
+    else this.#world.clock.after(pauseMs(0, this.#world.random, {}), () => this.#resolve(topicState));
   }
 
   /** Fails the waiting messages whose deadline is at or before `untilMs`. */
-  #refuseWaiting(sink: Sink, error: CallboardError, untilMs: number): void {
-    for (let next = sink.waiting.peek(); next !== undefined && next.deadlineMs <= untilMs; next = sink.waiting.peek()) {
-      sink.waiting.shift();
+  #refuseWaiting(topicState: TopicState, error: CallboardError, untilMs: number): void {
+    for (
+      let next = topicState.waiting.peek();
+      next !== undefined && next.deadlineMs <= untilMs;
+      next = topicState.waiting.peek()
+    ) {
+      topicState.waiting.shift();
       this.#events.refused(next, error);
     }
   }
 
-  #place(sink: Sink, topic: Topic, outgoing: Outgoing): void {
+  #place(topicState: TopicState, topic: Topic, outgoing: Outgoing): void {
     const { message } = outgoing;
     try {
       // Encode the key once, for both the partitioner and the record.
       const key = typeof message.key === 'string' ? Buffer.from(message.key) : (message.key ?? null);
       if (this.#options.compression === undefined) checkFits(topic, outgoing);
-      const partition = this.#partitionOf(sink, topic, message, key);
-      this.#write(this.#openFor(sink, topic, partition, outgoing), key, outgoing);
+      const partition = this.#partitionOf(topicState, topic, message, key);
+      this.#write(this.#openFor(topicState, topic, partition, outgoing), key, outgoing);
     } catch (thrown) {
       // The message is too large, its partition does not exist, or a custom partitioner threw.
       this.#events.refused(outgoing, thrown instanceof CallboardError ? thrown : invalid(thrown));
@@ -214,7 +228,7 @@ export class Accumulator {
     if (this.#sealed) this.#send();
   }
 
-  #partitionOf(sink: Sink, topic: Topic, message: OutgoingMessage, key: Uint8Array | null): number {
+  #partitionOf(topicState: TopicState, topic: Topic, message: OutgoingMessage, key: Uint8Array | null): number {
     const count = topic.partitions.length;
     const { partitioner } = this.#options;
     if (message.partition !== undefined) return checkPartition(message.partition, count, topic.name);
@@ -222,19 +236,19 @@ export class Accumulator {
       const value = typeof message.value === 'string' ? Buffer.from(message.value) : (message.value ?? null);
       return checkPartition(partitioner(key, count, { topic: topic.name, value }), count, topic.name);
     }
-    return key === null ? sink.sticky.of(count) : partitionOfKey(key, count);
+    return key === null ? topicState.sticky.of(count) : partitionOfKey(key, count);
   }
 
   /** Returns the partition's open batch, or starts a new one if that is full or belongs to an earlier flush. */
-  #openFor(sink: Sink, topic: Topic, partition: number, outgoing: Outgoing): OpenBatch {
-    const open = sink.open[partition];
+  #openFor(topicState: TopicState, topic: Topic, partition: number, outgoing: Outgoing): OpenBatch {
+    const open = topicState.open[partition];
     if (open !== undefined) {
       if (open.round === outgoing.round && fits(open, outgoing)) return open;
       this.#seal(open);
     }
     const fresh: OpenBatch = {
-      sink,
-      lane: this.#laneOf(sink, topic, partition),
+      sink: topicState,
+      lane: this.#queueOf(topicState, topic, partition),
       builder: this.#spare.pop() ?? new BatchBuilder(),
       receipts: [],
       round: outgoing.round,
@@ -243,7 +257,7 @@ export class Accumulator {
       bytesMax: this.#batchBytesMax(topic),
       memoryBytes: 0,
     };
-    sink.open[partition] = fresh;
+    topicState.open[partition] = fresh;
     this.#open.add(fresh);
     if (this.#cancelLinger === null) this.#linger(this.#options.lingerMs);
     return fresh;
@@ -255,12 +269,12 @@ export class Accumulator {
     return Math.min(this.#options.batchBytes, settings.batchBytesMax - spare);
   }
 
-  #laneOf(sink: Sink, topic: Topic, partition: number): PartitionQueue {
-    const lane =
-      sink.lanes[partition] ??
+  #queueOf(topicState: TopicState, topic: Topic, partition: number): PartitionQueue {
+    const queue =
+      topicState.lanes[partition] ??
       new PartitionQueue(topic.name, topic.id, partition as PartitionIndex, this.#options.idempotent);
-    sink.lanes[partition] = lane;
-    return lane;
+    topicState.lanes[partition] = queue;
+    return queue;
   }
 
   #write(open: OpenBatch, key: Uint8Array | null, outgoing: Outgoing): void {
@@ -275,10 +289,10 @@ export class Accumulator {
 
   /** Closes a batch and advances the sticky partitioner. */
   #seal(open: OpenBatch): void {
-    const { sink, lane, builder, receipts, round, memoryBytes, deadlineMs } = open;
+    const { sink: topicState, lane: queue, builder, receipts, round, memoryBytes, deadlineMs } = open;
     this.#open.delete(open);
-    sink.open[lane.partition] = undefined;
-    sink.sticky.turn(lane.partition, sink.topic?.partitions.length ?? 1);
+    topicState.open[queue.partition] = undefined;
+    topicState.sticky.turn(queue.partition, topicState.topic?.partitions.length ?? 1);
     const count = builder.count;
     // The batch is empty if its first message failed to encode.
     if (count === 0) return;
@@ -287,10 +301,10 @@ export class Accumulator {
       this.#options.compression === undefined ? {} : { compression: this.#options.compression },
     );
     if (this.#spare.length < SPARE_BUILDERS_MAX) this.#spare.push(builder);
-    sink.stale = true;
+    topicState.stale = true;
     const start = { sequence: -1, uncertain: false, state: 'queued', attempts: 0, lastError: null } as const;
     this.#sealed = true;
-    this.#events.closed({ lane, bytes, count, receipts, memoryBytes, deadlineMs, round, ...start });
+    this.#events.closed({ lane: queue, bytes, count, receipts, memoryBytes, deadlineMs, round, ...start });
   }
 
   /** Must be the caller's last step: sending can free memory, which re-enters `add` with blocked messages. */

@@ -131,13 +131,13 @@ export class PartitionQueue {
     this.failures = 0;
     this.refusal = null;
     this.#known = true;
-    return this.#landed(batch) && this.settle(batch);
+    return this.#endAttempt(batch) && this.settle(batch);
   }
 
   /** Handles a rejection. Returns null if the batch was already settled. */
   refused(batch: Batch, fault: Fault): Verdict | null {
     const isHead = this.#queue[0] === batch;
-    if (!this.#landed(batch)) return null;
+    if (!this.#endAttempt(batch)) return null;
     batch.lastError = CallboardError.from(fault);
     this.refusal = batch.lastError;
     if (fault.retryable && !NOT_STORED.has(fault.code)) batch.uncertain = true;
@@ -148,7 +148,7 @@ export class PartitionQueue {
 
   /** Handles a disconnect while the batch was in flight. */
   lost(batch: Batch, error: CallboardError, sent: boolean): Verdict | null {
-    if (!this.#landed(batch)) return null;
+    if (!this.#endAttempt(batch)) return null;
     batch.lastError = error;
     batch.uncertain ||= sent;
     return this.idempotent || !sent ? this.#retry() : 'fail';
@@ -175,7 +175,7 @@ export class PartitionQueue {
   }
 
   /** Ends an attempt. Returns false if the batch was settled while in flight. */
-  #landed(batch: Batch): boolean {
+  #endAttempt(batch: Batch): boolean {
     this.#inFlight -= 1;
     if (batch.state !== 'flying') return false;
     batch.state = 'queued';

@@ -65,7 +65,7 @@ const CHANGED: ReadonlySet<CallboardError['code']> = new Set<FaultCode>([
 ]);
 
 export class Producer {
-  readonly #link: ReconnectingConnection;
+  readonly #connection: ReconnectingConnection;
   readonly #topics: Topics;
   readonly #options: ProducerOptions;
   readonly #memoryBytesMax: number;
@@ -83,7 +83,7 @@ export class Producer {
 
   /** Use `client.producer()` instead. */
   constructor(
-    link: ReconnectingConnection,
+    connection: ReconnectingConnection,
     topics: Topics,
     options: ProducerOptions,
     onClose: (producer: Producer) => void,
@@ -93,15 +93,15 @@ export class Producer {
     const idempotent = options.idempotent ?? acks !== 'none';
     if (idempotent && acks === 'none')
       throw new CallboardError('INVALID_OPTION', 'idempotent needs acks other than none');
-    this.#link = link;
+    this.#connection = connection;
     this.#topics = topics;
     this.#options = options;
     this.#onClose = onClose;
     this.#memoryBytesMax = positive('memoryBytes', options.memoryBytes ?? 32 * MIB);
     this.#deliveryTimeoutMs = positive('deliveryTimeoutMs', options.deliveryTimeoutMs ?? 120_000);
-    const { requestTimeoutMs, world } = link.options;
+    const { requestTimeoutMs, world } = connection.options;
     this.#sender = new Sender(
-      link,
+      connection,
       { acks, idempotent, requestTimeoutMs },
       {
         stored: (batch, baseOffset) => this.#stored(batch, baseOffset),
@@ -197,7 +197,7 @@ export class Producer {
     this.#accumulator.closeAll();
     while (rounds.some((round) => round.left > 0)) {
       await this.#wait(options.signal);
-      this.#hurry();
+      this.#sendFlushed();
     }
   }
 
@@ -303,7 +303,7 @@ export class Producer {
    * Sends messages admitted during a flush. Holds them back while more of that flush is blocked and the sender is busy,
    * to avoid tiny batches.
    */
-  #hurry(): void {
+  #sendFlushed(): void {
     if (this.#blocked.peek()?.round.flushed !== true || this.#sender.idle) this.#accumulator.closeFlushed();
   }
 
@@ -322,7 +322,7 @@ export class Producer {
   }
 
   #sweepLater(): void {
-    this.#cancelSweep ??= this.#link.options.world.clock.after(SWEEP_MS, () => {
+    this.#cancelSweep ??= this.#connection.options.world.clock.after(SWEEP_MS, () => {
       this.#cancelSweep = null;
       const now = this.#nowMs();
       for (let next = this.#blocked.peek(); next !== undefined && next.deadlineMs <= now; next = this.#blocked.peek()) {
@@ -337,11 +337,11 @@ export class Producer {
   }
 
   #wait(signal: AbortSignal | undefined): Promise<void> {
-    return this.#settled.wait({ clock: this.#link.options.world.clock, signal });
+    return this.#settled.wait({ clock: this.#connection.options.world.clock, signal });
   }
 
   #nowMs(): number {
-    return this.#link.options.world.clock.monotonicMs();
+    return this.#connection.options.world.clock.monotonicMs();
   }
 }
 

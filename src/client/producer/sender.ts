@@ -33,7 +33,7 @@ const FIELDS_BYTES = 64 * KIB;
 const SWEEP_MS = 100;
 
 export class Sender {
-  readonly #link: ReconnectingConnection;
+  readonly #connection: ReconnectingConnection;
   readonly #options: SenderOptions;
   readonly #events: SenderEvents;
   readonly #backoff: Backoff;
@@ -41,19 +41,19 @@ export class Sender {
   readonly #busy = new Set<PartitionQueue>();
   readonly #stopListening: () => void;
   #identity: Identity | null = null;
-  #asking = false;
+  #requesting = false;
   #pumping = false;
   #cancelSweep: (() => void) | null = null;
   #cancelWake: (() => void) | null = null;
   #wakeAtMs = Number.POSITIVE_INFINITY;
   #closed = false;
 
-  constructor(link: ReconnectingConnection, options: SenderOptions, events: SenderEvents) {
-    this.#link = link;
+  constructor(connection: ReconnectingConnection, options: SenderOptions, events: SenderEvents) {
+    this.#connection = connection;
     this.#options = options;
     this.#events = events;
-    this.#backoff = new Backoff(link.options.world.random, link.options.backoff);
-    this.#stopListening = link.onReady(() => this.pump());
+    this.#backoff = new Backoff(connection.options.world.random, connection.options.backoff);
+    this.#stopListening = connection.onReady(() => this.pump());
   }
 
   /** True if no batch is queued or in flight. */
@@ -72,7 +72,7 @@ export class Sender {
   pump(): void {
     if (this.#pumping || this.#busy.size === 0) return;
     this.#pumping = true;
-    while (this.#link.greeting !== null) {
+    while (this.#connection.greeting !== null) {
       if (this.#options.idempotent) this.#identify();
       const batches = this.#gather();
       if (batches.length === 0) break;
@@ -87,24 +87,24 @@ export class Sender {
     this.#stopListening();
     this.#cancelSweep?.();
     this.#cancelWake?.();
-    for (const lane of this.#busy) for (const batch of [...lane.queue]) this.#give(batch, error);
+    for (const queue of this.#busy) for (const batch of [...queue.queue]) this.#fail(batch, error);
   }
 
   /** Collects the batches for one request, at most one per partition. */
   #gather(): Batch[] {
     const batches: Batch[] = [];
     const now = this.#nowMs();
-    const frameBytesMax = (this.#link.greeting?.limits.frameBytes ?? 0) - FIELDS_BYTES;
+    const frameBytesMax = (this.#connection.greeting?.limits.frameBytes ?? 0) - FIELDS_BYTES;
     let bytes = 0;
-    for (const lane of this.#busy) {
-      const batch = lane.next(now);
+    for (const queue of this.#busy) {
+      const batch = queue.next(now);
       if (batch === null) continue;
       if (batch.bytes.length > frameBytesMax) {
-        this.#give(batch, tooLarge(batch, frameBytesMax));
+        this.#fail(batch, tooLarge(batch, frameBytesMax));
         continue;
       }
       if (batches.length > 0 && bytes + batch.bytes.length > Math.min(REQUEST_BYTES, frameBytesMax)) continue;
-      lane.sending(batch);
+      queue.sending(batch);
       batches.push(batch);
       bytes += batch.bytes.length;
     }
@@ -112,16 +112,20 @@ export class Sender {
   }
 
   #send(batches: readonly Batch[]): void {
-    const parts = batches.map(({ lane, bytes }) => ({ topic: lane.topic, partition: lane.partition, batch: bytes }));
+    const parts = batches.map(({ lane: queue, bytes }) => ({
+      topic: queue.topic,
+      partition: queue.partition,
+      batch: bytes,
+    }));
     const timeoutMs = Math.min(this.#options.requestTimeoutMs, WAIT_MS_MAX);
-    const asker: ResponseHandler = {
-      done: (reply) => this.#answered(batches, reply),
+    const handler: ResponseHandler = {
+      done: (reply) => this.#onResponse(batches, reply),
       lost: (error, sent) => this.#lost(batches, error, sent),
     };
-    this.#link.submit({ call: 'produce', acks: this.#options.acks, timeoutMs, parts }, asker);
+    this.#connection.submit({ call: 'produce', acks: this.#options.acks, timeoutMs, parts }, handler);
   }
 
-  #answered(batches: readonly Batch[], reply: Reply): void {
+  #onResponse(batches: readonly Batch[], reply: Reply): void {
     if (reply.call === 'produce' && this.#options.acks === 'none') {
       for (const batch of batches) this.#stored(batch, -1);
     } else if (reply.call === 'produce') {
@@ -142,74 +146,74 @@ export class Sender {
 
   #stored(batch: Batch, baseOffset: number): void {
     if (batch.lane.stored(batch)) this.#events.stored(batch, baseOffset);
-    this.#rest(batch.lane);
+    this.#removeIfIdle(batch.lane);
   }
 
   #refused(batch: Batch, refusal: Fault): void {
-    this.#judge(batch, batch.lane.refused(batch, refusal), true);
+    this.#applyVerdict(batch, batch.lane.refused(batch, refusal), true);
   }
 
   #lost(batches: readonly Batch[], error: CallboardError, sent: boolean): void {
     // No backoff here, because the connection already backs off before reconnecting.
-    for (const batch of batches) this.#judge(batch, batch.lane.lost(batch, error, sent), false);
+    for (const batch of batches) this.#applyVerdict(batch, batch.lane.lost(batch, error, sent), false);
     this.pump();
   }
 
-  #judge(batch: Batch, verdict: Verdict | null, pause: boolean): void {
-    const { lane } = batch;
-    if (verdict === 'fail') this.#give(batch, batch.lastError ?? new CallboardError('INTERNAL', 'the batch failed'));
-    else if (verdict !== null && pause) this.#pause(lane);
-    this.#rest(lane);
+  #applyVerdict(batch: Batch, verdict: Verdict | null, pause: boolean): void {
+    const { lane: queue } = batch;
+    if (verdict === 'fail') this.#fail(batch, batch.lastError ?? new CallboardError('INTERNAL', 'the batch failed'));
+    else if (verdict !== null && pause) this.#pause(queue);
+    this.#removeIfIdle(queue);
   }
 
   /** Backs off a partition. The delay grows with each consecutive failure. */
-  #pause(lane: PartitionQueue): void {
-    const { backoff, world } = this.#link.options;
-    lane.pausedUntilMs = this.#nowMs() + pauseMs(lane.failures++, world.random, backoff);
-    this.#wakeLater(lane.pausedUntilMs);
+  #pause(queue: PartitionQueue): void {
+    const { backoff, world } = this.#connection.options;
+    queue.pausedUntilMs = this.#nowMs() + pauseMs(queue.failures++, world.random, backoff);
+    this.#wakeLater(queue.pausedUntilMs);
   }
 
-  #give(batch: Batch, error: CallboardError): void {
+  #fail(batch: Batch, error: CallboardError): void {
     if (batch.lane.settle(batch)) this.#events.failed(batch, error);
-    this.#rest(batch.lane);
+    this.#removeIfIdle(batch.lane);
   }
 
-  #rest(lane: PartitionQueue): void {
-    if (lane.idle) this.#busy.delete(lane);
+  #removeIfIdle(queue: PartitionQueue): void {
+    if (queue.idle) this.#busy.delete(queue);
   }
 
   /** Assigns the producer id to queues that need one, and requests a new id if there is no usable one. */
   #identify(): void {
-    for (const lane of this.#busy) {
-      if (!lane.awaitsIdentity) continue;
-      if (lane.renewing && lane.identity === this.#identity) this.#identity = null;
+    for (const queue of this.#busy) {
+      if (!queue.awaitsIdentity) continue;
+      if (queue.renewing && queue.identity === this.#identity) this.#identity = null;
       if (this.#identity === null) break;
-      for (const batch of lane.adopt(this.#identity)) this.#give(batch, unknownFate(batch));
+      for (const batch of queue.adopt(this.#identity)) this.#fail(batch, unknownOutcome(batch));
     }
-    if (this.#identity === null) this.#askIdentity();
+    if (this.#identity === null) this.#requestProducerId();
   }
 
-  #askIdentity(): void {
-    if (this.#asking || this.#closed) return;
-    this.#asking = true;
-    this.#link.call({ call: 'producer' }).then(
+  #requestProducerId(): void {
+    if (this.#requesting || this.#closed) return;
+    this.#requesting = true;
+    this.#connection.call({ call: 'producer' }).then(
       ({ producerId, epoch }) => {
-        this.#asking = false;
+        this.#requesting = false;
         this.#backoff.reset();
         this.#identity = { producerId, epoch };
         this.pump();
       },
-      (thrown: unknown) => this.#withoutIdentity(toError(thrown)),
+      (thrown: unknown) => this.#onProducerIdError(toError(thrown)),
     );
   }
 
-  #withoutIdentity(error: CallboardError): void {
-    this.#asking = false;
+  #onProducerIdError(error: CallboardError): void {
+    this.#requesting = false;
     if (this.#closed) return;
-    for (const lane of this.#busy) {
-      for (const batch of [...lane.queue]) {
+    for (const queue of this.#busy) {
+      for (const batch of [...queue.queue]) {
         batch.lastError = error;
-        if (!error.retryable) this.#give(batch, error);
+        if (!error.retryable) this.#fail(batch, error);
       }
     }
     this.#wakeLater(this.#nowMs() + this.#backoff.nextMs());
@@ -220,17 +224,17 @@ export class Sender {
     if (this.#closed || atMs >= this.#wakeAtMs) return;
     this.#cancelWake?.();
     this.#wakeAtMs = atMs;
-    this.#cancelWake = this.#link.options.world.clock.after(Math.max(atMs - this.#nowMs(), 0), () => {
+    this.#cancelWake = this.#connection.options.world.clock.after(Math.max(atMs - this.#nowMs(), 0), () => {
       this.#wakeAtMs = Number.POSITIVE_INFINITY;
       this.#cancelWake = null;
       this.pump();
-      for (const lane of this.#busy) if (lane.pausedUntilMs > this.#nowMs()) this.#wakeLater(lane.pausedUntilMs);
+      for (const queue of this.#busy) if (queue.pausedUntilMs > this.#nowMs()) this.#wakeLater(queue.pausedUntilMs);
     });
   }
 
   #sweepLater(): void {
     if (this.#cancelSweep !== null || this.#closed) return;
-    this.#cancelSweep = this.#link.options.world.clock.after(SWEEP_MS, () => {
+    this.#cancelSweep = this.#connection.options.world.clock.after(SWEEP_MS, () => {
       this.#cancelSweep = null;
       this.#expire();
       if (this.#busy.size > 0) this.#sweepLater();
@@ -239,14 +243,14 @@ export class Sender {
 
   #expire(): void {
     const now = this.#nowMs();
-    for (const lane of this.#busy) {
-      for (const batch of [...lane.queue]) if (batch.deadlineMs <= now) this.#give(batch, this.#overdue(batch));
+    for (const queue of this.#busy) {
+      for (const batch of [...queue.queue]) if (batch.deadlineMs <= now) this.#fail(batch, this.#overdue(batch));
     }
     this.pump();
   }
 
   #overdue(batch: Batch): CallboardError {
-    const cause = batch.lastError ?? batch.lane.refusal ?? this.#link.failure;
+    const cause = batch.lastError ?? batch.lane.refusal ?? this.#connection.failure;
     const where = `${batch.lane.topicName}/${batch.lane.partition}`;
     const why = cause === null ? 'no response yet' : cause.message;
     // DISK_FULL implies that nothing was stored, so a batch with an unknown outcome reports TIMED_OUT.
@@ -255,12 +259,12 @@ export class Sender {
   }
 
   #nowMs(): number {
-    return this.#link.options.world.clock.monotonicMs();
+    return this.#connection.options.world.clock.monotonicMs();
   }
 }
 
-function partOf(reply: ProduceReply, { lane }: Batch): ProduceReply['parts'][number] | undefined {
-  return reply.parts.find((part) => part.topic === lane.topic && part.partition === lane.partition);
+function partOf(reply: ProduceReply, { lane: queue }: Batch): ProduceReply['parts'][number] | undefined {
+  return reply.parts.find((part) => part.topic === queue.topic && part.partition === queue.partition);
 }
 
 function tooLarge(batch: Batch, bytesMax: number): CallboardError {
@@ -270,7 +274,7 @@ function tooLarge(batch: Batch, bytesMax: number): CallboardError {
   );
 }
 
-function unknownFate(batch: Batch): CallboardError {
+function unknownOutcome(batch: Batch): CallboardError {
   const message = 'the producer id expired while the outcome of this batch was unknown; resending could duplicate it';
   return new CallboardError('UNKNOWN_PRODUCER', message, { cause: batch.lastError });
 }

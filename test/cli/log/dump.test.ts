@@ -115,7 +115,7 @@ async function run(
     },
     exit: () => {},
   };
-  const doors: Dependencies = {
+  const dependencies: Dependencies = {
     version: '0',
     settings: [],
     settingsInForce: () =>
@@ -123,7 +123,7 @@ async function run(
     holderOf: () => Promise.resolve(holder),
     startNode: () => Promise.reject(new Error('the log commands must not start a node')),
   };
-  const code = await cli(argv, doors, console);
+  const code = await cli(argv, dependencies, console);
   return { code, ...written };
 }
 

@@ -111,9 +111,9 @@ test('bytes after the last batch count as uncovered, with a note after a clean s
 test('segment copies of small journaled batches count as uncovered', async (t) => {
   const folder = smallFolder();
   const segment = bytesOf(folder, paths.segmentPath(LIVE, zero));
-  const [listed, small] = place(LIVE, zero, [2, 1]);
-  if (listed === undefined || small === undefined) throw new Error('two batches');
-  const from = listed.entry.position + listed.entry.length;
+  const [indexed, small] = place(LIVE, zero, [2, 1]);
+  if (indexed === undefined || small === undefined) throw new Error('two batches');
+  const from = indexed.entry.position + indexed.entry.length;
   const large = place(LIVE, zero, [4], from + small.bytes.length, small.entry.next, DIRECT_FLAG);
   segment.fill(0, from);
   segment.set(small.bytes, from);
@@ -130,7 +130,7 @@ test('a corrupt large batch is damage if it was durable, torn if sectors are mis
     bytes[80] = (bytes[80] ?? 0) ^ 4;
   };
   const lose = (bytes: Uint8Array): Uint8Array => bytes.fill(0, 1_024, 2_048);
-  for (const [spoil, isProven, kind] of [
+  for (const [spoil, isDurable, kind] of [
     [flip, true, 'damage'],
     [flip, false, 'unclear'],
     [lose, true, 'damage'],
@@ -138,21 +138,21 @@ test('a corrupt large batch is damage if it was durable, torn if sectors are mis
   ] as const) {
     const folder = smallFolder();
     const path = paths.segmentPath(LIVE, zero);
-    const [listed] = place(LIVE, zero, [2]);
-    if (listed === undefined) throw new Error('a batch');
-    const from = listed.entry.position + listed.entry.length;
-    const [large, later] = place(LIVE, zero, [400, 1], from, listed.entry.next, DIRECT_FLAG);
+    const [indexed] = place(LIVE, zero, [2]);
+    if (indexed === undefined) throw new Error('a batch');
+    const from = indexed.entry.position + indexed.entry.length;
+    const [large, later] = place(LIVE, zero, [400, 1], from, indexed.entry.next, DIRECT_FLAG);
     if (large === undefined || later === undefined) throw new Error('two batches');
     const proof = { ...later, entry: { ...later.entry, flags: 0, durable: large.entry.next } };
     const segment = new Uint8Array(from + large.bytes.length);
     segment.set(bytesOf(folder, path).subarray(0, from));
     segment.set(large.bytes, from);
     folder.files.set(path, segment);
-    folder.files.set(JOURNAL_FILE, Uint8Array.from(groupOf(isProven ? [large, proof] : [large], 7, 40, 39)));
+    folder.files.set(JOURNAL_FILE, Uint8Array.from(groupOf(isDurable ? [large, proof] : [large], 7, 40, 39)));
     t.deepEqual((await verify(folder)).findings, []);
     spoil(segment.subarray(from));
     const { findings, summary } = await verify(folder);
-    t.like(findings, [{ kind, file: path, partition: LIVE, offset: large.entry.base }], `${kind} ${isProven}`);
+    t.like(findings, [{ kind, file: path, partition: LIVE, offset: large.entry.base }], `${kind} ${isDurable}`);
     t.is(/cannot tell/.test(findings[0]?.what ?? ''), kind === 'unclear');
     t.like(summary, { damage: 0, torn: 0, unclear: 0, [kind]: 1 });
   }
@@ -160,8 +160,8 @@ test('a corrupt large batch is damage if it was durable, torn if sectors are mis
 
 test('a segment that is ahead of its index after a kill has no findings', async (t) => {
   const folder = smallFolder();
-  const listed = place(LIVE, zero, [2]);
-  const record = { ...writeSegment(folder, listed, false), bytes: 100_000 };
+  const indexed = place(LIVE, zero, [2]);
+  const record = { ...writeSegment(folder, indexed, false), bytes: 100_000 };
   folder.files.set(
     paths.manifestPath(LIVE),
     encodeManifest(
@@ -324,16 +324,20 @@ test('files swapped between partitions or segments are damage', async (t) => {
 });
 
 test('missing, truncated and unexpected files are reported', async (t) => {
-  const sidecar = paths.segmentIndexPath(RESTING, zero);
+  const segmentIndex = paths.segmentIndexPath(RESTING, zero);
   const cases: [string, (folder: MemoryFolder) => unknown, RegExp][] = [
     ['no segment', (folder) => folder.files.delete(paths.segmentPath(RESTING, zero)), /segment is missing/],
-    ['no index', (folder) => folder.files.delete(sidecar), /manifest tells 2 batches/],
+    ['no index', (folder) => folder.files.delete(segmentIndex), /manifest tells 2 batches/],
     [
       'an index without its last entry',
-      (folder) => folder.files.set(sidecar, bytesOf(folder, sidecar).slice(0, 64)),
+      (folder) => folder.files.set(segmentIndex, bytesOf(folder, segmentIndex).slice(0, 64)),
       /manifest tells 2 batches/,
     ],
-    ['half an entry', (folder) => folder.files.set(sidecar, bytesOf(folder, sidecar).slice(0, 100)), /cut short/],
+    [
+      'half an entry',
+      (folder) => folder.files.set(segmentIndex, bytesOf(folder, segmentIndex).slice(0, 100)),
+      /cut short/,
+    ],
     [
       'a truncated segment',
       (folder) => folder.files.set(paths.segmentPath(RESTING, zero), new Uint8Array(10)),
