@@ -28,14 +28,14 @@ import { type AuditResult, auditBatches } from './model/timestamp-audit.ts';
 /**
  * Codec output after which a garbage collection is forced. V8 does not count this memory, so it would collect too late.
  */
-const BROUGHT_BYTES_KEPT = 8 * MIB;
-let broughtBytes = 0;
+const GC_THRESHOLD_BYTES = 8 * MIB;
+let allocatedBytes = 0;
 let collect: (() => void) | null = null;
 
 /** Frees large decompressed buffers before the next batch and at the end of a job. */
-function tidy(): void {
-  if (broughtBytes < BROUGHT_BYTES_KEPT) return;
-  broughtBytes = 0;
+function collectIfNeeded(): void {
+  if (allocatedBytes < GC_THRESHOLD_BYTES) return;
+  allocatedBytes = 0;
   if (collect === null) {
     setFlagsFromString('--expose-gc');
     collect = runInNewContext('gc') as () => void;
@@ -43,8 +43,8 @@ function tidy(): void {
   collect();
 }
 
-function tidied<T>(result: T): T {
-  tidy();
+function afterCollecting<T>(result: T): T {
+  collectIfNeeded();
   return result;
 }
 
@@ -52,15 +52,15 @@ const tools: CompactionTools = {
   crc32c,
   hash: (key) => hash('sha256', key, 'buffer'),
   compress: (codec, bytes) => {
-    const closed = compress(codec, bytes);
-    broughtBytes += closed.length;
-    return closed;
+    const compressed = compress(codec, bytes);
+    allocatedBytes += compressed.length;
+    return compressed;
   },
   decompress: (codec, bytes, bytesMax) => {
     if (codec === 'none') return decompress(codec, bytes, bytesMax);
-    tidy();
+    collectIfNeeded();
     const opened = codec === 'lz4' ? openLz4Frame(bytes, bytesMax) : decompress(codec, bytes, bytesMax);
-    broughtBytes += opened.ok ? opened.value.length : bytesMax;
+    allocatedBytes += opened.ok ? opened.value.length : bytesMax;
     return opened;
   },
 };
@@ -70,24 +70,24 @@ export function scanSegment(piece: ScanPiece): number[] {
 }
 
 export function noteSegmentKeys(piece: KeysPiece): KeysNoted {
-  return tidied(noteKeys(piece, tools));
+  return afterCollecting(noteKeys(piece, tools));
 }
 
 /** Validates a produced batch that must be decompressed or recompressed. */
 export function prepareBatch({ batch, demands }: { batch: Uint8Array; demands: BatchPolicy }): Result<Met> {
-  return tidied(applyBatchPolicy(batch, demands, tools, crc32c));
+  return afterCollecting(applyBatchPolicy(batch, demands, tools, crc32c));
 }
 
 /** Looks up a timestamp inside a compressed batch. */
 export function findTime(piece: TimePiece): TimeFound {
-  return tidied(firstOfTime(piece, tools));
+  return afterCollecting(firstOfTime(piece, tools));
 }
 
 export function filterSegment(piece: FilterPiece): Filtered {
-  return tidied(filterPiece(piece, tools));
+  return afterCollecting(filterPiece(piece, tools));
 }
 
 /** Finds the real max timestamps of a request's compressed batches. */
 export function auditTimestamps(batches: readonly Uint8Array[]): AuditResult[] {
-  return tidied(auditBatches(batches, tools.decompress));
+  return afterCollecting(auditBatches(batches, tools.decompress));
 }

@@ -1,13 +1,13 @@
 /** Tracks each partition's use of a resource and the shard's total. Subclasses add the limit. */
 export class Shares {
-  readonly #of = new Map<object, number>();
+  readonly #usage = new Map<object, number>();
   #total = 0;
 
   /** Sets a holder's current usage. Zero removes the holder. */
-  note(who: object, amount: number): void {
-    this.#total += amount - (this.#of.get(who) ?? 0);
-    if (amount === 0) this.#of.delete(who);
-    else this.#of.set(who, amount);
+  note(holder: object, amount: number): void {
+    this.#total += amount - (this.#usage.get(holder) ?? 0);
+    if (amount === 0) this.#usage.delete(holder);
+    else this.#usage.set(holder, amount);
   }
 
   get total(): number {
@@ -15,6 +15,6 @@ export class Shares {
   }
 
   get holders(): number {
-    return this.#of.size;
+    return this.#usage.size;
   }
 }

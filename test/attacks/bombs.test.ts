@@ -134,7 +134,7 @@ test.serial(
         for (const bomb of bombs)
           t.is((await append(wire, name, batchOf(bomb)))?.errorCode, errors.MESSAGE_TOO_LARGE, `${name}: ${bomb.what}`);
         for (const lie of lies)
-          t.is((await append(wire, name, batchOf(lie)))?.errorCode, errors.CORRUPT_MESSAGE, `${name}: ${lie.what}`);
+          t.is((await append(wire, name, batchOf(lie)))?.errorCode, errors.INVALID_RECORD, `${name}: ${lie.what}`);
         t.is(await endOf(wire, name), 0, name);
         t.is(await remove(wire, name), errors.NONE);
       }

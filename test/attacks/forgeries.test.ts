@@ -193,8 +193,8 @@ test.serial(
       t.is(await code(2 ** 31 - 1, ['b', 'c']), errors.NONE, 'a retry');
       t.is(await code(0, ['d']), errors.OUT_OF_ORDER_SEQUENCE_NUMBER, 'record c used sequence 0');
       t.is(await code(1, ['d']), errors.NONE);
-      t.is(await code(-2, ['e']), errors.CORRUPT_MESSAGE);
-      t.is(await code(2, ['e'], -1), errors.CORRUPT_MESSAGE);
+      t.is(await code(-2, ['e']), errors.INVALID_RECORD);
+      t.is(await code(2, ['e'], -1), errors.INVALID_RECORD);
       for (const [at, given] of [
         [0, 2n ** 63n - 1n],
         [0, -1n],
@@ -208,7 +208,7 @@ test.serial(
         const bytes = Buffer.from(batch({ values: ['g'] }));
         bytes.writeBigInt64BE(timestamp, 27);
         bytes.writeUInt32BE(crc32c(bytes.subarray(21)), 17);
-        t.is((await append(wire, name, bytes))?.errorCode, errors.CORRUPT_MESSAGE, `${timestamp}`);
+        t.is((await append(wire, name, bytes))?.errorCode, errors.INVALID_TIMESTAMP, `${timestamp}`);
       }
       t.is((await fetched(wire, name, [{ partition: 0, fetchOffset: 0 }])).parts[0]?.highWatermark, 7);
       t.is(await remove(wire, name), errors.NONE);

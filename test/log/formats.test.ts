@@ -1,4 +1,5 @@
-/** Entries, groups and manifests: what is written is read back, and no flipped bit goes unseen. */
+/** Round trips and corruption detection for index entries, write groups and manifests. */
+
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import fc from 'fast-check';
@@ -22,6 +23,7 @@ import {
   readHeader,
 } from '../../src/log/format/write-group.ts';
 import { id } from '../../src/model/ids.ts';
+import { sized } from '../long.ts';
 
 const whole = (max: number): fc.Arbitrary<number> => fc.integer({ min: 0, max });
 const big = fc.maxSafeInteger().map((value) => Math.abs(value));
@@ -32,12 +34,12 @@ const entries: fc.Arbitrary<Entry> = fc
     count: fc.integer({ min: 1, max: 2 ** 31 - 1 }),
     segment: big,
     position: whole(2 ** 32 - 1),
-    length: whole(0xff_ffff),
+    length: whole(0xfff_ffff),
     epoch: whole(2 ** 31 - 1),
     maxTimestamp: fc.oneof(fc.constant(-1), big),
     crc: whole(2 ** 32 - 1),
     durable: big,
-    flags: whole(3),
+    flags: whole(7),
   })
   .map(({ count, ...rest }) => ({ ...rest, next: rest.base + count }) as unknown as Entry);
 
@@ -53,7 +55,7 @@ test('an entry is read back as it was written', (t) => {
   );
 });
 
-test('every flipped bit of an entry is seen, and an entry of another place is none', (t) => {
+test('an entry fails its checksum after any bit flip or with another seed', (t) => {
   const [entry] = fc.sample(entries, 1);
   const bytes = new Uint8Array(ENTRY_BYTES);
   writeEntry(bytes, 0, entry as Entry, SIDECAR_SEED, crc32c);
@@ -83,7 +85,7 @@ function group(sizes: readonly (number | null)[]): { bytes: Uint8Array; bodies: 
   return { bytes: writer.finish(place).slice(), bodies };
 }
 
-test('a group is taken apart into the entries and bodies that it was put together from', (t) => {
+test('a write group round-trips its entries and bodies', (t) => {
   fc.assert(
     fc.property(fc.array(fc.option(whole(3000)), { minLength: 1, maxLength: 12 }), (sizes) => {
       const { bytes, bodies } = group(sizes);
@@ -105,7 +107,7 @@ test('a group is taken apart into the entries and bodies that it was put togethe
   );
 });
 
-/** What a verifier sees outside of the bodies, which have checksums of their own. */
+/** Verifies everything except the bodies, which have their own checksums. */
 function faultless(bytes: Uint8Array): boolean {
   const header = readHeader(bytes, 0, crc32c);
   if (header === null) return false;
@@ -113,11 +115,11 @@ function faultless(bytes: Uint8Array): boolean {
   return clean && paddingIsZero(bytes, 0, header) && headersAgree(bytes, 0, header);
 }
 
-test('every flipped bit of a group outside its bodies is seen, and none hides an entry', (t) => {
+test('every bit flip in write group metadata is detected without losing an entry', (t) => {
   const { bytes } = group([70, null, 500]);
   t.true(faultless(bytes));
   const bodiesFrom = 64 + 3 * 64;
-  for (let bit = 0; bit < bytes.length * 8; bit++) {
+  for (let bit = 0; bit < bytes.length * 8; bit += sized(7, 1)) {
     const at = bit >> 3;
     if (at >= bodiesFrom && at < bodiesFrom + 570) continue;
     bytes[at] = (bytes[at] as number) ^ (1 << (bit & 7));
@@ -129,7 +131,7 @@ test('every flipped bit of a group outside its bodies is seen, and none hides an
   }
 });
 
-test('a manifest is read back, and every flipped bit of it is seen', (t) => {
+test('a manifest round-trips and every bit flip is detected', (t) => {
   const sealed = { base: id(0), end: id(9), bytes: 700, entries: 9, maxTimestamp: 5, openedAt: 1, sealed: true };
   const manifest = {
     partition: id(64),
@@ -149,7 +151,7 @@ test('a manifest is read back, and every flipped bit of it is seen', (t) => {
   t.is(typeof decodeManifest(bytes.subarray(0, 20), crc32c), 'string');
 });
 
-test('names mean what they were made from, and foreign names nothing', (t) => {
+test('file names round-trip and unrelated names are rejected', (t) => {
   t.deepEqual(parseJournalName('3-120'), { shard: 3, sequence: 120 });
   for (const name of ['', '3', '-', '03-1', '1-2.damaged', '1-2-3', '../1-2']) t.is(parseJournalName(name), null);
   t.is(Number(parsePartitionName('64')), 64);

@@ -1,4 +1,4 @@
-/** A journal's machine by itself: what a test gives it, and what it asks for. */
+/** Helpers that drive the journal state machine and inspect its effects. */
 import { crc32c } from '@node-rs/crc32';
 import { ENTRY_BYTES, SIDECAR_SEED, writeEntry } from '../../src/log/format/entry.ts';
 import { readHeader } from '../../src/log/format/write-group.ts';
@@ -63,7 +63,7 @@ export const groupOf = (effects: readonly Effect[]): Uint8Array => {
 export const clientsOf = (effects: readonly Effect[], kind = 'stored'): string[] =>
   effects.flatMap((effect) => ('client' in effect && effect.kind === kind ? [effect.client] : [])).sort();
 
-/** Brings one group to disk. */
+/** Completes the pending write and returns the resulting effects. */
 export function write(journal: Journal<string>): Effect[] {
   const effects = take(journal);
   written(journal, null, numberOf(effects));

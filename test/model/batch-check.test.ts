@@ -1,4 +1,4 @@
-/** Judges the door: every flipped bit is seen, every lie is named, hostile bytes are faults and take linear work. */
+/** Batch validation: bit flips, malformed fields, random input and linear running time. */
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import fc from 'fast-check';
@@ -13,7 +13,7 @@ import { checkBatch } from '../../src/model/batch-check.ts';
 import { writeInt16, writeInt32, writeInt64 } from '../../src/model/bytes.ts';
 import { recordsOf, smallBatch } from './batches.ts';
 
-/** A batch with some of its bytes changed and a checksum that holds all the same. */
+/** Modifies a batch and recomputes its checksum. */
 function forged(change: (bytes: Uint8Array) => void, from = smallBatch(3)): Uint8Array {
   change(from);
   writeInt32(from, 17, crc32c(from.subarray(BATCH_CHECKED_FROM)));
@@ -29,7 +29,7 @@ function withBody(hex: string, count = 1): Uint8Array {
   }, bytes);
 }
 
-test('every single flipped bit is found, but for base offset and epoch, which are the node’s', (t) => {
+test('every bit flip is detected, except in the base offset and leader epoch', (t) => {
   const batch = smallBatch(4);
   for (let bit = 0; bit < batch.length * 8; bit++) {
     const at = bit >> 3;
@@ -115,14 +115,14 @@ const lies: readonly [what: string, bytes: Uint8Array, code: string, message: Re
 ];
 
 for (const [what, bytes, code, message] of lies) {
-  test(`${what}: refused by name`, (t) => {
+  test(`rejects ${what}`, (t) => {
     const fault = checkBatch(bytes, crc32c);
     t.is(fault?.code, code as 'CORRUPT_BATCH');
     t.regex(fault?.message ?? '', message);
   });
 }
 
-test('compressed records are not opened, whatever they are', (t) => {
+test('checkBatch does not decompress records', (t) => {
   const batch = withBody('0102030405');
   t.not(checkBatch(batch, crc32c), null);
   t.is(
@@ -134,7 +134,7 @@ test('compressed records are not opened, whatever they are', (t) => {
   );
 });
 
-test('a max timestamp that is older than a record is put right', (t) => {
+test('a max timestamp older than a record is corrected', (t) => {
   const batch = withBody('0e00040001027800');
   const newest = readBaseTimestamp(batch) + 2;
   t.true(readMaxTimestamp(batch) < newest);
@@ -143,7 +143,7 @@ test('a max timestamp that is older than a record is put right', (t) => {
   t.true(crcHolds(batch, 0, crc32c));
 });
 
-test('a time that was not given is let in', (t) => {
+test('a record without a timestamp is accepted', (t) => {
   const batch = withBody('0e00000001027800');
   const timeless = forged((bytes) => {
     writeInt64(bytes, 27, -1);
@@ -152,7 +152,7 @@ test('a time that was not given is let in', (t) => {
   t.is(checkBatch(timeless, crc32c), null);
 });
 
-/** Changes to a good batch, with or without a checksum that holds, and plain garbage. */
+/** Random bytes, and mutated batches with or without a valid checksum. */
 const hostile = fc.oneof(
   fc.uint8Array({ maxLength: 200 }),
   fc
@@ -165,14 +165,14 @@ const hostile = fc.oneof(
     }),
 );
 
-test('ten thousand hostile inputs are faults or sound batches, never an error', (t) => {
+test('random input is accepted or rejected without throwing', (t) => {
   let sound = 0;
   fc.assert(
     fc.property(hostile, (bytes) => {
       const fault = checkBatch(bytes, crc32c);
       if (fault !== null) return ['CORRUPT_BATCH', 'UNSUPPORTED_BATCH', 'INVALID_TIMESTAMP'].includes(fault.code);
       sound++;
-      // What passes the door uncompressed can be read by every consumer.
+      // Every accepted uncompressed batch must be readable.
       return (bytes[22] ?? 0) !== 0 || Array.isArray(recordsOf(bytes));
     }),
     { numRuns: 10_000 },
@@ -180,7 +180,7 @@ test('ten thousand hostile inputs are faults or sound batches, never an error', 
   t.true(sound > 100, 'the generator reaches sound batches too');
 });
 
-test('the walk takes work in proportion to the bytes, whatever they claim', (t) => {
+test('validation is linear in the batch size, whatever its counts claim', (t) => {
   /** Reads of single bytes, counted by a proxy that behaves like the array. */
   function reads(batch: Uint8Array): number {
     let count = 0;

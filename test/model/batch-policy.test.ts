@@ -1,4 +1,4 @@
-/** What topics demand of records: all that are wrong are counted, a bounded number is named, and no record without a time is late. */
+/** Per-record checks for keys and timestamp bounds. */
 import test from 'ava';
 import { BATCH_HEADER_BYTES } from '../../src/model/batch.ts';
 import { checkBatchPolicy, demandsOf } from '../../src/model/batch-policy.ts';
@@ -15,14 +15,14 @@ interface Short {
   readonly key: string | null;
   readonly timestamp: number;
 }
-function judge(records: readonly Short[], settings = compacted, batches = 1): Fault | null {
+function validate(records: readonly Short[], settings = compacted, batches = 1): Fault | null {
   const batch = batchOf(records.map((one) => ({ ...one, value: 'v', headers: [] })));
-  const demands = demandsOf(settings, NOW, batches);
-  return demands === null ? null : checkBatchPolicy(batch, batch.subarray(BATCH_HEADER_BYTES), demands);
+  const policy = demandsOf(settings, NOW, batches);
+  return policy === null ? null : checkBatchPolicy(batch, batch.subarray(BATCH_HEADER_BYTES), policy);
 }
 
-test('each wrong record is named with what is wrong with it; a time outweighs a key', (t) => {
-  const wrong = judge([
+test('each invalid record is reported, and a timestamp error decides the code', (t) => {
+  const wrong = validate([
     { key: 'k', timestamp: NOW },
     { key: null, timestamp: NOW },
     { key: 'k', timestamp: NOW - 1_001 },
@@ -42,27 +42,27 @@ test('each wrong record is named with what is wrong with it; a time outweighs a 
   });
 });
 
-test('all are counted, and as many are named as the batches of a request share', (t) => {
+test('all invalid records are counted, but details are limited per request', (t) => {
   const many = Array.from({ length: RECORD_FAULTS_MAX + 5 }, () => ({ key: null, timestamp: NOW }));
   for (const [batches, named] of [
     [1, RECORD_FAULTS_MAX],
     [10, RECORD_FAULTS_MAX / 10],
     [100_000, 1],
   ] as const) {
-    const wrong = judge(many, compacted, batches);
+    const wrong = validate(many, compacted, batches);
     t.is(wrong?.code, 'INVALID_RECORD');
     t.is(wrong?.records?.count, many.length);
     t.is(wrong?.records?.named.length, named);
   }
 });
 
-test('a record whose producer gave no time is not late', (t) => {
+test('timestamp bounds do not apply to records without a timestamp', (t) => {
   const batch = batchOf([{ key: 'k', timestamp: 5, value: 'v', headers: [] }]);
-  const demands = demandsOf(compacted, NOW, 1);
+  const policy = demandsOf(compacted, NOW, 1);
   const code = (baseTimestamp: number): string | undefined => {
     writeInt64(batch, 27, baseTimestamp);
-    if (demands === null) throw new Error('it demands something');
-    return checkBatchPolicy(batch, batch.subarray(BATCH_HEADER_BYTES), demands)?.code;
+    if (policy === null) throw new Error('expected a policy');
+    return checkBatchPolicy(batch, batch.subarray(BATCH_HEADER_BYTES), policy)?.code;
   };
   t.is(code(-1), undefined);
   t.is(code(0), 'INVALID_TIMESTAMP');

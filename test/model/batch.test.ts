@@ -1,4 +1,4 @@
-/** Judges record batches: the layout byte by byte, records there and back, stamps, and runs of batches. */
+/** Record batch encoding: byte layout, round trips, header updates and iteration. */
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import fc from 'fast-check';
@@ -13,7 +13,7 @@ import { batchOf, bytesOf, recordsOf, smallBatch, someRecords } from './batches.
 /** Two records at 1503229838908 ms and 168 ms later, laid out by hand from Kafka's documentation of the format. */
 const BY_HAND = [
   '0000000000000000', // base offset
-  '0000004c', // length: 49 bytes of header behind it, 14 and 13 of records
+  '0000004c', // length: 49 more header bytes, and records of 14 and 13
   '00000000', // leader epoch
   '02', // magic
   'CCCCCCCC', // CRC-32C
@@ -49,7 +49,7 @@ function byHand(): Uint8Array {
   return bytes;
 }
 
-test('a batch laid out by hand passes the door, is read field by field, and is what the builder writes', (t) => {
+test('a reference batch validates, decodes and equals the builder output', (t) => {
   const bytes = byHand();
   t.is(checkBatch(bytes, crc32c), null);
   t.is(batches.readBatchBytes(bytes), 88);
@@ -103,7 +103,7 @@ for (const codec of codecs) {
   });
 }
 
-test('a producer is written by the builder and stamped later, with a checksum that holds', (t) => {
+test('producer fields can be set at build time or afterwards', (t) => {
   const producer = {
     producerId: id<ProducerId>(2 ** 40),
     producerEpoch: id<ProducerEpoch>(7),
@@ -120,7 +120,7 @@ test('a producer is written by the builder and stamped later, with a checksum th
   t.is(batches.lastSequence(2 ** 31 - 1, 2), 1);
 });
 
-test('the builder is used again, and no record takes more than was foretold', (t) => {
+test('the builder is reusable and records stay within recordBytesMax', (t) => {
   fc.assert(
     fc.property(fc.array(someRecords, { minLength: 1, maxLength: 3 }), (runs) => {
       const builder = new BatchBuilder();
@@ -142,7 +142,7 @@ test('the builder is used again, and no record takes more than was foretold', (t
   t.pass();
 });
 
-test('a run of batches is walked; what is cut short at its end is left out', (t) => {
+test('iteration skips a truncated last batch', (t) => {
   const run = Buffer.concat([smallBatch(1), smallBatch(2), smallBatch(3)]);
   t.deepEqual(
     Array.from(batches.batchesIn(run), (batch) => batches.readRecordCount(batch)),
@@ -156,7 +156,7 @@ test('a run of batches is walked; what is cut short at its end is left out', (t)
   t.deepEqual([...batches.batchesIn(new Uint8Array(200))], []);
 });
 
-test('records of a compressed batch that lies about its content are damaged, not delivered beyond the batch', (t) => {
+test('compressed records that contradict the header are reported as damaged', (t) => {
   const offsetBeyond = batchOf([{ timestamp: 1, key: null, value: 'x', headers: [] }], optionsFor('gzip'));
   for (const [name, records] of [
     ['a record less', Buffer.from('0e000000010278', 'hex')],

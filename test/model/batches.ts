@@ -1,4 +1,4 @@
-/** What the tests of batches share: generated records, batches of them, and the records of a batch as plain values. */
+/** Generators, builders and decoders for batch tests. */
 
 import { crc32c } from '@node-rs/crc32';
 import fc from 'fast-check';

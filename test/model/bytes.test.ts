@@ -1,4 +1,4 @@
-/** Judges integers and text in place against DataView, Buffer and TextEncoder. */
+/** Compares the integer and UTF-8 helpers with DataView and TextEncoder. */
 import test from 'ava';
 import fc from 'fast-check';
 import {
@@ -30,7 +30,7 @@ test('integers are read and written as a DataView does', (t) => {
   t.pass();
 });
 
-test('what is beyond safe integers is told apart', (t) => {
+test('values beyond 2^53 do not read as safe integers', (t) => {
   const bytes = new Uint8Array(8);
   for (const value of [2n ** 53n, -(2n ** 53n), 2n ** 63n - 1n, -(2n ** 63n)]) {
     new DataView(bytes.buffer).setBigInt64(0, value);
@@ -38,7 +38,7 @@ test('what is beyond safe integers is told apart', (t) => {
   }
 });
 
-test('text takes the bytes foretold and is the UTF-8 of TextEncoder, lone surrogates included', (t) => {
+test('UTF-8 length and bytes match TextEncoder, including lone surrogates', (t) => {
   const text = fc.oneof(
     fc.string({ unit: 'binary' }),
     fc.string(),

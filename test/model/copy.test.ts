@@ -1,4 +1,4 @@
-/** Judges copies between private and shared memory, at any length and alignment. */
+/** Copies between private and shared memory, at any length and alignment. */
 import test from 'ava';
 import fc from 'fast-check';
 import { copyBytes } from '../../src/model/copy.ts';
@@ -7,7 +7,7 @@ const memories = fc.record({ fromShared: fc.boolean(), intoShared: fc.boolean() 
 const memory = (shared: boolean, bytes: number): Uint8Array =>
   new Uint8Array(shared ? new SharedArrayBuffer(bytes) : new ArrayBuffer(bytes));
 
-test('the bytes arrive where they should, and no others change', (t) => {
+test('a copy changes exactly the target range', (t) => {
   const lengths = fc.oneof(fc.nat(40), fc.integer({ min: 500, max: 530 }), fc.integer({ min: 4_000, max: 9_000 }));
   const property = fc.property(
     memories,

@@ -1,9 +1,9 @@
-/** Judges the table by a Map beside it: whatever comes and goes, both have the same. */
+/** Compares NumberMap with Map. */
 import test from 'ava';
 import fc from 'fast-check';
 import { NumberMap } from '../../src/model/number-map.ts';
 
-/** Few keys, so that they meet: neighbours, multiples of a power of two, and beyond 2³². */
+/** A small key space that forces collisions, including multiples of a power of two and values above 2³². */
 const key = fc.oneof(
   fc.integer({ min: 0, max: 40 }),
   fc.integer({ min: 0, max: 20 }).map((n) => n * 4_096),
@@ -15,7 +15,7 @@ const change = fc.oneof(
   { weight: 1, arbitrary: fc.record({ does: fc.constant('clear' as const) }) },
 );
 
-test('it has what a Map would have', (t) => {
+test('random operations give the same results as a Map', (t) => {
   fc.assert(
     fc.property(fc.array(change, { maxLength: 300 }), (changes) => {
       const table = new NumberMap<number>();
@@ -43,7 +43,7 @@ test('it has what a Map would have', (t) => {
   t.pass();
 });
 
-test('numbers that rise while one stays find their place, and none is found that was taken', (t) => {
+test('increasing keys are added and removed around a long-lived one', (t) => {
   const table = new NumberMap<string>();
   table.set(3, 'stays');
   for (let number = 4; number < 100_000; number++) {
@@ -56,7 +56,7 @@ test('numbers that rise while one stays find their place, and none is found that
   t.is(table.take(500), undefined);
 });
 
-test('a crowd that has gone leaves an empty table', (t) => {
+test('the map is empty after many keys are added and removed', (t) => {
   const table = new NumberMap<number>();
   for (let number = 0; number < 10_000; number++) table.set(number, number);
   for (let number = 0; number < 10_000; number++) t.is(table.take(number), number);

@@ -1,10 +1,12 @@
-/** Judges variable-length integers: every safe integer there and back, the known encodings, and hostile bytes. */
+/** Varint round trips, reference encodings and malformed input. */
+
 import test from 'ava';
 import fc from 'fast-check';
 import { VarintReader, varintBytes, writeVarint } from '../../src/model/varint.ts';
+import { sized } from '../long.ts';
 
 const MOST = Number.MAX_SAFE_INTEGER;
-/** Where encodings grow by a byte or change their way of counting. */
+/** Values at which the encoded length or the code path changes. */
 const EDGES = [6, 13, 20, 27, 30, 31, 32, 34, 41, 48, 52].flatMap((bits) => [
   2 ** bits,
   -(2 ** bits),
@@ -31,7 +33,7 @@ function byDefinition(value: number): number[] {
   return [...bytes, Number(rest)];
 }
 
-test('every safe integer is written as zigzag defines it, in the bytes foretold', (t) => {
+test('safe integers match the reference encoding and the predicted length', (t) => {
   fc.assert(
     fc.property(numbers, (value) => {
       const bytes = write(value);
@@ -42,16 +44,16 @@ test('every safe integer is written as zigzag defines it, in the bytes foretold'
       t.false(back.failed);
       t.is(back.position, bytes.length);
     }),
-    { numRuns: 2_000 },
+    { numRuns: sized(500, 2_000) },
   );
 });
 
-test('integers of 32 bits come back from a varint', (t) => {
+test('32-bit integers round-trip', (t) => {
   fc.assert(fc.property(fc.integer(), (value) => reader(write(value)).varint() === value));
   t.pass();
 });
 
-test('a varint beyond 32 bits, a varlong beyond safe integers, and what never ends, fail', (t) => {
+test('overflowing and unterminated values fail', (t) => {
   const beyond: [Uint8Array, 'varint' | 'varlong'][] = [
     [write(2 ** 31), 'varint'],
     [Uint8Array.of(0x80, 0x80, 0x80, 0x80, 0x10), 'varint'],
@@ -85,7 +87,7 @@ test('a reader never leaves its bounds and stays failed', (t) => {
         return true;
       },
     ),
-    { numRuns: 3_000 },
+    { numRuns: sized(750, 3_000) },
   );
   t.pass();
 });

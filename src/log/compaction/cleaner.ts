@@ -65,7 +65,7 @@ export function noteKeys(piece: KeysPiece, tools: CompactionTools): KeysNoted {
   let { count } = piece;
   let to = piece.from;
   for (const batch of batchesOf(piece.bytes)) {
-    const open = isPlain(batch) && !isAborted(batch, piece.aborted) ? OpenBatch.open(batch, tools) : null;
+    const open = isData(batch) && !isAborted(batch, piece.aborted) ? OpenBatch.open(batch, tools) : null;
     const hashes = open === null ? [] : hashesOf(open, piece.from, tools.hash, max + 1);
     // Skip a batch that would overflow even an empty map. Its tombstones and the records it supersedes are kept.
     const fits = count + hashes.length <= max;
@@ -141,12 +141,12 @@ export function filterPiece(piece: FilterPiece, tools: CompactionTools): Filtere
   let tombstonesUntil = -1;
   let removed = 0;
   for (const batch of bad.length > 0 ? [] : batchesOf(piece.bytes)) {
-    const isMarker = !isPlain(batch);
+    const isMarker = !isData(batch);
     const opened = OpenBatch.open(batch, tools);
     sealed ||= opened === null;
-    const judged = sealed ? { ...piece, tombstonesMayGo: false } : piece;
+    const effective = sealed ? { ...piece, tombstonesMayGo: false } : piece;
     const filter = (one: OpenBatch): FilteredBatch =>
-      isMarker ? filterMarker(one, judged, open, tools) : filterBatch(one, judged, table, tools);
+      isMarker ? filterMarker(one, effective, open, tools) : filterBatch(one, effective, table, tools);
     const filtered = opened === null ? { batch, until: -1, removed: 0 } : filter(opened);
     removed += filtered.removed;
     if (filtered.until >= 0 && !sealed)
@@ -197,21 +197,21 @@ function filterMarker(marker: OpenBatch, piece: FilterPiece, open: Set<number>, 
 function filterBatch(open: OpenBatch, piece: FilterPiece, table: OffsetMap, tools: CompactionTools): FilteredBatch {
   const batch = open.header;
   const attributes = readAttributes(batch);
-  const judge = new Judge(batch, isAborted(batch, piece.aborted), piece, table, tools.hash);
-  open.each((record) => judge.look(record));
+  const filter = new RecordFilter(batch, isAborted(batch, piece.aborted), piece, table, tools.hash);
+  open.each((record) => filter.look(record));
   const hadHorizon = (attributes & DELETE_HORIZON_FLAG) !== 0;
-  const horizon = !hadHorizon && judge.tombstones > 0 && judge.allNoted ? horizonOf(piece) : -1;
-  const until = judge.tombstones === 0 ? -1 : hadHorizon ? readBaseTimestamp(batch) : horizon;
+  const horizon = !hadHorizon && filter.tombstones > 0 && filter.allNoted ? horizonOf(piece) : -1;
+  const until = filter.tombstones === 0 ? -1 : hadHorizon ? readBaseTimestamp(batch) : horizon;
   const isEnd = readNextOffset(batch) === piece.end || piece.last.includes(readBaseOffset(batch));
-  if (judge.kept === 0 && !isEnd) return { batch: null, until, removed: judge.removed };
-  if (judge.removed === 0 && horizon < 0) return { batch, until, removed: 0 };
+  if (filter.kept === 0 && !isEnd) return { batch: null, until, removed: filter.removed };
+  if (filter.removed === 0 && horizon < 0) return { batch, until, removed: 0 };
   let index = 0;
-  const stays = (): boolean => judge.verdicts[index++] === true;
-  return { batch: rewriteBatch(open, { stays, horizon }, tools, tools.crc32c), until, removed: judge.removed };
+  const stays = (): boolean => filter.verdicts[index++] === true;
+  return { batch: rewriteBatch(open, { stays, horizon }, tools, tools.crc32c), until, removed: filter.removed };
 }
 
 /** Decides which records of one batch are retained. */
-class Judge {
+class RecordFilter {
   readonly verdicts: boolean[] = [];
   kept = 0;
   removed = 0;
@@ -221,7 +221,7 @@ class Judge {
   allNoted: boolean;
   readonly #base: number;
   readonly #aborted: boolean;
-  readonly #isOver: boolean;
+  readonly #horizonPassed: boolean;
   readonly #table: OffsetMap;
   readonly #hash: HashKey;
 
@@ -235,8 +235,8 @@ class Judge {
     this.allNoted = tombstonesMayGo;
     this.#base = readBaseOffset(batch);
     this.#aborted = aborted;
-    const isOver = (readAttributes(batch) & DELETE_HORIZON_FLAG) !== 0 && readBaseTimestamp(batch) <= now;
-    this.#isOver = isOver && tombstonesMayGo;
+    const horizonPassed = (readAttributes(batch) & DELETE_HORIZON_FLAG) !== 0 && readBaseTimestamp(batch) <= now;
+    this.#horizonPassed = horizonPassed && tombstonesMayGo;
     this.#table = table;
     this.#hash = hash;
   }
@@ -246,7 +246,7 @@ class Judge {
     // A keyless record predates the compact policy and is never superseded.
     const newest = key === null ? -1 : this.#table.newest(this.#hash(key));
     const isTomb = isTombstone && key !== null;
-    const stays = !this.#aborted && offset >= newest && !(isTomb && this.#isOver);
+    const stays = !this.#aborted && offset >= newest && !(isTomb && this.#horizonPassed);
     this.verdicts.push(stays);
     if (stays) this.kept++;
     else this.removed++;
@@ -256,13 +256,13 @@ class Judge {
   }
 }
 
-const isPlain = (batch: Uint8Array): boolean => (readAttributes(batch) & CONTROL_FLAG) === 0;
+const isData = (batch: Uint8Array): boolean => (readAttributes(batch) & CONTROL_FLAG) === 0;
 
 function isAborted(batch: Uint8Array, aborted: readonly AbortedRange[]): boolean {
   if ((readAttributes(batch) & TRANSACTIONAL_FLAG) === 0) return false;
   const base = readBaseOffset(batch);
   const producer = readProducerId(batch);
-  return aborted.some(([who, first, last]) => who === producer && first <= base && base <= last);
+  return aborted.some(([owner, first, last]) => owner === producer && first <= base && base <= last);
 }
 
 function* batchesOf(bytes: Uint8Array): Generator<Uint8Array, void, undefined> {

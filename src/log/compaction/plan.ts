@@ -28,14 +28,14 @@ export function planCompaction(log: PartitionLog, stable: Offset, now: number): 
   let clean = 0;
   let dirty = 0;
   let isDue = false;
-  let isSound = true;
+  let isIntact = true;
   for (const segment of segments) {
     const { end, bytes, openedAt, tombstonesUntil } = segment;
     if (end <= log.cleanedTo) clean += bytes;
     else dirty += bytes;
     isDue ||= end > log.cleanedTo && lagMax >= 0 && openedAt <= now - lagMax && !hasDamage(log, segment);
-    isSound &&= !hasDamage(log, segment);
-    isDue ||= isSound && tombstonesUntil >= 0 && tombstonesUntil <= now;
+    isIntact &&= !hasDamage(log, segment);
+    isDue ||= isIntact && tombstonesUntil >= 0 && tombstonesUntil <= now;
   }
   const isDirty = dirty > 0 && dirty / (clean + dirty) >= log.settings.dirtyRatioMin;
   return isDirty || isDue ? { from: Math.max(log.cleanedTo, log.logStartOffset) as Offset, segments } : null;
@@ -53,7 +53,7 @@ function compactable(log: PartitionLog, stable: Offset, now: number): Segment[] 
 }
 
 export function hasDamage(log: PartitionLog, segment: Segment): boolean {
-  return log.damaged.some(([first, behind]) => first < segment.end && segment.base < behind);
+  return log.damaged.some(([first, end]) => first < segment.end && segment.base < end);
 }
 
 /** Damaged segments are not rewritten and may hold deleted keys, so later tombstones must be kept. */
@@ -69,10 +69,10 @@ export function groupsOf(log: PartitionLog, segments: readonly Segment[], to: Of
   let open = false;
   for (const segment of segments) {
     if (segment.base >= to) break;
-    const isSound = !hasDamage(log, segment);
+    const isIntact = !hasDamage(log, segment);
     bytes += segment.bytes;
     entries += segment.entries;
-    if (!isSound) open = false;
+    if (!isIntact) open = false;
     else if (open && bytes <= log.settings.segmentBytes && entries <= SEGMENT_ENTRIES_MAX) groups.at(-1)?.push(segment);
     else {
       groups.push([segment]);

@@ -9,9 +9,10 @@ const OFFSET_DIGITS = 20;
 
 export const partitionFolder = (partition: PartitionId): string => `${PARTITIONS_FOLDER}/${partition}`;
 export const SPARE_NAME = 'spare';
-const STRAY = '.unknown';
+const ORPHAN_SUFFIX = '.unknown';
 /** Where a partition directory unknown to the catalog is moved; see actors/catalog/orphaned-directories.ts. */
-export const strayFolder = (partition: PartitionId | 'N'): string => `${PARTITIONS_FOLDER}/${partition}${STRAY}`;
+export const strayFolder = (partition: PartitionId | 'N'): string =>
+  `${PARTITIONS_FOLDER}/${partition}${ORPHAN_SUFFIX}`;
 export const manifestPath = (partition: PartitionId): string => `${partitionFolder(partition)}/manifest`;
 /** Snapshot of the partition's producer state. */
 export const producersPath = (partition: PartitionId): string => `${partitionFolder(partition)}/producers`;
@@ -50,7 +51,7 @@ export function parsePartitionName(name: string): PartitionId | null {
 
 /** Returns null if `name` is not an orphaned partition directory. */
 export function parseOrphanName(name: string): PartitionId | null {
-  return name.endsWith(STRAY) ? parsePartitionName(name.slice(0, -STRAY.length)) : null;
+  return name.endsWith(ORPHAN_SUFFIX) ? parsePartitionName(name.slice(0, -ORPHAN_SUFFIX.length)) : null;
 }
 
 /** The parsed name of a segment or index file. */

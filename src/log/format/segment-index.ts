@@ -36,21 +36,21 @@ export class SegmentIndex {
   readonly lostAtEnd: number;
 
   /** @param bytes the index file. Corrupt entries are overwritten in place. */
-  constructor(bytes: Uint8Array, place: SegmentIndexPosition, crc32c: Crc32c) {
+  constructor(bytes: Uint8Array, location: SegmentIndexPosition, crc32c: Crc32c) {
     this.bytes = bytes;
-    const holds = (index: number): Entry | null => {
+    const validEntry = (index: number): Entry | null => {
       const at = index * ENTRY_BYTES;
       if (!entryHolds(bytes, at, SIDECAR_SEED, crc32c)) return null;
       const entry = readEntry(bytes, at);
-      return entry.partition === place.partition && entry.segment <= entry.base ? entry : null;
+      return entry.partition === location.partition && entry.segment <= entry.base ? entry : null;
     };
     const whole = Math.floor(bytes.length / ENTRY_BYTES);
     let count = 0;
-    let next = place.base;
+    let next = location.base;
     let position = 0;
     let prefix = -1;
     for (let index = 0; index < whole; index++) {
-      const entry = holds(index);
+      const entry = validEntry(index);
       // Offsets and positions must increase. A gap between two valid entries counts as damage.
       if (entry === null || entry.base < next || entry.position < position) {
         if (prefix < 0) prefix = index;
@@ -66,15 +66,15 @@ export class SegmentIndex {
     }
     this.prefix = prefix < 0 ? whole : prefix;
     this.lostAtEnd = whole - count;
-    if (place.end !== null && next < place.end) this.damaged.push([next, place.end]);
+    if (location.end !== null && next < location.end) this.damaged.push([next, location.end]);
     this.count = count;
   }
 
   /** Replaces the corrupt entries [from, to) with empty placeholders that each span the whole lost range. */
-  #fill(from: number, to: number, base: Offset, behind: Entry, crc32c: Crc32c): void {
-    this.damaged.push([base, behind.base]);
+  #fill(from: number, to: number, base: Offset, successor: Entry, crc32c: Crc32c): void {
+    this.damaged.push([base, successor.base]);
     for (let index = from; index < to; index++) {
-      const lost = { ...behind, base, next: behind.base, length: 0, flags: DAMAGED_FLAG };
+      const lost = { ...successor, base, next: successor.base, length: 0, flags: DAMAGED_FLAG };
       writeEntry(this.bytes, index * ENTRY_BYTES, lost, SIDECAR_SEED, crc32c);
     }
   }

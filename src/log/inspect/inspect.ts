@@ -47,15 +47,15 @@ export interface Inspected {
 }
 
 /** Returns the valid entries of a segment index and reports the others. */
-export function inspectSegmentIndex(bytes: Uint8Array, sidecar: Inspected): Entry[] {
-  const { file, partition, base, report } = sidecar;
+export function inspectSegmentIndex(bytes: Uint8Array, indexFile: Inspected): Entry[] {
+  const { file, partition, base, report } = indexFile;
   const entries: Entry[] = [];
   const used = usedBytes(bytes);
   let previous: Entry | null = null;
   let lost = false;
   for (let at = 0; at < used; at += ENTRY_BYTES) {
     const expected: Offset = previous?.next ?? base;
-    const wrong = entryFault(bytes, at, previous, sidecar);
+    const wrong = entryFault(bytes, at, previous, indexFile);
     if (wrong !== null)
       report({ kind: 'damage', file, position: at, partition, offset: expected, what: `entry: ${wrong}` });
     lost = lost || wrong !== null;
@@ -63,7 +63,7 @@ export function inspectSegmentIndex(bytes: Uint8Array, sidecar: Inspected): Entr
     const entry = readEntry(bytes, at);
     // A gap after a corrupt entry has already been reported.
     if (entry.base > expected && !lost && !isCompacted(entry))
-      reportGap(expected, entry.base, { ...sidecar, position: at });
+      reportGap(expected, entry.base, { ...indexFile, position: at });
     lost = false;
     previous = entry;
     entries.push(entry);
@@ -91,13 +91,13 @@ function usedBytes(bytes: Uint8Array): number {
   return Math.ceil(used / ENTRY_BYTES) * ENTRY_BYTES;
 }
 
-function entryFault(bytes: Uint8Array, at: number, previous: Entry | null, sidecar: Inspected): string | null {
+function entryFault(bytes: Uint8Array, at: number, previous: Entry | null, indexFile: Inspected): string | null {
   if (at + ENTRY_BYTES > bytes.length) return 'it is truncated';
-  if (!entryHolds(bytes, at, SIDECAR_SEED, sidecar.crc32c)) return 'checksum mismatch';
+  if (!entryHolds(bytes, at, SIDECAR_SEED, indexFile.crc32c)) return 'checksum mismatch';
   const entry = readEntry(bytes, at);
-  if (entry.partition !== sidecar.partition) return `it belongs to partition ${entry.partition}`;
-  if (entry.segment !== sidecar.base) return `it belongs to segment ${entry.segment}`;
-  if (entry.base < (previous?.next ?? sidecar.base)) return `its offset ${entry.base} does not follow the one before`;
+  if (entry.partition !== indexFile.partition) return `it belongs to partition ${entry.partition}`;
+  if (entry.segment !== indexFile.base) return `it belongs to segment ${entry.segment}`;
+  if (entry.base < (previous?.next ?? indexFile.base)) return `its offset ${entry.base} does not follow the one before`;
   const end = previous === null ? 0 : previous.position + previous.length;
   return entry.position < end ? `its position ${entry.position} does not follow the one before` : null;
 }
@@ -161,16 +161,16 @@ export function firstNonZero(bytes: Uint8Array): number {
  * Compares the manifest's record of a segment with its index. An open segment may have grown since the manifest was
  * written, and its recorded size may include unindexed bytes.
  */
-export function inspectRecord(record: SegmentRecord, entries: readonly Entry[], sidecar: Inspected): void {
+export function inspectRecord(record: SegmentRecord, entries: readonly Entry[], indexFile: Inspected): void {
   const end = entries.at(-1)?.next ?? record.base;
   const last = entries.at(-1);
   const bytes = last === undefined ? 0 : last.position + last.length;
-  const { file, partition, report } = sidecar;
+  const { file, partition, report } = indexFile;
   const position = entries.length * ENTRY_BYTES;
   const missing = entries.length < record.entries || end < record.end || (record.sealed && bytes < record.bytes);
   const extra = record.sealed && (entries.length > record.entries || end > record.end || bytes > record.bytes);
   if (!missing && !extra) return;
-  const told = `${record.entries} batches up to offset ${record.end} in ${record.bytes} bytes`;
+  const recorded = `${record.entries} batches up to offset ${record.end} in ${record.bytes} bytes`;
   const found = `${entries.length} up to ${end} in ${bytes}`;
   report({
     kind: 'damage',
@@ -178,7 +178,7 @@ export function inspectRecord(record: SegmentRecord, entries: readonly Entry[], 
     position,
     partition,
     offset: end,
-    what: `the manifest lists ${told}, found ${found}`,
+    what: `the manifest lists ${recorded}, found ${found}`,
   });
 }
 

@@ -12,7 +12,7 @@ import { NumberMap } from '../../model/number-map.ts';
  * are throttled until files run short.
  */
 const FLUSHES_MAX = [1, 1, 4] as const;
-const FLUSHES_IN_HASTE_MAX = 32;
+const URGENT_FLUSHES_MAX = 32;
 /** Free files kept for reuse. Overwriting a file avoids file system metadata updates. */
 const FREE_MAX = 2;
 /** Maximum tail cache per partition. */
@@ -81,15 +81,15 @@ export class JournalFiles {
   /** Bytes appended while the last retired file was current, including direct writes. */
   retiredBytes = 0;
   /** Discarded groups that may be partly written past the write position. The next write overwrites only the first. */
-  #givenUp = 0;
+  #discardedGroups = 0;
   /** For partitions with unsynced batches, their `needs` value at the last fsync, or 0. */
   readonly #syncedNeeds = new NumberMap<number>();
-  #old: JournalFile[] = [];
+  #retired: JournalFile[] = [];
   #free: string[] = [];
   #nextSequence: number;
   #preparing: Preparation | null = null;
   #ready: Preparation | null = null;
-  readonly #asked = new Map<PartitionId, Offset>();
+  readonly #flushRequests = new Map<PartitionId, Offset>();
 
   constructor(shard: number, bytesMax: number, filesMax: number, nextSequence: number) {
     this.#shard = shard;
@@ -109,15 +109,15 @@ export class JournalFiles {
   }
   /** True if the next write would not overwrite all discarded groups. */
   get isSpoilt(): boolean {
-    return this.#givenUp > 1;
+    return this.#discardedGroups > 1;
   }
   /** Number of retired files that are still needed. */
   get old(): number {
-    return this.#old.length;
+    return this.#retired.length;
   }
   /** The retired files and the current one, oldest first. */
   get #written(): readonly JournalFile[] {
-    return this.#current === null ? this.#old : [...this.#old, this.#current];
+    return this.#current === null ? this.#retired : [...this.#retired, this.#current];
   }
   /** True if no file has unflushed data. */
   get empty(): boolean {
@@ -127,7 +127,7 @@ export class JournalFiles {
   get names(): readonly string[] {
     const current = this.#current === null ? [] : [this.#current.name];
     const ready = this.#ready === null ? [] : [this.#ready.name];
-    return [...this.#old.map((file) => file.name), ...this.#free, ...ready, ...current];
+    return [...this.#retired.map((file) => file.name), ...this.#free, ...ready, ...current];
   }
   get isOpen(): boolean {
     return this.#current !== null;
@@ -156,13 +156,13 @@ export class JournalFiles {
 
   /** The groups lost to a failed fsync, or null once their acknowledged data is in the next file. */
   get lost(): LostGroups | null {
-    const file = this.#old.find(({ keep }) => keep === 'replace');
+    const file = this.#retired.find(({ keep }) => keep === 'replace');
     return file === undefined ? null : { name: file.name, from: file.behind, behind: file.writtenTo ?? 0 };
   }
 
   /** Registers a file found during recovery. */
   adopt(name: string, needs: ReadonlyMap<PartitionId, Offset>, behind: number, keep: 'recycle' | 'remove'): void {
-    this.#old.push({ name, needs: new Map(needs), behind, keep });
+    this.#retired.push({ name, needs: new Map(needs), behind, keep });
   }
 
   full(bytes: number): boolean {
@@ -170,7 +170,7 @@ export class JournalFiles {
   }
 
   giveUp(groups: number): void {
-    this.#givenUp += groups;
+    this.#discardedGroups += groups;
   }
 
   /** Retires the current file and returns where to truncate it, or false if there is none. */
@@ -184,8 +184,8 @@ export class JournalFiles {
     current.behind = behind;
     // Do not recycle an oversized file, which would never shrink.
     if (current.keep === 'recycle' && this.room < 0) current.keep = 'remove';
-    this.#old.push(current);
-    if (this.#givenUp === 0) return { cutAt: null, replacedFrom };
+    this.#retired.push(current);
+    if (this.#discardedGroups === 0) return { cutAt: null, replacedFrom };
     // Do not recycle it either if reuse could race with the truncation.
     if (current.keep === 'recycle') current.keep = 'remove';
     return { cutAt: this.#position, replacedFrom };
@@ -211,14 +211,14 @@ export class JournalFiles {
       if (upTo === 0) current.needs.delete(partition);
       else if (current.needs.has(partition)) current.needs.set(partition, upTo as Offset);
     }
-    this.#asked.clear();
+    this.#flushRequests.clear();
   }
 
   /** Plans the next file. Returns null if the file limit is reached and none is free. */
   prepare(): Preparation | null {
     const isAhead = this.#current !== null;
     const recycle = this.#free.shift() ?? null;
-    if (recycle === null && this.#old.length + (isAhead ? 1 : 0) >= this.#filesMax) return null;
+    if (recycle === null && this.#retired.length + (isAhead ? 1 : 0) >= this.#filesMax) return null;
     const sequence = this.#nextSequence++;
     const fillBytes = isAhead && recycle === null ? this.#bytesMax : 0;
     this.#preparing = { name: `${this.#shard}-${sequence}`, sequence, recycle, fillBytes };
@@ -241,7 +241,7 @@ export class JournalFiles {
     this.#position = 0;
     this.#syncedPosition = 0;
     this.#directBytes = 0;
-    this.#givenUp = 0;
+    this.#discardedGroups = 0;
   }
 
   wrote(partition: PartitionId, upTo: Offset, directBytes: number): void {
@@ -257,17 +257,17 @@ export class JournalFiles {
    */
   advance(bytes: number, next: number, isContinued = false): boolean {
     this.#position += bytes;
-    this.#givenUp = 0;
+    this.#discardedGroups = 0;
     if (isContinued) return false;
     if (this.#current !== null) this.#current.behind = next;
-    const replaced = this.#old.filter(({ keep }) => keep === 'replace');
+    const replaced = this.#retired.filter(({ keep }) => keep === 'replace');
     for (const file of replaced) file.keep = 'remove';
     return replaced.length > 0;
   }
 
   /** Records that the partition has flushed everything below `upTo`. */
   flushed(partition: PartitionId, upTo: number): void {
-    this.#asked.delete(partition);
+    this.#flushRequests.delete(partition);
     for (const file of this.#written)
       if ((file.needs.get(partition) ?? Number.POSITIVE_INFINITY) <= upTo) file.needs.delete(partition);
   }
@@ -283,45 +283,45 @@ export class JournalFiles {
   collect(): readonly string[] {
     const remove: string[] = [];
     const isNeeded = ({ needs, keep }: JournalFile): boolean => needs.size > 0 || keep === 'replace';
-    for (const file of this.#old) {
+    for (const file of this.#retired) {
       if (isNeeded(file)) continue;
       if (file.keep === 'recycle' && this.#free.length < FREE_MAX) this.#free.push(file.name);
       else remove.push(file.name);
     }
-    this.#old = this.#old.filter(isNeeded);
+    this.#retired = this.#retired.filter(isNeeded);
     return remove;
   }
 
   /** Returns the partitions to flush next, oldest file first, within the concurrency limit. */
-  toFlush(inHaste: boolean): readonly (readonly [PartitionId, Offset])[] {
-    const asks: [PartitionId, Offset][] = [];
-    const most = (inHaste ? undefined : FLUSHES_MAX[this.#old.length]) ?? FLUSHES_IN_HASTE_MAX;
-    for (const file of this.#old) {
+  toFlush(urgent: boolean): readonly (readonly [PartitionId, Offset])[] {
+    const requests: [PartitionId, Offset][] = [];
+    const most = (urgent ? undefined : FLUSHES_MAX[this.#retired.length]) ?? URGENT_FLUSHES_MAX;
+    for (const file of this.#retired) {
       for (const partition of file.needs.keys()) {
-        if (this.#asked.size >= most) return asks;
-        if (this.#asked.has(partition)) continue;
+        if (this.#flushRequests.size >= most) return requests;
+        if (this.#flushRequests.has(partition)) continue;
         const upTo = this.#neededTo(partition);
-        this.#asked.set(partition, upTo);
-        asks.push([partition, upTo]);
+        this.#flushRequests.set(partition, upTo);
+        requests.push([partition, upTo]);
       }
     }
-    return asks;
+    return requests;
   }
 
   /** The partition's end offset across all retired files. Flushing them together saves several fsyncs per file. */
   #neededTo(partition: PartitionId): Offset {
-    const last = this.#old.findLast(({ needs }) => needs.has(partition));
+    const last = this.#retired.findLast(({ needs }) => needs.has(partition));
     return last?.needs.get(partition) ?? (0 as Offset);
   }
 
   /** Tail cache per partition: one file's size divided among the active partitions. */
   get keepBytes(): number {
     let most = 1;
-    for (const file of this.#old) most = Math.max(most, file.needs.size);
+    for (const file of this.#retired) most = Math.max(most, file.needs.size);
     return Math.min(KEEP_BYTES_MAX, Math.floor(this.#bytesMax / most));
   }
 
   forgetAsked(): void {
-    this.#asked.clear();
+    this.#flushRequests.clear();
   }
 }

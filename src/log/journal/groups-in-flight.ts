@@ -22,7 +22,7 @@ export interface Flight<Client> {
   readonly proof: SyncMode;
 }
 type GroupPlace = Omit<GroupHeader, 'count' | 'bodyBytes' | 'continued'>;
-interface Flying<Client> extends Flight<Client> {
+interface PendingGroup<Client> extends Flight<Client> {
   readonly writer: GroupWriter;
   /** Undefined while in flight; null on success. */
   outcome: JournalError | null | undefined;
@@ -30,7 +30,7 @@ interface Flying<Client> extends Flight<Client> {
 
 export class GroupsInFlight<Client> {
   readonly #writers: GroupWriter[];
-  #flying: Flying<Client>[] = [];
+  #groups: PendingGroup<Client>[] = [];
 
   /** @param memories one buffer per concurrent write. */
   constructor(memories: readonly Uint8Array[], crc32c: Crc32c) {
@@ -38,63 +38,63 @@ export class GroupsInFlight<Client> {
   }
 
   get count(): number {
-    return this.#flying.length;
+    return this.#groups.length;
   }
 
   get bytes(): number {
-    return this.#flying.reduce((sum, { bytes }) => sum + bytes, 0);
+    return this.#groups.reduce((sum, { bytes }) => sum + bytes, 0);
   }
 
   /** True if a buffer is free and no in-flight write has failed. */
   get admits(): boolean {
-    return this.#writers.length > 0 && this.#flying.every(({ outcome }) => outcome === undefined || outcome === null);
+    return this.#writers.length > 0 && this.#groups.every(({ outcome }) => outcome === undefined || outcome === null);
   }
 
   /**
    * Whether a group with this mode may run concurrently. Modes must match: a synchronous write does not flush other
    * writes.
    */
-  suits(proof: SyncMode): boolean {
-    return this.#flying.every((before) => before.proof === proof && proof !== 'sync');
+  suits(syncMode: SyncMode): boolean {
+    return this.#groups.every((before) => before.proof === syncMode && syncMode !== 'sync');
   }
 
   /** Builds a group and returns the bytes to write. */
-  begin(requests: readonly Store<Client>[], proof: SyncMode, place: GroupPlace): Uint8Array {
+  begin(requests: readonly Store<Client>[], syncMode: SyncMode, place: GroupPlace): Uint8Array {
     const writer = this.#writers.pop();
     assert(writer !== undefined, 'no free buffer for the write group');
     writer.begin(requests.length);
     for (const request of requests) writer.copyIntoGroup(request.entry, request.body);
-    const bytes = writer.finish({ ...place, continued: proof === 'next' });
-    this.#flying.push({ writer, requests, bytes: bytes.length, proof, outcome: undefined });
+    const bytes = writer.finish({ ...place, continued: syncMode === 'next' });
+    this.#groups.push({ writer, requests, bytes: bytes.length, proof: syncMode, outcome: undefined });
     return bytes;
   }
 
   /** Records the completion of the write at `index`. */
   over(index: number, error: JournalError | null): void {
-    const group = this.#flying[index];
+    const group = this.#groups[index];
     assert(group !== undefined && group.outcome === undefined, 'the group was being written');
     group.outcome = error;
   }
 
   /** Removes and returns the oldest group if it was written successfully. */
   takeWritten(): Flight<Client> | undefined {
-    const first = this.#flying[0];
+    const first = this.#groups[0];
     if (first?.outcome !== null) return undefined;
-    this.#flying.shift();
+    this.#groups.shift();
     this.#writers.push(first.writer);
     return first;
   }
 
   /** The oldest group's error, once all in-flight writes have finished; otherwise null. */
   get failure(): JournalError | null {
-    if (this.#flying.some(({ outcome }) => outcome === undefined)) return null;
-    return this.#flying[0]?.outcome ?? null;
+    if (this.#groups.some(({ outcome }) => outcome === undefined)) return null;
+    return this.#groups[0]?.outcome ?? null;
   }
 
   /** Discards all groups and returns their requests. */
   giveUp(): readonly Store<Client>[] {
-    const groups = this.#flying;
-    this.#flying = [];
+    const groups = this.#groups;
+    this.#groups = [];
     this.#writers.push(...groups.map(({ writer }) => writer));
     return groups.flatMap(({ requests }) => requests);
   }

@@ -16,11 +16,11 @@ import {
   type Store,
   storageFault,
 } from './effect.ts';
-import { WriteEpochs } from './eras.ts';
+
 import { JournalFiles } from './files.ts';
 import { type Flight, GroupsInFlight, type SyncMode } from './groups-in-flight.ts';
 import { JournalQueue } from './queue.ts';
-import { JournalReuse } from './reuse.ts';
+
 import { JournalUnsynced, type Whose } from './unsynced.ts';
 
 /** Maximum size of one write. Larger writes would delay other partitions' small batches. */
@@ -35,28 +35,28 @@ export class Journal<Client> {
   readonly #unsynced = new JournalUnsynced<Client>();
   /** True while an atomic chain of groups is partly written. */
   #isContinued = false;
-  readonly #flying: GroupsInFlight<Client>;
+  readonly #inFlight: GroupsInFlight<Client>;
   /** Number of the oldest in-flight group, or of the next group if none is in flight. */
   #number: number;
   #durableNumber: number;
   #syncing = false;
   /** Preparing the next file in advance failed; retry only when it is needed. */
-  #isLate = false;
+  #prepareFailed = false;
   #syncWanted = false;
   #holding = false;
-  readonly #eras = new WriteEpochs();
+  readonly #writeEpochs = new WriteEpochs();
   /** The latest durable offset reported by each partition. */
   readonly durable: Map<PartitionId, Offset>;
   readonly #reuse: JournalReuse<Client>;
   /** The current file is to be retired as soon as it can be. */
-  #hurrying = false;
+  #flushForced = false;
   #refusing: Fault | null = null;
   /** Rejections to deliver once in-flight writes have settled; see {@link #refuse}. */
   #refused: [Whose<Client>, Fault][] = [];
 
   constructor(options: JournalOptions) {
     this.#options = options;
-    this.#flying = new GroupsInFlight(options.memories, options.crc32c);
+    this.#inFlight = new GroupsInFlight(options.memories, options.crc32c);
     this.durable = new Map(options.durable);
     this.#number = options.nextNumber;
     this.#durableNumber = options.nextNumber - 1;
@@ -65,7 +65,7 @@ export class Journal<Client> {
   }
 
   get idle(): boolean {
-    const isStill = !this.#syncing && this.#flying.count === 0 && !this.files.isPreparing;
+    const isStill = !this.#syncing && this.#inFlight.count === 0 && !this.files.isPreparing;
     return isStill && this.#queue.length === 0 && this.#unsynced.size === 0;
   }
 
@@ -83,11 +83,11 @@ export class Journal<Client> {
 
   /** Queues a batch for the next write group. The outcome is a `stored` or `failed` effect. */
   store(request: Store<Client>): void {
-    if (this.#eras.isBroken(request.partition, request.era)) {
+    if (this.#writeEpochs.isBroken(request.partition, request.era)) {
       release(request);
       return;
     }
-    this.#eras.note(request.partition, request.era);
+    this.#writeEpochs.note(request.partition, request.era);
     this.durable.set(request.partition, readEntryDurable(request.entry, 0));
     const refusal = this.#refusal(request.partition);
     if (refusal === null) this.#queue.add(request, this.#unsynced.returned(request));
@@ -102,12 +102,12 @@ export class Journal<Client> {
    * offsets of batches that recovery would still find.
    */
   #refuse(all: readonly Whose<Client>[], reason: Fault): void {
-    for (const whose of all) {
-      this.#eras.break(whose.partition, whose.era);
-      this.#unsynced.demand(whose.partition);
-      this.#refused.push([whose, reason]);
+    for (const owner of all) {
+      this.#writeEpochs.break(owner.partition, owner.era);
+      this.#unsynced.demand(owner.partition);
+      this.#refused.push([owner, reason]);
     }
-    this.#dropBroken();
+    this.#dropFenced();
   }
 
   #refusal(partition: PartitionId): Fault | null {
@@ -118,9 +118,9 @@ export class Journal<Client> {
   }
 
   /** Fences the write epoch and reports the failure at once. None of its writes may be in flight. */
-  #fail({ client, partition, era }: Whose<Client>, reason: Fault): void {
-    this.#eras.break(partition, era);
-    this.outbox.push({ kind: 'failed', client, partition, era, fault: reason });
+  #fail({ client, partition, era: writeEpoch }: Whose<Client>, reason: Fault): void {
+    this.#writeEpochs.break(partition, writeEpoch);
+    this.outbox.push({ kind: 'failed', client, partition, era: writeEpoch, fault: reason });
   }
 
   #failAll(requests: readonly Store<Client>[], reason: Fault): void {
@@ -138,12 +138,12 @@ export class Journal<Client> {
    */
   goOn(): void {
     if (this.#syncing) return;
-    if (this.#flying.count > 0 || this.#isContinued) {
-      if (this.#flying.count === 0 || this.#mayGoBeside()) this.#writeGroup();
+    if (this.#inFlight.count > 0 || this.#isContinued) {
+      if (this.#inFlight.count === 0 || this.#mayWriteConcurrently()) this.#writeGroup();
       return;
     }
-    if (this.#hurrying && this.#unsynced.size === 0) {
-      this.#hurrying = false;
+    if (this.#flushForced && this.#unsynced.size === 0) {
+      this.#flushForced = false;
       this.#retire();
     }
     const isToSettle = this.#syncWanted || this.#holding || this.#refused.length > 0;
@@ -152,17 +152,17 @@ export class Journal<Client> {
       return;
     }
     if (this.files.isSpoilt) this.#retire();
-    for (const [whose, reason] of this.#refused.splice(0)) this.#fail(whose, reason);
+    for (const [owner, reason] of this.#refused.splice(0)) this.#fail(owner, reason);
     if (this.#holding) this.outbox.push({ kind: 'held' });
     else if (this.#queue.length === 0) return;
     else if (this.files.full(this.#queue.nextGroupBytes)) this.#changeFile();
     else if (!this.#unsynced.isAwaiting) this.#writeGroup();
   }
 
-  #mayGoBeside(): boolean {
-    if (this.#queue.bytes < this.#options.besideBytesMin || !this.#flying.admits) return false;
-    if (this.#syncWanted || this.#holding || this.#hurrying || this.#refused.length > 0) return false;
-    return this.files.room - this.#flying.bytes >= this.#queue.nextGroupBytes;
+  #mayWriteConcurrently(): boolean {
+    if (this.#queue.bytes < this.#options.besideBytesMin || !this.#inFlight.admits) return false;
+    if (this.#syncWanted || this.#holding || this.#flushForced || this.#refused.length > 0) return false;
+    return this.files.room - this.#inFlight.bytes >= this.#queue.nextGroupBytes;
   }
 
   #changeFile(): void {
@@ -174,7 +174,7 @@ export class Journal<Client> {
     this.#retire();
     if (this.files.isReady) {
       this.files.use();
-      this.#isLate = false;
+      this.#prepareFailed = false;
       this.outbox.push({ kind: 'use' });
       this.goOn();
     } else if (!this.files.isPreparing) this.#prepare();
@@ -194,23 +194,23 @@ export class Journal<Client> {
 
   #writeGroup(): void {
     const { files } = this;
-    const ahead = this.#flying.bytes;
+    const ahead = this.#inFlight.bytes;
     // An atomic chain stays in one file, even past the size limit.
     const room = this.#isContinued || this.#queue.together > 0 ? GROUP_BYTES_MAX : files.room - ahead;
     const count = this.#queue.fitting(Math.min(GROUP_BYTES_MAX, room));
     assert(count > 0 || this.#isContinued, 'an empty write group must end an atomic chain');
-    const proof = this.#proofOf(count);
-    if (!this.#flying.suits(proof)) return;
+    const syncMode = this.#syncModeOf(count);
+    if (!this.#inFlight.suits(syncMode)) return;
     const { shard, shards } = this.#options;
-    const number = this.#number + this.#flying.count;
+    const number = this.#number + this.#inFlight.count;
     const place = { shard, shards, sequence: files.sequence, number, durable: this.#durableNumber };
-    this.#isContinued ||= proof === 'next';
-    const bytes = this.#flying.begin(this.#queue.take(count), proof, place);
-    this.outbox.push({ kind: 'write', number, bytes, position: files.position + ahead, durable: proof === 'write' });
+    this.#isContinued ||= syncMode === 'next';
+    const bytes = this.#inFlight.begin(this.#queue.take(count), syncMode, place);
+    this.outbox.push({ kind: 'write', number, bytes, position: files.position + ahead, durable: syncMode === 'write' });
   }
 
   /** Chooses the sync mode. A synchronous write does not cover earlier unsynced groups, which need an fsync. */
-  #proofOf(count: number): SyncMode {
+  #syncModeOf(count: number): SyncMode {
     if (this.#queue.together > count) return 'next';
     if (this.#isContinued) return 'sync';
     if (!this.#queue.isUrgent(count)) return 'later';
@@ -219,15 +219,15 @@ export class Journal<Client> {
 
   /** Handles the completion of a write. The caller then advances the journal. */
   written(error: JournalError | null, number: number): void {
-    this.#flying.over(number - this.#number, error);
-    for (let next = this.#flying.takeWritten(); next !== undefined; next = this.#flying.takeWritten())
+    this.#inFlight.over(number - this.#number, error);
+    for (let next = this.#inFlight.takeWritten(); next !== undefined; next = this.#inFlight.takeWritten())
       this.#groupWritten(next);
-    const { failure } = this.#flying;
+    const { failure } = this.#inFlight;
     if (failure?.full === true && !this.#isContinued) this.#refuseGroups(failure);
     else if (failure !== null) this.#failFile(failure);
   }
 
-  #groupWritten({ requests, bytes, proof }: Flight<Client>): void {
+  #groupWritten({ requests, bytes, proof: syncMode }: Flight<Client>): void {
     this.#number++;
     let intervalMs = Number.POSITIVE_INFINITY;
     for (const request of requests) {
@@ -236,18 +236,18 @@ export class Journal<Client> {
       this.#unsynced.wrote(request);
       intervalMs = Math.min(intervalMs, request.flushIntervalMs);
     }
-    this.#isContinued = proof === 'next';
+    this.#isContinued = syncMode === 'next';
     if (this.files.advance(bytes, this.#number, this.#isContinued)) this.outbox.push({ kind: 'replaced' });
-    if (this.files.wantsNext && !this.#isLate) this.#prepare();
-    if (proof === 'write') this.#settle();
-    else if (proof === 'sync') this.#sync();
-    else if (proof === 'later') this.#answerWritten(requests, intervalMs);
+    if (this.files.wantsNext && !this.#prepareFailed) this.#prepare();
+    if (syncMode === 'write') this.#settle();
+    else if (syncMode === 'sync') this.#sync();
+    else if (syncMode === 'later') this.#acknowledgeWritten(requests, intervalMs);
     for (const request of requests) release(request);
   }
 
-  #answerWritten(requests: readonly Store<Client>[], intervalMs: number): void {
-    for (const { client, partition, era, upTo } of this.#unsynced.ack(requests))
-      this.outbox.push({ kind: 'stored', client, partition, era, upTo, durable: false });
+  #acknowledgeWritten(requests: readonly Store<Client>[], intervalMs: number): void {
+    for (const { client, partition, era: writeEpoch, upTo } of this.#unsynced.ack(requests))
+      this.outbox.push({ kind: 'stored', client, partition, era: writeEpoch, upTo, durable: false });
     this.outbox.push({ kind: 'syncLater', ms: intervalMs });
   }
 
@@ -273,15 +273,15 @@ export class Journal<Client> {
   /** Marks all written groups as durable and notifies their partitions. */
   #settle(): void {
     this.#durableNumber = this.#number - 1;
-    for (const { client, partition, era, upTo } of this.#unsynced.settle())
-      this.outbox.push({ kind: 'stored', client, partition, era, upTo, durable: true });
+    for (const { client, partition, era: writeEpoch, upTo } of this.#unsynced.settle())
+      this.outbox.push({ kind: 'stored', client, partition, era: writeEpoch, upTo, durable: true });
     this.files.synced();
   }
 
   prepared(error: JournalError | null): void {
     assert(this.files.isPreparing, 'nothing was being prepared');
     this.files.prepared(error === null);
-    this.#isLate = error !== null;
+    this.#prepareFailed = error !== null;
     if (error !== null && !this.files.isOpen) this.#failQueue(storageFault(error));
     this.goOn();
   }
@@ -293,8 +293,8 @@ export class Journal<Client> {
    * next. Several force a new file, because recovery could find the later ones.
    */
   #refuseGroups(error: JournalError): void {
-    this.files.giveUp(this.#flying.count);
-    const requests = this.#flying.giveUp();
+    this.files.giveUp(this.#inFlight.count);
+    const requests = this.#inFlight.giveUp();
     this.#refuse(requests, storageFault(error));
     for (const request of requests) release(request);
   }
@@ -305,8 +305,8 @@ export class Journal<Client> {
     for (const written of this.#unsynced.lose()) this.#fail(written, reason);
     this.#isContinued = false;
     this.#number = this.#durableNumber + 1;
-    this.files.giveUp(this.#flying.count);
-    this.#failAll(this.#flying.giveUp(), reason);
+    this.files.giveUp(this.#inFlight.count);
+    this.#failAll(this.#inFlight.giveUp(), reason);
     this.#failQueue(reason);
     this.files.failed();
     this.#retire();
@@ -318,15 +318,15 @@ export class Journal<Client> {
   }
 
   /** Drops queued batches of fenced epochs, which would leave a hole in the log. */
-  #dropBroken(): void {
-    this.#queue.dropIf(({ partition, era }) => this.#eras.isBroken(partition, era));
+  #dropFenced(): void {
+    this.#queue.dropIf(({ partition, era: writeEpoch }) => this.#writeEpochs.isBroken(partition, writeEpoch));
   }
 
   // ---- partition restarts
 
   /** Whether the journal may have stored or in-flight data for the partition. */
   knows(partition: PartitionId): boolean {
-    return this.#eras.knows(partition) || this.files.holding(partition).size > 0;
+    return this.#writeEpochs.knows(partition) || this.files.holding(partition).size > 0;
   }
 
   /** Pauses writing, and emits `held` once all writes are durable. */
@@ -342,9 +342,9 @@ export class Journal<Client> {
   }
 
   /** Fences a write epoch at the partition's request, after a segment failure. Results in a `failed` effect. */
-  abandon(partition: PartitionId, era: number, reason: Fault, client: Client): void {
-    if (this.#eras.isBroken(partition, era)) return;
-    this.#refuse([{ client, partition, era }], reason);
+  abandon(partition: PartitionId, writeEpoch: number, reason: Fault, client: Client): void {
+    if (this.#writeEpochs.isBroken(partition, writeEpoch)) return;
+    this.#refuse([{ client, partition, era: writeEpoch }], reason);
   }
 
   /**
@@ -352,10 +352,10 @@ export class Journal<Client> {
    * acknowledged data again.
    */
   forget(partition: PartitionId): { readonly era: number; readonly owed: Offset } {
-    const era = this.#eras.renew(partition);
+    const writeEpoch = this.#writeEpochs.renew(partition);
     const owed = this.#unsynced.demand(partition);
-    this.#dropBroken();
-    return { era, owed };
+    this.#dropFenced();
+    return { era: writeEpoch, owed };
   }
 
   /** Lowers the offset up to which the partition must store lost data again; 0 means none. */
@@ -375,7 +375,7 @@ export class Journal<Client> {
     this.files.flushed(partition, upTo);
     this.#unsynced.forgive(partition, upTo);
     if (upTo === Number.POSITIVE_INFINITY) {
-      this.#eras.delete(partition);
+      this.#writeEpochs.delete(partition);
       this.durable.delete(partition);
     }
     this.#reuse.goOn();
@@ -384,7 +384,7 @@ export class Journal<Client> {
 
   /** Forces partitions to flush because memory is short. */
   hurry(): void {
-    this.#hurrying = this.files.old === 0;
+    this.#flushForced = this.files.old === 0;
     this.#reuse.hurry();
     this.goOn();
   }
@@ -394,5 +394,84 @@ export class Journal<Client> {
     this.#reuse.remind();
     this.#unsynced.remind();
     this.goOn();
+  }
+}
+
+/**
+ * Tracks each partition's write epoch. After a failure the epoch is fenced: storing its remaining batches would leave a
+ * hole after the discarded ones.
+ */
+class WriteEpochs {
+  /** Epoch of each partition's latest store request. */
+  readonly #last = new Map<PartitionId, number>();
+  /** Highest fenced epoch, which may never have stored anything. */
+  readonly #fenced = new Map<PartitionId, number>();
+
+  knows(partition: PartitionId): boolean {
+    return this.#last.has(partition) || this.#fenced.has(partition);
+  }
+
+  note(partition: PartitionId, writeEpoch: number): void {
+    this.#last.set(partition, writeEpoch);
+  }
+
+  isBroken(partition: PartitionId, writeEpoch: number): boolean {
+    return (this.#fenced.get(partition) ?? 0) >= writeEpoch;
+  }
+
+  break(partition: PartitionId, writeEpoch: number): void {
+    if (!this.isBroken(partition, writeEpoch)) this.#fenced.set(partition, writeEpoch);
+  }
+
+  /** Fences all known epochs and returns the first epoch for the restarted partition. */
+  renew(partition: PartitionId): number {
+    const writeEpoch = Math.max(this.#last.get(partition) ?? 0, this.#fenced.get(partition) ?? 0);
+    this.break(partition, writeEpoch);
+    return writeEpoch + 1;
+  }
+
+  delete(partition: PartitionId): void {
+    this.#last.delete(partition);
+    this.#fenced.delete(partition);
+  }
+}
+
+/** Reclaims retired journal files: asks partitions to flush their data, then recycles or deletes the files. */
+class JournalReuse<Client> {
+  readonly #files: JournalFiles;
+  readonly #outbox: JournalEffect<Client>[];
+  /** Under memory pressure, partitions drop their tail cache when they flush. */
+  #lowMemory = false;
+
+  constructor(files: JournalFiles, outbox: JournalEffect<Client>[]) {
+    this.#files = files;
+    this.#outbox = outbox;
+  }
+
+  /** Call after a file is retired or a partition has flushed. */
+  goOn(): void {
+    this.collect();
+    this.#askToFlush();
+  }
+
+  collect(): void {
+    for (const name of this.#files.collect()) this.#outbox.push({ kind: 'remove', name });
+  }
+
+  hurry(): void {
+    this.#lowMemory = true;
+  }
+
+  /** Repeats all outstanding flush requests. */
+  remind(): void {
+    this.#files.forgetAsked();
+    this.#askToFlush();
+  }
+
+  #askToFlush(): void {
+    if (this.#files.old === 0) this.#lowMemory = false;
+    const keepBytes = this.#lowMemory ? 0 : this.#files.keepBytes;
+    for (const [partition, upTo] of this.#files.toFlush(this.#lowMemory))
+      this.#outbox.push({ kind: 'flush', partition, upTo, keepBytes });
   }
 }

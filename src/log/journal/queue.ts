@@ -39,12 +39,12 @@ export class JournalQueue<Client> {
   }
 
   /** Number of leading batches that fit in a write group of the given size. */
-  fitting(room: number): number {
+  fitting(bytesMax: number): number {
     let count = 0;
     let bodies = 0;
     for (const request of this.#waiting) {
       bodies += bodyBytes(request);
-      if (groupBytes(count + 1, bodies) > room) break;
+      if (groupBytes(count + 1, bodies) > bytesMax) break;
       count++;
     }
     return count;
@@ -64,12 +64,12 @@ export class JournalQueue<Client> {
   }
 
   /** Removes and releases the matching batches. */
-  dropIf(isMeant: (request: Store<Client>) => boolean): void {
+  dropIf(matches: (request: Store<Client>) => boolean): void {
     const dropped: Store<Client>[] = [];
     const kept: Store<Client>[] = [];
     let together = 0;
     for (const [index, request] of this.#waiting.entries()) {
-      (isMeant(request) ? dropped : kept).push(request);
+      (matches(request) ? dropped : kept).push(request);
       if (index < this.together) together = kept.length;
     }
     this.#waiting = kept;

@@ -176,7 +176,7 @@ export interface FileJudgement {
 export function judge(series: readonly FileReport[]): readonly FileJudgement[] {
   let durable = 0;
   for (const file of series) for (const group of file.groups) durable = Math.max(durable, group.durable);
-  const left = series.filter((file, index) => isBegun(file, durable, series.slice(0, index)));
+  const left = series.filter((file, index) => isIncompleteReplacement(file, durable, series.slice(0, index)));
   const files = series.filter((file) => !left.includes(file));
   const judgements: FileJudgement[] = [];
   let torn = false;
@@ -185,11 +185,11 @@ export function judge(series: readonly FileReport[]): readonly FileJudgement[] {
     // A gap in sequences is a file that was flushed and freed.
     if (file.sequence !== (files[index - 1]?.sequence ?? 0) + 1) expected = 0;
     // If a later file reuses group numbers, this file failed and the later one wins.
-    const behind = files.slice(index + 1).find((later) => later.groups.length > 0)?.groups[0]?.number;
-    const judged = judgeFile(file, durable, behind ?? Number.POSITIVE_INFINITY, torn, expected);
-    if (file.groups.length > 0) expected = judged.numbers[1];
-    const unproven = file.groups.find((group) => group.number > durable && group.number < judged.numbers[1]);
-    const judgement = { ...judged, unprovenFrom: unproven?.position ?? null };
+    const supersededFrom = files.slice(index + 1).find((later) => later.groups.length > 0)?.groups[0]?.number;
+    const classified = classifyFile(file, durable, supersededFrom ?? Number.POSITIVE_INFINITY, torn, expected);
+    if (file.groups.length > 0) expected = classified.numbers[1];
+    const unproven = file.groups.find((group) => group.number > durable && group.number < classified.numbers[1]);
+    const judgement = { ...classified, unprovenFrom: unproven?.position ?? null };
     torn ||= judgement.cutAt !== null;
     judgements.push(judgement);
   }
@@ -197,7 +197,7 @@ export function judge(series: readonly FileReport[]): readonly FileJudgement[] {
 }
 
 /** Whether the file is an incomplete replacement of a failed file, whose contents then remain valid. */
-function isBegun({ groups }: FileReport, durable: number, before: readonly FileReport[]): boolean {
+function isIncompleteReplacement({ groups }: FileReport, durable: number, before: readonly FileReport[]): boolean {
   const [first] = groups;
   if (first === undefined) return false;
   const replaces = before.some((file) => (file.groups.at(-1)?.number ?? 0) > first.durable);
@@ -219,10 +219,10 @@ function begun(file: FileReport): FileJudgement {
 }
 
 /** @param expectedFirst the group number that follows the previous file, or 0 if unknown. */
-function judgeFile(
+function classifyFile(
   file: FileReport,
   durable: number,
-  behind: number,
+  supersededFrom: number,
   tornBefore: boolean,
   expectedFirst: number,
 ): Omit<FileJudgement, 'unprovenFrom'> {
@@ -233,7 +233,7 @@ function judgeFile(
   let expected = Math.min(first, begins);
   if (tornBefore) return { file, numbers: [first, first], cutAt: 0, damaged };
   for (const group of file.groups) {
-    if (group.number >= behind) break;
+    if (group.number >= supersededFrom) break;
     for (let missing = expected; missing < group.number && missing <= durable; missing++) damaged.push(missing);
     const hole = group.number > expected && expected > durable;
     if (group.number > durable && (!group.clean || hole))
@@ -242,7 +242,7 @@ function judgeFile(
     expected = group.number + 1;
   }
   const { unfinished } = file;
-  if (unfinished === null || unfinished.number >= behind)
+  if (unfinished === null || unfinished.number >= supersededFrom)
     return { file, numbers: [first, expected], cutAt: null, damaged };
   if (unfinished.number > durable) return { file, numbers: [first, expected], cutAt: unfinished.position, damaged };
   damaged.push(unfinished.number);

@@ -21,7 +21,7 @@ const REMINDERS_MAX = 2;
 export class JournalUnsynced<Client> {
   readonly #written = new NumberMap<Written<Client>>();
   /** End offset of each partition's acknowledged data that was lost with a file and is not yet durable again. */
-  readonly #owed = new Map<PartitionId, Offset>();
+  readonly #lost = new Map<PartitionId, Offset>();
   /** Partitions that have yet to resubmit that data. */
   readonly #awaited = new Set<PartitionId>();
   #reminders = 0;
@@ -32,7 +32,7 @@ export class JournalUnsynced<Client> {
   }
   /** True while acknowledged data from a failed file is not durable. */
   get isOwed(): boolean {
-    return this.#owed.size > 0;
+    return this.#lost.size > 0;
   }
   /** True while writes must wait: a new group would supersede lost data that has not been resubmitted. */
   get isAwaiting(): boolean {
@@ -48,14 +48,14 @@ export class JournalUnsynced<Client> {
 
   /** Marks a written group as acknowledged before its fsync, and returns the partitions to notify. */
   ack(requests: readonly Store<Client>[]): Iterable<Written<Client>> {
-    const told = new Set<Written<Client>>();
+    const acknowledged = new Set<Written<Client>>();
     for (const { partition } of requests) {
       const noted = this.#written.get(partition);
       if (noted === undefined) continue;
       noted.acked = noted.upTo;
-      told.add(noted);
+      acknowledged.add(noted);
     }
-    return told;
+    return acknowledged;
   }
 
   /** Handles a successful fsync and returns the data that became durable. */
@@ -71,14 +71,14 @@ export class JournalUnsynced<Client> {
     const lost = this.#written.values();
     this.#written.clear();
     for (const { partition, acked } of lost)
-      if (acked > (this.#owed.get(partition) ?? 0)) this.#owed.set(partition, acked);
+      if (acked > (this.#lost.get(partition) ?? 0)) this.#lost.set(partition, acked);
     this.#reminders = 0;
     return lost;
   }
 
   /** Waits for the partition to resubmit its lost data. Returns that data's end offset, or 0 if there is none. */
   demand(partition: PartitionId): Offset {
-    const owed = this.#owed.get(partition);
+    const owed = this.#lost.get(partition);
     if (owed === undefined) return 0 as Offset;
     if (this.#awaited.size === 0) this.#reminders = 0;
     this.#awaited.add(partition);
@@ -88,14 +88,14 @@ export class JournalUnsynced<Client> {
   /** Waits for all lost data again, with a fresh timeout, after the queue was dropped for lack of a file. */
   demandAll(): void {
     this.#reminders = 0;
-    for (const partition of this.#owed.keys()) this.#awaited.add(partition);
+    for (const partition of this.#lost.keys()) this.#awaited.add(partition);
   }
 
   /**
    * Whether the partition has lost data pending. Rejecting one of its batches would discard the resubmitted ones too.
    */
   owes(partition: PartitionId): boolean {
-    return this.#owed.has(partition);
+    return this.#lost.has(partition);
   }
 
   /**
@@ -104,20 +104,20 @@ export class JournalUnsynced<Client> {
    */
   limit(partition: PartitionId, upTo: number): void {
     if (upTo === 0) this.forgive(partition);
-    else if (upTo < (this.#owed.get(partition) ?? 0)) this.#owed.set(partition, upTo as Offset);
+    else if (upTo < (this.#lost.get(partition) ?? 0)) this.#lost.set(partition, upTo as Offset);
   }
 
   /** Records a submitted batch and returns whether it is a resubmission of lost data. */
   returned({ partition, entry }: Store<Client>): boolean {
     if (!this.#awaited.has(partition)) return false;
-    if (readEntryNext(entry, 0) >= (this.#owed.get(partition) ?? 0)) this.#awaited.delete(partition);
+    if (readEntryNext(entry, 0) >= (this.#lost.get(partition) ?? 0)) this.#awaited.delete(partition);
     return true;
   }
 
   /** Stops tracking the partition's lost data if `upTo` covers it: it is durable now, or will never be resubmitted. */
   forgive(partition: PartitionId, upTo = Number.POSITIVE_INFINITY): void {
-    if (upTo < (this.#owed.get(partition) ?? 0)) return;
-    this.#owed.delete(partition);
+    if (upTo < (this.#lost.get(partition) ?? 0)) return;
+    this.#lost.delete(partition);
     this.#awaited.delete(partition);
   }
 

@@ -4,10 +4,10 @@ import { JOURNALED_BATCH_BYTES_MAX, KIB } from '../../model/limits.ts';
 import type { Segment } from './segment.ts';
 
 /** A large batch is journaled anyway if the segment's unwritten backlog is this many times its size. */
-const BEHIND_FACTOR = 2;
+const BACKLOG_FACTOR = 2;
 /** Limits on the size and number of consecutive large batches that are journaled. */
-const BEHIND_BYTES_MAX = 256 * KIB;
-const BEHIND_IN_A_ROW_MAX = 8;
+const JOURNALED_BYTES_MAX = 256 * KIB;
+const JOURNALED_IN_A_ROW_MAX = 8;
 
 interface DirectBatch {
   readonly base: Offset;
@@ -31,8 +31,9 @@ export class DirectBatches {
       return false;
     }
     this.#largeInARow++;
-    if (length > BEHIND_BYTES_MAX || this.#largeInARow > BEHIND_IN_A_ROW_MAX || this.writtenTo !== null) return true;
-    return segment.bytes - segment.written < BEHIND_FACTOR * length;
+    if (length > JOURNALED_BYTES_MAX || this.#largeInARow > JOURNALED_IN_A_ROW_MAX || this.writtenTo !== null)
+      return true;
+    return segment.bytes - segment.written < BACKLOG_FACTOR * length;
   }
 
   /** @param endsAt the batch's end position in the segment. */

@@ -10,17 +10,17 @@ export const PIECE_BYTES_MAX = MIB / 2;
 /** Aim to flush a file in this fraction of the time it took to fill, so that it is free well before it is needed. */
 const SHARE = 1 / 2;
 /** Caps the pause so that flushing reacts quickly to a burst. */
-const REST_MS_MAX = 25;
+const PAUSE_MS_MAX = 25;
 /** Shorter pauses are skipped: the disk is busy anyway. */
-const REST_MS_MIN = 4;
+const PAUSE_MS_MIN = 4;
 
 export class FlushPace {
   #begunAt: number | null = null;
-  #restMs = 0;
+  #pauseMs = 0;
 
   /** The current pause between writes; 0 for none. */
   get restMs(): number {
-    return this.#restMs;
+    return this.#pauseMs;
   }
 
   /**
@@ -33,12 +33,12 @@ export class FlushPace {
   began(now: number, waiting: number, bytes: number): void {
     const filledMs = this.#begunAt === null ? 0 : now - this.#begunAt;
     this.#begunAt = now;
-    const restMs = Math.min(REST_MS_MAX, Math.floor((filledMs * SHARE * PIECE_BYTES_MAX) / Math.max(1, bytes)));
-    this.#restMs = waiting > 1 || restMs < REST_MS_MIN ? 0 : restMs;
+    const pauseMs = Math.min(PAUSE_MS_MAX, Math.floor((filledMs * SHARE * PIECE_BYTES_MAX) / Math.max(1, bytes)));
+    this.#pauseMs = waiting > 1 || pauseMs < PAUSE_MS_MIN ? 0 : pauseMs;
   }
 
   /** Disables pauses until the next file switch, because memory is short. */
   hurry(): void {
-    this.#restMs = 0;
+    this.#pauseMs = 0;
   }
 }

@@ -58,7 +58,7 @@ export type Work =
 
 export class Flushing {
   readonly #log: PartitionLog;
-  readonly #room: UnindexedBudget;
+  readonly #budget: UnindexedBudget;
   /** Offset up to which committed data should be flushed. */
   #wanted = 0;
   #manifestDue = false;
@@ -77,9 +77,9 @@ export class Flushing {
   /** True once the manifest that seals the failed segment is issued. The partition must then restart. */
   over = false;
 
-  constructor(log: PartitionLog, manifest: Manifest | null, room: UnindexedBudget) {
+  constructor(log: PartitionLog, manifest: Manifest | null, budget: UnindexedBudget) {
     this.#log = log;
-    this.#room = room;
+    this.#budget = budget;
     this.#cleanOnDisk = manifest?.clean ?? false;
     this.#beginOnDisk = manifest?.begin ?? 0;
   }
@@ -163,8 +163,8 @@ export class Flushing {
   }
 
   #nextOfFailed(segment: Segment): Work {
-    const sidecar = segment === this.#firstUnlisted() ? this.#sidecarWork(segment) : null;
-    if (sidecar !== null) return sidecar;
+    const indexWork = segment === this.#firstUnindexed() ? this.#indexWork(segment) : null;
+    if (indexWork !== null) return indexWork;
     this.over = true;
     return this.#manifest(false);
   }
@@ -185,16 +185,16 @@ export class Flushing {
   }
 
   /** The oldest segment with unindexed batches. */
-  #firstUnlisted(): Segment | undefined {
-    return this.#log.unsealed().find(({ listedTo, end }) => listedTo < end);
+  #firstUnindexed(): Segment | undefined {
+    return this.#log.unsealed().find(({ listedTo: indexedTo, end }) => indexedTo < end);
   }
 
   /** The next index write or fsync for the oldest segment being flushed. */
   #nextOfFlush(): Work | null {
-    const segment = this.#firstUnlisted();
+    const segment = this.#firstUnindexed();
     if (segment === undefined || !this.#isWanted(segment)) return null;
-    const sidecar = this.#sidecarWork(segment);
-    if (sidecar !== null) return sidecar;
+    const indexWork = this.#indexWork(segment);
+    if (indexWork !== null) return indexWork;
     if (segment.synced === segment.written || segment.written < this.#target(segment)) return null;
     return this.#syncWork(segment);
   }
@@ -208,17 +208,17 @@ export class Flushing {
   }
 
   #isOverdue(segment: Segment): boolean {
-    return segment.rolled || !this.#room.admits(this.#unlistedOf(segment), this.#log.settings.durability);
+    return segment.rolled || !this.#budget.admits(this.#unindexedBytes(segment), this.#log.settings.durability);
   }
 
   /** Bytes written but not indexed. Direct batches accumulate here until the journal requests a flush. */
-  #unlistedOf(segment: Segment): number {
+  #unindexedBytes(segment: Segment): number {
     return Math.max(0, segment.written - this.#positionOf(segment, segment.listedTo));
   }
 
   /** Releases the partition's share of the budget when its actor stops. */
   ended(): void {
-    this.#room.note(this, 0);
+    this.#budget.note(this, 0);
   }
 
   #isWanted(segment: Segment): boolean {
@@ -260,7 +260,7 @@ export class Flushing {
     if (first === undefined || last === undefined) return null;
     assert(first.start <= floorBlock(segment.written), 'unwritten data must be in memory');
     const writtenTo = Math.min(last.used, limit);
-    const proves = isWaitedFor ? this.#log.settings.durability === 'fsync' : writtenTo >= this.#target(segment);
+    const needsSync = isWaitedFor ? this.#log.settings.durability === 'fsync' : writtenTo >= this.#target(segment);
     return {
       kind: 'segment',
       segment,
@@ -268,7 +268,7 @@ export class Flushing {
       memories: chunks.map((chunk) => chunk.memory),
       position: Math.max(first.start, floorBlock(segment.written)),
       // A synchronous write does not cover earlier unsynced bytes, which need an fsync.
-      durable: proves && segment.synced === segment.written,
+      durable: needsSync && segment.synced === segment.written,
       writtenTo,
       era: this.#log.writeEpoch,
       attempt: this.#attempt,
@@ -280,10 +280,10 @@ export class Flushing {
   }
 
   /** Builds an index write for the batches that are committed and fsynced. */
-  #sidecarWork(segment: Segment): Work | null {
+  #indexWork(segment: Segment): Work | null {
     const parts: Uint8Array[] = [];
     let count = 0;
-    let listedTo = segment.listedTo;
+    let indexedTo = segment.listedTo;
     for (const chunk of this.#log.chunks) {
       if (chunk.segment !== segment || chunk.next <= segment.listedTo) continue;
       const from = chunk.indexOf(segment.listedTo);
@@ -292,11 +292,18 @@ export class Flushing {
       if (to === from) break;
       parts.push(chunk.entries.slice(from * ENTRY_BYTES, to * ENTRY_BYTES));
       count += to - from;
-      listedTo = chunk.nextAt(to - 1);
+      indexedTo = chunk.nextAt(to - 1);
     }
     if (count === 0) return null;
     const position = segment.listed * ENTRY_BYTES;
-    return { kind: 'sidecar', segment, bytes: join(parts), position, listed: segment.listed + count, listedTo };
+    return {
+      kind: 'sidecar',
+      segment,
+      bytes: join(parts),
+      position,
+      listed: segment.listed + count,
+      listedTo: indexedTo,
+    };
   }
 
   #manifest(clean: boolean): Work {
@@ -305,7 +312,7 @@ export class Flushing {
     const remove = this.#removed;
     this.#removed = [];
     const { partition, logStartOffset: begin, cleanedTo, keepsProducers: producers, tools } = this.#log;
-    const segments = this.#named().map((segment) => this.#record(segment));
+    const segments = this.#manifestSegments().map((segment) => this.#record(segment));
     return {
       kind: 'manifest',
       bytes: encodeManifest({ partition, begin, clean, cleanedTo, producers, segments }, tools.crc32c),
@@ -319,18 +326,18 @@ export class Flushing {
    * Segments to list in the manifest. After a failure the list ends at the first partly indexed one, because recovery
    * does not replay offsets below a sealed segment.
    */
-  #named(): readonly Segment[] {
+  #manifestSegments(): readonly Segment[] {
     const created = this.#log.segments.filter((segment) => segment.created);
-    const last = this.#failed === null ? undefined : this.#firstUnlisted();
+    const last = this.#failed === null ? undefined : this.#firstUnindexed();
     return last === undefined ? created : created.filter(({ base }) => base <= last.base);
   }
 
   /** The manifest records only the indexed part of a segment. */
   #record(segment: Segment): SegmentRecord {
     const record = toRecord(segment);
-    const listed = { end: segment.listedTo, entries: segment.listed };
-    if (segment !== this.#failed) return { ...record, ...listed };
-    return { ...record, ...listed, bytes: this.#positionOf(segment, segment.listedTo), sealed: true };
+    const indexed = { end: segment.listedTo, entries: segment.listed };
+    if (segment !== this.#failed) return { ...record, ...indexed };
+    return { ...record, ...indexed, bytes: this.#positionOf(segment, segment.listedTo), sealed: true };
   }
 
   /** Reschedules a failed manifest write and its deletions. */
@@ -344,22 +351,22 @@ export class Flushing {
   done(work: Work): void {
     this.#take(work);
     if (work.kind !== 'segment' && work.kind !== 'sidecar') return;
-    const unlisted = this.#log.unsealed().reduce((sum, segment) => sum + this.#unlistedOf(segment), 0);
-    this.#room.note(this, unlisted);
+    const unindexed = this.#log.unsealed().reduce((sum, segment) => sum + this.#unindexedBytes(segment), 0);
+    this.#budget.note(this, unindexed);
   }
 
   #take(work: Work): void {
     switch (work.kind) {
       case 'segment':
-        if (!this.#counts(work)) return;
+        if (!this.#isCurrent(work)) return;
         if (work.durable) this.#log.synced(work.segment, work.writtenTo);
         else this.#log.written(work.segment, work.writtenTo);
         return;
       case 'sync':
-        if (this.#counts(work)) this.#log.synced(work.segment, work.syncedTo);
+        if (this.#isCurrent(work)) this.#log.synced(work.segment, work.syncedTo);
         return;
       case 'sidecar':
-        this.#listed(work.segment, work.listed, work.listedTo);
+        this.#markIndexed(work.segment, work.listed, work.listedTo);
         return;
       case 'manifest':
         this.#manifestInFlight = false;
@@ -372,14 +379,14 @@ export class Flushing {
   /**
    * Whether a completed operation is still valid. A truncation or retry may have replaced the bytes that it covered.
    */
-  #counts({ era, attempt }: { readonly era: number; readonly attempt: number }): boolean {
+  #isCurrent({ era, attempt }: { readonly era: number; readonly attempt: number }): boolean {
     return era === this.#log.writeEpoch && attempt === this.#attempt;
   }
 
-  #listed(segment: Segment, listed: number, listedTo: Offset): void {
+  #markIndexed(segment: Segment, indexed: number, indexedTo: Offset): void {
     const isNew = segment.listed === 0;
-    segment.listed = listed;
-    segment.listedTo = listedTo;
+    segment.listed = indexed;
+    segment.listedTo = indexedTo;
     segment.created = true;
     if (isNew || isSealed(segment)) this.#manifestDue = true;
     this.#log.advanceHighWatermark();

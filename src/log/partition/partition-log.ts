@@ -86,7 +86,7 @@ export class PartitionLog {
   cacheBytesMax = CACHE_BYTES_FIRST;
   #chunkBytes = CHUNK_BYTES_FIRST;
   /** The partial tail block after its chunk was evicted. Valid while the segment is `end` bytes long. */
-  #prefix: { readonly end: number; readonly bytes: Uint8Array } | null = null;
+  #tailBlock: { readonly end: number; readonly bytes: Uint8Array } | null = null;
 
   constructor(partition: PartitionId, settings: TopicSettings, tools: Tools) {
     this.partition = partition;
@@ -178,7 +178,7 @@ export class PartitionLog {
   /** Closes the active segment and opens a new one. */
   roll(base: Offset, now: number): Segment {
     if (this.active !== undefined) this.active.rolled = true;
-    this.#prefix = null;
+    this.#tailBlock = null;
     return this.#open(now, base);
   }
 
@@ -194,23 +194,23 @@ export class PartitionLog {
     if (last?.segment === segment && last.room >= length) return last;
     const fits = last?.segment === segment && !last.bare;
     // The saved tail block is stale if replay has since added direct batches.
-    const known = this.#prefix?.end === segment.bytes ? this.#prefix.bytes : null;
-    const prefix = segment.bytes % BLOCK_BYTES === 0 ? NO_BYTES : fits ? last.lastBlock : known;
-    if (prefix === null) return PREFIX_NEEDED;
-    const chunk = this.openChunk(segment, length, prefix);
+    const known = this.#tailBlock?.end === segment.bytes ? this.#tailBlock.bytes : null;
+    const tailBlock = segment.bytes % BLOCK_BYTES === 0 ? NO_BYTES : fits ? last.lastBlock : known;
+    if (tailBlock === null) return PREFIX_NEEDED;
+    const chunk = this.openChunk(segment, length, tailBlock);
     // Keep the tail block if allocation failed, so that the retry need not read it again.
-    if (chunk !== null) this.#prefix = null;
+    if (chunk !== null) this.#tailBlock = null;
     return chunk;
   }
 
-  openChunk(segment: Segment, length: number, prefix: Uint8Array): Chunk | null {
-    const least = ceilBlock(prefix.length + length) + BLOCK_BYTES;
+  openChunk(segment: Segment, length: number, tailBlock: Uint8Array): Chunk | null {
+    const least = ceilBlock(tailBlock.length + length) + BLOCK_BYTES;
     // The last chunk cannot be evicted, so it must not exceed the cache limit.
     const most = Math.max(CHUNK_BYTES_FIRST, floorBlock(Math.min(this.cacheBytesMax, CHUNK_BYTES_MAX)));
     this.#chunkBytes = Math.min(this.chunks.length > 0 ? 2 * this.#chunkBytes : this.#chunkBytes, most);
     const memory = this.#leaseSome(Math.max(least, this.#chunkBytes), least);
     if (memory === null) return null;
-    const chunk = new Chunk(segment, memory, this.logEndOffset, prefix);
+    const chunk = new Chunk(segment, memory, this.logEndOffset, tailBlock);
     this.chunks.push(chunk);
     this.evict(this.cacheBytesMax);
     return chunk;
@@ -231,7 +231,7 @@ export class PartitionLog {
   /** Supplies the partial tail block, as read from disk. */
   givePrefix(block: Uint8Array): void {
     const end = this.active?.bytes ?? 0;
-    this.#prefix = { end: end, bytes: block.slice(0, end % BLOCK_BYTES) };
+    this.#tailBlock = { end, bytes: block.slice(0, end % BLOCK_BYTES) };
   }
 
   // ---- durable offset and high watermark
@@ -276,8 +276,8 @@ export class PartitionLog {
     const durable = Math.max(this.indexedTo(), Math.min(this.journalDurable, syncedTo ?? this.logEndOffset)) as Offset;
     if (durable > this.durable) this.durable = durable;
     const written = Math.min(this.journalWritten, writtenTo ?? this.logEndOffset);
-    const promised = this.settings.durability === 'fsync' ? this.durable : written;
-    this.highWatermark = Math.max(this.highWatermark, promised, this.durable) as Offset;
+    const guaranteed = this.settings.durability === 'fsync' ? this.durable : written;
+    this.highWatermark = Math.max(this.highWatermark, guaranteed, this.durable) as Offset;
   }
 
   #settleInMemory(): void {
@@ -326,14 +326,14 @@ export class PartitionLog {
       const segment = this.active;
       assert(chunk !== undefined && segment !== undefined, 'truncated batches must be in memory');
       if (segment.base >= offset && segment !== this.segments[0]) this.#dropSegment(segment);
-      else this.#cutSegment(segment, chunk, offset);
+      else this.#truncateSegment(segment, chunk, offset);
     }
     this.direct.cut(offset);
     // Truncation closes a chunk. Start small again, or repeated failures would leave many large, nearly empty chunks.
     this.#chunkBytes = CHUNK_BYTES_FIRST;
   }
 
-  #cutSegment(segment: Segment, chunk: Chunk, offset: Offset): void {
+  #truncateSegment(segment: Segment, chunk: Chunk, offset: Offset): void {
     assert(chunk.segment === segment, 'the last chunk belongs to the last segment');
     const before = chunk.count;
     chunk.cut(offset);
@@ -344,7 +344,7 @@ export class PartitionLog {
     segment.synced = Math.min(segment.synced, chunk.used);
     this.logEndOffset = chunk.next;
     if (chunk.count > 0) return;
-    this.#prefix = chunk.bare ? null : { end: chunk.used, bytes: chunk.lastBlock.slice() };
+    this.#tailBlock = chunk.bare ? null : { end: chunk.used, bytes: chunk.lastBlock.slice() };
     this.#dropChunk();
   }
 
@@ -378,12 +378,12 @@ export class PartitionLog {
   }
 
   /** Frees all flushed chunks of an idle partition. Keeps the partial tail block if more appends are expected. */
-  rest(mayCome = false): void {
+  rest(expectAppends = false): void {
     this.evict(0);
     const last = this.chunks[0];
-    if (!mayCome) this.#prefix = null;
+    if (!expectAppends) this.#tailBlock = null;
     if (!this.inMemory && this.chunks.length === 1 && last !== undefined && last.next <= this.indexedTo()) {
-      if (mayCome) this.#prefix = { end: last.used, bytes: last.lastBlock.slice() };
+      if (expectAppends) this.#tailBlock = { end: last.used, bytes: last.lastBlock.slice() };
       this.dropFirstChunk();
     }
     if (this.chunks.length === 0) this.#chunkBytes = CHUNK_BYTES_FIRST;

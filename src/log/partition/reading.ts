@@ -43,8 +43,8 @@ function nextBase(log: PartitionLog, offset: Offset): Offset {
   return log.segments.find(({ base }) => base > offset)?.base ?? log.logEndOffset;
 }
 
-function damagedFault(first: Offset, behind: Offset): Result<never> {
-  return failed('DATA_DAMAGED', `offsets ${first} to ${behind - 1} do not match their checksums`);
+function damagedFault(first: Offset, end: Offset): Result<never> {
+  return failed('DATA_DAMAGED', `offsets ${first} to ${end - 1} do not match their checksums`);
 }
 
 function chunkOf(log: PartitionLog, offset: Offset): Chunk | null {
@@ -69,7 +69,7 @@ function choose(log: PartitionLog, chunk: Chunk, offset: Offset, bytesMax: numbe
 }
 
 export function damageAt(log: PartitionLog, offset: Offset): readonly [Offset, Offset] | null {
-  return log.damaged.find(([first, behind]) => first <= offset && offset < behind) ?? null;
+  return log.damaged.find(([first, end]) => first <= offset && offset < end) ?? null;
 }
 
 function nextDamage(log: PartitionLog, offset: Offset): number {
@@ -77,9 +77,9 @@ function nextDamage(log: PartitionLog, offset: Offset): number {
 }
 
 /** Notes a range that must not be served; ranges stay ascending and do not overlap. */
-export function noteDamage(log: PartitionLog, first: Offset, behind: Offset): void {
-  if (first >= behind || log.damaged.some((range) => range[0] <= first && behind <= range[1])) return;
-  log.damaged = [...log.damaged.filter((range) => range[1] <= first || range[0] >= behind), [first, behind] as const];
+export function noteDamage(log: PartitionLog, first: Offset, end: Offset): void {
+  if (first >= end || log.damaged.some((range) => range[0] <= first && end <= range[1])) return;
+  log.damaged = [...log.damaged.filter((range) => range[1] <= first || range[0] >= end), [first, end] as const];
   log.damaged.sort((a, b) => a[0] - b[0]);
 }
 
@@ -94,24 +94,24 @@ export interface ReadPlan {
 /** Chooses the batches to read from disk once the segment index is loaded. */
 export function planRead(
   log: PartitionLog,
-  sidecar: SegmentIndex,
+  segmentIndex: SegmentIndex,
   offset: Offset,
   bytesMax: number,
   upTo: Offset = log.highWatermark,
 ): Result<ReadPlan | null> {
-  const from = sidecar.indexOf(offset);
+  const from = segmentIndex.indexOf(offset);
   const damage = damageAt(log, offset);
-  if (damage !== null && from >= sidecar.count) return damagedFault(offset, damage[1]);
-  if (from >= sidecar.count) return ok(null);
-  const first = sidecar.entry(from);
-  if (sidecar.isDamaged(from) || (first.base > offset && (first.flags & COMPACTED_FLAG) === 0)) {
+  if (damage !== null && from >= segmentIndex.count) return damagedFault(offset, damage[1]);
+  if (from >= segmentIndex.count) return ok(null);
+  const first = segmentIndex.entry(from);
+  if (segmentIndex.isDamaged(from) || (first.base > offset && (first.flags & COMPACTED_FLAG) === 0)) {
     return damagedFault(offset, first.next);
   }
   const limit = Math.min(upTo, nextDamage(log, offset));
   let to = from + 1;
   let end = first.position + first.length;
-  for (; to < sidecar.count && !sidecar.isDamaged(to); to++) {
-    const entry = sidecar.entry(to);
+  for (; to < segmentIndex.count && !segmentIndex.isDamaged(to); to++) {
+    const entry = segmentIndex.entry(to);
     if (entry.next > limit || entry.position !== end || entry.position + entry.length - first.position > bytesMax)
       break;
     end = entry.position + entry.length;
@@ -125,14 +125,14 @@ export function planRead(
  */
 export function checkRead(
   log: PartitionLog,
-  sidecar: SegmentIndex,
+  segmentIndex: SegmentIndex,
   plan: ReadPlan,
   bytes: Uint8Array,
 ): { readonly length: number; readonly next: Offset; readonly wrong: Entry | null } {
   let length = 0;
-  let next = sidecar.entry(plan.from).base;
+  let next = segmentIndex.entry(plan.from).base;
   for (let index = plan.from; index < plan.to; index++) {
-    const entry = sidecar.entry(index);
+    const entry = segmentIndex.entry(index);
     if (mismatch(entry, bytes, length, log.tools.crc32c) !== null) return { length, next, wrong: entry };
     length += entry.length;
     next = entry.next;

@@ -41,21 +41,21 @@ export function restoreManifest(log: PartitionLog, manifest: Manifest): Segment 
  * Restores the open segment from its index. Returns the last entry, or null if it cannot be compared with the
  * journal's.
  */
-export function restoreSegmentIndex(log: PartitionLog, segment: Segment, sidecar: SegmentIndex): Entry | null {
+export function restoreSegmentIndex(log: PartitionLog, segment: Segment, segmentIndex: SegmentIndex): Entry | null {
   // The age in the manifest does not cover batches indexed after it was written.
-  if (sidecar.count + sidecar.lostAtEnd > segment.entries) segment.agesFrom = null;
-  segment.entries = sidecar.count;
-  segment.listed = sidecar.count;
-  const last = sidecar.count === 0 ? null : sidecar.entry(sidecar.count - 1);
+  if (segmentIndex.count + segmentIndex.lostAtEnd > segment.entries) segment.agesFrom = null;
+  segment.entries = segmentIndex.count;
+  segment.listed = segmentIndex.count;
+  const last = segmentIndex.count === 0 ? null : segmentIndex.entry(segmentIndex.count - 1);
   segment.bytes = last === null ? 0 : last.position + last.length;
   segment.written = segment.bytes;
   segment.synced = segment.bytes;
   segment.end = last?.next ?? segment.base;
   segment.listedTo = segment.end;
   segment.maxTimestamp = -1;
-  for (let index = 0; index < sidecar.count; index++)
-    segment.maxTimestamp = Math.max(segment.maxTimestamp, sidecar.entry(index).maxTimestamp);
-  for (const [first, behind] of sidecar.damaged) noteDamage(log, first, behind);
+  for (let index = 0; index < segmentIndex.count; index++)
+    segment.maxTimestamp = Math.max(segment.maxTimestamp, segmentIndex.entry(index).maxTimestamp);
+  for (const [first, behind] of segmentIndex.damaged) noteDamage(log, first, behind);
   log.logEndOffset = segment.end;
   return last === null || (last.flags & (COMPACTED_FLAG | DAMAGED_FLAG)) !== 0 ? null : last;
 }
@@ -64,10 +64,10 @@ export function restoreSegmentIndex(log: PartitionLog, segment: Segment, sidecar
  * Seals a segment whose last index entries are lost and no longer in the journal. Offsets up to `end` are marked as
  * damaged, and the files are left unchanged.
  */
-export function sealLost(log: PartitionLog, segment: Segment, end: Offset, sidecar: SegmentIndex): void {
+export function sealLost(log: PartitionLog, segment: Segment, end: Offset, segmentIndex: SegmentIndex): void {
   noteDamage(log, segment.end, end);
   segment.agesFrom = null;
-  segment.entries = sidecar.count + sidecar.lostAtEnd;
+  segment.entries = segmentIndex.count + segmentIndex.lostAtEnd;
   segment.listed = segment.entries;
   segment.end = end;
   segment.listedTo = end;
@@ -100,13 +100,13 @@ export class Replay {
   /** An unacknowledged batch is missing, so the batches after it were not acknowledged either. */
   #torn = false;
   /** End offset and journal file of the current run of discarded batches. */
-  #givenUpTo: Offset | null = null;
-  #givenUpIn = '';
+  #discardedTo: Offset | null = null;
+  #discardedIn = '';
   /** The last indexed entry, from {@link restoreSegmentIndex}. */
   readonly #last: Entry | null;
   /** The active segment and its indexed size before replay. */
-  readonly #listed: Segment | undefined;
-  readonly #listedBytes: number;
+  readonly #indexed: Segment | undefined;
+  readonly #indexedBytes: number;
   /** Whether that segment was open. Replaying a batch that is later superseded may roll it. */
   readonly #isOpen: boolean;
   /** Number of batches dropped as a torn tail. */
@@ -115,8 +115,8 @@ export class Replay {
   constructor(log: PartitionLog, last: Entry | null = null) {
     this.#log = log;
     this.#last = last;
-    this.#listed = log.active;
-    this.#listedBytes = log.active?.bytes ?? 0;
+    this.#indexed = log.active;
+    this.#indexedBytes = log.active?.bytes ?? 0;
     this.#isOpen = log.active?.rolled === false;
     log.journalWritten = log.logEndOffset;
     log.journalDurable = log.logEndOffset;
@@ -133,34 +133,34 @@ export class Replay {
       if (entry.next <= this.#log.logStartOffset) return false;
       if (entry.base <= this.#log.logStartOffset) this.#beginAt(entry.base);
     }
-    const listedTo = this.#log.indexedTo();
-    if (entry.base < this.#log.logEndOffset && this.#log.logEndOffset > listedTo)
-      this.#supersede(Math.max(entry.base, listedTo) as Offset);
+    const indexedTo = this.#log.indexedTo();
+    if (entry.base < this.#log.logEndOffset && this.#log.logEndOffset > indexedTo)
+      this.#supersede(Math.max(entry.base, indexedTo) as Offset);
     // Indexed data ends on a batch boundary. A batch that straddles it was discarded, along with its successors.
-    const isGivenUp =
-      (entry.base < listedTo && listedTo < entry.next) ||
-      this.#isReplaced(entry, listedTo) ||
-      this.#followsGivenUp(entry, file, listedTo);
-    this.#givenUpTo = isGivenUp ? entry.next : null;
-    this.#givenUpIn = file;
-    if (isGivenUp || entry.next <= listedTo) return false;
+    const isDiscarded =
+      (entry.base < indexedTo && indexedTo < entry.next) ||
+      this.#isReplaced(entry, indexedTo) ||
+      this.#followsDiscarded(entry, file, indexedTo);
+    this.#discardedTo = isDiscarded ? entry.next : null;
+    this.#discardedIn = file;
+    if (isDiscarded || entry.next <= indexedTo) return false;
     if (entry.base === this.#log.logEndOffset) this.#torn = false;
     if (this.#torn) this.tornBatches++;
     return !this.#torn && entry.base >= this.#log.logEndOffset;
   }
 
   /** Whether a different batch is indexed with the same end offset. */
-  #isReplaced({ base, next, crc }: Entry, listedTo: Offset): boolean {
+  #isReplaced({ base, next, crc }: Entry, indexedTo: Offset): boolean {
     const last = this.#last;
-    return next === listedTo && last?.next === listedTo && (last.base !== base || last.crc !== crc);
+    return next === indexedTo && last?.next === indexedTo && (last.base !== base || last.crc !== crc);
   }
 
   /**
    * Whether the entry continues a discarded run. A valid batch can also start exactly at the indexed end, but it is
    * then in a later file or follows its valid predecessor.
    */
-  #followsGivenUp({ base }: Entry, file: string, listedTo: Offset): boolean {
-    return base === this.#givenUpTo && (base > listedTo || file === this.#givenUpIn);
+  #followsDiscarded({ base }: Entry, file: string, indexedTo: Offset): boolean {
+    return base === this.#discardedTo && (base > indexedTo || file === this.#discardedIn);
   }
 
   /**
@@ -181,17 +181,17 @@ export class Replay {
     this.#log.journalDurable = Math.min(this.#log.journalDurable, base) as Offset;
     this.#log.journalWritten = this.#log.journalDurable;
     this.#log.truncate(base);
-    if (this.#listed !== undefined && this.#listed === this.#log.active) this.#listed.rolled = !this.#isOpen;
+    if (this.#indexed !== undefined && this.#indexed === this.#log.active) this.#indexed.rolled = !this.#isOpen;
     this.#log.damaged = this.#log.damaged.filter(([first]) => first < base);
-    this.#unprove();
+    this.#rewindWritten();
   }
 
   /** After a rollback, only the index and the remaining direct batches show how much of the segment is on disk. */
-  #unprove(): void {
+  #rewindWritten(): void {
     const { active, chunks } = this.#log;
     if (active === undefined) return;
     const last = chunks.findLast(({ bare, segment }) => bare && segment === active);
-    const proven = last?.used ?? (active === this.#listed ? this.#listedBytes : 0);
+    const proven = last?.used ?? (active === this.#indexed ? this.#indexedBytes : 0);
     active.written = Math.min(active.written, proven);
     active.synced = Math.min(active.synced, proven);
   }
@@ -222,7 +222,7 @@ export class Replay {
    * location is impossible.
    */
   placeOf(entry: Entry): Pick<Segment, 'base' | 'generation' | 'synced'> | null {
-    const segment = this.#goesOnFor(entry) ?? { base: this.#baseFor(entry), generation: 0, synced: 0, bytes: 0 };
+    const segment = this.#activeSegmentFor(entry) ?? { base: this.#baseFor(entry), generation: 0, synced: 0, bytes: 0 };
     return entry.segment === segment.base && entry.position >= segment.bytes ? segment : null;
   }
 
@@ -230,8 +230,8 @@ export class Replay {
    * Replays a direct batch after verifying it on disk. An invalid batch above `durable`, the highest durable offset in
    * the journal, is a torn tail instead of damage.
    */
-  readDirect(entry: Entry, holds: boolean, durable: Offset, now: number): void {
-    if (!holds && entry.next > durable) {
+  readDirect(entry: Entry, isValid: boolean, durable: Offset, now: number): void {
+    if (!isValid && entry.next > durable) {
       this.#torn = true;
       this.tornBatches++;
       return;
@@ -239,8 +239,8 @@ export class Replay {
     const segment = this.#segmentFor(entry, now);
     const inPlace = entry.segment === segment.base && entry.position >= segment.bytes;
     this.#noteGap(entry.base);
-    if (!holds) noteDamage(this.#log, entry.base, entry.next);
-    const flags = (holds ? DIRECT_FLAG : DAMAGED_FLAG | DIRECT_FLAG) | this.#flagsOf(segment, entry);
+    if (!isValid) noteDamage(this.#log, entry.base, entry.next);
+    const flags = (isValid ? DIRECT_FLAG : DAMAGED_FLAG | DIRECT_FLAG) | this.#flagsOf(segment, entry);
     const place = inPlace ? {} : { segment: segment.base, position: segment.bytes, length: 0 };
     const chunk = new Chunk(segment, NO_MEMORY, this.#log.logEndOffset, NO_MEMORY.bytes);
     const noted = { ...entry, ...place, flags };
@@ -249,7 +249,7 @@ export class Replay {
     this.#log.grow(segment, noted);
     noteReplayed(segment, null, now);
     // A direct write includes all earlier bytes of the segment.
-    if (holds) {
+    if (isValid) {
       segment.written = segment.bytes;
       segment.synced = segment.bytes;
     }
@@ -257,11 +257,11 @@ export class Replay {
   }
 
   #segmentFor(entry: Entry, now: number): Segment {
-    return this.#goesOnFor(entry) ?? this.#log.roll(this.#baseFor(entry), now);
+    return this.#activeSegmentFor(entry) ?? this.#log.roll(this.#baseFor(entry), now);
   }
 
   /** Returns the active segment if the batch belongs in it. */
-  #goesOnFor(entry: Entry): Segment | null {
+  #activeSegmentFor(entry: Entry): Segment | null {
     const { active } = this.#log;
     return active === undefined || active.rolled || entry.segment > active.base ? null : active;
   }

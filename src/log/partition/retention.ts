@@ -13,35 +13,35 @@ const KEPT = { retentionMs: -1, retentionBytes: -1 };
 
 /** Removes expired, excess and fully deleted segments, and returns them so that their files can be deleted. */
 export function retain(log: PartitionLog, now: number): readonly Segment[] {
-  closeOld(log, now);
+  rollIfOld(log, now);
   const { retentionMs, retentionBytes } = mayExpire(log.settings) ? log.settings : KEPT;
-  const gone: Segment[] = [];
+  const removed: Segment[] = [];
   let bytes = log.sizeBytes;
   for (const segment of log.segments) {
     const tooOld = retentionMs >= 0 && ageOf(segment, now) > retentionMs;
     const tooMuch = retentionBytes >= 0 && bytes - segment.bytes >= retentionBytes;
     const isDeleted = segment.end <= log.logStartOffset;
-    if (!mayGo(log, segment) || !(tooOld || tooMuch || isDeleted)) break;
+    if (!isDeletable(log, segment) || !(tooOld || tooMuch || isDeleted)) break;
     bytes -= segment.bytes;
-    gone.push(segment);
+    removed.push(segment);
   }
-  return take(log, gone);
+  return take(log, removed);
 }
 
 /** Advances the log start offset and returns the segments that this removes. */
 export function trim(log: PartitionLog, offset: Offset): readonly Segment[] {
   const to = Math.min(offset, log.highWatermark) as Offset;
-  const gone: Segment[] = [];
+  const removed: Segment[] = [];
   for (const segment of log.segments) {
-    if (segment.end > to || !mayGo(log, segment)) break;
-    gone.push(segment);
+    if (segment.end > to || !isDeletable(log, segment)) break;
+    removed.push(segment);
   }
   if (to > log.logStartOffset) log.logStartOffset = to;
-  return take(log, gone);
+  return take(log, removed);
 }
 
 /** Rolls the active segment if it has expired or reached its maximum age, so that it can be deleted later. */
-function closeOld(log: PartitionLog, now: number): void {
+function rollIfOld(log: PartitionLog, now: number): void {
   const active = log.active;
   if (active === undefined || active.entries === 0 || active.rolled) return;
   const { retentionMs } = log.settings;
@@ -49,17 +49,17 @@ function closeOld(log: PartitionLog, now: number): void {
   if (outlived || now - active.openedAt >= segmentMsOf(log.settings)) log.roll(log.logEndOffset, now);
 }
 
-function mayGo(log: PartitionLog, segment: Segment): boolean {
+function isDeletable(log: PartitionLog, segment: Segment): boolean {
   if (segment === log.active || segment.end > log.highWatermark) return false;
   return log.inMemory ? segment.rolled : isSealed(segment);
 }
 
-function take(log: PartitionLog, gone: readonly Segment[]): readonly Segment[] {
-  const last = gone.at(-1);
-  if (last === undefined) return gone;
-  log.segments.splice(0, gone.length);
+function take(log: PartitionLog, removed: readonly Segment[]): readonly Segment[] {
+  const last = removed.at(-1);
+  if (last === undefined) return removed;
+  log.segments.splice(0, removed.length);
   if (last.end > log.logStartOffset) log.logStartOffset = last.end;
-  while (log.chunks[0] !== undefined && gone.includes(log.chunks[0].segment)) log.dropFirstChunk();
+  while (log.chunks[0] !== undefined && removed.includes(log.chunks[0].segment)) log.dropFirstChunk();
   log.damaged = log.damaged.filter((range) => range[1] > log.logStartOffset);
-  return gone;
+  return removed;
 }

@@ -103,11 +103,11 @@ export class Producers {
    * @param isNewEpoch the epoch has just started. An unknown producer must then begin at sequence 0, and a marker may
    * only end a transaction of an earlier epoch.
    */
-  check(header: Uint8Array, at = 0, anew = false): Verdict {
+  check(header: Uint8Array, at = 0, isNewEpoch = false): Verdict {
     const producerId = readProducerId(header, at);
     if (producerId === NO_PRODUCER) return ACCEPT;
-    if (isControl(header, at)) return this.#checkMarker(producerId, readProducerEpoch(header, at), anew);
-    if (anew && !this.#producers.has(producerId) && readBaseSequence(header, at) > 0)
+    if (isControl(header, at)) return this.#checkMarker(producerId, readProducerEpoch(header, at), isNewEpoch);
+    if (isNewEpoch && !this.#producers.has(producerId) && readBaseSequence(header, at) > 0)
       return refuse('OUT_OF_ORDER_SEQUENCE', producerId, 'its epoch begins at sequence 0');
     const verdict = this.#checkSequence(producerId, header, at);
     if (verdict.kind !== 'accept') return verdict;
@@ -118,12 +118,12 @@ export class Producers {
    * A marker without an open transaction is a duplicate. It waits for the original to commit, or for all batches if the
    * original is unknown.
    */
-  #checkMarker(producerId: number, epoch: number, anew: boolean): Verdict {
+  #checkMarker(producerId: number, epoch: number, isNewEpoch: boolean): Verdict {
     const open = this.#transactions.epochOf(producerId);
     const before = this.#producers.get(producerId)?.at(-1);
     const last = Math.max(open, before?.epoch ?? -1);
     if (epoch < last) return refuse('PRODUCER_FENCED', producerId, `marker of epoch ${epoch} is older than ${last}`);
-    if (anew && epoch === open)
+    if (isNewEpoch && epoch === open)
       return refuse(
         'PRODUCER_FENCED',
         producerId,
@@ -166,7 +166,7 @@ export class Producers {
     if (producerId === NO_PRODUCER) return;
     const batches = this.#producers.get(producerId) ?? [];
     const batch = isControl(header, at) ? markerOf(header, at, batches.at(-1)) : batchOf(header, at);
-    this.#follow(producerId, batch, header, at);
+    this.#trackTransaction(producerId, batch, header, at);
     if (producerId !== this.#newest) this.#setNewest(producerId, batches);
     batches.push(batch);
     this.#end = batch.nextOffset;
@@ -187,7 +187,7 @@ export class Producers {
     this.#newest = producerId;
   }
 
-  #follow(producerId: number, { epoch, baseOffset }: Batch, header: Uint8Array, at: number): void {
+  #trackTransaction(producerId: number, { epoch, baseOffset }: Batch, header: Uint8Array, at: number): void {
     if (isControl(header, at)) {
       const marker = readMarker(at === 0 ? header : header.subarray(at));
       if (marker !== null) this.#transactions.end(producerId, marker === 'commit', baseOffset);

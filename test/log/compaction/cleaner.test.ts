@@ -1,4 +1,5 @@
-/** The work of compaction on bytes: the table of keys, a batch written anew, a table that is full. */
+/** The compaction jobs: building the offset map and filtering batches. */
+
 import { hash } from 'node:crypto';
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
@@ -26,6 +27,7 @@ import {
 import { BatchBuilder } from '../../../src/model/batch-builder.ts';
 import { id } from '../../../src/model/ids.ts';
 import { openRecords } from '../../../src/model/record.ts';
+import { sized } from '../../long.ts';
 
 const tools: CompactionTools = { crc32c, hash: (key) => hash('sha256', key, 'buffer'), compress, decompress };
 
@@ -65,7 +67,7 @@ const made = fc.record({
   timestamp: fc.integer({ min: 0, max: 2 ** 45 }),
 });
 
-test('a table knows the newest offset of each key, like a map', (t) => {
+test('the offset map agrees with a Map on the latest offset of each key', (t) => {
   fc.assert(
     fc.property(fc.array(fc.tuple(fc.nat(40), fc.nat(1_000))), (pairs) => {
       const table = new OffsetMap(new Uint8Array(24 * 64));
@@ -80,7 +82,7 @@ test('a table knows the newest offset of each key, like a map', (t) => {
   );
 });
 
-test('what stays of a batch keeps offset, time, key, value and headers', (t) => {
+test('retained records keep their offset, timestamp, key, value and headers', (t) => {
   fc.assert(
     fc.property(
       fc.array(fc.tuple(made, fc.boolean()), { minLength: 1, maxLength: 20 }),
@@ -118,11 +120,11 @@ test('what stays of a batch keeps offset, time, key, value and headers', (t) => 
         return undefined;
       },
     ),
-    { numRuns: 300 },
+    { numRuns: sized(75, 300) },
   );
 });
 
-test('a batch that the node has stamped keeps its time', (t) => {
+test('a LogAppendTime batch keeps its timestamp', (t) => {
   const batch = batchOf(
     [
       { key: 'a', value: '1', timestamp: 5 },
@@ -138,7 +140,7 @@ test('a batch that the node has stamped keeps its time', (t) => {
   return undefined;
 });
 
-test('a table that is full ends the run where its keys end; what follows is not taken for old', (t) => {
+test('a full offset map ends the run and leaves later records untouched', (t) => {
   const table = new Uint8Array(24 * 8);
   const batches = Array.from({ length: 5 }, (_, index) =>
     batchOf(
@@ -163,10 +165,10 @@ test('a table that is full ends the run where its keys end; what follows is not 
   const horizons: boolean[] = [];
   for (let at = 0; at < filtered.bytes.length; at += readBatchBytes(filtered.bytes, at))
     horizons.push((readAttributes(filtered.bytes, at) & DELETE_HORIZON_FLAG) !== 0);
-  t.deepEqual(horizons, [true, true, true, false, false], 'a tombstone got its time before it was noted');
+  t.deepEqual(horizons, [true, true, true, false, false], 'only tombstones in the map get a delete horizon');
 });
 
-test('tombstones that are kept for ever stay as they are, and can be read', (t) => {
+test('tombstones with unlimited retention are left unchanged', (t) => {
   const piece = pieceOf([batchOf([{ key: 'a', value: null, timestamp: 1 }], 0)]);
   const table = new Uint8Array(24 * 64);
   noteKeys({ ...piece, table, count: 0, from: id(0), aborted: [] }, tools);
@@ -177,7 +179,7 @@ test('tombstones that are kept for ever stay as they are, and can be read', (t) 
   t.deepEqual(filtered.bytes, piece.bytes);
 });
 
-test('records of an aborted transaction are neither noted nor kept', (t) => {
+test('aborted records are removed and supersede nothing', (t) => {
   const producer = { producerId: id<never>(7), producerEpoch: id<never>(0), baseSequence: 0 };
   const builder = new BatchBuilder();
   builder.add(1, 'a', 'aborted');
@@ -199,7 +201,7 @@ test('records of an aborted transaction are neither noted nor kept', (t) => {
   t.is(Number(readEntry(filtered.entries, 0).base), 0);
 });
 
-test('a piece with damage is told, and nothing is made of it', (t) => {
+test('a corrupt batch is reported and produces no output', (t) => {
   const piece = pieceOf([batchOf([{ key: 'a', value: '1', timestamp: 1 }], 0)]);
   piece.bytes[70] = (piece.bytes[70] ?? 0) ^ 1;
   const table = new Uint8Array(24 * 64);
@@ -213,7 +215,7 @@ test('a piece with damage is told, and nothing is made of it', (t) => {
   t.is(filtered.bytes.length, 0);
 });
 
-test('a batch without a record left stays only where its segment ends', (t) => {
+test('an emptied batch is kept only at the end of its segment', (t) => {
   const old = batchOf([{ key: 'a', value: '1', timestamp: 1 }], 0);
   const table = new Uint8Array(24 * 64);
   new OffsetMap(table).set(tools.hash(Buffer.from('a')), 9);

@@ -1,12 +1,17 @@
-/** A file of two slots: the newest state that holds comes back, whatever a crash or a flipped bit has left of the other. */
+/** A slot file returns its newest valid state after torn writes and bit flips. */
+
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import { firstSlots, nextSlot, readSlots, type SlotPlace, type SlotWrite } from '../../../src/log/format/slots.ts';
 import { id, type PartitionId } from '../../../src/model/ids.ts';
+import { sized } from '../../long.ts';
 
 const P = id<PartitionId>(70);
 
-/** A file that was written by `states`, in turn; each time the bytes before the last write, and that write. */
+/**
+ * Writes the states in order. Returns the file before and after the last write, that write's position, and how often
+ * the file was created.
+ */
 function written(states: readonly unknown[]): { file: Uint8Array; before: Uint8Array; position: number; made: number } {
   let [file, before, position, made] = [new Uint8Array(0), new Uint8Array(0), 0, 0];
   let place: SlotPlace | null = null;
@@ -23,7 +28,7 @@ function written(states: readonly unknown[]): { file: Uint8Array; before: Uint8A
   return { file, before, position, made };
 }
 
-test('the newest state comes back, from one slot and the other', (t) => {
+test('the newest state is read from either slot', (t) => {
   for (let count = 1; count <= 5; count++) {
     const states = Array.from({ length: count }, (_, index) => ({ index }));
     const { file, made } = written(states);
@@ -33,7 +38,7 @@ test('the newest state comes back, from one slot and the other', (t) => {
   }
 });
 
-test('a write that was cut short at any sector leaves the state before it, or is whole', (t) => {
+test('a torn write yields either the previous state or the new one', (t) => {
   const text = 'x'.repeat(3_000);
   const { file, before, position } = written(['a', text, 'c', 'd']);
   for (let mask = 0; mask < 256; mask++) {
@@ -45,14 +50,14 @@ test('a write that was cut short at any sector leaves the state before it, or is
     const { state, faults } = readSlots(torn, P, crc32c);
     t.is(state, (mask & 1) === 1 ? 'd' : 'c');
     t.true(faults.every(({ perhapsTorn }) => perhapsTorn));
-    // The longer state that stood there reaches into six sectors.
+    // The overwritten state spanned six sectors.
     t.is(faults.length, mask % 64 === 0 || mask % 64 === 63 ? 0 : 1);
   }
 });
 
-test('every flipped bit is seen, and the state that it did not hit comes back', (t) => {
+test('every bit flip is detected, and the intact slot is used', (t) => {
   const { file } = written(['the older one', 'the newer one']);
-  for (let bit = 0; bit < file.length * 8; bit++) {
+  for (let bit = 0; bit < file.length * 8; bit += sized(7, 1)) {
     const at = bit >> 3;
     file[at] = (file[at] as number) ^ (1 << (bit & 7));
     const { state, faults } = readSlots(file, P, crc32c);
@@ -64,10 +69,10 @@ test('every flipped bit is seen, and the state that it did not hit comes back', 
   t.pass();
 });
 
-test('a lone state that does not hold is damage, and so is a file that lost its end', (t) => {
+test('a truncated file or a corrupt only slot counts as damage', (t) => {
   const { file } = written(['alone']);
   t.deepEqual(readSlots(file.subarray(0, 4_095), P, crc32c), {
-    faults: [{ position: 0, what: 'it is not whole', perhapsTorn: false }],
+    faults: [{ position: 0, what: 'it is truncated', perhapsTorn: false }],
   });
   t.deepEqual(readSlots(new Uint8Array(0), P, crc32c).state, undefined);
   t.like(readSlots(new Uint8Array(8_192), P, crc32c), { faults: [{ position: 0, perhapsTorn: false }] });
@@ -76,7 +81,7 @@ test('a lone state that does not hold is damage, and so is a file that lost its 
   t.is(readSlots(file, P, crc32c).state, undefined);
 });
 
-test('the state of another partition, and one in the other slot’s place, is none', (t) => {
+test('a state from another partition or in the wrong slot is rejected', (t) => {
   const { file } = written(['a', 'b']);
   t.is(readSlots(file, id<PartitionId>(71), crc32c).state, undefined);
   const moved = file.slice();
@@ -84,7 +89,7 @@ test('the state of another partition, and one in the other slot’s place, is no
   t.like(readSlots(moved, P, crc32c), { state: 'b', faults: [{ position: 0 }] });
 });
 
-test('slots are made anew for a state that has outgrown them, or that they have outgrown', (t) => {
+test('the file is recreated when the state grows or shrinks a lot', (t) => {
   const large = 'y'.repeat(40_000);
   const { file, made } = written(['small', large, large]);
   t.is(made, 2);

@@ -1,4 +1,4 @@
-/** The journal's machine: what forms a group, what is answered when, which files are kept. */
+/** The journal state machine: group commit, acknowledgements, failures and file reuse. */
 import { crc32c } from '@node-rs/crc32';
 import test, { type ExecutionContext } from 'ava';
 import { readHeader } from '../../../src/log/format/write-group.ts';
@@ -21,7 +21,7 @@ import {
   written,
 } from '../journals.ts';
 
-test('what arrives while a write is in flight forms the next group; one answer for each partition', (t) => {
+test('batches that arrive during a write form the next group, with one response per partition', (t) => {
   const journal = begin();
   give(journal, store(64, 0));
   t.deepEqual(kinds(take(journal)), ['prepare']);
@@ -54,20 +54,20 @@ test('what arrives while a write is in flight forms the next group; one answer f
   );
 });
 
-test('what came together is one group, also when nothing was being written', (t) => {
+test('batches submitted together share a group even when the journal is idle', (t) => {
   const journal = begin();
   give(journal, store(64, 0));
   journal.prepared(null);
   write(journal);
   for (const partition of [65, 66, 67]) journal.store(store(partition, 0));
-  t.deepEqual(take(journal), [], 'the first does not go alone');
+  t.deepEqual(take(journal), [], 'storing alone does not start a write');
   journal.goOn();
   const effects = take(journal);
   t.deepEqual(kinds(effects), ['write']);
   t.like(readHeader(groupOf(effects), 0, crc32c), { count: 3, number: 2 });
 });
 
-/** One group is on its way, and so much waits that the next goes beside it. @returns what was asked for, the first write first. */
+/** Starts one write and queues enough for a second, concurrent one. Returns the write effects in order. */
 function besideEachOther(journal: Journal<string>, flushIntervalMs = 0): Effect[] {
   const body = new Uint8Array(70 * KIB);
   give(journal, store(64, 0, { flushIntervalMs }));
@@ -79,10 +79,10 @@ function besideEachOther(journal: Journal<string>, flushIntervalMs = 0): Effect[
   return [...first, ...waiting, ...take(journal)].filter(({ kind }) => kind === 'write');
 }
 
-test('where much waits the next group goes beside the one in flight, and counts once that one does', (t) => {
+test('a large backlog is written concurrently and acknowledged in order', (t) => {
   const journal = begin(MIB);
   const [first, second, ...others] = besideEachOther(journal);
-  t.deepEqual(others, [], 'little does not go at once, and two are all');
+  t.deepEqual(others, [], 'only two writes are started');
   t.like(first, { kind: 'write', number: 1, position: 0, durable: true });
   t.like(second, { kind: 'write', number: 2, position: 4_096, durable: true });
   t.like(readHeader(groupOf([second as Effect]), 0, crc32c), { number: 2, durable: 0, count: 2 });
@@ -92,12 +92,12 @@ test('where much waits the next group goes beside the one in flight, and counts 
   t.deepEqual(clientsOf(take(journal)), ['client 64', 'client 65', 'client 66']);
 });
 
-test('a group that was written beside one that failed does not count either', (t) => {
+test('a failed write also fails the concurrent write after it', (t) => {
   for (const full of [false, true]) {
     const journal = begin(MIB);
     besideEachOther(journal);
     written(journal, { full, message: 'failed' }, 1);
-    t.deepEqual(take(journal), [], 'the other is still on its way to the same file');
+    t.deepEqual(take(journal), [], 'the second write is still in flight');
     written(journal, null, 2);
     const effects = take(journal);
     t.deepEqual(clientsOf(effects, 'failed'), ['client 64', 'client 65', 'client 66']);
@@ -105,7 +105,7 @@ test('a group that was written beside one that failed does not count either', (t
     t.deepEqual(
       retired,
       { kind: 'retire', cutAt: 0, replacedFrom: null },
-      'what was written would be found there again',
+      'the file is truncated so that recovery cannot find the second group',
     );
     give(journal, store(64, 0, { era: 2 }));
     journal.prepared(null);
@@ -113,24 +113,24 @@ test('a group that was written beside one that failed does not count either', (t
   }
 });
 
-test('what is fsynced later goes beside such alone: a durable write says nothing of it', (t) => {
+test('only groups with the same sync mode are written concurrently', (t) => {
   const journal = begin(MIB);
   t.deepEqual(kinds(besideEachOther(journal, 50)), ['write', 'write']);
   give(journal, store(67, 0, { body: new Uint8Array(140 * KIB) }));
   written(journal, null, 1);
-  t.deepEqual(kinds(take(journal)), ['stored', 'syncLater'], 'who wants it durable waits');
+  t.deepEqual(kinds(take(journal)), ['stored', 'syncLater'], 'the batch that needs an fsync waits');
   written(journal, null, 2);
   t.like(
     take(journal).find(({ kind }) => kind === 'write'),
     { durable: false },
   );
   journal.syncDue();
-  t.deepEqual(take(journal), [], 'not before it was written');
+  t.deepEqual(take(journal), [], 'the fsync waits for the write');
   written(journal, null, 3);
   t.deepEqual(kinds(take(journal)), ['sync']);
 });
 
-test('a group of interval batches alone is answered by its write and synced in time', (t) => {
+test('interval batches are acknowledged after the write and fsynced later', (t) => {
   const journal = begin();
   give(journal, store(64, 0, { flushIntervalMs: 50 }));
   journal.prepared(null);
@@ -146,7 +146,7 @@ test('a group of interval batches alone is answered by its write and synced in t
   t.like(take(journal)[0], { kind: 'stored', durable: true });
 });
 
-test('a durable write says nothing about an interval group before it: both are fsynced', (t) => {
+test('a group after an unsynced one uses an fsync instead of a synchronous write', (t) => {
   const journal = begin();
   give(journal, store(64, 0, { flushIntervalMs: 50 }));
   journal.prepared(null);
@@ -167,7 +167,7 @@ test('a durable write says nothing about an interval group before it: both are f
 });
 
 for (const failing of ['durable write', 'fsync']) {
-  test(`after a failed ${failing} the number is given again in a new file, and what the old era still sends is refused`, (t) =>
+  test(`after a failed ${failing}, a new file reuses the group number and the old write epoch is fenced`, (t) =>
     failed(t, failing === 'fsync'));
 }
 
@@ -194,7 +194,7 @@ function failed(t: ExecutionContext, isFsync: boolean): void {
   t.like(readHeader(groupOf(take(journal)), 0, crc32c), { number: 2, durable: 1, sequence: 2 });
 }
 
-test('a partition that gave up before it stored anything begins anew with an era that counts', (t) => {
+test('a partition that fails before storing anything restarts with a usable write epoch', (t) => {
   const journal = begin();
   give(journal, store(64, 0));
   journal.prepared(null);
@@ -209,7 +209,7 @@ test('a partition that gave up before it stored anything begins anew with an era
   t.deepEqual(kinds(take(journal)), ['write']);
 });
 
-test('a partition is asked to flush what was fsynced, and not the offsets that a failed fsync gave up', (t) => {
+test('flush requests exclude offsets lost to a failed fsync', (t) => {
   const journal = begin();
   give(journal, store(64, 0));
   journal.prepared(null);
@@ -224,7 +224,7 @@ test('a partition is asked to flush what was fsynced, and not the offsets that a
     { partition: 64, upTo: 1 },
   );
   journal.flushed(id(64), 1);
-  t.false(kinds(take(journal)).includes('remove'), 'what was acked before its fsync stands there alone');
+  t.false(kinds(take(journal)).includes('remove'), 'the failed file has the only copy of acknowledged data');
   give(journal, store(64, 1, { era: 2 }));
   take(journal);
   journal.prepared(null);
@@ -233,7 +233,7 @@ test('a partition is asked to flush what was fsynced, and not the offsets that a
   t.like(take(journal)[0], { kind: 'remove', name: '0-1' });
 });
 
-test('files that fail are needed for what was fsynced in them alone: the journal never waits for what it gave up', (t) => {
+test('a failed file without fsynced data is deleted', (t) => {
   const journal = begin();
   give(journal, store(64, 0));
   journal.prepared(null);
@@ -242,12 +242,12 @@ test('files that fail are needed for what was fsynced in them alone: the journal
     give(journal, store(64, 1, { era }));
     if (era > 1) journal.prepared(null);
     written(journal, { full: false, message: 'EIO' }, numberOf(take(journal)));
-    t.true(kinds(take(journal)).includes('failed'), `era ${era}`);
+    t.true(kinds(take(journal)).includes('failed'), `write epoch ${era}`);
   }
-  t.deepEqual(journal.files.names, ['0-1'], 'only the first one has something');
+  t.deepEqual(journal.files.names, ['0-1'], 'only the first file has data');
 });
 
-/** Its first file, with room for no more, has a batch of 64 and one of 65. */
+/** Returns a journal whose first file is full, with one batch each of partitions 64 and 65. */
 function ofTwoPartitions(): Journal<string> {
   const journal = begin(8_192);
   give(journal, store(64, 0));
@@ -258,11 +258,11 @@ function ofTwoPartitions(): Journal<string> {
   return journal;
 }
 
-test('a file goes when every partition in it has flushed, and is used again', (t) => {
+test('a file is recycled once all its partitions have flushed', (t) => {
   const journal = ofTwoPartitions();
   give(journal, store(64, 1));
   const full = take(journal);
-  t.deepEqual(kinds(full), ['retire', 'flush'], 'one after the other, and the next file is on its way');
+  t.deepEqual(kinds(full), ['retire', 'flush'], 'partitions flush one at a time while the next file is prepared');
   journal.prepared(null);
   write(journal);
   journal.flushed(id(64), 1);
@@ -280,7 +280,7 @@ test('a file goes when every partition in it has flushed, and is used again', (t
   );
 });
 
-test('a partition that several files wait for is asked once for all that they have of it', (t) => {
+test('one flush request covers all retired files', (t) => {
   const journal = ofTwoPartitions();
   journal.prepared(null);
   give(journal, store(65, 1));
@@ -297,7 +297,7 @@ test('a partition that several files wait for is asked once for all that they ha
   t.deepEqual(kinds(take(journal)), ['prepare'], 'both files are free');
 });
 
-test('the next file is made ready while the one before is written, and is used without waiting', (t) => {
+test('the next file is prepared in advance and used without waiting', (t) => {
   const journal = begin(16_384);
   give(journal, store(64, 0));
   journal.prepared(null);
@@ -318,7 +318,7 @@ test('the next file is made ready while the one before is written, and is used w
   t.like(readHeader(groupOf(take(journal)), 0, crc32c), { sequence: 2, number: 5, durable: 4 });
 });
 
-test('a next file that cannot be made ready ahead fails nobody, and is tried again when it is needed', (t) => {
+test('a failure to prepare a file in advance is retried when the file is needed', (t) => {
   const journal = begin(8_192);
   give(journal, store(64, 0));
   journal.prepared(null);
@@ -330,10 +330,10 @@ test('a next file that cannot be made ready ahead fails nobody, and is tried aga
   give(journal, store(64, 2));
   t.deepEqual(kinds(take(journal)), ['retire', 'flush', 'prepare']);
   journal.prepared({ full: true, message: 'ENOSPC' });
-  t.deepEqual(kinds(take(journal)), ['failed'], 'now somebody waits for it');
+  t.deepEqual(kinds(take(journal)), ['failed'], 'a batch is waiting for the file this time');
 });
 
-test('refused writes do not keep the node from writing its own logs', (t) => {
+test('internal logs stay writable when disk space is low', (t) => {
   const journal = begin();
   journal.refuse(fault('DISK_FULL', 'nearly full'));
   give(journal, store(64, 0));
@@ -342,7 +342,7 @@ test('refused writes do not keep the node from writing its own logs', (t) => {
   t.deepEqual(kinds(take(journal)), ['prepare']);
 });
 
-test('what waits is gone through once when a disk is full, and not for each batch that had no room', (t) => {
+test('ENOSPC scans the queue once, not once per rejected batch', (t) => {
   const journal = begin();
   const refused = Array.from({ length: 100 }, (_, at) => store(64 + at, 0));
   for (const request of refused) journal.store(request);
@@ -365,7 +365,7 @@ test('what waits is gone through once when a disk is full, and not for each batc
   t.is(clientsOf(take(journal), 'failed').length, 100);
 });
 
-test('files that a full disk left empty do not keep the journal from making another', (t) => {
+test('files left empty by a full disk do not count against the file limit', (t) => {
   const journal = begin();
   for (let era = 1; era <= 20; era++) {
     give(journal, store(64, 0, { era }));

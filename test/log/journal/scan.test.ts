@@ -1,4 +1,4 @@
-/** Journal files as they are found at a start: which groups count, what is a torn tail, what is damage. */
+/** Journal recovery: telling valid groups, torn tails and damage apart. */
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import { type FileReport, FileScan, judge, reportGroup } from '../../../src/log/journal/scan.ts';
@@ -19,7 +19,7 @@ function file(sequence: number, groups: readonly Group[]): FileReport {
   return { name: `0-${sequence}`, sequence, shard: 0, shards: 1, groups: reports, unfinished: null };
 }
 
-test('bad bytes above the durable mark are a torn tail, below it damage', (t) => {
+test('corruption is a torn tail after the last durable group, and damage before it', (t) => {
   const [torn] = judge([
     file(1, [
       { number: 1, durable: 0 },
@@ -52,7 +52,7 @@ test('bad bytes above the durable mark are a torn tail, below it damage', (t) =>
   t.like(hole, { cutAt: 4_096, numbers: [1, 3] });
 });
 
-test('groups of a file that a later one took over from do not count, whatever they look like', (t) => {
+test('groups superseded by a later file are ignored, even if corrupt', (t) => {
   const [first, second] = judge([
     file(1, [
       { number: 1, durable: 0 },
@@ -67,7 +67,7 @@ test('groups of a file that a later one took over from do not count, whatever th
   t.like(second, { cutAt: null, numbers: [2, 4], unprovenFrom: 4_096 });
 });
 
-test('groups that take the place of others together do so once the last of them is there, and whole', (t) => {
+test('a replacement chain takes effect only when it is complete and intact', (t) => {
   const failed = file(1, [
     { number: 1, durable: 0 },
     { number: 2, durable: 1 },
@@ -95,7 +95,7 @@ test('groups that take the place of others together do so once the last of them 
   }
 });
 
-test('a scan finds the groups of its file behind a bad header, and none of what the file held before', (t) => {
+test('a scan continues past a corrupt header and ignores leftovers in a recycled file', (t) => {
   const journal = begin(64 * KIB);
   give(journal, store(64, 0));
   journal.prepared(null);

@@ -1,4 +1,4 @@
-/** What was acked before its fsync, and the fsync fails: the next file has all of it before it has anything else. */
+/** After a failed fsync, the next journal file must begin with all the data that was already acknowledged. */
 import { crc32c } from '@node-rs/crc32';
 import test, { type ExecutionContext } from 'ava';
 import { readHeader } from '../../../src/log/format/write-group.ts';
@@ -31,7 +31,10 @@ const again = (partition: number, rest: Partial<Store<string>> = {}): Store<stri
 const isContinued = (effects: readonly Effect[]): boolean | undefined =>
   readHeader(groupOf(effects), 0, crc32c)?.continued;
 
-/** Both have acked a batch. Its fsync fails, another file is ready, and PROMPT wants to store. */
+/**
+ * Both LAZY partitions had a batch acknowledged, and its fsync failed. A new file is ready, and PROMPT has a batch
+ * queued.
+ */
 function failed(t: ExecutionContext): Journal<string> {
   const journal = begin(4 * MIB);
   for (const partition of LAZY) journal.store(lazily(partition));
@@ -43,11 +46,11 @@ function failed(t: ExecutionContext): Journal<string> {
   t.deepEqual(clientsOf(take(journal), 'failed'), ['client 65', 'client 66']);
   give(journal, store(PROMPT, 0));
   journal.prepared(null);
-  t.false(kinds(take(journal)).includes('write'), 'nothing takes the place of what is nowhere else');
+  t.false(kinds(take(journal)).includes('write'), 'no write may start until the lost data is resubmitted');
   return journal;
 }
 
-test('it is in the first group, with what has waited for it', (t) => {
+test('resubmitted batches share the first group with the queued ones', (t) => {
   const journal = failed(t);
   give(journal, again(65));
   t.deepEqual(take(journal), []);
@@ -58,7 +61,7 @@ test('it is in the first group, with what has waited for it', (t) => {
   t.true(kinds(take(journal)).includes('replaced'));
 });
 
-test('where one group has no room for it nobody hears of the first before the last is durable', (t) => {
+test('a replacement chain is acknowledged only when its last group is durable', (t) => {
   const journal = failed(t);
   const body = new Uint8Array(300 * KIB);
   for (const partition of LAZY) journal.store(again(partition, { body }));
@@ -74,7 +77,7 @@ test('where one group has no room for it nobody hears of the first before the la
   t.deepEqual(clientsOf(take(journal)), ['client 64', 'client 65', 'client 66']);
 });
 
-test('it is written though the disk is nearly full, and what comes behind it, too', (t) => {
+test('resubmitted batches and their successors are written despite low disk space', (t) => {
   const journal = failed(t);
   journal.refuse({ code: 'DISK_FULL', message: 'nearly' } as never);
   for (const partition of LAZY) journal.store(again(partition));
@@ -83,7 +86,7 @@ test('it is written though the disk is nearly full, and what comes behind it, to
   t.true(kinds(take(journal)).includes('write'));
 });
 
-test('a file that gets full meanwhile goes on until it has the last of it', (t) => {
+test('a replacement chain stays in one file beyond the size limit', (t) => {
   const journal = failed(t);
   const body = new Uint8Array(450 * KIB);
   for (let base = 1; base < 12; base++) journal.store(store(PROMPT, base, { body }));
@@ -99,7 +102,7 @@ test('a file that gets full meanwhile goes on until it has the last of it', (t) 
   t.is(groups, 13);
 });
 
-test('a group of nothing ends them when the rest was given up meanwhile', (t) => {
+test('an empty group ends a chain whose remaining batches were discarded', (t) => {
   const journal = failed(t);
   const body = new Uint8Array(300 * KIB);
   for (const partition of LAZY) journal.store(again(partition, { body }));
@@ -115,7 +118,7 @@ test('a group of nothing ends them when the rest was given up meanwhile', (t) =>
   t.deepEqual(clientsOf(told, 'failed'), ['client 66']);
 });
 
-test('it is lost with the next file too, and comes once more; a full disk is no exception', (t) => {
+test('lost data is awaited again if the replacement fails with EIO or ENOSPC', (t) => {
   for (const error of [EIO, { full: true, message: 'ENOSPC' }]) {
     const journal = failed(t);
     const body = new Uint8Array(300 * KIB);
@@ -135,7 +138,7 @@ test('it is lost with the next file too, and comes once more; a full disk is no 
   }
 });
 
-test('nobody waits for a partition that has it in its segments, begins anew without it, or does not come back', (t) => {
+test('the journal stops waiting for a partition that flushed, restarted without the data, or timed out', (t) => {
   const ways: ((journal: Journal<string>) => void)[] = [
     (journal) => journal.flushed(id(66), 1),
     (journal) => {
@@ -160,7 +163,7 @@ test('nobody waits for a partition that has it in its segments, begins anew with
   }
 });
 
-test('nor for one that gives up what comes behind it: that is durable before it hears of it', (t) => {
+test('a partition that fails after resubmitting does not block the journal', (t) => {
   const journal = begin();
   for (const partition of LAZY) journal.store(lazily(partition));
   journal.goOn();

@@ -1,4 +1,4 @@
-/** Which batches go past the journal. */
+/** Which batches bypass the journal. */
 import test from 'ava';
 import { DirectBatches } from '../../../src/log/partition/direct.ts';
 import { openSegment, type Segment } from '../../../src/log/partition/segment.ts';
@@ -20,27 +20,27 @@ function begin(): { direct: DirectBatches; segment: Segment; way(length: number)
   return { direct, segment, way };
 }
 
-test('large batches go past the journal, small ones do not', (t) => {
+test('only large batches bypass the journal', (t) => {
   const { way } = begin();
   t.deepEqual([LARGE, LARGE, SMALL, LARGE].map(way), ['direct', 'direct', 'journal', 'direct']);
 });
 
-test('behind much that only the journal has a large one goes there, too, unless it is very large', (t) => {
+test('a large batch behind a backlog is journaled, unless it is very large', (t) => {
   const { direct, segment, way } = begin();
   for (let i = 0; i < 25; i++) way(SMALL);
   t.is(way(LARGE), 'journal');
   t.is(way(SMALL), 'journal');
   t.is(way(300 * KIB), 'direct');
-  t.is(way(LARGE), 'direct', 'all before it is on its way to the segment');
+  t.is(way(LARGE), 'direct', 'the backlog is already being written');
   segment.written = segment.bytes;
   segment.synced = segment.bytes;
   direct.settle();
-  t.is(way(LARGE), 'direct', 'the segment has all before it');
+  t.is(way(LARGE), 'direct', 'there is no backlog');
   t.is(way(SMALL), 'journal');
-  t.is(way(LARGE), 'direct', 'there is little before it');
+  t.is(way(LARGE), 'direct', 'the backlog is small');
 });
 
-test('many large ones in a row go past the journal, whatever is before them', (t) => {
+test('a long run of large batches bypasses the journal despite a backlog', (t) => {
   const { way } = begin();
   for (let i = 0; i < 25; i++) way(SMALL);
   const ways = Array.from({ length: 10 }, () => way(LARGE));

@@ -1,11 +1,11 @@
-/** How long partitions rest while they move what the journal has: long where there is time, not at all where there is none. */
+/** The pause between background segment writes. */
 import test from 'ava';
 import { FlushPace } from '../../../src/log/partition/flush-pace.ts';
 import { MIB } from '../../../src/model/limits.ts';
 
 const FILE = 32 * MIB;
 
-test('a journal file is moved in half of the time that the next one takes to fill, if that is as long as this one took', (t) => {
+test('a journal file is flushed in half the time it took to fill', (t) => {
   const pace = new FlushPace();
   pace.began(1_000, 0, 0);
   t.is(pace.restMs, 0, 'nothing is known yet');
@@ -13,7 +13,7 @@ test('a journal file is moved in half of the time that the next one takes to fil
   t.is(pace.restMs, 10, '64 pieces in 640 ms');
 });
 
-test('who fills a file in no time gets no rest; who takes an hour keeps nobody waiting who comes then', (t) => {
+test('the pause is zero under heavy load and capped under light load', (t) => {
   const pace = new FlushPace();
   pace.began(0, 0, 0);
   pace.began(400, 1, FILE);
@@ -22,14 +22,14 @@ test('who fills a file in no time gets no rest; who takes an hour keeps nobody w
   t.is(pace.restMs, 25);
 });
 
-test('where large batches keep the disk busy, nobody rests', (t) => {
+test('direct writes count as load', (t) => {
   const pace = new FlushPace();
   pace.began(0, 0, 0);
   pace.began(1_000, 1, FILE + 256 * MIB);
   t.is(pace.restMs, 0);
 });
 
-test('nobody rests once two files wait, or memory is short, until the journal comes to its next file', (t) => {
+test('a backlog or memory pressure disables the pause until the next file', (t) => {
   const pace = new FlushPace();
   pace.began(0, 0, 0);
   pace.began(3_000, 1, FILE);

@@ -1,4 +1,4 @@
-/** Judges what a partition's log wants written next, and when its memory is let go. */
+/** Planning of segment, index and manifest writes. */
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import { decodeManifest } from '../../../src/log/format/manifest.ts';
@@ -11,7 +11,7 @@ import { MIB } from '../../../src/model/limits.ts';
 import { TOPIC_DEFAULTS } from '../../../src/model/topic.ts';
 import { batchOf } from '../../model/batches.ts';
 
-/** Leases that are counted. */
+/** An allocator that counts the leased bytes. */
 function countedMemory(): { readonly lease: (length: number) => Memory; bytes: number } {
   const counted = {
     bytes: 0,
@@ -28,7 +28,7 @@ function countedMemory(): { readonly lease: (length: number) => Memory; bytes: n
   return counted;
 }
 
-test('large batches that never pause are named and their memory is let go', (t) => {
+test('a steady stream of large batches is indexed and its memory released', (t) => {
   const memory = countedMemory();
   const settings = { ...TOPIC_DEFAULTS, segmentBytes: 64 * MIB };
   const log = new PartitionLog(id<PartitionId>(100), settings, { crc32c, lease: memory.lease });
@@ -45,7 +45,7 @@ test('large batches that never pause are named and their memory is let go', (t) 
     const work = flushing.nextWrite();
     const proof = flushing.nextProof();
     t.truthy(work, 'a batch waits for its segment');
-    // The next one comes before this one is written: there is always one that waits.
+    // Append before completing the write, so that a batch is always pending.
     append();
     for (const one of [work, proof]) if (one !== null) flushing.done(one);
     most = Math.max(most, memory.bytes);
@@ -54,7 +54,7 @@ test('large batches that never pause are named and their memory is let go', (t) 
   t.true(most < 32 * MIB, `${most / MIB} MiB were held`);
 });
 
-test('when a segment fails before the one below it is named to its end, the manifest leaves no gap between them', (t) => {
+test('the manifest has no gap when a segment fails before its predecessor is fully indexed', (t) => {
   const settings = { ...TOPIC_DEFAULTS, segmentBytes: 1_000 };
   const log = new PartitionLog(id<PartitionId>(100), settings, { crc32c, lease: countedMemory().lease });
   const flushing = new Flushing(log, null, new UnindexedBudget(0));
@@ -72,7 +72,7 @@ test('when a segment fails before the one below it is named to its end, the mani
   append();
   flushing.want(1);
   for (let step = 0; step < 6; step++) finish(flushing.nextWrite() ?? flushing.nextProof());
-  t.is(Number(log.indexedTo()), 1, 'the first batch is named');
+  t.is(Number(log.indexedTo()), 1, 'the first batch is indexed');
   // The second batch goes to the same segment, the third opens another, whose file fails.
   append();
   append();
@@ -84,7 +84,7 @@ test('when a segment fails before the one below it is named to its end, the mani
     ],
   );
   const [, second] = log.segments;
-  if (second === undefined) return t.fail('there are two');
+  if (second === undefined) return t.fail('expected two segments');
   log.synced(second, second.bytes);
   flushing.fail(second);
   for (let step = 0; step < 6 && !flushing.over; step++) finish(flushing.nextProof());
@@ -93,6 +93,6 @@ test('when a segment fails before the one below it is named to its end, the mani
   const manifest = last === undefined ? 'none' : decodeManifest(last, crc32c);
   if (typeof manifest === 'string') return t.fail(manifest);
   const named = manifest.segments.map(({ base, end, sealed }) => ({ base: Number(base), end: Number(end), sealed }));
-  t.deepEqual(named, [{ base: 0, end: 1, sealed: false }], 'a start asks the journal for what is behind');
-  t.is(Number(log.indexedTo()), 1 as Offset, 'and the journal has it');
+  t.deepEqual(named, [{ base: 0, end: 1, sealed: false }], 'recovery replays the rest from the journal');
+  t.is(Number(log.indexedTo()), 1 as Offset, 'the journal must keep the rest');
 });

@@ -1,4 +1,4 @@
-/** What a partition's log holds in memory. */
+/** Memory use of a partition's log. */
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import type { Memory } from '../../../src/log/partition/chunk.ts';
@@ -21,7 +21,7 @@ function lease(length: number): Memory {
   return memory;
 }
 
-test('chunks grow with use, and a disk that fails again and again does not leave large ones with a batch in each', (t) => {
+test('chunks grow with use, but repeated truncation does not leave large, nearly empty ones', (t) => {
   const log = new PartitionLog(id(64), { ...TOPIC_DEFAULTS, batchBytesMax: MIB }, { crc32c, lease });
   const small = batch(['small']);
   const large = batch(['x'.repeat(60 * KIB)]);
@@ -36,6 +36,6 @@ test('chunks grow with use, and a disk that fails again and again does not leave
     log.append(small, 1_000);
     log.cutBack();
   }
-  t.is(Number(log.logEndOffset), 200 + rounds, 'what was promised is there');
+  t.is(Number(log.logEndOffset), 200 + rounds, 'acknowledged batches are kept');
   t.true(leased - before <= rounds * 32 * KIB, `${(leased - before) / KIB} KiB for ${rounds} small batches`);
 });

@@ -1,4 +1,4 @@
-/** Judges what a log makes of what its journal has. */
+/** Replay of journal entries into a partition's log. */
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import { DIRECT_FLAG, type Entry } from '../../../src/log/format/entry.ts';
@@ -23,19 +23,19 @@ interface Lying {
   readonly length: number;
   readonly flags?: number;
 }
-/** Of a batch with one record. */
+/** Builds the entry of a one-record batch. */
 function entryOf({ base, segment = 0, position, length, flags = 0 }: Lying): Entry {
   const offsets = { base: id<Offset>(base), next: id<Offset>(base + 1), segment: id<Offset>(segment) };
   const rest = { partition: id<PartitionId>(P), epoch: id<Epoch>(0), maxTimestamp: 1, crc: 0, durable: id<Offset>(0) };
   return { ...offsets, ...rest, position, length, flags };
 }
 
-test('behind a large batch that was stored twice, the block at its end is read before anything goes on in it', (t) => {
+test('the tail block is read from disk after a direct batch that was journaled twice', (t) => {
   const log = new PartitionLog(id(P), TOPIC_DEFAULTS, { crc32c, lease });
   const body = batchOf([{ timestamp: 1, key: null, value: 'small', headers: [] }]);
   const large = entryOf({ base: 0, position: 0, length: 66_636, flags: DIRECT_FLAG });
   const replay = new Replay(log);
-  // The life before had written it and never said so; its producer sent it again in the next one.
+  // The partition crashed before acknowledging the batch, and the producer resent it.
   for (let life = 0; life < 2; life++) {
     t.true(replay.wants(large, '0-1'));
     replay.readDirect(large, true, id<Offset>(1), 1);
@@ -57,19 +57,19 @@ function sealedAt(end: number): PartitionLog {
   return log;
 }
 
-test('a segment that is sealed on disk stays so when the first batch of the next one is given up', (t) => {
+test('a sealed segment stays sealed when the first batch of its successor is discarded', (t) => {
   const log = sealedAt(1);
   const body = batchOf([{ timestamp: 1, key: null, value: 'small', headers: [] }]);
   const replay = new Replay(log);
   t.is(replay.tornBatches, 0);
   for (let attempt = 0; attempt < 2; attempt++) {
     log.append(body, 1);
-    t.is(Number(log.active?.base), 1, 'no start would look for it behind the end of the first');
+    t.is(Number(log.active?.base), 1, 'recovery would ignore a batch appended to the sealed segment');
     log.cutBack();
   }
 });
 
-test('a batch whose segment was compacted into the one before begins a new one, and hides nothing of that', (t) => {
+test('a batch whose segment was merged by compaction starts a new, non-overlapping segment', (t) => {
   const log = sealedAt(43);
   const body = batchOf([{ timestamp: 1, key: null, value: 'small', headers: [] }]);
   const replay = new Replay(log);

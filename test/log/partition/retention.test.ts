@@ -1,4 +1,4 @@
-/** What retention takes of a partition: old segments, whole, and never the one that is written. */
+/** Retention by age and size. */
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import type { Memory } from '../../../src/log/partition/chunk.ts';
@@ -13,7 +13,7 @@ function lease(length: number): Memory {
   return memory;
 }
 
-test('the segment that is written stays, however little may be kept', (t) => {
+test('the active segment is never deleted', (t) => {
   const settings = { ...TOPIC_DEFAULTS, engine: 'memory' as const, retentionMs: -1, retentionBytes: 0 };
   const log = new PartitionLog(id(64), settings, { crc32c, lease });
   for (let each = 0; each < 3; each++) t.true((log.append(batch([`${each}`]), 1_000) as { ok: boolean }).ok);
@@ -23,7 +23,7 @@ test('the segment that is written stays, however little may be kept', (t) => {
   t.is(Number(log.logEndOffset), 3);
 });
 
-test('by age and by size go segments of topics that delete, compacted or not, and of no others', (t) => {
+test('retention applies only if the cleanup policy includes delete', (t) => {
   for (const bound of [{ retentionMs: 5_000 }, { retentionBytes: 0 }])
     for (const [cleanup, gone] of [
       ['delete', 1],

@@ -1,4 +1,5 @@
-/** Judges the state of idempotent producers: retries, order, epochs, roll back, snapshots, against a plain model. */
+/** Idempotent producer state: retries, ordering, epochs, rollback and snapshots. */
+
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import fc from 'fast-check';
@@ -6,11 +7,12 @@ import { Producers, type Verdict } from '../../../src/log/producers/producers.ts
 import { stampBatch } from '../../../src/model/batch.ts';
 import { markerBatch } from '../../../src/model/control.ts';
 import { type Epoch, id, type Offset, type ProducerEpoch, type ProducerId } from '../../../src/model/ids.ts';
+import { sized } from '../../long.ts';
 import { smallBatch } from '../../model/batches.ts';
 
 const SEQUENCE_MAX = 2 ** 31 - 1;
 
-/** A partition's log as far as producers see it: appends what is accepted at the next offset. */
+/** A minimal log that appends accepted batches at the next offset. */
 class Log {
   producers: Producers;
   next = 0;
@@ -53,14 +55,14 @@ function shown(verdict: Verdict): string {
   return verdict.kind === 'fault' ? verdict.fault.code : 'accept';
 }
 
-test('batches without a producer are let through and leave no trace', (t) => {
+test('non-idempotent batches are accepted and not tracked', (t) => {
   const producers = new Producers();
   t.is(shown(producers.check(smallBatch(1))), 'accept');
   producers.append(smallBatch(1));
   t.is(producers.size, 0);
 });
 
-test('sequences go on where the last batch ended; a gap and a step back are out of order', (t) => {
+test('sequences must be consecutive', (t) => {
   const log = new Log();
   t.is(log.store(1, 0, 0, 3), 'accept');
   t.is(log.store(1, 0, 4), 'OUT_OF_ORDER_SEQUENCE');
@@ -68,7 +70,7 @@ test('sequences go on where the last batch ended; a gap and a step back are out 
   t.is(log.store(1, 0, 1), 'OUT_OF_ORDER_SEQUENCE');
 });
 
-test('a retry of one of the last five batches is answered with its first offset, one before them is out of order', (t) => {
+test('a retry of the last five batches returns the original offset; an older one is out of order', (t) => {
   const log = new Log();
   for (let batch = 0; batch < 7; batch++) t.is(log.store(1, 0, batch * 2, 2), 'accept');
   for (let batch = 2; batch < 7; batch++) {
@@ -98,7 +100,7 @@ test('a new epoch begins at sequence 0 and fences the older one', (t) => {
   t.is(log.send(1, 4, 0), 'duplicate of 1..2');
 });
 
-test('a producer that is not known may begin anywhere: its state may have been forgotten', (t) => {
+test('an unknown producer may start at any sequence', (t) => {
   t.is(new Log().store(9, 2, 1_000), 'accept');
 });
 
@@ -113,7 +115,7 @@ test('the least recently used producer is forgotten first', (t) => {
   t.is(log.store(2, 0, 7), 'accept');
 });
 
-test('what is cut off the tail is forgotten, also more than five batches, and what was before counts again', (t) => {
+test('truncation restores the earlier state, even across more than five batches', (t) => {
   const log = new Log();
   for (let sequence = 0; sequence < 5; sequence++) log.store(1, 0, sequence);
   for (let sequence = 5; sequence < 15; sequence++) log.send(1, 0, sequence);
@@ -134,7 +136,7 @@ test('state stays bounded when nothing is ever committed', (t) => {
   t.true(known >= 256 && known < 300, String(known));
 });
 
-/** The same rules over the whole history, without a bound. */
+/** Reference model that keeps the full history. */
 class Model {
   history: { producer: number; epoch: number; first: number; count: number; base: number }[] = [];
 
@@ -171,7 +173,7 @@ const command = fc.oneof(
   { weight: 1, arbitrary: fc.record({ kind: fc.constant('restart' as const) }) },
 );
 
-test('against a model of the whole history, with roll backs and restarts from snapshots', (t) => {
+test('state matches the reference model through rollbacks and snapshot restores', (t) => {
   fc.assert(
     fc.property(fc.array(command, { maxLength: 60 }), (commands) => {
       const log = new Log();
@@ -181,14 +183,14 @@ test('against a model of the whole history, with roll backs and restarts from sn
         if (step.kind === 'send') {
           const own = model.history.filter((batch) => batch.producer === step.producer);
           const last = own.at(-1);
-          // Near what is due: the next sequence, or a batch that was sent before.
+          // Send either the next sequence or an earlier batch.
           const again = step.back > 0 ? own.at(-step.back) : undefined;
           const first = again?.first ?? (last?.epoch === step.epoch ? last.first + last.count : 0);
           const count = again?.count ?? step.count;
           const expected = model.answer(step.producer, step.epoch, first, count);
           const base = log.next;
           const answer = log.send(step.producer, step.epoch, first, count);
-          // Above the committed offset more than five batches are kept: a retry may be known for longer, never for less.
+          // More than five batches are kept above the high watermark, so older retries may also be recognized.
           const longer = expected === 'OUT_OF_ORDER_SEQUENCE' && answer.startsWith('duplicate');
           if (answer !== expected && !(longer && own.length > 5)) return false;
           if (answer === 'accept') {
@@ -212,18 +214,18 @@ test('against a model of the whole history, with roll backs and restarts from sn
       }
       return true;
     }),
-    { numRuns: 500 },
+    { numRuns: sized(125, 500) },
   );
   t.pass();
 });
 
-test('a snapshot that is no snapshot is damage, never an error', (t) => {
+test('a malformed snapshot returns DATA_DAMAGED instead of throwing', (t) => {
   fc.assert(
     fc.property(fc.anything(), (value) => {
       const restored = Producers.restore(value);
       return restored.ok || restored.fault.code === 'DATA_DAMAGED';
     }),
-    { numRuns: 2_000 },
+    { numRuns: sized(500, 2_000) },
   );
   for (const producers of [
     [[1]],
@@ -236,7 +238,7 @@ test('a snapshot that is no snapshot is damage, never an error', (t) => {
   }
 });
 
-test('of whom only a marker is known may go on at any sequence, until there is a batch; not so in a new epoch', (t) => {
+test('a producer known only by a marker may resume at any sequence, unless its epoch changes', (t) => {
   const log = new Log();
   const mark = (producer: number, epoch: number): void => {
     const bytes = markerBatch({ producer, epoch, commit: true, coordinatorEpoch: 0, at: 1 }, crc32c);
@@ -249,7 +251,7 @@ test('of whom only a marker is known may go on at any sequence, until there is a
   const restored = Producers.restore(log.producers.snapshot(id<Offset>(log.next)));
   t.true(restored.ok);
   if (restored.ok) log.producers = restored.value;
-  t.is(log.store(1, 0, 7), 'accept', 'what came before was deleted');
+  t.is(log.store(1, 0, 7), 'accept', 'its earlier batches were deleted');
   t.is(log.store(1, 0, 9), 'OUT_OF_ORDER_SEQUENCE');
   mark(1, 1);
   t.is(log.store(1, 1, 8), 'OUT_OF_ORDER_SEQUENCE');

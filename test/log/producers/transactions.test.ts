@@ -1,4 +1,4 @@
-/** Judges what a partition keeps of transactions: what readers may see, what was taken back, roll back, snapshots. */
+/** A partition's transaction state: last stable offset, aborted transactions, rollback and snapshots. */
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import fc from 'fast-check';
@@ -29,7 +29,7 @@ function transactional(producer: number, epoch: number, sequence: number, count 
   return bytes;
 }
 
-/** A partition's log, as far as transactions go: keeps all batches, to replay them. */
+/** A minimal log that keeps all batches for replay. */
 class Log {
   producers = new Producers();
   readonly batches: Uint8Array[] = [];
@@ -43,7 +43,7 @@ class Log {
     this.end = readNextOffset(bytes);
   }
 
-  /** `begin` where a coordinator would be asked; stored all the same. */
+  /** Sends a transactional batch, assuming that coordinator verification succeeds. */
   send(producer: number, epoch: number, sequence: number, count = 1): string {
     const bytes = transactional(producer, epoch, sequence, count);
     const verdict = this.producers.check(bytes);
@@ -82,7 +82,7 @@ test('a marker is one control record that says how the transaction ended', (t) =
   }
 });
 
-test('readers of committed records stop before the first open transaction', (t) => {
+test('the last stable offset stops at the first open transaction', (t) => {
   const log = new Log();
   t.is(log.send(1, 0, 0, 2), 'begin');
   t.is(log.send(2, 0, 0), 'begin');
@@ -98,11 +98,11 @@ test('readers of committed records stop before the first open transaction', (t) 
   t.is(log.stable, 6);
   t.deepEqual(log.aborted(), [[2, 2]]);
   t.deepEqual(log.aborted(0, 2), []);
-  t.deepEqual(log.aborted(5, 6), [[2, 2]], 'its records may lie there, up to its marker');
+  t.deepEqual(log.aborted(5, 6), [[2, 2]], 'the aborted range extends to the marker');
   t.deepEqual(log.aborted(6, 7), []);
 });
 
-test('a marker that comes again writes nothing; an older one is fenced; a late batch is fenced by a newer epoch', (t) => {
+test('a repeated marker is a duplicate, and markers and batches of older epochs are fenced', (t) => {
   const log = new Log();
   log.send(1, 0, 0);
   t.is(log.mark(1, 1, false), 'accept', 'with the epoch of the next transaction');
@@ -113,7 +113,7 @@ test('a marker that comes again writes nothing; an older one is fenced; a late b
   t.is(log.send(1, 1, 0), 'begin');
 });
 
-test('where the epoch stays, sequences go on behind the marker, and the next batch begins another transaction', (t) => {
+test('sequences continue into the next transaction if the epoch is unchanged', (t) => {
   const log = new Log();
   log.send(1, 0, 0, 3);
   log.mark(1, 0, true);
@@ -122,7 +122,7 @@ test('where the epoch stays, sequences go on behind the marker, and the next bat
   t.is(log.send(1, 0, 3), 'duplicate');
 });
 
-test('batches outside of the transaction that is open are refused', (t) => {
+test('a producer cannot write outside its open transaction', (t) => {
   const log = new Log();
   log.send(1, 0, 0);
   const plain = smallBatch(1, {
@@ -133,7 +133,7 @@ test('batches outside of the transaction that is open are refused', (t) => {
   t.is(log.send(1, 1, 0), 'INVALID_TRANSACTION_STATE', 'another epoch, although the one before was not ended');
 });
 
-test('what was rolled back is open again, or was never there', (t) => {
+test('truncation reopens or removes transactions', (t) => {
   const log = new Log();
   log.send(1, 0, 0);
   log.commit();
@@ -146,7 +146,7 @@ test('what was rolled back is open again, or was never there', (t) => {
   t.is(log.producers.transactions.epochOf(2), -1);
 });
 
-test('what was taken back before the begin of the log is forgotten', (t) => {
+test('aborted transactions before the log start offset are dropped', (t) => {
   const log = new Log();
   for (const producer of [1, 2]) {
     log.send(producer, 0, 0);
@@ -165,7 +165,7 @@ const ops = fc.array(
   { maxLength: 60 },
 );
 
-/** What readers must see, from the batches alone. */
+/** Computes the expected state from the batches alone. */
 function model(log: Log): { readonly stable: number; readonly aborted: string[] } {
   const open = new Map<number, number>();
   const undecided: number[] = [];
@@ -185,7 +185,7 @@ function model(log: Log): { readonly stable: number; readonly aborted: string[] 
   return { stable: Math.min(log.committed, ...undecided, ...open.values()), aborted: aborted.sort() };
 }
 
-/** Plays operations: sequences go on, the epoch stays. */
+/** Applies the operations with consecutive sequences and a fixed epoch. */
 function play(steps: readonly Op[], log = new Log()): Log {
   const sequences = new Map<number, number>();
   for (const { producer, what } of steps) {
@@ -199,7 +199,7 @@ function play(steps: readonly Op[], log = new Log()): Log {
   return log;
 }
 
-test('the stable offset and what was taken back are what the batches say', (t) => {
+test('the last stable offset and aborted transactions match the reference model', (t) => {
   fc.assert(
     fc.property(ops, (steps) => {
       const log = play(steps);
@@ -216,7 +216,7 @@ test('the stable offset and what was taken back are what the batches say', (t) =
   );
 });
 
-test('a snapshot of any committed offset and the batches behind it lead to the same', (t) => {
+test('a snapshot plus the later batches reproduces the state', (t) => {
   fc.assert(
     fc.property(ops, fc.double({ min: 0, max: 1, noNaN: true }), (steps, part) => {
       const log = play(steps);
@@ -235,14 +235,14 @@ test('a snapshot of any committed offset and the batches behind it lead to the s
   );
 });
 
-test('every range of offsets is told all that was taken back in it', (t) => {
+test('a range query returns every aborted transaction that overlaps it', (t) => {
   fc.assert(
     fc.property(ops, fc.nat(60), fc.nat(60), (steps, one, other) => {
       const log = play(steps);
       log.commit();
       const [from, to] = [Math.min(one, other, log.end), Math.min(Math.max(one, other), log.end)];
       const told = new Set(log.aborted(from, to).map((entry) => entry.join(' ')));
-      // The transactions, each with its marker, found by asking for single offsets.
+      // Compare with queries for each single offset.
       const untold: string[] = [];
       for (let offset = from; offset < to; offset++)
         for (const entry of log.aborted(offset, offset + 1))
