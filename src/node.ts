@@ -9,6 +9,7 @@ import { join, resolve } from 'node:path';
 import { nodeCounters } from '../actors/counters.ts';
 import { type DataFolder, openFolder } from '../runtime/disk/data-directory.ts';
 import { probeDirect } from '../runtime/disk/direct-io.ts';
+import { WriteFence } from '../runtime/disk/write-fence.ts';
 import { PORTS_CAN_BE_SHARED } from '../runtime/net/listener.ts';
 import { reach } from '../runtime/net/reachability.ts';
 import { NodeClock } from '../runtime/platform/clock.ts';
@@ -110,9 +111,10 @@ export interface RunOptions {
 export async function runNode(settings: Settings, options: RunOptions = {}): Promise<RunningNode> {
   const logger = createLogger({ level: settings['log.level'], format: settings['log.format'], fields: {} });
   const { promise: failure, resolve: failed } = deferred<Error>();
+  const fence = new WriteFence();
   // Created first, so that the workers load their modules while this thread opens the data directory.
   const system = new System({
-    ...systemOf(settings),
+    ...systemOf(settings, fence),
     treeUrl: options.shardUrl ?? here('shard'),
     here: options.here === true,
     logger,
@@ -123,7 +125,13 @@ export async function runNode(settings: Settings, options: RunOptions = {}): Pro
       settings.data,
       { nodeId: settings.node },
       { clock: new NodeClock(), random: new NodeRandom() },
+      fence,
     );
+    void folder.lost.then(async (error) => {
+      // Writes already fail, so there is nothing to flush.
+      await system.stop(0);
+      failed(error);
+    });
     const node = await runIn(folder, settings, system, failure).catch(async (error: unknown) => {
       await system.stop(STOP_MS_MAX);
       await folder.release();
@@ -233,7 +241,10 @@ async function planOf(folder: DataFolder, settings: Settings): Promise<ShardPlan
   };
 }
 
-function systemOf(settings: Settings): Omit<SystemOptions, 'here' | 'treeUrl' | 'logger' | 'failed'> {
+function systemOf(
+  settings: Settings,
+  fence: WriteFence,
+): Omit<SystemOptions, 'here' | 'treeUrl' | 'logger' | 'failed'> {
   const { shards } = settings;
   const { arenaBytes, ringBytes, oldHeapMib, youngHeapMib } = planMemory(settings.memory, shards);
   return {
@@ -244,6 +255,7 @@ function systemOf(settings: Settings): Omit<SystemOptions, 'here' | 'treeUrl' | 
     heap: { oldMibMax: oldHeapMib, youngMibMax: youngHeapMib },
     ports: {
       folder: resolve(settings.data),
+      fence: fence.memory,
       log: { level: settings['log.level'], format: settings['log.format'] },
       jobs: Object.fromEntries(JOBS.map((job) => [job, here('jobs')])),
       jobThreadsMax: 1,
