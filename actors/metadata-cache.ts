@@ -8,6 +8,7 @@ import type { Actor, Address, Context, Down } from '../runtime/actor.ts';
 import { unreachable } from '../src/model/assert.ts';
 import { type Fault, type FaultCode, fault } from '../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../src/model/ids.ts';
+import { quoteShort } from '../src/model/text.ts';
 import type { Topic } from '../src/model/topic.ts';
 import { type CatalogAnswer, type CatalogPush, catalogAddress } from './catalog/contract.ts';
 import type { MetadataRequest, MetadataResponse } from './metadata-cache/contract.ts';
@@ -300,7 +301,5 @@ class MetadataCache implements Actor<Inbox> {
 }
 
 function shown(topic: string | TopicId): string {
-  return typeof topic === 'number'
-    ? String(topic)
-    : JSON.stringify(topic.length > 40 ? `${topic.slice(0, 40)}…` : topic);
+  return typeof topic === 'number' ? String(topic) : quoteShort(topic);
 }

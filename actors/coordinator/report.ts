@@ -3,7 +3,6 @@ import type { ClassicGroup } from '../../src/group/classic/classic-group.ts';
 import {
   classicMembersOf,
   committedAt,
-  type Lag,
   lagOf,
   type Measured,
   membersOf,
@@ -12,6 +11,7 @@ import {
 } from '../../src/group/describe.ts';
 import type { Group } from '../../src/group/group.ts';
 import { fromTopicPartitions, type PartitionKey } from '../../src/group/partition-sets.ts';
+import type { Lag } from '../../src/model/group.ts';
 import { id } from '../../src/model/ids.ts';
 import type { DescribeGroupReply } from '../../src/protocols/request.ts';
 import type { QueryResponses, Question } from './partition-queries.ts';

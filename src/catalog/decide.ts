@@ -4,6 +4,7 @@ import { type Fault, failed, ok, type Result } from '../model/faults.ts';
 import { id, type PartitionId, type Timestamp } from '../model/ids.ts';
 import { CLIENT_ID_CHARS_MAX, PARTITIONS_MAX, PARTITIONS_PER_TOPIC_MAX, TOPICS_MAX } from '../model/limits.ts';
 import { QUOTAS_MAX, type Quota, type QuotaChange } from '../model/quota.ts';
+import { quoteShort } from '../model/text.ts';
 import {
   type ConfigTextChange,
   checkName,
@@ -157,7 +158,7 @@ function create(catalog: Catalog, change: Create, defaults: TopicDefaults, now: 
 
 function alter(catalog: Catalog, change: Alter, defaults: TopicDefaults): Result<CatalogDecision> {
   const before = catalog.topic(change.name);
-  if (before === undefined) return failed('UNKNOWN_TOPIC', `topic ${shown(change.name)} does not exist`);
+  if (before === undefined) return failed('UNKNOWN_TOPIC', `topic ${quoteShort(change.name)} does not exist`);
   const settings = checkTopicSettings(change.settings);
   if (!settings.ok) return settings;
   const { byDefault = [] } = change;
@@ -203,7 +204,7 @@ function mergeConfigText(
 
 function remove(catalog: Catalog, name: string): Result<CatalogDecision> {
   const topic = catalog.topic(name);
-  if (topic === undefined) return failed('UNKNOWN_TOPIC', `topic ${shown(name)} does not exist`);
+  if (topic === undefined) return failed('UNKNOWN_TOPIC', `topic ${quoteShort(name)} does not exist`);
   return ok({ records: [{ type: 'topicGone', id: topic.id }], topic });
 }
 
@@ -228,8 +229,4 @@ function sameTopic(a: Topic, b: Topic): boolean {
   const own = (topic: Topic): string => [...(topic.own ?? [])].sort().join();
   const isAlike = a.partitions.length === b.partitions.length && own(a) === own(b);
   return isAlike && namesOf(differences(a.settings, b.settings)).length === 0;
-}
-
-function shown(name: string): string {
-  return JSON.stringify(name.length > 40 ? `${name.slice(0, 40)}…` : name);
 }

@@ -1,4 +1,6 @@
 /** Builds group listings and descriptions: state, members, committed offsets and lag. */
+
+import type { GroupState, GroupSummary, Lag, MemberReport } from '../model/group.ts';
 import type { PartitionIndex, TopicId } from '../model/ids.ts';
 import type { ClassicGroup } from './classic/classic-group.ts';
 import { knownPlaces } from './classic/conversion.ts';
@@ -6,24 +8,7 @@ import { CONSUMER } from './classic/member.ts';
 import { settled } from './consumer/reconcile.ts';
 import type { Group } from './group.ts';
 import type { Groups, Topics } from './groups.ts';
-import { type PartitionKey, partitionOf, type TopicPartitions, topicOf, toTopicPartitions } from './partition-sets.ts';
-import type { GroupKind } from './record.ts';
-
-/**
- * `assigning` and `reconciling` are the KIP-848 states. `preparing` and `completing` are the join and sync phases of a
- * classic rebalance.
- */
-export type GroupState = 'empty' | 'assigning' | 'reconciling' | 'preparing' | 'completing' | 'stable';
-
-export interface MemberReport {
-  readonly member: string;
-  readonly instance?: string;
-  readonly client: string;
-  readonly epoch: number;
-  readonly topics: readonly string[];
-  readonly owned: readonly TopicPartitions[];
-  readonly target: readonly TopicPartitions[];
-}
+import { type PartitionKey, partitionOf, topicOf, toTopicPartitions } from './partition-sets.ts';
 
 /** A partition's offset range, and its size from a given offset onwards. */
 export interface Measured {
@@ -32,17 +17,6 @@ export interface Measured {
   readonly sizeBytes: number;
   /** Timestamp of the record at that offset; -1 at the end of the log. */
   readonly timestamp: number;
-}
-/** Unknown lag is reported as `unknown`, never as 0 or -1. */
-export type Lag = { readonly messages: number; readonly bytes: number; readonly seconds: number } | 'unknown';
-
-export interface GroupSummary {
-  readonly group: string;
-  readonly state: GroupState;
-  readonly members: number;
-  readonly kind: GroupKind;
-  /** Empty if the group has never had members. */
-  readonly protocolType: string;
 }
 
 export function* summaries(groups: Groups): Generator<GroupSummary> {

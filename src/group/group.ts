@@ -3,6 +3,7 @@
  * through `apply`, which asserts that no partition has two owners.
  */
 import { assert, unreachable } from '../model/assert.ts';
+import type { GroupKind } from '../model/group.ts';
 import type { Offset, TopicId } from '../model/ids.ts';
 import { Generation } from './generation.ts';
 import { offsetBytes, PendingOffsets } from './offsets/pending.ts';
@@ -14,7 +15,7 @@ import {
   topicOf,
   unpackPartitions,
 } from './partition-sets.ts';
-import type { Assignor, CommittedEntry, GroupKind, GroupRecord, Subscription } from './record.ts';
+import type { Assignor, CommittedEntry, GroupRecord, Subscription } from './record.ts';
 
 export interface Member {
   readonly id: string;

@@ -1,54 +1,11 @@
 /** Builds the member details for Kafka's DescribeGroups and ConsumerGroupDescribe. */
-import type { PartitionIndex, TopicId } from '../model/ids.ts';
-import type { ClassicGroup, Phase } from './classic/classic-group.ts';
+import type { ClassicReport, ConsumerReport, InspectedMember, InspectedPartitions } from '../model/group.ts';
+import type { ClassicGroup } from './classic/classic-group.ts';
 import { NO_BYTES } from './classic/member.ts';
 import { stateOf } from './describe.ts';
 import { type Group, isGuest, type Member } from './group.ts';
 import type { Groups, Topics } from './groups.ts';
 import { type PartitionKey, toTopicPartitions } from './partition-sets.ts';
-
-export interface ClassicReport {
-  readonly kind: 'classic';
-  readonly state: Phase;
-  readonly protocolType: string;
-  readonly protocol: string;
-  readonly members: readonly {
-    readonly member: string;
-    readonly instance?: string;
-    readonly client: string;
-    readonly host: string;
-    readonly metadata: Uint8Array;
-    readonly assignment: Uint8Array;
-  }[];
-}
-export interface InspectedPartitions {
-  readonly topic: TopicId;
-  readonly name: string;
-  readonly partitions: readonly PartitionIndex[];
-}
-export interface InspectedMember {
-  readonly member: string;
-  readonly instance?: string;
-  readonly rack?: string;
-  readonly client: string;
-  readonly host: string;
-  readonly epoch: number;
-  readonly topics: readonly string[];
-  readonly pattern?: string;
-  /** The member uses the classic protocol. */
-  readonly classic: boolean;
-  readonly owned: readonly InspectedPartitions[];
-  readonly target: readonly InspectedPartitions[];
-}
-export interface ConsumerReport {
-  readonly kind: 'consumer';
-  readonly state: ReturnType<typeof stateOf>;
-  readonly epoch: number;
-  /** Epoch of the target assignment. */
-  readonly targetEpoch: number;
-  readonly assignor: string;
-  readonly members: readonly InspectedMember[];
-}
 
 /** Returns undefined if the group does not exist. */
 export function inspect(groups: Groups, topics: Topics, name: string): ClassicReport | ConsumerReport | undefined {

@@ -1,5 +1,6 @@
 /** Encodes a topic partition as one number for cheap sets, and converts such sets to their wire and log forms. */
 import { assert } from '../model/assert.ts';
+import type { TopicPartitions } from '../model/group.ts';
 import type { PartitionIndex, TopicId } from '../model/ids.ts';
 import { PARTITIONS_PER_TOPIC_MAX } from '../model/limits.ts';
 
@@ -11,16 +12,6 @@ export type PartitionKey = number & { readonly [placeBrand]: 'PlaceKey' };
 const STRIDE = 16_384;
 assert(PARTITIONS_PER_TOPIC_MAX <= STRIDE, 'a partition index must fit below the topic id');
 
-/** Partitions by topic id. */
-export interface TopicPartitions {
-  readonly topic: TopicId;
-  readonly partitions: readonly PartitionIndex[];
-}
-/** Partitions by topic name, as in the classic protocol. */
-export interface NamedPartitions {
-  readonly topic: string;
-  readonly partitions: readonly number[];
-}
 /** The log form: one `[topic id, ...partition indexes]` array per topic. */
 export type PackedPartitions = readonly (readonly number[])[];
 

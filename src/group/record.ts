@@ -2,9 +2,11 @@
  * Records of a group coordinator's log, stored as msgpack. Each holds the result of a decision, so applying it needs
  * neither validation nor a clock.
  */
+
+import type { GroupKind, NamedPartitions } from '../model/group.ts';
 import type { GroupSettings } from '../model/group-settings.ts';
 import type { TopicId } from '../model/ids.ts';
-import type { NamedPartitions, PackedPartitions } from './partition-sets.ts';
+import type { PackedPartitions } from './partition-sets.ts';
 
 export const ASSIGNORS = ['sticky', 'range', 'roundrobin'] as const;
 export type Assignor = (typeof ASSIGNORS)[number];
@@ -129,8 +131,6 @@ export type CommittedEntry = readonly [
   leaderEpoch: number,
   at: number,
 ];
-/** `consumer`: the coordinator assigns partitions (KIP-848). `classic`: the group leader does. */
-export type GroupKind = 'consumer' | 'classic';
 
 const TYPES: readonly string[] = [
   'member',

@@ -43,3 +43,8 @@ export function fnv1a(text: string): number {
   }
   return hash >>> 0;
 }
+
+/** Quotes client input for an error message, shortened to 40 characters. */
+export function quoteShort(text: string): string {
+  return JSON.stringify(text.length > 40 ? `${text.slice(0, 40)}…` : text);
+}

@@ -3,6 +3,7 @@ import { CODECS, type Codec } from './batch.ts';
 import { type Fault, failed, fault, ok, type Result } from './faults.ts';
 import type { PartitionId, Timestamp, TopicId } from './ids.ts';
 import { BATCH_BYTES_DEFAULT, BATCH_BYTES_MAX, GIB, KIB, MIB, NAME_CHARS_MAX } from './limits.ts';
+import { quoteShort } from './text.ts';
 
 /**
  * `fsync` acknowledges after the fsync. `interval` acknowledges after the write and fsyncs within `flushIntervalMs`.
@@ -169,7 +170,7 @@ const NAME = /^[a-zA-Z0-9._-]+$/;
 /** Validates a topic or group name from a client. */
 export function checkName(what: 'topic' | 'group', name: unknown): Result<string> {
   if (typeof name !== 'string') return failed('INVALID_NAME', `${what} name is not a string`);
-  const shown = JSON.stringify(name.length > 40 ? `${name.slice(0, 40)}…` : name);
+  const shown = quoteShort(name);
   if (name.length === 0 || name.length > NAME_CHARS_MAX)
     return failed('INVALID_NAME', `${what} name ${shown} has ${name.length} characters`);
   if (name === '.' || name === '..' || !NAME.test(name))

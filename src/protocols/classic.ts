@@ -4,84 +4,43 @@
  * the coordinator can migrate a group to server-side assignment.
  */
 import type { Fault } from '../model/faults.ts';
-import type { Offset, PartitionIndex, TopicId } from '../model/ids.ts';
+import type {
+  ClassicReport,
+  ConsumerReport,
+  InGeneration,
+  Join,
+  Joined,
+  KafkaCommit,
+  Sync,
+  Synced,
+} from '../model/group.ts';
+import type { PartitionIndex, TopicId } from '../model/ids.ts';
 
-/** Partitions identified by topic name, as in the classic consumer protocol. */
-export interface NamedPartitions {
-  readonly topic: string;
-  readonly partitions: readonly number[];
-}
-
-/** An assignment strategy that a member supports, with its metadata for the group leader. */
-export interface MemberProtocol {
-  readonly name: string;
-  readonly metadata: Uint8Array;
-  /** Subscribed topic names, if the metadata could be parsed. */
-  readonly topics: readonly string[];
-  /** Partitions that the member owns; null if the metadata is not a valid consumer subscription. */
-  readonly owned: readonly NamedPartitions[] | null;
-}
+export type {
+  ClassicReport,
+  ConsumerReport,
+  GroupKind,
+  InGeneration,
+  InspectedPartitions,
+  NamedPartitions,
+  Phase as ClassicState,
+  Protocol as MemberProtocol,
+} from '../model/group.ts';
 
 /** Completes when all expected members have joined or the rebalance timeout expires. */
-export interface JoinGroupRequest {
+export interface JoinGroupRequest extends Join {
   readonly call: 'joinGroup';
-  readonly group: string;
-  /** Empty for a new member; the coordinator assigns the id. */
-  readonly member: string;
-  readonly instance?: string;
-  /** For example `consumer` or `connect`. Must be the same for all members. */
-  readonly protocolType: string;
-  /** In order of preference. */
-  readonly protocols: readonly MemberProtocol[];
-  readonly sessionMs: number;
-  readonly rebalanceMs: number;
-  /** A new dynamic member first gets MEMBER_ID_REQUIRED and must rejoin with the assigned id (KIP-394). */
-  readonly twoSteps: boolean;
-  /** The client supports SkipAssignment (KIP-814). */
-  readonly maySkip: boolean;
 }
-export interface JoinGroupReply {
+export interface JoinGroupReply extends Joined {
   readonly call: 'joinGroup';
-  readonly member: string;
-  /** On MEMBER_ID_REQUIRED, the client must rejoin with the id in `member`. */
-  readonly fault?: Fault;
-  readonly generation: number;
-  readonly protocolType: string;
-  readonly protocol: string;
-  readonly leader: string;
-  /** Tells the leader that the current assignment is still valid and need not be recomputed. */
-  readonly skip: boolean;
-  /** All members of the group. Sent only to the leader. */
-  readonly members: readonly { readonly member: string; readonly instance?: string; readonly metadata: Uint8Array }[];
 }
 
-/** Identifies the member and its generation in every request after JoinGroup. */
-export interface InGeneration {
-  readonly group: string;
-  readonly member: string;
-  readonly instance?: string;
-  readonly generation: number;
-}
 /** Completes when the leader has sent the assignment. */
-export interface SyncGroupRequest extends InGeneration {
+export interface SyncGroupRequest extends Sync {
   readonly call: 'syncGroup';
-  /** If absent, it is assumed to match the group's. */
-  readonly protocolType?: string;
-  readonly protocol?: string;
-  /** Sent by the leader. `places` is the parsed assignment, or null if it could not be parsed. */
-  readonly assignments: readonly {
-    readonly member: string;
-    readonly assignment: Uint8Array;
-    readonly places: readonly NamedPartitions[] | null;
-  }[];
 }
-export interface SyncGroupReply {
+export interface SyncGroupReply extends Synced {
   readonly call: 'syncGroup';
-  readonly protocolType: string;
-  readonly protocol: string;
-  readonly assignment: Uint8Array;
-  /** Replaces `assignment` when the coordinator computed the assignment. */
-  readonly places?: readonly NamedPartitions[];
 }
 
 /** Classic heartbeat. REBALANCE_IN_PROGRESS tells the member to rejoin. */
@@ -104,16 +63,8 @@ export interface LeaveGroupReply {
 }
 
 /** Unlike the native `commit`, this may move an offset backwards, as a consumer does after a seek. */
-export interface CommitOffsetsRequest extends InGeneration {
+export interface CommitOffsetsRequest extends KafkaCommit {
   readonly call: 'commitOffsets';
-  readonly offsets: readonly {
-    readonly topic: TopicId;
-    readonly partition: PartitionIndex;
-    readonly offset: Offset;
-    /** Leader epoch of the last consumed record; -1 if unknown. */
-    readonly leaderEpoch: number;
-    readonly metadata: string;
-  }[];
 }
 export interface CommitOffsetsReply {
   readonly call: 'commitOffsets';
@@ -135,50 +86,6 @@ export interface DropOffsetsReply {
 export interface InspectGroupRequest {
   readonly call: 'inspectGroup';
   readonly group: string;
-}
-/** Partitions are assigned by the coordinator in a `consumer` group, and by the group leader in a `classic` group. */
-export type GroupKind = 'consumer' | 'classic';
-export type ClassicState = 'preparing' | 'completing' | 'stable' | 'empty';
-export interface InspectedPartitions {
-  readonly topic: TopicId;
-  readonly name: string;
-  readonly partitions: readonly PartitionIndex[];
-}
-export interface ClassicReport {
-  readonly kind: 'classic';
-  readonly state: ClassicState;
-  readonly protocolType: string;
-  readonly protocol: string;
-  readonly members: readonly {
-    readonly member: string;
-    readonly instance?: string;
-    readonly client: string;
-    readonly host: string;
-    readonly metadata: Uint8Array;
-    readonly assignment: Uint8Array;
-  }[];
-}
-export interface ConsumerReport {
-  readonly kind: 'consumer';
-  readonly state: 'empty' | 'assigning' | 'reconciling' | 'stable';
-  readonly epoch: number;
-  /** Epoch of the target assignment. */
-  readonly targetEpoch: number;
-  readonly assignor: string;
-  readonly members: readonly {
-    readonly member: string;
-    readonly instance?: string;
-    readonly rack?: string;
-    readonly client: string;
-    readonly host: string;
-    readonly epoch: number;
-    readonly topics: readonly string[];
-    readonly pattern?: string;
-    /** The member uses the classic protocol. */
-    readonly classic: boolean;
-    readonly owned: readonly InspectedPartitions[];
-    readonly target: readonly InspectedPartitions[];
-  }[];
 }
 export interface InspectGroupReply {
   readonly call: 'inspectGroup';

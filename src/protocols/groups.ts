@@ -3,15 +3,19 @@
  * administration.
  */
 import type { Fault } from '../model/faults.ts';
+import type {
+  TopicPartitions as GroupPartitions,
+  GroupState,
+  GroupSummary,
+  Lag,
+  MemberReport,
+} from '../model/group.ts';
 import type { GroupSettingsChange, GroupTime, GroupTimes } from '../model/group-settings.ts';
-import type { Offset, PartitionIndex, TopicId } from '../model/ids.ts';
-import type { GroupKind } from './classic.ts';
+import type { Offset } from '../model/ids.ts';
 import type { OffsetAt, TopicIdPartition } from './topic-id-partition.ts';
 
-export interface GroupPartitions {
-  readonly topic: TopicId;
-  readonly partitions: readonly PartitionIndex[];
-}
+export type { GroupPartitions, GroupState, GroupSummary, Lag };
+
 export interface HeartbeatRequest {
   readonly call: 'heartbeat';
   readonly group: string;
@@ -118,16 +122,6 @@ export interface CommittedReply {
 export interface GroupsRequest {
   readonly call: 'groups';
 }
-/** `preparing` and `completing` are the classic protocol's PreparingRebalance and CompletingRebalance. */
-export type GroupState = 'empty' | 'assigning' | 'reconciling' | 'preparing' | 'completing' | 'stable';
-export interface GroupSummary {
-  readonly group: string;
-  readonly state: GroupState;
-  readonly members: number;
-  readonly kind: GroupKind;
-  /** For example `consumer`; empty if the group never had members. */
-  readonly protocolType: string;
-}
 export interface GroupsReply {
   readonly call: 'groups';
   readonly groups: readonly GroupSummary[];
@@ -136,23 +130,13 @@ export interface DescribeGroupRequest {
   readonly call: 'describeGroup';
   readonly group: string;
 }
-/** Lag that cannot be determined is reported as `unknown`, never as 0 or -1. */
-export type Lag = { readonly messages: number; readonly bytes: number; readonly seconds: number } | 'unknown';
 export interface DescribeGroupReply {
   readonly call: 'describeGroup';
   readonly group: string;
   readonly state: GroupState;
   readonly epoch: number;
   readonly assignor: string;
-  readonly members: readonly {
-    readonly member: string;
-    readonly instance?: string;
-    readonly client: string;
-    readonly epoch: number;
-    readonly topics: readonly string[];
-    readonly owned: readonly GroupPartitions[];
-    readonly target: readonly GroupPartitions[];
-  }[];
+  readonly members: readonly MemberReport[];
   readonly partitions: readonly (TopicIdPartition & {
     readonly topicName: string;
     /** -1 if no offset is committed. */

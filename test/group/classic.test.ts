@@ -4,9 +4,10 @@
  */
 import test from 'ava';
 import fc from 'fast-check';
-import { type Join, NO_BYTES } from '../../src/group/classic/member.ts';
+import { NO_BYTES } from '../../src/group/classic/member.ts';
 import { join } from '../../src/group/classic/requests.ts';
 import { Groups } from '../../src/group/groups.ts';
+import type { Join } from '../../src/model/group.ts';
 import { GROUP_BYTES_MAX, MEMBER_BYTES_MAX } from '../../src/model/limits.ts';
 import { sized } from '../long.ts';
 import { ClassicWorld, GROUP, INITIAL_MS, Member, replayed } from './classic-world.ts';

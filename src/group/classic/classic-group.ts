@@ -9,6 +9,7 @@
  */
 import { assert } from '../../model/assert.ts';
 import { type Fault, type FaultCode, fault } from '../../model/faults.ts';
+import type { Joined, Phase, Protocol } from '../../model/group.ts';
 import type { Generation } from '../generation.ts';
 import {
   bytesOf,
@@ -16,14 +17,10 @@ import {
   type Effect,
   EXPECTED_BYTES,
   type Given,
-  type Joined,
   mayRead,
   NO_BYTES,
   NOTHING,
-  type Protocol,
 } from './member.ts';
-
-export type Phase = 'empty' | 'preparing' | 'completing' | 'stable';
 
 export class ClassicGroup {
   readonly group: string;

@@ -4,16 +4,11 @@
  * owners.
  */
 import { assert } from '../../model/assert.ts';
+import type { NamedPartitions } from '../../model/group.ts';
 import { viewOf } from '../consumer/reconcile.ts';
 import type { Group } from '../group.ts';
 import type { Groups, Topics } from '../groups.ts';
-import {
-  type NamedPartitions,
-  type PartitionKey,
-  packPartitions,
-  placeKey,
-  toTopicPartitions,
-} from '../partition-sets.ts';
+import { type PartitionKey, packPartitions, placeKey, toTopicPartitions } from '../partition-sets.ts';
 import type { GroupRecord, Subscription } from '../record.ts';
 import type { ClassicGroup } from './classic-group.ts';
 import { type ClassicMember, CONSUMER, NO_BYTES } from './member.ts';

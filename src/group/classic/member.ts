@@ -3,18 +3,8 @@
  * supplies their decoded form where it can.
  */
 import type { Fault } from '../../model/faults.ts';
-import type { NamedPartitions } from '../partition-sets.ts';
+import type { Joined, NamedPartitions, Protocol, Synced } from '../../model/group.ts';
 import type { GroupRecord } from '../record.ts';
-
-/** A protocol (for consumers, an assignor) offered in JoinGroup. */
-export interface Protocol {
-  readonly name: string;
-  readonly metadata: Uint8Array;
-  /** Subscribed topics, if the metadata could be decoded. */
-  readonly topics: readonly string[];
-  /** Owned partitions according to the metadata; null if it could not be decoded. */
-  readonly owned: readonly NamedPartitions[] | null;
-}
 
 /** A member with an unknown subscription is assumed to read every topic. */
 export const mayRead = (protocol: Protocol | undefined, topic: string): boolean =>
@@ -45,17 +35,6 @@ export interface ClassicMember {
   dueAt: number;
 }
 
-export interface Join {
-  readonly group: string;
-  readonly member: string;
-  readonly instance?: string;
-  readonly protocolType: string;
-  readonly protocols: readonly Protocol[];
-  readonly sessionMs: number;
-  readonly rebalanceMs: number;
-  readonly twoSteps: boolean;
-  readonly maySkip: boolean;
-}
 /** Context of a JoinGroup request, supplied by the coordinator. */
 export interface Joiner {
   /** Correlates the response effect with the request. */
@@ -65,40 +44,14 @@ export interface Joiner {
   /** An unused member id, in case the member is new. */
   readonly freshId: string;
 }
-export interface Joined {
-  readonly member: string;
-  readonly fault?: Fault;
-  readonly generation: number;
-  readonly protocolType: string;
-  readonly protocol: string;
-  readonly leader: string;
-  readonly skip: boolean;
-  readonly members: readonly { readonly member: string; readonly instance?: string; readonly metadata: Uint8Array }[];
-}
 
 /** Identifies a member in a request. */
 export interface Named {
   readonly member: string;
   readonly instance?: string;
 }
-export interface InGeneration extends Named {
-  readonly group: string;
-  readonly generation: number;
-}
-export interface Sync extends InGeneration {
-  readonly protocolType?: string;
-  readonly protocol?: string;
-  readonly assignments: readonly ({ readonly member: string } & Given)[];
-}
 /** The leader's assignment for one member. */
 export type Given = Pick<ClassicMember, 'assignment' | 'places'>;
-export interface Synced {
-  readonly protocolType: string;
-  readonly protocol: string;
-  readonly assignment: Uint8Array;
-  /** Replaces `assignment` for a classic member of a KIP-848 group. */
-  readonly places?: readonly NamedPartitions[];
-}
 
 /** Output of a classic group. Effects must run in order, because responses depend on the preceding records. */
 export type Effect =

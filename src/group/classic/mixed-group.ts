@@ -4,6 +4,7 @@
  * reconciliation step.
  */
 import { type Fault, failed, fault, ok, type Result } from '../../model/faults.ts';
+import type { InGeneration, Join, Joined, Sync, Synced } from '../../model/group.ts';
 import { CLIENT_ID_CHARS_MAX, GROUP_MEMBERS_MAX } from '../../model/limits.ts';
 import { type Steps, settle } from '../consumer/heartbeat.ts';
 import { isBehind, reconcile } from '../consumer/reconcile.ts';
@@ -11,16 +12,7 @@ import { type Group, isGuest, type Member } from '../group.ts';
 import { type Groups, TOO_HEAVY, type Topics } from '../groups.ts';
 import type { PartitionKey } from '../partition-sets.ts';
 import { knownPlaces, namedPlaces, subscriptionOf } from './conversion.ts';
-import {
-  CONSUMER,
-  type InGeneration,
-  type Join,
-  type Joined,
-  type Named,
-  NO_BYTES,
-  type Sync,
-  type Synced,
-} from './member.ts';
+import { CONSUMER, type Named, NO_BYTES } from './member.ts';
 import { checkJoin } from './requests.ts';
 
 /** Pending member ids are not tracked here, so only their length is checked: a client id, a hyphen and a UUID. */

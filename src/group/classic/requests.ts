@@ -4,6 +4,7 @@
  */
 import { assert } from '../../model/assert.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../model/faults.ts';
+import type { InGeneration, Join, NamedPartitions, Sync } from '../../model/group.ts';
 import {
   CLIENT_ID_CHARS_MAX,
   GROUP_BYTES_MAX,
@@ -12,19 +13,8 @@ import {
   MEMBER_PROTOCOLS_MAX,
 } from '../../model/limits.ts';
 import type { Groups } from '../groups.ts';
-import type { NamedPartitions } from '../partition-sets.ts';
 import type { ClassicGroup } from './classic-group.ts';
-import {
-  bytesOf,
-  type ClassicMember,
-  type InGeneration,
-  type Join,
-  type Joiner,
-  type Named,
-  NOTHING,
-  type Sync,
-  sameProtocols,
-} from './member.ts';
+import { bytesOf, type ClassicMember, type Joiner, type Named, NOTHING, sameProtocols } from './member.ts';
 
 const SESSION_MS_LEAST = 6_000;
 const SESSION_MS_MOST = 1_800_000;

@@ -3,6 +3,7 @@
  * decision sees the previous one. If the log is not writable, the caller stops at the first record and nothing changes.
  */
 import { type Fault, fault } from '../../model/faults.ts';
+import type { TopicPartitions } from '../../model/group.ts';
 import {
   CLIENT_ID_CHARS_MAX,
   GROUP_MEMBERS_MAX,
@@ -12,7 +13,7 @@ import {
 import { canUpgrade, downgrade, upgrade } from '../classic/conversion.ts';
 import { type Group, isGuest, type Member, topicsBytes } from '../group.ts';
 import { type Groups, TOO_HEAVY, type Topics } from '../groups.ts';
-import { fromTopicPartitions, isSubset, type PartitionKey, type TopicPartitions } from '../partition-sets.ts';
+import { fromTopicPartitions, isSubset, type PartitionKey } from '../partition-sets.ts';
 import { ASSIGNORS, type Assignor, type GroupRecord, type Subscription } from '../record.ts';
 import { intersects, reconcile, retarget } from './reconcile.ts';
 

@@ -3,9 +3,10 @@
  * current generation or epoch may commit, and so may any client while the group is empty.
  */
 import { type Fault, failed, fault, ok, type Result } from '../../model/faults.ts';
-import type { Offset, PartitionIndex, TopicId } from '../../model/ids.ts';
+import type { KafkaCommit } from '../../model/group.ts';
+import type { PartitionIndex, TopicId } from '../../model/ids.ts';
 import { COMMIT_METADATA_CHARS_MAX } from '../../model/limits.ts';
-import { CONSUMER, type InGeneration } from '../classic/member.ts';
+import { CONSUMER } from '../classic/member.ts';
 import { inGeneration } from '../classic/requests.ts';
 import { touch } from '../consumer/timeouts.ts';
 import { type Group, isGuest, type Member } from '../group.ts';
@@ -13,17 +14,6 @@ import type { Groups, Topics } from '../groups.ts';
 import { packPartitions, placeKey } from '../partition-sets.ts';
 import type { CommittedEntry } from '../record.ts';
 import { type CommitDecision, checkRoom } from './offsets.ts';
-
-export interface SeekingCommit extends InGeneration {
-  readonly offsets: readonly {
-    readonly topic: TopicId;
-    readonly partition: PartitionIndex;
-    readonly offset: Offset;
-    /** Leader epoch of the last consumed record; -1 if unknown. */
-    readonly leaderEpoch: number;
-    readonly metadata: string;
-  }[];
-}
 
 /** The current time in ms: `now` is monotonic, `at` is Unix time. */
 export interface Moment {
@@ -35,7 +25,7 @@ export interface Moment {
 export function commitAsSaid(
   groups: Groups,
   topics: Topics,
-  request: SeekingCommit,
+  request: KafkaCommit,
   { now, at }: Moment,
   inTransaction = false,
 ): Result<CommitDecision> {
@@ -59,14 +49,14 @@ export function commitAsSaid(
  * Transactional commits are accepted during a rebalance: they cover records that were already processed, and producers
  * do not retry on REBALANCE_IN_PROGRESS.
  */
-function mayInTransaction(groups: Groups, request: SeekingCommit, now: number): Fault | null {
+function mayInTransaction(groups: Groups, request: KafkaCommit, now: number): Fault | null {
   const { group, generation, member, instance } = request;
   if (generation < 0 && member === '' && instance === undefined) return mayBegin(groups, group);
   const refused = mayCommit(groups, request, now);
   return refused?.code === 'REBALANCE_IN_PROGRESS' ? null : refused;
 }
 
-function mayCommit(groups: Groups, request: SeekingCommit, now: number): Fault | null {
+function mayCommit(groups: Groups, request: KafkaCommit, now: number): Fault | null {
   const { group: name, generation, member, instance } = request;
   if (groups.vacant(name) && generation < 0) return mayBegin(groups, name);
   // The group may have expired after its last member timed out. UNKNOWN_MEMBER makes the client rejoin instead of
@@ -87,7 +77,7 @@ function mayCommit(groups: Groups, request: SeekingCommit, now: number): Fault |
  * An older epoch may commit partitions that the member has owned since then, because the new epoch may still be in
  * transit (KIP-1251).
  */
-function holdsSince(group: Group | undefined, { member, generation, offsets }: SeekingCommit): boolean {
+function holdsSince(group: Group | undefined, { member, generation, offsets }: KafkaCommit): boolean {
   return offsets.every(({ topic, partition }) => {
     const owner = group?.owner(placeKey(topic, partition));
     return owner?.member === member && owner.since <= generation;
@@ -97,7 +87,7 @@ function holdsSince(group: Group | undefined, { member, generation, offsets }: S
 function checkClassicCommit(
   groups: Groups,
   classicMember: Member,
-  { group, generation }: SeekingCommit,
+  { group, generation }: KafkaCommit,
   now: number,
 ): Fault | null {
   if (classicMember.epoch !== generation)
@@ -114,7 +104,7 @@ function mayBegin(groups: Groups, name: string): Fault | null {
   return fault('INVALID_REQUEST', `cannot create group ${name}: too many groups; delete unused ones`);
 }
 
-function inThisGeneration(groups: Groups, request: SeekingCommit, now: number): Fault | null {
+function inThisGeneration(groups: Groups, request: KafkaCommit, now: number): Fault | null {
   const found = inGeneration(groups, request);
   if (!found.ok) return found.fault;
   const { barrier: classicGroup, member } = found.value;
@@ -128,7 +118,7 @@ function unknownPartition(topic: TopicId, known: ReturnType<Topics['byId']>): Fa
   return fault('UNKNOWN_PARTITION', `topic ${known.name} has ${known.partitions} partitions`);
 }
 
-function checkPart(topics: Topics, part: SeekingCommit['offsets'][number]): Fault | null {
+function checkPart(topics: Topics, part: KafkaCommit['offsets'][number]): Fault | null {
   const topic = topics.byId(part.topic);
   if (topic === undefined || part.partition >= topic.partitions) return unknownPartition(part.topic, topic);
   if (part.metadata.length > COMMIT_METADATA_CHARS_MAX)

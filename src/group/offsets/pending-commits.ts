@@ -3,12 +3,13 @@
  * validated (KIP-447); a request without a member id is fenced only by its transactional id.
  */
 import { failed, ok, type Result } from '../../model/faults.ts';
+import type { KafkaCommit } from '../../model/group.ts';
 import type { Groups, Topics } from '../groups.ts';
 import type { GroupRecord } from '../record.ts';
-import { commitAsSaid, type Moment, type SeekingCommit } from './kafka-commits.ts';
+import { commitAsSaid, type Moment } from './kafka-commits.ts';
 import type { CommitDecision } from './offsets.ts';
 
-export interface TransactionalCommit extends SeekingCommit {
+export interface TransactionalCommit extends KafkaCommit {
   readonly producer: number;
   readonly epoch: number;
 }

@@ -6,6 +6,7 @@
 
 import type { Fault, FaultCode } from '../../model/faults.ts';
 import { fault, isFaultCode } from '../../model/faults.ts';
+import { quoteShort } from '../../model/text.ts';
 import { checkName, checkTopicSettings, type TopicSettings } from '../../model/topic.ts';
 
 /** Validation state for one frame: the error and the path of the invalid field. */
@@ -56,8 +57,7 @@ export type ShapesOf<T> = {
 
 export const optional = <T>(shape: Shape<T>): OptionalShape<T> => ({ optional: shape });
 
-const shown = (value: unknown): string =>
-  typeof value === 'string' ? JSON.stringify(value.length > 40 ? `${value.slice(0, 40)}…` : value) : typeof value;
+const shown = (value: unknown): string => (typeof value === 'string' ? quoteShort(value) : typeof value);
 
 const isMap = (value: unknown): value is Readonly<Record<string, unknown>> =>
   typeof value === 'object' && value !== null && !Array.isArray(value);
