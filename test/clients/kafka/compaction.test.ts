@@ -228,7 +228,7 @@ test('compaction, codec and timestamp configs round-trip, and invalid values are
   t.is(await makeTopic('never', contradiction), errors.INVALID_CONFIG);
   for (const [name, value] of [
     ['cleanup.policy', 'compact,never'],
-    ['cleanup.policy', ''],
+    ['cleanup.policy', ','],
     ['max.compaction.lag.ms', '0'],
     ['max.compaction.lag.ms', '-1'],
     ['min.cleanable.dirty.ratio', '1.5'],
