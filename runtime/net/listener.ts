@@ -4,7 +4,13 @@ import type { Listening, ListenOptions, Network, Socket, SocketHandlers } from '
 import { owning, readAs, readingInto, TcpSocket } from './socket.ts';
 
 /** True where SO_REUSEPORT balances connections across listeners. Elsewhere, one shard accepts them all. */
-export const PORTS_CAN_BE_SHARED: boolean = process.platform === 'linux' || process.platform === 'freebsd';
+export const PORTS_CAN_BE_SHARED: boolean = ['linux', 'freebsd'].includes(process.platform) && hasReusePort();
+
+/** Node supports `reusePort` from 22.12 and 23.1. Older versions silently ignore it. */
+function hasReusePort(): boolean {
+  const [major = 0, minor = 0] = process.versions.node.split('.').map(Number);
+  return major > 23 || (major === 23 && minor >= 1) || (major === 22 && minor >= 12);
+}
 
 /** Idle time before TCP keep-alive probes start. They detect peers that vanished without closing. */
 const KEEP_ALIVE_AFTER_MS = 60_000;

@@ -1,4 +1,5 @@
 /** Starts and monitors the thread that runs a shard: a worker, or the caller's own thread. */
+import { createRequire } from 'node:module';
 import { MessageChannel, type MessagePort, type ResourceLimits, Worker } from 'node:worker_threads';
 import type { SharedMemory } from '../memory/arena-memory.ts';
 import { controlOf } from './control.ts';
@@ -82,7 +83,7 @@ export async function startHere(lendable: readonly SharedMemory[]): Promise<Shar
 const CHECKS = 6;
 
 /** With a debugger enabled, an unresponsive thread may just be at a breakpoint. */
-const isDebugged = (): boolean => process.getBuiltinModule('node:inspector').url() !== undefined;
+const isDebugged = (): boolean => createRequire(import.meta.url)('node:inspector').url() !== undefined;
 
 /**
  * A watchdog that terminates a thread that stops responding to pings, for example in an infinite loop.

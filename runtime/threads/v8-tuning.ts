@@ -1,5 +1,5 @@
 /** V8 settings for processes and threads that the broker owns. They are not applied to an embedding application. */
-import { flushCompileCache } from 'node:module';
+import * as module from 'node:module';
 import { setFlagsFromString } from 'node:v8';
 
 const FLAGS = [
@@ -13,7 +13,9 @@ const FLAGS = [
 
 /** Call after startup. Changing flags invalidates cached code, including Node's own, which would cost 20 ms. */
 export function tuneEngine(): void {
-  for (const flag of FLAGS) setFlagsFromString(flag);
+  // V8 prints an error for an unknown flag, and Node 20 has no Maglev compiler.
+  const hasMaglev = Number.parseInt(process.versions.node, 10) >= 22;
+  for (const flag of FLAGS) if (hasMaglev || !flag.includes('maglev')) setFlagsFromString(flag);
 }
 
 /** Delay before the compile cache is flushed. All startup code has been compiled by then. */
@@ -24,5 +26,6 @@ const KEEP_AFTER_MS = 2_000;
  * once after each code change.
  */
 export function keepCompiled(): void {
-  setTimeout(flushCompileCache, KEEP_AFTER_MS).unref();
+  // Node 20 has no compile cache.
+  setTimeout(() => module.flushCompileCache?.(), KEEP_AFTER_MS).unref();
 }
