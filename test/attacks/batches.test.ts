@@ -10,15 +10,15 @@ import { attacks, SMALL, type Target, targetOf } from './target.ts';
 const target = targetOf(test);
 
 /** Returns the id of the canary client's topic. The canary would notice a batch that was wrongly stored there. */
-async function honestTopic(hostile: Hostile): Promise<number> {
-  const { fields } = await hostile.ask('resolve', { names: ['honest'], create: false });
+async function canaryTopic(client: Hostile): Promise<number> {
+  const { fields } = await client.ask('resolve', { names: ['honest'], create: false });
   const [first] = fields.topics as readonly { readonly topic: { readonly id: number } }[];
   return first?.topic.id ?? -1;
 }
 
-function produce(hostile: Hostile, topic: number, batch: Uint8Array, length = batch.length): Promise<Answer> {
+function produce(client: Hostile, topic: number, batch: Uint8Array, length = batch.length): Promise<Answer> {
   const parts = [{ topic, partition: 0, length }];
-  return hostile.ask('produce', { acks: 'all', timeoutMs: 60_000, parts }, batch);
+  return client.ask('produce', { acks: 'all', timeoutMs: 60_000, parts }, batch);
 }
 
 /** Returns a modified batch with a recomputed checksum. */
@@ -32,7 +32,7 @@ function changed(change: (bytes: Buffer) => void, records = 3): Buffer {
 const CORRUPT = /^CORRUPT_BATCH$/;
 const UNSUPPORTED = /^UNSUPPORTED_BATCH$/;
 /** Batch header offsets: length 8, magic 16, CRC 17, attributes 21, last offset delta 23, count 57, records 61. */
-const lies: readonly (readonly [string, Buffer, RegExp])[] = [
+const malformed: readonly (readonly [string, Buffer, RegExp])[] = [
   ['length too large', changed((bytes) => bytes.writeInt32BE(bytes.length, 8)), CORRUPT],
   ['length too small', changed((bytes) => bytes.writeInt32BE(bytes.length - 13, 8)), CORRUPT],
   ['length of 2^31 - 1', changed((bytes) => bytes.writeInt32BE(0x7fff_ffff, 8)), CORRUPT],
@@ -60,52 +60,52 @@ function agree(bytes: Buffer, count: number): void {
 }
 
 const ends = async (on: Target): Promise<unknown> => {
-  const hostile = await Hostile.greeted(on.port);
-  const described = await hostile.ask('describeTopic', { name: 'victim' });
-  await hostile.close();
+  const client = await Hostile.greeted(on.port);
+  const described = await client.ask('describeTopic', { name: 'victim' });
+  await client.close();
   return (described.fields.partitions as readonly Fields[])[0]?.appended;
 };
 
 test.serial(
   'malformed batches get specific errors and are not stored',
   attacks(target, SMALL, async (t, on) => {
-    const hostile = await Hostile.greeted(on.port);
-    const made = await hostile.ask('createTopic', { name: 'victim', partitions: 1, settings: {} });
+    const client = await Hostile.greeted(on.port);
+    const made = await client.ask('createTopic', { name: 'victim', partitions: 1, settings: {} });
     const { id } = made.fields.topic as { readonly id: number };
-    t.is(codeOf(partsOf(await produce(hostile, id, smallBatch(2)))[0]), '', 'a valid batch is accepted');
-    for (const [what, batch, code] of lies) {
-      const answer = await produce(hostile, id, batch);
-      t.regex(codeOf(partsOf(answer)[0]), code, what);
+    t.is(codeOf(partsOf(await produce(client, id, smallBatch(2)))[0]), '', 'a valid batch is accepted');
+    for (const [what, batch, code] of malformed) {
+      const response = await produce(client, id, batch);
+      t.regex(codeOf(partsOf(response)[0]), code, what);
     }
     for (let at = 8; at < smallBatch(3).length; at++) {
       // The broker overwrites the leader epoch, which the CRC does not cover.
       if (at >= 12 && at < 16) continue;
       const batch = Buffer.from(smallBatch(3));
       batch[at] = (batch[at] ?? 0) ^ 1;
-      t.regex(codeOf(partsOf(await produce(hostile, id, batch))[0]), /^(CORRUPT|UNSUPPORTED)_BATCH$/, `bit ${8 * at}`);
+      t.regex(codeOf(partsOf(await produce(client, id, batch))[0]), /^(CORRUPT|UNSUPPORTED)_BATCH$/, `bit ${8 * at}`);
     }
     t.is(await ends(on), 2, 'only the valid batch is stored');
-    await hostile.ask('deleteTopic', { name: 'victim' });
-    await hostile.close();
+    await client.ask('deleteTopic', { name: 'victim' });
+    await client.close();
   }),
 );
 
 test.serial(
   'part lengths that do not match the payload fail the whole request',
   attacks(target, SMALL, async (t, { port }) => {
-    const hostile = await Hostile.greeted(port);
-    const topic = await honestTopic(hostile);
+    const client = await Hostile.greeted(port);
+    const topic = await canaryTopic(client);
     const batch = smallBatch(1);
     for (const length of [1, batch.length - 1, batch.length + 1, 16 * MIB]) {
-      const code = codeOf(await produce(hostile, topic, batch, length));
+      const code = codeOf(await produce(client, topic, batch, length));
       t.is(code, 'INVALID_REQUEST', `${length} for ${batch.length}`);
     }
     for (const length of [0, -1, 2 ** 31, 2 ** 53, '1', null])
-      t.is(codeOf(await hostile.ask('produce', one(topic, length), batch)), 'INVALID_REQUEST', String(length));
+      t.is(codeOf(await client.ask('produce', one(topic, length), batch)), 'INVALID_REQUEST', String(length));
     const twice = { ...one(topic, batch.length), parts: [part(topic, batch.length), part(topic, batch.length)] };
     const both = Buffer.concat([batch, batch]);
-    t.is(codeOf(await hostile.ask('produce', twice, both)), 'INVALID_REQUEST', 'a partition twice');
-    await hostile.close();
+    t.is(codeOf(await client.ask('produce', twice, both)), 'INVALID_REQUEST', 'a partition twice');
+    await client.close();
   }),
 );
 
@@ -119,11 +119,11 @@ const one = (topic: number, length: unknown): Fields => ({
 test.serial(
   'an oversized batch is rejected, and thousands of parts each get a result',
   attacks(target, { peakMib: 96, leftMib: 96 }, async (t, { port }) => {
-    const hostile = await Hostile.greeted(port);
-    const topic = await honestTopic(hostile);
+    const client = await Hostile.greeted(port);
+    const topic = await canaryTopic(client);
     const large = changed(() => undefined, 40_000);
     t.true(large.length > MIB);
-    const refused = await produce(hostile, topic, large);
+    const refused = await produce(client, topic, large);
     t.is(codeOf(partsOf(refused)[0]), 'BATCH_TOO_LARGE');
     const batch = smallBatch(1);
     const parts = Array.from({ length: 9_000 }, (_, partition) => ({
@@ -132,10 +132,10 @@ test.serial(
       length: batch.length,
     }));
     const raw = Buffer.concat(parts.map(() => batch));
-    const many = await hostile.ask('produce', { acks: 'all', timeoutMs: 60_000, parts }, raw);
+    const many = await client.ask('produce', { acks: 'all', timeoutMs: 60_000, parts }, raw);
     const codes = new Set<FaultCode | ''>(partsOf(many).map(codeOf));
     t.deepEqual([partsOf(many).length, ...codes], [9_000, 'UNKNOWN_TOPIC']);
-    await hostile.close();
+    await client.close();
     t.true(large.length < 16 * MIB && raw.length > 100 * KIB);
   }),
 );

@@ -49,7 +49,7 @@ test.serial(
 );
 
 /** Sends a prefix and then zeros until the connection closes. Returns what the node sent. */
-async function pour(port: number, said: Uint8Array): Promise<string> {
+async function flood(port: number, said: Uint8Array): Promise<string> {
   // Keep writing after the node has closed its half.
   const socket = connect({ port, host: '127.0.0.1', allowHalfOpen: true });
   let heard = '';
@@ -70,17 +70,17 @@ test.serial(
   attacks(target, SMALL, async (t, { port }) => {
     const hello = frame(HELLO_KIND, 1, HELLO);
     const claim = head(256 * MIB);
-    const heard = await Promise.all([claim, claim, Buffer.concat([hello, claim])].map((said) => pour(port, said)));
+    const heard = await Promise.all([claim, claim, Buffer.concat([hello, claim])].map((said) => flood(port, said)));
     for (const said of heard) t.regex(said, /FRAME_TOO_LARGE/);
   }),
 );
 
 test.serial(
   'maximum-size frames that never arrive do not make memory resident',
-  attacks(target, { peakMib: 96, leftMib: 64 }, async (t, { port, honest }) => {
+  attacks(target, { peakMib: 96, leftMib: 64 }, async (t, { port, honest: canary }) => {
     const claiming = await Promise.all(Array.from({ length: sized(100, 1_000) }, () => Hostile.greeted(port)));
     for (const one of claiming) one.send(head(FRAME_BYTES_MAX - 4, { fields: 10 }));
-    await honest.advance(5);
+    await canary.advance(5);
     for (const one of claiming.filter(({ ended }) => ended)) t.is(await one.lastWords(), 'OVERLOADED');
     await Promise.all(claiming.map((one) => one.close()));
   }),
@@ -88,13 +88,13 @@ test.serial(
 
 test.serial(
   'stalled frames are shed under memory pressure so that others can proceed',
-  attacks(target, { peakMib: 96, leftMib: 96 }, async (t, { port, honest }) => {
+  attacks(target, { peakMib: 96, leftMib: 96 }, async (t, { port, honest: canary }) => {
     const claiming: Hostile[] = [];
     for (const bytes of [FRAME_BYTES_MAX, 4 * MIB, MIB, 256 * KIB, 64 * KIB, 8 * KIB]) {
       const same = await Promise.all(Array.from({ length: sized(30, 300) }, () => Hostile.greeted(port)));
       for (const one of same) one.send(head(bytes - 4, { fields: 10 }));
       claiming.push(...same);
-      await honest.advance(3);
+      await canary.advance(3);
     }
     const shed = claiming.filter((one) => one.ended);
     t.true(shed.length > 0);
@@ -131,14 +131,14 @@ test.serial(
   'any request before hello closes the connection',
   attacks(target, SMALL, async (t, { port }) => {
     for (const call of names) {
-      const hostile = new Hostile(port);
-      hostile.send(frame(calls[call].kind, 1, {}));
-      t.regex(await hostile.lastWords(), /^(HELLO_REQUIRED|INVALID_REQUEST)$/, call);
+      const client = new Hostile(port);
+      client.send(frame(calls[call].kind, 1, {}));
+      t.regex(await client.lastWords(), /^(HELLO_REQUIRED|INVALID_REQUEST)$/, call);
     }
     for (const kind of [0x80, 0xff, 19, 127]) {
-      const hostile = new Hostile(port);
-      hostile.send(frame(kind, 1, {}));
-      t.is(await hostile.lastWords(), 'UNKNOWN_CALL', `kind ${kind}`);
+      const client = new Hostile(port);
+      client.send(frame(kind, 1, {}));
+      t.is(await client.lastWords(), 'UNKNOWN_CALL', `kind ${kind}`);
     }
     for (const fields of [
       {},
@@ -146,9 +146,9 @@ test.serial(
       { ...HELLO, client: 'x'.repeat(10_000) },
       { ...HELLO, more: 1 },
     ]) {
-      const hostile = new Hostile(port);
-      hostile.send(frame(HELLO_KIND, 1, fields));
-      t.regex(await hostile.lastWords(), /^(INVALID_REQUEST|UNSUPPORTED_VERSION|FRAME_TOO_LARGE)$/);
+      const client = new Hostile(port);
+      client.send(frame(HELLO_KIND, 1, fields));
+      t.regex(await client.lastWords(), /^(INVALID_REQUEST|UNSUPPORTED_VERSION|FRAME_TOO_LARGE)$/);
     }
   }),
 );
@@ -158,10 +158,10 @@ test.serial(
   attacks(target, SMALL, async (t, { port }) => {
     const whole = frame(calls.resolve.kind, 9, { names: ['cut'], create: true });
     const ends = Array.from({ length: sized(200, 5_000) }, async (_, number) => {
-      const hostile = number % 2 === 0 ? new Hostile(port) : await Hostile.greeted(port);
-      hostile.send(number % 4 < 2 ? randomBytes(1 + (number % 300)) : whole.subarray(0, number % whole.length));
-      hostile.socket.end();
-      await hostile.closed;
+      const client = number % 2 === 0 ? new Hostile(port) : await Hostile.greeted(port);
+      client.send(number % 4 < 2 ? randomBytes(1 + (number % 300)) : whole.subarray(0, number % whole.length));
+      client.socket.end();
+      await client.closed;
     });
     await Promise.all(ends);
     t.pass();
@@ -191,9 +191,9 @@ test.serial(
     const asked = bombs.flatMap(([what, fields]) => names.map((call) => ({ what, fields, call })));
     for (let next = 0; next < asked.length; next += 40) {
       const some = asked.slice(next, next + 40).map(async ({ what, fields, call }) => {
-        const hostile = await Hostile.greeted(port);
-        hostile.send(frame(calls[call].kind, 1_000, fields));
-        t.is(await hostile.lastWords(), 'BAD_FRAME', `${call}: ${what}`);
+        const client = await Hostile.greeted(port);
+        client.send(frame(calls[call].kind, 1_000, fields));
+        t.is(await client.lastWords(), 'BAD_FRAME', `${call}: ${what}`);
       });
       await Promise.all(some);
     }
@@ -203,12 +203,12 @@ test.serial(
 test.serial(
   'the cost of a frame is linear in its size',
   attacks(target, { peakMib: 128, leftMib: 96 }, async (t, on) => {
-    const hostile = await Hostile.greeted(on.port);
+    const client = await Hostile.greeted(on.port);
     /** Returns the CPU ticks for `times` requests, each with an array of one-byte elements. */
     const cost = async (elements: number, times: number): Promise<number> => {
       const fields = encode({ names: Array.from({ length: elements }, () => 0), create: false });
       const before = on.cpuTicks();
-      for (let time = 0; time < times; time++) t.is(codeOf(await hostile.ask('resolve', fields)), 'INVALID_REQUEST');
+      for (let time = 0; time < times; time++) t.is(codeOf(await client.ask('resolve', fields)), 'INVALID_REQUEST');
       return on.cpuTicks() - before;
     };
     await cost(10_000, 20);
@@ -216,26 +216,26 @@ test.serial(
     const many = await cost(FIELDS_BYTES_MAX - 100, sized(1, 10));
     t.log(`CPU ticks for the same bytes: ${few} in small frames, ${many} in large ones`);
     if (LONG) t.true(many <= 4 * few + 20, 'large frames cost about the same per byte');
-    await hostile.close();
+    await client.close();
   }),
 );
 
 test.serial(
   'a frame that arrives byte by byte is served with bounded memory',
   attacks(target, SMALL, async (t, { port }) => {
-    const hostile = await Hostile.greeted(port);
+    const client = await Hostile.greeted(port);
     const bytes = frame(calls.resolve.kind, 500, { names: ['honest'], create: false });
     for (const byte of bytes) {
-      hostile.send(Buffer.of(byte));
+      client.send(Buffer.of(byte));
       await new Promise((resolve) => setImmediate(resolve));
     }
-    const answered = await hostile.ask('node', {});
+    const answered = await client.ask('node', {});
     t.is(codeOf(answered), '');
-    t.true(hostile.answers.some(({ correlation }) => correlation === 500));
+    t.true(client.answers.some(({ correlation }) => correlation === 500));
     const large = frame(calls.produce.kind, 501, { acks: 'all', timeoutMs: 1, parts: [] }, new Uint8Array(2 * MIB));
-    for (let at = 0; at < large.length; at += 64 * 1024) hostile.send(large.subarray(at, at + 64 * 1024));
-    t.is(codeOf(await hostile.ask('node', {})), '');
-    t.is(codeOf(hostile.answers.find(({ correlation }) => correlation === 501)), 'INVALID_REQUEST');
-    await hostile.close();
+    for (let at = 0; at < large.length; at += 64 * 1024) client.send(large.subarray(at, at + 64 * 1024));
+    t.is(codeOf(await client.ask('node', {})), '');
+    t.is(codeOf(client.answers.find(({ correlation }) => correlation === 501)), 'INVALID_REQUEST');
+    await client.close();
   }),
 );

@@ -32,13 +32,13 @@ export function frame(kind: number, correlation: number, fields: unknown, raw: U
 }
 
 /** Returns the fault code of a response or of one of its parts, or '' if there is none. */
-export function codeOf(answer: Answer | Fields | undefined): FaultCode | '' {
-  if (answer === undefined) return '';
-  const fields = 'kind' in answer ? (answer.kind === REFUSED_KIND ? answer.fields : {}) : answer.fault;
+export function codeOf(response: Answer | Fields | undefined): FaultCode | '' {
+  if (response === undefined) return '';
+  const fields = 'kind' in response ? (response.kind === REFUSED_KIND ? response.fields : {}) : response.fault;
   return ((fields as Fields | undefined)?.code as FaultCode | undefined) ?? '';
 }
 
-export const partsOf = (answer: Answer): readonly Fields[] => answer.fields.parts as readonly Fields[];
+export const partsOf = (response: Answer): readonly Fields[] => response.fields.parts as readonly Fields[];
 
 export class Hostile {
   /** Open connections, tracked so that a failed test can close them. */
@@ -48,7 +48,7 @@ export class Hostile {
   readonly answers: Answer[] = [];
   /** Resolves when the connection has ended, from either side. */
   readonly closed: Promise<void>;
-  readonly #waiting = new Map<number, (answer: Answer) => void>();
+  readonly #waiting = new Map<number, (response: Answer) => void>();
   #pieces: Buffer[] = [];
   #bytes = 0;
   #wanted = 4;
@@ -72,19 +72,19 @@ export class Hostile {
 
   /** Connects without sending hello. */
   static async silent(port: number, localAddress?: string): Promise<Hostile> {
-    const hostile = new Hostile(port, localAddress);
+    const client = new Hostile(port, localAddress);
     await new Promise<void>((resolve, reject) => {
-      hostile.socket.once('connect', resolve);
-      hostile.socket.once('close', () => reject(new Error('the connection failed')));
+      client.socket.once('connect', resolve);
+      client.socket.once('close', () => reject(new Error('the connection failed')));
     });
-    return hostile;
+    return client;
   }
 
   /** Connects and completes the hello handshake. */
   static async greeted(port: number, client = 'somebody'): Promise<Hostile> {
     const hostile = await Hostile.silent(port);
-    const answer = await hostile.say(HELLO_KIND, { ...HELLO, client });
-    if (answer.kind === REFUSED_KIND) throw new Error(`hello was refused: ${String(answer.fields.message)}`);
+    const response = await hostile.say(HELLO_KIND, { ...HELLO, client });
+    if (response.kind === REFUSED_KIND) throw new Error(`hello was refused: ${String(response.fields.message)}`);
     return hostile;
   }
 
@@ -107,12 +107,12 @@ export class Hostile {
   /** Sends a frame and returns its response. Throws if the connection closes first. */
   say(kind: number, fields: unknown, raw?: Uint8Array): Promise<Answer> {
     const correlation = ++this.#correlation;
-    const answer = new Promise<Answer>((resolve) => this.#waiting.set(correlation, resolve));
+    const response = new Promise<Answer>((resolve) => this.#waiting.set(correlation, resolve));
     this.send(frame(kind, correlation, fields, raw));
     const lost = this.closed.then(() => {
       throw new Error(`the connection closed without a response to call ${kind}`);
     });
-    return Promise.race([answer, lost]);
+    return Promise.race([response, lost]);
   }
 
   /** Sends a request without waiting for the response. */
@@ -148,14 +148,14 @@ export class Hostile {
 
   #read(bytes: Buffer): void {
     const fieldsEnd = HEADER_BYTES + bytes.readUInt32BE(12);
-    const answer: Answer = {
+    const response: Answer = {
       kind: bytes[5] ?? 0,
       correlation: bytes.readUInt32BE(8),
       fields: decode(bytes.subarray(HEADER_BYTES, fieldsEnd)) as Fields,
       raw: bytes.subarray(fieldsEnd),
     };
-    this.answers.push(answer);
-    this.#waiting.get(answer.correlation)?.(answer);
-    this.#waiting.delete(answer.correlation);
+    this.answers.push(response);
+    this.#waiting.get(response.correlation)?.(response);
+    this.#waiting.delete(response.correlation);
   }
 }

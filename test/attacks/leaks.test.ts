@@ -17,7 +17,7 @@ const MARK = 'canary-in-the-memory-of-others';
 const marked = (bytes: number): string => MARK.repeat(Math.ceil(bytes / MARK.length)).slice(0, bytes);
 
 /** Scans output that must not contain the marker. */
-class Heard {
+class LeakScanner {
   bytes = 0;
   /** Excerpts that contained the marker. */
   readonly leaks: string[] = [];
@@ -34,67 +34,67 @@ class Heard {
 
 /** Fills request, log and response buffers of several sizes with the marker. */
 async function mark(on: Target, rounds: number): Promise<void> {
-  const hostile = await Hostile.greeted(on.port, marked(200));
-  const made = await hostile.ask('createTopic', { name: 'marked', partitions: 8, settings: { engine: 'memory' } });
+  const client = await Hostile.greeted(on.port, marked(200));
+  const made = await client.ask('createTopic', { name: 'marked', partitions: 8, settings: { engine: 'memory' } });
   const { id: topic } = made.fields.topic as { readonly id: number };
   for (let round = 0; round < rounds; round++)
     for (const bytes of [200, 3 * KIB, 40 * KIB, 700 * KIB]) {
       const batch = batchOf([{ timestamp: 1, key: null, value: marked(bytes), headers: [] }]);
       const parts = [{ topic, partition: round % 8, length: batch.length }];
-      await hostile.ask('produce', { acks: 'all', timeoutMs: 60_000, parts }, batch);
+      await client.ask('produce', { acks: 'all', timeoutMs: 60_000, parts }, batch);
       const add = [{ topic, partition: round % 8, offset: 0, bytesMax: MIB }];
       const sizes = { drop: [], bytesMin: 0, bytesMax: MIB, waitMs: 0 };
-      const { session } = (await hostile.ask('fetch', { ...sizes, session: 0, add })).fields;
-      await hostile.ask('fetch', { ...sizes, session, add: [], close: true });
+      const { session } = (await client.ask('fetch', { ...sizes, session: 0, add })).fields;
+      await client.ask('fetch', { ...sizes, session, add: [], close: true });
     }
-  await hostile.ask('deleteTopic', { name: 'marked' });
-  await hostile.close();
+  await client.ask('deleteTopic', { name: 'marked' });
+  await client.close();
 }
 
 /** Opens a connection whose incoming bytes are scanned. */
-async function listening(on: Target, heard: Heard): Promise<Hostile> {
-  const hostile = await Hostile.greeted(on.port);
-  hostile.socket.on('data', (piece: Buffer) => heard.take('native', piece));
-  return hostile;
+async function listening(on: Target, heard: LeakScanner): Promise<Hostile> {
+  const client = await Hostile.greeted(on.port);
+  client.socket.on('data', (piece: Buffer) => heard.take('native', piece));
+  return client;
 }
 
 /** Produces small records and fetches them with various size limits. */
-async function ownRecords(on: Target, heard: Heard): Promise<number> {
-  const hostile = await listening(on, heard);
-  const made = await hostile.ask('createTopic', { name: 'own', partitions: 2, settings: {} });
+async function ownRecords(on: Target, heard: LeakScanner): Promise<number> {
+  const client = await listening(on, heard);
+  const made = await client.ask('createTopic', { name: 'own', partitions: 2, settings: {} });
   const { id: topic } = made.fields.topic as { readonly id: number };
   let stored = 0;
   for (let count = 1; count <= 40; count++) {
     const batch = smallBatch(count);
     const parts = [{ topic, partition: count % 2, length: batch.length }];
-    const answer = await hostile.ask('produce', { acks: 'all', timeoutMs: 60_000, parts }, batch);
-    if (codeOf(partsOf(answer)[0]) === '') stored++;
+    const response = await client.ask('produce', { acks: 'all', timeoutMs: 60_000, parts }, batch);
+    if (codeOf(partsOf(response)[0]) === '') stored++;
     // Wrong lengths are rejected, and the error must not include stale bytes.
     for (const length of [batch.length - 1, batch.length + 1, 700 * KIB])
-      await hostile.ask('produce', { acks: 'all', timeoutMs: 1, parts: [{ topic, partition: 0, length }] }, batch);
+      await client.ask('produce', { acks: 'all', timeoutMs: 1, parts: [{ topic, partition: 0, length }] }, batch);
   }
   for (const bytesMax of [1, 100, 4_095, 4_096, 4_097, MIB])
     for (const partition of [0, 1]) {
       const add = [{ topic, partition, offset: 0, bytesMax }];
-      await hostile.ask('fetch', { session: 0, add, drop: [], bytesMin: 0, bytesMax, waitMs: 0 });
+      await client.ask('fetch', { session: 0, add, drop: [], bytesMin: 0, bytesMax, waitMs: 0 });
     }
-  await hostile.ask('deleteTopic', { name: 'own' });
-  await hostile.close();
+  await client.ask('deleteTopic', { name: 'own' });
+  await client.close();
   return stored;
 }
 
 /** Sends empty, truncated and falsely sized frames for every call. */
-async function shortFrames(on: Target, heard: Heard): Promise<void> {
+async function shortFrames(on: Target, heard: LeakScanner): Promise<void> {
   for (const call of Object.keys(calls) as NativeCallName[])
     for (const bytes of [
       frame(calls[call].kind, 9, {}),
       frame(calls[call].kind, 9, Buffer.from('dfffffffff', 'hex')),
     ]) {
-      const hostile = await listening(on, heard);
-      hostile.send(bytes);
-      hostile.send(frame(calls.produce.kind, 10, { parts: [] }, new Uint8Array(50)).subarray(0, 30));
-      hostile.socket.end();
-      await hostile.closed;
+      const client = await listening(on, heard);
+      client.send(bytes);
+      client.send(frame(calls.produce.kind, 10, { parts: [] }, new Uint8Array(50)).subarray(0, 30));
+      client.socket.end();
+      await client.closed;
     }
 }
 
@@ -113,7 +113,7 @@ function said(port: number, bytes: Uint8Array | string, heard: (piece: Buffer) =
 test.serial(
   "responses never contain another client's data",
   attacks(target, { peakMib: 128, leftMib: 128 }, async (t, on) => {
-    const heard = new Heard();
+    const heard = new LeakScanner();
     for (let round = 0; round < sized(2, 20); round++) {
       await mark(on, sized(8, 40));
       t.is(await ownRecords(on, heard), 40);
@@ -133,11 +133,11 @@ test.serial(
     t.true(heard.bytes > 50 * KIB, `only ${heard.bytes} bytes were scanned`);
     t.log(`${heard.bytes} bytes were scanned`);
     // Positive control: the scanner must find the marker in a response that echoes it.
-    const seen = new Heard();
-    const hostile = await Hostile.greeted(on.port);
-    hostile.socket.on('data', (piece: Buffer) => seen.take('native', piece));
-    await hostile.ask('resolve', { names: [MARK], create: false });
-    await hostile.close();
+    const seen = new LeakScanner();
+    const client = await Hostile.greeted(on.port);
+    client.socket.on('data', (piece: Buffer) => seen.take('native', piece));
+    await client.ask('resolve', { names: [MARK], create: false });
+    await client.close();
     t.true(seen.leaks.length > 0, 'the scanner detects the marker');
   }),
 );

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { monitorEventLoopDelay } from 'node:perf_hooks';
 import { isMainThread, threadId, threadName } from 'node:worker_threads';
 
-const LOOK_MS = 100;
+const POLL_MS = 100;
 
 /** Job pool threads are excluded: they block for the length of a job by design. */
 const isServing = isMainThread || threadName?.startsWith('shard') === true;
@@ -18,5 +18,5 @@ if (isServing) {
   setInterval(() => {
     appendFileSync(join(folder, String(threadId)), `${Math.round(delay.max / 1e6)}\n`);
     delay.reset();
-  }, LOOK_MS).unref();
+  }, POLL_MS).unref();
 }

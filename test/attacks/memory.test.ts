@@ -16,35 +16,35 @@ const batch = (bytes: number): Uint8Array =>
   batchOf([{ timestamp: 1, key: null, value: 'x'.repeat(bytes), headers: [] }]);
 
 async function create(on: Target, name: string, partitions: number): Promise<number> {
-  const hostile = await Hostile.greeted(on.port);
+  const client = await Hostile.greeted(on.port);
   const settings = { retentionBytes: 32 * MIB, segmentBytes: 8 * MIB };
-  const made = await hostile.ask('createTopic', { name, partitions, settings });
-  await hostile.close();
+  const made = await client.ask('createTopic', { name, partitions, settings });
+  await client.close();
   return (made.fields.topic as { readonly id: number }).id;
 }
 
 async function remove(on: Target, name: string): Promise<string> {
-  const hostile = await Hostile.greeted(on.port);
-  const code = codeOf(await hostile.ask('deleteTopic', { name }));
-  await hostile.close();
+  const client = await Hostile.greeted(on.port);
+  const code = codeOf(await client.ask('deleteTopic', { name }));
+  await client.close();
   return code;
 }
 
 /** Produces `count` batches round-robin, eight at a time. Returns how many were stored. */
-async function pour(
+async function flood(
   on: Target,
   topic: number,
   places: readonly number[],
   bytes: Uint8Array,
   count: number,
 ): Promise<number> {
-  const hostile = await Hostile.greeted(on.port);
+  const client = await Hostile.greeted(on.port);
   let [next, stored] = [0, 0];
   const store = async (partition: number): Promise<void> => {
     const parts = [{ topic, partition, length: bytes.length }];
     for (;;) {
-      const answer = await hostile.ask('produce', { acks: 'all', timeoutMs: 60_000, parts }, bytes);
-      const code = codeOf(partsOf(answer)[0]);
+      const response = await client.ask('produce', { acks: 'all', timeoutMs: 60_000, parts }, bytes);
+      const code = codeOf(partsOf(response)[0]);
       if (code === '') stored++;
       if (code !== 'OVERLOADED') return;
       // OVERLOADED is retriable.
@@ -55,27 +55,27 @@ async function pour(
     while (next < count) await store(places[next++ % places.length] ?? 0);
   };
   await Promise.all(Array.from({ length: 8 }, lane));
-  await hostile.close();
+  await client.close();
   return stored;
 }
 
 /** Consumes slowly until `until` resolves. */
-async function sip(on: Target, topic: number, until: Promise<unknown>): Promise<void> {
-  const hostile = await Hostile.greeted(on.port);
+async function consumeSlowly(on: Target, topic: number, until: Promise<unknown>): Promise<void> {
+  const client = await Hostile.greeted(on.port);
   const fields: Fields = { drop: [], bytesMin: 1, bytesMax: 4 * MIB, waitMs: 200 };
   const add = [0, 1].map((partition) => ({ topic, partition, offset: 0, bytesMax: 4 * MIB }));
   let over = false;
   void until.then(() => {
     over = true;
   });
-  const { session } = (await hostile.ask('fetch', { ...fields, session: 0, add })).fields;
+  const { session } = (await client.ask('fetch', { ...fields, session: 0, add })).fields;
   while (!over) {
-    const answer = await hostile.ask('fetch', { ...fields, session, add: [] });
-    if (codeOf(answer) !== '') throw new Error(codeOf(answer));
-    hostile.answers.length = 0;
+    const response = await client.ask('fetch', { ...fields, session, add: [] });
+    if (codeOf(response) !== '') throw new Error(codeOf(response));
+    client.answers.length = 0;
     await pause(20);
   }
-  await hostile.close();
+  await client.close();
 }
 
 async function largeBatches(t: ExecutionContext, on: Target): Promise<void> {
@@ -83,7 +83,7 @@ async function largeBatches(t: ExecutionContext, on: Target): Promise<void> {
   const connections = sized(20, 60);
   const each = sized(10, 400);
   const poured = Array.from({ length: connections }, (_, number) =>
-    pour(on, topic, [number % 4], batch(number % 2 === 0 ? 900 * KIB : 200 * KIB), each),
+    flood(on, topic, [number % 4], batch(number % 2 === 0 ? 900 * KIB : 200 * KIB), each),
   );
   const stored = await Promise.all(poured);
   t.is(
@@ -103,10 +103,10 @@ test.serial(
   'slow consumers use bounded memory while producers write',
   attacks(target, { peakMib: 128, leftMib: 128 }, async (t, on) => {
     const topic = await create(on, 'sipped', 2);
-    const all = [0, 1].map((place) => pour(on, topic, [place], batch(500 * KIB), sized(20, 2_000)));
-    const sips = Array.from({ length: 10 }, () => sip(on, topic, Promise.all(all)));
+    const all = [0, 1].map((place) => flood(on, topic, [place], batch(500 * KIB), sized(20, 2_000)));
+    const consumers = Array.from({ length: 10 }, () => consumeSlowly(on, topic, Promise.all(all)));
     t.deepEqual(await Promise.all(all), [sized(20, 2_000), sized(20, 2_000)]);
-    await Promise.all(sips);
+    await Promise.all(consumers);
     t.is(await remove(on, 'sipped'), '');
   }),
 );
@@ -116,7 +116,7 @@ test.serial(
   attacks(target, { peakMib: 160, leftMib: 160 }, async (t, on) => {
     const topic = await create(on, 'many', 1_000);
     const lanes = Array.from({ length: 10 }, (_, lane) => Array.from({ length: 100 }, (_, at) => 100 * lane + at));
-    const stored = await Promise.all(lanes.map((places) => pour(on, topic, places, batch(KIB), sized(100, 5_000))));
+    const stored = await Promise.all(lanes.map((places) => flood(on, topic, places, batch(KIB), sized(100, 5_000))));
     t.deepEqual(new Set(stored), new Set([sized(100, 5_000)]));
     t.is(await remove(on, 'many'), '');
   }),
@@ -124,24 +124,22 @@ test.serial(
 
 /** Produces one batch to each of two partitions and returns the fault codes. */
 async function storeInBoth(port: number, topic: number, bytes: Uint8Array, timeoutMs: number): Promise<string[]> {
-  const hostile = await Hostile.greeted(port);
-  const answers = [0, 1].map((partition) => {
+  const client = await Hostile.greeted(port);
+  const responses = [0, 1].map((partition) => {
     const parts = [{ topic, partition, length: bytes.length }];
     const silence = pause(2 * timeoutMs, 'silence', { ref: false });
-    const code = hostile
-      .ask('produce', { acks: 'all', timeoutMs, parts }, bytes)
-      .then((one) => codeOf(partsOf(one)[0]));
+    const code = client.ask('produce', { acks: 'all', timeoutMs, parts }, bytes).then((one) => codeOf(partsOf(one)[0]));
     return Promise.race([code, silence]);
   });
-  return Promise.all(answers).finally(() => hostile.close());
+  return Promise.all(responses).finally(() => client.close());
 }
 
 test.serial(
   'a full in-memory topic rejects writes without starving other topics',
   attacks(target, { peakMib: 160, leftMib: 160 }, async (t, on) => {
-    const hostile = await Hostile.greeted(on.port);
+    const client = await Hostile.greeted(on.port);
     const settings = { engine: 'memory', retentionMs: -1 };
-    const made = await hostile.ask('createTopic', { name: 'full', partitions: 2, settings });
+    const made = await client.ask('createTopic', { name: 'full', partitions: 2, settings });
     const full = (made.fields.topic as { readonly id: number }).id;
     for (const size of [900 * KIB, 100 * KIB, 20 * KIB, 3 * KIB]) {
       let codes = [''];

@@ -9,9 +9,9 @@ const target = targetOf(test);
 const PARTITIONS = 5_000;
 
 async function withTopic(on: Target, partitions: number, run: (by: Hostile, topic: number) => Promise<void>) {
-  const hostile = await Hostile.greeted(on.port);
-  const made = await hostile.ask('createTopic', { name: 'wide', partitions, settings: { engine: 'memory' } });
-  await run(hostile, (made.fields.topic as { readonly id: number }).id);
+  const client = await Hostile.greeted(on.port);
+  const made = await client.ask('createTopic', { name: 'wide', partitions, settings: { engine: 'memory' } });
+  await run(client, (made.fields.topic as { readonly id: number }).id);
   const other = await Hostile.greeted(on.port);
   await other.ask('deleteTopic', { name: 'wide' });
 }
@@ -20,13 +20,13 @@ for (const call of ['offsets', 'describeTopic'] as const)
   test.serial(
     `each concurrent ${call} request for thousands of partitions succeeds or gets OVERLOADED`,
     attacks(target, { peakMib: 160, leftMib: 160 }, (t, on) =>
-      withTopic(on, PARTITIONS, async (hostile, topic) => {
+      withTopic(on, PARTITIONS, async (client, topic) => {
         const parts = Array.from({ length: PARTITIONS }, (_, partition) => ({ topic, partition, at: 'end' }));
         const fields: Fields = call === 'offsets' ? { parts } : { name: 'wide' };
-        t.is(codeOf(await hostile.ask(call, fields)), '');
+        t.is(codeOf(await client.ask(call, fields)), '');
         const count = sized(8, 200);
-        const answers = await Promise.all(Array.from({ length: count }, () => hostile.ask(call, fields)));
-        const codes = new Set(answers.map(codeOf));
+        const responses = await Promise.all(Array.from({ length: count }, () => client.ask(call, fields)));
+        const codes = new Set(responses.map(codeOf));
         t.true(codes.has(''), 'some succeed');
         t.true(
           [...codes].every((code) => code === '' || code === 'OVERLOADED'),
@@ -39,17 +39,17 @@ for (const call of ['offsets', 'describeTopic'] as const)
 test.serial(
   'large responses are not built while the client is not reading',
   attacks(target, { peakMib: 192, leftMib: 192 }, (t, on) =>
-    withTopic(on, 2_000, async (hostile, topic) => {
+    withTopic(on, 2_000, async (client, topic) => {
       const metadata = 'x'.repeat(COMMIT_METADATA_CHARS_MAX);
       for (let from = 0; from < 2_000; from += 200) {
         const offsets = Array.from({ length: 200 }, (_, n) => ({ topic, partition: from + n, offset: 0, metadata }));
-        t.is(codeOf(await hostile.ask('commit', { group: 'wordy', member: '', epoch: -1, offsets })), '');
+        t.is(codeOf(await client.ask('commit', { group: 'wordy', member: '', epoch: -1, offsets })), '');
       }
-      t.is(partsOf(await hostile.ask('committed', { group: 'wordy' })).length, 2_000);
-      hostile.socket.pause();
-      for (let n = 0; n < REQUESTS_IN_FLIGHT_MAX; n++) hostile.shout('committed', { group: 'wordy' });
+      t.is(partsOf(await client.ask('committed', { group: 'wordy' })).length, 2_000);
+      client.socket.pause();
+      for (let n = 0; n < REQUESTS_IN_FLIGHT_MAX; n++) client.shout('committed', { group: 'wordy' });
       await on.honest.advance(sized(15, 1_000));
-      await hostile.close();
+      await client.close();
       const other = await Hostile.greeted(on.port);
       t.is(codeOf(await other.ask('deleteGroup', { group: 'wordy' })), '');
     }),

@@ -12,8 +12,8 @@ const GROUPS = ['a', 'b', 'c', 'd', 'e', 'f'];
 
 /** Commits offsets with maximum-size metadata, `atATime` partitions per request, and fetches them in one request. */
 async function commitAndRead(t: ExecutionContext, { port }: Target, atATime: number): Promise<void> {
-  const hostile = await Hostile.greeted(port);
-  const made = await hostile.ask('createTopic', { name: 'places', partitions: 240, settings: { engine: 'memory' } });
+  const client = await Hostile.greeted(port);
+  const made = await client.ask('createTopic', { name: 'places', partitions: 240, settings: { engine: 'memory' } });
   const { id: topic } = made.fields.topic as { readonly id: number };
   const metadata = 'm'.repeat(COMMIT_METADATA_CHARS_MAX);
   const offsets = Array.from({ length: 240 }, (_, partition) => ({ topic, partition, offset: 1, metadata }));
@@ -21,9 +21,9 @@ async function commitAndRead(t: ExecutionContext, { port }: Target, atATime: num
     for (const group of GROUPS) {
       for (let next = 0; next < offsets.length; next += atATime) {
         const some = offsets.slice(next, next + atATime);
-        t.is(codeOf(await hostile.ask('commit', { group, member: '', epoch: -1, offsets: some })), '', group);
+        t.is(codeOf(await client.ask('commit', { group, member: '', epoch: -1, offsets: some })), '', group);
       }
-      t.is(partsOf(await hostile.ask('committed', { group })).length, 240, group);
+      t.is(partsOf(await client.ask('committed', { group })).length, 240, group);
     }
   } finally {
     const other = await Hostile.greeted(port);

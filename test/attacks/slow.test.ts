@@ -16,12 +16,12 @@ const pause = (ms: number): Promise<void> => new Promise((resolve) => setTimeout
 const LATE_MS = 60_000;
 
 /** Sends one byte every `everyMs`. */
-function trickle(hostile: Hostile, bytes: Uint8Array, everyMs: number): void {
+function trickle(client: Hostile, bytes: Uint8Array, everyMs: number): void {
   let at = 0;
   const timer = setInterval(() => {
-    if (at < bytes.length) hostile.send(bytes.subarray(at, ++at));
+    if (at < bytes.length) client.send(bytes.subarray(at, ++at));
   }, everyMs);
-  void hostile.closed.then(() => clearInterval(timer));
+  void client.closed.then(() => clearInterval(timer));
 }
 
 test.serial(
@@ -30,8 +30,8 @@ test.serial(
     const began = performance.now();
     const slow = await Promise.all(Array.from({ length: sized(200, 2_000) }, () => Hostile.silent(port)));
     const hello = frame(0, 1, HELLO);
-    slow.forEach((hostile, number) => {
-      if (number % 2 === 0) trickle(hostile, hello, 1_000);
+    slow.forEach((client, number) => {
+      if (number % 2 === 0) trickle(client, hello, 1_000);
     });
     await Promise.all(slow.map((one) => one.closed));
     const tookMs = performance.now() - began;
@@ -42,7 +42,7 @@ test.serial(
 
 test.serial(
   'an incomplete frame keeps its connection open until the frame timeout',
-  attacks(target, SMALL, async (t, { port, honest }) => {
+  attacks(target, SMALL, async (t, { port, honest: canary }) => {
     const began = performance.now();
     const slow = await Promise.all(Array.from({ length: 20 }, () => Hostile.greeted(port)));
     const resolve = frame(calls.resolve.kind, 1, { names: ['x'.repeat(200)], create: true });
@@ -52,7 +52,7 @@ test.serial(
       const tookMs = performance.now() - began;
       t.true(tookMs > FRAME_MS_MAX - 1_000 && tookMs < FRAME_MS_MAX + LATE_MS, `closed after ${tookMs} ms`);
     } else {
-      await honest.advance(20);
+      await canary.advance(20);
       t.false(slow.some((one) => one.ended));
     }
   }),
@@ -60,25 +60,25 @@ test.serial(
 
 test.serial(
   'a half-close during a frame, request or wait closes the connection',
-  attacks(target, SMALL, async (t, { port, honest }) => {
+  attacks(target, SMALL, async (t, { port, honest: canary }) => {
     const whole = frame(calls.resolve.kind, 1, { names: ['honest'], create: false });
     const wait = { session: 0, add: [], drop: [], bytesMin: 1, bytesMax: MIB, waitMs: 60_000 };
-    const ways: readonly ((hostile: Hostile) => void)[] = [
-      (hostile) => hostile.send(whole.subarray(0, 9)),
-      (hostile) => hostile.send(whole.subarray(0, 20)),
-      (hostile) => hostile.shout('fetch', wait),
-      (hostile) => hostile.shout('heartbeat', { group: 'half', member: 'm', epoch: 5, waitMs: 60_000 }),
-      (hostile) => hostile.shout('topics', {}),
+    const ways: readonly ((client: Hostile) => void)[] = [
+      (client) => client.send(whole.subarray(0, 9)),
+      (client) => client.send(whole.subarray(0, 20)),
+      (client) => client.shout('fetch', wait),
+      (client) => client.shout('heartbeat', { group: 'half', member: 'm', epoch: 5, waitMs: 60_000 }),
+      (client) => client.shout('topics', {}),
     ];
     for (const way of ways) {
       const half = await Promise.all(Array.from({ length: 20 }, () => Hostile.greeted(port)));
-      for (const hostile of half) {
-        way(hostile);
-        hostile.socket.end();
+      for (const client of half) {
+        way(client);
+        client.socket.end();
       }
       await Promise.all(half.map((one) => one.closed));
     }
-    t.true(honest.rounds > 0);
+    t.true(canary.rounds > 0);
   }),
 );
 
@@ -97,21 +97,21 @@ function timersAt(port: number): string[] {
   attacks(target, SMALL, async (t, { port }) => {
     const silent = await Hostile.greeted(port);
     // The retransmission timer shows until all sent bytes are acknowledged.
-    for (let looks = 0; looks < 300 && !timersAt(port).includes('02'); looks++) await pause(100);
+    for (let polls = 0; polls < 300 && !timersAt(port).includes('02'); polls++) await pause(100);
     t.true(timersAt(port).includes('02'), timersAt(port).join());
     await silent.close();
   }),
 );
 
 /** Creates a topic, fills it with 256 KiB batches and returns its id. */
-async function fill(hostile: Hostile, name: string, bytes: number): Promise<number> {
-  const made = await hostile.ask('createTopic', { name, partitions: 1, settings: {} });
+async function fill(client: Hostile, name: string, bytes: number): Promise<number> {
+  const made = await client.ask('createTopic', { name, partitions: 1, settings: {} });
   const { id } = made.fields.topic as { readonly id: number };
   const batch = batchOf([{ timestamp: 1, key: null, value: 'x'.repeat(256 * KIB), headers: [] }]);
   const parts = [{ topic: id, partition: 0, length: batch.length }];
   for (let stored = 0; stored < bytes; stored += batch.length) {
-    const answer = await hostile.ask('produce', { acks: 'all', timeoutMs: 60_000, parts }, batch);
-    if (codeOf(partsOf(answer)[0]) !== '') throw new Error(codeOf(partsOf(answer)[0]));
+    const response = await client.ask('produce', { acks: 'all', timeoutMs: 60_000, parts }, batch);
+    if (codeOf(partsOf(response)[0]) !== '') throw new Error(codeOf(partsOf(response)[0]));
   }
   return id;
 }
@@ -126,13 +126,13 @@ const fetchAll = (topic: number): Fields => ({
 });
 
 /** Sends many maximum-size fetches and never reads the responses. */
-async function deafReader(on: Target, topic: number): Promise<Hostile> {
-  const hostile = await Hostile.greeted(on.port);
-  hostile.socket.pause();
-  for (let session = 1; session <= 16; session++) hostile.shout('fetch', fetchAll(topic));
+async function stalledReader(on: Target, topic: number): Promise<Hostile> {
+  const client = await Hostile.greeted(on.port);
+  client.socket.pause();
+  for (let session = 1; session <= 16; session++) client.shout('fetch', fetchAll(topic));
   for (let session = 1; session <= 16; session++)
-    for (let more = 0; more < 10; more++) hostile.shout('fetch', { ...fetchAll(topic), session, bytesMin: 0 });
-  return hostile;
+    for (let more = 0; more < 10; more++) client.shout('fetch', { ...fetchAll(topic), session, bytesMin: 0 });
+  return client;
 }
 
 /** Allows for the topic's data, one response per client, and read-ahead. */
@@ -144,7 +144,7 @@ test.serial(
     const maker = await Hostile.greeted(on.port);
     const topic = await fill(maker, 'unread', 24 * MIB);
     const began = performance.now();
-    const deaf = await Promise.all(Array.from({ length: sized(10, 40) }, () => deafReader(on, topic)));
+    const stalled = await Promise.all(Array.from({ length: sized(10, 40) }, () => stalledReader(on, topic)));
     await on.honest.advance(20);
     if (LONG) {
       // A paused socket does not see the close, so watch the connection metric.
@@ -154,7 +154,7 @@ test.serial(
       }
       t.true(performance.now() - began > WRITE_MS_MAX / 2, 'slow readers get a grace period');
     }
-    await Promise.all(deaf.map((one) => one.close()));
+    await Promise.all(stalled.map((one) => one.close()));
     t.is(codeOf(await maker.ask('deleteTopic', { name: 'unread' })), '');
     await maker.close();
   }),

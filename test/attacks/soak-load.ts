@@ -13,7 +13,7 @@ const VALUE_BYTES = [20, KIB, 8 * KIB, 100 * KIB] as const;
 const TOPICS = ['mixed', 'mixed-interval', 'mixed-memory'] as const;
 const MEMBERS = 3;
 /** Messages that a member consumes before it leaves and rejoins. */
-const STAY = 2_000;
+const MESSAGES_PER_MEMBER = 2_000;
 
 export class SoakLoad {
   readonly counts = { sent: 0, read: 0, topics: 0, connections: 0, hostile: 0 };
@@ -66,7 +66,7 @@ export class SoakLoad {
 
   async #consume(client: Client): Promise<void> {
     const consumer = client.consumer({ group: 'soak', topics: [...TOPICS], from: 'end' });
-    let left = STAY;
+    let left = MESSAGES_PER_MEMBER;
     for await (const _message of consumer) {
       this.counts.read++;
       left -= 1;

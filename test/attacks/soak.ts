@@ -44,9 +44,9 @@ interface Sample {
 
 /** @param lost rejects if the node exits unexpectedly. */
 async function sample(child: ChildProcess, lost: Promise<never>): Promise<Sample> {
-  const answer = once(child, 'message');
+  const response = once(child, 'message');
   child.send('heap');
-  const [{ heap }] = (await Promise.race([answer, lost])) as [{ heap: number }];
+  const [{ heap }] = (await Promise.race([response, lost])) as [{ heap: number }];
   const rssKib = Number(/^VmRSS:\s+(\d+) kB/m.exec(readFileSync(`/proc/${child.pid}/status`, 'utf8'))?.[1]);
   return { heapMib: heap / MIB, rssMib: rssKib / 1_024, descriptors: readdirSync(`/proc/${child.pid}/fd`).length };
 }
@@ -56,7 +56,7 @@ const mean = (samples: readonly Sample[], of: keyof Sample): number =>
   samples.reduce((sum, one) => sum + one[of], 0) / samples.length;
 
 /** Compares the last third of the samples with the middle third. Uses the heap's minimum, to exclude garbage. */
-function judge(samples: readonly Sample[], memoryMib: number): string[] {
+function findGrowth(samples: readonly Sample[], memoryMib: number): string[] {
   const third = Math.floor(samples.length / 3);
   const [before, after] = [samples.slice(third, 2 * third), samples.slice(2 * third)];
   const peak = Math.max(...samples.map(({ rssMib }) => rssMib));
@@ -98,26 +98,26 @@ async function soak(minutes: number, memoryMib: number): Promise<string[]> {
   lost.catch(() => undefined);
   try {
     await Promise.race([once(child, 'message'), lost]);
-    const honest = await Honest.start(`127.0.0.1:${port}`);
+    const canary = await Honest.start(`127.0.0.1:${port}`);
     const load = new SoakLoad(port);
     const kafka = new KafkaSoak(kafkaPort);
     await load.begin();
     await kafka.begin();
     const samples: Sample[] = [];
     const wrong: string[] = [];
-    for (const end = Date.now() + minutes * 60_000; Date.now() < end && honest.failure === null; ) {
+    for (const end = Date.now() + minutes * 60_000; Date.now() < end && canary.failure === null; ) {
       await pause(SAMPLE_MS);
       const one = await sample(child, lost);
       samples.push(one);
       console.log(
         `${samples.length * (SAMPLE_MS / 1_000)} s: heap ${one.heapMib.toFixed(0)}, resident ${one.rssMib.toFixed(0)} MiB, ` +
-          `${one.descriptors} descriptors; canary rounds ${honest.rounds}, slowest ${honest.slowestMs.toFixed(0)} ms; ${JSON.stringify(load.counts)}, by Kafka's protocol ${JSON.stringify(kafka.counts)}, refused ${load.rounds.refused + kafka.rounds.refused} ${kafka.rounds.refusal || load.rounds.refusal}`,
+          `${one.descriptors} descriptors; canary rounds ${canary.rounds}, slowest ${canary.slowestMs.toFixed(0)} ms; ${JSON.stringify(load.counts)}, by Kafka's protocol ${JSON.stringify(kafka.counts)}, refused ${load.rounds.refused + kafka.rounds.refused} ${kafka.rounds.refusal || load.rounds.refusal}`,
       );
     }
-    if (honest.failure !== null) wrong.push(`the canary client failed: ${honest.failure.message}`);
+    if (canary.failure !== null) wrong.push(`the canary client failed: ${canary.failure.message}`);
     await Promise.all([load.stop(), kafka.rounds.stop()]);
-    await honest.stop();
-    wrong.push(...judge(samples, memoryMib));
+    await canary.stop();
+    wrong.push(...findGrowth(samples, memoryMib));
     child.send('stop');
     const [code] = await exit;
     if (code !== 0) wrong.push(`the node ended with ${code}`);

@@ -16,7 +16,7 @@ import { LONG, sized } from '../long.ts';
 import { TestNode } from '../node/harness.ts';
 import { type Fields, Hostile } from './hostile.ts';
 
-const HONEST_TOPIC = 'honest';
+const CANARY_TOPIC = 'honest';
 /** A tight memory setting for two shards. RSS must always stay below it. */
 const MEMORY_MIB = 384;
 /** Round trips that the canary must complete during each test, and again after it. */
@@ -56,7 +56,7 @@ export class Honest {
 
   static async start(server: string): Promise<Honest> {
     const client = await connect({ server, clientId: 'honest' });
-    await client.admin().createTopic(HONEST_TOPIC, { partitions: 1 });
+    await client.admin().createTopic(CANARY_TOPIC, { partitions: 1 });
     return new Honest(client);
   }
 
@@ -76,11 +76,11 @@ export class Honest {
 
   async #work(): Promise<void> {
     const producer = this.#client.producer({ lingerMs: 0, deliveryTimeoutMs: ROUND_MS_MAX });
-    const reader = this.#client.reader({ topic: HONEST_TOPIC, from: 'begin' });
+    const reader = this.#client.reader({ topic: CANARY_TOPIC, from: 'begin' });
     for (; !this.#stopping; this.rounds++) {
       const began = performance.now();
       const value = `message ${this.rounds} `.padEnd(VALUE_BYTES[this.rounds % VALUE_BYTES.length] ?? 0, 'x');
-      await producer.send({ topic: HONEST_TOPIC, value });
+      await producer.send({ topic: CANARY_TOPIC, value });
       const [message] = await reader.poll({ max: 1, waitMs: ROUND_MS_MAX });
       const read = Buffer.from(message?.value ?? []).toString();
       if (read !== value) throw new Error(`read ${read.slice(0, 40)}…, sent ${value.slice(0, 40)}…`);
@@ -110,13 +110,13 @@ export class Target {
   /** Connection count between tests. */
   ownConnections = 0;
   /** Folder in which the node's threads record their event loop delays. */
-  readonly #loops: string;
+  readonly #delayFolder: string;
 
-  private constructor(node: TestNode, honest: Honest, memoryMib: number, loops: string) {
+  private constructor(node: TestNode, canary: Honest, memoryMib: number, loops: string) {
     this.memoryMib = memoryMib;
-    this.#loops = loops;
+    this.#delayFolder = loops;
     this.node = node;
-    this.honest = honest;
+    this.honest = canary;
   }
 
   static async start(flags: readonly string[] = [], memoryMib = MEMORY_MIB): Promise<Target> {
@@ -128,9 +128,9 @@ export class Target {
       preload: preload.href,
       flags: ['--memory', `${memoryMib}MiB`, '--log-level', 'error', '--log-format', 'json', ...flags],
     });
-    const honest = await Honest.start(node.server);
-    await honest.advance(WARM_ROUNDS);
-    const target = new Target(node, honest, memoryMib, loops);
+    const canary = await Honest.start(node.server);
+    await canary.advance(WARM_ROUNDS);
+    const target = new Target(node, canary, memoryMib, loops);
     target.ownConnections = await target.metric('connections');
     return target;
   }
@@ -142,7 +142,7 @@ export class Target {
   async dispose(): Promise<void> {
     await this.honest.stop();
     await this.node.dispose();
-    rmSync(this.#loops, { recursive: true, force: true });
+    rmSync(this.#delayFolder, { recursive: true, force: true });
   }
 
   /** Current RSS and peak RSS since the last reset, in bytes. Both are 0 without /proc. */
@@ -155,10 +155,10 @@ export class Target {
 
   /** The longest event loop delay of any serving thread since the previous call, in ms. */
   longestHold(): number {
-    const files = readdirSync(this.#loops).map((name) => join(this.#loops, name));
-    const told = files.flatMap((file) => readFileSync(file, 'utf8').split('\n').map(Number));
+    const files = readdirSync(this.#delayFolder).map((name) => join(this.#delayFolder, name));
+    const reported = files.flatMap((file) => readFileSync(file, 'utf8').split('\n').map(Number));
     for (const file of files) truncateSync(file);
-    return Math.max(...told);
+    return Math.max(...reported);
   }
 
   forgetPeak(): void {
@@ -184,19 +184,19 @@ export class Target {
   }
 
   async metric(name: string): Promise<number> {
-    const answer = await fetch(`http://127.0.0.1:${this.node.adminPort}/metrics`);
-    const values = [...(await answer.text()).matchAll(new RegExp(`^callboard_${name}\\{[^}]*\\} (\\d+)$`, 'gm'))];
+    const response = await fetch(`http://127.0.0.1:${this.node.adminPort}/metrics`);
+    const values = [...(await response.text()).matchAll(new RegExp(`^callboard_${name}\\{[^}]*\\} (\\d+)$`, 'gm'))];
     return values.reduce((sum, [, value]) => sum + Number(value), 0);
   }
 
   async state(): Promise<State> {
-    const asker = await Hostile.greeted(this.port);
+    const connection = await Hostile.greeted(this.port);
     const [node, topics, groups] = await Promise.all([
-      asker.ask('node', {}),
-      asker.ask('topics', {}),
-      asker.ask('groups', {}),
+      connection.ask('node', {}),
+      connection.ask('topics', {}),
+      connection.ask('groups', {}),
     ]);
-    await asker.close();
+    await connection.close();
     const names = (list: unknown, by: string): unknown[] => (list as readonly Fields[]).map((one) => one[by]).sort();
     return {
       shards: node.fields.shards,

@@ -1,4 +1,4 @@
-/** A bare Node with as many workers as it is told: what a start costs before anything of ours runs. */
+/** Start-up baseline: a bare Node process that starts the given number of worker threads. */
 import { isMainThread, parentPort, Worker } from 'node:worker_threads';
 
 if (isMainThread) {

@@ -1,9 +1,9 @@
-/** Batches made once and sent many times: bytes that do not compress, records of one size, a batch of about the size asked for. */
+/** Prebuilt record batches with fixed-size pseudo-random values. */
 import { createHash } from 'node:crypto';
 import { crc32c } from '@node-rs/crc32';
 import { BatchBuilder } from '../../src/model/batch-builder.ts';
 
-/** Noise that is the same in every run. */
+/** Deterministic pseudo-random bytes. */
 function noise(bytes: number, seed: string): Buffer {
   return createHash('shake256', { outputLength: bytes }).update(seed).digest();
 }
@@ -13,7 +13,7 @@ export interface Batch {
   readonly records: number;
 }
 
-/** @param recordBytes of each value. */
+/** @param recordBytes size of each value. */
 export function batchOf(recordBytes: number, records: number): Batch {
   const builder = new BatchBuilder();
   const values = noise(recordBytes + 64, 'callboard');
@@ -22,7 +22,7 @@ export function batchOf(recordBytes: number, records: number): Batch {
   return { bytes: builder.finish(crc32c), records };
 }
 
-/** As many records as fit in `batchBytes`, one at least. */
+/** Builds a batch with as many records as fit in `batchBytes`, and at least one. */
 export function batchOfSize(batchBytes: number, recordBytes: number): Batch {
   const one = batchOf(recordBytes, 1).bytes.length - 61;
   // Length and offset delta of later records take up to three bytes more than the first.

@@ -1,9 +1,8 @@
 /**
- * Files of the ceiling: bytes are copied back to back into an aligned ring, whole blocks of it are written directly, the
- * last, partial block again with the next write; what arrived during a write goes out with the next one. The journal has two
- * writes at a time where much waits, as the broker's has; each begins a block there. A file grows by whatever comes: what a
- * log was sent it has to keep, and to write over older bytes would be faster. The ring is the tail cache, too. A ruler, not
- * a log: it has no recovery, and who overruns the ring is told so.
+ * File writing for the reference servers (see ceiling.ts). Bytes are copied into an aligned ring buffer and written in
+ * whole blocks with direct I/O; a partial last block is rewritten by the next write. Like the broker's, the journal
+ * allows two block-aligned writes in flight. Files always grow, since overwriting would be unfairly fast. The ring is
+ * also the read cache. There is no recovery, and overrunning the ring throws.
  */
 import { closeSync, constants, fdatasync, ftruncateSync, openSync, writev } from 'node:fs';
 import { createArena } from '../../runtime/memory/arena-memory.ts';
@@ -11,7 +10,7 @@ import { assert } from '../../src/model/assert.ts';
 import { copyBytes } from '../../src/model/copy.ts';
 import { BLOCK_BYTES, KIB, MIB } from '../../src/model/limits.ts';
 
-/** Rings are used again: memory that is touched for the first time is slow. */
+/** Rings are pooled to avoid page faults on first use. */
 const spare = new Map<number, Uint8Array[]>();
 
 function takeRing(bytes: number): Uint8Array {
@@ -25,12 +24,12 @@ function takeRing(bytes: number): Uint8Array {
 interface Waiting {
   readonly endsAt: number;
   readonly done: () => void;
-  /** How long it may be without an fsync; 0: durable before it is done. */
+  /** Maximum delay before fsync; 0 means durable before `done` is called. */
   readonly flushMs: number;
 }
 
-/** Writes that begin while others are on their way have so much at least. */
-const BESIDE_BYTES_MIN = 128 * KIB;
+/** Minimum size of a write that overlaps another. */
+const OVERLAP_BYTES_MIN = 128 * KIB;
 
 interface Flight {
   readonly end: number;
@@ -38,16 +37,16 @@ interface Flight {
   isOver: boolean;
 }
 
-/** A file of one partition, or the journal's. */
+/** A partition file or the journal file. */
 export class RingFile {
   readonly #descriptor: number;
-  /** The same file with O_DSYNC: a write to it is durable when it is answered, as the broker's are. */
+  /** The same file opened with O_DSYNC, as the broker does for durable writes. */
   readonly #durable: number;
   readonly #ring: Uint8Array;
   readonly #isJournal: boolean;
   #waiting: Waiting[] = [];
   #written = 0;
-  /** Bytes that are written or on their way. */
+  /** Bytes written or in flight. */
   #begun = 0;
   readonly #flights: Flight[] = [];
   #syncing = false;
@@ -65,7 +64,7 @@ export class RingFile {
     this.#isJournal = isJournal;
   }
 
-  /** @param done once it is written, durably where `flushMs` is 0; else that follows within `flushMs`. */
+  /** Calls `done` once the bytes are written: durably if `flushMs` is 0, otherwise with an fsync within `flushMs`. */
   append(bytes: Uint8Array, flushMs: number, done: () => void): void {
     const ring = this.#ring;
     assert(this.position + bytes.length - this.#written <= ring.length - BLOCK_BYTES, 'the ring is full');
@@ -75,10 +74,10 @@ export class RingFile {
     if (head < bytes.length) copyBytes(ring, 0, bytes.subarray(head));
     this.position += bytes.length;
     this.#waiting.push({ endsAt: this.position, done, flushMs });
-    this.#goOn();
+    this.#advance();
   }
 
-  /** The bytes from `from` to `to`; null when the ring has others by now. */
+  /** Returns the bytes from `from` to `to`, or null if the ring has overwritten them. */
   views(from: number, to: number): Uint8Array[] | null {
     const ring = this.#ring;
     if (from < this.position - ring.length) return null;
@@ -88,9 +87,9 @@ export class RingFile {
     return [ring.subarray(at), ring.subarray(0, at + length - ring.length)];
   }
 
-  /** Nobody needs what it has: it begins anew, so that a long benchmark does not fill the disk. */
+  /** Empties the file, so that a long benchmark does not fill the disk. */
   restart(): void {
-    assert(this.#flights.length === 0 && this.#waiting.length === 0, 'nothing is on its way');
+    assert(this.#flights.length === 0 && this.#waiting.length === 0, 'cannot restart with writes pending');
     ftruncateSync(this.#descriptor, 0);
     this.position = 0;
     this.#begun = 0;
@@ -126,7 +125,7 @@ export class RingFile {
         this.#written = first.end;
         for (const { done } of first.waiting) done();
       }
-      this.#goOn();
+      this.#advance();
     });
   }
 
@@ -134,13 +133,13 @@ export class RingFile {
     this.#flushTimer ??= setTimeout(() => {
       this.#flushTimer = null;
       this.#flushDue = true;
-      this.#goOn();
+      this.#advance();
     }, ms);
   }
 
   #write(descriptor: number, from: number, to: number, done: () => void): void {
     const views = this.views(from, to);
-    assert(views !== null, 'what is not written is in the ring');
+    assert(views !== null, 'unwritten bytes were overwritten in the ring');
     writev(descriptor, views, from, (error, count) => {
       if (error) throw error;
       assert(count === to - from, 'a write was cut short');
@@ -148,10 +147,10 @@ export class RingFile {
     });
   }
 
-  #goOn(): void {
+  #advance(): void {
     if (this.#syncing) return;
     if (this.#flights.length > 0) {
-      const isWorthIt = this.#isJournal && this.position - this.#begun >= BESIDE_BYTES_MIN;
+      const isWorthIt = this.#isJournal && this.position - this.#begun >= OVERLAP_BYTES_MIN;
       if (isWorthIt && !this.#flushDue && this.#flights.length < 2) this.#flush();
     } else if (this.#flushDue) this.#sync();
     else if (this.#closed) this.close();
@@ -164,11 +163,11 @@ export class RingFile {
     fdatasync(this.#descriptor, (error) => {
       if (error) throw error;
       this.#syncing = false;
-      this.#goOn();
+      this.#advance();
     });
   }
 }
 
-/** Enough for what the generator keeps in flight, and for the tail that is read again and again. */
+/** Large enough for the generator's in-flight data and for the tail that consumers reread. */
 export const LOG_RING_BYTES = 32 * MIB;
 export const JOURNAL_RING_BYTES = 64 * MIB;

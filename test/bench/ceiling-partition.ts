@@ -1,6 +1,6 @@
 /**
- * A partition of the ceilings: gives offsets, has small batches written into a journal that all share and large ones into a file
- * of its own, and serves what is still in their rings. Checks nothing, and forgets all with its process.
+ * A partition of the reference servers. Assigns offsets, writes small batches to a shared journal and large ones to its
+ * own file, and serves reads from the ring buffers.
  */
 import { rmSync } from 'node:fs';
 import { assert } from '../../src/model/assert.ts';
@@ -9,7 +9,7 @@ import type { Epoch, Offset } from '../../src/model/ids.ts';
 import { JOURNALED_BATCH_BYTES_MAX } from '../../src/model/limits.ts';
 import { LOG_RING_BYTES, RingFile } from './ceiling-log.ts';
 
-/** Where a batch lies. */
+/** The location of a batch. */
 interface Placed {
   readonly base: number;
   readonly file: RingFile;
@@ -28,7 +28,7 @@ export class Partition {
   end = 0;
   committed = 0;
 
-  /** @param flushMs how long its bytes may be without an fsync. */
+  /** @param flushMs maximum delay before fsync. */
   constructor(path: string, journal: RingFile, flushMs: number) {
     this.#path = path;
     this.#journal = journal;
@@ -50,7 +50,7 @@ export class Partition {
     });
   }
 
-  /** Committed batches from `offset` on, as far as `bytesMax`, one at least. */
+  /** Returns committed batches from `offset`, up to `bytesMax` but at least one. */
   read(
     offset: number,
     bytesMax: number,
@@ -70,7 +70,7 @@ export class Partition {
     return { views, bytes, next };
   }
 
-  /** Tells once when more was committed. */
+  /** Calls back once, after the next commit. */
   park(again: () => void): void {
     this.#parked.push(again);
   }

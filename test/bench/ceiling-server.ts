@@ -1,4 +1,4 @@
-/** Sockets of the ceilings: chunks → whole frames, answers → the wire. Knows no dialect: it is told how to measure frames. */
+/** Protocol-independent TCP framing for the reference servers. */
 import { NodeNetwork } from '../../runtime/net/listener.ts';
 import type { Socket, SocketHandlers } from '../../runtime/ports.ts';
 import type { Result } from '../../src/model/faults.ts';
@@ -6,12 +6,12 @@ import { Assembler } from '../../src/protocols/assembling.ts';
 
 export interface Dialect {
   readonly headBytes: number;
-  /** As {@link Assembler} asks it. */
+  /** Returns the length of the frame that starts with `head`. */
   measure(head: Uint8Array): Result<number>;
 }
 
 export interface Client {
-  /** One frame at a time is there: what is kept of it is copied before this returns. */
+  /** Handles a frame. Its buffer is reused after this returns. */
   take(frame: Uint8Array): void;
 }
 
@@ -44,7 +44,7 @@ class Connection implements SocketHandlers {
     this.#assembler.release();
   }
 
-  /** What is answered while a write is under way goes out together with the next one. */
+  /** Coalesces the responses that are queued during a write. */
   #send(views: readonly Uint8Array[]): void {
     this.#held.push(...views);
     if (!this.#writing) this.#write();
@@ -61,13 +61,13 @@ class Connection implements SocketHandlers {
 
 export type Send = (views: readonly Uint8Array[]) => void;
 
-export function serve(port: number, dialect: Dialect, connect: (send: Send) => Client): void {
+export function serve(port: number, protocol: Dialect, connect: (send: Send) => Client): void {
   const network = new NodeNetwork((reason) => {
     throw new Error(reason);
   });
   network.listen(
     { host: '127.0.0.1', port, shared: false },
-    (socket) => new Connection(socket, dialect, connect),
+    (socket) => new Connection(socket, protocol, connect),
     (error) => {
       if (error !== null) throw new Error(error);
       console.log('ceiling is listening');

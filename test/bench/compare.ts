@@ -1,29 +1,29 @@
-/** Runs one series: its sides in turn, a first round that does not count, then as many as were asked for. */
+/** Runs one benchmark series, alternating between the compared servers ("sides") after a warm-up round. */
 import type { Field } from './field.ts';
 import type { Measured } from './load.ts';
 import type { Progress } from './progress.ts';
 import type { Series, Side, Times } from './series.ts';
 import { type Spread, spread } from './stats.ts';
 
-/** Figures of one side over all rounds. */
+/** Results for one server over all rounds. */
 export interface SideResult {
   readonly label: string;
   /** In the unit of the series. */
   readonly speed: Spread;
-  /** Round by round: speeds that still rise would tell of too little warm-up. */
+  /** Speed per round. A rising trend indicates too little warm-up. */
   readonly speeds: readonly number[];
   readonly megabytes: Spread;
   readonly recordsPerSecond: Spread;
   readonly cpuPerGigabyte: Spread;
   readonly cpuMicrosPerRequest: Spread;
-  /** Share of one core: of the generator's thread, and of all processes together. */
+  /** CPU use in cores, of the generator's main thread and of the whole machine. */
   readonly generatorCpu: Spread;
   readonly machineCpu: Spread;
-  /** Cores that neither the side nor the generator used: other processes, the kernel, the host. */
+  /** Cores used by other processes, the kernel and the hypervisor. */
   readonly othersCpu: Spread;
   readonly rssPeakMib: number;
   readonly latency?: Latency;
-  /** To the first side, round by round. */
+  /** Per-round ratios to the baseline, which is the first side. */
   readonly speedRatio: Spread;
   readonly cpuRatio: Spread;
 }
@@ -35,7 +35,7 @@ export interface Quantiles {
 export interface Latency {
   readonly ack: Quantiles;
   readonly endToEnd: Quantiles;
-  /** Of the generator itself. */
+  /** The generator's own send delay. */
   readonly late: Quantiles;
 }
 export interface SeriesResult {
@@ -52,21 +52,21 @@ export interface Rounds {
   readonly runs: number;
 }
 
-/** What a run takes beside its own times: topics, filling, settling. */
-const AROUND_SECONDS: Readonly<Record<Series['family'], number>> = {
+/** Estimated overhead per run for creating and filling topics. */
+const OVERHEAD_SECONDS: Readonly<Record<Series['family'], number>> = {
   produce: 0.3,
   consume: 0.6,
   single: 1,
   latency: 0.3,
 };
 
-/** The first round has no figures; it is as long as the others, so that the second one finds compiled code. */
+/** Estimated duration, including a full-length warm-up round for the JIT compiler. */
 export function plannedSeconds(series: Series, { times, runs }: Rounds): number {
   return (runs + 1) * series.sides.length * runSeconds(series, times);
 }
 
 function runSeconds({ longer, family }: Series, { warmSeconds, seconds }: Times): number {
-  return longer * (warmSeconds + seconds) + AROUND_SECONDS[family];
+  return longer * (warmSeconds + seconds) + OVERHEAD_SECONDS[family];
 }
 
 export async function compare(series: Series, field: Field, rounds: Rounds, progress: Progress): Promise<SeriesResult> {
@@ -132,7 +132,7 @@ function sideSummary(
   };
 }
 
-/** Never below none: ticks of 10 ms are counted here and there. */
+/** Clamped at 0, because the inputs are sampled separately in 10 ms ticks. */
 function othersSeconds({ machineCpuSeconds, stolenSeconds, cpuSeconds, ownCpuSeconds }: Measured): number {
   return Math.max(0, machineCpuSeconds + stolenSeconds - cpuSeconds - ownCpuSeconds);
 }

@@ -1,8 +1,8 @@
-/** Who is measured against whom just now: candidates that stay from series to series, and one generator for all of them. */
+/** The running servers, which are reused across series, and their shared load generator. */
 import { Candidate, type CandidateName, type CandidateOptions } from './candidate.ts';
 import { Generator } from './load.ts';
 
-/** Which of them: shards count where it is a broker. */
+/** Identifies a server. `shards` applies only to brokers. */
 export interface Entrant {
   readonly name: CandidateName;
   readonly shards: number;
@@ -21,7 +21,7 @@ export class Field {
     return this.#generator;
   }
 
-  /** Started when it is first asked for. */
+  /** Returns the server, starting it on first use. */
   async candidate({ name, shards }: Entrant): Promise<Candidate> {
     const key = name === 'ceiling' ? name : `${name}, ${shards}`;
     const known = this.#candidates.get(key);
@@ -32,7 +32,7 @@ export class Field {
     return candidate;
   }
 
-  /** The next one that is asked for starts anew, on an empty folder. */
+  /** Stops all servers and removes their data. */
   async clear(): Promise<void> {
     const candidates = [...this.#candidates.values()];
     this.#candidates.clear();

@@ -1,9 +1,6 @@
-/**
- * CPU profiles of V8 (--cpu-prof, one of each thread) → one tree of calls, and that as a flame graph (SVG) or as text.
- * Knows what a profile looks like, not who was profiled.
- */
+/** Merges per-thread V8 CPU profiles into a call tree and renders it as a flame graph or as text. */
 
-/** What is read of a .cpuprofile; times in µs, those of samples on the machine's monotonic clock. */
+/** The used fields of a .cpuprofile. Times are in µs on the monotonic clock. */
 export interface Profile {
   readonly nodes: readonly {
     readonly id: number;
@@ -17,9 +14,9 @@ export interface Profile {
 
 export interface Frame {
   readonly name: string;
-  /** Where it stands, below the root of the project; empty for what is not JavaScript. */
+  /** Source location relative to the project root; empty for native code. */
   readonly place: string;
-  /** µs, its callees' with it. */
+  /** Time in µs, including callees. */
   total: number;
   self: number;
   readonly callees: Map<string, Frame>;
@@ -27,10 +24,10 @@ export interface Frame {
 
 export const newFrame = (name: string, place = ''): Frame => ({ name, place, total: 0, self: 0, callees: new Map() });
 
-/** Not work: a thread that waits. */
+/** V8's name for the samples of an idle thread. */
 const WAITING = '(idle)';
 
-/** Adds what `profile` sampled between the two times to `root`, idleness left out. */
+/** Adds the non-idle samples within the time range to `root`. */
 export function addProfile(root: Frame, profile: Profile, time: { readonly from: number; readonly to: number }): void {
   const paths = pathsOf(profile);
   let at = profile.startTime;
@@ -56,7 +53,7 @@ function add(root: Frame, path: readonly Pick<Frame, 'name' | 'place'>[], micros
   frame.self += micros;
 }
 
-/** By node: what was called, from the outermost on, the profile's own root left out. */
+/** Returns the call stack of each node id, outermost first and without the root. */
 function pathsOf({ nodes }: Profile): Map<number, Pick<Frame, 'name' | 'place'>[]> {
   const byId = new Map(nodes.map((node) => [node.id, node]));
   const paths = new Map<number, Pick<Frame, 'name' | 'place'>[]>();
@@ -85,7 +82,7 @@ function nameOf(called: Profile['nodes'][number]['callFrame']): Pick<Frame, 'nam
 const sorted = (frame: Frame): Frame[] => [...frame.callees.values()].toSorted((a, b) => b.total - a.total);
 const share = (part: number, whole: number): string => `${((100 * part) / whole).toFixed(1)} %`;
 
-/** What is spent in each function itself, of native ones by their callers; the first `count` of them. */
+/** Lists the `count` functions with the most self time. Native functions are split by caller. */
 export function hottest(root: Frame, count: number): string {
   const selves = new Map<string, number>();
   const open = [{ frame: root, caller: root }];
@@ -100,7 +97,7 @@ export function hottest(root: Frame, count: number): string {
   return lines.map(([key, self]) => `${share(self, root.total).padStart(7)}  ${key}`).join('\n');
 }
 
-/** The tree, down to frames of `least` of all. */
+/** Renders the tree, omitting frames below the fraction `least` of the total. */
 export function treeText(root: Frame, least: number): string {
   const lines: string[] = [];
   const show = (frame: Frame, depth: number): void => {
@@ -116,11 +113,11 @@ export function treeText(root: Frame, least: number): string {
 
 const WIDTH = 1200;
 const ROW = 16;
-/** Narrower frames are left out, px. */
+/** Narrower frames are omitted. */
 const LEAST_PX = 2;
 const CHARACTER_PX = 6.2;
 
-/** Who a frame belongs to, in colours that can be told apart. */
+/** Colours a frame by its source folder. */
 function colour({ name, place }: Frame): string {
   if (name === '(garbage collector)') return '#e06666';
   if (place.startsWith('src/')) return '#93c47d';
@@ -131,7 +128,7 @@ function colour({ name, place }: Frame): string {
 
 const escaped = (text: string): string => text.replaceAll('&', '&amp;').replaceAll('<', '&lt;').replaceAll('>', '&gt;');
 
-/** Callees stand below their callers; what a box shows when it is pointed at has the place and the share. */
+/** Draws callees below their callers. Tooltips show the source location and share of time. */
 export function flameSvg(root: Frame, title: string): string {
   const boxes: string[] = [];
   let rows = 0;

@@ -1,7 +1,6 @@
 /**
- * The load generator, a process of its own: takes one job after the other, a line of standard input each, and says on
- * standard output how they go; it lives as long as its input, so that later jobs find compiled code. It speaks the native
- * protocol with the codec that clients use, and is no client: no retries, no batching, no reconnect.
+ * The load generator process. Reads one JSON job per line from stdin and reports on stdout, staying alive between jobs
+ * to keep its code warm. Uses the native codec directly, without retries, batching or reconnects.
  */
 import { createInterface } from 'node:readline';
 import { id, type PartitionIndex } from '../../src/model/ids.ts';
@@ -13,7 +12,7 @@ import { Link } from './link.ts';
 import { pause, say } from './meter.ts';
 import { produce } from './produce.ts';
 
-/** Connections that are being opened at a time. */
+/** Limit on concurrent connection attempts. */
 const OPENING_MAX = 64;
 const MESSAGES_AT_A_TIME = 500;
 
@@ -81,6 +80,6 @@ async function runAll(): Promise<void> {
 process.stdin.once('end', () => process.exit());
 runAll().catch((error: unknown) => {
   const why = error instanceof Error ? (error.stack ?? error.message) : String(error);
-  // What is written to a pipe is there once it is told so, not before.
+  // Pipe writes may be asynchronous, so exit from the callback.
   process.stdout.write(`${JSON.stringify({ phase: 'failed', why })}\n`, () => process.exit(1));
 });

@@ -1,4 +1,4 @@
-/** What the generator is told to do, and what it says about it: one JSON line each, both ways. Nothing here runs. */
+/** The JSON messages between the benchmark and its load generator. */
 import type { TopicSettings } from '../../src/model/topic.ts';
 import type { Percentiles } from './stats.ts';
 
@@ -8,7 +8,7 @@ export interface TopicPlan {
   readonly settings: Partial<TopicSettings>;
 }
 
-/** Closed loop: every connection keeps `window` requests of one batch each in flight, over the partitions in turn. */
+/** Closed loop: each connection keeps `window` one-batch requests in flight, round-robin over partitions. */
 export interface ProduceJob {
   readonly kind: 'produce';
   readonly port: number;
@@ -19,12 +19,12 @@ export interface ProduceJob {
   readonly recordBytes: number;
   readonly warmSeconds: number;
   readonly seconds: number;
-  /** A node that was given little memory may refuse for want of it: the request is sent again, and not counted. */
+  /** Retry OVERLOADED responses without counting them, for nodes with a low memory setting. */
   readonly mayOverload?: boolean;
-  /** The topic stays. */
+  /** Do not delete the topic afterwards. */
   readonly keeps?: boolean;
 }
-/** Fills the topic, then reads its last `tailBytes` of each partition again and again. */
+/** Fills the topic, then repeatedly reads the last `tailBytes` of each partition. */
 export interface ConsumeJob {
   readonly kind: 'consume';
   readonly port: number;
@@ -32,31 +32,31 @@ export interface ConsumeJob {
   readonly connections: number;
   readonly batchBytes: number;
   readonly recordBytes: number;
-  /** Of each partition. */
+  /** Bytes per partition. */
   readonly fillBytes: number;
   readonly tailBytes: number;
   readonly warmSeconds: number;
   readonly seconds: number;
 }
-/** Open loop: messages fall due at a fixed rate, whether or not earlier ones were answered. */
+/** Open loop: messages are scheduled at a fixed rate, regardless of responses. */
 export interface LatencyJob {
   readonly kind: 'latency';
   readonly port: number;
   readonly topic: TopicPlan;
   readonly connections: number;
-  /** Messages a second. */
+  /** Messages per second. */
   readonly rate: number;
   readonly recordBytes: number;
   readonly warmSeconds: number;
   readonly seconds: number;
 }
-/** Opens connections, says hello on each and keeps them until it is ended. */
+/** Opens idle connections and holds them until the generator is killed. */
 export interface HoldJob {
   readonly kind: 'hold';
   readonly port: number;
   readonly connections: number;
 }
-/** Creates a topic and, where asked, sends one message to each partition. */
+/** Creates a topic and, if `touch` is set, sends one message to each partition. */
 export interface CreateJob {
   readonly kind: 'create';
   readonly port: number;
@@ -65,7 +65,7 @@ export interface CreateJob {
 }
 export type Job = ProduceJob | ConsumeJob | LatencyJob | HoldJob | CreateJob;
 
-/** Said as it goes: who measures reads the broker's CPU at `begin` and at `end`. `done`: ready for the next job. */
+/** Progress events. The broker's CPU time is sampled at `begin` and `end`; `done` means ready for the next job. */
 export type Said =
   | { readonly phase: 'begin' }
   | { readonly phase: 'end'; readonly result: Result }
@@ -78,10 +78,10 @@ export interface Result {
   readonly records: number;
   /** CPU seconds of the generator itself, user and system. */
   readonly ownCpuSeconds: number;
-  /** Of its one thread that sends and receives: near `seconds`, it was the bottleneck. */
+  /** CPU time of the generator's main thread. A value near `seconds` means that it was the bottleneck. */
   readonly threadCpuSeconds: number;
   readonly ack?: Percentiles;
   readonly endToEnd?: Percentiles;
-  /** From when a message was due until it was given to the socket: the generator's own part of the others. */
+  /** Delay from a message's scheduled time to its socket write, which the other latencies include. */
   readonly late?: Percentiles;
 }

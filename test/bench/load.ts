@@ -1,7 +1,4 @@
-/**
- * Runs the generator on one job after the other against whatever candidate, and puts together what both say of it. Takes
- * no decision about what is measured.
- */
+/** Runs jobs in the load generator process and adds the server's resource use to their results. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
@@ -10,25 +7,25 @@ import type { Job, Result, Said } from './job.ts';
 import { type MachineCpu, machineCpu } from './machine.ts';
 
 const GENERATOR = fileURLToPath(new URL('generator.ts', import.meta.url));
-/** A job that takes that much longer than its own times is given up. */
+/** A job fails if it overruns its planned duration by this much. */
 const GRACE_SECONDS = 90;
 
-/** What one run gave. */
+/** The result of one run. */
 export interface Measured extends Result {
-  /** Of the candidate, during the measured time. */
+  /** The server's CPU time during the measurement. */
   readonly cpuSeconds: number;
   readonly rssPeakMib: number;
-  /** Of the whole machine, during the measured time: everybody's, and what its host took away. */
+  /** Machine-wide CPU time and steal time during the measurement. */
   readonly machineCpuSeconds: number;
   readonly stolenSeconds: number;
 }
 
-/** A job as it is planned, before there is a port. */
+/** A job without its port. */
 export type Plan = Job extends infer J ? (J extends { port: number } ? Omit<J, 'port'> : never) : never;
 
 interface Current {
   readonly candidate: Candidate;
-  /** Whoever holds on is never done: its first `end` is the result. */
+  /** A `hold` job never reports `done`, so it completes at `end`. */
   readonly holds: boolean;
   readonly deadline: NodeJS.Timeout;
   resolve(measured: Measured): void;
@@ -38,7 +35,7 @@ interface Current {
   last: Measured | null;
 }
 
-/** One generator process, started with its first job; a job that failed ends it, the next one starts another. */
+/** The generator process. It starts on first use and is replaced after a failed job. */
 export class Generator {
   #child: ChildProcess | null = null;
   #exited: Promise<void> = Promise.resolve();
@@ -46,11 +43,11 @@ export class Generator {
   #errors = '';
 
   run(candidate: Candidate, plan: Plan): Promise<Measured> {
-    if (this.#current !== null) throw new Error('the generator has a job');
+    if (this.#current !== null) throw new Error('the generator is busy');
     const { promise, resolve, reject } = Promise.withResolvers<Measured>();
     const holds = plan.kind === 'hold';
     const seconds = 'seconds' in plan ? plan.warmSeconds + plan.seconds : 0;
-    const late = (): void => this.#fail(`no end after ${seconds + GRACE_SECONDS} s`);
+    const late = (): void => this.#fail(`timed out after ${seconds + GRACE_SECONDS} s`);
     const deadline = setTimeout(late, 1000 * (seconds + GRACE_SECONDS));
     const started = { cpuAtBegin: 0, machineAtBegin: machineCpu(), last: null };
     this.#current = { candidate, holds, deadline, resolve, reject, ...started };
@@ -70,8 +67,8 @@ export class Generator {
     child.stderr.on('data', (text: Buffer) => {
       this.#errors = (this.#errors + text.toString()).slice(-4_000);
     });
-    child.stdin.on('error', (error) => this.#fail(`the generator takes no job: ${error.message}`));
-    createInterface({ input: child.stdout }).on('line', (line) => this.#said(JSON.parse(line) as Said));
+    child.stdin.on('error', (error) => this.#fail(`failed to send the job: ${error.message}`));
+    createInterface({ input: child.stdout }).on('line', (line) => this.#onEvent(JSON.parse(line) as Said));
     this.#exited = new Promise((resolve) => {
       child.once('close', () => {
         this.#child = null;
@@ -82,7 +79,7 @@ export class Generator {
     return child;
   }
 
-  #said(said: Said): void {
+  #onEvent(said: Said): void {
     const current = this.#current;
     if (current === null) return;
     const { candidate } = current;
@@ -100,11 +97,11 @@ export class Generator {
         machineCpuSeconds: machine.busySeconds - current.machineAtBegin.busySeconds,
         stolenSeconds: machine.stolenSeconds - current.machineAtBegin.stolenSeconds,
       };
-      if (current.holds) this.#settle(current);
-    } else this.#settle(current);
+      if (current.holds) this.#complete(current);
+    } else this.#complete(current);
   }
 
-  #settle(current: Current): void {
+  #complete(current: Current): void {
     this.#current = null;
     clearTimeout(current.deadline);
     if (current.last === null) current.reject(new Error('the generator was done without a result'));
@@ -117,14 +114,14 @@ export class Generator {
     this.#current = null;
     clearTimeout(current.deadline);
     this.#child?.kill('SIGKILL');
-    // Node shows first where it was thrown.
+    // Node prints the source location first, so pull out the error message.
     const thrown = /^\w*Error: .*/m.exec(this.#errors)?.[0];
     const said = [thrown, this.#errors, current.candidate.errors].filter((text) => text !== undefined && text !== '');
     current.reject(new Error([`${current.candidate.name}: ${why}`, ...said].join('\n')));
   }
 }
 
-/** One job with a generator of its own, that ends with it. */
+/** Runs one job in a fresh generator. */
 export async function run(candidate: Candidate, plan: Plan): Promise<Measured> {
   const generator = new Generator();
   try {

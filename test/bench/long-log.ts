@@ -1,4 +1,4 @@
-/** Starts on a long log, after a clean stop and after a kill under load, in turn. Reads nothing of what it has written. */
+/** Measures start-up time with a large log, after clean stops and after kills under load. */
 import { id, type PartitionIndex } from '../../src/model/ids.ts';
 import { batchOf } from './batches.ts';
 import { type Candidate, Candidate as Process } from './candidate.ts';
@@ -14,7 +14,7 @@ const ROUNDS = 5;
 const FILL_SECONDS = 5;
 const KILLED_AFTER_SECONDS = 2;
 const ACKED_MS_MAX = 60_000;
-/** For the plan of times only. */
+/** Assumed write rate, for the progress estimate. */
 const GIGABYTES_PER_SECOND = 0.8;
 
 export const longLogSeconds = (gigabytes: number): number => Math.round(gigabytes / GIGABYTES_PER_SECOND + ROUNDS * 6);
@@ -31,14 +31,14 @@ const load = (name: string, batchBytes: number, seconds: number): Plan => ({
   keeps: true,
 });
 
-/** ms from the start of the process. */
+/** Times in ms since spawn. */
 interface Start {
   readonly hello: number;
-  /** Until each partition of the first topic has acked one message: it was recovered, and takes more. */
+  /** Time until every partition of the first topic has recovered and acknowledged a message. */
   readonly acked: number;
 }
 
-/** Writes the log in runs of the produce load until it is long enough, in several topics. */
+/** Produces to new topics until the log has the requested size. */
 async function fill(broker: Candidate, gigabytes: number, note: Progress['note']): Promise<number> {
   const generator = new Generator();
   let bytes = 0;
@@ -71,7 +71,7 @@ async function start(broker: Candidate): Promise<Start> {
 
 async function killUnderLoad(broker: Candidate, round: number): Promise<void> {
   const generator = new Generator();
-  // Its generator goes down with its broker.
+  // The job fails when the broker is killed, which proves that it was still running.
   const wasUnderLoad = generator.run(broker, load(`killed-${round}`, 16_000, 3 * KILLED_AFTER_SECONDS)).then(
     () => false,
     () => true,

@@ -1,4 +1,4 @@
-/** What the machine itself takes: the measure for latency and start-up. Also warms the disk and says what machine it is. */
+/** Machine baselines (fdatasync latency, bare Node start-up), disk warm-up and a hardware description. */
 import { spawn } from 'node:child_process';
 import { closeSync, constants, fdatasyncSync, openSync, readFileSync, rmSync, statfsSync, writeSync } from 'node:fs';
 import { cpus, totalmem } from 'node:os';
@@ -8,13 +8,13 @@ import { createArena } from '../../runtime/memory/arena-memory.ts';
 import { BLOCK_BYTES, GIB, MIB } from '../../src/model/limits.ts';
 
 const SYNCS = 400;
-/** Clock ticks of /proc a second, on every Linux there is. */
+/** USER_HZ, the unit of CPU times in /proc. */
 const TICKS_PER_SECOND = 100;
 
 export interface MachineCpu {
-  /** All cores, all processes, the kernel's own work too. */
+  /** Summed over all cores, including kernel time. */
   readonly busySeconds: number;
-  /** What the host of a virtual machine gave to others. */
+  /** Steal time: CPU that the hypervisor gave to other guests. */
   readonly stolenSeconds: number;
 }
 
@@ -29,7 +29,7 @@ export function machineCpu(): MachineCpu {
   return { busySeconds, stolenSeconds: stolen / TICKS_PER_SECOND };
 }
 
-/** What some fdatasyncs take, each after 4 KiB, ms. */
+/** Samples the duration in ms of fdatasync after a 4 KiB write. */
 export function fdatasyncTimes(below: string): number[] {
   const path = join(below, 'fdatasync');
   const file = openSync(path, 'w');
@@ -46,7 +46,7 @@ export function fdatasyncTimes(below: string): number[] {
   return times;
 }
 
-/** ms from the start of a bare Node until `workers` threads of it have said a word. */
+/** Time until a bare Node process has started `workers` threads. */
 export async function bareStartMs(workers: number): Promise<number> {
   const begin = performance.now();
   const child = spawn(process.execPath, [fileURLToPath(new URL('bare.ts', import.meta.url)), String(workers)], {
@@ -59,10 +59,7 @@ export async function bareStartMs(workers: number): Promise<number> {
   return ms;
 }
 
-/**
- * The first gigabytes of a file system are not like the fifth: writes some, past the cache, and removes them.
- * @returns MiB/s
- */
+/** Writes and removes a file with direct I/O, since a disk's first gigabytes are not representative. Returns MiB/s. */
 export function warmDisk(below: string, gigabytes: number): number {
   if (gigabytes === 0) return 0;
   const path = join(below, 'warm');
@@ -76,7 +73,7 @@ export function warmDisk(below: string, gigabytes: number): number {
   return (gigabytes * GIB) / MIB / seconds;
 }
 
-/** Throws where less than that is free: half a run says less than none. */
+/** Fails early if there is too little free space for the run. */
 export function needDisk(below: string, gigabytes: number): void {
   const { bavail, bsize } = statfsSync(below);
   const free = (bavail * bsize) / 1e9;

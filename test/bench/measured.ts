@@ -1,7 +1,4 @@
-/**
- * A server in a process of its own, on a folder of its own: starts and ends it by its process id, waits until it answers,
- * and reads from /proc what it uses. Knows neither what it runs nor how it is asked. Linux only.
- */
+/** A server process with its own data folder, whose CPU and memory are read from /proc. Linux only. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
@@ -11,7 +8,7 @@ const START_MS_MAX = 120_000;
 const STOP_MS_MAX = 60_000;
 const ERRORS_LENGTH = 4_000;
 
-/** However this process ends, none of them outlives it. */
+/** Running servers, killed when this process exits. */
 const running = new Set<ChildProcess>();
 process.once('exit', () => {
   for (const child of running) child.kill('SIGKILL');
@@ -22,7 +19,7 @@ export interface Command {
   readonly args: readonly string[];
   readonly env?: NodeJS.ProcessEnv;
   readonly cwd?: string;
-  /** Whether it takes requests; asked until it does. */
+  /** Readiness probe. */
   readonly answers: () => Promise<boolean>;
   readonly pollMs: number;
 }
@@ -35,7 +32,7 @@ export class Measured<Name extends string> {
   #exited: Promise<void> = Promise.resolve();
   #errors = '';
 
-  /** @param below where the folder is made. */
+  /** @param below parent of the data folder. */
   constructor(name: Name, below: string) {
     this.name = name;
     this.folder = mkdtempSync(join(below, `${name}-`));
@@ -51,12 +48,12 @@ export class Measured<Name extends string> {
     return this.#child !== null && this.#child.exitCode === null && this.#child.signalCode === null;
   }
 
-  /** The end of what it said on standard error since its start. */
+  /** The tail of the server's stderr. */
   get errors(): string {
     return this.#errors;
   }
 
-  /** @returns ms from the start of the process until it answers. */
+  /** @returns ms from spawn until the server is ready. */
   protected async run({ program, args, env, cwd, answers, pollMs }: Command): Promise<number> {
     const begin = performance.now();
     const child = spawn(program, args, { stdio: ['ignore', 'ignore', 'pipe'], env, cwd });
@@ -80,7 +77,7 @@ export class Measured<Name extends string> {
     return performance.now() - begin;
   }
 
-  /** @returns false when it did not end by itself. */
+  /** @returns false if the server had to be killed after the timeout. */
   async stop(signal: 'SIGTERM' | 'SIGKILL' = 'SIGTERM'): Promise<boolean> {
     const child = this.#child;
     if (child === null) return true;
@@ -101,7 +98,7 @@ export class Measured<Name extends string> {
     rmSync(this.folder, { recursive: true, force: true, maxRetries: 5, retryDelay: 100 });
   }
 
-  /** User and system, of all threads, since the start. */
+  /** User plus system CPU time of all threads. */
   cpuSeconds(): number {
     return cpuSecondsOf(this.pid);
   }
@@ -110,12 +107,12 @@ export class Measured<Name extends string> {
     return memoryMib(this.pid, 'VmRSS');
   }
 
-  /** Highest from now on is what {@link rssPeakMib} tells. */
+  /** Resets {@link rssPeakMib}. */
   resetPeak(): void {
     resetPeak(this.pid);
   }
 
-  /** Highest since the start or {@link resetPeak}. */
+  /** Peak RSS since the start or {@link resetPeak}. */
   rssPeakMib(): number {
     return memoryMib(this.pid, 'VmHWM');
   }

@@ -1,4 +1,4 @@
-/** Counts between the end of the warm-up and the end of the load, and says both moments on standard output. */
+/** Counts throughput after the warm-up, and reports the start and end of the measurement on stdout. */
 import type { Result, Said } from './job.ts';
 
 export class Meter {
@@ -7,7 +7,6 @@ export class Meter {
   records = 0;
   requests = 0;
 
-  /** Counted from now on. */
   begin(): void {
     this.#on = true;
   }
@@ -35,8 +34,8 @@ export function say(said: Said): void {
 export const pause = (seconds: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, 1000 * seconds));
 
 /**
- * Runs a load: warm-up, then the measured time.
- * @param load starts it; what it answers stops it, and is awaited.
+ * Runs a warm-up and then the measurement.
+ * @param load starts the load and returns a function that stops it.
  */
 export async function measured(
   times: { readonly warmSeconds: number; readonly seconds: number },

@@ -1,4 +1,4 @@
-/** The command line of the benchmarks → what is to be run. Runs nothing. */
+/** Parses the benchmark's command line and selects the series to run. */
 import { tmpdir } from 'node:os';
 import { parseArgs } from 'node:util';
 import { thisMachine } from '../../src/config.ts';
@@ -12,16 +12,16 @@ Without options: all targets and a sample of the grid, in about 25 minutes.
   --quick          the targets alone, in shorter runs: about 7 minutes
   --full           the whole grid: about two hours
   --only TEXT      only series and figures whose name contains TEXT; may be given several times
-  --list           their names
+  --list           list the series names
   --runs N         counted runs of each side (default 5)
   --seconds N      measured time of a run (default 3 for targets, 1 for others; quick 1); latency takes 2 to 4 times as long
-  --shards N       of the broker (default as the node itself chooses; what is measured at rest: 2)
-  --scaling        1 and 2 shards side by side, for targets also without it unless --quick or --against
-  --against ROOT   another checkout, whose broker takes the place of the ceiling
-  --warm GB        written and removed before the start (default 8; quick 0)
-  --log GB         of the long log (default 10)
-  --data FOLDER    where candidates get their folders (default the system's temporary folder)
-  --json FILE      all figures, kept up to date while it runs
+  --shards N       broker shards (default: the node's default, and 2 for start-up and memory)
+  --scaling        compare 1 and 2 shards; on by default for targets, except with --quick or --against
+  --against ROOT   use the broker of another checkout as the baseline
+  --warm GB        size of the disk warm-up write (default 8; quick 0)
+  --log GB         log size for the restart measurement (default 10)
+  --data FOLDER    parent of the data folders (default the system's temporary folder)
+  --json FILE      write all results, updated during the run
   --markdown FILE  pastes the tables between the marks of FILE: <!-- bench:summary -->, <!-- bench:figures -->
   --from FILE      takes the figures of an earlier --json instead of measuring`;
 
@@ -51,7 +51,7 @@ if (quick && full) throw new Error('--quick and --full exclude each other');
 
 function amount(name: 'runs' | 'seconds' | 'shards' | 'warm' | 'log', byDefault: number, least: number): number {
   const given = Number(values[name] ?? byDefault);
-  if (!(given >= least)) throw new Error(`--${name} takes a number from ${least} on`);
+  if (!(given >= least)) throw new Error(`--${name} must be at least ${least}`);
   return given;
 }
 
@@ -60,7 +60,7 @@ const shards = amount('shards', rules.shards.byDefault(thisMachine()), 1);
 export const options = {
   isQuick: quick,
   shards,
-  /** Of what is measured at rest: its targets are those of two shards. */
+  /** Shard count for the start-up and memory measurements, whose targets assume two. */
   shardsAtRest: amount('shards', 2, 1),
   warmGigabytes: amount('warm', quick ? 0 : 8, 0),
   logGigabytes: amount('log', 10, 0),
@@ -75,13 +75,13 @@ export const options = {
 
 export const isWanted = (name: string): boolean => only.length === 0 || only.some((text) => name.includes(text));
 
-/** Shorter runs for what nothing is to be reached of. Before each run there is half a second that does not count. */
+/** Series without a target get shorter runs. Every run has a 0.5 s warm-up. */
 export function roundsOf(level: Level): Rounds {
   const isShort = quick || level !== 'targets';
   return { runs: amount('runs', 5, 1), times: { warmSeconds: 0.5, seconds: amount('seconds', isShort ? 1 : 3, 0.1) } };
 }
 
-/** Brokers beside the judged one. */
+/** Additional shard counts to measure. */
 function otherShards(level: Level): readonly number[] {
   const isAsked = values.scaling || ((full || level === 'targets') && !quick && options.against === undefined);
   return isAsked ? [1, 2].filter((count) => count !== shards) : [];
@@ -96,7 +96,7 @@ function seriesOf(level: Level): Series[] {
   return all.filter((series) => series.level === level && isWanted(series.name));
 }
 
-/** The targets first. What was asked for by name is found wherever it is, but no further down than needed. */
+/** Series with targets come first. If `--only` matches none at the chosen levels, uses the first level with a match. */
 export function chosenSeries(): Series[] {
   const levels = full ? LEVELS : quick ? LEVELS.slice(0, 1) : LEVELS.slice(0, 2);
   const chosen = levels.flatMap(seriesOf);

@@ -1,6 +1,6 @@
 /**
- * Says where the broker's time goes under the load of one series: `node test/bench/profile.ts --only TEXT --svg FILE`. One
- * broker, all its threads, the measured time alone. Its figures are no benchmark: sampling costs time itself.
+ * Profiles all broker threads under one series: `node test/bench/profile.ts --only TEXT --svg FILE`. The warm-up is
+ * excluded. Sampling has overhead, so do not use this for throughput figures.
  */
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -23,7 +23,7 @@ const { values } = parseArgs({
 });
 const shards = Number(values.shards);
 const seconds = Number(values.seconds);
-/** Below that share a frame of the text tree is left out. */
+/** Frames below this fraction are omitted from the text tree. */
 const TREE_LEAST = 0.01;
 const WARM_SECONDS = 4;
 const HOTTEST = 30;
@@ -35,7 +35,7 @@ function chosen(): Series {
   return found;
 }
 
-/** The monotonic clock, which is that of the samples, µs. */
+/** The monotonic clock that profile samples use. */
 const nowMicros = (): number => Number(process.hrtime.bigint() / 1000n);
 
 async function profile(folder: string): Promise<void> {
@@ -50,7 +50,7 @@ async function profile(folder: string): Promise<void> {
     const measured = await generator.run(broker, plan);
     const to = nowMicros();
     if (!(await broker.stop())) throw new Error('the broker did not stop by itself: no profile');
-    tell(folder, { name, cpuSeconds: measured.cpuSeconds, from: to - 1e6 * seconds, to });
+    printReport(folder, { name, cpuSeconds: measured.cpuSeconds, from: to - 1e6 * seconds, to });
   } finally {
     await generator.end();
     await broker.dispose();
@@ -59,13 +59,13 @@ async function profile(folder: string): Promise<void> {
 
 interface Taken {
   readonly name: string;
-  /** Of the process, by the system's count: more than the threads of JavaScript, whose profiles there are. */
+  /** CPU time of the whole process, including native threads that have no profile. */
   readonly cpuSeconds: number;
   readonly from: number;
   readonly to: number;
 }
 
-function tell(folder: string, { name, cpuSeconds, ...time }: Taken): void {
+function printReport(folder: string, { name, cpuSeconds, ...time }: Taken): void {
   const root = newFrame('all threads');
   for (const file of readdirSync(folder).filter((one) => one.endsWith('.cpuprofile')))
     addProfile(root, JSON.parse(readFileSync(join(folder, file), 'utf8')) as Profile, time);

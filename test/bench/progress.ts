@@ -1,7 +1,7 @@
-/** Says what goes on and how long it will take yet; the estimate follows what the steps so far took. Prints to stderr. */
+/** Prints the current step and the estimated remaining time to stderr. */
 
-/** Until that much was done the plan is believed as it is. */
-const BELIEVED_SECONDS = 15;
+/** The estimate is corrected by the observed pace only after this much planned work. */
+const CALIBRATION_SECONDS = 15;
 
 export class Progress {
   readonly #plannedSeconds: number;
@@ -13,14 +13,14 @@ export class Progress {
     this.#plannedSeconds = plannedSeconds;
   }
 
-  /** The step before is over, this one begins. */
+  /** Completes the previous step and starts the next. */
   step(text: string, plannedSeconds: number): void {
     this.#begunSeconds += this.#currentSeconds;
     this.#currentSeconds = plannedSeconds;
     this.note(text);
   }
 
-  /** More of the current step. */
+  /** Prints a status line within the current step. */
   note(text: string): void {
     const line = `${showTime(this.leftSeconds)} left · ${text}`;
     process.stderr.write(process.stderr.isTTY ? `\r\x1b[K${line}` : `${line}\n`);
@@ -29,7 +29,7 @@ export class Progress {
   get leftSeconds(): number {
     const elapsed = (performance.now() - this.#startedAt) / 1000;
     const done = this.#begunSeconds;
-    const pace = done > BELIEVED_SECONDS ? elapsed / done : 1;
+    const pace = done > CALIBRATION_SECONDS ? elapsed / done : 1;
     return Math.max(0, pace * (this.#plannedSeconds - done));
   }
 

@@ -1,28 +1,28 @@
-/** Figures → Markdown for people: verdicts, tables, what failed. Measures nothing and judges nothing. */
+/** Formats benchmark results as Markdown. */
 import type { Quantiles, SeriesResult, SideResult } from './compare.ts';
 import type { Row } from './standing.ts';
 import { type Percentiles, type Spread, short, showSpread, spread, table } from './stats.ts';
 import { type Verdict, verdictsOf } from './verdicts.ts';
 
-/** All that a run found; what `--json` writes and `--from` reads. */
+/** All results of a run, as written by `--json` and read by `--from`. */
 export interface Figures {
   readonly machine: string;
   readonly began: string;
   readonly minutes: number;
-  /** Series and groups of figures that the run did not come to. */
+  /** Number of benchmarks that had not run when the results were written. */
   readonly missing: number;
   readonly options: string;
-  /** fdatasync of the machine after 4 KiB, some before each series. */
+  /** fdatasync latency after a 4 KiB write, sampled before each series. */
   readonly syncMs: Percentiles;
   readonly results: readonly SeriesResult[];
   readonly rows: readonly Row[];
   readonly failures: readonly string[];
 }
 
-/** Below that it is the kernel's own work. */
+/** Background CPU use below this is attributed to the kernel. */
 const SHARED_CORES = 0.15;
 
-/** The verdicts, and what has to be known of the run to read them. */
+/** The target verdicts, with the conditions of the run. */
 export function summaryText(figures: Figures): string {
   const verdicts = verdictsOf(figures.results, figures.rows, figures.syncMs.p50);
   const missed = verdicts.filter(({ state }) => state === 'missed');
@@ -59,8 +59,8 @@ function head({ machine, began, minutes, missing, options, syncMs, results }: Fi
     `fdatasync after 4 KiB in that time: p50 ${short(syncMs.p50)} ms, p99 ${short(syncMs.p99)}, p99.9 ${short(syncMs.p999)}.`,
   ];
   if (results.length > 0) lines.push(`Cores used by anything else during the runs: ${showSpread(others)}.`);
-  if (others.median > SHARED_CORES) lines.push('**The machine was shared: believe little of it.**');
-  if (missing > 0) lines.push(`**Interrupted**: ${missing} series or groups of figures were not come to.`);
+  if (others.median > SHARED_CORES) lines.push('**The machine was busy, so these results are unreliable.**');
+  if (missing > 0) lines.push(`**Interrupted**: ${missing} benchmarks did not run.`);
   return lines.join(' ');
 }
 
@@ -81,7 +81,7 @@ function verdictTable(verdicts: readonly Verdict[]): string {
     state === 'reached' ? state : `**${state}**`,
     note,
   ]);
-  return table(['target', 'wanted', 'measured', 'verdict', 'beside it'], lines);
+  return table(['target', 'wanted', 'measured', 'verdict', 'notes'], lines);
 }
 
 const ratioOf = (index: number, ratio: Spread): string => (index === 0 ? '' : `**${showSpread(ratio)}**`);
@@ -92,11 +92,11 @@ function loadTable(results: readonly SeriesResult[]): string {
     'series',
     'side',
     'speed',
-    'of the first',
+    'speed vs baseline',
     'records/s',
     'CPU s/GB',
     'CPU µs/request',
-    'CPU of the first',
+    'CPU vs baseline',
     'peak RSS, MiB',
     "generator's core",
     'cores busy',
@@ -134,7 +134,7 @@ function latencyTable(results: readonly SeriesResult[]): string {
     'p99',
     'p99.9',
     'CPU µs/request',
-    'CPU of the first',
+    'CPU vs baseline',
     'generator late p99',
   ];
   const line = ({ name }: SeriesResult, side: SideResult, index: number): string[] => [
@@ -152,7 +152,7 @@ function latencyTable(results: readonly SeriesResult[]): string {
   );
 }
 
-/** What another number of shards brings, of medians: beside the judged side. */
+/** Compares the medians of other shard counts with those of the main configuration. */
 function scalingTable(results: readonly SeriesResult[]): string {
   const lines = results.flatMap(({ name, unit, sides }) => {
     const [, judged, ...others] = sides;
@@ -165,7 +165,7 @@ function scalingTable(results: readonly SeriesResult[]): string {
       short(other.cpuMicrosPerRequest.median / judged.cpuMicrosPerRequest.median),
     ]);
   });
-  return table(['scaling', 'judged', 'beside it', 'speed', 'CPU a request'], lines);
+  return table(['scaling', 'judged', 'compared with', 'speed', 'CPU per request'], lines);
 }
 
 function standingTable(rows: readonly Row[]): string {

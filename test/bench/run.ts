@@ -1,6 +1,6 @@
 /**
- * `npm run bench`: runs the series and what is measured at rest, and prints tables. It judges no test: figures of a shared
- * machine are compared only within one run, as ratios of what ran alternately. What was measured is told however it ends.
+ * `npm run bench`: runs the load series and the start-up and memory measurements. Servers run alternately and are
+ * compared as ratios, since absolute figures vary on shared machines. Prints the results even if interrupted.
  */
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -15,7 +15,7 @@ import type { Series } from './series.ts';
 import { allStanding, type Standing } from './standing.ts';
 import { percentiles } from './stats.ts';
 
-/** What one run of the fastest series writes, and more: its topic goes before the next one comes. */
+/** Disk space for one run of the fastest series. Each run deletes its topic. */
 const LOAD_GIGABYTES = 15;
 const WARM_GIGABYTES_PER_SECOND = 1;
 
@@ -23,7 +23,7 @@ class Bench {
   readonly #series = chosenSeries();
   readonly #standing: readonly Standing[];
   readonly #progress: Progress;
-  readonly #field: Field;
+  readonly #servers: Field;
   readonly #below: string;
   readonly #began = new Date();
   readonly #syncs: number[] = [];
@@ -32,11 +32,11 @@ class Bench {
   readonly #failures: string[] = [];
   #left: number;
 
-  /** @param below where folders are made. */
+  /** @param below parent of the data folders. */
   constructor(below: string) {
     this.#below = below;
     const candidate = { below, ...(options.against === undefined ? {} : { otherRoot: options.against }) };
-    this.#field = new Field({ ...candidate, shards: options.shards });
+    this.#servers = new Field({ ...candidate, shards: options.shards });
     this.#standing = allStanding({
       candidate: { ...candidate, shards: options.shardsAtRest },
       runs: roundsOf('targets').runs,
@@ -58,16 +58,16 @@ class Bench {
     this.#syncs.push(...fdatasyncTimes(this.#below));
     let family = '';
     for (const series of this.#series) {
-      if (series.family !== family) await this.#field.clear();
+      if (series.family !== family) await this.#servers.clear();
       family = series.family;
       await this.#compare(series);
     }
-    await this.#field.clear();
-    for (const standing of this.#standing) await this.#stand(standing);
+    await this.#servers.clear();
+    for (const standing of this.#standing) await this.#measureFootprint(standing);
     this.#progress.end();
   }
 
-  /** What there is until now. */
+  /** The results so far. */
   get figures(): Figures {
     const { shards } = options;
     const rounds = [...new Set(this.#results.map(({ runs, seconds }) => `${runs} runs of ${seconds} s`))];
@@ -87,14 +87,14 @@ class Bench {
   async #compare(series: Series): Promise<void> {
     this.#syncs.push(...fdatasyncTimes(this.#below));
     try {
-      this.#results.push(await compare(series, this.#field, roundsOf(series.level), this.#progress));
+      this.#results.push(await compare(series, this.#servers, roundsOf(series.level), this.#progress));
     } catch (error) {
       await this.#failed(series.name, error);
     }
     this.#keep();
   }
 
-  async #stand({ name, plannedSeconds, take }: Standing): Promise<void> {
+  async #measureFootprint({ name, plannedSeconds, take }: Standing): Promise<void> {
     this.#progress.step(name, plannedSeconds);
     try {
       this.#rows.push(...(await take((text) => this.#progress.note(text))));
@@ -104,12 +104,12 @@ class Bench {
     this.#keep();
   }
 
-  /** One that failed is told at the end; the others are measured all the same, on fresh candidates. */
+  /** Records a failure for the report and continues with fresh servers. */
   async #failed(name: string, error: unknown): Promise<void> {
     const why = error instanceof Error ? error.message : String(error);
     this.#failures.push(`${name}: ${why.split('\n', 3).join(' ')}`);
     this.#progress.note(`${name} failed: ${why}`);
-    await this.#field.clear();
+    await this.#servers.clear();
   }
 
   #keep(): void {
@@ -118,7 +118,7 @@ class Bench {
   }
 }
 
-function tell(figures: Figures): void {
+function printReport(figures: Figures): void {
   const parts = { summary: summaryText(figures), figures: figuresText(figures) };
   console.log(`${parts.figures}\n\n${parts.summary}`);
   if (options.markdown !== undefined) pasteInto(options.markdown, parts);
@@ -126,17 +126,17 @@ function tell(figures: Figures): void {
 
 async function measure(): Promise<void> {
   const below = mkdtempSync(join(options.data, 'bench-'));
-  // Candidates that were just killed may still make files.
+  // Retry, because servers that were just killed may still create files.
   process.once('exit', () => rmSync(below, { recursive: true, force: true, maxRetries: 5, retryDelay: 100 }));
   const bench = new Bench(below);
   for (const signal of ['SIGINT', 'SIGTERM'] as const) {
     process.once(signal, () => {
-      tell(bench.figures);
+      printReport(bench.figures);
       process.exit(130);
     });
   }
   await bench.run();
-  tell(bench.figures);
+  printReport(bench.figures);
   if (bench.figures.failures.length > 0) process.exitCode = 1;
 }
 
@@ -145,5 +145,5 @@ else if (options.isList) for (const { name } of chosenSeries()) console.log(name
 else {
   if (options.markdown !== undefined) checkMarks(options.markdown, ['summary', 'figures']);
   if (options.from === undefined) await measure();
-  else tell(JSON.parse(readFileSync(options.from, 'utf8')) as Figures);
+  else printReport(JSON.parse(readFileSync(options.from, 'utf8')) as Figures);
 }

@@ -1,6 +1,6 @@
 /**
- * The series: which load, on whom. A series compares its sides within one run, taken alternately; a side is an entrant and
- * a plan. The first side is what the others are measured against, the second one is what is judged.
+ * The benchmark series. Each compares several "sides", a server plus a workload: the first is the baseline, and the
+ * second is checked against the targets.
  */
 import { GIB, JOURNALED_BATCH_BYTES_MAX, KIB, MIB } from '../../src/model/limits.ts';
 import type { Durability } from '../../src/model/topic.ts';
@@ -11,7 +11,7 @@ import { SERIES_TARGETS } from './targets.ts';
 export interface Side {
   readonly label: string;
   readonly entrant: Entrant;
-  /** @param topic a name that was not used before. */
+  /** @param topic an unused topic name. */
   plan(topic: string, times: Times): Plan;
 }
 
@@ -20,27 +20,27 @@ export interface Times {
   readonly seconds: number;
 }
 
-/** From which run on a series is a part: `targets` of every one. */
+/** `targets` series always run, `sample` by default, and `grid` only with --full. */
 export const LEVELS = ['targets', 'sample', 'grid'] as const;
 export type Level = (typeof LEVELS)[number];
 
 export interface Series {
   readonly name: string;
-  /** Neighbours of one family share their processes. */
+  /** Consecutive series of one family reuse the server processes. */
   readonly family: 'produce' | 'consume' | 'single' | 'latency';
   readonly unit: 'MB/s' | 'requests/s' | 'messages/s';
   readonly level: Level;
   readonly sides: readonly Side[];
-  /** Times of its runs, in those of others. */
+  /** Multiplier for the run duration. */
   readonly longer: number;
 }
 
-/** Who takes part. */
+/** The servers to compare. */
 export interface Lineup {
   readonly first: { readonly label: string; readonly entrant: Entrant };
-  /** Of the broker that is judged. */
+  /** Shard count of the broker that is checked against the targets. */
   readonly shards: number;
-  /** More brokers beside it, to see what shards bring. */
+  /** Additional shard counts, to measure scaling. */
   readonly otherShards: readonly number[];
 }
 
@@ -53,10 +53,10 @@ interface Shape {
 
 /** Requests in flight on a connection: enough to keep the disk busy, at most 4 MiB of them. */
 const WINDOW = 4;
-/** Of each partition: what is read lies in memory, and nothing else of the topic is read. */
+/** Bytes reread per partition, few enough to stay in memory. */
 const TAIL_BYTES = 3 * MIB;
 const FILL_BYTES = 16 * MIB;
-/** Of each partition, where the ceiling has one journal of 64 MiB for all of them. */
+/** Per-partition fill for small batches, which must all fit in the reference server's 64 MiB journal ring. */
 const FILL_BYTES_JOURNALED = 4 * MIB;
 
 const showBytes = (bytes: number): string =>
@@ -127,12 +127,12 @@ function latency(lineup: Lineup, rate: number): Series {
       ...load,
       ...times,
     })),
-    // A p99.9 wants some thousand messages, of the shorter runs too.
+    // A p99.9 needs thousands of samples, even in short runs.
     longer: isTarget(name) ? 2 : 4,
   };
 }
 
-/** The broker against itself: what does it cost that single messages go to many partitions? */
+/** Compares single-message produce to many partitions with the same load on one partition. */
 function singles(lineup: Lineup, partitions: number): Series {
   const entrant = { name: 'broker', shards: lineup.shards } as const;
   const side = (label: string, count: number): Side => ({
@@ -161,13 +161,13 @@ const SHAPES: readonly Shape[] = BATCHES.flatMap((batchBytes) =>
   RECORDS.flatMap((recordBytes) => WAYS.map((way) => ({ batchBytes, recordBytes, ...way }))),
 );
 
-/** One thing different from 256 KiB of 1 KiB, 8 and 8, at a time; all sizes of batches and records with fsync. */
+/** The sample varies few parameters at a time from 256 KiB batches, 1 KiB records, 8 connections and 8 partitions. */
 function isInSample({ batchBytes, recordBytes, connections, partitions }: Shape, durability: Durability): boolean {
   if (connections === 8 && partitions === 8) return recordBytes === KIB || (durability === 'fsync' && batchBytes < MIB);
   return durability === 'fsync' && batchBytes === 256 * KIB && recordBytes === KIB;
 }
 
-/** All there are, neighbours by family. */
+/** All series, grouped by family. */
 export function allSeries(lineup: Lineup): Series[] {
   const produces = (['fsync', 'interval'] as const).flatMap((durability) =>
     SHAPES.map((shape) => produce(lineup, shape, durability, unitOf(shape))),
@@ -177,6 +177,6 @@ export function allSeries(lineup: Lineup): Series[] {
   return [...produces, ...consumes, singles(lineup, 1_000), ...latencies];
 }
 
-/** Small requests are a matter of operations, not of bytes. */
+/** Small requests are limited by request rate rather than bandwidth. */
 const unitOf = ({ batchBytes }: Shape): Series['unit'] =>
   batchBytes < JOURNALED_BATCH_BYTES_MAX ? 'requests/s' : 'MB/s';

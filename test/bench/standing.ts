@@ -1,4 +1,4 @@
-/** What is measured without a race: start-up, rest, memory under load, idle connections, many partitions. One row a figure. */
+/** Footprint measurements: start-up time, idle CPU and memory, memory under load, idle connections, many partitions. */
 import { MIB } from '../../src/model/limits.ts';
 import { type Candidate, type CandidateOptions, Candidate as Process } from './candidate.ts';
 import type { CreateJob } from './job.ts';
@@ -14,18 +14,18 @@ export interface Row {
   readonly name: string;
   readonly value: Spread;
   readonly unit: string;
-  /** At most; none where there is no target. */
+  /** The target, if there is one. */
   readonly atMost?: number;
 }
 
 export interface StandingOptions {
   readonly candidate: CandidateOptions;
   readonly runs: number;
-  /** Of the long log, GB. */
+  /** Log size for the large-log start-up measurement. */
   readonly logGigabytes: number;
 }
 
-/** Some rows that are taken together. */
+/** A measurement that yields several table rows. */
 export interface Standing {
   readonly name: string;
   readonly plannedSeconds: number;
@@ -34,9 +34,9 @@ export interface Standing {
 }
 
 const REST_SECONDS = 10;
-/** After a load or a creation, until what was begun has come to rest. */
+/** Wait for background work to finish before measuring. */
 const SETTLE_SECONDS = 2;
-/** What the node is told to stay below, and for how long it is loaded with each load. */
+/** Memory setting and duration per load for the peak RSS measurement. */
 const BOUND_MIB = 512;
 const BOUND_SECONDS = 4;
 
@@ -61,7 +61,7 @@ async function startUp({ candidate, runs }: StandingOptions, note: Progress['not
     const fresh = new Process('broker', candidate);
     try {
       const brokerMs = await fresh.start();
-      // A clean stop leaves what it has compiled for the next start.
+      // A clean stop saves the compile cache for the next start.
       await fresh.stop();
       if (round === 0) continue;
       bare.push(bareMs);
@@ -90,7 +90,7 @@ async function restOnce(broker: Candidate): Promise<Rest> {
   return { rssMib: broker.rssMib(), cpuPercent: (100 * (broker.cpuSeconds() - cpu)) / REST_SECONDS };
 }
 
-/** Of the start after a clean stop: the first one of a clone keeps the memory that it compiled its sources in. */
+/** Measures an idle broker with a warm compile cache, since a first start retains the compiler's memory. */
 async function rest({ candidate, runs }: StandingOptions, note: Progress['note']): Promise<Row[]> {
   const first = new Process('broker', candidate);
   await first.start();
@@ -109,7 +109,7 @@ async function rest({ candidate, runs }: StandingOptions, note: Progress['note']
   ];
 }
 
-/** The loads that take most memory, one after the other on one broker that was given little. */
+/** Runs the most memory-intensive loads in sequence on a broker with a low memory setting. */
 function bound({ candidate }: StandingOptions, note: Progress['note']): Promise<Row[]> {
   const times = { warmSeconds: 0, seconds: BOUND_SECONDS, recordBytes: 1024, connections: 8 };
   const topic = (name: string): { name: string; partitions: number; settings: { durability: 'fsync' } } => ({
@@ -174,7 +174,7 @@ async function hold(broker: Candidate, count: number): Promise<Held> {
   }
 }
 
-/** Each time on a broker that had none before. */
+/** Measures idle connections on a fresh broker in each round. */
 async function connections({ candidate, runs }: StandingOptions, note: Progress['note']): Promise<Row[]> {
   const count = TARGETS.idleConnections;
   const name = `${count.toLocaleString('en')} idle connections`;
@@ -228,7 +228,7 @@ function partitions({ candidate }: StandingOptions, count: number, note: Progres
   });
 }
 
-/** In the order of the table. */
+/** All measurements, in table order. */
 export function allStanding(options: StandingOptions): Standing[] {
   const { runs, logGigabytes } = options;
   return [

@@ -1,4 +1,4 @@
-/** Numbers of several runs → one line: median, spread, percentiles, ratios; and lines → a table. Knows nothing of what was measured. */
+/** Medians, ranges, percentiles and table formatting. */
 
 export interface Spread {
   readonly median: number;
@@ -11,7 +11,7 @@ export function spread(values: readonly number[]): Spread {
   return { median: atShare(sorted, 0.5), min: sorted[0] ?? Number.NaN, max: sorted.at(-1) ?? Number.NaN };
 }
 
-/** The value that `share` of the sorted `values` stay below or meet; between two of them for a median of an even count. */
+/** The quantile `share` (0 to 1) of sorted values, with linear interpolation. */
 export function atShare(sorted: ArrayLike<number>, share: number): number {
   const place = (sorted.length - 1) * share;
   const below = sorted[Math.floor(place)] ?? Number.NaN;
@@ -19,7 +19,7 @@ export function atShare(sorted: ArrayLike<number>, share: number): number {
   return below + (above - below) * (place - Math.floor(place));
 }
 
-/** Latencies in ms that were gathered in one run. */
+/** Latency percentiles of one run, in ms. */
 export interface Percentiles {
   readonly p50: number;
   readonly p99: number;
@@ -39,7 +39,7 @@ export function percentiles(values: Float64Array): Percentiles {
   };
 }
 
-/** Three digits that count, as people read them. */
+/** Formats a number with about three significant digits. */
 export function short(value: number): string {
   if (!Number.isFinite(value)) return '–';
   const size = Math.abs(value);
@@ -47,7 +47,7 @@ export function short(value: number): string {
   return size >= 10 ? value.toFixed(1) : value.toFixed(2);
 }
 
-/** One value alone has no spread. */
+/** Formats "median [min..max]", omitting an empty range. */
 export const showSpread = ({ median, min, max }: Spread): string =>
   min === max ? short(median) : `${short(median)} [${short(min)}..${short(max)}]`;
 

@@ -1,17 +1,17 @@
-/** What is to be reached, all of it, in one place. Judges nothing (verdicts.ts does), names no load (series.ts does). */
+/** The performance targets of `npm run bench`. */
 
-/** What a series' broker is to reach beside its first side, as ratios of medians. */
+/** Targets for the broker, as median ratios to the series' baseline. */
 export interface Target {
-  /** At least. */
+  /** Minimum speed ratio. */
   readonly speed?: number;
-  /** At most: CPU a byte, or a request where requests are counted. */
+  /** Maximum ratio of CPU per byte, or per request in series that count requests. */
   readonly cpu?: number;
-  /** Ack latency at most, in units of the machine's median fdatasync. */
+  /** Maximum ack latency, in multiples of the machine's median fdatasync. */
   readonly p99?: number;
   readonly p999?: number;
 }
 
-/** Names of the series that have one, as they stand in the tables. */
+/** Targets by series name. */
 export const SERIES_TARGETS: Readonly<Record<string, Target>> = {
   'produce 1 MiB of 1 KiB, 1 → 1, fsync': { speed: 0.8, cpu: 1.5 },
   'produce 256 KiB of 1 KiB, 8 → 8, fsync': { speed: 0.8, cpu: 1.5 },
@@ -24,11 +24,11 @@ export const SERIES_TARGETS: Readonly<Record<string, Target>> = {
   'latency 10,000/s of 1 KiB, fsync': { p99: 10, p999: 30 },
 };
 
-/** What is measured without a race; at most, in the unit of the name. */
+/** Upper bounds for start-up time and resource use. */
 export const STANDING_TARGETS = {
-  /** Of what a bare Node with as many workers takes. */
+  /** Relative to a bare Node process with the same number of workers. */
   startRatio: 2.5,
-  /** With 10 GB of log, more than after a clean stop. */
+  /** Extra start-up time after a kill compared with a clean stop, with 10 GB of log. */
   startAfterKillMoreMs: 1_000,
   restRssMib: 150,
   restCpuPercent: 1,

@@ -1,4 +1,4 @@
-/** Judges what the benchmarks say of their figures: verdicts, pasted tables, flame graphs. No figure of a machine is judged. */
+/** The benchmark's verdicts, Markdown output and flame graphs, tested with synthetic figures. */
 import test from 'ava';
 import type { SeriesResult, SideResult } from './compare.ts';
 import { addProfile, flameSvg, hottest, newFrame, type Profile, treeText } from './flame.ts';
@@ -61,19 +61,19 @@ test('a target is reached at its limit, and missed just beyond it', (t) => {
   t.deepEqual(states({}, { speed: 0.79, cpu: 1.51 }), ['missed', 'missed']);
 });
 
-test('no speed is judged where a bound generator could have turned the verdict', (t) => {
+test('speed has no verdict if a saturated generator could have changed it', (t) => {
   t.is(states({ generator: 0.99 }, { speed: 0.9 })[0], 'not judged');
   t.is(states({ generator: 0.99 }, { speed: 0.7 })[0], 'missed');
   t.is(states({}, { speed: 0.7, generator: 0.99 })[0], 'not judged');
   t.is(states({}, { speed: 0.9, generator: 0.99 })[0], 'reached');
 });
 
-test('on a machine that others use neither speed nor latency is judged, CPU is', (t) => {
+test('on a busy machine only CPU gets a verdict', (t) => {
   t.deepEqual(states({}, { speed: 0.9, cpu: 2, others: 0.5 }), ['not judged', 'missed']);
   t.deepEqual(states({ p99: 1, others: 0.5 }, { p99: 4 }, LATENCY), ['not judged', 'not judged']);
 });
 
-test('latency is judged in fdatasyncs, unless the generator alone is later than that by itself', (t) => {
+test('latency is measured in fdatasyncs, with no verdict if the generator alone exceeds the target', (t) => {
   t.deepEqual(states({ p99: 1 }, { p99: 1 }, LATENCY), ['reached', 'reached']);
   t.deepEqual(states({ p99: 1 }, { p99: 2 }, LATENCY), ['missed', 'reached']);
   t.deepEqual(states({ p99: 1 }, { p99: 4, late: 3.5 }, LATENCY), ['missed', 'missed']);
@@ -101,7 +101,7 @@ const figures: Figures = {
   failures: ['rest: it fell over'],
 };
 
-test('what was missed, what failed and what was not come to is told', (t) => {
+test('the summary reports misses, failures and interruptions', (t) => {
   const text = summaryText(figures);
   t.true(text.includes(`- ${PRODUCE}: 0.50, wanted: speed at least 0.8 of ceiling`));
   t.true(text.includes('- RSS: 160 [155..170] MiB, wanted: at most 150 MiB'));
@@ -110,7 +110,7 @@ test('what was missed, what failed and what was not come to is told', (t) => {
   t.true(figuresText(figures).includes('**0.50**'));
 });
 
-test('a verdict shows the spread of its median, of latencies too', (t) => {
+test('speed and latency verdicts show their range', (t) => {
   const one = result(LATENCY, { p99: 1 }, { p99: 2 });
   const [ceiling, broker] = one.sides as readonly [SideResult, SideResult];
   const latency = { ...broker.latency, ack: { p50: spread([1]), p99: spread([1, 2, 4]), p999: spread([2]) } };
@@ -122,17 +122,17 @@ test('a verdict shows the spread of its median, of latencies too', (t) => {
   t.is(verdictsOf([{ ...one, name: PRODUCE, sides }], [], 0.1)[0]?.measured, '0.90 [0.50..1.00]');
 });
 
-test('nothing is measured less than five times by default', (t) => {
+test('every series runs at least five times by default', (t) => {
   for (const level of LEVELS) t.true(roundsOf(level).runs >= 5);
 });
 
-test('figures are the same after a trip through JSON', (t) => {
+test('results survive a JSON round trip', (t) => {
   const again = JSON.parse(JSON.stringify(figures)) as Figures;
   t.is(summaryText(again), summaryText(figures));
   t.is(figuresText(again), figuresText(figures));
 });
 
-test('tables are pasted between their marks, again and again', (t) => {
+test('pasting between markers is idempotent', (t) => {
   const file = 'a\n<!-- bench:summary -->\nold\n<!-- /bench:summary -->\nb\n';
   const pasted = paste(file, { summary: 'new', figures: 'unused' });
   t.is(pasted, 'a\n<!-- bench:summary -->\nnew\n<!-- /bench:summary -->\nb\n');
@@ -141,7 +141,7 @@ test('tables are pasted between their marks, again and again', (t) => {
   t.throws(() => paste('<!-- bench:summary -->', { summary: '', figures: '' }));
 });
 
-test('marks that a sentence speaks of are no marks', (t) => {
+test('markers quoted in prose are ignored', (t) => {
   const prose = 'put between `<!-- bench:summary -->` and `<!-- /bench:summary -->`\n';
   const marked = (part: string): string => `${prose}<!-- bench:summary -->\n${part}\n<!-- /bench:summary -->\n`;
   t.is(paste(marked('old'), { summary: 'new', figures: '' }), marked('new'));
@@ -161,7 +161,7 @@ const profile: Profile = {
   timeDeltas: [10, 20, 100, 30],
 };
 
-test('a profile becomes a tree of what was busy in the given time', (t) => {
+test('a profile becomes a tree of the non-idle samples in the time range', (t) => {
   const root = newFrame('all');
   addProfile(root, profile, { from: 0, to: 10_000 });
   t.is(root.total, 60);
@@ -175,7 +175,7 @@ test('a profile becomes a tree of what was busy in the given time', (t) => {
   t.is(late.total, 20);
 });
 
-test('a flame graph is well-formed whatever functions are called', (t) => {
+test('a flame graph escapes function names', (t) => {
   const root = newFrame('all');
   addProfile(root, profile, { from: 0, to: 10_000 });
   const svg = flameSvg(root, 'a & b');
@@ -183,6 +183,6 @@ test('a flame graph is well-formed whatever functions are called', (t) => {
   t.is(svg.match(/<g>/g)?.length, 3);
 });
 
-test('time that is left is shown in the unit that people would take', (t) => {
+test('remaining time is shown in seconds, minutes or hours', (t) => {
   t.deepEqual([showTime(59), showTime(61), showTime(3_700)], ['59 s', '1:01 min', '1:01 h']);
 });

@@ -1,7 +1,4 @@
-/**
- * Figures → verdicts: which targets were reached, which were missed, and which cannot be judged because it was not the
- * broker that was measured. Knows no tables.
- */
+/** Evaluates results against the targets, withholding a verdict if the broker was not the bottleneck. */
 import type { SeriesResult, SideResult } from './compare.ts';
 import type { Row } from './standing.ts';
 import { type Spread, short, showSpread } from './stats.ts';
@@ -9,17 +6,16 @@ import { SERIES_TARGETS, type Target } from './targets.ts';
 
 export interface Verdict {
   readonly name: string;
-  /** What is judged, and how much of it is wanted. */
+  /** Describes the target. */
   readonly wanted: string;
   readonly measured: string;
   readonly state: 'reached' | 'missed' | 'not judged';
-  /** What else is to be known of it. */
   readonly note: string;
 }
 
-/** A generator whose thread works that much of the time is what was measured. */
+/** Above this CPU utilization the generator is the bottleneck. */
 const GENERATOR_BOUND = 0.95;
-/** So many cores taken by others, and neither speed nor latency is that of the sides. */
+/** Above this background load, speed and latency are unreliable. */
 const OTHERS_CORES_MAX = 0.3;
 
 export function verdictsOf(results: readonly SeriesResult[], rows: readonly Row[], syncMs: number): Verdict[] {
@@ -52,7 +48,7 @@ function seriesVerdicts({ name, sides }: SeriesResult, target: Target, syncMs: n
   return verdicts;
 }
 
-/** A bound generator hides how fast a side is: where that could turn the verdict, there is none. */
+/** A saturated generator understates a server's speed. Gives no verdict if that could change the result. */
 function speedVerdict(name: string, first: SideResult, judged: SideResult, least: number): Verdict {
   const isReached = judged.speedRatio.median >= least;
   const hidden = isReached ? first : judged;
@@ -83,7 +79,7 @@ function ackVerdict(name: string, first: SideResult, judged: SideResult, { kind,
   const inSyncs = (side: SideResult, of: 'ack' | 'late'): number =>
     (side.latency?.[of][kind].median ?? Number.NaN) / syncMs;
   const isReached = inSyncs(judged, 'ack') <= times;
-  // Beside the first side, so that a broker that takes the generator's core from it has no excuse.
+  // Use the generator's delay in the baseline run, so that a broker that starves the generator still fails.
   const isLate = !isReached && inSyncs(first, 'late') > times;
   const shared = sharedNote(first, judged);
   const late = `the generator alone was late by ${short(inSyncs(judged, 'late'))}`;

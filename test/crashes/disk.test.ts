@@ -86,7 +86,7 @@ async function start(data: string): Promise<Live> {
 }
 
 /** Produces one batch without the client's retries. Returns the fault code, or null on success. */
-async function refusal({ link }: Live, bytes: number): Promise<string | null> {
+async function rejection({ link }: Live, bytes: number): Promise<string | null> {
   const { topics } = await link.call({ call: 'topics' });
   const topic = topics.find(({ name }) => name === 'lone')?.id;
   if (topic === undefined) throw new Error('topic "lone" is missing');
@@ -94,9 +94,9 @@ async function refusal({ link }: Live, bytes: number): Promise<string | null> {
   builder.add(Date.now(), null, 'x'.repeat(bytes));
   const part = { topic, partition: id<PartitionIndex>(0), batch: builder.finish(crc32c) };
   const { parts } = await link.call({ call: 'produce', acks: 'all', timeoutMs: 60_000, parts: [part] });
-  const [answer] = parts;
-  if (answer === undefined) throw new Error('the response has no parts');
-  return 'fault' in answer ? answer.fault.code : null;
+  const [response] = parts;
+  if (response === undefined) throw new Error('the response has no parts');
+  return 'fault' in response ? response.fault.code : null;
 }
 
 /** Fetches from offset 0. Returns the fault code, or null on success. */
@@ -121,8 +121,8 @@ test.serial('a full disk rejects writes with DISK_FULL, serves reads, and recove
     for (let round = 0; round < ROUNDS; round++) {
       await untilGrown({ acked, failures }, 200);
       trouble.allow(64);
-      await until(async () => (await refusal(live, 100)) !== null);
-      for (const bytes of [100, 100_000]) t.is(await refusal(live, bytes), 'DISK_FULL');
+      await until(async () => (await rejection(live, 100)) !== null);
+      for (const bytes of [100, 100_000]) t.is(await rejection(live, bytes), 'DISK_FULL');
       const reader = client.reader({ topic: 'flow', from: 'begin' });
       t.true((await reader.poll({ max: 100, waitMs: 60_000 })).length > 0, 'reads continue');
       await reader.close();
@@ -149,7 +149,7 @@ for (const operation of ['write', 'sync'] as const) {
         await until(async () => {
           trouble.fail(operation);
           const over = setTimeout(() => trouble.fail(), 1_000);
-          const code = await refusal(live, 100);
+          const code = await rejection(live, 100);
           clearTimeout(over);
           trouble.fail();
           t.true(code === null || code === 'STORAGE_FAILED', `${code}`);

@@ -29,7 +29,7 @@ const PARTITIONS = 6;
 const ORDERS: readonly Order[] = ['exit', 'throwUncaught', 'crashPartition', 'crashCoordinator'];
 const sizeOf = (number: number): number => (number % 30 === 29 ? 90_000 : (number * 53) % 2_000);
 
-class Mortal {
+class NodeProcess {
   readonly #settings: object;
   #child: ChildProcess | null = null;
   /** Resolves on exit. Registered at spawn, so that an early exit is not missed. */
@@ -59,20 +59,20 @@ class Mortal {
   }
 
   async kill(): Promise<void> {
-    this.#look();
+    this.#sampleMemory();
     this.#child?.kill('SIGKILL');
     await this.#gone;
     this.#child = null;
   }
 
   async stop(): Promise<void> {
-    this.#look();
+    this.#sampleMemory();
     this.#child?.send('stop');
     await this.#gone;
     this.#child = null;
   }
 
-  #look(): void {
+  #sampleMemory(): void {
     const child = this.#child;
     if (process.platform !== 'linux' || child === null || child.exitCode !== null || child.signalCode !== null) return;
     const status = readFileSync(`/proc/${child.pid}/status`, 'utf8');
@@ -106,12 +106,12 @@ function commits(link: ReconnectingConnection, topic: TopicId): { readonly last:
 test(`nothing that was acknowledged is lost over ${KILLS} kills`, async (t) => {
   const data = await mkdtemp(join(tmpdir(), 'callboard-kills-'));
   const port = await freePort();
-  const mortal = new Mortal({ data, 'native.port': port, 'kafka.port': 0, 'admin.port': 0, 'log.level': 'error' });
+  const node = new NodeProcess({ data, 'native.port': port, 'kafka.port': 0, 'admin.port': 0, 'log.level': 'error' });
   t.teardown(async () => {
-    await mortal.kill();
+    await node.kill();
     await rm(data, { recursive: true, force: true });
   });
-  await mortal.start(2);
+  await node.start(2);
   const server = `127.0.0.1:${port}`;
   const client = await connect({ server });
   const link = bareLink(parseServer(server));
@@ -130,12 +130,12 @@ test(`nothing that was acknowledged is lost over ${KILLS} kills`, async (t) => {
     await untilGrown(flowing, 20);
     await pause(Math.random() * 400);
     if (!LONG || kill % 2 === 0) {
-      mortal.order(ORDERS[deaths % ORDERS.length] as Order);
+      node.order(ORDERS[deaths % ORDERS.length] as Order);
       deaths++;
       await pause(Math.random() * 300);
     }
-    await mortal.kill();
-    await mortal.start(1 + (kill % 2));
+    await node.kill();
+    await node.start(1 + (kill % 2));
   }
   await untilGrown(flowing, 20);
   await flowing.stop();
@@ -146,12 +146,12 @@ test(`nothing that was acknowledged is lost over ${KILLS} kills`, async (t) => {
   t.true(committing.last() > 0 && (parts[0]?.offset ?? -1) >= committing.last(), 'the offset of the group');
   link.close();
   await client.close();
-  await mortal.stop();
+  await node.stop();
   const verified = await callboard(['log', 'verify', data]);
   t.is(verified.code, 0, verified.stdout);
-  t.true(mortal.peakMib < MEMORY_MIB, `${mortal.peakMib.toFixed(0)} MiB were resident`);
-  t.true(process.platform !== 'linux' || mortal.peakMib > 0, 'memory was sampled');
-  t.log(`at most ${mortal.peakMib.toFixed(0)} of ${MEMORY_MIB} MiB resident`);
+  t.true(node.peakMib < MEMORY_MIB, `${node.peakMib.toFixed(0)} MiB were resident`);
+  t.true(process.platform !== 'linux' || node.peakMib > 0, 'memory was sampled');
+  t.log(`at most ${node.peakMib.toFixed(0)} of ${MEMORY_MIB} MiB resident`);
   t.log(
     `${KILLS} kills, ${deaths} injected crashes; ${flowing.acked.size} acked messages, ${committing.last()} commits`,
   );

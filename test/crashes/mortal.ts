@@ -10,13 +10,13 @@ export type Order = 'exit' | 'throwUncaught' | 'crashPartition' | 'crashCoordina
 
 const flags = JSON.parse(process.argv[2] ?? '{}') as Record<string, unknown>;
 const { settings } = resolveSettings({ flags, machine: thisMachine() });
-const saboteur = new Saboteur(settings.shards);
+const injector = new Saboteur(settings.shards);
 const shardUrl = new URL('../node/sabotaged-shard.ts', import.meta.url).href;
 const node = await runNode(settings, { shardUrl });
 
 process.on('message', (order: Order | 'stop') => {
   if (order === 'stop') void node.stop().then(() => process.disconnect?.());
-  else if (order === 'crashPartition' || order === 'crashCoordinator') saboteur.actor(order);
-  else saboteur.shard(settings.shards - 1, order);
+  else if (order === 'crashPartition' || order === 'crashCoordinator') injector.actor(order);
+  else injector.shard(settings.shards - 1, order);
 });
 process.send?.('ready');

@@ -16,7 +16,7 @@ const STACK_LINES = 6;
 const LOG_LINES = 6;
 const LINE_CHARS_MAX = 600;
 
-function told(seed: number, { wrong, steps, logged }: Verdict): string {
+function failureReport(seed: number, { wrong, steps, logged }: Verdict): string {
   const why = wrong?.split('\n').slice(0, STACK_LINES).join('\n');
   const log = logged.slice(-LOG_LINES).map((line) => line.slice(0, LINE_CHARS_MAX));
   const again = `TEST_SEED=${seed} npx ava test/histories/histories.test.ts`;
@@ -25,16 +25,16 @@ function told(seed: number, { wrong, steps, logged }: Verdict): string {
 
 test(`the storage guarantees hold in ${SEEDS} histories from seed ${FIRST}`, (t) => {
   const failed: number[] = [];
-  let owed = 0;
+  let expected = 0;
   for (let seed = FIRST; seed < FIRST + SEEDS && failed.length < FAILURES_MAX; seed++) {
     const verdict = judgeHistory(seed);
-    owed += verdict.owed;
+    expected += verdict.owed;
     if (verdict.wrong === null) continue;
     failed.push(seed);
-    t.log(told(seed, verdict));
+    t.log(failureReport(seed, verdict));
   }
   t.deepEqual(failed, [], 'seeds that failed');
-  t.true(owed > 50 * SEEDS, `only ${owed} records were acknowledged`);
+  t.true(expected > 50 * SEEDS, `only ${expected} records were acknowledged`);
 });
 
 test('a seed determines its history', (t) => {
@@ -51,9 +51,9 @@ const KEPT: readonly KeyedRecord[] = [
 ];
 
 function verdictOn(found: readonly (readonly [offset: number, record: KeyedRecord])[], compacts: boolean): string {
-  const owed = new Owed(64, { compacts, tombstonesStay: true });
-  owed.keep(0, KEPT);
-  return owed.judge(new Map(found), 0) ?? 'all is well';
+  const expected = new Owed(64, { compacts, tombstonesStay: true });
+  expected.keep(0, KEPT);
+  return expected.judge(new Map(found), 0) ?? 'all is well';
 }
 
 test('the checker detects lost, unexpected and resurrected records', (t) => {
@@ -70,13 +70,13 @@ test('the checker detects lost, unexpected and resurrected records', (t) => {
 });
 
 test('the checker bounds the log start offset', (t) => {
-  const owed = new Owed(64, { compacts: false, tombstonesStay: true });
-  owed.keep(0, KEPT);
-  t.regex(owed.judgeBegin(1) ?? '', /begins at 1/);
-  owed.deletionAsked(2);
-  for (const begin of [0, 2, 1]) t.is(owed.judgeBegin(begin), null);
-  owed.deletionAnswered(2);
-  t.is(owed.judgeBegin(2), null);
-  t.regex(owed.judgeBegin(1) ?? '', /begins at 1/, 'deleted records must not reappear');
-  t.regex(owed.judgeBegin(3) ?? '', /begins at 3/);
+  const expected = new Owed(64, { compacts: false, tombstonesStay: true });
+  expected.keep(0, KEPT);
+  t.regex(expected.judgeBegin(1) ?? '', /begins at 1/);
+  expected.deletionAsked(2);
+  for (const begin of [0, 2, 1]) t.is(expected.judgeBegin(begin), null);
+  expected.deletionAnswered(2);
+  t.is(expected.judgeBegin(2), null);
+  t.regex(expected.judgeBegin(1) ?? '', /begins at 1/, 'deleted records must not reappear');
+  t.regex(expected.judgeBegin(3) ?? '', /begins at 3/);
 });

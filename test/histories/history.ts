@@ -14,7 +14,7 @@ import { Producer } from './producer.ts';
 import { Reader } from './reader.ts';
 
 const PARTITIONS = [64, 65];
-const LIVES = 6;
+const RESTARTS = 6;
 /** Each partition has this many transactional and this many non-transactional producers. */
 const PRODUCERS = 2;
 /** Turns that producers get to finish after a restart. Pending requests are periodically treated as lost. */
@@ -27,7 +27,7 @@ const FSYNCED_MS = 10_000;
 /** Log messages that disk errors and power loss must never cause. */
 const ALARMS = /assert|is wrong|damaged/i;
 
-interface Place {
+interface PartitionState {
   readonly owed: Owed;
   readonly reader: Reader;
   readonly producers: readonly Producer[];
@@ -62,7 +62,7 @@ class History {
   readonly world: StorageWorld;
   readonly #random: SeededRandom;
   readonly #first: TopicSettings;
-  readonly #places: readonly Place[];
+  readonly #partitions: readonly PartitionState[];
   readonly #begun: number;
 
   constructor(seed: number) {
@@ -71,34 +71,36 @@ class History {
     this.world = new StorageWorld({ seed, ...conditions });
     this.#first = this.world.settings;
     this.#begun = this.world.world.clock.now();
-    this.#places = PARTITIONS.slice(0, 1 + this.#random.below(PARTITIONS.length)).map((one) => this.#place(one));
+    this.#partitions = PARTITIONS.slice(0, 1 + this.#random.below(PARTITIONS.length)).map((one) =>
+      this.#partition(one),
+    );
     this.#note(JSON.stringify(conditions));
   }
 
-  #place(partition: number): Place {
+  #partition(partition: number): PartitionState {
     const { cleanup, tombstoneRetentionMs } = this.#first;
-    const owed = new Owed(partition, { compacts: cleanup !== 'delete', tombstonesStay: tombstoneRetentionMs > 0 });
+    const expected = new Owed(partition, { compacts: cleanup !== 'delete', tombstonesStay: tombstoneRetentionMs > 0 });
     const producers = Array.from({ length: 2 * PRODUCERS }, (_, index) => {
       const who = { producerId: partition * 10 + index, transactional: index >= PRODUCERS };
-      return new Producer({ world: this.world, random: this.#random, owed, ...who });
+      return new Producer({ world: this.world, random: this.#random, owed: expected, ...who });
     });
-    return { owed, producers, reader: new Reader(this.world, partition), deletions: new Map() };
+    return { owed: expected, producers, reader: new Reader(this.world, partition), deletions: new Map() };
   }
 
   get owed(): number {
-    return this.#places.reduce((sum, { owed }) => sum + owed.count, 0);
+    return this.#partitions.reduce((sum, { owed: expected }) => sum + expected.count, 0);
   }
 
   get #producers(): Producer[] {
-    return this.#places.flatMap(({ producers }) => producers);
+    return this.#partitions.flatMap(({ producers }) => producers);
   }
 
   run(): void {
-    for (let life = 0; life < LIVES; life++) {
+    for (let round = 0; round < RESTARTS; round++) {
       for (let left = 10 + this.#random.below(60); left > 0; left--) this.#step();
-      this.#endLife();
+      this.#restart();
       this.#finish();
-      for (const place of this.#places) this.#judge(place);
+      for (const place of this.#partitions) this.#check(place);
       const alarm = this.world.logged.find((line) => ALARMS.test(line));
       if (alarm !== undefined) throw new Error(`unexpected log line: ${alarm}`);
     }
@@ -115,40 +117,40 @@ class History {
     if (random.chance(0.04))
       for (let count = random.chance(0.7) ? 1 : 3; count > 0; count--)
         this.#note(disturb(this.world, random, this.#first.durability));
-    if (random.chance(0.02)) this.#delete(oneOf(random, this.#places));
+    if (random.chance(0.02)) this.#delete(oneOf(random, this.#partitions));
     if (random.chance(0.02)) this.#change();
     if (random.chance(0.1)) {
-      const { reader, owed } = oneOf(random, this.#places);
-      reader.glance(random.below(owed.end + 1), oneOf(random, READ_BYTES));
+      const { reader, owed: expected } = oneOf(random, this.#partitions);
+      reader.glance(random.below(expected.end + 1), oneOf(random, READ_BYTES));
     }
     this.world.run(random.chance(0.05) ? random.below(20_000) : random.below(30));
   }
 
-  #delete({ owed, deletions }: Place): void {
-    const to = this.#random.below(owed.end + 1);
-    owed.deletionAsked(to);
-    deletions.set(this.world.send(owed.partition, { type: 'trim', offset: id<Offset>(to) }), to);
-    this.#note(`delete records of ${owed.partition} before ${to}`);
+  #delete({ owed: expected, deletions }: PartitionState): void {
+    const to = this.#random.below(expected.end + 1);
+    expected.deletionAsked(to);
+    deletions.set(this.world.send(expected.partition, { type: 'trim', offset: id<Offset>(to) }), to);
+    this.#note(`delete records of ${expected.partition} before ${to}`);
   }
 
   #change(): void {
     this.world.settings = changeSettings(this.#random, this.world.settings, this.#first);
-    for (const { owed } of this.#places) this.world.configure(owed.partition, this.world.settings);
+    for (const { owed: expected } of this.#partitions) this.world.configure(expected.partition, this.world.settings);
     const { durability, cleanup, segmentBytes, flushIntervalMs } = this.world.settings;
     this.#note(`settings become ${JSON.stringify({ durability, cleanup, segmentBytes, flushIntervalMs })}`);
   }
 
   /** Delivers responses to the clients. With `ended`, pending requests count as lost. */
   #collect(ended: boolean): void {
-    for (const { owed, producers, reader, deletions } of this.#places) {
+    for (const { owed: expected, producers, reader, deletions } of this.#partitions) {
       for (const producer of producers) producer.collect(ended);
       reader.collect(ended);
       for (const [request, to] of deletions)
-        if (this.world.answer(request)?.type === 'trimmed') owed.deletionAnswered(to);
+        if (this.world.answer(request)?.type === 'trimmed') expected.deletionAnswered(to);
     }
   }
 
-  #endLife(): void {
+  #restart(): void {
     const how = drawEnd(this.#random);
     if (how === 'power' && this.#first.durability === 'interval') {
       this.world.disk.faults.clear();
@@ -174,15 +176,15 @@ class History {
     if (stuck !== undefined) throw new Error(`${stuck.state}: it did not finish`);
   }
 
-  #judge({ owed, reader }: Place): void {
-    const { begin, end, damaged } = this.world.described(owed.partition);
+  #check({ owed: expected, reader }: PartitionState): void {
+    const { begin, end, damaged } = this.world.described(expected.partition);
     const middle = begin + this.#random.below(end - begin + 1);
     const wrong =
-      owed.judgeBegin(begin) ??
-      owed.judge(reader.readAll(begin, 100 * KIB), begin) ??
-      owed.judge(reader.readAll(middle, oneOf(this.#random, READ_BYTES)), middle) ??
-      owed.judgeShown(reader.takeShown());
-    if (wrong !== null) throw new Error(`partition ${owed.partition}: ${wrong}`);
-    if (damaged.length > 0) throw new Error(`partition ${owed.partition} is damaged: ${JSON.stringify(damaged)}`);
+      expected.judgeBegin(begin) ??
+      expected.judge(reader.readAll(begin, 100 * KIB), begin) ??
+      expected.judge(reader.readAll(middle, oneOf(this.#random, READ_BYTES)), middle) ??
+      expected.judgeShown(reader.takeShown());
+    if (wrong !== null) throw new Error(`partition ${expected.partition}: ${wrong}`);
+    if (damaged.length > 0) throw new Error(`partition ${expected.partition} is damaged: ${JSON.stringify(damaged)}`);
   }
 }

@@ -22,7 +22,7 @@ export class Owed {
   /** Highest acknowledged deletion offset. */
   #deleted = 0;
   /** Highest requested deletion offset. */
-  #doomed = 0;
+  #requestedDeletion = 0;
 
   constructor(partition: number, compaction: Compaction) {
     this.partition = partition;
@@ -44,7 +44,7 @@ export class Owed {
   }
 
   deletionAsked(to: number): void {
-    this.#doomed = Math.max(this.#doomed, to);
+    this.#requestedDeletion = Math.max(this.#requestedDeletion, to);
   }
 
   deletionAnswered(to: number): void {
@@ -56,13 +56,13 @@ export class Owed {
    * an unacknowledged deletion.
    */
   judgeBegin(begin: number): string | null {
-    if (begin >= this.#deleted && begin <= this.#doomed) return null;
-    return `it begins at ${begin}; deleted up to ${this.#deleted}, to be deleted up to ${this.#doomed}`;
+    if (begin >= this.#deleted && begin <= this.#requestedDeletion) return null;
+    return `it begins at ${begin}; deleted up to ${this.#deleted}, to be deleted up to ${this.#requestedDeletion}`;
   }
 
   /** Checks a complete read from offset `from`. All producers must have finished. */
   judge(found: Found, from: number): string | null {
-    return this.#judgeGiven(found, from) ?? this.#judgeMissing(found, from) ?? this.#judgeReturned(found);
+    return this.#checkUnexpected(found, from) ?? this.#checkMissing(found, from) ?? this.#checkResurrected(found);
   }
 
   /**
@@ -70,20 +70,20 @@ export class Owed {
    * before it is acknowledged and then be sent again.
    */
   judgeShown(shown: Found): string | null {
-    return this.#judgeGiven(shown, this.#doomed);
+    return this.#checkUnexpected(shown, this.#requestedDeletion);
   }
 
   /** Detects records that were aborted, duplicated or never sent. */
-  #judgeGiven(given: Found, from: number): string | null {
+  #checkUnexpected(given: Found, from: number): string | null {
     for (const [offset, record] of given) {
-      const owed = this.#records.get(offset);
-      const isOwed = owed !== undefined && owed[0] === record[0] && owed[1] === record[1];
-      if (offset >= from && !isOwed) return `offset ${offset}: found ${named(record)}, expected ${named(owed)}`;
+      const expected = this.#records.get(offset);
+      const isOwed = expected !== undefined && expected[0] === record[0] && expected[1] === record[1];
+      if (offset >= from && !isOwed) return `offset ${offset}: found ${named(record)}, expected ${named(expected)}`;
     }
     return null;
   }
 
-  #judgeMissing(found: Found, from: number): string | null {
+  #checkMissing(found: Found, from: number): string | null {
     const newest = this.#newest();
     for (const [offset, record] of this.#records) {
       const [key, value] = record;
@@ -94,7 +94,7 @@ export class Owed {
   }
 
   /** A deleted key must not reappear when its tombstone is removed. */
-  #judgeReturned(found: Found): string | null {
+  #checkResurrected(found: Found): string | null {
     const newest = this.#newest();
     for (const [offset, record] of found) {
       const last = newest.get(record[0]) ?? offset;

@@ -13,7 +13,7 @@ import type { StorageWorld } from '../actors/storage-world.ts';
 import type { KeyedRecord, Owed } from './owed.ts';
 
 /** Limit on in-flight batches. A transactional producer sends one at a time. */
-const UNDER_WAY_MAX = 4;
+const IN_FLIGHT_MAX = 4;
 const BATCHES_OF_TRANSACTION_MAX = 3;
 const RECORDS_MAX = 3;
 const KEYS = 12;
@@ -70,24 +70,24 @@ export class Producer {
 
   /** Processes responses. With `ended`, pending requests count as lost. */
   collect(ended: boolean): void {
-    for (const sent of this.#open) this.#hear(sent, ended);
-    while (this.#open[0] !== undefined && this.#open[0].offset !== null) this.#settle(this.#open.shift() as Sent);
+    for (const sent of this.#open) this.#readResponse(sent, ended);
+    while (this.#open[0] !== undefined && this.#open[0].offset !== null) this.#complete(this.#open.shift() as Sent);
   }
 
   /** Retries failed requests, or else sends the next batch or marker. */
   goOn(): void {
-    if (this.#sendAgain() || this.#open.some(({ request }) => request === null)) return;
-    if (this.#open.length >= (this.#options.transactional ? 1 : UNDER_WAY_MAX)) return;
+    if (this.#resend() || this.#open.some(({ request }) => request === null)) return;
+    if (this.#open.length >= (this.#options.transactional ? 1 : IN_FLIGHT_MAX)) return;
     if (this.#left === 0 && this.#written.length > 0) this.#endTransaction();
     else this.#sendBatch();
   }
 
   /** Retries failed requests and ends the open transaction, without new batches. */
   finish(): void {
-    if (!this.#sendAgain() && this.#open.length === 0 && this.#written.length > 0) this.#endTransaction();
+    if (!this.#resend() && this.#open.length === 0 && this.#written.length > 0) this.#endTransaction();
   }
 
-  #hear(sent: Sent, ended: boolean): void {
+  #readResponse(sent: Sent, ended: boolean): void {
     if (sent.request === null || sent.offset !== null) return;
     const outcome = this.#options.world.outcome(sent.request);
     if (typeof outcome === 'number') sent.offset = outcome;
@@ -98,16 +98,17 @@ export class Producer {
   }
 
   /** Called once this request and all earlier ones are acknowledged. */
-  #settle(sent: Sent): void {
-    const { owed, transactional } = this.#options;
+  #complete(sent: Sent): void {
+    const { owed: expected, transactional } = this.#options;
     if (sent.commits === undefined) this.#written.push(sent);
     if (sent.commits === undefined && transactional) return;
-    if (sent.commits !== false) for (const { offset, records } of this.#written) owed.keep(offset as number, records);
+    if (sent.commits !== false)
+      for (const { offset, records } of this.#written) expected.keep(offset as number, records);
     this.#written = [];
   }
 
   /** Once nothing is in flight, resends unacknowledged requests in order. Returns whether it sent any. */
-  #sendAgain(): boolean {
+  #resend(): boolean {
     const waits = this.#open.some(({ request, offset }) => request !== null && offset === null);
     if (this.#open.length === 0 || waits) return false;
     if ((this.#open[0]?.tries ?? 0) > TRIES_MAX) throw new Error(`${this.state}: it is stuck`);

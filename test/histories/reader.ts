@@ -35,10 +35,10 @@ export class Reader {
    */
   collect(ended: boolean): void {
     if (this.#request === null) return;
-    const answer = this.#world.answer(this.#request);
-    if (answer?.type === 'records') addCommitted(answer, this.#from, this.#shown);
-    if (answer?.type === 'refused' && answer.fault.code === 'DATA_DAMAGED') throw new Error(answer.fault.message);
-    if (answer !== undefined || ended) this.#request = null;
+    const response = this.#world.answer(this.#request);
+    if (response?.type === 'records') addCommitted(response, this.#from, this.#shown);
+    if (response?.type === 'refused' && response.fault.code === 'DATA_DAMAGED') throw new Error(response.fault.message);
+    if (response !== undefined || ended) this.#request = null;
   }
 
   /** Returns and clears the records from concurrent reads. */
@@ -52,11 +52,11 @@ export class Reader {
   readAll(from: number, bytesMax: number): Found {
     const found = new Map<number, KeyedRecord>();
     for (let offset = from; ; ) {
-      const answer = ask(this.#world, this.#partition, offset, bytesMax);
-      if (answer.type !== 'records') throw new Error(`a read from ${offset} returned ${JSON.stringify(answer)}`);
-      if (answer.next === offset) return found;
-      addCommitted(answer, from, found);
-      offset = answer.next;
+      const response = ask(this.#world, this.#partition, offset, bytesMax);
+      if (response.type !== 'records') throw new Error(`a read from ${offset} returned ${JSON.stringify(response)}`);
+      if (response.next === offset) return found;
+      addCommitted(response, from, found);
+      offset = response.next;
     }
   }
 }

@@ -16,7 +16,7 @@ test('the compile cache is written while the node runs', async (t) => {
   const files = async (): Promise<number> =>
     (await readdir(compiled, { recursive: true, withFileTypes: true })).filter((entry) => entry.isFile()).length;
   let found = 0;
-  for (let looks = 0; found === 0 && looks < 600; looks++) {
+  for (let polls = 0; found === 0 && polls < 600; polls++) {
     await pause(100);
     found = await files();
   }

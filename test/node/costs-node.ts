@@ -51,8 +51,8 @@ class Sender {
   async send(batch: Uint8Array, times: number): Promise<void> {
     for (let sent = 0; sent < times; sent++) {
       const parts = [{ topic: this.#topic, partition: id<PartitionIndex>(sent % this.#partitions), batch }];
-      const { parts: answers } = await this.#link.ask({ call: 'produce', acks: 'all', timeoutMs: 60_000, parts });
-      if (answers[0] === undefined || 'fault' in answers[0]) throw new Error(JSON.stringify(answers));
+      const { parts: responses } = await this.#link.ask({ call: 'produce', acks: 'all', timeoutMs: 60_000, parts });
+      if (responses[0] === undefined || 'fault' in responses[0]) throw new Error(JSON.stringify(responses));
     }
   }
 }

@@ -18,7 +18,7 @@ const MIB = 1024 * 1024;
 
 async function withNode(
   t: ExecutionContext,
-  run: (node: RunningNode, saboteur: Saboteur, client: Client) => Promise<void>,
+  run: (node: RunningNode, injector: Saboteur, client: Client) => Promise<void>,
 ): Promise<void> {
   const data = await mkdtemp(join(tmpdir(), 'callboard-crash-'));
   const flags = {
@@ -32,13 +32,13 @@ async function withNode(
     'log.format': 'json',
   };
   const machine = { cores: SHARDS, memoryBytes: 1024 * MIB, terminal: false };
-  const saboteur = new Saboteur(SHARDS);
+  const injector = new Saboteur(SHARDS);
   const node = await runNode(resolveSettings({ flags, machine }).settings, {
     shardUrl: new URL('./sabotaged-shard.ts', import.meta.url).href,
   });
   const client = await connect({ server: `${node.native.host}:${node.native.port}` });
   try {
-    await run(node, saboteur, client);
+    await run(node, injector, client);
   } finally {
     await client.close();
     await node.stop();
@@ -53,13 +53,13 @@ for (const [title, order] of [
   ['runs out of memory', 'eatMemory'],
 ] as const) {
   test.serial(`a thread that ${title} is replaced while messages flow, and nothing acknowledged is lost`, async (t) => {
-    await withNode(t, async (_node, saboteur, client) => {
+    await withNode(t, async (_node, injector, client) => {
       await client.admin().createTopic('flow', { partitions: PARTITIONS });
       const { acked, failures, stop } = flow(client, 'flow', PARTITIONS);
       for (const shard of [1, 0]) {
         await untilGrown({ acked, failures }, 100);
-        saboteur.shard(shard, order);
-        while (saboteur.pending) await new Promise((resolve) => setTimeout(resolve, 5));
+        injector.shard(shard, order);
+        while (injector.pending) await new Promise((resolve) => setTimeout(resolve, 5));
         await untilGrown({ acked, failures }, 100);
       }
       await stop();
@@ -69,14 +69,14 @@ for (const [title, order] of [
 }
 
 test.serial('a crashed partition recovers from its log under load', async (t) => {
-  await withNode(t, async (_node, saboteur, client) => {
+  await withNode(t, async (_node, injector, client) => {
     await client.admin().createTopic('flow', { partitions: PARTITIONS });
     const { acked, failures, stop } = flow(client, 'flow', PARTITIONS);
     for (let round = 0; round < sized(2, 5); round++) {
       await untilGrown({ acked, failures }, 50);
-      saboteur.actor('crashPartition');
+      injector.actor('crashPartition');
       await untilGrown({ acked, failures }, 50);
-      t.false(saboteur.pending, 'the crash was triggered');
+      t.false(injector.pending, 'the crash was triggered');
     }
     await stop();
     await checkAll(t, client, 'flow', acked);

@@ -12,7 +12,7 @@ import { fileURLToPath } from 'node:url';
 
 export const BIN = fileURLToPath(new URL('../../bin/callboard.js', import.meta.url));
 /** Limit on readiness polls, which are at least 20 ms apart. */
-const READY_LOOKS_MAX = 3_000;
+const READY_POLLS_MAX = 3_000;
 const EXIT_MS_MAX = 60_000;
 
 export interface NodeOptions {
@@ -177,12 +177,12 @@ export class TestNode {
       exited = true;
     });
     // Count polls instead of time, to tolerate a stalled machine.
-    for (let looks = 0; looks < READY_LOOKS_MAX; looks++) {
+    for (let polls = 0; polls < READY_POLLS_MAX; polls++) {
       if (exited) throw new Error(`the node exited during start-up:\n${this.output}`);
-      const answer = await fetch(`http://127.0.0.1:${this.adminPort}/health/ready`).catch(() => null);
-      if (answer?.status === 200) return;
+      const response = await fetch(`http://127.0.0.1:${this.adminPort}/health/ready`).catch(() => null);
+      if (response?.status === 200) return;
       await new Promise((resolve) => setTimeout(resolve, 20));
     }
-    throw new Error(`the node is not ready after ${READY_LOOKS_MAX} polls:\n${this.output}`);
+    throw new Error(`the node is not ready after ${READY_POLLS_MAX} polls:\n${this.output}`);
   }
 }

@@ -38,9 +38,9 @@ test('every acknowledged line survives repeated kills', async (t) => {
   const pub = spawn(process.execPath, [BIN, 'pub', 'orders', '--acked', acks, '--server', node.server], {
     stdio: ['pipe', 'ignore', 'pipe'],
   });
-  let complaints = '';
+  let stderr = '';
   pub.stderr.on('data', (chunk: Buffer) => {
-    complaints += chunk.toString();
+    stderr += chunk.toString();
   });
   const ended = new Promise<number | null>((resolve) => pub.on('close', resolve));
   let kills = 0;
@@ -57,7 +57,7 @@ test('every acknowledged line survives repeated kills', async (t) => {
     await node.startAgain();
   }
   fed.hurry();
-  t.is(await ended, 0, complaints);
+  t.is(await ended, 0, stderr);
   t.is(kills, KILLS, 'the publisher outlived all kills');
   t.is(await countLines(acks), LINES);
   await compare(t, acks, node);

@@ -8,11 +8,11 @@ import type { Compose } from '../../runtime/threads/shard-host.ts';
 import { compose as composeShard } from '../../src/shard.ts';
 import { ORDERS, SABOTAGE } from './sabotage.ts';
 
-const LOOK_MS = 5;
+const POLL_MS = 5;
 
 export const compose: Compose = (init, where) => {
   const orders = new Int32Array(getEnvironmentData(SABOTAGE) as SharedArrayBuffer);
-  setInterval(() => obey(Atomics.exchange(orders, where.shard, ORDERS.none)), LOOK_MS).unref();
+  setInterval(() => execute(Atomics.exchange(orders, where.shard, ORDERS.none)), POLL_MS).unref();
   const composed = composeShard(init, where);
   const { partition, coordinator } = composed.tree as { readonly partition: Kind; readonly coordinator: Kind };
   const fragile = (kind: Kind, order: number): Kind => ({ ...kind, make: crashing(kind, order, orders) });
@@ -26,7 +26,7 @@ export const compose: Compose = (init, where) => {
   };
 };
 
-function obey(order: number): void {
+function execute(order: number): void {
   if (order === ORDERS.exit) process.exit(7);
   if (order === ORDERS.throwUncaught) throw new Error('injected uncaught exception');
   if (order === ORDERS.eatMemory) {

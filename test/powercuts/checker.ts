@@ -14,7 +14,7 @@ import { startOn } from './node.ts';
 
 const READ_MS_MAX = 30_000;
 /** Request timeout; a partition that fails to recover never responds. */
-const ANSWER_MS_MAX = 15_000;
+const RESPONSE_MS_MAX = 15_000;
 /** Number of stored batches to resend, which must fit in the broker's deduplication window. */
 const ACKED_AGAIN = 2;
 
@@ -33,12 +33,12 @@ export async function judge(folder: string, history: History, cut: number, shard
   const { node, link, end } = await startOn(folder, shards);
   let acked = 0;
   try {
-    const client = await connect({ server: node.native, requestTimeoutMs: ANSWER_MS_MAX });
-    const judgement = new Judgement(client, link, history, cut);
-    await judgement.run().catch((error: Error) => wrong.push(error.message));
+    const client = await connect({ server: node.native, requestTimeoutMs: RESPONSE_MS_MAX });
+    const check = new RecoveryCheck(client, link, history, cut);
+    await check.run().catch((error: Error) => wrong.push(error.message));
     await client.close();
-    wrong.push(...judgement.wrong);
-    acked = judgement.acked;
+    wrong.push(...check.wrong);
+    acked = check.acked;
   } finally {
     await end();
   }
@@ -59,7 +59,7 @@ async function damageIn(folder: string, when: string, going: ReadonlySet<number>
   return wrong;
 }
 
-class Judgement {
+class RecoveryCheck {
   readonly wrong: string[] = [];
   acked = 0;
   readonly #client: Client;
@@ -104,7 +104,7 @@ class Judgement {
       this.acked += promised;
       if (stored < promised) this.wrong.push(`${place} ends at ${stored}, ${promised} were acked`);
     }
-    await this.#again(lane, stored, place);
+    await this.#resend(lane, stored, place);
     await this.#read(topic, lane, stored, place);
   }
 
@@ -140,7 +140,7 @@ class Judgement {
   }
 
   /** Resends batches as a retrying producer would. Stored ones must be deduplicated and the rest appended. */
-  async #again(lane: Lane, stored: number, place: string): Promise<void> {
+  async #resend(lane: Lane, stored: number, place: string): Promise<void> {
     const first = lane.batches.findIndex(({ base }) => base >= stored);
     const from = Math.max(0, (first < 0 ? lane.batches.length : first) - ACKED_AGAIN);
     for (const batch of lane.batches.slice(from)) {

@@ -26,7 +26,7 @@ const CUTS = sized(6, 500);
 const SEED = Number(process.env.TEST_SEED ?? Math.floor(Math.random() * 2 ** 31));
 
 /** Limit on retries of a check after the machine stalled. */
-const STANDSTILLS_MAX = 5;
+const STALLS_MAX = 5;
 
 interface Recording {
   readonly trace: Trace;
@@ -37,12 +37,12 @@ interface Recording {
 
 let recording: Recording;
 let resident: Resident;
-let platter: Platter | null = null;
+let diskModel: Platter | null = null;
 
 test.before('a load is recorded', async () => {
   const folder = await mkdtemp(join(tmpdir(), 'callboard-powercut-'));
   const [trace, history] = [new Trace(), new History()];
-  resident = new Resident(() => trace.bytes + (platter?.held ?? 0));
+  resident = new Resident(() => trace.bytes + (diskModel?.held ?? 0));
   recording = { trace, history, folder };
   plugged.disk = (disk) => new RecordingDisk(disk, trace);
   const { link, end } = await startOn(join(folder, 'recorded'), 1);
@@ -67,7 +67,7 @@ async function cutAt(
 ): Promise<void> {
   const { trace, folder } = recording;
   const following = new Platter(options);
-  platter = following;
+  diskModel = following;
   let followed = 0;
   for (const [index, moment] of moments.toSorted((one, other) => one - other).entries()) {
     for (const event of trace.events.slice(followed, moment)) following.follow(event);
@@ -87,11 +87,11 @@ async function cutAt(
 }
 
 /** Repeats a failed check if the machine stalled during it, since a stall causes false timeouts. */
-async function judgeAwake(build: Build, moment: number, shards: number): Promise<Verdict> {
-  for (let left = STANDSTILLS_MAX; ; left--) {
-    const standstill = new Standstill();
+async function checkWithRetries(build: Build, moment: number, shards: number): Promise<Verdict> {
+  for (let left = STALLS_MAX; ; left--) {
+    const stallDetector = new Standstill();
     const verdict = await judge(build(), recording.history, moment, shards);
-    const stood = standstill.end();
+    const stood = stallDetector.end();
     if (verdict.wrong.length === 0 || !stood || left === 0) return verdict;
   }
 }
@@ -104,7 +104,7 @@ function momentsOf(count: number): number[] {
 test.serial(`nothing acknowledged is lost in ${CUTS} power cuts`, async (t) => {
   let acked = 0;
   await cutAt(momentsOf(CUTS), {}, async (build, moment, index) => {
-    const verdict = await judgeAwake(build, moment, 1 + (index % 2));
+    const verdict = await checkWithRetries(build, moment, 1 + (index % 2));
     acked += verdict.acked;
     t.deepEqual(verdict.wrong, [], `cut ${moment} of ${recording.trace.now}, seed ${SEED}`);
   });
@@ -113,10 +113,10 @@ test.serial(`nothing acknowledged is lost in ${CUTS} power cuts`, async (t) => {
 });
 
 /** Several cuts are needed because early ones may lose nothing. */
-const FORGETFUL_CUTS = 20;
+const SKIPPED_SYNC_CUTS = 20;
 type Forgets = NonNullable<PlatterOptions['forgets']>;
 
-const FORGETFUL: readonly (readonly [what: string, forgets: Forgets])[] = [
+const SKIPPED_SYNCS: readonly (readonly [what: string, forgets: Forgets])[] = [
   ['files', (kind) => kind === 'file'],
   ['the journal', (kind, path) => kind === 'file' && path.startsWith('journal/')],
   ['folders', (kind) => kind === 'folder'],
@@ -126,11 +126,11 @@ const FORGETFUL: readonly (readonly [what: string, forgets: Forgets])[] = [
 ];
 
 /** Disabling each kind of sync separately shows that each is necessary. */
-for (const [what, forgets] of FORGETFUL.slice(0, sized(3, FORGETFUL.length))) {
+for (const [what, forgets] of SKIPPED_SYNCS.slice(0, sized(3, SKIPPED_SYNCS.length))) {
   test.serial(`the check fails if syncs of ${what} are skipped`, async (t) => {
     const found: string[] = [];
-    await cutAt(momentsOf(FORGETFUL_CUTS), { forgets }, async (build, moment) => {
-      if (found.length === 0) found.push(...(await judgeAwake(build, moment, 1)).wrong);
+    await cutAt(momentsOf(SKIPPED_SYNC_CUTS), { forgets }, async (build, moment) => {
+      if (found.length === 0) found.push(...(await checkWithRetries(build, moment, 1)).wrong);
     });
     t.true(found.length > 0);
     t.log(found[0]);

@@ -78,7 +78,7 @@ export class Load {
 
   /** Resolves once every request is acknowledged. */
   async run(): Promise<void> {
-    const flows: Promise<void>[] = [this.#passing()];
+    const flows: Promise<void>[] = [this.#churnTopics()];
     for (const shape of SHAPES) {
       const topic = await this.#create(shape.name, shape.partitions, shape.settings);
       const lanes: Promise<Lane>[] = [];
@@ -161,7 +161,7 @@ export class Load {
   }
 
   /** Creates, writes to and deletes short-lived topics. */
-  async #passing(): Promise<void> {
+  async #churnTopics(): Promise<void> {
     for (let round = 0; round < PASSING_TOPICS; round++) {
       const topic = await this.#create(`passing-${round}`, 2, {});
       const shape: Shape = { name: '', partitions: 1, batches: 3, settings: {}, bytes: [[100, 90_000]] };
@@ -182,7 +182,7 @@ export async function store(link: ReconnectingConnection, lane: Lane, batch: Sen
   const { topic, partition } = lane;
   const part = { topic, partition, batch: bytesOf(lane, batch) };
   const reply: ProduceReply = await link.call({ call: 'produce', acks: 'all', timeoutMs: CALL_MS_MAX, parts: [part] });
-  const [answer] = reply.parts;
-  if (answer === undefined || 'fault' in answer) throw new Error(answer?.fault.message ?? 'empty response');
-  return answer.baseOffset;
+  const [response] = reply.parts;
+  if (response === undefined || 'fault' in response) throw new Error(response?.fault.message ?? 'empty response');
+  return response.baseOffset;
 }

@@ -167,18 +167,18 @@ export class Platter {
     for (const pending of this.#begun.get(call) ?? []) {
       pending.done = true;
       pending.certain = pending.durable;
-      this.#settle(placeOf(pending.change));
+      this.#complete(placeOf(pending.change));
     }
     this.#begun.delete(call);
     const sync = this.#syncing.get(call);
     if (sync === undefined) return;
     this.#syncing.delete(call);
     for (const pending of sync.covers) pending.certain = true;
-    this.#settle(sync.place);
+    this.#complete(sync.place);
   }
 
   /** Applies the durable prefix of the pending changes. Later ones stay queued in order, since they may overlap. */
-  #settle(place: Place): void {
+  #complete(place: Place): void {
     const pending = this.#pending.get(place) ?? [];
     const open = pending.findIndex(({ certain }) => !certain);
     for (const { change } of pending.splice(0, open < 0 ? pending.length : open)) this.#durable.apply(change);

@@ -19,7 +19,7 @@ export class RecordingDisk implements Disk {
   readonly #disk: Disk;
   readonly #trace: Trace;
   /** Current files and folders, by path. */
-  readonly #there = new Map<string, number | 'folder'>();
+  readonly #entries = new Map<string, number | 'folder'>();
   readonly #numbers = new WeakMap<DiskFile, number>();
   /** Built on this disk, so that each step of an atomic replace is recorded. */
   readonly #replacements = new Replacements(this);
@@ -32,7 +32,7 @@ export class RecordingDisk implements Disk {
   }
 
   open(path: string, options: OpenOptions, done: DoneWith<DiskFile>): void {
-    const known = this.#there.get(path);
+    const known = this.#entries.get(path);
     if (known !== undefined || options.mode === 'read') {
       this.#disk.open(path, options, (error, file) => {
         if (file !== undefined && typeof known === 'number') this.#numbers.set(file, known);
@@ -41,13 +41,13 @@ export class RecordingDisk implements Disk {
       return;
     }
     const number = ++this.#files;
-    this.#there.set(path, number);
+    this.#entries.set(path, number);
     const call = this.#trace.begin([names(path, number)]);
     this.#disk.open(path, options, (error, file) => {
       if (file !== undefined) {
         this.#numbers.set(file, number);
         this.#trace.done(call);
-      } else this.#there.delete(path);
+      } else this.#entries.delete(path);
       done(error, file);
     });
   }
@@ -82,8 +82,8 @@ export class RecordingDisk implements Disk {
 
   makeFolder(path: string, done: Done): void {
     const changes: Change[] = [];
-    for (let folder = path; folder !== '.' && !this.#there.has(folder); folder = folderOf(folder)) {
-      this.#there.set(folder, 'folder');
+    for (let folder = path; folder !== '.' && !this.#entries.has(folder); folder = folderOf(folder)) {
+      this.#entries.set(folder, 'folder');
       changes.unshift(names(folder, 'folder'));
     }
     this.#disk.makeFolder(path, this.#noted(this.#trace.begin(changes), done));
@@ -94,11 +94,11 @@ export class RecordingDisk implements Disk {
   }
 
   rename(from: string, to: string, done: Done): void {
-    const number = this.#there.get(from);
+    const number = this.#entries.get(from);
     if (typeof number !== 'number' || folderOf(from) !== folderOf(to))
       throw new Error(`only files can be renamed, and only within a folder: ${from} to ${to}`);
-    this.#there.delete(from);
-    this.#there.set(to, number);
+    this.#entries.delete(from);
+    this.#entries.set(to, number);
     const both = [
       [nameOf(from), null],
       [nameOf(to), number],
@@ -109,8 +109,8 @@ export class RecordingDisk implements Disk {
 
   /** Records each entry under a folder as a separate change, since any subset may survive a power cut. */
   remove(path: string, done: Done): void {
-    const gone = [...this.#there.keys()].filter((name) => name === path || name.startsWith(`${path}/`));
-    for (const name of gone) this.#there.delete(name);
+    const gone = [...this.#entries.keys()].filter((name) => name === path || name.startsWith(`${path}/`));
+    for (const name of gone) this.#entries.delete(name);
     const call = this.#trace.begin(gone.map((name) => names(name, null)));
     this.#disk.remove(path, this.#noted(call, done));
   }

@@ -1,12 +1,12 @@
 /** Detects that this process was suspended, which makes timeouts fire spuriously. */
 const TICK_MS = 100;
 /** A longer gap between ticks counts as a stall rather than load. */
-const STOOD_MS = 2_000;
+const STALL_MS = 2_000;
 
 export class Standstill {
   readonly #timer: ReturnType<typeof setInterval>;
   #last = performance.now();
-  #stood = false;
+  #stalled = false;
 
   constructor() {
     this.#timer = setInterval(() => this.#tick(), TICK_MS);
@@ -14,7 +14,7 @@ export class Standstill {
 
   #tick(): void {
     const now = performance.now();
-    if (now - this.#last > STOOD_MS) this.#stood = true;
+    if (now - this.#last > STALL_MS) this.#stalled = true;
     this.#last = now;
   }
 
@@ -22,6 +22,6 @@ export class Standstill {
   end(): boolean {
     clearInterval(this.#timer);
     this.#tick();
-    return this.#stood;
+    return this.#stalled;
   }
 }

@@ -25,10 +25,10 @@ export class Admin extends Party {
   readonly #topics = new Map<string, Remembered>(
     NAMES.map((name) => [name, { state: 'gone', topic: null, doubtUntil: 0 }]),
   );
-  #flying = false;
+  #inFlight = false;
 
   get idle(): boolean {
-    return !this.#flying;
+    return !this.#inFlight;
   }
 
   begin(): void {
@@ -51,13 +51,13 @@ export class Admin extends Party {
     const partitions = Math.max(1 + this.random.below(3), known.topic?.partitions.length ?? 0);
     const settings = { retentionMs: 1_000 * this.random.below(1_000_000) };
     const request = { call, name, ...(call === 'deleteTopic' ? {} : { partitions, settings }) } as Request;
-    this.#ask(request, (outcome) => {
-      const refusal = refusalOf(outcome, call);
-      if (refusal === null)
+    this.#request(request, (outcome) => {
+      const rejection = refusalOf(outcome, call);
+      if (rejection === null)
         this.#changed(known, call, (outcome as { readonly reply: { readonly topic: Topic } }).reply.topic);
-      else if (refusal === 'TOPIC_EXISTS') this.#found(name, known, 'gone', refusal);
-      else if (refusal === 'UNKNOWN_TOPIC') this.#found(name, known, 'there', refusal);
-      else if (refusal !== 'unsent') {
+      else if (rejection === 'TOPIC_EXISTS') this.#found(name, known, 'gone', rejection);
+      else if (rejection === 'UNKNOWN_TOPIC') this.#found(name, known, 'there', rejection);
+      else if (rejection !== 'unsent') {
         known.state = 'unknown';
         known.doubtUntil = this.now() + DOUBT_MS;
       }
@@ -81,7 +81,7 @@ export class Admin extends Party {
   }
 
   #list(): void {
-    this.#ask({ call: 'topics' }, (outcome) => {
+    this.#request({ call: 'topics' }, (outcome) => {
       if (refusalOf(outcome, 'topics') !== null) return;
       this.checker.acked += 1;
       const { topics } = (outcome as { readonly reply: TopicsReply }).reply;
@@ -104,10 +104,10 @@ export class Admin extends Party {
       this.checker.violate(`topic ${name} is ${state} as ${shown(topic)} and listed as ${shown(found ?? null)}`);
   }
 
-  #ask(request: Request, done: (outcome: Outcome) => void): void {
-    this.#flying = true;
+  #request(request: Request, done: (outcome: Outcome) => void): void {
+    this.#inFlight = true;
     this.client.call(request, CALL_MS_MAX, (outcome) => {
-      this.#flying = false;
+      this.#inFlight = false;
       done(outcome);
       this.begin();
     });

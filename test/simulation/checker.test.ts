@@ -80,7 +80,7 @@ interface Case {
   readonly says?: RegExp;
 }
 
-function judged(t: ExecutionContext, { what, settings, happens, says }: Case): void {
+function checked(t: ExecutionContext, { what, settings, happens, says }: Case): void {
   const scene = new Scene(settings);
   happens(scene);
   const { violations } = scene.checker;
@@ -100,13 +100,27 @@ const loses = (s: Scene): void => {
 const losses: readonly Case[] = [
   { what: 'all is there', happens: (s) => [s.stores(0, 'a'), s.ends(0)] },
   { what: 'an acked record is lost', happens: loses, says: /a, seen at .* is lost/ },
-  { what: 'and in a power cut', happens: (s) => [s.checker.power(), loses(s)], says: /is lost/ },
+  {
+    what: 'an acked fsync record is lost in a power cut',
+    happens: (s) => [s.checker.power(), loses(s)],
+    says: /is lost/,
+  },
   { what: 'what was read is lost', happens: (s) => [s.sends('a'), s.reads(0, 'a'), s.ends()], says: /is lost/ },
   { what: 'an acked record of an interval is lost in its power cut', settings: INTERVAL, happens: lostToPower(100) },
-  { what: 'and long before it', settings: INTERVAL, happens: lostToPower(60_000), says: /is lost/ },
-  { what: 'and without one', settings: INTERVAL, happens: loses, says: /is lost/ },
+  {
+    what: 'an interval record acked long before the power cut is lost',
+    settings: INTERVAL,
+    happens: lostToPower(60_000),
+    says: /is lost/,
+  },
+  { what: 'an interval record is lost without a power cut', settings: INTERVAL, happens: loses, says: /is lost/ },
   { what: 'memory is lost with its actor', settings: { engine: 'memory' }, happens: lostToDeath },
-  { what: 'and without that', settings: { engine: 'memory' }, happens: loses, says: /is lost/ },
+  {
+    what: 'an in-memory record is lost without a crash',
+    settings: { engine: 'memory' },
+    happens: loses,
+    says: /is lost/,
+  },
 ];
 
 function lostToPower(laterMs: number): (scene: Scene) => void {
@@ -132,7 +146,7 @@ const offsets: readonly Case[] = [
     happens: (s) => [s.stores(0, 'a'), s.stores(0, 'b')],
     says: /b was .* a had been/,
   },
-  { what: 'what nobody sent', happens: (s) => s.reads(0, 'a'), says: /read and never sent/ },
+  { what: 'a record that was never sent', happens: (s) => s.reads(0, 'a'), says: /read and never sent/ },
   {
     what: 'another length',
     happens: (s) => [s.sends('a'), s.checker.read(s.place, 0, 'a', BYTES + 1, s.ms)],
@@ -144,7 +158,7 @@ const offsets: readonly Case[] = [
     says: /a is at 0 and 1/,
   },
   { what: 'what was sent twice', happens: (s) => [s.sends('a'), s.sends('a'), s.acks(0, 'a'), s.reads(1, 'a')] },
-  { what: 'and is there three times', happens: (s) => [s.stores(0, 'a'), s.reads(1, 'a')], says: /was sent 1 times/ },
+  { what: 'more copies than sends', happens: (s) => [s.stores(0, 'a'), s.reads(1, 'a')], says: /was sent 1 times/ },
   {
     what: 'an end that goes back',
     happens: (s) => [s.checker.bounds(s.place, 9, 1_000), s.checker.bounds(s.place, 8, 2_000)],
@@ -165,7 +179,11 @@ const offsets: readonly Case[] = [
     happens: (s) => [s.stores(0, 'a'), s.checker.deleted(s.place, 1), s.ms++, s.reads(0, 'a')],
     says: /a was read, and had been deleted/,
   },
-  { what: 'a begin where all stays', happens: (s) => s.checker.begins(s.place, 1), says: /has no retention limit/ },
+  {
+    what: 'the log start advances without retention',
+    happens: (s) => s.checker.begins(s.place, 1),
+    says: /has no retention limit/,
+  },
   {
     what: 'less than retention keeps',
     settings: { retentionBytes: 10_000, segmentBytes: 1_000 },
@@ -190,14 +208,18 @@ const commits: readonly Case[] = [
     says: /had committed 9 .* and then 8/,
   },
   {
-    what: 'one that was asked for before',
+    what: 'an older offset, requested before the commit',
     happens: (s) => [
       s.checker.committing('g', s.place, 9),
       s.checker.hasCommitted('g', s.place, 9),
       s.checker.committed('g', s.place, 8, 500),
     ],
   },
-  { what: 'one of nobody', happens: (s) => s.checker.committed('g', s.place, 1, 0), says: /was never committed/ },
+  {
+    what: 'an offset that was never committed',
+    happens: (s) => s.checker.committed('g', s.place, 1, 0),
+    says: /was never committed/,
+  },
   {
     what: 'two owners at a time',
     happens: (s) => [s.owners.holds('g', 'm', 'm', [s.place], 9_000), s.owners.holds('g', 'n', 'n', [s.place], 9_000)],
@@ -214,21 +236,24 @@ const commits: readonly Case[] = [
 ];
 
 const transactions: readonly Case[] = [
-  { what: 'a whole one', happens: (s) => [s.transaction('committed', 'a'), readsOf(s, 'a'), s.ledger.finish()] },
+  {
+    what: 'a complete transaction',
+    happens: (s) => [s.transaction('committed', 'a'), readsOf(s, 'a'), s.ledger.finish()],
+  },
   { what: 'an aborted read', happens: (s) => [s.transaction('aborted', 'a'), readsOf(s, 'a')], says: /is aborted/ },
   { what: 'a read of what is open', happens: (s) => [s.transaction('open', 'a'), readsOf(s, 'a')], says: /is open/ },
   {
-    what: 'one that is lost',
+    what: 'a transaction that is lost',
     happens: (s) => [s.transaction('committed', 'a'), s.ledger.finish()],
     says: /committed, and a are not there/,
   },
   {
-    what: 'one that is torn',
+    what: 'a transaction that is torn',
     happens: (s) => [s.transaction('doubtful', 'a', 'b'), readsOf(s, 'a'), s.ledger.finish()],
     says: /torn: b of a,b/,
   },
   {
-    what: 'one that is lost when somebody has read it',
+    what: 'a transaction that is lost when somebody has read it',
     happens: (s) => [s.transaction('committed', 'a'), readsOf(s, 'a'), s.ledger.reader('last'), s.ledger.finish()],
     says: /committed, and a are not there/,
   },
@@ -247,19 +272,19 @@ const transactions: readonly Case[] = [
     says: /one was not shown a at 0/,
   },
   { what: 'records that were moved in their order', happens: (s) => moves(s, '0 a', '1 b', '2 c') },
-  { what: 'one that was moved twice', happens: (s) => moves(s, '0 a', '1 b', '1 c'), says: /1 c follows 1 b/ },
-  { what: 'one that was passed over', happens: (s) => moves(s, '0 a', '2 b'), says: /2 b follows 0 a/ },
+  { what: 'a record that was moved twice', happens: (s) => moves(s, '0 a', '1 b', '1 c'), says: /1 c follows 1 b/ },
+  { what: 'a record that was passed over', happens: (s) => moves(s, '0 a', '2 b'), says: /2 b follows 0 a/ },
   {
-    what: 'one that a reader has not come to',
+    what: 'a record that a reader has not come to',
     happens: (s) => [s.transaction('committed', 'a', 'b'), readsOf(s, 'a'), readByLast(s, 'a', 'b')],
   },
   {
-    what: 'a later one in front',
+    what: 'sequential transactions out of order',
     happens: (s) => [s.transaction('committed', 'a'), s.transaction('committed', 'b'), readByLast(s, 'b', 'a')],
     says: /a lies behind committed one, which began when committed one had ended/,
   },
   {
-    what: 'of two at a time the other one in front',
+    what: 'concurrent transactions in either order',
     happens: (s) => [s.transaction('doubtful', 'a'), s.transaction('committed', 'b'), readByLast(s, 'b', 'a')],
   },
   {
@@ -331,7 +356,7 @@ const keys: readonly Case[] = [
 
 for (const [of, cases] of Object.entries({ losses, offsets, commits, transactions, keys }))
   test(`the checker for ${of} reports exactly the invalid histories`, (t) => {
-    for (const one of cases) judged(t, one);
+    for (const one of cases) checked(t, one);
   });
 
 test('the required end offset excludes records that may have been lost', (t) => {

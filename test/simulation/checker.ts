@@ -97,13 +97,13 @@ export class Checker {
   /** Partitions with bits flipped at rest. */
   readonly #flipped = new Set<number>();
   /** Partitions whose producer state may have been lost. */
-  readonly #forgetful = new Set<number>();
-  #ownFlipped = false;
+  readonly #producerStateLost = new Set<number>();
+  #internalLogCorrupt = false;
   /** The node's wall clock has jumped, so checks based on age do not apply. */
   jumped = false;
   /** Upper bound on how far the clock has jumped forward. */
   aheadMs = 0;
-  readonly #places = new Map<string, PlaceHistory>();
+  readonly #partitions = new Map<string, PlaceHistory>();
   readonly #sent = new Map<string, Sent>();
   /** The client that received each producer id. */
   readonly #producerIds = new Map<number, string>();
@@ -131,7 +131,7 @@ export class Checker {
   /** Records a bit flip. The flag says whether it may also destroy producer state. */
   flipped(partition: number, forgetful: boolean): void {
     this.#flipped.add(partition);
-    if (forgetful) this.#forgetful.add(partition);
+    if (forgetful) this.#producerStateLost.add(partition);
   }
 
   /**
@@ -139,12 +139,12 @@ export class Checker {
    * wrong data.
    */
   ownFlipped(): void {
-    this.#ownFlipped = true;
+    this.#internalLogCorrupt = true;
   }
 
   /** True if the faults so far permit the node to stay unavailable. */
   get excusesSilence(): boolean {
-    return this.#ownFlipped || this.astray;
+    return this.#internalLogCorrupt || this.astray;
   }
 
   /** True if the node may report this partition as corrupt. */
@@ -154,7 +154,7 @@ export class Checker {
 
   /** Records that a crash emptied the matching in-memory partitions. Their offsets either continue or restart at 0. */
   forgotten(held: (partition: number) => boolean): void {
-    for (const place of this.#places.values()) {
+    for (const place of this.#partitions.values()) {
       if (!place.inMemory || !held(place.id)) continue;
       place.forgottenAt = this.#now();
       place.end = 0;
@@ -178,18 +178,18 @@ export class Checker {
   // ---- topics
 
   place(topic: TopicId, partition: PartitionIndex): PlaceHistory | undefined {
-    return this.#places.get(`${topic}/${partition}`);
+    return this.#partitions.get(`${topic}/${partition}`);
   }
 
   get places(): readonly PlaceHistory[] {
-    return [...this.#places.values()];
+    return [...this.#partitions.values()];
   }
 
   /** Registers a topic's partitions. */
   topic(topic: Topic): void {
     for (const partition of topic.partitions.keys()) {
       const key = `${topic.id}/${partition}`;
-      if (!this.#places.has(key)) this.#places.set(key, new PlaceHistory(topic, partition as PartitionIndex));
+      if (!this.#partitions.has(key)) this.#partitions.set(key, new PlaceHistory(topic, partition as PartitionIndex));
     }
   }
 
@@ -267,7 +267,7 @@ export class Checker {
 
   #observe(place: PlaceHistory, offset: number, record: string, asked: number, how: string): void {
     const known = place.known.get(offset);
-    if (known !== undefined && known.record !== record && !this.#excused(place, known))
+    if (known !== undefined && known.record !== record && !this.#mayBeLost(place, known))
       this.violate(`${place.name} ${offset}: ${record} was ${how} where ${known.record} had been`);
     this.#once(place, offset, record);
     if (known?.record !== record) place.known.set(offset, { record, asked, seen: this.#now() });
@@ -279,16 +279,16 @@ export class Checker {
     if (sent === undefined || sent.at.has(offset)) return;
     for (const other of sent.at) {
       const known = place.known.get(other);
-      if (known?.record !== record || this.#excused(place, known)) sent.at.delete(other);
+      if (known?.record !== record || this.#mayBeLost(place, known)) sent.at.delete(other);
     }
     sent.at.add(offset);
-    const once = sent.idempotent && !this.#forgetful.has(place.id);
+    const once = sent.idempotent && !this.#producerStateLost.has(place.id);
     if (sent.at.size > (once ? 1 : sent.sends))
       this.violate(`${place.name}: ${record} is at ${[...sent.at].join(' and ')}, and was sent ${sent.sends} times`);
   }
 
   /** True if a fault occurred before the topic's durability guarantee covered the record. */
-  #excused(place: PlaceHistory, { asked, seen }: Known): boolean {
+  #mayBeLost(place: PlaceHistory, { asked, seen }: Known): boolean {
     if (place.inMemory) return asked <= place.forgottenAt;
     const { durability, flushIntervalMs } = place.topic.settings;
     const window = flushIntervalMs + FLUSH_SLACK_MS;
@@ -338,7 +338,7 @@ export class Checker {
     let end = place.end;
     for (; end > 0; end--) {
       const last = place.known.get(end - 1);
-      const mayBeGone = last === undefined ? end < place.end : this.#excused(place, last);
+      const mayBeGone = last === undefined ? end < place.end : this.#mayBeLost(place, last);
       if (!mayBeGone) break;
     }
     return end;
@@ -346,7 +346,7 @@ export class Checker {
 
   /** Checks the final full read for missing records. */
   finish(): void {
-    for (const place of this.#places.values()) {
+    for (const place of this.#partitions.values()) {
       if (place.deleted) continue;
       this.#retained(place);
       for (const [offset, known] of place.known)
@@ -354,7 +354,7 @@ export class Checker {
           offset >= place.begin &&
           !place.last.has(offset) &&
           !place.damaged.has(offset) &&
-          !this.#excused(place, known)
+          !this.#mayBeLost(place, known)
         )
           this.violate(`${place.name} ${offset}: ${known.record}, seen at ${known.seen} ms, is lost`);
     }

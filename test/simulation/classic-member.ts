@@ -31,7 +31,7 @@ export class ClassicMember extends KafkaMember {
   #last = -1;
   #isBack = false;
   /** Whether the previous join returned no leader, which means that the broker assigned. */
-  #wasGuest: boolean | null = null;
+  #wasBrokerAssigned: boolean | null = null;
 
   protected get joined(): boolean {
     return this.#generation >= 0;
@@ -56,7 +56,7 @@ export class ClassicMember extends KafkaMember {
 
   protected override anew(): void {
     this.#member = '';
-    this.#wasGuest = null;
+    this.#wasBrokerAssigned = null;
     this.#isBack = this.instance !== null;
   }
 
@@ -91,11 +91,11 @@ export class ClassicMember extends KafkaMember {
     const protocols = [{ name: this.protocolName, metadata: this.subscription() }];
     const times = { sessionTimeoutMs: SESSION_MS, rebalanceTimeoutMs: REBALANCE_MS };
     const who = { groupId: this.group, memberId: this.#member, groupInstanceId: this.instance, protocolType: CONSUMER };
-    this.ask(joinGroup, 9, { ...who, ...times, protocols }, REBALANCE_MS + 2 * CALL_MS_MAX, (answer) => {
-      if (answer?.errorCode === errors.NONE) this.#sync(answer);
+    this.ask(joinGroup, 9, { ...who, ...times, protocols }, REBALANCE_MS + 2 * CALL_MS_MAX, (response) => {
+      if (response?.errorCode === errors.NONE) this.#sync(response);
       else {
-        if (answer?.errorCode === errors.MEMBER_ID_REQUIRED) this.#member = answer.memberId;
-        else this.#lost(answer?.errorCode);
+        if (response?.errorCode === errors.MEMBER_ID_REQUIRED) this.#member = response.memberId;
+        else this.#lost(response?.errorCode);
         this.begin();
       }
     });
@@ -103,21 +103,22 @@ export class ClassicMember extends KafkaMember {
 
   #sync({ generationId, memberId, leader, members, skipAssignment }: JoinGroupResponse): void {
     this.#member = memberId;
-    const isGuest = leader === '';
-    if (this.#wasGuest === !isGuest) this.mark(isGuest ? 'group: upgraded to KIP-848' : 'group: downgraded to classic');
-    this.#wasGuest = isGuest;
+    const brokerAssigns = leader === '';
+    if (this.#wasBrokerAssigned === !brokerAssigns)
+      this.mark(brokerAssigns ? 'group: upgraded to KIP-848' : 'group: downgraded to classic');
+    this.#wasBrokerAssigned = brokerAssigns;
     const assigns = leader === memberId && skipAssignment !== true;
     const assignments = assigns ? written(members, this.assign(members)) : [];
     const asked = this.now();
     const kind = { protocolType: CONSUMER, protocolName: this.protocolName };
     const who = { groupId: this.group, generationId, memberId, groupInstanceId: this.instance, ...kind };
-    this.ask(syncGroup, 5, { ...who, assignments }, REBALANCE_MS + 2 * CALL_MS_MAX, (answer) => {
-      if (answer?.errorCode === errors.NONE) {
+    this.ask(syncGroup, 5, { ...who, assignments }, REBALANCE_MS + 2 * CALL_MS_MAX, (response) => {
+      if (response?.errorCode === errors.NONE) {
         this.checker.acked += 1;
         this.#generation = generationId;
-        this.#told(answer.assignment);
+        this.#told(response.assignment);
         this.holds(asked, SESSION_MS);
-      } else this.#lost(answer?.errorCode);
+      } else this.#lost(response?.errorCode);
       this.begin();
     });
   }
@@ -138,14 +139,14 @@ export class ClassicMember extends KafkaMember {
     const asked = this.now();
     const generationId = this.#generation;
     const who = { groupId: this.group, generationId, memberId: this.#member, groupInstanceId: this.instance };
-    this.ask(heartbeat, 4, who, CALL_MS_MAX, (answer) => {
-      if (answer?.errorCode === errors.NONE) {
+    this.ask(heartbeat, 4, who, CALL_MS_MAX, (response) => {
+      if (response?.errorCode === errors.NONE) {
         this.checker.acked += 1;
         this.holds(asked, SESSION_MS);
         this.work();
         return;
       }
-      this.refused(answer?.errorCode);
+      this.refused(response?.errorCode);
       this.begin();
     });
   }

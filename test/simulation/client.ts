@@ -72,7 +72,7 @@ export class SimulatedClient {
   call(request: Request, timeoutMs: number, done: Heard): void {
     this.#correlation += 1;
     const correlation = this.#correlation;
-    const timer = this.#options.clock.after(timeoutMs, () => this.#settle(correlation));
+    const timer = this.#options.clock.after(timeoutMs, () => this.#complete(correlation));
     this.#waiting.set(correlation, { request, timer, done, sent: false });
     if (this.#state === 'down') this.#connect();
     else if (this.#state === 'up') this.#send(correlation);
@@ -113,11 +113,11 @@ export class SimulatedClient {
     this.#network.connect(HOST, PORT, handlers, (error, socket) => {
       if (!current()) socket?.destroy();
       else if (socket === undefined || error !== null) this.#ended();
-      else this.#greet(socket);
+      else this.#sendHello(socket);
     });
   }
 
-  #greet(socket: Socket): void {
+  #sendHello(socket: Socket): void {
     this.#socket = socket;
     this.#state = 'greeting';
     this.#forget();
@@ -129,11 +129,11 @@ export class SimulatedClient {
     this.#connection += 1;
     this.#state = 'down';
     this.#socket = null;
-    for (const correlation of [...this.#waiting.keys()]) this.#settle(correlation);
+    for (const correlation of [...this.#waiting.keys()]) this.#complete(correlation);
   }
 
   /** Completes a call as lost or unsent. */
-  #settle(correlation: number): void {
+  #complete(correlation: number): void {
     const waiting = this.#waiting.get(correlation);
     if (waiting === undefined) return;
     this.#waiting.delete(correlation);
@@ -184,12 +184,12 @@ export class SimulatedClient {
   #frame(bytes: Uint8Array): void {
     this.#options.heard(bytes);
     const frame = openFrame(bytes);
-    const answer = frame.ok ? decodeAnswer(fieldsCodec, frame.value) : frame;
-    if (!frame.ok || !answer.ok) {
+    const response = frame.ok ? decodeAnswer(fieldsCodec, frame.value) : frame;
+    if (!frame.ok || !response.ok) {
       this.#options.broken(`${this.#options.name}: a frame that cannot be read`);
       return;
     }
-    if (answer.value.type === 'hello') {
+    if (response.value.type === 'hello') {
       this.#state = 'up';
       for (const [correlation, { sent }] of this.#waiting) if (!sent) this.#send(correlation);
       return;
@@ -198,6 +198,6 @@ export class SimulatedClient {
     if (waiting === undefined) return;
     this.#waiting.delete(frame.value.correlation);
     waiting.timer.cancel();
-    waiting.done({ type: 'reply', reply: answer.value.reply });
+    waiting.done({ type: 'reply', reply: response.value.reply });
   }
 }

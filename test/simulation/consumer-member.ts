@@ -23,7 +23,7 @@ export class ConsumerMember extends KafkaMember {
   protected readonly bearable = [errors.STALE_MEMBER_EPOCH, errors.FENCED_MEMBER_EPOCH];
   #epoch: number = JOINS;
   /** The last heartbeat failed, so the next must carry all fields. */
-  #tellsAll = false;
+  #sendAllFields = false;
   /** The owned partitions changed since the last heartbeat. */
   #ownedChanged = false;
   /** The latest member epoch, kept across restarts. */
@@ -48,7 +48,7 @@ export class ConsumerMember extends KafkaMember {
 
   protected forget(): void {
     this.#epoch = JOINS;
-    this.#tellsAll = false;
+    this.#sendAllFields = false;
     this.#ownedChanged = false;
   }
 
@@ -59,8 +59,8 @@ export class ConsumerMember extends KafkaMember {
 
   #learnNames(): void {
     const topics = this.topics.map((name) => ({ topicId: NO_UUID, name }));
-    this.ask(metadata, 12, { topics }, CALL_MS_MAX, (answer) => {
-      for (const { errorCode, name, topicId } of answer?.topics ?? [])
+    this.ask(metadata, 12, { topics }, CALL_MS_MAX, (response) => {
+      for (const { errorCode, name, topicId } of response?.topics ?? [])
         if (errorCode === errors.NONE && name !== null) this.#names.set(topicId, name);
       this.begin();
     });
@@ -69,24 +69,25 @@ export class ConsumerMember extends KafkaMember {
   protected beat(): void {
     const asked = this.now();
     const joins = this.#epoch === JOINS;
-    const tells = joins || this.#ownedChanged || this.#tellsAll;
-    const wishes = joins || this.#tellsAll ? this.#wishes() : { rebalanceTimeoutMs: -1, ...NO_WISHES };
+    const tells = joins || this.#ownedChanged || this.#sendAllFields;
+    const subscription =
+      joins || this.#sendAllFields ? this.#subscription() : { rebalanceTimeoutMs: -1, ...NO_SUBSCRIPTION };
     const who = { groupId: this.group, ...this.#who(this.#epoch) };
-    const request = { ...who, ...wishes, topicPartitions: tells ? this.#owned() : null };
-    [this.#ownedChanged, this.#tellsAll] = [false, false];
-    this.ask(consumerGroupHeartbeat, 1, request, CALL_MS_MAX, (answer) => {
-      if (answer?.errorCode === errors.NONE) {
+    const request = { ...who, ...subscription, topicPartitions: tells ? this.#owned() : null };
+    [this.#ownedChanged, this.#sendAllFields] = [false, false];
+    this.ask(consumerGroupHeartbeat, 1, request, CALL_MS_MAX, (response) => {
+      if (response?.errorCode === errors.NONE) {
         this.checker.acked += 1;
-        if (joins) this.#isIn(answer.memberEpoch, answer.assignment?.topicPartitions ?? []);
-        this.#epoch = answer.memberEpoch;
+        if (joins) this.#isIn(response.memberEpoch, response.assignment?.topicPartitions ?? []);
+        this.#epoch = response.memberEpoch;
         this.#last = this.#epoch;
-        if (answer.assignment !== null) this.#given(answer.assignment.topicPartitions);
+        if (response.assignment !== null) this.#given(response.assignment.topicPartitions);
         this.holds(asked, SESSION_MS);
         this.work();
         return;
       }
-      this.#tellsAll = true;
-      this.refused(answer?.errorCode);
+      this.#sendAllFields = true;
+      this.refused(response?.errorCode);
       this.begin();
     });
   }
@@ -102,7 +103,7 @@ export class ConsumerMember extends KafkaMember {
   }
 
   /** Members whose name ends in "p" subscribe by regex. */
-  #wishes() {
+  #subscription() {
     const byPattern = this.name.endsWith('p');
     return {
       rebalanceTimeoutMs: REBALANCE_MS,
@@ -125,12 +126,12 @@ export class ConsumerMember extends KafkaMember {
     const isGiven = (topic: string, partition: number): boolean =>
       named.some((one) => one.topic === topic && one.partitions.includes(partition));
     for (const place of this.places)
-      if (!isGiven(place.topic.name, place.partition)) this.#withdrawn(place);
+      if (!isGiven(place.topic.name, place.partition)) this.#revoke(place);
       else if (!this.positions.has(place)) this.positions.set(place, -1);
     this.#ownedChanged = true;
   }
 
-  #withdrawn(place: PlaceHistory): void {
+  #revoke(place: PlaceHistory): void {
     if (this.positions.delete(place)) this.mark('group: a consumer revoked a partition');
   }
 
@@ -149,9 +150,9 @@ export class ConsumerMember extends KafkaMember {
     this.#isBack = this.instance !== null && this.random.chance(0.8);
     const who = { groupId: this.group, ...this.#who(this.#isBack ? LEAVES_FOR_A_WHILE : LEAVES) };
     this.giveUp();
-    const nothing = { rebalanceTimeoutMs: -1, ...NO_WISHES, topicPartitions: null };
+    const nothing = { rebalanceTimeoutMs: -1, ...NO_SUBSCRIPTION, topicPartitions: null };
     this.ask(consumerGroupHeartbeat, 1, { ...who, ...nothing }, CALL_MS_MAX, done);
   }
 }
 
-const NO_WISHES = { subscribedTopicNames: null, serverAssignor: null } as const;
+const NO_SUBSCRIPTION = { subscribedTopicNames: null, serverAssignor: null } as const;

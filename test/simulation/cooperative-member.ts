@@ -30,10 +30,10 @@ export class CooperativeMember extends ClassicMember {
   }
 
   protected override given(places: readonly PlaceHistory[]): void {
-    const withdrawn = this.held.filter((place) => !places.includes(place));
-    for (const place of withdrawn) this.positions.delete(place);
+    const revoked = this.held.filter((place) => !places.includes(place));
+    for (const place of revoked) this.positions.delete(place);
     for (const place of places) if (!this.positions.has(place)) this.positions.set(place, -1);
-    if (withdrawn.length === 0) return;
+    if (revoked.length === 0) return;
     this.mark('group: a cooperative member gave up a partition and joined again');
     this.rejoin();
   }

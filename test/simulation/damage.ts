@@ -45,7 +45,7 @@ export class Damage {
         const file = this.#pick(entries.filter(({ name }) => isKept(name, partition)));
         const path = `${PARTITIONS_FOLDER}/${folder.name}/${file?.name}`;
         const names = new Set(entries.map(({ name }) => name));
-        const position = file === undefined ? null : this.#placeIn(disk, path, names);
+        const position = file === undefined ? null : this.#positionIn(disk, path, names);
         if (file === undefined || position === null) return;
         if (partition < FIRST_USER_PARTITION) this.#checker.ownFlipped();
         else this.#checker.flipped(partition, file.name === 'producers');
@@ -78,9 +78,9 @@ export class Damage {
   }
 
   /** Picks a byte position. In a producer snapshot, avoids the zero padding. */
-  #placeIn(disk: SimulatedDisk, path: string, names: ReadonlySet<string>): number | null {
+  #positionIn(disk: SimulatedDisk, path: string, names: ReadonlySet<string>): number | null {
     if (!path.endsWith('/producers')) {
-      const length = judged(disk, path, names);
+      const length = checked(disk, path, names);
       return length === 0 ? null : this.#random.below(length);
     }
     const bytes = disk.peek(path);
@@ -101,10 +101,10 @@ function isKept(name: string, partition: number): boolean {
 }
 
 /** Length of the file prefix in which corruption is detectable: for a segment, the indexed part. */
-function judged(disk: SimulatedDisk, path: string, names: ReadonlySet<string>): number {
+function checked(disk: SimulatedDisk, path: string, names: ReadonlySet<string>): number {
   if (!path.endsWith('.log')) return disk.peek(path).length;
-  const sidecar = path.replace(/log$/, 'entries');
-  const entries = names.has(sidecar.slice(sidecar.lastIndexOf('/') + 1)) ? disk.peek(sidecar) : NO_ENTRIES;
+  const indexPath = path.replace(/log$/, 'entries');
+  const entries = names.has(indexPath.slice(indexPath.lastIndexOf('/') + 1)) ? disk.peek(indexPath) : NO_ENTRIES;
   const last = Math.floor(entries.length / ENTRY_BYTES) - 1;
   if (last < 0) return 0;
   const { position, length } = readEntry(entries, last * ENTRY_BYTES);

@@ -8,33 +8,33 @@ import { CALL_MS_MAX, type Surroundings } from './party.ts';
 const PAUSE_MS = [2_000, 25_000] as const;
 
 export class Deleter extends KafkaParty {
-  readonly #places: readonly PlaceHistory[];
-  #flying = false;
+  readonly #partitions: readonly PlaceHistory[];
+  #inFlight = false;
 
-  constructor(name: string, around: Surroundings, places: readonly PlaceHistory[]) {
-    super(name, around);
-    this.#places = places;
+  constructor(name: string, context: Surroundings, places: readonly PlaceHistory[]) {
+    super(name, context);
+    this.#partitions = places;
     for (const place of places) place.retains = true;
   }
 
   get idle(): boolean {
-    return !this.#flying;
+    return !this.#inFlight;
   }
 
   begin(): void {
     this.later(...PAUSE_MS, () => {
       if (this.ending) return;
-      this.#delete(this.#places[this.random.below(this.#places.length)] as PlaceHistory);
+      this.#delete(this.#partitions[this.random.below(this.#partitions.length)] as PlaceHistory);
     });
   }
 
   #delete(place: PlaceHistory): void {
     const offset = this.random.chance(0.5) ? place.end : this.random.below(place.end + 1);
     const topics = [{ name: place.topic.name, partitions: [{ partitionIndex: place.partition, offset }] }];
-    this.#flying = true;
-    this.kafka.ask(deleteRecords, 2, { topics, timeoutMs: CALL_MS_MAX }, CALL_MS_MAX, (answer) => {
-      this.#flying = false;
-      const { errorCode, lowWatermark = -1 } = answer?.topics[0]?.partitions[0] ?? {};
+    this.#inFlight = true;
+    this.kafka.ask(deleteRecords, 2, { topics, timeoutMs: CALL_MS_MAX }, CALL_MS_MAX, (response) => {
+      this.#inFlight = false;
+      const { errorCode, lowWatermark = -1 } = response?.topics[0]?.partitions[0] ?? {};
       if (errorCode === errors.NONE) this.#deleted(place, lowWatermark, offset);
       else if (errorCode === errors.OFFSET_OUT_OF_RANGE && !this.checker.excusesLoss(place))
         this.checker.violate(`${place.name}: offset ${offset} is out of range, but readers had seen ${place.end}`);

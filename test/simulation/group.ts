@@ -35,16 +35,16 @@ export class Member extends Party {
   /** Position in each owned partition; -1 until the committed offset is fetched. */
   readonly #held = new Map<PlaceHistory, number>();
   #ownedChanged = false;
-  #flying = 0;
+  #inFlight = 0;
 
-  constructor(name: string, surroundings: Surroundings, options: MemberOptions) {
-    super(name, surroundings);
+  constructor(name: string, context: Surroundings, options: MemberOptions) {
+    super(name, context);
     this.#options = options;
     this.#member = `${options.group}-${name}`;
   }
 
   get idle(): boolean {
-    return this.#flying === 0;
+    return this.#inFlight === 0;
   }
 
   get group(): string {
@@ -56,13 +56,13 @@ export class Member extends Party {
   }
 
   begin(): void {
-    this.#beat();
+    this.#heartbeat();
     this.#work();
   }
 
   // ---- membership
 
-  #beat(): void {
+  #heartbeat(): void {
     if (this.ending) return;
     const owned = this.#ownedChanged ? { owned: this.#owned() } : {};
     this.#ownedChanged = false;
@@ -78,18 +78,18 @@ export class Member extends Party {
     const request: HeartbeatRequest =
       this.#epoch === 0 ? { ...who, ...joining } : { ...who, ...owned, waitMs: this.random.below(5_000) };
     const asked = this.now();
-    this.#flying += 1;
+    this.#inFlight += 1;
     this.client.call(request, request.waitMs + CALL_MS_MAX, (outcome) => {
-      this.#flying -= 1;
-      const refusal = refusalOf(outcome, 'heartbeat');
-      if (refusal === null) this.#answered((outcome as { readonly reply: HeartbeatReply }).reply, asked);
+      this.#inFlight -= 1;
+      const rejection = refusalOf(outcome, 'heartbeat');
+      if (rejection === null) this.#onResponse((outcome as { readonly reply: HeartbeatReply }).reply, asked);
       else {
         // The heartbeat may not have arrived, so report the owned partitions again.
         this.#ownedChanged = true;
-        this.trace(`${this.name}: ${refusal} to a heartbeat`);
-        if (REJOIN.has(refusal)) this.#start();
+        this.trace(`${this.name}: ${rejection} to a heartbeat`);
+        if (REJOIN.has(rejection)) this.#start();
       }
-      this.later(10, 4_500, () => this.#beat());
+      this.later(10, 4_500, () => this.#heartbeat());
     });
   }
 
@@ -100,7 +100,7 @@ export class Member extends Party {
     this.#options.owners.holdsNothing(this.#options.group, this.#member, this.#member);
   }
 
-  #answered(reply: HeartbeatReply, asked: number): void {
+  #onResponse(reply: HeartbeatReply, asked: number): void {
     this.checker.acked += 1;
     this.#epoch = reply.epoch;
     this.#assigned(reply);
@@ -115,12 +115,12 @@ export class Member extends Party {
         partitions.map((partition) => this.checker.place(topic, partition) as PlaceHistory),
       ),
     );
-    for (const place of [...this.#held.keys()]) if (!given.has(place)) this.#withdrawn(place);
+    for (const place of [...this.#held.keys()]) if (!given.has(place)) this.#revoke(place);
     for (const place of given) if (!this.#held.has(place)) this.#held.set(place, -1);
     this.#ownedChanged = true;
   }
 
-  #withdrawn(place: PlaceHistory): void {
+  #revoke(place: PlaceHistory): void {
     this.#held.delete(place);
     if (this.#options.beside === true) this.mark('group: a native member revoked a partition in a mixed group');
   }
@@ -138,14 +138,14 @@ export class Member extends Party {
   #work(): void {
     this.later(1_000, 15_000, () => {
       if (this.ending) return;
-      const ignorant = this.held.filter((place) => this.#held.get(place) === -1);
-      if (ignorant.length > 0 || this.random.chance(0.2)) this.#ask();
+      const withoutOffset = this.held.filter((place) => this.#held.get(place) === -1);
+      if (withoutOffset.length > 0 || this.random.chance(0.2)) this.#request();
       else if (this.#epoch > 0 && this.#held.size > 0) this.#commit();
       this.#work();
     });
   }
 
-  #ask(): void {
+  #request(): void {
     const asked = this.now();
     const { group } = this.#options;
     this.client.call({ call: 'committed', group }, CALL_MS_MAX, (outcome) => {
@@ -178,9 +178,9 @@ export class Member extends Party {
     for (const { place, offset } of offsets) this.checker.committing(group, place, offset);
     const request = { call: 'commit', group, member: this.#member, epoch: this.#epoch, offsets: parts } as const;
     this.client.call(request, CALL_MS_MAX, (outcome) => {
-      const refusal = refusalOf(outcome, 'commit');
-      if (refusal !== null) this.trace(`${this.name}: ${refusal} to a commit`);
-      if (refusal !== null) return;
+      const rejection = refusalOf(outcome, 'commit');
+      if (rejection !== null) this.trace(`${this.name}: ${rejection} to a commit`);
+      if (rejection !== null) return;
       const reply = (outcome as { readonly reply: CommitReply }).reply;
       this.checker.acked += 1;
       reply.parts.forEach(({ fault }, index) => {

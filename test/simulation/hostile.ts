@@ -26,31 +26,31 @@ export class Hostile {
   readonly #mark: (what: string) => void;
   readonly #network: Network;
   #open: Socket[] = [];
-  readonly #deeds: Readonly<Record<string, (socket: Socket) => void>> = {
-    garbage: (socket) => this.#say(socket, this.#random.bytes(1 + this.#random.below(3_000))),
-    'garbage in a frame': (socket) => this.#say(socket, this.#frame(this.#random.bytes(this.#random.below(3_000)))),
-    'false length': (socket) => this.#lie(socket),
+  readonly #behaviours: Readonly<Record<string, (socket: Socket) => void>> = {
+    garbage: (socket) => this.#send(socket, this.#random.bytes(1 + this.#random.below(3_000))),
+    'garbage in a frame': (socket) => this.#send(socket, this.#frame(this.#random.bytes(this.#random.below(3_000)))),
+    'false length': (socket) => this.#sendFalseLength(socket),
     'half a frame': (socket) => {
       const whole = joined(encodeRequest(fieldsCodec, 1, this.#produce(null)));
-      this.#say(socket, whole.subarray(0, this.#random.below(whole.length)));
+      this.#send(socket, whole.subarray(0, this.#random.below(whole.length)));
     },
     'corrupt batch': (socket) => {
       for (let count = 1 + this.#random.below(5); count > 0; count--)
-        this.#say(socket, joined(encodeRequest(fieldsCodec, count, this.#produce(this.#random.below(8)))));
+        this.#send(socket, joined(encodeRequest(fieldsCodec, count, this.#produce(this.#random.below(8)))));
     },
     'repeated hello': (socket) => {
-      for (let count = this.#random.below(20); count > 0; count--) this.#greet(socket);
+      for (let count = this.#random.below(20); count > 0; count--) this.#sendHello(socket);
     },
     'never reads': (socket) => {
       socket.pause();
       for (let count = 0; count < FETCHES; count++)
-        this.#say(socket, joined(encodeRequest(fieldsCodec, count, this.#fetch())));
+        this.#send(socket, joined(encodeRequest(fieldsCodec, count, this.#fetch())));
     },
     'unknown call': (socket) => {
       const frame = joined(encodeRequest(fieldsCodec, 1, { call: 'topics' }));
       frame[5] = this.#random.below(256);
       frame[4] = this.#random.below(3);
-      this.#say(socket, frame);
+      this.#send(socket, frame);
     },
   };
 
@@ -73,25 +73,25 @@ export class Hostile {
 
   #connect(): void {
     if (this.#open.length >= CONNECTIONS_MAX) this.#open.shift()?.destroy();
-    const names = Object.keys(this.#deeds);
+    const names = Object.keys(this.#behaviours);
     const name = names[this.#random.below(names.length)] as string;
-    const [polite, hasty] = [this.#random.chance(0.7), this.#random.chance(0.3)];
+    const [sendsHello, closesEarly] = [this.#random.chance(0.7), this.#random.chance(0.3)];
     const handlers = { data: () => {}, closed: () => {} };
     this.#network.connect(HOST, PORT, handlers, (_error, socket) => {
       if (socket === undefined) return;
       this.#mark(`hostile: ${name}`);
       this.#open.push(socket);
-      if (polite) this.#greet(socket);
-      this.#deeds[name]?.(socket);
-      if (hasty) socket.destroy();
+      if (sendsHello) this.#sendHello(socket);
+      this.#behaviours[name]?.(socket);
+      if (closesEarly) socket.destroy();
     });
   }
 
-  #greet(socket: Socket): void {
-    this.#say(socket, joined(encodeHello(fieldsCodec, 0, { versions: [1], client: 'hostile', features: [] })));
+  #sendHello(socket: Socket): void {
+    this.#send(socket, joined(encodeHello(fieldsCodec, 0, { versions: [1], client: 'hostile', features: [] })));
   }
 
-  #say(socket: Socket, bytes: Uint8Array): void {
+  #send(socket: Socket, bytes: Uint8Array): void {
     socket.write([bytes], () => {});
   }
 
@@ -107,17 +107,17 @@ export class Hostile {
     return bytes;
   }
 
-  #lie(socket: Socket): void {
+  #sendFalseLength(socket: Socket): void {
     const bytes = this.#frame(this.#random.bytes(this.#random.below(300)));
     const lengths = [0, 1, 11, this.#random.below(1_000), MIB, 16 * MIB - 4, 2 ** 31 - 1, 2 ** 31, 2 ** 32 - 1];
     const view = new DataView(bytes.buffer);
     view.setUint32(this.#random.chance(0.7) ? 0 : 12, lengths[this.#random.below(lengths.length)] as number);
-    this.#say(socket, bytes);
+    this.#send(socket, bytes);
   }
 
   /** @param flips number of extra bits to corrupt; null for a valid batch. */
   #produce(flips: number | null): Request {
-    const { topic, partition } = this.#place();
+    const { topic, partition } = this.#partition();
     const batch = batchOf([`hostile ~${this.#random.below(2_000)}`], 1);
     const bits = new Set<number>();
     // Flip at least one bit, and none twice.
@@ -128,12 +128,12 @@ export class Hostile {
   }
 
   #fetch(): Request {
-    const { topic, partition } = this.#place();
+    const { topic, partition } = this.#partition();
     const add = [{ topic: topic.id, partition, offset: 0 as never, bytesMax: MIB }];
     return { call: 'fetch', session: 0, add, drop: [], bytesMin: 1, bytesMax: MIB, waitMs: 0 };
   }
 
-  #place(): PlaceHistory {
+  #partition(): PlaceHistory {
     const { places } = this.#checker;
     return places[this.#random.below(places.length)] as PlaceHistory;
   }

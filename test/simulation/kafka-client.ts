@@ -19,7 +19,7 @@ export interface KafkaClientOptions {
   readonly heard: (frame: Uint8Array) => void;
 }
 
-interface Asked {
+interface PendingRequest {
   readonly frame: Uint8Array;
   /** Receives null if the response was lost. */
   readonly answered: (frame: Uint8Array | null) => void;
@@ -28,7 +28,7 @@ interface Asked {
 
 export class KafkaClient {
   readonly #options: KafkaClientOptions;
-  #asked: Asked | null = null;
+  #pending: PendingRequest | null = null;
   #socket: Socket | null = null;
   /** Incremented per connection, so that events from earlier connections are ignored. */
   #connection = 0;
@@ -49,16 +49,17 @@ export class KafkaClient {
     version: number,
     request: WriteOf<Q>,
     msMax: number,
-    done: (answer: ReadOf<S> | null) => void,
+    done: (response: ReadOf<S> | null) => void,
   ): void {
-    if (this.#asked !== null) throw new Error('one call at a time');
+    if (this.#pending !== null) throw new Error('one call at a time');
     this.#correlation += 1;
-    const answered = (frame: Uint8Array | null): void => done(frame === null ? null : answerIn(call, version, frame));
+    const answered = (frame: Uint8Array | null): void =>
+      done(frame === null ? null : decodeResponse(call, version, frame));
     const timer = this.#options.clock.after(msMax, () => this.leave());
     const frame = requestFrame(call, version, request, { client: 'simulated', correlation: this.#correlation });
-    this.#asked = { frame, answered, timer };
+    this.#pending = { frame, answered, timer };
     if (this.#socket === null) this.#connect();
-    else this.#socket.write([this.#asked.frame], () => {});
+    else this.#socket.write([this.#pending.frame], () => {});
   }
 
   /** Closes the connection and fails the pending request. */
@@ -86,7 +87,7 @@ export class KafkaClient {
       else {
         this.#socket = socket;
         this.#received = new Uint8Array(0);
-        if (this.#asked !== null) socket.write([this.#asked.frame], () => {});
+        if (this.#pending !== null) socket.write([this.#pending.frame], () => {});
       }
     });
   }
@@ -94,13 +95,13 @@ export class KafkaClient {
   #ended(): void {
     this.#connection += 1;
     this.#socket = null;
-    this.#settle(null);
+    this.#complete(null);
   }
 
-  #settle(frame: Uint8Array | null): void {
-    const asked = this.#asked;
+  #complete(frame: Uint8Array | null): void {
+    const asked = this.#pending;
     if (asked === null) return;
-    this.#asked = null;
+    this.#pending = null;
     asked.timer.cancel();
     this.#options.clock.soon(() => asked.answered(frame));
   }
@@ -116,11 +117,11 @@ export class KafkaClient {
     const frame = joined.slice(0, end);
     this.#received = joined.slice(end);
     this.#options.heard(frame);
-    this.#settle(frame);
+    this.#complete(frame);
   }
 }
 
-function answerIn<Q extends Members, S extends Members>(
+function decodeResponse<Q extends Members, S extends Members>(
   call: Call<Q, S>,
   version: number,
   frame: Uint8Array,

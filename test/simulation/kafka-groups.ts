@@ -9,13 +9,13 @@ import type { KafkaMemberOptions } from './kafka-member.ts';
 import type { Owners } from './owners.ts';
 import type { Party, Surroundings } from './party.ts';
 
-type Maker = new (name: string, around: Surroundings, options: KafkaMemberOptions) => Party;
+type Maker = new (name: string, context: Surroundings, options: KafkaMemberOptions) => Party;
 
 /** A duplicate static member stays away long enough for the original to become stable. */
 const DOUBLE_AWAY_MS_MAX = 60_000;
 
-export function groupsOfKafka(around: Surroundings, owners: Owners, places: readonly PlaceHistory[]): Party[] {
-  const random = around.world.random.fork();
+export function groupsOfKafka(context: Surroundings, owners: Owners, places: readonly PlaceHistory[]): Party[] {
+  const random = context.world.random.fork();
   const base = { owners, places };
   const k = { ...base, group: 'k' };
   const n = { ...base, group: 'n' };
@@ -23,15 +23,15 @@ export function groupsOfKafka(around: Surroundings, owners: Owners, places: read
   const x = { ...base, group: 'x', awayMsMax: 60_000 };
   const [Alone, Changing] = [classic(random), classic(random)];
   return [
-    ...besideNative(random, around, { ...base, group: 'h' }),
-    ...maybeStatic(random, Alone, 'c1', around, k),
-    new Alone('c2', around, k),
-    ...maybeStatic(random, ConsumerMember, 'n1', around, n),
-    new ConsumerMember('n2p', around, n),
-    ...maybeStatic(random, Changing, 'x1', around, x),
-    new Changing('x2', around, x),
-    new ConsumerMember('x3', around, x),
-    new ConsumerMember('x4', around, x),
+    ...besideNative(random, context, { ...base, group: 'h' }),
+    ...maybeStatic(random, Alone, 'c1', context, k),
+    new Alone('c2', context, k),
+    ...maybeStatic(random, ConsumerMember, 'n1', context, n),
+    new ConsumerMember('n2p', context, n),
+    ...maybeStatic(random, Changing, 'x1', context, x),
+    new Changing('x2', context, x),
+    new ConsumerMember('x3', context, x),
+    new ConsumerMember('x4', context, x),
   ];
 }
 
@@ -43,19 +43,19 @@ function maybeStatic(
   random: SeededRandom,
   Kind: Maker,
   name: string,
-  around: Surroundings,
+  context: Surroundings,
   options: KafkaMemberOptions,
 ): Party[] {
-  if (random.chance(0.5)) return [new Kind(name, around, options)];
+  if (random.chance(0.5)) return [new Kind(name, context, options)];
   const known = { ...options, instance: `instance-${name}` };
-  const one = new Kind(name, around, known);
+  const one = new Kind(name, context, known);
   if (random.chance(0.5)) return [one];
-  return [one, new Kind(`${name}-double`, around, { ...known, awayMsMax: DOUBLE_AWAY_MS_MAX, double: true })];
+  return [one, new Kind(`${name}-double`, context, { ...known, awayMsMax: DOUBLE_AWAY_MS_MAX, double: true })];
 }
 
 /** A native member, with either a second native member or a KIP-848 member. */
-function besideNative(random: SeededRandom, around: Surroundings, options: KafkaMemberOptions): Party[] {
+function besideNative(random: SeededRandom, context: Surroundings, options: KafkaMemberOptions): Party[] {
   const beside = random.chance(0.5);
-  const native = new Member('m3', around, { ...options, beside });
-  return [native, beside ? new ConsumerMember('m4', around, options) : new Member('m4', around, options)];
+  const native = new Member('m3', context, { ...options, beside });
+  return [native, beside ? new ConsumerMember('m4', context, options) : new Member('m4', context, options)];
 }

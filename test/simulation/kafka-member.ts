@@ -15,10 +15,10 @@ import { CALL_MS_MAX, type Surroundings } from './party.ts';
 const STEP_MS = [1_500, 7_000] as const;
 const AWAY_MS_LEAST = 500;
 /** Length of a simulated process suspension, longer than any session. */
-const STILL_MS = [46_000, 60_000] as const;
+const STALL_MS = [46_000, 60_000] as const;
 
 /** Commit errors from which Kafka's Java consumer recovers by retrying or rejoining. */
-const BEARABLE: readonly number[] = [
+const RECOVERABLE: readonly number[] = [
   ...[errors.COORDINATOR_LOAD_IN_PROGRESS, errors.COORDINATOR_NOT_AVAILABLE, errors.NOT_COORDINATOR],
   ...[errors.UNKNOWN_TOPIC_OR_PARTITION, errors.REQUEST_TIMED_OUT, errors.UNKNOWN_MEMBER_ID],
 ];
@@ -37,15 +37,15 @@ export abstract class KafkaMember extends KafkaParty {
   /** Position in each owned partition; -1 until the committed offset is fetched. */
   readonly positions = new Map<PlaceHistory, number>();
   readonly #options: KafkaMemberOptions;
-  #lives = 0;
+  #incarnation = 0;
   /** Range of the delay before the next step. */
   #pauseMs: readonly [number, number] = STEP_MS;
   #idle = false;
   /** Stops the member from leaving or crashing. */
   stays = false;
 
-  constructor(name: string, around: Surroundings, options: KafkaMemberOptions) {
-    super(name, around);
+  constructor(name: string, context: Surroundings, options: KafkaMemberOptions) {
+    super(name, context);
     this.#options = options;
     this.topics = [...new Set(options.places.map(({ topic }) => topic.name))];
   }
@@ -101,14 +101,14 @@ export abstract class KafkaMember extends KafkaParty {
     else if (this.stays && this.#options.double === true) this.#retire();
     else if (!this.joined) this.join();
     else if (this.stays || this.random.chance(0.98)) this.beat();
-    else if (this.random.chance(0.4)) this.goodbye(() => this.#beginAnew());
+    else if (this.random.chance(0.4)) this.goodbye(() => this.#restart());
     else if (this.random.chance(0.6)) this.#vanish();
-    else this.later(...STILL_MS, () => this.#step());
+    else this.later(...STALL_MS, () => this.#step());
   }
 
   /** A name unique to this incarnation of the member. */
   get life(): string {
-    return `${this.name}-${this.#lives}`;
+    return `${this.name}-${this.#incarnation}`;
   }
 
   protected giveUp(): void {
@@ -126,20 +126,20 @@ export abstract class KafkaMember extends KafkaParty {
   #vanish(): void {
     this.giveUp();
     this.disconnect();
-    this.#beginAnew();
+    this.#restart();
   }
 
   protected disconnect(): void {
     this.kafka.leave();
   }
 
-  #beginAnew(): void {
-    this.#nextLife();
+  #restart(): void {
+    this.#nextIncarnation();
     this.begin();
   }
 
-  #nextLife(): void {
-    this.#lives += 1;
+  #nextIncarnation(): void {
+    this.#incarnation += 1;
     this.anew();
     this.pause();
   }
@@ -158,7 +158,7 @@ export abstract class KafkaMember extends KafkaParty {
   protected fenced(): void {
     this.mark('group: a static member was fenced by a duplicate');
     this.giveUp();
-    this.#nextLife();
+    this.#nextIncarnation();
   }
 
   #retire(): void {
@@ -175,8 +175,8 @@ export abstract class KafkaMember extends KafkaParty {
 
   /** Fetches or commits offsets once between heartbeats. */
   protected work(): void {
-    const isIgnorant = [...this.positions.values()].includes(-1);
-    if (isIgnorant || this.random.chance(0.2)) this.#askCommitted();
+    const needsOffsets = [...this.positions.values()].includes(-1);
+    if (needsOffsets || this.random.chance(0.2)) this.#askCommitted();
     else if (this.positions.size > 0) this.#commit();
     else this.begin();
   }
@@ -184,8 +184,8 @@ export abstract class KafkaMember extends KafkaParty {
   #askCommitted(): void {
     const asked = this.now();
     const groups = [{ groupId: this.group, topics: null }];
-    this.ask(offsetFetch, 9, { groups, requireStable: true }, CALL_MS_MAX, (answer) => {
-      const [found] = answer?.groups ?? [];
+    this.ask(offsetFetch, 9, { groups, requireStable: true }, CALL_MS_MAX, (response) => {
+      const [found] = response?.groups ?? [];
       if (found?.errorCode === errors.NONE) {
         this.checker.acked += 1;
         for (const place of this.places) {
@@ -220,8 +220,8 @@ export abstract class KafkaMember extends KafkaParty {
     }));
     const who = { groupId: this.group, groupInstanceId: this.instance, ...this.credentials };
     const request = { ...who, topics };
-    this.ask(offsetCommit, 9, request, CALL_MS_MAX, (answer) => {
-      const parts = (answer?.topics ?? []).flatMap(({ name, partitions }) =>
+    this.ask(offsetCommit, 9, request, CALL_MS_MAX, (response) => {
+      const parts = (response?.topics ?? []).flatMap(({ name, partitions }) =>
         partitions.map((part) => ({ ...part, name })),
       );
       for (const { name, partitionIndex, errorCode } of parts) {
@@ -231,15 +231,15 @@ export abstract class KafkaMember extends KafkaParty {
       }
       if (parts.length > 0) this.checker.acked += 1;
       const error = parts.find(({ errorCode }) => errorCode !== errors.NONE)?.errorCode;
-      if (error !== undefined && !this.#bears(error))
+      if (error !== undefined && !this.#isRecoverable(error))
         this.checker.violate(`${this.name}: commit error ${error} is fatal for Kafka consumers`);
       this.refused(error);
       this.begin();
     });
   }
 
-  #bears(error: number): boolean {
+  #isRecoverable(error: number): boolean {
     if (error === errors.FENCED_INSTANCE_ID) return this.instance !== null;
-    return BEARABLE.includes(error) || this.bearable.includes(error) || this.checker.excusesSilence;
+    return RECOVERABLE.includes(error) || this.bearable.includes(error) || this.checker.excusesSilence;
   }
 }

@@ -10,16 +10,16 @@ export abstract class KafkaParty extends Party {
   protected readonly connect: () => KafkaClient;
   protected kafka: KafkaClient;
 
-  constructor(name: string, around: Surroundings) {
-    super(name, around);
-    const { world, heard } = around;
+  constructor(name: string, context: Surroundings) {
+    super(name, context);
+    const { world, heard } = context;
     this.connect = () => new KafkaClient({ clock: world.clock, network: () => world.internet.host(name), heard });
     this.kafka = this.connect();
   }
 
   protected readonly ask: KafkaClient['ask'] = (call, version, request, msMax, done) =>
-    this.kafka.ask(call, version, request, msMax, (answer) => {
-      this.trace(`${this.name}: ${call.name} ${JSON.stringify(answer)}`);
-      done(answer);
+    this.kafka.ask(call, version, request, msMax, (response) => {
+      this.trace(`${this.name}: ${call.name} ${JSON.stringify(response)}`);
+      done(response);
     });
 }

@@ -15,7 +15,7 @@ import { CALL_MS_MAX, Party, refusalOf, type Surroundings } from './party.ts';
 
 const KEYS = 8;
 const PAUSE_MS = [1_500, 9_000] as const;
-const AGAIN_MS = [50, 1_500] as const;
+const RETRY_MS = [50, 1_500] as const;
 const FETCH = { bytesMin: 1, bytesMax: 256 * KIB, waitMs: 0 } as const;
 const decoder = new TextDecoder();
 
@@ -33,21 +33,21 @@ export class KeyedProducer extends Party {
   readonly #histories: readonly KeyedHistory[];
   /** Producer id and next sequence for each partition. */
   readonly #producers = new Map<KeyedHistory, BatchProducer>();
-  #flying = false;
+  #inFlight = false;
 
-  constructor(name: string, around: Surroundings, histories: readonly KeyedHistory[]) {
-    super(name, around);
+  constructor(name: string, context: Surroundings, histories: readonly KeyedHistory[]) {
+    super(name, context);
     this.#histories = histories;
   }
 
   get idle(): boolean {
-    return !this.#flying;
+    return !this.#inFlight;
   }
 
   begin(): void {
     this.later(...PAUSE_MS, () => {
       if (this.ending) return;
-      this.#flying = true;
+      this.#inFlight = true;
       const history = this.#histories[this.random.below(this.#histories.length)] as KeyedHistory;
       const producer = this.#producers.get(history);
       if (producer === undefined) this.#askId(history);
@@ -55,8 +55,8 @@ export class KeyedProducer extends Party {
     });
   }
 
-  #rest(): void {
-    this.#flying = false;
+  #goIdle(): void {
+    this.#inFlight = false;
     this.begin();
   }
 
@@ -67,7 +67,7 @@ export class KeyedProducer extends Party {
         this.checker.producerId(producerId, this.name);
         this.#producers.set(history, { producerId, producerEpoch: epoch, baseSequence: 0 });
       }
-      this.#rest();
+      this.#goIdle();
     });
   }
 
@@ -98,9 +98,9 @@ export class KeyedProducer extends Party {
         records.forEach(({ key, serial }, index) => {
           history.acked(key, serial, part.baseOffset + index);
         });
-        this.#rest();
+        this.#goIdle();
       } else if (part?.fault?.code === 'OUT_OF_ORDER_SEQUENCE') this.#outOfOrder(history);
-      else this.later(...AGAIN_MS, () => this.#send(batch));
+      else this.later(...RETRY_MS, () => this.#send(batch));
     });
   }
 
@@ -108,7 +108,7 @@ export class KeyedProducer extends Party {
     if (!this.checker.excusesLoss(history.place))
       this.checker.violate(`${history.place.name}: the sequence of ${this.name} is not what the node expects`);
     this.#producers.delete(history);
-    this.#rest();
+    this.#goIdle();
   }
 }
 
@@ -123,8 +123,8 @@ export class KeyedReader extends Party {
   /** The connection that owns the fetch session. */
   #connection = 0;
 
-  constructor(name: string, around: Surroundings, histories: readonly KeyedHistory[]) {
-    super(name, around);
+  constructor(name: string, context: Surroundings, histories: readonly KeyedHistory[]) {
+    super(name, context);
     this.#histories = histories;
     this.#pass = this.#history.begin();
   }
@@ -150,7 +150,7 @@ export class KeyedReader extends Party {
   #start(turns: number): void {
     this.#turn += turns;
     this.#end = -1;
-    const [least, most] = turns > 0 ? PAUSE_MS : AGAIN_MS;
+    const [least, most] = turns > 0 ? PAUSE_MS : RETRY_MS;
     this.later(least, most, () => this.begin());
   }
 

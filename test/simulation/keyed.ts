@@ -49,7 +49,7 @@ export class KeyedHistory {
   acked(key: string, serial: number, offset: number): void {
     const write = this.#writes.get(key)?.find((one) => one.serial === serial);
     if (write !== undefined) write.acked = this.#now();
-    this.#stands(offset, key, serial);
+    this.#observe(offset, key, serial);
   }
 
   begin(): Pass {
@@ -61,7 +61,7 @@ export class KeyedHistory {
     const write = this.#writes.get(key)?.find((one) => one.serial === serial);
     if (write === undefined || write.isTombstone !== isTombstone)
       this.#violate(`${this.place.name} ${offset}: ${key}=${serial} was read and never sent`);
-    this.#stands(offset, key, serial);
+    this.#observe(offset, key, serial);
     const found = pass.found.get(key) ?? [];
     pass.found.set(key, found);
     if (serial <= (found.at(-1) ?? 0))
@@ -74,11 +74,11 @@ export class KeyedHistory {
     this.passes += 1;
     for (const [key, writes] of this.#writes) {
       const newest = writes.findLast(({ acked }) => acked < pass.begun);
-      if (newest !== undefined) this.#judge(pass, key, newest, writes);
+      if (newest !== undefined) this.#check(pass, key, newest, writes);
     }
   }
 
-  #judge(pass: Pass, key: string, newest: Write, writes: readonly Write[]): void {
+  #check(pass: Pass, key: string, newest: Write, writes: readonly Write[]): void {
     const last = pass.found.get(key)?.at(-1) ?? -1;
     // A later write, beyond the end of this scan, may have replaced the value.
     if (last >= newest.serial || (writes.at(-1) as Write) !== newest) return;
@@ -100,7 +100,7 @@ export class KeyedHistory {
   }
 
   /** Checks that the record at an offset never changes. */
-  #stands(offset: number, key: string, serial: number): void {
+  #observe(offset: number, key: string, serial: number): void {
     const record = `${key}=${serial}`;
     const before = this.#at.get(offset);
     if (before !== undefined && before !== record)

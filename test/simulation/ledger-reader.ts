@@ -27,17 +27,17 @@ interface Cursor {
 }
 
 export class LedgerReader extends KafkaParty {
-  readonly #ledger: Ledger;
+  readonly #transactionChecker: Ledger;
   readonly #cursors: Cursor[];
   readonly #pauseMs: readonly [least: number, most: number];
   #turn = 0;
   /** True once all partitions are read and all group offsets are checked. */
   #told = false;
 
-  constructor(name: string, around: Surroundings, ledger: Ledger, pauseMs: readonly [least: number, most: number]) {
-    super(name, around);
+  constructor(name: string, context: Surroundings, ledger: Ledger, pauseMs: readonly [least: number, most: number]) {
+    super(name, context);
     this.#pauseMs = pauseMs;
-    this.#ledger = ledger;
+    this.#transactionChecker = ledger;
     ledger.reader(name);
     this.#cursors = ledger.places.map((place) => ({ place, position: 0, end: Number.POSITIVE_INFINITY }));
   }
@@ -47,7 +47,7 @@ export class LedgerReader extends KafkaParty {
   }
 
   get done(): boolean {
-    return this.#told || this.#ledger.excused;
+    return this.#told || this.#transactionChecker.excused;
   }
 
   get behind(): string {
@@ -62,15 +62,15 @@ export class LedgerReader extends KafkaParty {
     const partition = { partition: place.partition, fetchOffset, partitionMaxBytes: 64 * KIB };
     const topics = [{ topic: place.topic.name, topicId: NO_UUID, partitions: [partition] }];
     const request = { maxWaitMs: 0, minBytes: 1, maxBytes: 64 * KIB, isolationLevel: COMMITTED_ONLY, topics };
-    this.kafka.ask(fetch, 12, { ...request, forgottenTopicsData: [] }, CALL_MS_MAX, (answer) => {
-      const part = answer?.responses[0]?.partitions[0];
+    this.kafka.ask(fetch, 12, { ...request, forgottenTopicsData: [] }, CALL_MS_MAX, (response) => {
+      const part = response?.responses[0]?.partitions[0];
       if (part?.errorCode === errors.NONE) {
         const aborted = (part.abortedTransactions ?? []).map((one) => [one.producerId, one.firstOffset] as const);
         this.#records(cursor, part.records ?? new Uint8Array(0), part.lastStableOffset, aborted);
         cursor.end = part.highWatermark;
         this.checker.acked += 1;
       } else if (part?.errorCode === errors.OFFSET_OUT_OF_RANGE) {
-        this.#ledger.nothingAt(place, fetchOffset);
+        this.#transactionChecker.nothingAt(place, fetchOffset);
         cursor.position = 0;
       }
       this.later(...this.#pauseMs, () => this.begin());
@@ -115,7 +115,7 @@ export class LedgerReader extends KafkaParty {
       const name = decoder.decode(key ?? undefined);
       const isKey = name.startsWith('@');
       if (offset < position) continue;
-      this.#ledger.read(place, offset, isKey ? decoder.decode(value ?? undefined) : name, this.name);
+      this.#transactionChecker.read(place, offset, isKey ? decoder.decode(value ?? undefined) : name, this.name);
     }
   }
 
@@ -127,7 +127,7 @@ export class LedgerReader extends KafkaParty {
       this.later(100, 200, () => this.conclude());
       return;
     }
-    this.#askGroups([...this.#ledger.groups]);
+    this.#askGroups([...this.#transactionChecker.groups]);
   }
 
   #askGroups(groups: string[]): void {
@@ -139,9 +139,9 @@ export class LedgerReader extends KafkaParty {
     this.client.call({ call: 'committed', group }, CALL_MS_MAX, (outcome) => {
       if (refusalOf(outcome, 'committed') === null) {
         const { parts } = (outcome as { readonly reply: CommittedReply }).reply;
-        const place = this.#ledger.source;
+        const place = this.#transactionChecker.source;
         const found = parts.find((part) => part.topic === place?.topic.id && part.partition === place.partition);
-        this.#ledger.committed(group, found?.offset ?? -1);
+        this.#transactionChecker.committed(group, found?.offset ?? -1);
         groups.shift();
       }
       this.later(10, 200, () => this.#askGroups(groups));

@@ -44,7 +44,7 @@ export class Ledger {
   readonly #seen: Shown = new Map();
   /** Records received, by reader. */
   readonly #shown = new Map<string, Shown>();
-  #moments = 0;
+  #logicalTime = 0;
   readonly #moves: boolean;
 
   /** @param source input partition for consume-transform-produce; each input offset must yield one output record. */
@@ -56,7 +56,7 @@ export class Ledger {
   }
 
   begin(name: string, group: string): Transaction {
-    const begun = ++this.#moments;
+    const begun = ++this.#logicalTime;
     const times = { begun, ended: Number.POSITIVE_INFINITY };
     const transaction: Transaction = { name, group, records: new Map(), outcome: 'open', offset: -1, ...times };
     this.#transactions.push(transaction);
@@ -66,7 +66,7 @@ export class Ledger {
   /** Records an acknowledged commit. */
   ends(transaction: Transaction): void {
     transaction.outcome = 'committed';
-    transaction.ended = ++this.#moments;
+    transaction.ended = ++this.#logicalTime;
   }
 
   /** Reports that a fenced producer's write was acknowledged. */
@@ -117,14 +117,14 @@ export class Ledger {
   finish(): void {
     if (this.#lossy) return;
     const there = [...this.#shown.values()].at(-1) ?? new Map<string, number>();
-    this.#judgeWhole(there);
-    this.#judgeReaders(there);
-    for (const place of this.places) this.#judgeOrder(place, there);
-    if (this.#moves) this.#judgeMoved(there);
+    this.#checkAtomicity(there);
+    this.#checkReaders(there);
+    for (const place of this.places) this.#checkOrder(place, there);
+    if (this.#moves) this.#checkExactlyOnce(there);
   }
 
   /** Checks that each input record was processed exactly once, in order. */
-  #judgeMoved(there: Shown): void {
+  #checkExactlyOnce(there: Shown): void {
     // A clock jump may have expired the group's offsets, making it start over.
     if (this.#checker.aheadMs >= OFFSET_RETENTION_MS) return;
     const records = [...there].sort(([, one], [, other]) => one - other).map(([record]) => record);
@@ -133,7 +133,7 @@ export class Ledger {
   }
 
   /** Checks atomicity. A transaction with any visible record counts as committed, even if unacknowledged. */
-  #judgeWhole(there: Shown): void {
+  #checkAtomicity(there: Shown): void {
     const last = this.#lastOfKeys();
     for (const { name, records, outcome } of this.#transactions) {
       const due = [...records.keys()].filter((record) => there.has(record) || !this.#isReplaced(record, last));
@@ -148,20 +148,20 @@ export class Ledger {
   /**
    * Checks that no reader skipped a record of the final read. Compaction only removes records, so this holds there too.
    */
-  #judgeReaders(there: Shown): void {
+  #checkReaders(there: Shown): void {
     for (const [name, shown] of this.#shown) {
       const ends = new Map<PlaceHistory | undefined, number>();
       for (const [record, offset] of shown)
-        ends.set(this.#placeOf(record), Math.max(offset, ends.get(this.#placeOf(record)) ?? -1));
+        ends.set(this.#partitionOf(record), Math.max(offset, ends.get(this.#partitionOf(record)) ?? -1));
       for (const [record, offset] of there)
-        if (!shown.has(record) && offset < (ends.get(this.#placeOf(record)) ?? -1))
+        if (!shown.has(record) && offset < (ends.get(this.#partitionOf(record)) ?? -1))
           this.#violate(`${name} was not shown ${record} at ${offset}, and what lies behind it`);
     }
   }
 
   /** Checks that transactions that did not overlap appear in real-time order. */
-  #judgeOrder(place: PlaceHistory, there: Shown): void {
-    const here = [...there].filter(([record]) => this.#placeOf(record) === place);
+  #checkOrder(place: PlaceHistory, there: Shown): void {
+    const here = [...there].filter(([record]) => this.#partitionOf(record) === place);
     let newest: Transaction | undefined;
     for (const [record] of here.sort(([, one], [, other]) => one - other)) {
       const transaction = this.#of.get(record);
@@ -174,7 +174,7 @@ export class Ledger {
     }
   }
 
-  #placeOf(record: string): PlaceHistory | undefined {
+  #partitionOf(record: string): PlaceHistory | undefined {
     return this.#of.get(record)?.records.get(record);
   }
 
@@ -190,7 +190,7 @@ export class Ledger {
 
   /** True if compaction may have removed the record. */
   #isReplaced(record: string, last: ReadonlyMap<string, string>): boolean {
-    const place = this.#placeOf(record);
+    const place = this.#partitionOf(record);
     const key = keyIn(record);
     if (place === undefined || key === undefined || place.topic.settings.cleanup === 'delete') return false;
     return last.get(`${place.name} ${key}`) !== record;

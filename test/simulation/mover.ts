@@ -29,15 +29,15 @@ interface Instance {
 }
 
 export class Mover extends KafkaParty {
-  readonly #ledger: Ledger;
+  readonly #transactionChecker: Ledger;
   readonly #from: PlaceHistory;
   #instance: Instance | null = null;
   #number = 0;
   #idle = false;
 
-  constructor(name: string, around: Surroundings, from: PlaceHistory, ledger: Ledger) {
-    super(name, around);
-    this.#ledger = ledger;
+  constructor(name: string, context: Surroundings, from: PlaceHistory, ledger: Ledger) {
+    super(name, context);
+    this.#transactionChecker = ledger;
     this.#from = from;
   }
 
@@ -64,8 +64,8 @@ export class Mover extends KafkaParty {
       const { producerId, producerEpoch } = opened;
       const topics = [{ name: this.#from.topic.name, topicId: NO_UUID, partitionIndexes: [this.#from.partition] }];
       const place = { groups: [{ groupId: GROUP, topics }], requireStable: true };
-      this.ask(offsetFetch, 9, place, ANSWER_MS_MAX, (answer) => {
-        const part = answer?.groups[0]?.topics[0]?.partitions[0];
+      this.ask(offsetFetch, 9, place, ANSWER_MS_MAX, (response) => {
+        const part = response?.groups[0]?.topics[0]?.partitions[0];
         if (part?.errorCode === errors.NONE)
           this.#instance = { producerId, producerEpoch, position: Math.max(0, part.committedOffset) };
         this.begin();
@@ -78,9 +78,9 @@ export class Mover extends KafkaParty {
     const asked = { partition, fetchOffset: instance.position, partitionMaxBytes: 16 * KIB };
     const topics = [{ topic: topic.name, topicId: NO_UUID, partitions: [asked] }];
     const request = { maxWaitMs: 0, minBytes: 1, maxBytes: 16 * KIB, isolationLevel: 1, topics };
-    this.ask(fetch, 12, { ...request, forgottenTopicsData: [] }, ANSWER_MS_MAX, (answer) => {
+    this.ask(fetch, 12, { ...request, forgottenTopicsData: [] }, ANSWER_MS_MAX, (response) => {
       const offsets: number[] = [];
-      for (const batch of batchesIn(answer?.responses[0]?.partitions[0]?.records ?? new Uint8Array(0)))
+      for (const batch of batchesIn(response?.responses[0]?.partitions[0]?.records ?? new Uint8Array(0)))
         for (let offset = readBaseOffset(batch) as number; offset < readNextOffset(batch); offset++)
           if (offset >= instance.position) offsets.push(offset);
       if (offsets.length === 0) this.begin();
@@ -89,19 +89,19 @@ export class Mover extends KafkaParty {
   }
 
   #write(instance: Instance, offsets: readonly number[]): void {
-    const [place] = this.#ledger.places as [PlaceHistory];
-    const transaction = this.#ledger.begin(`${this.name}!${++this.#number}`, GROUP);
+    const [place] = this.#transactionChecker.places as [PlaceHistory];
+    const transaction = this.#transactionChecker.begin(`${this.name}!${++this.#number}`, GROUP);
     transaction.offset = Math.max(...offsets) + 1;
     const records = offsets.map((offset) => `${offset} by ${transaction.name} ~0`);
-    for (const record of records) this.#ledger.writes(transaction, place, record);
+    for (const record of records) this.#transactionChecker.writes(transaction, place, record);
     const { producerId, producerEpoch } = instance;
     const bytes = transactionalBatchOf(records, this.date(), { producerId, producerEpoch, baseSequence: 0 } as never);
     const partitionData = [{ index: place.partition, records: bytes }];
     const topicData = [{ name: place.topic.name, topicId: NO_UUID, partitionData }];
     const request = { transactionalId: this.name, acks: -1, timeoutMs: CALL_MS_MAX, topicData };
-    this.ask(produce, 12, request, ANSWER_MS_MAX, (answer) => {
-      if (answer?.responses[0]?.partitionResponses[0]?.errorCode === errors.NONE) this.#commit(instance, transaction);
-      else this.#giveUp(transaction);
+    this.ask(produce, 12, request, ANSWER_MS_MAX, (response) => {
+      if (response?.responses[0]?.partitionResponses[0]?.errorCode === errors.NONE) this.#commit(instance, transaction);
+      else this.#abandon(transaction);
     });
   }
 
@@ -110,18 +110,18 @@ export class Mover extends KafkaParty {
     const partitions = [{ partitionIndex, committedOffset: transaction.offset, committedMetadata: null }];
     const who = { transactionalId: this.name, producerId, producerEpoch };
     const request = { ...who, groupId: GROUP, topics: [{ name: topic.name, topicId: NO_UUID, partitions }] };
-    this.ask(txnOffsetCommit, 5, request, ANSWER_MS_MAX, (answer) => {
-      if (answer?.topics[0]?.partitions[0]?.errorCode !== errors.NONE) {
-        this.#giveUp(transaction);
+    this.ask(txnOffsetCommit, 5, request, ANSWER_MS_MAX, (response) => {
+      if (response?.topics[0]?.partitions[0]?.errorCode !== errors.NONE) {
+        this.#abandon(transaction);
         return;
       }
       transaction.outcome = 'doubtful';
       this.ask(endTxn, 5, { ...who, committed: true }, ANSWER_MS_MAX, (ended) => {
         if (ended?.errorCode !== errors.NONE) {
-          this.#giveUp(transaction);
+          this.#abandon(transaction);
           return;
         }
-        this.#ledger.ends(transaction);
+        this.#transactionChecker.ends(transaction);
         this.checker.acked += 1;
         const { producerId, producerEpoch } = ended;
         this.#instance = { producerId, producerEpoch, position: transaction.offset };
@@ -131,7 +131,7 @@ export class Mover extends KafkaParty {
   }
 
   /** Abandons the instance. If a commit was already requested, its outcome stays unknown. */
-  #giveUp(transaction: Transaction): void {
+  #abandon(transaction: Transaction): void {
     if (transaction.outcome === 'open') transaction.outcome = 'aborted';
     this.#instance = null;
     this.begin();

@@ -24,7 +24,7 @@ export const PORT = 7625;
 export const KAFKA_PORT = 9092;
 const NODE: NodeId = id(1);
 const ARENA_BYTES = 32 * MIB;
-const HEAP_ROOM_BYTES = 32 * MIB;
+const HEAP_BUDGET_BYTES = 32 * MIB;
 const REREAD_BYTES = 4 * MIB;
 const STOP_MS_MAX = 20_000;
 
@@ -55,7 +55,7 @@ export class SimulatedNode {
   #ports: ThreadPorts[] = [];
   #crashes = new CrashHistory();
   /** Incremented on every start and crash, so that callbacks from an earlier incarnation are ignored. */
-  #life = 0;
+  #incarnation = 0;
   #dying: { readonly shard: number; readonly error: Error }[] = [];
   #replacing = false;
   #stopping = false;
@@ -86,16 +86,16 @@ export class SimulatedNode {
   start(shards: number): void {
     this.crash('process');
     this.shards = shards;
-    this.#life += 1;
+    this.#incarnation += 1;
     this.#stopping = false;
     this.#replacing = false;
     this.#dying = [];
     this.#crashes = new CrashHistory();
     this.#ports = [];
-    const plan = planOf(shards, this.#world.clock.now(), this.#life, this.#reserve);
+    const plan = planOf(shards, this.#world.clock.now(), this.#incarnation, this.#reserve);
     const { tree, init } = compose(plan, { node: NODE, shard: id<ShardId>(0), shards, arenas: [], borrow: () => [] });
     const nodeInit: NodeInit = { ...(init as NodeInit), dialects };
-    const life = this.#life;
+    const life = this.#incarnation;
     this.#system = new InProcessShards({
       node: NODE,
       shards,
@@ -116,14 +116,14 @@ export class SimulatedNode {
     for (let shard = 0; shard < this.shards; shard++)
       if (!this.#dying.some((one) => one.shard === shard)) system.shard(shard).abandon();
     this.#system = null;
-    this.#life += 1;
+    this.#incarnation += 1;
     this.#world.crash(HOST, kind);
     this.#events.forgot(null);
   }
 
   /** Kills a shard's worker thread. */
   kill(shard: number): void {
-    const life = this.#life;
+    const life = this.#incarnation;
     this.#world.clock.soon(() => this.#died(life, shard, new Error('injected thread crash')));
   }
 
@@ -136,12 +136,12 @@ export class SimulatedNode {
       return;
     }
     this.#stopping = true;
-    const life = this.#life;
+    const life = this.#incarnation;
     const deadline = this.#world.clock.monotonic() + STOP_MS_MAX;
     const left: string[] = [];
     const phases = system.shard(0).phases;
     const next = (): void => {
-      if (life !== this.#life) return;
+      if (life !== this.#incarnation) return;
       const phase = phases.shift();
       const remaining = Math.max(0, deadline - this.#world.clock.monotonic());
       if (phase === undefined) {
@@ -182,7 +182,7 @@ export class SimulatedNode {
 
   /** Mirrors the main thread's supervision: replaces the shard, or exits after too many crashes. */
   #died(life: number, shard: number, error: Error): void {
-    if (life !== this.#life || this.#dying.some((one) => one.shard === shard)) return;
+    if (life !== this.#incarnation || this.#dying.some((one) => one.shard === shard)) return;
     this.#events.shardDied(shard, error);
     this.#events.forgot(shard);
     const verdict = this.#crashes.judge(shardSupervision, this.#world.clock.monotonic());
@@ -201,7 +201,7 @@ export class SimulatedNode {
     const ports = this.#ports[shard] as ThreadPorts;
     ports.end();
     const replace = (): void => {
-      if (life !== this.#life) return;
+      if (life !== this.#incarnation) return;
       this.#replacing = false;
       this.#dying = [];
       this.#system?.replace(shard);
@@ -237,7 +237,7 @@ function planOf(shards: number, now: number, life: number, reserve: boolean): Sh
     nativePort: PORT,
     kafkaPort: KAFKA_PORT,
     arenaBytes: ARENA_BYTES,
-    heapRoomBytes: HEAP_ROOM_BYTES,
+    heapRoomBytes: HEAP_BUDGET_BYTES,
     rereadBytes: REREAD_BYTES,
   };
 }

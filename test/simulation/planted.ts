@@ -67,9 +67,9 @@ function failsAgain(command: string, folder: string): boolean {
 }
 
 /** Returns the test or seed that caught the bug, or null. Throws if it also fails without the bug. */
-function hunt(bug: PlantedBug, folder: string, sound: string): string | null {
+function findFailure(bug: PlantedBug, folder: string, unmodified: string): string | null {
   if (bug.test !== undefined) {
-    if (!passes(bug.test, sound)) throw new Error(`${bug.test} fails without ${bug.name}`);
+    if (!passes(bug.test, unmodified)) throw new Error(`${bug.test} fails without ${bug.name}`);
     return passes(bug.test, folder) ? null : bug.test;
   }
   const seeds = ['test/simulation/run.ts', '--seeds', values.seeds, '--until-failure'];
@@ -81,19 +81,19 @@ function hunt(bug: PlantedBug, folder: string, sound: string): string | null {
   if (at < 0 || again === undefined) return null;
   const command = again.slice(again.indexOf(':') + 2);
   if (!failsAgain(command, folder)) throw new Error(`${bug.name}: ${command} does not fail again`);
-  if (failsAgain(command, sound)) throw new Error(`${command} fails without ${bug.name}`);
+  if (failsAgain(command, unmodified)) throw new Error(`${command} fails without ${bug.name}`);
   return `${lines[at]} ${lines[at + 1]?.trim()}`;
 }
 
 function main(): boolean {
   let missed = 0;
-  const sound = copy();
+  const unmodified = copy();
   for (const bug of bugs) {
     if (values.only !== undefined && bug.name !== values.only) continue;
     const folder = plant(bug);
     const begun = performance.now();
     try {
-      const caught = hunt(bug, folder, sound);
+      const caught = findFailure(bug, folder, unmodified);
       if (caught === null) missed += 1;
       const seconds = ((performance.now() - begun) / 1_000).toFixed(0);
       console.log(`${caught === null ? 'MISSED' : 'caught'} ${bug.name} (${seconds} s): ${caught ?? bug.why}`);
@@ -101,7 +101,7 @@ function main(): boolean {
       rmSync(folder, { recursive: true, force: true });
     }
   }
-  rmSync(sound, { recursive: true, force: true });
+  rmSync(unmodified, { recursive: true, force: true });
   console.log(missed === 0 ? 'all were caught' : `${missed} were missed`);
   return missed === 0;
 }

@@ -17,7 +17,7 @@ interface Batch {
 }
 
 /** An idempotent producer's state for one partition. */
-interface Lane {
+interface PartitionQueue {
   readonly place: PlaceHistory;
   producer: BatchProducer | null;
   asking: boolean;
@@ -42,8 +42,8 @@ abstract class AnyProducer extends Party {
   readonly options: ProducerOptions;
   #number = 0;
 
-  constructor(name: string, surroundings: Surroundings, options: ProducerOptions) {
-    super(name, surroundings);
+  constructor(name: string, context: Surroundings, options: ProducerOptions) {
+    super(name, context);
     this.options = options;
   }
 
@@ -80,8 +80,8 @@ abstract class AnyProducer extends Party {
 
   /** Returns the base offset or the error code. */
   verdict(outcome: Outcome): Offset | string {
-    const refusal = refusalOf(outcome, 'produce');
-    if (refusal !== null) return refusal;
+    const rejection = refusalOf(outcome, 'produce');
+    if (rejection !== null) return rejection;
     const [part] = ((outcome as { reply: ProduceReply }).reply as ProduceReply).parts;
     if (part === undefined) return 'BAD_FRAME';
     if ('fault' in part) this.trace(`${this.name}: ${part.fault.message}`);
@@ -90,18 +90,18 @@ abstract class AnyProducer extends Party {
 }
 
 /** Errors that faults may cause. Any other is a bug, since all batches are valid. */
-const PASSING = new Set([
+const TRANSIENT = new Set([
   ...['lost', 'unsent', 'UNAVAILABLE', 'OVERLOADED', 'TIMED_OUT', 'SHUTTING_DOWN', 'DISK_FULL', 'STORAGE_FAILED'],
   'TOO_MANY_REQUESTS',
 ]);
 const GONE = new Set(['UNKNOWN_TOPIC', 'UNKNOWN_PARTITION']);
 
 export class IdempotentProducer extends AnyProducer {
-  readonly #lanes: Lane[];
+  readonly #queues: PartitionQueue[];
 
-  constructor(name: string, surroundings: Surroundings, options: ProducerOptions) {
-    super(name, surroundings, options);
-    this.#lanes = options.places.map((place) => ({
+  constructor(name: string, context: Surroundings, options: ProducerOptions) {
+    super(name, context, options);
+    this.#queues = options.places.map((place) => ({
       place,
       producer: null,
       asking: false,
@@ -112,93 +112,93 @@ export class IdempotentProducer extends AnyProducer {
   }
 
   get idle(): boolean {
-    return this.#lanes.every(({ batches, asking }) => batches.length === 0 && !asking);
+    return this.#queues.every(({ batches, asking }) => batches.length === 0 && !asking);
   }
 
   produce(): void {
-    const lane = this.#lanes[this.random.below(this.#lanes.length)] as Lane;
-    if (lane.place.deleted) return;
-    if (lane.producer === null) this.#askId(lane);
-    else if (lane.batches.length < BATCHES_MAX && !lane.again) this.#add(lane, lane.producer);
+    const queue = this.#queues[this.random.below(this.#queues.length)] as PartitionQueue;
+    if (queue.place.deleted) return;
+    if (queue.producer === null) this.#askId(queue);
+    else if (queue.batches.length < BATCHES_MAX && !queue.again) this.#add(queue, queue.producer);
   }
 
-  #askId(lane: Lane): void {
-    if (lane.asking) return;
-    lane.asking = true;
+  #askId(queue: PartitionQueue): void {
+    if (queue.asking) return;
+    queue.asking = true;
     this.client.call({ call: 'producer' }, CALL_MS_MAX, (outcome) => {
-      lane.asking = false;
+      queue.asking = false;
       if (outcome.type !== 'reply' || outcome.reply.call !== 'producer') return;
       const { producerId, epoch } = outcome.reply;
       this.checker.producerId(producerId, this.name);
-      lane.producer = { producerId, producerEpoch: epoch, baseSequence: 0 };
+      queue.producer = { producerId, producerEpoch: epoch, baseSequence: 0 };
     });
   }
 
-  #add(lane: Lane, producer: BatchProducer): void {
-    const records = this.newRecords(lane.place);
+  #add(queue: PartitionQueue, producer: BatchProducer): void {
+    const records = this.newRecords(queue.place);
     const bytes = batchOf(records, this.date(), producer);
     const next = (producer.baseSequence + records.length) % (SEQUENCE_MAX + 1);
-    lane.producer = { ...producer, baseSequence: next };
+    queue.producer = { ...producer, baseSequence: next };
     const batch: Batch = { records, bytes, asked: 0, state: 'failed' };
-    lane.batches.push(batch);
-    this.#send(lane, batch);
+    queue.batches.push(batch);
+    this.#send(queue, batch);
   }
 
-  #send(lane: Lane, batch: Batch): void {
-    const { producer } = lane;
+  #send(queue: PartitionQueue, batch: Batch): void {
+    const { producer } = queue;
     batch.state = 'flying';
     // A retry may be deduplicated, so the record could have been written as early as the first attempt.
     if (batch.asked === 0) batch.asked = this.now();
-    lane.flying += 1;
-    this.tellSent(lane.place, batch.records, true);
-    this.client.call(this.request(lane.place, batch.bytes, 'all'), CALL_MS_MAX, (outcome) => {
-      lane.flying -= 1;
+    queue.flying += 1;
+    this.tellSent(queue.place, batch.records, true);
+    this.client.call(this.request(queue.place, batch.bytes, 'all'), CALL_MS_MAX, (outcome) => {
+      queue.flying -= 1;
       const verdict = this.verdict(outcome);
       if (typeof verdict === 'number') {
-        this.checker.acknowledged(lane.place, verdict, batch.records, batch.asked);
-        lane.batches = lane.batches.filter((one) => one !== batch);
-      } else if (lane.batches.includes(batch)) this.#failed(lane, batch, verdict);
-      if (lane.again && lane.flying === 0) this.#sendAgain(lane, lane.producer === producer);
+        this.checker.acknowledged(queue.place, verdict, batch.records, batch.asked);
+        queue.batches = queue.batches.filter((one) => one !== batch);
+      } else if (queue.batches.includes(batch)) this.#failed(queue, batch, verdict);
+      if (queue.again && queue.flying === 0) this.#resend(queue, queue.producer === producer);
     });
   }
 
-  #failed(lane: Lane, batch: Batch, why: string): void {
+  #failed(queue: PartitionQueue, batch: Batch, why: string): void {
     this.trace(`${this.name}: ${why} to ${batch.records[0]}`);
     batch.state = 'failed';
-    lane.again = true;
+    queue.again = true;
     if (GONE.has(why)) {
-      if (!lane.place.deleted) this.checker.violate(`${lane.place.name}: ${why} for an existing topic`);
-      lane.batches = [];
-    } else if (why === 'OUT_OF_ORDER_SEQUENCE' || why === 'UNKNOWN_PRODUCER') this.#outOfOrder(lane, batch);
-    else if (!PASSING.has(why) && !(why === 'DATA_DAMAGED' && this.checker.excusesDamage(lane.place)))
-      this.checker.violate(`${lane.place.name}: ${why} to ${batch.records[0]}`);
+      if (!queue.place.deleted) this.checker.violate(`${queue.place.name}: ${why} for an existing topic`);
+      queue.batches = [];
+    } else if (why === 'OUT_OF_ORDER_SEQUENCE' || why === 'UNKNOWN_PRODUCER') this.#outOfOrder(queue, batch);
+    else if (!TRANSIENT.has(why) && !(why === 'DATA_DAMAGED' && this.checker.excusesDamage(queue.place)))
+      this.checker.violate(`${queue.place.name}: ${why} to ${batch.records[0]}`);
   }
 
   /**
    * A sequence error is expected after a failed batch. On the first pending batch, it means that acknowledged ones were
    * lost.
    */
-  #outOfOrder(lane: Lane, batch: Batch): void {
-    if (lane.batches[0] !== batch) return;
-    if (!this.checker.excusesLoss(lane.place))
-      this.checker.violate(`${lane.place.name}: the sequence of ${batch.records[0]} is not what the node expects`);
-    lane.batches = [];
-    lane.producer = null;
+  #outOfOrder(queue: PartitionQueue, batch: Batch): void {
+    if (queue.batches[0] !== batch) return;
+    if (!this.checker.excusesLoss(queue.place))
+      this.checker.violate(`${queue.place.name}: the sequence of ${batch.records[0]} is not what the node expects`);
+    queue.batches = [];
+    queue.producer = null;
   }
 
-  #sendAgain(lane: Lane, sameProducer: boolean): void {
+  #resend(queue: PartitionQueue, sameProducer: boolean): void {
     this.later(50, 1_500, () => {
-      lane.again = false;
-      if (sameProducer || lane.batches.length > 0) for (const batch of [...lane.batches]) this.#send(lane, batch);
+      queue.again = false;
+      if (sameProducer || queue.batches.length > 0) for (const batch of [...queue.batches]) this.#send(queue, batch);
     });
   }
 }
 
 export class PlainProducer extends AnyProducer {
-  #flying = 0;
+  #inFlight = 0;
 
   get idle(): boolean {
-    return this.#flying === 0;
+    return this.#inFlight === 0;
   }
 
   produce(): void {
@@ -217,14 +217,14 @@ export class PlainProducer extends AnyProducer {
 
   #send(place: PlaceHistory, records: readonly string[], bytes: Uint8Array, acks: 'leader' | 'all'): void {
     this.tellSent(place, records, false);
-    this.#flying += 1;
+    this.#inFlight += 1;
     const asked = this.now();
     this.client.call(this.request(place, bytes, acks), CALL_MS_MAX, (outcome) => {
-      this.#flying -= 1;
+      this.#inFlight -= 1;
       const verdict = this.verdict(outcome);
       if (typeof verdict === 'number') this.checker.acknowledged(place, verdict, records, asked);
       else if (
-        !PASSING.has(verdict) &&
+        !TRANSIENT.has(verdict) &&
         !(GONE.has(verdict) && place.deleted) &&
         !(verdict === 'DATA_DAMAGED' && this.checker.excusesDamage(place))
       )

@@ -42,16 +42,16 @@ export class Reader extends Party {
   #session = 0;
   /** The connection that owns the fetch session. */
   #connection = 0;
-  #flying = false;
+  #inFlight = false;
 
-  constructor(name: string, surroundings: Surroundings, options: ReaderOptions) {
-    super(name, surroundings);
+  constructor(name: string, context: Surroundings, options: ReaderOptions) {
+    super(name, context);
     this.#options = options;
     this.#cursors = options.places.map((place) => ({ place, position: 0, astray: true, asking: false }));
   }
 
   get idle(): boolean {
-    return !this.#flying;
+    return !this.#inFlight;
   }
 
   /** True once the reader has reached the required end of every partition. */
@@ -66,7 +66,7 @@ export class Reader extends Party {
   }
 
   begin(): void {
-    if (this.ending || this.#flying) return;
+    if (this.ending || this.#inFlight) return;
     const asked = this.now();
     if (this.#connection !== this.client.connection) this.#session = 0;
     this.#connection = this.client.connection;
@@ -87,27 +87,27 @@ export class Reader extends Party {
       bytesMax: 64 * KIB + this.random.below(MIB),
       waitMs,
     };
-    this.#flying = true;
+    this.#inFlight = true;
     this.client.call(request, waitMs + CALL_MS_MAX, (outcome) => {
-      this.#flying = false;
-      const refusal = refusalOf(outcome, 'fetch');
-      if (refusal === null) {
+      this.#inFlight = false;
+      const rejection = refusalOf(outcome, 'fetch');
+      if (rejection === null) {
         for (const cursor of added) cursor.astray = false;
-        this.#answered((outcome as { readonly reply: FetchReply }).reply, asked);
-      } else this.#refused(refusal);
+        this.#onResponse((outcome as { readonly reply: FetchReply }).reply, asked);
+      } else this.#onError(rejection);
       this.later(5, this.#options.last === true ? 50 : 7_000, () => this.begin());
     });
   }
 
   /** After a failed fetch the session's state is unknown, so reconnect and open a new one. */
-  #refused(why: string): void {
+  #onError(why: string): void {
     if (why !== 'lost' && why !== 'unsent' && !RETRYABLE.has(why))
       this.checker.violate(`${this.name}: ${why} to a fetch`);
     this.#session = 0;
     this.client.leave(false);
   }
 
-  #answered({ session, parts }: FetchReply, asked: number): void {
+  #onResponse({ session, parts }: FetchReply, asked: number): void {
     this.#session = session;
     this.#connection = this.client.connection;
     for (const part of parts) this.#part(part, asked);

@@ -1,6 +1,6 @@
 /**
- * One seed: a world with a node, those who use it, and what goes wrong, for three simulated minutes; then everything heals,
- * and the judge has the last word. The same seed gives the same run, to the last byte.
+ * One deterministic simulation run: a node, client workloads and random faults for three simulated minutes. Then the
+ * faults are healed and the final state is checked.
  */
 import type { Message } from '../../runtime/actor.ts';
 import { World } from '../../runtime/simulated/world.ts';
@@ -38,7 +38,7 @@ import { Injected, Trouble } from './trouble.ts';
 
 export interface SimulationOptions {
   readonly seed: number;
-  /** Simulated time with load, before everything heals, ms. */
+  /** Simulated duration of the load and fault phase. */
   readonly loadMs?: number;
   readonly trace?: (line: string) => void;
 }
@@ -46,19 +46,19 @@ export interface SimulationOptions {
 export interface SimulationResult {
   readonly seed: number;
   readonly violations: readonly string[];
-  /** The faults that it drew. */
+  /** The kinds of fault enabled for this seed. */
   readonly chosen: readonly string[];
   readonly digest: string;
   readonly simulatedMs: number;
   readonly acked: number;
   readonly recordsRead: number;
-  /** How often each fault was met. */
+  /** How often each fault was injected. */
   readonly faults: Readonly<Record<string, number>>;
-  /** How often the node came where only faults lead. */
+  /** How often each coverage marker was hit. */
   readonly marks: Readonly<Record<string, number>>;
 }
 
-/** Errors that no fault explains. */
+/** Error types that indicate a bug rather than an injected fault. */
 const DEFECTS = new Set(['AssertionError', 'TypeError', 'ReferenceError', 'RangeError', 'SyntaxError']);
 const TOPICS: readonly (readonly [name: string, settings: Partial<TopicSettings>])[] = [
   ['orders', {}],
@@ -68,15 +68,15 @@ const TOPICS: readonly (readonly [name: string, settings: Partial<TopicSettings>
   ['pruned', { durability: 'interval', flushIntervalMs: 4_000, segmentBytes: 1 << 20 }],
   ['trimmed', { segmentBytes: 1 << 20, retentionBytes: 1 << 20 }],
 ];
-/** Of each key the newest record stays; and of some of them none, when it is old enough. */
+/** Settings for frequent compaction and short tombstone retention. */
 const COMPACTED = { dirtyRatioMin: 0, segmentMs: 30_000, tombstoneRetentionMs: 20_000 } as const;
 const KEYED: readonly (readonly [name: string, settings: Partial<TopicSettings>])[] = [
   ['latest', { ...COMPACTED, cleanup: 'compact' }],
   ['recent', { ...COMPACTED, cleanup: 'compact,delete', retentionMs: 60_000 }],
 ];
-/** Written in transactions alone, and read by those who know what they are. */
+/** The topic for transactional producers and read_committed consumers. */
 const LEDGER = 'ledger';
-/** Has one record for each of the first partition of `orders`, in transactions with the place of the group that reads these. */
+/** The output topic of consume-transform-produce, whose input is partition 0 of `orders`. */
 const MOVED = 'moved';
 const LOAD_MS = 180_000;
 const SETUP_MS_MAX = 20_000;
@@ -92,8 +92,8 @@ export class Simulation {
   readonly #marks: Record<string, number> = {};
   readonly parties: Party[] = [];
   /** Partitions of the topics that are written in transactions, by name. */
-  readonly #booked = new Map<string, readonly PlaceHistory[]>();
-  #ledgers: readonly Ledger[] = [];
+  readonly #transactionalTopics = new Map<string, readonly PlaceHistory[]>();
+  #transactionCheckers: readonly Ledger[] = [];
   readonly #keyed: KeyedHistory[] = [];
   readonly #options: SimulationOptions;
 
@@ -134,7 +134,7 @@ export class Simulation {
     this.#marks[what] = (this.#marks[what] ?? 0) + 1;
   }
 
-  /** Disk calls that failed: a write or a sync may take along what an interval had promised for later. */
+  /** Watches the trace for disk errors. A failed write or sync may lose unsynced `interval` records. */
   #notice(line: string): void {
     const [, operation, code] = / (\w+) \S+ (EIO|ENOSPC)$/.exec(line) ?? [];
     if (operation === undefined) return;
@@ -167,9 +167,9 @@ export class Simulation {
       () =>
         this.checker.places.length >= 2 * TOPICS.length &&
         this.#keyed.length >= 2 * KEYED.length &&
-        this.#booked.size === 2,
+        this.#transactionalTopics.size === 2,
       SETUP_MS_MAX,
-      () => 'the topics were not made',
+      () => 'the topics were not created',
     );
     if (this.#fine) {
       this.#populate();
@@ -191,7 +191,7 @@ export class Simulation {
     };
   }
 
-  /** Nothing more is to be had of this node. */
+  /** The node is permanently unavailable, as the injected corruption permits. */
   #over = false;
 
   get #fine(): boolean {
@@ -206,7 +206,7 @@ export class Simulation {
     }
   }
 
-  /** Where the only copy of the node's own logs was hit, nobody can bring them back. */
+  /** A timeout is a violation, unless the only copy of an internal log was corrupted. */
   #late(why: string): void {
     if (this.checker.excusesSilence) {
       this.#over = true;
@@ -214,7 +214,7 @@ export class Simulation {
     } else this.checker.violate(why);
   }
 
-  get #surroundings(): Surroundings {
+  get #context(): Surroundings {
     const { world, checker } = this;
     const trace = this.#options.trace ?? ((): void => {});
     return { world, checker, heard: (frame) => this.digest.bytes(frame), trace, mark: (what) => this.mark(what) };
@@ -235,7 +235,6 @@ export class Simulation {
         else world.clock.after(200, () => create(name, settings));
       });
     for (const [name, settings] of [...TOPICS, ...KEYED]) create(name, { retentionMs: -1, ...settings });
-    // Names of its records are all different: compaction takes out what was aborted, and nothing else.
     create(MOVED, { retentionMs: -1 });
     create(LEDGER, {
       retentionMs: -1,
@@ -247,7 +246,7 @@ export class Simulation {
   #made(topic: Topic): void {
     const places = topic.partitions.map((_, index) => new PlaceHistory(topic, id<PartitionIndex>(index)));
     const now = (): number => this.world.clock.monotonic();
-    if (topic.name === LEDGER || topic.name === MOVED) this.#booked.set(topic.name, places);
+    if (topic.name === LEDGER || topic.name === MOVED) this.#transactionalTopics.set(topic.name, places);
     else if (!KEYED.some(([name]) => name === topic.name)) this.checker.topic(topic);
     else this.#keyed.push(...places.map((place) => new KeyedHistory(this.checker, place, now)));
   }
@@ -256,50 +255,50 @@ export class Simulation {
     const { places } = this.checker;
     const of = (name: string): readonly PlaceHistory[] => places.filter(({ topic }) => (topic as Topic).name === name);
     const durable = [...of('orders'), ...of('bulky')];
-    const around = this.#surroundings;
+    const context = this.#context;
     const often = [1_500, 18_000] as const;
     const owners = new Owners(this.checker, () => this.world.clock.monotonic());
     this.parties.push(
-      new IdempotentProducer('p1', around, { places: of('orders'), pauseMs: often, large: 0.02 }),
-      new IdempotentProducer('p2', around, { places: durable, pauseMs: often, large: 0.1 }),
-      new IdempotentProducer('p3', around, { places: of('events'), pauseMs: often, large: 0.02 }),
-      new PlainProducer('p4', around, { places, pauseMs: often, large: 0.02 }),
-      new IdempotentProducer('p5', around, { places: of('fleeting'), pauseMs: often, large: 0.05 }),
-      new IdempotentProducer('p6', around, { places: of('trimmed'), pauseMs: [1_500, 12_000], large: 0.6 }),
-      new Member('m1', around, { group: 'g', owners, places: durable }),
-      new Member('m2', around, { group: 'g', owners, places: durable }),
-      ...groupsOfKafka(around, owners, durable),
-      new Admin('a1', around),
-      new Reader('r1', around, { places, waitMs: 2_000, jump: 0 }),
-      new Reader('r2', around, { places: durable, waitMs: 500, jump: 0.05 }),
+      new IdempotentProducer('p1', context, { places: of('orders'), pauseMs: often, large: 0.02 }),
+      new IdempotentProducer('p2', context, { places: durable, pauseMs: often, large: 0.1 }),
+      new IdempotentProducer('p3', context, { places: of('events'), pauseMs: often, large: 0.02 }),
+      new PlainProducer('p4', context, { places, pauseMs: often, large: 0.02 }),
+      new IdempotentProducer('p5', context, { places: of('fleeting'), pauseMs: often, large: 0.05 }),
+      new IdempotentProducer('p6', context, { places: of('trimmed'), pauseMs: [1_500, 12_000], large: 0.6 }),
+      new Member('m1', context, { group: 'g', owners, places: durable }),
+      new Member('m2', context, { group: 'g', owners, places: durable }),
+      ...groupsOfKafka(context, owners, durable),
+      new Admin('a1', context),
+      new Reader('r1', context, { places, waitMs: 2_000, jump: 0 }),
+      new Reader('r2', context, { places: durable, waitMs: 500, jump: 0.05 }),
     );
     this.parties.push(
-      new IdempotentProducer('p7', around, { places: of('pruned'), pauseMs: often, large: 0.1 }),
-      new Deleter('d1', around, of('pruned')),
-      new KeyedProducer('k1', around, this.#keyed),
-      new KeyedProducer('k2', around, this.#keyed),
-      new KeyedReader('kr', around, this.#keyed),
+      new IdempotentProducer('p7', context, { places: of('pruned'), pauseMs: often, large: 0.1 }),
+      new Deleter('d1', context, of('pruned')),
+      new KeyedProducer('k1', context, this.#keyed),
+      new KeyedProducer('k2', context, this.#keyed),
+      new KeyedReader('kr', context, this.#keyed),
     );
-    this.parties.push(...this.#bookkeepers(around, of('orders')[0] as PlaceHistory));
+    this.parties.push(...this.#transactionalWorkloads(context, of('orders')[0] as PlaceHistory));
     for (const party of this.parties) party.begin();
   }
 
-  #bookkeepers(around: Surroundings, source: PlaceHistory): Party[] {
-    const ledger = new Ledger(this.checker, this.#booked.get(LEDGER) ?? []);
-    const moved = new Ledger(this.checker, this.#booked.get(MOVED) ?? [], source);
-    this.#ledgers = [ledger, moved];
+  #transactionalWorkloads(context: Surroundings, source: PlaceHistory): Party[] {
+    const ledger = new Ledger(this.checker, this.#transactionalTopics.get(LEDGER) ?? []);
+    const moved = new Ledger(this.checker, this.#transactionalTopics.get(MOVED) ?? [], source);
+    this.#transactionCheckers = [ledger, moved];
     return [
-      new TransactionalProducer('t1', around, ledger),
-      new TransactionalProducer('t2', around, ledger),
-      new LedgerReader('r3', around, ledger, [200, 5_000]),
-      new Mover('mover', around, source, moved),
-      new LedgerReader('r4', around, moved, [200, 5_000]),
+      new TransactionalProducer('t1', context, ledger),
+      new TransactionalProducer('t2', context, ledger),
+      new LedgerReader('r3', context, ledger, [200, 5_000]),
+      new Mover('mover', context, source, moved),
+      new LedgerReader('r4', context, moved, [200, 5_000]),
     ];
   }
 
-  /** Nobody has a transaction open any more: one reads what all of them came to. */
+  /** Performs the final read of a transactional topic, after all transactions have ended. */
   #close(ledger: Ledger): void {
-    const reader = new LedgerReader('books', this.#surroundings, ledger, [10, 100]);
+    const reader = new LedgerReader('books', this.#context, ledger, [10, 100]);
     reader.begin();
     reader.conclude();
     this.#until(
@@ -311,12 +310,12 @@ export class Simulation {
     for (const outcome of ledger.outcomes) this.mark(`transaction: ${outcome}`);
   }
 
-  /** Everything was written: all that is compacted is read once more, from its beginning to its end. */
+  /** Performs a final scan of every compacted partition. */
   #reread(): void {
     const passes = this.#keyed.map((history) => history.passes);
     const unread = (): KeyedHistory[] =>
       this.#keyed.filter((history, index) => history.passes === passes[index] && !history.excused);
-    const reader = new KeyedReader('rereader', this.#surroundings, this.#keyed);
+    const reader = new KeyedReader('rereader', this.#context, this.#keyed);
     reader.begin();
     this.#until(
       () => unread().length === 0,
@@ -326,7 +325,7 @@ export class Simulation {
     reader.ending = true;
   }
 
-  /** Nothing goes wrong any more; groups settle, everybody comes to an end, and one reads it all. */
+  /** Stops the faults, waits for groups to stabilize and workloads to finish, and runs the final reads and checks. */
   #heal(): void {
     this.trouble.heal();
     const members = this.parties.filter((party) => party instanceof Member || party instanceof KafkaMember);
@@ -346,7 +345,7 @@ export class Simulation {
       HEAL_MS_MAX,
       () => `still waiting after everything healed: ${busy().join(', ')}`,
     );
-    const last = new Reader('last', this.#surroundings, {
+    const last = new Reader('last', this.#context, {
       places: this.checker.places,
       waitMs: 100,
       jump: 0,
@@ -361,14 +360,14 @@ export class Simulation {
         `unread after everything healed: ${all.map(({ name, behind }) => `${name}: ${behind.join(', ')}`).join('; ')}`,
     );
     this.#reread();
-    for (const ledger of this.#ledgers) this.#close(ledger);
+    for (const ledger of this.#transactionCheckers) this.#close(ledger);
     for (const party of this.parties) party.ending = true;
     if (this.#fine && !this.#over) this.checker.finish();
-    for (const ledger of this.#ledgers) if (this.#fine && !this.#over) ledger.finish();
+    for (const ledger of this.#transactionCheckers) if (this.#fine && !this.#over) ledger.finish();
   }
 }
 
-/** Partitions of a group's topics that no member of it holds, or more than one. */
+/** Lists the partitions that do not have exactly one owner in a subscribed group. */
 function unsettledIn(members: readonly (Member | KafkaMember)[], places: readonly PlaceHistory[]): string[] {
   const wrong: string[] = [];
   for (const group of new Set(members.map((member) => member.group))) {
@@ -381,12 +380,12 @@ function unsettledIn(members: readonly (Member | KafkaMember)[], places: readonl
   return wrong;
 }
 
-/** What is said of one file or offset, said of all. */
+/** Replaces numbers with "n", so that similar log messages share one coverage marker. */
 function general(text: string): string {
   return text.replaceAll(/\d+/g, 'n').slice(0, 100);
 }
 
-/** A message in one line, without its bytes. */
+/** Formats a message's scalar fields for the trace. */
 function shown(message: Message): string {
   const plain = Object.entries(message).filter(([, value]) => typeof value !== 'object' && typeof value !== 'function');
   return plain.map(([name, value]) => (name === 'type' ? value : `${name}=${value}`)).join(' ');

@@ -105,24 +105,24 @@ export class Tap {
   #writes(tapped: Disk, disk: Disk): void {
     const events = this.#events;
     const writes = new Map<string, number>();
-    tapped.write = (file, views, position, answer) => {
+    tapped.write = (file, views, position, response) => {
       this.#effect('write', file.path);
       const others = writes.get(file.path) ?? 0;
       if (others > 0) events.beside(file.path);
       writes.set(file.path, others + 1);
       const done: Done = (error) => {
         writes.set(file.path, (writes.get(file.path) ?? 1) - 1);
-        answer(error);
+        response(error);
       };
       this.digest.number(position);
       // Appends may fill a segment's partial last block during the write; that block is written again later.
-      const unsteady = file.path.endsWith('.log') ? BLOCK_BYTES : 0;
+      const mutableTailBytes = file.path.endsWith('.log') ? BLOCK_BYTES : 0;
       const astray = events.astray(file.path) * BLOCK_BYTES;
       disk.write(
         file,
         views,
         position + astray,
-        this.#unchanged(views, `a write to ${file.path} at ${position}`, unsteady, done),
+        this.#unchanged(views, `a write to ${file.path} at ${position}`, mutableTailBytes, done),
       );
     };
   }
@@ -173,13 +173,13 @@ export class Tap {
   }
 
   /** Hashes the buffers and checks on completion that they are unchanged, apart from a mutable tail. */
-  #unchanged(views: readonly Uint8Array[], what: string, ununsteadyBytes: number, done: Done): Done {
+  #unchanged(views: readonly Uint8Array[], what: string, mutableTailBytes: number, done: Done): Done {
     this.digest.number(checksumOf(views));
     const last = views.at(-1) as Uint8Array;
-    const judged = [...views.slice(0, -1), last.subarray(0, Math.max(0, last.length - ununsteadyBytes))];
-    const before = checksumOf(judged);
+    const checked = [...views.slice(0, -1), last.subarray(0, Math.max(0, last.length - mutableTailBytes))];
+    const before = checksumOf(checked);
     return (error) => {
-      if (checksumOf(judged) !== before) this.#events.broken(`the bytes of ${what} changed before it was done`);
+      if (checksumOf(checked) !== before) this.#events.broken(`the bytes of ${what} changed before it was done`);
       done(error);
     };
   }

@@ -18,14 +18,14 @@ import { CALL_MS_MAX, type Surroundings, transactionalBatchOf } from './party.ts
 
 const TIMEOUT_MS = 30_000;
 const PAUSE_MS = [1_000, 12_000] as const;
-const AGAIN_MS = [50, 1_500] as const;
+const RETRY_MS = [50, 1_500] as const;
 /** Number of keys that the producer reuses, so that compaction has records to remove. */
 const KEYS = 6;
 const ATTEMPTS_MAX = 3;
 /** API versions for each transaction version. */
 const VERSIONS = { 1: { produce: 11, offsets: 4, end: 4 }, 2: { produce: 12, offsets: 5, end: 5 } } as const;
 /** Errors with which the broker asks for a retry of a possibly stale request. */
-const COME_AGAIN: readonly (number | undefined)[] = [
+const RETRIABLE: readonly (number | undefined)[] = [
   errors.CONCURRENT_TRANSACTIONS,
   errors.COORDINATOR_LOAD_IN_PROGRESS,
 ];
@@ -39,13 +39,13 @@ interface Writer {
 }
 
 export class TransactionalProducer extends KafkaParty {
-  readonly #ledger: Ledger;
+  readonly #transactionChecker: Ledger;
   /** Transaction version. In version 1, partitions and groups are added explicitly and EndTxn keeps the epoch. */
   readonly #protocol: 1 | 2;
   /** An abandoned connection, used to deliver a delayed request. */
   #old: KafkaClient | null = null;
   /** The producer has retried, which may have disabled the broker's stale connection check. */
-  #isBelieved = false;
+  #hasRetried = false;
   /** Partitions added to the current transaction. */
   #joined = new Set<PlaceHistory>();
   #writer: Writer | null = null;
@@ -58,9 +58,9 @@ export class TransactionalProducer extends KafkaParty {
   #written = 0;
   #idle = false;
 
-  constructor(name: string, around: Surroundings, ledger: Ledger) {
-    super(name, around);
-    this.#ledger = ledger;
+  constructor(name: string, context: Surroundings, ledger: Ledger) {
+    super(name, context);
+    this.#transactionChecker = ledger;
     this.#group = `group-${name}`;
     this.#protocol = this.random.chance(0.5) ? 1 : 2;
   }
@@ -80,19 +80,19 @@ export class TransactionalProducer extends KafkaParty {
 
   #open(): void {
     const asked = { transactionalId: this.name, transactionTimeoutMs: TIMEOUT_MS, producerId: -1, producerEpoch: -1 };
-    this.ask(initProducerId, 5, asked, ANSWER_MS_MAX, (answer) => {
-      if (answer?.errorCode === errors.NONE) {
+    this.ask(initProducerId, 5, asked, ANSWER_MS_MAX, (response) => {
+      if (response?.errorCode === errors.NONE) {
         this.checker.acked += 1;
-        const { producerId, producerEpoch } = answer;
+        const { producerId, producerEpoch } = response;
         this.#writer = { producerId, producerEpoch, sequences: new Map() };
-        this.#isBelieved = false;
+        this.#hasRetried = false;
       }
-      this.later(...AGAIN_MS, () => this.begin());
+      this.later(...RETRY_MS, () => this.begin());
     });
   }
 
   #transact(writer: Writer): void {
-    const transaction = this.#ledger.begin(`${this.name}!${++this.#number}`, this.#group);
+    const transaction = this.#transactionChecker.begin(`${this.name}!${++this.#number}`, this.#group);
     this.#joined = new Set();
     if (this.#protocol === 1 && this.random.chance(0.3)) this.#move();
     this.#write(writer, transaction, 1 + this.random.below(4));
@@ -110,22 +110,25 @@ export class TransactionalProducer extends KafkaParty {
       this.#commitOffset(writer, transaction);
       return;
     }
-    const place = this.#somePlace();
-    this.#joinPlace(writer, place, (joined) => {
-      if (!joined) this.#giveUp(writer, transaction);
+    const place = this.#randomPartition();
+    this.#addPartition(writer, place, (joined) => {
+      if (!joined) this.#abandon(writer, transaction);
       else
         this.#send(writer, transaction, place, (stored) => {
-          if (!stored) this.#giveUp(writer, transaction);
-          else this.#haunt(writer, () => this.later(0, 500, () => this.#write(writer, transaction, batches - 1)));
+          if (!stored) this.#abandon(writer, transaction);
+          else
+            this.#sendStaleRequest(writer, () =>
+              this.later(0, 500, () => this.#write(writer, transaction, batches - 1)),
+            );
         });
     });
   }
 
-  #somePlace(): PlaceHistory {
-    return this.#ledger.places[this.random.below(this.#ledger.places.length)] as PlaceHistory;
+  #randomPartition(): PlaceHistory {
+    return this.#transactionChecker.places[this.random.below(this.#transactionChecker.places.length)] as PlaceHistory;
   }
 
-  #joinPlace({ producerId, producerEpoch }: Writer, place: PlaceHistory, done: (joined: boolean) => void): void {
+  #addPartition({ producerId, producerEpoch }: Writer, place: PlaceHistory, done: (joined: boolean) => void): void {
     if (this.#protocol === 2 || this.#joined.has(place)) {
       done(true);
       return;
@@ -138,8 +141,8 @@ export class TransactionalProducer extends KafkaParty {
       transactions: [],
     };
     const join = (attempts: number): void =>
-      this.ask(addPartitionsToTxn, 3, request, ANSWER_MS_MAX, (answer) => {
-        const error = answer?.resultsByTopicV3AndBelow[0]?.resultsByPartition[0]?.partitionErrorCode;
+      this.ask(addPartitionsToTxn, 3, request, ANSWER_MS_MAX, (response) => {
+        const error = response?.resultsByTopicV3AndBelow[0]?.resultsByPartition[0]?.partitionErrorCode;
         this.#again(error, attempts, join, () => {
           if (error === errors.NONE) this.#joined.add(place);
           done(error === errors.NONE);
@@ -150,12 +153,12 @@ export class TransactionalProducer extends KafkaParty {
 
   /** Retries a retriable error while attempts remain; otherwise continues. */
   #again(error: number | undefined, attempts: number, ask: (attempts: number) => void, otherwise: () => void): void {
-    if (!COME_AGAIN.includes(error) || attempts <= 1) {
+    if (!RETRIABLE.includes(error) || attempts <= 1) {
       otherwise();
       return;
     }
-    this.#isBelieved = true;
-    this.later(...AGAIN_MS, () => ask(attempts - 1));
+    this.#hasRetried = true;
+    this.later(...RETRY_MS, () => ask(attempts - 1));
   }
 
   #send(writer: Writer, transaction: Transaction, place: PlaceHistory, done: (stored: boolean) => void): void {
@@ -164,7 +167,7 @@ export class TransactionalProducer extends KafkaParty {
       const key = this.random.chance(0.5) ? ` @${this.name}-${this.random.below(KEYS)}` : '';
       return `${place.name} ${transaction.name}#${this.#records}${key} ~${this.random.below(300)}`;
     });
-    for (const record of records) this.#ledger.writes(transaction, place, record);
+    for (const record of records) this.#transactionChecker.writes(transaction, place, record);
     const baseSequence = writer.sequences.get(place) ?? 0;
     writer.sequences.set(place, baseSequence + records.length);
     const { producerId, producerEpoch } = writer;
@@ -172,16 +175,16 @@ export class TransactionalProducer extends KafkaParty {
     const partitionData = [{ index: place.partition, records: bytes }];
     const topicData = [{ name: place.topic.name, topicId: NO_UUID, partitionData }];
     const request = { transactionalId: this.name, acks: -1, timeoutMs: CALL_MS_MAX, topicData };
-    this.ask(produce, VERSIONS[this.#protocol].produce, request, ANSWER_MS_MAX, (answer) => {
-      const stored = answer?.responses[0]?.partitionResponses[0]?.errorCode === errors.NONE;
+    this.ask(produce, VERSIONS[this.#protocol].produce, request, ANSWER_MS_MAX, (response) => {
+      const stored = response?.responses[0]?.partitionResponses[0]?.errorCode === errors.NONE;
       if (stored) this.checker.acked += 1;
-      if (stored && place === this.#ledger.places[0]) this.#written += records.length;
+      if (stored && place === this.#transactionChecker.places[0]) this.#written += records.length;
       done(stored);
     });
   }
 
   #commitOffset(writer: Writer, transaction: Transaction): void {
-    const [place] = this.#ledger.places;
+    const [place] = this.#transactionChecker.places;
     // Never commit beyond the log end: recovery would take that as a sign of lost records.
     if (place === undefined || this.#number > this.#written || !this.random.chance(0.5)) {
       this.#end(writer, transaction);
@@ -194,18 +197,18 @@ export class TransactionalProducer extends KafkaParty {
     const who = { transactionalId: this.name, groupId: this.#group, producerId, producerEpoch };
     const settle = (error: number | undefined): void => {
       if (error === errors.NONE) this.#end(writer, transaction);
-      else this.#giveUp(writer, transaction);
+      else this.#abandon(writer, transaction);
     };
     const commit = (attempts: number): void =>
-      this.ask(txnOffsetCommit, VERSIONS[this.#protocol].offsets, { ...who, topics }, ANSWER_MS_MAX, (answer) => {
-        const error = answer?.topics[0]?.partitions[0]?.errorCode;
+      this.ask(txnOffsetCommit, VERSIONS[this.#protocol].offsets, { ...who, topics }, ANSWER_MS_MAX, (response) => {
+        const error = response?.topics[0]?.partitions[0]?.errorCode;
         this.#again(error, attempts, commit, () => settle(error));
       });
     const join = (attempts: number): void =>
-      this.ask(addOffsetsToTxn, 3, who, ANSWER_MS_MAX, (answer) =>
-        this.#again(answer?.errorCode, attempts, join, () => {
-          if (answer?.errorCode === errors.NONE) commit(ATTEMPTS_MAX);
-          else settle(answer?.errorCode);
+      this.ask(addOffsetsToTxn, 3, who, ANSWER_MS_MAX, (response) =>
+        this.#again(response?.errorCode, attempts, join, () => {
+          if (response?.errorCode === errors.NONE) commit(ATTEMPTS_MAX);
+          else settle(response?.errorCode);
         }),
       );
     if (this.#protocol === 1) join(ATTEMPTS_MAX);
@@ -216,9 +219,9 @@ export class TransactionalProducer extends KafkaParty {
     const commits = this.random.chance(0.75);
     transaction.outcome = commits ? 'doubtful' : 'aborted';
     this.#askEnd(writer, commits, ATTEMPTS_MAX, (next) => {
-      if (next === null) this.#giveUp(writer, transaction);
+      if (next === null) this.#abandon(writer, transaction);
       else {
-        if (commits) this.#ledger.ends(transaction);
+        if (commits) this.#transactionChecker.ends(transaction);
         this.checker.acked += 1;
         this.#writer = next;
         this.begin();
@@ -229,21 +232,21 @@ export class TransactionalProducer extends KafkaParty {
   #askEnd(writer: Writer, committed: boolean, attempts: number, done: (next: Writer | null) => void): void {
     const { producerId, producerEpoch } = writer;
     const request = { transactionalId: this.name, producerId, producerEpoch, committed };
-    this.ask(endTxn, VERSIONS[this.#protocol].end, request, ANSWER_MS_MAX, (answer) => {
-      if (COME_AGAIN.includes(answer?.errorCode)) this.#isBelieved = true;
-      if (answer?.errorCode === errors.NONE)
+    this.ask(endTxn, VERSIONS[this.#protocol].end, request, ANSWER_MS_MAX, (response) => {
+      if (RETRIABLE.includes(response?.errorCode)) this.#hasRetried = true;
+      if (response?.errorCode === errors.NONE)
         done(
           this.#protocol === 1
             ? writer
-            : { producerId: answer.producerId, producerEpoch: answer.producerEpoch, sequences: new Map() },
+            : { producerId: response.producerId, producerEpoch: response.producerEpoch, sequences: new Map() },
         );
-      else if (attempts > 1) this.later(...AGAIN_MS, () => this.#askEnd(writer, committed, attempts - 1, done));
+      else if (attempts > 1) this.later(...RETRY_MS, () => this.#askEnd(writer, committed, attempts - 1, done));
       else done(null);
     });
   }
 
   /** Abandons this instance after an error. The next InitProducerId aborts the open transaction. */
-  #giveUp(writer: Writer, transaction: Transaction): void {
+  #abandon(writer: Writer, transaction: Transaction): void {
     if (transaction.outcome === 'open') transaction.outcome = 'aborted';
     this.#zombie = writer;
     this.#writer = null;
@@ -251,15 +254,15 @@ export class TransactionalProducer extends KafkaParty {
   }
 
   /** Sometimes sends a stale Produce or EndTxn, which must have no effect. */
-  #haunt(writer: Writer, done: () => void): void {
+  #sendStaleRequest(writer: Writer, done: () => void): void {
     const zombie = this.#zombie;
     if (this.random.chance(0.3) && this.#mayComeLate) this.#endLate(writer, done);
     else if (zombie === null || !this.random.chance(0.3)) done();
     else if (this.random.chance(0.5)) {
-      const late = this.#ledger.begin(`${this.name}!${this.#number}-late`, this.#group);
+      const late = this.#transactionChecker.begin(`${this.name}!${this.#number}-late`, this.#group);
       late.outcome = 'aborted';
-      this.#send(zombie, late, this.#somePlace(), (stored) => {
-        if (stored) this.#ledger.intrudes(late);
+      this.#send(zombie, late, this.#randomPartition(), (stored) => {
+        if (stored) this.#transactionChecker.intrudes(late);
         done();
       });
     } else this.#askEnd(zombie, true, 1, done);
@@ -267,7 +270,7 @@ export class TransactionalProducer extends KafkaParty {
 
   /** The broker detects a delayed request by its connection's age, which fails after a clock jump or a retry. */
   get #mayComeLate(): boolean {
-    return this.#old?.connected === true && !this.#isBelieved && !this.checker.jumped;
+    return this.#old?.connected === true && !this.#hasRetried && !this.checker.jumped;
   }
 
   /** Sends a delayed duplicate of the previous EndTxn, which is identical to one for the current transaction. */
@@ -275,9 +278,9 @@ export class TransactionalProducer extends KafkaParty {
     const old = this.#old;
     this.#old = null;
     const request = { transactionalId: this.name, producerId, producerEpoch, committed: true };
-    old?.ask(endTxn, VERSIONS[1].end, request, CALL_MS_MAX, (answer) => {
-      this.trace(`${this.name}: late EndTxn ${JSON.stringify(answer)}`);
-      if (answer?.errorCode === errors.COORDINATOR_LOAD_IN_PROGRESS)
+    old?.ask(endTxn, VERSIONS[1].end, request, CALL_MS_MAX, (response) => {
+      this.trace(`${this.name}: late EndTxn ${JSON.stringify(response)}`);
+      if (response?.errorCode === errors.COORDINATOR_LOAD_IN_PROGRESS)
         this.mark('transaction: a delayed EndTxn was rejected');
       old.leave();
       done();

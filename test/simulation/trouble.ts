@@ -58,7 +58,7 @@ const DISK_CHANGES: readonly DiskOperation[] = ['write', 'truncate', 'rename', '
 const SHARDS_MAX = 3;
 const DISK_BYTES = 1024 * GIB;
 /** Maximum free space left by the fault that shrinks the disk. */
-const ROOM_BYTES_MAX = 256 * KIB;
+const FREE_BYTES_MAX = 256 * KIB;
 /** Pause between two faults, ms. */
 const PAUSE_MS = [1_500, 16_000] as const;
 
@@ -68,14 +68,14 @@ export class Trouble {
   readonly #random: SeededRandom;
   #ended = false;
   /** Countdown of disk operations; the node crashes during the one that reaches 0. */
-  #trap = 0;
-  #trapKind: CrashKind = 'process';
+  #crashCountdown = 0;
+  #crashKind: CrashKind = 'process';
   #misdirect = 0;
-  readonly #doomed = new Set<string>();
+  readonly #actorsToCrash = new Set<string>();
   readonly #kinds: Readonly<Record<Fault, () => void>> = {
     'process crash': () => this.#crash('process'),
     'power cut': () => this.#crash('power'),
-    'crash at a write': () => this.#setTrap(),
+    'crash at a write': () => this.#scheduleCrash(),
     'clean restart': () => this.#restart(),
     'worker death': () => this.#killShard(),
     'actor death': () => this.#killActor(),
@@ -128,9 +128,9 @@ export class Trouble {
   heal(): void {
     const { world, node, parties } = this.#scene;
     this.#ended = true;
-    this.#trap = 0;
+    this.#crashCountdown = 0;
     this.#misdirect = 0;
-    this.#doomed.clear();
+    this.#actorsToCrash.clear();
     world.disk(HOST).faults.clear();
     world.disk(HOST).resize(DISK_BYTES);
     this.#hostile.rest();
@@ -141,16 +141,16 @@ export class Trouble {
   // ---- interception hooks
 
   effect(operation: string, path: string): void {
-    if (this.#trap === 0) return;
-    this.#trap -= 1;
-    if (this.#trap > 0) return;
+    if (this.#crashCountdown === 0) return;
+    this.#crashCountdown -= 1;
+    if (this.#crashCountdown > 0) return;
     this.#scene.meet('crash at a write');
     this.#scene.mark(`crash at a ${operation} of ${path.split('/')[0]}`);
-    this.#scene.world.clock.after(this.#random.between(0, 1), () => this.#crash(this.#trapKind));
+    this.#scene.world.clock.after(this.#random.between(0, 1), () => this.#crash(this.#crashKind));
   }
 
   message(actor: string): void {
-    if (!this.#doomed.delete(actor)) return;
+    if (!this.#actorsToCrash.delete(actor)) return;
     this.#scene.meet('actor death');
     this.#scene.mark(`death of a ${actor.split('/')[0]}`);
     throw new Injected('injected actor crash');
@@ -191,9 +191,9 @@ export class Trouble {
     });
   }
 
-  #setTrap(): void {
-    this.#trap = 1 + this.#random.below(40);
-    this.#trapKind = this.#random.chance(0.6) ? 'power' : 'process';
+  #scheduleCrash(): void {
+    this.#crashCountdown = 1 + this.#random.below(40);
+    this.#crashKind = this.#random.chance(0.6) ? 'power' : 'process';
   }
 
   #restart(): void {
@@ -217,7 +217,7 @@ export class Trouble {
 
   #killActor(): void {
     const names = this.#scene.node.actors.map(({ name }) => name);
-    if (names.length > 0) this.#doomed.add(names[this.#random.below(names.length)] as string);
+    if (names.length > 0) this.#actorsToCrash.add(names[this.#random.below(names.length)] as string);
   }
 
   #jump(): void {
@@ -244,7 +244,7 @@ export class Trouble {
   #fill(): void {
     const { world } = this.#scene;
     this.#scene.meet('disk without room');
-    world.disk(HOST).resize(world.disk(HOST).usedBytes + this.#random.below(ROOM_BYTES_MAX));
+    world.disk(HOST).resize(world.disk(HOST).usedBytes + this.#random.below(FREE_BYTES_MAX));
     world.clock.after(this.#random.between(100, 25_000), () => world.disk(HOST).resize(DISK_BYTES));
   }
 

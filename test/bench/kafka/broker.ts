@@ -1,4 +1,4 @@
-/** Callboard or Apache Kafka, as they come; what it is told about topics it is told in Kafka's protocol, whichever it is. */
+/** Starts Callboard or Apache Kafka with default settings and manages topics over the Kafka protocol. */
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { createTopics } from '../../../src/protocols/kafka/calls/create-topics.ts';
@@ -15,9 +15,9 @@ export type BrokerName = 'callboard' | 'kafka' | 'ceiling';
 const CEILING = join(import.meta.dirname, 'ceiling.ts');
 
 const POLL_MS = 5;
-/** A broker that has not answered by then is taken for dead: the comparison goes on with what can be measured. */
-const ANSWER_MS_MAX = 60_000;
-/** What Kafka's own kafka-run-class.sh and kafka-server-start.sh give. */
+/** Request timeout, so that a hung broker does not block the remaining series. */
+const RESPONSE_MS_MAX = 60_000;
+/** The defaults of kafka-run-class.sh and kafka-server-start.sh. */
 const JAVA_FLAGS = [
   '-Xms1G',
   '-Xmx1G',
@@ -30,10 +30,10 @@ const JAVA_FLAGS = [
 ];
 
 export interface BrokerOptions {
-  /** Where folders are made. */
+  /** Parent of the data folders. */
   readonly below: string;
   readonly tools: Tools;
-  /** Options of Node itself, such as --cpu-prof. */
+  /** Flags for Node, such as --cpu-prof. */
   readonly nodeFlags: readonly string[];
 }
 
@@ -49,10 +49,7 @@ export class Broker extends Measured<BrokerName> {
     return `127.0.0.1:${this.port}`;
   }
 
-  /**
-   * @param topic whose partitions must all have a leader; none: the broker lists itself.
-   * @returns ms from exec to the first such answer to Metadata.
-   */
+  /** Returns ms from spawn until Metadata lists the broker and, if `topic` is given, a leader for each partition. */
   async start(topic?: string): Promise<number> {
     const [program, args] = await this.#command();
     const answers = (): Promise<boolean> => hasLeaders(this.port, topic);
@@ -72,7 +69,7 @@ export class Broker extends Measured<BrokerName> {
     return [process.execPath, [...this.#options.nodeFlags, ...args]];
   }
 
-  /** Formats its folder before the first start, as its quick start does. */
+  /** Formats the storage before the first start, as in Kafka's quick start. */
   async #kafka(): Promise<[string, string[]]> {
     const { tools } = this.#options;
     const java = [`-Dlog4j2.configurationFile=${tools.logging}`, '-cp', tools.broker];
@@ -93,10 +90,10 @@ export class Broker extends Measured<BrokerName> {
     const topic = { name, numPartitions: partitions, replicationFactor: 1, assignments: [], configs };
     const wire = await Wire.connect(this.port);
     const asked = wire.ask(createTopics, 7, { topics: [topic], timeoutMs: 30_000, validateOnly: false });
-    const answer = await inTime(wire, asked);
-    const [made] = answer?.topics ?? [];
-    if (made?.errorCode !== 0) throw new Error(`${this.name}: ${name} was not made: ${made?.errorMessage}`);
-    const deadline = performance.now() + ANSWER_MS_MAX;
+    const response = await inTime(wire, asked);
+    const [made] = response?.topics ?? [];
+    if (made?.errorCode !== 0) throw new Error(`${this.name}: failed to create ${name}: ${made?.errorMessage}`);
+    const deadline = performance.now() + RESPONSE_MS_MAX;
     while (!(await hasLeaders(this.port, name))) {
       if (performance.now() > deadline) throw new Error(`${this.name}: ${name} got no leaders`);
       await new Promise((resolve) => setTimeout(resolve, POLL_MS));
@@ -109,32 +106,32 @@ export class Broker extends Measured<BrokerName> {
   }
 }
 
-/** The answer, or null when none has come in time; the connection ends. */
-async function inTime<Answer>(wire: Wire, answer: Promise<Answer | null>): Promise<Answer | null> {
+/** Returns the response, or null on timeout, and closes the connection. */
+async function inTime<Answer>(wire: Wire, response: Promise<Answer | null>): Promise<Answer | null> {
   let late: NodeJS.Timeout | undefined;
   const tooLate = new Promise<null>((resolve) => {
-    late = setTimeout(() => resolve(null), ANSWER_MS_MAX);
+    late = setTimeout(() => resolve(null), RESPONSE_MS_MAX);
   });
-  const first = await Promise.race([answer, tooLate]);
+  const first = await Promise.race([response, tooLate]);
   clearTimeout(late);
   wire.end();
   return first;
 }
 
-/** Whether Metadata is answered with a broker, and every partition of the topic has a leader. */
+/** True if Metadata lists a broker and a leader for every partition of the topic. */
 async function hasLeaders(port: number, topic: string | undefined): Promise<boolean> {
   const wire = await Wire.connect(port).catch(() => null);
   if (wire === null) return false;
   const asked = wire.ask(metadata, 1, { topics: topic === undefined ? [] : [{ name: topic, topicId: NO_UUID }] });
-  const answer = await inTime(wire, asked);
-  if (answer === null || answer.brokers.length === 0) return false;
-  return answer.topics.every(
+  const response = await inTime(wire, asked);
+  if (response === null || response.brokers.length === 0) return false;
+  return response.topics.every(
     (one) =>
       one.errorCode === 0 && one.partitions.length > 0 && one.partitions.every(({ leaderId: leader }) => leader >= 0),
   );
 }
 
-/** The settings of config/server.properties; a group's first member does not wait for others. */
+/** Kafka's stock config/server.properties, without the initial rebalance delay. */
 const kafkaProperties = (
   folder: string,
   port: number,

@@ -1,7 +1,6 @@
 /**
- * The ceiling beside Kafka: how fast could any broker on Node be with these clients on this machine? One thread that speaks
- * just enough of the protocol, checks each batch's CRC-32C and writes as Callboard does, durably before it answers, with no
- * broker around it. It loses data by nature.
+ * A minimal reference server that shows the best throughput a Node broker could reach with Kafka clients. One thread
+ * verifies each batch's CRC-32C and writes it durably with Callboard's I/O pattern. It has no recovery.
  */
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
@@ -36,7 +35,7 @@ const [port = 0, folder = ''] = JSON.parse(process.argv[2] ?? '[]') as [number?,
 mkdirSync(folder, { recursive: true });
 
 const NODE = 1;
-/** Topics have names alone here: later versions go by ids. */
+/** The highest version served for each API. Later versions need topic ids. */
 const SERVED: readonly (readonly [call: AnyCall, last: number])[] = [
   [produce, 12],
   [fetch, 12],
@@ -69,7 +68,7 @@ function deleteTopic(name: string): void {
 
 function partitionAt(topic: string, partition: number): Partition {
   const found = topics.get(topic)?.[partition];
-  assert(found !== undefined, 'the partition is there');
+  assert(found !== undefined, 'unknown partition');
   return found;
 }
 
@@ -102,7 +101,7 @@ function offsets({ topics: asked }: ListOffsetsRequest): ResponseOf<typeof listO
   return { topics: answered };
 }
 
-/** An answer that may have to wait for those before it. */
+/** A response's position in the send queue; `views` is null until it is ready. */
 interface Slot {
   views: readonly Uint8Array[] | null;
 }
@@ -122,40 +121,40 @@ class KafkaClient implements Client {
     assert(call !== undefined && last !== undefined, `the ceiling has no call ${head.key}`);
     const slot: Slot = { views: null };
     this.#slots.push(slot);
-    const answer = <C extends AnyCall>(to: C, response: ResponseOf<C>, as = head): void => {
+    const response = <C extends AnyCall>(to: C, response: ResponseOf<C>, as = head): void => {
       slot.views = buildResponse(this.#writing, to, as, response);
       this.#write();
     };
-    // Who is too new for it asks once more.
-    if (call === apiVersions && head.version > last) answer(apiVersions, versions(35), { ...head, version: 0 });
-    else this.#call(frame, head, answer);
+    // UNSUPPORTED_VERSION (35) makes a newer client retry with a listed version.
+    if (call === apiVersions && head.version > last) response(apiVersions, versions(35), { ...head, version: 0 });
+    else this.#call(frame, head, response);
   }
 
-  #call(frame: Uint8Array, { key, version }: Head, answer: Answer): void {
+  #call(frame: Uint8Array, { key, version }: Head, response: Answer): void {
     const opened = <C extends AnyCall>(call: C) => {
       const result = openRequest(call, version, frame);
-      assert(result.ok, 'clients send whole frames');
+      assert(result.ok, 'malformed request');
       return result.value.request;
     };
-    if (key === produce.key) store(opened(produce), answer);
-    else if (key === fetch.key) read(opened(fetch), answer);
-    else if (key === metadata.key) answer(metadata, described(opened(metadata)));
-    else if (key === apiVersions.key) answer(apiVersions, versions(0));
-    else if (key === listOffsets.key) answer(listOffsets, offsets(opened(listOffsets)));
+    if (key === produce.key) store(opened(produce), response);
+    else if (key === fetch.key) read(opened(fetch), response);
+    else if (key === metadata.key) response(metadata, described(opened(metadata)));
+    else if (key === apiVersions.key) response(apiVersions, versions(0));
+    else if (key === listOffsets.key) response(listOffsets, offsets(opened(listOffsets)));
     else if (key === initProducerId.key)
-      answer(initProducerId, { errorCode: 0, producerId: ++producers, producerEpoch: 0 });
+      response(initProducerId, { errorCode: 0, producerId: ++producers, producerEpoch: 0 });
     else if (key === createTopics.key) {
       const { topics: wanted } = opened(createTopics);
       for (const { name, numPartitions } of wanted) createTopic(name, numPartitions);
-      answer(createTopics, { topics: wanted.map(({ name }) => ({ name, topicId: NO_UUID, errorCode: 0 })) });
+      response(createTopics, { topics: wanted.map(({ name }) => ({ name, topicId: NO_UUID, errorCode: 0 })) });
     } else {
       const { topicNames } = opened(deleteTopics);
       for (const name of topicNames) deleteTopic(name);
-      answer(deleteTopics, { responses: topicNames.map((name) => ({ name, topicId: NO_UUID, errorCode: 0 })) });
+      response(deleteTopics, { responses: topicNames.map((name) => ({ name, topicId: NO_UUID, errorCode: 0 })) });
     }
   }
 
-  /** Answers go in the order of their requests. */
+  /** Sends the ready responses in request order. */
   #write(): void {
     for (let slot = this.#slots[0]; slot !== undefined && slot.views !== null; slot = this.#slots[0]) {
       this.#slots.shift();
@@ -179,7 +178,7 @@ const versions = (errorCode: number): ResponseOf<typeof apiVersions> => ({
   ),
 });
 
-function store({ topicData }: ProduceRequest, answer: Answer): void {
+function store({ topicData }: ProduceRequest, response: Answer): void {
   let left = topicData.reduce((sum, { partitionData }) => sum + partitionData.length, 0);
   const responses = topicData.map(({ name }) => ({
     name,
@@ -188,36 +187,36 @@ function store({ topicData }: ProduceRequest, answer: Answer): void {
   }));
   for (const [at, { name, partitionData }] of topicData.entries())
     for (const { index, records } of partitionData) {
-      assert(records !== null && crcHolds(records, 0, crc32c), 'the checksum holds');
+      assert(records !== null && crcHolds(records, 0, crc32c), 'checksum mismatch');
       partitionAt(name, index).append(records, (baseOffset) => {
         responses[at]?.partitionResponses.push({ index, errorCode: 0, baseOffset });
         left--;
-        if (left === 0) answer(produce, { responses });
+        if (left === 0) response(produce, { responses });
       });
     }
 }
 
-/** Once there is something, or the time has come that the client waits for; not at all where the topic has gone meanwhile. */
-function read(asked: FetchRequest, answer: Answer): void {
+/** Responds when data is available or `maxWaitMs` expires. Drops the request if its topic was deleted. */
+function read(asked: FetchRequest, response: Answer): void {
   if (asked.topics.some(({ topic }) => !topics.has(topic))) return;
-  let room = asked.maxBytes;
+  let budget = asked.maxBytes;
   const responses = asked.topics.map(({ topic, partitions }) => ({
     topic,
     topicId: NO_UUID,
     partitions: partitions.map(({ partition: partitionIndex, fetchOffset, partitionMaxBytes }) => {
       const partition = partitionAt(topic, partitionIndex);
       const { committed } = partition;
-      const isMore = fetchOffset < committed && room > 0;
+      const isMore = fetchOffset < committed && budget > 0;
       const { views, bytes } = isMore
-        ? partition.read(fetchOffset, Math.min(partitionMaxBytes, room))
+        ? partition.read(fetchOffset, Math.min(partitionMaxBytes, budget))
         : { views: [], bytes: 0 };
-      room -= bytes;
+      budget -= bytes;
       const ends = { highWatermark: committed, lastStableOffset: committed, logStartOffset: 0 };
       return { partitionIndex, errorCode: 0, ...ends, abortedTransactions: null, records: views };
     }),
   }));
-  if (room < asked.maxBytes || asked.maxWaitMs <= 0) {
-    answer(fetch, { responses });
+  if (budget < asked.maxBytes || asked.maxWaitMs <= 0) {
+    response(fetch, { responses });
     return;
   }
   let isOver = false;
@@ -225,7 +224,7 @@ function read(asked: FetchRequest, answer: Answer): void {
     if (isOver) return;
     isOver = true;
     clearTimeout(late);
-    read({ ...asked, maxWaitMs }, answer);
+    read({ ...asked, maxWaitMs }, response);
   };
   const begun = performance.now();
   const late = setTimeout(again, asked.maxWaitMs, 0);
@@ -234,5 +233,5 @@ function read(asked: FetchRequest, answer: Answer): void {
       partitionAt(topic, partition).park(() => again(asked.maxWaitMs - (performance.now() - begun)));
 }
 
-const dialect = { headBytes: HEAD_BYTES, measure: (head: Uint8Array) => measure(head, FRAME_BYTES_MAX) };
-serve(port, dialect, (send) => new KafkaClient(send));
+const protocol = { headBytes: HEAD_BYTES, measure: (head: Uint8Array) => measure(head, FRAME_BYTES_MAX) };
+serve(port, protocol, (send) => new KafkaClient(send));

@@ -1,4 +1,4 @@
-/** The load tools, each run to its end, and what they print → figures. Knows nothing of rounds or targets. */
+/** Runs the load tools and parses their output. */
 import { spawn } from 'node:child_process';
 import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -6,7 +6,7 @@ import { endedChildrenCpuSeconds, machineSeconds } from '../usage.ts';
 import type { Broker } from './broker.ts';
 import type { Tools } from './tools.ts';
 
-/** What a run comes to; which there are depends on the load. */
+/** The measurements of one run; which are present depends on the load. */
 export type Figures = Readonly<Partial<Record<Measure, number>>>;
 export type Measure = keyof typeof UNITS;
 export const UNITS = {
@@ -33,7 +33,7 @@ export interface Load {
   readonly broker: Broker;
   readonly topic: string;
   readonly partitions: number;
-  /** Of a value. */
+  /** Size of each value. */
   readonly bytes: number;
   readonly records: number;
 }
@@ -41,12 +41,12 @@ export interface Load {
 const MIB = 1_048_576;
 const GB = 1e9;
 const RUN_MS_MAX = 300_000;
-/** A broker's work goes on after its last answer: files are written, memory is cleaned. It counts. */
+/** Extra time for measuring the broker's CPU, to include flushing and GC after the last response. */
 const SETTLE_MS = 500;
 const PAYLOADS = 500;
 /**
- * As librdkafka has it by default. The tool's own second is what the last batch of a run waits for company, whoever serves
- * it: a part of the time that hides how the brokers differ.
+ * librdkafka's default. The tool's own default of one second would delay the last batch and mask differences between
+ * brokers.
  */
 const LINGER_MS = 5;
 
@@ -64,13 +64,13 @@ export async function produce(language: Language, load: Load): Promise<Figures> 
   return await measured(load, [tools.performance, what], pattern, recordsPerSecond);
 }
 
-/** What the C client's tool is told. */
+/** Producer arguments for rdkafka_performance. */
 const writing = ({ address }: Broker, topic: string, bytes: number): string[] => [
   ...['-P', '-b', address, '-t', topic, '-s', String(bytes), '-a', '-1', '-q'],
   ...['-X', `linger.ms=${LINGER_MS}`],
 ];
 
-/** The same number of records into each partition: left to itself the client's partitioner fills one more than others. */
+/** Writes the same number of records to each partition, which the client's partitioner would not. */
 export async function fillEvenly({ tools, broker, topic, partitions, bytes, records }: Load): Promise<void> {
   const count = String(Math.ceil(records / partitions));
   for (let partition = 0; partition < partitions; partition++) {
@@ -80,7 +80,7 @@ export async function fillEvenly({ tools, broker, topic, partitions, bytes, reco
   }
 }
 
-/** @returns what ends it. */
+/** @returns a function that stops the producer. */
 export function produceForever(tools: Tools, broker: Broker, topic: string): () => void {
   const child = spawn(tools.performance, writing(broker, topic, 1024), { stdio: 'ignore', timeout: RUN_MS_MAX });
   return () => void child.kill('SIGKILL');
@@ -102,7 +102,7 @@ export async function consume(language: Language, load: Load): Promise<Figures> 
 }
 
 export interface Pace {
-  /** Messages a second. */
+  /** Messages per second. */
   readonly rate: number;
   readonly warmSeconds: number;
   readonly seconds: number;
@@ -127,7 +127,7 @@ interface Latencies {
 
 const recordsPerSecond = (text: string, { bytes }: Load): Figures => ({ mibPerSecond: (Number(text) * bytes) / MIB });
 
-/** Runs a tool to its end, and measures what it and the broker used meanwhile. */
+/** Runs a tool and measures its resource use and the broker's. */
 async function measured(
   load: Load,
   [program, args]: readonly [string, string[]],
@@ -142,7 +142,8 @@ async function measured(
   const after = machineSeconds();
   await new Promise((resolve) => setTimeout(resolve, SETTLE_MS));
   const [, found] = pattern.exec(output) ?? [];
-  if (found === undefined) throw new Error(`${program} said on ${broker.name}: ${output.slice(-800)}`);
+  if (found === undefined)
+    throw new Error(`unexpected output from ${program} on ${broker.name}: ${output.slice(-800)}`);
   const gigabytes = (bytes * records) / GB;
   return {
     ...read(found, load),
@@ -176,7 +177,7 @@ const java = (tools: Tools): string[] => [
   ...[`-Dlog4j2.configurationFile=${tools.logging}`, '-cp', tools.clients],
 ];
 
-/** Values of letters, one a line: the tool makes its own from a slow source of chance otherwise. */
+/** Writes random payloads, one per line, because the Java tool generates its own too slowly. */
 function payloadFile({ folder }: Tools, bytes: number): string {
   const path = join(folder, `payload-${bytes}.txt`);
   if (existsSync(path)) return path;

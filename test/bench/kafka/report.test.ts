@@ -1,4 +1,4 @@
-/** What a comparison says was reached and missed. */
+/** Target evaluation and reporting for the comparison with Kafka. */
 import test from 'ava';
 import { judge, type Report, summaryText, together } from './report.ts';
 import { atLeast, atMost, CEILING, FSYNC, INTERVAL, KAFKA } from './series.ts';
@@ -8,25 +8,25 @@ const sides = [
   { label: KAFKA.label, runs: [{ mibPerSecond: 100 }, { mibPerSecond: 300 }, { mibPerSecond: 110 }] },
 ];
 
-test('a ratio is that of the medians, beside those of the pairs', (t) => {
+test('a verdict has the ratio of medians and the per-round ratios', (t) => {
   const verdict = judge({ sides }, atLeast('mibPerSecond', 1.8));
   t.is(verdict?.ratio, 200 / 110);
   t.deepEqual(verdict?.pairs, [1.9, 0.7, 200 / 110]);
   t.true(verdict?.isReached);
 });
 
-test('at least is missed below, at most above', (t) => {
+test('lower and upper bounds are both enforced', (t) => {
   t.false(judge({ sides }, atLeast('mibPerSecond', 1.9))?.isReached);
   t.true(judge({ sides }, atMost('mibPerSecond', 1.9))?.isReached);
   t.false(judge({ sides }, atMost('mibPerSecond', 1.8))?.isReached);
 });
 
-test('nothing is said of what was not measured', (t) => {
+test('a missing measurement gives no verdict', (t) => {
   t.is(judge({ sides }, atLeast('brokerCpu', 1)), undefined);
   t.is(judge({ sides }, atLeast('mibPerSecond', 1, INTERVAL)), undefined);
 });
 
-test('reports are put together, the last of a series counts, and misses are counted', (t) => {
+test('merged reports keep the latest result of each series and count misses', (t) => {
   const report = (name: string, ratio: number): Report => ({
     machine: '',
     began: '',
@@ -43,7 +43,7 @@ test('reports are put together, the last of a series counts, and misses are coun
   t.regex(summaryText(all), /1 reached, 1 missed/);
 });
 
-test('where the ceiling was taken, it stands beside what was measured', (t) => {
+test('the ceiling column appears only if it was measured', (t) => {
   const outcome = { name: 'a', share: 1, targets: [atLeast('mibPerSecond', 5)] };
   const report = { machine: '', began: '', disk: [500], failures: [], repeated: [] };
   const ceiling = { label: CEILING.label, runs: [{ mibPerSecond: 330 }] };

@@ -1,4 +1,4 @@
-/** Figures → tables: every series with its sides, and what was reached of what is to be reached. Measures nothing. */
+/** Formats the comparison with Kafka as tables and evaluates its targets. */
 import { short, showSpread, spread, table } from '../stats.ts';
 import { type Figures, type Measure, UNITS } from './clients.ts';
 import type { Outcome, SideRuns } from './rounds.ts';
@@ -7,11 +7,11 @@ import { CEILING, FSYNC, type Target } from './series.ts';
 export interface Report {
   readonly machine: string;
   readonly began: string;
-  /** What the disk took by itself, MiB/s, before each series. */
+  /** Raw disk throughput in MiB/s, measured before each series. */
   readonly disk: readonly number[];
   readonly outcomes: readonly Outcome[];
   readonly failures: readonly string[];
-  /** Runs that failed and were made once more. */
+  /** Runs that failed and were retried. */
   readonly repeated: readonly string[];
 }
 
@@ -28,7 +28,7 @@ export function figuresText({ machine, began, disk, outcomes, failures, repeated
   ].join('\n\n');
 }
 
-/** Several reports of one machine as one; of a series that stands in several the last counts. */
+/** Merges reports from one machine, keeping the latest result of each series. */
 export function together(reports: readonly Report[]): Report {
   const outcomes = new Map(reports.flatMap((one) => one.outcomes.map((outcome) => [outcome.name, outcome])));
   const failures = reports.flatMap((one) => one.failures);
@@ -61,13 +61,13 @@ export const figuresLine = (figures: Figures): string =>
 
 export interface Verdict {
   readonly isReached: boolean;
-  /** Of the medians. */
+  /** Ratio of the medians. */
   readonly ratio: number;
-  /** Round by round. */
+  /** Ratio in each round. */
   readonly pairs: readonly number[];
 }
 
-/** `undefined` where one of the sides was not measured. */
+/** Returns undefined if either side was not measured. */
 export function judge({ sides }: Pick<Outcome, 'sides'>, target: Target): Verdict | undefined {
   const side = (label: string): number[] => {
     const found = sides.find((one) => one.label === label);
@@ -93,7 +93,7 @@ export function summaryText({ outcomes }: Report): string {
       const wanted = target.atLeast === undefined ? `≤ ${target.atMost}` : `≥ ${target.atLeast}`;
       const ratio = `${short(verdict.ratio)} [${short(min)}..${short(max)}]`;
       const what = `${UNITS[target.measure]}: ${target.of} / ${target.against}`;
-      // It writes durably.
+      // The reference server writes durably, so it is comparable only with fsync targets.
       const ceiling = target.of === FSYNC.label ? judge(outcome, { ...target, of: CEILING.label }) : undefined;
       const beside = hasCeiling ? [ceiling === undefined ? '' : short(ceiling.ratio)] : [];
       rows.push([outcome.name, what, wanted, ratio, ...beside, verdict.isReached ? 'reached' : '**missed**']);

@@ -1,6 +1,6 @@
 /**
- * Sides in turn (A B A B …) → the figures of each run. Rounds that do not count come first: both warm up. Each run finds the
- * disk at rest: what one side left to the operating system would otherwise be written during the other's run.
+ * Runs the compared brokers alternately (A B A B …) after warm-up rounds. Dirty pages are flushed before each run, so
+ * that one broker's writeback does not slow the other.
  */
 import type { Progress } from '../progress.ts';
 import type { Broker, BrokerName, BrokerOptions } from './broker.ts';
@@ -17,7 +17,7 @@ export interface SideRuns {
 
 export interface Outcome {
   readonly name: string;
-  /** Of the length of a whole run. */
+  /** Fraction of the full run length. */
   readonly share: number;
   readonly sides: readonly SideRuns[];
   readonly targets: readonly Target[];
@@ -30,15 +30,15 @@ export interface Place {
   readonly share: number;
   readonly progress: Progress;
   say(text: string): void;
-  /** A run has failed and is made once more: one bad moment of the machine should not cost a whole series. */
+  /** Reports that a failed run is being retried. */
   repeated(text: string): void;
-  /** Is given what a series came to until now, again after each round: nothing measured is lost. */
+  /** Saves the results after each round, so that an interruption loses nothing. */
   keep(outcome: Outcome): void;
 }
 
 type Table = Pick<Place, 'rounds' | 'share' | 'progress' | 'say' | 'repeated' | 'keep'>;
 
-/** Topics of this process that were made until now. */
+/** Counter for unique topic names. */
 let topics = 0;
 
 export async function race(series: Series, place: Place): Promise<void> {
@@ -57,14 +57,14 @@ export async function race(series: Series, place: Place): Promise<void> {
   };
   for (let round = 0; round < uncountedRounds(series); round++)
     for (const side of series.sides) {
-      place.progress.step(`${series.name}, a round that does not count: ${side.label}`, series.seconds);
-      await twice(take, series.name, side, place);
+      place.progress.step(`${series.name}, warm-up: ${side.label}`, series.seconds);
+      await withRetry(take, series.name, side, place);
     }
   await inTurn(series, place, place.rounds, take);
   for (const [side, topic] of filled) await place.brokers[side.broker].deleteTopic(topic);
 }
 
-/** What is read again and again is in memory from the third time on: Callboard reads the first time past the cache. */
+/** Reread topics need two warm-up rounds, because Callboard's first read bypasses the page cache. */
 export const uncountedRounds = ({ filled }: Pick<Series, 'filled'>): number => (filled === 'once' ? 2 : 1);
 
 export function stand(standing: Standing, place: Table, options: BrokerOptions): Promise<void> {
@@ -75,7 +75,7 @@ export function stand(standing: Standing, place: Table, options: BrokerOptions):
   });
 }
 
-/** Returns when the file system of `folder` has on the disk what the operating system still kept in memory. */
+/** Flushes the dirty pages of the file system that holds `folder`. */
 const writeOut = (folder: string): void => void run('sync', ['--file-system', folder]);
 
 async function inTurn(
@@ -88,7 +88,7 @@ async function inTurn(
   for (let round = 1; round <= rounds; round++) {
     for (const [index, side] of sides.entries()) {
       place.progress.step(`${name}, round ${round} of ${rounds}: ${side.label}`, seconds);
-      const figures = await twice(take, name, side, place);
+      const figures = await withRetry(take, name, side, place);
       all[index]?.runs.push(figures);
       place.say(`${name}, round ${round} of ${rounds}, ${side.label}: ${figuresLine(figures)}`);
     }
@@ -96,7 +96,12 @@ async function inTurn(
   }
 }
 
-async function twice(take: (side: Side) => Promise<Figures>, name: string, side: Side, place: Table): Promise<Figures> {
+async function withRetry(
+  take: (side: Side) => Promise<Figures>,
+  name: string,
+  side: Side,
+  place: Table,
+): Promise<Figures> {
   try {
     return await take(side);
   } catch (error) {

@@ -1,6 +1,6 @@
 /**
- * `npm run bench:kafka`: Callboard and Apache Kafka taken in turn by the same clients. Installs what it needs, starts both,
- * prints tables and what was missed. It judges no test; what was measured is told however it ends.
+ * `npm run bench:kafka`: installs Apache Kafka and compares it with Callboard using the same clients. Prints the
+ * results even if interrupted. Missed targets do not fail the command.
  */
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { homedir, tmpdir } from 'node:os';
@@ -21,16 +21,16 @@ Needs Java 17, Maven, Go, gcc, Python with pip, and a Debian for the source of r
 
   --quick          2 pairs of shorter runs: about 10 minutes instead of 40
   --pairs N        counted runs of each side (default 5)
-  --share N        of the length of a run (default 1; quick 0.3)
-  --ceiling        takes a bare thread of Node, too, where messages are written: what no broker on Node could be faster than
-  --only TEXT      only what has TEXT in its name; may be given several times
-  --list           the names
+  --share N        fraction of the full run length (default 1; quick 0.3)
+  --ceiling        also run produce series on a minimal Node server, as an upper bound
+  --only TEXT      only benchmarks whose name contains TEXT; may be given several times
+  --list           list the benchmark names
   --tools FOLDER   where Kafka and the clients are installed (default ~/.cache/callboard-bench)
-  --data FOLDER    where brokers get their folders (default the system's temporary folder)
-  --node-flag F    for Callboard's Node, such as --cpu-prof; may be given several times
-  --json FILE      all figures, kept up to date while it runs
+  --data FOLDER    parent of the data folders (default the system's temporary folder)
+  --node-flag F    Node flag for Callboard, such as --cpu-prof; may be given several times
+  --json FILE      write all results, updated during the run
   --markdown FILE  pastes the tables between the marks of FILE: <!-- bench:kafka-summary -->, <!-- bench:kafka-figures -->
-  --from FILE      takes the figures of an earlier --json instead of measuring; several are put together`;
+  --from FILE      takes the figures of an earlier --json instead of measuring; several files are merged`;
 
 const { values } = parseArgs({
   options: {
@@ -50,18 +50,18 @@ const { values } = parseArgs({
   },
 });
 
-/** Kafka removes the files of a topic a minute after the topic. */
+/** Required free space. Kafka removes a deleted topic's files only after a minute. */
 const DISK_GIGABYTES = 40;
 const rounds = Math.trunc(Number(values.pairs ?? (values.quick ? 2 : 5)));
 const share = Number(values.share ?? (values.quick ? 0.3 : 1));
-if (!(rounds >= 1 && share > 0)) throw new Error('--pairs takes a number from 1 on, --share one above 0');
+if (!(rounds >= 1 && share > 0)) throw new Error('--pairs must be at least 1 and --share above 0');
 
 const isWanted = ({ name }: { readonly name: string }): boolean =>
   values.only.length === 0 || values.only.some((text) => name.includes(text));
 
 const series = allSeries(share, values.ceiling).filter(isWanted);
 const standing = allStanding(share).filter(isWanted);
-if (series.length + standing.length === 0) throw new Error('nothing has such a name: --list');
+if (series.length + standing.length === 0) throw new Error('--only matches nothing; see --list');
 
 const START_SECONDS = 15;
 const plannedSeconds = [
@@ -89,7 +89,7 @@ class Comparison {
     return { machine: machineText(), began: this.#began.toISOString(), disk: this.#disk, outcomes, failures, repeated };
   }
 
-  /** Both stay from series to series, so that they are warm; what is measured at rest starts its own. */
+  /** The brokers stay warm across series. Start-up and memory measurements start their own. */
   async run(): Promise<void> {
     this.#progress.step('starting both', START_SECONDS);
     if (series.length > 0) {
@@ -114,7 +114,7 @@ class Comparison {
     };
     const repeated = (text: string): void => {
       this.#repeated.push(text);
-      say(`once more: ${text}`);
+      say(`retrying: ${text}`);
     };
     return { rounds, share, progress: this.#progress, say, repeated, keep };
   }
@@ -140,7 +140,7 @@ class Comparison {
   }
 }
 
-function tell(report: Report): void {
+function printReport(report: Report): void {
   const parts = { 'kafka-summary': summaryText(report), 'kafka-figures': figuresText(report) };
   console.log(`${parts['kafka-figures']}\n\n${parts['kafka-summary']}`);
   if (values.markdown !== undefined) pasteInto(values.markdown, parts);
@@ -154,11 +154,11 @@ async function measure(): Promise<void> {
   const comparison = new Comparison({ below, tools, nodeFlags: values['node-flag'] });
   for (const signal of ['SIGINT', 'SIGTERM'] as const)
     process.once(signal, () => {
-      tell(comparison.report);
+      printReport(comparison.report);
       process.exit(130);
     });
   await comparison.run();
-  tell(comparison.report);
+  printReport(comparison.report);
   if (!comparison.isWhole) process.exitCode = 1;
 }
 
@@ -167,5 +167,5 @@ else if (values.list) for (const { name } of [...series, ...standing]) console.l
 else {
   if (values.markdown !== undefined) checkMarks(values.markdown, ['kafka-summary', 'kafka-figures']);
   if (values.from === undefined) await measure();
-  else tell(together(values.from.map((file) => JSON.parse(readFileSync(file, 'utf8')) as Report)));
+  else printReport(together(values.from.map((file) => JSON.parse(readFileSync(file, 'utf8')) as Report)));
 }

@@ -1,20 +1,17 @@
-/**
- * What is measured: for each series its sides, which take turns, the load, and what is to be reached. All numbers that are to
- * be reached stand here. Runs nothing by itself.
- */
+/** The load series of the comparison with Kafka: brokers, workloads and target ratios. */
 import type { BrokerName } from './broker.ts';
 import { consume, type Figures, type Language, type Load, latency, type Measure, produce } from './clients.ts';
 
 export interface Side {
   readonly label: string;
   readonly broker: BrokerName;
-  /** Of the topic, under Kafka's names. */
+  /** Topic configs, by Kafka name. */
   readonly settings: Readonly<Record<string, string>>;
-  /** Of the records of a run: one that is several times as slow would take minutes for all of them. */
+  /** Fraction of the records to send, to shorten runs of a much slower configuration. */
   readonly part?: number;
 }
 
-/** Ratio of medians: `of` against `against`. */
+/** A bound on the ratio of medians, `of` divided by `against`. */
 export interface Target {
   readonly measure: Measure;
   readonly of: string;
@@ -30,9 +27,9 @@ export interface Series {
   readonly partitions: number;
   readonly bytes: number;
   readonly records: number;
-  /** `once`: the topic is filled before all rounds and stays; else each run has one of its own, `each`: filled. */
+  /** `once`: one prefilled topic for all rounds. `each`: a prefilled topic per run. `never`: an empty topic per run. */
   readonly filled: 'once' | 'each' | 'never';
-  /** What a run is thought to take, until one is over. */
+  /** Estimated duration of a run, for the progress display. */
   readonly seconds: number;
   run(load: Load): Promise<Figures>;
 }
@@ -45,7 +42,7 @@ export const INTERVAL: Side = {
   settings: { 'flush.messages': LONG_MAX },
 };
 export const KAFKA: Side = { label: 'Kafka', broker: 'kafka', settings: {} };
-/** What no broker on Node could be faster than, see ceiling.ts. */
+/** The minimal reference server; see ceiling.ts. */
 export const CEILING: Side = { label: 'ceiling', broker: 'ceiling', settings: {} };
 const KAFKA_FSYNC: Side = { label: 'Kafka flush.messages=1', broker: 'kafka', settings: { 'flush.messages': '1' } };
 
@@ -63,13 +60,13 @@ export const atMost = (measure: Measure, ratio: number, of = FSYNC, against = KA
 });
 
 const PARTITIONS = 6;
-/** Topic, start of the tool, and what comes after the last answer. */
+/** Fixed overhead per run: topic creation, tool start-up and settling. */
 const RUN_SECONDS_LEAST = 2;
 const RATES = [1_000, 10_000, 50_000];
 
 /**
- * @param share of the records of a whole run.
- * @param withCeiling takes it, too, where messages are written: old ones it has not.
+ * @param share fraction of the full record count.
+ * @param withCeiling adds the reference server to produce series; it cannot serve old records.
  */
 export function allSeries(share: number, withCeiling: boolean): Series[] {
   const whole = [
@@ -124,7 +121,7 @@ const oneKibibyte: readonly Series[] = [
       atMost('brokerCpu', 0.6, INTERVAL),
     ],
     bytes: 1024,
-    records: 1_000_000, // Its engine compiles for the first seconds, whoever serves it: they have to be a small part, too.
+    records: 1_000_000, // Long enough to amortize the JVM's warm-up.
     seconds: 13,
   },
 ];

@@ -1,4 +1,4 @@
-/** What is measured beside the loads: how long a start takes, also after a crash, and memory at rest and under load. */
+/** Start-up time, crash recovery time and memory use, compared with Kafka. */
 import { Broker, type BrokerName, type BrokerOptions } from './broker.ts';
 import { type Figures, produce, produceForever } from './clients.ts';
 import { atMost, FSYNC, KAFKA, type Side, type Target } from './series.ts';
@@ -8,7 +8,7 @@ export interface Standing {
   readonly sides: readonly Side[];
   readonly targets: readonly Target[];
   readonly roundsMax: number;
-  /** What a run is thought to take, until one is over. */
+  /** Estimated duration of a run, for the progress display. */
   readonly seconds: number;
   take(broker: BrokerName, options: BrokerOptions): Promise<Figures>;
 }
@@ -17,7 +17,7 @@ const REST_MS = 10_000;
 const PARTITIONS = 6;
 const GB = 1e9;
 
-/** @param share of the log that a start after a crash reads through, of 3 GB. */
+/** @param share fraction of 3 GB to write before the crash. */
 export function allStanding(share: number): Standing[] {
   const gigabytes = 3 * share;
   const sides = [FSYNC, KAFKA];
@@ -85,7 +85,7 @@ async function fill(broker: Broker, { tools }: BrokerOptions, gigabytes: number)
   return await produce('C', { tools, broker, topic: 'filled', partitions: PARTITIONS, bytes: 1024, records });
 }
 
-/** Killed while a client writes. */
+/** Kills the broker under produce load and times its restart. */
 async function startAfterCrash(broker: Broker, options: BrokerOptions, gigabytes: number): Promise<Figures> {
   await broker.start();
   const { rssPeak } = await fill(broker, options, gigabytes);
