@@ -17,6 +17,7 @@ export interface PublisherOptions {
   readonly parse: LineParser;
   readonly repeat: number;
   readonly skipInvalid: boolean;
+  readonly raw: boolean;
   /** What error messages call an item of the input. */
   readonly unit: 'line' | 'message';
 }
@@ -69,6 +70,7 @@ export class Publisher {
     const { signal } = this.#context;
     for (const line of lines) {
       this.#lineNumber += 1;
+      if (this.#lineNumber === 1) this.#checkLineEnding(line);
       const message = this.#parse(line);
       if (message === null) continue;
       for (let copy = 0; copy < this.#options.repeat; copy++) {
@@ -92,6 +94,14 @@ export class Publisher {
     if (error === null) return;
     const hint = `Raise the limit with "callboard topic alter ${message.topic} --set batchBytesMax=SIZE".`;
     this.#reject(new CommandError(EXIT.refused, `${error.code}: ${error.message}`, hint));
+  }
+
+  /** A file with CR-only line endings would silently become one message. Splitting at CR instead would break other data. */
+  #checkLineEnding(first: Line): void {
+    if (this.#options.raw || this.#options.unit !== 'line' || !first?.includes('\r')) return;
+    this.#context.console.errors.write(
+      'callboard: line 1 contains a carriage return; only LF or CRLF ends a line (--raw hides this warning)\n',
+    );
   }
 
   #parse(line: Line): InputMessage | null {

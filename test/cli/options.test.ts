@@ -45,6 +45,7 @@ test('pub handles CRLF and byte order marks, and --raw keeps them', async (t) =>
       [...bytes].map((byte) => Buffer.of(byte)),
     ).done;
   t.is(await values('windows'), 'ä|b\rc|'.repeat(3));
+  t.regex((await run('pub classic-mac', 'a\rb\r')).err, /line 1 contains a carriage return/);
   await run('pub raw -p 0 --raw', text);
   t.is(await values('raw'), '\uFEFFä\r|b\rc\r|');
 });

@@ -219,15 +219,12 @@ test('signals that arrive in quick succession count as one interrupt', async (t)
     heard += 1;
   });
   t.teardown(forget);
-  process.kill(process.pid, 'SIGINT');
-  await sleep(20);
-  process.kill(process.pid, 'SIGINT');
-  await sleep(20);
-  process.kill(process.pid, 'SIGTERM');
+  process.emit('SIGINT', 'SIGINT');
+  process.emit('SIGINT', 'SIGINT');
+  process.emit('SIGTERM', 'SIGTERM');
   await sleep(600);
   t.is(heard, 1);
-  process.kill(process.pid, 'SIGINT');
-  await sleep(20);
+  process.emit('SIGINT', 'SIGINT');
   t.is(heard, 2);
 });
 

@@ -77,7 +77,7 @@ async function publish(
 ): Promise<void> {
   const { console } = context;
   const { json } = globalsOf(invoked, context);
-  const { acks, acked, compression, skipInvalid = false } = options;
+  const { acks, acked, compression, skipInvalid = false, raw = false } = options;
   const timeoutMs = parseDuration(options.timeout);
   const parse = lineParser(topic, options);
   const repeat = parseCount(options.repeat, 1, 'repeat count');
@@ -93,7 +93,7 @@ async function publish(
     // A progress line would overwrite the text that the user is typing.
     const progress = isTyped ? null : new Progress(console.errors, () => tally.progress());
     try {
-      const publisher = new Publisher(context, producer, tally, { topic, parse, repeat, skipInvalid, unit });
+      const publisher = new Publisher(context, producer, tally, { topic, parse, repeat, skipInvalid, raw, unit });
       const reason = await publisher.run(input);
       await closeProducer(producer, context.signal);
       return reason;

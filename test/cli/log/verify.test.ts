@@ -327,16 +327,16 @@ test('missing, truncated and unexpected files are reported', async (t) => {
   const segmentIndex = paths.segmentIndexPath(RESTING, zero);
   const cases: [string, (folder: MemoryFolder) => unknown, RegExp][] = [
     ['no segment', (folder) => folder.files.delete(paths.segmentPath(RESTING, zero)), /segment is missing/],
-    ['no index', (folder) => folder.files.delete(segmentIndex), /manifest tells 2 batches/],
+    ['no index', (folder) => folder.files.delete(segmentIndex), /manifest lists 2 batches/],
     [
       'an index without its last entry',
       (folder) => folder.files.set(segmentIndex, bytesOf(folder, segmentIndex).slice(0, 64)),
-      /manifest tells 2 batches/,
+      /manifest lists 2 batches/,
     ],
     [
       'half an entry',
       (folder) => folder.files.set(segmentIndex, bytesOf(folder, segmentIndex).slice(0, 100)),
-      /cut short/,
+      /truncated/,
     ],
     [
       'a truncated segment',
