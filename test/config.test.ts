@@ -19,6 +19,7 @@ import { checkTopicSettings, TOPIC_DEFAULTS } from '../src/model/topic.ts';
 import { TIME_UNITS, unitsOf } from '../src/model/units.ts';
 import { environmentName, flagName, rules, settingDescriptions, settingKeys, topicDefaults } from '../src/settings.ts';
 import { decodeSettingsFile, readSettingsFile } from '../src/settings-file.ts';
+import { sized } from './long.ts';
 
 const MIB = 1024 * 1024;
 const machine = { cores: 3, memoryBytes: 2048 * MIB, terminal: false };
@@ -405,5 +406,5 @@ test('any file content yields either settings or a ConfigError', (t) => {
     const problems = problemsOf(() => resolveSettings(file(text)));
     return problems.every((problem) => problem.where.startsWith('callboard.yaml:') && problem.message !== '');
   });
-  t.notThrows(() => fc.assert(property, { numRuns: 500 }));
+  t.notThrows(() => fc.assert(property, { numRuns: sized(125, 500) }));
 });

@@ -4,6 +4,7 @@ import { once } from 'node:events';
 import { connect } from 'node:net';
 import test, { type ExecutionContext } from 'ava';
 import { type Admin, type Metric, type NodeView, startAdmin } from '../../src/admin/server.ts';
+import { LONG } from '../long.ts';
 import { freePort } from '../node/harness.ts';
 
 interface Fixture {
@@ -114,7 +115,7 @@ test('an incomplete request times out', async (t) => {
   const started = performance.now();
   const answer = await raw(admin.port, 'GET /metrics HTTP/1.1\r\nhost: x\r\n');
   t.regex(answer, /^HTTP\/1\.1 408 /);
-  t.true(performance.now() - started < 45_000, "Node's default timeout is one minute");
+  if (LONG) t.true(performance.now() - started < 45_000, "Node's default timeout is one minute");
 });
 
 test('a port in use is reported, and close releases the port', async (t) => {
