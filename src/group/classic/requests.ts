@@ -2,9 +2,11 @@
  * JoinGroup, SyncGroup, Heartbeat and LeaveGroup for classic groups, including required member ids (KIP-394) and static
  * membership (KIP-345, KIP-814).
  */
+
 import { assert } from '../../model/assert.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../model/faults.ts';
 import type { InGeneration, Join, NamedPartitions, Sync } from '../../model/group.ts';
+import { CLASSIC_SESSION_MS } from '../../model/group-settings.ts';
 import {
   CLIENT_ID_CHARS_MAX,
   GROUP_BYTES_MAX,
@@ -16,8 +18,6 @@ import type { Groups } from '../groups.ts';
 import type { ClassicGroup } from './classic-group.ts';
 import { bytesOf, type ClassicMember, type Joiner, type Named, NOTHING, sameProtocols } from './member.ts';
 
-const SESSION_MS_LEAST = 6_000;
-const SESSION_MS_MOST = 1_800_000;
 /** Timeout for a member's first join, during which it cannot send heartbeats. */
 const FIRST_JOIN_MS_MAX = 300_000;
 
@@ -37,10 +37,10 @@ export function join(groups: Groups, params: Join, joiner: Joiner, now: number):
 /** JoinGroup validation common to classic and KIP-848 groups. */
 export function checkJoin(params: Join): Fault | null {
   if (params.group === '') return fault('INVALID_NAME', 'the group id must not be empty');
-  if (params.sessionMs < SESSION_MS_LEAST || params.sessionMs > SESSION_MS_MOST)
+  if (params.sessionMs < CLASSIC_SESSION_MS.min || params.sessionMs > CLASSIC_SESSION_MS.max)
     return fault(
       'INVALID_SESSION',
-      `session timeout must be from ${SESSION_MS_LEAST} to ${SESSION_MS_MOST} ms, got ${params.sessionMs}`,
+      `session timeout must be from ${CLASSIC_SESSION_MS.min} to ${CLASSIC_SESSION_MS.max} ms, got ${params.sessionMs}`,
     );
   if (params.instance !== undefined && (params.instance === '' || params.instance.length > CLIENT_ID_CHARS_MAX))
     return fault('INVALID_REQUEST', `instance id must have 1 to ${CLIENT_ID_CHARS_MAX} characters`);

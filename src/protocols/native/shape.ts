@@ -42,7 +42,7 @@ export class Reading {
 
 export interface Shape<T> {
   /** Returns a validated copy. On failure, records the error in the context and returns undefined. */
-  read(value: unknown, reading: Reading): T | undefined;
+  read(value: unknown, context: Reading): T | undefined;
 }
 /** A field that may be missing. */
 export interface OptionalShape<T> {
@@ -68,34 +68,34 @@ export function struct<T>(shapes: ShapesOf<T>): Shape<T> {
   );
   const names = new Set(fields.map((field) => field.name));
 
-  const read = (value: unknown, reading: Reading): T | undefined => {
-    if (!isMap(value)) return reading.refuse('not a map');
+  const read = (value: unknown, context: Reading): T | undefined => {
+    if (!isMap(value)) return context.refuse('not a map');
     const out: Record<string, unknown> = {};
     for (const { name, shape, required } of fields) {
       if (!Object.hasOwn(value, name)) {
         if (!required) continue;
-        return reading.refuse(`field ${name} is missing`);
+        return context.refuse(`field ${name} is missing`);
       }
-      const item = shape.read(value[name], reading);
-      if (item === undefined) return reading.inside(name);
+      const item = shape.read(value[name], context);
+      if (item === undefined) return context.inside(name);
       out[name] = item;
     }
-    if (reading.strict)
+    if (context.strict)
       for (const name of Object.keys(value))
-        if (!names.has(name)) return reading.refuse(`unknown field ${shown(name)}`);
+        if (!names.has(name)) return context.refuse(`unknown field ${shown(name)}`);
     return out as T;
   };
   return { read };
 }
 
 export function list<T>(item: Shape<T>, countMax: number): Shape<readonly T[]> {
-  const read = (value: unknown, reading: Reading): readonly T[] | undefined => {
-    if (!Array.isArray(value)) return reading.refuse('not an array');
-    if (value.length > countMax) return reading.refuse(`${value.length} entries; the limit is ${countMax}`);
+  const read = (value: unknown, context: Reading): readonly T[] | undefined => {
+    if (!Array.isArray(value)) return context.refuse('not an array');
+    if (value.length > countMax) return context.refuse(`${value.length} entries; the limit is ${countMax}`);
     const out: T[] = [];
     for (let index = 0; index < value.length; index++) {
-      const one = item.read(value[index], reading);
-      if (one === undefined) return reading.inside(index);
+      const one = item.read(value[index], context);
+      if (one === undefined) return context.inside(index);
       out.push(one);
     }
     return out;
@@ -105,9 +105,9 @@ export function list<T>(item: Shape<T>, countMax: number): Shape<readonly T[]> {
 
 /** An integer in an inclusive range. `T` is its branded type. */
 export function integer<T extends number = number>(least: number, most: number): Shape<T> {
-  const read = (value: unknown, reading: Reading): T | undefined => {
+  const read = (value: unknown, context: Reading): T | undefined => {
     if (!Number.isSafeInteger(value) || (value as number) < least || (value as number) > most)
-      return reading.refuse(`not a whole number from ${least} to ${most}`);
+      return context.refuse(`not a whole number from ${least} to ${most}`);
     return ((value as number) + 0) as T; // + 0 turns -0 into 0
   };
   return { read };
@@ -118,24 +118,24 @@ export const natural = <T extends number = number>(): Shape<T> => integer<T>(0, 
 
 /** A non-negative finite number. */
 export const amount: Shape<number> = {
-  read: (value, reading) =>
+  read: (value, context) =>
     typeof value === 'number' && Number.isFinite(value) && value >= 0
       ? value
-      : reading.refuse('must be a non-negative number'),
+      : context.refuse('must be a non-negative number'),
 };
 
 export const flag: Shape<boolean> = {
-  read: (value, reading) => (typeof value === 'boolean' ? value : reading.refuse('not true or false')),
+  read: (value, context) => (typeof value === 'boolean' ? value : context.refuse('not true or false')),
 };
 
 /** Well-formed text without control characters, safe for logs and terminals. */
 export function text(charsMin: number, charsMax: number): Shape<string> {
-  const read = (value: unknown, reading: Reading): string | undefined => {
-    if (typeof value !== 'string') return reading.refuse('not a string');
+  const read = (value: unknown, context: Reading): string | undefined => {
+    if (typeof value !== 'string') return context.refuse('not a string');
     if (value.length < charsMin || value.length > charsMax)
-      return reading.refuse(`must be ${charsMin} to ${charsMax} characters long, got ${value.length}`);
+      return context.refuse(`must be ${charsMin} to ${charsMax} characters long, got ${value.length}`);
     if (hasControls(value) || !value.isWellFormed())
-      return reading.refuse('has control characters or is not well-formed');
+      return context.refuse('has control characters or is not well-formed');
     return value;
   };
   return { read };
@@ -151,50 +151,50 @@ function hasControls(value: string): boolean {
 
 /** Any string. For text sent by the broker, which is trusted. */
 export const prose: Shape<string> = {
-  read: (value, reading) => (typeof value === 'string' ? value : reading.refuse('not a string')),
+  read: (value, context) => (typeof value === 'string' ? value : context.refuse('not a string')),
 };
 
 export function oneOf<const T extends string>(...allowed: readonly T[]): Shape<T> {
-  const read = (value: unknown, reading: Reading): T | undefined =>
+  const read = (value: unknown, context: Reading): T | undefined =>
     allowed.find((name) => name === value) ??
-    reading.refuse(`must be one of ${allowed.join(', ')}, got ${shown(value)}`);
+    context.refuse(`must be one of ${allowed.join(', ')}, got ${shown(value)}`);
   return { read };
 }
 
 export function name(what: 'topic' | 'group'): Shape<string> {
-  const read = (value: unknown, reading: Reading): string | undefined => {
+  const read = (value: unknown, context: Reading): string | undefined => {
     const checked = checkName(what, value);
-    return checked.ok ? checked.value : reading.refuse(checked.fault.message, checked.fault.code);
+    return checked.ok ? checked.value : context.refuse(checked.fault.message, checked.fault.code);
   };
   return { read };
 }
 
 export const topicSettings: Shape<Partial<TopicSettings>> = {
-  read(value, reading) {
-    if (!isMap(value)) return reading.refuse('not a map');
+  read(value, context) {
+    if (!isMap(value)) return context.refuse('not a map');
     const checked = checkTopicSettings(value);
-    return checked.ok ? checked.value : reading.refuse(checked.fault.message, checked.fault.code);
+    return checked.ok ? checked.value : context.refuse(checked.fault.message, checked.fault.code);
   },
 };
 
 /** A union whose variant is selected by the presence of `field`. */
 export function byField<A, B>(field: string, withField: Shape<A>, without: Shape<B>): Shape<A | B> {
-  const read = (value: unknown, reading: Reading): A | B | undefined =>
-    isMap(value) && Object.hasOwn(value, field) ? withField.read(value, reading) : without.read(value, reading);
+  const read = (value: unknown, context: Reading): A | B | undefined =>
+    isMap(value) && Object.hasOwn(value, field) ? withField.read(value, context) : without.read(value, context);
   return { read };
 }
 
 /** A union of a string and a map. */
 export function textOrMap<A extends string, B>(asText: Shape<A>, asMap: Shape<B>): Shape<A | B> {
-  const read = (value: unknown, reading: Reading): A | B | undefined =>
-    typeof value === 'string' ? asText.read(value, reading) : asMap.read(value, reading);
+  const read = (value: unknown, context: Reading): A | B | undefined =>
+    typeof value === 'string' ? asText.read(value, context) : asMap.read(value, context);
   return { read };
 }
 
 /** A `Fault`. An unknown code from a newer broker becomes INTERNAL, with the original code kept in the message. */
 export const faultShape: Shape<Fault> = {
-  read(value, reading) {
-    const given = faultFields.read(value, reading);
+  read(value, context) {
+    const given = faultFields.read(value, context);
     if (given === undefined || isFaultCode(given.code)) return given as Fault | undefined;
     return { ...given, code: 'INTERNAL', message: `${given.code}: ${given.message}` };
   },

@@ -154,7 +154,7 @@ test('log.cleanup.policy supports APPEND and SUBTRACT', async (t) => {
   t.deepEqual(await policy('1'), { 'log.cleanup.policy': 'compact' });
   t.is(await alter(client, NODE, '1', ['log.cleanup.policy', SUBTRACT, 'compact']), errors.NONE);
   t.is(await alter(client, NODE, '1', ['log.retention.ms', APPEND, '5']), errors.INVALID_CONFIG);
-  t.deepEqual(await policy('1'), { 'log.cleanup.policy': 'compact' });
+  t.deepEqual(await policy('1'), { 'log.cleanup.policy': '' });
 });
 
 test('an invalid node id, config or value is rejected and changes nothing', async (t) => {

@@ -2,11 +2,11 @@
 import test from 'ava';
 import fc from 'fast-check';
 import { readInt32, writeInt32 } from '../../../src/model/bytes.ts';
-import { KIB, MIB } from '../../../src/model/limits.ts';
+import { KIB } from '../../../src/model/limits.ts';
 import { type ProduceRequest, produce } from '../../../src/protocols/kafka/calls/produce.ts';
 import { HEAD_BYTES, openRequest, readHead } from '../../../src/protocols/kafka/codec/frame.ts';
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
-import { LongProduce, partKeys } from '../../../src/protocols/kafka/long-produce.ts';
+import { LONG_BYTES_MAX, LongProduce, partKeys } from '../../../src/protocols/kafka/long-produce.ts';
 import { sized } from '../../long.ts';
 import { requestFrame } from './frames.ts';
 
@@ -115,12 +115,12 @@ const long = (partitions: number, name = 'orders', client = 'somebody'): Uint8Ar
   return frameOf(9, { transactionalId: null, acks: -1, timeoutMs: 1, topicData }, client);
 };
 
-test('other APIs, lengths above 100 MiB and malformed requests are rejected early', (t) => {
+test('other APIs, lengths above the request limit and malformed requests are rejected early', (t) => {
   const other = long(500).slice();
   other[5] = 1;
   t.is(cutUp(other.subarray(0, HEAD_BYTES), [HEAD_BYTES]), 'FRAME_TOO_LARGE');
   const claims = long(500).slice();
-  for (const length of [100 * MIB - 3, 0x7fff_ffff, -1, -0x8000_0000]) {
+  for (const length of [LONG_BYTES_MAX - 3, 0x7fff_ffff, -1, -0x8000_0000]) {
     writeInt32(claims, 0, length);
     t.is(cutUp(claims, [4]), null);
   }

@@ -1,4 +1,4 @@
-/** The page about Kafka's protocol says what the code does: the mapping of records, row by row, and the table of faults. */
+/** The tables in docs/kafka-compatibility.md match the code. */
 import { readFileSync } from 'node:fs';
 import test, { type ExecutionContext } from 'ava';
 import { PartitionStream } from '../../../src/client/fetch/partition-stream.ts';
@@ -18,7 +18,7 @@ import { batchOf, type PlainRecord } from '../../model/batches.ts';
 
 const page = readFileSync(new URL('../../../docs/kafka-compatibility.md', import.meta.url), 'utf8');
 
-/** Cells of the table between two marks, without its head. */
+/** Returns the body cells of the table between two HTML comment markers. */
 function tableOf(mark: string): string[][] {
   const table = page.slice(page.indexOf(`<!-- ${mark} -->`), page.indexOf(`<!-- /${mark} -->`));
   const rows = table.split('\n').filter((line) => line.startsWith('|'));
@@ -30,7 +30,7 @@ function tableOf(mark: string): string[][] {
   );
 }
 
-test('the table of faults is the one of the code', (t) => {
+test('the error code table matches the code', (t) => {
   const nameOf = (code: ErrorCode): string =>
     Object.entries(errors).find(([, one]) => one === code)?.[0] ?? String(code);
   const rows = faultCodes.map((code) => {
@@ -40,10 +40,10 @@ test('the table of faults is the one of the code', (t) => {
   t.deepEqual(tableOf('faults'), rows);
 });
 
-test('the table of defaults is the one of the code', (t) => {
+test('the config table matches the code', (t) => {
   const set = TOPIC_DEFAULTS;
   const topics = showConfigs({ settings: set }, { set, altered: UNALTERED, inForce: set });
-  // What has no name of the node's has its own.
+  // A config without a broker-level name is its own synonym.
   const names = topics.map(({ name, synonyms }) => [synonyms?.[0]?.name ?? '', name, topicConfigs.get(name)?.setting]);
   const rows = names.filter(([ofNode]) => nodeConfigNames.includes(ofNode ?? ''));
   t.deepEqual(tableOf('defaults').sort(), rows.map((row) => row.map((one) => `\`${one}\``)).sort());
@@ -59,7 +59,7 @@ interface Stored {
   readonly options?: BatchOptions;
 }
 
-/** One batch, as a Kafka client sent it and the node stored it from `base` on, read by the TypeScript client. */
+/** Builds a stored batch with the given base offset and reads it with the TypeScript client. */
 function read(
   records: readonly PlainRecord[],
   { flags = 0, base = 0, baseTimestamp, options }: Stored = {},
@@ -75,7 +75,7 @@ function read(
   return messages;
 }
 
-/** What each row of the mapping claims. batches.test.ts has compressed batches of real clients. */
+/** One check per row of the record mapping table. */
 const claims: Readonly<Record<string, (t: ExecutionContext) => void>> = {
   'topic, partition, offset': (t) => {
     const [first, second] = read([plain, plain], { base: 70 });

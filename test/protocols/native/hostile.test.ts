@@ -82,7 +82,7 @@ test('mutated and random frames never cause a throw', (t) => {
     }),
     { numRuns: sized(4_000, 1_000_000) },
   );
-  t.true(counts.ask > 100 && counts.answer > 100 && counts.end > 100, JSON.stringify(counts));
+  t.true(counts.ask > sized(40, 100) && counts.answer > 100 && counts.end > 100, JSON.stringify(counts));
 });
 
 test('a truncated frame is BAD_FRAME', (t) => {

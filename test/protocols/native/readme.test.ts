@@ -1,4 +1,4 @@
-/** The page that people write clients from says what the code does: kinds, faults, fields. */
+/** The call kinds, faults and fields in docs/native-protocol.md match the code. */
 import { readFileSync } from 'node:fs';
 import test from 'ava';
 import fc from 'fast-check';
@@ -9,11 +9,11 @@ import { anyRequest } from './values.ts';
 
 const page = readFileSync(new URL('../../../docs/native-protocol.md', import.meta.url), 'utf8');
 
-test('every call is there with its kind', (t) => {
+test('every call is documented with its kind', (t) => {
   for (const [name, { kind }] of Object.entries(calls)) t.true(page.includes(`${name} (${kind})`), `${name} (${kind})`);
 });
 
-test('the table of faults is the one of the model', (t) => {
+test('the fault table matches the code', (t) => {
   const rows = faultCodes.map((code) => {
     const { retryable, hint } = fault(code, '');
     return [code, retryable ? 'yes' : 'no', hint];
@@ -29,7 +29,7 @@ test('the table of faults is the one of the model', (t) => {
   t.deepEqual(shown, rows);
 });
 
-test('every field of every request is named', (t) => {
+test('every field of every request is documented', (t) => {
   for (const name of Object.keys(calls) as NativeCallName[])
     for (const request of fc.sample(anyRequest[name] as fc.Arbitrary<Request>, 20)) {
       const { fields } = calls[name].request.write(request as never);
