@@ -7,27 +7,26 @@
 
 import type { Actor, Address, Context, Down, Drain } from '../runtime/actor.ts';
 import { Catalog } from '../src/catalog/catalog.ts';
-import {
-  decideChange,
-  decideDefaults,
-  decideProducers,
-  decideQuota,
-  PRODUCER_BLOCK,
-  type TopicDefaults,
-} from '../src/catalog/decide.ts';
+import type { TopicDefaults } from '../src/catalog/decide.ts';
 import { type CatalogRecord, decodeCatalogRecord } from '../src/catalog/record.ts';
-import { unreachable } from '../src/model/assert.ts';
-import { type Fault, fault, type Result } from '../src/model/faults.ts';
-import { CATALOG_PARTITION, id, type PartitionId } from '../src/model/ids.ts';
+import { type Fault, fault } from '../src/model/faults.ts';
+import { CATALOG_PARTITION, type PartitionId } from '../src/model/ids.ts';
 import type { CatalogAnswer, CatalogRequest } from './catalog/contract.ts';
 import { setOrphansAside } from './catalog/orphaned-directories.ts';
 import { Publisher } from './catalog/publisher.ts';
+import {
+  answerQuery,
+  type ClientRequest,
+  decideMutation,
+  isQuery,
+  isValidateOnly,
+  type Mutation,
+  stageRecord,
+} from './catalog/requests.ts';
 import type { Continuation } from './continuation.ts';
 import { StateLog, type StateLogMessage, type StateMachine } from './state/log.ts';
 import type { StateCodec } from './state/record.ts';
 
-type ClientRequest = Exclude<CatalogRequest, { readonly type: 'subscribe' | 'applied' }>;
-type Change = Extract<ClientRequest, { readonly type: 'create' | 'alter' | 'remove' }>;
 /** `push`: retry sending to a metadata cache whose mailbox was full. */
 type Inbox =
   | CatalogRequest
@@ -108,7 +107,8 @@ class CatalogActor implements Actor<Inbox>, StateMachine<CatalogRecord> {
 
   #open(): void {
     this.#catalog.passOver(this.#orphans ?? []);
-    if (this.#log.loaded) this.#publisher.begin(this.#catalog.topics(), this.#catalog.nextPartition);
+    if (this.#log.loaded)
+      this.#publisher.begin(this.#catalog.topics(), this.#catalog.nextPartition, this.#catalog.shared.snapshot());
     for (const { message, from } of this.#queued.splice(0)) this.#decide(message, from);
   }
 
@@ -134,20 +134,8 @@ class CatalogActor implements Actor<Inbox>, StateMachine<CatalogRecord> {
       case 'resume':
         message.run();
         break;
-      case 'create':
-      case 'alter':
-      case 'remove':
-      case 'producer':
-      case 'limits':
-      case 'charge':
-      case 'quotas':
-      case 'alterQuota':
-      case 'defaults':
-      case 'alterDefaults':
-        this.#admit(message, from);
-        break;
       default:
-        unreachable(message);
+        this.#admit(message, from);
     }
   }
 
@@ -166,132 +154,45 @@ class CatalogActor implements Actor<Inbox>, StateMachine<CatalogRecord> {
   #decide(message: ClientRequest, from: Address): void {
     const failure = this.#log.failure;
     if (failure !== null) this.#refuse(message, from, failure);
-    else this.#serve(message, from);
+    else if (isQuery(message)) this.#respond(from, answerQuery(this.#catalog, message, this.#context.monotonic()));
+    else this.#mutate(message, from);
   }
 
-  #serve(message: ClientRequest, from: Address): void {
-    const { quotas } = this.#catalog;
-    const { request } = message;
-    switch (message.type) {
-      case 'producer':
-        this.#allocate(message, from);
-        break;
-      case 'limits': {
-        const { client } = message;
-        const [produce, fetch] = [quotas.rateOf(client, 'produce'), quotas.rateOf(client, 'fetch')];
-        const limits = { produce, fetch, request: quotas.rateOf(client, 'request') };
-        this.#respond(from, { type: 'limits', request, limits });
-        break;
-      }
-      case 'charge': {
-        const throttleMs = quotas.charge(message.client, message.kind, message.amount, this.#context.monotonic());
-        this.#respond(from, { type: 'charged', request, throttleMs });
-        break;
-      }
-      case 'quotas':
-        this.#respond(from, { type: 'quotas', request, quotas: [...quotas.all()] });
-        break;
-      case 'alterQuota':
-        this.#alter(message, from, decideQuota(this.#catalog, message.change), () => ({
-          type: 'quotas',
-          request,
-          quotas: [],
-        }));
-        break;
-      case 'defaults':
-        this.#respond(from, { type: 'defaults', request, altered: this.#catalog.defaults });
-        break;
-      case 'alterDefaults':
-        this.#alterDefaults(message, from);
-        break;
-      default:
-        this.#change(message, from);
+  #mutate(message: Mutation, from: Address): void {
+    if (message.type === 'cluster' || message.type === 'describeQuorum') {
+      this.#refuse(
+        message,
+        from,
+        fault('INVALID_REQUEST', 'this node is standalone; a cluster is started with --cluster-join'),
+      );
+      return;
     }
-  }
-
-  /** Responds once every metadata cache has the topics that inherit the new defaults. */
-  #alterDefaults(message: Extract<ClientRequest, { readonly type: 'alterDefaults' }>, from: Address): void {
-    const before = new Set(this.#catalog.topics());
-    const decision = decideDefaults(this.#catalog, message.change, this.#defaults);
-    const { request } = message;
-    const response = () => ({ type: 'defaults', request, altered: this.#catalog.defaults }) as const;
-    this.#alter(message, from, decision, response, () => {
-      const inheriting = [...this.#catalog.topics()].filter((topic) => !before.has(topic));
-      const { nextPartition } = this.#catalog;
-      return () => this.#publisher.publishAll(inheriting, nextPartition);
-    });
-  }
-
-  /**
-   * Commits a quota or defaults change as one record.
-   * @param applied runs after the record is applied; the function it returns runs after the commit.
-   */
-  #alter(
-    message: Extract<ClientRequest, { readonly type: 'alterQuota' | 'alterDefaults' }>,
-    from: Address,
-    decision: Result<CatalogRecord>,
-    response: () => CatalogAnswer,
-    applied: () => () => void = () => () => {},
-  ): void {
+    const replicas = 'settings' in message ? (message.settings.replicas ?? 1) : 1;
+    const decision = decideMutation(this.#catalog, message, this.#defaults, this.#context.now());
+    const { refusal } = this.#log;
     if (!decision.ok) this.#refuse(message, from, decision.fault);
-    else if (message.validateOnly) this.#respond(from, response());
-    else if (this.#propose([decision.value], message, from)) {
-      const publish = applied();
-      this.#log.whenCommitted((refused) => {
-        if (refused !== null) {
-          this.#refuse(message, from, refused);
+    else if (replicas > 1)
+      this.#refuse(
+        message,
+        from,
+        fault('INVALID_REPLICATION_FACTOR', `replicas is ${replicas}, but this node is standalone`),
+      );
+    else if (isValidateOnly(message)) this.#respond(from, decision.value.response());
+    else if (refusal !== null && decision.value.records.length > 0) this.#refuse(message, from, refusal);
+    else {
+      const staged = decision.value.records.map((record) =>
+        stageRecord(this.#catalog, record, () => this.#log.propose(record)),
+      );
+      const response = decision.value.response();
+      this.#log.whenCommitted((failure) => {
+        if (failure !== null) {
+          this.#refuse(message, from, failure);
           return;
         }
-        publish();
-        this.#publisher.whenApplied(() => this.#respond(from, response()));
+        for (const publish of staged) publish(this.#publisher);
+        this.#publisher.whenApplied(() => this.#respond(from, response));
       });
     }
-  }
-
-  #change(message: Change, from: Address): void {
-    const decision = decideChange(this.#catalog, message, this.#defaults, this.#context.now());
-    if (!decision.ok) {
-      this.#refuse(message, from, decision.fault);
-      return;
-    }
-    const { records, topic } = decision.value;
-    if (message.type !== 'remove' && message.validateOnly === true) {
-      this.#respond(from, { type: 'changed', request: message.request, topic });
-      return;
-    }
-    if (records.length > 0 && !this.#propose(records, message, from)) return;
-    const nextPartition = this.#catalog.nextPartition;
-    this.#log.whenCommitted((refused) => {
-      if (refused !== null) {
-        this.#refuse(message, from, refused);
-        return;
-      }
-      if (records.length > 0)
-        this.#publisher.publish(message.type === 'remove' ? 'gone' : 'change', topic, nextPartition);
-      this.#publisher.whenApplied(() => {
-        this.#respond(from, { type: 'changed', request: message.request, topic });
-      });
-    });
-  }
-
-  #allocate(message: ClientRequest, from: Address): void {
-    if (this.#catalog.freeProducers === 0) {
-      if (!this.#propose([decideProducers(this.#catalog, this.#context.now())], message, from)) return;
-      this.#catalog.openProducers(PRODUCER_BLOCK);
-    }
-    const producerId = this.#catalog.takeProducer();
-    this.#log.whenCommitted((refused) => {
-      if (refused !== null) this.#refuse(message, from, refused);
-      else this.#respond(from, { type: 'producer', request: message.request, producerId, epoch: id(0) });
-    });
-  }
-
-  /** Rejects the request and returns false if the log is not accepting writes. */
-  #propose(records: readonly CatalogRecord[], message: ClientRequest, from: Address): boolean {
-    const refusal = this.#log.refusal;
-    if (refusal !== null) this.#refuse(message, from, refusal);
-    else for (const record of records) this.#log.propose(record);
-    return refusal === null;
   }
 
   #refuse(message: ClientRequest, from: Address, reason: Fault): void {

@@ -151,6 +151,8 @@ class Coordinator implements Actor<Inbox>, StateMachine<GroupRecord> {
         this.#partitionAnswered(message, from);
         break;
       case 'resolved':
+      case 'documents':
+      case 'clusterDescribed':
       case 'configure':
       case 'gone':
         throw new Error(`unexpected message to a group coordinator: ${message.type}`);

@@ -32,4 +32,10 @@ function perProtocol(metric: string, kind: 'gauge' | 'counter', help: string) {
   return PROTOCOLS.map((dialect) => ({ name: `${metric}.${dialect}`, metric, labels: { dialect }, kind, help }));
 }
 
-export const nodeCounters = [...connectionCounters, ...storageCounters];
+const clusterCounters = [
+  { name: 'cluster_ready', kind: 'gauge', help: '1 while this node is a registered, live member of a cluster.' },
+  { name: 'cluster_controller', kind: 'gauge', help: '1 on the controller.' },
+  { name: 'cluster_nodes_unreachable', kind: 'gauge', help: 'Cluster members that this node cannot reach.' },
+] as const;
+
+export const nodeCounters = [...clusterCounters, ...connectionCounters, ...storageCounters];

@@ -8,17 +8,22 @@ import type { Actor, Address, Context, Down } from '../runtime/actor.ts';
 import { unreachable } from '../src/model/assert.ts';
 import { type Fault, type FaultCode, fault } from '../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../src/model/ids.ts';
+import { ShardMetadata } from '../src/model/metadata/shared-metadata.ts';
 import { quoteShort } from '../src/model/text.ts';
 import type { Topic } from '../src/model/topic.ts';
 import { type CatalogAnswer, type CatalogPush, catalogAddress } from './catalog/contract.ts';
+import type { Continuation } from './continuation.ts';
 import type { MetadataRequest, MetadataResponse } from './metadata-cache/contract.ts';
 import { MetadataCopy } from './metadata-cache/copy.ts';
+import { SharedMetadataUpdater } from './metadata-cache/shared.ts';
 import { Subscribers } from './metadata-cache/subscribers.ts';
 import type { PartitionConfiguration } from './partition/contract.ts';
 
 export interface MetadataCacheInit {
   /** The `topics.autoCreate` setting: a lookup with `create` set creates a missing topic. */
   readonly autoCreate: boolean;
+  readonly metadata?: ShardMetadata;
+  readonly cluster?: { readonly seeds: readonly string[] };
 }
 
 /**
@@ -29,7 +34,7 @@ type Wake =
   | { readonly type: 'wake'; readonly what: 'subscriber'; readonly subscriber: string }
   | { readonly type: 'wake'; readonly what: 'catalog' }
   | { readonly type: 'wake'; readonly what: 'expire'; readonly partition: PartitionId };
-type Inbox = MetadataRequest | CatalogPush | CatalogAnswer | Down | Wake;
+type Inbox = MetadataRequest | CatalogPush | CatalogAnswer | Down | Wake | Continuation;
 
 type Resolve = Extract<MetadataRequest, { readonly type: 'resolve' }>;
 interface Waiting<Request> {
@@ -55,6 +60,7 @@ class MetadataCache implements Actor<Inbox> {
   readonly #context: Context<Inbox>;
   readonly #autoCreate: boolean;
   readonly #copy: MetadataCopy;
+  readonly #shared: SharedMetadataUpdater;
   readonly #subscribers: Subscribers;
   #queued: Waiting<Exclude<MetadataRequest, { readonly type: 'whoAmI' }>>[] = [];
   /** Lookups waiting for an auto-creation, by topic name. They share one catalog request. */
@@ -70,6 +76,11 @@ class MetadataCache implements Actor<Inbox> {
   constructor(context: Context<Inbox>, init: MetadataCacheInit) {
     this.#context = context;
     this.#autoCreate = init.autoCreate;
+    this.#shared = new SharedMetadataUpdater(
+      context,
+      init.metadata ?? new ShardMetadata(context.node),
+      init.cluster?.seeds ?? [],
+    );
     this.#copy = new MetadataCopy(context.shard, context.shards);
     this.#subscribers = new Subscribers(context, (subscriber) => ({ type: 'wake', what: 'subscriber', subscriber }));
     this.#subscribe();
@@ -77,6 +88,12 @@ class MetadataCache implements Actor<Inbox> {
 
   receive(message: Inbox, from: Address): void {
     switch (message.type) {
+      case 'resume':
+        message.run();
+        break;
+      case 'watchMetadata':
+      case 'readDocuments':
+      case 'describeCluster':
       case 'resolve':
       case 'list':
       case 'follow':
@@ -84,6 +101,7 @@ class MetadataCache implements Actor<Inbox> {
         this.#admit(message, from);
         break;
       case 'copy':
+      case 'shared':
       case 'change':
       case 'gone':
         this.#pushed(message, from);
@@ -101,6 +119,9 @@ class MetadataCache implements Actor<Inbox> {
         this.#woken(message);
         break;
       case 'producer':
+      case 'documentsWritten':
+      case 'clusterChanged':
+      case 'quorum':
       case 'limits':
       case 'charged':
       case 'quotas':
@@ -118,7 +139,7 @@ class MetadataCache implements Actor<Inbox> {
   // ---- requests
 
   #admit(message: MetadataRequest, from: Address): void {
-    if (this.#copy.whole) this.#serve(message, from);
+    if (this.#copy.whole || message.type === 'watchMetadata') this.#serve(message, from);
     else if (message.type === 'whoAmI') this.#partitions.set(message.partition, from);
     else if (this.#queued.length < QUEUED_MAX) this.#queued.push({ message, from });
     else this.#refuse(message, from, 'OVERLOADED', 'too many lookups are waiting for the catalog');
@@ -126,6 +147,15 @@ class MetadataCache implements Actor<Inbox> {
 
   #serve(message: MetadataRequest, from: Address): void {
     switch (message.type) {
+      case 'watchMetadata':
+        this.#shared.watch(from);
+        break;
+      case 'readDocuments':
+        this.#shared.readDocuments(message, from);
+        break;
+      case 'describeCluster':
+        this.#shared.describeCluster(message.request, from);
+        break;
       case 'resolve':
         this.#resolve(message, from);
         break;
@@ -245,6 +275,7 @@ class MetadataCache implements Actor<Inbox> {
     if (message.type === 'copy' && message.first) this.#catalogIncarnation = from.incarnation;
     if (from.incarnation !== this.#catalogIncarnation) return;
     const before = this.#copy.whole;
+    this.#shared.apply(message);
     const changes = this.#copy.apply(message);
     if (message.type === 'copy' && !message.last) return;
     for (const { topic, gone } of changes) {
@@ -266,6 +297,7 @@ class MetadataCache implements Actor<Inbox> {
   #down({ address, reason: how }: Down): void {
     if (address.name !== catalogAddress(this.#context.node).name) {
       this.#subscribers.forget(address);
+      this.#shared.forget(address);
       return;
     }
     // Fail pending auto-creations with a retriable error. The next snapshot shows whether they were committed.
@@ -284,6 +316,8 @@ class MetadataCache implements Actor<Inbox> {
         this.#subscribe();
         break;
       case 'expire':
+        // A cluster node's metadata can lag for any length of time, so only a known deletion removes a partition there.
+        if (this.#context.peers !== null && this.#copy.unheard(message.partition)) break;
         if (this.#copy.configuration(message.partition) === undefined) this.#notifyDeleted(message.partition);
         break;
       default:

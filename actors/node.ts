@@ -1,5 +1,7 @@
 /** The node's supervision tree as data: every actor kind with its placement, crash policy and shutdown phase. */
+
 import type { Kind, Supervision, Tree } from '../runtime/actor.ts';
+import { bridge } from '../runtime/bridge.ts';
 import { deadLetters } from '../runtime/dead-letters.ts';
 import { FIRST_TRANSACTION_PARTITION, TRANSACTION_PARTITIONS } from '../src/model/ids.ts';
 import { type CatalogInit, makeCatalog } from './catalog.ts';
@@ -28,7 +30,7 @@ export type NodeInit = CatalogInit &
  * For actors that recover their state from a log. They restart without limit: a persistent failure, such as an
  * unreadable file, would recur on a new shard, so escalating would only harm other actors.
  */
-const fromLog: Supervision = {
+export const fromLog: Supervision = {
   directive: 'restart',
   crashesMax: Number.POSITIVE_INFINITY,
   windowMs: 60_000,
@@ -58,6 +60,7 @@ export function nodeTree(acceptingShards: (shards: number) => number, protocols:
     everyShard(acceptingShards(shards)).flatMap((shard) => protocols.map((protocol) => `${shard}.${protocol}`));
   return {
     'dead-letters': deadLetters,
+    bridge,
     journal: {
       make: makeJournal,
       supervision: { ...vital, directive: 'escalate' },

@@ -51,7 +51,7 @@ export type Sent = 'sent' | 'full';
 export interface Down extends Message {
   readonly type: 'down';
   readonly address: Address;
-  readonly reason: 'stopped' | 'crashed' | 'shard died' | 'unknown';
+  readonly reason: 'stopped' | 'crashed' | 'shard died' | 'unreachable' | 'unknown';
 }
 
 /**
@@ -91,6 +91,8 @@ export interface Context<In extends Message = Message> {
   readonly shards: number;
   readonly random: Random;
   readonly log: Logger;
+  /** Null on a standalone node. */
+  readonly peers: Peers | null;
   /** Wall clock, ms. */
   now(): number;
   /** Monotonic clock, ms. */
@@ -227,6 +229,8 @@ export interface Kind {
   readonly mailboxMax: number;
   /** Schedules these actors last in each turn, so that they can batch the requests of the other actors. */
   readonly gathers?: true;
+  /** For cluster control actors on shard 0. Their messages to each other use the control channel, and they get {@link PeersChanged}. */
+  readonly control?: true;
   /**
    * The shutdown phase in which these actors receive {@link Drain}: 0 listeners, 1 connections, 3 coordinators and
    * catalog, 5 partitions, 9 journals. None is started from that phase on. If absent, they are terminated after the
@@ -245,3 +249,32 @@ export interface Kind {
 }
 /** A supervision tree. The broker's tree is defined in actors/node.ts. */
 export type Tree = Readonly<Record<string, Kind>>;
+
+// ---- other nodes
+
+export interface PeerStatus {
+  readonly node: NodeId;
+  readonly name: string;
+  /** The cluster id from the peer's last handshake; empty if it had none. */
+  readonly cluster: string;
+  /** The control link is healthy. Only shard 0 has one. */
+  readonly connected: boolean;
+  /** The links to all of the peer's shards are healthy. */
+  readonly reachable: boolean;
+}
+
+/**
+ * A shard's links to other nodes. `send`, `reply` and `watch` accept addresses on those nodes (see `onNode`). Messages
+ * to an unreachable node are dropped, and watchers get `down` whenever a message may have been lost.
+ */
+export interface Peers {
+  /** Sets this node's cluster id and the names of the nodes to connect to. Links open with the first call. */
+  connect(cluster: string, names: readonly string[]): void;
+  status(): PeerStatus[];
+  /** True for this node. */
+  isReachable(node: NodeId): boolean;
+}
+
+export interface PeersChanged extends Message {
+  readonly type: 'peersChanged';
+}

@@ -2,7 +2,7 @@
  * Maps an actor name (`kind` or `kind/key`) to its shard. The result depends only on the supervision tree, so all
  * shards agree without coordination. It does not tell whether the actor is running.
  */
-import type { Kind, Tree } from './actor.ts';
+import type { Address, Kind, Message, Tree } from './actor.ts';
 
 /** The lookup cache is cleared at this size, because every connection adds a name. */
 const CACHE_ENTRIES_MAX = 16_384;
@@ -74,4 +74,19 @@ export class Placements {
 
 export function nameOf(kindName: string, key: string): string {
   return key === '' ? kindName : `${kindName}/${key}`;
+}
+
+/** The name without its node suffix. */
+export function localName(name: string): string {
+  const at = name.indexOf('@');
+  return at < 0 ? name : name.slice(0, at);
+}
+
+/**
+ * Returns the address as actors on node `self` must use it. The name of an actor on another node carries that node's
+ * id, as in `partition/70@2`, so that tables keyed by name tell the replicas apart. Sender addresses have this form.
+ */
+export function onNode<In extends Message>(self: Address['node'], address: Address<In>): Address<In> {
+  const name = address.node === self ? localName(address.name) : `${localName(address.name)}@${address.node}`;
+  return name === address.name ? address : { node: address.node, name, incarnation: address.incarnation };
 }

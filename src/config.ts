@@ -2,6 +2,7 @@
  * Resolves and validates a node's settings. Precedence: flags, environment, file, defaults. An invalid or unknown
  * setting prevents startup and is reported with its location.
  */
+
 import { readFileSync } from 'node:fs';
 import { BlockList, isIP } from 'node:net';
 import { availableParallelism, totalmem } from 'node:os';
@@ -11,6 +12,7 @@ import { FRAME_OVERHEAD_BYTES } from './model/limits.ts';
 import { didYouMean } from './model/nearest.ts';
 import { checkTogether as checkTopic } from './model/topic.ts';
 import { showBytes } from './model/units.ts';
+import { checkCluster, defaultNodeId, isClustered } from './settings/cluster.ts';
 import {
   environmentName,
   flagName,
@@ -43,6 +45,8 @@ const COMMAND_NAMES = ['CALLBOARD_CONFIG', 'CALLBOARD_SERVER'];
 const SERVICE_LINK = /^CALLBOARD(_\w+)?_(SERVICE_(HOST|PORT)(_\w+)?|PORT_\d+_(TCP|UDP|SCTP)(_\w+)?)$/;
 /** Kubernetes also injects CALLBOARD_KAFKA_PORT, which collides with a setting. Its value is a URL, not a number. */
 const SERVICE_ADDRESS = /^(tcp|udp|sctp):\/\//;
+
+const HIDDEN = '(hidden)';
 
 export interface Origin {
   readonly from: 'default' | 'file' | 'environment' | 'flag';
@@ -103,6 +107,8 @@ export function resolveSettings(sources: Sources): Resolved {
   const batchFrame = (values.get('topics.batchBytesMax') as number) + FRAME_OVERHEAD_BYTES;
   if (isDefault('limits.frameBytes'))
     values.set('limits.frameBytes', Math.max(values.get('limits.frameBytes') as number, batchFrame));
+  const merged = Object.fromEntries(values) as Settings;
+  if (isDefault('node') && isClustered(merged)) values.set('node', defaultNodeId(merged));
   const resolved = {
     settings: Object.fromEntries(values),
     origins: Object.fromEntries(origins),
@@ -117,7 +123,9 @@ function check({ key, value }: Given): string | { readonly value: unknown } {
   if (!Object.hasOwn(rules, key)) return unknownName(key, settingKeys);
   const rule: Rule<unknown> = rules[key as SettingKey];
   const parsed = rule.parse(value);
-  return parsed === undefined ? `must be ${rule.allowed}; it is ${JSON.stringify(value)}` : { value: parsed };
+  return parsed === undefined
+    ? `must be ${rule.allowed}; it is ${rule.secret ? HIDDEN : JSON.stringify(value)}`
+    : { value: parsed };
 }
 
 /** Validates constraints that involve several settings. */
@@ -134,6 +142,7 @@ function checkConstraints({ settings, origins }: Resolved, problems: Problem[]):
     );
   }
   checkPorts(settings, refuse);
+  checkCluster(settings, settings.insecure || isLoopback(settings['cluster.host']), refuse);
   checkGroupTimes(settings, refuse);
   const topic = checkTopic(topicDefaults(settings));
   if (topic !== null)
@@ -205,12 +214,11 @@ export function thisMachine(): Machine {
 
 /** Lists each setting's effective value and origin, for `callboard config`. */
 export function settingsInForce({ settings, origins }: Resolved): SettingInForce[] {
-  return settingKeys.map((key) => ({
-    key,
-    value: settings[key],
-    text: showValue(key, settings[key]),
-    ...origins[key],
-  }));
+  return settingKeys.map((key) => {
+    const rule: Rule<unknown> = rules[key];
+    const value = rule.secret && settings[key] !== '' ? HIDDEN : settings[key];
+    return { key, value, text: showValue(key, value), ...origins[key] };
+  });
 }
 
 /** Loads this process's settings. The file is `--config`, else CALLBOARD_CONFIG, else callboard.yaml if it exists. */

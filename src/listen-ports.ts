@@ -2,7 +2,9 @@
  * Checks a node's TCP ports before it starts and picks free ones where a setting is 0. The shards listen with
  * SO_REUSEPORT, so without this check they would silently share a port with another broker.
  */
+
 import { type AddressInfo, createServer } from 'node:net';
+import { usesEmbeddedEndpoint } from './settings/cluster.ts';
 import { hasOutside, type Settings } from './settings.ts';
 
 /** Free ports are picked below the ephemeral range, where an outgoing connection could take one before the shards bind it. */
@@ -15,6 +17,7 @@ const LISTENERS = [
   { host: 'kafka.host', port: 'kafka.port', enabled: (settings: Settings) => settings['kafka.enabled'] },
   { host: 'kafka.host', port: 'kafka.outsidePort', enabled: hasOutside },
   { host: 'admin.host', port: 'admin.port', enabled: () => true },
+  { host: 'cluster.host', port: 'cluster.port', enabled: usesEmbeddedEndpoint },
 ] as const;
 
 type Listener = (typeof LISTENERS)[number];

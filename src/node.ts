@@ -3,11 +3,13 @@
  * down in order. Applications embed a node with {@link startNode}.
  */
 /// <reference types="node" preserve="true" />
+
+import { existsSync } from 'node:fs';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { nodeCounters } from '../actors/counters.ts';
-import { type DataFolder, openFolder } from '../runtime/disk/data-directory.ts';
+import { CLUSTER_FILE, type DataFolder, FolderError, openFolder } from '../runtime/disk/data-directory.ts';
 import { probeDirect } from '../runtime/disk/direct-io.ts';
 import { WriteFence } from '../runtime/disk/write-fence.ts';
 import { PORTS_CAN_BE_SHARED } from '../runtime/net/listener.ts';
@@ -20,11 +22,13 @@ import { System, type SystemOptions } from '../runtime/threads/system.ts';
 import type { Admin } from './admin/server.ts';
 import type { RunningNode } from './cli/index.ts';
 import { resolveSettings, thisMachine } from './config.ts';
+import type { ListenPorts } from './listen-ports.ts';
 import { resolvePorts } from './listen-ports.ts';
 import { partitionFolder } from './log/format/paths.ts';
 import { planMemory } from './memory.ts';
 import { parseHostPort } from './model/host-port.ts';
 import { type Epoch, id, type NodeId, type Timestamp } from './model/ids.ts';
+import { isClustered } from './settings/cluster.ts';
 import { hasOutside, type Settings } from './settings.ts';
 import type { ShardPlan } from './shard.ts';
 import { VERSION } from './version.ts';
@@ -115,7 +119,7 @@ export async function runNode(settings: Settings, options: RunOptions = {}): Pro
   // Created first, so that the workers load their modules while this thread opens the data directory.
   const system = new System({
     ...systemOf(settings, fence),
-    treeUrl: options.shardUrl ?? here('shard'),
+    treeUrl: options.shardUrl ?? here(isClustered(settings) ? 'cluster/shard' : 'shard'),
     here: options.here === true,
     logger,
     failed,
@@ -180,11 +184,19 @@ async function runIn(
   system: System,
   failure: Promise<Error>,
 ): Promise<RunningNode> {
-  const plan = await planOf(folder, settings);
+  if (!isClustered(settings) && existsSync(join(folder.path, CLUSTER_FILE)))
+    throw new FolderError('OTHER_CLUSTER', `${folder.path} belongs to a cluster node. Start it with cluster.join.`);
+  const ports = await resolvePorts(settings);
+  const cluster = isClustered(settings)
+    ? (await import('./cluster/plan.ts')).planCluster(settings, folder, ports)
+    : undefined;
+  const plan = { ...(await planOf(folder, settings, ports)), clustering: cluster?.plan };
   const admin = await serve(plan, system, failure);
+  cluster?.folder.clearCrashOnce(() => hasJoined(system));
   const { promise: stopped, resolve: stoppedInOrder } = deferred<Error | null>();
   const ended = Promise.race([failure, stopped]).then(async (error) => {
     await admin.close();
+    cluster?.folder.close(error === null);
     await folder.release();
     return error;
   });
@@ -221,10 +233,9 @@ async function serve(plan: ShardPlan, system: System, failure: Promise<Error>): 
   }
 }
 
-async function planOf(folder: DataFolder, settings: Settings): Promise<ShardPlan> {
+async function planOf(folder: DataFolder, settings: Settings, ports: ListenPorts): Promise<ShardPlan> {
   const { arenaBytes, heapRoomBytes } = planMemory(settings.memory, settings.shards);
   const refusal = await new Promise<string | null>((resolve) => probeDirect(folder.path, resolve));
-  const ports = await resolvePorts(settings);
   return {
     settings,
     version: VERSION,
@@ -267,7 +278,10 @@ function systemOf(
 
 async function serveAdmin(system: System, settings: Settings): Promise<Admin> {
   const view = {
-    unready: () => (isReady(system, listenersOf(settings)) ? null : 'a shard is starting or stopping'),
+    unready: () => {
+      if (!isReady(system, listenersOf(settings))) return 'a shard is starting or stopping';
+      return isClustered(settings) && !hasJoined(system) ? 'the node has not joined its cluster' : null;
+    },
     metrics: () =>
       system.counters.definitions.map((definition) => ({
         ...definition,
@@ -282,6 +296,8 @@ async function serveAdmin(system: System, settings: Settings): Promise<Admin> {
 /** Expected number of listener actors: one per port on each shard that accepts connections. */
 const listenersOf = (settings: Settings): number =>
   (PORTS_CAN_BE_SHARED ? settings.shards : 1) * (1 + Number(settings['kafka.enabled']) + Number(hasOutside(settings)));
+
+const hasJoined = (system: System): boolean => system.counters.total('cluster_ready') > 0;
 
 const isReady = (system: System, listeners: number): boolean =>
   system.ready && system.counters.total('listeners') >= listeners;

@@ -1,5 +1,5 @@
 /** Parses the YAML settings file into keys, values and line numbers. config.ts validates them. */
-import { isMap, isScalar, LineCounter, parseDocument } from 'yaml';
+import { isMap, isScalar, isSeq, LineCounter, parseDocument } from 'yaml';
 
 /** One configuration error. */
 export interface Problem {
@@ -68,8 +68,11 @@ export function readSettingsFile(name: string, source: string): SettingsFile {
       const message = suspiciousCharacter(node.value);
       if (message === undefined) given.push({ key: path, value: node.value, where: where(at) });
       else problems.push({ where: where(at), key: path, message });
+    } else if (isSeq(node) && path !== '' && node.items.every(isScalar)) {
+      given.push({ key: path, value: node.toJSON(), where: where(at) });
     } else if (node !== null || path !== '') {
-      const message = path === '' ? 'must be a map of settings' : 'must be one value: no list, no alias, not empty';
+      const message =
+        path === '' ? 'must be a map of settings' : 'must be one value or a list of values, with no alias';
       problems.push({ where: where(at), key: path, message });
     }
   };

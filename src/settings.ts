@@ -2,108 +2,28 @@
  * The table of node settings, with parsers, defaults and descriptions. Environment variables, flags, help text,
  * docs/configuration.md and the `Settings` type are derived from it.
  */
+
 import { memoryLeast, shardsIn } from './memory.ts';
 import { GROUP_BOUNDS, type GroupBounds, type GroupTime, type TimeBounds } from './model/group-settings.ts';
-import { parseHostPort } from './model/host-port.ts';
 import { FRAME_BYTES_MAX, GIB, KIB, MIB } from './model/limits.ts';
 import { TOPIC_DEFAULTS, TOPIC_SETTING_RULES, type TopicSettings } from './model/topic.ts';
+import { NO_UNITS, parseQuantity, showBytes, showQuantity, unitsHelp, unitsOf } from './model/units.ts';
+import { clusterRules } from './settings/cluster.ts';
 import {
-  BYTE_UNITS,
-  NO_UNITS,
-  parseQuantity,
-  showBytes,
-  showQuantity,
-  TIME_UNITS,
-  type Units,
-  unitsHelp,
-  unitsOf,
-} from './model/units.ts';
+  address,
+  boolean,
+  bytes,
+  integer,
+  oneOf,
+  type Rule,
+  ratio,
+  type SettingsOf,
+  setting,
+  text,
+  time,
+} from './settings/parsers.ts';
 
-/** Host properties that determine default settings. */
-export interface Machine {
-  readonly cores: number;
-  /** The container's memory limit if there is one, otherwise physical memory. */
-  readonly memoryBytes: number;
-  /** Whether the log is written to a terminal. */
-  readonly terminal: boolean;
-}
-
-export interface Rule<T> {
-  readonly description: string;
-  /** Describes the accepted values, for help and error messages. */
-  readonly allowed: string;
-  /** Parses a YAML scalar or a string. Returns undefined if the value is invalid. */
-  parse(given: unknown): T | undefined;
-  byDefault(machine: Machine): T;
-  /** Describes the default if it depends on the machine. */
-  readonly defaultText?: string;
-}
-type Parser<T> = Pick<Rule<T>, 'allowed' | 'parse'>;
-
-const setting = <T>(description: string, parser: Parser<T>, byDefault: T): Rule<T> => ({
-  description,
-  ...parser,
-  byDefault: () => byDefault,
-});
-
-function integer(min: number, max: number): Parser<number> {
-  return inUnits(NO_UNITS, `a whole number from ${min} to ${max}`, (value) => value >= min && value <= max);
-}
-
-function time(min: number, max: number): Parser<number> {
-  const allowed = `a whole number from ${min} to ${max}${unitsHelp(TIME_UNITS)}`;
-  return inUnits(TIME_UNITS, allowed, (value) => value >= min && value <= max);
-}
-
-function bytes(min: number, max: number): Parser<number> {
-  const allowed = `bytes from ${showBytes(min)} to ${showBytes(max)}, as a number or like 64KiB, 16MiB, 2GiB`;
-  return inUnits(BYTE_UNITS, allowed, (value) => value >= min && value <= max);
-}
-
-/** Accepts an integer with an optional unit suffix. */
-function inUnits(units: Units, allowed: string, check: (value: number) => boolean): Parser<number> {
-  const parse = (given: unknown): number | undefined => {
-    const value = parseQuantity(given, units);
-    return value !== undefined && check(value) ? value : undefined;
-  };
-  return { allowed, parse };
-}
-
-const ratio: Parser<number> = {
-  allowed: 'a number from 0 to 0.9',
-  parse: (given) => {
-    const value = typeof given === 'string' && given.trim() !== '' ? Number(given) : given;
-    return typeof value === 'number' && value >= 0 && value <= 0.9 ? value : undefined;
-  },
-};
-
-const words = { true: true, yes: true, on: true, '1': true, false: false, no: false, off: false, '0': false };
-const boolean: Parser<boolean> = {
-  allowed: 'true or false',
-  parse: (given) => {
-    const word = String(given).toLowerCase();
-    return Object.hasOwn(words, word) ? words[word as keyof typeof words] : undefined;
-  },
-};
-
-const text: Parser<string> = {
-  allowed: 'a non-empty string',
-  parse: (given) => (typeof given === 'string' && given !== '' && !given.includes('\0') ? given : undefined),
-};
-
-/** An optional address; the empty string means unset. */
-const address: Parser<string> = {
-  allowed: 'a host, host:port, or empty',
-  parse: (given) =>
-    given === '' || (typeof given === 'string' && parseHostPort(given) !== undefined) ? (given as string) : undefined,
-};
-
-function oneOf<const T extends string>(...choices: readonly T[]): Parser<T> {
-  return {
-    allowed: choices.join(' or '),
-    parse: (given) => choices.find((choice) => choice === String(given).toLowerCase()),
-  };
-}
+export type { Machine, Rule } from './settings/parsers.ts';
 
 /** Defines the node-wide default of a topic setting. It uses the topic's validation and also accepts unit suffixes. */
 function topicDefault<K extends keyof TopicSettings>(name: K, description: string): Rule<TopicSettings[K]> {
@@ -129,7 +49,11 @@ const HEARTBEAT_MS = time(100, 1_800_000);
 /** All settings. The key `native.port` gives the variable CALLBOARD_NATIVE_PORT and the flag --native-port. */
 export const rules = {
   data: setting('Data directory.', text, './data'),
-  node: setting('Node id. A data directory belongs to one node id.', integer(1, 65_535), 1),
+  node: setting(
+    "Node id. In a cluster, the default is the node's position in cluster.join. A data directory belongs to one node id.",
+    integer(1, 65_535),
+    1,
+  ),
   shards: {
     description: 'Number of worker threads that serve partitions and connections. May change between restarts.',
     ...integer(1, 64),
@@ -163,6 +87,7 @@ export const rules = {
   'admin.host': setting('Address that the admin HTTP server listens on.', text, '127.0.0.1'),
   'admin.port': setting('Port of health checks and metrics; 0 picks a free one.', integer(0, 65_535), 7680),
   insecure: setting('Allow listening on non-loopback addresses without authentication.', boolean, false),
+  ...clusterRules,
   'topics.autoCreate': setting('Create a topic when it is first used.', boolean, true),
   'topics.partitions': setting('Default partition count of new topics.', integer(1, 10_000), 4),
   'topics.engine': topicDefault(
@@ -187,7 +112,7 @@ export const rules = {
   'topics.batchBytesMax': topicDefault('batchBytesMax', 'Maximum size of a record batch.'),
   'topics.cleanup': topicDefault(
     'cleanup',
-    'Cleanup policy. delete removes old segments by age and size; compact keeps the newest record of each key; compact,delete does both.',
+    'Cleanup policy. delete removes old segments by age and size; compact keeps the newest record of each key; compact,delete does both; none keeps everything.',
   ),
   'topics.tombstoneRetentionMs': topicDefault('tombstoneRetentionMs', 'How long a compacted topic keeps tombstones.'),
   'topics.compactionLagMsMin': topicDefault(
@@ -217,6 +142,14 @@ export const rules = {
   'topics.compression': topicDefault(
     'compression',
     "Codec of stored batches: none, gzip, snappy, lz4 or zstd; producer keeps the producer's codec.",
+  ),
+  'topics.replicas': topicDefault(
+    'replicas',
+    'Replication factor in a cluster; 0 means one replica per node, up to three.',
+  ),
+  'topics.minInsyncReplicas': topicDefault(
+    'minInsyncReplicas',
+    'Replicas that must store a write with acks=all. A majority is always required.',
   ),
   'groups.initialRebalanceMs': setting(
     'How long an empty classic group waits for more members before its first rebalance. Each new member extends the wait.',
@@ -303,9 +236,9 @@ export const rules = {
 } as const;
 
 export type SettingKey = keyof typeof rules;
-type Value<K extends SettingKey> = (typeof rules)[K] extends Rule<infer T> ? T : never;
+
 /** The effective settings. Plain data, so it can be posted to a worker thread. */
-export type Settings = { readonly [K in SettingKey]: Value<K> };
+export type Settings = SettingsOf<typeof rules>;
 
 export const settingKeys = Object.keys(rules) as readonly SettingKey[];
 const snake = (key: string): string => key.replace(/[A-Z]/g, '_$&').replaceAll('.', '_').toUpperCase();

@@ -2,6 +2,7 @@
  * Entry point of a shard, loaded by URL in each shard thread. Builds the actor tree and injects its settings, memory
  * budgets and libraries (checksums, msgpack).
  */
+
 import { crc32c as plainCrc32c } from '@node-rs/crc32';
 import type { ProtocolName } from '../actors/counters.ts';
 import { HeapBudget } from '../actors/heap-budget.ts';
@@ -16,6 +17,7 @@ import { crcInArenas } from '../runtime/memory/arena-crc.ts';
 import { PORTS_CAN_BE_SHARED } from '../runtime/net/listener.ts';
 import type { Compose, Composition } from '../runtime/threads/shard-host.ts';
 import { decodeValue, encodeValue, fieldsCodec } from '../runtime/transport/envelope.ts';
+import type { ClusterPlan } from './cluster/plan.ts';
 import { FlushPace } from './log/partition/flush-pace.ts';
 import { ProducerBudget } from './log/producers-room.ts';
 import { UnindexedBudget } from './log/unlisted.ts';
@@ -23,6 +25,7 @@ import { batchLimitOf, frameBudgetOf } from './memory.ts';
 import { CoordinatorStateBudget } from './model/coordinator-state-budget.ts';
 import { type HostPort, parseHostPort } from './model/host-port.ts';
 import type { Epoch, Timestamp } from './model/ids.ts';
+import { ShardMetadata } from './model/metadata/shared-metadata.ts';
 import { groupBoundsOf, hasOutside, type Settings, topicDefaults } from './settings.ts';
 
 /** Startup parameters that the main thread posts to every shard. */
@@ -30,6 +33,8 @@ export interface ShardPlan {
   readonly settings: Settings;
   readonly version: string;
   readonly cluster: string;
+  /** Absent on a standalone node. */
+  readonly clustering?: ClusterPlan | undefined;
   readonly startedAt: Timestamp;
   /** Leader epoch of in-memory partitions. It increases on every start, because they restart empty. */
   readonly memoryEpoch: Epoch;
@@ -56,14 +61,17 @@ const protocols: NodeInit['dialects'] = {
 /** An empty host advertises the address that the client connected to. */
 const advertised = (text: string): HostPort => parseHostPort(text) ?? { host: '' };
 
-export const compose: Compose = (init, { shards, arenas, borrow }): Composition => {
+export const compose: Compose = (init, { node, shards, arenas, borrow }): Composition => {
   const plan = init as ShardPlan;
   const crc32c = crcInArenas(plainCrc32c, arenas, borrow);
   const { settings } = plan;
   const accepting = PORTS_CAN_BE_SHARED ? shards : 1;
+  const metadata = new ShardMetadata(node, plan.clustering ? crypto.randomUUID() : null);
   const facts = {
     version: plan.version,
-    cluster: plan.cluster,
+    get cluster() {
+      return metadata.cluster.info.id || plan.cluster;
+    },
     startedAt: plan.startedAt,
     folder: plan.folder,
     direct: plan.direct,
@@ -77,6 +85,7 @@ export const compose: Compose = (init, { shards, arenas, borrow }): Composition 
       : {}),
   };
   const nodeInit: NodeInit = {
+    metadata,
     codec: { encode: encodeValue, decode: decodeValue, crc32c },
     defaults: {
       partitions: settings['topics.partitions'],

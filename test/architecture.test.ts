@@ -54,18 +54,23 @@ const importRules: readonly ImportRule[] = [
     why: 'these reach the broker through its protocol or injected functions',
   },
   {
-    from: /^src\/(config|memory|settings|settings-file)\.ts$/,
-    ours: ['src/config.ts', 'src/memory.ts', 'src/settings.ts', 'src/settings-file.ts', 'src/model/'],
+    from: /^src\/(config|memory|settings|settings-file|settings\/[\w-]+)\.ts$/,
+    ours: ['src/config.ts', 'src/memory.ts', 'src/settings.ts', 'src/settings-file.ts', 'src/settings/', 'src/model/'],
     others: ['node:', 'yaml'],
     why: 'settings depend only on the model',
   },
-  { from: /^src\/[^/]+\.ts$/, ours: EVERYTHING, others: ['node:', '*'], why: 'entry points wire everything together' },
+  {
+    from: /^src\/((cluster|testing)\/.+|[^/]+\.ts)$/,
+    ours: EVERYTHING,
+    others: ['node:', '*'],
+    why: 'entry points wire everything together',
+  },
   {
     from: /^actors\//,
     ours: [
       'actors/',
-      'src/(?!(?:admin|cli|client|compression)/)[^/]+/',
-      'runtime/(actor|ports|address|dead-letters)\\.ts$',
+      'src/(?!(?:admin|cli|client|cluster|compression|settings|testing)/)[^/]+/',
+      'runtime/(actor|ports|address|bridge|dead-letters)\\.ts$',
     ],
     others: [],
     why: 'actors use Node and packages only through ports',
@@ -86,7 +91,7 @@ const importRules: readonly ImportRule[] = [
 ];
 
 /** Packages that only one runtime file may import, so that they are easy to replace. */
-const WRAPPED_PACKAGES = ['piscina', '@msgpack/msgpack', 'comlink', 'pino'];
+const WRAPPED_PACKAGES = ['piscina', '@msgpack/msgpack', 'comlink', 'pino', 'nats'];
 
 /** Returns one message per forbidden import. */
 function checkImports(files: readonly Source[]): string[] {
@@ -148,10 +153,10 @@ const protocolImporters = (files: readonly Source[], protocol: string): string[]
 const SPAWNS = /['"`](?:node:)?child_process['"`]/;
 const EVALUATES = /\beval\(|\beval: true|\bnew Function\(/;
 
-/** Returns the files that run code without permission. The CLI and a single runtime file may spawn processes. */
+/** Returns the files that run code without permission. The CLI, the test harness and one runtime file may spawn processes. */
 function runners(files: readonly Source[]): string[] {
   const wrapper = files.find(({ path, text }) => path.startsWith('runtime/') && SPAWNS.test(text));
-  const maySpawn = (file: Source): boolean => file === wrapper || file.path.startsWith('src/cli/');
+  const maySpawn = (file: Source): boolean => file === wrapper || /^src\/(cli|testing)\//.test(file.path);
   return files
     .filter(
       (file) => PRODUCT.test(file.path) && (EVALUATES.test(file.text) || (SPAWNS.test(file.text) && !maySpawn(file))),

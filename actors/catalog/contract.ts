@@ -1,7 +1,11 @@
 /** The catalog actor's requests and responses, and the updates that it pushes to metadata caches. */
+
 import type { Address } from '../../runtime/actor.ts';
 import type { Fault } from '../../src/model/faults.ts';
-import type { ProducerEpoch, ProducerId, TopicId } from '../../src/model/ids.ts';
+import type { NodeId, ProducerEpoch, ProducerId, TopicId } from '../../src/model/ids.ts';
+import type { ClusterCommand, RequestedMove } from '../../src/model/metadata/cluster-commands.ts';
+import type { DocumentWrite } from '../../src/model/metadata/documents.ts';
+import type { SharedRecord } from '../../src/model/metadata/shared-metadata.ts';
 import type { Quota, QuotaChange, QuotaKind, QuotaLimits } from '../../src/model/quota.ts';
 import type { ConfigTextChange, OwnSettings, Topic, TopicSettings } from '../../src/model/topic.ts';
 import type { AlteredDefaults, DefaultsChange } from '../../src/model/topic-defaults.ts';
@@ -17,6 +21,8 @@ export type CatalogRequest =
       readonly settings: Partial<TopicSettings>;
       readonly configText?: ConfigTextChange;
       readonly onDemand: boolean;
+      /** The replicas of each partition. By default the controller chooses them. */
+      readonly assignments?: readonly (readonly NodeId[])[];
       /** Validate the request without applying it. */
       readonly validateOnly?: boolean;
     }
@@ -28,9 +34,22 @@ export type CatalogRequest =
       readonly settings: Partial<TopicSettings>;
       readonly configText?: ConfigTextChange;
       readonly byDefault?: OwnSettings;
+      /** The replicas of each added partition. */
+      readonly assignments?: readonly (readonly NodeId[])[];
       readonly validateOnly?: boolean;
     }
   | { readonly type: 'remove'; readonly request: number; readonly name: string }
+  /** → `documentsWritten`. The writes are atomic. */
+  | {
+      readonly type: 'writeDocuments';
+      readonly request: number;
+      readonly namespace: string;
+      readonly writes: readonly DocumentWrite[];
+    }
+  /** → `clusterChanged`. A standalone node refuses it. */
+  | { readonly type: 'cluster'; readonly request: number; readonly command: ClusterCommand }
+  /** → `quorum`, from the controller. A standalone node refuses it. */
+  | { readonly type: 'describeQuorum'; readonly request: number }
   /** → `producer` */
   | { readonly type: 'producer'; readonly request: number }
   /** → `limits`: the quotas that apply to a client. */
@@ -66,7 +85,18 @@ export type CatalogRequest =
   /** From a metadata cache, sent as a reply: it has applied all updates up to `version`. */
   | { readonly type: 'applied'; readonly version: number };
 
+export interface QuorumStatus {
+  readonly controller: NodeId;
+  readonly term: number;
+  /** Index of the last committed entry of the metadata log. */
+  readonly committed: number;
+  readonly nodes: readonly { readonly node: NodeId; readonly voter: boolean; readonly applied: number }[];
+}
+
 export type CatalogAnswer =
+  | { readonly type: 'documentsWritten'; readonly request: number; readonly version: number }
+  | { readonly type: 'clusterChanged'; readonly request: number; readonly moves: readonly RequestedMove[] }
+  | { readonly type: 'quorum'; readonly request: number; readonly quorum: QuorumStatus }
   | { readonly type: 'changed'; readonly request: number; readonly topic: Topic }
   | {
       readonly type: 'producer';
@@ -94,7 +124,9 @@ export type CatalogPush =
       readonly first: boolean;
       readonly last: boolean;
       readonly topics: readonly Topic[];
+      readonly shared?: SharedRecord;
     }
+  | { readonly type: 'shared'; readonly version: number; readonly record: SharedRecord }
   | { readonly type: 'change'; readonly version: number; readonly nextPartition: number; readonly topic: Topic }
   | {
       readonly type: 'gone';

@@ -2,7 +2,9 @@
  * Publishes committed topics to the metadata caches and tracks the version that each has applied. A cache that is down
  * does not delay acknowledgements; it gets a full snapshot when it subscribes again.
  */
+
 import type { Address, Context } from '../../runtime/actor.ts';
+import { SharedMetadata, type SharedRecord } from '../../src/model/metadata/shared-metadata.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import { metadataCacheAddress } from '../metadata-cache/contract.ts';
 import type { CatalogPush } from './contract.ts';
@@ -30,6 +32,7 @@ export class Publisher {
   readonly #caches: CacheState[] = [];
   /** Committed topics only. The catalog's own state also includes uncommitted changes. */
   #topics = new Map<Topic['id'], Topic>();
+  readonly #shared = new SharedMetadata();
   #nextPartition = 0;
   #version = 0;
   /** False until the log is replayed; nothing is published before then. */
@@ -52,7 +55,8 @@ export class Publisher {
   }
 
   /** Replaces the published topics and sends every cache a snapshot. Used after a replay or a bulk change. */
-  begin(topics: Iterable<Topic>, nextPartition: number): void {
+  begin(topics: Iterable<Topic>, nextPartition: number, shared?: Iterable<SharedRecord>): void {
+    if (shared !== undefined) this.#shared.restore(shared);
     this.#topics = new Map();
     for (const topic of topics) this.#topics.set(topic.id, topic);
     this.#nextPartition = nextPartition;
@@ -97,6 +101,15 @@ export class Publisher {
       what === 'change'
         ? { type: 'change', version, nextPartition, topic }
         : { type: 'gone', version, nextPartition, topic: topic.id, name: topic.name };
+    this.#broadcast(push);
+  }
+
+  publishShared(record: SharedRecord): void {
+    this.#shared.apply(record);
+    this.#broadcast({ type: 'shared', version: ++this.#version, record });
+  }
+
+  #broadcast(push: CatalogPush): void {
     for (const [shard, cache] of this.#caches.entries()) {
       if (typeof cache === 'string') continue;
       cache.queue.push(push);
@@ -151,6 +164,10 @@ export class Publisher {
   *#snapshotPages(): Generator<CatalogPush> {
     const head = { type: 'copy', version: this.#version, nextPartition: this.#nextPartition } as const;
     let first = true;
+    for (const shared of this.#shared.snapshot()) {
+      yield { ...head, first, last: false, topics: [], shared };
+      first = false;
+    }
     let topics: Topic[] = [];
     let partitions = 0;
     for (const topic of this.#topics.values()) {

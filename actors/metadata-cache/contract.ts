@@ -1,11 +1,29 @@
 /** Requests, responses and notifications of a shard's metadata cache. */
+
 import type { Address } from '../../runtime/actor.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
+import type { ClusterRecord } from '../../src/model/metadata/cluster.ts';
+import type { MetadataDocument } from '../../src/model/metadata/documents.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import type { PartitionConfiguration } from '../partition/contract.ts';
 
 export type MetadataRequest =
+  /**
+   * → {@link MetadataChanged} at once, and after each change of the cluster state or a document. The sender must watch
+   * the cache and subscribe again if it goes down.
+   */
+  | { readonly type: 'watchMetadata' }
+  /** → `documents`. While the namespace has `knownVersion`, waits up to `waitMs` and then returns no documents. */
+  | {
+      readonly type: 'readDocuments';
+      readonly request: number;
+      readonly namespace: string;
+      readonly knownVersion?: number;
+      readonly waitMs?: number;
+    }
+  /** → `clusterDescribed`, whose records rebuild a `ClusterState`. There are none on a standalone node. */
+  | { readonly type: 'describeCluster'; readonly request: number }
   /** → `resolved`, once the cache is loaded. Subscribes the sender to `topicChanged` and `topicGone` for this topic. */
   | { readonly type: 'resolve'; readonly request: number; readonly topic: string | TopicId; readonly create: boolean }
   /** → `topics` */
@@ -15,7 +33,19 @@ export type MetadataRequest =
   /** Sent by a starting partition → `configure` or `gone`, repeated whenever its topic changes. */
   | { readonly type: 'whoAmI'; readonly partition: PartitionId };
 
+export interface MetadataChanged {
+  readonly type: 'metadataChanged';
+  readonly shardToken: string | null;
+}
+
 export type MetadataResponse =
+  | {
+      readonly type: 'documents';
+      readonly request: number;
+      readonly version: number;
+      readonly documents: readonly MetadataDocument[];
+    }
+  | { readonly type: 'clusterDescribed'; readonly request: number; readonly records: readonly ClusterRecord[] }
   | { readonly type: 'resolved'; readonly request: number; readonly topic: Topic }
   | { readonly type: 'refused'; readonly request: number; readonly fault: Fault }
   | { readonly type: 'topics'; readonly request: number; readonly topics: readonly Topic[] }

@@ -63,6 +63,7 @@ export class MetadataCopy {
 
   /** @returns the topics that changed. */
   apply(push: CatalogPush): TopicChange[] {
+    if (push.type === 'shared') return [];
     if (push.type !== 'copy') {
       this.#nextPartition = push.nextPartition;
       return push.type === 'change' ? this.#put(push.topic) : this.#drop(push.topic);

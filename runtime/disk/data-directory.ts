@@ -12,7 +12,11 @@ import { type FolderLock, isLockName, takeLock } from './lock.ts';
 import type { WriteFence } from './write-fence.ts';
 
 /** Incremented when older versions can no longer read the directory. */
-export const FOLDER_FORMAT = 1;
+export const FOLDER_FORMAT = 2;
+/** A folder keeps this format until {@link raiseFormat} is called, so that an upgrade can be rolled back. */
+const INITIAL_FORMAT = 1;
+/** Present in the folder of a cluster node. */
+export const CLUSTER_FILE = 'cluster.json';
 
 /** The contents of node.json. */
 export interface FolderIdentity {
@@ -189,7 +193,7 @@ function readIdentity(folder: string): FolderIdentity | null {
   if (typeof format === 'number' && format > FOLDER_FORMAT) throw newerFormat(folder, format);
   if (wrong !== null) throw new FolderError('UNREADABLE', `${path}: ${wrong}. Restore it from a backup.`);
   const valid =
-    format === FOLDER_FORMAT &&
+    (format === INITIAL_FORMAT || format === FOLDER_FORMAT) &&
     typeof clusterId === 'string' &&
     clusterId !== '' &&
     Number.isSafeInteger(nodeId) &&
@@ -225,16 +229,26 @@ function createIdentity(
   { clock, random }: { readonly clock: Clock; readonly random: Random },
 ): FolderIdentity {
   const identity: FolderIdentity = {
-    format: FOLDER_FORMAT,
+    format: INITIAL_FORMAT,
     clusterId: owner.clusterId ?? Buffer.from(random.bytes(16)).toString('base64url'),
     nodeId: owner.nodeId,
     created: new Date(clock.now()).toISOString(),
   };
-  const path = join(folder, IDENTITY_FILE);
-  fs.writeFileSync(`${path}.new`, checkedText({ ...identity }, crc32), { mode: FILE_MODE, flush: true });
+  replaceFileDurably(folder, IDENTITY_FILE, checkedText({ ...identity }, crc32));
+  return identity;
+}
+
+/** Makes earlier releases refuse the folder. Call it before writing data that they would misread. */
+export function raiseFormat({ path, identity }: DataFolder): void {
+  if (identity.format < FOLDER_FORMAT)
+    replaceFileDurably(path, IDENTITY_FILE, checkedText({ ...identity, format: FOLDER_FORMAT }, crc32));
+}
+
+export function replaceFileDurably(folder: string, name: string, text: string): void {
+  const path = join(folder, name);
+  fs.writeFileSync(`${path}.new`, text, { mode: FILE_MODE, flush: true });
   fs.renameSync(`${path}.new`, path);
   syncFolder(folder);
-  return identity;
 }
 
 /**

@@ -1,7 +1,8 @@
 /** Implements `Context` for one incarnation of an actor. It cannot be used after that incarnation ends. */
+
 import { assert } from '../../src/model/assert.ts';
 import type { NodeId, ShardId } from '../../src/model/ids.ts';
-import type { ActorDisk, ActorNetwork, Address, Lease, Message, Sent, Timer } from '../actor.ts';
+import type { ActorDisk, ActorNetwork, Address, Lease, Message, Peers, Sent, Timer } from '../actor.ts';
 import type { Logger, Ports, Random } from '../ports.ts';
 import { type IoOwner, TrackedDisk, TrackedNetwork } from './actor-io.ts';
 import type { Host, KernelCell, KernelContext, Watch } from './host.ts';
@@ -33,6 +34,10 @@ export class ActorContext implements KernelContext, IoOwner {
   get shards(): number {
     return this.#host.shards;
   }
+  get peers(): Peers | null {
+    return this.#host.remote;
+  }
+
   get ports(): Ports {
     return this.#host.ports;
   }

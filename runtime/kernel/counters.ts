@@ -22,6 +22,16 @@ export const kernelCounters: readonly CounterDefinition[] = [
   { name: 'actor_messages', kind: 'counter', help: 'Messages handled by actors.' },
   { name: 'actor_crashes', kind: 'counter', help: 'Actor handlers that threw an exception.' },
   { name: 'actor_restarts', kind: 'counter', help: 'Actor restarts.' },
+  {
+    name: 'peer_link_resets',
+    kind: 'counter',
+    help: 'Sessions with other nodes that ended by a gap, timeout or restart.',
+  },
+  {
+    name: 'peer_frames_dropped',
+    kind: 'counter',
+    help: 'Frames from other nodes that belonged to no current session.',
+  },
   { name: 'dead_letters', kind: 'counter', help: 'Messages that could not be delivered.' },
 ];
 

@@ -1,6 +1,7 @@
 /** The interfaces through which the shard, its router, its cells and their contexts call each other. */
+
 import type { NodeId, ShardId } from '../../src/model/ids.ts';
-import type { Address, Context, Down, Kind, Message, Sent } from '../actor.ts';
+import type { Address, Context, Down, Kind, Message, Peers, Sent } from '../actor.ts';
 import type { Arena } from '../memory/arena.ts';
 import type { Ports } from '../ports.ts';
 
@@ -44,6 +45,7 @@ export interface Host {
   readonly ports: Ports;
   readonly arena: Arena;
   readonly router: KernelRouter;
+  readonly remote: Peers | null;
   /** True after the shard has failed or been abandoned. */
   readonly dead: boolean;
   nextIncarnation(): number;

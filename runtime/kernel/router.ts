@@ -2,6 +2,7 @@
  * Routes a shard's messages to local mailboxes or to links to other shards. Also manages watches and reports
  * undeliverable messages as dead letters. It only enqueues; the shard runs the receivers.
  */
+
 import type { NodeId, ShardId } from '../../src/model/ids.ts';
 import type { Address, Down, Kind, Message, Sent } from '../actor.ts';
 import type { Placement, Placements } from '../address.ts';
@@ -12,6 +13,7 @@ import type { Envelope } from '../transport/envelope.ts';
 import { DOWN, type Link, REPLY, REQUEST, UNWATCH, WATCH } from '../transport/link.ts';
 import type { Cell } from './cell.ts';
 import type { KernelContext, KernelRouter, Watch } from './host.ts';
+import type { Remote } from './remote.ts';
 import { type Watcher, Watchers } from './watchers.ts';
 
 export interface RouterOptions {
@@ -21,6 +23,7 @@ export interface RouterOptions {
   /** Indexed by shard; null for this shard. */
   readonly links: readonly (Link | null)[];
   readonly counters: Counters;
+  readonly remote: Remote | null;
   /** Starts an on-demand actor. Returns null if the kind is not on-demand or is shutting down. */
   begin(name: string, placement: Placement): Cell | null;
   /** Returns false once shutdown has reached this kind's phase. */
@@ -52,9 +55,10 @@ export class Router implements KernelRouter {
   // ---- messages
 
   send(to: Address, message: Message, from: Address): Sent {
+    if (to.node !== this.#options.node) return this.#sendRemote(REQUEST, to, message, from);
     const cell = this.cells.get(to.name);
     if (cell !== undefined) return this.#sendLocal(cell, to, message, from);
-    const placement = to.node === this.#options.node ? this.#options.places.find(to.name) : null;
+    const placement = this.#options.places.find(to.name);
     const link = placement === null ? null : this.#options.links[placement.shard];
     if (link) return link.request(to, from, message) ? 'sent' : 'full';
     const begun = placement !== null && to.incarnation === 0 ? this.#options.begin(to.name, placement) : null;
@@ -64,8 +68,12 @@ export class Router implements KernelRouter {
   }
 
   reply(to: Address, message: Message, from: Address): void {
+    if (to.node !== this.#options.node) {
+      this.#sendRemote(REPLY, to, message, from);
+      return;
+    }
     const cell = this.cells.get(to.name);
-    const placement = to.node === this.#options.node ? this.#options.places.find(to.name) : null;
+    const placement = this.#options.places.find(to.name);
     const link = placement === null ? null : this.#options.links[placement.shard];
     if (!link) {
       this.#replyLocal(cell, to, message, from);
@@ -77,6 +85,10 @@ export class Router implements KernelRouter {
   }
 
   whenWritable(to: Address, context: KernelContext, message: Message): void {
+    if (to.node !== this.#options.node) {
+      this.#options.remote?.whenWritable(to, context.self, () => context.tell(message));
+      return;
+    }
     const cell = this.cells.get(to.name);
     const writer = { context, message };
     if (cell?.mailbox.full) {
@@ -101,6 +113,14 @@ export class Router implements KernelRouter {
       this.#blockedSenders[shard] = [];
       for (const { context, message } of blockedSenders) context.tell(message);
     }
+  }
+
+  /** A message to an unreachable node is not a dead letter, because senders retry for as long as the node is down. */
+  #sendRemote(kind: number, to: Address, message: Message, from: Address): Sent {
+    const outcome = this.#options.remote?.transmit(kind, to, from, message);
+    if (outcome === undefined) this.deadLetter(message, to, from, 'not there');
+    else if (outcome === 'unreachable') message.lease?.release();
+    return outcome === 'full' ? 'full' : 'sent';
   }
 
   #sendLocal(cell: Cell, to: Address, message: Message, from: Address): Sent {
@@ -186,7 +206,10 @@ export class Router implements KernelRouter {
     const placement = this.#options.places.find(target.name);
     const link = placement === null ? null : this.#options.links[placement.shard];
     const watcher = { address: context.self, number: watch.number };
-    if (!link) this.#register(target, watcher);
+    if (target.node !== this.#options.node) {
+      if (this.#options.remote?.transmit(WATCH, target, context.self, numbered('watch', watch.number)) !== 'sent')
+        this.#sendDown(watcher, target, 'unreachable');
+    } else if (!link) this.#register(target, watcher);
     else if (!link.reply(WATCH, target, context.self, numbered('watch', watch.number)))
       this.#sendDown(watcher, target, 'shard died');
   }
@@ -197,7 +220,9 @@ export class Router implements KernelRouter {
     context.watches?.delete(name);
     const placement = this.#options.places.find(name);
     const link = placement === null ? null : this.#options.links[placement.shard];
-    if (link) link.reply(UNWATCH, watch.target, context.self, numbered('unwatch', watch.number));
+    if (watch.target.node !== this.#options.node)
+      this.#sendRemote(UNWATCH, watch.target, numbered('unwatch', watch.number), context.self);
+    else if (link) link.reply(UNWATCH, watch.target, context.self, numbered('unwatch', watch.number));
     else this.cells.get(name)?.watchers?.remove(context.self);
   }
 
@@ -214,12 +239,16 @@ export class Router implements KernelRouter {
 
   /** Sends `down` for every watched actor of the dead shard, and removes the watches that its actors held. */
   shardDied(shard: number): void {
+    this.endWatches(({ node, name }) => node === this.#options.node && this.#shardOf(name) === shard, 'shard died');
+  }
+
+  /** Ends the watches in both directions between local actors and the matching ones elsewhere. */
+  endWatches(matches: (other: Address, local: Address) => boolean, reason: Down['reason']): void {
     for (const cell of this.cells.values()) {
       for (const { address } of cell.watchers?.all() ?? [])
-        if (this.#shardOf(address.name) === shard) cell.watchers?.remove(address);
+        if (matches(address, cell.address)) cell.watchers?.remove(address);
       for (const { target, number } of [...(cell.context?.watches?.values() ?? [])])
-        if (this.#shardOf(target.name) === shard)
-          this.#sendDown({ address: cell.address, number }, target, 'shard died');
+        if (matches(target, cell.address)) this.#sendDown({ address: cell.address, number }, target, reason);
     }
   }
 
@@ -246,7 +275,8 @@ export class Router implements KernelRouter {
     const down: NumberedDown = { type: 'down', address, reason, number: watcher.number };
     const shard = this.#shardOf(watcher.address.name);
     const link = this.#options.links[shard];
-    if (link) link.reply(DOWN, watcher.address, address, down);
+    if (watcher.address.node !== this.#options.node) this.#sendRemote(DOWN, watcher.address, down, address);
+    else if (link) link.reply(DOWN, watcher.address, address, down);
     else this.#deliverDown(watcher.address, down);
   }
 

@@ -5,6 +5,7 @@
  *
  * I/O callbacks only enqueue messages; `receive` always runs inside a turn.
  */
+
 import { assert } from '../../src/model/assert.ts';
 import type { NodeId, ShardId } from '../../src/model/ids.ts';
 import type { Address, Kind, Message, Tree } from '../actor.ts';
@@ -16,6 +17,7 @@ import { Link, type LinkEnds } from '../transport/link.ts';
 import { Cell, type CellView } from './cell.ts';
 import type { Host, KernelContext } from './host.ts';
 import { Fifo } from './mailbox.ts';
+import type { CreateRemote, Remote } from './remote.ts';
 import { Router } from './router.ts';
 
 /** Message and time limits per turn. They bound the delay for I/O callbacks and other shards. */
@@ -48,6 +50,8 @@ export interface ShardParts {
   /** Indexed by shard; null for this shard. */
   readonly links: readonly (LinkEnds | null)[];
   readonly bell: ShardDoorbell;
+  /** Absent on a standalone node. */
+  readonly remote?: CreateRemote | undefined;
   /** Called on a fatal error. The shard must be replaced. */
   readonly failed: (error: Error) => void;
 }
@@ -74,6 +78,7 @@ export class Shard implements Host {
   readonly ports: Ports;
   readonly arena: Arena;
   readonly router: Router;
+  readonly remote: Remote | null;
   readonly #parts: ShardParts;
   readonly #placements: Placements;
   readonly #links: readonly (Link | null)[];
@@ -103,7 +108,23 @@ export class Shard implements Host {
     );
     const { node, shard } = parts;
     const begin = (name: string, placement: Placement) => this.#demand(name, placement);
+    this.remote =
+      parts.remote?.({
+        node,
+        shard,
+        shards: parts.shards,
+        tree: parts.tree,
+        ports: parts.ports,
+        accept: this.#accept,
+        linkLost: (matches) => this.router.endWatches(matches, 'unreachable'),
+        scheduleFlush: this.#published,
+        peersChanged: () => {
+          for (const [name, { control }] of this.#placements.kinds)
+            if (control) this.router.cells.get(name)?.context?.tell({ type: 'peersChanged' });
+        },
+      }) ?? null;
     this.router = new Router({
+      remote: this.remote,
       node,
       shard,
       places: this.#placements,
@@ -152,6 +173,7 @@ export class Shard implements Host {
       this.#readLinks();
       const handled = this.#runReady();
       for (const link of this.#links) link?.flush();
+      this.remote?.flush();
       if (handled > 0) this.ports.counters.add('actor_messages', handled);
     } catch (error) {
       this.failed(error instanceof Error ? error : new Error(String(error)));
@@ -221,7 +243,7 @@ export class Shard implements Host {
   // ---- Host implementation
 
   nextIncarnation(): number {
-    return this.#parts.nextIncarnation();
+    return (this.remote?.incarnationBase ?? 0) + this.#parts.nextIncarnation();
   }
 
   ready(cell: Cell): void {
@@ -268,6 +290,7 @@ export class Shard implements Host {
   failed(error: Error): void {
     if (this.#dead) return;
     this.#dead = true;
+    this.remote?.close();
     this.#parts.failed(error);
   }
 
@@ -278,6 +301,7 @@ export class Shard implements Host {
   /** Stops all processing immediately, as if the thread had died. */
   abandon(): void {
     this.#dead = true;
+    this.remote?.close();
     this.#parts.bell.disarm();
   }
 

@@ -2,9 +2,11 @@
  * Runs several shards in one thread, for tests and the simulator. Messages between shards are serialized as in
  * production. A shard can be killed between any two messages and then replaced.
  */
+
 import { assert } from '../../src/model/assert.ts';
 import { id, type NodeId, type ShardId } from '../../src/model/ids.ts';
 import type { Tree } from '../actor.ts';
+import type { CreateRemote } from '../kernel/remote.ts';
 import { Shard, type ShardDoorbell } from '../kernel/shard.ts';
 import { Arena } from '../memory/arena.ts';
 import { ArenaMap } from '../memory/arena-map.ts';
@@ -18,6 +20,8 @@ export interface InProcessOptions {
   readonly shards: number;
   readonly tree: Tree;
   readonly init: unknown;
+  /** Gives each shard, and each replacement, its own `init` and its links to other nodes. */
+  readonly compose?: (shard: number) => { readonly init: unknown; readonly remote?: CreateRemote };
   readonly arenaBytes: number;
   /** Capacity of each pipe. */
   readonly pipeBytes: number;
@@ -138,6 +142,7 @@ export class InProcessShards {
       tree,
       init,
       ports,
+      ...this.#options.compose?.(index),
       nextIncarnation: () => ++this.#incarnation,
       arena,
       arenas: new ArenaMap(arena, this.#memories, (owner) => this.#bells[owner]?.ring()),

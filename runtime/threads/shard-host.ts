@@ -2,9 +2,12 @@
  * Builds a shard with its ports and executes the main thread's control calls, in a worker or in the caller's thread.
  * The supervision tree is imported by URL because functions cannot be posted to a worker.
  */
+
 import { assert } from '../../src/model/assert.ts';
 import { id, type NodeId, type ShardId } from '../../src/model/ids.ts';
-import type { Tree } from '../actor.ts';
+import type { Address, Message, Tree } from '../actor.ts';
+import { BRIDGE, type BridgeCall, refusal } from '../bridge.ts';
+import type { CreateRemote } from '../kernel/remote.ts';
 import { Shard, type ShardDoorbell, type ShardView } from '../kernel/shard.ts';
 import { Arena } from '../memory/arena.ts';
 import { ArenaMap } from '../memory/arena-map.ts';
@@ -39,6 +42,7 @@ export interface Composition {
   readonly init: unknown;
   /** Wraps the disk port, for tests that record writes or inject faults. */
   readonly disk?: (disk: Disk) => Disk;
+  readonly remote?: CreateRemote;
 }
 
 /** Structured-cloneable. */
@@ -61,6 +65,7 @@ export interface ShardControl {
   drain(phase: number, deadlineMs: number): Promise<string[]>;
   stop(deadlineMs: number): Promise<string[]>;
   inspect(): Promise<ShardView>;
+  ask(to: Address, message: Message, timeoutMs: number): Promise<Message>;
   /** Resolves if the shard's event loop is responsive. */
   ping(): Promise<void>;
   /** Resolves when this shard no longer uses the dead shard's memory. */
@@ -92,11 +97,11 @@ export class ShardHost implements ShardControl {
     const { compose } = (await import(start.treeUrl)) as { readonly compose: Compose };
     const { node, shards, arenas } = start.memory;
     const where = { node, shard: id<ShardId>(start.shard), shards, arenas, borrow: this.#borrow };
-    const { tree, init, disk } = compose(start.init, where);
+    const { disk, ...composition } = compose(start.init, where);
     const ports = createPorts(start.ports, start.counters, start.shard);
     this.#ports = disk === undefined ? ports : { ...ports, disk: disk(ports.disk) };
     this.#start = start;
-    this.#shard = this.#create(start, tree, init, this.#ports);
+    this.#shard = this.#create(start, composition, this.#ports);
     for (const other of start.away) this.#shard.shardDied(other, () => {});
     this.#shard.start();
     return this.#shard.phases;
@@ -117,6 +122,15 @@ export class ShardHost implements ShardControl {
     return this.#running.inspect();
   }
 
+  ask(to: Address, message: Message, timeoutMs: number): Promise<Message> {
+    const { node, router } = this.#running;
+    const bridge = { node, name: BRIDGE, incarnation: 0 };
+    return new Promise((done) => {
+      const call: BridgeCall = { type: 'bridgeCall', to, message, timeoutMs, done };
+      if (router.send(bridge, call, bridge) === 'full') done(refusal(0, 'OVERLOADED', 'too many requests are pending'));
+    });
+  }
+
   async ping(): Promise<void> {}
 
   shardDied(shard: number): Promise<void> {
@@ -133,7 +147,7 @@ export class ShardHost implements ShardControl {
     return this.#shard;
   }
 
-  #create({ shard, memory }: ShardStart, tree: Tree, init: unknown, ports: NodePorts): Shard {
+  #create({ shard, memory }: ShardStart, { tree, init, remote }: Composition, ports: NodePorts): Shard {
     const arena = new Arena(shard, memory.arenas[shard] as ArenaMemory);
     const bells = memory.arenas.map((_, other) => new Doorbell(memory.bells, other));
     return new Shard({
@@ -143,6 +157,7 @@ export class ShardHost implements ShardControl {
       tree,
       init,
       ports,
+      remote,
       nextIncarnation: () => nextIncarnation(memory, shard),
       arena,
       arenas: new ArenaMap(arena, memory.arenas, (owner) => bells[owner]?.ring()),

@@ -2,10 +2,12 @@
  * Supervises the shards from the main thread: starts them, replaces any that die, and shuts them down in phases. It
  * owns the shared memory but handles no actor messages.
  */
+
 import { setTimeout } from 'node:timers/promises';
 import { assert } from '../../src/model/assert.ts';
 import type { NodeId } from '../../src/model/ids.ts';
-import type { Supervision } from '../actor.ts';
+import type { Address, Message, Supervision } from '../actor.ts';
+import { refusal } from '../bridge.ts';
 import { CounterBoard, type CounterDefinition, createCounterMemory, kernelCounters } from '../kernel/counters.ts';
 import type { ShardView } from '../kernel/shard.ts';
 import { CrashHistory } from '../kernel/supervision.ts';
@@ -81,6 +83,7 @@ export class System {
   /** Serializes shard replacements. */
   #replacing: Promise<void> = Promise.resolve();
   #stopping = false;
+  readonly #pendingAsks = new Set<() => void>();
   #stopped: Promise<string[]> | null = null;
   #requestStop: () => void = () => {};
   readonly #stopRequested = new Promise<void>((resolve) => {
@@ -158,6 +161,32 @@ export class System {
     return this.#stopped;
   }
 
+  /**
+   * Sends a request to an actor on any node and resolves with its response, or with `refused` if the actor is down or
+   * too slow. The `request` number is filled in. This costs a comlink call and a copy, so keep it off the hot path.
+   */
+  async ask<Response extends Message, Request extends Message = Message>(
+    to: Address<Request>,
+    message: NoInfer<Request>,
+    timeoutMs = 30_000,
+  ): Promise<Response> {
+    const { thread, running } = this.#slots[0] as Slot;
+    const unavailable = refusal(0, 'UNAVAILABLE', 'the node is starting or stopping') as Response;
+    if (thread === null || !running || this.#stopping) return unavailable;
+    // Racing with `thread.ended` would retain every response until the thread ends.
+    return new Promise((resolve, reject) => {
+      const abandon = (): void => resolve(unavailable);
+      this.#pendingAsks.add(abandon);
+      const response = thread.control.ask(to as Address, message, timeoutMs) as Promise<Response>;
+      response.then(resolve, reject).finally(() => this.#pendingAsks.delete(abandon));
+    });
+  }
+
+  #abandonAsks(): void {
+    for (const abandon of this.#pendingAsks) abandon();
+    this.#pendingAsks.clear();
+  }
+
   async #stop(deadlineMs: number): Promise<string[]> {
     this.#stopping = true;
     this.#requestStop();
@@ -229,6 +258,7 @@ export class System {
     const slot = this.#slots[shard] as Slot;
     slot.thread = null;
     slot.running = false;
+    if (shard === 0) this.#abandonAsks();
     if (this.#stopping) {
       // There is no replacement during shutdown, but other shards must stop waiting for its replies.
       void this.#callAll((other) => other.control.shardDied(shard));
@@ -270,6 +300,7 @@ export class System {
 
   async #endAll(): Promise<void> {
     for (const slot of this.#slots) slot.running = false;
+    this.#abandonAsks();
     await Promise.all(this.#slots.map(({ thread }) => thread?.end()));
   }
 }

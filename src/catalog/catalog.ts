@@ -2,9 +2,12 @@
  * The catalog's state machine: topics, quotas, defaults and id counters. Topic and partition ids are never reused, so a
  * new topic cannot inherit a deleted topic's records.
  */
+
 import { assert, unreachable } from '../model/assert.ts';
 import { FIRST_USER_PARTITION, id, type PartitionId, type ProducerId, type TopicId } from '../model/ids.ts';
+import { SharedMetadata } from '../model/metadata/shared-metadata.ts';
 import type { Topic } from '../model/topic.ts';
+import { TOPIC_DEFAULTS } from '../model/topic.ts';
 import { type AlteredDefaults, DEFAULTS_SCOPES, followed, UNALTERED } from '../model/topic-defaults.ts';
 import { Quotas } from './quotas.ts';
 import type { CatalogRecord } from './record.ts';
@@ -17,6 +20,7 @@ export class Catalog {
   readonly #topics = new Map<TopicId, Topic>();
   readonly #byName = new Map<string, Topic>();
   readonly quotas = new Quotas();
+  readonly shared = new SharedMetadata();
   #defaults = UNALTERED;
   #partitions = 0;
   #nextTopic = FIRST_TOPIC;
@@ -32,6 +36,10 @@ export class Catalog {
 
   topic(name: string): Topic | undefined {
     return this.#byName.get(name);
+  }
+
+  topicById(topic: TopicId): Topic | undefined {
+    return this.#topics.get(topic);
   }
 
   get topicCount(): number {
@@ -72,7 +80,8 @@ export class Catalog {
   apply(record: CatalogRecord): void {
     switch (record.type) {
       case 'topic':
-        this.#put(record.topic);
+        // A topic stored by an earlier release lacks the settings that were added since.
+        this.#put({ ...record.topic, settings: { ...TOPIC_DEFAULTS, ...record.topic.settings } });
         break;
       case 'topicGone':
         this.#drop(record.id);
@@ -87,6 +96,10 @@ export class Catalog {
       case 'defaults':
         this.#defaults = { ...this.#defaults, [record.scope]: record.settings };
         for (const topic of this.#topics.values()) this.#put(followed(topic, record.changed ?? {}));
+        break;
+      case 'cluster':
+      case 'documents':
+        this.shared.apply(record);
         break;
       case 'producers':
         this.#nextProducer = record.next;
@@ -118,6 +131,7 @@ export class Catalog {
     for (const quota of this.quotas.all()) yield { type: 'quota', quota };
     for (const scope of DEFAULTS_SCOPES) yield { type: 'defaults', scope, settings: this.#defaults[scope] };
     for (const topic of this.#topics.values()) yield { type: 'topic', topic };
+    yield* this.shared.snapshot();
   }
 
   #put(topic: Topic): void {

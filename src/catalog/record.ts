@@ -2,12 +2,15 @@
  * Records of the catalog log, stored as msgpack. Each holds the full result of one change, so applying it needs no
  * validation. An unknown record type fails the replay.
  */
+
 import type { TopicId } from '../model/ids.ts';
+import type { SharedRecord } from '../model/metadata/shared-metadata.ts';
 import type { Quota } from '../model/quota.ts';
 import type { Topic, TopicSettings } from '../model/topic.ts';
 import type { DefaultsScope } from '../model/topic-defaults.ts';
 
 export type CatalogRecord =
+  | SharedRecord
   /** The full state of a created or altered topic. */
   | { readonly type: 'topic'; readonly topic: Topic }
   | { readonly type: 'topicGone'; readonly id: TopicId }
@@ -35,6 +38,8 @@ const TYPES: readonly string[] = [
   'quota',
   'defaults',
   'producers',
+  'cluster',
+  'documents',
 ] satisfies CatalogRecord['type'][];
 
 /** Returns null for an unknown record type. Fields are not validated, because the batch checksum covers them. */

@@ -89,6 +89,17 @@ const kinds = {
   OFFSETS_FULL: { retryable: false, hint: 'Delete groups that are not used, or commit offsets with shorter metadata.' },
   GROUP_FULL: { retryable: false, hint: 'The group has reached its member limit.' },
   // the node
+  NOT_LEADER: { retryable: true, hint: 'Another node leads this partition; refresh the metadata and retry.' },
+  NO_QUORUM: { retryable: true, hint: 'Too few nodes are reachable; start the missing nodes and retry.' },
+  INVALID_REPLICATION_FACTOR: { retryable: false, hint: 'Use no more replicas than the cluster has nodes.' },
+  INVALID_ASSIGNMENT: {
+    retryable: false,
+    hint: 'Name different nodes of the cluster; "callboard cluster status" lists them.',
+  },
+  VERSION_CONFLICT: {
+    retryable: false,
+    hint: 'The entry was changed concurrently; read it again and repeat the change.',
+  },
   UNAVAILABLE: {
     retryable: true,
     hint: 'A broker component is restarting; retry shortly.',

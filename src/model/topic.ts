@@ -48,6 +48,10 @@ export interface TopicSettings {
   readonly timestampAfterMsMax: number;
   /** Storage codec. `producer` keeps the codec that the producer used. */
   readonly compression: 'producer' | Codec;
+  /** Replication factor. 0 means one replica per node, up to three. */
+  readonly replicas?: number;
+  /** Writes with `acks=all` need this many replicas, and always a majority. */
+  readonly minInsyncReplicas?: number;
 }
 
 /** Names of the settings that a topic overrides. */
@@ -94,6 +98,8 @@ export const TOPIC_DEFAULTS: TopicSettings = {
   timestampBeforeMsMax: -1,
   timestampAfterMsMax: -1,
   compression: 'producer',
+  replicas: 0,
+  minInsyncReplicas: 1,
 };
 
 interface SettingRule {
@@ -106,7 +112,7 @@ interface SettingRule {
 
 /** For each setting, a validator and a description of the allowed values. */
 export const TOPIC_SETTING_RULES: {
-  readonly [K in keyof TopicSettings]: SettingRule;
+  readonly [K in keyof TopicSettings]-?: SettingRule;
 } = {
   engine: choice('local', 'memory'),
   durability: choice('fsync', 'interval'),
@@ -132,6 +138,8 @@ export const TOPIC_SETTING_RULES: {
   timestampBeforeMsMax: integer(-1, Number.MAX_SAFE_INTEGER),
   timestampAfterMsMax: integer(-1, Number.MAX_SAFE_INTEGER),
   compression: choice('producer', ...CODECS),
+  replicas: integer(0, 5),
+  minInsyncReplicas: integer(1, 5),
 };
 
 function choice(...values: readonly string[]): SettingRule {

@@ -1,4 +1,5 @@
 /** Schemas shared by several native calls: partitions, offsets, topics and assignments. */
+
 import { CODECS } from '../../model/batch.ts';
 import type { Fault } from '../../model/faults.ts';
 import type { PartitionIndex } from '../../model/ids.ts';
@@ -14,6 +15,7 @@ import {
   name,
   natural,
   oneOf,
+  optional,
   prose,
   type Shape,
   type ShapesOf,
@@ -73,6 +75,8 @@ const settings = struct<TopicSettings>({
   timestampBeforeMsMax: offsetOrNone,
   timestampAfterMsMax: offsetOrNone,
   compression: oneOf('producer', ...CODECS),
+  replicas: optional(natural()),
+  minInsyncReplicas: optional(natural()),
 });
 
 /** Responses also carry `own` and `configText`, which clients ignore. */

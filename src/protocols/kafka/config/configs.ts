@@ -38,7 +38,7 @@ export interface Config extends ValueType {
   toSettings(value: string): Partial<TopicSettings>;
 }
 
-type NumberSetting = { [K in keyof TopicSettings]: TopicSettings[K] extends number ? K : never }[keyof TopicSettings];
+type NumberSetting = { [K in keyof TopicSettings]-?: TopicSettings[K] extends number ? K : never }[keyof TopicSettings];
 
 function mapped<K extends keyof TopicSettings>(
   setting: K,

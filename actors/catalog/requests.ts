@@ -1,0 +1,122 @@
+/** Evaluates catalog requests. The standalone catalog and the cluster's controller share this logic. */
+import type { Catalog } from '../../src/catalog/catalog.ts';
+import {
+  decideChange,
+  decideDefaults,
+  decideProducers,
+  decideQuota,
+  PRODUCER_BLOCK,
+  type TopicDefaults,
+} from '../../src/catalog/decide.ts';
+import type { CatalogRecord } from '../../src/catalog/record.ts';
+import { unreachable } from '../../src/model/assert.ts';
+import { ok, type Result } from '../../src/model/faults.ts';
+import { id } from '../../src/model/ids.ts';
+import type { Topic } from '../../src/model/topic.ts';
+import type { CatalogAnswer, CatalogRequest } from './contract.ts';
+import type { Publisher } from './publisher.ts';
+
+const QUERIES = ['limits', 'charge', 'quotas', 'defaults'] as const;
+
+export type ClientRequest = Exclude<CatalogRequest, { readonly type: 'subscribe' | 'applied' }>;
+/** Requests that any node answers from its own copy. */
+export type Query = Extract<ClientRequest, { readonly type: (typeof QUERIES)[number] }>;
+export type Mutation = Exclude<ClientRequest, Query>;
+
+export interface Decision {
+  readonly records: readonly CatalogRecord[];
+  /** Call once, right after the records are applied. */
+  response(): CatalogAnswer;
+}
+
+export const isQuery = (message: ClientRequest): message is Query => QUERIES.some((type) => type === message.type);
+
+export const isValidateOnly = (message: Mutation): boolean =>
+  'validateOnly' in message && message.validateOnly === true;
+
+export function answerQuery({ quotas, defaults }: Catalog, message: Query, monotonic: number): CatalogAnswer {
+  const { request } = message;
+  switch (message.type) {
+    case 'limits': {
+      const { client } = message;
+      const [produce, fetch] = [quotas.rateOf(client, 'produce'), quotas.rateOf(client, 'fetch')];
+      return { type: 'limits', request, limits: { produce, fetch, request: quotas.rateOf(client, 'request') } };
+    }
+    case 'charge':
+      return {
+        type: 'charged',
+        request,
+        throttleMs: quotas.charge(message.client, message.kind, message.amount, monotonic),
+      };
+    case 'quotas':
+      return { type: 'quotas', request, quotas: [...quotas.all()] };
+    case 'defaults':
+      return { type: 'defaults', request, altered: defaults };
+    default:
+      return unreachable(message);
+  }
+}
+
+export function decideMutation(
+  catalog: Catalog,
+  message: Exclude<Mutation, { readonly type: 'cluster' | 'describeQuorum' }>,
+  defaults: TopicDefaults,
+  now: number,
+): Result<Decision> {
+  const { request } = message;
+  const single = (record: Result<CatalogRecord>, response: Decision['response']): Result<Decision> =>
+    record.ok ? ok({ records: [record.value], response }) : record;
+  switch (message.type) {
+    case 'producer': {
+      const records = catalog.freeProducers === 0 ? [decideProducers(catalog, now)] : [];
+      const response = (): CatalogAnswer => {
+        if (records.length > 0) catalog.openProducers(PRODUCER_BLOCK);
+        return { type: 'producer', request, producerId: catalog.takeProducer(), epoch: id(0) };
+      };
+      return ok({ records, response });
+    }
+    case 'alterQuota':
+      return single(decideQuota(catalog, message.change), () => ({ type: 'quotas', request, quotas: [] }));
+    case 'alterDefaults':
+      return single(decideDefaults(catalog, message.change, defaults), () => ({
+        type: 'defaults',
+        request,
+        altered: catalog.defaults,
+      }));
+    case 'writeDocuments': {
+      const { documents } = catalog.shared;
+      const { namespace, writes } = message;
+      return single(documents.decide(namespace, writes), () => ({
+        type: 'documentsWritten',
+        request,
+        version: documents.version(namespace),
+      }));
+    }
+    default: {
+      const change = decideChange(catalog, message, defaults, now);
+      if (!change.ok) return change;
+      return ok({
+        records: change.value.records,
+        response: () => ({ type: 'changed', request, topic: change.value.topic }),
+      });
+    }
+  }
+}
+
+/** Runs `apply` on the record, and returns the function that publishes its effect once it is committed. */
+export function stageRecord(
+  catalog: Catalog,
+  record: CatalogRecord,
+  apply: (record: CatalogRecord) => void,
+): (publisher: Publisher) => void {
+  const removed = record.type === 'topicGone' ? catalog.topicById(record.id) : undefined;
+  const before = record.type === 'defaults' ? new Set(catalog.topics()) : undefined;
+  apply(record);
+  const { nextPartition } = catalog;
+  const inheriting: Topic[] = before ? [...catalog.topics()].filter((topic) => !before.has(topic)) : [];
+  return (publisher) => {
+    if (record.type === 'cluster' || record.type === 'documents') publisher.publishShared(record);
+    else if (removed !== undefined) publisher.publish('gone', removed, nextPartition);
+    else publisher.publishAll(record.type === 'topic' ? [record.topic] : inheriting, nextPartition);
+  };
+}

@@ -1,0 +1,391 @@
+/**
+ * The catalog of a cluster node. It applies the committed metadata log, publishes it to the node's shards and answers
+ * queries, even without a quorum. On the Raft leader it is the controller; elsewhere it forwards changes there.
+ *
+ * The controller has one entry in flight and decides only on committed state, so a lost term leaves nothing to undo.
+ * Lives on: shard 0. View: the cluster.
+ */
+import type { Actor, Address, Context, Down, Drain, PeersChanged } from '../../runtime/actor.ts';
+import { onNode } from '../../runtime/address.ts';
+import { Catalog } from '../../src/catalog/catalog.ts';
+import { Draft } from '../../src/catalog/cluster/draft.ts';
+import { nodeOfServer, Reconciler, serverIdOf, wantedVoters } from '../../src/catalog/cluster/reconciler.ts';
+import { type CatalogRecord, decodeCatalogRecord } from '../../src/catalog/record.ts';
+import { type Fault, fault } from '../../src/model/faults.ts';
+import type { NodeId } from '../../src/model/ids.ts';
+import { BLOCK_BYTES, MIB } from '../../src/model/limits.ts';
+import type { ClusterRecord } from '../../src/model/metadata/cluster.ts';
+import { type CatalogAnswer, type CatalogRequest, catalogAddress, type QuorumStatus } from '../catalog/contract.ts';
+import { Publisher } from '../catalog/publisher.ts';
+import {
+  answerQuery,
+  type ClientRequest,
+  isQuery,
+  isValidateOnly,
+  type Mutation,
+  stageRecord,
+} from '../catalog/requests.ts';
+import type { CatalogInit } from '../catalog.ts';
+import { type Continuation, resume } from '../continuation.ts';
+import { Bootstrap, type BootstrapInit } from './bootstrap.ts';
+import { type NodeReport, type RaftRequest, type RaftUpdate, raftAddress } from './contract.ts';
+import { decideInCluster } from './decisions.ts';
+import { FailureDetector } from './failure-detector.ts';
+
+/** Between the catalogs of different nodes. `published`: all of the sender's shards have applied the log up to `index`. */
+type PeerMessage =
+  | { readonly type: 'forwardedResponse'; readonly response: CatalogAnswer }
+  | { readonly type: 'published'; readonly index: number };
+
+type Inbox = CatalogRequest | PeerMessage | RaftUpdate | NodeReport | PeersChanged | Down | Drain | Continuation;
+
+interface Pending {
+  readonly message: Mutation;
+  readonly from: Address;
+  readonly deadline: number;
+}
+
+const TICK_MS = 250;
+const PENDING_MAX = 10_000;
+/** How long a change waits for a controller. */
+const CONTROLLER_WAIT_MS = 5_000;
+/** How long the response to a committed change waits for the other nodes to apply it. */
+const PROPAGATION_WAIT_MS = 1_000;
+const HANDOVER_WAIT_MS = 100;
+const SNAPSHOT_AFTER_BYTES = 4 * MIB;
+
+export const makeClusterCatalog = (context: Context<Inbox>, _key: string, init: unknown): Actor<Inbox> =>
+  new ClusterCatalog(context, init as CatalogInit & BootstrapInit);
+
+class ClusterCatalog implements Actor<Inbox> {
+  readonly #context: Context<Inbox>;
+  readonly #init: CatalogInit & BootstrapInit;
+  readonly #publisher: Publisher;
+  readonly #detector: FailureDetector;
+  #reconciler = new Reconciler();
+  #catalog = new Catalog();
+  #bootstrap: Bootstrap | null = null;
+  #raft: Pick<RaftUpdate, 'index' | 'term' | 'leader' | 'voters'> = { index: 0, term: 0, leader: null, voters: [] };
+  #bytesSinceSnapshot = 0;
+  #mustReconcile = false;
+  #queued: Pending[] = [];
+  readonly #forwarded = new Map<number, Pending>();
+  #requests = 0;
+  /** Completes the entry in flight. */
+  #settleProposal: ((failure: Fault | null) => void) | null = null;
+  readonly #published = new Map<NodeId, number>();
+  readonly #propagating: { readonly index: number; readonly deadline: number; respond(): void }[] = [];
+
+  constructor(context: Context<Inbox>, init: CatalogInit & BootstrapInit) {
+    this.#context = context;
+    this.#init = init;
+    this.#publisher = new Publisher(context, (shard) => resume(() => this.#publisher.push(shard)));
+    this.#detector = new FailureDetector(context, init.cluster.failureTimeoutMs);
+    context.spawn('raft', '', init);
+    this.#tick();
+  }
+
+  receive(message: Inbox, from: Address): void {
+    if (this.#bootstrap?.receive(message, from)) return;
+    switch (message.type) {
+      case 'resume':
+        message.run();
+        break;
+      case 'committed':
+        this.#applyUpdate(message);
+        break;
+      case 'subscribe':
+        this.#publisher.subscribe(message.shard, from);
+        break;
+      case 'applied':
+        this.#publisher.applied(from, message.version);
+        break;
+      case 'published':
+        this.#published.set(from.node, message.index);
+        break;
+      case 'report':
+        if (this.#detector.record(from.node, message)) this.#mustReconcile = true;
+        break;
+      case 'peersChanged':
+        this.#mustReconcile = true;
+        break;
+      case 'forwardedResponse': {
+        const pending = this.#forwarded.get(message.response.request);
+        this.#forwarded.delete(message.response.request);
+        if (pending) this.#respond(pending.from, { ...message.response, request: pending.message.request });
+        break;
+      }
+      case 'down':
+        if (message.address.node === this.#context.node) this.#publisher.down(message.address);
+        else if (message.address.node === this.#raft.leader) this.#abandonRequests();
+        break;
+      case 'drain':
+        this.#tellRaft({ type: 'transferLeadership' });
+        this.#context.after(
+          this.#isController ? HANDOVER_WAIT_MS : 0,
+          resume(() => this.#context.stop()),
+        );
+        break;
+      default:
+        this.#admit(message, from);
+    }
+  }
+
+  afterTurn(): void {
+    const initial = this.#raft.index === 0 && this.#bootstrap?.takeSnapshot();
+    if (initial) this.#tellRaft({ type: 'bootstrap', data: this.#init.codec.encode(initial) });
+    if (this.#isController) this.#control();
+    else this.#forward();
+    this.#releaseResponses();
+  }
+
+  inspect(): unknown {
+    return {
+      topics: this.#catalog.topicCount,
+      partitions: this.#catalog.partitionCount,
+      controller: this.#raft.leader,
+    };
+  }
+
+  get #isController(): boolean {
+    return this.#raft.leader === this.#context.node;
+  }
+
+  #tick(): void {
+    const now = this.#context.monotonic();
+    this.#mustReconcile = true;
+    for (const pending of this.#queued) if (pending.deadline <= now) this.#refuse(pending, this.#whyWaiting());
+    this.#queued = this.#queued.filter(({ deadline }) => deadline > now);
+    this.#context.after(
+      TICK_MS,
+      resume(() => this.#tick()),
+    );
+  }
+
+  // ---- the committed log
+
+  #applyUpdate({ snapshot, entries, index, term, leader, voters }: RaftUpdate): void {
+    const isSameLeader = term === this.#raft.term && leader === this.#raft.leader;
+    this.#raft = { index, term, leader, voters };
+    this.#mustReconcile = true;
+    if (!isSameLeader) {
+      this.#abandonRequests();
+      this.#reconciler = new Reconciler();
+      // Another controller may reserve later blocks of producer ids, so the rest of this one is given up.
+      this.#catalog.openProducers(0);
+      if (leader !== null) this.#context.log.info({ controller: leader, term }, 'controller elected');
+    }
+    if (index === 0) {
+      this.#bootstrap ??= new Bootstrap(this.#context as Context, this.#init);
+      if (!this.#init.cluster.migrated) this.#context.peers?.connect('', this.#init.cluster.seeds);
+      return;
+    }
+    this.#applyEntries(snapshot, entries);
+    const { cluster } = this.#catalog.shared;
+    this.#tellRaft({
+      type: 'configure',
+      servers: cluster.members.map(serverIdOf),
+      voters: wantedVoters(cluster, voters),
+    });
+    if (entries.length > 0) this.#finishProposal(null);
+    this.#publisher.whenApplied(() => {
+      if (leader !== null)
+        this.#context.reply(this.#catalogOn(leader), { type: 'published', index } satisfies PeerMessage);
+    });
+  }
+
+  #applyEntries(snapshot: Uint8Array | null, entries: readonly Uint8Array[]): void {
+    if (snapshot !== null) this.#catalog = new Catalog();
+    const catalog = this.#catalog;
+    const records = (snapshot === null ? entries : [snapshot, ...entries]).flatMap((data) => this.#decode(data));
+    for (const record of records) {
+      if (snapshot === null) stageRecord(catalog, record, () => catalog.apply(record))(this.#publisher);
+      else catalog.apply(record);
+    }
+    if (snapshot !== null) this.#publisher.begin(catalog.topics(), catalog.nextPartition, catalog.shared.snapshot());
+    // An entry and its commit index each take at least one block of the file.
+    for (const entry of entries) this.#bytesSinceSnapshot += entry.length + 2 * BLOCK_BYTES;
+    if (this.#bytesSinceSnapshot < SNAPSHOT_AFTER_BYTES) return;
+    const data = this.#init.codec.encode([...catalog.snapshot()]);
+    this.#bytesSinceSnapshot = -data.length;
+    this.#tellRaft({ type: 'compact', index: this.#raft.index, data });
+  }
+
+  #decode(data: Uint8Array): CatalogRecord[] {
+    return (this.#init.codec.decode(data) as unknown[]).map((value) => {
+      const record = decodeCatalogRecord(value);
+      if (record === null) throw new Error('the metadata log has a record of a newer release; upgrade this node');
+      return record;
+    });
+  }
+
+  // ---- requests
+
+  #admit(message: ClientRequest, from: Address): void {
+    const now = this.#context.monotonic();
+    if (isQuery(message)) {
+      this.#respond(from, answerQuery(this.#catalog, message, now));
+      return;
+    }
+    const pending = { message, from, deadline: now + CONTROLLER_WAIT_MS };
+    if (this.#queued.length + this.#forwarded.size >= PENDING_MAX)
+      this.#refuse(pending, fault('OVERLOADED', 'too many catalog requests are pending'));
+    else this.#queued.push(pending);
+  }
+
+  /** A request is forwarded only once, which keeps each node's requests in order. */
+  #forward(): void {
+    const { leader } = this.#raft;
+    if (leader === null || this.#queued.length === 0) return;
+    const controller = this.#catalogOn(leader);
+    this.#context.watch(controller);
+    for (const pending of this.#queued.splice(0)) {
+      const request = ++this.#requests;
+      if (pending.from.node !== this.#context.node)
+        this.#refuse(pending, fault('UNAVAILABLE', `the controller has moved to node ${leader}`));
+      else if (this.#context.send(controller, { ...pending.message, request }) === 'full') this.#queued.push(pending);
+      else this.#forwarded.set(request, pending);
+    }
+  }
+
+  #abandonRequests(): void {
+    const unknownOutcome = fault('UNAVAILABLE', 'lost the controller; the change may or may not have been applied');
+    for (const pending of this.#forwarded.values()) this.#refuse(pending, unknownOutcome);
+    this.#forwarded.clear();
+    this.#finishProposal(unknownOutcome);
+  }
+
+  #whyWaiting(): Fault {
+    const { cluster } = this.#catalog.shared;
+    if (this.#isController && cluster.info.formed)
+      return fault('OVERLOADED', 'the controller has too many changes queued');
+    const { seeds, registration } = this.#init.cluster;
+    const peers = this.#context.peers?.status().filter(({ connected }) => connected) ?? [];
+    const expected = cluster.info.formed ? cluster.members.map(({ name }) => name) : seeds;
+    const missing = expected.filter((name) => name !== registration.name && !peers.some((peer) => peer.name === name));
+    return fault('NO_QUORUM', `the cluster has no controller; unreachable nodes: ${missing.join(', ') || 'none'}`);
+  }
+
+  // ---- the controller
+
+  #control(): void {
+    if (this.#settleProposal === null && this.#mustReconcile) this.#reconcile();
+    const { formed } = this.#catalog.shared.cluster.info;
+    while (this.#settleProposal === null) {
+      const next = this.#queued.findIndex(({ message }) => formed || message.type === 'cluster');
+      if (next < 0) return;
+      this.#decide(this.#queued.splice(next, 1)[0] as Pending);
+    }
+  }
+
+  #reconcile(): void {
+    this.#mustReconcile = false;
+    const { cluster } = this.#catalog.shared;
+    const { seeds, migrated } = this.#init.cluster;
+    const { voters } = this.#raft;
+    const { isAlive, reaches } = this.#detector;
+    const live = cluster.members.filter(({ alive }) => alive);
+    const mayForm =
+      !cluster.info.formed &&
+      seeds.slice(0, migrated ? 1 : undefined).every((seed) => live.some(({ name }) => name === seed)) &&
+      live.every((from) => live.every((to) => from === to || reaches(from.id, to.id))) &&
+      wantedVoters(cluster, voters).every((server) => voters.includes(server));
+    const draft = new Draft(cluster);
+    this.#reconciler.reconcile(draft, {
+      controller: this.#context.node,
+      now: this.#context.monotonic(),
+      mayForm,
+      isAlive,
+      reaches,
+    });
+    this.#propose(draft.finish(), () => undefined);
+  }
+
+  #decide(pending: Pending): void {
+    const { message, from } = pending;
+    if (message.type === 'describeQuorum') {
+      this.#respond(from, { type: 'quorum', request: message.request, quorum: this.#quorum() });
+      return;
+    }
+    const decision = decideInCluster(this.#catalog, message, this.#init.defaults, this.#context.now());
+    if (!decision.ok) {
+      this.#refuse(pending, decision.fault);
+      return;
+    }
+    this.#propose(isValidateOnly(message) ? [] : decision.value.records, (failure) => {
+      if (failure !== null) {
+        this.#refuse(pending, failure);
+        return;
+      }
+      const response = decision.value.response();
+      const deadline = this.#context.monotonic() + PROPAGATION_WAIT_MS;
+      this.#propagating.push({ index: this.#raft.index, deadline, respond: () => this.#respond(from, response) });
+    });
+  }
+
+  #quorum(): QuorumStatus {
+    const { term, index, voters } = this.#raft;
+    const nodes = this.#catalog.shared.cluster.members.map(({ id }) => ({
+      node: id,
+      voter: voters.some((server) => nodeOfServer(server) === id),
+      applied: this.#published.get(id) ?? 0,
+    }));
+    return { controller: this.#context.node, term, committed: index, nodes };
+  }
+
+  #propose(records: readonly CatalogRecord[], settle: (failure: Fault | null) => void): void {
+    if (records.length === 0) {
+      settle(null);
+      return;
+    }
+    for (const record of records) if (record.type === 'cluster') this.#logChanges(record);
+    this.#settleProposal = settle;
+    this.#tellRaft({ type: 'propose', term: this.#raft.term, data: this.#init.codec.encode(records) });
+  }
+
+  #finishProposal(failure: Fault | null): void {
+    const settle = this.#settleProposal;
+    this.#settleProposal = null;
+    settle?.(failure);
+  }
+
+  #logChanges({ groups }: ClusterRecord): void {
+    for (const { id, leader, epoch, members, unclean } of groups) {
+      const before = this.#catalog.shared.cluster.groups.get(id);
+      const fields = { group: id, leader, epoch, members };
+      if (unclean && !before?.unclean)
+        this.#context.log.warn(fields, 'starting unclean recovery; acknowledged records may be lost');
+      else if (before !== undefined && before.leader !== leader)
+        this.#context.log.info(fields, 'appointing a new leader');
+    }
+  }
+
+  /** Responds to changes that every reachable node has applied, so that a client can use them on any node. */
+  #releaseResponses(): void {
+    if (this.#propagating.length === 0) return;
+    const reachable = this.#catalog.shared.cluster.members.filter(({ id }) => this.#context.peers?.isReachable(id));
+    const applied = Math.min(...reachable.map(({ id }) => this.#published.get(id) ?? 0));
+    const now = this.#context.monotonic();
+    const count = this.#propagating.findLastIndex(({ index, deadline }) => index <= applied || deadline <= now) + 1;
+    for (const { respond } of this.#propagating.splice(0, count)) respond();
+  }
+
+  #catalogOn(node: NodeId): Address<CatalogRequest> {
+    return onNode(this.#context.node, catalogAddress(node));
+  }
+
+  /** Uses the reply lane, which is never full. These messages are bounded by Raft's updates. */
+  #tellRaft(request: RaftRequest): void {
+    this.#context.reply(raftAddress(this.#context.node), request);
+  }
+
+  #refuse({ message, from }: Pending, reason: Fault): void {
+    this.#respond(from, { type: 'refused', request: message.request, fault: reason });
+  }
+
+  /** Some responses have the same `type` as their requests, so those to another catalog are wrapped. */
+  #respond(to: Address, response: CatalogAnswer): void {
+    const isCatalog = to.name === this.#catalogOn(to.node).name;
+    this.#context.reply(to, isCatalog ? ({ type: 'forwardedResponse', response } satisfies PeerMessage) : response);
+  }
+}

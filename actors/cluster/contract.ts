@@ -1,0 +1,58 @@
+/** The configuration of the cluster's control actors, and the messages between them. */
+import type { Address } from '../../runtime/actor.ts';
+import type { NodeId } from '../../src/model/ids.ts';
+import type { NodeRegistration } from '../../src/model/metadata/cluster.ts';
+import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
+import type { RaftMessage, ServerId } from '../../src/raft/messages.ts';
+
+/** Plain data that the main thread passes to every shard. */
+export interface ClusterConfig {
+  readonly registration: Omit<NodeRegistration, 'shardTokens'>;
+  /** `cluster.join`. The first of these nodes creates the cluster. */
+  readonly seeds: readonly string[];
+  /** The data folder was used by a standalone node, whose topics become the cluster's. */
+  readonly migrated: boolean;
+  /** The host went down while the node was running, so data that was not fsynced may be lost. */
+  readonly hostCrashed: boolean;
+  readonly heartbeatMs: number;
+  readonly failureTimeoutMs: number;
+}
+
+export interface ClusterInit {
+  readonly cluster: ClusterConfig;
+  readonly metadata: ShardMetadata;
+}
+
+/** Each node sends this to every catalog, so that a new controller has the reports at once. */
+export interface NodeReport {
+  readonly type: 'report';
+  /** 0 until the running process has registered. */
+  readonly incarnation: number;
+  readonly reachable: readonly NodeId[];
+  readonly stopping: boolean;
+}
+
+export type RaftRequest =
+  | { readonly type: 'raft'; readonly message: RaftMessage }
+  | { readonly type: 'bootstrap'; readonly data: Uint8Array }
+  /** Dropped unless this server still leads in `term`. */
+  | { readonly type: 'propose'; readonly term: number; readonly data: Uint8Array }
+  | { readonly type: 'configure'; readonly servers: readonly ServerId[]; readonly voters: readonly ServerId[] }
+  | { readonly type: 'compact'; readonly index: number; readonly data: Uint8Array }
+  | { readonly type: 'transferLeadership' };
+
+/** From the Raft actor to its catalog. Everything in it is committed and durable on this node. */
+export interface RaftUpdate {
+  readonly type: 'committed';
+  /** Replaces the state before `entries` are applied. */
+  readonly snapshot: Uint8Array | null;
+  readonly entries: readonly Uint8Array[];
+  /** 0 while the node belongs to no cluster. */
+  readonly index: number;
+  readonly term: number;
+  /** Null until the leader has committed an entry of its own term. */
+  readonly leader: NodeId | null;
+  readonly voters: readonly ServerId[];
+}
+
+export const raftAddress = (node: NodeId): Address<RaftRequest> => ({ node, name: 'raft', incarnation: 0 });

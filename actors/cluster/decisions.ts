@@ -1,0 +1,48 @@
+/** Extends the catalog's decisions with cluster commands and the placement of partitions. */
+import type { Catalog } from '../../src/catalog/catalog.ts';
+import { applyCommand } from '../../src/catalog/cluster/commands.ts';
+import { Draft } from '../../src/catalog/cluster/draft.ts';
+import { placeTopic, planRebalance } from '../../src/catalog/cluster/placement.ts';
+import type { TopicDefaults } from '../../src/catalog/decide.ts';
+import type { CatalogRecord } from '../../src/catalog/record.ts';
+import { ok, type Result } from '../../src/model/faults.ts';
+import type { Topic } from '../../src/model/topic.ts';
+import { followed } from '../../src/model/topic-defaults.ts';
+import { type Decision, decideMutation, type Mutation } from '../catalog/requests.ts';
+
+export function decideInCluster(
+  catalog: Catalog,
+  message: Exclude<Mutation, { readonly type: 'describeQuorum' }>,
+  defaults: TopicDefaults,
+  now: number,
+): Result<Decision> {
+  const draft = new Draft(catalog.shared.cluster);
+  if (message.type === 'cluster') {
+    const moves = message.command.kind === 'rebalance' ? planRebalance(draft) : [];
+    const fault = applyCommand(draft, message.command);
+    if (fault !== null) return { ok: false, fault };
+    return ok({
+      records: draft.finish(),
+      response: () => ({ type: 'clusterChanged', request: message.request, moves }),
+    });
+  }
+  const decision = decideMutation(catalog, message, defaults, now);
+  if (!decision.ok) return decision;
+  const { records, response } = decision.value;
+  if (message.type === 'remove') {
+    draft.removedPartitions.push(...(catalog.topic(message.name)?.partitions ?? []));
+    return ok({ records: [...records, ...draft.finish()], response });
+  }
+  const explicit = 'assignments' in message ? message.assignments : undefined;
+  for (const topic of records.flatMap((record) => changedTopics(catalog, record))) {
+    const fault = placeTopic(draft, catalog.topicById(topic.id), topic, explicit);
+    if (fault !== null) return { ok: false, fault };
+  }
+  // The placement is published first, so that every visible topic has leaders.
+  return ok({ records: [...draft.finish(), ...records], response });
+}
+
+function changedTopics(catalog: Catalog, record: CatalogRecord): Topic[] {
+  if (record.type === 'defaults') return [...catalog.topics()].map((topic) => followed(topic, record.changed ?? {}));
+  return record.type === 'topic' ? [record.topic] : [];
+}

@@ -1,0 +1,77 @@
+/** Keeps the shard's {@link ShardMetadata} up to date and notifies the actors that watch it. */
+import type { Address, Context } from '../../runtime/actor.ts';
+import type { ShardMetadata, SharedRecord } from '../../src/model/metadata/shared-metadata.ts';
+import type { CatalogPush } from '../catalog/contract.ts';
+import { resume } from '../continuation.ts';
+import type { MetadataRequest, MetadataResponse } from './contract.ts';
+
+type ReadDocuments = Extract<MetadataRequest, { readonly type: 'readDocuments' }>;
+
+export class SharedMetadataUpdater {
+  readonly #context: Context;
+  readonly #metadata: ShardMetadata;
+  readonly #seeds: readonly string[];
+  readonly #watchers = new Map<string, Address>();
+  readonly #longPolls = new Map<ReadDocuments, () => void>();
+  #partialSnapshot: SharedRecord[] = [];
+
+  constructor(context: Context<never>, metadata: ShardMetadata, seeds: readonly string[]) {
+    this.#context = context as Context;
+    this.#metadata = metadata;
+    this.#seeds = seeds;
+  }
+
+  apply(push: CatalogPush): void {
+    if (push.type === 'shared') this.#metadata.apply(push.record);
+    else if (push.type !== 'copy') return;
+    else {
+      if (push.first) this.#partialSnapshot = [];
+      if (push.shared !== undefined) this.#partialSnapshot.push(push.shared);
+      if (!push.last) return;
+      this.#metadata.restore(this.#partialSnapshot.splice(0));
+      this.#metadata.loaded = true;
+    }
+    const { cluster, documents } = this.#metadata;
+    const isJoining = !cluster.info.formed || !this.#metadata.registered;
+    this.#context.peers?.connect(cluster.info.id, [
+      ...(isJoining ? this.#seeds : []),
+      ...cluster.members.map(({ name }) => name),
+    ]);
+    for (const watcher of this.#watchers.values()) this.#notify(watcher);
+    for (const [{ namespace, knownVersion }, respond] of this.#longPolls)
+      if (documents.version(namespace) !== knownVersion) respond();
+  }
+
+  watch(watcher: Address): void {
+    this.#watchers.set(watcher.name, watcher);
+    this.#context.watch(watcher);
+    this.#notify(watcher);
+  }
+
+  forget({ name, incarnation }: Address): void {
+    if (this.#watchers.get(name)?.incarnation === incarnation) this.#watchers.delete(name);
+  }
+
+  readDocuments(message: ReadDocuments, from: Address): void {
+    const { request, namespace, knownVersion, waitMs = 0 } = message;
+    const respond = (): void => {
+      if (!this.#longPolls.delete(message)) return;
+      const version = this.#metadata.documents.version(namespace);
+      const documents = version === knownVersion ? [] : this.#metadata.documents.list(namespace);
+      this.#context.reply(from, { type: 'documents', request, version, documents } satisfies MetadataResponse);
+    };
+    this.#longPolls.set(message, respond);
+    if (waitMs > 0 && this.#metadata.documents.version(namespace) === knownVersion)
+      this.#context.after(waitMs, resume(respond));
+    else respond();
+  }
+
+  describeCluster(request: number, from: Address): void {
+    const records = [...this.#metadata.cluster.snapshot()];
+    this.#context.reply(from, { type: 'clusterDescribed', request, records } satisfies MetadataResponse);
+  }
+
+  #notify(watcher: Address): void {
+    this.#context.reply(watcher, { type: 'metadataChanged', shardToken: this.#metadata.shardToken });
+  }
+}

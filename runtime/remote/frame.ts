@@ -1,0 +1,89 @@
+/**
+ * The frame format of remote links. All fields are little-endian.
+ *
+ *     0 version u8 | 1 type u8 | 2 channel u8 | 3 unused | 4 source node u32 | 8 source shard u16 | 10 unused
+ *     16 source session f64 | 24 target session f64 | 32 stream position f64 | 40 acknowledged position f64
+ *
+ * Positions count the payload bytes of a session. A handshake frame's payload is a JSON {@link Hello}.
+ */
+import type { Channel } from './peer-transport.ts';
+
+const VERSION = 1;
+export const FRAME_HEADER_BYTES = 48;
+const HELLO_BYTES_MAX = 2_048;
+const SHARDS_MAX = 1_024;
+
+/** `hello` asks for a `welcome`. A `data` frame without payload is a heartbeat. */
+const TYPES = ['data', 'hello', 'welcome'] as const;
+const CHANNELS = ['data', 'control'] as const;
+
+export interface FrameHeader {
+  readonly type: (typeof TYPES)[number];
+  readonly channel: Channel;
+  readonly node: number;
+  readonly shard: number;
+  readonly sourceSession: number;
+  readonly targetSession: number;
+  readonly position: number;
+  readonly acknowledged: number;
+}
+
+export interface Hello {
+  readonly name: string;
+  readonly shards: number;
+  /** Empty while the node belongs to no cluster. */
+  readonly cluster: string;
+  /** Digest of `cluster.token`. */
+  readonly credential: string;
+}
+
+export function writeFrameHeader(frame: Buffer, header: FrameHeader): Buffer {
+  frame.fill(0, 0, 16);
+  frame[0] = VERSION;
+  frame[1] = TYPES.indexOf(header.type);
+  frame[2] = CHANNELS.indexOf(header.channel);
+  frame.writeUInt32LE(header.node, 4);
+  frame.writeUInt16LE(header.shard, 8);
+  frame.writeDoubleLE(header.sourceSession, 16);
+  frame.writeDoubleLE(header.targetSession, 24);
+  frame.writeDoubleLE(header.position, 32);
+  frame.writeDoubleLE(header.acknowledged, 40);
+  return frame;
+}
+
+/** Returns null if the bytes are not a frame of this version. */
+export function readFrameHeader(frame: Uint8Array): FrameHeader | null {
+  if (frame.length < FRAME_HEADER_BYTES || frame[0] !== VERSION) return null;
+  const view = new DataView(frame.buffer, frame.byteOffset, FRAME_HEADER_BYTES);
+  const type = TYPES[view.getUint8(1)];
+  const channel = CHANNELS[view.getUint8(2)];
+  if (type === undefined || channel === undefined) return null;
+  return {
+    type,
+    channel,
+    node: view.getUint32(4, true),
+    shard: view.getUint16(8, true),
+    sourceSession: view.getFloat64(16, true),
+    targetSession: view.getFloat64(24, true),
+    position: view.getFloat64(32, true),
+    acknowledged: view.getFloat64(40, true),
+  };
+}
+
+export function handshakeFrame(header: Omit<FrameHeader, 'position' | 'acknowledged'>, hello: Hello): Buffer {
+  const frame = Buffer.concat([Buffer.alloc(FRAME_HEADER_BYTES), Buffer.from(JSON.stringify(hello))]);
+  return writeFrameHeader(frame, { ...header, position: 0, acknowledged: 0 });
+}
+
+/** Returns null for a malformed payload. */
+export function readHello(payload: Uint8Array): Hello | null {
+  if (payload.length > HELLO_BYTES_MAX) return null;
+  try {
+    const { name, shards, cluster, credential } = JSON.parse(Buffer.from(payload).toString());
+    const hasText = [name, cluster, credential].every((field) => typeof field === 'string');
+    const hasShards = Number.isInteger(shards) && shards >= 1 && shards <= SHARDS_MAX;
+    return hasText && hasShards ? { name, shards, cluster, credential } : null;
+  } catch {
+    return null;
+  }
+}

@@ -1,0 +1,103 @@
+/** The two NATS implementations of the peer transport: through external servers, and directly between shards. */
+import { formatHostPort, parseHostPort } from '../../src/model/host-port.ts';
+import { type EndpointOptions, listenForPeers } from './embedded-endpoint.ts';
+import { NatsConnection } from './nats-connection.ts';
+import type { Channel, PeerEndpoint, PeerTransport, PeerTransportHandlers } from './peer-transport.ts';
+import type { Warn } from './rate-limited-log.ts';
+
+export interface NatsTransportOptions extends EndpointOptions {
+  /** `cluster.name`, which keeps the subjects of clusters that share NATS servers apart. */
+  readonly namespace: string;
+  readonly name: string;
+  /** URLs of the NATS servers; empty for the embedded endpoint. */
+  readonly servers: readonly string[];
+  readonly failureTimeoutMs: number;
+}
+
+export function createNatsTransport(options: NatsTransportOptions, shard: number, warn: Warn): PeerTransport {
+  return options.servers.length > 0 ? throughServers(options, shard, warn) : direct(options, shard, warn);
+}
+
+const encodeEndpoint = ({ name, shard, channel }: PeerEndpoint): string =>
+  `${Buffer.from(name).toString('hex')}.${shard}.${channel}`;
+
+/**
+ * Each frame carries a reply subject that names its destination. A server sends "no responders" there if the
+ * destination has no subscriber, which reveals a dead peer long before the timeout.
+ */
+function throughServers(options: NatsTransportOptions, shard: number, warn: Warn): PeerTransport {
+  const connections = new Map<Channel, NatsConnection>();
+  const subjectOf = (endpoint: PeerEndpoint): string => `cb.${options.namespace}.${encodeEndpoint(endpoint)}`;
+  const ownSubject = (channel: Channel): string => subjectOf({ name: options.name, shard, channel });
+  const replySubject = (to: PeerEndpoint): string => `${ownSubject(to.channel)}.${encodeEndpoint(to)}`;
+  const urls = options.servers.map((server) => new URL(server));
+  const servers = urls.map((url) => url.host);
+  const user = decodeURIComponent(urls[0]?.username ?? '');
+  const pass = decodeURIComponent(urls[0]?.password ?? '');
+  const credentials = pass ? { user, pass } : user ? { token: user } : {};
+  const tls = options.tls ?? (urls[0]?.protocol === 'tls:' ? {} : undefined);
+  return {
+    open(handlers) {
+      for (const channel of shard === 0 ? (['control', 'data'] as const) : (['data'] as const)) {
+        const connection = new NatsConnection({
+          client: { servers, ...credentials, ...(tls && { tls }), pingInterval: options.failureTimeoutMs / 4 },
+          subscriptions: {
+            [ownSubject(channel)]: (_subject, frame) => handlers.frame(frame),
+            [`${ownSubject(channel)}.>`]: (subject) => {
+              const [name = '', target] = subject.split('.').slice(-3);
+              handlers.unreachable(
+                { name: Buffer.from(name, 'hex').toString(), shard: Number(target), channel },
+                false,
+              );
+            },
+          },
+          disconnected: (reason) => warn({ servers, reason }, 'not connected to a NATS server; retrying'),
+          warn,
+        });
+        connections.set(channel, connection);
+      }
+    },
+    send: (to, frame) => connections.get(to.channel)?.publish(subjectOf(to), frame, replySubject(to)),
+    close() {
+      for (const connection of connections.values()) connection.close();
+    },
+  };
+}
+
+/** Shard `n` listens on the node's cluster port plus `n`, and peers publish straight to it. */
+function direct(options: NatsTransportOptions, shard: number, warn: Warn): PeerTransport {
+  const connections = new Map<string, NatsConnection>();
+  let handlers: PeerTransportHandlers | undefined;
+  let stopListening: (() => void) | undefined;
+  const dial = (to: PeerEndpoint): NatsConnection => {
+    const { host, port = options.port } = parseHostPort(to.name) ?? { host: to.name };
+    return new NatsConnection({
+      client: {
+        servers: formatHostPort(host, port + to.shard),
+        token: options.credential,
+        pingInterval: options.failureTimeoutMs,
+        ...(options.tls && { tls: { ...options.tls, handshakeFirst: true } }),
+      },
+      disconnected: () => handlers?.unreachable(to, true),
+      warn,
+    });
+  };
+  return {
+    open(given) {
+      handlers = given;
+      stopListening = listenForPeers({ ...options, port: options.port + shard }, (frame) => given.frame(frame), warn);
+    },
+    send(to, frame) {
+      if (handlers === undefined) return;
+      const key = `${to.name}/${to.shard}/${to.channel}`;
+      const connection = connections.get(key);
+      if (connection === undefined) connections.set(key, dial(to));
+      else connection.publish('cb', frame);
+    },
+    close() {
+      handlers = undefined;
+      stopListening?.();
+      for (const connection of connections.values()) connection.close();
+    },
+  };
+}

@@ -1,0 +1,275 @@
+/** Keeps one shard's links to all shards of the other nodes, admits peers, and routes envelopes over the links. */
+import { timingSafeEqual } from 'node:crypto';
+import type { NodeId } from '../../src/model/ids.ts';
+import type { Address, Message, PeerStatus } from '../actor.ts';
+import { localName, onNode, Placements } from '../address.ts';
+import type { Remote, RemoteHost } from '../kernel/remote.ts';
+import type { TimerHandle } from '../ports.ts';
+import { type Envelope, EnvelopeWriter, readEnvelope } from '../transport/envelope.ts';
+import { DOWN, REQUEST } from '../transport/link.ts';
+import {
+  FRAME_HEADER_BYTES,
+  type FrameHeader,
+  type Hello,
+  handshakeFrame,
+  readFrameHeader,
+  readHello,
+} from './frame.ts';
+import type { Channel, PeerEndpoint, PeerTransport } from './peer-transport.ts';
+import { rateLimitedWarn, type Warn } from './rate-limited-log.ts';
+import { LENGTH_BYTES, type LinkOwner, RemoteLink } from './remote-link.ts';
+
+const PEERS_MAX = 128;
+/** Session id of the hello that discovers a peer's node id and shard count. No link uses it. */
+const DISCOVERY_SESSION = -1;
+
+export interface RemoteOptions {
+  readonly name: string;
+  readonly credential: string;
+  readonly heartbeatMs: number;
+  readonly failureTimeoutMs: number;
+  readonly incarnationBase: number;
+}
+
+interface Peer {
+  readonly node: NodeId;
+  hello: Hello;
+  readonly placements: Placements;
+  /** By the peer's shard. */
+  readonly data: readonly RemoteLink[];
+  /** Only shard 0 has control links. */
+  readonly control: RemoteLink | undefined;
+  readonly links: readonly RemoteLink[];
+}
+
+export class RemoteRouter implements Remote {
+  readonly incarnationBase: number;
+  readonly #host: RemoteHost;
+  readonly #options: RemoteOptions;
+  readonly #owner: LinkOwner;
+  readonly #warn: Warn;
+  readonly #placements: Placements;
+  readonly #writer = new EnvelopeWriter(null, 0);
+  readonly #peers = new Map<number, Peer>();
+  readonly #unflushed = new Set<RemoteLink>();
+  #names: readonly string[] = [];
+  #cluster = '';
+  #timer: TimerHandle | null = null;
+  #tickedAt = 0;
+  #closed = false;
+
+  constructor(host: RemoteHost, transport: PeerTransport, options: RemoteOptions) {
+    const { clock, random, logger } = host.ports;
+    this.incarnationBase = options.incarnationBase;
+    this.#host = host;
+    this.#options = options;
+    this.#warn = rateLimitedWarn(logger, clock);
+    this.#placements = new Placements(host.tree, host.shards);
+    this.#owner = {
+      node: host.node,
+      shard: host.shard,
+      clock,
+      random,
+      transport,
+      failureTimeoutMs: options.failureTimeoutMs,
+      hello: () => ({
+        name: options.name,
+        shards: host.shards,
+        cluster: this.#cluster,
+        credential: options.credential,
+      }),
+      deliver: (link, record) => this.#deliver(link, record),
+      sessionEnded: (link, reason) => {
+        logger.debug({ peer: link.node, ...link.endpoint, reason }, 'link to a peer was reset');
+        host.ports.counters.add('peer_link_resets', 1);
+        host.linkLost((remote, local) => remote.node === link.node && this.#linkTo(remote, local) === link);
+      },
+      reachabilityChanged: ({ node, endpoint, suspected }) => {
+        host.peersChanged();
+        if (endpoint.channel !== 'control') return;
+        if (suspected) logger.warn({ peer: node, address: endpoint.name }, 'peer is unreachable');
+        else logger.info({ peer: node, address: endpoint.name }, 'connected to peer');
+      },
+    };
+  }
+
+  connect(cluster: string, names: readonly string[]): void {
+    this.#cluster = cluster;
+    this.#names = names.filter((name) => name !== this.#options.name);
+    for (const peer of this.#peers.values()) if (this.#isOtherCluster(peer.hello)) this.#remove(peer);
+    if (this.#timer !== null || this.#closed) return;
+    this.#owner.transport.open({
+      frame: (frame) => this.#receive(frame),
+      unreachable: (endpoint, certain) => this.#unreachable(endpoint, certain),
+    });
+    this.#tick();
+  }
+
+  status(): PeerStatus[] {
+    return [...this.#peers.values()].map(({ node, hello, control }) => ({
+      node,
+      name: hello.name,
+      cluster: hello.cluster,
+      connected: control?.suspected === false,
+      reachable: this.isReachable(node),
+    }));
+  }
+
+  isReachable(node: NodeId): boolean {
+    return node === this.#host.node || (this.#peers.get(node)?.links.every((link) => !link.suspected) ?? false);
+  }
+
+  transmit(kind: number, to: Address, from: Address, message: Message): 'sent' | 'full' | 'unreachable' {
+    const link = this.#linkTo(to, from);
+    if (link === undefined || !link.connected) return 'unreachable';
+    if (kind === REQUEST && !link.writable) return 'full';
+    const record = Buffer.allocUnsafe(LENGTH_BYTES + this.#writer.prepare(kind, to, from, message));
+    this.#writer.write(record, LENGTH_BYTES);
+    link.enqueue(record);
+    this.#unflushed.add(link);
+    this.#host.scheduleFlush();
+    return 'sent';
+  }
+
+  whenWritable(to: Address, from: Address, notify: () => void): void {
+    const link = this.#linkTo(to, from);
+    if (link === undefined) notify();
+    else link.whenWritable(notify);
+  }
+
+  flush(): void {
+    if (this.#unflushed.size === 0) return;
+    for (const link of this.#unflushed) link.flush();
+    this.#unflushed.clear();
+  }
+
+  close(): void {
+    if (this.#closed) return;
+    this.#closed = true;
+    this.#timer?.cancel();
+    this.#owner.transport.close();
+  }
+
+  #linkTo(remote: Address, local: Address): RemoteLink | undefined {
+    const peer = this.#peers.get(remote.node);
+    const placement = peer?.placements.find(localName(remote.name));
+    if (peer === undefined || !placement) return undefined;
+    const isControl = placement.kind.control && this.#placements.find(local.name)?.kind.control;
+    return isControl ? peer.control : peer.data[placement.shard];
+  }
+
+  /** Data links only have to notice a hung shard within the timeout, and there are many of them. */
+  #heartbeatMs(channel: Channel): number {
+    const { heartbeatMs, failureTimeoutMs } = this.#options;
+    return channel === 'control' ? heartbeatMs : Math.max(heartbeatMs, failureTimeoutMs / 4);
+  }
+
+  readonly #tick = (): void => {
+    const { clock, transport, node, shard, failureTimeoutMs } = this.#owner;
+    const now = clock.monotonic();
+    const intervalMs = this.#heartbeatMs(shard === 0 ? 'control' : 'data');
+    const wasPaused = now - this.#tickedAt > intervalMs + failureTimeoutMs / 2;
+    this.#tickedAt = now;
+    const undiscovered = new Set(this.#names);
+    for (const peer of this.#peers.values()) {
+      const isWanted = undiscovered.delete(peer.hello.name);
+      for (const link of peer.links) if (isWanted || !link.suspected) link.tick(now, wasPaused);
+    }
+    for (const name of undiscovered) {
+      const sessions = { sourceSession: DISCOVERY_SESSION, targetSession: 0 };
+      const frame = handshakeFrame({ type: 'hello', channel: 'data', node, shard, ...sessions }, this.#owner.hello());
+      transport.send({ name, shard: 0, channel: 'data' }, frame);
+    }
+    this.#timer = clock.after(intervalMs, this.#tick);
+  };
+
+  #unreachable({ name, shard, channel }: PeerEndpoint, certain: boolean): void {
+    if (this.#closed) return;
+    for (const peer of this.#peers.values())
+      if (peer.hello.name === name) linkOf(peer, shard, channel)?.unreachable(certain);
+  }
+
+  #receive(frame: Uint8Array): void {
+    if (this.#closed) return;
+    const header = readFrameHeader(frame);
+    const payload = frame.subarray(FRAME_HEADER_BYTES);
+    if (header === null) this.#warn({}, 'dropped a malformed cluster frame');
+    else if (header.type !== 'data')
+      linkOf(this.#admit(header, payload), header.shard, header.channel)?.receiveHandshake(header);
+    else if (!linkOf(this.#peers.get(header.node), header.shard, header.channel)?.receiveData(header, payload))
+      this.#host.ports.counters.add('peer_frames_dropped', 1);
+  }
+
+  #admit({ node }: FrameHeader, payload: Uint8Array): Peer | undefined {
+    const hello = readHello(payload);
+    const reason = hello === null ? 'its handshake is malformed' : this.#rejection(node, hello);
+    if (hello === null || reason !== null) {
+      this.#warn({ peer: node, address: hello?.name }, `rejected a peer: ${reason}`);
+      return undefined;
+    }
+    const known = this.#peers.get(node);
+    if (known?.hello.name === hello.name && known.hello.shards === hello.shards) {
+      known.hello = hello;
+      return known;
+    }
+    for (const peer of this.#peers.values()) if (peer === known || peer.hello.name === hello.name) this.#remove(peer);
+    const link = (shard: number, channel: Channel): RemoteLink =>
+      new RemoteLink(this.#owner, node, { name: hello.name, shard, channel }, this.#heartbeatMs(channel));
+    const data = Array.from({ length: hello.shards }, (_, shard) => link(shard, 'data'));
+    const control = this.#host.shard === 0 ? link(0, 'control') : undefined;
+    const placements = new Placements(this.#host.tree, hello.shards);
+    const peer = { node: node as NodeId, hello, placements, data, control, links: control ? [control, ...data] : data };
+    this.#peers.set(node, peer);
+    return peer;
+  }
+
+  #rejection(node: number, hello: Hello): string | null {
+    const [given, expected] = [Buffer.from(hello.credential), Buffer.from(this.#options.credential)];
+    if (given.length !== expected.length || !timingSafeEqual(given, expected)) return 'its cluster.token differs';
+    if (this.#isOtherCluster(hello))
+      return `it belongs to cluster ${hello.cluster} and this node to ${this.#cluster} (OTHER_CLUSTER); a node joins with an empty data folder`;
+    const known = this.#peers.get(node);
+    const isTaken = known?.hello.name !== hello.name && known?.links.some((link) => !link.suspected);
+    if (node === this.#host.node || isTaken) return `node id ${node} is in use; start it with another --node`;
+    return known === undefined && this.#peers.size >= PEERS_MAX ? `the limit is ${PEERS_MAX} peers` : null;
+  }
+
+  #isOtherCluster({ cluster }: Hello): boolean {
+    return cluster !== '' && this.#cluster !== '' && cluster !== this.#cluster;
+  }
+
+  #remove(peer: Peer): void {
+    for (const link of peer.links) link.reset('the peer was replaced');
+    this.#peers.delete(peer.node);
+  }
+
+  #deliver(link: RemoteLink, record: Uint8Array): boolean {
+    if (this.#closed) return true;
+    const envelope = this.#decode(link, record);
+    if (envelope !== null) return this.#host.accept(envelope);
+    this.#warn({ peer: link.node }, 'a peer sent a malformed message');
+    link.reset('malformed message');
+    return true;
+  }
+
+  #decode(link: RemoteLink, record: Uint8Array): Envelope | null {
+    const { node } = this.#host;
+    try {
+      // The record is a private Buffer, whose slices are views: the payload is not copied again.
+      const { kind, target, sender, message } = readEnvelope(record, 0, record.length, null);
+      if (kind > DOWN || typeof message?.type !== 'string' || target.node !== node || sender.node !== link.node)
+        return null;
+      const from = onNode(node, sender);
+      const { bytes } = message;
+      if (bytes) Object.assign(message, { bytes: new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length) });
+      if (kind === DOWN) Object.assign(message, { address: from });
+      return { kind, target: onNode(node, target), sender: from, message };
+    } catch {
+      return null;
+    }
+  }
+}
+
+function linkOf(peer: Peer | undefined, shard: number, channel: Channel): RemoteLink | undefined {
+  return channel === 'control' ? peer?.control : peer?.data[shard];
+}

@@ -1,0 +1,58 @@
+/** A seeded peer transport with latency, lost and duplicated frames, and one-way network partitions. */
+import type { Clock } from '../ports.ts';
+import type { PeerTransport, PeerTransportHandlers } from '../remote/peer-transport.ts';
+import type { SeededRandom } from './random.ts';
+
+export class PeerNetwork {
+  /** Probabilities per frame. */
+  loss = 0;
+  duplication = 0;
+  latencyMsMax = 1;
+  readonly #clock: Clock;
+  readonly #random: SeededRandom;
+  readonly #receivers = new Map<string, PeerTransportHandlers>();
+  readonly #cuts = new Set<string>();
+
+  constructor(clock: Clock, random: SeededRandom) {
+    this.#clock = clock;
+    this.#random = random;
+  }
+
+  /** Silently drops the frames from one node to another. */
+  cut(from: string, to: string): void {
+    this.#cuts.add(`${from}>${to}`);
+  }
+
+  heal(): void {
+    this.#cuts.clear();
+  }
+
+  transport(name: string, shard: number): PeerTransport {
+    const arrivals = new Map<string, number>();
+    let own: PeerTransportHandlers | null = null;
+    return {
+      open: (handlers) => {
+        own = handlers;
+        this.#receivers.set(`${name}/${shard}`, handlers);
+      },
+      send: (to, frame) => {
+        if (own === null || this.#cuts.has(`${name}>${to.name}`) || this.#random.chance(this.loss)) return;
+        const now = this.#clock.monotonic();
+        const route = `${to.name}/${to.shard}/${to.channel}`;
+        const at = Math.max(now + this.#random.between(0.05, this.latencyMsMax), (arrivals.get(route) ?? 0) + 0.001);
+        arrivals.set(route, at);
+        const deliver = (): void => {
+          const receiver = this.#receivers.get(`${to.name}/${to.shard}`);
+          if (receiver === undefined) own?.unreachable(to, true);
+          else receiver.frame(frame);
+        };
+        this.#clock.after(at - now, deliver);
+        if (this.#random.chance(this.duplication)) this.#clock.after(at - now + this.#random.between(1, 50), deliver);
+      },
+      close: () => {
+        if (this.#receivers.get(`${name}/${shard}`) === own) this.#receivers.delete(`${name}/${shard}`);
+        own = null;
+      },
+    };
+  }
+}

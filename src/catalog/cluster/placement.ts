@@ -1,0 +1,170 @@
+/** Chooses the replicas of new partitions, and plans moves for altered topics and for rebalancing. */
+import { type Fault, fault } from '../../model/faults.ts';
+import { type Epoch, FIRST_USER_PARTITION, type NodeId, type PartitionId } from '../../model/ids.ts';
+import {
+  type ClusterNode,
+  type PartitionAssignment,
+  type PartitionGroup,
+  REPLICAS_DEFAULT,
+  REPLICAS_MAX,
+  type StorageClass,
+  storageClassOf,
+} from '../../model/metadata/cluster.ts';
+import type { RequestedMove } from '../../model/metadata/cluster-commands.ts';
+import type { Topic } from '../../model/topic.ts';
+import type { Draft } from './draft.ts';
+
+/** More layouts spread a failed node's load further, but let more combinations of failures lose data. */
+const LAYOUTS_PER_LEADER_MAX = 6;
+
+/** Every internal partition except the catalog's own log, which Raft replicates. */
+export const STATE_LOGS = Array.from({ length: FIRST_USER_PARTITION - 1 }, (_, index) => (index + 1) as PartitionId);
+
+/** The replica lists that automatic placement uses. Each spans as many racks as possible. */
+export function layouts(nodes: readonly ClusterNode[], replicas: number): NodeId[][] {
+  const found = new Map<string, NodeId[]>();
+  for (let shift = 0; shift < Math.min(Math.max(1, nodes.length - 1), LAYOUTS_PER_LEADER_MAX); shift++) {
+    for (const [index, leader] of nodes.entries()) {
+      const others = rotate(rotate(nodes, index).slice(1), shift);
+      const layout = extend([leader], others, replicas);
+      found.set(layout.join(), layout);
+    }
+  }
+  return [...found.values()];
+}
+
+const rotate = <T>(list: readonly T[], by: number): T[] => [...list.slice(by), ...list.slice(0, by)];
+
+/** Adds candidates in order until there are `count` nodes, taking those of the least used racks first. */
+function extend(start: readonly ClusterNode[], candidates: readonly ClusterNode[], count: number): NodeId[] {
+  const chosen = [...start];
+  const rest = candidates.filter((node) => !start.includes(node));
+  while (chosen.length < count && rest.length > 0) {
+    const uses = rest.map(({ rack }) => chosen.filter((node) => node.rack === rack).length);
+    chosen.push(...rest.splice(uses.indexOf(Math.min(...uses)), 1));
+  }
+  return chosen.map((node) => node.id);
+}
+
+/** Keeps as many of the current replicas as possible. `spread` varies which nodes are added. */
+export function resize(draft: Draft, current: readonly NodeId[], count: number, spread: number): NodeId[] {
+  const kept = current.slice(0, count).flatMap((id) => draft.nodes.get(id) ?? []);
+  const candidates = eligibleNodes(draft, count);
+  return extend(kept, rotate(candidates, spread % Math.max(1, candidates.length)), count);
+}
+
+/** Live, active nodes if there are enough. Otherwise nodes that are down, and then drained ones, are used too. */
+function eligibleNodes(draft: Draft, count: number): ClusterNode[] {
+  const active = draft.activeNodes;
+  const live = active.filter(({ alive }) => alive);
+  if (active.length >= count) return live.length >= count ? live : active;
+  return [...active, ...[...draft.nodes.values()].filter(({ state }) => state === 'draining')];
+}
+
+export const defaultReplicas = (draft: Draft): number =>
+  Math.min(REPLICAS_DEFAULT, eligibleNodes(draft, REPLICAS_DEFAULT).length);
+
+/** Spreads the leaders of the partitions evenly, and fills the smallest groups first. */
+export function place(draft: Draft, partitions: readonly PartitionId[], replicas: number, storage: StorageClass): void {
+  const options = layouts(eligibleNodes(draft, replicas), replicas).map((layout) => {
+    const { id } = draft.groupFor(layout, storage);
+    return { group: id, leader: layout[0], size: draft.base.partitionsOf(id).size };
+  });
+  const led = new Map<NodeId | undefined, number>();
+  for (const partition of partitions) {
+    const best = options.reduce((a, b) =>
+      ((led.get(a.leader) ?? 0) - (led.get(b.leader) ?? 0) || a.size - b.size) <= 0 ? a : b,
+    );
+    best.size++;
+    led.set(best.leader, (led.get(best.leader) ?? 0) + 1);
+    draft.assign({ partition, group: best.group, minEpoch: 0 as Epoch });
+  }
+}
+
+export function checkReplicas(draft: Draft, replicas: readonly NodeId[]): Fault | null {
+  const known = eligibleNodes(draft, Number.POSITIVE_INFINITY).map(({ id }) => id);
+  const isValid = replicas.every((node, index) => known.includes(node) && replicas.indexOf(node) === index);
+  if (isValid && replicas.length >= 1 && replicas.length <= REPLICAS_MAX) return null;
+  const given = replicas.slice(0, 10).join(', ');
+  return fault(
+    'INVALID_ASSIGNMENT',
+    `replicas is [${given}]; expected 1 to ${REPLICAS_MAX} different nodes out of ${known.join(', ')}`,
+  );
+}
+
+/** The group that the partition is in once its move, if any, has finished. */
+export const finalGroup = (draft: Draft, { group, move }: PartitionAssignment): PartitionGroup =>
+  draft.group(move?.group ?? group);
+
+/**
+ * Places a topic's new partitions, and moves its existing ones if the replication factor or durability changed.
+ * @param explicit the replicas of each new partition, if the client chose them.
+ */
+export function placeTopic(
+  draft: Draft,
+  before: Topic | undefined,
+  topic: Topic,
+  explicit?: readonly (readonly NodeId[])[],
+): Fault | null {
+  const storage = storageClassOf(topic.settings);
+  const existing = (before?.partitions ?? []).flatMap((partition) => draft.assignment(partition) ?? []);
+  const isResized = topic.settings.replicas !== before?.settings.replicas;
+  const inherited = existing[0] && !isResized ? finalGroup(draft, existing[0]).replicas.length : undefined;
+  const count = inherited ?? (topic.settings.replicas || defaultReplicas(draft));
+  const available = eligibleNodes(draft, count).length;
+  if (count > available)
+    return fault('INVALID_REPLICATION_FACTOR', `replicas is ${count}, but the cluster has ${available} nodes`);
+  for (const assignment of existing) {
+    const current = finalGroup(draft, assignment);
+    const replicas = isResized ? resize(draft, current.replicas, count, assignment.partition) : current.replicas;
+    if (storage !== current.storage || replicas.length !== current.replicas.length)
+      draft.queueMove(assignment, draft.groupFor(replicas, storage).id);
+  }
+  const added = topic.partitions.slice(existing.length);
+  if (explicit === undefined) {
+    if (added.length > 0) place(draft, added, count, storage);
+    return null;
+  }
+  for (const [index, partition] of added.entries()) {
+    const replicas = explicit[index] ?? [];
+    const invalid = checkReplicas(draft, replicas);
+    if (invalid !== null) return invalid;
+    draft.assign({ partition, group: draft.groupFor(replicas, storage).id, minEpoch: 0 as Epoch });
+  }
+  return null;
+}
+
+/** Evens out the partitions of each replication factor and storage class over its layouts, copying little. */
+export function planRebalance(draft: Draft): RequestedMove[] {
+  const classes = new Map<string, { partition: PartitionId; home: PartitionGroup }[]>();
+  for (const assignment of draft.base.assignments.values()) {
+    const { partition } = assignment;
+    const home = finalGroup(draft, assignment);
+    // State logs are balanced separately, or they would make a node without topic data look busy.
+    const key = `${home.storage} ${home.replicas.length} ${partition < FIRST_USER_PARTITION}`;
+    if (!classes.has(key)) classes.set(key, []);
+    classes.get(key)?.push({ partition, home });
+  }
+  const moves: RequestedMove[] = [];
+  for (const partitions of classes.values()) {
+    const count = partitions[0]?.home.replicas.length ?? 1;
+    const slots = layouts(eligibleNodes(draft, count), count).map((layout, index, { length }) => ({
+      layout,
+      free: Math.ceil((partitions.length - index) / length),
+    }));
+    const misplaced = partitions.filter(({ home }) => {
+      const slot = slots.find(({ layout, free }) => free > 0 && layout.join() === home.replicas.join());
+      if (slot !== undefined) slot.free--;
+      return slot === undefined;
+    });
+    for (const { partition, home } of misplaced) {
+      const overlap = (layout: NodeId[]): number => layout.filter((node) => home.replicas.includes(node)).length;
+      const best = slots
+        .filter(({ free }) => free > 0)
+        .reduce((a, b) => (overlap(a.layout) >= overlap(b.layout) ? a : b));
+      best.free--;
+      moves.push({ partition, replicas: best.layout });
+    }
+  }
+  return moves;
+}

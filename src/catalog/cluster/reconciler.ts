@@ -1,0 +1,210 @@
+/** The controller's own decisions: node liveness, leader appointments, membership changes and the start of moves. */
+import type { NodeId } from '../../model/ids.ts';
+import {
+  type ClusterNode,
+  type ClusterState,
+  nodesOf,
+  type PartitionGroup,
+  recoveryQuorum,
+  writeQuorum,
+} from '../../model/metadata/cluster.ts';
+import { canTakeOver } from './commands.ts';
+import { type Draft, isStable, sameNodes } from './draft.ts';
+import { defaultReplicas, place, resize, STATE_LOGS } from './placement.ts';
+
+/** A preferred leader returns after it has been in sync for this long. */
+const PREFERRED_LEADER_MS = 30_000;
+const MOVES_PER_NODE_MAX = 2;
+
+export interface Observations {
+  readonly controller: NodeId;
+  /** Monotonic time in ms. */
+  readonly now: number;
+  /** The initial nodes have registered and the voters are in place. */
+  readonly mayForm: boolean;
+  isAlive(node: ClusterNode): boolean;
+  /** Reachability may be one-way or non-transitive, so each node reports its own. */
+  reaches(from: NodeId, to: NodeId): boolean;
+}
+
+/** A node's identity in Raft. It includes the directory, because a node with a new disk has lost its votes. */
+export const serverIdOf = ({ id, directory }: Pick<ClusterNode, 'id' | 'directory'>): string => `${id}:${directory}`;
+export const nodeOfServer = (server: string): NodeId => Number.parseInt(server, 10) as NodeId;
+
+/** One voter for one or two nodes, three from three nodes, five from seven. Current voters stay. */
+export function wantedVoters(state: ClusterState, voters: readonly string[]): string[] {
+  const nodes = state.members.filter((node) => node.state !== 'removing');
+  const count = nodes.length >= 7 ? 5 : nodes.length >= 3 ? 3 : 1;
+  const chosen: ClusterNode[] = [];
+  const cost = (node: ClusterNode): number =>
+    (node.state === 'active' ? 0 : 1_000) +
+    (voters.includes(serverIdOf(node)) ? 0 : 100) +
+    (node.alive ? 0 : 10) +
+    chosen.filter(({ rack }) => rack === node.rack).length;
+  while (chosen.length < count && nodes.length > 0)
+    chosen.push(...nodes.sort((a, b) => cost(a) - cost(b)).splice(0, 1));
+  return chosen.map(serverIdOf);
+}
+
+export class Reconciler {
+  /** By group: since when its preferred leader could have taken over. */
+  readonly #preferredSince = new Map<number, number>();
+
+  reconcile(draft: Draft, observed: Observations): void {
+    if (draft.info.controller !== observed.controller) draft.info = { ...draft.info, controller: observed.controller };
+    for (const node of draft.base.members) {
+      const alive = observed.isAlive(node);
+      const holdsReplicas = (): boolean => [...draft.groups.values()].some((group) => nodesOf(group).includes(node.id));
+      if (node.state === 'removing' && node.id !== observed.controller && !holdsReplicas())
+        draft.nodes.set(node.id, { ...node, state: 'removed', alive: false });
+      else if (alive !== node.alive) draft.nodes.set(node.id, { ...node, alive });
+    }
+    if (!draft.info.formed) {
+      if (!observed.mayForm) return;
+      draft.info = { ...draft.info, formed: true };
+      if (draft.base.assignments.size === 0) place(draft, STATE_LOGS, defaultReplicas(draft), 'fsync');
+      return;
+    }
+    const destinations = new Set([...draft.moves()].map(({ move }) => move.group));
+    for (const id of draft.base.groups.keys()) {
+      const isEmpty = draft.base.partitionsOf(id).size === 0;
+      if (isEmpty && !destinations.has(id)) {
+        draft.groups.delete(id);
+        this.#preferredSince.delete(id);
+        continue;
+      }
+      draft.setInSync(id, (isEmpty ? draft.group(id).replicas : draft.group(id).inSync).filter(draft.isAlive));
+      replaceRetiredNodes(draft, draft.group(id));
+      if (isEmpty) settleEmptyGroup(draft, draft.group(id));
+      startUncleanRecovery(draft, draft.group(id));
+      this.#appointLeader(draft, draft.group(id), observed);
+      changeMembers(draft, draft.group(id), observed);
+    }
+    growStateLogs(draft);
+    scheduleMoves(draft, observed);
+  }
+
+  #appointLeader(draft: Draft, group: PartitionGroup, observed: Observations): void {
+    const { id, members, rebuilding, inSync, leader } = group;
+    // A lagging leader would have to fetch its backlog first, so in-sync members come first.
+    const candidatesOf = (set: readonly NodeId[]): NodeId[] =>
+      nodesOf(group)
+        .filter((node) => set.includes(node) && !rebuilding.includes(node) && reachesQuorum(draft, observed, node, set))
+        .sort((a, b) => Number(inSync.includes(b)) - Number(inSync.includes(a)));
+    const candidates = candidatesOf(members);
+    if (candidates[0] === undefined) {
+      if (members.length % 2 === 1 || group.unclean) return;
+      // R8: every commit is still on a write quorum of an even set without one member. The leader is dropped last.
+      for (const removed of members.toSorted((a, b) => Number(a === leader) - Number(b === leader))) {
+        const rest = members.filter((node) => node !== removed);
+        const [next] = candidatesOf(rest);
+        if (next === undefined || rest.some((node) => rebuilding.includes(node))) continue;
+        draft.changeGroup(id, {
+          members: rest,
+          target: null,
+          leader: next,
+          inSync: inSync.filter((node) => node !== removed),
+        });
+        return;
+      }
+      return;
+    }
+    const best = candidates.find((node) => canTakeOver(draft, group, node));
+    const isPreferredWaiting = best !== leader && best === group.replicas[0];
+    const since = isPreferredWaiting ? (this.#preferredSince.get(id) ?? observed.now) : observed.now;
+    if (isPreferredWaiting) this.#preferredSince.set(id, since);
+    else this.#preferredSince.delete(id);
+    if (leader === null || !candidates.includes(leader)) draft.changeGroup(id, { leader: best ?? candidates[0] });
+    else if (
+      best !== undefined &&
+      (draft.nodes.get(leader)?.state !== 'active' || observed.now - since >= PREFERRED_LEADER_MS)
+    )
+      draft.changeGroup(id, { leader: best });
+  }
+}
+
+function reachesQuorum(draft: Draft, observed: Observations, from: NodeId | null, set: readonly NodeId[]): boolean {
+  if (from === null || !draft.isAlive(from)) return false;
+  return (
+    set.filter((to) => to === from || (draft.isAlive(to) && observed.reaches(from, to))).length >=
+    writeQuorum(set.length)
+  );
+}
+
+/** A drained node keeps its replica if no other node can take it. */
+function replaceRetiredNodes(draft: Draft, { id, replicas }: PartitionGroup): void {
+  for (const [index, node] of replicas.entries()) {
+    const state = draft.nodes.get(node)?.state;
+    if (state === 'active') continue;
+    const others = replicas.toSpliced(index, 1);
+    const replacement = resize(draft, others, replicas.length, id)[others.length];
+    if (replacement !== undefined && draft.nodes.get(replacement)?.state === 'active')
+      draft.changeGroup(id, { replicas: replicas.with(index, replacement) });
+    else if (state === 'removing' && others.length > 0) draft.changeGroup(id, { replicas: others });
+    else continue;
+    return;
+  }
+}
+
+/** A group without partitions has nothing to copy or repair. */
+function settleEmptyGroup(draft: Draft, group: PartitionGroup): void {
+  if (isStable(group) && (sameNodes(group.members, group.replicas) || !group.replicas.every(draft.isAlive))) return;
+  draft.changeGroup(group.id, { members: group.replicas, target: null, rebuilding: [], unclean: false });
+}
+
+/** Without a recovery quorum of intact members R9 would wait forever. `fsync` groups wait for `cluster recover`. */
+function startUncleanRecovery(draft: Draft, { id, members, rebuilding, storage, unclean }: PartitionGroup): void {
+  const intact = members.filter((node) => !rebuilding.includes(node)).length;
+  if (intact >= (unclean ? members.length : recoveryQuorum(members.length))) return;
+  if ((storage !== 'fsync' || unclean) && members.every(draft.isAlive))
+    draft.changeGroup(id, { target: null, rebuilding: [], unclean: true }, true);
+}
+
+/** R7. A change starts once the new replicas have caught up as learners, and is cancelled if it blocks commits. */
+function changeMembers(draft: Draft, group: PartitionGroup, observed: Observations): void {
+  const { id, replicas, members, target, inSync } = group;
+  if (target === null && sameNodes(members, replicas)) return;
+  const isPossible = !group.unclean && reachesQuorum(draft, observed, group.leader, replicas);
+  if (target !== null) {
+    if (!isPossible || !sameNodes(target, replicas)) draft.changeGroup(id, { target: null }, true);
+  } else if (isPossible && replicas.every((node) => members.includes(node) || inSync.includes(node))) {
+    draft.changeGroup(id, { target: replicas });
+  }
+}
+
+function growStateLogs(draft: Draft): void {
+  const count = defaultReplicas(draft);
+  for (const partition of STATE_LOGS) {
+    const assignment = draft.assignment(partition);
+    if (assignment === undefined || assignment.move !== undefined) continue;
+    const { replicas } = draft.group(assignment.group);
+    if (replicas.length < count)
+      draft.queueMove(assignment, draft.groupFor(resize(draft, replicas, count, partition), 'fsync').id);
+  }
+}
+
+function scheduleMoves(draft: Draft, observed: Observations): void {
+  const running = new Map<NodeId, number>();
+  const moves = [...draft.moves()].sort(
+    (a, b) => Number(a.move.phase === 'queued') - Number(b.move.phase === 'queued'),
+  );
+  for (const assignment of moves) {
+    const { move } = assignment;
+    const [source, destination] = [draft.group(assignment.group), draft.group(move.group)];
+    const { members } = destination;
+    if (move.phase === 'queued' && members.some((node) => (running.get(node) ?? 0) >= MOVES_PER_NODE_MAX)) continue;
+    const isComplete = sameNodes(members, destination.replicas);
+    if (
+      !isComplete ||
+      !isStable(source) ||
+      !isStable(destination) ||
+      !reachesQuorum(draft, observed, source.leader, members)
+    ) {
+      draft.queueMove(assignment, move.group);
+      continue;
+    }
+    for (const node of members) running.set(node, (running.get(node) ?? 0) + 1);
+    if (move.phase === 'queued')
+      draft.assign({ ...assignment, move: { ...move, phase: 'copying', version: draft.version } });
+  }
+}

@@ -1,0 +1,66 @@
+/** The part of the metadata that actors read synchronously: the cluster state and the documents. */
+import type { NodeId, PartitionId } from '../ids.ts';
+import { type ClusterRecord, ClusterState } from './cluster.ts';
+import { Documents, type DocumentsRecord } from './documents.ts';
+
+export type SharedRecord = ClusterRecord | DocumentsRecord;
+
+export class SharedMetadata {
+  /** Both objects are replaced by {@link restore}, so read them from here each time. Empty on a standalone node. */
+  cluster = new ClusterState();
+  documents = new Documents();
+
+  apply(record: SharedRecord): void {
+    if (record.type === 'cluster') this.cluster.apply(record);
+    else this.documents.apply(record);
+  }
+
+  restore(snapshot: Iterable<SharedRecord>): void {
+    this.cluster = new ClusterState();
+    this.documents = new Documents();
+    for (const record of snapshot) this.apply(record);
+  }
+
+  *snapshot(): Generator<SharedRecord> {
+    yield* this.cluster.snapshot();
+    yield* this.documents.snapshot();
+  }
+}
+
+/**
+ * One shard's committed metadata, shared by its actors. The metadata cache updates it between their messages and then
+ * notifies those that sent `watchMetadata`. It never goes back to an older version.
+ */
+export class ShardMetadata extends SharedMetadata {
+  readonly node: NodeId;
+  /** Null on a standalone node. */
+  readonly shardToken: string | null;
+  /** False until the first copy has arrived; documents appear to be missing until then. */
+  loaded = false;
+
+  constructor(node: NodeId, shardToken: string | null = null) {
+    super();
+    this.node = node;
+    this.shardToken = shardToken;
+  }
+
+  get clustered(): boolean {
+    return this.shardToken !== null;
+  }
+
+  /** R1: the metadata includes this shard's own registration, so the shard may lead and replicate. */
+  get registered(): boolean {
+    return (
+      this.shardToken === null || (this.cluster.nodes.get(this.node)?.shardTokens.includes(this.shardToken) ?? false)
+    );
+  }
+
+  /** A standalone node leads everything. Null if the partition is unknown or has no leader. */
+  leaderOf(partition: PartitionId): NodeId | null {
+    return this.shardToken === null ? this.node : (this.cluster.groupOf(partition)?.leader ?? null);
+  }
+
+  leads(partition: PartitionId): boolean {
+    return this.leaderOf(partition) === this.node && this.registered;
+  }
+}

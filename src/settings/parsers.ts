@@ -1,0 +1,116 @@
+/** The building blocks of the settings tables. */
+import { parseHostPort } from '../model/host-port.ts';
+import { BYTE_UNITS, NO_UNITS, parseQuantity, showBytes, TIME_UNITS, type Units, unitsHelp } from '../model/units.ts';
+
+/** Host properties that determine default settings. */
+export interface Machine {
+  readonly cores: number;
+  /** The container's memory limit if there is one, otherwise physical memory. */
+  readonly memoryBytes: number;
+  /** Whether the log is written to a terminal. */
+  readonly terminal: boolean;
+}
+
+export interface Rule<T> {
+  readonly description: string;
+  /** Describes the accepted values, for help and error messages. */
+  readonly allowed: string;
+  /** Parses a YAML scalar or a string. Returns undefined if the value is invalid. */
+  parse(given: unknown): T | undefined;
+  byDefault(machine: Machine): T;
+  /** Describes the default if it depends on the machine. */
+  readonly defaultText?: string;
+  /** The value is never shown. */
+  readonly secret?: boolean;
+}
+export type Parser<T> = Pick<Rule<T>, 'allowed' | 'parse'>;
+
+export const setting = <T>(description: string, parser: Parser<T>, byDefault: T): Rule<T> => ({
+  description,
+  ...parser,
+  byDefault: () => byDefault,
+});
+
+export function integer(min: number, max: number): Parser<number> {
+  return inUnits(NO_UNITS, `a whole number from ${min} to ${max}`, (value) => value >= min && value <= max);
+}
+
+export function time(min: number, max: number): Parser<number> {
+  const allowed = `a whole number from ${min} to ${max}${unitsHelp(TIME_UNITS)}`;
+  return inUnits(TIME_UNITS, allowed, (value) => value >= min && value <= max);
+}
+
+export function bytes(min: number, max: number): Parser<number> {
+  const allowed = `bytes from ${showBytes(min)} to ${showBytes(max)}, as a number or like 64KiB, 16MiB, 2GiB`;
+  return inUnits(BYTE_UNITS, allowed, (value) => value >= min && value <= max);
+}
+
+/** Accepts an integer with an optional unit suffix. */
+function inUnits(units: Units, allowed: string, check: (value: number) => boolean): Parser<number> {
+  const parse = (given: unknown): number | undefined => {
+    const value = parseQuantity(given, units);
+    return value !== undefined && check(value) ? value : undefined;
+  };
+  return { allowed, parse };
+}
+
+export const ratio: Parser<number> = {
+  allowed: 'a number from 0 to 0.9',
+  parse: (given) => {
+    const value = typeof given === 'string' && given.trim() !== '' ? Number(given) : given;
+    return typeof value === 'number' && value >= 0 && value <= 0.9 ? value : undefined;
+  },
+};
+
+const words = { true: true, yes: true, on: true, '1': true, false: false, no: false, off: false, '0': false };
+export const boolean: Parser<boolean> = {
+  allowed: 'true or false',
+  parse: (given) => {
+    const word = String(given).toLowerCase();
+    return Object.hasOwn(words, word) ? words[word as keyof typeof words] : undefined;
+  },
+};
+
+export const text: Parser<string> = {
+  allowed: 'a non-empty string',
+  parse: (given) => (typeof given === 'string' && given !== '' && !given.includes('\0') ? given : undefined),
+};
+
+/** An optional address; the empty string means unset. */
+export const address: Parser<string> = {
+  allowed: 'a host, host:port, or empty',
+  parse: (given) =>
+    given === '' || (typeof given === 'string' && parseHostPort(given) !== undefined) ? (given as string) : undefined,
+};
+
+export function oneOf<const T extends string>(...choices: readonly T[]): Parser<T> {
+  return {
+    allowed: choices.join(' or '),
+    parse: (given) => choices.find((choice) => choice === String(given).toLowerCase()),
+  };
+}
+
+/** The empty string means unset. */
+export const optionalText: Parser<string> = {
+  allowed: 'a string, or empty',
+  parse: (given) => (given === '' ? '' : text.parse(given)),
+};
+
+export const splitList = (value: string): string[] =>
+  value
+    .split(',')
+    .map((item) => item.trim())
+    .filter((item) => item !== '');
+
+/** Accepts a comma-separated string or a YAML sequence, and stores it as a comma-separated string. */
+export function list(item: string, check: (item: string) => boolean): Parser<string> {
+  return {
+    allowed: `a comma-separated list of ${item}`,
+    parse: (given) => {
+      const items = typeof given === 'string' || Array.isArray(given) ? splitList(String(given)) : undefined;
+      return items?.every(check) ? items.join() : undefined;
+    },
+  };
+}
+
+export type SettingsOf<Rules> = { readonly [K in keyof Rules]: Rules[K] extends Rule<infer T> ? T : never };

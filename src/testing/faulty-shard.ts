@@ -1,0 +1,32 @@
+/** Entry point of a test node's shard: an ordinary cluster shard whose transport and disk obey injected faults. */
+import { BroadcastChannel, getEnvironmentData } from 'node:worker_threads';
+import type { Disk, Done } from '../../runtime/ports.ts';
+import type { Compose } from '../../runtime/threads/shard-host.ts';
+import { composeClusterShard } from '../cluster/shard.ts';
+import { FAULT_CHANNEL, type InjectedFaults } from './injected-faults.ts';
+
+let faults = getEnvironmentData(FAULT_CHANNEL) as InjectedFaults;
+const channel = new BroadcastChannel(FAULT_CHANNEL);
+channel.onmessage = (event) => {
+  faults = event.data as InjectedFaults;
+};
+channel.unref();
+
+const delayed = (done: Done): Done =>
+  faults.diskDelayMs === 0 ? done : (error) => void setTimeout(done, faults.diskDelayMs, error);
+
+function slowDown(disk: Disk): Disk {
+  const [write, sync] = [disk.write.bind(disk), disk.sync.bind(disk)];
+  disk.write = (file, views, position, done) => write(file, views, position, delayed(done));
+  disk.sync = (file, done) => sync(file, delayed(done));
+  return disk;
+}
+
+const composeWithPartitions = composeClusterShard((transport) => ({
+  ...transport,
+  send(to, frame) {
+    if (!faults.blocked.includes(to.name)) transport.send(to, frame);
+  },
+}));
+
+export const compose: Compose = (plan, where) => ({ ...composeWithPartitions(plan, where), disk: slowDown });

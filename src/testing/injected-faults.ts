@@ -1,0 +1,12 @@
+/** The faults that a test injects into a node's process. They reach its shard threads over a broadcast channel. */
+
+export const FAULT_CHANNEL = 'callboard-faults';
+
+export interface InjectedFaults {
+  /** Frames to these nodes are dropped. */
+  readonly blocked: readonly string[];
+  /** Added to every disk write and fsync. */
+  readonly diskDelayMs: number;
+}
+
+export const NO_FAULTS: InjectedFaults = { blocked: [], diskDelayMs: 0 };

@@ -1,0 +1,26 @@
+/** Entry point of a test node's process. It takes its settings and faults from its parent, and ends when the parent does. */
+import { once } from 'node:events';
+import { BroadcastChannel, setEnvironmentData } from 'node:worker_threads';
+import { keepCompiled } from '../../runtime/threads/v8-tuning.ts';
+import { resolveSettings, thisMachine } from '../config.ts';
+import { runNode } from '../node.ts';
+import { FAULT_CHANNEL, type InjectedFaults } from './injected-faults.ts';
+
+process.on('disconnect', () => process.kill(process.pid, 'SIGKILL'));
+process.send?.('configure');
+const [{ flags, faults }] = await once(process, 'message');
+const channel = new BroadcastChannel(FAULT_CHANNEL);
+setEnvironmentData(FAULT_CHANNEL, faults);
+process.on('message', (changed: InjectedFaults) => {
+  setEnvironmentData(FAULT_CHANNEL, changed);
+  channel.postMessage(changed);
+});
+
+const { settings } = resolveSettings({ flags, machine: thisMachine() });
+const node = await runNode(settings, { shardUrl: import.meta.url.replace(/node-process(?=\.\w+$)/, 'faulty-shard') });
+keepCompiled();
+for (const signal of ['SIGTERM', 'SIGINT']) process.on(signal, () => void node.stop().catch(console.error));
+process.send?.('listening');
+const failure = await node.ended;
+if (failure !== null) console.error(failure);
+process.exit(failure === null ? 0 : 1);

@@ -1,0 +1,123 @@
+/** One node of a test cluster: a child process that can be killed, paused, wiped and started again on the same ports. */
+
+import { type ChildProcess, fork } from 'node:child_process';
+import { once } from 'node:events';
+import { rm } from 'node:fs/promises';
+import { createRequire } from 'node:module';
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { Settings } from '../settings.ts';
+import { type InjectedFaults, NO_FAULTS } from './injected-faults.ts';
+
+const ENTRY = new URL(import.meta.url.replace(/test-node(?=\.\w+$)/, 'node-process'));
+const COMPILE_CACHE = `${import.meta.url.endsWith('.ts') ? '' : '../'}../../bin/compile-cache.js`;
+const LOG_CHARS_MAX = 1_000_000;
+const READY_MS_MAX = 90_000;
+
+export class TestNode {
+  readonly id: number;
+  /** May be replaced while the node is down. */
+  settings: Partial<Settings>;
+  /** The end of what the node has logged, across restarts. */
+  log = '';
+  #child: ChildProcess | null = null;
+  #faults = NO_FAULTS;
+  #listening = false;
+
+  constructor(id: number, settings: Partial<Settings>) {
+    this.id = id;
+    this.settings = settings;
+  }
+
+  /** `host:port` of the native protocol. */
+  get server(): string {
+    return `127.0.0.1:${this.settings['native.port']}`;
+  }
+
+  /** `host:port` of the Kafka protocol. */
+  get broker(): string {
+    return `127.0.0.1:${this.settings['kafka.port']}`;
+  }
+
+  get adminUrl(): string {
+    return `http://127.0.0.1:${this.settings['admin.port']}`;
+  }
+
+  /** Undefined while the node is down. */
+  get pid(): number | undefined {
+    return this.#child?.pid;
+  }
+
+  /** Resolves once the node listens, which may be before it has joined; see {@link ready}. */
+  async start(): Promise<void> {
+    if (this.#child !== null) throw new Error(`node ${this.id} is already running`);
+    createRequire(import.meta.url)(COMPILE_CACHE).enablePrivateCompileCache();
+    const env = { UV_THREADPOOL_SIZE: '8', ...process.env };
+    const child = fork(ENTRY, { env, execArgv: [], stdio: ['ignore', 'ignore', 'pipe', 'ipc'] });
+    this.#child = child;
+    child.stderr?.setEncoding('utf8').on('data', (text: string) => {
+      this.log = (this.log + text).slice(-LOG_CHARS_MAX);
+    });
+    await new Promise<void>((resolve, reject) => {
+      child.on('message', (step) =>
+        step === 'configure' ? child.send({ flags: this.settings, faults: this.#faults }) : resolve(),
+      );
+      child.on('error', reject).on('close', () => {
+        this.#child = null;
+        this.#listening = false;
+        reject(new Error(`node ${this.id} exited:\n${this.log.slice(-4_000)}`));
+      });
+    });
+    this.#listening = true;
+    this.inject({});
+  }
+
+  /** Resolves once the node is a live member of the cluster. */
+  async ready(): Promise<void> {
+    const signal = AbortSignal.timeout(READY_MS_MAX);
+    while (this.#child !== null && !signal.aborted) {
+      const response = await fetch(`${this.adminUrl}/health/ready`, { signal }).catch(() => null);
+      await response?.body?.cancel();
+      if (response?.ok) return;
+      await sleep(50);
+    }
+    throw new Error(`node ${this.id} did not become ready:\n${this.log.slice(-4_000)}`);
+  }
+
+  /** `kill -9` */
+  kill(): Promise<void> {
+    return this.#end('SIGKILL');
+  }
+
+  /** Clean shutdown, with a handover of leaderships. */
+  stop(): Promise<void> {
+    this.resume();
+    return this.#end('SIGTERM');
+  }
+
+  /** Kills the node and deletes its data folder. */
+  async wipe(): Promise<void> {
+    await this.kill();
+    await rm(this.settings.data as string, { recursive: true, force: true });
+  }
+
+  pause(): void {
+    this.#child?.kill('SIGSTOP');
+  }
+
+  resume(): void {
+    if (process.platform !== 'win32') this.#child?.kill('SIGCONT');
+  }
+
+  /** The faults also apply after a restart. */
+  inject(faults: Partial<InjectedFaults>): void {
+    this.#faults = { ...this.#faults, ...faults };
+    if (this.#listening) this.#child?.send(this.#faults);
+  }
+
+  async #end(signal: 'SIGKILL' | 'SIGTERM'): Promise<void> {
+    if (this.#child === null) return;
+    this.#listening = false;
+    this.#child.kill(signal);
+    await once(this.#child, 'close');
+  }
+}

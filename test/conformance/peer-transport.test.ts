@@ -1,0 +1,131 @@
+/** Runs actors on two nodes over each peer transport: simulated, embedded endpoint and a real nats-server. */
+import { randomBytes, randomInt } from 'node:crypto';
+import { setTimeout as sleep } from 'node:timers/promises';
+import test, { type ExecutionContext } from 'ava';
+import type { Address, Context, Message } from '../../runtime/actor.ts';
+import { onNode } from '../../runtime/address.ts';
+import { NodeClock } from '../../runtime/platform/clock.ts';
+import { createNatsTransport } from '../../runtime/remote/nats-transports.ts';
+import { RemoteRouter } from '../../runtime/remote/remote-router.ts';
+import { PeerNetwork } from '../../runtime/simulated/peer-network.ts';
+import { SeededRandom } from '../../runtime/simulated/random.ts';
+import { World } from '../../runtime/simulated/world.ts';
+import { InProcessShards } from '../../runtime/threads/in-process.ts';
+import type { NodeId } from '../../src/model/ids.ts';
+import { freePorts } from '../../src/testing/free-ports.ts';
+import { hasNatsServer, startNatsServers } from '../cluster/nats-servers.ts';
+
+async function until(condition: () => unknown) {
+  while (!condition()) await sleep(5);
+}
+
+/** Node `n` has `n` shards, and its only actor lives on the last one. */
+async function setUp(t: ExecutionContext, mode: string) {
+  const nats = mode === 'nats-server' ? await startNatsServers(1) : null;
+  t.teardown(() => nats?.stop());
+  const first = await freePorts(3);
+  const names = [`127.0.0.1:${first}`, `127.0.0.1:${first + 1}`];
+  const clock = new NodeClock();
+  const network = new PeerNetwork(clock, new SeededRandom(1));
+  network.duplication = 0.2;
+  const logs: string[] = [];
+  const start = async (node: number, { cluster = 'one', credential = 'secret' } = {}) => {
+    const name = names[node - 1] as string;
+    const options = { name, credential, heartbeatMs: 20, failureTimeoutMs: 5_000, incarnationBase: randomInt(2 ** 30) };
+    const endpoint = {
+      host: '127.0.0.1',
+      port: first + node - 1,
+      tls: null,
+      namespace: 'test',
+      servers: nats?.urls ?? [],
+    };
+    const world = new World({ seed: randomInt(2 ** 30), trace: (line) => logs.push(line) });
+    const received: { message: Message; from: Address }[] = [];
+    const started = Promise.withResolvers<Context>();
+    const make = (context: Context<never>) => {
+      started.resolve(context as Context);
+      return { receive: (message: Message, from: Address) => void received.push({ message, from }) };
+    };
+    const supervision = { directive: 'stop', crashesMax: 0, windowMs: 1, backoffMs: [1, 1] } as const;
+    const shards = new InProcessShards({
+      node: node as NodeId,
+      shards: node,
+      tree: { probe: { make, supervision, place: (_key, count) => count - 1, begins: 'start', mailboxMax: 8 } },
+      init: null,
+      compose: (shard) => ({
+        init: null,
+        remote: (host) => {
+          const transport =
+            mode === 'simulated'
+              ? network.transport(name, shard)
+              : createNatsTransport({ ...options, ...endpoint }, shard, host.ports.logger.warn);
+          return new RemoteRouter(host, transport, options);
+        },
+      }),
+      arenaBytes: 4 << 20,
+      pipeBytes: 1 << 16,
+      ports: () => ({ ...world.ports(name), clock }),
+      failed: (_shard, error) => t.fail(error.stack),
+    });
+    shards.start();
+    const all = Array.from({ length: node }, (_, shard) => shards.shard(shard));
+    for (const shard of all) shard.remote?.connect(cluster, names);
+    const kill = () => all.map((shard) => shard.abandon());
+    t.teardown(() => void kill());
+    const context = await started.promise;
+    const other: Address = onNode(context.node, { node: (3 - node) as NodeId, name: 'probe', incarnation: 0 });
+    return { context, other, received, kill, connected: () => context.peers?.isReachable(other.node) };
+  };
+  return { start, logs };
+}
+
+for (const mode of ['simulated', 'embedded', ...(hasNatsServer ? ['nats-server'] : [])]) {
+  test(`${mode}: messages of any size arrive once and in order, with back-pressure`, async (t) => {
+    const { start } = await setUp(t, mode);
+    const [a, b] = [await start(1), await start(2)];
+    await until(() => a.connected() && b.connected());
+    await sleep(200);
+    const payloads = Array.from({ length: 300 }, (_, index) => randomBytes(index % 100 === 1 ? 1_500_000 : index));
+    let refusals = 0;
+    for (const bytes of payloads) {
+      while (a.context.send(a.other, { type: 'data', bytes }) === 'full') {
+        a.context.whenWritable(a.other, { type: 'writable' });
+        refusals++;
+        await until(() => a.received.length === refusals);
+      }
+    }
+    await until(() => b.received.length >= payloads.length);
+    t.true(refusals >= 3);
+    t.true(b.received.every(({ message }, index) => payloads[index]?.equals(message.bytes as Uint8Array)));
+    t.is(b.received[0]?.from.name, 'probe@1');
+  });
+
+  test(`${mode}: a dead node's watchers get down, and its successor gets no late response`, async (t) => {
+    const { start } = await setUp(t, mode);
+    const [a, b] = [await start(1), await start(2)];
+    await until(() => a.connected() && b.connected());
+    a.context.watch(a.other);
+    b.kill();
+    await until(() => a.received.length > 0 && !a.connected());
+    t.like(a.received[0]?.message, { type: 'down', reason: 'unreachable', address: { name: 'probe@2' } });
+    const successor = await start(2);
+    await until(() => {
+      a.context.reply(onNode(a.context.node, b.context.self), { type: 'late' });
+      a.context.send(a.other, { type: 'fresh' });
+      return successor.received.length > 0;
+    });
+    t.true(successor.received.every(({ message }) => message.type === 'fresh'));
+  });
+
+  for (const [identity, logged] of [
+    [{ cluster: 'two' }, 'OTHER_CLUSTER'],
+    [{ credential: 'wrong' }, 'cluster.token differs'],
+  ] as const) {
+    test(`${mode}: a peer is rejected with "${logged}"`, async (t) => {
+      const { start, logs } = await setUp(t, mode);
+      const [a, b] = [await start(1), await start(2, identity)];
+      await until(() => logs.some((line) => line.includes(logged)));
+      t.false(a.connected() || b.connected());
+    });
+  }
+}
