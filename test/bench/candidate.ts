@@ -1,4 +1,4 @@
-/** What is measured: the broker or the ceiling, with the flags they are started with; it has started when it answers hello. */
+/** A server under benchmark: the broker, or the minimal reference server in ceiling.ts. */
 import { existsSync } from 'node:fs';
 import { connect } from 'node:net';
 import { availableParallelism } from 'node:os';
@@ -12,21 +12,21 @@ import { Measured } from './measured.ts';
 const here = (file: string): string => fileURLToPath(new URL(file, import.meta.url));
 const ROOT = here('../..');
 const POLL_MS = 2;
-/** The broker's own choice, which the ceiling is given, too. */
+/** The broker's libuv pool size, which the reference server gets too. */
 const FILE_THREADS = String(Math.min(64, Math.max(8, 4 * availableParallelism())));
 
-/** `other`: the broker of another checkout, to see what a change brings. */
+/** `other` is the broker from another checkout, for before/after comparisons. */
 export type CandidateName = 'broker' | 'ceiling' | 'other';
 
 export interface CandidateOptions {
-  /** Where folders are made. */
+  /** Parent of the data folders. */
   readonly below: string;
   readonly shards: number;
-  /** Options of Node itself, such as --cpu-prof. */
+  /** Flags for Node, such as --cpu-prof. */
   readonly nodeFlags?: readonly string[];
   /** Root of the other checkout. */
   readonly otherRoot?: string;
-  /** More flags of the broker's start. */
+  /** Extra flags for `callboard start`. */
   readonly flags?: readonly string[];
 }
 
@@ -38,13 +38,13 @@ export class Candidate extends Measured<CandidateName> {
     this.#options = options;
   }
 
-  /** @returns ms from the start of the process until it answers hello. */
+  /** @returns ms from spawn to the first hello response. */
   async start(): Promise<number> {
     this.port = await freePort();
     const { shards, otherRoot, nodeFlags = [], flags = [] } = this.#options;
     const root = this.name === 'other' && otherRoot !== undefined ? otherRoot : ROOT;
     const bin = join(root, 'bin/callboard.js');
-    // Commits of before there was a listener for Kafka clients know no such setting.
+    // Checkouts that predate the Kafka listener do not have this flag.
     const kafka = existsSync(join(root, 'src/protocols/kafka/session.ts')) ? ['--kafka-port', '0'] : [];
     const ports = ['--native-port', String(this.port), '--admin-port', '0', ...kafka];
     const command =
@@ -60,7 +60,7 @@ export class Candidate extends Measured<CandidateName> {
     });
   }
 
-  /** The ceiling has nothing to put in order. */
+  /** The reference server needs no clean shutdown. */
   override stop(signal: 'SIGTERM' | 'SIGKILL' = this.name === 'ceiling' ? 'SIGKILL' : 'SIGTERM'): Promise<boolean> {
     return super.stop(signal);
   }

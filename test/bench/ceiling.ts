@@ -1,8 +1,7 @@
 /**
- * The ceiling: how fast could any broker on Node be with these frames on this machine? One thread that takes the frames of
- * the generator, checks each batch's CRC-32C and writes as the broker does (large batches directly into a file for each
- * partition, small ones into one journal, durably before the answer or within an interval, as the topic asks), with no broker around it: no actors, no
- * shards, no entries, no recovery, no check of anything but the checksum. It loses data by nature.
+ * The "ceiling": a minimal reference server that shows the best throughput a Node broker could reach on this machine.
+ * One thread reads native frames, verifies each batch's CRC-32C and writes with the broker's I/O pattern and
+ * durability. It has no actors, shards, indexes, recovery or other validation.
  */
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
@@ -52,7 +51,7 @@ function createTopic(plan: { name: string; partitions: number; settings: Partial
 
 function deleteTopic({ name }: { name: string }): unknown {
   const topic = [...topics.values()].find((one) => one.name === name);
-  assert(topic !== undefined, 'the topic is there');
+  assert(topic !== undefined, 'unknown topic');
   topics.delete(topic.id);
   for (const partition of topic.partitions) partition.close();
   if (topics.size === 0) journal.restart();
@@ -62,7 +61,7 @@ function deleteTopic({ name }: { name: string }): unknown {
 
 function partitionAt(topic: number, partition: number): Partition {
   const found = topics.get(topic)?.partitions[partition];
-  assert(found !== undefined, 'the partition is there');
+  assert(found !== undefined, 'unknown partition');
   return found;
 }
 
@@ -90,7 +89,7 @@ class NativeClient implements Client {
 
   take(bytes: Uint8Array): void {
     const opened = openFrame(bytes);
-    assert(opened.ok, 'the generator sends whole frames');
+    assert(opened.ok, 'malformed frame');
     this.#frame(opened.value);
   }
 
@@ -112,7 +111,7 @@ class NativeClient implements Client {
     for (const { topic, partition, length } of parts) {
       const batch = frame.raw.subarray(at, at + length);
       at += length;
-      assert(crcHolds(batch, 0, crc32c), 'the checksum holds');
+      assert(crcHolds(batch, 0, crc32c), 'checksum mismatch');
       partitionAt(topic, partition).append(batch, (baseOffset) => {
         answers.push({ topic, partition, baseOffset, beginOffset: 0 });
         left--;

@@ -1,6 +1,6 @@
 /**
- * Closed-loop consume load: sessions that read the last part of their partitions to the end, and then from its beginning
- * again, so that the load lasts as long as it should and finds everything in memory. Counts raw bytes; opens no batch.
+ * Closed-loop consume load. Fetch sessions reread the tail of their partitions, so all reads hit memory. Counts bytes
+ * without decoding batches.
  */
 import { msgpack } from '../../src/client/network/wire.ts';
 import { id, type Offset, type PartitionIndex, type TopicId } from '../../src/model/ids.ts';
@@ -14,7 +14,7 @@ import { assertDone, Link } from './link.ts';
 import { Meter, measured } from './meter.ts';
 import { Producer, partitionsOf } from './produce.ts';
 
-/** For each partition, and for one answer. */
+/** Fetch size limits, per partition and per response. */
 const PARTITION_BYTES_MAX = MIB;
 const ANSWER_BYTES_MAX = 4 * MIB;
 
@@ -43,7 +43,7 @@ class Consumer {
     link.taker = this;
   }
 
-  /** Asks for the next bytes; at the end of the tail for those at its beginning. */
+  /** Sends the next fetch, rewinding at the end of the tail. */
   fetch(): void {
     const rewinds = this.#left === 0;
     const { topic, partitions, from, bytes } = this.#tail;

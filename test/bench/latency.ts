@@ -1,7 +1,6 @@
 /**
- * Open-loop load: message n falls due n / rate seconds after the start, whatever became of those before. All that is due
- * at a tick goes out as one batch, ticks take turns over the partitions. The clock of a message starts when it was due,
- * so a late generator, a full socket and a slow broker all count.
+ * Open-loop latency load: message n is scheduled at n / rate seconds. Each tick sends the due messages as one batch,
+ * round-robin over partitions. Latency counts from the scheduled time, which avoids coordinated omission.
  */
 import { Worker } from 'node:worker_threads';
 import { msgpack } from '../../src/client/network/wire.ts';
@@ -17,11 +16,11 @@ import { type Meter, measured } from './meter.ts';
 import { produceHead } from './produce.ts';
 import { percentiles } from './stats.ts';
 
-/** Messages of one tick at most; more than that and the rest goes with the next one. */
+/** Maximum records per batch. */
 const RECORDS_MAX = 64;
-/** Place of the correlation in a frame. */
+/** Byte offset of the correlation id in a frame. */
 const CORRELATION_AT = 8;
-/** Timers of Node are whole milliseconds: a thread that sleeps in between gives ticks. */
+/** Node's timers have 1 ms resolution, so a worker thread generates the ticks. */
 const TICK_MS = 0.25;
 const TICKER = `
 const { parentPort, workerData } = require('node:worker_threads');
@@ -31,7 +30,7 @@ for (;;) {
   if (Atomics.compareExchange(words, 0, 0, 1) === 0) parentPort.postMessage(0);
 }`;
 
-/** Calls `tick` about every {@link TICK_MS}, never twice before it has returned. @returns the way to end it. */
+/** Calls `tick` about every {@link TICK_MS}, without queueing missed ticks. Returns a function that stops it. */
 function ticks(tick: () => void): () => Promise<unknown> {
   const words = new Int32Array(new SharedArrayBuffer(8));
   const worker = new Worker(TICKER, { eval: true, workerData: { memory: words.buffer } });
@@ -53,14 +52,14 @@ export class OpenLoop {
   readonly #topic: TopicId;
   readonly #links: readonly Link[];
   readonly #batches: readonly Batch[];
-  /** By partition and count. */
+  /** Encoded request headers, by partition and record count. */
   readonly #heads: Buffer[] = [];
   readonly #inFlight = new Map<number, Sent>();
-  /** By partition, what was sent, in order: tells which messages a consumer has got. */
+  /** Unconsumed batches of each partition in send order, for matching fetched batches to messages. */
   readonly #order: Sent[][];
   readonly #firstMeasured: number;
   readonly #end: number;
-  /** By number of the message from the first one measured: ms, NaN until it is there. */
+  /** Latency in ms of each measured message; NaN until known. */
   readonly acked: Float64Array;
   readonly received: Float64Array;
   readonly late: Float64Array;
@@ -83,7 +82,7 @@ export class OpenLoop {
     for (const link of links) link.taker = { answer: (frame) => this.#acked(frame) };
   }
 
-  /** Sends what is due. */
+  /** Sends the messages that are due. */
   readonly tick = (): void => {
     const elapsed = performance.now() - this.#startedAt;
     const due = Math.min(this.#end, Math.floor((elapsed * this.#job.rate) / 1000) + 1);
@@ -99,9 +98,9 @@ export class OpenLoop {
     const batch = this.#batches[count - 1];
     const turn = this.#turn++;
     const partition = turn % this.#order.length;
-    // A partition keeps its connection: one connection's requests reach it in their order.
+    // Each partition uses one connection, to preserve order.
     const link = this.#links[partition % this.#links.length];
-    if (batch === undefined || link === undefined) throw new Error('nothing to send with');
+    if (batch === undefined || link === undefined) throw new Error('no batch or connection available');
     const sent: Sent = { first: this.#sent, count };
     this.#inFlight.set(turn, sent);
     this.#order[partition]?.push(sent);
@@ -110,7 +109,7 @@ export class OpenLoop {
     this.#note(this.late, sent);
   }
 
-  /** Encoded once for each partition and count: what the generator leaves to its collector would show as latency. */
+  /** Caches the encoding, because GC pauses in the generator would show up as latency. */
   #head(correlation: number, partition: number, count: number, batch: Batch): Uint8Array {
     const key = partition * (RECORDS_MAX + 1) + count;
     const known = this.#heads[key] ?? Buffer.from(produceHead(0, this.#topic, partition, batch.bytes));
@@ -123,13 +122,13 @@ export class OpenLoop {
   #acked(frame: Frame): void {
     assertDone(frame);
     const sent = this.#inFlight.get(frame.correlation);
-    if (sent === undefined) throw new Error('an answer that nobody waits for');
+    if (sent === undefined) throw new Error('response with an unknown correlation id');
     this.#inFlight.delete(frame.correlation);
     this.meter?.count(sent.count * this.#job.recordBytes, sent.count);
     this.#note(this.acked, sent);
   }
 
-  /** A consumer has got the next batch of the partition. */
+  /** Records that the consumer received the partition's next batch. */
   arrived(partition: number, records: number): void {
     const sent = this.#order[partition]?.shift();
     if (sent?.count !== records) throw new Error(`${records} records where ${sent?.count ?? 0} were sent`);
@@ -143,7 +142,7 @@ export class OpenLoop {
   }
 }
 
-/** One session over all partitions, which waits for the next batch. */
+/** A consumer that long-polls all partitions in one fetch session. */
 class Follower {
   readonly #link: Link;
   readonly #topic: TopicId;

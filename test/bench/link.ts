@@ -1,7 +1,4 @@
-/**
- * One connection of the generator: bytes out as they are, answers taken apart without keeping them. All connections read
- * into one piece of memory. It knows frames, and no call.
- */
+/** A low-overhead native connection for the load generator. All connections share one read buffer. */
 import { connect, type Socket } from 'node:net';
 import { msgpack } from '../../src/client/network/wire.ts';
 import { decodeAnswer, encodeHello, encodeRequest } from '../../src/protocols/native/codec.ts';
@@ -9,24 +6,24 @@ import { type Frame, HEADER_BYTES, openFrame, REFUSED_KIND } from '../../src/pro
 import type { NativeCallName, ReplyOf, Request } from '../../src/protocols/request.ts';
 
 const READ_BYTES = 256 * 1024;
-/** Correlation of requests that are asked one at a time; load has those below. */
+/** Correlation id for control requests. Load requests use lower ids. */
 const ASK = 0x7fff_0000;
 const memory = Buffer.alloc(READ_BYTES);
 
-/** What is done with answers. */
+/** Receives the responses to load requests. */
 export interface Taker {
-  /** `frame` has no raw bytes where the link skips them. @param rawBytes how many there were. */
+  /** `rawBytes` is the payload size, even if the payload was skipped. */
   answer(frame: Frame, rawBytes: number): void;
 }
 
 export class Link {
   readonly socket: Socket;
   taker: Taker | null = null;
-  /** Counts raw bytes instead of gathering them. */
+  /** Count payload bytes instead of buffering them. */
   skipsRaw = false;
   readonly #head = Buffer.alloc(HEADER_BYTES);
   #headFilled = 0;
-  /** The frame so far: head and fields, and raw bytes where they are wanted. */
+  /** The partly received frame. */
   #frame = Buffer.alloc(64 * 1024);
   #filled = 0;
   #wanted = 0;
@@ -39,7 +36,7 @@ export class Link {
     this.socket = socket;
   }
 
-  /** Connects and says hello. */
+  /** Connects and completes the hello handshake. */
   static async open(port: number): Promise<Link> {
     const { promise, resolve, reject } = Promise.withResolvers<void>();
     let link: Link | null = null;
@@ -56,7 +53,7 @@ export class Link {
     return link;
   }
 
-  /** Asks one question while there is no load; a refusal is an error. */
+  /** Sends a control request while no load is running. Throws if it is rejected. */
   async ask<C extends NativeCallName>(request: Request & { readonly call: C }): Promise<ReplyOf<C>> {
     const frame = await this.#exchange(encodeRequest(msgpack, ASK, request));
     const answer = decodeAnswer(msgpack, frame);
@@ -92,7 +89,7 @@ export class Link {
     return promise;
   }
 
-  /** Load that lost its connection has no figures: the whole generator ends. */
+  /** Losing a connection under load invalidates the run, so this crashes the generator. */
   lost(): void {
     if (this.taker !== null && !this.#closing) throw new Error('the connection was closed under load');
   }
@@ -143,7 +140,7 @@ export class Link {
     const rawBytes = this.#rawBytes;
     this.#wanted = 0;
     this.#headFilled = 0;
-    // The frame must be as long as it says, which it is not without its raw bytes.
+    // Adjust the length field for the skipped payload.
     if (this.skipsRaw) bytes.writeUInt32BE(bytes.length - 4, 0);
     const frame = openFrame(bytes);
     if (!frame.ok) throw new Error(frame.fault.message);
@@ -152,7 +149,7 @@ export class Link {
   }
 }
 
-/** The frame's memory is used again before whoever asked goes on. */
+/** The frame's buffer is reused before the awaiting caller resumes. */
 function copyOf(frame: Frame): Frame {
   return { ...frame, fields: frame.fields.slice(), raw: frame.raw.slice() };
 }
@@ -164,7 +161,7 @@ export function isOverloaded({ fields }: Frame): boolean {
   return Buffer.from(fields.buffer, fields.byteOffset, fields.length).includes(OVERLOADED);
 }
 
-/** Throws for an answer that refuses, wholly or in a part: load is only counted where all went well. */
+/** Throws if the response or any of its parts has a fault, so that only successes are counted. */
 export function assertDone(frame: Frame): void {
   const fields = Buffer.from(frame.fields.buffer, frame.fields.byteOffset, frame.fields.length);
   if (frame.kind !== REFUSED_KIND && !fields.includes(FAULT)) return;

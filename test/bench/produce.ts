@@ -1,4 +1,4 @@
-/** Closed-loop produce load. Every request was built before the clock starts; sending one is writing two views. */
+/** Closed-loop produce load. Requests are encoded in advance, so each send only writes two buffers. */
 import { msgpack } from '../../src/client/network/wire.ts';
 import { id, type PartitionIndex, type TopicId } from '../../src/model/ids.ts';
 import { encodeRequest } from '../../src/protocols/native/codec.ts';
@@ -8,7 +8,7 @@ import type { ProduceJob } from './job.ts';
 import { assertDone, isOverloaded, Link } from './link.ts';
 import { type Meter, measured } from './meter.ts';
 
-/** Head of a produce request of one batch: everything but the batch. */
+/** Encodes a one-batch produce request without the batch bytes. */
 export function produceHead(correlation: number, topic: TopicId, partition: number, batch: Uint8Array): Uint8Array {
   const parts = [{ topic, partition: id<PartitionIndex>(partition), batch }];
   const [head] = encodeRequest(msgpack, correlation, { call: 'produce', acks: 'all', timeoutMs: 60_000, parts });
@@ -16,22 +16,22 @@ export function produceHead(correlation: number, topic: TopicId, partition: numb
   return head;
 }
 
-/** Before a request is sent again. */
+/** Delay before retrying after OVERLOADED. */
 const AGAIN_MS = 5;
 
-/** One connection with its window. A slot is a place in the window; its number is the correlation. */
+/** One connection with a window of in-flight requests. The slot in the window is the correlation id. */
 export class Producer {
   readonly #link: Link;
   readonly #batch: Batch;
   readonly #meter: Meter;
   readonly #mayOverload: boolean;
-  /** By slot, then by turn. */
+  /** Encoded request headers, by slot and partition. */
   readonly #heads: readonly (readonly Uint8Array[])[];
   #turn = 0;
   #inFlight = 0;
   #stopped: (() => void) | null = null;
 
-  /** @param partitions of this connection, in the order of their turns. */
+  /** Produces round-robin to `plan.partitions`. */
   constructor(
     link: Link,
     plan: {
@@ -57,7 +57,7 @@ export class Producer {
     for (let slot = 0; slot < this.#heads.length; slot++) this.#send(slot);
   }
 
-  /** Once what is in flight was answered. */
+  /** Resolves once the in-flight requests have completed. */
   stop(): Promise<void> {
     return new Promise((resolve) => {
       this.#stopped = resolve;
@@ -91,7 +91,7 @@ export class Producer {
   }
 }
 
-/** Connection `c` of `count` begins with another partition than the others; with more partitions than connections each has its own. */
+/** Staggers the connections over the partitions, or divides the partitions if they outnumber the connections. */
 export function partitionsOf(connection: number, connections: number, partitions: number): number[] {
   const all = Array.from({ length: partitions }, (_, index) => (index + connection) % partitions);
   return partitions > connections ? all.filter((index) => index % connections === connection) : all;

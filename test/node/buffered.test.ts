@@ -29,7 +29,7 @@ async function storageOf(server: string): Promise<string> {
     t.throws(() => execFileSync(process.execPath, ['-e', OPEN_DIRECT], { stdio: 'pipe' }), { message: /EINVAL/ });
     const node = await TestNode.start({ shards: 2 });
     t.teardown(() => node.dispose());
-    t.is(await storageOf(node.server), 'buffered: the file system refuses direct writes');
+    t.is(await storageOf(node.server), 'buffered: the file system does not support direct I/O');
     const input = VALUES.map((value) => `${value}\n`).join('');
     t.is((await callboard(['pub', 'orders', '--partition', '0'], { server: node.server, input })).code, 0);
     await node.kill();

@@ -40,7 +40,7 @@ const PARTITIONS = 4;
     await flowing.stop();
     t.deepEqual(flowing.failures, []);
     await checkAll(t, client, 'flow', flowing.acked);
-    t.notRegex(node.output, /does not answer|crashed/);
+    t.notRegex(node.output, /unresponsive|crashed/);
     t.is(await node.stop(), 0);
   },
 );

@@ -46,10 +46,10 @@ test("group configs must be within the node's bounds, which the error states", a
   t.is(await refusal(HEARTBEAT, '499'), `${HEARTBEAT} must be a whole number from 500 to 15000; it is 499`);
   t.is(await refusal(HEARTBEAT, '15001'), `${HEARTBEAT} must be a whole number from 500 to 15000; it is 15001`);
   t.regex(await refusal(SESSION, 'soon'), /whole number/);
-  t.regex(await refusal(SESSION, '4000'), /longer than the time between heartbeats/);
-  t.regex(await refusal(SESSION, '5000', APPEND), /no list/);
-  t.regex(await refusal('share.session.timeout.ms', '45000'), /unknown setting of groups/);
-  t.regex(await refusal('streams.session.timeout.ms', '45000'), /unknown setting of groups/);
+  t.regex(await refusal(SESSION, '4000'), /longer than the heartbeat interval/);
+  t.regex(await refusal(SESSION, '5000', APPEND), /not a list/);
+  t.regex(await refusal('share.session.timeout.ms', '45000'), /unknown group config/);
+  t.regex(await refusal('streams.session.timeout.ms', '45000'), /unknown group config/);
   t.is(await alter(client, GROUP, '', [SESSION, SET, '45000']), errors.INVALID_REQUEST);
   t.is(await told(client, GROUP, ''), errors.INVALID_REQUEST);
   const both = [

@@ -87,7 +87,7 @@ test('only an unreachable advertised address logs a warning', async (t) => {
   ] as const) {
     const node = await TestNode.start({ flags: ['--kafka-advertised', advertised, '--log-level', 'warn', ...more] });
     t.teardown(() => node.dispose());
-    const tells = (): boolean => node.output.includes('cannot be reached from here');
+    const tells = (): boolean => node.output.includes('cannot be reached from this host');
     for (let tries = 0; tries < 600 && tells() !== warned; tries++)
       await new Promise((later) => setTimeout(later, 100));
     if (!warned) await new Promise((later) => setTimeout(later, 500));

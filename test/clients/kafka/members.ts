@@ -117,7 +117,9 @@ const librdkafkaMember = (what: string, settings: Readonly<Record<string, unknow
   static: true,
   validates: true,
   async join(broker, group, topic, instance) {
-    const settled = instance === undefined ? settings : { ...settings, 'group.instance.id': instance };
+    // A static member keeps the default 45 s session, which outlasts its restart even on a busy machine.
+    const { 'session.timeout.ms': _, ...withDefaultSession } = settings;
+    const settled = instance === undefined ? settings : { ...withDefaultSession, 'group.instance.id': instance };
     return new LibrdkafkaMember({ broker, group, topic, settings: settled });
   },
 });

@@ -285,7 +285,7 @@ test.serial('aborted records stay hidden after the producer snapshot is corrupte
     t.is(files.length, 1);
     await node.startAgain();
     t.deepEqual(await consumed(node, 'taken-back', 'after', 3), ['0', '2', '4']);
-    t.regex(node.output, /read from the log anew/);
+    t.regex(node.output, /rebuilding it from the log/);
   } finally {
     await node.dispose();
   }
