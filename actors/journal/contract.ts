@@ -1,9 +1,8 @@
 /** The messages that the journal actor accepts and sends. `→` names the reply. */
 import type { Address, Lease } from '../../runtime/actor.ts';
+import type { ProducerBudget, UnindexedBudget } from '../../src/log/budgets.ts';
 import type { FlushPace } from '../../src/log/partition/flush-pace.ts';
 import type { TailBatch } from '../../src/log/partition/replay.ts';
-import type { ProducerBudget } from '../../src/log/producers-room.ts';
-import type { UnindexedBudget } from '../../src/log/unlisted.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { Epoch, Offset, PartitionId } from '../../src/model/ids.ts';

@@ -1,3 +1,7 @@
+/** Limits on memory that the partitions of a shard share. */
+import { KIB, MIB, PRODUCERS_PER_PARTITION_MAX } from '../model/limits.ts';
+import type { TopicSettings } from '../model/topic.ts';
+
 /** Tracks each partition's use of a resource and the shard's total. Subclasses add the limit. */
 export class Shares {
   readonly #usage = new Map<object, number>();
@@ -16,5 +20,61 @@ export class Shares {
 
   get holders(): number {
     return this.#usage.size;
+  }
+}
+
+/** Unindexed bytes that a partition may always have. */
+const BYTES_FREE = 8 * MIB;
+/** A higher limit gains no throughput and lengthens crash recovery. */
+const BYTES_MAX = 32 * MIB;
+/** Fraction of the arena. Doubling it is 3 % faster with six partitions but costs 60 MiB. */
+const SHARE = 1 / 8;
+/** Limits for `interval` topics are higher, because indexing them needs an extra segment fsync. */
+const UNSYNCED_BYTES_MAX = 64 * MIB;
+const UNSYNCED_SHARE = 3 / 8;
+
+/**
+ * Limits the bytes that a shard has written to segments but not yet indexed, which stay in memory. Indexing costs one
+ * or two fsyncs that delay all other writes, so it is deferred while memory allows.
+ */
+export class UnindexedBudget extends Shares {
+  readonly #arenaBytes: number;
+
+  constructor(arenaBytes: number) {
+    super();
+    this.#arenaBytes = arenaBytes;
+  }
+
+  /** Whether a partition with this many unindexed bytes may keep deferring. */
+  admits(bytes: number, durability: TopicSettings['durability']): boolean {
+    if (bytes < BYTES_FREE) return true;
+    const [most, share] = durability === 'fsync' ? [BYTES_MAX, SHARE] : [UNSYNCED_BYTES_MAX, UNSYNCED_SHARE];
+    return bytes < most && this.total < this.#arenaBytes * share;
+  }
+}
+
+/** Heap per tracked producer; measured at 900 bytes. */
+const PRODUCER_BYTES = KIB;
+/** Producers that a partition may always track, so that active ones are not evicted. */
+const PRODUCERS_MIN = 100;
+
+/**
+ * Limits the producers tracked by all partitions of a shard. Every client restart creates a producer that soon writes
+ * to every partition, so a per-partition limit alone would not protect the heap.
+ */
+export class ProducerBudget extends Shares {
+  readonly #producersMax: number;
+
+  /** @param heapBytes heap available for the shard's producer state. */
+  constructor(heapBytes: number) {
+    super();
+    this.#producersMax = heapBytes / PRODUCER_BYTES;
+  }
+
+  /** The current limit per partition. */
+  get each(): number {
+    if (this.total <= this.#producersMax) return PRODUCERS_PER_PARTITION_MAX;
+    const share = Math.floor(this.#producersMax / this.holders);
+    return Math.min(PRODUCERS_PER_PARTITION_MAX, Math.max(PRODUCERS_MIN, share));
   }
 }

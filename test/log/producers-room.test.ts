@@ -1,6 +1,6 @@
 /** The shard-wide limit on tracked producers. */
 import test from 'ava';
-import { ProducerBudget } from '../../src/log/producers-room.ts';
+import { ProducerBudget } from '../../src/log/budgets.ts';
 import { KIB, PRODUCERS_PER_PARTITION_MAX } from '../../src/model/limits.ts';
 
 test('a partition is limited to an equal share only while the budget is exceeded', (t) => {

@@ -8,9 +8,9 @@
 import { assert } from '../../model/assert.ts';
 import { join } from '../../model/copy.ts';
 import type { Offset } from '../../model/ids.ts';
+import type { UnindexedBudget } from '../budgets.ts';
 import { ENTRY_BYTES } from '../format/entry.ts';
 import { encodeManifest, type Manifest, type SegmentRecord } from '../format/manifest.ts';
-import type { UnindexedBudget } from '../unlisted.ts';
 import { type Chunk, floorBlock, type Memory } from './chunk.ts';
 import { PIECE_BYTES_MAX } from './flush-pace.ts';
 import type { PartitionLog } from './partition-log.ts';

@@ -1,7 +1,7 @@
 /** Partitions share their shard's memory and release it when idle. */
 import test from 'ava';
 import type { Held } from '../../../runtime/kernel/resource-tracker.ts';
-import { ProducerBudget } from '../../../src/log/producers-room.ts';
+import { ProducerBudget } from '../../../src/log/budgets.ts';
 import { id, type ProducerEpoch, type ProducerId } from '../../../src/model/ids.ts';
 import { KIB, MIB } from '../../../src/model/limits.ts';
 import { batch, StorageWorld } from '../storage-world.ts';
