@@ -2,7 +2,7 @@
 import { CODECS, type Codec } from './batch.ts';
 import { type Fault, failed, fault, ok, type Result } from './faults.ts';
 import type { PartitionId, Timestamp, TopicId } from './ids.ts';
-import { BATCH_BYTES_DEFAULT, BATCH_BYTES_MAX, GIB, KIB, MIB, NAME_CHARS_MAX } from './limits.ts';
+import { BATCH_BYTES_DEFAULT, BATCH_BYTES_MAX, GIB, MIB, NAME_CHARS_MAX } from './limits.ts';
 import { quoteShort } from './text.ts';
 
 /**
@@ -121,7 +121,8 @@ export const TOPIC_SETTING_RULES: {
   retentionBytes: integer(-1, Number.MAX_SAFE_INTEGER),
   segmentBytes: integer(MIB, GIB),
   segmentMs: integer(1_000, Number.MAX_SAFE_INTEGER),
-  batchBytesMax: integer(KIB, BATCH_BYTES_MAX),
+  // The minimum leaves space for a transaction marker.
+  batchBytesMax: integer(100, BATCH_BYTES_MAX),
   cleanup: choice('delete', 'compact', 'compact,delete', 'none'),
   tombstoneRetentionMs: integer(0, Number.MAX_SAFE_INTEGER),
   compactionLagMsMin: integer(0, Number.MAX_SAFE_INTEGER),
