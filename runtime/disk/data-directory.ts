@@ -4,7 +4,7 @@
  */
 import * as fs from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
-import { crc32 } from 'node:zlib';
+import { crc32 } from '@node-rs/crc32';
 import { checkedText, readChecked } from '../../src/model/checked-text.ts';
 import type { Clock, Random } from '../ports.ts';
 import type { LockHolder } from './directory-lease.ts';
