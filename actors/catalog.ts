@@ -11,7 +11,7 @@ import type { TopicDefaults } from '../src/catalog/decide.ts';
 import { type CatalogRecord, decodeCatalogRecord } from '../src/catalog/record.ts';
 import { type Fault, fault } from '../src/model/faults.ts';
 import { CATALOG_PARTITION, type PartitionId } from '../src/model/ids.ts';
-import type { CatalogAnswer, CatalogRequest } from './catalog/contract.ts';
+import type { CatalogRequest, CatalogResponse } from './catalog/contract.ts';
 import { setOrphansAside } from './catalog/orphaned-directories.ts';
 import { Publisher } from './catalog/publisher.ts';
 import {
@@ -106,7 +106,7 @@ class CatalogActor implements Actor<Inbox>, StateMachine<CatalogRecord> {
   }
 
   #open(): void {
-    this.#catalog.passOver(this.#orphans ?? []);
+    this.#catalog.skipOrphans(this.#orphans ?? []);
     if (this.#log.loaded)
       this.#publisher.begin(this.#catalog.topics(), this.#catalog.nextPartition, this.#catalog.shared.snapshot());
     for (const { message, from } of this.#queued.splice(0)) this.#decide(message, from);
@@ -199,7 +199,7 @@ class CatalogActor implements Actor<Inbox>, StateMachine<CatalogRecord> {
     this.#respond(from, { type: 'refused', request: message.request, fault: reason });
   }
 
-  #respond(to: Address, response: CatalogAnswer): void {
+  #respond(to: Address, response: CatalogResponse): void {
     this.#context.reply(to, response);
   }
 }

@@ -173,7 +173,7 @@ class Connection implements Actor<Inbox>, Writer {
   stopped(): void {
     this.#reader.end();
     this.#requests?.end();
-    this.#services.heapRoom.give(CONNECTION_BYTES);
+    this.#services.heapBudget.release(CONNECTION_BYTES);
   }
 
   get #inFlight(): number {
@@ -240,7 +240,7 @@ class Connection implements Actor<Inbox>, Writer {
     if (action.type === 'end') this.#endWithError(action.fault, action.views);
     else if (action.views.length > 0) this.#writer.send(action.views, exchange.holds);
     else assert(exchange.holds.length === 0, 'an empty response must not hold buffers');
-    if (!this.#session.tellsThrottle) this.#requests?.settle();
+    if (!this.#session.reportsThrottle) this.#requests?.settle();
   }
 
   #dispatch(exchange: Exchange, { frame, ask, request, last }: SessionAction & { readonly type: 'ask' }): void {
@@ -294,7 +294,7 @@ class Connection implements Actor<Inbox>, Writer {
       { remote: this.#socket.remote, code: why.code, reason: why.message },
       'closing the connection after an error',
     );
-    this.#requests?.giveUpWaiting();
+    this.#requests?.cancelLongPolls();
     this.#writer.send(views, []);
     this.#state = 'ending';
     this.#reader.end();
@@ -307,7 +307,7 @@ class Connection implements Actor<Inbox>, Writer {
     if (this.#writer.writing) this.#writeAt = Math.min(this.#writeAt, this.#context.monotonic() + LINGER_MS_MAX);
     if (this.#state !== 'open') return;
     this.#state = 'draining';
-    this.#requests?.giveUpWaiting();
+    this.#requests?.cancelLongPolls();
     this.#reader.end();
   }
 
@@ -315,7 +315,7 @@ class Connection implements Actor<Inbox>, Writer {
     if (this.#state === 'gone') return;
     this.#state = 'gone';
     this.#writer.close();
-    this.#requests?.giveUpWaiting();
+    this.#requests?.cancelLongPolls();
     this.#endAt = this.#context.monotonic() + ORPHANS_MS_MAX;
   }
 
@@ -372,7 +372,7 @@ class Connection implements Actor<Inbox>, Writer {
     const { framesTaken } = this.#reader;
     const isBusy = this.#inFlight > 0 || framesTaken !== this.#framesSeen;
     this.#framesSeen = framesTaken;
-    if (!this.#session.begun) this.#close(`no hello within ${HELLO_MS_MAX} ms`);
+    if (!this.#session.established) this.#close(`no hello within ${HELLO_MS_MAX} ms`);
     else if (!isBusy && this.#idle) this.#close(`no request for ${IDLE_MS_MAX} ms`);
     else {
       this.#idle = !isBusy;

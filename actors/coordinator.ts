@@ -10,18 +10,18 @@ import { decodeGroupRecord, type GroupRecord } from '../src/group/record.ts';
 import { unreachable } from '../src/model/assert.ts';
 import { type Fault, fault } from '../src/model/faults.ts';
 import { id, type PartitionId } from '../src/model/ids.ts';
-import type { CoordinatorAnswer, CoordinatorRequest } from './coordinator/contract.ts';
+import type { CoordinatorRequest, CoordinatorResponse } from './coordinator/contract.ts';
 import { GroupCalls, type GroupRules } from './coordinator/group-calls.ts';
 import { GroupTopics } from './coordinator/topics.ts';
 import { type MetadataRequest, type MetadataResponse, metadataCacheAddress } from './metadata-cache/contract.ts';
-import type { PartitionAnswer } from './partition/contract.ts';
+import type { PartitionResponse } from './partition/contract.ts';
 import { StateLog, type StateLogMessage, type StateLogWake, type StateMachine } from './state/log.ts';
 import type { StateCodec } from './state/record.ts';
-import type { TransactionsAnswer } from './transactions/contract.ts';
+import type { TransactionsResponse } from './transactions/contract.ts';
 
 /** Messages to self. `tick`: check deadlines. `expire`: expire offsets. `follow`: resubscribe to the metadata cache. */
 type Wake = { readonly type: 'wake'; readonly what: 'tick' | 'expire' | 'follow' };
-type Inbox = TransactionsAnswer | CoordinatorRequest | MetadataResponse | StateLogMessage | Down | Drain | Wake;
+type Inbox = TransactionsResponse | CoordinatorRequest | MetadataResponse | StateLogMessage | Down | Drain | Wake;
 
 export interface CoordinatorInit extends GroupRules {
   readonly codec: StateCodec;
@@ -80,7 +80,7 @@ class Coordinator implements Actor<Inbox>, StateMachine<GroupRecord> {
   }
 
   stopped(): void {
-    this.#calls.groups.leave();
+    this.#calls.groups.dispose();
   }
 
   // ---- StateMachine
@@ -180,8 +180,8 @@ class Coordinator implements Actor<Inbox>, StateMachine<GroupRecord> {
   }
 
   /** Routes a partition's response to its query. A late response is dropped and its buffer released. */
-  #partitionAnswered(message: PartitionAnswer, from: Address): void {
-    if (!this.#calls.surveyed(message, from) && message.type === 'records') message.lease?.release();
+  #partitionAnswered(message: PartitionResponse, from: Address): void {
+    if (!this.#calls.onQueryResponse(message, from) && message.type === 'records') message.lease?.release();
   }
 
   // ---- metadata, timers and shutdown
@@ -223,7 +223,7 @@ class Coordinator implements Actor<Inbox>, StateMachine<GroupRecord> {
   }
 
   #refuse(message: CoordinatorRequest, to: Address, reason: Fault): void {
-    const response: CoordinatorAnswer = { type: 'refused', request: message.request, fault: reason };
+    const response: CoordinatorResponse = { type: 'refused', request: message.request, fault: reason };
     this.#context.reply(to, response);
   }
 }

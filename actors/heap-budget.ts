@@ -7,9 +7,9 @@ import { KIB } from '../src/model/limits.ts';
 /** Cost of a connection: its actor, socket, protocol session and a few in-flight requests. */
 export const CONNECTION_BYTES = 10 * KIB;
 /** Cost of one partition in a fetch session, including its watch at the partition actor. */
-export const FOLLOWED_BYTES = 2 * KIB;
+export const FETCH_PARTITION_BYTES = 2 * KIB;
 /** Cost of one in-flight partition request, at both sender and receiver. */
-export const QUESTION_BYTES = KIB;
+export const PARTITION_REQUEST_BYTES = KIB;
 
 export class HeapBudget {
   readonly #bytesMax: number;
@@ -30,7 +30,7 @@ export class HeapBudget {
     return true;
   }
 
-  give(bytes: number): void {
+  release(bytes: number): void {
     this.#bytes -= bytes;
   }
 }

@@ -13,10 +13,10 @@ import type { PartitionId } from '../src/model/ids.ts';
 import { MIB } from '../src/model/limits.ts';
 import { type Continuation, IGNORE_RESULT, resume } from './continuation.ts';
 import { journalAddress, type StorageInit } from './journal/contract.ts';
-import { type PartitionAnswer, partitionAddress } from './partition/contract.ts';
+import { type PartitionResponse, partitionAddress } from './partition/contract.ts';
 import { shardStatusAddress } from './shard-status.ts';
 
-type Inbox = PartitionAnswer | Down | Drain | Continuation;
+type Inbox = PartitionResponse | Down | Drain | Continuation;
 
 /** Interval between free space checks. */
 const SPACE_MS = 2_000;

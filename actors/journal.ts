@@ -16,7 +16,7 @@ import type { Offset, PartitionId } from '../src/model/ids.ts';
 import { KIB, MIB } from '../src/model/limits.ts';
 import { type Continuation, IGNORE_RESULT, resume } from './continuation.ts';
 import { FirstDeadline } from './first-deadline.ts';
-import { type JournalAnswer, type JournalRequest, journalAddress, type StorageInit } from './journal/contract.ts';
+import { type JournalRequest, type JournalResponse, journalAddress, type StorageInit } from './journal/contract.ts';
 import { JournalFile } from './journal/file.ts';
 import { JournalRecovery } from './journal/recovery.ts';
 import { type JournalStart, readJournals } from './journal/start.ts';
@@ -70,7 +70,7 @@ class JournalActor implements Actor<Inbox> {
         this.#journal?.abandon(message.partition, message.era, message.fault, from);
         break;
       case 'owes':
-        this.#journal?.owes(message.partition, message.upTo);
+        this.#journal?.limitResubmission(message.partition, message.upTo);
         break;
       case 'ends':
         this.#journal?.files.endsAt(message.partition, message.at);
@@ -80,8 +80,8 @@ class JournalActor implements Actor<Inbox> {
         this.#journal?.flushed(message.partition, message.upTo);
         break;
       case 'hurry':
-        this.#init.pace.hurry();
-        this.#journal?.hurry();
+        this.#init.pace.disablePause();
+        this.#journal?.forceFlush();
         break;
       case 'refuse':
         this.#writeFault = message.fault;
@@ -104,7 +104,7 @@ class JournalActor implements Actor<Inbox> {
 
   /** The batches received during one turn form one write group. */
   afterTurn(): void {
-    this.#journal?.goOn();
+    this.#journal?.advance();
     this.#perform();
   }
 
@@ -115,10 +115,10 @@ class JournalActor implements Actor<Inbox> {
   /** Skips the file scan if the journal holds no data for the partition. */
   #recover(partition: PartitionId, from: Address): void {
     if (this.#journal?.knows(partition) === false) {
-      this.#context.reply(from, { type: 'recovered', era: 1 } as JournalAnswer);
+      this.#context.reply(from, { type: 'recovered', era: 1 } as JournalResponse);
       return;
     }
-    this.#recovery.ask(partition, from);
+    this.#recovery.enqueue(partition, from);
     this.#journal?.hold();
   }
 
@@ -144,7 +144,7 @@ class JournalActor implements Actor<Inbox> {
       shards: this.#context.shards,
       fileBytes: this.#init.journalFileBytes,
       filesMax: this.#init.journalFilesMax,
-      besideBytesMin: this.#init.journalBesideBytesMin,
+      concurrentBytesMin: this.#init.journalBesideBytesMin,
       crc32c: this.#init.crc32c,
       memories: Array.from({ length: GROUPS_IN_FLIGHT }, (_, index) =>
         memory.bytes.subarray(index * GROUP_BYTES_MAX, (index + 1) * GROUP_BYTES_MAX),
@@ -160,8 +160,8 @@ class JournalActor implements Actor<Inbox> {
     this.#journal.remind();
     // The flush request starts the partition, whose recovery fsyncs these batches. Waiting for a regular flush could
     // exceed the topic's flush interval.
-    for (const [partition, upTo] of start.unproven) this.#requestFlush(partition, upTo, this.#journal.files.keepBytes);
-    if (this.#recovery.asked) this.#journal.hold();
+    for (const [partition, upTo] of start.unsynced) this.#requestFlush(partition, upTo, this.#journal.files.keepBytes);
+    if (this.#recovery.hasWaiting) this.#journal.hold();
     this.#remindLater();
   }
 
@@ -181,7 +181,7 @@ class JournalActor implements Actor<Inbox> {
       // Partitions only store after `recovered`, so this request was meant for a previous incarnation.
       lease?.release();
       const reason = fault('UNAVAILABLE', 'the journal is starting');
-      this.#context.reply(from, { type: 'storeFailed', era, fault: reason } as JournalAnswer);
+      this.#context.reply(from, { type: 'storeFailed', era, fault: reason } as JournalResponse);
       return;
     }
     const body = message.bytes ?? null;
@@ -222,7 +222,7 @@ class JournalActor implements Actor<Inbox> {
         this.#file.close(effect);
         break;
       case 'replaced':
-        this.#file.cutFailed();
+        this.#file.truncateFailed();
         break;
       case 'flush':
         this.#requestFlush(effect.partition, effect.upTo, effect.keepBytes);
@@ -232,7 +232,7 @@ class JournalActor implements Actor<Inbox> {
         break;
       case 'stored': {
         const { era, upTo, durable } = effect;
-        this.#context.reply(effect.client, { type: 'stored', era, upTo, durable } as JournalAnswer);
+        this.#context.reply(effect.client, { type: 'stored', era, upTo, durable } as JournalResponse);
         break;
       }
       case 'failed':
@@ -240,7 +240,7 @@ class JournalActor implements Actor<Inbox> {
           type: 'storeFailed',
           era: effect.era,
           fault: effect.fault,
-        } as JournalAnswer);
+        } as JournalResponse);
         break;
       case 'held':
         this.#recovery.run(journal);
@@ -252,7 +252,7 @@ class JournalActor implements Actor<Inbox> {
 
   /** Best effort: the next reminder repeats an undelivered request. */
   #requestFlush(partition: PartitionId, upTo: Offset, keepBytes: number): void {
-    const to: Address<JournalAnswer> = { node: this.#context.node, name: `partition/${partition}`, incarnation: 0 };
+    const to: Address<JournalResponse> = { node: this.#context.node, name: `partition/${partition}`, incarnation: 0 };
     this.#context.send(to, { type: 'flush', upTo, keepBytes });
   }
 

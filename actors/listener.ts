@@ -29,7 +29,7 @@ type ProtocolSetup = (init: ListenerInit, node: number) => SessionFactory;
 export interface ListenerInit {
   /** Listen addresses of the enabled protocols. */
   readonly listeners: Readonly<Partial<Record<ProtocolName, ListenOptions>>>;
-  readonly dialects: Readonly<Record<ProtocolName, LoadProtocol>>;
+  readonly protocols: Readonly<Record<ProtocolName, LoadProtocol>>;
   /** Address advertised to Kafka clients. With an empty host, the connection's local address is used. */
   readonly advertised: HostPort;
   /** Address advertised on the second Kafka listener. */
@@ -41,7 +41,7 @@ export interface ListenerInit {
   /** Largest batch that the shard's memory can handle, whatever a topic allows. */
   readonly batchBytesLimit?: number;
   /** Memory budget for partly received frames, per listener. */
-  readonly frameRoomBytes: number;
+  readonly frameBudgetBytes: number;
   readonly fields: FieldsCodec;
   /** Defaults for new topics. */
   readonly defaults: TopicDefaults;
@@ -86,11 +86,11 @@ class Listener implements Actor<Inbox> {
 
   constructor(context: Context<Inbox>, key: string, init: ListenerInit) {
     const protocol = key.slice(key.indexOf('.') + 1);
-    assert(Object.hasOwn(init.dialects, protocol), `unknown protocol ${protocol}`);
+    assert(Object.hasOwn(init.protocols, protocol), `unknown protocol ${protocol}`);
     this.#context = context;
     this.#protocol = protocol as ProtocolName;
     this.#init = init;
-    this.#frameBudget = new FrameBudget(init.frameRoomBytes, () => context.monotonic());
+    this.#frameBudget = new FrameBudget(init.frameBudgetBytes, () => context.monotonic());
     const options = init.listeners[this.#protocol];
     assert(options !== undefined, `protocol ${protocol} is not enabled`);
     context.network.listen(
@@ -146,7 +146,7 @@ class Listener implements Actor<Inbox> {
   #load(): void {
     if (this.#loading) return;
     this.#loading = true;
-    this.#context.when(this.#init.dialects[this.#protocol], (setup) => ({ type: 'loaded', setup }));
+    this.#context.when(this.#init.protocols[this.#protocol], (setup) => ({ type: 'loaded', setup }));
   }
 
   /**
@@ -173,7 +173,7 @@ class Listener implements Actor<Inbox> {
     }
     const session = this.#createSession(socket);
     const full = this.#connections >= this.#init.connectionsMax;
-    if (this.#draining || full || !this.#init.requests.heapRoom.take(CONNECTION_BYTES)) {
+    if (this.#draining || full || !this.#init.requests.heapBudget.take(CONNECTION_BYTES)) {
       this.#refuse(socket, session);
       return;
     }

@@ -11,7 +11,7 @@ import type { PartitionId, TopicId } from '../src/model/ids.ts';
 import { ShardMetadata } from '../src/model/metadata/shared-metadata.ts';
 import { quoteShort } from '../src/model/text.ts';
 import type { Topic } from '../src/model/topic.ts';
-import { type CatalogAnswer, type CatalogPush, catalogAddress } from './catalog/contract.ts';
+import { type CatalogPush, type CatalogResponse, catalogAddress } from './catalog/contract.ts';
 import type { Continuation } from './continuation.ts';
 import type { MetadataRequest, MetadataResponse } from './metadata-cache/contract.ts';
 import { MetadataCopy } from './metadata-cache/copy.ts';
@@ -34,7 +34,7 @@ type Wake =
   | { readonly type: 'wake'; readonly what: 'subscriber'; readonly subscriber: string }
   | { readonly type: 'wake'; readonly what: 'catalog' }
   | { readonly type: 'wake'; readonly what: 'expire'; readonly partition: PartitionId };
-type Inbox = MetadataRequest | CatalogPush | CatalogAnswer | Down | Wake | Continuation;
+type Inbox = MetadataRequest | CatalogPush | CatalogResponse | Down | Wake | Continuation;
 
 type Resolve = Extract<MetadataRequest, { readonly type: 'resolve' }>;
 interface Waiting<Request> {
@@ -62,7 +62,7 @@ class MetadataCache implements Actor<Inbox> {
   readonly #copy: MetadataCopy;
   readonly #shared: SharedMetadataUpdater;
   readonly #subscribers: Subscribers;
-  #queued: Waiting<Exclude<MetadataRequest, { readonly type: 'whoAmI' }>>[] = [];
+  #queued: Waiting<Exclude<MetadataRequest, { readonly type: 'subscribePartition' }>>[] = [];
   /** Lookups waiting for an auto-creation, by topic name. They share one catalog request. */
   readonly #creating = new Map<string, Waiting<Resolve>[]>();
   /** Topic name by catalog request id. */
@@ -97,7 +97,7 @@ class MetadataCache implements Actor<Inbox> {
       case 'resolve':
       case 'list':
       case 'follow':
-      case 'whoAmI':
+      case 'subscribePartition':
         this.#admit(message, from);
         break;
       case 'copy':
@@ -139,8 +139,8 @@ class MetadataCache implements Actor<Inbox> {
   // ---- requests
 
   #admit(message: MetadataRequest, from: Address): void {
-    if (this.#copy.whole || message.type === 'watchMetadata') this.#serve(message, from);
-    else if (message.type === 'whoAmI') this.#partitions.set(message.partition, from);
+    if (this.#copy.loaded || message.type === 'watchMetadata') this.#serve(message, from);
+    else if (message.type === 'subscribePartition') this.#partitions.set(message.partition, from);
     else if (this.#queued.length < QUEUED_MAX) this.#queued.push({ message, from });
     else this.#refuse(message, from, 'OVERLOADED', 'too many lookups are waiting for the catalog');
   }
@@ -166,7 +166,7 @@ class MetadataCache implements Actor<Inbox> {
       case 'list':
         this.#list(message.request, from);
         break;
-      case 'whoAmI':
+      case 'subscribePartition':
         this.#registerPartition(message.partition, from);
         break;
       default:
@@ -238,7 +238,7 @@ class MetadataCache implements Actor<Inbox> {
     const configuration = this.#copy.configuration(partition);
     if (configuration !== undefined) this.#context.reply(from, configuration);
     // The topic may be new: another shard can learn of it first and send the partition a request.
-    else if (this.#copy.unheard(partition))
+    else if (this.#copy.mayBeUnpublished(partition))
       this.#context.after(UNPUBLISHED_TIMEOUT_MS, { type: 'wake', what: 'expire', partition });
     else this.#notifyDeleted(partition);
   }
@@ -258,7 +258,7 @@ class MetadataCache implements Actor<Inbox> {
       if (address === undefined) continue;
       const configuration = this.#copy.configuration(partition);
       if (configuration !== undefined) this.#context.reply(address, configuration);
-      else if (!this.#copy.unheard(partition)) this.#notifyDeleted(partition);
+      else if (!this.#copy.mayBeUnpublished(partition)) this.#notifyDeleted(partition);
     }
   }
 
@@ -274,13 +274,13 @@ class MetadataCache implements Actor<Inbox> {
   #pushed(message: CatalogPush, from: Address): void {
     if (message.type === 'copy' && message.first) this.#catalogIncarnation = from.incarnation;
     if (from.incarnation !== this.#catalogIncarnation) return;
-    const before = this.#copy.whole;
+    const before = this.#copy.loaded;
     this.#shared.apply(message);
     const changes = this.#copy.apply(message);
     if (message.type === 'copy' && !message.last) return;
     for (const { topic, gone } of changes) {
       if (before) this.#configure(topic.partitions);
-      this.#subscribers.tell(
+      this.#subscribers.notify(
         topic.id,
         gone ? { type: 'topicGone', topic: topic.id, name: topic.name } : { type: 'topicChanged', topic },
       );
@@ -317,7 +317,7 @@ class MetadataCache implements Actor<Inbox> {
         break;
       case 'expire':
         // A cluster node's metadata can lag for any length of time, so only a known deletion removes a partition there.
-        if (this.#context.peers !== null && this.#copy.unheard(message.partition)) break;
+        if (this.#context.peers !== null && this.#copy.mayBeUnpublished(message.partition)) break;
         if (this.#copy.configuration(message.partition) === undefined) this.#notifyDeleted(message.partition);
         break;
       default:

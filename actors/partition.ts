@@ -8,7 +8,7 @@ import type { Manifest } from '../src/log/format/manifest.ts';
 import { partitionFolder } from '../src/log/format/paths.ts';
 import { Flushing } from '../src/log/partition/flushing.ts';
 import { PartitionLog } from '../src/log/partition/partition-log.ts';
-import { settleEnd } from '../src/log/partition/replay.ts';
+import { finishRecovery } from '../src/log/partition/replay.ts';
 import { Producers } from '../src/log/producers/producers.ts';
 import { unreachable } from '../src/model/assert.ts';
 import type { Crc32c } from '../src/model/crc.ts';
@@ -16,15 +16,15 @@ import { type Fault, fault } from '../src/model/faults.ts';
 import { FIRST_USER_PARTITION, id, type PartitionId } from '../src/model/ids.ts';
 import type { Engine, TopicSettings } from '../src/model/topic.ts';
 import { type Continuation, resume } from './continuation.ts';
-import { type JournalAnswer, journalAddress, type StorageInit } from './journal/contract.ts';
+import { type JournalResponse, journalAddress, type StorageInit } from './journal/contract.ts';
 import { metadataCacheAddress } from './metadata-cache/contract.ts';
 import {
   INTERNAL_SETTINGS,
   isSilent,
-  type Known,
-  type PartitionAnswer,
   type PartitionConfiguration,
+  type PartitionIdentity,
   type PartitionRequest,
+  type PartitionResponse,
 } from './partition/contract.ts';
 import { HeldRequests } from './partition/held-requests.ts';
 import { PartitionMaintenance } from './partition/maintenance/maintenance.ts';
@@ -34,13 +34,13 @@ import { PartitionRecovery } from './partition/recovery/recovery.ts';
 import { PartitionAppends } from './partition/write/appends.ts';
 import { JournalClaim } from './partition/write/journal-claim.ts';
 import { PartitionWriter } from './partition/write/writer.ts';
-import type { TransactionsAnswer } from './transactions/contract.ts';
+import type { TransactionsResponse } from './transactions/contract.ts';
 
 type Inbox =
   | PartitionRequest
   | PartitionConfiguration
-  | JournalAnswer
-  | TransactionsAnswer
+  | JournalResponse
+  | TransactionsResponse
   | Down
   | Drain
   | Continuation;
@@ -67,7 +67,7 @@ class PartitionActor implements Actor<Inbox> {
   readonly #init: StorageInit;
   #state: State = 'starting';
   /** Topic and partition index from the metadata cache; null for internal logs. */
-  #identity: Known | null = null;
+  #identity: PartitionIdentity | null = null;
   #log: PartitionLog | null = null;
   #recovery: PartitionRecovery | null = null;
   #parts: Parts | null = null;
@@ -81,7 +81,7 @@ class PartitionActor implements Actor<Inbox> {
     this.#context = context;
     this.#partition = partition;
     this.#init = init;
-    this.#startupQueue = new HeldRequests(init.starving);
+    this.#startupQueue = new HeldRequests(init.pendingAppends);
     this.#claim = new JournalClaim(context, partition);
     if (partition < FIRST_USER_PARTITION) this.#configure(INTERNAL_SETTINGS);
     else this.#lookUpMetadata();
@@ -161,7 +161,7 @@ class PartitionActor implements Actor<Inbox> {
     const cache = metadataCacheAddress(node, shard);
     this.#context.watch(cache);
     // The timer retries if the metadata cache is restarting or its mailbox is full.
-    this.#context.send(cache, { type: 'whoAmI', partition: this.#partition });
+    this.#context.send(cache, { type: 'subscribePartition', partition: this.#partition });
     this.#context.after(
       LOOKUP_RETRY_MS,
       resume(() => {
@@ -188,7 +188,7 @@ class PartitionActor implements Actor<Inbox> {
     if (this.#log.inMemory) {
       this.#log.epoch = this.#init.memoryEpoch;
       this.#log.logStartOffset = this.#init.memoryEnds.get(this.#partition) ?? this.#log.logStartOffset;
-      settleEnd(this.#log, this.#context.now());
+      finishRecovery(this.#log, this.#context.now());
       this.#ready(this.#log, null, new Producers());
       return;
     }
@@ -207,10 +207,10 @@ class PartitionActor implements Actor<Inbox> {
     this.#recovery = null;
     this.#state = 'listing';
     this.#claim.limit(log);
-    const flushing = new Flushing(log, manifest, this.#init.unlisted);
-    flushing.want(log.toList);
-    const appends = new PartitionAppends(this.#context, log, this.#identity, producers, this.#init.starving, {
-      tailBlockNeeded: () => readTailBlock(this.#context, log, reads.reader, () => appends.goOn()),
+    const flushing = new Flushing(log, manifest, this.#init.unindexed);
+    flushing.want(log.mustIndexTo);
+    const appends = new PartitionAppends(this.#context, log, this.#identity, producers, this.#init.pendingAppends, {
+      tailBlockNeeded: () => readTailBlock(this.#context, log, reads.reader, () => appends.retryPending()),
     });
     const writer = new PartitionWriter(this.#context, log, flushing, () => producers, this.#init.pace, {
       progressed: () => this.#advance(),
@@ -230,7 +230,7 @@ class PartitionActor implements Actor<Inbox> {
   }
 
   #serveOnceIndexed(parts: Parts): void {
-    if (!parts.flushing.reached(parts.log.toList)) return;
+    if (!parts.flushing.reached(parts.log.mustIndexTo)) return;
     parts.log.dropBare();
     this.#state = 'ready';
     for (const { message, from } of this.#startupQueue.take()) this.#serve(parts, message, from);
@@ -278,7 +278,7 @@ class PartitionActor implements Actor<Inbox> {
 
   /** Queued appends must not pin all memory, because partition and journal recovery need some to finish. */
   #mayWait(message: PartitionRequest): boolean {
-    return message.type !== 'append' || message.lease === undefined || !this.#init.starving.isFull;
+    return message.type !== 'append' || message.lease === undefined || !this.#init.pendingAppends.isFull;
   }
 
   #serve({ producers, appends, reads, maintenance }: Parts, message: PartitionRequest, from: Address): void {
@@ -293,7 +293,7 @@ class PartitionActor implements Actor<Inbox> {
         break;
       case 'producers': {
         const { request } = message;
-        this.#context.reply(from, { type: 'producers', request, producers: producers.report() } as PartitionAnswer);
+        this.#context.reply(from, { type: 'producers', request, producers: producers.report() } as PartitionResponse);
         break;
       }
       case 'read':
@@ -332,7 +332,7 @@ class PartitionActor implements Actor<Inbox> {
     if (message.type === 'append') message.lease?.release();
     if (message.type === 'unwatch' || message.type === 'taken') return;
     if (message.type === 'append' && isSilent(message)) return;
-    this.#context.reply(from, { type: 'refused', request: message.request, fault: reason } as PartitionAnswer);
+    this.#context.reply(from, { type: 'refused', request: message.request, fault: reason } as PartitionResponse);
   }
 
   // ---- background work
@@ -348,9 +348,9 @@ class PartitionActor implements Actor<Inbox> {
     if (this.#state === 'listing') this.#serveOnceIndexed(parts);
     parts.appends.committed();
     parts.reads.committed();
-    parts.maintenance.look();
+    parts.maintenance.enforceLimits();
     parts.writer.pump();
-    parts.maintenance.tellTrimmed();
+    parts.maintenance.completeTrims();
     this.#claim.settle(parts.log, parts.flushing, parts.writer, () => this.#advance());
     if (this.#drainRequested && this.#state !== 'listing') this.#drain(parts);
   }
@@ -359,7 +359,7 @@ class PartitionActor implements Actor<Inbox> {
   #drain(parts: Parts): void {
     this.#state = 'draining';
     const { log, flushing, appends, writer, maintenance } = parts;
-    writer.hurry();
+    writer.stopThrottling();
     appends.refuseHeld(fault('SHUTTING_DOWN', 'the node is stopping'));
     if (log.inMemory) {
       this.#context.stop();

@@ -12,7 +12,7 @@ export type ShardStatusRequest =
   /** From the janitor: whether the shard is rejecting writes for lack of disk space. */
   | { readonly type: 'writes'; readonly refused: boolean };
 
-export interface Counted {
+export interface ShardStatusReport {
   readonly type: 'counted';
   readonly request: number;
   /** Increases with every restart of the shard. */
@@ -63,7 +63,7 @@ class ShardStatusActor implements Actor<Inbox> {
   }
 
   #reply({ request, from, error, space }: Extract<Inbox, { readonly type: 'space' }>): void {
-    const counted: Counted = {
+    const counted: ShardStatusReport = {
       type: 'counted',
       request,
       incarnation: this.#context.self.incarnation,

@@ -23,22 +23,22 @@ import {
 import { decodeTransactionRecord, type TransactionRecord } from '../src/transaction/record.ts';
 import type { Transaction } from '../src/transaction/transaction.ts';
 import { Transactions } from '../src/transaction/transactions.ts';
-import { type CatalogAnswer, catalogAddress } from './catalog/contract.ts';
-import type { CoordinatorAnswer } from './coordinator/contract.ts';
+import { type CatalogResponse, catalogAddress } from './catalog/contract.ts';
+import type { CoordinatorResponse } from './coordinator/contract.ts';
 import { StateLog, type StateLogMessage, type StateLogWake, type StateMachine } from './state/log.ts';
 import type {
-  TransactionsAnswer,
-  TransactionsAsk,
+  TransactionsCall,
   TransactionsInit,
   TransactionsReply,
   TransactionsRequest,
+  TransactionsResponse,
 } from './transactions/contract.ts';
 import { TransactionMarkers } from './transactions/markers.ts';
 
 type Wake = { readonly type: 'wake' };
-type Inbox = TransactionsRequest | CatalogAnswer | CoordinatorAnswer | StateLogMessage | Down | Drain | Wake;
-type Join = Extract<TransactionsAsk, { readonly call: 'join' }>;
-type End = Extract<TransactionsAsk, { readonly call: 'end' }>;
+type Inbox = TransactionsRequest | CatalogResponse | CoordinatorResponse | StateLogMessage | Down | Drain | Wake;
+type Join = Extract<TransactionsCall, { readonly call: 'join' }>;
+type End = Extract<TransactionsCall, { readonly call: 'end' }>;
 interface Incoming {
   readonly message: TransactionsRequest;
   readonly from: Address;
@@ -91,7 +91,7 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
   constructor(context: Context<Inbox>, partition: PartitionId, init: TransactionsInit) {
     this.#context = context;
     this.#init = init;
-    this.#transactions = new Transactions(init.transactionRoom);
+    this.#transactions = new Transactions(init.transactionBudget);
     const nextRequest = (): number => ++this.#requests;
     this.#log = new StateLog(context, partition, this, init.codec, nextRequest);
     this.#markers = new TransactionMarkers(context as unknown as Context<never>, nextRequest, (one) =>
@@ -114,7 +114,7 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
   }
 
   stopped(): void {
-    this.#transactions.leave();
+    this.#transactions.dispose();
   }
 
   #begin(): void {
@@ -125,8 +125,8 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
   // ---- StateMachine
 
   reset(): void {
-    this.#transactions.leave();
-    this.#transactions = new Transactions(this.#init.transactionRoom);
+    this.#transactions.dispose();
+    this.#transactions = new Transactions(this.#init.transactionBudget);
     this.#guards = new ConnectionGuards(this.#context.now());
     this.#markers.reset();
     this.#awaitingEndRecord.clear();
@@ -255,7 +255,7 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
   /** In protocol 1, a request on an older connection may belong to a finished transaction. */
   #mayBeStale({ from }: Incoming, { transaction, openedAt }: Join | End, decision: Decision<unknown>): boolean {
     const one = this.#transactions.get(transaction);
-    return openedAt !== undefined && this.#guards.doubts(one, { name: from.name, openedAt }, decision);
+    return openedAt !== undefined && this.#guards.requiresRetry(one, { name: from.name, openedAt }, decision);
   }
 
   #carryOut<R>(incoming: Incoming, decision: Decision<R>, replyOf: (reply: R) => TransactionsReply): void {
@@ -401,7 +401,7 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
   }
 
   #respond(message: TransactionsRequest, to: Address, result: Result<TransactionsReply>): void {
-    const response: TransactionsAnswer = { type: 'transacted', request: message.request, result };
+    const response: TransactionsResponse = { type: 'transacted', request: message.request, result };
     this.#context.reply(to, response);
   }
 }

@@ -7,10 +7,10 @@ import { readFileSync } from 'node:fs';
 import { BlockList, isIP } from 'node:net';
 import { availableParallelism, totalmem } from 'node:os';
 import { resolve } from 'node:path';
-import { batchLimitOf, frameBudgetOf, memoryLeast, planMemory, shardsIn } from './memory.ts';
+import { batchLimitOf, frameBudgetOf, minimumMemory, planMemory, shardsIn } from './memory.ts';
 import { FRAME_OVERHEAD_BYTES } from './model/limits.ts';
 import { didYouMean } from './model/nearest.ts';
-import { checkTogether as checkTopic } from './model/topic.ts';
+import { checkConflicts as checkTopic } from './model/topic.ts';
 import { showBytes } from './model/units.ts';
 import { checkCluster, defaultNodeId, isClustered } from './settings/cluster.ts';
 import {
@@ -102,7 +102,7 @@ export function resolveSettings(sources: Sources): Resolved {
   const memory = values.get('memory') as number;
   const shards = values.get('shards') as number;
   // If only one of `memory` and `shards` is set, adjust the other's default to fit.
-  if (isDefault('memory')) values.set('memory', Math.max(memoryLeast(shards), memory));
+  if (isDefault('memory')) values.set('memory', Math.max(minimumMemory(shards), memory));
   else if (isDefault('shards')) values.set('shards', shardsIn(memory, shards));
   const batchFrame = (values.get('topics.batchBytesMax') as number) + FRAME_OVERHEAD_BYTES;
   if (isDefault('limits.frameBytes'))
@@ -148,7 +148,7 @@ function checkConstraints({ settings, origins }: Resolved, problems: Problem[]):
   if (topic !== null)
     refuse(topic.message.startsWith('engine') ? 'topics.engine' : 'topics.compactionLagMsMin', topic.message);
   const { shards } = settings;
-  const memory = memoryLeast(shards);
+  const memory = minimumMemory(shards);
   if (settings.memory < memory)
     refuse(
       'memory',
@@ -213,7 +213,7 @@ export function thisMachine(): Machine {
 }
 
 /** Lists each setting's effective value and origin, for `callboard config`. */
-export function settingsInForce({ settings, origins }: Resolved): SettingInForce[] {
+export function effectiveSettings({ settings, origins }: Resolved): SettingInForce[] {
   return settingKeys.map((key) => {
     const rule: Rule<unknown> = rules[key];
     const value = rule.secret && settings[key] !== '' ? HIDDEN : settings[key];

@@ -20,7 +20,7 @@ import {
 } from './log/compaction/cleaner.ts';
 import { type ScanPiece, scanPiece } from './log/inspect/checksum-scan.ts';
 import { firstOfTime, type TimeFound, type TimePiece } from './log/partition/time-in-batch.ts';
-import { applyBatchPolicy, type BatchPolicy, type Met } from './model/batch-policy.ts';
+import { applyBatchPolicy, type BatchPolicy, type PreparedBatch } from './model/batch-policy.ts';
 import type { Result } from './model/faults.ts';
 import { MIB } from './model/limits.ts';
 import { type AuditResult, auditBatches } from './model/timestamp-audit.ts';
@@ -74,7 +74,7 @@ export function noteSegmentKeys(piece: KeysPiece): KeysNoted {
 }
 
 /** Validates a produced batch that must be decompressed or recompressed. */
-export function prepareBatch({ batch, demands }: { batch: Uint8Array; demands: BatchPolicy }): Result<Met> {
+export function prepareBatch({ batch, demands }: { batch: Uint8Array; demands: BatchPolicy }): Result<PreparedBatch> {
   return afterCollecting(applyBatchPolicy(batch, demands, tools, crc32c));
 }
 

@@ -5,7 +5,7 @@
 
 import { type AddressInfo, createServer } from 'node:net';
 import { usesEmbeddedEndpoint } from './settings/cluster.ts';
-import { hasOutside, type Settings } from './settings.ts';
+import { hasOutsideListener, type Settings } from './settings.ts';
 
 /** Free ports are picked below the ephemeral range, where an outgoing connection could take one before the shards bind it. */
 const FREE_PORTS_FROM = 20_000;
@@ -15,7 +15,7 @@ const FREE_PORT_TRIES = 20;
 const LISTENERS = [
   { host: 'native.host', port: 'native.port', enabled: () => true },
   { host: 'kafka.host', port: 'kafka.port', enabled: (settings: Settings) => settings['kafka.enabled'] },
-  { host: 'kafka.host', port: 'kafka.outsidePort', enabled: hasOutside },
+  { host: 'kafka.host', port: 'kafka.outsidePort', enabled: hasOutsideListener },
   { host: 'admin.host', port: 'admin.port', enabled: () => true },
   { host: 'cluster.host', port: 'cluster.port', enabled: usesEmbeddedEndpoint },
 ] as const;

@@ -1,14 +1,14 @@
 /** Entry point of the `callboard` command. Injects the broker functions that the CLI is not allowed to import. */
 
 import { cli, type Dependencies } from './cli/index.ts';
-import { loadSettings, settingsInForce } from './config.ts';
+import { effectiveSettings, loadSettings } from './config.ts';
 import { settingDescriptions } from './settings.ts';
 import { VERSION } from './version.ts';
 
 const dependencies: Dependencies = {
   version: VERSION,
   settings: settingDescriptions,
-  settingsInForce: async ({ settings, config }) => settingsInForce(await loadSettings(settings, process.env, config)),
+  settingsInForce: async ({ settings, config }) => effectiveSettings(await loadSettings(settings, process.env, config)),
   // Broker modules are imported lazily, so that client commands start quickly.
   holderOf: async (folder) => (await import('../runtime/disk/lock.ts')).lockHolder(folder),
   startNode: async ({ settings, config }) => {

@@ -13,7 +13,7 @@ export interface MemoryPlan {
   /** Limit of V8's young generation, which is three times the semi-space size. */
   readonly youngHeapMib: number;
   /** The part of the old generation that connections may use. The rest is for topics, partitions and groups. */
-  readonly heapRoomBytes: number;
+  readonly heapBudgetBytes: number;
   /** Size of each ring buffer between shards; a power of two. */
   readonly ringBytes: number;
 }
@@ -59,7 +59,7 @@ const fixedBytes = (shards: number): number =>
   PROCESS_BYTES + shards * (THREAD_BYTES + JOB_THREAD_BYTES) + allRings(shards);
 
 /** Minimum memory for this many shards, in bytes, rounded up to a whole MiB. */
-export function memoryLeast(shards: number): number {
+export function minimumMemory(shards: number): number {
   const share = HEAP_BYTES_MIN + ARENA_BYTES_MIN * withTable(shards);
   return Math.ceil((fixedBytes(shards) + shards * share) / MIB) * MIB;
 }
@@ -67,7 +67,7 @@ export function memoryLeast(shards: number): number {
 /** Returns how many of the `wanted` shards fit in `memory`, but at least one. */
 export function shardsIn(memory: number, wanted: number): number {
   let shards = wanted;
-  while (shards > 1 && memoryLeast(shards) > memory) shards--;
+  while (shards > 1 && minimumMemory(shards) > memory) shards--;
   return shards;
 }
 
@@ -81,7 +81,7 @@ export const frameBudgetOf = (arenaBytes: number): number => arenaBytes / 2;
 export const batchLimitOf = (arenaBytes: number): number =>
   Math.min(BATCH_BYTES_MAX, Math.floor(Math.max(arenaBytes, ARENA_BYTES_MIN) / 4 / MIB) * MIB);
 
-/** @param memory at least {@link memoryLeast}. */
+/** @param memory at least {@link minimumMemory}. */
 export function planMemory(memory: number, shards: number): MemoryPlan {
   const share = (memory - fixedBytes(shards)) / shards;
   const heap = Math.max(HEAP_BYTES_MIN, share * HEAP_SHARE);
@@ -89,7 +89,7 @@ export function planMemory(memory: number, shards: number): MemoryPlan {
     arenaBytes: Math.min(ARENA_BYTES_MAX, Math.floor((share - heap) / withTable(shards) / MIB) * MIB),
     oldHeapMib: Math.floor((heap - YOUNG_HEAP_BYTES) / MIB),
     youngHeapMib: YOUNG_HEAP_BYTES / MIB,
-    heapRoomBytes: Math.floor((heap - YOUNG_HEAP_BYTES) * CONNECTION_HEAP_SHARE),
+    heapBudgetBytes: Math.floor((heap - YOUNG_HEAP_BYTES) * CONNECTION_HEAP_SHARE),
     ringBytes: ringBytesOf(shards),
   };
 }

@@ -29,7 +29,7 @@ import { planMemory } from './memory.ts';
 import { parseHostPort } from './model/host-port.ts';
 import { type Epoch, id, type NodeId, type Timestamp } from './model/ids.ts';
 import { isClustered } from './settings/cluster.ts';
-import { hasOutside, type Settings } from './settings.ts';
+import { hasOutsideListener, type Settings } from './settings.ts';
 import type { ShardPlan } from './shard.ts';
 import { VERSION } from './version.ts';
 
@@ -156,7 +156,8 @@ export async function runNode(settings: Settings, options: RunOptions = {}): Pro
 function warnIfUnreachable(settings: Settings, { kafka }: RunningNode, logger: Logger): void {
   if (kafka === null) return;
   const advertised = [[settings['kafka.advertised'], kafka.port] as const];
-  if (hasOutside(settings)) advertised.push([settings['kafka.outsideAdvertised'], settings['kafka.outsidePort']]);
+  if (hasOutsideListener(settings))
+    advertised.push([settings['kafka.outsideAdvertised'], settings['kafka.outsidePort']]);
   for (const [text, listenPort] of advertised) {
     const address = parseHostPort(text);
     if (address === undefined) continue;
@@ -234,7 +235,7 @@ async function serve(plan: ShardPlan, system: System, failure: Promise<Error>): 
 }
 
 async function planOf(folder: DataFolder, settings: Settings, ports: ListenPorts): Promise<ShardPlan> {
-  const { arenaBytes, heapRoomBytes } = planMemory(settings.memory, settings.shards);
+  const { arenaBytes, heapBudgetBytes } = planMemory(settings.memory, settings.shards);
   const refusal = await new Promise<string | null>((resolve) => probeDirect(folder.path, resolve));
   return {
     settings,
@@ -247,7 +248,7 @@ async function planOf(folder: DataFolder, settings: Settings, ports: ListenPorts
     nativePort: ports['native.port'] as number,
     kafkaPort: ports['kafka.port'] ?? null,
     arenaBytes,
-    heapRoomBytes,
+    heapBudgetBytes,
     rereadBytes: Math.floor((thisMachine().memoryBytes * REREAD_SHARE) / settings.shards),
   };
 }
@@ -295,7 +296,8 @@ async function serveAdmin(system: System, settings: Settings): Promise<Admin> {
 
 /** Expected number of listener actors: one per port on each shard that accepts connections. */
 const listenersOf = (settings: Settings): number =>
-  (PORTS_CAN_BE_SHARED ? settings.shards : 1) * (1 + Number(settings['kafka.enabled']) + Number(hasOutside(settings)));
+  (PORTS_CAN_BE_SHARED ? settings.shards : 1) *
+  (1 + Number(settings['kafka.enabled']) + Number(hasOutsideListener(settings)));
 
 const hasJoined = (system: System): boolean => system.counters.total('cluster_ready') > 0;
 

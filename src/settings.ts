@@ -3,7 +3,7 @@
  * docs/configuration.md and the `Settings` type are derived from it.
  */
 
-import { memoryLeast, shardsIn } from './memory.ts';
+import { minimumMemory, shardsIn } from './memory.ts';
 import { GROUP_BOUNDS, type GroupBounds, type GroupTime, type TimeBounds } from './model/group-settings.ts';
 import { FRAME_BYTES_MAX, GIB, KIB, MIB } from './model/limits.ts';
 import { TOPIC_DEFAULTS, TOPIC_SETTING_RULES, type TopicSettings } from './model/topic.ts';
@@ -64,8 +64,8 @@ export const rules = {
   } satisfies Rule<number>,
   memory: {
     description: 'Upper limit on the resident memory of the process.',
-    ...bytes(memoryLeast(1), 1024 * GIB),
-    byDefault: (machine) => Math.max(memoryLeast(1), Math.min(GIB, Math.floor(machine.memoryBytes / 4 / MIB) * MIB)),
+    ...bytes(minimumMemory(1), 1024 * GIB),
+    byDefault: (machine) => Math.max(minimumMemory(1), Math.min(GIB, Math.floor(machine.memoryBytes / 4 / MIB) * MIB)),
     defaultText: 'a quarter of the available memory up to 1GiB, or the minimum for the shards if larger',
   } satisfies Rule<number>,
   'native.host': setting('Address that the native protocol listens on.', text, '127.0.0.1'),
@@ -287,7 +287,7 @@ export function groupBoundsOf(settings: Settings): GroupBounds {
 }
 
 /** Whether the second Kafka listener is enabled. */
-export const hasOutside = (settings: Settings): boolean =>
+export const hasOutsideListener = (settings: Settings): boolean =>
   settings['kafka.enabled'] && settings['kafka.outsidePort'] !== 0;
 
 /** Collects the `topics.*` settings into the default configuration of new topics. */

@@ -7,7 +7,7 @@ import { crc32c as plainCrc32c } from '@node-rs/crc32';
 import type { ProtocolName } from '../actors/counters.ts';
 import { HeapBudget } from '../actors/heap-budget.ts';
 import { journalSize } from '../actors/journal.ts';
-import { greetNative } from '../actors/listener/native.ts';
+import { nativeSessionFactory } from '../actors/listener/native.ts';
 import { type NodeInit, nodeTree } from '../actors/node.ts';
 import { PendingAppendBudget } from '../actors/partition/held-requests.ts';
 import { CompactionLock } from '../actors/partition/maintenance/compaction-lock.ts';
@@ -25,7 +25,7 @@ import { CoordinatorStateBudget } from './model/coordinator-state-budget.ts';
 import { type HostPort, parseHostPort } from './model/host-port.ts';
 import type { Epoch, Timestamp } from './model/ids.ts';
 import { ShardMetadata } from './model/metadata/shared-metadata.ts';
-import { groupBoundsOf, hasOutside, type Settings, topicDefaults } from './settings.ts';
+import { groupBoundsOf, hasOutsideListener, type Settings, topicDefaults } from './settings.ts';
 
 /** Startup parameters that the main thread posts to every shard. */
 export interface ShardPlan {
@@ -45,16 +45,21 @@ export interface ShardPlan {
   /** Null if the Kafka listener is disabled. */
   readonly kafkaPort: number | null;
   readonly arenaBytes: number;
-  readonly heapRoomBytes: number;
+  readonly heapBudgetBytes: number;
   /** Page cache budget of one shard for segments that are read repeatedly. */
   readonly rereadBytes: number;
 }
 
 /** The Kafka protocol is loaded in the background, so that startup does not wait for it. */
-const protocols: NodeInit['dialects'] = {
-  native: (done) => done(greetNative),
-  kafka: (done) => void import('../actors/listener/kafka.ts').then(({ greetKafka }) => done(greetKafka), done),
-  outside: (done) => void import('../actors/listener/kafka.ts').then(({ greetOutside }) => done(greetOutside), done),
+const protocols: NodeInit['protocols'] = {
+  native: (done) => done(nativeSessionFactory),
+  kafka: (done) =>
+    void import('../actors/listener/kafka.ts').then(({ kafkaSessionFactory: greetKafka }) => done(greetKafka), done),
+  outside: (done) =>
+    void import('../actors/listener/kafka.ts').then(
+      ({ outsideSessionFactory: greetOutside }) => done(greetOutside),
+      done,
+    ),
 };
 
 /** An empty host advertises the address that the client connected to. */
@@ -79,7 +84,7 @@ export const compose: Compose = (init, { node, shards, arenas, borrow }): Compos
   const listeners: NodeInit['listeners'] = {
     native: { host: settings['native.host'], port: plan.nativePort, shared },
     ...(plan.kafkaPort === null ? {} : { kafka: { host: settings['kafka.host'], port: plan.kafkaPort, shared } }),
-    ...(hasOutside(settings)
+    ...(hasOutsideListener(settings)
       ? { outside: { host: settings['kafka.host'], port: settings['kafka.outsidePort'], shared } }
       : {}),
   };
@@ -105,25 +110,25 @@ export const compose: Compose = (init, { node, shards, arenas, borrow }): Compos
     freeRatioMin: settings['disk.freeRatioMin'],
     memoryEnds: new Map(),
     compactions: new CompactionLock(),
-    unlisted: new UnindexedBudget(plan.arenaBytes),
+    unindexed: new UnindexedBudget(plan.arenaBytes),
     pace: new FlushPace(),
-    starving: new PendingAppendBudget(plan.arenaBytes),
+    pendingAppends: new PendingAppendBudget(plan.arenaBytes),
     // Connections get half of the heap and producer state a quarter. Topics, groups and transactions share the rest.
-    producers: new ProducerBudget(plan.heapRoomBytes / 2),
-    groupRoom: new CoordinatorStateBudget((3 * plan.heapRoomBytes) / 8),
-    transactionRoom: new CoordinatorStateBudget(plan.heapRoomBytes / 8),
+    producers: new ProducerBudget(plan.heapBudgetBytes / 2),
+    groupBudget: new CoordinatorStateBudget((3 * plan.heapBudgetBytes) / 8),
+    transactionBudget: new CoordinatorStateBudget(plan.heapBudgetBytes / 8),
     readAhead: readAheadBudget(plan.arenaBytes),
     rereads: new PageCachePolicy(plan.rereadBytes),
     listeners,
-    dialects: protocols,
+    protocols,
     advertised: advertised(settings['kafka.advertised']),
     outside: advertised(settings['kafka.outsideAdvertised']),
     connectionsMax: Math.ceil(settings['limits.connections'] / accepting),
     frameBytesMax: settings['limits.frameBytes'],
     batchBytesLimit: batchLimitOf(plan.arenaBytes),
-    frameRoomBytes: frameBudgetOf(plan.arenaBytes),
+    frameBudgetBytes: frameBudgetOf(plan.arenaBytes),
     fields: fieldsCodec,
-    requests: { crc32c, facts, heapRoom: new HeapBudget(plan.heapRoomBytes) },
+    requests: { crc32c, facts, heapBudget: new HeapBudget(plan.heapBudgetBytes) },
   };
   return { tree: nodeTree(() => accepting, Object.keys(listeners) as ProtocolName[]), init: nodeInit };
 };

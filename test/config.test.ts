@@ -6,15 +6,15 @@ import test from 'ava';
 import fc from 'fast-check';
 import {
   ConfigError,
+  effectiveSettings,
   isLoopback,
   loadSettings,
   type Problem,
   resolveSettings,
   type Sources,
-  settingsInForce,
   thisMachine,
 } from '../src/config.ts';
-import { memoryLeast } from '../src/memory.ts';
+import { minimumMemory } from '../src/memory.ts';
 import { checkTopicSettings, TOPIC_DEFAULTS } from '../src/model/topic.ts';
 import { TIME_UNITS, unitsOf } from '../src/model/units.ts';
 import { environmentName, flagName, rules, settingDescriptions, settingKeys, topicDefaults } from '../src/settings.ts';
@@ -44,7 +44,7 @@ test('defaults follow from the machine', (t) => {
   t.is(settings['admin.port'], 7680);
   t.is(settings.data, './data');
   t.deepEqual(origins.shards, { from: 'default', where: 'default' });
-  t.is(resolveSettings({ machine: { ...machine, memoryBytes: 100 * MIB } }).settings.memory, memoryLeast(1));
+  t.is(resolveSettings({ machine: { ...machine, memoryBytes: 100 * MIB } }).settings.memory, minimumMemory(1));
   t.is(resolveSettings({ machine: { ...machine, memoryBytes: 64 * 1024 * MIB } }).settings.memory, 1024 * MIB);
   const real = thisMachine();
   t.true(real.cores >= 1 && real.memoryBytes > 0);
@@ -311,7 +311,7 @@ test('CLI and Kubernetes environment variables are not treated as settings', (t)
 });
 
 test('default memory grows with the shard count, and too little memory is rejected', (t) => {
-  const least = memoryLeast(16);
+  const least = minimumMemory(16);
   t.true(least > 1024 * MIB);
   const { settings, origins } = resolveSettings({ machine, flags: { shards: 16 } });
   t.is(settings.memory, least);
@@ -369,7 +369,7 @@ test('the table is complete: names, flags and topic defaults agree', (t) => {
 });
 
 test('effective settings are shown with units and origin', (t) => {
-  const shown = settingsInForce(resolveSettings({ ...file('memory: 1GiB\n'), flags: { shards: 2 } }));
+  const shown = effectiveSettings(resolveSettings({ ...file('memory: 1GiB\n'), flags: { shards: 2 } }));
   t.is(shown.length, settingKeys.length);
   const of = (key: string): unknown => shown.find((one) => one.key === key);
   t.deepEqual(of('memory'), {

@@ -2,14 +2,14 @@
 import test from 'ava';
 import fc from 'fast-check';
 import { createArena } from '../runtime/memory/arena-memory.ts';
-import { memoryLeast, planMemory } from '../src/memory.ts';
+import { minimumMemory, planMemory } from '../src/memory.ts';
 import { GIB, MIB } from '../src/model/limits.ts';
 
 test('for any setting, the parts fit in the total and meet their minimums', (t) => {
   const anything = fc.record({ shards: fc.integer({ min: 1, max: 64 }), more: fc.integer({ min: 0, max: 2 ** 40 }) });
   fc.assert(
     fc.property(anything, ({ shards, more }) => {
-      const memory = memoryLeast(shards) + more;
+      const memory = minimumMemory(shards) + more;
       const { arenaBytes, oldHeapMib, youngHeapMib, ringBytes } = planMemory(memory, shards);
       const table = (4 * (2 + shards) * arenaBytes) / 4_096;
       const shared = shards * (arenaBytes + table + (oldHeapMib + youngHeapMib) * MIB);
@@ -17,7 +17,7 @@ test('for any setting, the parts fit in the total and meet their minimums', (t) 
       t.true(shared + rings + 100 * MIB + shards * 20 * MIB < memory, 'memory is left for Node itself');
       t.true(arenaBytes >= 31 * MIB && oldHeapMib >= 52, `${arenaBytes} ${oldHeapMib}`);
       const isMost = arenaBytes === 4 * GIB - MIB;
-      t.true(isMost || shared > 0.9 * (memory - memoryLeast(shards)), 'surplus memory goes to the shards');
+      t.true(isMost || shared > 0.9 * (memory - minimumMemory(shards)), 'surplus memory goes to the shards');
     }),
   );
 });

@@ -93,7 +93,7 @@ export interface QuorumStatus {
   readonly nodes: readonly { readonly node: NodeId; readonly voter: boolean; readonly applied: number }[];
 }
 
-export type CatalogAnswer =
+export type CatalogResponse =
   | { readonly type: 'documentsWritten'; readonly request: number; readonly version: number }
   | { readonly type: 'clusterChanged'; readonly request: number; readonly moves: readonly RequestedMove[] }
   | { readonly type: 'quorum'; readonly request: number; readonly quorum: QuorumStatus }

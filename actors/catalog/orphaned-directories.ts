@@ -5,11 +5,11 @@
  */
 import type { Context } from '../../runtime/actor.ts';
 import {
+  orphanFolder,
   PARTITIONS_FOLDER,
   parseOrphanName,
   parsePartitionName,
   partitionFolder,
-  strayFolder,
 } from '../../src/log/format/paths.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import { type Continuation, resume } from '../continuation.ts';
@@ -36,7 +36,7 @@ export function setOrphansAside(
         return;
       }
       log.error(
-        { count: found.length, partitions: found.slice(0, LOGGED_IDS_MAX), renamed: strayFolder('N') },
+        { count: found.length, partitions: found.slice(0, LOGGED_IDS_MAX), renamed: orphanFolder('N') },
         'the catalog has lost its last records: directories of unknown partitions were renamed and will not be served',
       );
       let left = found.length + 1;
@@ -46,7 +46,7 @@ export function setOrphansAside(
           if (left === 1) disk.syncFolder(PARTITIONS_FOLDER, renamed);
           else if (left === 0) done(orphans);
         });
-      for (const partition of found) disk.rename(partitionFolder(partition), strayFolder(partition), renamed);
+      for (const partition of found) disk.rename(partitionFolder(partition), orphanFolder(partition), renamed);
     }),
   );
 }

@@ -13,7 +13,7 @@ import { unreachable } from '../../src/model/assert.ts';
 import { ok, type Result } from '../../src/model/faults.ts';
 import { id } from '../../src/model/ids.ts';
 import type { Topic } from '../../src/model/topic.ts';
-import type { CatalogAnswer, CatalogRequest } from './contract.ts';
+import type { CatalogRequest, CatalogResponse } from './contract.ts';
 import type { Publisher } from './publisher.ts';
 
 const QUERIES = ['limits', 'charge', 'quotas', 'defaults'] as const;
@@ -26,7 +26,7 @@ export type Mutation = Exclude<ClientRequest, Query>;
 export interface Decision {
   readonly records: readonly CatalogRecord[];
   /** Call once, right after the records are applied. */
-  response(): CatalogAnswer;
+  response(): CatalogResponse;
 }
 
 export const isQuery = (message: ClientRequest): message is Query => QUERIES.some((type) => type === message.type);
@@ -34,7 +34,7 @@ export const isQuery = (message: ClientRequest): message is Query => QUERIES.som
 export const isValidateOnly = (message: Mutation): boolean =>
   'validateOnly' in message && message.validateOnly === true;
 
-export function answerQuery({ quotas, defaults }: Catalog, message: Query, monotonic: number): CatalogAnswer {
+export function answerQuery({ quotas, defaults }: Catalog, message: Query, monotonic: number): CatalogResponse {
   const { request } = message;
   switch (message.type) {
     case 'limits': {
@@ -69,7 +69,7 @@ export function decideMutation(
   switch (message.type) {
     case 'producer': {
       const records = catalog.freeProducers === 0 ? [decideProducers(catalog, now)] : [];
-      const response = (): CatalogAnswer => {
+      const response = (): CatalogResponse => {
         if (records.length > 0) catalog.openProducers(PRODUCER_BLOCK);
         return { type: 'producer', request, producerId: catalog.takeProducer(), epoch: id(0) };
       };

@@ -73,7 +73,7 @@ export class Bootstrap {
   #standaloneLoaded(): void {
     if (this.#standaloneLog?.loaded !== true) return;
     setOrphansAside(this.#context, this.#catalog.nextPartition, (orphans) => {
-      this.#catalog.passOver(orphans);
+      this.#catalog.skipOrphans(orphans);
       this.#isLoaded = true;
     });
   }

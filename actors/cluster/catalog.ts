@@ -15,7 +15,7 @@ import { type Fault, fault } from '../../src/model/faults.ts';
 import type { NodeId } from '../../src/model/ids.ts';
 import { BLOCK_BYTES, MIB } from '../../src/model/limits.ts';
 import type { ClusterRecord } from '../../src/model/metadata/cluster.ts';
-import { type CatalogAnswer, type CatalogRequest, catalogAddress, type QuorumStatus } from '../catalog/contract.ts';
+import { type CatalogRequest, type CatalogResponse, catalogAddress, type QuorumStatus } from '../catalog/contract.ts';
 import { Publisher } from '../catalog/publisher.ts';
 import {
   answerQuery,
@@ -34,7 +34,7 @@ import { FailureDetector } from './failure-detector.ts';
 
 /** Between the catalogs of different nodes. `published`: all of the sender's shards have applied the log up to `index`. */
 type PeerMessage =
-  | { readonly type: 'forwardedResponse'; readonly response: CatalogAnswer }
+  | { readonly type: 'forwardedResponse'; readonly response: CatalogResponse }
   | { readonly type: 'published'; readonly index: number };
 
 type Inbox = CatalogRequest | PeerMessage | RaftUpdate | NodeReport | PeersChanged | Down | Drain | Continuation;
@@ -384,7 +384,7 @@ class ClusterCatalog implements Actor<Inbox> {
   }
 
   /** Some responses have the same `type` as their requests, so those to another catalog are wrapped. */
-  #respond(to: Address, response: CatalogAnswer): void {
+  #respond(to: Address, response: CatalogResponse): void {
     const isCatalog = to.name === this.#catalogOn(to.node).name;
     this.#context.reply(to, isCatalog ? ({ type: 'forwardedResponse', response } satisfies PeerMessage) : response);
   }

@@ -7,7 +7,7 @@ import type { TopicDefaults } from '../../src/catalog/decide.ts';
 import type { CatalogRecord } from '../../src/catalog/record.ts';
 import { ok, type Result } from '../../src/model/faults.ts';
 import type { Topic } from '../../src/model/topic.ts';
-import { followed } from '../../src/model/topic-defaults.ts';
+import { applyDefaults } from '../../src/model/topic-defaults.ts';
 import { type Decision, decideMutation, type Mutation } from '../catalog/requests.ts';
 
 export function decideInCluster(
@@ -43,6 +43,7 @@ export function decideInCluster(
 }
 
 function changedTopics(catalog: Catalog, record: CatalogRecord): Topic[] {
-  if (record.type === 'defaults') return [...catalog.topics()].map((topic) => followed(topic, record.changed ?? {}));
+  if (record.type === 'defaults')
+    return [...catalog.topics()].map((topic) => applyDefaults(topic, record.changed ?? {}));
   return record.type === 'topic' ? [record.topic] : [];
 }

@@ -6,11 +6,11 @@
 import type { Actor, Address, Context, Down, Drain, PeersChanged } from '../../runtime/actor.ts';
 import { onNode } from '../../runtime/address.ts';
 import type { ClusterNode } from '../../src/model/metadata/cluster.ts';
-import { type CatalogAnswer, type CatalogRequest, catalogAddress } from '../catalog/contract.ts';
+import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
 import { type MetadataChanged, metadataCacheAddress } from '../metadata-cache/contract.ts';
 import type { ClusterInit, NodeReport } from './contract.ts';
 
-type Inbox = MetadataChanged | CatalogAnswer | PeersChanged | Down | Drain | { readonly type: 'tick' };
+type Inbox = MetadataChanged | CatalogResponse | PeersChanged | Down | Drain | { readonly type: 'tick' };
 
 const RETRY_MS = 50;
 /** Unchanged reports are repeated, because a link reset may have lost one. */

@@ -5,7 +5,7 @@
 import { MIB } from '../../src/model/limits.ts';
 
 /** A partly received frame. */
-export interface Unfinished {
+export interface PartialFrame {
   /** Bytes received so far. */
   readonly filled: number;
   /** Closes the connection to free the frame's memory. */
@@ -27,10 +27,10 @@ export class FrameBudget {
   readonly #bytesMax: number;
   readonly #monotonic: () => number;
   /** Oldest first. */
-  readonly #held = new Map<Unfinished, { readonly bytes: number; readonly since: number }>();
+  readonly #held = new Map<PartialFrame, { readonly bytes: number; readonly since: number }>();
   /** Waiters in arrival order. Small frames are notified before large ones. */
-  readonly #shortWaiting = new Set<Unfinished>();
-  readonly #longWaiting = new Set<Unfinished>();
+  readonly #shortWaiting = new Set<PartialFrame>();
+  readonly #longWaiting = new Set<PartialFrame>();
   #bytes = 0;
   #scanAt = 0;
 
@@ -43,7 +43,7 @@ export class FrameBudget {
    * Reserves memory, or returns false. Callers must keep retrying, since slow frames are evicted only here. A frame
    * gets at most half of the free budget, or any size if nothing is reserved. Large frames yield to waiting small ones.
    */
-  take(frame: Unfinished, bytes: number): boolean {
+  take(frame: PartialFrame, bytes: number): boolean {
     const now = this.#monotonic();
     this.#removeWaiter(frame);
     const isShort = bytes <= SHORT_BYTES_MAX;
@@ -60,7 +60,7 @@ export class FrameBudget {
   }
 
   /** Releases the reservation of a completed or abandoned frame. */
-  give(frame: Unfinished): void {
+  release(frame: PartialFrame): void {
     this.#removeWaiter(frame);
     const held = this.#held.get(frame);
     if (held === undefined) return;
@@ -80,7 +80,7 @@ export class FrameBudget {
     }
   }
 
-  #removeWaiter(frame: Unfinished): void {
+  #removeWaiter(frame: PartialFrame): void {
     if (this.#shortWaiting.size > 0) this.#shortWaiting.delete(frame);
     if (this.#longWaiting.size > 0) this.#longWaiting.delete(frame);
   }
@@ -95,7 +95,7 @@ export class FrameBudget {
   }
 }
 
-function first(waiting: ReadonlySet<Unfinished>): Unfinished | undefined {
+function first(waiting: ReadonlySet<PartialFrame>): PartialFrame | undefined {
   const [one] = waiting;
   return one;
 }

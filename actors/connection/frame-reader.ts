@@ -11,9 +11,9 @@ import {
   REQUEST_BYTES_IN_FLIGHT_MAX,
   REQUESTS_IN_FLIGHT_MAX,
 } from '../../src/model/limits.ts';
-import { Assembler, type Cutter, type FrameTaker, type Progress } from '../../src/protocols/assembling.ts';
+import { Assembler, type FrameSink, type FrameSplitter, type Progress } from '../../src/protocols/frame-assembler.ts';
 import type { ProtocolSession } from '../../src/protocols/session.ts';
-import type { FrameBudget, Unfinished } from './frame-budget.ts';
+import type { FrameBudget, PartialFrame } from './frame-budget.ts';
 import type { ResponseWriter } from './response-writer.ts';
 
 export type FrameReaderMessage =
@@ -32,7 +32,7 @@ export type FrameReaderMessage =
 
 type ReaderContext = Pick<Context<FrameReaderMessage>, 'lease' | 'whenLeasable' | 'network'>;
 
-export class FrameReader implements SocketHandlers, Unfinished, FrameTaker<Lease> {
+export class FrameReader implements SocketHandlers, PartialFrame, FrameSink<Lease> {
   readonly #context: ReaderContext;
   readonly #socket: Socket;
   readonly #session: ProtocolSession;
@@ -72,7 +72,7 @@ export class FrameReader implements SocketHandlers, Unfinished, FrameTaker<Lease
   }
 
   /** True if a frame is incomplete because of the client, not because of our back-pressure. */
-  get clientOwesBytes(): boolean {
+  get awaitsClient(): boolean {
     return this.#assembler.midFrame && this.#blockedBy === null && !this.#ended;
   }
 
@@ -134,7 +134,7 @@ export class FrameReader implements SocketHandlers, Unfinished, FrameTaker<Lease
     if (this.#ended) return;
     this.#ended = true;
     this.#assembler.release();
-    this.#budget.give(this);
+    this.#budget.release(this);
     if (this.#blockedBy !== null) this.#socket.resume();
   }
 
@@ -156,8 +156,8 @@ export class FrameReader implements SocketHandlers, Unfinished, FrameTaker<Lease
     return this.#session.measure(head);
   }
 
-  cutter(head: Uint8Array): Cutter | null {
-    return this.#session.cutter?.(head) ?? null;
+  splitter(head: Uint8Array): FrameSplitter | null {
+    return this.#session.splitter?.(head) ?? null;
   }
 
   lease(length: number): Lease | null {
@@ -165,7 +165,7 @@ export class FrameReader implements SocketHandlers, Unfinished, FrameTaker<Lease
     if (!this.#budget.take(this, length)) return null;
     this.#lacks = 'memory';
     const lease = this.#context.lease(length);
-    if (lease === null) this.#budget.give(this);
+    if (lease === null) this.#budget.release(this);
     return lease;
   }
 
@@ -176,7 +176,7 @@ export class FrameReader implements SocketHandlers, Unfinished, FrameTaker<Lease
 
   take(frame: Uint8Array, lease: Lease | undefined): boolean {
     // A complete frame leaves the budget, since a slow client can no longer pin it.
-    if (lease !== undefined) this.#budget.give(this);
+    if (lease !== undefined) this.#budget.release(this);
     if (!this.#admits) return false;
     const message: FrameReaderMessage =
       lease === undefined ? { type: 'frame', bytes: frame } : { type: 'frame', bytes: frame, lease };
@@ -231,7 +231,7 @@ export class FrameWatch {
   isLate(reader: FrameReader, now: number): boolean {
     if (now < this.at) return false;
     this.at = Number.POSITIVE_INFINITY;
-    if (!reader.clientOwesBytes) reader.unwatchFrame();
+    if (!reader.awaitsClient) reader.unwatchFrame();
     else if (reader.framesTaken === this.#number) return true;
     else this.begin(reader, now);
     return false;

@@ -19,10 +19,10 @@ import type {
   GroupsRequest,
   ResetGroupRequest,
 } from '../../src/protocols/groups.ts';
-import type { PartitionAnswer } from '../partition/contract.ts';
+import type { PartitionResponse } from '../partition/contract.ts';
 import type { GroupLog } from './log.ts';
 import { PartitionQueries } from './partition-queries.ts';
-import type { Asked, CoordinatorState } from './parts.ts';
+import type { CoordinatorState, Incoming } from './parts.ts';
 import { describeGroup } from './report.ts';
 import { planReset } from './reset.ts';
 
@@ -40,36 +40,36 @@ export class GroupAdministration {
   readonly #context: Context<never>;
   readonly #log: GroupLog;
   readonly #state: CoordinatorState;
-  readonly surveys: PartitionQueries;
+  readonly queries: PartitionQueries;
 
   constructor(context: Context<never>, log: GroupLog, state: CoordinatorState, nextRequest: () => number) {
     this.#context = context;
     this.#log = log;
     this.#state = state;
-    this.surveys = new PartitionQueries(context, nextRequest);
+    this.queries = new PartitionQueries(context, nextRequest);
   }
 
   /** True while partition queries are pending and need `tick` calls. */
   get busy(): boolean {
-    return this.surveys.busy;
+    return this.queries.busy;
   }
 
-  surveyed(response: PartitionAnswer, from: Address): boolean {
-    return this.surveys.receive(response, from);
+  onQueryResponse(response: PartitionResponse, from: Address): boolean {
+    return this.queries.receive(response, from);
   }
 
   tick(): void {
-    this.surveys.tick();
+    this.queries.tick();
   }
 
   reset(): void {
-    this.surveys.reset();
+    this.queries.reset();
   }
 
-  serve({ ask, ...incoming }: Asked<Ask>): void {
+  serve({ ask, ...incoming }: Incoming<Ask>): void {
     switch (ask.call) {
       case 'groups':
-        this.#log.answer(incoming, this.#list());
+        this.#log.respond(incoming, this.#list());
         break;
       case 'describeGroup':
         this.#describe({ ...incoming, ask });
@@ -87,7 +87,7 @@ export class GroupAdministration {
         this.#settings({ ...incoming, ask });
         break;
       case 'alteredGroups':
-        this.#log.answer(incoming, { call: 'alteredGroups', groups: [...this.#state.groups.withSettings.keys()] });
+        this.#log.respond(incoming, { call: 'alteredGroups', groups: [...this.#state.groups.withSettings.keys()] });
         break;
       case 'alterGroup':
         this.#alter({ ...incoming, ask });
@@ -101,15 +101,15 @@ export class GroupAdministration {
     return { call: 'groups', groups: [...summaries(this.#state.groups)] };
   }
 
-  #inspect(incoming: Asked<InspectGroupRequest>): void {
+  #inspect(incoming: Incoming<InspectGroupRequest>): void {
     const report = inspect(this.#state.groups, this.#state.topics, incoming.ask.group);
-    if (report !== undefined) this.#log.answer(incoming, { call: 'inspectGroup', report });
+    if (report !== undefined) this.#log.respond(incoming, { call: 'inspectGroup', report });
     else this.#log.refuse(incoming, fault('UNKNOWN_GROUP', `group ${incoming.ask.group} does not exist`));
   }
 
-  #describe(incoming: Asked<DescribeGroupRequest>): void {
+  #describe(incoming: Incoming<DescribeGroupRequest>): void {
     const { group: name } = incoming.ask;
-    const classicGroup = this.#state.groups.barriers.get(name);
+    const classicGroup = this.#state.groups.classicGroups.get(name);
     // A classic group has no persisted state until its first join phase completes.
     const group = this.#state.groups.get(name) ?? (classicGroup === undefined ? undefined : new Group(name));
     if (group === undefined) {
@@ -117,10 +117,10 @@ export class GroupAdministration {
       return;
     }
     const { questions: queries, reply } = describeGroup(group, classicGroup, this.#state.topics);
-    this.surveys.ask(queries, (responses) => this.#log.answer(incoming, reply(responses, this.#context.now())));
+    this.queries.ask(queries, (responses) => this.#log.respond(incoming, reply(responses, this.#context.now())));
   }
 
-  #reset(incoming: Asked<ResetGroupRequest>): void {
+  #reset(incoming: Incoming<ResetGroupRequest>): void {
     const group = emptyGroup(this.#state.groups, incoming.ask.group);
     if (!group.ok) {
       this.#log.refuse(incoming, group.fault);
@@ -128,7 +128,7 @@ export class GroupAdministration {
     }
     const { places, dryRun } = incoming.ask;
     const plan = planReset(places, this.#state.topics);
-    this.surveys.ask(plan.questions, (responses) => {
+    this.queries.ask(plan.questions, (responses) => {
       // Members may have joined while the partitions were queried.
       const still = emptyGroup(this.#state.groups, incoming.ask.group);
       if (!still.ok) {
@@ -136,33 +136,33 @@ export class GroupAdministration {
         return;
       }
       const { record, parts } = plan.decide(still.value, responses, this.#state.committedAt);
-      const refused = record === null || dryRun ? null : this.#log.carryOut([record]);
+      const refused = record === null || dryRun ? null : this.#log.propose([record]);
       if (refused !== null) this.#log.refuse(incoming, refused);
-      else this.#log.answer(incoming, { call: 'resetGroup', parts });
+      else this.#log.respond(incoming, { call: 'resetGroup', parts });
     });
   }
 
-  #delete(incoming: Asked<DeleteGroupRequest>): void {
+  #delete(incoming: Incoming<DeleteGroupRequest>): void {
     const group = emptyGroup(this.#state.groups, incoming.ask.group);
-    const refused = group.ok ? this.#log.carryOut([{ group: incoming.ask.group, type: 'deleted' }]) : group.fault;
+    const refused = group.ok ? this.#log.propose([{ group: incoming.ask.group, type: 'deleted' }]) : group.fault;
     if (refused !== null) this.#log.refuse(incoming, refused);
-    else this.#log.answer(incoming, { call: 'deleteGroup', group: incoming.ask.group });
+    else this.#log.respond(incoming, { call: 'deleteGroup', group: incoming.ask.group });
   }
 
   /** Also works for unknown groups, because settings can be made before a group exists. */
-  #settings(incoming: Asked<GroupSettingsRequest>): void {
+  #settings(incoming: Incoming<GroupSettingsRequest>): void {
     const { groups } = this.#state;
     const { group } = incoming.ask;
     const own = Object.keys(groups.settingsOf(group)) as GroupTime[];
-    this.#log.answer(incoming, { call: 'groupSettings', inForce: groups.timesOf(group), own });
+    this.#log.respond(incoming, { call: 'groupSettings', inForce: groups.timesOf(group), own });
   }
 
-  #alter(incoming: Asked<AlterGroupRequest>): void {
+  #alter(incoming: Incoming<AlterGroupRequest>): void {
     const { group, change, validateOnly } = incoming.ask;
     const record = alterSettings(this.#state.groups, group, change);
     const isAltered = record.ok && record.value !== null && !validateOnly;
-    const refused = isAltered ? this.#log.carryOut([record.value]) : record.ok ? null : record.fault;
+    const refused = isAltered ? this.#log.propose([record.value]) : record.ok ? null : record.fault;
     if (refused !== null) this.#log.refuse(incoming, refused);
-    else this.#log.answer(incoming, { call: 'alterGroup' });
+    else this.#log.respond(incoming, { call: 'alterGroup' });
   }
 }

@@ -5,7 +5,7 @@
 import type { Context } from '../../runtime/actor.ts';
 import type { Effect } from '../../src/group/classic/member.ts';
 import { join, keepAlive, leave, sync } from '../../src/group/classic/requests.ts';
-import { settle, type Who } from '../../src/group/consumer/heartbeat.ts';
+import { type ClientInfo, refreshGroup } from '../../src/group/consumer/heartbeat.ts';
 import { assert, unreachable } from '../../src/model/assert.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type {
@@ -16,9 +16,9 @@ import type {
 } from '../../src/protocols/classic.ts';
 import { freshUuid } from '../uuid.ts';
 import type { GroupLog } from './log.ts';
-import type { Asked, CoordinatorState } from './parts.ts';
+import type { CoordinatorState, Incoming } from './parts.ts';
 
-type Waiting = Asked<JoinGroupRequest | SyncGroupRequest>;
+type Waiting = Incoming<JoinGroupRequest | SyncGroupRequest>;
 
 export class ClassicCalls {
   readonly #context: Context<never>;
@@ -34,24 +34,24 @@ export class ClassicCalls {
     this.#state = state;
   }
 
-  join(incoming: Asked<JoinGroupRequest>, who: Who): void {
+  join(incoming: Incoming<JoinGroupRequest>, who: ClientInfo): void {
     const { ask } = incoming;
     const freshId = `${ask.instance ?? who.client}-${freshUuid(this.#context.random)}`;
     this.#wait(incoming, (request) => join(this.#state.groups, ask, { ...who, request, freshId }, this.#state.now));
   }
 
-  sync(incoming: Asked<SyncGroupRequest>): void {
+  sync(incoming: Incoming<SyncGroupRequest>): void {
     this.#wait(incoming, (request) => sync(this.#state.groups, incoming.ask, request, this.#state.now));
   }
 
   /** Works while the log is not writable, so that a full disk does not expire sessions. */
-  keepAlive(incoming: Asked<KeepAliveRequest>): void {
+  keepAlive(incoming: Incoming<KeepAliveRequest>): void {
     const refused = keepAlive(this.#state.groups, incoming.ask, this.#state.now);
     if (refused !== null) this.#log.refuse(incoming, refused);
-    else this.#log.answer(incoming, { call: 'keepAlive' });
+    else this.#log.respond(incoming, { call: 'keepAlive' });
   }
 
-  leave(incoming: Asked<LeaveGroupRequest>): void {
+  leave(incoming: Incoming<LeaveGroupRequest>): void {
     const { group, members } = incoming.ask;
     const refusal = this.#log.refusal;
     const left =
@@ -59,26 +59,26 @@ export class ClassicCalls {
         ? leave(this.#state.groups, group, members, this.#state.now)
         : ({ ok: false, fault: refusal } as const);
     this.#runEffects(group);
-    if (left.ok) this.#log.answer(incoming, { call: 'leaveGroup', members: left.value });
+    if (left.ok) this.#log.respond(incoming, { call: 'leaveGroup', members: left.value });
     else this.#log.refuse(incoming, left.fault);
   }
 
   /** Clears a group's classic state after an upgrade to KIP-848. Waiting members are told to rejoin. */
   dissolve(group: string): void {
-    this.#state.groups.barriers.get(group)?.dissolve();
+    this.#state.groups.classicGroups.get(group)?.dissolve();
     this.#runEffects(group);
   }
 
   /** Enforces deadlines. The log must be writable. */
   tick(): void {
-    for (const classicGroup of [...this.#state.groups.barriers.all()]) {
+    for (const classicGroup of [...this.#state.groups.classicGroups.all()]) {
       classicGroup.tick(this.#state.now);
       this.#runEffects(classicGroup.group);
     }
   }
 
   refuseHeld(reason: Fault): void {
-    for (const classicGroup of this.#state.groups.barriers.all()) {
+    for (const classicGroup of this.#state.groups.classicGroups.all()) {
       classicGroup.refuseAll(reason);
       this.#runEffects(classicGroup.group);
     }
@@ -99,23 +99,23 @@ export class ClassicCalls {
   /** Runs a classic group's accumulated effects. */
   #runEffects(group: string): void {
     const { groups, topics } = this.#state;
-    const effects = groups.barriers.take(group);
+    const effects = groups.classicGroups.take(group);
     for (const effect of effects) this.#runEffect(effect);
-    if (effects.length > 0 && this.#log.refusal === null) this.#log.carryOut(settle(groups, topics, group));
+    if (effects.length > 0 && this.#log.refusal === null) this.#log.propose(refreshGroup(groups, topics, group));
   }
 
   #runEffect(effect: Effect): void {
     switch (effect.type) {
       case 'record': {
-        const refused = this.#log.carryOut([effect.record]);
+        const refused = this.#log.propose([effect.record]);
         assert(refused === null, 'a classic group changed while the log was not writable');
         break;
       }
       case 'joined':
-        this.#log.answer(this.#take(effect.request), { call: 'joinGroup', ...effect.joined });
+        this.#log.respond(this.#take(effect.request), { call: 'joinGroup', ...effect.joined });
         break;
       case 'synced':
-        this.#log.answer(this.#take(effect.request), { call: 'syncGroup', ...effect.synced });
+        this.#log.respond(this.#take(effect.request), { call: 'syncGroup', ...effect.synced });
         break;
       case 'refused':
         this.#log.refuse(this.#take(effect.request), effect.fault);

@@ -7,17 +7,17 @@
 import type { Context } from '../../runtime/actor.ts';
 import type { Committed, Group } from '../../src/group/group.ts';
 import type { Groups } from '../../src/group/groups.ts';
-import { mayAsk } from '../../src/group/offsets/offsets.ts';
-import { type PartitionKey, partitionOf, placeKey, topicOf } from '../../src/group/partition-sets.ts';
-import { type CommittedEntry, portions } from '../../src/group/record.ts';
+import { checkOffsetFetch } from '../../src/group/offsets/offsets.ts';
+import { type PartitionKey, partitionKey, partitionOf, topicOf } from '../../src/group/partition-sets.ts';
+import { type CommittedEntry, splitRecord } from '../../src/group/record.ts';
 import { fault } from '../../src/model/faults.ts';
 import type { CommittedReply, CommittedRequest } from '../../src/protocols/groups.ts';
 import type { GroupLog } from './log.ts';
-import type { PartitionQueries, QueryResponses, Question } from './partition-queries.ts';
-import type { Asked, CoordinatorState } from './parts.ts';
+import type { PartitionQueries, PartitionQuery, QueryResponses } from './partition-queries.ts';
+import type { CoordinatorState, Incoming } from './parts.ts';
 
-type Ask = Asked<CommittedRequest>;
-type OffsetCheck = readonly [key: PartitionKey, committed: Committed, question: Question];
+type Ask = Incoming<CommittedRequest>;
+type OffsetCheck = readonly [key: PartitionKey, committed: Committed, question: PartitionQuery];
 
 /** How long to wait for a partition to start, so that a broken one cannot block the group's other offsets. */
 const VERIFY_TIMEOUT_MS = 60_000;
@@ -59,7 +59,7 @@ export class CommittedOffsets {
 
   serve(incoming: Ask): void {
     const { groups } = this.#state;
-    const invalidMember = mayAsk(groups, incoming.ask);
+    const invalidMember = checkOffsetFetch(groups, incoming.ask);
     const group = groups.get(incoming.ask.group);
     const checks = group === undefined ? [] : this.#checksFor(group, keysOf(incoming, group));
     if (invalidMember !== null) this.#log.refuse(incoming, invalidMember);
@@ -110,13 +110,13 @@ export class CommittedOffsets {
     return now - since < VERIFY_TIMEOUT_MS;
   }
 
-  #rewind(group: string, offsets: CommittedEntry[]): ReturnType<GroupLog['carryOut']> {
+  #rewind(group: string, offsets: CommittedEntry[]): ReturnType<GroupLog['propose']> {
     const partitions = offsets.length;
     this.#context.log.warn(
       { group, partitions },
       'committed offsets rewound: records that the group had consumed were lost',
     );
-    return this.#log.carryOut([...portions({ group, type: 'offsets', offsets })]);
+    return this.#log.propose([...splitRecord({ group, type: 'offsets', offsets })]);
   }
 
   #respond(incoming: Ask): void {
@@ -128,11 +128,11 @@ export class CommittedOffsets {
       const whole = leaderEpoch < 0 ? part : { ...part, leaderEpoch };
       parts.push(group?.pending.has(key) === true ? { ...whole, unstable: true } : whole);
     }
-    this.#log.answer(incoming, { call: 'committed', parts });
+    this.#log.respond(incoming, { call: 'committed', parts });
   }
 }
 
 /** The requested partitions, or all that have a committed offset. */
 function keysOf({ ask: { places } }: Ask, group: Group | undefined): Iterable<PartitionKey> {
-  return places?.map(({ topic, partition }) => placeKey(topic, partition)) ?? group?.offsets.keys() ?? [];
+  return places?.map(({ topic, partition }) => partitionKey(topic, partition)) ?? group?.offsets.keys() ?? [];
 }

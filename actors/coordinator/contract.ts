@@ -21,7 +21,7 @@ export type CoordinatorRequest = {
   readonly ask: GroupRequest | SettleOffsetsRequest;
 };
 
-export type CoordinatorAnswer =
+export type CoordinatorResponse =
   | { readonly type: 'answered'; readonly request: number; readonly reply: GroupReply }
   /** Tells the transaction coordinator that the pending offsets were committed or aborted. */
   | { readonly type: 'settled'; readonly request: number }

@@ -3,14 +3,22 @@
  * records and responds once they are committed.
  */
 import type { Address, Context } from '../../runtime/actor.ts';
-import { beat, expel, JOIN, nudge, releases, settle, type Who } from '../../src/group/consumer/heartbeat.ts';
+import {
+  type ClientInfo,
+  expel,
+  handleHeartbeat,
+  JOIN,
+  reconcileHeld,
+  refreshGroup,
+  releases,
+} from '../../src/group/consumer/heartbeat.ts';
 import { wants } from '../../src/group/consumer/reconcile.ts';
 import { overdue, touch } from '../../src/group/consumer/timeouts.ts';
 import type { Group, Member } from '../../src/group/group.ts';
 import { Groups, type Migration } from '../../src/group/groups.ts';
 import { evictUnused, expire } from '../../src/group/offsets/expiry.ts';
-import { commitAsSaid, dropOffsets, type Moment } from '../../src/group/offsets/kafka-commits.ts';
-import { beginAnew, commit, forgetTopics } from '../../src/group/offsets/offsets.ts';
+import { commitKafkaOffsets, dropOffsets, type Moment } from '../../src/group/offsets/kafka-commits.ts';
+import { commit, forgetTopics, resetMemoryTopicOffsets } from '../../src/group/offsets/offsets.ts';
 import type { GroupRecord } from '../../src/group/record.ts';
 import { unreachable } from '../../src/model/assert.ts';
 import type { CoordinatorStateBudget } from '../../src/model/coordinator-state-budget.ts';
@@ -25,18 +33,18 @@ import type {
   SyncGroupRequest,
 } from '../../src/protocols/classic.ts';
 import type { CommitRequest, HeartbeatRequest } from '../../src/protocols/groups.ts';
-import type { PartitionAnswer } from '../partition/contract.ts';
+import type { PartitionResponse } from '../partition/contract.ts';
 import type { StateLog } from '../state/log.ts';
-import type { TransactionsAnswer } from '../transactions/contract.ts';
+import type { TransactionsResponse } from '../transactions/contract.ts';
 import { freshUuid } from '../uuid.ts';
 import { GroupAdministration } from './administration.ts';
 import { ClassicCalls } from './classic-calls.ts';
 import { CommittedOffsets } from './committed.ts';
 import type { CoordinatorRequest } from './contract.ts';
-import { farewell, Heartbeats, type Held, isMember } from './heartbeats.ts';
+import { Heartbeats, type Held, isMember, leaveResponse } from './heartbeats.ts';
 import { GroupLog } from './log.ts';
-import { GuestCalls } from './mixed-group-calls.ts';
-import type { Asked } from './parts.ts';
+import { MixedGroupCalls } from './mixed-group-calls.ts';
+import type { Incoming } from './parts.ts';
 import { RunningTime } from './running-time.ts';
 import { GroupTopics } from './topics.ts';
 import { GroupTransactions } from './transactions.ts';
@@ -54,18 +62,18 @@ export interface GroupRules {
   /** Process start, in Unix ms. In-memory topics have no older records. */
   readonly startedAt: number;
   /** Memory budget shared by the shard's group coordinators. */
-  readonly groupRoom: CoordinatorStateBudget;
+  readonly groupBudget: CoordinatorStateBudget;
 }
 
-const emptyGroups = ({ initialRebalanceMs, migration, groupBounds, groupRoom }: GroupRules): Groups =>
-  new Groups(initialRebalanceMs, migration, groupBounds, groupRoom);
+const emptyGroups = ({ initialRebalanceMs, migration, groupBounds, groupBudget }: GroupRules): Groups =>
+  new Groups(initialRebalanceMs, migration, groupBounds, groupBudget);
 
 export class GroupCalls {
   readonly #context: Context<never>;
   readonly #log: GroupLog;
   readonly #classic: ClassicCalls;
   readonly #rules: GroupRules;
-  readonly #mixed: GuestCalls;
+  readonly #mixed: MixedGroupCalls;
   readonly #administration: GroupAdministration;
   readonly #transactions: GroupTransactions;
   readonly #committed: CommittedOffsets;
@@ -83,10 +91,10 @@ export class GroupCalls {
     this.#groups = emptyGroups(rules);
     this.#heartbeats = new Heartbeats(this.#groups);
     this.#classic = new ClassicCalls(context, this.#log, this);
-    this.#mixed = new GuestCalls(context, this.#log, this);
+    this.#mixed = new MixedGroupCalls(context, this.#log, this);
     this.#administration = new GroupAdministration(context, this.#log, this, nextRequest);
     this.#transactions = new GroupTransactions(context, this.#log, this, nextRequest);
-    this.#committed = new CommittedOffsets(context, this.#log, this, this.#administration.surveys);
+    this.#committed = new CommittedOffsets(context, this.#log, this, this.#administration.queries);
   }
 
   get groups(): Groups {
@@ -105,7 +113,7 @@ export class GroupCalls {
 
   /** True while there are deadlines that need `tick` calls. */
   get waits(): boolean {
-    const { barriers, occupied } = this.#groups;
+    const { classicGroups: barriers, occupied } = this.#groups;
     return (
       this.#administration.busy ||
       this.#transactions.busy ||
@@ -123,7 +131,7 @@ export class GroupCalls {
       if (deadline >= this.#tickedAt) next = Math.min(next, deadline);
     };
     for (const group of this.#groups.occupied) for (const member of group.members.values()) consider(member.dueAt);
-    for (const group of this.#groups.barriers.all()) for (const deadline of group.deadlines()) consider(deadline);
+    for (const group of this.#groups.classicGroups.all()) for (const deadline of group.deadlines()) consider(deadline);
     return Math.ceil(next - this.now) + 1;
   }
 
@@ -136,7 +144,7 @@ export class GroupCalls {
     this.refuseHeld(fault('UNAVAILABLE', 'the group coordinator is reloading its state'));
     // Finish queries before clearing the groups, or a pending offset reset would fail with UNKNOWN_GROUP.
     this.#administration.reset();
-    this.#groups.leave();
+    this.#groups.dispose();
     this.#groups = emptyGroups(this.#rules);
     this.#heartbeats = new Heartbeats(this.#groups);
   }
@@ -151,7 +159,7 @@ export class GroupCalls {
   }
 
   serve({ request, ask, client, host, openedAt }: CoordinatorRequest, from: Address): void {
-    if (this.#groups.unused.size > 0) this.#log.carryOut(evictUnused(this.#groups));
+    if (this.#groups.unused.size > 0) this.#log.propose(evictUnused(this.#groups));
     switch (ask.call) {
       case 'heartbeat':
         this.#heartbeat({ request, ask, from }, { client, host }, openedAt);
@@ -166,7 +174,7 @@ export class GroupCalls {
         this.#log.decided(
           { request, from },
           'commitOffsets',
-          commitAsSaid(this.#groups, this.topics, ask, this.#moment),
+          commitKafkaOffsets(this.#groups, this.topics, ask, this.#moment),
         );
         break;
       case 'dropOffsets':
@@ -200,7 +208,7 @@ export class GroupCalls {
   }
 
   /** Routes a classic-protocol request according to whether its group is classic or KIP-848. */
-  #classicCall({ ask, ...incoming }: Asked<ClassicCall>, who: Who): void {
+  #classicCall({ ask, ...incoming }: Incoming<ClassicCall>, who: ClientInfo): void {
     const group = this.#groups.get(ask.group);
     const assigned = group !== undefined && group.members.size > 0 ? group : undefined;
     switch (ask.call) {
@@ -224,16 +232,16 @@ export class GroupCalls {
     }
   }
 
-  #join(incoming: Asked<JoinGroupRequest>, who: Who, assigned: boolean): void {
+  #join(incoming: Incoming<JoinGroupRequest>, who: ClientInfo, assigned: boolean): void {
     const member = assigned ? this.#mixed.join(incoming, who) : incoming.ask.member;
     if (member !== null) this.#classic.join({ ...incoming, ask: { ...incoming.ask, member } }, who);
   }
 
-  surveyed(response: PartitionAnswer, from: Address): boolean {
-    return this.#administration.surveyed(response, from);
+  onQueryResponse(response: PartitionResponse, from: Address): boolean {
+    return this.#administration.onQueryResponse(response, from);
   }
 
-  transacted(response: TransactionsAnswer): void {
+  transacted(response: TransactionsResponse): void {
     this.#transactions.transacted(response);
   }
 
@@ -242,13 +250,13 @@ export class GroupCalls {
   /** Rebuilds in-memory state after a replay. Classic members get fresh sessions. */
   restore(): void {
     this.#committed.replayed(this.#rules.startedAt);
-    this.#groups.barriers.restore(this.#groups.all(), this.now);
+    this.#groups.classicGroups.restore(this.#groups.all(), this.now);
   }
 
   /** Catches up with the topic changes missed during a replay or while the log was not writable. */
   settleAll(): void {
     for (const group of [...this.#groups.all()]) {
-      this.#log.carryOut(beginAnew(group, this.#rules.startedAt, (topic) => this.topics.inMemory(topic)));
+      this.#log.propose(resetMemoryTopicOffsets(group, this.#rules.startedAt, (topic) => this.topics.inMemory(topic)));
       this.#adapt(group);
     }
   }
@@ -273,7 +281,7 @@ export class GroupCalls {
   expire(): void {
     if (this.#log.refusal !== null) return;
     for (const group of [...this.#groups.all()])
-      this.#log.carryOut(expire(this.#groups, this.topics, group, this.#context.now(), this.#rules.offsetRetentionMs));
+      this.#log.propose(expire(this.#groups, this.topics, group, this.#context.now(), this.#rules.offsetRetentionMs));
   }
 
   tick(): void {
@@ -290,8 +298,8 @@ export class GroupCalls {
 
   /** Updates a group's offsets and target assignment to the current topics. */
   #adapt(group: Group): void {
-    this.#log.carryOut(forgetTopics(group, (topic) => this.topics.byId(topic) !== undefined));
-    this.#log.carryOut(settle(this.#groups, this.topics, group.name));
+    this.#log.propose(forgetTopics(group, (topic) => this.topics.byId(topic) !== undefined));
+    this.#log.propose(refreshGroup(this.#groups, this.topics, group.name));
     this.changed(group.name);
   }
 
@@ -299,7 +307,7 @@ export class GroupCalls {
     const members = overdue(this.#groups, group, this.now);
     if (members.length === 0) return;
     this.#context.log.info({ group: group.name, members: members.length }, 'removing group members that timed out');
-    this.#log.carryOut(expel(this.#groups, this.topics, group, members));
+    this.#log.propose(expel(this.#groups, this.topics, group, members));
     this.changed(group.name);
   }
 
@@ -309,7 +317,7 @@ export class GroupCalls {
 
   // ---- heartbeats
 
-  #heartbeat(received: Asked<HeartbeatRequest>, who: Who, openedAt: number): void {
+  #heartbeat(received: Incoming<HeartbeatRequest>, who: ClientInfo, openedAt: number): void {
     const incoming = this.#withMemberId(received);
     const { ask } = incoming;
     if (this.#mayBeStale(incoming, openedAt)) {
@@ -320,27 +328,28 @@ export class GroupCalls {
       return;
     }
     this.#supersede(ask.group, ask.member);
-    const refused = this.#log.carryOut(beat(this.#groups, this.topics, ask, who));
+    const refused = this.#log.propose(handleHeartbeat(this.#groups, this.topics, ask, who));
     const member = this.#groups.get(ask.group)?.members.get(ask.member);
     // Renew the session even if the log is not writable, so that a full disk does not expire members.
     if (member !== undefined && refused !== null && refused === this.#log.refusal)
       this.#renewSession(ask.group, member);
     if (refused !== null) this.#log.refuse(incoming, refused);
-    else if (member === undefined || ask.epoch < 0) this.#log.answer(incoming, farewell(ask));
+    else if (member === undefined || ask.epoch < 0) this.#log.respond(incoming, leaveResponse(ask));
     else {
       this.#renewSession(ask.group, member);
-      this.#heartbeats.voices.hear(member, openedAt);
-      if (ask.waitMs > 0 && !this.#heartbeats.news(incoming, member)) this.#heartbeats.hold(incoming, member, this.now);
-      else this.#log.answer(incoming, this.#heartbeats.reply(incoming, member));
+      this.#heartbeats.guards.hear(member, openedAt);
+      if (ask.waitMs > 0 && !this.#heartbeats.hasUpdate(incoming, member))
+        this.#heartbeats.hold(incoming, member, this.now);
+      else this.#log.respond(incoming, this.#heartbeats.reply(incoming, member));
     }
     this.changed(ask.group);
   }
 
   /** True if the heartbeat would release partitions and may have been delayed on an abandoned connection. */
-  #mayBeStale({ ask, from: { name } }: Asked<HeartbeatRequest>, openedAt: number): boolean {
+  #mayBeStale({ ask, from: { name } }: Incoming<HeartbeatRequest>, openedAt: number): boolean {
     const member = this.#groups.get(ask.group)?.members.get(ask.member);
     if (member === undefined || !releases(ask, member)) return false;
-    return this.#heartbeats.voices.doubts(member, { name, openedAt });
+    return this.#heartbeats.guards.requiresRetry(member, { name, openedAt });
   }
 
   #renewSession(group: string, member: Member): void {
@@ -348,7 +357,7 @@ export class GroupCalls {
   }
 
   /** Generates a member id for a client that joins without one. */
-  #withMemberId(incoming: Asked<HeartbeatRequest>): Asked<HeartbeatRequest> {
+  #withMemberId(incoming: Incoming<HeartbeatRequest>): Incoming<HeartbeatRequest> {
     const { ask } = incoming;
     if (ask.member !== '' || ask.epoch !== JOIN) return incoming;
     return { ...incoming, ask: { ...ask, member: freshUuid(this.#context.random) } };
@@ -365,7 +374,7 @@ export class GroupCalls {
     const group = this.#groups.get(name);
     if (group === undefined) return;
     if (group.members.size > 0) this.#classic.dissolve(name);
-    else this.#groups.barriers.restore([group], this.now);
+    else this.#groups.classicGroups.restore([group], this.now);
   }
 
   /** Reconciles the members with a held heartbeat, and responds to those that have an update. */
@@ -374,8 +383,8 @@ export class GroupCalls {
     for (const held of this.#heartbeats.of(name)) {
       const group = this.#groups.get(name);
       if (group !== undefined && isMember(group, held) && this.#log.refusal === null)
-        this.#log.carryOut(nudge(group, held.member));
-      if (!isMember(group, held) || this.#heartbeats.news(held, held.member)) this.#answerHeld(held);
+        this.#log.propose(reconcileHeld(group, held.member));
+      if (!isMember(group, held) || this.#heartbeats.hasUpdate(held, held.member)) this.#answerHeld(held);
     }
   }
 
@@ -390,13 +399,13 @@ export class GroupCalls {
     else {
       // Time spent in a held heartbeat does not count against the session.
       this.#renewSession(held.ask.group, held.member);
-      this.#log.answer(held, this.#heartbeats.reply(held, held.member));
+      this.#log.respond(held, this.#heartbeats.reply(held, held.member));
     }
   }
 
   // ---- offsets
 
-  #commit({ ask, ...incoming }: Asked<CommitRequest>): void {
+  #commit({ ask, ...incoming }: Incoming<CommitRequest>): void {
     const { offsetRetentionMs } = this.#rules;
     this.#log.decided(incoming, 'commit', commit(this.#groups, this.topics, ask, this.committedAt, offsetRetentionMs));
   }

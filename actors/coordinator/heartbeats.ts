@@ -10,9 +10,9 @@ import type { Group, Member } from '../../src/group/group.ts';
 import type { Groups } from '../../src/group/groups.ts';
 import { fromTopicPartitions, toTopicPartitions } from '../../src/group/partition-sets.ts';
 import type { HeartbeatReply, HeartbeatRequest } from '../../src/protocols/request.ts';
-import type { Asked } from './parts.ts';
+import type { Incoming } from './parts.ts';
 
-export interface Held extends Asked<HeartbeatRequest> {
+export interface Held extends Incoming<HeartbeatRequest> {
   readonly member: Member;
   /** When to respond even without an update, on the session clock. */
   readonly until: number;
@@ -29,7 +29,7 @@ export class Heartbeats {
   readonly #held = new Map<string, Map<string, Held>>();
   readonly #lastSent = new WeakMap<Member, LastSent>();
   readonly #groups: Groups;
-  readonly voices = new MemberConnectionGuards();
+  readonly guards = new MemberConnectionGuards();
 
   constructor(groups: Groups) {
     this.#groups = groups;
@@ -40,7 +40,7 @@ export class Heartbeats {
   }
 
   /** Holds a heartbeat until there is an update, for at most one heartbeat interval so that the session stays alive. */
-  hold(incoming: Asked<HeartbeatRequest>, member: Member, now: number): void {
+  hold(incoming: Incoming<HeartbeatRequest>, member: Member, now: number): void {
     const { group } = incoming.ask;
     const held = this.#held.get(group) ?? new Map<string, Held>();
     this.#held.set(group, held);
@@ -67,24 +67,24 @@ export class Heartbeats {
   }
 
   /** True if the member may not have its current epoch or assignment. */
-  news(incoming: Asked<HeartbeatRequest>, member: Member): boolean {
+  hasUpdate(incoming: Incoming<HeartbeatRequest>, member: Member): boolean {
     return incoming.ask.epoch !== member.epoch || this.#unknown(incoming, member);
   }
 
   /** Builds the response, including the assignment if the member may lack it, and records it as sent. */
-  reply(incoming: Asked<HeartbeatRequest>, member: Member): HeartbeatReply {
+  reply(incoming: Incoming<HeartbeatRequest>, member: Member): HeartbeatReply {
     const base = {
       call: 'heartbeat',
       member: member.id,
       epoch: member.epoch,
       heartbeatMs: heartbeatMsOf(this.#groups, incoming.ask.group, member),
     } as const;
-    const assignment = this.news(incoming, member) ? toTopicPartitions(member.assigned) : undefined;
+    const assignment = this.hasUpdate(incoming, member) ? toTopicPartitions(member.assigned) : undefined;
     this.#lastSent.set(member, { from: incoming.from, epoch: member.epoch, moves: member.moves });
     return assignment === undefined ? base : { ...base, assignment };
   }
 
-  #unknown({ ask, from }: Asked<HeartbeatRequest>, member: Member): boolean {
+  #unknown({ ask, from }: Incoming<HeartbeatRequest>, member: Member): boolean {
     const sent = this.#lastSent.get(member);
     if (sent === undefined || sent.epoch !== member.epoch || sent.moves !== member.moves) return true;
     // A response sent on an earlier connection may have been lost.
@@ -95,7 +95,7 @@ export class Heartbeats {
 }
 
 /** The response to a permanent or temporary leave. */
-export function farewell(ask: HeartbeatRequest): HeartbeatReply {
+export function leaveResponse(ask: HeartbeatRequest): HeartbeatReply {
   return { call: 'heartbeat', member: ask.member, epoch: ask.epoch, heartbeatMs: 0 };
 }
 

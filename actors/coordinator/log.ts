@@ -5,11 +5,11 @@
 import type { Context } from '../../runtime/actor.ts';
 import type { Steps } from '../../src/group/consumer/heartbeat.ts';
 import type { CommitDecision } from '../../src/group/offsets/offsets.ts';
-import { type GroupRecord, portions } from '../../src/group/record.ts';
+import { type GroupRecord, splitRecord } from '../../src/group/record.ts';
 import type { Fault, Result } from '../../src/model/faults.ts';
 import type { StateLog } from '../state/log.ts';
-import type { CoordinatorAnswer, GroupReply } from './contract.ts';
-import type { Asked } from './parts.ts';
+import type { CoordinatorResponse, GroupReply } from './contract.ts';
+import type { Incoming } from './parts.ts';
 
 export class GroupLog {
   readonly #context: Context<never>;
@@ -26,7 +26,7 @@ export class GroupLog {
   }
 
   /** Proposes each record in turn. If the log is not writable, returns its fault without changing anything. */
-  carryOut(steps: Steps | readonly GroupRecord[]): Fault | null {
+  propose(steps: Steps | readonly GroupRecord[]): Fault | null {
     const iterator = steps[Symbol.iterator]();
     for (;;) {
       const next = iterator.next();
@@ -39,7 +39,7 @@ export class GroupLog {
 
   /** Writes an offset change and responds with the per-partition results. */
   decided(
-    incoming: Pick<Asked<never>, 'request' | 'from'>,
+    incoming: Pick<Incoming<never>, 'request' | 'from'>,
     call: 'commit' | 'commitInTransaction' | 'commitOffsets' | 'dropOffsets',
     decision: Result<CommitDecision>,
   ): void {
@@ -48,31 +48,32 @@ export class GroupLog {
       return;
     }
     const { record, parts } = decision.value;
-    const refused = record === null ? null : this.carryOut([...portions(record)]);
+    const refused = record === null ? null : this.propose([...splitRecord(record)]);
     if (refused !== null) this.refuse(incoming, refused);
-    else this.answer(incoming, { call, parts });
+    else this.respond(incoming, { call, parts });
   }
 
-  answer(incoming: Pick<Asked<never>, 'request' | 'from'>, reply: GroupReply): void {
+  respond(incoming: Pick<Incoming<never>, 'request' | 'from'>, reply: GroupReply): void {
     this.#respond(incoming, { type: 'answered', request: incoming.request, reply });
   }
 
   /** Acknowledges a transaction marker. */
-  settled(incoming: Pick<Asked<never>, 'request' | 'from'>): void {
+  settled(incoming: Pick<Incoming<never>, 'request' | 'from'>): void {
     this.#respond(incoming, { type: 'settled', request: incoming.request });
   }
 
   /** Sends a response once all earlier proposals are committed. */
-  #respond({ request, from }: Pick<Asked<never>, 'request' | 'from'>, response: CoordinatorAnswer): void {
+  #respond({ request, from }: Pick<Incoming<never>, 'request' | 'from'>, response: CoordinatorResponse): void {
     this.#log.whenCommitted((refused) => {
-      const refusal: CoordinatorAnswer | null = refused === null ? null : { type: 'refused', request, fault: refused };
+      const refusal: CoordinatorResponse | null =
+        refused === null ? null : { type: 'refused', request, fault: refused };
       this.#context.reply(from, refusal ?? response);
     });
   }
 
-  refuse(incoming: Pick<Asked<never>, 'request' | 'from'>, reason: Fault): void {
+  refuse(incoming: Pick<Incoming<never>, 'request' | 'from'>, reason: Fault): void {
     this.#log.whenCommitted((refused) => {
-      const response: CoordinatorAnswer = { type: 'refused', request: incoming.request, fault: refused ?? reason };
+      const response: CoordinatorResponse = { type: 'refused', request: incoming.request, fault: refused ?? reason };
       this.#context.reply(incoming.from, response);
     });
   }

@@ -1,7 +1,13 @@
 /** Serves classic-protocol requests in KIP-848 groups. These requests never wait for other members. */
 import type { Context } from '../../runtime/actor.ts';
-import { joinAsGuest, joinedAsGuest, keepGuest, leaving, syncAsGuest } from '../../src/group/classic/mixed-group.ts';
-import { expel, type Who } from '../../src/group/consumer/heartbeat.ts';
+import {
+  heartbeatMixedGroup,
+  joinMixedGroup,
+  leaving,
+  mixedJoinResponse,
+  syncMixedGroup,
+} from '../../src/group/classic/mixed-group.ts';
+import { type ClientInfo, expel } from '../../src/group/consumer/heartbeat.ts';
 import { touch } from '../../src/group/consumer/timeouts.ts';
 import type { Group } from '../../src/group/group.ts';
 import { fault } from '../../src/model/faults.ts';
@@ -13,14 +19,14 @@ import type {
 } from '../../src/protocols/classic.ts';
 import { freshUuid } from '../uuid.ts';
 import type { GroupLog } from './log.ts';
-import type { Asked, CoordinatorState } from './parts.ts';
+import type { CoordinatorState, Incoming } from './parts.ts';
 
 interface Coordinating extends CoordinatorState {
   /** Propagates a group change to the members with a held heartbeat. */
   changed(group: string): void;
 }
 
-export class GuestCalls {
+export class MixedGroupCalls {
   readonly #context: Context<never>;
   readonly #log: GroupLog;
   readonly #state: Coordinating;
@@ -32,17 +38,17 @@ export class GuestCalls {
   }
 
   /** @returns the member id if the group was downgraded and the join must continue as a classic one; otherwise null. */
-  join(incoming: Asked<JoinGroupRequest>, who: Who): string | null {
+  join(incoming: Incoming<JoinGroupRequest>, who: ClientInfo): string | null {
     const { ask } = incoming;
     const id = ask.member === '' ? `${ask.instance ?? who.client}-${freshUuid(this.#context.random)}` : ask.member;
     if (ask.member === '' && ask.instance === undefined && ask.twoSteps) {
       const nothing = { generation: -1, protocolType: '', protocol: '', leader: '', skip: false, members: [] };
       const named = { member: id, fault: fault('MEMBER_ID_REQUIRED', `join again as ${id}`) };
-      this.#log.answer(incoming, { call: 'joinGroup', ...named, ...nothing });
+      this.#log.respond(incoming, { call: 'joinGroup', ...named, ...nothing });
       return null;
     }
     const { groups, topics } = this.#state;
-    const refused = this.#log.carryOut(joinAsGuest(groups, topics, ask, { id, ...who }));
+    const refused = this.#log.propose(joinMixedGroup(groups, topics, ask, { id, ...who }));
     this.#state.changed(ask.group);
     const classicMember = groups.get(ask.group)?.members.get(id);
     if (refused !== null) this.#log.refuse(incoming, refused);
@@ -50,13 +56,13 @@ export class GuestCalls {
     else {
       touch(groups, ask.group, classicMember, this.#state.now);
       classicMember.unsynced = true;
-      this.#log.answer(incoming, { call: 'joinGroup', ...joinedAsGuest(classicMember) });
+      this.#log.respond(incoming, { call: 'joinGroup', ...mixedJoinResponse(classicMember) });
     }
     return null;
   }
 
-  sync(incoming: Asked<SyncGroupRequest>, group: Group): void {
-    const synced = syncAsGuest(group, this.#state.topics, incoming.ask);
+  sync(incoming: Incoming<SyncGroupRequest>, group: Group): void {
+    const synced = syncMixedGroup(group, this.#state.topics, incoming.ask);
     if (!synced.ok) {
       this.#log.refuse(incoming, synced.fault);
       return;
@@ -66,21 +72,21 @@ export class GuestCalls {
       touch(this.#state.groups, group.name, classicMember, this.#state.now);
       classicMember.unsynced = false;
     }
-    this.#log.answer(incoming, { call: 'syncGroup', ...synced.value });
+    this.#log.respond(incoming, { call: 'syncGroup', ...synced.value });
   }
 
   /** Works while the log is not writable, so that a full disk does not expire sessions. */
-  keepAlive(incoming: Asked<KeepAliveRequest>, group: Group): void {
-    const kept = keepGuest(group, incoming.ask);
+  keepAlive(incoming: Incoming<KeepAliveRequest>, group: Group): void {
+    const kept = heartbeatMixedGroup(group, incoming.ask);
     const classicMember = group.members.get(incoming.ask.member);
     if (kept.ok && classicMember !== undefined) touch(this.#state.groups, group.name, classicMember, this.#state.now);
     const refused = kept.ok ? kept.value : kept.fault;
     if (refused !== null) this.#log.refuse(incoming, refused);
-    else this.#log.answer(incoming, { call: 'keepAlive' });
+    else this.#log.respond(incoming, { call: 'keepAlive' });
   }
 
   /** Handles LeaveGroup from a classic member, or from an administrator removing members of either protocol. */
-  leave(incoming: Asked<LeaveGroupRequest>): void {
+  leave(incoming: Incoming<LeaveGroupRequest>): void {
     const { groups, topics } = this.#state;
     const { group: name, members } = incoming.ask;
     const left = members.map((named) => {
@@ -88,10 +94,10 @@ export class GuestCalls {
       if (group === undefined) return { ...named, fault: fault('UNKNOWN_MEMBER', `group ${name} does not exist`) };
       const found = leaving(group, named);
       if (!found.ok) return { ...named, fault: found.fault };
-      const refused = this.#log.carryOut(expel(groups, topics, group, [found.value.id]));
+      const refused = this.#log.propose(expel(groups, topics, group, [found.value.id]));
       return refused === null ? named : { ...named, fault: refused };
     });
     this.#state.changed(name);
-    this.#log.answer(incoming, { call: 'leaveGroup', members: left });
+    this.#log.respond(incoming, { call: 'leaveGroup', members: left });
   }
 }

@@ -1,14 +1,14 @@
 /** Queries many partitions, for lag reports and offset resets, with bounded concurrency and one overall timeout. */
 import type { Address, Context } from '../../runtime/actor.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
-import { type PartitionAnswer, type PartitionRequest, partitionAddress } from '../partition/contract.ts';
+import { type PartitionRequest, type PartitionResponse, partitionAddress } from '../partition/contract.ts';
 
-export interface Question {
+export interface PartitionQuery {
   readonly partition: PartitionId;
   ask(request: number): PartitionRequest;
 }
 /** In query order; null where the partition did not respond in time. */
-export type QueryResponses = readonly (PartitionAnswer | null)[];
+export type QueryResponses = readonly (PartitionResponse | null)[];
 
 /** Concurrency per batch of queries, so that a large group cannot fill the shared cross-thread rings. */
 const IN_FLIGHT_MAX = 64;
@@ -16,8 +16,8 @@ const IN_FLIGHT_MAX = 64;
 const TIMEOUT_MS = 2_000;
 
 interface QueryBatch {
-  readonly questions: readonly Question[];
-  readonly answers: (PartitionAnswer | null)[];
+  readonly questions: readonly PartitionQuery[];
+  readonly answers: (PartitionResponse | null)[];
   readonly until: number;
   readonly done: (responses: QueryResponses) => void;
   next: number;
@@ -41,7 +41,7 @@ export class PartitionQueries {
   }
 
   /** Calls `done` exactly once, possibly synchronously. */
-  ask(queries: readonly Question[], done: (responses: QueryResponses) => void): void {
+  ask(queries: readonly PartitionQuery[], done: (responses: QueryResponses) => void): void {
     const until = this.#context.monotonic() + TIMEOUT_MS;
     const responses = queries.map(() => null);
     const batch: QueryBatch = { questions: queries, answers: responses, until, done, next: 0, inFlight: 0 };
@@ -50,7 +50,7 @@ export class PartitionQueries {
   }
 
   /** Returns true if the response matches a pending query. */
-  receive(response: PartitionAnswer, from: Address): boolean {
+  receive(response: PartitionResponse, from: Address): boolean {
     const incoming = this.#inFlight.get(response.request);
     if (incoming === undefined) return false;
     const { survey: batch, index } = incoming;

@@ -3,7 +3,7 @@ import type { Address } from '../../runtime/actor.ts';
 import type { Groups } from '../../src/group/groups.ts';
 import type { GroupTopics } from './topics.ts';
 
-export interface Asked<Ask> {
+export interface Incoming<Ask> {
   readonly request: number;
   readonly ask: Ask;
   readonly from: Address;

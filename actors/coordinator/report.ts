@@ -14,11 +14,11 @@ import { fromTopicPartitions, type PartitionKey } from '../../src/group/partitio
 import type { Lag } from '../../src/model/group.ts';
 import { id } from '../../src/model/ids.ts';
 import type { DescribeGroupReply } from '../../src/protocols/request.ts';
-import type { QueryResponses, Question } from './partition-queries.ts';
+import type { PartitionQuery, QueryResponses } from './partition-queries.ts';
 import type { GroupTopics } from './topics.ts';
 
 export interface GroupDescription {
-  readonly questions: readonly Question[];
+  readonly questions: readonly PartitionQuery[];
   /** @param now Unix time in ms. */
   reply(responses: QueryResponses, now: number): DescribeGroupReply;
 }
@@ -35,7 +35,7 @@ export function describeGroup(
   const owners = new Map<PartitionKey, string>();
   for (const { member, owned } of head.members) for (const key of fromTopicPartitions(owned)) owners.set(key, member);
   const rows: Row[] = [];
-  const queries: Question[] = [];
+  const queries: PartitionQuery[] = [];
   for (const { topic, partition, key } of placesOf(group, owners.keys())) {
     const partitionId = topics.partition(topic, partition);
     const topicName = topics.byId(topic)?.name;

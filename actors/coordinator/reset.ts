@@ -1,13 +1,13 @@
 /** Plans an offset reset: builds the partition queries and turns their responses into new offsets. */
 import { committedAt } from '../../src/group/describe.ts';
 import type { Group } from '../../src/group/group.ts';
-import { placeKey } from '../../src/group/partition-sets.ts';
+import { partitionKey } from '../../src/group/partition-sets.ts';
 import type { CommittedEntry, GroupRecord } from '../../src/group/record.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../src/model/faults.ts';
 import { id, type Offset } from '../../src/model/ids.ts';
 import type { ResetGroupReply, ResetGroupRequest } from '../../src/protocols/request.ts';
 import type { PartitionRequest } from '../partition/contract.ts';
-import type { QueryResponses, Question } from './partition-queries.ts';
+import type { PartitionQuery, QueryResponses } from './partition-queries.ts';
 import type { GroupTopics } from './topics.ts';
 
 type Place = ResetGroupRequest['places'][number];
@@ -19,12 +19,12 @@ export interface ResetDecision {
 }
 
 export interface GroupReset {
-  readonly questions: readonly Question[];
+  readonly questions: readonly PartitionQuery[];
   decide(group: Group, responses: QueryResponses, at: number): ResetDecision;
 }
 
 export function planReset(places: readonly Place[], topics: GroupTopics): GroupReset {
-  const queries: Question[] = [];
+  const queries: PartitionQuery[] = [];
   // Resolve partition ids now, because topics may change before the responses arrive.
   const targets = places.map(({ topic, partition, to }) => {
     const partitionId = topics.partition(topic, partition);
@@ -38,7 +38,7 @@ export function planReset(places: readonly Place[], topics: GroupTopics): GroupR
       const target = incoming?.ok === true ? offsetOf(to, responses[incoming.value] ?? null) : incoming;
       if (target?.ok !== true) return { topic, partition, fault: target?.fault ?? unknownPlace(topic, topics).fault };
       offsets.push([topic, partition, target.value, '', -1, at]);
-      const from = committedAt(group, placeKey(topic, partition));
+      const from = committedAt(group, partitionKey(topic, partition));
       return { topic, partition, from, to: target.value };
     });
     return { parts, record: offsets.length === 0 ? null : { group: group.name, type: 'offsets', offsets } };

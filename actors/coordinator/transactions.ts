@@ -8,11 +8,11 @@ import { type Fault, fault } from '../../src/model/faults.ts';
 import type { CommitInTransactionRequest, SettleOffsetsRequest } from '../../src/protocols/groups.ts';
 import { CommitConnectionGuards } from '../../src/transaction/connection-guards.ts';
 import { Verifications } from '../partition/write/verifications.ts';
-import type { TransactionsAnswer } from '../transactions/contract.ts';
+import type { TransactionsResponse } from '../transactions/contract.ts';
 import type { GroupLog } from './log.ts';
-import type { Asked, CoordinatorState } from './parts.ts';
+import type { CoordinatorState, Incoming } from './parts.ts';
 
-type Commit = Asked<CommitInTransactionRequest>;
+type Commit = Incoming<CommitInTransactionRequest>;
 
 export class GroupTransactions {
   readonly #context: Context<never>;
@@ -39,7 +39,7 @@ export class GroupTransactions {
   commit(incoming: Commit, openedAt: number): void {
     const { group, producer, epoch, transaction, joins } = incoming.ask;
     // Protocol 2 needs no guard, because the epoch fences delayed requests.
-    if (!joins && this.#guards.doubts(incoming.ask, { name: incoming.from.name, openedAt })) {
+    if (!joins && this.#guards.requiresRetry(incoming.ask, { name: incoming.from.name, openedAt })) {
       this.#log.refuse(
         incoming,
         fault('OVERLOADED', 'the producer has since used a newer connection; retry the request'),
@@ -78,19 +78,19 @@ export class GroupTransactions {
   }
 
   /** Applies a commit or abort marker from the transaction coordinator. */
-  settle({ ask, ...incoming }: Asked<SettleOffsetsRequest>): void {
+  settle({ ask, ...incoming }: Incoming<SettleOffsetsRequest>): void {
     this.#verifications.get(ask.group)?.ended(ask.producer);
     const decision = settleOffsets(this.#state.groups, ask);
     const refused: Fault | null = !decision.ok
       ? decision.fault
       : decision.value === null
         ? null
-        : this.#log.carryOut([decision.value]);
+        : this.#log.propose([decision.value]);
     if (refused !== null) this.#log.refuse(incoming, refused);
     else this.#log.settled(incoming);
   }
 
-  transacted(response: TransactionsAnswer): void {
+  transacted(response: TransactionsResponse): void {
     for (const one of [...this.#verifications.values()]) one.answered(response);
     this.#forgetIdle();
   }

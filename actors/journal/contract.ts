@@ -46,7 +46,7 @@ export type JournalRequest =
   /** `shard` no longer needs the file `name`, which was written with a different shard count. */
   | { readonly type: 'released'; readonly name: string; readonly shard: number };
 
-export type JournalAnswer =
+export type JournalResponse =
   | { readonly type: 'stored'; readonly era: number; readonly upTo: Offset; readonly durable: boolean }
   | { readonly type: 'storeFailed'; readonly era: number; readonly fault: Fault }
   /** Replayed batches, backed by `lease`. `durable` is the partition's highest durable offset known to the journal. */
@@ -81,10 +81,10 @@ export interface StorageInit {
   readonly freeBytesMin: number;
   readonly freeRatioMin: number;
   readonly compactions: CompactionLock;
-  readonly unlisted: UnindexedBudget;
+  readonly unindexed: UnindexedBudget;
   /** Throttles background flushes from the journal to segments. */
   readonly pace: FlushPace;
-  readonly starving: PendingAppendBudget;
+  readonly pendingAppends: PendingAppendBudget;
   readonly producers: ProducerBudget;
   readonly readAhead: ReadAheadBudget;
   readonly rereads: PageCachePolicy;

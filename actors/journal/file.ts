@@ -81,7 +81,7 @@ export class JournalFile {
 
   /**
    * Truncates and closes the current file. If truncation fails, recovery may report the leftover bytes as damage. A
-   * file with a failed write stays open for {@link cutFailed}.
+   * file with a failed write stays open for {@link truncateFailed}.
    */
   close({ cutAt, replacedFrom }: Ending): void {
     const handles = this.#handles;
@@ -96,7 +96,7 @@ export class JournalFile {
   }
 
   /** Truncates the failed file once its lost batches have been rewritten to the next file or rejected. */
-  cutFailed(): void {
+  truncateFailed(): void {
     if (this.#failed === null) return;
     const { handles, from } = this.#failed;
     this.#failed = null;

@@ -11,7 +11,7 @@ import type { TailBatch } from '../../src/log/partition/replay.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
 import type { Offset, PartitionId } from '../../src/model/ids.ts';
 import type { Continuation } from '../continuation.ts';
-import type { JournalAnswer } from './contract.ts';
+import type { JournalResponse } from './contract.ts';
 import { JournalScanner } from './scanner.ts';
 
 interface Requester {
@@ -45,11 +45,11 @@ export class JournalRecovery {
     this.#scanner = new JournalScanner(context, crc32c);
   }
 
-  get asked(): boolean {
+  get hasWaiting(): boolean {
     return this.#waiting.size > 0;
   }
 
-  ask(partition: PartitionId, address: Address): void {
+  enqueue(partition: PartitionId, address: Address): void {
     this.#drop(partition);
     this.#context.watch(address);
     this.#waiting.set(partition, { address, files: new Map(), era: 0, owed: 0 as Offset, lostFrom: undefined });
@@ -57,7 +57,7 @@ export class JournalRecovery {
 
   /** Called while journal writes are paused. Starts a pass unless one is running, then resumes writes. */
   run(journal: Journal<Address>): void {
-    if (!this.#running && this.asked) this.#begin(journal);
+    if (!this.#running && this.hasWaiting) this.#begin(journal);
     journal.release();
   }
 
@@ -93,12 +93,12 @@ export class JournalRecovery {
 
   #end(journal: Journal<Address>): void {
     for (const { address, era, lostFrom } of this.#serving.values()) {
-      this.#context.reply(address, { type: 'recovered', era, lostFrom } as JournalAnswer);
+      this.#context.reply(address, { type: 'recovered', era, lostFrom } as JournalResponse);
       this.#context.unwatch(address);
     }
     this.#serving.clear();
     this.#running = false;
-    if (this.asked) journal.hold();
+    if (this.hasWaiting) journal.hold();
   }
 
   /** @param lostAt number of the first lost write group. */
@@ -118,7 +118,7 @@ export class JournalRecovery {
         if (batches.length === 0) continue;
         const durable = journal.durable.get(partition) ?? (0 as Offset);
         this.#holders.add(partition);
-        const tail: JournalAnswer = { type: 'tail', file: name, batches, durable, lease: lease.retain() };
+        const tail: JournalResponse = { type: 'tail', file: name, batches, durable, lease: lease.retain() };
         this.#context.reply(requester.address, tail);
       }
       this.#next = next;

@@ -5,7 +5,7 @@
 import type { Context } from '../../runtime/actor.ts';
 import type { DiskEntry, DiskError, DiskFile } from '../../runtime/ports.ts';
 import { JOURNAL_FOLDER, PARTITIONS_FOLDER, parseJournalName } from '../../src/log/format/paths.ts';
-import { type FileJudgement, type FileReport, judge } from '../../src/log/journal/scan.ts';
+import { classifyFiles, type FileRecovery, type FileReport } from '../../src/log/journal/scan.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
 import type { Offset, PartitionId } from '../../src/model/ids.ts';
 import { type Continuation, resume } from '../continuation.ts';
@@ -28,7 +28,7 @@ export interface JournalStart {
   readonly durable: ReadonlyMap<PartitionId, Offset>;
   readonly damaged: ReadonlySet<string>;
   /** End offset, per partition, of directly written batches that may not have been fsynced in their segments. */
-  readonly unproven: ReadonlyMap<PartitionId, Offset>;
+  readonly unsynced: ReadonlyMap<PartitionId, Offset>;
   /** Files written with a different shard count. Every shard reads them and shard 0 deletes them. */
   readonly shared: ReadonlySet<string>;
 }
@@ -112,13 +112,13 @@ class Start {
       const key = report.groups.length === 0 ? `empty ${report.name}` : `${report.shards}/${report.shard}`;
       series.set(key, [...(series.get(key) ?? []), report]);
     }
-    const verdicts = [...series.values()].flatMap((files) => judge(files));
+    const verdicts = [...series.values()].flatMap((files) => classifyFiles(files));
     verdicts.sort((a, b) => a.file.sequence - b.file.sequence || (a.file.name < b.file.name ? -1 : 1));
     this.#repair(verdicts, 0, this.#result(verdicts));
   }
 
   /** Truncates torn tails and fsyncs the rest. No data is replayed before that. */
-  #repair(verdicts: readonly FileJudgement[], index: number, start: JournalStart): void {
+  #repair(verdicts: readonly FileRecovery[], index: number, start: JournalStart): void {
     const verdict = verdicts[index];
     if (verdict === undefined) {
       this.#done(start);
@@ -156,7 +156,7 @@ class Start {
     );
   }
 
-  #logFindings({ cutAt, damaged, file }: FileJudgement, path: string): void {
+  #logFindings({ cutAt, damaged, file }: FileRecovery, path: string): void {
     if (cutAt !== null) {
       const unfinished = file.unfinished === null ? 0 : 1;
       const cut = file.groups.filter((group) => group.position >= cutAt).length + unfinished;
@@ -165,7 +165,7 @@ class Start {
     if (damaged.length > 0) this.#context.log.error({ file: path, groups: damaged }, 'the journal is damaged');
   }
 
-  #result(verdicts: readonly FileJudgement[]): JournalStart {
+  #result(verdicts: readonly FileRecovery[]): JournalStart {
     const { shard, shards } = this.#context;
     const files: StartFile[] = [];
     const durable = new Map<PartitionId, Offset>();
@@ -185,7 +185,7 @@ class Start {
     const last = Math.max(0, ...this.#names.map((name) => name.sequence));
     const nextSequence = last + 1 + this.#context.random.below(SEQUENCE_STEP_MAX);
     const unproven = new Map([...direct].filter(([partition, to]) => to > (durable.get(partition) ?? 0)));
-    return { nextNumber, nextSequence, files, durable, unproven, damaged, shared };
+    return { nextNumber, nextSequence, files, durable, unsynced: unproven, damaged, shared };
   }
 }
 
@@ -193,14 +193,14 @@ class Start {
  * Position of the first write group discarded after a write failure. These groups must be truncated: only the next file
  * marks them invalid, and it may be deleted first.
  */
-function discardedFrom({ file, numbers, damaged }: FileJudgement): number | null {
+function discardedFrom({ file, numbers, damaged }: FileRecovery): number | null {
   const last = file.unfinished === null ? [] : [file.unfinished];
   const first = [...file.groups, ...last].find(({ number }) => number >= numbers[1]);
   return damaged.length > 0 ? null : (first?.position ?? null);
 }
 
 function needsOf(
-  { file, numbers }: FileJudgement,
+  { file, numbers }: FileRecovery,
   isOurs: (partition: PartitionId) => boolean,
   durable: Map<PartitionId, Offset>,
   direct: Map<PartitionId, Offset>,

@@ -5,9 +5,10 @@ import { FRAME_BYTES_MAX, FRAME_OVERHEAD_BYTES } from '../../src/model/limits.ts
 import { KafkaSession } from '../../src/protocols/kafka/session.ts';
 import type { ListenerInit, SessionFactory } from '../listener.ts';
 
-export const greetOutside = (init: ListenerInit, node: number): SessionFactory => greetKafka(init, node, init.outside);
+export const outsideSessionFactory = (init: ListenerInit, node: number): SessionFactory =>
+  kafkaSessionFactory(init, node, init.outside);
 
-export function greetKafka(init: ListenerInit, node: number, advertised = init.advertised): SessionFactory {
+export function kafkaSessionFactory(init: ListenerInit, node: number, advertised = init.advertised): SessionFactory {
   const { version, cluster, folder: logDir } = init.requests.facts;
   const { defaults, autoCreate, offsetRetentionMs, migration, groupBounds, memoryEpoch, frameBytesMax } = init;
   const settings = { logDir, defaults, autoCreate, offsetRetentionMs, migration, groupBounds, memoryEpoch };

@@ -9,7 +9,7 @@ import {
 import { type About, NativeSession } from '../../src/protocols/native/session.ts';
 import type { ListenerInit, SessionFactory } from '../listener.ts';
 
-export function greetNative(init: ListenerInit, node: number): SessionFactory {
+export function nativeSessionFactory(init: ListenerInit, node: number): SessionFactory {
   const about: About = {
     software: init.requests.facts.version,
     node,

@@ -31,7 +31,7 @@ export type MetadataRequest =
   /** → `topics`. Subscribes the sender to changes of all topics, including new ones. */
   | { readonly type: 'follow'; readonly request: number }
   /** Sent by a starting partition → `configure` or `gone`, repeated whenever its topic changes. */
-  | { readonly type: 'whoAmI'; readonly partition: PartitionId };
+  | { readonly type: 'subscribePartition'; readonly partition: PartitionId };
 
 export interface MetadataChanged {
   readonly type: 'metadataChanged';

@@ -31,7 +31,7 @@ export class MetadataCopy {
   }
 
   /** True once the first snapshot is complete. */
-  get whole(): boolean {
+  get loaded(): boolean {
     return this.#loaded;
   }
 
@@ -57,7 +57,7 @@ export class MetadataCopy {
   }
 
   /** True if the catalog may have allocated this id since its last update. */
-  unheard(partition: PartitionId): boolean {
+  mayBeUnpublished(partition: PartitionId): boolean {
     return partition >= Math.max(this.#nextPartition, FIRST_USER_PARTITION);
   }
 

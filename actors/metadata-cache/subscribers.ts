@@ -67,7 +67,7 @@ export class Subscribers {
     this.#leaveTopics(subscriber);
   }
 
-  tell(topic: TopicId, notice: Notice): void {
+  notify(topic: TopicId, notice: Notice): void {
     for (const subscriber of this.#everything) this.#send(subscriber, topic, notice);
     for (const subscriber of this.#byTopic.get(topic) ?? []) {
       this.#send(subscriber, topic, notice);

@@ -82,7 +82,7 @@ export type PartitionRequest =
   /** Advances the log start offset, at most to the high watermark → `trimmed`, once durable. */
   | { readonly type: 'trim'; readonly request: number; readonly offset: Offset };
 
-export type PartitionAnswer =
+export type PartitionResponse =
   | { readonly type: 'scrubbed'; readonly request: number }
   | { readonly type: 'appended'; readonly request: number; readonly baseOffset: Offset; readonly begin: Offset }
   | {
@@ -128,7 +128,7 @@ export type PartitionAnswer =
   | { readonly type: 'trimmed'; readonly request: number; readonly begin: Offset }
   | { readonly type: 'refused'; readonly request: number; readonly fault: Fault };
 
-/** Sent by the metadata cache in reply to `whoAmI`, and again on every change. */
+/** Sent by the metadata cache in reply to `subscribePartition`, and again on every change. */
 export type PartitionConfiguration =
   | {
       readonly type: 'configure';
@@ -141,7 +141,7 @@ export type PartitionConfiguration =
   | { readonly type: 'gone' };
 
 /** The client-visible identity of a partition. Internal logs have none. */
-export interface Known {
+export interface PartitionIdentity {
   readonly topic: TopicId;
   readonly index: PartitionIndex;
 }

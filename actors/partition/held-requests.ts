@@ -3,7 +3,7 @@
  * Callers enforce the limits.
  */
 import type { Address } from '../../runtime/actor.ts';
-import { Shares } from '../../src/log/budgets.ts';
+import { SharedUsage } from '../../src/log/budgets.ts';
 import type { PartitionRequest } from './contract.ts';
 
 export interface Held<R extends PartitionRequest = PartitionRequest> {
@@ -49,7 +49,7 @@ const ARENA_SHARE = 1 / 8;
  * Limits the memory held by a shard's pending appends to 1/8 of its arena. A pending batch pins its request buffer.
  * Without a limit, these buffers could fill the arena and leave the log no memory to append them.
  */
-export class PendingAppendBudget extends Shares {
+export class PendingAppendBudget extends SharedUsage {
   readonly #bytesMax: number;
 
   constructor(arenaBytes: number) {

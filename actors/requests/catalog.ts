@@ -10,12 +10,12 @@ import type {
   ResolveRequest,
   TopicChange,
 } from '../../src/protocols/request.ts';
-import { type CatalogAnswer, type CatalogRequest, catalogAddress } from '../catalog/contract.ts';
-import { ANSWER_MS_MAX, type Done, gather, NO_HOLDS, type RequestContext, refuse } from './request-context.ts';
+import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
+import { type Done, gather, NO_HOLDS, RESPONSE_MS_MAX, type RequestContext, refuse } from './request-context.ts';
 import type { Numbered } from './request-tracker.ts';
 
-type Changed = Extract<CatalogAnswer, { readonly type: 'changed' }>;
-type Producer = Extract<CatalogAnswer, { readonly type: 'producer' }>;
+type Changed = Extract<CatalogResponse, { readonly type: 'changed' }>;
+type Producer = Extract<CatalogResponse, { readonly type: 'producer' }>;
 
 export function resolve(context: RequestContext, { names, ids = [], create }: ResolveRequest, done: Done): void {
   const asked = [...names, ...ids];
@@ -50,7 +50,7 @@ export function changeTopic(
       if (response.type === 'changed') done({ call, topic: response.topic } as Reply, NO_HOLDS);
       else refuse(done, response.fault);
     },
-    context.monotonic() + ANSWER_MS_MAX,
+    context.monotonic() + RESPONSE_MS_MAX,
   );
 }
 
@@ -77,11 +77,11 @@ export function producer(context: RequestContext, done: Done): void {
       if (response.type === 'refused') refuse(done, response.fault);
       else done({ call: 'producer', producerId: response.producerId, epoch: response.epoch }, NO_HOLDS);
     },
-    context.monotonic() + ANSWER_MS_MAX,
+    context.monotonic() + RESPONSE_MS_MAX,
   );
 }
 
-type Defaults = Extract<CatalogAnswer, { readonly type: 'defaults' }>;
+type Defaults = Extract<CatalogResponse, { readonly type: 'defaults' }>;
 
 /** Reads or alters topic defaults. They are not cached, so every call goes to the catalog. */
 export function defaultsCall(context: RequestContext, asked: DefaultsRequest | AlterDefaultsRequest, done: Done): void {
@@ -93,7 +93,7 @@ export function defaultsCall(context: RequestContext, asked: DefaultsRequest | A
       else if (asked.call === 'defaults') done({ call: 'defaults', altered: response.altered }, NO_HOLDS);
       else done({ call: 'alterDefaults' }, NO_HOLDS);
     },
-    context.monotonic() + ANSWER_MS_MAX,
+    context.monotonic() + RESPONSE_MS_MAX,
   );
 }
 

@@ -9,12 +9,12 @@ import { FETCH_SESSIONS_MAX, OUTBOX_BYTES_MAX, PARTITIONS_PER_REQUEST_MAX } from
 import { NumberMap } from '../../src/model/number-map.ts';
 import { type FetchEffect, type FetchPartition, FetchSession } from '../../src/protocols/fetching.ts';
 import type { FetchRequest } from '../../src/protocols/request.ts';
-import { FOLLOWED_BYTES } from '../heap-budget.ts';
-import type { PartitionAnswer, PartitionRequest } from '../partition/contract.ts';
-import { ANSWER_MS_MAX, type Done, NO_HOLDS, type RequestContext, refuse } from './request-context.ts';
+import { FETCH_PARTITION_BYTES } from '../heap-budget.ts';
+import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';
+import { type Done, NO_HOLDS, RESPONSE_MS_MAX, type RequestContext, refuse } from './request-context.ts';
 
-type Records = Extract<PartitionAnswer, { readonly type: 'records' }>;
-type Ready = Extract<PartitionAnswer, { readonly type: 'ready' }>;
+type Records = Extract<PartitionResponse, { readonly type: 'records' }>;
+type Ready = Extract<PartitionResponse, { readonly type: 'ready' }>;
 
 /** Limit on pending `taken` hints, which accumulate while a client is not reading. */
 const HINTS_MAX = 1_024;
@@ -67,7 +67,7 @@ export class Fetches {
   start(request: FetchRequest, done: Done): void {
     const session = this.#session(request, done);
     if (session === undefined) return;
-    session.reservedBytes += request.add.length * FOLLOWED_BYTES;
+    session.reservedBytes += request.add.length * FETCH_PARTITION_BYTES;
     if (request.close === true) {
       this.#close(session);
       done({ call: 'fetch', session: session.number, parts: [] }, NO_HOLDS);
@@ -116,22 +116,22 @@ export class Fetches {
   }
 
   #reserveBudget({ add }: FetchRequest, done: Done): boolean {
-    if (this.#context.heapRoom.take(add.length * FOLLOWED_BYTES)) return true;
+    if (this.#context.heapBudget.take(add.length * FETCH_PARTITION_BYTES)) return true;
     refuse(done, fault('OVERLOADED', `too many partitions in fetch sessions to add ${add.length} more; drop some`));
     return false;
   }
 
   /** Releases the budget reserved for duplicate, dropped or failed partitions. */
   #releaseBudget(session: OpenSession): void {
-    const bytes = session.machine.wanted * FOLLOWED_BYTES;
+    const bytes = session.machine.wanted * FETCH_PARTITION_BYTES;
     if (bytes >= session.reservedBytes) return;
-    this.#context.heapRoom.give(session.reservedBytes - bytes);
+    this.#context.heapBudget.release(session.reservedBytes - bytes);
     session.reservedBytes = bytes;
   }
 
   /** Discards all sessions without responding, and releases their budget. */
   forfeit(): void {
-    for (const session of this.#sessions.values()) this.#context.heapRoom.give(session.reservedBytes);
+    for (const session of this.#sessions.values()) this.#context.heapBudget.release(session.reservedBytes);
     this.#sessions.clear();
   }
 
@@ -219,7 +219,7 @@ export class Fetches {
     for (const waiting of [...this.#readsWaiting]) {
       this.#step(waiting.session, () => {
         const at = this.#readsWaiting.indexOf(waiting);
-        if (at >= 0 && waiting.session.machine.crowded(waiting.read.of)) this.#readsWaiting.splice(at, 1);
+        if (at >= 0 && waiting.session.machine.deferRead(waiting.read.of)) this.#readsWaiting.splice(at, 1);
       });
     }
   }
@@ -240,7 +240,7 @@ export class Fetches {
         });
         this.readOn();
       },
-      this.#context.monotonic() + ANSWER_MS_MAX,
+      this.#context.monotonic() + RESPONSE_MS_MAX,
     );
   }
 

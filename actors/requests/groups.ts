@@ -3,15 +3,15 @@ import { coordinatorOf } from '../../src/group/hash.ts';
 import type { Result } from '../../src/model/faults.ts';
 import { GROUP_PARTITIONS } from '../../src/model/ids.ts';
 import {
-  type CoordinatorAnswer,
   type CoordinatorRequest,
+  type CoordinatorResponse,
   coordinatorAddress,
   type GroupReply,
   type GroupRequest,
 } from '../coordinator/contract.ts';
-import { ANSWER_MS_MAX, type Done, gatherWhole, NO_HOLDS, type RequestContext, refuse } from './request-context.ts';
+import { type Done, gatherWhole, NO_HOLDS, RESPONSE_MS_MAX, type RequestContext, refuse } from './request-context.ts';
 
-type Answered = Extract<CoordinatorAnswer, { readonly type: 'answered' }>;
+type Answered = Extract<CoordinatorResponse, { readonly type: 'answered' }>;
 
 /** Requests that go to every coordinator. */
 type ListRequest = Extract<GroupRequest, { readonly call: 'groups' | 'alteredGroups' }>;
@@ -70,7 +70,7 @@ function ask(
       context.longPolls.delete(number);
       then(response.type === 'answered' ? { ok: true, value: response.reply } : { ok: false, fault: response.fault });
     },
-    context.monotonic() + waitMs + ANSWER_MS_MAX,
+    context.monotonic() + waitMs + RESPONSE_MS_MAX,
   );
   if (waitMs > 0) context.longPolls.add(number);
 }

@@ -5,8 +5,8 @@
 import { failed, ok, type Result } from '../../src/model/faults.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import type { NodeReply } from '../../src/protocols/request.ts';
-import { type Counted, type ShardStatusRequest, shardStatusAddress } from '../shard-status.ts';
-import { ANSWER_MS_MAX, type Done, gather, NO_HOLDS, type RequestContext, refuse } from './request-context.ts';
+import { type ShardStatusReport, type ShardStatusRequest, shardStatusAddress } from '../shard-status.ts';
+import { type Done, gather, NO_HOLDS, RESPONSE_MS_MAX, type RequestContext, refuse } from './request-context.ts';
 import type { Refused } from './request-tracker.ts';
 
 export function node(context: RequestContext, done: Done): void {
@@ -17,24 +17,27 @@ export function node(context: RequestContext, done: Done): void {
 }
 
 function countShards(context: RequestContext, topics: readonly Topic[], done: Done): void {
-  const settle = gather<Counted | Refused>(context.shards, (responses) => {
+  const settle = gather<ShardStatusReport | Refused>(context.shards, (responses) => {
     const storage = storageOf(context, responses);
     if (storage.ok) done(replyOf(context, topics, responses, storage.value), NO_HOLDS);
     else refuse(done, storage.fault);
   });
   for (let shard = 0; shard < context.shards; shard++)
-    context.tracker.ask<ShardStatusRequest, Counted>(
+    context.tracker.ask<ShardStatusRequest, ShardStatusReport>(
       shardStatusAddress(context.node, shard),
       (request) => ({ type: 'count', request }),
       (response) => settle(shard, response),
-      context.monotonic() + ANSWER_MS_MAX,
+      context.monotonic() + RESPONSE_MS_MAX,
     );
 }
 
 /**
  * Shards share one disk, so any shard's space measurement will do. Writes count as refused if any shard refuses them.
  */
-function storageOf({ facts }: RequestContext, responses: readonly (Counted | Refused)[]): Result<NodeReply['storage']> {
+function storageOf(
+  { facts }: RequestContext,
+  responses: readonly (ShardStatusReport | Refused)[],
+): Result<NodeReply['storage']> {
   const counted = responses.filter((response) => response.type === 'counted');
   const space = (counted.find((response) => response.space.ok) ?? counted[0])?.space;
   if (space === undefined) return failed('UNAVAILABLE', 'no shard reported its storage status');
@@ -47,7 +50,7 @@ function storageOf({ facts }: RequestContext, responses: readonly (Counted | Ref
 function replyOf(
   { node: number, facts: { version, cluster, startedAt } }: RequestContext,
   topics: readonly Topic[],
-  responses: readonly (Counted | Refused)[],
+  responses: readonly (ShardStatusReport | Refused)[],
   storage: NodeReply['storage'],
 ): NodeReply {
   let partitions = 0;

@@ -15,24 +15,24 @@ import type {
 } from '../../src/protocols/request.ts';
 import type { TopicIdPartition } from '../../src/protocols/topic-id-partition.ts';
 import type { DescribeProducersRequest, MarkTransactionRequest } from '../../src/protocols/transactions.ts';
-import type { PartitionAnswer, PartitionRequest } from '../partition/contract.ts';
+import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';
 import {
-  ANSWER_MS_MAX,
   type Done,
   gather,
   NO_HOLDS,
+  RESPONSE_MS_MAX,
   type RequestContext,
   refuse,
   tooManyInFlight,
 } from './request-context.ts';
 import type { Numbered, Refused } from './request-tracker.ts';
 
-type Success = Exclude<PartitionAnswer, Refused>;
-type Found = Extract<PartitionAnswer, { readonly type: 'found' }>;
-type Trimmed = Extract<PartitionAnswer, { readonly type: 'trimmed' }>;
-type Appended = Extract<PartitionAnswer, { readonly type: 'appended' }>;
-type Producers = Extract<PartitionAnswer, { readonly type: 'producers' }>;
-type Described = Extract<PartitionAnswer, { readonly type: 'described' }>;
+type Success = Exclude<PartitionResponse, Refused>;
+type Found = Extract<PartitionResponse, { readonly type: 'found' }>;
+type Trimmed = Extract<PartitionResponse, { readonly type: 'trimmed' }>;
+type Appended = Extract<PartitionResponse, { readonly type: 'appended' }>;
+type Producers = Extract<PartitionResponse, { readonly type: 'producers' }>;
+type Described = Extract<PartitionResponse, { readonly type: 'described' }>;
 
 type PartitionCall =
   | OffsetsRequest
@@ -95,7 +95,7 @@ function askEach<P extends TopicIdPartition, A extends Success, Fields extends o
           if (response.type === 'refused') settle(index, { topic, partition, fault: response.fault });
           else settle(index, { topic, partition, ...extract(response) });
         },
-        context.monotonic() + ANSWER_MS_MAX,
+        context.monotonic() + RESPONSE_MS_MAX,
       );
     });
   });
@@ -154,7 +154,7 @@ function catalogLog(context: RequestContext, done: Done): void {
       else
         done({ call: 'catalogLog', end: response.end, appended: response.appended, at: id(context.now()) }, NO_HOLDS);
     },
-    context.monotonic() + ANSWER_MS_MAX,
+    context.monotonic() + RESPONSE_MS_MAX,
   );
 }
 
@@ -185,7 +185,7 @@ function describePartitions(context: RequestContext, topic: Topic, then: Done): 
           response.type === 'described' ? reportOf(partition, id, response) : { partition, fault: response.fault },
         );
       },
-      context.monotonic() + ANSWER_MS_MAX,
+      context.monotonic() + RESPONSE_MS_MAX,
     );
   });
 }

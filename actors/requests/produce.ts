@@ -7,11 +7,11 @@ import type { Lease } from '../../runtime/actor.ts';
 import { BATCH_HEADER_BYTES, NO_PRODUCER, readBaseSequence, readProducerId } from '../../src/model/batch.ts';
 import { checkBatch } from '../../src/model/batch-check.ts';
 import {
+  batchPolicyOf,
   checkBatchPolicy,
-  demandsOf,
-  looksInside,
-  type Met,
+  inspectsRecords,
   needsJob,
+  type PreparedBatch,
   stampTime,
 } from '../../src/model/batch-policy.ts';
 import { copyBytes } from '../../src/model/copy.ts';
@@ -21,7 +21,7 @@ import { type AuditResult, TimestampAudit } from '../../src/model/timestamp-audi
 import type { Topic } from '../../src/model/topic.ts';
 import type { ProduceReply, ProduceRequest } from '../../src/protocols/request.ts';
 import type { TopicIdPartition } from '../../src/protocols/topic-id-partition.ts';
-import { type PartitionAnswer, type PartitionRequest, REFUSALS_ONLY } from '../partition/contract.ts';
+import { type PartitionRequest, type PartitionResponse, REFUSALS_ONLY } from '../partition/contract.ts';
 import { type Done, gather, NO_HOLDS, type RequestContext } from './request-context.ts';
 import type { Refused } from './request-tracker.ts';
 import { partitionAt } from './topics.ts';
@@ -29,7 +29,7 @@ import { partitionAt } from './topics.ts';
 type Part = ProduceRequest['parts'][number];
 type PartResult = ProduceReply['parts'][number];
 type Append = Extract<PartitionRequest, { readonly type: 'append' }>;
-type Appended = Extract<PartitionAnswer, { readonly type: 'appended' }>;
+type Appended = Extract<PartitionResponse, { readonly type: 'appended' }>;
 
 type Prepared = Result<'as it came' | Written>;
 /** A batch, with its lease if it is in arena memory. */
@@ -113,18 +113,21 @@ export class ProduceHandler {
     for (const part of entry.request.parts) {
       const settings = this.#topic(part, entry.found)?.settings;
       const demands =
-        settings === undefined ? null : demandsOf(settings, this.#context.now(), entry.request.parts.length);
+        settings === undefined ? null : batchPolicyOf(settings, this.#context.now(), entry.request.parts.length);
       if (demands === null || checkBatch(part.batch, this.#context.crc32c) !== null) continue;
       entry.prepared ??= new Map();
       if (!needsJob(part.batch, demands)) {
         const records = part.batch.subarray(BATCH_HEADER_BYTES);
-        const wrong = looksInside(demands) ? checkBatchPolicy(part.batch, records, demands) : null;
+        const wrong = inspectsRecords(demands) ? checkBatchPolicy(part.batch, records, demands) : null;
         if (wrong !== null) entry.prepared.set(part, { ok: false, fault: wrong });
         continue;
       }
       entry.missing++;
       this.#context.jobs.run('prepareBatch', { batch: part.batch, demands }, (failure, result) => {
-        entry.prepared?.set(part, failure === null ? this.#keep(result as Result<Met>) : { ok: false, fault: failure });
+        entry.prepared?.set(
+          part,
+          failure === null ? this.#keep(result as Result<PreparedBatch>) : { ok: false, fault: failure },
+        );
         entry.missing--;
         this.#advance();
       });
@@ -156,13 +159,13 @@ export class ProduceHandler {
     const settings = this.#topic(part, found)?.settings;
     if (settings?.timestamps !== 'create') return false;
     // The job that applies the topic's policy also corrects the header.
-    const policy = demandsOf(settings, now, 1);
+    const policy = batchPolicyOf(settings, now, 1);
     if (policy !== null && needsJob(part.batch, policy)) return false;
     return checkBatch(part.batch, this.#context.crc32c) === null;
   }
 
   /** Copies a batch that a job rewrote into arena memory. */
-  #keep(met: Result<Met>): Prepared {
+  #keep(met: Result<PreparedBatch>): Prepared {
     if (!met.ok) return met;
     const bytes = met.value;
     if (bytes === 'as it came') return { ok: true, value: bytes };

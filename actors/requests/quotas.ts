@@ -6,12 +6,12 @@
 import { failed } from '../../src/model/faults.ts';
 import type { QuotaKind, QuotaLimits } from '../../src/model/quota.ts';
 import type { AlterQuotaRequest, QuotasRequest } from '../../src/protocols/request.ts';
-import { type CatalogAnswer, type CatalogRequest, catalogAddress } from '../catalog/contract.ts';
-import { ANSWER_MS_MAX, type Done, NO_HOLDS, type RequestContext, refuse } from './request-context.ts';
+import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
+import { type Done, NO_HOLDS, RESPONSE_MS_MAX, type RequestContext, refuse } from './request-context.ts';
 
-type Limits = Extract<CatalogAnswer, { readonly type: 'limits' }>;
-type Charged = Extract<CatalogAnswer, { readonly type: 'charged' }>;
-type Quotas = Extract<CatalogAnswer, { readonly type: 'quotas' }>;
+type Limits = Extract<CatalogResponse, { readonly type: 'limits' }>;
+type Charged = Extract<CatalogResponse, { readonly type: 'charged' }>;
+type Quotas = Extract<CatalogResponse, { readonly type: 'quotas' }>;
 
 /** Refresh interval for the cached limits. */
 const LOOK_UP_MS = 1_000;
@@ -57,7 +57,7 @@ export class ClientQuotas {
         this.#refreshing = false;
         if (response.type === 'limits' && client === this.#client) this.#limits = response.limits;
       },
-      now + ANSWER_MS_MAX,
+      now + RESPONSE_MS_MAX,
     );
   }
 
@@ -95,7 +95,7 @@ export class ClientQuotas {
   }
 
   /** Charges fetched bytes. Any throttling applies to the next fetch. */
-  gave(sizeBytes: number): void {
+  chargeFetched(sizeBytes: number): void {
     this.#report('fetch', sizeBytes, () => undefined);
   }
 
@@ -105,7 +105,7 @@ export class ClientQuotas {
       catalogAddress(this.#context.node),
       (request) => ({ type: 'charge', request, client, kind, amount }),
       (response) => then(response.type === 'charged' ? response.throttleMs : 0),
-      this.#context.monotonic() + ANSWER_MS_MAX,
+      this.#context.monotonic() + RESPONSE_MS_MAX,
     );
   }
 }
@@ -123,7 +123,7 @@ function quotas(context: RequestContext, done: Done): void {
       if (response.type === 'quotas') done({ call: 'quotas', quotas: response.quotas }, NO_HOLDS);
       else refuse(done, response.fault);
     },
-    context.monotonic() + ANSWER_MS_MAX,
+    context.monotonic() + RESPONSE_MS_MAX,
   );
 }
 
@@ -135,6 +135,6 @@ function alterQuota(context: RequestContext, { change, validateOnly }: AlterQuot
       if (response.type === 'quotas') done({ call: 'alterQuota' }, NO_HOLDS);
       else refuse(done, response.type === 'refused' ? response.fault : failed('INTERNAL', 'unexpected reply').fault);
     },
-    context.monotonic() + ANSWER_MS_MAX,
+    context.monotonic() + RESPONSE_MS_MAX,
   );
 }

@@ -3,7 +3,7 @@ import type { Address, Lease } from '../../runtime/actor.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
 import { type Fault, fault, type Result } from '../../src/model/faults.ts';
 import type { NodeReply, Reply, Request } from '../../src/protocols/request.ts';
-import { type HeapBudget, QUESTION_BYTES } from '../heap-budget.ts';
+import { type HeapBudget, PARTITION_REQUEST_BYTES } from '../heap-budget.ts';
 import type { Jobs } from './jobs.ts';
 import type { RequestTracker } from './request-tracker.ts';
 import type { Topics } from './topics.ts';
@@ -27,7 +27,7 @@ export interface RequestContext {
   readonly topics: Topics;
   readonly crc32c: Crc32c;
   readonly facts: NodeFacts;
-  readonly heapRoom: HeapBudget;
+  readonly heapBudget: HeapBudget;
   readonly inFlightBudget: InFlightBudget;
   /** Numbers of long-polling requests, which are cancelled when the connection closes. */
   readonly longPolls: Set<number>;
@@ -63,7 +63,7 @@ export type Done = (reply: Reply | null, holds: readonly Lease[]) => void;
 export const NO_HOLDS: readonly Lease[] = [];
 
 /** Timeout for requests to other actors. Produce uses the client's timeout instead. */
-export const ANSWER_MS_MAX = 30_000;
+export const RESPONSE_MS_MAX = 30_000;
 
 export function refuse(done: Done, fault: Fault): void {
   done({ call: 'refused', fault }, NO_HOLDS);
@@ -113,29 +113,29 @@ export const tooManyInFlight = (places: number): Fault =>
 
 /** Charges a connection's in-flight requests to the shard's heap budget, per partition. */
 export class InFlightBudget {
-  readonly #heapRoom: HeapBudget;
+  readonly #heapBudget: HeapBudget;
   #bytes = 0;
 
-  constructor(heapRoom: HeapBudget) {
-    this.#heapRoom = heapRoom;
+  constructor(heapBudget: HeapBudget) {
+    this.#heapBudget = heapBudget;
   }
 
   /** Reserves budget and returns a wrapper of `done` that releases it, or null if the budget is exhausted. */
   take(places: number, done: Done): Done | null {
     if (places <= FEW_PARTITIONS) return done;
-    const bytes = places * QUESTION_BYTES;
-    if (!this.#heapRoom.take(bytes)) return null;
+    const bytes = places * PARTITION_REQUEST_BYTES;
+    if (!this.#heapBudget.take(bytes)) return null;
     this.#bytes += bytes;
     return (reply, holds) => {
       this.#bytes -= bytes;
-      this.#heapRoom.give(bytes);
+      this.#heapBudget.release(bytes);
       done(reply, holds);
     };
   }
 
   /** Releases all reservations. */
   end(): void {
-    this.#heapRoom.give(this.#bytes);
+    this.#heapBudget.release(this.#bytes);
     this.#bytes = 0;
   }
 }

@@ -145,7 +145,7 @@ export class RequestTracker {
   }
 
   /** Fails a pending request immediately. A late reply is ignored. */
-  giveUp(request: number, why: Fault): void {
+  fail(request: number, why: Fault): void {
     this.#refuse(request, why);
   }
 

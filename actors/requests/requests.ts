@@ -6,12 +6,12 @@ import type { Address, Context, Down, Lease } from '../../runtime/actor.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
 import { fault } from '../../src/model/faults.ts';
 import type { FetchRequest, ProduceRequest, Reply, Request } from '../../src/protocols/request.ts';
-import type { CatalogAnswer } from '../catalog/contract.ts';
-import type { CoordinatorAnswer } from '../coordinator/contract.ts';
+import type { CatalogResponse } from '../catalog/contract.ts';
+import type { CoordinatorResponse } from '../coordinator/contract.ts';
 import type { HeapBudget } from '../heap-budget.ts';
 import { type MetadataResponse, metadataCacheAddress } from '../metadata-cache/contract.ts';
-import { type PartitionAnswer, REFUSALS_ONLY } from '../partition/contract.ts';
-import type { TransactionsAnswer } from '../transactions/contract.ts';
+import { type PartitionResponse, REFUSALS_ONLY } from '../partition/contract.ts';
+import type { TransactionsResponse } from '../transactions/contract.ts';
 import { freshUuid } from '../uuid.ts';
 import { changeTopic, defaultsCall, producer, resolve, topics } from './catalog.ts';
 import { Fetches } from './fetches.ts';
@@ -40,13 +40,13 @@ import { transactionCall } from './transactions.ts';
 export interface RequestServices {
   readonly crc32c: Crc32c;
   readonly facts: NodeFacts;
-  readonly heapRoom: HeapBudget;
+  readonly heapBudget: HeapBudget;
 }
 
 type MetadataChange = Extract<MetadataResponse, { readonly type: 'topicChanged' | 'topicGone' }>;
 /** Replies that carry a request number. */
 export type NumberedAnswer = Extract<
-  PartitionAnswer | MetadataResponse | CatalogAnswer | CoordinatorAnswer | TransactionsAnswer,
+  PartitionResponse | MetadataResponse | CatalogResponse | CoordinatorResponse | TransactionsResponse,
   { readonly request: number }
 >;
 /** Messages that the owning actor must pass to {@link Requests.receive}. */
@@ -73,7 +73,7 @@ export class Requests {
   ) {
     const tracker = new RequestTracker(context, lastRequest);
     const monotonic = (): number => context.monotonic();
-    this.#inFlightBudget = new InFlightBudget(services.heapRoom);
+    this.#inFlightBudget = new InFlightBudget(services.heapBudget);
     this.#largeResponses = new LargeResponses(connection.unsentBytes);
     this.#context = {
       ...services,
@@ -180,7 +180,7 @@ export class Requests {
         const bytesMax = Math.min(request.bytesMax, this.#quotas.fetchBytesMax);
         const waitMs = this.#closing ? 0 : request.waitMs;
         this.#fetches.start({ ...request, bytesMax, waitMs }, (reply, holds) => {
-          this.#quotas.gave(fetchedBytes(reply));
+          this.#quotas.chargeFetched(fetchedBytes(reply));
           done(reply, holds);
         });
       }
@@ -217,12 +217,12 @@ export class Requests {
   }
 
   /** Completes all long polls immediately and closes the fetch sessions. */
-  giveUpWaiting(): void {
+  cancelLongPolls(): void {
     this.#closing = true;
     this.#fetches.closeAll();
     this.#context.tracker.watchHeld();
     const why = fault('SHUTTING_DOWN', 'the connection is being closed');
-    for (const request of [...this.#context.longPolls]) this.#context.tracker.giveUp(request, why);
+    for (const request of [...this.#context.longPolls]) this.#context.tracker.fail(request, why);
   }
 
   /** True if only caches remain, so that this object can be discarded. */

@@ -2,7 +2,7 @@
  * Routes transaction requests to the coordinator of their transactional id, and list requests to all coordinators.
  * Resolves partition ids first.
  */
-import { Pattern, TOO_MUCH } from '../../src/group/pattern.ts';
+import { PATTERN_TOO_COSTLY, Pattern } from '../../src/group/pattern.ts';
 import { type Fault, failed, type Result } from '../../src/model/faults.ts';
 import { FIRST_TRANSACTION_PARTITION, type PartitionId, TRANSACTION_PARTITIONS } from '../../src/model/ids.ts';
 import type { TopicIdPartition } from '../../src/protocols/topic-id-partition.ts';
@@ -15,18 +15,18 @@ import type {
 import { transactionsOf } from '../../src/transaction/hash.ts';
 import type { PackedPlace } from '../../src/transaction/record.ts';
 import {
-  type TransactionsAnswer,
-  type TransactionsAsk,
+  type TransactionsCall,
   type TransactionsReply,
   type TransactionsRequest,
+  type TransactionsResponse,
   transactionsAddress,
 } from '../transactions/contract.ts';
 import {
-  ANSWER_MS_MAX,
   type Done,
   gather,
   gatherWhole,
   NO_HOLDS,
+  RESPONSE_MS_MAX,
   type RequestContext,
   refuse,
 } from './request-context.ts';
@@ -76,14 +76,14 @@ export function transactionCall(context: RequestContext, request: CoordinatorCal
 function ask(
   context: RequestContext,
   coordinator: number,
-  asked: TransactionsAsk,
+  asked: TransactionsCall,
   then: (result: Result<TransactionsReply>) => void,
 ): void {
-  context.tracker.ask<TransactionsRequest, TransactionsAnswer>(
+  context.tracker.ask<TransactionsRequest, TransactionsResponse>(
     transactionsAddress(context.node, coordinator),
     (request) => ({ type: 'transact', request, ask: asked }),
     (response) => then(response.type === 'transacted' ? response.result : { ok: false, fault: response.fault }),
-    context.monotonic() + ANSWER_MS_MAX,
+    context.monotonic() + RESPONSE_MS_MAX,
   );
 }
 
@@ -93,10 +93,10 @@ function transactions(context: RequestContext, text: string, done: Done): void {
     refuse(done, pattern.fault);
     return;
   }
-  const fits = ({ transaction }: TransactionSummary): boolean => text === '' || pattern.value.fits(transaction);
+  const fits = ({ transaction }: TransactionSummary): boolean => text === '' || pattern.value.matches(transaction);
   const settle = gatherWhole<TransactionsReply>(TRANSACTION_PARTITIONS, done, (replies) => {
     const all = replies.flatMap((reply) => (reply.call === 'list' ? reply.transactions.filter(fits) : []));
-    if (pattern.value.tooMuch) refuse(done, TOO_MUCH);
+    if (pattern.value.overBudget) refuse(done, PATTERN_TOO_COSTLY);
     else done({ call: 'transactions', transactions: all }, NO_HOLDS);
   });
   for (let index = 0; index < TRANSACTION_PARTITIONS; index++)

@@ -11,7 +11,7 @@ import { assert, unreachable } from '../../src/model/assert.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
 import { id, type Offset, type PartitionId } from '../../src/model/ids.ts';
 import { MIB } from '../../src/model/limits.ts';
-import { type PartitionAnswer, type PartitionRequest, partitionAddress } from '../partition/contract.ts';
+import { type PartitionRequest, type PartitionResponse, partitionAddress } from '../partition/contract.ts';
 import { type Settled, StateProposals } from './proposals.ts';
 import { Replay, type Replayed, type StateCodec } from './record.ts';
 
@@ -27,7 +27,7 @@ export interface StateMachine<Entry> extends Replayed<Entry> {
 
 /** Messages to self. `send`: retry after a full mailbox. `go`: a response timeout or a backoff has elapsed. */
 export type StateLogWake = { readonly type: 'stateLog'; readonly wake: 'send' | 'go'; readonly turn: number };
-export type StateLogMessage = PartitionAnswer | Down | StateLogWake;
+export type StateLogMessage = PartitionResponse | Down | StateLogWake;
 
 /** Size of each read during replay. */
 const READ_BYTES_MAX = MIB;
@@ -142,7 +142,7 @@ export class StateLog<Entry> {
     }
     if (message.type === 'down') return this.#down((message as Down).address);
     if (from.name !== this.#name) return false;
-    const response = message as PartitionAnswer;
+    const response = message as PartitionResponse;
     if (this.#outstanding?.request === response.request) this.#onResponse(response, from);
     else if (response.type === 'records') response.lease?.release();
     return true;
@@ -171,7 +171,7 @@ export class StateLog<Entry> {
     else if (this.#phase === 'backoff') this.#ready();
   }
 
-  #onResponse(response: PartitionAnswer, from: Address): void {
+  #onResponse(response: PartitionResponse, from: Address): void {
     this.#outstanding = null;
     switch (response.type) {
       case 'described':
@@ -275,7 +275,7 @@ export class StateLog<Entry> {
     else this.#send({ type: 'read', request: this.#nextRequest(), offset: this.#next, bytesMax: READ_BYTES_MAX });
   }
 
-  #read(response: Extract<PartitionAnswer, { readonly type: 'records' }>): void {
+  #read(response: Extract<PartitionResponse, { readonly type: 'records' }>): void {
     const error = this.#replay?.add(response.bytes, this.#next) ?? null;
     response.lease?.release();
     if (error !== null) {
@@ -292,7 +292,7 @@ export class StateLog<Entry> {
   }
 
   #finishReplay(): void {
-    if (this.#replay?.whole !== true) {
+    if (this.#replay?.complete !== true) {
       this.#fail(fault('DATA_DAMAGED', `${this.#name} does not start at offset 0 and has no complete snapshot`));
       return;
     }

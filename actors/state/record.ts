@@ -98,7 +98,7 @@ export class Replay<Entry> {
   }
 
   /** True if the replay started at offset 0 or has read a complete snapshot. */
-  get whole(): boolean {
+  get complete(): boolean {
     return !this.#needsSnapshot;
   }
 

@@ -13,11 +13,11 @@ export interface TransactionsInit {
   /** A transactional id expires after being idle for this long. */
   readonly transactionalIdMs: number;
   /** Memory budget shared by the shard's transaction coordinators. */
-  readonly transactionRoom: CoordinatorStateBudget;
+  readonly transactionBudget: CoordinatorStateBudget;
 }
 
 /** `list` goes to every coordinator, other calls to `transactionsOf(id)`. */
-export type TransactionsAsk =
+export type TransactionsCall =
   | ({ readonly call: 'open' } & Open & ConnectionInfo)
   /** Sent by the producer (protocol 1), and by a partition or group before a transaction's first write to it. */
   | ({ readonly call: 'join' } & Join & Partial<ConnectionInfo>)
@@ -37,9 +37,9 @@ export type TransactionsReply =
 export interface TransactionsRequest {
   readonly type: 'transact';
   readonly request: number;
-  readonly ask: TransactionsAsk;
+  readonly ask: TransactionsCall;
 }
-export interface TransactionsAnswer {
+export interface TransactionsResponse {
   readonly type: 'transacted';
   readonly request: number;
   readonly result: Result<TransactionsReply>;

@@ -13,7 +13,7 @@ import type { TimerHandle } from '../ports.ts';
 import { ActorContext } from './context.ts';
 import type { Host, KernelCell, KernelContext } from './host.ts';
 import { Mailbox } from './mailbox.ts';
-import type { Held } from './resource-tracker.ts';
+import type { ResourceCounts } from './resource-tracker.ts';
 import { CrashHistory } from './supervision.ts';
 import type { Watchers } from './watchers.ts';
 
@@ -25,13 +25,13 @@ export interface CellView {
   readonly state: State;
   readonly mailbox: number;
   readonly crashes: number;
-  readonly held: Held;
+  readonly held: ResourceCounts;
   readonly view: unknown;
 }
 
 const DRAIN: Drain = { type: 'drain' };
 const DRAIN_AFTER_CRASH: Drain = { type: 'drain', afterCrash: true };
-const NOTHING_HELD: Held = { leases: 0, timers: 0, files: 0, sockets: 0, operations: 0 };
+const NOTHING_HELD: ResourceCounts = { leases: 0, timers: 0, files: 0, sockets: 0, operations: 0 };
 
 export class Cell implements KernelCell {
   readonly name: string;
@@ -120,7 +120,7 @@ export class Cell implements KernelCell {
     }
     if (handled > 0 && this.#state === 'running') this.#afterTurn();
     if (this.#state === 'running' && this.mailbox.length > 0) this.#host.ready(this);
-    if (this.blockedSenders !== null && this.mailbox.roomy) this.#wakeBlockedSenders();
+    if (this.blockedSenders !== null && this.mailbox.halfEmpty) this.#wakeBlockedSenders();
     return handled;
   }
 
@@ -223,7 +223,7 @@ export class Cell implements KernelCell {
     const { ports } = this.#host;
     const now = ports.clock.monotonic();
     this.#crashes ??= new CrashHistory();
-    const verdict = this.#crashes.judge(this.kind.supervision, now);
+    const verdict = this.#crashes.record(this.kind.supervision, now);
     const { directive } = verdict;
     ports.counters.add('actor_crashes', 1);
     ports.logger.error(

@@ -72,7 +72,7 @@ export class Mailbox {
   }
 
   /** True if the request lane is at most half full, so blocked senders may retry. */
-  get roomy(): boolean {
+  get halfEmpty(): boolean {
     return this.#requests.length <= this.#requestsMax;
   }
 

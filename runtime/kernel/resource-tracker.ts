@@ -15,7 +15,7 @@ interface TimerTarget {
   tell(message: Message): void;
 }
 
-export interface Held {
+export interface ResourceCounts {
   readonly leases: number;
   readonly timers: number;
   readonly files: number;
@@ -44,7 +44,7 @@ export class ResourceTracker implements LeaseKeeper {
     return this.#ports !== null;
   }
 
-  get held(): Held {
+  get held(): ResourceCounts {
     return {
       leases: this.#leaseCount,
       timers: this.#timers.size,

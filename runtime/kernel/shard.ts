@@ -133,9 +133,9 @@ export class Shard implements Host {
       begin,
       starts: (kind) => this.starts(kind),
     });
-    parts.arena.onRoom = () => {
+    parts.arena.onSpace = () => {
       this.#wakeLeaseWaiters();
-      for (const link of this.#links) if (link?.tellRoom()) this.#schedule();
+      for (const link of this.#links) if (link?.onMemoryFreed()) this.#schedule();
     };
   }
 
@@ -276,7 +276,7 @@ export class Shard implements Host {
 
   whenLeasable(context: KernelContext, message: Message): void {
     this.#leaseWaiters.push({ context, message });
-    if (this.#leaseWaiters.length === 1) this.arena.awaitRoom();
+    if (this.#leaseWaiters.length === 1) this.arena.awaitSpace();
   }
 
   gone(cell: Cell): void {
@@ -382,7 +382,7 @@ export class Shard implements Host {
   shardDied(shard: number, done: () => void): void {
     const link = this.#links[shard];
     assert(link, `no link to shard ${shard}`);
-    for (const { message } of link.leave(this.#accept)) message.lease?.release();
+    for (const { message } of link.disconnect(this.#accept)) message.lease?.release();
     this.router.shardDied(shard);
     this.#schedule();
     this.#awaitForeignLeases(shard, this.ports.clock.monotonic() + FOREIGN_LEASES_WAIT_MS, done);
@@ -393,8 +393,8 @@ export class Shard implements Host {
    * the failure by now, so no lease is still in transit to it.
    */
   shardCameBack(shard: number, ends: LinkEnds): void {
-    this.arena.takeBackFrom(shard);
-    this.#links[shard]?.comeBack(ends);
+    this.arena.reclaimFrom(shard);
+    this.#links[shard]?.reconnect(ends);
     this.#schedule();
   }
 

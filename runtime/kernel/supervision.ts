@@ -17,7 +17,7 @@ export class CrashHistory {
   }
 
   /** Records a crash at `now` (monotonic, ms). Exceeding `crashesMax` escalates, unless the directive is `stop`. */
-  judge(supervision: Supervision, now: number): Verdict {
+  record(supervision: Supervision, now: number): Verdict {
     const { directive, crashesMax, windowMs, backoffMs } = supervision;
     this.#times = this.#times.filter((time) => now - time < windowMs);
     this.#times.push(now);

@@ -12,7 +12,7 @@ export interface LeaseKeeper {
 export class ArenaLease implements Lease {
   readonly bytes: Uint8Array;
   readonly slot: number;
-  readonly home: Home;
+  readonly home: LeaseSource;
   /** Links in the keeper's list of leases. Only the keeper modifies them. */
   previous: ArenaLease | null = null;
   next: ArenaLease | null = null;
@@ -20,7 +20,7 @@ export class ArenaLease implements Lease {
   /** Null while the lease is in a queued message. */
   #keeper: LeaseKeeper | null = null;
 
-  constructor(home: Home, slot: number, bytes: Uint8Array) {
+  constructor(home: LeaseSource, slot: number, bytes: Uint8Array) {
     this.home = home;
     this.slot = slot;
     this.bytes = bytes;
@@ -55,7 +55,7 @@ export class ArenaLease implements Lease {
 }
 
 /** The arena operations that a lease needs, whether the arena is local or belongs to another shard. */
-export interface Home {
+export interface LeaseSource {
   readonly index: number;
   readonly incarnation: number;
   retained(slot: number): void;

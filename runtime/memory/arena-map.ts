@@ -2,11 +2,11 @@
 import { assert } from '../../src/model/assert.ts';
 import type { Lease } from '../actor.ts';
 import type { Arena } from './arena.ts';
-import { ArenaLease, type Home } from './arena-lease.ts';
+import { ArenaLease, type LeaseSource } from './arena-lease.ts';
 import { type ArenaMemory, type LeaseDescriptor, Table } from './arena-memory.ts';
 
 /** Counts this shard's references into another shard's arena. */
-class RemoteArena implements Home {
+class RemoteArena implements LeaseSource {
   readonly index: number;
   readonly incarnation: number;
   readonly #table: Table;
@@ -33,7 +33,7 @@ class RemoteArena implements Home {
   }
 
   retained(slot: number): void {
-    this.#table.hold(slot);
+    this.#table.retain(slot);
     this.#table.countAt(this.#here, slot, 1);
     this.holds += 1;
   }
@@ -43,7 +43,7 @@ class RemoteArena implements Home {
     // The owner died and its arena was reset, so the slot no longer exists.
     if (this.#table.incarnation !== this.incarnation) return;
     this.#table.countAt(this.#here, slot, -1);
-    if (this.#table.letGo(slot) && this.#table.pushFreed(slot)) this.#ownerWaits();
+    if (this.#table.release(slot) && this.#table.pushFreed(slot)) this.#ownerWaits();
   }
 
   departed(slot: number, to: number): void {
@@ -74,8 +74,8 @@ export class ArenaMap {
   }
 
   /** Requests a notification when this shard's arena has free space again. */
-  awaitRoom(): void {
-    this.#own.awaitRoom();
+  awaitSpace(): void {
+    this.#own.awaitSpace();
   }
 
   /** Consumes `lease` and returns a descriptor of `bytes`, a range inside it, for shard `to`. */

@@ -95,13 +95,13 @@ export class Table {
     return Atomics.load(this.words, INCARNATION);
   }
 
-  hold(slot: number): void {
+  retain(slot: number): void {
     const before = Atomics.add(this.words, HEADER_WORDS + slot, 1);
     assert(before > 0, 'retained a free slot');
   }
 
   /** Drops one reference. Returns true if it was the last. */
-  letGo(slot: number): boolean {
+  release(slot: number): boolean {
     const before = Atomics.sub(this.words, HEADER_WORDS + slot, 1);
     assert(before > 0, 'released a free slot');
     return before === 1;
@@ -114,7 +114,7 @@ export class Table {
   }
 
   /** Drops all references of a dead shard, and calls `freed` for each slot that has none left. */
-  takeBackFrom(shard: number, freed: (slot: number) => void): void {
+  reclaimFrom(shard: number, freed: (slot: number) => void): void {
     const from = HEADER_WORDS + (2 + shard) * this.blocks;
     for (let slot = 0; slot < this.blocks; slot++) {
       const holds = Atomics.exchange(this.words, from + slot, 0);

@@ -6,12 +6,12 @@
 import { assert } from '../../src/model/assert.ts';
 import { BLOCK_BYTES } from '../../src/model/limits.ts';
 import { NumberMap } from '../../src/model/number-map.ts';
-import { ArenaLease, type Home } from './arena-lease.ts';
+import { ArenaLease, type LeaseSource } from './arena-lease.ts';
 import { type ArenaMemory, FREED, HEADER_WORDS, NONE, Table, WAITS } from './arena-memory.ts';
 
 const SLAB_BYTES = 16 * BLOCK_BYTES;
 
-export class Arena implements Home {
+export class Arena implements LeaseSource {
   readonly index: number;
   readonly incarnation: number;
   readonly #table: Table;
@@ -23,7 +23,7 @@ export class Arena implements Home {
   #blocksLeased = 0;
   #waiting = false;
   /** Called once after each {@link awaitSpace}, when a slot is freed. */
-  onRoom: () => void = () => {};
+  onSpace: () => void = () => {};
 
   constructor(index: number, memory: ArenaMemory) {
     this.index = index;
@@ -45,7 +45,7 @@ export class Arena implements Home {
   }
 
   /** Requests a call to `onSpace` after a failed allocation. */
-  awaitRoom(): void {
+  awaitSpace(): void {
     this.#waiting = true;
     Atomics.store(this.#table.words, WAITS, 1);
     // Another shard may have freed a slot before it could see the flag.
@@ -68,9 +68,9 @@ export class Arena implements Home {
   }
 
   /** Drops the references that a dead shard held in this arena. */
-  takeBackFrom(shard: number): void {
+  reclaimFrom(shard: number): void {
     let any = false;
-    this.#table.takeBackFrom(shard, (slot) => {
+    this.#table.reclaimFrom(shard, (slot) => {
       this.#free(slot);
       any = true;
     });
@@ -78,11 +78,11 @@ export class Arena implements Home {
   }
 
   retained(slot: number): void {
-    this.#table.hold(slot);
+    this.#table.retain(slot);
   }
 
   released(slot: number): void {
-    if (!this.#table.letGo(slot)) return;
+    if (!this.#table.release(slot)) return;
     this.#free(slot);
     this.#notifySpace();
   }
@@ -101,7 +101,7 @@ export class Arena implements Home {
     }
     const { slot, used } = this.#slab;
     this.#slab.used += size;
-    this.#table.hold(slot);
+    this.#table.retain(slot);
     return new ArenaLease(this, slot, this.#view(slot * BLOCK_BYTES + used, length));
   }
 
@@ -184,6 +184,6 @@ export class Arena implements Home {
     if (!this.#waiting) return;
     this.#waiting = false;
     Atomics.store(this.#table.words, WAITS, 0);
-    this.onRoom();
+    this.onSpace();
   }
 }

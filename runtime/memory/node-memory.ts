@@ -54,7 +54,7 @@ export function memoryOf(memory: NodeMemory, shard: number): NodeMemory {
 }
 
 /** Resets a dead shard's rings and arena. No other shard may still be using them. */
-export function layAnew(memory: NodeMemory, shard: number): void {
+export function resetShardMemory(memory: NodeMemory, shard: number): void {
   for (let other = 0; other < memory.shards; other++) {
     for (const lane of [memory.lanes[shard]?.[other], memory.lanes[other]?.[shard]]) {
       if (!lane) continue;

@@ -24,7 +24,7 @@ export interface OwnedSocket extends NetSocket {
 export function readingInto(memory: Uint8Array): OnReadOpts {
   // Node calls it as a method of the socket.
   function onRead(this: OwnedSocket, count: number, buffer: Uint8Array): boolean {
-    this.owner?.hear(buffer.subarray(0, count));
+    this.owner?.onData(buffer.subarray(0, count));
     return true;
   }
   return { buffer: memory, callback: onRead };
@@ -39,7 +39,7 @@ export function readAs(raw: NetSocket, onread: OnReadOpts): OwnedSocket {
   const handle = inner._handle;
   if (!handle) {
     const owned = owning(raw);
-    owned.on('data', (chunk: Uint8Array) => owned.owner?.hear(chunk));
+    owned.on('data', (chunk: Uint8Array) => owned.owner?.onData(chunk));
     return owned.resume();
   }
   inner._handle = null;
@@ -72,12 +72,12 @@ export class TcpSocket implements Socket {
 
   /** Computed on first use, which must be while the socket is open. */
   get remote(): string {
-    this.#remote ??= place(this.#socket.remoteAddress, this.#socket.remotePort);
+    this.#remote ??= formatAddress(this.#socket.remoteAddress, this.#socket.remotePort);
     return this.#remote;
   }
 
   get local(): string {
-    return place(this.#socket.localAddress, this.#socket.localPort);
+    return formatAddress(this.#socket.localAddress, this.#socket.localPort);
   }
 
   /** Starts delivering events. Data flows unless the socket is paused. */
@@ -86,7 +86,7 @@ export class TcpSocket implements Socket {
   }
 
   /** Called by the underlying socket for each read. */
-  hear(chunk: Uint8Array): void {
+  onData(chunk: Uint8Array): void {
     if (this.#reason === null) this.#handlers?.data(chunk);
   }
 
@@ -146,7 +146,7 @@ export class TcpSocket implements Socket {
 const MAPPED = /^::ffff:(?=\d+\.)/i;
 
 /** Formats `address:port`, with brackets for IPv6. Returns `unknown` for a closed socket. */
-export function place(address: string | undefined, port: number | undefined): string {
+export function formatAddress(address: string | undefined, port: number | undefined): string {
   if (address === undefined || port === undefined) return 'unknown';
   const plain = address.replace(MAPPED, '');
   return plain.includes(':') ? `[${plain}]:${port}` : `${plain}:${port}`;

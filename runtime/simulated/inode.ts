@@ -10,8 +10,8 @@ type Change =
   | { readonly kind: 'truncate'; readonly length: number };
 
 /** What a power loss does to unsynced changes: drops all, keeps all, or keeps random sectors. */
-export type Mood = 'lost' | 'kept' | 'torn';
-export const MOODS: readonly Mood[] = ['lost', 'kept', 'torn'];
+export type PowerLossOutcome = 'lost' | 'kept' | 'torn';
+export const POWER_LOSS_OUTCOMES: readonly PowerLossOutcome[] = ['lost', 'kept', 'torn'];
 
 export class Inode {
   readonly kind = 'file';
@@ -88,7 +88,7 @@ export class Inode {
   }
 
   /** Returns the file as it is after a power loss. */
-  survivor(outcome: Mood, random: SeededRandom): Inode {
+  survivor(outcome: PowerLossOutcome, random: SeededRandom): Inode {
     const left = this.#durable.copy();
     if (outcome !== 'lost') {
       for (const change of this.#changes) {

@@ -5,7 +5,7 @@
 import { diskError } from '../disk/disk-error.ts';
 import { folderOf } from '../disk/disk-rules.ts';
 import type { DiskError } from '../ports.ts';
-import { Inode, MOODS, type Mood } from './inode.ts';
+import { Inode, POWER_LOSS_OUTCOMES, type PowerLossOutcome } from './inode.ts';
 import type { SeededRandom } from './random.ts';
 
 export class Folder {
@@ -139,7 +139,7 @@ export class Tree {
 
   /** Returns the tree as it is after a power loss. This instance must not be used afterwards. */
   survivor(random: SeededRandom): Tree {
-    const outcome = MOODS[random.below(MOODS.length)] as Mood;
+    const outcome = POWER_LOSS_OUTCOMES[random.below(POWER_LOSS_OUTCOMES.length)] as PowerLossOutcome;
     for (const change of this.#pending) {
       if (outcome === 'kept' || (outcome === 'torn' && random.chance(0.5))) change.apply();
     }
@@ -161,7 +161,9 @@ export class Tree {
         this.#copy(node, folder, copied, random);
       } else {
         const known = copied.get(node);
-        const inode = known ?? node.survivor(MOODS[random.below(MOODS.length)] as Mood, random);
+        const inode =
+          known ??
+          node.survivor(POWER_LOSS_OUTCOMES[random.below(POWER_LOSS_OUTCOMES.length)] as PowerLossOutcome, random);
         copied.set(node, inode);
         this.#settle(to, name, inode);
       }

@@ -11,11 +11,11 @@ import { refusal } from '../bridge.ts';
 import { CounterBoard, type CounterDefinition, createCounterMemory, kernelCounters } from '../kernel/counters.ts';
 import type { ShardView } from '../kernel/shard.ts';
 import { CrashHistory } from '../kernel/supervision.ts';
-import { type CreatedMemory, createNodeMemory, layAnew, memoryOf } from '../memory/node-memory.ts';
+import { type CreatedMemory, createNodeMemory, memoryOf, resetShardMemory } from '../memory/node-memory.ts';
 import type { CounterRows, PortSettings } from '../platform/node-ports.ts';
 import type { Logger } from '../ports.ts';
 import type { ShardStart } from './shard-host.ts';
-import { endWhenSilent, type HeapBounds, type ShardThread, startHere, startWorker } from './thread.ts';
+import { type HeapBounds, type ShardThread, startHere, startWatchdog, startWorker } from './thread.ts';
 
 export interface SystemOptions {
   readonly node: NodeId;
@@ -249,7 +249,7 @@ export class System {
     void thread.ended.then((reason) => this.#died(shard, reason));
     const { logger, silentMsMax = SILENT_MS_MAX } = this.#options;
     if (!this.#isHere)
-      endWhenSilent(thread, silentMsMax, () =>
+      startWatchdog(thread, silentMsMax, () =>
         logger.error({ shard, silentMsMax }, 'a shard is unresponsive and will be terminated'),
       );
   }
@@ -264,7 +264,7 @@ export class System {
       void this.#callAll((other) => other.control.shardDied(shard));
       return;
     }
-    const verdict = this.#crashes.judge(this.#options.supervision ?? shardSupervision, performance.now());
+    const verdict = this.#crashes.record(this.#options.supervision ?? shardSupervision, performance.now());
     this.#options.logger.error({ shard, incarnation: slot.incarnation, error: reason }, 'a shard died');
     if (verdict.directive === 'restart') {
       this.#replacing = this.#replacing.then(() => this.#replace(shard, verdict.waitMs));
@@ -278,7 +278,7 @@ export class System {
     await this.#callAll((thread) => thread.control.shardDied(shard));
     await Promise.race([setTimeout(waitMs, undefined, { ref: false }), this.#stopRequested]);
     if (this.#stopping) return;
-    layAnew(this.#created.memory, shard);
+    resetShardMemory(this.#created.memory, shard);
     await this.#callAll((thread) => thread.control.shardCameBack(shard));
     try {
       await this.#startShard(shard);

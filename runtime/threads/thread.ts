@@ -90,7 +90,7 @@ const isDebugged = (): boolean => createRequire(import.meta.url)('node:inspector
  * @param hangs called one check before termination. If it and the thread are both blocked on a full log pipe, the
  * thread has time to recover.
  */
-export function endWhenSilent(thread: ShardThread, silentMsMax: number, hangs: () => void): void {
+export function startWatchdog(thread: ShardThread, silentMsMax: number, hangs: () => void): void {
   const checkIntervalMs = silentMsMax / CHECKS;
   let silent = 0;
   let warnedAt = 0;

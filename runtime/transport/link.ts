@@ -97,7 +97,7 @@ export class Link {
   }
 
   /** Called when arena memory is freed. Returns true if replies are waiting for it. */
-  tellRoom(): boolean {
+  onMemoryFreed(): boolean {
     this.#mayFit = this.#starved.length > 0;
     return this.#mayFit;
   }
@@ -150,7 +150,7 @@ export class Link {
    * Handles the other shard's death: delivers everything it published and marks the link as down.
    * @returns the replies that were never sent.
    */
-  leave(accept: (envelope: Envelope) => boolean): QueuedReply[] {
+  disconnect(accept: (envelope: Envelope) => boolean): QueuedReply[] {
     this.#drain(this.#ends.repliesIn, accept, Number.POSITIVE_INFINITY);
     // Deliver the deferred requests before those still in the ring, to preserve their order.
     this.#offerHeld(accept);
@@ -163,7 +163,7 @@ export class Link {
   }
 
   /** Reconnects to the replacement shard after the rings have been reset. */
-  comeBack(ends: LinkEnds): void {
+  reconnect(ends: LinkEnds): void {
     this.#ends = ends;
     this.#away = false;
   }
@@ -179,7 +179,7 @@ export class Link {
 
   #starve(reply: QueuedReply): void {
     this.#starved.push(reply);
-    this.#arenas.awaitRoom();
+    this.#arenas.awaitSpace();
   }
 
   /** @returns false when the ring is full. */

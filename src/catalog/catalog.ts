@@ -8,7 +8,7 @@ import { FIRST_USER_PARTITION, id, type PartitionId, type ProducerId, type Topic
 import { SharedMetadata } from '../model/metadata/shared-metadata.ts';
 import type { Topic } from '../model/topic.ts';
 import { TOPIC_DEFAULTS } from '../model/topic.ts';
-import { type AlteredDefaults, DEFAULTS_SCOPES, followed, UNALTERED } from '../model/topic-defaults.ts';
+import { type AlteredDefaults, applyDefaults, DEFAULTS_SCOPES, UNALTERED } from '../model/topic-defaults.ts';
 import { Quotas } from './quotas.ts';
 import type { CatalogRecord } from './record.ts';
 
@@ -95,7 +95,7 @@ export class Catalog {
         break;
       case 'defaults':
         this.#defaults = { ...this.#defaults, [record.scope]: record.settings };
-        for (const topic of this.#topics.values()) this.#put(followed(topic, record.changed ?? {}));
+        for (const topic of this.#topics.values()) this.#put(applyDefaults(topic, record.changed ?? {}));
         break;
       case 'cluster':
       case 'documents':
@@ -118,7 +118,7 @@ export class Catalog {
    * Skips the ids of orphaned partitions (sorted ascending) and of their topics. Not persisted: each start finds them
    * again.
    */
-  passOver(orphans: readonly PartitionId[]): void {
+  skipOrphans(orphans: readonly PartitionId[]): void {
     const last = orphans.at(-1);
     if (last === undefined || last < this.#nextPartition) return;
     this.#nextPartition = last + 1;

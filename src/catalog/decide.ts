@@ -7,8 +7,8 @@ import { QUOTAS_MAX, type Quota, type QuotaChange } from '../model/quota.ts';
 import { quoteShort } from '../model/text.ts';
 import {
   type ConfigTextChange,
+  checkConflicts,
   checkName,
-  checkTogether,
   checkTopicSettings,
   isInternal,
   type OwnSettings,
@@ -18,8 +18,8 @@ import {
 import {
   changedDefaults,
   type DefaultsChange,
-  defaultsInForce,
   differences,
+  effectiveDefaults,
   namesOf,
   picked,
 } from '../model/topic-defaults.ts';
@@ -113,7 +113,7 @@ export function decideDefaults(
   const after = changedDefaults(before, change, set);
   if (!after.ok) return after;
   const settings = after.value;
-  const changed = differences(defaultsInForce(set, before), defaultsInForce(set, { ...before, [scope]: settings }));
+  const changed = differences(effectiveDefaults(set, before), effectiveDefaults(set, { ...before, [scope]: settings }));
   return ok({ type: 'defaults', scope, settings, changed });
 }
 
@@ -140,8 +140,8 @@ function create(catalog: Catalog, change: Create, defaults: TopicDefaults, now: 
   const settings = checkTopicSettings(change.settings);
   if (!settings.ok) return settings;
   const count = change.partitions ?? defaults.partitions;
-  const all = { ...defaultsInForce(defaults.settings, catalog.defaults), ...settings.value };
-  const error = checkCount(count) ?? checkCapacity(catalog, 1, count) ?? checkTogether(all);
+  const all = { ...effectiveDefaults(defaults.settings, catalog.defaults), ...settings.value };
+  const error = checkCount(count) ?? checkCapacity(catalog, 1, count) ?? checkConflicts(all);
   if (error !== null) return { ok: false, fault: error };
   const topic: Topic = {
     id: id(catalog.nextTopic),
@@ -162,13 +162,13 @@ function alter(catalog: Catalog, change: Alter, defaults: TopicDefaults): Result
   const settings = checkTopicSettings(change.settings);
   if (!settings.ok) return settings;
   const { byDefault = [] } = change;
-  const inForce = defaultsInForce(defaults.settings, catalog.defaults);
+  const inForce = effectiveDefaults(defaults.settings, catalog.defaults);
   const all = { ...before.settings, ...picked(inForce, byDefault), ...settings.value };
   if (all.engine !== before.settings.engine)
     return failed('INVALID_SETTING', `engine of ${change.name} is ${before.settings.engine} and cannot be changed`);
   const had = before.partitions.length;
   const count = change.partitions ?? had;
-  const error = checkCount(count) ?? checkCapacity(catalog, 0, count - had) ?? checkTogether(all);
+  const error = checkCount(count) ?? checkCapacity(catalog, 0, count - had) ?? checkConflicts(all);
   if (error !== null) return { ok: false, fault: error };
   if (count < had) return failed('INVALID_SETTING', `${change.name} has ${had} partitions; their number can only grow`);
   // Older records do not list the topic's overrides. Treat each setting that differs from the default as one.

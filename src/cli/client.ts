@@ -1,7 +1,7 @@
 /** Connects a command to a node, applies its timeout and interrupt signal, and closes the client afterwards. */
 import type { Command } from 'commander';
 import { type Client, connect } from '../client/client.ts';
-import { globalsOf, type Surroundings } from './command.ts';
+import { type CommandContext, globalsOf } from './command.ts';
 import { parseDuration } from './parse.ts';
 
 /** A node that does not complete the handshake within this time is reported as unreachable. */
@@ -19,7 +19,7 @@ export function withTimeout(target: Command): Command {
 /** Runs `work` with a connected client, and closes the client even if `work` throws. */
 export async function withClient<T>(
   command: Command,
-  context: Surroundings,
+  context: CommandContext,
   connectTimeoutMs: number,
   work: (client: Client) => Promise<T>,
 ): Promise<T> {
@@ -46,16 +46,16 @@ export async function withClient<T>(
 }
 
 /** Timeout and cancellation for one request. */
-export interface Bounds {
+export interface RequestLimits {
   readonly signal: AbortSignal;
   readonly timeoutMs: number;
 }
 
 /** Like {@link withClient}, with the limits taken from the command's `--timeout`. */
-export function ask<T>(
+export function withTimedClient<T>(
   command: Command,
-  context: Surroundings,
-  work: (client: Client, bounds: Bounds) => Promise<T>,
+  context: CommandContext,
+  work: (client: Client, bounds: RequestLimits) => Promise<T>,
 ): Promise<T> {
   const timeoutMs = parseDuration(command.opts<{ timeout?: string }>().timeout ?? TIMEOUT_DEFAULT);
   const connectMs = Math.min(timeoutMs, CONNECT_MS_MAX);

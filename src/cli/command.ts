@@ -3,15 +3,15 @@ import { Command } from 'commander';
 import type { Console, Dependencies } from './dependencies.ts';
 import { DEFAULT_SERVER, parseServers } from './parse.ts';
 
-export interface Surroundings {
-  readonly doors: Dependencies;
+export interface CommandContext {
+  readonly dependencies: Dependencies;
   readonly console: Console;
   /** Aborted by the first Ctrl-C or SIGTERM, or when standard output is closed or fails. */
   readonly signal: AbortSignal;
   /** Aborted only by the first Ctrl-C or SIGTERM. A second signal exits the process immediately. */
   readonly interrupted: AbortSignal;
   /** Sets the exit code to use if the command does not throw. */
-  ends(code: number): void;
+  setExitCode(code: number): void;
 }
 
 export interface GlobalOptions {
@@ -19,14 +19,17 @@ export interface GlobalOptions {
   readonly json: boolean;
 }
 
-export function globalsOf(command: Command, { console }: Surroundings): GlobalOptions & { readonly servers: string[] } {
+export function globalsOf(
+  command: Command,
+  { console }: CommandContext,
+): GlobalOptions & { readonly servers: string[] } {
   const given = command.optsWithGlobals<{ server?: string; json?: boolean }>();
   const server = given.server ?? (console.environment.CALLBOARD_SERVER || DEFAULT_SERVER);
   return { server, servers: parseServers(server), json: given.json === true };
 }
 
 /** Prints `value` as one line of JSON if `json` is set, otherwise prints `text()`. */
-export function print({ console }: Surroundings, json: boolean, value: unknown, text: () => string): void {
+export function print({ console }: CommandContext, json: boolean, value: unknown, text: () => string): void {
   const shown = json ? JSON.stringify(value) : text();
   if (shown !== '') console.output.write(`${shown}\n`);
 }

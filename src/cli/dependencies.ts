@@ -17,7 +17,7 @@ export interface SettingText {
 }
 
 /** A setting's effective value and its source. */
-export interface SettingInForce {
+export interface EffectiveSetting {
   readonly key: string;
   readonly value: unknown;
   /** The value formatted with units, such as `64MiB`. */
@@ -76,7 +76,7 @@ export interface Dependencies {
   readonly version: string;
   readonly settings: readonly SettingText[];
   /** @throws an error whose `problems` property lists the invalid settings. */
-  settingsInForce(flags: StartFlags): Promise<readonly SettingInForce[]>;
+  settingsInForce(flags: StartFlags): Promise<readonly EffectiveSetting[]>;
   /** Returns the process that holds the folder's lock: `dead` if there is none, null if it cannot be identified. */
   holderOf(folder: string): Promise<{ readonly pid: number } | null | 'dead'>;
   /** @throws if the settings are invalid or the node cannot start. */

@@ -45,7 +45,7 @@ export class CommandError extends Error {
 
 export const usage = (message: string, hint?: string): CommandError => new CommandError(EXIT.usage, message, hint);
 
-export interface Ending {
+export interface Failure {
   readonly exitCode: ExitCode;
   readonly code: string;
   readonly message: string;
@@ -53,7 +53,7 @@ export interface Ending {
 }
 
 /** Maps a thrown value to an exit code and message. `server` is the address list to name in connection errors. */
-export function endingOf(thrown: unknown, server: string): Ending {
+export function toFailure(thrown: unknown, server: string): Failure {
   if (thrown instanceof CommandError) {
     const ending = { exitCode: thrown.exitCode, code: 'COMMAND', message: thrown.message };
     return thrown.hint === undefined ? ending : { ...ending, hint: thrown.hint };
@@ -66,7 +66,7 @@ export function endingOf(thrown: unknown, server: string): Ending {
   return { exitCode: EXIT.failed, code: 'FAILED', message: thrown instanceof Error ? thrown.message : String(thrown) };
 }
 
-function fromClientError(error: CallboardError, server: string): Ending {
+function fromClientError(error: CallboardError, server: string): Failure {
   const { code, message, hint } = error;
   switch (code) {
     case 'DISCONNECTED':

@@ -4,17 +4,17 @@
  */
 import { setImmediate as turn } from 'node:timers/promises';
 import { Command, CommanderError, type Option } from 'commander';
-import type { Surroundings } from './command.ts';
+import type { CommandContext } from './command.ts';
 import type { Console, Dependencies } from './dependencies.ts';
-import { CommandError, EXIT, EXIT_HELP, endingOf } from './exit.ts';
+import { CommandError, EXIT, EXIT_HELP, toFailure } from './exit.ts';
 import { DEFAULT_SERVER } from './parse.ts';
 import { processConsole } from './process.ts';
 
 export type {
   Console,
   Dependencies,
+  EffectiveSetting as SettingInForce,
   RunningNode,
-  SettingInForce,
   SettingText,
   StartFlags,
 } from './dependencies.ts';
@@ -28,12 +28,12 @@ export async function cli(
   const interrupt = new AbortController();
   const ending = new AbortController();
   const state = { exitCode: EXIT.ok as number, readerGone: false };
-  const context: Surroundings = {
-    doors: dependencies,
+  const context: CommandContext = {
+    dependencies,
     console,
     signal: AbortSignal.any([ending.signal, interrupt.signal]),
     interrupted: interrupt.signal,
-    ends: (code) => {
+    setExitCode: (code) => {
       state.exitCode = code;
     },
   };
@@ -68,8 +68,8 @@ export async function cli(
   }
 }
 
-async function program(context: Surroundings, argv: readonly string[]): Promise<Command> {
-  const { console, doors: dependencies } = context;
+async function program(context: CommandContext, argv: readonly string[]): Promise<Command> {
+  const { console, dependencies } = context;
   const root = new Command('callboard')
     .description('An actor-model message broker: start a node, publish, subscribe and administer.')
     .version(dependencies.version)
@@ -102,7 +102,7 @@ const EXAMPLES = `Quick start:
   $ callboard sub orders --from beginning --count 10
   $ callboard topic describe orders`;
 
-type Load = () => Promise<(context: Surroundings) => Command>;
+type Load = () => Promise<(context: CommandContext) => Command>;
 /** Commands in help order. They load lazily so that `start` does not pay for importing the client. */
 const commands: Readonly<Record<string, Load>> = {
   start: async () => (await import('./commands/start.ts')).startCommand,
@@ -145,7 +145,7 @@ function report(error: unknown, argv: readonly string[], console: Console): numb
   const at = argv.findIndex((word) => /^--server(=|$)/.test(word));
   const given = argv[at] === '--server' ? argv[at + 1] : argv[at]?.slice('--server='.length);
   const server = (given ?? console.environment.CALLBOARD_SERVER) || DEFAULT_SERVER;
-  const { exitCode, code, message, hint } = endingOf(error, server);
+  const { exitCode, code, message, hint } = toFailure(error, server);
   if (argv.includes('--json')) console.errors.write(`${JSON.stringify({ error: { code, message, hint } })}\n`);
   else console.errors.write(`callboard: ${message}\n${hint === undefined ? '' : `${hint}\n`}`);
   return exitCode;

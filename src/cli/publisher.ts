@@ -3,7 +3,7 @@ import { messageBytes } from '../client/message.ts';
 import type { Producer } from '../client/producer/producer.ts';
 import { abortable } from '../client/wait.ts';
 import { BATCH_HEADER_BYTES } from '../model/batch.ts';
-import type { Surroundings } from './command.ts';
+import type { CommandContext } from './command.ts';
 import { CommandError, EXIT, usage } from './exit.ts';
 import type { InputMessage, LineParser } from './input.ts';
 import { LINE_BYTES_MAX, type Line } from './lines.ts';
@@ -23,7 +23,7 @@ export interface PublisherOptions {
 }
 
 export class Publisher {
-  readonly #context: Surroundings;
+  readonly #context: CommandContext;
   readonly #producer: Producer;
   readonly #tally: Tally;
   readonly #options: PublisherOptions;
@@ -32,7 +32,7 @@ export class Publisher {
   /** Larger messages may exceed the topic's limit, so their outcome is awaited before the next line is sent. */
   #safeBytes = Number.POSITIVE_INFINITY;
 
-  constructor(context: Surroundings, producer: Producer, tally: Tally, options: PublisherOptions) {
+  constructor(context: CommandContext, producer: Producer, tally: Tally, options: PublisherOptions) {
     this.#context = context;
     this.#producer = producer;
     this.#tally = tally;
@@ -76,7 +76,7 @@ export class Publisher {
       for (let copy = 0; copy < this.#options.repeat; copy++) {
         if (this.#producer.full) await this.#producer.writable({ signal });
         signal.throwIfAborted();
-        if (this.#tally.hopeless) {
+        if (this.#tally.hasFatalError) {
           this.#tally.stoppedAt = this.#location();
           return false;
         }

@@ -8,7 +8,7 @@ import type { Reader } from '../client/consumer/reader.ts';
 import { type CallboardError, toError } from '../client/errors.ts';
 import type { Message } from '../client/message.ts';
 import type { TimedPosition } from '../client/position.ts';
-import type { Surroundings } from './command.ts';
+import type { CommandContext } from './command.ts';
 import { CommandError, EXIT, usage } from './exit.ts';
 import { Lines } from './output.ts';
 import type { Position, StartPosition } from './position.ts';
@@ -37,7 +37,7 @@ const LEAVE_TIMEOUT_MS = 3_000;
 const WARNING_INTERVAL_MS = 10_000;
 
 export class Subscriber {
-  readonly #context: Surroundings;
+  readonly #context: CommandContext;
   readonly #client: Client;
   readonly #options: SubscriberOptions;
   readonly #lines: Lines;
@@ -47,7 +47,7 @@ export class Subscriber {
   readonly #warnedAtMs = new Map<string, number>();
   #printed = 0;
 
-  constructor(context: Surroundings, client: Client, options: SubscriberOptions) {
+  constructor(context: CommandContext, client: Client, options: SubscriberOptions) {
     this.#context = context;
     this.#client = client;
     this.#options = options;

@@ -4,7 +4,7 @@ import { CallboardError, toError } from '../client/errors.ts';
 import type { Sent } from '../client/message.ts';
 import type { Producer, ProducerOptions } from '../client/producer/producer.ts';
 import type { AckedFile } from './acked.ts';
-import { CommandError, endingOf } from './exit.ts';
+import { CommandError, toFailure } from './exit.ts';
 import type { InputMessage } from './input.ts';
 
 export interface PubSummary {
@@ -41,7 +41,7 @@ export class Tally {
   }
 
   /** True after a non-retryable send error, or if the `--acked` file cannot be written. */
-  get hopeless(): boolean {
+  get hasFatalError(): boolean {
     return this.#fatal || this.#acked?.failed === true;
   }
 
@@ -135,7 +135,7 @@ export class Tally {
     this.#acked?.check();
     if (this.#failed === 0) return;
     const error = this.#firstError;
-    const { exitCode } = endingOf(error, '');
+    const { exitCode } = toFailure(error, '');
     const which = this.#sent === 1 ? 'the message was' : `${this.#failed} of ${this.#sent} messages were`;
     const stopped = this.stoppedAt === null ? '' : `stopped at ${this.stoppedAt}: `;
     throw new CommandError(exitCode, `${stopped}${which} not stored: ${error?.code}: ${error?.message}`, error?.hint);

@@ -109,7 +109,7 @@ export class EventLoopYield {
     return this.#clock.monotonicMs() - this.#lastMs >= YIELD_INTERVAL_MS;
   }
 
-  taken(): Promise<void> {
+  nextTurn(): Promise<void> {
     return new Promise((resolve) => {
       this.#clock.soon(() => {
         this.#lastMs = this.#clock.monotonicMs();

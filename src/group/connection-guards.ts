@@ -11,11 +11,11 @@ export class MemberConnectionGuards {
   hear(member: Member, openedAt: number): void {
     const guard = this.#guards.get(member);
     if (guard === undefined) this.#guards.set(member, new StaleConnectionGuard(openedAt));
-    else guard.hear(openedAt);
+    else guard.observe(openedAt);
   }
 
   /** True if the request may be stale, so the client must send it again. */
-  doubts(member: Member, by: Connection): boolean {
+  requiresRetry(member: Member, by: Connection): boolean {
     return this.#guards.get(member)?.requiresRetry(by) ?? false;
   }
 }

@@ -3,7 +3,7 @@
 import type { GroupState, GroupSummary, Lag, MemberReport } from '../model/group.ts';
 import type { PartitionIndex, TopicId } from '../model/ids.ts';
 import type { ClassicGroup } from './classic/classic-group.ts';
-import { knownPlaces } from './classic/conversion.ts';
+import { resolvePartitions } from './classic/conversion.ts';
 import { CONSUMER } from './classic/member.ts';
 import { settled } from './consumer/reconcile.ts';
 import type { Group } from './group.ts';
@@ -20,11 +20,11 @@ export interface Measured {
 }
 
 export function* summaries(groups: Groups): Generator<GroupSummary> {
-  for (const classicGroup of groups.barriers.all())
+  for (const classicGroup of groups.classicGroups.all())
     if (groups.get(classicGroup.group) === undefined && classicGroup.members.size > 0)
       yield summaryOf(classicGroup.group, classicGroup);
   for (const group of groups.all()) {
-    const classicGroup = groups.barriers.get(group.name);
+    const classicGroup = groups.classicGroups.get(group.name);
     if (classicGroup !== undefined && classicGroup.members.size > 0) yield summaryOf(group.name, classicGroup);
     else {
       const { kind, generation, name } = group;
@@ -51,7 +51,7 @@ export function classicMembersOf(classicGroup: ClassicGroup, known: Topics): Mem
   return [...classicGroup.members.values()].map((member) => {
     const { id, client, instance } = member;
     const topics = classicGroup.protocolOf(member)?.topics ?? [];
-    const owned = toTopicPartitions(knownPlaces(member.places ?? [], known));
+    const owned = toTopicPartitions(resolvePartitions(member.places ?? [], known));
     const report = { member: id, client, epoch: classicGroup.generation, topics, owned, target: owned };
     return instance === null ? report : { ...report, instance };
   });

@@ -10,8 +10,8 @@ import { offsetBytes, PendingOffsets } from './offsets/pending.ts';
 import {
   type PartitionKey,
   packPartitions,
+  partitionKey,
   partitionOf,
-  placeKey,
   topicOf,
   unpackPartitions,
 } from './partition-sets.ts';
@@ -77,7 +77,7 @@ class Membership {
 const NO_MEMBERS = new Membership();
 
 /** True for a classic-protocol member of a KIP-848 group. */
-export const isGuest = ({ subscription }: Member): boolean => subscription.classic !== null;
+export const isClassicMember = ({ subscription }: Member): boolean => subscription.classic !== null;
 
 export class Group {
   readonly name: string;
@@ -154,8 +154,8 @@ export class Group {
   }
 
   /** True if the group has members and all use the classic protocol. */
-  get guestsOnly(): boolean {
-    for (const member of this.#membership.members.values()) if (!isGuest(member)) return false;
+  get onlyClassicMembers(): boolean {
+    for (const member of this.#membership.members.values()) if (!isClassicMember(member)) return false;
     return this.#membership.members.size > 0;
   }
 
@@ -368,7 +368,7 @@ export class Group {
   }
 
   #commit([topic, partition, offset, metadata, leaderEpoch, at]: CommittedEntry): void {
-    const key = placeKey(topic, partition);
+    const key = partitionKey(topic, partition);
     this.#dropOffset(key);
     this.#offsets.set(key, { offset: offset as Offset, metadata, leaderEpoch, at });
     this.#bytes += offsetBytes(metadata);

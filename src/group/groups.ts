@@ -17,11 +17,11 @@ import {
 } from '../model/limits.ts';
 import { ClassicGroups } from './classic/classic-groups.ts';
 import { Group } from './group.ts';
-import { Pattern, TOO_MUCH } from './pattern.ts';
-import { type GroupRecord, portions } from './record.ts';
+import { PATTERN_TOO_COSTLY, Pattern } from './pattern.ts';
+import { type GroupRecord, splitRecord } from './record.ts';
 
 /** Returned for requests that would add state beyond the coordinator's memory limit. */
-export const TOO_HEAVY: Fault = fault(
+export const MEMORY_LIMIT_REACHED: Fault = fault(
   'OVERLOADED',
   'the coordinator has reached its memory limit for members and offsets; delete unused groups',
 );
@@ -43,7 +43,7 @@ export class Groups {
   readonly #unused = new Set<Group>();
   #bytes = 0;
   /** In-memory rebalance state of the classic groups. */
-  readonly barriers: ClassicGroups;
+  readonly classicGroups: ClassicGroups;
 
   readonly #migration: Migration;
   readonly #budget: CoordinatorStateBudget;
@@ -57,14 +57,14 @@ export class Groups {
     bounds = GROUP_BOUNDS,
     budget = new CoordinatorStateBudget(),
   ) {
-    this.barriers = new ClassicGroups(initialRebalanceMs);
+    this.classicGroups = new ClassicGroups(initialRebalanceMs);
     this.#migration = migration;
     this.bounds = bounds;
     this.#budget = budget;
   }
 
   /** Returns these groups' memory to the shared budget. Call when discarding this object. */
-  leave(): void {
+  dispose(): void {
     this.#budget.note(-this.#bytes);
     this.#bytes = 0;
   }
@@ -95,22 +95,22 @@ export class Groups {
 
   /** No more groups may be created. */
   get full(): boolean {
-    return this.#budget.full || Math.max(this.#groups.size, this.barriers.size) >= GROUPS_PER_COORDINATOR_MAX;
+    return this.#budget.full || Math.max(this.#groups.size, this.classicGroups.size) >= GROUPS_PER_COORDINATOR_MAX;
   }
 
   /** The memory limit is reached: no members or offsets may be added. */
-  get heavy(): boolean {
+  get atMemoryLimit(): boolean {
     return this.#bytes >= GROUP_BYTES_PER_COORDINATOR_MAX;
   }
 
   /** True if the group has no members of either protocol. */
   vacant(name: string): boolean {
-    return (this.#groups.get(name)?.members.size ?? 0) === 0 && !this.barriers.occupied(name);
+    return (this.#groups.get(name)?.members.size ?? 0) === 0 && !this.classicGroups.occupied(name);
   }
 
   /** True if the group has no members, pending joins or offsets. */
   forgettable(name: string): boolean {
-    return this.#groups.get(name)?.forgettable === true && this.barriers.get(name) === undefined;
+    return this.#groups.get(name)?.forgettable === true && this.classicGroups.get(name) === undefined;
   }
 
   get(name: string): Group | undefined {
@@ -159,7 +159,7 @@ export class Groups {
 
   *snapshot(): Generator<GroupRecord> {
     for (const [group, settings] of this.#settings) yield { group, type: 'settings', settings };
-    for (const group of this.#groups.values()) for (const record of group.snapshot()) yield* portions(record);
+    for (const group of this.#groups.values()) for (const record of group.snapshot()) yield* splitRecord(record);
   }
 }
 
@@ -186,7 +186,8 @@ export class Topics {
   put(topic: KnownTopic): void {
     this.#byId.set(topic.id, topic);
     this.#byName.set(topic.name, topic);
-    for (const { pattern, topics } of this.#matches.values()) if (pattern.fits(topic.name)) topics.set(topic.id, topic);
+    for (const { pattern, topics } of this.#matches.values())
+      if (pattern.matches(topic.name)) topics.set(topic.id, topic);
   }
 
   drop(id: TopicId): void {
@@ -203,10 +204,10 @@ export class Topics {
   }
 
   /** The topics that match a new subscription pattern. Fails if it is invalid or exceeds its work budget. */
-  fitting(text: string): Result<ReadonlyMap<TopicId, KnownTopic>> {
+  tryMatching(text: string): Result<ReadonlyMap<TopicId, KnownTopic>> {
     const found = this.#lookup(text);
     if (!found.ok) return found;
-    return found.value.pattern.tooMuch ? { ok: false, fault: TOO_MUCH } : ok(found.value.topics);
+    return found.value.pattern.overBudget ? { ok: false, fault: PATTERN_TOO_COSTLY } : ok(found.value.topics);
   }
 
   /** The topics that match an already accepted pattern. If it later exceeds its budget, earlier matches are kept. */
@@ -216,11 +217,11 @@ export class Topics {
   }
 
   /** Tests one topic against a pattern without scanning the others. */
-  isFitting(text: string, topic: KnownTopic): boolean {
+  matches(text: string, topic: KnownTopic): boolean {
     const known = this.#matches.get(text);
     if (known !== undefined) return known.topics.has(topic.id);
     const pattern = Pattern.compile(text);
-    return pattern.ok && pattern.value.fits(topic.name);
+    return pattern.ok && pattern.value.matches(topic.name);
   }
 
   #lookup(text: string): Result<Matches> {
@@ -229,7 +230,7 @@ export class Topics {
     const pattern = Pattern.compile(text);
     if (!pattern.ok) return pattern;
     const topics = new Map<TopicId, KnownTopic>();
-    for (const topic of this.#byId.values()) if (pattern.value.fits(topic.name)) topics.set(topic.id, topic);
+    for (const topic of this.#byId.values()) if (pattern.value.matches(topic.name)) topics.set(topic.id, topic);
     const oldest = this.#matches.keys().next().value;
     if (this.#matches.size >= PATTERNS_PER_GROUP_MAX && oldest !== undefined) this.#matches.delete(oldest);
     const found = { pattern: pattern.value, topics };

@@ -3,13 +3,13 @@ import type { ClassicReport, ConsumerReport, InspectedMember, InspectedPartition
 import type { ClassicGroup } from './classic/classic-group.ts';
 import { NO_BYTES } from './classic/member.ts';
 import { stateOf } from './describe.ts';
-import { type Group, isGuest, type Member } from './group.ts';
+import { type Group, isClassicMember, type Member } from './group.ts';
 import type { Groups, Topics } from './groups.ts';
 import { type PartitionKey, toTopicPartitions } from './partition-sets.ts';
 
 /** Returns undefined if the group does not exist. */
 export function inspect(groups: Groups, topics: Topics, name: string): ClassicReport | ConsumerReport | undefined {
-  const classicGroup = groups.barriers.get(name);
+  const classicGroup = groups.classicGroups.get(name);
   if (classicGroup !== undefined && classicGroup.members.size > 0) return classic(classicGroup);
   const group = groups.get(name);
   if (group === undefined) return undefined;
@@ -43,7 +43,7 @@ function inspectMember(member: Member, topics: Topics): InspectedMember {
   const owned = inspectPlaces([...assigned, ...revoking], topics);
   return {
     ...{ member: id, client, host, epoch, topics: subscription.topics },
-    ...{ owned, target: inspectPlaces(target, topics), classic: isGuest(member) },
+    ...{ owned, target: inspectPlaces(target, topics), classic: isClassicMember(member) },
     ...(instance === null ? {} : { instance }),
     ...(rack === '' ? {} : { rack }),
     ...(pattern === '' ? {} : { pattern }),

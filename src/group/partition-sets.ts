@@ -15,7 +15,7 @@ assert(PARTITIONS_PER_TOPIC_MAX <= STRIDE, 'a partition index must fit below the
 /** The log form: one `[topic id, ...partition indexes]` array per topic. */
 export type PackedPartitions = readonly (readonly number[])[];
 
-export const placeKey = (topic: number, partition: number): PartitionKey =>
+export const partitionKey = (topic: number, partition: number): PartitionKey =>
   (topic * STRIDE + partition) as PartitionKey;
 export const topicOf = (key: PartitionKey): TopicId => Math.floor(key / STRIDE) as TopicId;
 export const partitionOf = (key: PartitionKey): PartitionIndex => (key % STRIDE) as PartitionIndex;
@@ -31,7 +31,7 @@ export function toTopicPartitions(keys: Iterable<PartitionKey>): TopicPartitions
 export function fromTopicPartitions(places: readonly TopicPartitions[]): Set<PartitionKey> {
   const keys = new Set<PartitionKey>();
   for (const { topic, partitions } of places) {
-    for (const partition of partitions) if (partition < STRIDE) keys.add(placeKey(topic, partition));
+    for (const partition of partitions) if (partition < STRIDE) keys.add(partitionKey(topic, partition));
   }
   return keys;
 }
@@ -53,5 +53,5 @@ export function packPartitions(keys: Iterable<PartitionKey>): number[][] {
 }
 
 export function unpackPartitions(packed: PackedPartitions): PartitionKey[] {
-  return packed.flatMap(([topic = 0, ...partitions]) => partitions.map((partition) => placeKey(topic, partition)));
+  return packed.flatMap(([topic = 0, ...partitions]) => partitions.map((partition) => partitionKey(topic, partition)));
 }

@@ -35,7 +35,7 @@ const STATES_MAX = 500;
  */
 const WORK_MAX = 300_000;
 
-export const TOO_MUCH: Fault = fault(
+export const PATTERN_TOO_COSTLY: Fault = fault(
   'INVALID_PATTERN',
   'the pattern is too costly to match against the existing topic names',
 );
@@ -68,23 +68,23 @@ export class Pattern {
   }
 
   /** True once the work budget is exhausted. The pattern then matches nothing. */
-  get tooMuch(): boolean {
+  get overBudget(): boolean {
     return this.#budget < 0;
   }
 
   /** True if the pattern matches the whole topic name. */
-  fits(name: string): boolean {
-    if (this.tooMuch) return false;
+  matches(name: string): boolean {
+    if (this.overBudget) return false;
     this.#budget = Math.min(WORK_MAX, this.#budget + name.length);
     this.#initial ??= this.#state([this.#start], 'edge');
     let state = this.#initial;
     for (let at = 0; at < name.length; at++) {
       const code = name.charCodeAt(at);
-      if (code >= ALPHABET || state.instructions.length === 0 || this.tooMuch) return false;
+      if (code >= ALPHABET || state.instructions.length === 0 || this.overBudget) return false;
       state = state.transitions[code] ?? this.#step(state, code);
     }
     state.accepts ??= this.#closure(state, 'edge').includes(0);
-    return state.accepts && !this.tooMuch;
+    return state.accepts && !this.overBudget;
   }
 
   #step(state: DfaState, code: number): DfaState {

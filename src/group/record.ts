@@ -29,9 +29,9 @@ export interface Subscription {
   readonly sessionMs: number | null;
   readonly rebalanceMs: number;
   /** The protocols offered by a classic member; null for a KIP-848 member. */
-  readonly classic: readonly GuestProtocol[] | null;
+  readonly classic: readonly ClassicProtocol[] | null;
 }
-export interface GuestProtocol {
+export interface ClassicProtocol {
   readonly name: string;
   readonly metadata: Uint8Array;
 }
@@ -162,7 +162,7 @@ export function decodeGroupRecord(value: unknown): GroupRecord | null {
 const OFFSETS_PER_RECORD_MAX = 256;
 
 /** Splits a large offsets record into records that each fit a log batch. */
-export function* portions(record: GroupRecord): Generator<GroupRecord, void, undefined> {
+export function* splitRecord(record: GroupRecord): Generator<GroupRecord, void, undefined> {
   if ((record.type !== 'offsets' && record.type !== 'pending') || record.offsets.length <= OFFSETS_PER_RECORD_MAX)
     yield record;
   else

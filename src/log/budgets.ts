@@ -3,7 +3,7 @@ import { KIB, MIB, PRODUCERS_PER_PARTITION_MAX } from '../model/limits.ts';
 import type { TopicSettings } from '../model/topic.ts';
 
 /** Tracks each partition's use of a resource and the shard's total. Subclasses add the limit. */
-export class Shares {
+export class SharedUsage {
   readonly #usage = new Map<object, number>();
   #total = 0;
 
@@ -37,7 +37,7 @@ const UNSYNCED_SHARE = 3 / 8;
  * Limits the bytes that a shard has written to segments but not yet indexed, which stay in memory. Indexing costs one
  * or two fsyncs that delay all other writes, so it is deferred while memory allows.
  */
-export class UnindexedBudget extends Shares {
+export class UnindexedBudget extends SharedUsage {
   readonly #arenaBytes: number;
 
   constructor(arenaBytes: number) {
@@ -62,7 +62,7 @@ const PRODUCERS_MIN = 100;
  * Limits the producers tracked by all partitions of a shard. Every client restart creates a producer that soon writes
  * to every partition, so a per-partition limit alone would not protect the heap.
  */
-export class ProducerBudget extends Shares {
+export class ProducerBudget extends SharedUsage {
   readonly #producersMax: number;
 
   /** @param heapBytes heap available for the shard's producer state. */

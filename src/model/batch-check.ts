@@ -9,8 +9,8 @@ import {
   CODEC_MASK,
   CONTROL_FLAG,
   codecOf,
-  crcHolds,
   DELETE_HORIZON_FLAG,
+  hasValidCrc,
   LOG_APPEND_TIME_FLAG,
   NO_PRODUCER,
   readAttributes,
@@ -39,7 +39,7 @@ import { VarintReader } from './varint.ts';
 export function checkBatch(bytes: Uint8Array, crc32c: Crc32c): Fault | null {
   return (
     checkFrame(bytes) ??
-    (crcHolds(bytes, 0, crc32c) ? null : corrupt('checksum mismatch')) ??
+    (hasValidCrc(bytes, 0, crc32c) ? null : corrupt('checksum mismatch')) ??
     checkAttributes(readAttributes(bytes)) ??
     checkCounts(bytes) ??
     checkTimes(bytes) ??

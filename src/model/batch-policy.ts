@@ -20,7 +20,7 @@ import { scanRecords } from './batch-check.ts';
 import { writeInt16, writeInt32, writeInt64 } from './bytes.ts';
 import type { Crc32c } from './crc.ts';
 import { type Fault, failed, fault, type RecordFault, type Result } from './faults.ts';
-import { OPENED_BATCH_BYTES_MAX, RECORD_FAULTS_MAX } from './limits.ts';
+import { DECOMPRESSED_BYTES_MAX, RECORD_FAULTS_MAX } from './limits.ts';
 import { type Decompress, skipNullable } from './record.ts';
 import { isCompacted, type TopicSettings } from './topic.ts';
 import { VarintReader } from './varint.ts';
@@ -44,7 +44,7 @@ export interface BatchPolicy {
  * Returns the policy for a topic, or null if it accepts every valid batch unchanged.
  * @param batches number of batches in the request, which share its allowance of per-record errors.
  */
-export function demandsOf(settings: TopicSettings, now: number, batches: number): BatchPolicy | null {
+export function batchPolicyOf(settings: TopicSettings, now: number, batches: number): BatchPolicy | null {
   const { timestamps, timestampBeforeMsMax: before, timestampAfterMsMax: after, compression } = settings;
   const keyed = isCompacted(settings);
   // Bounds do not apply under LogAppendTime.
@@ -63,11 +63,11 @@ export function demandsOf(settings: TopicSettings, now: number, batches: number)
 /** Whether the batch must be decompressed or recompressed, which happens in a job thread. */
 export function needsJob(batch: Uint8Array, policy: BatchPolicy): boolean {
   const own = codecOf(readAttributes(batch));
-  return (policy.codec !== null && policy.codec !== own) || (looksInside(policy) && own !== 'none');
+  return (policy.codec !== null && policy.codec !== own) || (inspectsRecords(policy) && own !== 'none');
 }
 
 /** Whether the policy requires reading individual records. */
-export function looksInside({ keyed, timeLeast, timeMost }: BatchPolicy): boolean {
+export function inspectsRecords({ keyed, timeLeast, timeMost }: BatchPolicy): boolean {
   return keyed || Number.isFinite(timeLeast) || Number.isFinite(timeMost);
 }
 
@@ -146,13 +146,18 @@ export interface Codecs {
  * The rewritten batch, or a marker if it is unchanged. A job must not return its input, which may be leased shared
  * memory.
  */
-export type Met = Uint8Array | 'as it came';
+export type PreparedBatch = Uint8Array | 'as it came';
 
 /** Decompresses the batch, validates it, corrects its max timestamp and converts it to the topic's codec. Runs in a job thread. */
-export function applyBatchPolicy(batch: Uint8Array, policy: BatchPolicy, codecs: Codecs, crc32c: Crc32c): Result<Met> {
+export function applyBatchPolicy(
+  batch: Uint8Array,
+  policy: BatchPolicy,
+  codecs: Codecs,
+  crc32c: Crc32c,
+): Result<PreparedBatch> {
   const own = codecOf(readAttributes(batch)) ?? 'none';
   const body = batch.subarray(BATCH_HEADER_BYTES);
-  const opened = codecs.decompress(own, body, OPENED_BATCH_BYTES_MAX);
+  const opened = codecs.decompress(own, body, DECOMPRESSED_BYTES_MAX);
   if (!opened.ok)
     return opened.fault.code === 'CORRUPT_BATCH' ? { ok: false, fault: { ...opened.fault, malformed: true } } : opened;
   const maxTimestamp = scanRecords(batch, opened.value);

@@ -94,7 +94,7 @@ export interface BatchProducer {
 }
 
 /** Verifies the checksum of the batch at `at`. Its length field must already be validated. */
-export function crcHolds(bytes: Uint8Array, at: number, crc32c: Crc32c): boolean {
+export function hasValidCrc(bytes: Uint8Array, at: number, crc32c: Crc32c): boolean {
   return crc32c(bytes.subarray(at + BATCH_CHECKED_FROM, at + readBatchBytes(bytes, at))) === readCrc(bytes, at);
 }
 

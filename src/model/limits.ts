@@ -19,7 +19,7 @@ export const FETCH_BYTES_MAX = 16 * MIB;
 /**
  * Largest response that the client accepts. It must fit a fetch with one oversized batch, or a very long topic list.
  */
-export const ANSWER_BYTES_MAX = 128 * MIB;
+export const RESPONSE_BYTES_MAX = 128 * MIB;
 /**
  * Smaller batches go through the shard's journal. For larger ones, a direct segment write is cheaper than writing
  * twice.
@@ -36,7 +36,7 @@ export const BATCH_BYTES_MAX = 100 * MIB;
 /** Allowance for the request header and fields that accompany a batch. */
 export const FRAME_OVERHEAD_BYTES = 16 * KIB;
 /** Decompressed size of a batch, against decompression bombs. Fits a 100 MiB value with its key and headers. */
-export const OPENED_BATCH_BYTES_MAX = BATCH_BYTES_MAX + MIB;
+export const DECOMPRESSED_BYTES_MAX = BATCH_BYTES_MAX + MIB;
 /** Earliest record timestamp, in ms. Keeps the delta from a compaction delete horizon a safe integer. */
 export const TIMESTAMP_MIN = -(2 ** 52);
 /** Length of topic and group names, as in Kafka. */
@@ -102,5 +102,5 @@ export const PRODUCERS_PER_PARTITION_MAX = 10_000;
 export const TRANSACTIONS_PER_COORDINATOR_MAX = 10_000;
 export const TRANSACTIONAL_ID_CHARS_MAX = 1_000;
 /** Partitions and groups per transaction. Each costs a message and a write when the transaction ends. */
-export const TRANSACTION_PLACES_MAX = 10_000;
+export const TRANSACTION_PARTITIONS_MAX = 10_000;
 export const TRANSACTION_GROUPS_MAX = 1_000;

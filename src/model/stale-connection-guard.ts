@@ -24,7 +24,7 @@ export class StaleConnectionGuard {
     this.#newestOpenedAt = openedAt;
   }
 
-  hear(openedAt: number): void {
+  observe(openedAt: number): void {
     if (openedAt > this.#newestOpenedAt) this.#newestOpenedAt = openedAt;
   }
 

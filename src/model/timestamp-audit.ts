@@ -15,7 +15,7 @@ import {
 import { scanRecords } from './batch-check.ts';
 import type { Crc32c } from './crc.ts';
 import type { Fault } from './faults.ts';
-import { OPENED_BATCH_BYTES_MAX } from './limits.ts';
+import { DECOMPRESSED_BYTES_MAX } from './limits.ts';
 import type { Decompress } from './record.ts';
 
 /** A max timestamp further than this from the broker's clock is always verified. */
@@ -23,7 +23,7 @@ export const PLAUSIBLE_SKEW_MS = 60_000;
 /** Correct headers after which a connection's plausible headers are trusted. */
 export const BATCHES_UNTIL_TRUSTED = 32;
 /** A job stops after decompressing this much, so that one request cannot occupy a thread for long. */
-const JOB_BYTES_MAX = 2 * OPENED_BATCH_BYTES_MAX;
+const JOB_BYTES_MAX = 2 * DECOMPRESSED_BYTES_MAX;
 
 /** The records' real max timestamp, a fault if one is out of range, or null if the batch was not decoded. */
 export type AuditResult = number | Fault | null;
@@ -65,8 +65,8 @@ export function auditBatches(batches: readonly Uint8Array[], decompress: Decompr
   return batches.map((batch) => {
     const codec = codecOf(readAttributes(batch));
     if (codec === undefined || budget <= 0) return null;
-    const records = decompress(codec, batch.subarray(BATCH_HEADER_BYTES), OPENED_BATCH_BYTES_MAX);
-    budget -= records.ok ? records.value.length : OPENED_BATCH_BYTES_MAX;
+    const records = decompress(codec, batch.subarray(BATCH_HEADER_BYTES), DECOMPRESSED_BYTES_MAX);
+    budget -= records.ok ? records.value.length : DECOMPRESSED_BYTES_MAX;
     if (!records.ok) return null;
     const max = scanRecords(batch, records.value);
     return typeof max === 'number' || max.code === 'INVALID_TIMESTAMP' ? max : null;

@@ -4,7 +4,7 @@
  */
 import { failed, type Result } from './faults.ts';
 import {
-  checkTogether,
+  checkConflicts,
   checkTopicSettings,
   type OwnSettings,
   TOPIC_DEFAULTS,
@@ -35,16 +35,16 @@ const withOverrides = (set: TopicSettings, { all, node }: AlteredDefaults): Topi
  * Returns the static defaults, with the compaction lags reset if they conflict with the dynamic ones. A restart with a
  * new configuration can cause such a conflict, which would make every topic creation fail.
  */
-export function leftBy(altered: AlteredDefaults, set: TopicSettings): TopicSettings {
-  if (checkTogether(withOverrides(set, altered)) === null) return set;
+export function compatibleDefaults(altered: AlteredDefaults, set: TopicSettings): TopicSettings {
+  if (checkConflicts(withOverrides(set, altered)) === null) return set;
   const { compactionLagMsMin, compactionLagMsMax } = TOPIC_DEFAULTS;
   return { ...set, compactionLagMsMin, compactionLagMsMax };
 }
 
-export function defaultsInForce(set: TopicSettings, altered: AlteredDefaults): TopicSettings {
-  const inForce = withOverrides(leftBy(altered, set), altered);
+export function effectiveDefaults(set: TopicSettings, altered: AlteredDefaults): TopicSettings {
+  const inForce = withOverrides(compatibleDefaults(altered, set), altered);
   // The engine is a static setting, and the memory engine does not support compaction.
-  return checkTogether(inForce) === null ? inForce : { ...inForce, cleanup: 'delete' };
+  return checkConflicts(inForce) === null ? inForce : { ...inForce, cleanup: 'delete' };
 }
 
 export const namesOf = (settings: Partial<TopicSettings>): OwnSettings =>
@@ -62,11 +62,11 @@ export function differences(before: TopicSettings, after: TopicSettings): Partia
 }
 
 /** Applies changed defaults to a topic, unless they conflict with its own overrides. */
-export function followed(topic: Topic, changed: Partial<TopicSettings>): Topic {
+export function applyDefaults(topic: Topic, changed: Partial<TopicSettings>): Topic {
   const { own } = topic;
   const names = own === undefined ? [] : namesOf(changed).filter((name) => !own.includes(name));
   const settings = { ...topic.settings, ...picked(changed, names) };
-  if (names.length === 0 || checkTogether(settings) !== null) return topic;
+  if (names.length === 0 || checkConflicts(settings) !== null) return topic;
   return { ...topic, settings, version: topic.version + 1 };
 }
 
@@ -81,11 +81,11 @@ export function changedDefaults(
   if (!after.ok) return after;
   if (after.value.engine !== undefined)
     return failed('INVALID_SETTING', "engine cannot be changed dynamically; set it in the node's configuration");
-  const left = leftBy(altered, set);
+  const left = compatibleDefaults(altered, set);
   const before = withOverrides(left, altered);
   const changed = withOverrides(left, { ...altered, [scope]: after.value });
   // The node may have restarted with the memory engine after compaction became the default. That existing conflict must
   // not block other changes, so validate them as if for the local engine.
-  const wrong = checkTogether(checkTogether(before) === null ? changed : { ...changed, engine: 'local' });
+  const wrong = checkConflicts(checkConflicts(before) === null ? changed : { ...changed, engine: 'local' });
   return wrong === null ? after : { ok: false, fault: wrong };
 }

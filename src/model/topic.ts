@@ -166,7 +166,7 @@ export function segmentMsOf(settings: TopicSettings): number {
 }
 
 /** Checks a complete set of settings for conflicts. */
-export function checkTogether(settings: TopicSettings): Fault | null {
+export function checkConflicts(settings: TopicSettings): Fault | null {
   const { compactionLagMsMin: least, compactionLagMsMax: most } = settings;
   if (most >= 0 && least > most)
     return fault('INVALID_SETTING', `compactionLagMsMin is ${least}, above compactionLagMsMax, ${most}`);

@@ -30,14 +30,14 @@ export class FetchPartition implements TopicIdPartition {
   end: Offset = id(0);
   stable: Offset = id(0);
   /** True after the first read, when `begin` and `end` become valid. */
-  looked = false;
+  hasOffsets = false;
   /** Bytes returned in the fetch with the sequence number below. */
-  given = 0;
-  givenIn = 0;
+  bytesReturned = 0;
+  lastFetch = 0;
   /** Response bytes reserved for the read in flight. */
   reserved = 0;
   /** The partition's records did not fit in the previous response. */
-  isLate = false;
+  isDeferred = false;
   /** Id of the watch registered with the partition. Managed by the caller that runs the effects. */
   watch: number | undefined;
 
@@ -185,14 +185,14 @@ export class FetchSession<Hold> {
     entry.begin = read.begin;
     entry.end = read.end;
     entry.stable = read.stable;
-    if (!entry.looked) this.#seen.push(entry);
-    entry.looked = true;
+    if (!entry.hasOffsets) this.#seen.push(entry);
+    entry.hasOffsets = true;
     const fetch = entry.state === 'gone' ? null : this.#fetch;
     const isLate = fetch !== null && fetch.bytes > 0 && !fits(fetch, entry, read.bytes.length);
     const isGiven = fetch !== null && !isLate && read.bytes.length > 0;
     if (isGiven) this.#addRecords(fetch, entry, read, hold);
     else if (hold !== undefined) this.effects.push({ type: 'release', hold });
-    if (isLate && fetch.strictLimits && entry.given > 0) {
+    if (isLate && fetch.strictLimits && entry.bytesReturned > 0) {
       // The partition has had its turn. Others may still fill the response.
       entry.state = 'ready';
       this.#exhausted.add(entry);
@@ -209,12 +209,12 @@ export class FetchSession<Hold> {
     fetch.parts.push(aborted === undefined ? part : { ...part, aborted });
     if (hold !== undefined) fetch.holds.push(hold);
     fetch.bytes += bytes.length;
-    entry.given += bytes.length;
+    entry.bytesReturned += bytes.length;
   }
 
   #defer(fetch: Fetch<Hold>, entry: FetchPartition): void {
     fetch.cut = true;
-    entry.isLate = true;
+    entry.isDeferred = true;
     entry.state = 'ready';
     this.#ready.splice(fetch.deferred++, 0, entry);
   }
@@ -223,7 +223,7 @@ export class FetchSession<Hold> {
    * Called when a read must wait for the client to drain earlier responses. If the fetch already has records, it
    * completes and the read is deferred. Otherwise returns false, and the caller keeps the read waiting.
    */
-  crowded(entry: FetchPartition): boolean {
+  deferRead(entry: FetchPartition): boolean {
     if (entry.state !== 'gone') {
       if (this.#fetch === null || this.#fetch.bytes === 0) return false;
       this.#defer(this.#fetch, entry);
@@ -326,12 +326,12 @@ export class FetchSession<Hold> {
       if (fetch.cut || this.#reads === READS_MAX || space <= 0 || isResponseFull(fetch, entry.bytesMax)) break;
       this.#ready.shift();
       if (entry.state === 'gone') continue;
-      if (entry.givenIn !== this.#number) {
-        entry.givenIn = this.#number;
-        entry.given = 0;
+      if (entry.lastFetch !== this.#number) {
+        entry.lastFetch = this.#number;
+        entry.bytesReturned = 0;
       }
       if (isPartitionFull(entry, fetch)) this.#exhausted.add(entry);
-      else this.#read(entry, Math.min(entry.bytesMax - entry.given, space), space);
+      else this.#read(entry, Math.min(entry.bytesMax - entry.bytesReturned, space), space);
     }
     if (this.#reads > 0 || this.#locating > 0) return;
     const full = fetch.bytes >= Math.min(fetch.bytesMin, fetch.bytesMax) || this.#exhausted.size > 0;
@@ -342,8 +342,8 @@ export class FetchSession<Hold> {
   /** A deferred partition reserves all remaining space, so that no other partition can displace it again. */
   #read(entry: FetchPartition, bytesMax: number, space: number): void {
     entry.state = 'reading';
-    entry.reserved = entry.isLate ? space : bytesMax;
-    entry.isLate = false;
+    entry.reserved = entry.isDeferred ? space : bytesMax;
+    entry.isDeferred = false;
     this.#reads++;
     this.#reserved += entry.reserved;
     this.effects.push({ type: 'read', of: entry, offset: entry.next, bytesMax, uncommitted: this.#uncommitted });
@@ -382,8 +382,8 @@ export class FetchSession<Hold> {
   #reportOffsets(parts: Part[], some: Iterable<FetchPartition>): void {
     for (const entry of some) {
       const { topic, partition, begin, end, stable } = entry;
-      const gave = entry.givenIn === this.#number && entry.given > 0;
-      if (entry.looked && !gave && entry.state !== 'gone')
+      const gave = entry.lastFetch === this.#number && entry.bytesReturned > 0;
+      if (entry.hasOffsets && !gave && entry.state !== 'gone')
         parts.push({ topic, partition, begin, end, stable, bytes: NO_BYTES });
     }
   }
@@ -406,7 +406,7 @@ export class FetchSession<Hold> {
  * limit therefore counts as enough, unless the fetch is still below its minimum size.
  */
 function isPartitionFull(
-  { given, bytesMax }: FetchPartition,
+  { bytesReturned: given, bytesMax }: FetchPartition,
   fetch: Pick<Fetch<unknown>, 'bytes' | 'bytesMin'>,
 ): boolean {
   return given >= bytesMax || (2 * given > bytesMax && fetch.bytes >= fetch.bytesMin);
@@ -419,7 +419,7 @@ const isResponseFull = ({ bytes, bytesMin, bytesMax }: Fetch<unknown>, more: num
   bytes + more > bytesMax && 2 * bytes > bytesMax && bytes >= bytesMin;
 
 function fits(fetch: Fetch<unknown>, partition: FetchPartition, bytes: number): boolean {
-  if (fetch.strictLimits && partition.given + bytes > partition.bytesMax) return false;
+  if (fetch.strictLimits && partition.bytesReturned + bytes > partition.bytesMax) return false;
   return fetch.bytes + bytes <= fetch.bytesMax;
 }
 

@@ -3,7 +3,7 @@
  * for the connection to perform. It has no access to the clock or the socket.
  */
 import type { Fault, Result } from '../model/faults.ts';
-import type { Cutter } from './assembling.ts';
+import type { FrameSplitter } from './frame-assembler.ts';
 import type { Reply, Request } from './request.ts';
 
 /** An action for the connection, performed in order. `frame` is the number passed to {@link ProtocolSession.take}. */
@@ -31,13 +31,13 @@ export interface ProtocolSession {
   /** Client id, for logs and group descriptions. */
   readonly client: string;
   /** Whether responses can carry a throttle time. */
-  readonly tellsThrottle: boolean;
+  readonly reportsThrottle: boolean;
   /** True once the client has sent a valid request. The longer idle timeout applies from then on. */
-  readonly begun: boolean;
+  readonly established: boolean;
   /** Returns the frame's size, or 0 if more bytes are needed. A fault closes the connection. */
   measure(head: Uint8Array): Result<number>;
   /** Returns a splitter for an oversized frame, if the protocol can process it in parts. */
-  cutter?(head: Uint8Array): Cutter | null;
+  splitter?(head: Uint8Array): FrameSplitter | null;
   /**
    * Handles a complete frame, whose bytes stay valid until it is finished or its `last` request is issued. `counted`
    * means that a request-time quota applies: a protocol that reports throttling issues `throttle` before responding.

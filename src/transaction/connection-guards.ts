@@ -22,7 +22,7 @@ export class ConnectionGuards {
   }
 
   /** True if the request would change state and may be stale, so the client must send it again. */
-  doubts(transaction: Transaction | undefined, by: Connection, decision: Decision<unknown>): boolean {
+  requiresRetry(transaction: Transaction | undefined, by: Connection, decision: Decision<unknown>): boolean {
     if (transaction === undefined || decision.kind === 'refused' || decision.records.length === 0) return false;
     const guard = this.#guards.get(transaction) ?? new StaleConnectionGuard(this.#since);
     this.#guards.set(transaction, guard);
@@ -43,7 +43,7 @@ export class CommitConnectionGuards {
   readonly #committers = new Map<number, Committer>();
 
   /** True if the request may be stale and must be sent again. An older epoch passes here and is fenced later. */
-  doubts({ producer, epoch }: Writer, by: Connection): boolean {
+  requiresRetry({ producer, epoch }: Writer, by: Connection): boolean {
     const known = this.#committers.get(producer);
     if (known !== undefined && known.epoch === epoch) return known.voice.requiresRetry(by);
     if (known === undefined || known.epoch < epoch)

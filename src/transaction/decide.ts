@@ -10,7 +10,7 @@
 
 import type { Fault } from '../model/faults.ts';
 import { failed } from '../model/faults.ts';
-import { TRANSACTION_GROUPS_MAX, TRANSACTION_PLACES_MAX, TRANSACTIONAL_ID_CHARS_MAX } from '../model/limits.ts';
+import { TRANSACTION_GROUPS_MAX, TRANSACTION_PARTITIONS_MAX, TRANSACTIONAL_ID_CHARS_MAX } from '../model/limits.ts';
 import type { PackedPlace, TransactionRecord } from './record.ts';
 import { EPOCH_LAST, NONE, type Transaction } from './transaction.ts';
 import type { Transactions } from './transactions.ts';
@@ -153,12 +153,12 @@ export function join(all: Transactions, request: Join, now: number): Decision<Jo
   const missing = places.map(([partition]) => partition);
   if (request.verify || !adds) return { kind: 'done', records: NO_RECORDS, reply: { all: !adds, missing } };
   const withinLimits =
-    txn.places.size + places.length <= TRANSACTION_PLACES_MAX &&
+    txn.places.size + places.length <= TRANSACTION_PARTITIONS_MAX &&
     txn.groups.size + groups.length <= TRANSACTION_GROUPS_MAX;
   if (!withinLimits)
     return refuse(
       'INVALID_REQUEST',
-      `a transaction may have at most ${TRANSACTION_PLACES_MAX} partitions and ${TRANSACTION_GROUPS_MAX} groups`,
+      `a transaction may have at most ${TRANSACTION_PARTITIONS_MAX} partitions and ${TRANSACTION_GROUPS_MAX} groups`,
     );
   const record = { transaction: txn.id, at: now, type: 'joined', places, groups } as const;
   return { kind: 'done', records: [record], reply: { all: true, missing: [] } };

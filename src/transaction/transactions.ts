@@ -21,7 +21,7 @@ export class Transactions {
   }
 
   /** Returns all memory to the shared budget. Call when discarding this object. */
-  leave(): void {
+  dispose(): void {
     for (const transaction of this.#transactions.values()) this.#budget.note(-bytesOf(transaction));
     this.#transactions.clear();
   }

@@ -114,7 +114,7 @@ test('subscribers and partitions are notified of topic changes and deletion', (t
   const { asker } = world;
   const topic = asker.ask('catalog', create('orders', { partitions: 1 }))?.topic as Topic;
   asker.ask('metadata-cache/0', { type: 'resolve', topic: topic.id, create: false });
-  asker.ask('metadata-cache/0', { type: 'whoAmI', partition: topic.partitions[0] });
+  asker.ask('metadata-cache/0', { type: 'subscribePartition', partition: topic.partitions[0] });
   asker.ask('catalog', { type: 'alter', name: 'orders', partitions: 3, settings: { retentionMs: 60_000 } });
   asker.ask('catalog', { type: 'remove', name: 'orders' });
   const pushed = asker.heard.filter((message) => !('request' in message)).map((message) => message.type);
@@ -133,7 +133,7 @@ for (const [count, shards] of [
     for (let each = 0; each < count; each++) {
       last = `orders-${each}`;
       const topic = topicOf(asker.ask('catalog', create(last, { partitions: 1 })));
-      asker.ask('metadata-cache/0', { type: 'whoAmI', partition: topic.partitions[0] });
+      asker.ask('metadata-cache/0', { type: 'subscribePartition', partition: topic.partitions[0] });
     }
     const change = { scope: 'all', settings: { retentionMs: 5_000 } };
     const request = asker.send('catalog', { type: 'alterDefaults', change, validateOnly: false });
@@ -153,15 +153,15 @@ test('an unknown partition is reported as deleted, after a delay if its topic ma
   const { asker } = world;
   const topic = asker.ask('catalog', create('orders', { partitions: 2 }))?.topic as Topic;
   asker.ask('catalog', { type: 'remove', name: 'orders' });
-  asker.ask('metadata-cache/0', { type: 'whoAmI', partition: topic.partitions[0] });
+  asker.ask('metadata-cache/0', { type: 'subscribePartition', partition: topic.partitions[0] });
   t.deepEqual(asker.heard.at(-1), { type: 'gone' });
   const before = asker.heard.length;
-  asker.ask('metadata-cache/0', { type: 'whoAmI', partition: (topic.partitions[1] ?? 0) + 1 });
+  asker.ask('metadata-cache/0', { type: 'subscribePartition', partition: (topic.partitions[1] ?? 0) + 1 });
   t.is(asker.heard.length, before, 'it waits');
   const later = asker.ask('catalog', create('later', { partitions: 1 }))?.topic as Topic;
   t.is(later.partitions[0], ((topic.partitions[1] ?? 0) + 1) as never);
   t.is(asker.heard.find((message) => message.topicName === 'later')?.type, 'configure');
-  asker.ask('metadata-cache/0', { type: 'whoAmI', partition: 1_000 });
+  asker.ask('metadata-cache/0', { type: 'subscribePartition', partition: 1_000 });
   world.advance(4_000);
   t.is(asker.heard.filter(({ type }) => type === 'gone').length, 1);
   world.advance(2_000);

@@ -3,7 +3,7 @@
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import { fieldsCodec } from '../../runtime/transport/envelope.ts';
-import { batchesIn, crcHolds, readBaseOffset } from '../../src/model/batch.ts';
+import { batchesIn, hasValidCrc, readBaseOffset } from '../../src/model/batch.ts';
 import { id } from '../../src/model/ids.ts';
 import { OUTBOX_BYTES_MAX, REQUESTS_IN_FLIGHT_MAX } from '../../src/model/limits.ts';
 import { encodeHello, encodeRequest } from '../../src/protocols/native/codec.ts';
@@ -75,7 +75,7 @@ test('small and large batches produced to two shards can be fetched', async (t) 
       [1, 2, 1],
     ]);
     for (const part of fetched.parts)
-      for (const batch of batchesIn(part.bytes)) t.true(crcHolds(batch, 0, (bytes) => crc32c(bytes as Buffer)));
+      for (const batch of batchesIn(part.bytes)) t.true(hasValidCrc(batch, 0, (bytes) => crc32c(bytes as Buffer)));
   });
 });
 

@@ -181,7 +181,7 @@ test('a crash of the coordinator or its log keeps all state and fails held reque
   const { epoch } = it.call<HeartbeatReply>(joining('a'));
   const name = coordinatorName(GROUP);
   const held = it.asker.sendCall(beatOf({ member: 'a', epoch, waitMs: 60_000 }));
-  const { bytes } = it.groupRoom;
+  const { bytes } = it.groupBudget;
   t.true(bytes > 0);
   it.asker.send(name.replace('coordinator', 'partition'), { type: 'crash' });
   it.advance(1_000);
@@ -190,7 +190,7 @@ test('a crash of the coordinator or its log keeps all state and fails held reque
   it.asker.send(name, { type: 'nonsense' });
   it.advance(1_000);
   t.is(it.beat({ member: 'a', epoch }).epoch, epoch);
-  t.is(it.groupRoom.bytes, bytes, 'its groups are counted once');
+  t.is(it.groupBudget.bytes, bytes, 'its groups are counted once');
 });
 
 test('a log written by a newer version fails requests with UNSUPPORTED_VERSION', (t) => {

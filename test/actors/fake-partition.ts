@@ -3,7 +3,7 @@
  * crashes.
  */
 
-import type { PartitionAnswer, PartitionRequest } from '../../actors/partition/contract.ts';
+import type { PartitionRequest, PartitionResponse } from '../../actors/partition/contract.ts';
 import type { Actor, Address, Context } from '../../runtime/actor.ts';
 import { readMaxTimestamp, readNextOffset, stampBatch } from '../../src/model/batch.ts';
 import { type Fault, type FaultCode, fault } from '../../src/model/faults.ts';
@@ -44,7 +44,7 @@ export class FakeLog {
   #held: (() => void)[] = [];
   #watchers: { readonly offset: number; readonly ready: () => void }[] = [];
 
-  append(message: Append, answer: (answer: PartitionAnswer) => void): void {
+  append(message: Append, answer: (answer: PartitionResponse) => void): void {
     this.appends++;
     this.following.push(message.follows === true);
     const { request } = message;
@@ -70,7 +70,7 @@ export class FakeLog {
     else commit();
   }
 
-  mark({ request, producer, epoch, commit }: Mark, answer: (answer: PartitionAnswer) => void): void {
+  mark({ request, producer, epoch, commit }: Mark, answer: (answer: PartitionResponse) => void): void {
     this.marks.push({ producer, epoch, commit });
     if (this.marking === 'answers')
       answer({ type: 'appended', request, baseOffset: id(this.end), begin: id(this.begin) });
@@ -121,7 +121,7 @@ export class FakeLog {
     return { sizeBytes, timestamp: first === undefined ? -1 : readMaxTimestamp(first.bytes) };
   }
 
-  described(request: number): PartitionAnswer {
+  described(request: number): PartitionResponse {
     const end = id<Offset>(this.committed);
     const offsets = { begin: id<Offset>(this.begin), end, durable: end, appended: id<Offset>(this.end) };
     const rest = { opened: id<Offset>(this.opened), sizeBytes: this.sizeBytes, segments: 1, damaged: [] };
@@ -145,7 +145,7 @@ export function fakePartition(log: FakeLog, context: Context): Actor<PartitionRe
       alive = false;
     },
     receive(message: PartitionRequest | Crash, from: Address): void {
-      const answer = (reply: PartitionAnswer): void => {
+      const answer = (reply: PartitionResponse): void => {
         if (alive) context.reply(from, reply);
       };
       const begin: Offset = id(log.begin);

@@ -1,6 +1,6 @@
 /** Connections, fetch sessions and large requests reserve heap budget, are rejected without it, and release it. */
 import test from 'ava';
-import { CONNECTION_BYTES, FOLLOWED_BYTES, QUESTION_BYTES } from '../../actors/heap-budget.ts';
+import { CONNECTION_BYTES, FETCH_PARTITION_BYTES, PARTITION_REQUEST_BYTES } from '../../actors/heap-budget.ts';
 import { id } from '../../src/model/ids.ts';
 import type { FetchReply, FetchRequest, OffsetsRequest, RefusedReply } from '../../src/protocols/request.ts';
 import { batchOf, ConnectionWorld } from './connection/world.ts';
@@ -25,8 +25,8 @@ async function eventually(condition: () => boolean): Promise<void> {
   }
 }
 
-async function inWorld(heapRoomBytes: number, run: (world: ConnectionWorld) => Promise<void>): Promise<void> {
-  const world = new ConnectionWorld({ heapRoomBytes });
+async function inWorld(heapBudgetBytes: number, run: (world: ConnectionWorld) => Promise<void>): Promise<void> {
+  const world = new ConnectionWorld({ heapBudgetBytes });
   try {
     await run(world);
     if (world.failures.length > 0) throw new Error(world.failures.join('\n'));
@@ -36,12 +36,12 @@ async function inWorld(heapRoomBytes: number, run: (world: ConnectionWorld) => P
 }
 
 test('fetch partitions above the budget are rejected until others are released', async (t) => {
-  await inWorld(2 * CONNECTION_BYTES + 2 * FOLLOWED_BYTES, async (world) => {
+  await inWorld(2 * CONNECTION_BYTES + 2 * FETCH_PARTITION_BYTES, async (world) => {
     const first = await world.client();
     const second = await world.client();
     const both = await first.ask<FetchReply>(fetchOf({ add: [add(0), add(1)] }));
     t.is(both.call, 'fetch');
-    t.is(world.heapRoom.bytes, 2 * CONNECTION_BYTES + 2 * FOLLOWED_BYTES);
+    t.is(world.heapBudget.bytes, 2 * CONNECTION_BYTES + 2 * FETCH_PARTITION_BYTES);
     const refused = await second.ask<RefusedReply>(fetchOf({ add: [add(0)] }));
     t.like(refused, { call: 'refused', fault: { code: 'OVERLOADED' } });
     t.regex(refused.fault.message, /too many partitions in fetch sessions/);
@@ -52,18 +52,18 @@ test('fetch partitions above the budget are rejected until others are released',
     const again = await second.ask<RefusedReply>(fetchOf({ session: one.session, add: [add(1)] }));
     t.like(again, { call: 'refused', fault: { code: 'OVERLOADED' } });
     await first.ask(fetchOf({ session: both.session, close: true }));
-    t.is(world.heapRoom.bytes, 2 * CONNECTION_BYTES + FOLLOWED_BYTES);
+    t.is(world.heapBudget.bytes, 2 * CONNECTION_BYTES + FETCH_PARTITION_BYTES);
     t.is((await second.ask<FetchReply>(fetchOf({ session: one.session, add: [add(1)] }))).call, 'fetch');
 
     second.socket.destroy();
-    await eventually(() => world.heapRoom.bytes === CONNECTION_BYTES);
+    await eventually(() => world.heapBudget.bytes === CONNECTION_BYTES);
     first.socket.destroy();
-    await eventually(() => world.heapRoom.bytes === 0);
+    await eventually(() => world.heapBudget.bytes === 0);
   });
 });
 
 test('failed and duplicate fetch partitions use no budget', async (t) => {
-  await inWorld(CONNECTION_BYTES + 4 * FOLLOWED_BYTES, async (world) => {
+  await inWorld(CONNECTION_BYTES + 4 * FETCH_PARTITION_BYTES, async (world) => {
     const client = await world.client();
     const nowhere = { ...add(0), topic: id<never>(99) };
     const fetched = await client.ask<FetchReply>(fetchOf({ add: [add(0), add(0), nowhere] }));
@@ -71,12 +71,12 @@ test('failed and duplicate fetch partitions use no budget', async (t) => {
       fetched.parts.map((part) => part.fault?.code),
       ['UNKNOWN_TOPIC'],
     );
-    t.is(world.heapRoom.bytes, CONNECTION_BYTES + FOLLOWED_BYTES);
+    t.is(world.heapBudget.bytes, CONNECTION_BYTES + FETCH_PARTITION_BYTES);
   });
 });
 
 test('requests for many partitions reserve budget while in flight', async (t) => {
-  await inWorld(2 * CONNECTION_BYTES + 100 * QUESTION_BYTES, async (world) => {
+  await inWorld(2 * CONNECTION_BYTES + 100 * PARTITION_REQUEST_BYTES, async (world) => {
     const first = await world.client();
     const second = await world.client();
     const about = (topic: number): OffsetsRequest => ({
@@ -85,7 +85,7 @@ test('requests for many partitions reserve budget while in flight', async (t) =>
     });
     // Topic 2 never answers.
     first.send(about(2));
-    await eventually(() => world.heapRoom.bytes === 2 * CONNECTION_BYTES + 60 * QUESTION_BYTES);
+    await eventually(() => world.heapBudget.bytes === 2 * CONNECTION_BYTES + 60 * PARTITION_REQUEST_BYTES);
     t.like(await second.ask(about(1)), { call: 'refused', fault: { code: 'OVERLOADED' } });
     const batch = batchOf(1);
     const parts = Array.from({ length: 60 }, (_, partition) => ({ ...place(partition), batch }));
@@ -94,9 +94,9 @@ test('requests for many partitions reserve budget while in flight', async (t) =>
     const unheard = second.send({ ...produce, acks: 'none' });
 
     first.socket.destroy();
-    await eventually(() => world.heapRoom.bytes === CONNECTION_BYTES);
+    await eventually(() => world.heapBudget.bytes === CONNECTION_BYTES);
     t.is((await second.ask(about(1))).call, 'offsets');
-    t.is(world.heapRoom.bytes, CONNECTION_BYTES);
+    t.is(world.heapBudget.bytes, CONNECTION_BYTES);
     t.false(
       second.replies.some(({ correlation }) => correlation === unheard),
       'without acks there is no answer',
@@ -114,7 +114,7 @@ test('a connection above the budget is rejected until another closes', async (t)
     );
     t.like(second.replies[0]?.reply, { call: 'refused', fault: { code: 'OVERLOADED' } });
     first.socket.destroy();
-    await eventually(() => world.heapRoom.bytes === 0);
+    await eventually(() => world.heapBudget.bytes === 0);
     await world.client();
     t.is(world.connections(), 1);
   });

@@ -2,7 +2,7 @@
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import { makeJournal } from '../../actors/journal.ts';
-import { ENTRY_BYTES, type Entry, SIDECAR_SEED, writeEntry } from '../../src/log/format/entry.ts';
+import { ENTRY_BYTES, type Entry, INDEX_SEED, writeEntry } from '../../src/log/format/entry.ts';
 import { parseJournalName } from '../../src/log/format/paths.ts';
 import { GroupWriter } from '../../src/log/format/write-group.ts';
 import { readCrc } from '../../src/model/batch.ts';
@@ -36,7 +36,7 @@ function forged(sequence: number): Uint8Array {
     durable: id(2),
     flags: 0,
   };
-  writeEntry(entry, 0, place, SIDECAR_SEED, crc32c);
+  writeEntry(entry, 0, place, INDEX_SEED, crc32c);
   const writer = new GroupWriter(new Uint8Array(64 * KIB), crc32c);
   writer.begin(1);
   writer.copyIntoGroup(entry, body);

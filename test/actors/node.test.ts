@@ -12,7 +12,7 @@ for (const kind of ['partition', 'coordinator', 'transactions', 'catalog', 'meta
     const crashes = new CrashHistory();
     let now = 0;
     for (let crash = 0; crash < 200; crash++) {
-      const { directive, waitMs } = crashes.judge(supervision, now);
+      const { directive, waitMs } = crashes.record(supervision, now);
       t.is(directive, 'restart', `crash ${crash} after ${now} ms`);
       now += waitMs;
     }

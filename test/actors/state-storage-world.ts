@@ -1,7 +1,7 @@
 /** Runs the catalog and group coordinators on the real log and journal, over a simulated disk that can lose power. */
 import { crc32c } from '@node-rs/crc32';
 import { makeCatalog } from '../../actors/catalog.ts';
-import { type CoordinatorAnswer, coordinatorAddress, type GroupRequest } from '../../actors/coordinator/contract.ts';
+import { type CoordinatorResponse, coordinatorAddress, type GroupRequest } from '../../actors/coordinator/contract.ts';
 import { makeCoordinator } from '../../actors/coordinator.ts';
 import { makeJournal } from '../../actors/journal.ts';
 import { makeMetadataCache } from '../../actors/metadata-cache.ts';
@@ -67,11 +67,11 @@ export class StorageNode {
         freeRatioMin: 0,
         memoryEnds: new Map(),
         compactions: new CompactionLock(),
-        unlisted: new UnindexedBudget(64 * MIB),
+        unindexed: new UnindexedBudget(64 * MIB),
         pace: new FlushPace(),
-        starving: new PendingAppendBudget(64 * MIB),
+        pendingAppends: new PendingAppendBudget(64 * MIB),
         producers: new ProducerBudget(64 * MIB),
-        groupRoom: new CoordinatorStateBudget(),
+        groupBudget: new CoordinatorStateBudget(),
         rereads: new PageCachePolicy(0),
       },
       arenaBytes: 64 * MIB,
@@ -117,7 +117,7 @@ export class StorageNode {
       client: 'test',
       host: '127.0.0.1',
       ask,
-    }) as unknown as CoordinatorAnswer;
+    }) as unknown as CoordinatorResponse;
     if (answer.type !== 'answered') throw new Error(answer.type === 'refused' ? answer.fault.message : answer.type);
     return answer.reply as R;
   }

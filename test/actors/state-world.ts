@@ -2,7 +2,7 @@
 import { crc32c } from '@node-rs/crc32';
 import { makeCatalog } from '../../actors/catalog.ts';
 import {
-  type CoordinatorAnswer,
+  type CoordinatorResponse,
   coordinatorAddress,
   type GroupReply,
   type GroupRequest,
@@ -29,7 +29,7 @@ export const codec: StateCodec = { encode: encodeValue, decode: decodeValue, crc
 
 const transactionsInit = {
   codec,
-  transactionRoom: new CoordinatorStateBudget(),
+  transactionBudget: new CoordinatorStateBudget(),
   transactionMsMax: 900_000,
   transactionalIdMs: 3_600_000,
 };
@@ -40,7 +40,7 @@ export const RETENTION_MS = 3_600_000;
 export type Answer = Message & Record<string, unknown>;
 
 /** A test actor that sends requests and records every message it receives. */
-export class Asker {
+export class TestClient {
   /** Looked up on each use, because a shard restart replaces the context. */
   readonly #find: () => Context;
   readonly #world: World;
@@ -75,8 +75,8 @@ export class Asker {
   }
 
   /** Sends a request to its group's coordinator. */
-  call(ask: GroupRequest & { readonly group: string }, openedAt = 0): CoordinatorAnswer | undefined {
-    return this.ask(coordinatorName(ask.group), asking(ask, openedAt)) as CoordinatorAnswer | undefined;
+  call(ask: GroupRequest & { readonly group: string }, openedAt = 0): CoordinatorResponse | undefined {
+    return this.ask(coordinatorName(ask.group), asking(ask, openedAt)) as CoordinatorResponse | undefined;
   }
 
   sendCall(ask: GroupRequest & { readonly group: string }): number {
@@ -84,7 +84,7 @@ export class Asker {
   }
 
   reply(request: number): GroupReply | undefined {
-    const answer = this.answer(request) as CoordinatorAnswer | undefined;
+    const answer = this.answer(request) as CoordinatorResponse | undefined;
     return answer?.type === 'answered' ? answer.reply : undefined;
   }
 }
@@ -109,7 +109,7 @@ export interface StateWorldOptions {
 export class StateWorld {
   readonly logs: Map<number, FakeLog>;
   readonly world: World;
-  readonly askers: Asker[] = [];
+  readonly askers: TestClient[] = [];
 
   /** @param logs the logs of an earlier instance, to simulate a restart. */
   constructor(options: StateWorldOptions = {}, logs = new Map<number, FakeLog>()) {
@@ -126,17 +126,17 @@ export class StateWorld {
     );
     this.world = new World({ ...this.#tree(autoCreate, startedAt), asker }, { shards, drawn });
     for (let shard = 0; shard < shards; shard++) {
-      const each = new Asker(() => contexts[shard] as Context, this.world);
+      const each = new TestClient(() => contexts[shard] as Context, this.world);
       heard[shard] = (message): void => void each.heard.push(message as Answer);
       this.askers.push(each);
     }
   }
 
   /** One group memory budget for all shards. */
-  readonly groupRoom = new CoordinatorStateBudget();
+  readonly groupBudget = new CoordinatorStateBudget();
 
-  get asker(): Asker {
-    return this.askers[0] as Asker;
+  get asker(): TestClient {
+    return this.askers[0] as TestClient;
   }
 
   log(partition: number): FakeLog {
@@ -167,7 +167,7 @@ export class StateWorld {
 
   #tree(autoCreate: boolean, startedAt: number): Tree {
     const defaults = { partitions: 4, settings: TOPIC_DEFAULTS };
-    const { groupRoom } = this;
+    const { groupBudget } = this;
     const supervised: Pick<Kind, 'supervision' | 'mailboxMax'> = {
       supervision: { directive: 'restart', crashesMax: 10, windowMs: 1_000, backoffMs: [10, 40] },
       mailboxMax: 10_000,
@@ -214,7 +214,7 @@ export class StateWorld {
               migration: 'bidirectional',
               groupBounds: GROUP_BOUNDS,
               startedAt,
-              groupRoom,
+              groupBudget,
             },
           }),
         place: (key, shards) => Number(key) % shards,

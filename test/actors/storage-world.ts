@@ -6,7 +6,7 @@ import { crc32c } from '@node-rs/crc32';
 import { makeJanitor } from '../../actors/janitor.ts';
 import type { StorageInit } from '../../actors/journal/contract.ts';
 import { makeJournal } from '../../actors/journal.ts';
-import { type PartitionAnswer, type PartitionRequest, partitionAddress } from '../../actors/partition/contract.ts';
+import { type PartitionRequest, type PartitionResponse, partitionAddress } from '../../actors/partition/contract.ts';
 import { PendingAppendBudget } from '../../actors/partition/held-requests.ts';
 import { CompactionLock } from '../../actors/partition/maintenance/compaction-lock.ts';
 import { PageCachePolicy } from '../../actors/partition/read/page-cache-policy.ts';
@@ -79,7 +79,7 @@ export class StorageWorld {
   readonly gone = new Set<number>();
   #system: InProcessShards | null = null;
   #client: Context | null = null;
-  #answers = new Map<number, PartitionAnswer>();
+  #answers = new Map<number, PartitionResponse>();
   #request = 0;
   readonly #options: StorageOptions;
 
@@ -177,9 +177,9 @@ export class StorageWorld {
       freeRatioMin: 0,
       memoryEnds: new Map(),
       compactions: new CompactionLock(),
-      unlisted: new UnindexedBudget(64 * MIB),
+      unindexed: new UnindexedBudget(64 * MIB),
       pace: new FlushPace(),
-      starving: new PendingAppendBudget(this.#options.arenaBytes ?? 64 * MIB),
+      pendingAppends: new PendingAppendBudget(this.#options.arenaBytes ?? 64 * MIB),
       producers: new ProducerBudget(64 * MIB),
       rereads: new PageCachePolicy(64 * MIB),
       readAhead: new ReadAheadBudget(8),
@@ -218,7 +218,7 @@ export class StorageWorld {
   #metadataCache(context: Context): Actor {
     const receive = (message: Message, from: Address): void => {
       const known = message as { type: string; partition?: PartitionId };
-      if (known.type !== 'whoAmI') return;
+      if (known.type !== 'subscribePartition') return;
       const settings = this.ownSettings.get(known.partition ?? -1) ?? this.settings;
       const configure = { type: 'configure', topic: id(1), topicName: 't', partition: id(0), settings };
       context.reply(from, this.gone.has(known.partition ?? -1) ? { type: 'gone' } : configure);
@@ -258,7 +258,7 @@ export class StorageWorld {
     const { lease, ...rest } = message;
     const copied = message.bytes === undefined ? rest : { ...rest, bytes: message.bytes.slice() };
     lease?.release();
-    this.#answers.set(message.request, copied as unknown as PartitionAnswer);
+    this.#answers.set(message.request, copied as unknown as PartitionResponse);
   }
 
   /** Kills a shard and replaces it once the other shards have released its memory. */
@@ -299,20 +299,20 @@ export class StorageWorld {
     this.run(1);
   }
 
-  answer(request: number): PartitionAnswer | undefined {
+  answer(request: number): PartitionResponse | undefined {
     return this.#answers.get(request);
   }
 
   /** Sends and waits for the answer. */
-  ask<Type extends PartitionAnswer['type']>(
+  ask<Type extends PartitionResponse['type']>(
     to: number,
     request: Partial<PartitionRequest> & { type: PartitionRequest['type'] },
     ms = 10_000,
-  ): PartitionAnswer & { type: Type } {
+  ): PartitionResponse & { type: Type } {
     const number = this.send(to, request);
     if (!this.until(() => this.#answers.has(number), ms))
       throw new Error(`no answer to ${request.type}: ${this.logged.slice(-5).join('\n')}`);
-    return this.#answers.get(number) as PartitionAnswer & { type: Type };
+    return this.#answers.get(number) as PartitionResponse & { type: Type };
   }
 
   /** Appends a batch of a transaction and does not wait. */
@@ -348,8 +348,8 @@ export class StorageWorld {
   /** Appends and waits; @returns the base offset or the fault's code. */
   appended(to: number, bytes: Uint8Array): number | string {
     const answer = this.ask(to, { type: 'append', acks: 'all', bytes });
-    if (answer.type === 'refused') return (answer as PartitionAnswer & { type: 'refused' }).fault.code;
-    return (answer as PartitionAnswer & { type: 'appended' }).baseOffset;
+    if (answer.type === 'refused') return (answer as PartitionResponse & { type: 'refused' }).fault.code;
+    return (answer as PartitionResponse & { type: 'appended' }).baseOffset;
   }
 
   /** Appends enough to roll the journal file and flush the previous one. Returns the number of acknowledged batches. */
@@ -366,7 +366,7 @@ export class StorageWorld {
     const found: [number, string][] = [];
     let offset = id<Offset>(from);
     for (;;) {
-      const answer = this.ask(to, { type: 'read', offset, bytesMax }) as PartitionAnswer;
+      const answer = this.ask(to, { type: 'read', offset, bytesMax }) as PartitionResponse;
       if (answer.type === 'refused') return answer.fault.code;
       if (answer.type !== 'records' || answer.next === offset) return found;
       found.push(...records(answer.bytes).filter(([at]) => at >= from));
@@ -376,7 +376,7 @@ export class StorageWorld {
     }
   }
 
-  described(to: number): PartitionAnswer & { type: 'described' } {
+  described(to: number): PartitionResponse & { type: 'described' } {
     return this.ask<'described'>(to, { type: 'describe' });
   }
 

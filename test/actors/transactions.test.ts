@@ -4,7 +4,7 @@ import { coordinatorOf } from '../../src/group/hash.ts';
 import { type FaultCode, fault } from '../../src/model/faults.ts';
 import type { End, Joined, Writer } from '../../src/transaction/decide.ts';
 import { transactionsOf } from '../../src/transaction/hash.ts';
-import { type Answer, type Asker, StateWorld } from './state-world.ts';
+import { type Answer, StateWorld, type TestClient } from './state-world.ts';
 
 const ID = 'pay';
 const KEY = transactionsOf(ID);
@@ -230,7 +230,7 @@ for (const trouble of ['a refused write', 'a crash'])
   });
 
 /** A transactional commit of offset 42 without a member id. */
-function committing(who: Writer, topic: number): Parameters<Asker['call']>[0] {
+function committing(who: Writer, topic: number): Parameters<TestClient['call']>[0] {
   const offsets = [{ topic, partition: 0, offset: 42, leaderEpoch: -1, metadata: '' }];
   const ask = { call: 'commitInTransaction', group: GROUP, transaction: ID, ...who, joins: true };
   return { ...ask, generation: -1, member: '', offsets } as never;

@@ -4,21 +4,21 @@ import test from 'ava';
 import type { FaultCode } from '../../src/model/faults.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';
 import { smallBatch } from '../model/batches.ts';
-import { type Answer, codeOf, type Fields, Hostile, partsOf } from './hostile.ts';
+import { codeOf, type Fields, partsOf, RawClient, type RawResponse } from './raw-client.ts';
 import { attacks, SMALL, type Target, targetOf } from './target.ts';
 
 const target = targetOf(test);
 
 /** Returns the id of the canary client's topic. The canary would notice a batch that was wrongly stored there. */
-async function canaryTopic(client: Hostile): Promise<number> {
-  const { fields } = await client.ask('resolve', { names: ['honest'], create: false });
+async function canaryTopic(client: RawClient): Promise<number> {
+  const { fields } = await client.request('resolve', { names: ['honest'], create: false });
   const [first] = fields.topics as readonly { readonly topic: { readonly id: number } }[];
   return first?.topic.id ?? -1;
 }
 
-function produce(client: Hostile, topic: number, batch: Uint8Array, length = batch.length): Promise<Answer> {
+function produce(client: RawClient, topic: number, batch: Uint8Array, length = batch.length): Promise<RawResponse> {
   const parts = [{ topic, partition: 0, length }];
-  return client.ask('produce', { acks: 'all', timeoutMs: 60_000, parts }, batch);
+  return client.request('produce', { acks: 'all', timeoutMs: 60_000, parts }, batch);
 }
 
 /** Returns a modified batch with a recomputed checksum. */
@@ -60,8 +60,8 @@ function agree(bytes: Buffer, count: number): void {
 }
 
 const ends = async (on: Target): Promise<unknown> => {
-  const client = await Hostile.greeted(on.port);
-  const described = await client.ask('describeTopic', { name: 'victim' });
+  const client = await RawClient.greeted(on.port);
+  const described = await client.request('describeTopic', { name: 'victim' });
   await client.close();
   return (described.fields.partitions as readonly Fields[])[0]?.appended;
 };
@@ -69,8 +69,8 @@ const ends = async (on: Target): Promise<unknown> => {
 test.serial(
   'malformed batches get specific errors and are not stored',
   attacks(target, SMALL, async (t, on) => {
-    const client = await Hostile.greeted(on.port);
-    const made = await client.ask('createTopic', { name: 'victim', partitions: 1, settings: {} });
+    const client = await RawClient.greeted(on.port);
+    const made = await client.request('createTopic', { name: 'victim', partitions: 1, settings: {} });
     const { id } = made.fields.topic as { readonly id: number };
     t.is(codeOf(partsOf(await produce(client, id, smallBatch(2)))[0]), '', 'a valid batch is accepted');
     for (const [what, batch, code] of malformed) {
@@ -85,7 +85,7 @@ test.serial(
       t.regex(codeOf(partsOf(await produce(client, id, batch))[0]), /^(CORRUPT|UNSUPPORTED)_BATCH$/, `bit ${8 * at}`);
     }
     t.is(await ends(on), 2, 'only the valid batch is stored');
-    await client.ask('deleteTopic', { name: 'victim' });
+    await client.request('deleteTopic', { name: 'victim' });
     await client.close();
   }),
 );
@@ -93,7 +93,7 @@ test.serial(
 test.serial(
   'part lengths that do not match the payload fail the whole request',
   attacks(target, SMALL, async (t, { port }) => {
-    const client = await Hostile.greeted(port);
+    const client = await RawClient.greeted(port);
     const topic = await canaryTopic(client);
     const batch = smallBatch(1);
     for (const length of [1, batch.length - 1, batch.length + 1, 16 * MIB]) {
@@ -101,10 +101,10 @@ test.serial(
       t.is(code, 'INVALID_REQUEST', `${length} for ${batch.length}`);
     }
     for (const length of [0, -1, 2 ** 31, 2 ** 53, '1', null])
-      t.is(codeOf(await client.ask('produce', one(topic, length), batch)), 'INVALID_REQUEST', String(length));
+      t.is(codeOf(await client.request('produce', one(topic, length), batch)), 'INVALID_REQUEST', String(length));
     const twice = { ...one(topic, batch.length), parts: [part(topic, batch.length), part(topic, batch.length)] };
     const both = Buffer.concat([batch, batch]);
-    t.is(codeOf(await client.ask('produce', twice, both)), 'INVALID_REQUEST', 'a partition twice');
+    t.is(codeOf(await client.request('produce', twice, both)), 'INVALID_REQUEST', 'a partition twice');
     await client.close();
   }),
 );
@@ -119,7 +119,7 @@ const one = (topic: number, length: unknown): Fields => ({
 test.serial(
   'an oversized batch is rejected, and thousands of parts each get a result',
   attacks(target, { peakMib: 96, leftMib: 96 }, async (t, { port }) => {
-    const client = await Hostile.greeted(port);
+    const client = await RawClient.greeted(port);
     const topic = await canaryTopic(client);
     const large = changed(() => undefined, 40_000);
     t.true(large.length > MIB);
@@ -132,7 +132,7 @@ test.serial(
       length: batch.length,
     }));
     const raw = Buffer.concat(parts.map(() => batch));
-    const many = await client.ask('produce', { acks: 'all', timeoutMs: 60_000, parts }, raw);
+    const many = await client.request('produce', { acks: 'all', timeoutMs: 60_000, parts }, raw);
     const codes = new Set<FaultCode | ''>(partsOf(many).map(codeOf));
     t.deepEqual([partsOf(many).length, ...codes], [9_000, 'UNKNOWN_TOPIC']);
     await client.close();

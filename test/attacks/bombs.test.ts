@@ -16,7 +16,7 @@ import { deleteTopics } from '../../src/protocols/kafka/calls/delete-topics.ts';
 import { listOffsets } from '../../src/protocols/kafka/calls/list-offsets.ts';
 import { NO_UUID } from '../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../src/protocols/kafka/faults.ts';
-import { append, fetched } from '../clients/kafka/asking.ts';
+import { append, fetched } from '../clients/kafka/requests.ts';
 import { Wire } from '../clients/kafka/wire.ts';
 import { attacks, type Target, targetOf } from './target.ts';
 
@@ -98,12 +98,12 @@ function batchOf({ codec, body }: Bomb): Uint8Array {
 async function makeTopic(by: Wire, name: string, settings: Readonly<Record<string, string>>): Promise<void> {
   const configs = Object.entries(settings).map(([key, value]) => ({ name: key, value }));
   const asked = { name, numPartitions: 1, replicationFactor: -1, assignments: [], configs };
-  const made = await by.ask(createTopics, 7, { topics: [asked], timeoutMs: 60_000, validateOnly: false });
+  const made = await by.request(createTopics, 7, { topics: [asked], timeoutMs: 60_000, validateOnly: false });
   if (made?.topics[0]?.errorCode !== errors.NONE) throw new Error(`${name}: ${made?.topics[0]?.errorMessage}`);
 }
 
 async function remove(by: Wire, name: string): Promise<number | undefined> {
-  const answer = await by.ask(deleteTopics, 6, { topics: [{ name, topicId: NO_UUID }], timeoutMs: 60_000 });
+  const answer = await by.request(deleteTopics, 6, { topics: [{ name, topicId: NO_UUID }], timeoutMs: 60_000 });
   return answer?.responses[0]?.errorCode;
 }
 
@@ -187,14 +187,14 @@ test.serial(
         t.is((await append(wire, 'mined', batch))?.errorCode, errors.NONE);
       const at = async (timestamp: number): Promise<unknown> => {
         const topics = [{ name: 'mined', partitions: [{ partitionIndex: 0, timestamp }] }];
-        const told = await wire.ask(listOffsets, 9, { replicaId: -1, isolationLevel: 0, topics });
+        const told = await wire.request(listOffsets, 9, { replicaId: -1, isolationLevel: 0, topics });
         return told?.topics[0]?.partitions[0]?.offset;
       };
       // The first batch cannot be decompressed, so lookups return its base offset.
       for (let times = 0; times < 20; times++) t.deepEqual([await at(0), await at(-3)], [0, 0]);
       const configs = Object.entries(COMPACT).map(([name, value]) => ({ name, value }));
       const altered = [{ resourceType: 2, resourceName: 'mined', configs }];
-      const answer = await wire.ask(alterConfigs, 2, { resources: altered, validateOnly: false });
+      const answer = await wire.request(alterConfigs, 2, { resources: altered, validateOnly: false });
       t.is(answer?.responses[0]?.errorCode, errors.NONE);
       let left = await stored(wire, 'mined');
       // All valid batches have the same key, so only the latest remains.

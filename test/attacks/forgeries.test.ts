@@ -21,12 +21,12 @@ import { produce } from '../../src/protocols/kafka/calls/produce.ts';
 import { pushTelemetry } from '../../src/protocols/kafka/calls/push-telemetry.ts';
 import { NO_UUID } from '../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../src/protocols/kafka/faults.ts';
-import { append, batch, fetched, fetching, newTopic, produced } from '../clients/kafka/asking.ts';
+import { append, batch, fetched, fetchRequest, newTopic, produceRequest } from '../clients/kafka/requests.ts';
 import { Wire } from '../clients/kafka/wire.ts';
 import { sized } from '../long.ts';
+import { bodiesOf, withBadLengths } from '../protocols/kafka/bad-lengths.ts';
 import { calls } from '../protocols/kafka/calls.ts';
 import { requestFrame } from '../protocols/kafka/frames.ts';
-import { bodiesOf, liesOf } from '../protocols/kafka/lies.ts';
 import { attacks, SMALL, type Target, targetOf } from './target.ts';
 
 const target = targetOf(test);
@@ -37,7 +37,7 @@ async function withWire(on: Target, run: (wire: Wire) => Promise<void>): Promise
 }
 
 async function remove(by: Wire, name: string): Promise<number | undefined> {
-  const answer = await by.ask(deleteTopics, 6, { topics: [{ name, topicId: NO_UUID }], timeoutMs: 60_000 });
+  const answer = await by.request(deleteTopics, 6, { topics: [{ name, topicId: NO_UUID }], timeoutMs: 60_000 });
   return answer?.responses[0]?.errorCode;
 }
 
@@ -48,21 +48,21 @@ test.serial(
   'a count or length that exceeds the remaining bytes closes the connection',
   attacks(target, FIRST, async (t, on) => {
     const asked = await Wire.connect(on.node.kafkaPort);
-    const listed = await asked.ask(apiVersions, 0, {});
+    const listed = await asked.request(apiVersions, 0, {});
     asked.end();
     let sent = 0;
     for (const call of calls.filter(({ key }) => listed?.apiKeys.some(({ apiKey }) => apiKey === key))) {
       // An invalid ApiVersions request gets a response with the supported versions.
       if (call === apiVersions) continue;
       const lies = bodiesOf(call).flatMap(([version, body]) =>
-        liesOf(call, version, body).map(({ at, bytes }) => ({ version, at, bytes })),
+        withBadLengths(call, version, body).map(({ at, bytes }) => ({ version, at, bytes })),
       );
       const step = Math.ceil(lies.length / sized(10, 1_000));
       for (let index = call.key % step; index < lies.length; index += step) {
         const { version, at, bytes } = lies[index] as (typeof lies)[number];
         const wire = await Wire.connect(on.node.kafkaPort);
         wire.send(Buffer.concat([headOf(call.key, version, version >= call.flexible, bytes.length), bytes]));
-        t.is(await wire.answer(), null, `${call.name} ${version}, byte ${at}`);
+        t.is(await wire.nextResponse(), null, `${call.name} ${version}, byte ${at}`);
         wire.end();
         sent++;
       }
@@ -85,7 +85,7 @@ test.serial(
       await withWire(on, async (wire) => {
         const pushed = { subscriptionId: 1, terminating: false, compressionType, metrics };
         const push = async (clientInstanceId: string, more = pushed) =>
-          (await wire.ask(pushTelemetry, 0, { ...more, clientInstanceId }))?.errorCode;
+          (await wire.request(pushTelemetry, 0, { ...more, clientInstanceId }))?.errorCode;
         t.is(await push('1'.repeat(32)), errors.UNKNOWN_SUBSCRIPTION_ID);
         t.is(await push(NO_UUID), errors.INVALID_REQUEST);
         t.is(await push('1'.repeat(32), { ...pushed, metrics: Buffer.alloc(2 * MIB) }), errors.TELEMETRY_TOO_LARGE);
@@ -100,14 +100,22 @@ test.serial(
       const name = await newTopic(wire, 1, 'replicated');
       await append(wire, name, batch({ values: ['one', 'two'] }));
       for (const replicaId of [0, 1, 2 ** 31 - 1]) {
-        const asked = fetching(name, [{ partition: 0, fetchOffset: 1_000_000 }]);
-        const answer = await wire.ask(fetch, 12, { ...asked, replicaId });
+        const asked = fetchRequest(name, [{ partition: 0, fetchOffset: 1_000_000 }]);
+        const answer = await wire.request(fetch, 12, { ...asked, replicaId });
         t.is(answer?.errorCode, errors.CLUSTER_AUTHORIZATION_FAILED);
         t.deepEqual(answer?.responses, []);
-        const state = await wire.ask(fetch, 15, { ...asked, topics: [], replicaState: { replicaId, replicaEpoch: 1 } });
+        const state = await wire.request(fetch, 15, {
+          ...asked,
+          topics: [],
+          replicaState: { replicaId, replicaEpoch: 1 },
+        });
         t.is(state?.errorCode, errors.CLUSTER_AUTHORIZATION_FAILED);
         const partitions = [{ partitionIndex: 0, timestamp: -1 }];
-        const end = await wire.ask(listOffsets, 7, { replicaId, isolationLevel: 0, topics: [{ name, partitions }] });
+        const end = await wire.request(listOffsets, 7, {
+          replicaId,
+          isolationLevel: 0,
+          topics: [{ name, partitions }],
+        });
         t.is(end?.topics[0]?.partitions[0]?.offset, 2, 'the offset is the high watermark');
       }
       t.is((await fetched(wire, name, [{ partition: 0, fetchOffset: 0 }])).parts[0]?.highWatermark, 2);
@@ -134,12 +142,12 @@ test.serial(
       const name = await newTopic(wire, 1, 'hijacked');
       const open = async (id: string): Promise<Writer> => {
         const asked = { transactionalId: id, transactionTimeoutMs: 60_000, producerId: -1, producerEpoch: -1 };
-        const { producerId = -1, producerEpoch = -1 } = (await wire.ask(initProducerId, 5, asked)) ?? {};
+        const { producerId = -1, producerEpoch = -1 } = (await wire.request(initProducerId, 5, asked)) ?? {};
         return { producerId, producerEpoch };
       };
       const write = async (transactionalId: string | null, who: Writer, sequence: number) => {
-        const request = { ...produced(name, ofTransaction(who, sequence)), transactionalId };
-        return (await wire.ask(produce, 12, request))?.responses[0]?.partitionResponses[0]?.errorCode;
+        const request = { ...produceRequest(name, ofTransaction(who, sequence)), transactionalId };
+        return (await wire.request(produce, 12, request))?.responses[0]?.partitionResponses[0]?.errorCode;
       };
       const before = await open('owned');
       const owner = await open('owned');
@@ -163,11 +171,11 @@ test.serial(
       );
       t.is(await write(null, owner, 1), errors.TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
       for (const who of [before, { producerId, producerEpoch: producerEpoch + 1 }]) {
-        const end = await wire.ask(endTxn, 5, { transactionalId: 'owned', ...who, committed: true });
+        const end = await wire.request(endTxn, 5, { transactionalId: 'owned', ...who, committed: true });
         t.not(end?.errorCode, errors.NONE);
       }
       t.is(
-        (await wire.ask(endTxn, 5, { transactionalId: 'owned', ...owner, committed: true }))?.errorCode,
+        (await wire.request(endTxn, 5, { transactionalId: 'owned', ...owner, committed: true }))?.errorCode,
         errors.NONE,
       );
       // The owner's record and the commit marker.
@@ -183,7 +191,7 @@ test.serial(
     withWire(on, async (wire) => {
       const name = await newTopic(wire, 1, 'numbered');
       const { producerId = -1 } =
-        (await wire.ask(initProducerId, 5, { transactionalId: null, transactionTimeoutMs: 0 })) ?? {};
+        (await wire.request(initProducerId, 5, { transactionalId: null, transactionTimeoutMs: 0 })) ?? {};
       const code = async (baseSequence: number, values: readonly string[], producerEpoch = 0): Promise<unknown> => {
         const records = batch({ values, producer: { producerId, producerEpoch, baseSequence } as never });
         return (await append(wire, name, records))?.errorCode;
@@ -244,10 +252,10 @@ test.serial(
           for (const value of values) {
             const resource = { resourceType, resourceName };
             const whole = [{ ...resource, configs: [{ name, value }] }];
-            const altered = await wire.ask(alterConfigs, 2, { resources: whole, validateOnly: false });
+            const altered = await wire.request(alterConfigs, 2, { resources: whole, validateOnly: false });
             t.not(altered?.responses[0]?.errorCode, errors.NONE, `${resourceType} ${name}`);
             const one = [{ ...resource, configs: [{ name, configOperation: 0, value }] }];
-            const incremental = await wire.ask(incrementalAlterConfigs, 1, { resources: one, validateOnly: false });
+            const incremental = await wire.request(incrementalAlterConfigs, 1, { resources: one, validateOnly: false });
             t.not(incremental?.responses[0]?.errorCode, errors.NONE, `${resourceType} ${name}`);
           }
     }),
@@ -259,19 +267,19 @@ test.serial(
   attacks(target, SMALL, async (t, on) =>
     withWire(on, async (wire) => {
       for (const name of ['__proto__', 'constructor', 'toString', 'hasOwnProperty']) {
-        wire.send(requestFrame(produce, 9, produced('honest', null), { client: name, correlation: 0 }));
-        t.not(await wire.answer(), null, `client ${name}`);
+        wire.send(requestFrame(produce, 9, produceRequest('honest', null), { client: name, correlation: 0 }));
+        t.not(await wire.nextResponse(), null, `client ${name}`);
         const asked = { transactionalId: name, transactionTimeoutMs: 1_000, producerId: -1, producerEpoch: -1 };
-        t.is((await wire.ask(initProducerId, 5, asked))?.errorCode, errors.NONE, name);
+        t.is((await wire.request(initProducerId, 5, asked))?.errorCode, errors.NONE, name);
         const partitions = [{ partitionIndex: 0, committedOffset: 7, committedMetadata: name }];
         const commit = { generationIdOrMemberEpoch: -1, memberId: '', groupInstanceId: null };
         const topics = [{ name: 'honest', topicId: NO_UUID, partitions }];
-        const committed = await wire.ask(offsetCommit, 8, { groupId: name, ...commit, topics });
+        const committed = await wire.request(offsetCommit, 8, { groupId: name, ...commit, topics });
         t.is(committed?.topics[0]?.partitions[0]?.errorCode, errors.NONE, name);
         const groups = [{ groupId: name, memberId: null, memberEpoch: -1, topics: null }];
-        const told = await wire.ask(offsetFetch, 8, { groups, requireStable: false });
+        const told = await wire.request(offsetFetch, 8, { groups, requireStable: false });
         t.like(told?.groups[0]?.topics[0]?.partitions[0], { committedOffset: 7, metadata: name });
-        t.is((await wire.ask(deleteGroups, 2, { groupsNames: [name] }))?.results[0]?.errorCode, errors.NONE, name);
+        t.is((await wire.request(deleteGroups, 2, { groupsNames: [name] }))?.results[0]?.errorCode, errors.NONE, name);
         const builder = new BatchBuilder();
         builder.add(1, name, name, [{ key: name, value: new Uint8Array(1) }]);
         const topic = await newTopic(wire, 1, `with-headers-${name.length}`);

@@ -9,7 +9,7 @@ import { HELLO_KIND } from '../../src/protocols/native/calls/hello.ts';
 import { calls } from '../../src/protocols/native/calls.ts';
 import type { NativeCallName } from '../../src/protocols/request.ts';
 import { LONG, sized } from '../long.ts';
-import { codeOf, frame, HELLO, Hostile } from './hostile.ts';
+import { codeOf, frame, HELLO, RawClient } from './raw-client.ts';
 import { attacks, SMALL, targetOf } from './target.ts';
 
 const target = targetOf(test);
@@ -32,19 +32,19 @@ test.serial(
   attacks(target, SMALL, async (t, { port }) => {
     const limit = FRAME_BYTES_MAX - 3;
     for (const length of [limit, 0x7fff_ffff, 0x8000_0000, 0xffff_ffff]) {
-      const before = new Hostile(port);
+      const before = new RawClient(port);
       before.send(head(length));
-      t.is(await before.lastWords(), 'FRAME_TOO_LARGE', `${length} before hello`);
-      const after = await Hostile.greeted(port);
+      t.is(await before.finalErrorCode(), 'FRAME_TOO_LARGE', `${length} before hello`);
+      const after = await RawClient.greeted(port);
       after.send(head(length));
-      t.is(await after.lastWords(), 'FRAME_TOO_LARGE', `${length} after hello`);
+      t.is(await after.finalErrorCode(), 'FRAME_TOO_LARGE', `${length} after hello`);
     }
-    const early = new Hostile(port);
+    const early = new RawClient(port);
     early.send(head(9_000));
-    t.is(await early.lastWords(), 'FRAME_TOO_LARGE', 'the smaller limit before hello');
-    const fields = await Hostile.greeted(port);
+    t.is(await early.finalErrorCode(), 'FRAME_TOO_LARGE', 'the smaller limit before hello');
+    const fields = await RawClient.greeted(port);
     fields.send(head(2 * FIELDS_BYTES_MAX, { fields: FIELDS_BYTES_MAX + 1 }));
-    t.is(await fields.lastWords(), 'FRAME_TOO_LARGE', 'too many fields');
+    t.is(await fields.finalErrorCode(), 'FRAME_TOO_LARGE', 'too many fields');
   }),
 );
 
@@ -77,28 +77,28 @@ test.serial(
 
 test.serial(
   'maximum-size frames that never arrive do not make memory resident',
-  attacks(target, { peakMib: 96, leftMib: 64 }, async (t, { port, honest: canary }) => {
-    const claiming = await Promise.all(Array.from({ length: sized(100, 1_000) }, () => Hostile.greeted(port)));
+  attacks(target, { peakMib: 96, leftMib: 64 }, async (t, { port, canary }) => {
+    const claiming = await Promise.all(Array.from({ length: sized(100, 1_000) }, () => RawClient.greeted(port)));
     for (const one of claiming) one.send(head(FRAME_BYTES_MAX - 4, { fields: 10 }));
     await canary.advance(5);
-    for (const one of claiming.filter(({ ended }) => ended)) t.is(await one.lastWords(), 'OVERLOADED');
+    for (const one of claiming.filter(({ ended }) => ended)) t.is(await one.finalErrorCode(), 'OVERLOADED');
     await Promise.all(claiming.map((one) => one.close()));
   }),
 );
 
 test.serial(
   'stalled frames are shed under memory pressure so that others can proceed',
-  attacks(target, { peakMib: 96, leftMib: 96 }, async (t, { port, honest: canary }) => {
-    const claiming: Hostile[] = [];
+  attacks(target, { peakMib: 96, leftMib: 96 }, async (t, { port, canary }) => {
+    const claiming: RawClient[] = [];
     for (const bytes of [FRAME_BYTES_MAX, 4 * MIB, MIB, 256 * KIB, 64 * KIB, 8 * KIB]) {
-      const same = await Promise.all(Array.from({ length: sized(30, 300) }, () => Hostile.greeted(port)));
+      const same = await Promise.all(Array.from({ length: sized(30, 300) }, () => RawClient.greeted(port)));
       for (const one of same) one.send(head(bytes - 4, { fields: 10 }));
       claiming.push(...same);
       await canary.advance(3);
     }
     const shed = claiming.filter((one) => one.ended);
     t.true(shed.length > 0);
-    for (const one of shed) t.is(await one.lastWords(), 'OVERLOADED');
+    for (const one of shed) t.is(await one.finalErrorCode(), 'OVERLOADED');
     await Promise.all(claiming.map((one) => one.close()));
   }),
 );
@@ -117,12 +117,12 @@ test.serial(
       ['TLS', Buffer.from('1603010200010001fc0303', 'hex'), 'FRAME_TOO_LARGE'],
     ];
     for (const [what, bytes, code] of cases) {
-      const before = new Hostile(port);
+      const before = new RawClient(port);
       before.send(bytes);
-      t.is(await before.lastWords(), code, `${what}, before hello`);
-      const after = await Hostile.greeted(port);
+      t.is(await before.finalErrorCode(), code, `${what}, before hello`);
+      const after = await RawClient.greeted(port);
       after.send(bytes);
-      t.is(await after.lastWords(), code, `${what}, after hello`);
+      t.is(await after.finalErrorCode(), code, `${what}, after hello`);
     }
   }),
 );
@@ -131,14 +131,14 @@ test.serial(
   'any request before hello closes the connection',
   attacks(target, SMALL, async (t, { port }) => {
     for (const call of names) {
-      const client = new Hostile(port);
+      const client = new RawClient(port);
       client.send(frame(calls[call].kind, 1, {}));
-      t.regex(await client.lastWords(), /^(HELLO_REQUIRED|INVALID_REQUEST)$/, call);
+      t.regex(await client.finalErrorCode(), /^(HELLO_REQUIRED|INVALID_REQUEST)$/, call);
     }
     for (const kind of [0x80, 0xff, 19, 127]) {
-      const client = new Hostile(port);
+      const client = new RawClient(port);
       client.send(frame(kind, 1, {}));
-      t.is(await client.lastWords(), 'UNKNOWN_CALL', `kind ${kind}`);
+      t.is(await client.finalErrorCode(), 'UNKNOWN_CALL', `kind ${kind}`);
     }
     for (const fields of [
       {},
@@ -146,9 +146,9 @@ test.serial(
       { ...HELLO, client: 'x'.repeat(10_000) },
       { ...HELLO, more: 1 },
     ]) {
-      const client = new Hostile(port);
+      const client = new RawClient(port);
       client.send(frame(HELLO_KIND, 1, fields));
-      t.regex(await client.lastWords(), /^(INVALID_REQUEST|UNSUPPORTED_VERSION|FRAME_TOO_LARGE)$/);
+      t.regex(await client.finalErrorCode(), /^(INVALID_REQUEST|UNSUPPORTED_VERSION|FRAME_TOO_LARGE)$/);
     }
   }),
 );
@@ -158,7 +158,7 @@ test.serial(
   attacks(target, SMALL, async (t, { port }) => {
     const whole = frame(calls.resolve.kind, 9, { names: ['cut'], create: true });
     const ends = Array.from({ length: sized(200, 5_000) }, async (_, number) => {
-      const client = number % 2 === 0 ? new Hostile(port) : await Hostile.greeted(port);
+      const client = number % 2 === 0 ? new RawClient(port) : await RawClient.greeted(port);
       client.send(number % 4 < 2 ? randomBytes(1 + (number % 300)) : whole.subarray(0, number % whole.length));
       client.socket.end();
       await client.closed;
@@ -191,9 +191,9 @@ test.serial(
     const asked = bombs.flatMap(([what, fields]) => names.map((call) => ({ what, fields, call })));
     for (let next = 0; next < asked.length; next += 40) {
       const some = asked.slice(next, next + 40).map(async ({ what, fields, call }) => {
-        const client = await Hostile.greeted(port);
+        const client = await RawClient.greeted(port);
         client.send(frame(calls[call].kind, 1_000, fields));
-        t.is(await client.lastWords(), 'BAD_FRAME', `${call}: ${what}`);
+        t.is(await client.finalErrorCode(), 'BAD_FRAME', `${call}: ${what}`);
       });
       await Promise.all(some);
     }
@@ -203,12 +203,12 @@ test.serial(
 test.serial(
   'the cost of a frame is linear in its size',
   attacks(target, { peakMib: 128, leftMib: 96 }, async (t, on) => {
-    const client = await Hostile.greeted(on.port);
+    const client = await RawClient.greeted(on.port);
     /** Returns the CPU ticks for `times` requests, each with an array of one-byte elements. */
     const cost = async (elements: number, times: number): Promise<number> => {
       const fields = encode({ names: Array.from({ length: elements }, () => 0), create: false });
       const before = on.cpuTicks();
-      for (let time = 0; time < times; time++) t.is(codeOf(await client.ask('resolve', fields)), 'INVALID_REQUEST');
+      for (let time = 0; time < times; time++) t.is(codeOf(await client.request('resolve', fields)), 'INVALID_REQUEST');
       return on.cpuTicks() - before;
     };
     await cost(10_000, 20);
@@ -223,19 +223,19 @@ test.serial(
 test.serial(
   'a frame that arrives byte by byte is served with bounded memory',
   attacks(target, SMALL, async (t, { port }) => {
-    const client = await Hostile.greeted(port);
+    const client = await RawClient.greeted(port);
     const bytes = frame(calls.resolve.kind, 500, { names: ['honest'], create: false });
     for (const byte of bytes) {
       client.send(Buffer.of(byte));
       await new Promise((resolve) => setImmediate(resolve));
     }
-    const answered = await client.ask('node', {});
+    const answered = await client.request('node', {});
     t.is(codeOf(answered), '');
-    t.true(client.answers.some(({ correlation }) => correlation === 500));
+    t.true(client.responses.some(({ correlation }) => correlation === 500));
     const large = frame(calls.produce.kind, 501, { acks: 'all', timeoutMs: 1, parts: [] }, new Uint8Array(2 * MIB));
     for (let at = 0; at < large.length; at += 64 * 1024) client.send(large.subarray(at, at + 64 * 1024));
-    t.is(codeOf(await client.ask('node', {})), '');
-    t.is(codeOf(client.answers.find(({ correlation }) => correlation === 501)), 'INVALID_REQUEST');
+    t.is(codeOf(await client.request('node', {})), '');
+    t.is(codeOf(client.responses.find(({ correlation }) => correlation === 501)), 'INVALID_REQUEST');
     await client.close();
   }),
 );

@@ -14,7 +14,7 @@ import { produce } from '../../src/protocols/kafka/calls/produce.ts';
 import type { AnyCall } from '../../src/protocols/kafka/codec/call.ts';
 import { NO_UUID } from '../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../src/protocols/kafka/faults.ts';
-import { append, fetched, fetching, newTopic, produced } from '../clients/kafka/asking.ts';
+import { append, fetched, fetchRequest, newTopic, produceRequest } from '../clients/kafka/requests.ts';
 import { Wire } from '../clients/kafka/wire.ts';
 import { LONG, sized } from '../long.ts';
 import { smallBatch } from '../model/batches.ts';
@@ -55,7 +55,7 @@ function withBody(call: Pick<AnyCall, 'key' | 'flexible'>, version: number, body
 }
 
 const served = async (open: () => Promise<Wire>): Promise<AnyCall[]> => {
-  const answer = await (await open()).ask(apiVersions, 0, {});
+  const answer = await (await open()).request(apiVersions, 0, {});
   return calls.filter(({ key }) => answer?.apiKeys.some(({ apiKey }) => apiKey === key));
 };
 
@@ -65,14 +65,14 @@ test.serial(
     for (const length of [FRAME_BYTES_MAX - 3, 0x7fff_ffff, 0x8000_0000, 0xffff_ffff, 0, 7]) {
       const wire = await open();
       wire.send(head(length));
-      t.is(await wire.answer(), null, `${length}`);
+      t.is(await wire.nextResponse(), null, `${length}`);
     }
   }),
 );
 
 test.serial(
   'maximum-size frames that never arrive do not make memory resident',
-  kafkaAttack({ peakMib: 96, leftMib: 64 }, async (_t, open, { honest }) => {
+  kafkaAttack({ peakMib: 96, leftMib: 64 }, async (_t, open, { canary: honest }) => {
     for (let count = sized(100, 1_000); count > 0; count--) (await open()).send(head(FRAME_BYTES_MAX - 4));
     await honest.advance(5);
   }),
@@ -88,17 +88,20 @@ function lengthened(frame: Uint8Array, length: number): Buffer {
 
 test.serial(
   'Produce above the frame limit uses bounded memory: many parts, a 90 MiB batch, or stalled',
-  kafkaAttack({ peakMib: 96, leftMib: 96 }, async (t, open, { honest }) => {
+  kafkaAttack({ peakMib: 96, leftMib: 96 }, async (t, open, { canary: honest }) => {
     const wire = await open();
     const partitionData = Array.from({ length: 9_000 }, (_none, index) => ({ index, records: null }));
-    const many = { ...produced('honest', null), topicData: [{ name: 'honest', topicId: NO_UUID, partitionData }] };
+    const many = {
+      ...produceRequest('honest', null),
+      topicData: [{ name: 'honest', topicId: NO_UUID, partitionData }],
+    };
     wire.send(lengthened(wire.frame(produce, 9, many), FRAME_BYTES_MAX + 1));
-    t.true(((await wire.answer())?.length ?? 0) > partitionData.length);
+    t.true(((await wire.nextResponse())?.length ?? 0) > partitionData.length);
     t.is((await append(wire, 'honest', Buffer.alloc(90 * MIB)))?.errorCode, errors.MESSAGE_TOO_LARGE);
     const names = { ...many, topicData: [{ name: 'x'.repeat(5_000), topicId: NO_UUID, partitionData }] };
     wire.send(lengthened(wire.frame(produce, 9, names), FRAME_BYTES_MAX + 1));
-    t.is(await wire.answer(), null, 'a long name would be repeated for every part');
-    const batch = wire.frame(produce, 9, produced('honest', Buffer.alloc(FRAME_BYTES_MAX - KIB)));
+    t.is(await wire.nextResponse(), null, 'a long name would be repeated for every part');
+    const batch = wire.frame(produce, 9, produceRequest('honest', Buffer.alloc(FRAME_BYTES_MAX - KIB)));
     const endless = lengthened(batch, FRAME_BYTES_MAX + 1).subarray(0, KIB);
     for (let count = sized(100, 1_000); count > 0; count--) (await open()).send(endless);
     await honest.advance(5);
@@ -127,7 +130,7 @@ test.serial(
           const wire = await open();
           wire.send(withBody(call, version, Buffer.concat([before, lie])));
           wire.send(wire.frame(apiVersions, 0, {}));
-          await Promise.race([wire.answer(), wire.closed]);
+          await Promise.race([wire.nextResponse(), wire.closed]);
           wire.end();
         }
     t.pass();
@@ -140,14 +143,14 @@ test.serial(
     const named = Buffer.from([2, 0x61, 2, 0x61]);
     const claimed = await open();
     claimed.send(withBody(apiVersions, 3, Buffer.concat([named, Buffer.from([0xff, 0xff, 0xff, 0xff, 0x0f])])));
-    t.is(await claimed.answer(), null);
+    t.is(await claimed.nextResponse(), null);
     for (const [what, ...tags] of [
       ['twice', 2, 5, 0, 5, 0],
       ['falling', 2, 6, 0, 5, 0],
     ] as const) {
       const wire = await open();
       wire.send(withBody(apiVersions, 3, Buffer.concat([named, Buffer.from(tags)])));
-      t.is(await wire.answer(), null, what);
+      t.is(await wire.nextResponse(), null, what);
     }
     // Consecutive tags with empty values.
     const tags = Buffer.concat(
@@ -156,7 +159,7 @@ test.serial(
     const there = await open();
     const count = Buffer.from([0x80 | (16_000 & 0x7f), 16_000 >> 7]);
     there.send(withBody(apiVersions, 3, Buffer.concat([named, count, tags])));
-    await Promise.race([there.answer(), there.closed]);
+    await Promise.race([there.nextResponse(), there.closed]);
   }),
 );
 
@@ -221,20 +224,20 @@ test.serial(
     for (const name of ['constructor', 'toString', 'hasOwnProperty', 'CON']) {
       await newTopic(wire, 1, name);
       t.is((await append(wire, name, smallBatch(1)))?.errorCode, errors.NONE, name);
-      const deleted = await wire.ask(deleteTopics, 6, { topics: [{ name, topicId: NO_UUID }], timeoutMs: 60_000 });
+      const deleted = await wire.request(deleteTopics, 6, { topics: [{ name, topicId: NO_UUID }], timeoutMs: 60_000 });
       t.is(deleted?.responses[0]?.errorCode, errors.NONE, name);
     }
     for (const name of ['', '.', '..', '../../x', 'a/b', 'a\0b', '__consumer_offsets', 'ä', 'x'.repeat(10_000)]) {
-      const answer = await wire.ask(metadata, 12, { topics: [{ topicId: NO_UUID, name }] });
+      const answer = await wire.request(metadata, 12, { topics: [{ topicId: NO_UUID, name }] });
       t.is(answer?.topics[0]?.errorCode, errors.INVALID_TOPIC_EXCEPTION, name.slice(0, 20));
     }
     for (const config of ['__proto__', 'constructor', 'toString', 'log.dirs', 'sasl.jaas.config']) {
       const configs = [{ name: config, value: 'file:///etc/passwd' }];
       const topic = { name: 'made', numPartitions: -1, replicationFactor: -1, assignments: [], configs };
-      const made = await wire.ask(createTopics, 7, { topics: [topic], timeoutMs: 60_000, validateOnly: false });
+      const made = await wire.request(createTopics, 7, { topics: [topic], timeoutMs: 60_000, validateOnly: false });
       t.is(made?.topics[0]?.errorCode, errors.INVALID_CONFIG, config);
       const resources = [{ resourceType: 2, resourceName: 'honest', configurationKeys: [config] }];
-      const described = await wire.ask(describeConfigs, 4, { resources, includeSynonyms: true });
+      const described = await wire.request(describeConfigs, 4, { resources, includeSynonyms: true });
       t.deepEqual(described?.results[0]?.configs, [], config);
     }
   }),
@@ -242,7 +245,7 @@ test.serial(
 
 test.serial(
   'a client that never reads its responses holds bounded memory',
-  kafkaAttack({ peakMib: 160, leftMib: 128 }, async (t, open, { honest }) => {
+  kafkaAttack({ peakMib: 160, leftMib: 128 }, async (t, open, { canary: honest }) => {
     const writer = await open();
     const name = await newTopic(writer);
     const value = 'x'.repeat(900 * KIB);
@@ -253,15 +256,15 @@ test.serial(
     }
     for (let client = 0; client < 4; client++) {
       const deaf = await open();
-      deaf.deafen();
+      deaf.stopReading();
       for (let count = 0; count < 200; count++)
         deaf.send(
-          deaf.frame(fetch, 12, fetching(name, [{ partition: 0, fetchOffset: 0, partitionMaxBytes: 16 * MIB }])),
+          deaf.frame(fetch, 12, fetchRequest(name, [{ partition: 0, fetchOffset: 0, partitionMaxBytes: 16 * MIB }])),
         );
     }
     await honest.advance(20);
     const topics = [{ name, topicId: NO_UUID }];
-    t.is((await writer.ask(deleteTopics, 6, { topics, timeoutMs: 60_000 }))?.responses[0]?.errorCode, errors.NONE);
+    t.is((await writer.request(deleteTopics, 6, { topics, timeoutMs: 60_000 }))?.responses[0]?.errorCode, errors.NONE);
   }),
 );
 
@@ -271,13 +274,15 @@ test.serial(
     const flood = await open();
     const frames = Array.from({ length: sized(5_000, 20_000) }, () => flood.frame(apiVersions, 0, {}));
     flood.send(Buffer.concat(frames));
-    for (const _frame of frames) await flood.answer();
+    for (const _frame of frames) await flood.nextResponse();
     t.true(
-      flood.answered.every((correlation, index) => index === 0 || correlation === (flood.answered[index - 1] ?? 0) + 1),
+      flood.correlationIds.every(
+        (correlation, index) => index === 0 || correlation === (flood.correlationIds[index - 1] ?? 0) + 1,
+      ),
     );
     const many = await open();
     const names = Array.from({ length: 20_000 }, (_none, index) => ({ topicId: NO_UUID, name: `none-${index}` }));
-    const answer = await many.ask(metadata, 12, { topics: names, allowAutoTopicCreation: false });
+    const answer = await many.request(metadata, 12, { topics: names, allowAutoTopicCreation: false });
     t.is(answer?.topics.length, names.length);
   }),
 );

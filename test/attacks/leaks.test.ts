@@ -9,7 +9,7 @@ import { calls } from '../../src/protocols/native/calls.ts';
 import type { NativeCallName } from '../../src/protocols/request.ts';
 import { sized } from '../long.ts';
 import { batchOf, smallBatch } from '../model/batches.ts';
-import { codeOf, frame, Hostile, partsOf } from './hostile.ts';
+import { codeOf, frame, partsOf, RawClient } from './raw-client.ts';
 import { attacks, type Target, targetOf } from './target.ts';
 
 const target = targetOf(test);
@@ -34,26 +34,26 @@ class LeakScanner {
 
 /** Fills request, log and response buffers of several sizes with the marker. */
 async function mark(on: Target, rounds: number): Promise<void> {
-  const client = await Hostile.greeted(on.port, marked(200));
-  const made = await client.ask('createTopic', { name: 'marked', partitions: 8, settings: { engine: 'memory' } });
+  const client = await RawClient.greeted(on.port, marked(200));
+  const made = await client.request('createTopic', { name: 'marked', partitions: 8, settings: { engine: 'memory' } });
   const { id: topic } = made.fields.topic as { readonly id: number };
   for (let round = 0; round < rounds; round++)
     for (const bytes of [200, 3 * KIB, 40 * KIB, 700 * KIB]) {
       const batch = batchOf([{ timestamp: 1, key: null, value: marked(bytes), headers: [] }]);
       const parts = [{ topic, partition: round % 8, length: batch.length }];
-      await client.ask('produce', { acks: 'all', timeoutMs: 60_000, parts }, batch);
+      await client.request('produce', { acks: 'all', timeoutMs: 60_000, parts }, batch);
       const add = [{ topic, partition: round % 8, offset: 0, bytesMax: MIB }];
       const sizes = { drop: [], bytesMin: 0, bytesMax: MIB, waitMs: 0 };
-      const { session } = (await client.ask('fetch', { ...sizes, session: 0, add })).fields;
-      await client.ask('fetch', { ...sizes, session, add: [], close: true });
+      const { session } = (await client.request('fetch', { ...sizes, session: 0, add })).fields;
+      await client.request('fetch', { ...sizes, session, add: [], close: true });
     }
-  await client.ask('deleteTopic', { name: 'marked' });
+  await client.request('deleteTopic', { name: 'marked' });
   await client.close();
 }
 
 /** Opens a connection whose incoming bytes are scanned. */
-async function listening(on: Target, heard: LeakScanner): Promise<Hostile> {
-  const client = await Hostile.greeted(on.port);
+async function listening(on: Target, heard: LeakScanner): Promise<RawClient> {
+  const client = await RawClient.greeted(on.port);
   client.socket.on('data', (piece: Buffer) => heard.take('native', piece));
   return client;
 }
@@ -61,24 +61,24 @@ async function listening(on: Target, heard: LeakScanner): Promise<Hostile> {
 /** Produces small records and fetches them with various size limits. */
 async function ownRecords(on: Target, heard: LeakScanner): Promise<number> {
   const client = await listening(on, heard);
-  const made = await client.ask('createTopic', { name: 'own', partitions: 2, settings: {} });
+  const made = await client.request('createTopic', { name: 'own', partitions: 2, settings: {} });
   const { id: topic } = made.fields.topic as { readonly id: number };
   let stored = 0;
   for (let count = 1; count <= 40; count++) {
     const batch = smallBatch(count);
     const parts = [{ topic, partition: count % 2, length: batch.length }];
-    const response = await client.ask('produce', { acks: 'all', timeoutMs: 60_000, parts }, batch);
+    const response = await client.request('produce', { acks: 'all', timeoutMs: 60_000, parts }, batch);
     if (codeOf(partsOf(response)[0]) === '') stored++;
     // Wrong lengths are rejected, and the error must not include stale bytes.
     for (const length of [batch.length - 1, batch.length + 1, 700 * KIB])
-      await client.ask('produce', { acks: 'all', timeoutMs: 1, parts: [{ topic, partition: 0, length }] }, batch);
+      await client.request('produce', { acks: 'all', timeoutMs: 1, parts: [{ topic, partition: 0, length }] }, batch);
   }
   for (const bytesMax of [1, 100, 4_095, 4_096, 4_097, MIB])
     for (const partition of [0, 1]) {
       const add = [{ topic, partition, offset: 0, bytesMax }];
-      await client.ask('fetch', { session: 0, add, drop: [], bytesMin: 0, bytesMax, waitMs: 0 });
+      await client.request('fetch', { session: 0, add, drop: [], bytesMin: 0, bytesMax, waitMs: 0 });
     }
-  await client.ask('deleteTopic', { name: 'own' });
+  await client.request('deleteTopic', { name: 'own' });
   await client.close();
   return stored;
 }
@@ -134,9 +134,9 @@ test.serial(
     t.log(`${heard.bytes} bytes were scanned`);
     // Positive control: the scanner must find the marker in a response that echoes it.
     const seen = new LeakScanner();
-    const client = await Hostile.greeted(on.port);
+    const client = await RawClient.greeted(on.port);
     client.socket.on('data', (piece: Buffer) => seen.take('native', piece));
-    await client.ask('resolve', { names: [MARK], create: false });
+    await client.request('resolve', { names: [MARK], create: false });
     await client.close();
     t.true(seen.leaks.length > 0, 'the scanner detects the marker');
   }),

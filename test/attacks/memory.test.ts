@@ -8,7 +8,7 @@ import test, { type ExecutionContext } from 'ava';
 import { KIB, MIB } from '../../src/model/limits.ts';
 import { sized } from '../long.ts';
 import { batchOf } from '../model/batches.ts';
-import { codeOf, type Fields, Hostile, partsOf } from './hostile.ts';
+import { codeOf, type Fields, partsOf, RawClient } from './raw-client.ts';
 import { attacks, type Target, targetOf } from './target.ts';
 
 const target = targetOf(test);
@@ -16,16 +16,16 @@ const batch = (bytes: number): Uint8Array =>
   batchOf([{ timestamp: 1, key: null, value: 'x'.repeat(bytes), headers: [] }]);
 
 async function create(on: Target, name: string, partitions: number): Promise<number> {
-  const client = await Hostile.greeted(on.port);
+  const client = await RawClient.greeted(on.port);
   const settings = { retentionBytes: 32 * MIB, segmentBytes: 8 * MIB };
-  const made = await client.ask('createTopic', { name, partitions, settings });
+  const made = await client.request('createTopic', { name, partitions, settings });
   await client.close();
   return (made.fields.topic as { readonly id: number }).id;
 }
 
 async function remove(on: Target, name: string): Promise<string> {
-  const client = await Hostile.greeted(on.port);
-  const code = codeOf(await client.ask('deleteTopic', { name }));
+  const client = await RawClient.greeted(on.port);
+  const code = codeOf(await client.request('deleteTopic', { name }));
   await client.close();
   return code;
 }
@@ -38,12 +38,12 @@ async function flood(
   bytes: Uint8Array,
   count: number,
 ): Promise<number> {
-  const client = await Hostile.greeted(on.port);
+  const client = await RawClient.greeted(on.port);
   let [next, stored] = [0, 0];
   const store = async (partition: number): Promise<void> => {
     const parts = [{ topic, partition, length: bytes.length }];
     for (;;) {
-      const response = await client.ask('produce', { acks: 'all', timeoutMs: 60_000, parts }, bytes);
+      const response = await client.request('produce', { acks: 'all', timeoutMs: 60_000, parts }, bytes);
       const code = codeOf(partsOf(response)[0]);
       if (code === '') stored++;
       if (code !== 'OVERLOADED') return;
@@ -61,18 +61,18 @@ async function flood(
 
 /** Consumes slowly until `until` resolves. */
 async function consumeSlowly(on: Target, topic: number, until: Promise<unknown>): Promise<void> {
-  const client = await Hostile.greeted(on.port);
+  const client = await RawClient.greeted(on.port);
   const fields: Fields = { drop: [], bytesMin: 1, bytesMax: 4 * MIB, waitMs: 200 };
   const add = [0, 1].map((partition) => ({ topic, partition, offset: 0, bytesMax: 4 * MIB }));
   let over = false;
   void until.then(() => {
     over = true;
   });
-  const { session } = (await client.ask('fetch', { ...fields, session: 0, add })).fields;
+  const { session } = (await client.request('fetch', { ...fields, session: 0, add })).fields;
   while (!over) {
-    const response = await client.ask('fetch', { ...fields, session, add: [] });
+    const response = await client.request('fetch', { ...fields, session, add: [] });
     if (codeOf(response) !== '') throw new Error(codeOf(response));
-    client.answers.length = 0;
+    client.responses.length = 0;
     await pause(20);
   }
   await client.close();
@@ -124,11 +124,13 @@ test.serial(
 
 /** Produces one batch to each of two partitions and returns the fault codes. */
 async function storeInBoth(port: number, topic: number, bytes: Uint8Array, timeoutMs: number): Promise<string[]> {
-  const client = await Hostile.greeted(port);
+  const client = await RawClient.greeted(port);
   const responses = [0, 1].map((partition) => {
     const parts = [{ topic, partition, length: bytes.length }];
     const silence = pause(2 * timeoutMs, 'silence', { ref: false });
-    const code = client.ask('produce', { acks: 'all', timeoutMs, parts }, bytes).then((one) => codeOf(partsOf(one)[0]));
+    const code = client
+      .request('produce', { acks: 'all', timeoutMs, parts }, bytes)
+      .then((one) => codeOf(partsOf(one)[0]));
     return Promise.race([code, silence]);
   });
   return Promise.all(responses).finally(() => client.close());
@@ -137,9 +139,9 @@ async function storeInBoth(port: number, topic: number, bytes: Uint8Array, timeo
 test.serial(
   'a full in-memory topic rejects writes without starving other topics',
   attacks(target, { peakMib: 160, leftMib: 160 }, async (t, on) => {
-    const client = await Hostile.greeted(on.port);
+    const client = await RawClient.greeted(on.port);
     const settings = { engine: 'memory', retentionMs: -1 };
-    const made = await client.ask('createTopic', { name: 'full', partitions: 2, settings });
+    const made = await client.request('createTopic', { name: 'full', partitions: 2, settings });
     const full = (made.fields.topic as { readonly id: number }).id;
     for (const size of [900 * KIB, 100 * KIB, 20 * KIB, 3 * KIB]) {
       let codes = [''];

@@ -3,7 +3,7 @@
  */
 import test, { type ExecutionContext } from 'ava';
 import { COMMIT_METADATA_CHARS_MAX } from '../../src/model/limits.ts';
-import { codeOf, Hostile, partsOf } from './hostile.ts';
+import { codeOf, partsOf, RawClient } from './raw-client.ts';
 import { attacks, type Target, targetOf } from './target.ts';
 
 const target = targetOf(test);
@@ -12,8 +12,8 @@ const GROUPS = ['a', 'b', 'c', 'd', 'e', 'f'];
 
 /** Commits offsets with maximum-size metadata, `atATime` partitions per request, and fetches them in one request. */
 async function commitAndRead(t: ExecutionContext, { port }: Target, atATime: number): Promise<void> {
-  const client = await Hostile.greeted(port);
-  const made = await client.ask('createTopic', { name: 'places', partitions: 240, settings: { engine: 'memory' } });
+  const client = await RawClient.greeted(port);
+  const made = await client.request('createTopic', { name: 'places', partitions: 240, settings: { engine: 'memory' } });
   const { id: topic } = made.fields.topic as { readonly id: number };
   const metadata = 'm'.repeat(COMMIT_METADATA_CHARS_MAX);
   const offsets = Array.from({ length: 240 }, (_, partition) => ({ topic, partition, offset: 1, metadata }));
@@ -21,14 +21,14 @@ async function commitAndRead(t: ExecutionContext, { port }: Target, atATime: num
     for (const group of GROUPS) {
       for (let next = 0; next < offsets.length; next += atATime) {
         const some = offsets.slice(next, next + atATime);
-        t.is(codeOf(await client.ask('commit', { group, member: '', epoch: -1, offsets: some })), '', group);
+        t.is(codeOf(await client.request('commit', { group, member: '', epoch: -1, offsets: some })), '', group);
       }
-      t.is(partsOf(await client.ask('committed', { group })).length, 240, group);
+      t.is(partsOf(await client.request('committed', { group })).length, 240, group);
     }
   } finally {
-    const other = await Hostile.greeted(port);
-    for (const group of GROUPS) await other.ask('deleteGroup', { group });
-    await other.ask('deleteTopic', { name: 'places' });
+    const other = await RawClient.greeted(port);
+    for (const group of GROUPS) await other.request('deleteGroup', { group });
+    await other.request('deleteTopic', { name: 'places' });
     await other.close();
   }
 }

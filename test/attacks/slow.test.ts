@@ -5,7 +5,7 @@ import { FRAME_MS_MAX, HELLO_MS_MAX, KIB, MIB, WRITE_MS_MAX } from '../../src/mo
 import { calls } from '../../src/protocols/native/calls.ts';
 import { LONG, sized } from '../long.ts';
 import { batchOf } from '../model/batches.ts';
-import { codeOf, type Fields, frame, HELLO, Hostile, partsOf } from './hostile.ts';
+import { codeOf, type Fields, frame, HELLO, partsOf, RawClient } from './raw-client.ts';
 import { attacks, SMALL, type Target, targetOf } from './target.ts';
 
 /** 768 MiB gives enough heap for 10,000 connections. */
@@ -16,7 +16,7 @@ const pause = (ms: number): Promise<void> => new Promise((resolve) => setTimeout
 const LATE_MS = 60_000;
 
 /** Sends one byte every `everyMs`. */
-function trickle(client: Hostile, bytes: Uint8Array, everyMs: number): void {
+function trickle(client: RawClient, bytes: Uint8Array, everyMs: number): void {
   let at = 0;
   const timer = setInterval(() => {
     if (at < bytes.length) client.send(bytes.subarray(at, ++at));
@@ -28,7 +28,7 @@ test.serial(
   'connections that do not complete hello in time are closed',
   attacks(target, SMALL, async (t, { port }) => {
     const began = performance.now();
-    const slow = await Promise.all(Array.from({ length: sized(200, 2_000) }, () => Hostile.silent(port)));
+    const slow = await Promise.all(Array.from({ length: sized(200, 2_000) }, () => RawClient.silent(port)));
     const hello = frame(0, 1, HELLO);
     slow.forEach((client, number) => {
       if (number % 2 === 0) trickle(client, hello, 1_000);
@@ -36,15 +36,15 @@ test.serial(
     await Promise.all(slow.map((one) => one.closed));
     const tookMs = performance.now() - began;
     t.true(tookMs > HELLO_MS_MAX - 1_000 && tookMs < HELLO_MS_MAX + LATE_MS, `closed after ${tookMs} ms`);
-    t.deepEqual(new Set(slow.map((one) => one.answers.length)), new Set([0]), 'no response is sent');
+    t.deepEqual(new Set(slow.map((one) => one.responses.length)), new Set([0]), 'no response is sent');
   }),
 );
 
 test.serial(
   'an incomplete frame keeps its connection open until the frame timeout',
-  attacks(target, SMALL, async (t, { port, honest: canary }) => {
+  attacks(target, SMALL, async (t, { port, canary }) => {
     const began = performance.now();
-    const slow = await Promise.all(Array.from({ length: 20 }, () => Hostile.greeted(port)));
+    const slow = await Promise.all(Array.from({ length: 20 }, () => RawClient.greeted(port)));
     const resolve = frame(calls.resolve.kind, 1, { names: ['x'.repeat(200)], create: true });
     for (const one of slow) trickle(one, resolve, 500);
     if (LONG) {
@@ -60,18 +60,18 @@ test.serial(
 
 test.serial(
   'a half-close during a frame, request or wait closes the connection',
-  attacks(target, SMALL, async (t, { port, honest: canary }) => {
+  attacks(target, SMALL, async (t, { port, canary }) => {
     const whole = frame(calls.resolve.kind, 1, { names: ['honest'], create: false });
     const wait = { session: 0, add: [], drop: [], bytesMin: 1, bytesMax: MIB, waitMs: 60_000 };
-    const ways: readonly ((client: Hostile) => void)[] = [
+    const ways: readonly ((client: RawClient) => void)[] = [
       (client) => client.send(whole.subarray(0, 9)),
       (client) => client.send(whole.subarray(0, 20)),
-      (client) => client.shout('fetch', wait),
-      (client) => client.shout('heartbeat', { group: 'half', member: 'm', epoch: 5, waitMs: 60_000 }),
-      (client) => client.shout('topics', {}),
+      (client) => client.sendRequest('fetch', wait),
+      (client) => client.sendRequest('heartbeat', { group: 'half', member: 'm', epoch: 5, waitMs: 60_000 }),
+      (client) => client.sendRequest('topics', {}),
     ];
     for (const way of ways) {
-      const half = await Promise.all(Array.from({ length: 20 }, () => Hostile.greeted(port)));
+      const half = await Promise.all(Array.from({ length: 20 }, () => RawClient.greeted(port)));
       for (const client of half) {
         way(client);
         client.socket.end();
@@ -95,7 +95,7 @@ function timersAt(port: number): string[] {
 (process.platform === 'linux' ? test.serial : test.serial.skip)(
   'TCP keep-alive is enabled',
   attacks(target, SMALL, async (t, { port }) => {
-    const silent = await Hostile.greeted(port);
+    const silent = await RawClient.greeted(port);
     // The retransmission timer shows until all sent bytes are acknowledged.
     for (let polls = 0; polls < 300 && !timersAt(port).includes('02'); polls++) await pause(100);
     t.true(timersAt(port).includes('02'), timersAt(port).join());
@@ -104,13 +104,13 @@ function timersAt(port: number): string[] {
 );
 
 /** Creates a topic, fills it with 256 KiB batches and returns its id. */
-async function fill(client: Hostile, name: string, bytes: number): Promise<number> {
-  const made = await client.ask('createTopic', { name, partitions: 1, settings: {} });
+async function fill(client: RawClient, name: string, bytes: number): Promise<number> {
+  const made = await client.request('createTopic', { name, partitions: 1, settings: {} });
   const { id } = made.fields.topic as { readonly id: number };
   const batch = batchOf([{ timestamp: 1, key: null, value: 'x'.repeat(256 * KIB), headers: [] }]);
   const parts = [{ topic: id, partition: 0, length: batch.length }];
   for (let stored = 0; stored < bytes; stored += batch.length) {
-    const response = await client.ask('produce', { acks: 'all', timeoutMs: 60_000, parts }, batch);
+    const response = await client.request('produce', { acks: 'all', timeoutMs: 60_000, parts }, batch);
     if (codeOf(partsOf(response)[0]) !== '') throw new Error(codeOf(partsOf(response)[0]));
   }
   return id;
@@ -126,12 +126,12 @@ const fetchAll = (topic: number): Fields => ({
 });
 
 /** Sends many maximum-size fetches and never reads the responses. */
-async function stalledReader(on: Target, topic: number): Promise<Hostile> {
-  const client = await Hostile.greeted(on.port);
+async function stalledReader(on: Target, topic: number): Promise<RawClient> {
+  const client = await RawClient.greeted(on.port);
   client.socket.pause();
-  for (let session = 1; session <= 16; session++) client.shout('fetch', fetchAll(topic));
+  for (let session = 1; session <= 16; session++) client.sendRequest('fetch', fetchAll(topic));
   for (let session = 1; session <= 16; session++)
-    for (let more = 0; more < 10; more++) client.shout('fetch', { ...fetchAll(topic), session, bytesMin: 0 });
+    for (let more = 0; more < 10; more++) client.sendRequest('fetch', { ...fetchAll(topic), session, bytesMin: 0 });
   return client;
 }
 
@@ -141,11 +141,11 @@ const UNREAD_MIB = 208;
 test.serial(
   'a client that never reads holds about one response of memory',
   attacks(target, { peakMib: UNREAD_MIB, leftMib: UNREAD_MIB }, async (t, on) => {
-    const maker = await Hostile.greeted(on.port);
+    const maker = await RawClient.greeted(on.port);
     const topic = await fill(maker, 'unread', 24 * MIB);
     const began = performance.now();
     const stalled = await Promise.all(Array.from({ length: sized(10, 40) }, () => stalledReader(on, topic)));
-    await on.honest.advance(20);
+    await on.canary.advance(20);
     if (LONG) {
       // A paused socket does not see the close, so watch the connection metric.
       while ((await on.metric('connections')) > on.ownConnections + 1) {
@@ -155,7 +155,7 @@ test.serial(
       t.true(performance.now() - began > WRITE_MS_MAX / 2, 'slow readers get a grace period');
     }
     await Promise.all(stalled.map((one) => one.close()));
-    t.is(codeOf(await maker.ask('deleteTopic', { name: 'unread' })), '');
+    t.is(codeOf(await maker.request('deleteTopic', { name: 'unread' })), '');
     await maker.close();
   }),
 );
@@ -165,11 +165,11 @@ test.serial(
   attacks(target, { peakMib: 72, leftMib: 72 }, async (t, on) => {
     const count = sized(500, 10_000);
     const before = on.memory().now;
-    const silent: Hostile[] = [];
+    const silent: RawClient[] = [];
     for (let opened = 0; opened < count; opened += 250)
-      silent.push(...(await Promise.all(Array.from({ length: 250 }, () => Hostile.greeted(on.port)))));
+      silent.push(...(await Promise.all(Array.from({ length: 250 }, () => RawClient.greeted(on.port)))));
     t.is(await on.metric('connections'), count + on.ownConnections);
-    await on.honest.advance(5);
+    await on.canary.advance(5);
     const each = (on.memory().now - before) / count;
     t.log(`${Math.round(each / KIB)} KiB for each of ${count}`);
     t.false(silent.some((one) => one.ended));

@@ -52,14 +52,14 @@ export class KafkaSoak {
       ],
     });
     await admin.disconnect();
-    this.rounds.again(100, () => this.#produce());
-    this.rounds.again(100, () => this.#move());
+    this.rounds.repeat(100, () => this.#produce());
+    this.rounds.repeat(100, () => this.#move());
     for (let member = 0; member < 2; member++) {
-      this.rounds.again(500, () => this.#consumeClassic());
-      this.rounds.again(500, () => this.#consume848());
+      this.rounds.repeat(500, () => this.#consumeClassic());
+      this.rounds.repeat(500, () => this.#consume848());
     }
-    this.rounds.again(2_000, () => this.#makeAndDelete());
-    this.rounds.again(200, () => this.#attack());
+    this.rounds.repeat(2_000, () => this.#makeAndDelete());
+    this.rounds.repeat(200, () => this.#attack());
   }
 
   /** Sends a series of batches with a new idempotent producer. */

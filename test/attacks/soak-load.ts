@@ -6,7 +6,7 @@ import { randomBytes } from 'node:crypto';
 import { setTimeout as pause } from 'node:timers/promises';
 import { type Client, connect } from '../../src/client/index.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';
-import { Hostile } from './hostile.ts';
+import { RawClient } from './raw-client.ts';
 import { SoakRounds } from './soak-rounds.ts';
 
 const VALUE_BYTES = [20, KIB, 8 * KIB, 100 * KIB] as const;
@@ -34,12 +34,12 @@ export class SoakLoad {
     await admin.createTopic('mixed', { partitions: 4, settings: kept });
     await admin.createTopic('mixed-interval', { partitions: 4, settings: { ...kept, durability: 'interval' } });
     await admin.createTopic('mixed-memory', { partitions: 2, settings: { engine: 'memory', retentionBytes: 4 * MIB } });
-    for (const topic of TOPICS) this.rounds.again(20, () => this.#produce(client, topic));
-    for (let member = 0; member < MEMBERS; member++) this.rounds.again(100, () => this.#consume(client));
-    this.rounds.again(50, () => this.#readSlowly(client));
-    this.rounds.again(1_000, () => this.#makeAndDelete(client));
-    this.rounds.again(200, () => this.#comeAndGo());
-    this.rounds.again(200, () => this.#attack());
+    for (const topic of TOPICS) this.rounds.repeat(20, () => this.#produce(client, topic));
+    for (let member = 0; member < MEMBERS; member++) this.rounds.repeat(100, () => this.#consume(client));
+    this.rounds.repeat(50, () => this.#readSlowly(client));
+    this.rounds.repeat(1_000, () => this.#makeAndDelete(client));
+    this.rounds.repeat(200, () => this.#comeAndGo());
+    this.rounds.repeat(200, () => this.#attack());
     this.#client = client;
   }
 
@@ -95,8 +95,8 @@ export class SoakLoad {
 
   async #comeAndGo(): Promise<void> {
     const some = Array.from({ length: 5 }, async (_, number) => {
-      const one = await Hostile.greeted(this.#port, `passer-by ${number}`);
-      await one.ask('topics', {});
+      const one = await RawClient.greeted(this.#port, `passer-by ${number}`);
+      await one.request('topics', {});
       if (number % 2 === 0) one.socket.resetAndDestroy();
       await one.close();
       this.counts.connections++;
@@ -105,7 +105,7 @@ export class SoakLoad {
   }
 
   async #attack(): Promise<void> {
-    const one = Math.random() < 0.5 ? await Hostile.silent(this.#port) : await Hostile.greeted(this.#port);
+    const one = Math.random() < 0.5 ? await RawClient.silent(this.#port) : await RawClient.greeted(this.#port);
     const head = Buffer.from([0, Math.floor(Math.random() * 32), 0, 100, 1, 1, 0, 0]);
     one.send(Math.random() < 0.5 ? randomBytes(500) : head);
     await pause(500 * Math.random());

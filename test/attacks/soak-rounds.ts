@@ -9,7 +9,7 @@ export class SoakRounds {
   readonly #work: Promise<void>[] = [];
 
   /** Repeats `act` with randomized pauses that average `pauseMs`. */
-  again(pauseMs: number, act: () => Promise<void>): void {
+  repeat(pauseMs: number, act: () => Promise<void>): void {
     this.#work.push(this.#repeat(pauseMs, act));
   }
 

@@ -17,7 +17,7 @@ import { MIB } from '../../src/model/limits.ts';
 import { freePort } from '../node/harness.ts';
 import { KafkaSoak } from './soak-kafka.ts';
 import { SoakLoad } from './soak-load.ts';
-import { Honest } from './target.ts';
+import { Canary } from './target.ts';
 
 const HELP = `Usage: npm run soak -- [options]
 A node under a mixed load; its memory and descriptors must be flat in the last third of the time.
@@ -98,7 +98,7 @@ async function soak(minutes: number, memoryMib: number): Promise<string[]> {
   lost.catch(() => undefined);
   try {
     await Promise.race([once(child, 'message'), lost]);
-    const canary = await Honest.start(`127.0.0.1:${port}`);
+    const canary = await Canary.start(`127.0.0.1:${port}`);
     const load = new SoakLoad(port);
     const kafka = new KafkaSoak(kafkaPort);
     await load.begin();

@@ -14,7 +14,7 @@ import { FIRST_USER_PARTITION } from '../../src/model/ids.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';
 import { LONG, sized } from '../long.ts';
 import { TestNode } from '../node/harness.ts';
-import { type Fields, Hostile } from './hostile.ts';
+import { type Fields, RawClient } from './raw-client.ts';
 
 const CANARY_TOPIC = 'honest';
 /** A tight memory setting for two shards. RSS must always stay below it. */
@@ -38,7 +38,7 @@ const SETTLE_MS_MAX = 60_000;
 const DESCRIPTORS_MARGIN = 12;
 
 /** A well-behaved client that continuously produces one message and reads it back. */
-export class Honest {
+export class Canary {
   readonly #client: Client;
   readonly #done: Promise<void>;
   #stopping = false;
@@ -54,10 +54,10 @@ export class Honest {
     });
   }
 
-  static async start(server: string): Promise<Honest> {
+  static async start(server: string): Promise<Canary> {
     const client = await connect({ server, clientId: 'honest' });
     await client.admin().createTopic(CANARY_TOPIC, { partitions: 1 });
-    return new Honest(client);
+    return new Canary(client);
   }
 
   /** Waits for `by` more round trips. */
@@ -103,7 +103,7 @@ interface State {
 
 export class Target {
   readonly node: TestNode;
-  readonly honest: Honest;
+  readonly canary: Canary;
   /** The node's memory setting. */
   readonly memoryMib: number;
 
@@ -112,11 +112,11 @@ export class Target {
   /** Folder in which the node's threads record their event loop delays. */
   readonly #delayFolder: string;
 
-  private constructor(node: TestNode, canary: Honest, memoryMib: number, loops: string) {
+  private constructor(node: TestNode, canary: Canary, memoryMib: number, loops: string) {
     this.memoryMib = memoryMib;
     this.#delayFolder = loops;
     this.node = node;
-    this.honest = canary;
+    this.canary = canary;
   }
 
   static async start(flags: readonly string[] = [], memoryMib = MEMORY_MIB): Promise<Target> {
@@ -128,7 +128,7 @@ export class Target {
       preload: preload.href,
       flags: ['--memory', `${memoryMib}MiB`, '--log-level', 'error', '--log-format', 'json', ...flags],
     });
-    const canary = await Honest.start(node.server);
+    const canary = await Canary.start(node.server);
     await canary.advance(WARM_ROUNDS);
     const target = new Target(node, canary, memoryMib, loops);
     target.ownConnections = await target.metric('connections');
@@ -140,7 +140,7 @@ export class Target {
   }
 
   async dispose(): Promise<void> {
-    await this.honest.stop();
+    await this.canary.stop();
     await this.node.dispose();
     rmSync(this.#delayFolder, { recursive: true, force: true });
   }
@@ -154,14 +154,14 @@ export class Target {
   }
 
   /** The longest event loop delay of any serving thread since the previous call, in ms. */
-  longestHold(): number {
+  maxEventLoopDelay(): number {
     const files = readdirSync(this.#delayFolder).map((name) => join(this.#delayFolder, name));
     const reported = files.flatMap((file) => readFileSync(file, 'utf8').split('\n').map(Number));
     for (const file of files) truncateSync(file);
     return Math.max(...reported);
   }
 
-  forgetPeak(): void {
+  resetPeak(): void {
     if (process.platform === 'linux') writeFileSync(`/proc/${this.node.pid}/clear_refs`, '5');
   }
 
@@ -190,11 +190,11 @@ export class Target {
   }
 
   async state(): Promise<State> {
-    const connection = await Hostile.greeted(this.port);
+    const connection = await RawClient.greeted(this.port);
     const [node, topics, groups] = await Promise.all([
-      connection.ask('node', {}),
-      connection.ask('topics', {}),
-      connection.ask('groups', {}),
+      connection.request('node', {}),
+      connection.request('topics', {}),
+      connection.request('groups', {}),
     ]);
     await connection.close();
     const names = (list: unknown, by: string): unknown[] => (list as readonly Fields[]).map((one) => one[by]).sort();
@@ -258,22 +258,22 @@ export function attacks(
     const on = target();
     const before = await on.state();
     const [memory, descriptors] = [on.memory().now, on.descriptors()];
-    on.forgetPeak();
-    on.longestHold();
-    on.honest.slowestMs = 0;
-    const rounds = on.honest.rounds;
-    await Promise.all([attack(t, on), on.honest.advance(ROUNDS)]).finally(() => Hostile.closeAll());
-    await on.honest.advance(ROUNDS);
+    on.resetPeak();
+    on.maxEventLoopDelay();
+    on.canary.slowestMs = 0;
+    const rounds = on.canary.rounds;
+    await Promise.all([attack(t, on), on.canary.advance(ROUNDS)]).finally(() => RawClient.closeAll());
+    await on.canary.advance(ROUNDS);
     await on.untilAlone();
     const after = await on.untilState(before);
     t.deepEqual(after, before, 'no thread died, nothing is stored');
-    let held = on.longestHold();
+    let held = on.maxEventLoopDelay();
     // A short test can end before the next delay sample is written.
-    for (let polls = 0; held === 0 && polls < 1_000; polls++) held = await pause(20).then(() => on.longestHold());
+    for (let polls = 0; held === 0 && polls < 1_000; polls++) held = await pause(20).then(() => on.maxEventLoopDelay());
     const grown = (bytes: number): number => Math.round((bytes - memory) / MIB);
     const { now, peak } = on.memory();
     t.log(
-      `${on.honest.rounds - rounds} canary rounds, slowest ${on.honest.slowestMs.toFixed(0)} ms; event loop delay ${held} ms; ` +
+      `${on.canary.rounds - rounds} canary rounds, slowest ${on.canary.slowestMs.toFixed(0)} ms; event loop delay ${held} ms; ` +
         `memory ${Math.round(memory / MIB)} MiB, peak +${grown(peak)}, left +${grown(now)}`,
     );
     t.true(held > 0 && (!LONG || held < LOOP_MS_MAX), `an event loop was blocked for ${held} ms`);

@@ -7,7 +7,7 @@ import { fileURLToPath } from 'node:url';
 import { msgpack } from '../../src/client/network/wire.ts';
 import { encodeHello } from '../../src/protocols/native/codec.ts';
 import { freePort } from '../node/harness.ts';
-import { Measured } from './measured.ts';
+import { ServerProcess } from './server-process.ts';
 
 const here = (file: string): string => fileURLToPath(new URL(file, import.meta.url));
 const ROOT = here('../..');
@@ -30,7 +30,7 @@ export interface CandidateOptions {
   readonly flags?: readonly string[];
 }
 
-export class Candidate extends Measured<CandidateName> {
+export class Candidate extends ServerProcess<CandidateName> {
   readonly #options: CandidateOptions;
 
   constructor(name: CandidateName, options: CandidateOptions) {

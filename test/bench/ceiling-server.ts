@@ -2,9 +2,9 @@
 import { NodeNetwork } from '../../runtime/net/listener.ts';
 import type { Socket, SocketHandlers } from '../../runtime/ports.ts';
 import type { Result } from '../../src/model/faults.ts';
-import { Assembler } from '../../src/protocols/assembling.ts';
+import { Assembler } from '../../src/protocols/frame-assembler.ts';
 
-export interface Dialect {
+export interface Framing {
   readonly headBytes: number;
   /** Returns the length of the frame that starts with `head`. */
   measure(head: Uint8Array): Result<number>;
@@ -22,7 +22,7 @@ class Connection implements SocketHandlers {
   readonly #held: Uint8Array[] = [];
   #writing = false;
 
-  constructor(socket: Socket, { headBytes, measure }: Dialect, connect: (send: Send) => Client) {
+  constructor(socket: Socket, { headBytes, measure }: Framing, connect: (send: Send) => Client) {
     this.#socket = socket;
     const client = connect((views) => this.#send(views));
     const lease = (length: number): { readonly bytes: Uint8Array; release(): void } => {
@@ -61,7 +61,7 @@ class Connection implements SocketHandlers {
 
 export type Send = (views: readonly Uint8Array[]) => void;
 
-export function serve(port: number, protocol: Dialect, connect: (send: Send) => Client): void {
+export function serve(port: number, protocol: Framing, connect: (send: Send) => Client): void {
   const network = new NodeNetwork((reason) => {
     throw new Error(reason);
   });

@@ -8,18 +8,18 @@ import { join } from 'node:path';
 import { crc32c } from '@node-rs/crc32';
 import { msgpack } from '../../src/client/network/wire.ts';
 import { assert } from '../../src/model/assert.ts';
-import { crcHolds } from '../../src/model/batch.ts';
+import { hasValidCrc } from '../../src/model/batch.ts';
 import { FRAME_BYTES_MAX } from '../../src/model/limits.ts';
 import { TOPIC_DEFAULTS, type TopicSettings } from '../../src/model/topic.ts';
 import { HELLO_KIND } from '../../src/protocols/native/calls/hello.ts';
 import { calls } from '../../src/protocols/native/calls.ts';
 import {
-  ANSWER_BIT,
   buildFrame,
   type Frame,
   HEADER_BYTES,
   measure,
   openFrame,
+  RESPONSE_BIT,
 } from '../../src/protocols/native/frame.ts';
 import { JOURNAL_RING_BYTES, RingFile } from './ceiling-log.ts';
 import { Partition } from './ceiling-partition.ts';
@@ -111,7 +111,7 @@ class NativeClient implements Client {
     for (const { topic, partition, length } of parts) {
       const batch = frame.raw.subarray(at, at + length);
       at += length;
-      assert(crcHolds(batch, 0, crc32c), 'checksum mismatch');
+      assert(hasValidCrc(batch, 0, crc32c), 'checksum mismatch');
       partitionAt(topic, partition).append(batch, (baseOffset) => {
         answers.push({ topic, partition, baseOffset, beginOffset: 0 });
         left--;
@@ -155,7 +155,7 @@ class NativeClient implements Client {
     fields: unknown,
     raw: readonly Uint8Array[],
   ): void {
-    this.#send(buildFrame(kind | ANSWER_BIT, correlation, msgpack.encode(fields), raw));
+    this.#send(buildFrame(kind | RESPONSE_BIT, correlation, msgpack.encode(fields), raw));
   }
 }
 

@@ -1,8 +1,9 @@
 /** Runs one benchmark series, alternating between the compared servers ("sides") after a warm-up round. */
-import type { Field } from './field.ts';
+
 import type { Measured } from './load.ts';
 import type { Progress } from './progress.ts';
 import type { Series, Side, Times } from './series.ts';
+import type { ServerPool } from './server-pool.ts';
 import { type Spread, spread } from './stats.ts';
 
 /** Results for one server over all rounds. */
@@ -69,7 +70,12 @@ function runSeconds({ longer, family }: Series, { warmSeconds, seconds }: Times)
   return longer * (warmSeconds + seconds) + OVERHEAD_SECONDS[family];
 }
 
-export async function compare(series: Series, field: Field, rounds: Rounds, progress: Progress): Promise<SeriesResult> {
+export async function compare(
+  series: Series,
+  field: ServerPool,
+  rounds: Rounds,
+  progress: Progress,
+): Promise<SeriesResult> {
   const { runs } = rounds;
   const { longer } = series;
   const times = { warmSeconds: longer * rounds.times.warmSeconds, seconds: longer * rounds.times.seconds };
@@ -88,7 +94,7 @@ export async function compare(series: Series, field: Field, rounds: Rounds, prog
 
 let topics = 0;
 
-async function runSide(field: Field, side: Side, times: Times): Promise<Measured> {
+async function runSide(field: ServerPool, side: Side, times: Times): Promise<Measured> {
   const candidate = await field.candidate(side.entrant);
   return await field.generator.run(candidate, side.plan(`bench-${++topics}`, times));
 }

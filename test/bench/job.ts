@@ -66,7 +66,7 @@ export interface CreateJob {
 export type Job = ProduceJob | ConsumeJob | LatencyJob | HoldJob | CreateJob;
 
 /** Progress events. The broker's CPU time is sampled at `begin` and `end`; `done` means ready for the next job. */
-export type Said =
+export type GeneratorEvent =
   | { readonly phase: 'begin' }
   | { readonly phase: 'end'; readonly result: Result }
   | { readonly phase: 'done' }

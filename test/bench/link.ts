@@ -1,7 +1,7 @@
 /** A low-overhead native connection for the load generator. All connections share one read buffer. */
 import { connect, type Socket } from 'node:net';
 import { msgpack } from '../../src/client/network/wire.ts';
-import { decodeAnswer, encodeHello, encodeRequest } from '../../src/protocols/native/codec.ts';
+import { decodeResponse, encodeHello, encodeRequest } from '../../src/protocols/native/codec.ts';
 import { type Frame, HEADER_BYTES, openFrame, REFUSED_KIND } from '../../src/protocols/native/frame.ts';
 import type { NativeCallName, ReplyOf, Request } from '../../src/protocols/request.ts';
 
@@ -11,14 +11,14 @@ const ASK = 0x7fff_0000;
 const memory = Buffer.alloc(READ_BYTES);
 
 /** Receives the responses to load requests. */
-export interface Taker {
+export interface ResponseSink {
   /** `rawBytes` is the payload size, even if the payload was skipped. */
   answer(frame: Frame, rawBytes: number): void;
 }
 
 export class Link {
   readonly socket: Socket;
-  taker: Taker | null = null;
+  taker: ResponseSink | null = null;
   /** Count payload bytes instead of buffering them. */
   skipsRaw = false;
   readonly #head = Buffer.alloc(HEADER_BYTES);
@@ -56,7 +56,7 @@ export class Link {
   /** Sends a control request while no load is running. Throws if it is rejected. */
   async ask<C extends NativeCallName>(request: Request & { readonly call: C }): Promise<ReplyOf<C>> {
     const frame = await this.#exchange(encodeRequest(msgpack, ASK, request));
-    const answer = decodeAnswer(msgpack, frame);
+    const answer = decodeResponse(msgpack, frame);
     if (!answer.ok) throw new Error(answer.fault.message);
     if (answer.value.type !== 'reply' || answer.value.reply.call === 'refused')
       throw new Error(`${request.call}: ${JSON.stringify(answer.value)}`);

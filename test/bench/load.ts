@@ -3,7 +3,7 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import type { Candidate } from './candidate.ts';
-import type { Job, Result, Said } from './job.ts';
+import type { GeneratorEvent, Job, Result } from './job.ts';
 import { type MachineCpu, machineCpu } from './machine.ts';
 
 const GENERATOR = fileURLToPath(new URL('generator.ts', import.meta.url));
@@ -68,7 +68,7 @@ export class Generator {
       this.#errors = (this.#errors + text.toString()).slice(-4_000);
     });
     child.stdin.on('error', (error) => this.#fail(`failed to send the job: ${error.message}`));
-    createInterface({ input: child.stdout }).on('line', (line) => this.#onEvent(JSON.parse(line) as Said));
+    createInterface({ input: child.stdout }).on('line', (line) => this.#onEvent(JSON.parse(line) as GeneratorEvent));
     this.#exited = new Promise((resolve) => {
       child.once('close', () => {
         this.#child = null;
@@ -79,7 +79,7 @@ export class Generator {
     return child;
   }
 
-  #onEvent(said: Said): void {
+  #onEvent(said: GeneratorEvent): void {
     const current = this.#current;
     if (current === null) return;
     const { candidate } = current;

@@ -2,13 +2,13 @@
 import { id, type PartitionIndex } from '../../src/model/ids.ts';
 import { batchOf } from './batches.ts';
 import { type Candidate, Candidate as Process } from './candidate.ts';
+import type { FootprintOptions, Row } from './footprint.ts';
 import { Link } from './link.ts';
 import { Generator, type Plan } from './load.ts';
 import { pause } from './meter.ts';
 import type { Progress } from './progress.ts';
-import type { Row, StandingOptions } from './standing.ts';
 import { spread } from './stats.ts';
-import { STANDING_TARGETS } from './targets.ts';
+import { FOOTPRINT_TARGETS } from './targets.ts';
 
 const ROUNDS = 5;
 const FILL_SECONDS = 5;
@@ -83,7 +83,7 @@ async function killUnderLoad(broker: Candidate, round: number): Promise<void> {
   if (!failed) throw new Error('the load ended before its broker');
 }
 
-export async function longLog({ candidate, logGigabytes }: StandingOptions, note: Progress['note']): Promise<Row[]> {
+export async function longLog({ candidate, logGigabytes }: FootprintOptions, note: Progress['note']): Promise<Row[]> {
   const broker = new Process('broker', candidate);
   try {
     await broker.start();
@@ -111,7 +111,7 @@ function rowsOf(name: string, clean: readonly Start[], killed: readonly Start[])
     unit: 'ms',
   });
   const cleanAcked = row('a clean stop', clean, 'acked');
-  const atMost = cleanAcked.value.median + STANDING_TARGETS.startAfterKillMoreMs;
+  const atMost = cleanAcked.value.median + FOOTPRINT_TARGETS.startAfterKillMoreMs;
   return [
     row('a clean stop', clean, 'hello'),
     cleanAcked,

@@ -1,5 +1,5 @@
 /** Counts throughput after the warm-up, and reports the start and end of the measurement on stdout. */
-import type { Result, Said } from './job.ts';
+import type { GeneratorEvent, Result } from './job.ts';
 
 export class Meter {
   #on = false;
@@ -27,7 +27,7 @@ export class Meter {
   }
 }
 
-export function say(said: Said): void {
+export function say(said: GeneratorEvent): void {
   process.stdout.write(`${JSON.stringify(said)}\n`);
 }
 

@@ -1,6 +1,6 @@
 /** Formats benchmark results as Markdown. */
 import type { Quantiles, SeriesResult, SideResult } from './compare.ts';
-import type { Row } from './standing.ts';
+import type { Row } from './footprint.ts';
 import { type Percentiles, type Spread, short, showSpread, spread, table } from './stats.ts';
 import { type Verdict, verdictsOf } from './verdicts.ts';
 

@@ -5,14 +5,14 @@
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { compare, plannedSeconds } from './compare.ts';
-import { Field } from './field.ts';
+import { allFootprints, type Footprint } from './footprint.ts';
 import { fdatasyncTimes, machineText, needDisk, warmDisk } from './machine.ts';
 import { chosenSeries, HELP, isWanted, options, roundsOf } from './options.ts';
 import { checkMarks, pasteInto } from './paste.ts';
 import { Progress } from './progress.ts';
 import { type Figures, figuresText, summaryText } from './report.ts';
 import type { Series } from './series.ts';
-import { allStanding, type Standing } from './standing.ts';
+import { ServerPool } from './server-pool.ts';
 import { percentiles } from './stats.ts';
 
 /** Disk space for one run of the fastest series. Each run deletes its topic. */
@@ -21,9 +21,9 @@ const WARM_GIGABYTES_PER_SECOND = 1;
 
 class Bench {
   readonly #series = chosenSeries();
-  readonly #standing: readonly Standing[];
+  readonly #standing: readonly Footprint[];
   readonly #progress: Progress;
-  readonly #servers: Field;
+  readonly #servers: ServerPool;
   readonly #below: string;
   readonly #began = new Date();
   readonly #syncs: number[] = [];
@@ -36,8 +36,8 @@ class Bench {
   constructor(below: string) {
     this.#below = below;
     const candidate = { below, ...(options.against === undefined ? {} : { otherRoot: options.against }) };
-    this.#servers = new Field({ ...candidate, shards: options.shards });
-    this.#standing = allStanding({
+    this.#servers = new ServerPool({ ...candidate, shards: options.shards });
+    this.#standing = allFootprints({
       candidate: { ...candidate, shards: options.shardsAtRest },
       runs: roundsOf('targets').runs,
       logGigabytes: options.logGigabytes,
@@ -94,7 +94,7 @@ class Bench {
     this.#keep();
   }
 
-  async #measureFootprint({ name, plannedSeconds, take }: Standing): Promise<void> {
+  async #measureFootprint({ name, plannedSeconds, take }: Footprint): Promise<void> {
     this.#progress.step(name, plannedSeconds);
     try {
       this.#rows.push(...(await take((text) => this.#progress.note(text))));

@@ -4,13 +4,13 @@
  */
 import { GIB, JOURNALED_BATCH_BYTES_MAX, KIB, MIB } from '../../src/model/limits.ts';
 import type { Durability } from '../../src/model/topic.ts';
-import type { Entrant } from './field.ts';
 import type { Plan } from './load.ts';
+import type { ServerSpec } from './server-pool.ts';
 import { SERIES_TARGETS } from './targets.ts';
 
 export interface Side {
   readonly label: string;
-  readonly entrant: Entrant;
+  readonly entrant: ServerSpec;
   /** @param topic an unused topic name. */
   plan(topic: string, times: Times): Plan;
 }
@@ -37,7 +37,7 @@ export interface Series {
 
 /** The servers to compare. */
 export interface Lineup {
-  readonly first: { readonly label: string; readonly entrant: Entrant };
+  readonly first: { readonly label: string; readonly entrant: ServerSpec };
   /** Shard count of the broker that is checked against the targets. */
   readonly shards: number;
   /** Additional shard counts, to measure scaling. */

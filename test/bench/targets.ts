@@ -25,7 +25,7 @@ export const SERIES_TARGETS: Readonly<Record<string, Target>> = {
 };
 
 /** Upper bounds for start-up time and resource use. */
-export const STANDING_TARGETS = {
+export const FOOTPRINT_TARGETS = {
   /** Relative to a bare Node process with the same number of workers. */
   startRatio: 2.5,
   /** Extra start-up time after a kill compared with a clean stop, with 10 GB of log. */

@@ -1,6 +1,6 @@
 /** Evaluates results against the targets, withholding a verdict if the broker was not the bottleneck. */
 import type { SeriesResult, SideResult } from './compare.ts';
-import type { Row } from './standing.ts';
+import type { Row } from './footprint.ts';
 import { type Spread, short, showSpread } from './stats.ts';
 import { SERIES_TARGETS, type Target } from './targets.ts';
 

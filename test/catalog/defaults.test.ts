@@ -5,7 +5,7 @@ import { Catalog } from '../../src/catalog/catalog.ts';
 import { decideChange, decideDefaults } from '../../src/catalog/decide.ts';
 import type { CatalogRecord } from '../../src/catalog/record.ts';
 import { TOPIC_DEFAULTS, type TopicSettings } from '../../src/model/topic.ts';
-import { type DefaultsChange, type DefaultsScope, defaultsInForce } from '../../src/model/topic-defaults.ts';
+import { type DefaultsChange, type DefaultsScope, effectiveDefaults } from '../../src/model/topic-defaults.ts';
 import { replayed } from './replayed.ts';
 
 const SET = { partitions: 1, settings: { ...TOPIC_DEFAULTS, retentionMs: 9_000 } };
@@ -161,10 +161,10 @@ test('replaying the log, or a snapshot, gives the same defaults', (t) => {
         if (!decision.ok) continue;
         live.apply(decision.value);
         log.push(decision.value);
-        const { compactionLagMsMin: least, compactionLagMsMax: most } = defaultsInForce(SET.settings, live.defaults);
+        const { compactionLagMsMin: least, compactionLagMsMax: most } = effectiveDefaults(SET.settings, live.defaults);
         t.true(most < 0 || least <= most);
       }
-      t.deepEqual(first(live), defaultsInForce(SET.settings, live.defaults));
+      t.deepEqual(first(live), effectiveDefaults(SET.settings, live.defaults));
       for (const again of [replayed(log), replayed(live.snapshot())]) {
         t.deepEqual(again.defaults, live.defaults);
         t.deepEqual([...again.snapshot()], [...live.snapshot()]);

@@ -83,7 +83,7 @@ export function fakeNode(): FakeNode {
   };
 }
 
-export function testDoors(node: RunningNode = fakeNode(), started: unknown[] = []): Dependencies {
+export function testDependencies(node: RunningNode = fakeNode(), started: unknown[] = []): Dependencies {
   return {
     version: '1.2.3',
     settings: [

@@ -7,7 +7,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import test from 'ava';
 import { type Console, cli } from '../../src/cli/index.ts';
 import { freePort } from '../node/harness.ts';
-import { fakeNode, testConsole, testDoors } from './console.ts';
+import { fakeNode, testConsole, testDependencies } from './console.ts';
 
 /** A port on which nothing listens. */
 async function deadServer(): Promise<string> {
@@ -24,22 +24,22 @@ async function until(condition: () => boolean): Promise<void> {
 
 test('help lists commands, examples, exit codes and global options', async (t) => {
   const console = testConsole();
-  t.is(await cli(['--help'], testDoors(), console), 0);
+  t.is(await cli(['--help'], testDependencies(), console), 0);
   for (const word of ['start', 'pub', 'sub', 'topic', 'group', 'log', 'status', 'config', 'Quick start', 'Exit codes'])
     t.true(console.out().includes(word), word);
   const sub = testConsole();
-  t.is(await cli(['sub', '--help'], testDoors(), sub), 0);
+  t.is(await cli(['sub', '--help'], testDependencies(), sub), 0);
   for (const word of ['Examples:', '--from <position>', '15min', '--json', '--server'])
     t.true(sub.out().includes(word), word);
   t.regex(sub.out(), /\(repeatable\)\n/, 'an empty list is not shown as a default');
   const nested = testConsole();
-  t.is(await cli(['topic', 'create', '--help'], testDoors(), nested), 0);
+  t.is(await cli(['topic', 'create', '--help'], testDependencies(), nested), 0);
   t.regex(nested.out(), /--partitions <number>[\s\S]*callboard topic create orders --partitions 8/);
 });
 
 test('the version is printed', async (t) => {
   const console = testConsole();
-  t.is(await cli(['--version'], testDoors(), console), 0);
+  t.is(await cli(['--version'], testDependencies(), console), 0);
   t.is(console.out(), '1.2.3\n');
 });
 
@@ -68,7 +68,7 @@ test('invalid arguments exit with 2 and describe the accepted values', async (t)
   ];
   for (const [argv, message] of wrong) {
     const console = testConsole();
-    t.is(await cli(argv, testDoors(), console), 2, argv.join(' '));
+    t.is(await cli(argv, testDependencies(), console), 2, argv.join(' '));
     t.regex(console.err(), message, argv.join(' '));
     t.is(console.out(), '', argv.join(' '));
   }
@@ -77,21 +77,21 @@ test('invalid arguments exit with 2 and describe the accepted values', async (t)
 test('an unreachable node exits with 3, with its address and a hint', async (t) => {
   const server = await deadServer();
   const console = testConsole('', { CALLBOARD_SERVER: server });
-  t.is(await cli(['status', '--timeout', '300ms'], testDoors(), console), 3);
+  t.is(await cli(['status', '--timeout', '300ms'], testDependencies(), console), 3);
   t.true(console.err().startsWith(`callboard: no node answers at ${server}: `), console.err());
   t.regex(console.err(), /Start one with "callboard start"/);
   const json = testConsole();
-  t.is(await cli(['topic', 'list', '--timeout', '300ms', '--server', server, '--json'], testDoors(), json), 3);
+  t.is(await cli(['topic', 'list', '--timeout', '300ms', '--server', server, '--json'], testDependencies(), json), 3);
   t.is(JSON.parse(json.err()).error.code, 'DISCONNECTED');
   const joined = testConsole();
-  t.is(await cli(['status', '--timeout', '300ms', `--server=${server}`], testDoors(), joined), 3);
+  t.is(await cli(['status', '--timeout', '300ms', `--server=${server}`], testDependencies(), joined), 3);
   t.true(joined.err().startsWith(`callboard: no node answers at ${server}: `), joined.err());
 });
 
 test('an interrupt ends a command that is waiting for the node', async (t) => {
   const server = await deadServer();
   const console = testConsole('one\n', { CALLBOARD_SERVER: server });
-  const running = cli(['pub', 'orders'], testDoors(), console);
+  const running = cli(['pub', 'orders'], testDependencies(), console);
   await until(console.interruptible);
   console.interrupt();
   t.is(await running, 130);
@@ -104,7 +104,7 @@ test('start prints a banner and stops the node gracefully on an interrupt', asyn
   const console = testConsole();
   const running = cli(
     ['start', '--native-port', '7700', '--insecure', '--config', 'mine.yaml'],
-    testDoors(node, started),
+    testDependencies(node, started),
     console,
   );
   await until(() => console.out().includes('Try in another terminal'));
@@ -125,7 +125,7 @@ test('start prints a banner and stops the node gracefully on an interrupt', asyn
 test('the banner formats IPv6 addresses so that --server accepts them', async (t) => {
   const node = { ...fakeNode(), native: { host: '::1', port: 7625 }, admin: { host: '::1', port: 7680 } };
   const console = testConsole();
-  const running = cli(['start'], testDoors(node), console);
+  const running = cli(['start'], testDependencies(node), console);
   await until(() => console.out().includes('Try in another terminal'));
   t.regex(console.out(), /pub orders "hello" --server \[::1\]:7625\n/);
   t.regex(console.out(), /http:\/\/\[::1\]:7680 /);
@@ -136,7 +136,7 @@ test('the banner formats IPv6 addresses so that --server accepts them', async (t
 test('a second interrupt exits immediately', async (t) => {
   const node = { ...fakeNode(), stop: () => new Promise<void>(() => undefined) };
   const console = testConsole();
-  const running = cli(['start', '--json'], testDoors(node), console);
+  const running = cli(['start', '--json'], testDependencies(node), console);
   await until(() => console.out() !== '');
   t.is(JSON.parse(console.out()).native.port, 7700);
   console.interrupt();
@@ -148,14 +148,14 @@ test('a second interrupt exits immediately', async (t) => {
 test('start fails if the node crashes or cannot start', async (t) => {
   const node = fakeNode();
   const console = testConsole();
-  const running = cli(['start'], testDoors(node), console);
+  const running = cli(['start'], testDependencies(node), console);
   await until(() => console.out() !== '');
   node.fail(new Error('shard 1 crashed too often'));
   t.is(await running, 1);
   t.regex(console.err(), /shard 1 crashed too often/);
   const problems = Object.assign(new Error('callboard.yaml:3: shard: unknown setting'), { problems: [] });
   const settings = testConsole();
-  const dependencies = { ...testDoors(), startNode: () => Promise.reject(problems) };
+  const dependencies = { ...testDependencies(), startNode: () => Promise.reject(problems) };
   t.is(await cli(['start'], dependencies, settings), 2);
   t.regex(settings.err(), /callboard\.yaml:3: shard/);
 });
@@ -164,7 +164,7 @@ test('log verify ignores invalid settings when it is given a folder', async (t) 
   const folder = mkdtempSync(join(tmpdir(), 'callboard-named-'));
   t.teardown(() => rmSync(folder, { recursive: true }));
   const wrong = Object.assign(new Error('CALLBOARD_SHARDS: must be a number'), { problems: [] });
-  const dependencies = { ...testDoors(), settingsInForce: () => Promise.reject(wrong) };
+  const dependencies = { ...testDependencies(), settingsInForce: () => Promise.reject(wrong) };
   const named = testConsole();
   t.is(await cli(['log', 'verify', folder], dependencies, named), 2);
   t.regex(named.err(), /is not a data folder/);
@@ -175,7 +175,7 @@ test('log verify ignores invalid settings when it is given a folder', async (t) 
 
 test('config prints the effective settings and their sources', async (t) => {
   const console = testConsole();
-  t.is(await cli(['config'], testDoors(), console), 0);
+  t.is(await cli(['config'], testDependencies(), console), 0);
   t.is(
     console.out(),
     ['SETTING      VALUE   FROM', 'native.port  7625    default', 'memory       256MiB  callboard.yaml:2', ''].join(
@@ -183,7 +183,7 @@ test('config prints the effective settings and their sources', async (t) => {
     ),
   );
   const json = testConsole();
-  t.is(await cli(['--json', 'config'], testDoors(), json), 0);
+  t.is(await cli(['--json', 'config'], testDependencies(), json), 0);
   t.deepEqual(JSON.parse(json.out())[1], { key: 'memory', value: 268435456, from: 'file', where: 'callboard.yaml:2' });
 });
 
@@ -192,7 +192,7 @@ test('a closed output pipe is not an error', async (t) => {
     write: (_chunk, _encoding, done) => done(Object.assign(new Error('write EPIPE'), { code: 'EPIPE' })),
   });
   const console: Console = { ...testConsole(), output: gone };
-  t.is(await cli(['config'], testDoors(), console), 0);
+  t.is(await cli(['config'], testDependencies(), console), 0);
   // The EPIPE error is emitted after the command has returned.
   await sleep(10);
 });
@@ -202,7 +202,7 @@ test('an output write error is reported and exits with 1', async (t) => {
     write: (_chunk, _encoding, done) => done(Object.assign(new Error('ENOSPC: no space left'), { code: 'ENOSPC' })),
   });
   const console = { ...testConsole(), output: full };
-  t.is(await cli(['config'], testDoors(), console), 1);
+  t.is(await cli(['config'], testDependencies(), console), 1);
   t.regex(console.err(), /the output could not be written: ENOSPC: no space left/);
 });
 
@@ -210,7 +210,7 @@ test('Ctrl-C at a confirmation prompt exits with 130', async (t) => {
   const input = Object.assign(new PassThrough(), { isTTY: true });
   const plain = testConsole();
   const console = { ...plain, input, errors: Object.assign(plain.errors, { isTTY: true }) };
-  const running = cli(['topic', 'delete', 'orders'], testDoors(), console);
+  const running = cli(['topic', 'delete', 'orders'], testDependencies(), console);
   while (!plain.err().includes('[y/N]')) await sleep(10);
   input.write('\x03');
   t.is(await running, 130);

@@ -5,7 +5,7 @@
 import { crc32 } from 'node:zlib';
 import { crc32c } from '@node-rs/crc32';
 import type { FoundFile, LogFolder } from '../../src/cli/log/files.ts';
-import { DIRECT_FLAG, ENTRY_BYTES, type Entry, SIDECAR_SEED, writeEntry } from '../../src/log/format/entry.ts';
+import { DIRECT_FLAG, ENTRY_BYTES, type Entry, INDEX_SEED, writeEntry } from '../../src/log/format/entry.ts';
 import { encodeManifest, type SegmentRecord } from '../../src/log/format/manifest.ts';
 import * as paths from '../../src/log/format/paths.ts';
 import { firstSlots, nextSlot } from '../../src/log/format/slots.ts';
@@ -91,7 +91,7 @@ export function writeSegment(
   for (const { entry, bytes: batch } of all) segment.set(batch, entry.position);
   const segmentIndex = new Uint8Array(indexed.length * ENTRY_BYTES);
   for (const [index, { entry }] of indexed.entries())
-    writeEntry(segmentIndex, index * ENTRY_BYTES, entry, SIDECAR_SEED, crc32c);
+    writeEntry(segmentIndex, index * ENTRY_BYTES, entry, INDEX_SEED, crc32c);
   folder.files.set(paths.segmentPath(first.partition, first.segment), segment);
   folder.files.set(paths.segmentIndexPath(first.partition, first.segment), segmentIndex);
   const { segment: base, maxTimestamp } = first;
@@ -105,13 +105,13 @@ export function groupOf(batches: readonly Placed[], sequence: number, number: nu
   writer.begin(batches.length);
   for (const { entry, bytes } of batches) {
     const plain = new Uint8Array(ENTRY_BYTES);
-    writeEntry(plain, 0, entry, SIDECAR_SEED, crc32c);
+    writeEntry(plain, 0, entry, INDEX_SEED, crc32c);
     writer.copyIntoGroup(plain, (entry.flags & DIRECT_FLAG) === 0 ? bytes : null);
   }
   return writer.finish({ shard: 0, shards: 1, sequence, number, durable, continued: false }).slice();
 }
 
-export const RESTING = id<PartitionId>(64);
+export const CLOSED_PARTITION = id<PartitionId>(64);
 export const LIVE = id<PartitionId>(65);
 export const JOURNAL_FILE = paths.journalPath(0, 7);
 const zero = id<Offset>(0);
@@ -121,18 +121,25 @@ export function smallFolder(): MemoryFolder {
   const put = (path: string, bytes: Uint8Array): unknown => folder.files.set(path, bytes);
   put('node.json', new TextEncoder().encode(checkedText({ format: 1 }, crc32)));
 
-  const sealed = writeSegment(folder, place(RESTING, zero, [1, 2]), true);
-  const open = writeSegment(folder, place(RESTING, sealed.end, [3]), false);
+  const sealed = writeSegment(folder, place(CLOSED_PARTITION, zero, [1, 2]), true);
+  const open = writeSegment(folder, place(CLOSED_PARTITION, sealed.end, [3]), false);
   put(
-    paths.manifestPath(RESTING),
+    paths.manifestPath(CLOSED_PARTITION),
     encodeManifest(
-      { partition: RESTING, begin: zero, clean: true, cleanedTo: zero, producers: true, segments: [sealed, open] },
+      {
+        partition: CLOSED_PARTITION,
+        begin: zero,
+        clean: true,
+        cleanedTo: zero,
+        producers: true,
+        segments: [sealed, open],
+      },
       crc32c,
     ),
   );
-  const first = firstSlots(RESTING, new Producers().snapshot(zero), crc32c);
-  const second = nextSlot(first, RESTING, new Producers().snapshot(open.end), crc32c);
-  put(paths.producersPath(RESTING), first.bytes);
+  const first = firstSlots(CLOSED_PARTITION, new Producers().snapshot(zero), crc32c);
+  const second = nextSlot(first, CLOSED_PARTITION, new Producers().snapshot(open.end), crc32c);
+  put(paths.producersPath(CLOSED_PARTITION), first.bytes);
   if (second !== null) first.bytes.set(second.bytes, second.position);
 
   const indexed = place(LIVE, zero, [2]);

@@ -5,7 +5,7 @@ import ava from 'ava';
 import { cli } from '../../src/cli/index.ts';
 import { connect } from '../../src/client/index.ts';
 import { startNode } from '../../src/node.ts';
-import { testConsole, testDoors } from './console.ts';
+import { testConsole, testDependencies } from './console.ts';
 
 const test = ava.serial;
 const node = await startNode({ engine: 'memory' });
@@ -22,7 +22,7 @@ function start(command: string, input: Iterable<Buffer> | AsyncIterable<Buffer> 
     input: Readable.from(input),
   };
   for (const stream of [console.input, console.output, console.errors]) Object.assign(stream, { isTTY });
-  const done = cli(command.split(' '), testDoors(), console).then((code) => ({
+  const done = cli(command.split(' '), testDependencies(), console).then((code) => ({
     code,
     out: console.out(),
     err: console.err(),

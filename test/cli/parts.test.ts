@@ -8,7 +8,7 @@ import test from 'ava';
 import fc from 'fast-check';
 import { AckedFile } from '../../src/cli/acked.ts';
 import { statusText } from '../../src/cli/commands/status.ts';
-import { endingOf } from '../../src/cli/exit.ts';
+import { toFailure } from '../../src/cli/exit.ts';
 import { lineParser } from '../../src/cli/input.ts';
 import { LineSplitter, linesOf } from '../../src/cli/lines.ts';
 import { bar, Lines, Progress, table } from '../../src/cli/output.ts';
@@ -230,10 +230,10 @@ test('signals that arrive in quick succession count as one interrupt', async (t)
 
 test('client errors map to exit codes', (t) => {
   const codes = (['DISCONNECTED', 'TIMED_OUT', 'ABORTED', 'INVALID_OPTION', 'UNKNOWN_TOPIC', 'CLOSED'] as const).map(
-    (code) => endingOf(new CallboardError(code, 'x'), 'a:1').exitCode,
+    (code) => toFailure(new CallboardError(code, 'x'), 'a:1').exitCode,
   );
   t.deepEqual(codes, [3, 3, 130, 2, 4, 1]);
-  t.is(endingOf('thrown', 'a:1').exitCode, 1);
+  t.is(toFailure('thrown', 'a:1').exitCode, 1);
 });
 
 test('status shows restarting shards, refused writes and buffered I/O', (t) => {

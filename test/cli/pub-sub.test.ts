@@ -8,7 +8,7 @@ import test, { type ExecutionContext } from 'ava';
 import { cli } from '../../src/cli/index.ts';
 import { fault } from '../../src/model/faults.ts';
 import { valuesOf } from '../client/world.ts';
-import { type TestConsole, testConsole, testDoors } from './console.ts';
+import { type TestConsole, testConsole, testDependencies } from './console.ts';
 import { serveFake } from './served.ts';
 
 interface Ended {
@@ -19,7 +19,7 @@ interface Ended {
 
 async function run(server: string, args: readonly string[], input = ''): Promise<Ended> {
   const console = testConsole(input, { CALLBOARD_SERVER: server });
-  const code = await cli(args, testDoors(), console);
+  const code = await cli(args, testDependencies(), console);
   return { code, out: console.out(), err: console.err() };
 }
 
@@ -138,7 +138,7 @@ test('Ctrl-C ends pub with a count of the stored messages', async (t) => {
     if (requests === 3) console.interrupt();
     return undefined;
   };
-  t.is(await cli(['pub', 'orders', 'x', '--repeat', '1000000000'], testDoors(), console), 130);
+  t.is(await cli(['pub', 'orders', 'x', '--repeat', '1000000000'], testDependencies(), console), 130);
   const stored = valuesOf(node.partition('orders', 0)).length;
   t.true(console.out().startsWith(`${stored.toLocaleString('en')} messages stored in orders`), console.out());
   t.regex(console.err(), /interrupted/);
@@ -149,7 +149,7 @@ test('pub prints its summary when interrupted during an outage', async (t) => {
   node.createTopic('orders', 1);
   const input = new PassThrough();
   const console = { ...testConsole('', { CALLBOARD_SERVER: server }), input };
-  const running = cli(['pub', 'orders', '--json'], testDoors(), console);
+  const running = cli(['pub', 'orders', '--json'], testDependencies(), console);
   input.write('stored\n');
   await until(() => valuesOf(node.partition('orders', 0)).length === 1);
   await sleep(100);
@@ -210,7 +210,7 @@ test('pub continues if standard error is closed', async (t) => {
     },
   });
   const console = { ...testConsole('', { CALLBOARD_SERVER: server }), errors: gone };
-  const running = cli(['pub', 'orders', 'patient'], testDoors(), console);
+  const running = cli(['pub', 'orders', 'patient'], testDependencies(), console);
   await until(() => spoke);
   node.up = true;
   t.is(await running, 0);
@@ -251,7 +251,7 @@ test('sub prints new messages until Ctrl-C and exits with 0', async (t) => {
   node.createTopic('orders', 1);
   await run(server, ['pub', 'orders', 'before']);
   const console: TestConsole = testConsole('', { CALLBOARD_SERVER: server });
-  const running = cli(['sub', 'orders'], testDoors(), console);
+  const running = cli(['sub', 'orders'], testDependencies(), console);
   await until(() => node.requests.some((request) => request.call === 'fetch'));
   await run(server, ['pub', 'orders', 'after']);
   await until(() => console.out() !== '');
@@ -266,7 +266,7 @@ test('sub exits with 130 if interrupted before reaching --count', async (t) => {
   node.createTopic('orders', 1);
   await run(server, ['pub', 'orders', 'one']);
   const console: TestConsole = testConsole('', { CALLBOARD_SERVER: server });
-  const running = cli(['sub', 'orders', '--from', 'beginning', '--count', '2'], testDoors(), console);
+  const running = cli(['sub', 'orders', '--from', 'beginning', '--count', '2'], testDependencies(), console);
   await until(() => console.out() !== '');
   console.interrupt();
   t.is(await running, 130);
@@ -277,7 +277,7 @@ test('sub exits with 0 when its pipe is closed', async (t) => {
   node.createTopic('orders', 1);
   await run(server, ['pub', 'orders'], 'line\n'.repeat(5_000));
   const console: TestConsole = testConsole('', { CALLBOARD_SERVER: server });
-  const running = cli(['sub', 'orders', '--from', 'beginning'], testDoors(), console);
+  const running = cli(['sub', 'orders', '--from', 'beginning'], testDependencies(), console);
   await until(() => console.out() !== '');
   console.output.destroy(Object.assign(new Error('write EPIPE'), { code: 'EPIPE' }));
   t.is(await running, 0);
@@ -315,7 +315,7 @@ test('sub --group commits exactly the printed messages', async (t) => {
 test('sub --group reports that it is waiting for a missing topic', async (t) => {
   const { server } = await serveFake(t);
   const console = testConsole('', { CALLBOARD_SERVER: server });
-  const running = cli(['sub', 'odrers', '--group', 'g'], testDoors(), console);
+  const running = cli(['sub', 'odrers', '--group', 'g'], testDependencies(), console);
   await until(() => console.err() !== '');
   console.interrupt();
   await running;
@@ -330,7 +330,7 @@ test('sub --group commits nothing if the output cannot be written', async (t) =>
     write: (_chunk, _encoding, done) => done(Object.assign(new Error('ENOSPC: no space left'), { code: 'ENOSPC' })),
   });
   const console = { ...testConsole('', { CALLBOARD_SERVER: server }), output: full };
-  t.is(await cli(['sub', 'orders', '--group', 'g', '--from', 'beginning'], testDoors(), console), 1);
+  t.is(await cli(['sub', 'orders', '--group', 'g', '--from', 'beginning'], testDependencies(), console), 1);
   t.true(node.groups.committed('g', topic, 0) <= 0);
   t.is(console.err(), 'callboard: the output could not be written: ENOSPC: no space left\n');
 });
@@ -354,7 +354,7 @@ test('sub, pub and status each report a lost connection once', async (t) => {
   node.fate = () => 'hold';
   const commands = [['sub', 'orders'], ['pub', 'orders', 'x'], ['status']].map((args) => {
     const console = testConsole('', { CALLBOARD_SERVER: server });
-    return { console, running: cli(args, testDoors(), console) };
+    return { console, running: cli(args, testDependencies(), console) };
   });
   await until(() => node.requests.length === 3);
   node.up = false;

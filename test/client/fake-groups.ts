@@ -1,8 +1,8 @@
 /** The fake node's group coordinator. It runs the real state machine, so client protocol violations fail the tests. */
-import { beat, expel, settle } from '../../src/group/consumer/heartbeat.ts';
+import { expel, handleHeartbeat, refreshGroup } from '../../src/group/consumer/heartbeat.ts';
 import { Groups, Topics } from '../../src/group/groups.ts';
 import { commit } from '../../src/group/offsets/offsets.ts';
-import { placeKey, toTopicPartitions } from '../../src/group/partition-sets.ts';
+import { partitionKey, toTopicPartitions } from '../../src/group/partition-sets.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import type { CommitRequest, CommittedRequest, HeartbeatRequest, Reply, Request } from '../../src/protocols/request.ts';
@@ -13,13 +13,13 @@ export class FakeGroups {
 
   learn(topic: Topic): void {
     this.#topics.put({ id: topic.id, name: topic.name, partitions: topic.partitions.length });
-    for (const group of this.#groups.all()) this.#apply(settle(this.#groups, this.#topics, group.name));
+    for (const group of this.#groups.all()) this.#apply(refreshGroup(this.#groups, this.#topics, group.name));
   }
 
   /** Notifies the groups that a topic was deleted. */
   forget(topic: Topic['id']): void {
     this.#topics.drop(topic);
-    for (const group of this.#groups.all()) this.#apply(settle(this.#groups, this.#topics, group.name));
+    for (const group of this.#groups.all()) this.#apply(refreshGroup(this.#groups, this.#topics, group.name));
   }
 
   carryOut(request: Request): Reply | undefined {
@@ -39,11 +39,11 @@ export class FakeGroups {
   }
 
   committed(group: string, topic: Topic, partition: number): number {
-    return this.#groups.get(group)?.offsets.get(placeKey(topic.id, partition))?.offset ?? -1;
+    return this.#groups.get(group)?.offsets.get(partitionKey(topic.id, partition))?.offset ?? -1;
   }
 
   #heartbeat(request: HeartbeatRequest): Reply {
-    const refusal = this.#apply(beat(this.#groups, this.#topics, request, { client: 'test', host: '' }));
+    const refusal = this.#apply(handleHeartbeat(this.#groups, this.#topics, request, { client: 'test', host: '' }));
     if (refusal !== null) return { call: 'refused', fault: refusal };
     const member = this.#groups.get(request.group)?.members.get(request.member);
     const base = { call: 'heartbeat', member: request.member, heartbeatMs: 1_000 } as const;
@@ -61,13 +61,13 @@ export class FakeGroups {
   #committed({ group, places = [] }: CommittedRequest): Reply {
     const offsets = this.#groups.get(group)?.offsets;
     const parts = places.map(({ topic, partition }) => {
-      const entry = offsets?.get(placeKey(topic, partition));
+      const entry = offsets?.get(partitionKey(topic, partition));
       return { topic, partition, offset: entry?.offset ?? -1, metadata: entry?.metadata ?? '' };
     });
     return { call: 'committed', parts };
   }
 
-  #apply(steps: ReturnType<typeof beat>): Fault | null {
+  #apply(steps: ReturnType<typeof handleHeartbeat>): Fault | null {
     for (;;) {
       const step = steps.next();
       if (step.done === true) return step.value;

@@ -14,7 +14,7 @@ import { checkBatch } from '../../src/model/batch-check.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
 import { id, type Offset, type PartitionId, type PartitionIndex } from '../../src/model/ids.ts';
 import { TOPIC_DEFAULTS, type Topic } from '../../src/model/topic.ts';
-import { decodeRequest, encodeHelloAnswer, encodeReply } from '../../src/protocols/native/codec.ts';
+import { decodeRequest, encodeHelloResponse, encodeReply } from '../../src/protocols/native/codec.ts';
 import { measure, openFrame } from '../../src/protocols/native/frame.ts';
 import type { FetchRequest, ProduceRequest, Reply, Request } from '../../src/protocols/request.ts';
 import type { TopicIdPartition } from '../../src/protocols/topic-id-partition.ts';
@@ -292,7 +292,7 @@ class FakeConnection implements Socket {
       features: [],
       limits,
     };
-    this.#send(encodeHelloAnswer(msgpack, correlation, response));
+    this.#send(encodeHelloResponse(msgpack, correlation, response));
   }
 
   #request(correlation: number, request: Request): void {

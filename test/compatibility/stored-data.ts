@@ -5,9 +5,9 @@ import { describeClientQuotas } from '../../src/protocols/kafka/calls/describe-c
 import { describeGroups } from '../../src/protocols/kafka/calls/describe-groups.ts';
 import { metadata } from '../../src/protocols/kafka/calls/metadata.ts';
 import { offsetFetch } from '../../src/protocols/kafka/calls/offset-fetch.ts';
-import { append, batch, fetched } from '../clients/kafka/asking.ts';
-import { resources, told } from '../clients/kafka/config-asking.ts';
-import { open, read } from '../clients/kafka/transaction-asking.ts';
+import { configValues, resources } from '../clients/kafka/config-requests.ts';
+import { append, batch, fetched } from '../clients/kafka/requests.ts';
+import { open, read } from '../clients/kafka/transaction-requests.ts';
 import { Wire } from '../clients/kafka/wire.ts';
 import { toJson } from './compare.ts';
 
@@ -21,20 +21,24 @@ export async function readStoredData(kafkaPort: number): Promise<unknown> {
     const groups = ['classic', 'consumer', 'billing'].map((groupId) => ({ groupId, topics: null }));
     const data = {
       producerId,
-      metadata: await wire.ask(metadata, 12, { topics: null }),
-      classicGroup: await wire.ask(describeGroups, 5, { groups: ['classic'] }),
-      consumerGroup: await wire.ask(consumerGroupDescribe, 1, {
+      metadata: await wire.request(metadata, 12, { topics: null }),
+      classicGroup: await wire.request(describeGroups, 5, { groups: ['classic'] }),
+      consumerGroup: await wire.request(consumerGroupDescribe, 1, {
         groupIds: ['consumer'],
         includeAuthorizedOperations: false,
       }),
-      offsets: await wire.ask(offsetFetch, 9, { groups }),
+      offsets: await wire.request(offsetFetch, 9, { groups }),
       orders: await records('orders', 1),
       compacted: await records('compacted', 0),
       transactions: await read(wire, 'payments', 1),
-      topicConfigs: await told(wire, resources.TOPIC, 'compacted', ['cleanup.policy', 'segment.ms', 'retention.ms']),
-      groupConfigs: await told(wire, resources.GROUP, 'consumer'),
-      clusterConfigs: await told(wire, resources.NODE, ''),
-      quotas: await wire.ask(describeClientQuotas, 1, { components: [], strict: false }),
+      topicConfigs: await configValues(wire, resources.TOPIC, 'compacted', [
+        'cleanup.policy',
+        'segment.ms',
+        'retention.ms',
+      ]),
+      groupConfigs: await configValues(wire, resources.GROUP, 'consumer'),
+      clusterConfigs: await configValues(wire, resources.NODE, ''),
+      quotas: await wire.request(describeClientQuotas, 1, { components: [], strict: false }),
       nextAppend: await append(wire, 'payments', batch()),
     };
     return toJson(data, ['port']);

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import test from 'ava';
 import type { Clock } from '../../runtime/ports.ts';
-import { type Clause, firstBroken, judge, type PortsWorld, simulatedWorld } from './worlds.ts';
+import { type Clause, firstBroken, type PortsWorld, registerSuite, simulatedWorld } from './worlds.ts';
 
 /** Records callbacks, and fails if one runs synchronously. */
 function recorder(): { ran: string[]; note(name: string): () => void; returned(): void } {
@@ -22,7 +22,7 @@ function recorder(): { ran: string[]; note(name: string): () => void; returned()
 
 const clauses: readonly Clause[] = [
   {
-    promise: 'a timer fires once and never early',
+    title: 'a timer fires once and never early',
     async run({ clock, until, pass }) {
       const { ran, note, returned } = recorder();
       const start = clock.monotonic();
@@ -42,7 +42,7 @@ const clauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'a timer with a zero or negative delay fires asynchronously',
+    title: 'a timer with a zero or negative delay fires asynchronously',
     async run({ clock, until }) {
       const { ran, note, returned } = recorder();
       clock.after(0, note('none'));
@@ -52,7 +52,7 @@ const clauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'soon() runs callbacks asynchronously and in order',
+    title: 'soon() runs callbacks asynchronously and in order',
     async run({ clock, until }) {
       const { ran, note, returned } = recorder();
       clock.soon(note('first'));
@@ -67,7 +67,7 @@ const clauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'a cancelled timer never fires, and repeated or late cancellation is harmless',
+    title: 'a cancelled timer never fires, and repeated or late cancellation is harmless',
     async run({ clock, pass }) {
       const ran: string[] = [];
       const gone = clock.after(1, () => ran.push('gone'));
@@ -80,7 +80,7 @@ const clauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'a one-month timer does not fire immediately',
+    title: 'a one-month timer does not fire immediately',
     async run({ clock, pass }) {
       let came = false;
       const timer = clock.after(31 * 24 * 3_600_000, () => {
@@ -92,7 +92,7 @@ const clauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'monotonic time increases and wall time is plausible',
+    title: 'monotonic time increases and wall time is plausible',
     async run({ clock, pass }) {
       let last = clock.monotonic();
       for (let step = 0; step < 5; step += 1) {
@@ -107,7 +107,7 @@ const clauses: readonly Clause[] = [
   },
 ];
 
-judge(test, clauses);
+registerSuite(test, clauses);
 
 const defects: Readonly<Record<string, (clock: Clock) => Partial<Clock>>> = {
   'a clock that calls back at once': () => ({ soon: (run) => run() }),

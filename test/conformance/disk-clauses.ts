@@ -3,18 +3,18 @@ import assert from 'node:assert/strict';
 import type { DiskEntry, DiskFile, DiskSpace, DoneWith, OpenOptions } from '../../runtime/ports.ts';
 import { AssertionError } from '../../src/model/assert.ts';
 import { BLOCK_BYTES } from '../../src/model/limits.ts';
-import { alignedMemory, ask, type Clause, type PortsWorld, refusal } from './worlds.ts';
+import { alignedMemory, type Clause, callPort, type PortsWorld, refusal } from './worlds.ts';
 
 const open = (world: PortsWorld, path: string, options: OpenOptions): Promise<DiskFile> =>
-  ask<DiskFile>(world, (done) => world.disk.open(path, options, done));
+  callPort<DiskFile>(world, (done) => world.disk.open(path, options, done));
 const write = (world: PortsWorld, file: DiskFile, views: Uint8Array[], position: number): Promise<void> =>
-  ask<void>(world, (done) => world.disk.write(file, views, position, done));
+  callPort<void>(world, (done) => world.disk.write(file, views, position, done));
 const readAll = (world: PortsWorld, path: string): Promise<Uint8Array> =>
-  ask<Uint8Array>(world, (done) => world.disk.readAll(path, done));
+  callPort<Uint8Array>(world, (done) => world.disk.readAll(path, done));
 const makeFolder = (world: PortsWorld, path: string): Promise<void> =>
-  ask<void>(world, (done) => world.disk.makeFolder(path, done));
+  callPort<void>(world, (done) => world.disk.makeFolder(path, done));
 const close = (world: PortsWorld, file: DiskFile): Promise<void> =>
-  ask<void>(world, (done) => world.disk.close(file, done));
+  callPort<void>(world, (done) => world.disk.close(file, done));
 
 function bytes(...values: number[]): Uint8Array {
   return Uint8Array.from(values);
@@ -27,13 +27,13 @@ async function fileWith(world: PortsWorld, path: string, content: Uint8Array): P
 }
 
 async function list(world: PortsWorld, path: string): Promise<string[]> {
-  const entries = await ask<readonly DiskEntry[]>(world, (done) => world.disk.list(path, done));
+  const entries = await callPort<readonly DiskEntry[]>(world, (done) => world.disk.list(path, done));
   return entries.map(({ name, kind }) => (kind === 'directory' ? `${name}/` : name));
 }
 
 export const diskClauses: readonly Clause[] = [
   {
-    promise: 'writes views contiguously at a position, and reads holes as zeros',
+    title: 'writes views contiguously at a position, and reads holes as zeros',
     async run(world) {
       const file = await open(world, 'a', { mode: 'exclusive' });
       await write(world, file, [bytes(1, 2), bytes(), bytes(3)], 5);
@@ -41,34 +41,34 @@ export const diskClauses: readonly Clause[] = [
       await write(world, file, [], 3);
       assert.deepEqual([...(await readAll(world, 'a'))], [0, 9, 0, 0, 0, 1, 2, 3]);
       const into = new Uint8Array(4).fill(7);
-      assert.equal(await ask(world, (done) => world.disk.read(file, into, 4, done)), 4);
+      assert.equal(await callPort(world, (done) => world.disk.read(file, into, 4, done)), 4);
       assert.deepEqual([...into], [0, 1, 2, 3]);
       await close(world, file);
     },
   },
   {
-    promise: 'a read reports the number of bytes read',
+    title: 'a read reports the number of bytes read',
     async run(world) {
       const file = await fileWith(world, 'a', bytes(1, 2, 3));
       const into = new Uint8Array(4).fill(7);
-      assert.equal(await ask(world, (done) => world.disk.read(file, into, 1, done)), 2);
+      assert.equal(await callPort(world, (done) => world.disk.read(file, into, 1, done)), 2);
       assert.deepEqual([...into.subarray(0, 2)], [2, 3]);
-      assert.equal(await ask(world, (done) => world.disk.read(file, into, 100, done)), 0);
+      assert.equal(await callPort(world, (done) => world.disk.read(file, into, 100, done)), 0);
     },
   },
   {
-    promise: 'reads and writes shared memory',
+    title: 'reads and writes shared memory',
     async run(world) {
       const shared = new Uint8Array(new SharedArrayBuffer(6), 1, 4).fill(5);
       const file = await open(world, 'a', { mode: 'write' });
       await write(world, file, [shared, shared.subarray(2)], 0);
       shared.fill(0);
-      assert.equal(await ask(world, (done) => world.disk.read(file, shared, 2, done)), 4);
+      assert.equal(await callPort(world, (done) => world.disk.read(file, shared, 2, done)), 4);
       assert.deepEqual([...shared], [5, 5, 5, 5]);
     },
   },
   {
-    promise: 'enforces the read, write and exclusive open modes',
+    title: 'enforces the read, write and exclusive open modes',
     async run(world) {
       const at = (path: string, mode: OpenOptions['mode']): Promise<string> =>
         refusal(world, (done) => world.disk.open(path, { mode }, done as DoneWith<DiskFile>));
@@ -83,7 +83,7 @@ export const diskClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'opening for writing preserves the contents',
+    title: 'opening for writing preserves the contents',
     async run(world) {
       await close(world, await fileWith(world, 'a', bytes(1, 2)));
       await close(world, await open(world, 'a', { mode: 'write' }));
@@ -91,19 +91,19 @@ export const diskClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'reports the file size, truncates, and extends with zeros',
+    title: 'reports the file size, truncates, and extends with zeros',
     async run(world) {
       const file = await fileWith(world, 'a', bytes(1, 2, 3, 4));
-      const size = (): Promise<number> => ask<number>(world, (done) => world.disk.size(file, done));
+      const size = (): Promise<number> => callPort<number>(world, (done) => world.disk.size(file, done));
       assert.equal(await size(), 4);
-      await ask(world, (done) => world.disk.truncate(file, 2, done));
+      await callPort(world, (done) => world.disk.truncate(file, 2, done));
       assert.equal(await size(), 2);
-      await ask(world, (done) => world.disk.truncate(file, 5, done));
+      await callPort(world, (done) => world.disk.truncate(file, 5, done));
       assert.deepEqual([...(await readAll(world, 'a'))], [1, 2, 0, 0, 0]);
     },
   },
   {
-    promise: 'creates nested folders and lists entries by name and kind',
+    title: 'creates nested folders and lists entries by name and kind',
     async run(world) {
       await makeFolder(world, 'f/b/c');
       await makeFolder(world, 'f/b');
@@ -117,7 +117,7 @@ export const diskClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'renames files and folders, replacing an existing file',
+    title: 'renames files and folders, replacing an existing file',
     async run(world) {
       const move = (from: string, to: string): Promise<string> =>
         refusal(world, (done) => world.disk.rename(from, to, done));
@@ -135,9 +135,9 @@ export const diskClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'removes recursively and ignores missing paths',
+    title: 'removes recursively and ignores missing paths',
     async run(world) {
-      const remove = (path: string): Promise<void> => ask<void>(world, (done) => world.disk.remove(path, done));
+      const remove = (path: string): Promise<void> => callPort<void>(world, (done) => world.disk.remove(path, done));
       await makeFolder(world, 'f/g');
       await fileWith(world, 'f/g/a', bytes(1));
       await fileWith(world, 'b', bytes(1));
@@ -149,24 +149,24 @@ export const diskClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'an open file stays readable after it is renamed or removed',
+    title: 'an open file stays readable after it is renamed or removed',
     async run(world) {
       const file = await fileWith(world, 'a', bytes(1));
-      await ask(world, (done) => world.disk.rename('a', 'b', done));
+      await callPort(world, (done) => world.disk.rename('a', 'b', done));
       await fileWith(world, 'a', bytes(2));
-      await ask(world, (done) => world.disk.remove('b', done));
+      await callPort(world, (done) => world.disk.remove('b', done));
       const into = new Uint8Array(1);
-      await ask(world, (done) => world.disk.read(file, into, 0, done));
+      await callPort(world, (done) => world.disk.read(file, into, 0, done));
       assert.deepEqual([...into], [1]);
       await close(world, file);
       assert.deepEqual(await list(world, '.'), ['a']);
     },
   },
   {
-    promise: 'concurrent replacements leave the last contents and no temporary file',
+    title: 'concurrent replacements leave the last contents and no temporary file',
     async run(world) {
       const replace = (content: Uint8Array): Promise<void> =>
-        ask<void>(world, (done) => world.disk.replace('m', content, done));
+        callPort<void>(world, (done) => world.disk.replace('m', content, done));
       await replace(new Uint8Array(9_000).fill(1));
       await Promise.all([
         replace(new Uint8Array(100).fill(2)),
@@ -179,7 +179,7 @@ export const diskClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'a path never leaves the data folder',
+    title: 'a path never leaves the data folder',
     async run(world) {
       const { disk } = world;
       await fileWith(world, 'a', bytes(1));
@@ -202,7 +202,7 @@ export const diskClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'each open gets a higher incarnation',
+    title: 'each open gets a higher incarnation',
     async run(world) {
       const first = await open(world, 'a', { mode: 'write' });
       const second = await open(world, 'a', { mode: 'read' });
@@ -212,7 +212,7 @@ export const diskClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'close waits for pending operations and rejects later ones',
+    title: 'close waits for pending operations and rejects later ones',
     async run(world) {
       const file = await open(world, 'a', { mode: 'write' });
       const order: string[] = [];
@@ -229,7 +229,7 @@ export const diskClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'concurrent writes to one file all take effect',
+    title: 'concurrent writes to one file all take effect',
     async run(world) {
       const file = await open(world, 'a', { mode: 'write' });
       const pieces = Array.from({ length: 40 }, (_, index) => new Uint8Array(1_000).fill(index));
@@ -241,7 +241,7 @@ export const diskClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'writes more views than one writev call accepts',
+    title: 'writes more views than one writev call accepts',
     async run(world) {
       const file = await open(world, 'a', { mode: 'write' });
       const views = Array.from({ length: 3_000 }, (_, index) => bytes(index % 251));
@@ -253,7 +253,7 @@ export const diskClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'direct I/O accepts whole blocks and rejects unaligned requests',
+    title: 'direct I/O accepts whole blocks and rejects unaligned requests',
     async run(world) {
       const { disk } = world;
       const file = await open(world, 'a', { mode: 'write', direct: true });
@@ -261,10 +261,10 @@ export const diskClauses: readonly Clause[] = [
       memory.fill(1, 0, BLOCK_BYTES).fill(2, 2 * BLOCK_BYTES, 3 * BLOCK_BYTES);
       const blocks = [memory.subarray(0, BLOCK_BYTES), memory.subarray(2 * BLOCK_BYTES, 3 * BLOCK_BYTES)];
       await write(world, file, blocks, BLOCK_BYTES);
-      await ask(world, (done) => disk.sync(file, done));
+      await callPort(world, (done) => disk.sync(file, done));
       memory.fill(9);
       // Request four blocks from a file of three.
-      assert.equal(await ask(world, (done) => disk.read(file, memory, 0, done)), 3 * BLOCK_BYTES);
+      assert.equal(await callPort(world, (done) => disk.read(file, memory, 0, done)), 3 * BLOCK_BYTES);
       assert.deepEqual(
         [0, 1, 2].map((block) => memory[block * BLOCK_BYTES]),
         [0, 1, 2],
@@ -278,7 +278,7 @@ export const diskClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'durable handles work with buffered and direct I/O, alongside a plain handle',
+    title: 'durable handles work with buffered and direct I/O, alongside a plain handle',
     async run(world) {
       const plain = await open(world, 'a', { mode: 'write' });
       const durable = await open(world, 'a', { mode: 'write', durable: true });
@@ -291,16 +291,16 @@ export const diskClauses: readonly Clause[] = [
       memory.fill(5);
       await write(world, direct, [memory], 0);
       assert.equal((await readAll(world, 'b'))[BLOCK_BYTES - 1], 5);
-      await ask(world, (done) => world.disk.sync(plain, done));
+      await callPort(world, (done) => world.disk.sync(plain, done));
     },
   },
   {
-    promise: 'a pending durable write completes before close',
+    title: 'a pending durable write completes before close',
     async run(world) {
       const file = await open(world, 'a', { mode: 'write', durable: true });
       const order: string[] = [];
       world.disk.write(file, [bytes(1)], 0, (error) => order.push(`written ${error}`));
-      await ask<void>(world, (done) =>
+      await callPort<void>(world, (done) =>
         world.disk.close(file, (error) => {
           order.push('closed');
           done(error);
@@ -310,17 +310,17 @@ export const diskClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'a direct read returns a partial last block',
+    title: 'a direct read returns a partial last block',
     async run(world) {
       await close(world, await fileWith(world, 'a', new Uint8Array(BLOCK_BYTES + 100).fill(4)));
       const file = await open(world, 'a', { mode: 'read', direct: true });
       const memory = alignedMemory(2 * BLOCK_BYTES);
-      assert.equal(await ask(world, (done) => world.disk.read(file, memory, 0, done)), BLOCK_BYTES + 100);
+      assert.equal(await callPort(world, (done) => world.disk.read(file, memory, 0, done)), BLOCK_BYTES + 100);
       assert.equal(memory[BLOCK_BYTES + 99], 4);
     },
   },
   {
-    promise: 'an invalid file position throws',
+    title: 'an invalid file position throws',
     async run(world) {
       const file = await open(world, 'a', { mode: 'write' });
       for (const position of [-1, 0.5, Number.NaN, 2 ** 53]) {
@@ -331,20 +331,20 @@ export const diskClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'syncs files and folders, and reports a missing folder',
+    title: 'syncs files and folders, and reports a missing folder',
     async run(world) {
       await makeFolder(world, 'f');
       const file = await fileWith(world, 'f/a', bytes(1));
-      await ask(world, (done) => world.disk.sync(file, done));
-      await ask(world, (done) => world.disk.syncFolder('f', done));
-      await ask(world, (done) => world.disk.syncFolder('.', done));
+      await callPort(world, (done) => world.disk.sync(file, done));
+      await callPort(world, (done) => world.disk.syncFolder('f', done));
+      await callPort(world, (done) => world.disk.syncFolder('.', done));
       assert.equal(await refusal(world, (done) => world.disk.syncFolder('none', done)), 'ENOENT');
     },
   },
   {
-    promise: 'reports free and total space',
+    title: 'reports free and total space',
     async run(world) {
-      const space = await ask<DiskSpace>(world, (done) => world.disk.space(done));
+      const space = await callPort<DiskSpace>(world, (done) => world.disk.space(done));
       assert(space.freeBytes > 0 && space.freeBytes <= space.totalBytes && Number.isSafeInteger(space.totalBytes));
     },
   },

@@ -2,7 +2,7 @@
 import test from 'ava';
 import type { Disk } from '../../runtime/ports.ts';
 import { diskClauses } from './disk-clauses.ts';
-import { firstBroken, judge, type PortsWorld, simulatedWorld } from './worlds.ts';
+import { firstBroken, type PortsWorld, registerSuite, simulatedWorld } from './worlds.ts';
 
 /** The checks that each implementation skips, with the reason. */
 const unsupported: Readonly<Record<string, ReadonlyMap<string, string>>> =
@@ -18,7 +18,7 @@ const unsupported: Readonly<Record<string, ReadonlyMap<string, string>>> =
       }
     : {};
 
-judge(test, diskClauses, unsupported);
+registerSuite(test, diskClauses, unsupported);
 
 function simulatedWith(defect: (disk: Disk) => Partial<Disk>): () => PortsWorld {
   return () => {

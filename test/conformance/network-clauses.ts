@@ -1,7 +1,7 @@
 /** The contract of the network port in runtime/ports.ts, as executable checks. */
 import assert from 'node:assert/strict';
 import type { Listening, ListenOptions, Socket, SocketHandlers } from '../../runtime/ports.ts';
-import { ask, type Clause, type PortsWorld, Refused } from './worlds.ts';
+import { type Clause, callPort, type PortsWorld, Refused } from './worlds.ts';
 
 /** One end of a connection, recording the events it receives. */
 export class Side {
@@ -43,11 +43,11 @@ async function listen(
 ): Promise<Listening> {
   const host = world.host === 'here' ? '0.0.0.0' : world.host;
   const all = { host, port: await world.port(), shared: false, ...options };
-  return ask<Listening>(world, (done) => world.network.listen(all, accept, done));
+  return callPort<Listening>(world, (done) => world.network.listen(all, accept, done));
 }
 
 async function connect(world: PortsWorld, port: number, side: Side): Promise<void> {
-  side.socket = await ask<Socket>(world, (done) => world.network.connect(world.host, port, side.handlers, done));
+  side.socket = await callPort<Socket>(world, (done) => world.network.connect(world.host, port, side.handlers, done));
 }
 
 /** Opens a listener and one connection to it. */
@@ -64,9 +64,9 @@ async function connected(world: PortsWorld): Promise<{ client: Side; server: Sid
 }
 
 const write = (world: PortsWorld, side: Side, ...views: Uint8Array[]): Promise<void> =>
-  ask<void>(world, (done) => side.open.write(views, done));
+  callPort<void>(world, (done) => side.open.write(views, done));
 const closeListener = (world: PortsWorld, listening: Listening): Promise<void> =>
-  ask<void>(world, (done) => listening.close(() => done(null)));
+  callPort<void>(world, (done) => listening.close(() => done(null)));
 
 /** Closes the listener and sockets so that the process can exit. */
 async function tidy(world: PortsWorld, listening: Listening, ...sides: Side[]): Promise<void> {
@@ -83,7 +83,7 @@ const text = (value: string): Uint8Array => Buffer.from(value);
 
 export const networkClauses: readonly Clause[] = [
   {
-    promise: 'transfers views in order in both directions, including shared memory',
+    title: 'transfers views in order in both directions, including shared memory',
     async run(world) {
       const { client, server, listening } = await connected(world);
       const shared = new Uint8Array(new SharedArrayBuffer(3)).fill(0x21);
@@ -96,7 +96,7 @@ export const networkClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'both sides report matching addresses',
+    title: 'both sides report matching addresses',
     async run(world) {
       const { client, server, listening } = await connected(world);
       assert.equal(client.open.remote, server.open.local);
@@ -106,7 +106,7 @@ export const networkClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'many separate writes arrive in order',
+    title: 'many separate writes arrive in order',
     async run(world) {
       const { client, server, listening } = await connected(world);
       const words = Array.from({ length: 200 }, (_, index) => `${index} `);
@@ -118,7 +118,7 @@ export const networkClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'a paused socket receives nothing and applies back-pressure to the writer',
+    title: 'a paused socket receives nothing and applies back-pressure to the writer',
     async run(world) {
       const { client, server, listening } = await connected(world);
       server.open.pause();
@@ -141,7 +141,7 @@ export const networkClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'a socket that is paused when it is accepted gets nothing before it resumes',
+    title: 'a socket that is paused when it is accepted gets nothing before it resumes',
     async run(world) {
       const client = new Side();
       const server = new Side();
@@ -160,7 +160,7 @@ export const networkClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'pausing inside the data handler defers later data',
+    title: 'pausing inside the data handler defers later data',
     async run(world) {
       const { client, server, listening } = await connected(world);
       server.onData = () => server.open.pause();
@@ -177,7 +177,7 @@ export const networkClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'end flushes pending writes and closes each side once',
+    title: 'end flushes pending writes and closes each side once',
     async run(world) {
       const { client, server, listening } = await connected(world);
       const large = new Uint8Array(3_000_000).fill(1);
@@ -197,7 +197,7 @@ export const networkClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'the last response arrives even if the peer keeps sending',
+    title: 'the last response arrives even if the peer keeps sending',
     async run(world) {
       const { client, server, listening } = await connected(world);
       server.onData = () => {
@@ -212,7 +212,7 @@ export const networkClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'no data is delivered after end',
+    title: 'no data is delivered after end',
     async run(world) {
       const { client, server, listening } = await connected(world);
       server.open.end();
@@ -223,7 +223,7 @@ export const networkClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'destroy closes each side once and delivers no more data',
+    title: 'destroy closes each side once and delivers no more data',
     async run(world) {
       const { client, server, listening } = await connected(world);
       client.open.write([text('x')], () => {});
@@ -237,7 +237,7 @@ export const networkClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'a write to an ended or closed socket fails',
+    title: 'a write to an ended or closed socket fails',
     async run(world) {
       const { client, server, listening } = await connected(world);
       client.open.end();
@@ -249,7 +249,7 @@ export const networkClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'pending writes fail when the connection breaks',
+    title: 'pending writes fail when the connection breaks',
     async run(world) {
       const { client, server, listening } = await connected(world);
       server.open.pause();
@@ -264,7 +264,7 @@ export const networkClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'a connection to a closed port is refused',
+    title: 'a connection to a closed port is refused',
     async run(world) {
       const listening = await listen(world, () => new Side().handlers);
       await closeListener(world, listening);
@@ -274,7 +274,7 @@ export const networkClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'a port that is in use is refused',
+    title: 'a port that is in use is refused',
     async run(world) {
       const listening = await listen(world, () => new Side().handlers);
       await refused(listen(world, () => new Side().handlers, { port: listening.port }));
@@ -282,7 +282,7 @@ export const networkClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'closing a listener frees its port and leaves its connections alone',
+    title: 'closing a listener frees its port and leaves its connections alone',
     async run(world) {
       const { client, server, listening } = await connected(world);
       await closeListener(world, listening);
@@ -294,7 +294,7 @@ export const networkClauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'a shared port spreads connections over its listeners',
+    title: 'a shared port spreads connections over its listeners',
     async run(world) {
       const counts = [0, 0];
       const servers: Side[] = [];

@@ -3,7 +3,7 @@ import test from 'ava';
 import { PORTS_CAN_BE_SHARED } from '../../runtime/net/listener.ts';
 import type { Network, Socket, SocketHandlers } from '../../runtime/ports.ts';
 import { networkClauses } from './network-clauses.ts';
-import { firstBroken, judge, type PortsWorld, simulatedWorld } from './worlds.ts';
+import { firstBroken, type PortsWorld, registerSuite, simulatedWorld } from './worlds.ts';
 
 /** The checks that each implementation skips, with the reason. */
 const unsupported: Readonly<Record<string, ReadonlyMap<string, string>>> = PORTS_CAN_BE_SHARED
@@ -14,7 +14,7 @@ const unsupported: Readonly<Record<string, ReadonlyMap<string, string>>> = PORTS
       ]),
     };
 
-judge(test, networkClauses, unsupported);
+registerSuite(test, networkClauses, unsupported);
 
 /** Overrides that inject a bug into a network, its sockets or their handlers. */
 interface Defect {

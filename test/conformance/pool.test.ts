@@ -2,10 +2,18 @@
 import assert from 'node:assert/strict';
 import test from 'ava';
 import type { Pool } from '../../runtime/ports.ts';
-import { ask, type Clause, firstBroken, judge, type PortsWorld, Refused, simulatedWorld } from './worlds.ts';
+import {
+  type Clause,
+  callPort,
+  firstBroken,
+  type PortsWorld,
+  Refused,
+  registerSuite,
+  simulatedWorld,
+} from './worlds.ts';
 
 const run = <T>(world: PortsWorld, job: string, argument: unknown): Promise<T> =>
-  ask<T>(world, (done) => world.pool.run(job, argument, done as (error: string | null, result?: unknown) => void));
+  callPort<T>(world, (done) => world.pool.run(job, argument, done as (error: string | null, result?: unknown) => void));
 
 async function reason(call: Promise<unknown>): Promise<string> {
   try {
@@ -19,14 +27,14 @@ async function reason(call: Promise<unknown>): Promise<string> {
 
 const clauses: readonly Clause[] = [
   {
-    promise: 'runs concurrent jobs by name and returns their results',
+    title: 'runs concurrent jobs by name and returns their results',
     async run(world) {
       const sums = await Promise.all([1, 2, 3].map((number) => run<number>(world, 'sum', [number, 10])));
       assert.deepEqual(sums, [11, 12, 13]);
     },
   },
   {
-    promise: 'arguments and results are copies',
+    title: 'arguments and results are copies',
     async run(world) {
       const mine = { list: [1, 2], bytes: Uint8Array.of(1) };
       const theirs = await run<typeof mine>(world, 'echo', mine);
@@ -37,7 +45,7 @@ const clauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'shared memory is shared',
+    title: 'shared memory is shared',
     async run(world) {
       const shared = new Uint8Array(new SharedArrayBuffer(3));
       assert.equal(await run(world, 'fill', shared), 3);
@@ -45,14 +53,14 @@ const clauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'a job that throws reports its message and does not affect later jobs',
+    title: 'a job that throws reports its message and does not affect later jobs',
     async run(world) {
       assert.equal(await reason(run(world, 'fail', 'no reason')), 'no reason');
       assert.equal(await run(world, 'sum', [1]), 1);
     },
   },
   {
-    promise: 'an unknown job is rejected',
+    title: 'an unknown job is rejected',
     async run(world) {
       for (const job of ['other', '__proto__', 'constructor', 'toString'])
         assert.equal(await reason(run(world, job, null)), `no job is named ${job}`);
@@ -60,7 +68,7 @@ const clauses: readonly Clause[] = [
   },
 ];
 
-judge(test, clauses);
+registerSuite(test, clauses);
 
 const defects: Readonly<Record<string, (pool: Pool) => Pool>> = {
   'synchronous callbacks': () => ({ run: (_job, _argument, done) => done(null, 11) }),

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import test from 'ava';
 import type { Random } from '../../runtime/ports.ts';
 import { AssertionError } from '../../src/model/assert.ts';
-import { type Clause, firstBroken, judge, simulatedWorld } from './worlds.ts';
+import { type Clause, firstBroken, registerSuite, simulatedWorld } from './worlds.ts';
 
 const DRAWS = 20_000;
 
@@ -23,7 +23,7 @@ function chiSquare(bins: number, draw: () => number): number {
 
 const clauses: readonly Clause[] = [
   {
-    promise: 'next is uniform in [0, 1)',
+    title: 'next is uniform in [0, 1)',
     async run({ random }) {
       const square = chiSquare(16, () => {
         const value = random.next();
@@ -34,7 +34,7 @@ const clauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'below is uniform over the integers below its bound',
+    title: 'below is uniform over the integers below its bound',
     async run({ random }) {
       const square = chiSquare(16, () => {
         const value = random.below(16);
@@ -49,13 +49,13 @@ const clauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'an invalid bound throws',
+    title: 'an invalid bound throws',
     async run({ random }) {
       for (const bound of [0, -1, 0.5, Number.NaN, 2 ** 53]) assert.throws(() => random.below(bound), AssertionError);
     },
   },
   {
-    promise: 'bytes() returns uniform, non-repeating data of the requested length',
+    title: 'bytes() returns uniform, non-repeating data of the requested length',
     async run({ random }) {
       assert.equal(random.bytes(0).length, 0);
       const many = random.bytes(DRAWS);
@@ -70,7 +70,7 @@ const clauses: readonly Clause[] = [
     },
   },
   {
-    promise: 'bytes() returns an unshared buffer',
+    title: 'bytes() returns an unshared buffer',
     async run({ random }) {
       const first = random.bytes(8);
       const copy = [...first];
@@ -81,7 +81,7 @@ const clauses: readonly Clause[] = [
   },
 ];
 
-judge(test, clauses);
+registerSuite(test, clauses);
 
 const defects: Readonly<Record<string, (random: Random) => Partial<Random>>> = {
   'a constant': () => ({ next: () => 0.5 }),

@@ -103,7 +103,7 @@ export class Refused extends Error {
 }
 
 /** Runs a port operation and checks that it calls back asynchronously and exactly once. */
-export async function ask<T>(
+export async function callPort<T>(
   world: PortsWorld,
   call: (done: (error: DiskError | string | null, value?: T) => void) => void,
 ): Promise<T> {
@@ -129,7 +129,7 @@ export async function ask<T>(
 /** Returns the error code of a disk operation, or `not refused`. */
 export async function refusal(world: PortsWorld, call: (done: DoneWith<unknown>) => void): Promise<string> {
   try {
-    await ask(world, call as (done: (error: DiskError | string | null, value?: unknown) => void) => void);
+    await callPort(world, call as (done: (error: DiskError | string | null, value?: unknown) => void) => void);
   } catch (error) {
     if (error instanceof Refused) return error.code;
     throw error;
@@ -144,18 +144,18 @@ export function alignedMemory(bytes: number): Uint8Array {
 
 /** One rule of a port's contract. `run` throws if it is violated. */
 export interface Clause {
-  readonly promise: string;
+  readonly title: string;
   run(world: PortsWorld): Promise<void>;
 }
 
 /** Registers a test for each clause in each environment that supports it. */
-export function judge(
+export function registerSuite(
   test: TestFn,
   clauses: readonly Clause[],
   unsupported: Readonly<Record<string, ReadonlyMap<string, string>>> = {},
 ): void {
   for (const { name, make } of worlds) {
-    for (const { promise, run } of clauses) {
+    for (const { title: promise, run } of clauses) {
       const reason = unsupported[name]?.get(promise);
       if (reason !== undefined) continue;
       test(`${name}: ${promise}`, async (t) => {
@@ -175,7 +175,7 @@ export async function firstBroken(clauses: readonly Clause[], make: () => PortsW
       await clause.run(world);
     } catch {
       // The failure is the expected result.
-      return clause.promise;
+      return clause.title;
     } finally {
       world.end();
     }

@@ -18,7 +18,7 @@ import { sized } from '../long.ts';
 import { checkAll, flow, untilGrown } from '../node/flow.ts';
 import { bareLink } from '../powercuts/node.ts';
 import { MEMORY_BYTES, Resident } from '../resident.ts';
-import { Trouble } from './failing-disk.ts';
+import { DiskFaultInjector } from './failing-disk.ts';
 
 const PARTITIONS = 4;
 const ROUNDS = sized(1, 20);
@@ -37,14 +37,14 @@ interface Live {
 
 interface Case {
   readonly live: Live;
-  readonly trouble: Trouble;
+  readonly trouble: DiskFaultInjector;
   /** Stops the node, starts it on the same folder, and connects to it. */
   again(): Promise<Live>;
 }
 
 async function withNode(run: (world: Case) => Promise<void>): Promise<void> {
   const data = await mkdtemp(join(tmpdir(), 'callboard-disk-'));
-  const trouble = new Trouble();
+  const trouble = new DiskFaultInjector();
   let live = await start(data);
   const again = async (): Promise<Live> => {
     await live.end();

@@ -15,7 +15,7 @@ const OPERATIONS = { write: 1, sync: 2, read: 4 } as const;
 type Operation = keyof typeof OPERATIONS;
 
 /** The test's handle for injecting faults. */
-export class Trouble {
+export class DiskFaultInjector {
   readonly #words = new Int32Array(new SharedArrayBuffer(4 * 4));
 
   /** Must run before the node starts, so that its threads inherit the shared memory. */

@@ -4,13 +4,13 @@
  */
 import { resolveSettings, thisMachine } from '../../src/config.ts';
 import { runNode } from '../../src/node.ts';
-import { Saboteur } from '../node/sabotage.ts';
+import { CrashInjector } from '../node/crash-injector.ts';
 
 export type Order = 'exit' | 'throwUncaught' | 'crashPartition' | 'crashCoordinator';
 
 const flags = JSON.parse(process.argv[2] ?? '{}') as Record<string, unknown>;
 const { settings } = resolveSettings({ flags, machine: thisMachine() });
-const injector = new Saboteur(settings.shards);
+const injector = new CrashInjector(settings.shards);
 const shardUrl = new URL('../node/sabotaged-shard.ts', import.meta.url).href;
 const node = await runNode(settings, { shardUrl });
 

@@ -8,19 +8,19 @@ import { cli } from '../../src/cli/index.ts';
 import { connect } from '../../src/client/index.ts';
 import { resolveSettings, thisMachine } from '../../src/config.ts';
 import { runNode } from '../../src/node.ts';
-import { testConsole, testDoors } from '../cli/console.ts';
-import { Trouble } from './failing-disk.ts';
+import { testConsole, testDependencies } from '../cli/console.ts';
+import { DiskFaultInjector } from './failing-disk.ts';
 
 test('a stop that cannot flush a partition exits with status 1 and names it', async (t) => {
   const data = await mkdtemp(join(tmpdir(), 'callboard-stop-'));
   t.teardown(() => rm(data, { recursive: true, force: true }));
-  const disk = new Trouble();
+  const disk = new DiskFaultInjector();
   const listeners = { 'native.port': 0, 'kafka.enabled': false, 'admin.port': 0 };
   const flags = { ...listeners, data, shards: 1, 'log.level': 'error' };
   const { settings } = resolveSettings({ flags, machine: thisMachine() });
   const node = await runNode(settings, { shardUrl: new URL('./failing-shard.ts', import.meta.url).href });
   const console = testConsole();
-  const status = cli(['start'], testDoors(node), console);
+  const status = cli(['start'], testDependencies(node), console);
 
   const client = await connect({ server: node.native });
   await client.admin().createTopic('orders', { partitions: 1 });

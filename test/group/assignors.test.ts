@@ -4,7 +4,7 @@ import fc from 'fast-check';
 import { assign, elect } from '../../src/group/assignors/assign.ts';
 import { type Candidate, placesOf, type TopicShape } from '../../src/group/assignors/candidates.ts';
 import { assignHeterogeneous } from '../../src/group/assignors/heterogeneous.ts';
-import { type PartitionKey, placeKey, topicOf } from '../../src/group/partition-sets.ts';
+import { type PartitionKey, partitionKey, topicOf } from '../../src/group/partition-sets.ts';
 import { ASSIGNORS } from '../../src/group/record.ts';
 import { id, type TopicId } from '../../src/model/ids.ts';
 
@@ -109,8 +109,8 @@ test('range: topics of equal size get the same consecutive ranges', (t) => {
   t.deepEqual(
     assignment.map((set) => [...set]),
     [
-      [0, 1, 2].flatMap((partition) => [placeKey(1, partition)]).concat([0, 1, 2].map((p) => placeKey(2, p))),
-      [3, 4].flatMap((partition) => [placeKey(1, partition)]).concat([3, 4].map((p) => placeKey(2, p))),
+      [0, 1, 2].flatMap((partition) => [partitionKey(1, partition)]).concat([0, 1, 2].map((p) => partitionKey(2, p))),
+      [3, 4].flatMap((partition) => [partitionKey(1, partition)]).concat([3, 4].map((p) => partitionKey(2, p))),
     ],
   );
 });
@@ -149,7 +149,7 @@ for (const [topicCount, partitions, members] of [
   });
 
 test('sticky: the least preferred partitions move first, also with different subscriptions', (t) => {
-  const keys = (...partitions: number[]) => new Set(partitions.map((partition) => placeKey(1, partition)));
+  const keys = (...partitions: number[]) => new Set(partitions.map((partition) => partitionKey(1, partition)));
   const topics = [1, 2].map((topic): TopicShape => ({ topic: id(topic), partitions: 6 }));
   for (const members of [
     [[0], [0]],

@@ -1,10 +1,10 @@
 /** Runs the transcripts of classic groups. */
 import { inspect } from '../../src/group/inspect.ts';
-import { commitAsSaid } from '../../src/group/offsets/kafka-commits.ts';
+import { commitKafkaOffsets } from '../../src/group/offsets/kafka-commits.ts';
 import { fault } from '../../src/model/faults.ts';
 import { id } from '../../src/model/ids.ts';
-import { type Interpreter, judgeTranscripts } from '../scripts/transcript.ts';
-import { ClassicWorld, GROUP, type Manner, Member } from './classic-world.ts';
+import { type Interpreter, testTranscripts } from '../scripts/transcript.ts';
+import { ClassicWorld, GROUP, Member, type MemberOptions } from './classic-world.ts';
 
 class Stage {
   readonly #world = new ClassicWorld();
@@ -50,7 +50,7 @@ class Stage {
       words.find((word) => word.startsWith(`${key}=`))?.slice(key.length + 1);
     const [instance, by, protocolType] = [value('as'), value('by'), value('type')];
     const [session, rebalance] = [value('session'), value('rebalance')];
-    const manner: Manner = {
+    const manner: MemberOptions = {
       ...(instance === undefined ? {} : { instance }),
       ...(by === undefined ? {} : { protocols: by.split(',') }),
       ...(protocolType === undefined ? {} : { protocolType }),
@@ -96,7 +96,7 @@ class Stage {
     const generation = at === undefined ? here.generation : Number(at.slice(3));
     const place = { topic: id<never>(1), partition: id<never>(0), offset: id<never>(offset) };
     const request = { ...here, generation, offsets: [{ ...place, leaderEpoch: -1, metadata: '' }] };
-    const decided = commitAsSaid(this.#world.groups, this.#world.topics, request, {
+    const decided = commitKafkaOffsets(this.#world.groups, this.#world.topics, request, {
       now: this.#world.now,
       at: this.#world.now,
     });
@@ -115,7 +115,7 @@ class Stage {
     const { groups, topics } = this.#world;
     const report = inspect(groups, topics, GROUP);
     if (report?.kind !== 'classic') return ['no group'];
-    const classicGroup = groups.barriers.get(GROUP);
+    const classicGroup = groups.classicGroups.get(GROUP);
     const generation = classicGroup?.generation ?? groups.get(GROUP)?.epoch;
     const lines = [`${report.state}, generation ${generation}`];
     for (const { id: member, joining, syncing } of classicGroup?.members.values() ?? []) {
@@ -129,7 +129,7 @@ class Stage {
   }
 }
 
-judgeTranscripts('classic', (): Interpreter => {
+testTranscripts('classic', (): Interpreter => {
   const stage = new Stage();
   return (words) => stage.interpret(words);
 });

@@ -4,7 +4,7 @@
 
 import type { Effect } from '../../src/group/classic/member.ts';
 import { join, keepAlive, leave, sync } from '../../src/group/classic/requests.ts';
-import { settle } from '../../src/group/consumer/heartbeat.ts';
+import { refreshGroup } from '../../src/group/consumer/heartbeat.ts';
 import { Groups, Topics } from '../../src/group/groups.ts';
 import { decodeGroupRecord, type GroupRecord } from '../../src/group/record.ts';
 import type { Fault } from '../../src/model/faults.ts';
@@ -58,7 +58,7 @@ export class ClassicWorld {
   pass(ms: number): void {
     for (let left = ms; left > 0; left -= 250) {
       this.now += Math.min(250, left);
-      this.groups.barriers.get(GROUP)?.tick(this.now);
+      this.groups.classicGroups.get(GROUP)?.tick(this.now);
       this.carryOn();
     }
   }
@@ -69,14 +69,14 @@ export class ClassicWorld {
       then({ fault: { code: 'UNAVAILABLE', message: 'restarting', retryable: true, hint: '' } });
     this.#waiting.clear();
     this.groups = replayed(this.records);
-    this.groups.barriers.restore(this.groups.all(), this.now);
+    this.groups.classicGroups.restore(this.groups.all(), this.now);
   }
 
   carryOn(): void {
-    const effects = this.groups.barriers.take(GROUP);
+    const effects = this.groups.classicGroups.take(GROUP);
     for (const effect of effects) this.#carryOut(effect);
     if (effects.length === 0) return;
-    for (const record of settle(this.groups, this.topics, GROUP)) this.record(record);
+    for (const record of refreshGroup(this.groups, this.topics, GROUP)) this.record(record);
   }
 
   record(record: GroupRecord): void {
@@ -120,7 +120,7 @@ export function replayed(records: readonly GroupRecord[]): Groups {
   return groups;
 }
 
-export interface Manner {
+export interface MemberOptions {
   readonly instance?: string;
   readonly protocols?: readonly string[];
   readonly protocolType?: string;
@@ -137,7 +137,7 @@ const asText = (bytes: Uint8Array): string => new TextDecoder().decode(bytes);
 /** A simulated client. As leader, it assigns each member the text `memberId@generation`. */
 export class Member {
   readonly name: string;
-  manner: Manner;
+  manner: MemberOptions;
   id = '';
   generation = -1;
   protocol = '';
@@ -152,7 +152,7 @@ export class Member {
   #lives = 0;
   readonly heard: string[] = [];
 
-  constructor(name: string, manner: Manner) {
+  constructor(name: string, manner: MemberOptions) {
     this.name = name;
     this.manner = manner;
   }

@@ -107,12 +107,12 @@ class Play {
       if (this.#settled()) return;
     }
     throw new Error(
-      `no rest: ${JSON.stringify([...(this.world.groups.barriers.get(GROUP)?.members.values() ?? [])].map(({ id, joining, syncing }) => [id, joining, syncing]))}`,
+      `no rest: ${JSON.stringify([...(this.world.groups.classicGroups.get(GROUP)?.members.values() ?? [])].map(({ id, joining, syncing }) => [id, joining, syncing]))}`,
     );
   }
 
   #settled(): boolean {
-    const classicGroup = this.world.groups.barriers.get(GROUP);
+    const classicGroup = this.world.groups.classicGroups.get(GROUP);
     if (classicGroup?.phase !== 'stable' || classicGroup.members.size !== this.members.length) return false;
     return this.members.every(
       ({ generation, assignment }) => generation === classicGroup.generation && assignment !== null,
@@ -130,8 +130,8 @@ test('a generation has one leader, each member gets its own assignment of it, an
       play.rest();
       t.is(play.world.waiting, 0, 'every request got a response');
       play.world.pass(60_000);
-      t.is(play.world.groups.barriers.size, 0, 'silent members expire');
-      t.is(play.world.groups.barriers.bytes, 0, 'their memory is released');
+      t.is(play.world.groups.classicGroups.size, 0, 'silent members expire');
+      t.is(play.world.groups.classicGroups.bytes, 0, 'their memory is released');
     }),
     { numRuns: sized(75, 300) },
   );
@@ -188,15 +188,15 @@ test('memory for joining members is bounded and released when they expire', (t) 
     let refused: string | undefined;
     while (refused === undefined && joined <= most) refused = one();
     t.is(refused, 'GROUP_FULL', `${joined} joins`);
-    t.true(groups.barriers.bytes <= GROUP_BYTES_MAX);
+    t.true(groups.classicGroups.bytes <= GROUP_BYTES_MAX);
     for (const now of [10_000, 400_000, 800_000])
-      for (const classicGroup of [...groups.barriers.all()]) {
+      for (const classicGroup of [...groups.classicGroups.all()]) {
         classicGroup.tick(now);
-        for (const effect of groups.barriers.take(classicGroup.group))
+        for (const effect of groups.classicGroups.take(classicGroup.group))
           if (effect.type === 'record') groups.apply(effect.record);
       }
-    t.is(groups.barriers.bytes, 0);
-    t.is(groups.barriers.size, 0);
+    t.is(groups.classicGroups.bytes, 0);
+    t.is(groups.classicGroups.size, 0);
   }
 });
 
@@ -207,5 +207,5 @@ test('metadata size and protocol count are limited per member', (t) => {
   t.is(join(groups, ask, joiner, 0)?.code, 'INVALID_REQUEST');
   const ways = Array.from({ length: 33 }, (_, n) => ({ name: `${n}`, metadata: NO_BYTES, topics: [], owned: null }));
   t.is(join(groups, { ...ask, protocols: ways }, joiner, 0)?.code, 'INVALID_REQUEST');
-  t.is(groups.barriers.size, 0);
+  t.is(groups.classicGroups.size, 0);
 });

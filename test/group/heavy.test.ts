@@ -4,7 +4,7 @@ import { runInNewContext } from 'node:vm';
 import test from 'ava';
 import { Groups } from '../../src/group/groups.ts';
 import { evictUnused } from '../../src/group/offsets/expiry.ts';
-import { commitAsSaid } from '../../src/group/offsets/kafka-commits.ts';
+import { commitKafkaOffsets } from '../../src/group/offsets/kafka-commits.ts';
 import { commit } from '../../src/group/offsets/offsets.ts';
 import { commitInTransaction } from '../../src/group/offsets/pending-commits.ts';
 import { CoordinatorStateBudget } from '../../src/model/coordinator-state-budget.ts';
@@ -33,18 +33,18 @@ function commitBy(world: MachineWorld, group: string, partitions: readonly numbe
 function full(): MachineWorld {
   const world = new MachineWorld();
   world.topic(1, 'orders', PARTITIONS);
-  for (let at = 0; at < PARTITIONS && !world.groups.heavy; at++) commitBy(world, 'hoarder', [at], 1, METADATA);
+  for (let at = 0; at < PARTITIONS && !world.groups.atMemoryLimit; at++) commitBy(world, 'hoarder', [at], 1, METADATA);
   return world;
 }
 
 test('at the memory limit, new offsets are rejected but existing ones can advance', (t) => {
   const world = full();
-  t.true(world.groups.heavy, 'the limit is reached');
+  t.true(world.groups.atMemoryLimit, 'the limit is reached');
   t.deepEqual(commitBy(world, 'hoarder', [PARTITIONS - 1], 1, ''), ['OFFSETS_FULL']);
   t.deepEqual(commitBy(world, 'other', [0, 1], 1, ''), ['OFFSETS_FULL', 'OFFSETS_FULL']);
   t.deepEqual(commitBy(world, 'hoarder', [0], 2, METADATA), []);
   t.deepEqual(commitBy(world, 'hoarder', [0], 3, ''), []);
-  t.false(world.groups.heavy, 'shorter metadata freed memory');
+  t.false(world.groups.atMemoryLimit, 'shorter metadata freed memory');
   t.deepEqual(commitBy(world, 'other', [0], 1, ''), []);
 });
 
@@ -57,7 +57,7 @@ test('joins are rejected at the memory limit and accepted once offsets are delet
   world.carryOut([{ group: 'hoarder', type: 'deleted' }]);
   t.is(world.beat(join), null);
   t.is(world.beat({ member: 'a', epoch: -1 }), null);
-  t.false(world.groups.heavy);
+  t.false(world.groups.atMemoryLimit);
 });
 
 test('deleting a group releases all of its memory', (t) => {
@@ -67,7 +67,7 @@ test('deleting a group releases all of its memory', (t) => {
     commitBy(world, 'passing', [0, 1, 2, 3], 1, METADATA);
     world.carryOut([{ group: 'passing', type: 'deleted' }]);
   }
-  t.false(world.groups.heavy);
+  t.false(world.groups.atMemoryLimit);
 });
 
 for (const producer of [null, 7])
@@ -81,7 +81,7 @@ for (const producer of [null, 7])
       const moment = { now: 1, at: 1 };
       const decided =
         producer === null
-          ? commitAsSaid(world.groups, world.topics, ask, moment)
+          ? commitKafkaOffsets(world.groups, world.topics, ask, moment)
           : commitInTransaction(world.groups, world.topics, { ...ask, producer, epoch: 0 }, moment);
       if (!decided.ok) return decided.fault.code;
       if (decided.value.record !== null) world.carryOut([decided.value.record]);
@@ -125,7 +125,7 @@ test('an exhausted shard budget rejects new groups but serves existing ones', (t
   t.is(world.beat({ member: 'a', epoch: 0, topics: ['orders'] })?.code, 'INVALID_REQUEST');
   for (let group = 0; group < 5; group++) world.carryOut([{ group: `job ${group}`, type: 'deleted' }]);
   t.is(world.beat({ member: 'a', epoch: 0, topics: ['orders'] }), null);
-  world.groups.leave();
+  world.groups.dispose();
   t.is(budget.bytes, 0);
 });
 

@@ -1,5 +1,12 @@
 /** Drives a KIP-848 group with simulated members and a manual clock, and collects its records. */
-import { type Beat, beat, expel, nudge, type Steps, settle } from '../../src/group/consumer/heartbeat.ts';
+import {
+  expel,
+  type Heartbeat,
+  handleHeartbeat,
+  reconcileHeld,
+  refreshGroup,
+  type Steps,
+} from '../../src/group/consumer/heartbeat.ts';
 import { overdue, touch } from '../../src/group/consumer/timeouts.ts';
 import type { Group } from '../../src/group/group.ts';
 import { Groups, Topics } from '../../src/group/groups.ts';
@@ -31,14 +38,14 @@ export class MachineWorld {
 
   topic(number: number, name: string, partitions: number): void {
     this.topics.put({ id: id(number), name, partitions });
-    this.carryOut(settle(this.groups, this.topics, GROUP));
+    this.carryOut(refreshGroup(this.groups, this.topics, GROUP));
   }
 
   dropTopic(number: number): void {
     this.topics.drop(id(number));
     const { group } = this;
     if (group !== undefined) this.carryOut(forgetTopics(group, (topic) => this.topics.byId(topic) !== undefined));
-    this.carryOut(settle(this.groups, this.topics, GROUP));
+    this.carryOut(refreshGroup(this.groups, this.topics, GROUP));
   }
 
   get group(): Group | undefined {
@@ -54,9 +61,9 @@ export class MachineWorld {
     return out;
   }
 
-  beat(request: Omit<Beat, 'group'>): Fault | null {
+  beat(request: Omit<Heartbeat, 'group'>): Fault | null {
     const refused = this.carryOut(
-      beat(this.groups, this.topics, { group: GROUP, ...request }, { client: 'test', host: '' }),
+      handleHeartbeat(this.groups, this.topics, { group: GROUP, ...request }, { client: 'test', host: '' }),
     );
     const member = this.group?.members.get(request.member);
     if (refused === null && member !== undefined) touch(this.groups, GROUP, member, this.now);
@@ -65,7 +72,7 @@ export class MachineWorld {
 }
 
 /** A simulated consumer. The test decides when it releases revoked partitions. */
-export class Pretender {
+export class FakeConsumer {
   readonly id: string;
   readonly instance: string | undefined;
   topics: string[];
@@ -112,7 +119,7 @@ export class Pretender {
   nudge(world: MachineWorld): void {
     const member = world.group?.members.get(this.id);
     if (world.group === undefined || member === undefined || member.epoch !== this.epoch) return;
-    world.carryOut(nudge(world.group, member));
+    world.carryOut(reconcileHeld(world.group, member));
     this.#hear(world);
   }
 

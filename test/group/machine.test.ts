@@ -8,7 +8,7 @@ import { decodeGroupRecord, type GroupRecord } from '../../src/group/record.ts';
 import { id } from '../../src/model/ids.ts';
 import { MEMBER_BYTES_MAX, MIB } from '../../src/model/limits.ts';
 import { sized } from '../long.ts';
-import { GROUP, MachineWorld, Pretender } from './machine-world.ts';
+import { FakeConsumer, GROUP, MachineWorld } from './machine-world.ts';
 
 const TOPICS = ['a', 'b', 'c', '__proto__', 'constructor'];
 
@@ -48,7 +48,7 @@ const action: fc.Arbitrary<Action> = fc.oneof(
 
 class Play {
   readonly world = new MachineWorld();
-  readonly members: Pretender[];
+  readonly members: FakeConsumer[];
   /** Current topic ids. A recreated topic gets a new one. */
   readonly #ids = new Map<number, number>();
   #nextId = 1;
@@ -57,7 +57,7 @@ class Play {
   constructor(assignor: 'sticky' | 'range' | 'roundrobin') {
     this.members = Array.from({ length: 8 }, (_, n) => {
       const topics = n < 5 ? ['a', '__proto__'] : ['a', 'b', 'constructor'];
-      return new Pretender(`m${n}`, topics, assignor, n % 3 === 0 ? `i${n}` : undefined);
+      return new FakeConsumer(`m${n}`, topics, assignor, n % 3 === 0 ? `i${n}` : undefined);
     });
     this.#put(1, 4);
     this.#put(4, 3);
@@ -67,10 +67,10 @@ class Play {
     if (action.what === 'topic') this.#put(action.number, action.partitions);
     else if (action.what === 'drop') this.#drop(action.number);
     else if (action.what === 'pass') this.#pass(action.ms);
-    else this.#act(this.members[action.who] as Pretender, action);
+    else this.#act(this.members[action.who] as FakeConsumer, action);
   }
 
-  #act(member: Pretender, action: Extract<Action, { readonly who: number }>): void {
+  #act(member: FakeConsumer, action: Extract<Action, { readonly who: number }>): void {
     const { world } = this;
     if (action.what === 'join' && !member.joined) member.join(world);
     else if (!member.joined) return;

@@ -36,22 +36,22 @@ for (const text of [
   test(`/${text}/ matches the same names as RegExp`, (t) => {
     const pattern = Pattern.compile(text);
     const reference = new RegExp(`^(?:${text.replace('[]a]', '[\\]a]')})$`);
-    for (const name of NAMES) t.is(pattern.ok && pattern.value.fits(name), reference.test(name), name);
+    for (const name of NAMES) t.is(pattern.ok && pattern.value.matches(name), reference.test(name), name);
   });
 
 test('the i flag ignores case', (t) => {
-  t.true(compiled('(?i)ORD[e-z]+').fits('orders'));
-  t.false(compiled('ORD[e-z]+').fits('orders'));
+  t.true(compiled('(?i)ORD[e-z]+').matches('orders'));
+  t.false(compiled('ORD[e-z]+').matches('orders'));
 });
 
 test('quoted sections, as produced by Pattern.quote in Java, match literally', (t) => {
   const quoted = compiled('\\Qorders.\\E.*');
   t.deepEqual(
-    ['orders.eu', 'orders.', 'orders-eu', 'Qorders.E'].map((name) => quoted.fits(name)),
+    ['orders.eu', 'orders.', 'orders-eu', 'Qorders.E'].map((name) => quoted.matches(name)),
     [true, true, false, false],
   );
-  t.true(compiled('\\Qa|(b\\E+').fits('a|(bb'));
-  t.true(compiled('\\Qto the end.*').fits('to the end.*'));
+  t.true(compiled('\\Qa|(b\\E+').matches('a|(bb'));
+  t.true(compiled('\\Qto the end.*').matches('to the end.*'));
   t.false(Pattern.compile('\\\\Q(').ok, 'an escaped backslash does not start a quoted section');
 });
 
@@ -76,7 +76,7 @@ test('random patterns match the same names as RegExp', (t) => {
       const pattern = compiled(text);
       const reference = new RegExp(`^(?:${text})$`);
       for (const each of names)
-        if (pattern.fits(each) !== reference.test(each)) throw new Error(`/${text}/ and ${each}`);
+        if (pattern.matches(each) !== reference.test(each)) throw new Error(`/${text}/ and ${each}`);
     }),
     { numRuns: sized(125, 500) },
   );
@@ -117,7 +117,7 @@ test('arbitrary text compiles or is rejected, without throwing', (t) => {
       fc.oneof(fc.string(), fc.string({ unit: fc.constantFrom(...'ab()[]{}*+?|^$\\-,12.:ipPxL') })),
       (text) => {
         const pattern = Pattern.compile(text);
-        if (pattern.ok) pattern.value.fits('abab-12');
+        if (pattern.ok) pattern.value.matches('abab-12');
       },
     ),
     { numRuns: sized(1250, 5_000) },
@@ -128,8 +128,8 @@ test('arbitrary text compiles or is rejected, without throwing', (t) => {
 test('patterns that cause catastrophic backtracking stay within the work budget', (t) => {
   for (const text of ['(a+)+b', '(a|a)*b', '(a|aa)+b', '(.*a){20}b', '(a?){100}a{100}b']) {
     const pattern = compiled(text);
-    t.false(pattern.fits('a'.repeat(249)), text);
-    t.false(pattern.tooMuch, text);
+    t.false(pattern.matches('a'.repeat(249)), text);
+    t.false(pattern.overBudget, text);
   }
 });
 
@@ -149,11 +149,11 @@ function longNames(count: number): Topics {
 test('patterns with exploding DFA states are rejected, while others handle long names', (t) => {
   const topics = longNames(300);
   for (const text of ['(a|b)*a(a|b){150}', '(.*a.{100}){3}b', '((.?){30}){20}x']) {
-    const found = topics.fitting(text);
+    const found = topics.tryMatching(text);
     t.is(found.ok ? 'taken' : found.fault.code, 'INVALID_PATTERN', text);
   }
   for (const text of ['[ab]+', '.*(aba|bab).*', '(ab|ba|aa|bb){1,120}', '.*']) {
-    const found = topics.fitting(text);
+    const found = topics.tryMatching(text);
     t.is(found.ok ? found.value.size : found.fault.message, 300, text);
   }
 });
@@ -204,6 +204,6 @@ for (const [text, matching, other] of [
 ] as const)
   test(`RE2 syntax: /${text}/`, (t) => {
     const pattern = compiled(text);
-    t.true(pattern.fits(matching));
-    t.false(pattern.fits(other));
+    t.true(pattern.matches(matching));
+    t.false(pattern.matches(other));
   });

@@ -5,12 +5,12 @@ import { commit } from '../../src/group/offsets/offsets.ts';
 import { type PartitionKey, partitionOf, topicOf } from '../../src/group/partition-sets.ts';
 import { ASSIGNORS } from '../../src/group/record.ts';
 import type { Fault } from '../../src/model/faults.ts';
-import { type Interpreter, judgeTranscripts } from '../scripts/transcript.ts';
-import { GROUP, MachineWorld, Pretender } from './machine-world.ts';
+import { type Interpreter, testTranscripts } from '../scripts/transcript.ts';
+import { FakeConsumer, GROUP, MachineWorld } from './machine-world.ts';
 
 class Stage {
   #world = new MachineWorld();
-  readonly #members = new Map<string, Pretender>();
+  readonly #members = new Map<string, FakeConsumer>();
   readonly #names = new Map<string, number>();
   #nextTopic = 1;
 
@@ -65,7 +65,7 @@ class Stage {
   #join(id: string, [topics = '', ...rest]: readonly string[]): Fault | null {
     const assignor = ASSIGNORS.find((each) => rest.includes(each));
     const instance = rest.find((word) => word.startsWith('as='))?.slice(3);
-    const member = new Pretender(id, topics.split(','), assignor, instance);
+    const member = new FakeConsumer(id, topics.split(','), assignor, instance);
     this.#members.set(id, member);
     return member.join(this.#world);
   }
@@ -88,7 +88,7 @@ class Stage {
     return null;
   }
 
-  #member(id: string): Pretender {
+  #member(id: string): FakeConsumer {
     const member = this.#members.get(id);
     if (member === undefined) throw new Error(`unknown member ${id}`);
     return member;
@@ -120,7 +120,7 @@ class Stage {
   }
 }
 
-judgeTranscripts('groups', (): Interpreter => {
+testTranscripts('groups', (): Interpreter => {
   const stage = new Stage();
   return (words) => stage.interpret(words);
 });

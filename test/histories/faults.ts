@@ -14,7 +14,7 @@ const CALLS_MAX = 3;
 const PASS_MAX = 4;
 
 /** Injects a fault into a few calls of one operation in one folder. Returns a description. */
-export function disturb({ disk }: StorageWorld, random: SeededRandom, durability: Durability): string {
+export function injectDiskFault({ disk }: StorageWorld, random: SeededRandom, durability: Durability): string {
   const operation = oneOf(random, OPERATIONS);
   const folder = oneOf(random, FOLDERS);
   const effect = drawEffect(random, durability);
@@ -33,12 +33,12 @@ function drawEffect(random: SeededRandom, durability: Durability): DiskEffect & 
 
 /** Kinds of restart: process crash, power loss, crash of one actor, or clean stop. */
 const ENDS = ['process', 'process', 'power', 'power', 'partition', 'journal', 'clean'] as const;
-export type End = (typeof ENDS)[number];
+export type RestartKind = (typeof ENDS)[number];
 
-export const drawEnd = (random: SeededRandom): End => oneOf(random, ENDS);
+export const randomRestart = (random: SeededRandom): RestartKind => oneOf(random, ENDS);
 
 /** Performs one restart of the given kind. */
-export function endLife(world: StorageWorld, how: End, partition: number): void {
+export function restart(world: StorageWorld, how: RestartKind, partition: number): void {
   if (how === 'partition') world.crashActor(`partition/${partition}`);
   else if (how === 'journal') world.crashActor('journal/0');
   else if (how === 'clean') {

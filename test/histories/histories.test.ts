@@ -5,8 +5,8 @@
  */
 import test from 'ava';
 import { LONG, sized } from '../long.ts';
-import { judgeHistory, type Verdict } from './history.ts';
-import { type KeyedRecord, Owed } from './owed.ts';
+import { ExpectedLog, type KeyedRecord } from './expected-log.ts';
+import { runHistory, type Verdict } from './history.ts';
 
 const FIRST = Number(process.env.TEST_SEED ?? 1);
 const SEEDS = process.env.TEST_SEED !== undefined && !LONG ? 1 : sized(3, 2_000);
@@ -27,7 +27,7 @@ test(`the storage guarantees hold in ${SEEDS} histories from seed ${FIRST}`, (t)
   const failed: number[] = [];
   let expected = 0;
   for (let seed = FIRST; seed < FIRST + SEEDS && failed.length < FAILURES_MAX; seed++) {
-    const verdict = judgeHistory(seed);
+    const verdict = runHistory(seed);
     expected += verdict.owed;
     if (verdict.wrong === null) continue;
     failed.push(seed);
@@ -38,9 +38,9 @@ test(`the storage guarantees hold in ${SEEDS} histories from seed ${FIRST}`, (t)
 });
 
 test('a seed determines its history', (t) => {
-  const { steps } = judgeHistory(FIRST);
-  t.deepEqual(judgeHistory(FIRST).steps, steps);
-  t.notDeepEqual(judgeHistory(FIRST + 1).steps, steps);
+  const { steps } = runHistory(FIRST);
+  t.deepEqual(runHistory(FIRST).steps, steps);
+  t.notDeepEqual(runHistory(FIRST + 1).steps, steps);
 });
 
 /** Three records; the last is a tombstone for the first. */
@@ -51,9 +51,9 @@ const KEPT: readonly KeyedRecord[] = [
 ];
 
 function verdictOn(found: readonly (readonly [offset: number, record: KeyedRecord])[], compacts: boolean): string {
-  const expected = new Owed(64, { compacts, tombstonesStay: true });
+  const expected = new ExpectedLog(64, { compacts, tombstonesStay: true });
   expected.keep(0, KEPT);
-  return expected.judge(new Map(found), 0) ?? 'all is well';
+  return expected.check(new Map(found), 0) ?? 'all is well';
 }
 
 test('the checker detects lost, unexpected and resurrected records', (t) => {
@@ -70,13 +70,13 @@ test('the checker detects lost, unexpected and resurrected records', (t) => {
 });
 
 test('the checker bounds the log start offset', (t) => {
-  const expected = new Owed(64, { compacts: false, tombstonesStay: true });
+  const expected = new ExpectedLog(64, { compacts: false, tombstonesStay: true });
   expected.keep(0, KEPT);
-  t.regex(expected.judgeBegin(1) ?? '', /begins at 1/);
-  expected.deletionAsked(2);
-  for (const begin of [0, 2, 1]) t.is(expected.judgeBegin(begin), null);
-  expected.deletionAnswered(2);
-  t.is(expected.judgeBegin(2), null);
-  t.regex(expected.judgeBegin(1) ?? '', /begins at 1/, 'deleted records must not reappear');
-  t.regex(expected.judgeBegin(3) ?? '', /begins at 3/);
+  t.regex(expected.checkLogStart(1) ?? '', /begins at 1/);
+  expected.deletionRequested(2);
+  for (const begin of [0, 2, 1]) t.is(expected.checkLogStart(begin), null);
+  expected.deletionAcknowledged(2);
+  t.is(expected.checkLogStart(2), null);
+  t.regex(expected.checkLogStart(1) ?? '', /begins at 1/, 'deleted records must not reappear');
+  t.regex(expected.checkLogStart(3) ?? '', /begins at 3/);
 });

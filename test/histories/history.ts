@@ -8,8 +8,8 @@ import { KIB } from '../../src/model/limits.ts';
 import type { TopicSettings } from '../../src/model/topic.ts';
 import { StorageWorld } from '../actors/storage-world.ts';
 import { changeSettings, drawConditions, oneOf } from './conditions.ts';
-import { disturb, drawEnd, endLife } from './faults.ts';
-import { Owed } from './owed.ts';
+import { ExpectedLog } from './expected-log.ts';
+import { injectDiskFault, randomRestart, restart } from './faults.ts';
 import { Producer } from './producer.ts';
 import { Reader } from './reader.ts';
 
@@ -28,7 +28,7 @@ const FSYNCED_MS = 10_000;
 const ALARMS = /assert|is wrong|damaged/i;
 
 interface PartitionState {
-  readonly owed: Owed;
+  readonly owed: ExpectedLog;
   readonly reader: Reader;
   readonly producers: readonly Producer[];
   /** Target offsets of record deletions, by request id. */
@@ -46,7 +46,7 @@ export interface Verdict {
 }
 
 /** Runs a seed's history up to the first violation. */
-export function judgeHistory(seed: number): Verdict {
+export function runHistory(seed: number): Verdict {
   const history = new History(seed);
   let wrong: string | null = null;
   try {
@@ -79,10 +79,13 @@ class History {
 
   #partition(partition: number): PartitionState {
     const { cleanup, tombstoneRetentionMs } = this.#first;
-    const expected = new Owed(partition, { compacts: cleanup !== 'delete', tombstonesStay: tombstoneRetentionMs > 0 });
+    const expected = new ExpectedLog(partition, {
+      compacts: cleanup !== 'delete',
+      tombstonesStay: tombstoneRetentionMs > 0,
+    });
     const producers = Array.from({ length: 2 * PRODUCERS }, (_, index) => {
       const who = { producerId: partition * 10 + index, transactional: index >= PRODUCERS };
-      return new Producer({ world: this.world, random: this.#random, owed: expected, ...who });
+      return new Producer({ world: this.world, random: this.#random, expected, ...who });
     });
     return { owed: expected, producers, reader: new Reader(this.world, partition), deletions: new Map() };
   }
@@ -113,22 +116,22 @@ class History {
   #step(): void {
     const random = this.#random;
     this.#collect(false);
-    for (const producer of this.#producers) if (random.chance(0.5)) producer.goOn();
+    for (const producer of this.#producers) if (random.chance(0.5)) producer.step();
     if (random.chance(0.04))
       for (let count = random.chance(0.7) ? 1 : 3; count > 0; count--)
-        this.#note(disturb(this.world, random, this.#first.durability));
+        this.#note(injectDiskFault(this.world, random, this.#first.durability));
     if (random.chance(0.02)) this.#delete(oneOf(random, this.#partitions));
     if (random.chance(0.02)) this.#change();
     if (random.chance(0.1)) {
       const { reader, owed: expected } = oneOf(random, this.#partitions);
-      reader.glance(random.below(expected.end + 1), oneOf(random, READ_BYTES));
+      reader.startRead(random.below(expected.end + 1), oneOf(random, READ_BYTES));
     }
     this.world.run(random.chance(0.05) ? random.below(20_000) : random.below(30));
   }
 
   #delete({ owed: expected, deletions }: PartitionState): void {
     const to = this.#random.below(expected.end + 1);
-    expected.deletionAsked(to);
+    expected.deletionRequested(to);
     deletions.set(this.world.send(expected.partition, { type: 'trim', offset: id<Offset>(to) }), to);
     this.#note(`delete records of ${expected.partition} before ${to}`);
   }
@@ -146,19 +149,19 @@ class History {
       for (const producer of producers) producer.collect(ended);
       reader.collect(ended);
       for (const [request, to] of deletions)
-        if (this.world.answer(request)?.type === 'trimmed') expected.deletionAnswered(to);
+        if (this.world.answer(request)?.type === 'trimmed') expected.deletionAcknowledged(to);
     }
   }
 
   #restart(): void {
-    const how = drawEnd(this.#random);
+    const how = randomRestart(this.#random);
     if (how === 'power' && this.#first.durability === 'interval') {
       this.world.disk.faults.clear();
       this.world.run(FSYNCED_MS);
     }
     this.#collect(false);
     this.#note(`restart: ${how}`);
-    endLife(this.world, how, PARTITIONS[0] as number);
+    restart(this.world, how, PARTITIONS[0] as number);
     this.world.disk.faults.clear();
     this.world.run(100);
     this.#collect(true);
@@ -180,10 +183,10 @@ class History {
     const { begin, end, damaged } = this.world.described(expected.partition);
     const middle = begin + this.#random.below(end - begin + 1);
     const wrong =
-      expected.judgeBegin(begin) ??
-      expected.judge(reader.readAll(begin, 100 * KIB), begin) ??
-      expected.judge(reader.readAll(middle, oneOf(this.#random, READ_BYTES)), middle) ??
-      expected.judgeShown(reader.takeShown());
+      expected.checkLogStart(begin) ??
+      expected.check(reader.readAll(begin, 100 * KIB), begin) ??
+      expected.check(reader.readAll(middle, oneOf(this.#random, READ_BYTES)), middle) ??
+      expected.checkConcurrentReads(reader.takeShown());
     if (wrong !== null) throw new Error(`partition ${expected.partition}: ${wrong}`);
     if (damaged.length > 0) throw new Error(`partition ${expected.partition} is damaged: ${JSON.stringify(damaged)}`);
   }

@@ -10,7 +10,7 @@ import { writeInt16 } from '../../src/model/bytes.ts';
 import { id } from '../../src/model/ids.ts';
 import { KIB } from '../../src/model/limits.ts';
 import type { StorageWorld } from '../actors/storage-world.ts';
-import type { KeyedRecord, Owed } from './owed.ts';
+import type { ExpectedLog, KeyedRecord } from './expected-log.ts';
 
 /** Limit on in-flight batches. A transactional producer sends one at a time. */
 const IN_FLIGHT_MAX = 4;
@@ -36,7 +36,7 @@ interface Sent {
 export interface ProducerOptions {
   readonly world: StorageWorld;
   readonly random: SeededRandom;
-  readonly owed: Owed;
+  readonly expected: ExpectedLog;
   readonly producerId: number;
   readonly transactional: boolean;
 }
@@ -75,7 +75,7 @@ export class Producer {
   }
 
   /** Retries failed requests, or else sends the next batch or marker. */
-  goOn(): void {
+  step(): void {
     if (this.#resend() || this.#open.some(({ request }) => request === null)) return;
     if (this.#open.length >= (this.#options.transactional ? 1 : IN_FLIGHT_MAX)) return;
     if (this.#left === 0 && this.#written.length > 0) this.#endTransaction();
@@ -99,7 +99,7 @@ export class Producer {
 
   /** Called once this request and all earlier ones are acknowledged. */
   #complete(sent: Sent): void {
-    const { owed: expected, transactional } = this.#options;
+    const { expected, transactional } = this.#options;
     if (sent.commits === undefined) this.#written.push(sent);
     if (sent.commits === undefined && transactional) return;
     if (sent.commits !== false)
@@ -118,7 +118,7 @@ export class Producer {
 
   #send(sent: Sent): void {
     sent.tries++;
-    sent.request = this.#options.world.send(this.#options.owed.partition, sent.message);
+    sent.request = this.#options.world.send(this.#options.expected.partition, sent.message);
   }
 
   #begin(message: Sent['message'], records: readonly KeyedRecord[], commits?: boolean): void {

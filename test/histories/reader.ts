@@ -4,7 +4,7 @@ import { isControl, isTransactional, readMarker } from '../../src/model/control.
 import { id, type Offset } from '../../src/model/ids.ts';
 import { openRecords } from '../../src/model/record.ts';
 import type { StorageWorld } from '../actors/storage-world.ts';
-import type { Found, KeyedRecord } from './owed.ts';
+import type { Found, KeyedRecord } from './expected-log.ts';
 
 type Answer = ReturnType<typeof ask>;
 
@@ -23,7 +23,7 @@ export class Reader {
   }
 
   /** Starts a read concurrent with the producers, unless one is pending. */
-  glance(from: number, bytesMax: number): void {
+  startRead(from: number, bytesMax: number): void {
     if (this.#request !== null) return;
     this.#from = from;
     this.#request = this.#world.send(this.#partition, { type: 'read', offset: id<Offset>(from), bytesMax });

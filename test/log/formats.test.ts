@@ -7,9 +7,9 @@ import {
   DIRECT_FLAG,
   ENTRY_BYTES,
   type Entry,
-  entryHolds,
+  INDEX_SEED,
+  isEntryValid,
   readEntry,
-  SIDECAR_SEED,
   writeEntry,
 } from '../../src/log/format/entry.ts';
 import { decodeManifest, encodeManifest } from '../../src/log/format/manifest.ts';
@@ -48,7 +48,7 @@ test('an entry is read back as it was written', (t) => {
     fc.property(entries, whole(2 ** 32 - 1), whole(100), (entry, seed, at) => {
       const bytes = new Uint8Array(at + ENTRY_BYTES);
       writeEntry(bytes, at, entry, seed, crc32c);
-      t.true(entryHolds(bytes, at, seed, crc32c));
+      t.true(isEntryValid(bytes, at, seed, crc32c));
       t.deepEqual(readEntry(bytes, at), entry);
     }),
     { numRuns: 300 },
@@ -58,13 +58,13 @@ test('an entry is read back as it was written', (t) => {
 test('an entry fails its checksum after any bit flip or with another seed', (t) => {
   const [entry] = fc.sample(entries, 1);
   const bytes = new Uint8Array(ENTRY_BYTES);
-  writeEntry(bytes, 0, entry as Entry, SIDECAR_SEED, crc32c);
+  writeEntry(bytes, 0, entry as Entry, INDEX_SEED, crc32c);
   for (let bit = 0; bit < ENTRY_BYTES * 8; bit++) {
     bytes[bit >> 3] = (bytes[bit >> 3] as number) ^ (1 << (bit & 7));
-    t.false(entryHolds(bytes, 0, SIDECAR_SEED, crc32c));
+    t.false(isEntryValid(bytes, 0, INDEX_SEED, crc32c));
     bytes[bit >> 3] = (bytes[bit >> 3] as number) ^ (1 << (bit & 7));
   }
-  t.false(entryHolds(bytes, 0, 1, crc32c));
+  t.false(isEntryValid(bytes, 0, 1, crc32c));
 });
 
 const place = { shard: 3, shards: 4, sequence: 77, number: 2 ** 40, durable: 2 ** 40 - 1, continued: true };
@@ -79,7 +79,7 @@ function group(sizes: readonly (number | null)[]): { bytes: Uint8Array; bodies: 
     const fields = { partition: id(i), base: id(10), next: id(12), segment: id(0), position: 0, epoch: id(0) };
     const flags = body === null ? DIRECT_FLAG : 0;
     const rest = { length: body?.length ?? 100_000, maxTimestamp: -1, crc: 7, durable: id(3), flags };
-    writeEntry(bytes, 0, { ...fields, ...rest } as unknown as Entry, SIDECAR_SEED, crc32c);
+    writeEntry(bytes, 0, { ...fields, ...rest } as unknown as Entry, INDEX_SEED, crc32c);
     writer.copyIntoGroup(bytes, body);
   }
   return { bytes: writer.finish(place).slice(), bodies };

@@ -1,6 +1,6 @@
 /** Helpers that drive the journal state machine and inspect its effects. */
 import { crc32c } from '@node-rs/crc32';
-import { ENTRY_BYTES, SIDECAR_SEED, writeEntry } from '../../src/log/format/entry.ts';
+import { ENTRY_BYTES, INDEX_SEED, writeEntry } from '../../src/log/format/entry.ts';
 import { readHeader } from '../../src/log/format/write-group.ts';
 import type { JournalEffect, JournalError, Store } from '../../src/log/journal/effect.ts';
 import { GROUP_BYTES_MAX, Journal } from '../../src/log/journal/journal.ts';
@@ -18,7 +18,7 @@ export function begin(fileBytes = 64 * KIB): Journal<string> {
     shards: 1,
     fileBytes,
     filesMax: 2,
-    besideBytesMin: 128 * KIB,
+    concurrentBytesMin: 128 * KIB,
     crc32c,
     memories,
     ...first,
@@ -30,24 +30,24 @@ export function store(partition: number, base: number, rest: Partial<Store<strin
   const entry = new Uint8Array(ENTRY_BYTES);
   const place = { partition: id<PartitionId>(partition), base, next: base + 1, segment: 0, position: 0, durable: 0 };
   const fields = { ...place, length: body.length, epoch: 0, maxTimestamp: 1, crc: 0, flags: 0 };
-  writeEntry(entry, 0, fields as never, SIDECAR_SEED, crc32c);
+  writeEntry(entry, 0, fields as never, INDEX_SEED, crc32c);
   const client = `client ${partition}`;
   return { partition: place.partition, era: 1, entry, body, memory: null, flushIntervalMs: 0, client, ...rest };
 }
 
 export function give(journal: Journal<string>, request: Store<string>): void {
   journal.store(request);
-  journal.goOn();
+  journal.advance();
 }
 
 export function written(journal: Journal<string>, error: JournalError | null, number: number): void {
   journal.written(error, number);
-  journal.goOn();
+  journal.advance();
 }
 
 export function synced(journal: Journal<string>, error: JournalError | null): void {
   journal.synced(error);
-  journal.goOn();
+  journal.advance();
 }
 
 export function take(journal: Journal<string>): Effect[] {

@@ -5,7 +5,7 @@ import fc from 'fast-check';
 import {
   BATCH_CHECKED_FROM,
   BATCH_HEADER_BYTES,
-  crcHolds,
+  hasValidCrc,
   readBaseTimestamp,
   readMaxTimestamp,
 } from '../../src/model/batch.ts';
@@ -140,7 +140,7 @@ test('a max timestamp older than a record is corrected', (t) => {
   t.true(readMaxTimestamp(batch) < newest);
   t.is(checkBatch(batch, crc32c), null);
   t.is(readMaxTimestamp(batch) as number, newest);
-  t.true(crcHolds(batch, 0, crc32c));
+  t.true(hasValidCrc(batch, 0, crc32c));
 });
 
 test('a record without a timestamp is accepted', (t) => {

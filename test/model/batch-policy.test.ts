@@ -1,7 +1,7 @@
 /** Per-record checks for keys and timestamp bounds. */
 import test from 'ava';
 import { BATCH_HEADER_BYTES } from '../../src/model/batch.ts';
-import { checkBatchPolicy, demandsOf } from '../../src/model/batch-policy.ts';
+import { batchPolicyOf, checkBatchPolicy } from '../../src/model/batch-policy.ts';
 import { writeInt64 } from '../../src/model/bytes.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import { RECORD_FAULTS_MAX } from '../../src/model/limits.ts';
@@ -17,7 +17,7 @@ interface Short {
 }
 function validate(records: readonly Short[], settings = compacted, batches = 1): Fault | null {
   const batch = batchOf(records.map((one) => ({ ...one, value: 'v', headers: [] })));
-  const policy = demandsOf(settings, NOW, batches);
+  const policy = batchPolicyOf(settings, NOW, batches);
   return policy === null ? null : checkBatchPolicy(batch, batch.subarray(BATCH_HEADER_BYTES), policy);
 }
 
@@ -58,7 +58,7 @@ test('all invalid records are counted, but details are limited per request', (t)
 
 test('timestamp bounds do not apply to records without a timestamp', (t) => {
   const batch = batchOf([{ key: 'k', timestamp: 5, value: 'v', headers: [] }]);
-  const policy = demandsOf(compacted, NOW, 1);
+  const policy = batchPolicyOf(compacted, NOW, 1);
   const code = (baseTimestamp: number): string | undefined => {
     writeInt64(batch, 27, baseTimestamp);
     if (policy === null) throw new Error('expected a policy');

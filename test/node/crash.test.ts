@@ -9,8 +9,8 @@ import { type Client, connect } from '../../src/client/index.ts';
 import { resolveSettings } from '../../src/config.ts';
 import { type RunningNode, runNode } from '../../src/node.ts';
 import { sized } from '../long.ts';
+import { CrashInjector } from './crash-injector.ts';
 import { checkAll, flow, untilGrown } from './flow.ts';
-import { Saboteur } from './sabotage.ts';
 
 const SHARDS = 2;
 const PARTITIONS = 4;
@@ -18,7 +18,7 @@ const MIB = 1024 * 1024;
 
 async function withNode(
   t: ExecutionContext,
-  run: (node: RunningNode, injector: Saboteur, client: Client) => Promise<void>,
+  run: (node: RunningNode, injector: CrashInjector, client: Client) => Promise<void>,
 ): Promise<void> {
   const data = await mkdtemp(join(tmpdir(), 'callboard-crash-'));
   const flags = {
@@ -32,7 +32,7 @@ async function withNode(
     'log.format': 'json',
   };
   const machine = { cores: SHARDS, memoryBytes: 1024 * MIB, terminal: false };
-  const injector = new Saboteur(SHARDS);
+  const injector = new CrashInjector(SHARDS);
   const node = await runNode(resolveSettings({ flags, machine }).settings, {
     shardUrl: new URL('./sabotaged-shard.ts', import.meta.url).href,
   });

@@ -8,7 +8,7 @@ import { verifyFolder } from '../../src/cli/log/verify.ts';
 import { type Client, connect } from '../../src/client/index.ts';
 import type { ReconnectingConnection } from '../../src/client/network/reconnecting-connection.ts';
 import type { Topic } from '../../src/model/topic.ts';
-import { type History, type Lane, valueAt } from './history.ts';
+import { type History, type PartitionHistory, valueAt } from './history.ts';
 import { store } from './load.ts';
 import { startOn } from './node.ts';
 
@@ -24,7 +24,7 @@ export interface Verdict {
   readonly acked: number;
 }
 
-export async function judge(folder: string, history: History, cut: number, shards: number): Promise<Verdict> {
+export async function checkRecovery(folder: string, history: History, cut: number, shards: number): Promise<Verdict> {
   // The verifier does not read the catalog, so it reports the partly removed folder of a deleted topic as damage.
   const deleted = history.topics.filter((topic) => topic.deleted.asked <= cut);
   const going = new Set(deleted.flatMap(({ partitions }) => partitions));
@@ -95,7 +95,7 @@ class RecoveryCheck {
     if (new Set(topics.map(({ name }) => name)).size !== topics.length) this.wrong.push('duplicate topic name');
   }
 
-  async #lane(topic: Topic, lane: Lane): Promise<void> {
+  async #lane(topic: Topic, lane: PartitionHistory): Promise<void> {
     const place = `${topic.name}/${lane.partition}`;
     const stored = await this.#read(topic, lane, 0, place);
     const told = lane.batches.filter((batch) => batch.told <= this.#cut);
@@ -109,7 +109,7 @@ class RecoveryCheck {
   }
 
   /** Checks that each offset holds the value that was sent. Returns the end offset. */
-  async #read(topic: Topic, lane: Lane, from: number, place: string): Promise<number> {
+  async #read(topic: Topic, lane: PartitionHistory, from: number, place: string): Promise<number> {
     const { partition } = lane;
     const admin = this.#client.admin();
     const [end] = await admin.offsets(topic.name, 'end', { partitions: [partition] });
@@ -140,7 +140,7 @@ class RecoveryCheck {
   }
 
   /** Resends batches as a retrying producer would. Stored ones must be deduplicated and the rest appended. */
-  async #resend(lane: Lane, stored: number, place: string): Promise<void> {
+  async #resend(lane: PartitionHistory, stored: number, place: string): Promise<void> {
     const first = lane.batches.findIndex(({ base }) => base >= stored);
     const from = Math.max(0, (first < 0 ? lane.batches.length : first) - ACKED_AGAIN);
     for (const batch of lane.batches.slice(from)) {

@@ -11,14 +11,14 @@ import test from 'ava';
 import { SeededRandom } from '../../runtime/simulated/random.ts';
 import { sized } from '../long.ts';
 import { Resident } from '../resident.ts';
-import { judge, type Verdict } from './checker.ts';
+import { checkRecovery, type Verdict } from './checker.ts';
+import { DiskModel, type DiskModelOptions } from './disk-model.ts';
 import { History } from './history.ts';
 import { Load } from './load.ts';
 import { startOn } from './node.ts';
-import { Platter, type PlatterOptions } from './platter.ts';
 import { plugged } from './recorded-shard.ts';
 import { RecordingDisk } from './recording-disk.ts';
-import { Standstill } from './standstill.ts';
+import { StallDetector } from './stall-detector.ts';
 import { Trace } from './trace.ts';
 
 const CUTS = sized(6, 500);
@@ -37,7 +37,7 @@ interface Recording {
 
 let recording: Recording;
 let resident: Resident;
-let diskModel: Platter | null = null;
+let diskModel: DiskModel | null = null;
 
 test.before('a load is recorded', async () => {
   const folder = await mkdtemp(join(tmpdir(), 'callboard-powercut-'));
@@ -62,11 +62,11 @@ type Build = () => string;
 /** Calls back for each cut point, in trace order. */
 async function cutAt(
   moments: readonly number[],
-  options: PlatterOptions,
+  options: DiskModelOptions,
   look: (build: Build, moment: number, index: number) => Promise<void>,
 ): Promise<void> {
   const { trace, folder } = recording;
-  const following = new Platter(options);
+  const following = new DiskModel(options);
   diskModel = following;
   let followed = 0;
   for (const [index, moment] of moments.toSorted((one, other) => one - other).entries()) {
@@ -89,8 +89,8 @@ async function cutAt(
 /** Repeats a failed check if the machine stalled during it, since a stall causes false timeouts. */
 async function checkWithRetries(build: Build, moment: number, shards: number): Promise<Verdict> {
   for (let left = STALLS_MAX; ; left--) {
-    const stallDetector = new Standstill();
-    const verdict = await judge(build(), recording.history, moment, shards);
+    const stallDetector = new StallDetector();
+    const verdict = await checkRecovery(build(), recording.history, moment, shards);
     const stood = stallDetector.end();
     if (verdict.wrong.length === 0 || !stood || left === 0) return verdict;
   }
@@ -114,7 +114,7 @@ test.serial(`nothing acknowledged is lost in ${CUTS} power cuts`, async (t) => {
 
 /** Several cuts are needed because early ones may lose nothing. */
 const SKIPPED_SYNC_CUTS = 20;
-type Forgets = NonNullable<PlatterOptions['forgets']>;
+type Forgets = NonNullable<DiskModelOptions['forgets']>;
 
 const SKIPPED_SYNCS: readonly (readonly [what: string, forgets: Forgets])[] = [
   ['files', (kind) => kind === 'file'],

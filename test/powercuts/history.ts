@@ -18,7 +18,7 @@ export interface SentBatch extends Times {
   readonly values: readonly string[];
 }
 
-export interface Lane {
+export interface PartitionHistory {
   readonly topic: TopicId;
   readonly partition: PartitionIndex;
   readonly producerId: ProducerId;
@@ -44,25 +44,25 @@ export interface Commit extends Times {
 }
 
 export class History {
-  readonly lanes: Lane[] = [];
+  readonly lanes: PartitionHistory[] = [];
   readonly topics: TopicHistory[] = [];
   readonly commits: Commit[] = [];
   /** Issued producer ids, with the trace position of each response. */
   readonly producers: { readonly told: number; readonly producerId: ProducerId }[] = [];
 }
 
-export const endOf = (lane: Lane): number => {
+export const endOf = (lane: PartitionHistory): number => {
   const last = lane.batches.at(-1);
   return last === undefined ? 0 : last.base + last.values.length;
 };
 
 /** The value expected at `offset`, if it was sent before `cut`. */
-export function valueAt(lane: Lane, offset: number, cut: number): string | undefined {
+export function valueAt(lane: PartitionHistory, offset: number, cut: number): string | undefined {
   const batch = lane.batches.findLast(({ base }) => base <= offset);
   return batch === undefined || batch.asked > cut ? undefined : batch.values[offset - batch.base];
 }
 
-export function bytesOf({ producerId }: Lane, { base, timestamp, values }: SentBatch): Uint8Array {
+export function bytesOf({ producerId }: PartitionHistory, { base, timestamp, values }: SentBatch): Uint8Array {
   const builder = new BatchBuilder();
   for (const value of values) builder.add(timestamp, null, value);
   return builder.finish(crc32c, { producer: { producerId, producerEpoch: id(0), baseSequence: base } });

@@ -9,7 +9,7 @@ import { id, type Offset, type PartitionIndex, type TopicId } from '../../src/mo
 import { MIB } from '../../src/model/limits.ts';
 import type { TopicSettings } from '../../src/model/topic.ts';
 import type { ProduceReply, Request } from '../../src/protocols/request.ts';
-import { bytesOf, endOf, type History, type Lane, type SentBatch } from './history.ts';
+import { bytesOf, endOf, type History, type PartitionHistory, type SentBatch } from './history.ts';
 import type { Trace } from './trace.ts';
 
 const NEVER = Number.POSITIVE_INFINITY;
@@ -81,7 +81,7 @@ export class Load {
     const flows: Promise<void>[] = [this.#churnTopics()];
     for (const shape of SHAPES) {
       const topic = await this.#create(shape.name, shape.partitions, shape.settings);
-      const lanes: Promise<Lane>[] = [];
+      const lanes: Promise<PartitionHistory>[] = [];
       for (let partition = 0; partition < shape.partitions; partition++)
         lanes.push(this.#lane(topic, id<PartitionIndex>(partition), shape));
       for (const lane of await Promise.all(lanes)) flows.push(this.#produce(lane, shape));
@@ -107,10 +107,10 @@ export class Load {
     return topic.id;
   }
 
-  async #lane(topic: TopicId, partition: PartitionIndex, { name, settings }: Shape): Promise<Lane> {
+  async #lane(topic: TopicId, partition: PartitionIndex, { name, settings }: Shape): Promise<PartitionHistory> {
     const { producerId } = await this.#link.call({ call: 'producer' });
     this.#history.producers.push({ told: this.#trace.now, producerId });
-    const lane: Lane = {
+    const lane: PartitionHistory = {
       topic,
       partition,
       producerId,
@@ -122,7 +122,7 @@ export class Load {
     return lane;
   }
 
-  async #produce(lane: Lane, shape: Shape): Promise<void> {
+  async #produce(lane: PartitionHistory, shape: Shape): Promise<void> {
     for (let sent = 0; sent < shape.batches; ) {
       const burst = Array.from({ length: 1 + this.#random.below(BURST) }, () => this.#send(lane, shape));
       sent += burst.length;
@@ -131,7 +131,7 @@ export class Load {
     }
   }
 
-  async #send(lane: Lane, { bytes }: Shape): Promise<void> {
+  async #send(lane: PartitionHistory, { bytes }: Shape): Promise<void> {
     const [least, most] = bytes[this.#random.below(bytes.length)] as readonly [number, number];
     const base = endOf(lane);
     const count = most > 60_000 ? 1 : 1 + this.#random.below(3);
@@ -178,7 +178,7 @@ export class Load {
 }
 
 /** Produces a batch and returns its base offset. Throws if it is rejected. */
-export async function store(link: ReconnectingConnection, lane: Lane, batch: SentBatch): Promise<number> {
+export async function store(link: ReconnectingConnection, lane: PartitionHistory, batch: SentBatch): Promise<number> {
   const { topic, partition } = lane;
   const part = { topic, partition, batch: bytesOf(lane, batch) };
   const reply: ProduceReply = await link.call({ call: 'produce', acks: 'all', timeoutMs: CALL_MS_MAX, parts: [part] });

@@ -13,8 +13,8 @@ export type Change =
   | { readonly type: 'names'; readonly folder: string; readonly names: readonly (readonly [name: string, Entry])[] };
 
 /** The target of a sync: a file number or a folder path. */
-export type Place = number | string;
-export const placeOf = (change: Change): Place => (change.type === 'names' ? change.folder : change.file);
+export type SyncTarget = number | string;
+export const syncTargetOf = (change: Change): SyncTarget => (change.type === 'names' ? change.folder : change.file);
 
 export type Event =
   | {
@@ -24,7 +24,7 @@ export type Event =
       /** The file's path if the write is durable on completion (O_DSYNC); otherwise null. */
       readonly durable: string | null;
     }
-  | { readonly type: 'syncing'; readonly call: number; readonly place: Place; readonly path: string }
+  | { readonly type: 'syncing'; readonly call: number; readonly place: SyncTarget; readonly path: string }
   | { readonly type: 'done'; readonly call: number };
 
 export class Trace {
@@ -45,7 +45,7 @@ export class Trace {
     return call;
   }
 
-  sync(place: Place, path: string): number {
+  sync(place: SyncTarget, path: string): number {
     const call = ++this.#calls;
     this.events.push({ type: 'syncing', call, place, path });
     return call;

@@ -43,7 +43,7 @@ class World {
     this.pending.push(...this.session.effects.splice(0));
     const at = this.pending.findIndex(({ type }) => type === 'read');
     const effect = this.pending[at];
-    if (effect?.type === 'read' && this.session.crowded(effect.of)) this.pending.splice(at, 1);
+    if (effect?.type === 'read' && this.session.deferRead(effect.of)) this.pending.splice(at, 1);
   }
   /** Runs one effect; reads may be left for later. */
   step(): boolean {

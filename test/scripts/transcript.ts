@@ -11,7 +11,7 @@ import test from 'ava';
 export type Interpreter = (words: readonly string[]) => string;
 
 /** Registers one test per transcript in a folder next to this file. */
-export function judgeTranscripts(folder: string, begin: () => Interpreter): void {
+export function testTranscripts(folder: string, begin: () => Interpreter): void {
   const path = join(import.meta.dirname, folder);
   for (const file of readdirSync(path).sort()) {
     test(`${folder}: ${file.replace(/\.txt$/, '').replaceAll('-', ' ')}`, (t) => {

@@ -5,7 +5,7 @@
 import type { Topic } from '../../src/model/topic.ts';
 import type { Request, TopicsReply } from '../../src/protocols/request.ts';
 import type { Outcome } from './client.ts';
-import { CALL_MS_MAX, Party, refusalOf } from './party.ts';
+import { CALL_MS_MAX, failureOf, Workload } from './workload.ts';
 
 type State = 'there' | 'gone' | 'unknown';
 
@@ -21,7 +21,7 @@ const DOUBT_MS = 150_000;
 const NAMES = ['made-a', 'made-b', 'made-c'] as const;
 const PAUSE_MS = [2_000, 15_000] as const;
 
-export class Admin extends Party {
+export class Admin extends Workload {
   readonly #topics = new Map<string, Remembered>(
     NAMES.map((name) => [name, { state: 'gone', topic: null, doubtUntil: 0 }]),
   );
@@ -52,7 +52,7 @@ export class Admin extends Party {
     const settings = { retentionMs: 1_000 * this.random.below(1_000_000) };
     const request = { call, name, ...(call === 'deleteTopic' ? {} : { partitions, settings }) } as Request;
     this.#request(request, (outcome) => {
-      const rejection = refusalOf(outcome, call);
+      const rejection = failureOf(outcome, call);
       if (rejection === null)
         this.#changed(known, call, (outcome as { readonly reply: { readonly topic: Topic } }).reply.topic);
       else if (rejection === 'TOPIC_EXISTS') this.#found(name, known, 'gone', rejection);
@@ -82,7 +82,7 @@ export class Admin extends Party {
 
   #list(): void {
     this.#request({ call: 'topics' }, (outcome) => {
-      if (refusalOf(outcome, 'topics') !== null) return;
+      if (failureOf(outcome, 'topics') !== null) return;
       this.checker.acked += 1;
       const { topics } = (outcome as { readonly reply: TopicsReply }).reply;
       for (const [name, known] of this.#topics) this.#compare(name, known, topics);
@@ -90,7 +90,7 @@ export class Admin extends Party {
   }
 
   #sure({ doubtUntil }: Remembered): boolean {
-    return this.now() > doubtUntil && !this.checker.astray;
+    return this.now() > doubtUntil && !this.checker.hadMisdirectedWrite;
   }
 
   #compare(name: string, known: Remembered, topics: readonly Topic[]): void {

@@ -2,10 +2,10 @@
 import test, { type ExecutionContext } from 'ava';
 import { id, type PartitionId, type PartitionIndex, type Timestamp, type TopicId } from '../../src/model/ids.ts';
 import { TOPIC_DEFAULTS, type Topic, type TopicSettings } from '../../src/model/topic.ts';
-import { Checker, type PlaceHistory } from './checker.ts';
+import { Checker, type PartitionHistory } from './checker.ts';
 import { KeyedHistory } from './keyed.ts';
-import { Ledger } from './ledger.ts';
-import { Owners } from './owners.ts';
+import { OwnershipChecker } from './ownership-checker.ts';
+import { TransactionChecker } from './transaction-checker.ts';
 
 const BYTES = 100;
 const IDEMPOTENT = true;
@@ -14,10 +14,10 @@ const IDEMPOTENT = true;
 class Scene {
   ms = 1_000;
   readonly checker = new Checker(() => this.ms);
-  readonly place: PlaceHistory;
-  readonly ledger: Ledger;
+  readonly place: PartitionHistory;
+  readonly ledger: TransactionChecker;
   readonly keyed: KeyedHistory;
-  readonly owners = new Owners(this.checker, () => this.ms);
+  readonly owners = new OwnershipChecker(this.checker, () => this.ms);
 
   constructor(settings: Partial<TopicSettings> = {}) {
     const topic: Topic = {
@@ -29,8 +29,8 @@ class Scene {
       version: 1,
     };
     this.checker.topic(topic);
-    this.place = this.checker.place(topic.id, id<PartitionIndex>(0)) as PlaceHistory;
-    this.ledger = new Ledger(this.checker, [this.place]);
+    this.place = this.checker.place(topic.id, id<PartitionIndex>(0)) as PartitionHistory;
+    this.ledger = new TransactionChecker(this.checker, [this.place]);
     this.ledger.reader('one');
     this.keyed = new KeyedHistory(this.checker, this.place, () => this.ms);
   }
@@ -102,7 +102,7 @@ const losses: readonly Case[] = [
   { what: 'an acked record is lost', happens: loses, says: /a, seen at .* is lost/ },
   {
     what: 'an acked fsync record is lost in a power cut',
-    happens: (s) => [s.checker.power(), loses(s)],
+    happens: (s) => [s.checker.unsyncedDataLost(), loses(s)],
     says: /is lost/,
   },
   { what: 'what was read is lost', happens: (s) => [s.sends('a'), s.reads(0, 'a'), s.ends()], says: /is lost/ },
@@ -128,7 +128,7 @@ function lostToPower(laterMs: number): (scene: Scene) => void {
     s.sends('a');
     s.acks(0, 'a');
     s.ms += laterMs;
-    s.checker.power();
+    s.checker.unsyncedDataLost();
     s.ends();
   };
 }
@@ -136,7 +136,7 @@ function lostToPower(laterMs: number): (scene: Scene) => void {
 function lostToDeath(s: Scene): void {
   s.sends('a');
   s.acks(0, 'a');
-  s.checker.forgotten(() => true);
+  s.checker.memoryLost(() => true);
   s.ends();
 }
 
@@ -259,7 +259,7 @@ const transactions: readonly Case[] = [
   },
   {
     what: 'an instance that was fenced, and writes',
-    happens: (s) => s.ledger.intrudes(s.ledger.begin('late one', 'group')),
+    happens: (s) => s.ledger.fencedWriteAccepted(s.ledger.begin('late one', 'group')),
     says: /late one has written/,
   },
   {
@@ -313,7 +313,7 @@ function readByLast({ place, ledger }: Scene, ...records: string[]): void {
   readAll(ledger, place, records);
 }
 
-function readAll(ledger: Ledger, place: PlaceHistory, records: readonly string[]): void {
+function readAll(ledger: TransactionChecker, place: PartitionHistory, records: readonly string[]): void {
   ledger.reader('last');
   for (const [offset, record] of records.entries()) ledger.read(place, offset, record, 'last');
   ledger.finish();
@@ -321,7 +321,7 @@ function readAll(ledger: Ledger, place: PlaceHistory, records: readonly string[]
 
 /** Each names the record that it was made from. */
 function moves({ checker, place }: Scene, ...records: string[]): void {
-  const ledger = new Ledger(checker, [place], place);
+  const ledger = new TransactionChecker(checker, [place], place);
   const transaction = ledger.begin('mover', 'group');
   for (const record of records) ledger.writes(transaction, place, record);
   ledger.ends(transaction);
@@ -368,8 +368,8 @@ test('the required end offset excludes records that may have been lost', (t) => 
     scene.sends('b');
     scene.sends('c');
     scene.acks(2, 'c');
-    scene.checker.power();
-    return scene.checker.endDue(scene.place);
+    scene.checker.unsyncedDataLost();
+    return scene.checker.requiredEnd(scene.place);
   };
   t.is(due({}), 3);
   t.is(due(INTERVAL), 1, 'c may be lost, and b with it');

@@ -14,7 +14,7 @@ const RECORD_OVERHEAD_BYTES = 256;
 const MISDIRECTED_MS = 20_000;
 
 interface Sent {
-  readonly place: PlaceHistory;
+  readonly place: PartitionHistory;
   readonly bytes: number;
   /** Number of send attempts. */
   sends: number;
@@ -39,7 +39,7 @@ interface Progress {
   tried: number;
 }
 
-export class PlaceHistory {
+export class PartitionHistory {
   readonly topic: Topic;
   readonly partition: PartitionIndex;
   readonly known = new Map<number, Known>();
@@ -103,7 +103,7 @@ export class Checker {
   jumped = false;
   /** Upper bound on how far the clock has jumped forward. */
   aheadMs = 0;
-  readonly #partitions = new Map<string, PlaceHistory>();
+  readonly #partitions = new Map<string, PartitionHistory>();
   readonly #sent = new Map<string, Sent>();
   /** The client that received each producer id. */
   readonly #producerIds = new Map<number, string>();
@@ -120,7 +120,7 @@ export class Checker {
 
   // ---- injected faults
 
-  power(): void {
+  unsyncedDataLost(): void {
     this.#losses.push(this.#now());
   }
 
@@ -138,22 +138,22 @@ export class Checker {
    * Records a bit flip in an internal log. With no second copy, the node may become unavailable but must not return
    * wrong data.
    */
-  ownFlipped(): void {
+  internalLogFlipped(): void {
     this.#internalLogCorrupt = true;
   }
 
   /** True if the faults so far permit the node to stay unavailable. */
-  get excusesSilence(): boolean {
-    return this.#internalLogCorrupt || this.astray;
+  get allowsUnavailability(): boolean {
+    return this.#internalLogCorrupt || this.hadMisdirectedWrite;
   }
 
   /** True if the node may report this partition as corrupt. */
-  excusesDamage(place: PlaceHistory): boolean {
-    return this.#flipped.has(place.id) || this.excusesSilence;
+  allowsCorruption(place: PartitionHistory): boolean {
+    return this.#flipped.has(place.id) || this.allowsUnavailability;
   }
 
   /** Records that a crash emptied the matching in-memory partitions. Their offsets either continue or restart at 0. */
-  forgotten(held: (partition: number) => boolean): void {
+  memoryLost(held: (partition: number) => boolean): void {
     for (const place of this.#partitions.values()) {
       if (!place.inMemory || !held(place.id)) continue;
       place.forgottenAt = this.#now();
@@ -164,24 +164,24 @@ export class Checker {
   }
 
   /** True if the faults so far permit losing acknowledged records, and with them producer sequences. */
-  excusesLoss(place: PlaceHistory): boolean {
+  allowsLoss(place: PartitionHistory): boolean {
     if (place.inMemory) return place.forgottenAt >= 0;
     if (this.#flipped.has(place.id)) return true;
     return (place.topic.settings.durability === 'interval' && this.#losses.length > 0) || this.#misdirected.length > 0;
   }
 
   /** True after a misdirected write, which also voids the guarantees of the internal logs. */
-  get astray(): boolean {
+  get hadMisdirectedWrite(): boolean {
     return this.#misdirected.length > 0;
   }
 
   // ---- topics
 
-  place(topic: TopicId, partition: PartitionIndex): PlaceHistory | undefined {
+  place(topic: TopicId, partition: PartitionIndex): PartitionHistory | undefined {
     return this.#partitions.get(`${topic}/${partition}`);
   }
 
-  get places(): readonly PlaceHistory[] {
+  get places(): readonly PartitionHistory[] {
     return [...this.#partitions.values()];
   }
 
@@ -189,7 +189,8 @@ export class Checker {
   topic(topic: Topic): void {
     for (const partition of topic.partitions.keys()) {
       const key = `${topic.id}/${partition}`;
-      if (!this.#partitions.has(key)) this.#partitions.set(key, new PlaceHistory(topic, partition as PartitionIndex));
+      if (!this.#partitions.has(key))
+        this.#partitions.set(key, new PartitionHistory(topic, partition as PartitionIndex));
     }
   }
 
@@ -206,13 +207,13 @@ export class Checker {
     const known = this.#sent.get(record);
     if (known !== undefined) known.sends += 1;
     else {
-      const history = this.place(place.topic, place.partition) as PlaceHistory;
+      const history = this.place(place.topic, place.partition) as PartitionHistory;
       this.#sent.set(record, { place: history, bytes, sends: 1, idempotent, at: new Set() });
     }
   }
 
   /** Records an acknowledgement of `records` with base offset `offset`. */
-  acknowledged(place: PlaceHistory, offset: number, records: readonly string[], asked: number): void {
+  acknowledged(place: PartitionHistory, offset: number, records: readonly string[], asked: number): void {
     this.acked += 1;
     records.forEach((record, index) => {
       this.#observe(place, offset + index, record, asked, 'acknowledged');
@@ -220,7 +221,7 @@ export class Checker {
     this.#raiseEnd(place, offset + records.length, asked);
   }
 
-  read(place: PlaceHistory, offset: number, record: string, bytes: number, asked: number): void {
+  read(place: PartitionHistory, offset: number, record: string, bytes: number, asked: number): void {
     this.recordsRead += 1;
     const sent = this.#sent.get(record);
     if (sent === undefined) this.violate(`${place.name} ${offset}: ${record} was read and never sent`);
@@ -228,12 +229,12 @@ export class Checker {
     else if (sent.bytes !== bytes)
       this.violate(`${place.name} ${offset}: ${record} has ${bytes} bytes of ${sent.bytes}`);
     else this.#observe(place, offset, record, asked, 'read');
-    if (offset < place.deletedTo && asked > place.deletedAt && !this.excusesDamage(place))
+    if (offset < place.deletedTo && asked > place.deletedAt && !this.allowsCorruption(place))
       this.violate(`${place.name} ${offset}: ${record} was read, and had been deleted`);
   }
 
   /** Checks that a reported end offset is not below one observed before the request was sent. */
-  bounds(place: PlaceHistory, end: number, asked: number): void {
+  bounds(place: PartitionHistory, end: number, asked: number): void {
     const binding = place.topic.settings.durability === 'fsync' && this.#misdirected.length === 0;
     if (binding && asked > place.endSeen && end < place.end)
       this.violate(`${place.name}: readers saw the end at ${place.end} and then at ${end}`);
@@ -241,31 +242,31 @@ export class Checker {
   }
 
   /** Records an acknowledged DeleteRecords. */
-  deleted(place: PlaceHistory, to: number): void {
+  deleted(place: PartitionHistory, to: number): void {
     this.acked += 1;
     this.begins(place, to);
     place.deletedTo = Math.max(place.deletedTo, to);
     place.deletedAt = this.#now();
   }
 
-  begins(place: PlaceHistory, offset: number): void {
+  begins(place: PartitionHistory, offset: number): void {
     if (!place.retains && place.forgottenAt < 0)
       this.violate(`${place.name} begins at ${offset}, but has no retention limit`);
     place.begin = Math.max(place.begin, offset);
   }
 
-  damage(place: PlaceHistory, offset: number): void {
+  damage(place: PartitionHistory, offset: number): void {
     place.damaged.add(offset);
-    if (!this.excusesDamage(place)) this.violate(`${place.name} ${offset}: reported as corrupt without a bit flip`);
+    if (!this.allowsCorruption(place)) this.violate(`${place.name} ${offset}: reported as corrupt without a bit flip`);
   }
 
-  #raiseEnd(place: PlaceHistory, end: number, asked: number): void {
+  #raiseEnd(place: PartitionHistory, end: number, asked: number): void {
     if (end <= place.end || asked <= place.forgottenAt) return;
     place.end = end;
     place.endSeen = this.#now();
   }
 
-  #observe(place: PlaceHistory, offset: number, record: string, asked: number, how: string): void {
+  #observe(place: PartitionHistory, offset: number, record: string, asked: number, how: string): void {
     const known = place.known.get(offset);
     if (known !== undefined && known.record !== record && !this.#mayBeLost(place, known))
       this.violate(`${place.name} ${offset}: ${record} was ${how} where ${known.record} had been`);
@@ -274,7 +275,7 @@ export class Checker {
   }
 
   /** A record may be stored once per send attempt, or only once if it is idempotent. */
-  #once(place: PlaceHistory, offset: number, record: string): void {
+  #once(place: PartitionHistory, offset: number, record: string): void {
     const sent = this.#sent.get(record);
     if (sent === undefined || sent.at.has(offset)) return;
     for (const other of sent.at) {
@@ -288,7 +289,7 @@ export class Checker {
   }
 
   /** True if a fault occurred before the topic's durability guarantee covered the record. */
-  #mayBeLost(place: PlaceHistory, { asked, seen }: Known): boolean {
+  #mayBeLost(place: PartitionHistory, { asked, seen }: Known): boolean {
     if (place.inMemory) return asked <= place.forgottenAt;
     const { durability, flushIntervalMs } = place.topic.settings;
     const window = flushIntervalMs + FLUSH_SLACK_MS;
@@ -298,12 +299,12 @@ export class Checker {
 
   // ---- committed offsets
 
-  committing(group: string, place: PlaceHistory, offset: number): void {
+  committing(group: string, place: PartitionHistory, offset: number): void {
     const progress = this.#progressOf(group, place);
     progress.tried = Math.max(progress.tried, offset);
   }
 
-  hasCommitted(group: string, place: PlaceHistory, offset: number): void {
+  hasCommitted(group: string, place: PartitionHistory, offset: number): void {
     const progress = this.#progressOf(group, place);
     if (offset <= progress.least) return;
     progress.least = offset;
@@ -311,17 +312,17 @@ export class Checker {
   }
 
   /** Checks a committed offset that the node reported; -1 means none. */
-  committed(group: string, place: PlaceHistory, offset: number, asked: number): void {
+  committed(group: string, place: PartitionHistory, offset: number, asked: number): void {
     const { least, since, tried } = this.#progressOf(group, place);
     // If consumed records were lost in a power cut, the group's offset may move back to the new log end.
     const isLossy = place.topic.settings.durability === 'interval' && this.#losses.length > 0;
-    if (asked > since && offset < least && !this.astray && !isLossy)
+    if (asked > since && offset < least && !this.hadMisdirectedWrite && !isLossy)
       this.violate(`${group} had committed ${least} of ${place.name}, and then ${offset}`);
     if (offset > tried) this.violate(`${group} has offset ${offset} of ${place.name}, which was never committed`);
     this.hasCommitted(group, place, offset);
   }
 
-  #progressOf(group: string, place: PlaceHistory): Progress {
+  #progressOf(group: string, place: PartitionHistory): Progress {
     const key = `${group} ${place.name}`;
     const progress = this.#progress.get(key) ?? { least: -1, since: 0, tried: -1 };
     this.#progress.set(key, progress);
@@ -334,7 +335,7 @@ export class Checker {
    * The offset that a caught-up reader must reach. Excludes trailing records that may have been lost, and unobserved
    * offsets just before them.
    */
-  endDue(place: PlaceHistory): number {
+  requiredEnd(place: PartitionHistory): number {
     let end = place.end;
     for (; end > 0; end--) {
       const last = place.known.get(end - 1);
@@ -361,9 +362,9 @@ export class Checker {
   }
 
   /** Once retention has deleted anything, at least `retentionBytes` must remain. */
-  #retained(place: PlaceHistory): void {
+  #retained(place: PartitionHistory): void {
     const { retentionBytes, segmentBytes } = place.topic.settings;
-    if (retentionBytes < 0 || place.begin === 0 || this.excusesDamage(place)) return;
+    if (retentionBytes < 0 || place.begin === 0 || this.allowsCorruption(place)) return;
     let bytes = 0;
     for (const offset of place.last)
       bytes += RECORD_OVERHEAD_BYTES + (this.#sent.get(place.known.get(offset)?.record ?? '')?.bytes ?? 0);

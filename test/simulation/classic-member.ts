@@ -9,9 +9,9 @@ import { syncGroup } from '../../src/protocols/kafka/calls/sync-group.ts';
 import { Writer } from '../../src/protocols/kafka/codec/writer.ts';
 import { errors } from '../../src/protocols/kafka/faults.ts';
 import { readAssignment, writeAssignment } from '../../src/protocols/kafka/subscription.ts';
-import type { PlaceHistory } from './checker.ts';
+import type { PartitionHistory } from './checker.ts';
 import { KafkaMember } from './kafka-member.ts';
-import { CALL_MS_MAX } from './party.ts';
+import { CALL_MS_MAX } from './workload.ts';
 
 const SESSION_MS = 12_000;
 /** Longer than the session, so that a member that misses a rebalance sees its session expire first. */
@@ -20,10 +20,10 @@ const CONSUMER = 'consumer';
 
 export type Roster = JoinGroupResponse['members'];
 /** The partitions assigned to each member, in member order. */
-export type Shares = readonly (readonly PlaceHistory[])[];
+export type Shares = readonly (readonly PartitionHistory[])[];
 
 export class ClassicMember extends KafkaMember {
-  protected readonly bearable = [errors.REBALANCE_IN_PROGRESS, errors.ILLEGAL_GENERATION];
+  protected readonly recoverableErrors = [errors.REBALANCE_IN_PROGRESS, errors.ILLEGAL_GENERATION];
   #member = '';
   /** -1 while the member needs to join. */
   #generation = -1;
@@ -42,7 +42,7 @@ export class ClassicMember extends KafkaMember {
   }
 
   protected get holder(): string {
-    return this.instance ?? this.life;
+    return this.instance ?? this.incarnationName;
   }
 
   /** The assignor name. */
@@ -54,7 +54,7 @@ export class ClassicMember extends KafkaMember {
     this.rejoin();
   }
 
-  protected override anew(): void {
+  protected override onRestart(): void {
     this.#member = '';
     this.#wasBrokerAssigned = null;
     this.#isBack = this.instance !== null;
@@ -67,7 +67,7 @@ export class ClassicMember extends KafkaMember {
 
   /** Called before each join and on REBALANCE_IN_PROGRESS. */
   protected prepare(): void {
-    this.giveUp();
+    this.releaseAll();
   }
 
   /** The subscription metadata for JoinGroup. */
@@ -81,7 +81,7 @@ export class ClassicMember extends KafkaMember {
   }
 
   /** Applies a new assignment. */
-  protected given(places: readonly PlaceHistory[]): void {
+  protected given(places: readonly PartitionHistory[]): void {
     for (const place of places) this.positions.set(place, -1);
   }
 
@@ -125,7 +125,7 @@ export class ClassicMember extends KafkaMember {
 
   #told(assignment: Uint8Array): void {
     const named = readAssignment(assignment) ?? [];
-    const isNamed = ({ topic: { name }, partition }: PlaceHistory): boolean =>
+    const isNamed = ({ topic: { name }, partition }: PartitionHistory): boolean =>
       named.some(({ topic, partitions }) => topic === name && partitions.includes(partition));
     const places = this.places.filter(isNamed);
     if (this.#isBack && places.length > 0 && this.#generation === this.#last)
@@ -135,7 +135,7 @@ export class ClassicMember extends KafkaMember {
     this.given(places);
   }
 
-  protected beat(): void {
+  protected sendHeartbeat(): void {
     const asked = this.now();
     const generationId = this.#generation;
     const who = { groupId: this.group, generationId, memberId: this.#member, groupInstanceId: this.instance };
@@ -160,13 +160,13 @@ export class ClassicMember extends KafkaMember {
   #lost(error: number | undefined): void {
     if (error === errors.FENCED_INSTANCE_ID) this.fenced();
     if (error === errors.UNKNOWN_MEMBER_ID) this.#member = '';
-    if (error === errors.UNKNOWN_MEMBER_ID || error === errors.ILLEGAL_GENERATION) this.giveUp();
+    if (error === errors.UNKNOWN_MEMBER_ID || error === errors.ILLEGAL_GENERATION) this.releaseAll();
   }
 
   /** A static member usually just disconnects; sometimes it is removed, as an admin would do. */
-  protected goodbye(done: () => void): void {
+  protected leave(done: () => void): void {
     const members = [{ memberId: this.#member, groupInstanceId: this.instance }];
-    this.giveUp();
+    this.releaseAll();
     if (this.instance === null || this.random.chance(0.2))
       this.ask(leaveGroup, 5, { groupId: this.group, members }, CALL_MS_MAX, done);
     else {
@@ -184,7 +184,7 @@ function written(members: Roster, shares: Shares): { memberId: string; assignmen
   }));
 }
 
-function byTopic(places: readonly PlaceHistory[]): { topic: string; partitions: number[] }[] {
+function byTopic(places: readonly PartitionHistory[]): { topic: string; partitions: number[] }[] {
   const topics = [...new Set(places.map(({ topic }) => topic.name))];
   return topics.map((topic) => ({
     topic,
@@ -193,7 +193,11 @@ function byTopic(places: readonly PlaceHistory[]): { topic: string; partitions: 
 }
 
 /** Encodes a consumer subscription. Version 1 includes the owned partitions. */
-export function subscriptionTo(version: 0 | 1, topics: readonly string[], held: readonly PlaceHistory[]): Uint8Array {
+export function subscriptionTo(
+  version: 0 | 1,
+  topics: readonly string[],
+  held: readonly PartitionHistory[],
+): Uint8Array {
   const writing = new Writer();
   writing.begin();
   writing.int16(version);

@@ -5,8 +5,8 @@
 
 import type { Clock, Network, Socket, TimerHandle } from '../../runtime/ports.ts';
 import { fieldsCodec } from '../../runtime/transport/envelope.ts';
-import { ANSWER_BYTES_MAX } from '../../src/model/limits.ts';
-import { decodeAnswer, encodeHello, encodeRequest } from '../../src/protocols/native/codec.ts';
+import { RESPONSE_BYTES_MAX } from '../../src/model/limits.ts';
+import { decodeResponse, encodeHello, encodeRequest } from '../../src/protocols/native/codec.ts';
 import { measure, openFrame } from '../../src/protocols/native/frame.ts';
 import type { Reply, Request } from '../../src/protocols/request.ts';
 import { HOST, PORT } from './node.ts';
@@ -163,7 +163,7 @@ export class SimulatedClient {
     this.#forget();
     this.#received = all;
     while (this.#state !== 'down') {
-      const length = measure(this.#received, ANSWER_BYTES_MAX);
+      const length = measure(this.#received, RESPONSE_BYTES_MAX);
       if (!length.ok) this.#options.broken(`${this.#options.name}: ${length.fault.message}`);
       if (!length.ok || length.value === 0) return;
       this.#missing = Math.max(0, length.value - this.#received.length);
@@ -184,7 +184,7 @@ export class SimulatedClient {
   #frame(bytes: Uint8Array): void {
     this.#options.heard(bytes);
     const frame = openFrame(bytes);
-    const response = frame.ok ? decodeAnswer(fieldsCodec, frame.value) : frame;
+    const response = frame.ok ? decodeResponse(fieldsCodec, frame.value) : frame;
     if (!frame.ok || !response.ok) {
       this.#options.broken(`${this.#options.name}: a frame that cannot be read`);
       return;

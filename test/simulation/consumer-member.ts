@@ -6,9 +6,9 @@ import { consumerGroupHeartbeat } from '../../src/protocols/kafka/calls/consumer
 import { metadata } from '../../src/protocols/kafka/calls/metadata.ts';
 import { NO_UUID } from '../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../src/protocols/kafka/faults.ts';
-import type { PlaceHistory } from './checker.ts';
+import type { PartitionHistory } from './checker.ts';
 import { KafkaMember } from './kafka-member.ts';
-import { CALL_MS_MAX } from './party.ts';
+import { CALL_MS_MAX } from './workload.ts';
 
 /** The broker's default session timeout. */
 const SESSION_MS = 45_000;
@@ -20,7 +20,7 @@ const REJOINS: readonly (number | undefined)[] = [errors.UNKNOWN_MEMBER_ID, erro
 type Given = readonly { readonly topicId: string; readonly partitions: readonly number[] }[];
 
 export class ConsumerMember extends KafkaMember {
-  protected readonly bearable = [errors.STALE_MEMBER_EPOCH, errors.FENCED_MEMBER_EPOCH];
+  protected readonly recoverableErrors = [errors.STALE_MEMBER_EPOCH, errors.FENCED_MEMBER_EPOCH];
   #epoch: number = JOINS;
   /** The last heartbeat failed, so the next must carry all fields. */
   #sendAllFields = false;
@@ -38,12 +38,12 @@ export class ConsumerMember extends KafkaMember {
   }
 
   protected get credentials() {
-    return { memberId: this.life, generationIdOrMemberEpoch: this.#epoch };
+    return { memberId: this.incarnationName, generationIdOrMemberEpoch: this.#epoch };
   }
 
   /** KIP-848 rejects a second member with the same instance id, so each incarnation is a separate owner. */
   protected get holder(): string {
-    return this.life;
+    return this.incarnationName;
   }
 
   protected forget(): void {
@@ -53,7 +53,7 @@ export class ConsumerMember extends KafkaMember {
   }
 
   protected join(): void {
-    if (this.#names.size === this.topics.length) this.beat();
+    if (this.#names.size === this.topics.length) this.sendHeartbeat();
     else this.#learnNames();
   }
 
@@ -66,7 +66,7 @@ export class ConsumerMember extends KafkaMember {
     });
   }
 
-  protected beat(): void {
+  protected sendHeartbeat(): void {
     const asked = this.now();
     const joins = this.#epoch === JOINS;
     const tells = joins || this.#ownedChanged || this.#sendAllFields;
@@ -93,7 +93,7 @@ export class ConsumerMember extends KafkaMember {
   }
 
   #who(memberEpoch: number) {
-    return { memberId: this.life, memberEpoch, instanceId: this.instance };
+    return { memberId: this.incarnationName, memberEpoch, instanceId: this.instance };
   }
 
   #isIn(epoch: number, given: Given): void {
@@ -131,7 +131,7 @@ export class ConsumerMember extends KafkaMember {
     this.#ownedChanged = true;
   }
 
-  #revoke(place: PlaceHistory): void {
+  #revoke(place: PartitionHistory): void {
     if (this.positions.delete(place)) this.mark('group: a consumer revoked a partition');
   }
 
@@ -143,13 +143,13 @@ export class ConsumerMember extends KafkaMember {
     if (error === errors.FENCED_INSTANCE_ID) this.fenced();
     if (!REJOINS.includes(error)) return;
     this.mark('group: a consumer was removed');
-    this.giveUp();
+    this.releaseAll();
   }
 
-  protected goodbye(done: () => void): void {
+  protected leave(done: () => void): void {
     this.#isBack = this.instance !== null && this.random.chance(0.8);
     const who = { groupId: this.group, ...this.#who(this.#isBack ? LEAVES_FOR_A_WHILE : LEAVES) };
-    this.giveUp();
+    this.releaseAll();
     const nothing = { rebalanceTimeoutMs: -1, ...NO_SUBSCRIPTION, topicPartitions: null };
     this.ask(consumerGroupHeartbeat, 1, { ...who, ...nothing }, CALL_MS_MAX, done);
   }

@@ -2,8 +2,8 @@
  * A simulated classic member with cooperative rebalancing (KIP-429). It keeps its partitions while joining, and rejoins
  * after it revokes any.
  */
-import { subscribed } from '../../src/protocols/kafka/subscription.ts';
-import type { PlaceHistory } from './checker.ts';
+import { parseSubscription } from '../../src/protocols/kafka/subscription.ts';
+import type { PartitionHistory } from './checker.ts';
 import { ClassicMember, type Roster, type Shares, subscriptionTo } from './classic-member.ts';
 
 export class CooperativeMember extends ClassicMember {
@@ -21,15 +21,15 @@ export class CooperativeMember extends ClassicMember {
 
   /** A partition that moves stays unassigned until its owner has revoked it. */
   protected override assign(members: Roster): Shares {
-    const held = members.map(({ metadata }) => subscribed('consumer', metadata).owned ?? []);
-    const isHeld = (by: number, { topic: { name }, partition }: PlaceHistory): boolean =>
+    const held = members.map(({ metadata }) => parseSubscription('consumer', metadata).owned ?? []);
+    const isHeld = (by: number, { topic: { name }, partition }: PartitionHistory): boolean =>
       held[by]?.some(({ topic, partitions }) => topic === name && partitions.includes(partition)) === true;
     return super
       .assign(members)
       .map((share, own) => share.filter((place) => !members.some((_, other) => other !== own && isHeld(other, place))));
   }
 
-  protected override given(places: readonly PlaceHistory[]): void {
+  protected override given(places: readonly PartitionHistory[]): void {
     const revoked = this.held.filter((place) => !places.includes(place));
     for (const place of revoked) this.positions.delete(place);
     for (const place of places) if (!this.positions.has(place)) this.positions.set(place, -1);

@@ -47,7 +47,7 @@ export class Damage {
         const names = new Set(entries.map(({ name }) => name));
         const position = file === undefined ? null : this.#positionIn(disk, path, names);
         if (file === undefined || position === null) return;
-        if (partition < FIRST_USER_PARTITION) this.#checker.ownFlipped();
+        if (partition < FIRST_USER_PARTITION) this.#checker.internalLogFlipped();
         else this.#checker.flipped(partition, file.name === 'producers');
         disk.flip(path, position, this.#random.below(8));
         const what = /\.log$/.test(file.name) ? 'segment' : /\.entries$/.test(file.name) ? 'segment index' : file.name;
@@ -69,7 +69,7 @@ export class Damage {
       const group = this.#pick(provenIn(disk.peek(path), parseJournalName(file.name)?.sequence ?? 0));
       if (group === undefined) return;
       for (const { entry } of group.batches)
-        if (entry.partition < FIRST_USER_PARTITION) this.#checker.ownFlipped();
+        if (entry.partition < FIRST_USER_PARTITION) this.#checker.internalLogFlipped();
         else this.#checker.flipped(entry.partition, true);
       const { count, bodyBytes } = group.header;
       disk.flip(path, group.position + this.#random.below(groupBytes(count, bodyBytes)), this.#random.below(8));

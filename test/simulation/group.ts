@@ -10,15 +10,15 @@ import type {
   HeartbeatReply,
   HeartbeatRequest,
 } from '../../src/protocols/request.ts';
-import type { PlaceHistory } from './checker.ts';
-import type { Owners } from './owners.ts';
-import { CALL_MS_MAX, Party, refusalOf, type Surroundings } from './party.ts';
+import type { PartitionHistory } from './checker.ts';
+import type { OwnershipChecker } from './ownership-checker.ts';
+import { CALL_MS_MAX, failureOf, Workload, type WorkloadContext } from './workload.ts';
 
 export interface MemberOptions {
   readonly group: string;
-  readonly owners: Owners;
+  readonly owners: OwnershipChecker;
   /** Partitions of the subscribed topics. */
-  readonly places: readonly PlaceHistory[];
+  readonly places: readonly PartitionHistory[];
   /** The group also has Kafka members. */
   readonly beside?: boolean;
 }
@@ -28,16 +28,16 @@ const SESSION_MS = 12_000;
 const REBALANCE_MS = 120_000;
 const REJOIN: ReadonlySet<string> = new Set(['FENCED_MEMBER', 'UNKNOWN_MEMBER']);
 
-export class Member extends Party {
+export class Member extends Workload {
   readonly #options: MemberOptions;
   readonly #member: string;
   #epoch = 0;
   /** Position in each owned partition; -1 until the committed offset is fetched. */
-  readonly #held = new Map<PlaceHistory, number>();
+  readonly #held = new Map<PartitionHistory, number>();
   #ownedChanged = false;
   #inFlight = 0;
 
-  constructor(name: string, context: Surroundings, options: MemberOptions) {
+  constructor(name: string, context: WorkloadContext, options: MemberOptions) {
     super(name, context);
     this.#options = options;
     this.#member = `${options.group}-${name}`;
@@ -51,7 +51,7 @@ export class Member extends Party {
     return this.#options.group;
   }
 
-  get held(): readonly PlaceHistory[] {
+  get held(): readonly PartitionHistory[] {
     return [...this.#held.keys()];
   }
 
@@ -81,7 +81,7 @@ export class Member extends Party {
     this.#inFlight += 1;
     this.client.call(request, request.waitMs + CALL_MS_MAX, (outcome) => {
       this.#inFlight -= 1;
-      const rejection = refusalOf(outcome, 'heartbeat');
+      const rejection = failureOf(outcome, 'heartbeat');
       if (rejection === null) this.#onResponse((outcome as { readonly reply: HeartbeatReply }).reply, asked);
       else {
         // The heartbeat may not have arrived, so report the owned partitions again.
@@ -112,7 +112,7 @@ export class Member extends Party {
     if (assignment === undefined) return;
     const given = new Set(
       assignment.flatMap(({ topic, partitions }) =>
-        partitions.map((partition) => this.checker.place(topic, partition) as PlaceHistory),
+        partitions.map((partition) => this.checker.place(topic, partition) as PartitionHistory),
       ),
     );
     for (const place of [...this.#held.keys()]) if (!given.has(place)) this.#revoke(place);
@@ -120,7 +120,7 @@ export class Member extends Party {
     this.#ownedChanged = true;
   }
 
-  #revoke(place: PlaceHistory): void {
+  #revoke(place: PartitionHistory): void {
     this.#held.delete(place);
     if (this.#options.beside === true) this.mark('group: a native member revoked a partition in a mixed group');
   }
@@ -149,7 +149,7 @@ export class Member extends Party {
     const asked = this.now();
     const { group } = this.#options;
     this.client.call({ call: 'committed', group }, CALL_MS_MAX, (outcome) => {
-      if (refusalOf(outcome, 'committed') !== null) return;
+      if (failureOf(outcome, 'committed') !== null) return;
       const { parts } = (outcome as { readonly reply: CommittedReply }).reply;
       this.checker.acked += 1;
       for (const place of this.#options.places) {
@@ -178,13 +178,13 @@ export class Member extends Party {
     for (const { place, offset } of offsets) this.checker.committing(group, place, offset);
     const request = { call: 'commit', group, member: this.#member, epoch: this.#epoch, offsets: parts } as const;
     this.client.call(request, CALL_MS_MAX, (outcome) => {
-      const rejection = refusalOf(outcome, 'commit');
+      const rejection = failureOf(outcome, 'commit');
       if (rejection !== null) this.trace(`${this.name}: ${rejection} to a commit`);
       if (rejection !== null) return;
       const reply = (outcome as { readonly reply: CommitReply }).reply;
       this.checker.acked += 1;
       reply.parts.forEach(({ fault }, index) => {
-        const { place, offset } = offsets[index] as { place: PlaceHistory; offset: number };
+        const { place, offset } = offsets[index] as { place: PartitionHistory; offset: number };
         if (fault === undefined) this.checker.hasCommitted(group, place, offset);
       });
     });

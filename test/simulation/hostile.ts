@@ -11,9 +11,9 @@ import { MIB } from '../../src/model/limits.ts';
 import { encodeHello, encodeRequest } from '../../src/protocols/native/codec.ts';
 import { HEADER_BYTES } from '../../src/protocols/native/frame.ts';
 import type { Request } from '../../src/protocols/request.ts';
-import type { Checker, PlaceHistory } from './checker.ts';
+import type { Checker, PartitionHistory } from './checker.ts';
 import { HOST, PORT } from './node.ts';
-import { batchOf } from './party.ts';
+import { batchOf } from './workload.ts';
 
 const CONNECTIONS_MAX = 20;
 /** Offset of the batch's magic byte. Earlier bytes are not checksummed, and the broker overwrites most of them. */
@@ -133,9 +133,9 @@ export class Hostile {
     return { call: 'fetch', session: 0, add, drop: [], bytesMin: 1, bytesMax: MIB, waitMs: 0 };
   }
 
-  #partition(): PlaceHistory {
+  #partition(): PartitionHistory {
     const { places } = this.#checker;
-    return places[this.#random.below(places.length)] as PlaceHistory;
+    return places[this.#random.below(places.length)] as PartitionHistory;
   }
 }
 

@@ -1,20 +1,24 @@
 /** Creates the Kafka group members for a seed, with random protocols, static membership and duplicate instance ids. */
 import type { SeededRandom } from '../../runtime/simulated/random.ts';
-import type { PlaceHistory } from './checker.ts';
+import type { PartitionHistory } from './checker.ts';
 import { ClassicMember } from './classic-member.ts';
 import { ConsumerMember } from './consumer-member.ts';
 import { CooperativeMember } from './cooperative-member.ts';
 import { Member } from './group.ts';
 import type { KafkaMemberOptions } from './kafka-member.ts';
-import type { Owners } from './owners.ts';
-import type { Party, Surroundings } from './party.ts';
+import type { OwnershipChecker } from './ownership-checker.ts';
+import type { Workload, WorkloadContext } from './workload.ts';
 
-type Maker = new (name: string, context: Surroundings, options: KafkaMemberOptions) => Party;
+type Maker = new (name: string, context: WorkloadContext, options: KafkaMemberOptions) => Workload;
 
 /** A duplicate static member stays away long enough for the original to become stable. */
 const DOUBLE_AWAY_MS_MAX = 60_000;
 
-export function groupsOfKafka(context: Surroundings, owners: Owners, places: readonly PlaceHistory[]): Party[] {
+export function groupsOfKafka(
+  context: WorkloadContext,
+  owners: OwnershipChecker,
+  places: readonly PartitionHistory[],
+): Workload[] {
   const random = context.world.random.fork();
   const base = { owners, places };
   const k = { ...base, group: 'k' };
@@ -43,9 +47,9 @@ function maybeStatic(
   random: SeededRandom,
   Kind: Maker,
   name: string,
-  context: Surroundings,
+  context: WorkloadContext,
   options: KafkaMemberOptions,
-): Party[] {
+): Workload[] {
   if (random.chance(0.5)) return [new Kind(name, context, options)];
   const known = { ...options, instance: `instance-${name}` };
   const one = new Kind(name, context, known);
@@ -54,7 +58,7 @@ function maybeStatic(
 }
 
 /** A native member, with either a second native member or a KIP-848 member. */
-function besideNative(random: SeededRandom, context: Surroundings, options: KafkaMemberOptions): Party[] {
+function besideNative(random: SeededRandom, context: WorkloadContext, options: KafkaMemberOptions): Workload[] {
   const beside = random.chance(0.5);
   const native = new Member('m3', context, { ...options, beside });
   return [native, beside ? new ConsumerMember('m4', context, options) : new Member('m4', context, options)];

@@ -7,10 +7,10 @@ import { offsetCommit } from '../../src/protocols/kafka/calls/offset-commit.ts';
 import { offsetFetch } from '../../src/protocols/kafka/calls/offset-fetch.ts';
 import { NO_UUID } from '../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../src/protocols/kafka/faults.ts';
-import type { PlaceHistory } from './checker.ts';
+import type { PartitionHistory } from './checker.ts';
 import type { MemberOptions } from './group.ts';
-import { KafkaParty } from './kafka-party.ts';
-import { CALL_MS_MAX, type Surroundings } from './party.ts';
+import { KafkaWorkload } from './kafka-workload.ts';
+import { CALL_MS_MAX, type WorkloadContext } from './workload.ts';
 
 const STEP_MS = [1_500, 7_000] as const;
 const AWAY_MS_LEAST = 500;
@@ -32,10 +32,10 @@ export interface KafkaMemberOptions extends MemberOptions {
   readonly double?: boolean;
 }
 
-export abstract class KafkaMember extends KafkaParty {
+export abstract class KafkaMember extends KafkaWorkload {
   readonly topics: readonly string[];
   /** Position in each owned partition; -1 until the committed offset is fetched. */
-  readonly positions = new Map<PlaceHistory, number>();
+  readonly positions = new Map<PartitionHistory, number>();
   readonly #options: KafkaMemberOptions;
   #incarnation = 0;
   /** Range of the delay before the next step. */
@@ -44,7 +44,7 @@ export abstract class KafkaMember extends KafkaParty {
   /** Stops the member from leaving or crashing. */
   stays = false;
 
-  constructor(name: string, context: Surroundings, options: KafkaMemberOptions) {
+  constructor(name: string, context: WorkloadContext, options: KafkaMemberOptions) {
     super(name, context);
     this.#options = options;
     this.topics = [...new Set(options.places.map(({ topic }) => topic.name))];
@@ -63,11 +63,11 @@ export abstract class KafkaMember extends KafkaParty {
     return this.#options.instance ?? null;
   }
 
-  get places(): readonly PlaceHistory[] {
+  get places(): readonly PartitionHistory[] {
     return this.#options.places;
   }
 
-  get held(): readonly PlaceHistory[] {
+  get held(): readonly PartitionHistory[] {
     return [...this.positions.keys()];
   }
 
@@ -78,15 +78,15 @@ export abstract class KafkaMember extends KafkaParty {
   /** The owner name for the ownership checker: the instance id, for members that a duplicate can replace. */
   protected abstract get holder(): string;
   /** Additional recoverable commit errors of this protocol. */
-  protected abstract readonly bearable: readonly number[];
+  protected abstract readonly recoverableErrors: readonly number[];
   protected abstract join(): void;
-  protected abstract beat(): void;
+  protected abstract sendHeartbeat(): void;
   /** Leaves the group and calls `done`, whatever the outcome. */
-  protected abstract goodbye(done: () => void): void;
+  protected abstract leave(done: () => void): void;
   /** Resets the membership state. */
   protected abstract forget(): void;
   /** Called when the member restarts as a new incarnation. */
-  protected anew(): void {}
+  protected onRestart(): void {}
   /** Handles the error code of a heartbeat or commit. */
   protected abstract refused(error: number | undefined): void;
 
@@ -100,31 +100,31 @@ export abstract class KafkaMember extends KafkaParty {
     if (this.ending) this.#idle = true;
     else if (this.stays && this.#options.double === true) this.#retire();
     else if (!this.joined) this.join();
-    else if (this.stays || this.random.chance(0.98)) this.beat();
-    else if (this.random.chance(0.4)) this.goodbye(() => this.#restart());
+    else if (this.stays || this.random.chance(0.98)) this.sendHeartbeat();
+    else if (this.random.chance(0.4)) this.leave(() => this.#restart());
     else if (this.random.chance(0.6)) this.#vanish();
     else this.later(...STALL_MS, () => this.#step());
   }
 
   /** A name unique to this incarnation of the member. */
-  get life(): string {
+  get incarnationName(): string {
     return `${this.name}-${this.#incarnation}`;
   }
 
-  protected giveUp(): void {
+  protected releaseAll(): void {
     this.positions.clear();
-    this.#options.owners.holdsNothing(this.group, this.holder, this.life);
+    this.#options.owners.holdsNothing(this.group, this.holder, this.incarnationName);
     this.forget();
   }
 
   /** After a successful heartbeat, claims the owned partitions for one session from the time it was sent. */
   protected holds(asked: number, sessionMs: number): void {
-    this.#options.owners.holds(this.group, this.holder, this.life, this.held, asked + sessionMs);
+    this.#options.owners.holds(this.group, this.holder, this.incarnationName, this.held, asked + sessionMs);
   }
 
   /** Simulates a crash: restarts without leaving the group. */
   #vanish(): void {
-    this.giveUp();
+    this.releaseAll();
     this.disconnect();
     this.#restart();
   }
@@ -140,7 +140,7 @@ export abstract class KafkaMember extends KafkaParty {
 
   #nextIncarnation(): void {
     this.#incarnation += 1;
-    this.anew();
+    this.onRestart();
     this.pause();
   }
 
@@ -151,23 +151,23 @@ export abstract class KafkaMember extends KafkaParty {
 
   /** Notifies the ownership checker of a join that may fence another member with this instance id. */
   protected comes(): void {
-    this.#options.owners.comes(this.group, this.holder, this.life);
+    this.#options.owners.comes(this.group, this.holder, this.incarnationName);
   }
 
   /** Handles FENCED_INSTANCE_ID by restarting after a pause. */
   protected fenced(): void {
     this.mark('group: a static member was fenced by a duplicate');
-    this.giveUp();
+    this.releaseAll();
     this.#nextIncarnation();
   }
 
   #retire(): void {
     if (this.joined) {
-      this.goodbye(() => this.begin());
+      this.leave(() => this.begin());
       return;
     }
     // A cooperative member still owns partitions while it waits to rejoin.
-    this.giveUp();
+    this.releaseAll();
     this.begin();
   }
 
@@ -240,6 +240,6 @@ export abstract class KafkaMember extends KafkaParty {
 
   #isRecoverable(error: number): boolean {
     if (error === errors.FENCED_INSTANCE_ID) return this.instance !== null;
-    return RECOVERABLE.includes(error) || this.bearable.includes(error) || this.checker.excusesSilence;
+    return RECOVERABLE.includes(error) || this.recoverableErrors.includes(error) || this.checker.allowsUnavailability;
   }
 }

@@ -2,7 +2,7 @@
  * Checks compacted partitions. A full scan must find each key's latest acknowledged value or a newer one. A key may
  * vanish only through an expired tombstone or retention, and a replaced value never becomes the latest again.
  */
-import type { Checker, PlaceHistory } from './checker.ts';
+import type { Checker, PartitionHistory } from './checker.ts';
 
 interface Write {
   readonly serial: number;
@@ -20,7 +20,7 @@ export interface Pass {
 }
 
 export class KeyedHistory {
-  readonly place: PlaceHistory;
+  readonly place: PartitionHistory;
   readonly #checker: Checker;
   readonly #now: () => number;
   /** Writes by key, in serial order. Each key has one producer, which sends one batch at a time. */
@@ -31,7 +31,7 @@ export class KeyedHistory {
   /** Number of completed scans. */
   passes = 0;
 
-  constructor(checker: Checker, place: PlaceHistory, now: () => number) {
+  constructor(checker: Checker, place: PartitionHistory, now: () => number) {
     this.#checker = checker;
     this.place = place;
     this.#now = now;
@@ -109,7 +109,7 @@ export class KeyedHistory {
   }
 
   get excused(): boolean {
-    return this.#checker.excusesDamage(this.place);
+    return this.#checker.allowsCorruption(this.place);
   }
 
   #violate(what: string): void {

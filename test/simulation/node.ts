@@ -3,8 +3,8 @@
  * shard replacement as in runtime/threads/system.ts.
  */
 
-import { greetKafka, greetOutside } from '../../actors/listener/kafka.ts';
-import { greetNative } from '../../actors/listener/native.ts';
+import { kafkaSessionFactory, outsideSessionFactory } from '../../actors/listener/kafka.ts';
+import { nativeSessionFactory } from '../../actors/listener/native.ts';
 import type { NodeInit } from '../../actors/node.ts';
 import type { CellView } from '../../runtime/kernel/cell.ts';
 import { CrashHistory } from '../../runtime/kernel/supervision.ts';
@@ -40,10 +40,10 @@ export interface NodeEvents {
 }
 
 /** Loads protocols synchronously, because the timing of a dynamic import is not deterministic. */
-const dialects: NodeInit['dialects'] = {
-  native: (done) => done(greetNative),
-  kafka: (done) => done(greetKafka),
-  outside: (done) => done(greetOutside),
+const protocols: NodeInit['protocols'] = {
+  native: (done) => done(nativeSessionFactory),
+  kafka: (done) => done(kafkaSessionFactory),
+  outside: (done) => done(outsideSessionFactory),
 };
 
 export class SimulatedNode {
@@ -94,7 +94,7 @@ export class SimulatedNode {
     this.#ports = [];
     const plan = planOf(shards, this.#world.clock.now(), this.#incarnation, this.#reserve);
     const { tree, init } = compose(plan, { node: NODE, shard: id<ShardId>(0), shards, arenas: [], borrow: () => [] });
-    const nodeInit: NodeInit = { ...(init as NodeInit), dialects };
+    const nodeInit: NodeInit = { ...(init as NodeInit), protocols };
     const life = this.#incarnation;
     this.#system = new InProcessShards({
       node: NODE,
@@ -185,7 +185,7 @@ export class SimulatedNode {
     if (life !== this.#incarnation || this.#dying.some((one) => one.shard === shard)) return;
     this.#events.shardDied(shard, error);
     this.#events.forgot(shard);
-    const verdict = this.#crashes.judge(shardSupervision, this.#world.clock.monotonic());
+    const verdict = this.#crashes.record(shardSupervision, this.#world.clock.monotonic());
     // Overlapping shard replacements are not simulated; the process exits instead.
     if (verdict.directive !== 'restart' || this.#replacing || this.#stopping) {
       this.crash('process');
@@ -237,7 +237,7 @@ function planOf(shards: number, now: number, life: number, reserve: boolean): Sh
     nativePort: PORT,
     kafkaPort: KAFKA_PORT,
     arenaBytes: ARENA_BYTES,
-    heapRoomBytes: HEAP_BUDGET_BYTES,
+    heapBudgetBytes: HEAP_BUDGET_BYTES,
     rereadBytes: REREAD_BYTES,
   };
 }

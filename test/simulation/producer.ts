@@ -5,9 +5,9 @@
 import { type BatchProducer, SEQUENCE_MAX } from '../../src/model/batch.ts';
 import type { Offset } from '../../src/model/ids.ts';
 import type { ProduceReply, ProduceRequest } from '../../src/protocols/request.ts';
-import type { PlaceHistory } from './checker.ts';
+import type { PartitionHistory } from './checker.ts';
 import type { Outcome } from './client.ts';
-import { batchOf, bytesIn, CALL_MS_MAX, Party, refusalOf, type Surroundings } from './party.ts';
+import { batchOf, bytesIn, CALL_MS_MAX, failureOf, Workload, type WorkloadContext } from './workload.ts';
 
 interface Batch {
   readonly records: readonly string[];
@@ -18,7 +18,7 @@ interface Batch {
 
 /** An idempotent producer's state for one partition. */
 interface PartitionQueue {
-  readonly place: PlaceHistory;
+  readonly place: PartitionHistory;
   producer: BatchProducer | null;
   asking: boolean;
   /** Unacknowledged batches, in sequence order. */
@@ -31,18 +31,18 @@ interface PartitionQueue {
 const BATCHES_MAX = 3;
 
 export interface ProducerOptions {
-  readonly places: readonly PlaceHistory[];
+  readonly places: readonly PartitionHistory[];
   /** Pause between two batches, ms. */
   readonly pauseMs: readonly [least: number, most: number];
   /** Probability of a batch large enough to bypass the journal. */
   readonly large: number;
 }
 
-abstract class AnyProducer extends Party {
+abstract class AnyProducer extends Workload {
   readonly options: ProducerOptions;
   #number = 0;
 
-  constructor(name: string, context: Surroundings, options: ProducerOptions) {
+  constructor(name: string, context: WorkloadContext, options: ProducerOptions) {
     super(name, context);
     this.options = options;
   }
@@ -58,7 +58,7 @@ abstract class AnyProducer extends Party {
   abstract produce(): void;
 
   /** Returns unique record names, each ending in its value size. */
-  newRecords(place: PlaceHistory): string[] {
+  newRecords(place: PartitionHistory): string[] {
     const large = this.random.chance(this.options.large);
     const count = large ? 1 : 1 + this.random.below(4);
     return Array.from({ length: count }, () => {
@@ -68,19 +68,19 @@ abstract class AnyProducer extends Party {
     });
   }
 
-  request(place: PlaceHistory, batch: Uint8Array, acks: ProduceRequest['acks']): ProduceRequest {
+  request(place: PartitionHistory, batch: Uint8Array, acks: ProduceRequest['acks']): ProduceRequest {
     const { topic, partition } = place;
     return { call: 'produce', acks, timeoutMs: CALL_MS_MAX, parts: [{ topic: topic.id, partition, batch }] };
   }
 
-  tellSent(place: PlaceHistory, records: readonly string[], idempotent: boolean): void {
+  tellSent(place: PartitionHistory, records: readonly string[], idempotent: boolean): void {
     const where = { topic: place.topic.id, partition: place.partition };
     for (const record of records) this.checker.sent(where, record, bytesIn(record), idempotent);
   }
 
   /** Returns the base offset or the error code. */
   verdict(outcome: Outcome): Offset | string {
-    const rejection = refusalOf(outcome, 'produce');
+    const rejection = failureOf(outcome, 'produce');
     if (rejection !== null) return rejection;
     const [part] = ((outcome as { reply: ProduceReply }).reply as ProduceReply).parts;
     if (part === undefined) return 'BAD_FRAME';
@@ -99,7 +99,7 @@ const GONE = new Set(['UNKNOWN_TOPIC', 'UNKNOWN_PARTITION']);
 export class IdempotentProducer extends AnyProducer {
   readonly #queues: PartitionQueue[];
 
-  constructor(name: string, context: Surroundings, options: ProducerOptions) {
+  constructor(name: string, context: WorkloadContext, options: ProducerOptions) {
     super(name, context, options);
     this.#queues = options.places.map((place) => ({
       place,
@@ -170,7 +170,7 @@ export class IdempotentProducer extends AnyProducer {
       if (!queue.place.deleted) this.checker.violate(`${queue.place.name}: ${why} for an existing topic`);
       queue.batches = [];
     } else if (why === 'OUT_OF_ORDER_SEQUENCE' || why === 'UNKNOWN_PRODUCER') this.#outOfOrder(queue, batch);
-    else if (!TRANSIENT.has(why) && !(why === 'DATA_DAMAGED' && this.checker.excusesDamage(queue.place)))
+    else if (!TRANSIENT.has(why) && !(why === 'DATA_DAMAGED' && this.checker.allowsCorruption(queue.place)))
       this.checker.violate(`${queue.place.name}: ${why} to ${batch.records[0]}`);
   }
 
@@ -180,7 +180,7 @@ export class IdempotentProducer extends AnyProducer {
    */
   #outOfOrder(queue: PartitionQueue, batch: Batch): void {
     if (queue.batches[0] !== batch) return;
-    if (!this.checker.excusesLoss(queue.place))
+    if (!this.checker.allowsLoss(queue.place))
       this.checker.violate(`${queue.place.name}: the sequence of ${batch.records[0]} is not what the node expects`);
     queue.batches = [];
     queue.producer = null;
@@ -202,7 +202,7 @@ export class PlainProducer extends AnyProducer {
   }
 
   produce(): void {
-    const place = this.options.places[this.random.below(this.options.places.length)] as PlaceHistory;
+    const place = this.options.places[this.random.below(this.options.places.length)] as PartitionHistory;
     if (place.deleted) return;
     const records = this.newRecords(place);
     const bytes = batchOf(records, this.date());
@@ -215,7 +215,7 @@ export class PlainProducer extends AnyProducer {
     if (this.random.chance(0.05)) this.#send(place, records, bytes, acks);
   }
 
-  #send(place: PlaceHistory, records: readonly string[], bytes: Uint8Array, acks: 'leader' | 'all'): void {
+  #send(place: PartitionHistory, records: readonly string[], bytes: Uint8Array, acks: 'leader' | 'all'): void {
     this.tellSent(place, records, false);
     this.#inFlight += 1;
     const asked = this.now();
@@ -226,7 +226,7 @@ export class PlainProducer extends AnyProducer {
       else if (
         !TRANSIENT.has(verdict) &&
         !(GONE.has(verdict) && place.deleted) &&
-        !(verdict === 'DATA_DAMAGED' && this.checker.excusesDamage(place))
+        !(verdict === 'DATA_DAMAGED' && this.checker.allowsCorruption(place))
       )
         this.checker.violate(`${place.name}: ${verdict} to ${records[0]}`);
     });

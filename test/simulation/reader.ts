@@ -3,19 +3,19 @@
  * the high watermark, and reports each record to the checker.
  */
 import { crc32c } from '@node-rs/crc32';
-import { batchesIn, crcHolds, readNextOffset } from '../../src/model/batch.ts';
+import { batchesIn, hasValidCrc, readNextOffset } from '../../src/model/batch.ts';
 import { failed } from '../../src/model/faults.ts';
 import { id, type Offset } from '../../src/model/ids.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';
 import { openRecords } from '../../src/model/record.ts';
 import type { FetchReply, FetchRequest, OffsetsReply } from '../../src/protocols/request.ts';
-import type { PlaceHistory } from './checker.ts';
-import { CALL_MS_MAX, Party, refusalOf, type Surroundings } from './party.ts';
+import type { PartitionHistory } from './checker.ts';
+import { CALL_MS_MAX, failureOf, Workload, type WorkloadContext } from './workload.ts';
 
 type Part = FetchReply['parts'][number];
 
 interface Cursor {
-  readonly place: PlaceHistory;
+  readonly place: PartitionHistory;
   position: number;
   /** The position must be sent with the next fetch. */
   astray: boolean;
@@ -27,7 +27,7 @@ const RETRYABLE = new Set(['UNAVAILABLE', 'OVERLOADED', 'TIMED_OUT', 'SHUTTING_D
 const decoder = new TextDecoder();
 
 export interface ReaderOptions {
-  readonly places: readonly PlaceHistory[];
+  readonly places: readonly PartitionHistory[];
   /** Longest wait that a fetch asks for, ms. */
   readonly waitMs: number;
   /** Probability of a seek after each fetch. */
@@ -36,7 +36,7 @@ export interface ReaderOptions {
   readonly last?: boolean;
 }
 
-export class Reader extends Party {
+export class Reader extends Workload {
   readonly #options: ReaderOptions;
   readonly #cursors: Cursor[];
   #session = 0;
@@ -44,7 +44,7 @@ export class Reader extends Party {
   #connection = 0;
   #inFlight = false;
 
-  constructor(name: string, context: Surroundings, options: ReaderOptions) {
+  constructor(name: string, context: WorkloadContext, options: ReaderOptions) {
     super(name, context);
     this.#options = options;
     this.#cursors = options.places.map((place) => ({ place, position: 0, astray: true, asking: false }));
@@ -56,13 +56,15 @@ export class Reader extends Party {
 
   /** True once the reader has reached the required end of every partition. */
   get caughtUp(): boolean {
-    return this.#cursors.every(({ place, position }) => place.deleted || position >= this.checker.endDue(place));
+    return this.#cursors.every(({ place, position }) => place.deleted || position >= this.checker.requiredEnd(place));
   }
 
   /** Describes the lagging partitions, for failure messages. */
   get behind(): string[] {
-    const late = this.#cursors.filter(({ place, position }) => !place.deleted && position < this.checker.endDue(place));
-    return late.map(({ place, position }) => `${place.name} at ${position} of ${this.checker.endDue(place)}`);
+    const late = this.#cursors.filter(
+      ({ place, position }) => !place.deleted && position < this.checker.requiredEnd(place),
+    );
+    return late.map(({ place, position }) => `${place.name} at ${position} of ${this.checker.requiredEnd(place)}`);
   }
 
   begin(): void {
@@ -90,7 +92,7 @@ export class Reader extends Party {
     this.#inFlight = true;
     this.client.call(request, waitMs + CALL_MS_MAX, (outcome) => {
       this.#inFlight = false;
-      const rejection = refusalOf(outcome, 'fetch');
+      const rejection = failureOf(outcome, 'fetch');
       if (rejection === null) {
         for (const cursor of added) cursor.astray = false;
         this.#onResponse((outcome as { readonly reply: FetchReply }).reply, asked);
@@ -138,7 +140,7 @@ export class Reader extends Party {
       this.checker.damage(place, cursor.position);
       cursor.position += 1;
     } else if (code === 'OFFSET_OUT_OF_RANGE' && (place.retains || place.inMemory)) this.#askBegin(cursor);
-    else if (code === 'OFFSET_OUT_OF_RANGE' && this.checker.excusesLoss(place)) {
+    else if (code === 'OFFSET_OUT_OF_RANGE' && this.checker.allowsLoss(place)) {
       cursor.position = 0;
       place.shrunk();
     } else if (!RETRYABLE.has(code) && !place.deleted)
@@ -152,13 +154,13 @@ export class Reader extends Party {
     const part = { topic: place.topic.id, partition: place.partition, at: 'begin' } as const;
     this.client.call({ call: 'offsets', parts: [part] }, CALL_MS_MAX, (outcome) => {
       cursor.asking = false;
-      if (refusalOf(outcome, 'offsets') !== null) return;
+      if (failureOf(outcome, 'offsets') !== null) return;
       const [found] = (outcome as { readonly reply: OffsetsReply }).reply.parts;
       if (found === undefined || 'fault' in found) return;
       if (found.offset > cursor.position) {
         this.checker.begins(place, found.offset);
         cursor.position = found.offset;
-      } else if (this.checker.excusesLoss(place)) {
+      } else if (this.checker.allowsLoss(place)) {
         cursor.position = found.offset;
         place.shrunk();
       } else this.checker.violate(`${this.name}: ${place.name} has nothing at ${cursor.position}, where it was read`);
@@ -168,7 +170,7 @@ export class Reader extends Party {
   #records(cursor: Cursor, { bytes, end }: Part, asked: number): void {
     const { place } = cursor;
     for (const batch of batchesIn(bytes)) {
-      if (!crcHolds(batch, 0, (part, seed) => crc32c(part, seed))) {
+      if (!hasValidCrc(batch, 0, (part, seed) => crc32c(part, seed))) {
         this.checker.violate(`${place.name} ${cursor.position}: a batch was served that does not match its checksum`);
         return;
       }

@@ -5,9 +5,9 @@
 import { type ChildProcess, fork } from 'node:child_process';
 import { availableParallelism } from 'node:os';
 import { parseArgs } from 'node:util';
+import { FAULTS } from './fault-injector.ts';
 import { MARKS } from './marks.ts';
 import { type SimulationResult, simulate } from './simulation.ts';
-import { FAULTS } from './trouble.ts';
 
 /** Minimum activity for a simulated hour to count. */
 const ACKED_PER_HOUR_LEAST = 10_000;

@@ -15,26 +15,26 @@ import {
 import { id, type PartitionIndex } from '../../src/model/ids.ts';
 import type { Topic, TopicSettings } from '../../src/model/topic.ts';
 import { Admin } from './admin.ts';
-import { Checker, PlaceHistory } from './checker.ts';
+import { Checker, PartitionHistory } from './checker.ts';
 import { SimulatedClient } from './client.ts';
+import { CommittedReader } from './committed-reader.ts';
 import { Deleter } from './deleter.ts';
 import { Digest } from './digest.ts';
+import { FaultInjector, Injected } from './fault-injector.ts';
 import { Member } from './group.ts';
 import { groupsOfKafka } from './kafka-groups.ts';
 import { KafkaMember } from './kafka-member.ts';
 import { KeyedHistory } from './keyed.ts';
-import { KeyedProducer, KeyedReader } from './keyed-parties.ts';
-import { Ledger } from './ledger.ts';
-import { LedgerReader } from './ledger-reader.ts';
-import { Mover } from './mover.ts';
+import { KeyedProducer, KeyedReader } from './keyed-workloads.ts';
 import { SimulatedNode } from './node.ts';
-import { Owners } from './owners.ts';
-import type { Party, Surroundings } from './party.ts';
+import { OwnershipChecker } from './ownership-checker.ts';
 import { IdempotentProducer, PlainProducer } from './producer.ts';
 import { Reader } from './reader.ts';
+import { StreamProcessor } from './stream-processor.ts';
 import { Tap } from './tap.ts';
+import { TransactionChecker } from './transaction-checker.ts';
 import { TransactionalProducer } from './transactional.ts';
-import { Injected, Trouble } from './trouble.ts';
+import type { Workload, WorkloadContext } from './workload.ts';
 
 export interface SimulationOptions {
   readonly seed: number;
@@ -86,14 +86,14 @@ export class Simulation {
   readonly world: World;
   readonly checker: Checker;
   readonly node: SimulatedNode;
-  readonly trouble: Trouble;
+  readonly trouble: FaultInjector;
   readonly digest = new Digest();
   readonly #faults: Record<string, number> = {};
   readonly #marks: Record<string, number> = {};
-  readonly parties: Party[] = [];
+  readonly parties: Workload[] = [];
   /** Partitions of the topics that are written in transactions, by name. */
-  readonly #transactionalTopics = new Map<string, readonly PlaceHistory[]>();
-  #transactionCheckers: readonly Ledger[] = [];
+  readonly #transactionalTopics = new Map<string, readonly PartitionHistory[]>();
+  #transactionCheckers: readonly TransactionChecker[] = [];
   readonly #keyed: KeyedHistory[] = [];
   readonly #options: SimulationOptions;
 
@@ -121,9 +121,9 @@ export class Simulation {
       shardDied: (shard, error) => options.trace?.(`shard ${shard} died: ${error.message}`),
       logged: (level, message, fields) => this.#logged(level, message, fields),
       ended: () => this.trouble.nodeEnded(),
-      forgot: (shard) => this.checker.forgotten((id) => shard === null || id % this.node.shards === shard),
+      forgot: (shard) => this.checker.memoryLost((id) => shard === null || id % this.node.shards === shard),
     });
-    this.trouble = new Trouble(this, this.world.random.fork());
+    this.trouble = new FaultInjector(this, this.world.random.fork());
   }
 
   meet(what: string): void {
@@ -139,7 +139,7 @@ export class Simulation {
     const [, operation, code] = / (\w+) \S+ (EIO|ENOSPC)$/.exec(line) ?? [];
     if (operation === undefined) return;
     this.mark(`${code} on ${operation}`);
-    if (operation === 'sync' || operation === 'write') this.checker.power();
+    if (operation === 'sync' || operation === 'write') this.checker.unsyncedDataLost();
   }
 
   #logged(level: string, message: string, { actor, error }: Readonly<Record<string, unknown>>): void {
@@ -150,7 +150,7 @@ export class Simulation {
   }
 
   #crashed(kind: string, key: string, error: unknown): void {
-    if (kind === 'partition') this.checker.forgotten((id) => id === Number(key));
+    if (kind === 'partition') this.checker.memoryLost((id) => id === Number(key));
     if (error instanceof Injected) return;
     const what = error instanceof Error ? error : new Error(String(error));
     const actor = `${kind}/${key}`;
@@ -208,13 +208,13 @@ export class Simulation {
 
   /** A timeout is a violation, unless the only copy of an internal log was corrupted. */
   #late(why: string): void {
-    if (this.checker.excusesSilence) {
+    if (this.checker.allowsUnavailability) {
       this.#over = true;
       this.mark('unavailable after damage to its only copy');
     } else this.checker.violate(why);
   }
 
-  get #context(): Surroundings {
+  get #context(): WorkloadContext {
     const { world, checker } = this;
     const trace = this.#options.trace ?? ((): void => {});
     return { world, checker, heard: (frame) => this.digest.bytes(frame), trace, mark: (what) => this.mark(what) };
@@ -244,7 +244,7 @@ export class Simulation {
   }
 
   #made(topic: Topic): void {
-    const places = topic.partitions.map((_, index) => new PlaceHistory(topic, id<PartitionIndex>(index)));
+    const places = topic.partitions.map((_, index) => new PartitionHistory(topic, id<PartitionIndex>(index)));
     const now = (): number => this.world.clock.monotonic();
     if (topic.name === LEDGER || topic.name === MOVED) this.#transactionalTopics.set(topic.name, places);
     else if (!KEYED.some(([name]) => name === topic.name)) this.checker.topic(topic);
@@ -253,11 +253,12 @@ export class Simulation {
 
   #populate(): void {
     const { places } = this.checker;
-    const of = (name: string): readonly PlaceHistory[] => places.filter(({ topic }) => (topic as Topic).name === name);
+    const of = (name: string): readonly PartitionHistory[] =>
+      places.filter(({ topic }) => (topic as Topic).name === name);
     const durable = [...of('orders'), ...of('bulky')];
     const context = this.#context;
     const often = [1_500, 18_000] as const;
-    const owners = new Owners(this.checker, () => this.world.clock.monotonic());
+    const owners = new OwnershipChecker(this.checker, () => this.world.clock.monotonic());
     this.parties.push(
       new IdempotentProducer('p1', context, { places: of('orders'), pauseMs: often, large: 0.02 }),
       new IdempotentProducer('p2', context, { places: durable, pauseMs: often, large: 0.1 }),
@@ -279,26 +280,26 @@ export class Simulation {
       new KeyedProducer('k2', context, this.#keyed),
       new KeyedReader('kr', context, this.#keyed),
     );
-    this.parties.push(...this.#transactionalWorkloads(context, of('orders')[0] as PlaceHistory));
+    this.parties.push(...this.#transactionalWorkloads(context, of('orders')[0] as PartitionHistory));
     for (const party of this.parties) party.begin();
   }
 
-  #transactionalWorkloads(context: Surroundings, source: PlaceHistory): Party[] {
-    const ledger = new Ledger(this.checker, this.#transactionalTopics.get(LEDGER) ?? []);
-    const moved = new Ledger(this.checker, this.#transactionalTopics.get(MOVED) ?? [], source);
+  #transactionalWorkloads(context: WorkloadContext, source: PartitionHistory): Workload[] {
+    const ledger = new TransactionChecker(this.checker, this.#transactionalTopics.get(LEDGER) ?? []);
+    const moved = new TransactionChecker(this.checker, this.#transactionalTopics.get(MOVED) ?? [], source);
     this.#transactionCheckers = [ledger, moved];
     return [
       new TransactionalProducer('t1', context, ledger),
       new TransactionalProducer('t2', context, ledger),
-      new LedgerReader('r3', context, ledger, [200, 5_000]),
-      new Mover('mover', context, source, moved),
-      new LedgerReader('r4', context, moved, [200, 5_000]),
+      new CommittedReader('r3', context, ledger, [200, 5_000]),
+      new StreamProcessor('mover', context, source, moved),
+      new CommittedReader('r4', context, moved, [200, 5_000]),
     ];
   }
 
   /** Performs the final read of a transactional topic, after all transactions have ended. */
-  #close(ledger: Ledger): void {
-    const reader = new LedgerReader('books', this.#context, ledger, [10, 100]);
+  #close(ledger: TransactionChecker): void {
+    const reader = new CommittedReader('books', this.#context, ledger, [10, 100]);
     reader.begin();
     reader.conclude();
     this.#until(
@@ -368,7 +369,7 @@ export class Simulation {
 }
 
 /** Lists the partitions that do not have exactly one owner in a subscribed group. */
-function unsettledIn(members: readonly (Member | KafkaMember)[], places: readonly PlaceHistory[]): string[] {
+function unsettledIn(members: readonly (Member | KafkaMember)[], places: readonly PartitionHistory[]): string[] {
   const wrong: string[] = [];
   for (const group of new Set(members.map((member) => member.group))) {
     const held = members.filter((member) => member.group === group).flatMap((member) => member.held);

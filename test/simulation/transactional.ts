@@ -10,11 +10,11 @@ import { produce } from '../../src/protocols/kafka/calls/produce.ts';
 import { txnOffsetCommit } from '../../src/protocols/kafka/calls/txn-offset-commit.ts';
 import { NO_UUID } from '../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../src/protocols/kafka/faults.ts';
-import type { PlaceHistory } from './checker.ts';
+import type { PartitionHistory } from './checker.ts';
 import type { KafkaClient } from './kafka-client.ts';
-import { ANSWER_MS_MAX, KafkaParty } from './kafka-party.ts';
-import type { Ledger, Transaction } from './ledger.ts';
-import { CALL_MS_MAX, type Surroundings, transactionalBatchOf } from './party.ts';
+import { KafkaWorkload, RESPONSE_MS_MAX } from './kafka-workload.ts';
+import type { Transaction, TransactionChecker } from './transaction-checker.ts';
+import { CALL_MS_MAX, transactionalBatchOf, type WorkloadContext } from './workload.ts';
 
 const TIMEOUT_MS = 30_000;
 const PAUSE_MS = [1_000, 12_000] as const;
@@ -35,11 +35,11 @@ interface Writer {
   readonly producerId: number;
   readonly producerEpoch: number;
   /** Next sequence of each partition. */
-  readonly sequences: Map<PlaceHistory, number>;
+  readonly sequences: Map<PartitionHistory, number>;
 }
 
-export class TransactionalProducer extends KafkaParty {
-  readonly #transactionChecker: Ledger;
+export class TransactionalProducer extends KafkaWorkload {
+  readonly #transactionChecker: TransactionChecker;
   /** Transaction version. In version 1, partitions and groups are added explicitly and EndTxn keeps the epoch. */
   readonly #protocol: 1 | 2;
   /** An abandoned connection, used to deliver a delayed request. */
@@ -47,7 +47,7 @@ export class TransactionalProducer extends KafkaParty {
   /** The producer has retried, which may have disabled the broker's stale connection check. */
   #hasRetried = false;
   /** Partitions added to the current transaction. */
-  #joined = new Set<PlaceHistory>();
+  #joined = new Set<PartitionHistory>();
   #writer: Writer | null = null;
   /** The state of a fenced instance. */
   #zombie: Writer | null = null;
@@ -58,7 +58,7 @@ export class TransactionalProducer extends KafkaParty {
   #written = 0;
   #idle = false;
 
-  constructor(name: string, context: Surroundings, ledger: Ledger) {
+  constructor(name: string, context: WorkloadContext, ledger: TransactionChecker) {
     super(name, context);
     this.#transactionChecker = ledger;
     this.#group = `group-${name}`;
@@ -80,7 +80,7 @@ export class TransactionalProducer extends KafkaParty {
 
   #open(): void {
     const asked = { transactionalId: this.name, transactionTimeoutMs: TIMEOUT_MS, producerId: -1, producerEpoch: -1 };
-    this.ask(initProducerId, 5, asked, ANSWER_MS_MAX, (response) => {
+    this.ask(initProducerId, 5, asked, RESPONSE_MS_MAX, (response) => {
       if (response?.errorCode === errors.NONE) {
         this.checker.acked += 1;
         const { producerId, producerEpoch } = response;
@@ -124,11 +124,13 @@ export class TransactionalProducer extends KafkaParty {
     });
   }
 
-  #randomPartition(): PlaceHistory {
-    return this.#transactionChecker.places[this.random.below(this.#transactionChecker.places.length)] as PlaceHistory;
+  #randomPartition(): PartitionHistory {
+    return this.#transactionChecker.places[
+      this.random.below(this.#transactionChecker.places.length)
+    ] as PartitionHistory;
   }
 
-  #addPartition({ producerId, producerEpoch }: Writer, place: PlaceHistory, done: (joined: boolean) => void): void {
+  #addPartition({ producerId, producerEpoch }: Writer, place: PartitionHistory, done: (joined: boolean) => void): void {
     if (this.#protocol === 2 || this.#joined.has(place)) {
       done(true);
       return;
@@ -141,7 +143,7 @@ export class TransactionalProducer extends KafkaParty {
       transactions: [],
     };
     const join = (attempts: number): void =>
-      this.ask(addPartitionsToTxn, 3, request, ANSWER_MS_MAX, (response) => {
+      this.ask(addPartitionsToTxn, 3, request, RESPONSE_MS_MAX, (response) => {
         const error = response?.resultsByTopicV3AndBelow[0]?.resultsByPartition[0]?.partitionErrorCode;
         this.#again(error, attempts, join, () => {
           if (error === errors.NONE) this.#joined.add(place);
@@ -161,7 +163,7 @@ export class TransactionalProducer extends KafkaParty {
     this.later(...RETRY_MS, () => ask(attempts - 1));
   }
 
-  #send(writer: Writer, transaction: Transaction, place: PlaceHistory, done: (stored: boolean) => void): void {
+  #send(writer: Writer, transaction: Transaction, place: PartitionHistory, done: (stored: boolean) => void): void {
     const records = Array.from({ length: 1 + this.random.below(3) }, () => {
       this.#records += 1;
       const key = this.random.chance(0.5) ? ` @${this.name}-${this.random.below(KEYS)}` : '';
@@ -175,7 +177,7 @@ export class TransactionalProducer extends KafkaParty {
     const partitionData = [{ index: place.partition, records: bytes }];
     const topicData = [{ name: place.topic.name, topicId: NO_UUID, partitionData }];
     const request = { transactionalId: this.name, acks: -1, timeoutMs: CALL_MS_MAX, topicData };
-    this.ask(produce, VERSIONS[this.#protocol].produce, request, ANSWER_MS_MAX, (response) => {
+    this.ask(produce, VERSIONS[this.#protocol].produce, request, RESPONSE_MS_MAX, (response) => {
       const stored = response?.responses[0]?.partitionResponses[0]?.errorCode === errors.NONE;
       if (stored) this.checker.acked += 1;
       if (stored && place === this.#transactionChecker.places[0]) this.#written += records.length;
@@ -200,12 +202,12 @@ export class TransactionalProducer extends KafkaParty {
       else this.#abandon(writer, transaction);
     };
     const commit = (attempts: number): void =>
-      this.ask(txnOffsetCommit, VERSIONS[this.#protocol].offsets, { ...who, topics }, ANSWER_MS_MAX, (response) => {
+      this.ask(txnOffsetCommit, VERSIONS[this.#protocol].offsets, { ...who, topics }, RESPONSE_MS_MAX, (response) => {
         const error = response?.topics[0]?.partitions[0]?.errorCode;
         this.#again(error, attempts, commit, () => settle(error));
       });
     const join = (attempts: number): void =>
-      this.ask(addOffsetsToTxn, 3, who, ANSWER_MS_MAX, (response) =>
+      this.ask(addOffsetsToTxn, 3, who, RESPONSE_MS_MAX, (response) =>
         this.#again(response?.errorCode, attempts, join, () => {
           if (response?.errorCode === errors.NONE) commit(ATTEMPTS_MAX);
           else settle(response?.errorCode);
@@ -232,7 +234,7 @@ export class TransactionalProducer extends KafkaParty {
   #askEnd(writer: Writer, committed: boolean, attempts: number, done: (next: Writer | null) => void): void {
     const { producerId, producerEpoch } = writer;
     const request = { transactionalId: this.name, producerId, producerEpoch, committed };
-    this.ask(endTxn, VERSIONS[this.#protocol].end, request, ANSWER_MS_MAX, (response) => {
+    this.ask(endTxn, VERSIONS[this.#protocol].end, request, RESPONSE_MS_MAX, (response) => {
       if (RETRIABLE.includes(response?.errorCode)) this.#hasRetried = true;
       if (response?.errorCode === errors.NONE)
         done(
@@ -262,7 +264,7 @@ export class TransactionalProducer extends KafkaParty {
       const late = this.#transactionChecker.begin(`${this.name}!${this.#number}-late`, this.#group);
       late.outcome = 'aborted';
       this.#send(zombie, late, this.#randomPartition(), (stored) => {
-        if (stored) this.#transactionChecker.intrudes(late);
+        if (stored) this.#transactionChecker.fencedWriteAccepted(late);
         done();
       });
     } else this.#askEnd(zombie, true, 1, done);

@@ -1,7 +1,7 @@
 /** Producer epoch exhaustion, fencing, and the limits on transactional ids and transaction size. */
 import test from 'ava';
 import { CoordinatorStateBudget } from '../../src/model/coordinator-state-budget.ts';
-import { TRANSACTION_GROUPS_MAX, TRANSACTION_PLACES_MAX } from '../../src/model/limits.ts';
+import { TRANSACTION_GROUPS_MAX, TRANSACTION_PARTITIONS_MAX } from '../../src/model/limits.ts';
 import type { Writer } from '../../src/transaction/decide.ts';
 import { EPOCH_LAST, NONE } from '../../src/transaction/transaction.ts';
 import { Transactions } from '../../src/transaction/transactions.ts';
@@ -64,14 +64,14 @@ test('an exhausted shard budget rejects new transactional ids but serves existin
   stage.pass(1_000, 1_000);
   t.is(budget.bytes, 0, 'all ids expired');
   writerOf(stage.open('another'));
-  stage.all.leave();
+  stage.all.dispose();
   t.is(budget.bytes, 0);
 });
 
 test('partitions and groups beyond the transaction limits are rejected without effect', (t) => {
   const stage = new Stage();
   const who = writerOf(stage.open('pay'));
-  const places = Array.from({ length: TRANSACTION_PLACES_MAX }, (_, index) => 64 + index);
+  const places = Array.from({ length: TRANSACTION_PARTITIONS_MAX }, (_, index) => 64 + index);
   const groups = Array.from({ length: TRANSACTION_GROUPS_MAX }, (_, index) => `group ${index}`);
   t.like(stage.join('pay', who, { places, groups }), { reply: { all: true } });
   t.like(stage.join('pay', who, { places: [1] }), { fault: { code: 'INVALID_REQUEST' } });

@@ -1,5 +1,5 @@
 /** Runs the transcripts of the transaction coordinator. */
-import { type Interpreter, judgeTranscripts } from '../scripts/transcript.ts';
+import { type Interpreter, testTranscripts } from '../scripts/transcript.ts';
 import { type Outcome, Stage } from './stage.ts';
 
 const ID = 'pay';
@@ -85,7 +85,7 @@ function shown(outcome: Outcome<unknown>): string {
   return all ? 'in the transaction' : `not in the transaction: ${missing.join(' ') || 'the group'}`;
 }
 
-judgeTranscripts('transactions', (): Interpreter => {
+testTranscripts('transactions', (): Interpreter => {
   const play = new Play();
   return (words) => play.interpret(words);
 });

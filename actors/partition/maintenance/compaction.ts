@@ -12,9 +12,9 @@ import {
   groupsOf,
   hasDamage,
   hasDamageBefore,
+  isGroupIntact,
   planCompaction,
   replaceGroup,
-  stillThere,
 } from '../../../src/log/compaction/plan.ts';
 import { ENTRY_BYTES } from '../../../src/log/format/entry.ts';
 import { floorBlock } from '../../../src/log/partition/chunk.ts';
@@ -31,7 +31,7 @@ import type { CompactionLock } from './compaction-lock.ts';
 import { SegmentOutput } from './segment-output.ts';
 import { sweep } from './sweep.ts';
 
-export interface Compacting {
+export interface CompactionParts {
   readonly log: PartitionLog;
   readonly flushing: Flushing;
   readonly writer: PartitionWriter;
@@ -81,13 +81,13 @@ interface Rewriting {
 
 export class PartitionCompaction {
   readonly #context: Context<Continuation>;
-  readonly #parts: Compacting;
+  readonly #parts: CompactionParts;
   #busy = false;
   #stopped = false;
   /** Whether files left by a crash have been removed. */
   #swept = false;
 
-  constructor(context: Context<Continuation>, parts: Compacting) {
+  constructor(context: Context<Continuation>, parts: CompactionParts) {
     this.#context = context;
     this.#parts = parts;
   }
@@ -127,7 +127,7 @@ export class PartitionCompaction {
   }
 
   /** Starts a compaction if one is due. */
-  look(): void {
+  runIfDue(): void {
     const { log, flushing, lock, producers } = this.#parts;
     if (this.#busy || this.#stopped || !this.#swept || !flushing.settled) return;
     const plan = planCompaction(log, producers.transactions.stable(log.highWatermark), this.#context.now());
@@ -285,7 +285,7 @@ export class PartitionCompaction {
     const { group } = rewriting;
     const { log, reader } = this.#parts;
     const segment = group.find(({ end }) => end > offset);
-    if (this.#stopped || !stillThere(log, group)) this.#abort(rewriting, 'its segments were deleted', null);
+    if (this.#stopped || !isGroupIntact(log, group)) this.#abort(rewriting, 'its segments were deleted', null);
     else if (segment === undefined) this.#finish(rewriting, done);
     else
       reader.piece(segment, offset, PIECE_BYTES, (piece) => {
@@ -314,8 +314,8 @@ export class PartitionCompaction {
       tombstoneRetentionMs: settings.tombstoneRetentionMs,
       tombstonesMayGo: !hasDamageBefore(log, end),
       open: run.open,
-      sealed: run.sealed,
-      last: producers.lastOnes(segmentIndex.entry(plan.from).base, next),
+      afterUndecodable: run.sealed,
+      last: producers.latestBatchOffsets(segmentIndex.entry(plan.from).base, next),
     };
     this.#context.run('filterSegment', piece, (error, result) =>
       resume(() => {
@@ -334,7 +334,7 @@ export class PartitionCompaction {
     rewriting.removed += filtered.removed;
     rewriting.markers.push(...filtered.markers);
     rewriting.run.open = filtered.open;
-    rewriting.run.sealed = filtered.sealed;
+    rewriting.run.sealed = filtered.afterUndecodable;
     const times = [rewriting.tombstonesUntil, filtered.tombstonesUntil].filter((time) => time >= 0);
     rewriting.tombstonesUntil = times.length === 0 ? -1 : Math.min(...times);
     rewriting.output.add(filtered.bytes, filtered.entries, (error) => {
@@ -379,7 +379,7 @@ export class PartitionCompaction {
   #replace(rewriting: Rewriting, done: () => void): void {
     const { log, forget } = this.#parts;
     const { run, group, output, generation, entries, maxTimestamp, tombstonesUntil } = rewriting;
-    if (this.#stopped || !stillThere(log, group)) {
+    if (this.#stopped || !isGroupIntact(log, group)) {
       this.#abort(rewriting, 'its segments were deleted', null);
       return;
     }

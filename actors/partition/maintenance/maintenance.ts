@@ -13,13 +13,13 @@ import type { Offset } from '../../../src/model/ids.ts';
 import { isCompacted, segmentMsOf } from '../../../src/model/topic.ts';
 import { type Continuation, resume } from '../../continuation.ts';
 import type { StorageInit } from '../../journal/contract.ts';
-import type { PartitionAnswer, PartitionRequest } from '../contract.ts';
+import type { PartitionRequest, PartitionResponse } from '../contract.ts';
 import type { ReadHandler } from '../read/read-handler.ts';
 import type { PartitionWriter } from '../write/writer.ts';
 import { PartitionCompaction } from './compaction.ts';
 import { PartitionScrub } from './scrub.ts';
 
-export interface Kept {
+export interface MaintenanceParts {
   readonly log: PartitionLog;
   readonly flushing: Flushing;
   readonly writer: PartitionWriter;
@@ -41,7 +41,7 @@ const COMPACTION_MS_MAX = 15_000;
 export class PartitionMaintenance {
   readonly compaction: PartitionCompaction;
   readonly #context: Context<Continuation>;
-  readonly #parts: Kept;
+  readonly #parts: MaintenanceParts;
   /** Segment count at the last retention check. A segment roll triggers another check. */
   #segmentsSeen = 0;
   #producersSeen = 0;
@@ -53,7 +53,7 @@ export class PartitionMaintenance {
   #endSeen = -1;
   #idleTimer = false;
 
-  constructor(context: Context<Continuation>, parts: Kept) {
+  constructor(context: Context<Continuation>, parts: MaintenanceParts) {
     this.#context = context;
     this.#parts = parts;
     const { log, flushing, writer, reads, producers, init } = parts;
@@ -82,16 +82,16 @@ export class PartitionMaintenance {
       this.#used = false;
       // Caught-up consumers keep polling, but need neither the write buffers nor the open files.
       if (log.logEndOffset === this.#endSeen) {
-        log.rest(true);
+        log.releaseIdleMemory(true);
         writer.closeFiles();
       }
       this.#endSeen = log.logEndOffset;
-      reads.reader.restUnused();
+      reads.reader.releaseIfIdle();
       this.#scheduleIdleCheck();
       return;
     }
-    log.rest();
-    reads.reader.rest();
+    log.releaseIdleMemory();
+    reads.reader.releaseCaches();
     if (!writer.closeFiles()) this.#scheduleIdleCheck();
   }
 
@@ -104,7 +104,7 @@ export class PartitionMaintenance {
   }
 
   /** Runs after each turn: enforces retention after a segment roll, and the limit on producer states. */
-  look(): void {
+  enforceLimits(): void {
     if (this.#parts.log.segments.length > this.#segmentsSeen) this.#retain();
     if (this.#parts.producers.size !== this.#producersSeen) this.#boundProducers();
     if (!this.#warnedOfFuture) this.#warnOfFutureTimestamp();
@@ -153,7 +153,7 @@ export class PartitionMaintenance {
           this.#saveEstimatedAges();
           this.#retain();
           this.#boundProducers();
-          this.compaction.look();
+          this.compaction.runIfDue();
           this.#retainLater();
         }),
       ),
@@ -178,10 +178,10 @@ export class PartitionMaintenance {
     const { log, flushing } = this.#parts;
     if (offset > log.highWatermark) {
       const reason = fault('OFFSET_OUT_OF_RANGE', `offset ${offset} is beyond the high watermark ${log.highWatermark}`);
-      this.#context.reply(from, { type: 'refused', request, fault: reason } as PartitionAnswer);
+      this.#context.reply(from, { type: 'refused', request, fault: reason } as PartitionResponse);
     } else if (this.#trims.length === TRIMS_MAX) {
       const reason = fault('OVERLOADED', 'too many record deletions are pending for this partition');
-      this.#context.reply(from, { type: 'refused', request, fault: reason } as PartitionAnswer);
+      this.#context.reply(from, { type: 'refused', request, fault: reason } as PartitionResponse);
     } else {
       this.#forget(trim(log, offset));
       if (flushing.beginOnDisk < log.logStartOffset) flushing.manifestDue();
@@ -190,26 +190,26 @@ export class PartitionMaintenance {
   }
 
   /** Replies to the `trim` requests whose log start offset is now durable. */
-  tellTrimmed(): void {
+  completeTrims(): void {
     const { log, flushing } = this.#parts;
     for (let first = this.#trims[0]; first !== undefined; first = this.#trims[0]) {
       const { request, from, begin } = first;
       if (!log.inMemory && flushing.beginOnDisk < begin) return;
       this.#trims.shift();
-      this.#context.reply(from, { type: 'trimmed', request, begin } as PartitionAnswer);
+      this.#context.reply(from, { type: 'trimmed', request, begin } as PartitionResponse);
     }
   }
 
   /** Rejects pending `trim` requests after topic deletion, since the manifest will not be written again. */
   refuseAll(reason: Fault): void {
     for (const { request, from } of this.#trims.splice(0))
-      this.#context.reply(from, { type: 'refused', request, fault: reason } as PartitionAnswer);
+      this.#context.reply(from, { type: 'refused', request, fault: reason } as PartitionResponse);
   }
 
   /** Verifies all sealed segments against their indexes, then replies. */
   scrub(request: number, from: Address): void {
     const { log, reads } = this.#parts;
-    const done = (): void => this.#context.reply(from, { type: 'scrubbed', request } as PartitionAnswer);
+    const done = (): void => this.#context.reply(from, { type: 'scrubbed', request } as PartitionResponse);
     new PartitionScrub(this.#context, log, reads.reader, done).run();
   }
 }

@@ -41,7 +41,7 @@ export class ReadAheadBudget {
     return true;
   }
 
-  give(): void {
+  release(): void {
     this.#ranges--;
   }
 }
@@ -75,7 +75,7 @@ interface Range extends ReadPosition {
 }
 
 /** A range that is being read. */
-export interface Reading extends ReadPosition {
+export interface Prefetch extends ReadPosition {
   /** Exclusive end offset; null if not yet known. */
   readonly next: Offset | null;
   /** Reads waiting for this range. */
@@ -107,7 +107,7 @@ export class ReadAhead {
   /** Next positions of sequential consumers. */
   readonly #wanted: ReadPosition[] = [];
   readonly #ranges: Range[] = [];
-  readonly #reading: Reading[] = [];
+  readonly #reading: Prefetch[] = [];
   #expiryScheduled = false;
 
   constructor(context: Context<Continuation>, log: PartitionLog, { readAhead, rereads }: ReadBudget) {
@@ -160,30 +160,30 @@ export class ReadAhead {
    * Registers a prefetch, which the caller completes with {@link end}. Returns null if the budget is exhausted.
    * @param next exclusive end offset, if known.
    */
-  begin({ segment, offset }: ReadPosition, next: Offset | null): Reading | null {
+  begin({ segment, offset }: ReadPosition, next: Offset | null): Prefetch | null {
     if (!this.#reserve(this.#cachePolicy.isCached(segment))) return null;
-    const reading: Reading = { segment, offset, next, waiters: [] };
+    const reading: Prefetch = { segment, offset, next, waiters: [] };
     this.#reading.push(reading);
     return reading;
   }
 
   /** Suspends prefetching until the next sequential read. */
-  giveUp(): void {
+  suspend(): void {
     this.#wanted.length = 0;
   }
 
   /** Completes a prefetch; `read` is null if it failed. */
-  end(reading: Reading, read: ReadBytes | null): void {
+  end(reading: Prefetch, read: ReadBytes | null): void {
     this.#reading.splice(this.#reading.indexOf(reading), 1);
-    if (read === null) this.giveUp();
+    if (read === null) this.suspend();
     this.#keep(reading, read);
     for (const again of reading.waiters) again();
   }
 
-  #keep({ segment, offset }: Reading, read: ReadBytes | null): void {
+  #keep({ segment, offset }: Prefetch, read: ReadBytes | null): void {
     if (read === null || !this.#log.segments.includes(segment)) {
       read?.lease.release();
-      this.#budget.give();
+      this.#budget.release();
       return;
     }
     const { damaged } = this.#log;
@@ -198,8 +198,8 @@ export class ReadAhead {
 
   /** Returns the budget when the actor terminates. The runtime reclaims the leases. */
   ended(): void {
-    for (const _range of this.#ranges.splice(0)) this.#budget.give();
-    for (const _reading of this.#reading.splice(0)) this.#budget.give();
+    for (const _range of this.#ranges.splice(0)) this.#budget.release();
+    for (const _reading of this.#reading.splice(0)) this.#budget.release();
   }
 
   #holder(segment: Segment, offset: Offset): Range | undefined {
@@ -232,7 +232,7 @@ export class ReadAhead {
   #shouldPrefetch({ segment, offset }: ReadPosition): boolean {
     const inMemory = this.#log.chunks[0]?.first ?? Number.POSITIVE_INFINITY;
     return (
-      offset < Math.min(segment.listedTo, this.#log.highWatermark, inMemory) && this.#log.segments.includes(segment)
+      offset < Math.min(segment.indexedTo, this.#log.highWatermark, inMemory) && this.#log.segments.includes(segment)
     );
   }
 
@@ -254,7 +254,7 @@ export class ReadAhead {
   #drop(range: Range): void {
     this.#ranges.splice(this.#ranges.indexOf(range), 1);
     range.read.lease.release();
-    this.#budget.give();
+    this.#budget.release();
   }
 
   #scheduleExpiry(): void {

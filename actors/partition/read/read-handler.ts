@@ -22,7 +22,7 @@ import type { Codecs } from '../../../src/model/batch-policy.ts';
 import { type Fault, failed, fault, ok } from '../../../src/model/faults.ts';
 import { id, type Offset } from '../../../src/model/ids.ts';
 import { type Continuation, resume } from '../../continuation.ts';
-import type { PartitionAnswer, PartitionRequest } from '../contract.ts';
+import type { PartitionRequest, PartitionResponse } from '../contract.ts';
 import type { ReadBudget } from './read-ahead.ts';
 import { PartitionReader } from './reader.ts';
 
@@ -80,7 +80,7 @@ export class ReadHandler {
     return uncommitted ? this.#log.highWatermark : this.#stable;
   }
 
-  #reply(to: Address, response: PartitionAnswer): void {
+  #reply(to: Address, response: PartitionResponse): void {
     this.#context.reply(to, response);
   }
 
@@ -211,7 +211,7 @@ export class ReadHandler {
       if (newest < 0) search.found(this.#log.highWatermark, -1);
       else this.#findTime(newest, search);
     };
-    if (first === null || first.base === begin || first.listedTo <= begin) findFrom(-1);
+    if (first === null || first.base === begin || first.indexedTo <= begin) findFrom(-1);
     else
       this.reader.segmentIndex(first, begin, (problem, segmentIndex) => {
         if (this.#isGone(first) || begin < this.#log.logStartOffset) search.again();
@@ -235,7 +235,7 @@ export class ReadHandler {
       else this.#findInBatch(base, time, search);
     };
     const inMemory = this.#log.chunks[0];
-    if (segment.listedTo <= first || (inMemory !== undefined && inMemory.first <= first)) {
+    if (segment.indexedTo <= first || (inMemory !== undefined && inMemory.first <= first)) {
       inBatch(timeInChunks(this.#log, segment, time));
       return;
     }

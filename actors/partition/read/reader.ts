@@ -81,7 +81,7 @@ export class PartitionReader {
       done(null, held);
       return;
     }
-    this.#files.withSidecar(segment, offset, this.#lease, (failure, segmentIndex) => {
+    this.#files.withIndex(segment, offset, this.#lease, (failure, segmentIndex) => {
       if (segmentIndex === null) {
         done(failure, null);
         return;
@@ -99,7 +99,7 @@ export class PartitionReader {
    */
   #readAhead(): void {
     for (let position = this.#ahead.next; position !== null; position = this.#ahead.next) {
-      const segmentIndex = this.#files.atHand(
+      const segmentIndex = this.#files.cachedIndex(
         position.segment,
         position.offset,
         this.#cachePolicy.isCached(position.segment),
@@ -116,7 +116,7 @@ export class PartitionReader {
     const plan = planAhead(this.#log, segmentIndex, position.offset);
     const reading = plan === null ? null : this.#ahead.begin(position, segmentIndex.entry(plan.to - 1).next);
     if (plan === null || reading === null) {
-      this.#ahead.giveUp();
+      this.#ahead.suspend();
       return;
     }
     // Pin the index, which a concurrent read could evict.
@@ -131,7 +131,7 @@ export class PartitionReader {
   #prefetchExclusively(position: ReadPosition): void {
     const reading = this.#ahead.begin(position, null);
     if (reading === null) {
-      this.#ahead.giveUp();
+      this.#ahead.suspend();
       return;
     }
     this.#busy = true;
@@ -141,7 +141,7 @@ export class PartitionReader {
       this.#advance();
     };
     const { segment, offset } = position;
-    this.#files.withSidecar(segment, offset, this.#spareLease, (_failure, segmentIndex) => {
+    this.#files.withIndex(segment, offset, this.#spareLease, (_failure, segmentIndex) => {
       const plan = segmentIndex === null ? null : planAhead(this.#log, segmentIndex, offset);
       if (segmentIndex === null || plan === null) end(null);
       else this.#readPlan(segment, segmentIndex, plan, this.#spareLease, (_problem, read) => end(read));
@@ -152,7 +152,7 @@ export class PartitionReader {
   piece(segment: Segment, offset: Offset, bytesMax: number, done: (piece: Piece | null) => void): void {
     this.#enqueue(
       (next) =>
-        this.#files.withSidecar(segment, offset, this.#lease, (_failure, segmentIndex) => {
+        this.#files.withIndex(segment, offset, this.#lease, (_failure, segmentIndex) => {
           const plan = segmentIndex === null ? null : planRead(this.#log, segmentIndex, offset, bytesMax);
           if (segmentIndex === null || plan?.ok !== true || plan.value === null) {
             next(() => done(null));
@@ -180,7 +180,7 @@ export class PartitionReader {
   segmentIndex(segment: Segment, offset: Offset, done: OnSegmentIndex): void {
     this.#enqueue(
       (next) =>
-        this.#files.withSidecar(segment, offset, this.#lease, (failure, segmentIndex) =>
+        this.#files.withIndex(segment, offset, this.#lease, (failure, segmentIndex) =>
           next(() => done(failure, segmentIndex)),
         ),
       (refusal) => done(refusal, null),
@@ -207,15 +207,15 @@ export class PartitionReader {
   }
 
   /** Releases caches and file handles that no read is using. */
-  rest(): void {
+  releaseCaches(): void {
     this.#ahead.forget();
     if (this.#busy) return;
     this.#files.forgetAll();
   }
 
   /** Releases caches and file handles if there was no read since the last call. */
-  restUnused(): void {
-    if (!this.#isUsed) this.rest();
+  releaseIfIdle(): void {
+    if (!this.#isUsed) this.releaseCaches();
     this.#isUsed = false;
   }
 
@@ -352,7 +352,7 @@ export function readTailBlock(
   reader: PartitionReader,
   done: () => void,
 ): void {
-  const [segment, at] = [log.active, log.prefixAt];
+  const [segment, at] = [log.active, log.tailBlockPosition];
   if (segment === undefined) return;
   reader.block(segment, at, segment.bytes - at, (problem, bytes) => {
     if (problem?.code === 'OVERLOADED')
@@ -364,7 +364,7 @@ export function readTailBlock(
       throw new Error(`failed to read the tail block: ${problem.message}`);
     else {
       // Pad a truncated file with zeros. Reads of that range will report the damage.
-      log.givePrefix(bytes ?? new Uint8Array(segment.bytes - at));
+      log.setTailBlock(bytes ?? new Uint8Array(segment.bytes - at));
       done();
     }
   });

@@ -64,7 +64,7 @@ export class SegmentFiles {
   }
 
   /** Returns the cached index if it covers `offset` and the segment file is already open. */
-  atHand(segment: Segment, offset: Offset, cached: boolean): SegmentIndex | null {
+  cachedIndex(segment: Segment, offset: Offset, cached: boolean): SegmentIndex | null {
     const known = this.#indexes.get(segment)?.segmentIndex;
     if (known === undefined || !this.#isOpen(segment, cached)) return null;
     return known.indexOf(offset) < known.count ? known : null;
@@ -88,17 +88,17 @@ export class SegmentFiles {
   /**
    * Provides the segment's index, reloading it if the cached copy is too old to cover `offset`. Calls must not overlap.
    */
-  withSidecar(segment: Segment, offset: Offset, leasing: Leasing, done: OnSegmentIndex): void {
+  withIndex(segment: Segment, offset: Offset, leasing: Leasing, done: OnSegmentIndex): void {
     const known = this.#indexes.get(segment);
     const covers = known !== undefined && known.segmentIndex.indexOf(offset) < known.segmentIndex.count;
-    if (known !== undefined && (covers || known.segmentIndex.count === segment.listed)) {
+    if (known !== undefined && (covers || known.segmentIndex.count === segment.indexed)) {
       this.#indexes.delete(segment);
       this.#indexes.set(segment, known);
       done(null, known.segmentIndex);
       return;
     }
     this.#evictIndex(segment);
-    const lease = leasing(Math.max(segment.listed * ENTRY_BYTES, 1));
+    const lease = leasing(Math.max(segment.indexed * ENTRY_BYTES, 1));
     if (lease === null) {
       done(fault('OVERLOADED', 'no memory is free for a read'), null);
       return;
@@ -114,7 +114,7 @@ export class SegmentFiles {
   #load(segment: Segment, lease: Lease, done: OnSegmentIndex): void {
     const { disk } = this.#context;
     // The index may grow during the read, so only the entries written by now are required.
-    const end = segment.listedTo;
+    const end = segment.indexedTo;
     const path = segmentIndexPath(this.#log.partition, segment.base, segment.generation);
     disk.open(path, { mode: 'read' }, (error, file) =>
       resume(() => {

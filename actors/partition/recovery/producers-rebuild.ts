@@ -159,7 +159,7 @@ function readProducers(
     const segment = log.segments.find(({ end }) => end > offset);
     const damage = damageAt(log, offset);
     if (segment === undefined || offset >= to) {
-      reader.rest();
+      reader.releaseCaches();
       done();
     } else if (damage !== null) readFrom(damage[1]);
     else

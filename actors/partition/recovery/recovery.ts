@@ -15,26 +15,26 @@ import {
 } from '../../../src/log/format/paths.ts';
 import { SegmentIndex } from '../../../src/log/format/segment-index.ts';
 import { ceilBlock, floorBlock } from '../../../src/log/partition/chunk.ts';
-import { type PartitionLog, PREFIX_NEEDED } from '../../../src/log/partition/partition-log.ts';
+import { type PartitionLog, TAIL_BLOCK_NEEDED } from '../../../src/log/partition/partition-log.ts';
 import {
+  finishRecovery,
   Replay,
   restoreManifest,
   restoreSegmentIndex,
   sealLost,
-  settleEnd,
   type TailBatch,
 } from '../../../src/log/partition/replay.ts';
 import type { Segment } from '../../../src/log/partition/segment.ts';
 import { BATCH_HEADER_BYTES, readBaseOffset, readBatchBytes, readNextOffset } from '../../../src/model/batch.ts';
 import type { Offset } from '../../../src/model/ids.ts';
 import { type Continuation, IGNORE_RESULT, resume } from '../../continuation.ts';
-import { type JournalAnswer, journalAddress } from '../../journal/contract.ts';
+import { type JournalResponse, journalAddress } from '../../journal/contract.ts';
 import { rewrite } from '../../rewrite.ts';
 import { rebuildManifest } from './manifest-rebuild.ts';
 import { ProducersRecovery } from './producers-rebuild.ts';
 
-type Tail = JournalAnswer & { type: 'tail' };
-type Recovered = JournalAnswer & { type: 'recovered' };
+type Tail = JournalResponse & { type: 'tail' };
+type Recovered = JournalResponse & { type: 'recovered' };
 type SegmentId = Pick<Segment, 'base' | 'generation'>;
 
 /** An index whose last entries are corrupt. `recorded` is the segment's end offset according to the manifest. */
@@ -150,10 +150,10 @@ export class PartitionRecovery {
     const recorded = open.end;
     const place = { partition, base: open.base, end: null };
     const segmentIndex = new SegmentIndex(bytes.slice(), place, tools.crc32c);
-    const before = new SegmentIndex(bytes.slice(0, segmentIndex.prefix * ENTRY_BYTES), place, tools.crc32c);
+    const before = new SegmentIndex(bytes.slice(0, segmentIndex.validCount * ENTRY_BYTES), place, tools.crc32c);
     this.#last = restoreSegmentIndex(this.#log, open, before);
     const { end } = open;
-    if (segmentIndex.prefix < segmentIndex.count || segmentIndex.lostAtEnd > 0 || end < recorded)
+    if (segmentIndex.validCount < segmentIndex.count || segmentIndex.lostAtEnd > 0 || end < recorded)
       this.#suspectIndex = { segment: open, segmentIndex, recorded, end };
   }
 
@@ -261,7 +261,7 @@ export class PartitionRecovery {
     }
     if (wanted) {
       const taken = replay.take(batch, this.#context.now());
-      if (taken === PREFIX_NEEDED) this.#readTailBlock();
+      if (taken === TAIL_BLOCK_NEEDED) this.#readTailBlock();
       if (taken === 'no memory') this.#await(() => this.#context.whenLeasable(resume(() => this.#resume())));
       if (taken !== 'taken') return false;
     }
@@ -281,11 +281,11 @@ export class PartitionRecovery {
 
   #readTailBlock(): void {
     const segment = this.#log.active as Segment;
-    const at = this.#log.prefixAt;
+    const at = this.#log.tailBlockPosition;
     this.#readSegment(segment, at, segment.bytes - at, (bytes) => {
       // The file may be missing or short after a lost direct write. Pad the block with zeros so that later batches keep
       // their positions; reads of the padding report damage.
-      this.#log.givePrefix(bytes ?? new Uint8Array(segment.bytes - at));
+      this.#log.setTailBlock(bytes ?? new Uint8Array(segment.bytes - at));
     });
   }
 
@@ -360,7 +360,7 @@ export class PartitionRecovery {
     this.#ended = false;
     const lost = this.#lost;
     this.#lost = null;
-    if (lost === null || this.#log.logEndOffset > lost.segment.listedTo) this.#syncSegments();
+    if (lost === null || this.#log.logEndOffset > lost.segment.indexedTo) this.#syncSegments();
     else this.#walk(lost, lost.segment.bytes, Math.max(0, lost.segmentIndex.lostAtEnd));
   }
 
@@ -413,7 +413,7 @@ export class PartitionRecovery {
         { partition, batches: torn, end: this.#log.logEndOffset },
         'truncated a torn tail of the log',
       );
-    settleEnd(this.#log, this.#context.now(), this.#recovered.lostFrom);
+    finishRecovery(this.#log, this.#context.now(), this.#recovered.lostFrom);
     this.producers.producers.truncate(this.#log.logEndOffset);
     this.producers.producers.commit(this.#log.logEndOffset);
     this.#log.writeEpoch = this.#recovered.era;

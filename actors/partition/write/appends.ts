@@ -6,16 +6,16 @@ import type { Address, Context, Timer } from '../../../runtime/actor.ts';
 import type { DiskError } from '../../../runtime/ports.ts';
 import { DIRECT_FLAG, ENTRY_BYTES, readEntryFlags } from '../../../src/log/format/entry.ts';
 import type { Chunk } from '../../../src/log/partition/chunk.ts';
-import { type PartitionLog, PREFIX_NEEDED } from '../../../src/log/partition/partition-log.ts';
+import { type PartitionLog, TAIL_BLOCK_NEEDED } from '../../../src/log/partition/partition-log.ts';
 import type { Producers } from '../../../src/log/producers/producers.ts';
 import { readProducerEpoch, readProducerId } from '../../../src/model/batch.ts';
 import { isControl, markerBatch } from '../../../src/model/control.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
 import type { Offset } from '../../../src/model/ids.ts';
 import { type Continuation, resume } from '../../continuation.ts';
-import { type JournalAnswer, type JournalRequest, journalAddress } from '../../journal/contract.ts';
-import type { TransactionsAnswer } from '../../transactions/contract.ts';
-import { isSilent, type Known, type PartitionAnswer, type PartitionRequest } from '../contract.ts';
+import { type JournalRequest, type JournalResponse, journalAddress } from '../../journal/contract.ts';
+import type { TransactionsResponse } from '../../transactions/contract.ts';
+import { isSilent, type PartitionIdentity, type PartitionRequest, type PartitionResponse } from '../contract.ts';
 import { type Held, HeldRequests, type PendingAppendBudget } from '../held-requests.ts';
 import { VERIFY_MS_MAX, Verifications } from './verifications.ts';
 import { type Waiter, Waiters } from './waiters.ts';
@@ -40,7 +40,7 @@ export class PartitionAppends {
   readonly #producers: Producers;
   readonly #events: AppendEvents;
   readonly #journal: Address<JournalRequest>;
-  readonly #identity: Known | null;
+  readonly #identity: PartitionIdentity | null;
   /** Batches waiting for the transaction coordinator's verification. */
   readonly #verifications: Verifications<Held<Append>>;
   #lastRequest = 0;
@@ -55,7 +55,7 @@ export class PartitionAppends {
   constructor(
     context: Context<Continuation>,
     log: PartitionLog,
-    identity: Known | null,
+    identity: PartitionIdentity | null,
     producers: Producers,
     budget: PendingAppendBudget,
     events: AppendEvents,
@@ -72,7 +72,7 @@ export class PartitionAppends {
     this.#events = events;
     this.#storedTo = Math.min(log.logEndOffset, log.journalDurable) as Offset;
     this.#journal = journalAddress(context.node, context.shard);
-    this.#pending = new PendingAppends(context, budget, () => this.goOn());
+    this.#pending = new PendingAppends(context, budget, () => this.retryPending());
     if (log.writeEpoch > 1) this.#storeAgain();
   }
 
@@ -97,7 +97,7 @@ export class PartitionAppends {
   }
 
   /** Retries pending appends after the tail block was loaded or memory was freed. */
-  goOn(): void {
+  retryPending(): void {
     for (const { message, from } of this.#pending.take()) this.append(message, from);
   }
 
@@ -162,7 +162,7 @@ export class PartitionAppends {
     );
   }
 
-  verified(response: TransactionsAnswer): void {
+  verified(response: TransactionsResponse): void {
     this.#verifications.answered(response);
   }
 
@@ -192,7 +192,7 @@ export class PartitionAppends {
 
   #place(message: Append, from: Address): void {
     const placed = this.#log.append(message.bytes, this.#context.now());
-    if (placed === PREFIX_NEEDED) {
+    if (placed === TAIL_BLOCK_NEEDED) {
       this.#pending.keep({ message, from });
       this.#events.tailBlockNeeded();
       return;
@@ -214,7 +214,7 @@ export class PartitionAppends {
   #refuse(message: Append, from: Address, reason: Fault): void {
     message.lease?.release();
     if (isSilent(message)) return;
-    this.#context.reply(from, { type: 'refused', request: message.request, fault: reason } satisfies PartitionAnswer);
+    this.#context.reply(from, { type: 'refused', request: message.request, fault: reason } satisfies PartitionResponse);
   }
 
   // ---- journaling
@@ -263,7 +263,7 @@ export class PartitionAppends {
     return true;
   }
 
-  stored(response: JournalAnswer & { type: 'stored' }): void {
+  stored(response: JournalResponse & { type: 'stored' }): void {
     if (response.era !== this.#log.writeEpoch) return;
     this.#log.journaled(response.upTo, response.durable);
     if (response.durable) this.#retryMs = RETRY_MS_MIN;
@@ -273,14 +273,14 @@ export class PartitionAppends {
   /**
    * Truncates uncommitted batches and rejects their appends. Batches that consumers may have seen are journaled again.
    */
-  storeFailed(response: JournalAnswer & { type: 'storeFailed' }): void {
+  storeFailed(response: JournalResponse & { type: 'storeFailed' }): void {
     if (response.era !== this.#log.writeEpoch) return;
-    this.#log.cutBack();
+    this.#log.discardUnacknowledged();
     this.#producers.truncate(this.#log.logEndOffset);
     this.#storedTo = this.#log.journalDurable;
     if (response.fault.code === 'DISK_FULL')
       this.#refusal = { fault: response.fault, until: this.#context.monotonic() + FULL_MS };
-    this.#waiters.cutBack(response.fault);
+    this.#waiters.truncated(response.fault);
     this.#storeAgain();
   }
 

@@ -7,7 +7,7 @@ import type { Context } from '../../../runtime/actor.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
 import type { Join } from '../../../src/transaction/decide.ts';
 import { transactionsOf } from '../../../src/transaction/hash.ts';
-import { type TransactionsAnswer, transactionsAddress } from '../../transactions/contract.ts';
+import { type TransactionsResponse, transactionsAddress } from '../../transactions/contract.ts';
 
 /** Timeout for the coordinator's reply. */
 export const VERIFY_MS_MAX = 5_000;
@@ -78,7 +78,7 @@ export class Verifications<Held> {
     for (const pending of this.#byWriter.values()) if (pending.join.producer === producer) pending.isStale = true;
   }
 
-  answered({ request, result }: TransactionsAnswer): void {
+  answered({ request, result }: TransactionsResponse): void {
     const pending = [...this.#byWriter.values()].find((one) => one.request === request);
     if (pending === undefined) return;
     if (!result.ok) this.#refuse(pending, result.fault);

@@ -4,7 +4,7 @@ import type { PartitionLog } from '../../../src/log/partition/partition-log.ts';
 import type { Fault } from '../../../src/model/faults.ts';
 import type { Offset } from '../../../src/model/ids.ts';
 import type { Continuation } from '../../continuation.ts';
-import type { PartitionAnswer } from '../contract.ts';
+import type { PartitionResponse } from '../contract.ts';
 
 export interface Waiter {
   readonly from: Address;
@@ -67,7 +67,7 @@ export class Waiters {
   }
 
   /** Rejects the appends whose batches were truncated. */
-  cutBack(reason: Fault): void {
+  truncated(reason: Fault): void {
     const isKept = (waiter: Waiter): boolean => {
       if (waiter.next <= this.#log.logEndOffset) return true;
       this.#refuse(waiter, reason);
@@ -91,11 +91,16 @@ export class Waiters {
   }
 
   #acknowledge({ from, request, base }: Waiter): void {
-    const response: PartitionAnswer = { type: 'appended', request, baseOffset: base, begin: this.#log.logStartOffset };
+    const response: PartitionResponse = {
+      type: 'appended',
+      request,
+      baseOffset: base,
+      begin: this.#log.logStartOffset,
+    };
     this.#context.reply(from, response);
   }
 
   #refuse({ from, request }: Waiter, reason: Fault): void {
-    this.#context.reply(from, { type: 'refused', request, fault: reason } satisfies PartitionAnswer);
+    this.#context.reply(from, { type: 'refused', request, fault: reason } satisfies PartitionResponse);
   }
 }

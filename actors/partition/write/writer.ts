@@ -92,7 +92,7 @@ export class PartitionWriter {
   }
 
   /** Disables flush throttling for shutdown. */
-  hurry(): void {
+  stopThrottling(): void {
     this.#pauses.end();
   }
 
@@ -107,7 +107,7 @@ export class PartitionWriter {
       if (this.#hasOnlyCopy) return;
       throw new Error('a segment has failed and was sealed');
     }
-    const work = this.#flushing.nextProof();
+    const work = this.#flushing.nextMetadataWork();
     if (work === null) return;
     this.#isSyncing = true;
     this.#perform(work, (error) => {
@@ -159,7 +159,7 @@ export class PartitionWriter {
       throw new Error(`after a failed segment the manifest could not be written: ${error.message}`);
     }
     const ofSegment = work.kind === 'segment' || work.kind === 'sync';
-    const owed = ofSegment && this.#log.owes(work.segment);
+    const owed = ofSegment && this.#log.hasUnsyncedAcks(work.segment);
     if (ofSegment && error.code !== 'ENOSPC' && !owed) this.#flushing.fail(work.segment);
     else {
       // A failed fsync may drop dirty pages and a second fsync would still succeed, so write the data again.
@@ -437,7 +437,7 @@ class FlushPauses {
   }
 
   begin(): void {
-    const ms = this.#pace.restMs;
+    const ms = this.#pace.pauseMs;
     if (ms === 0 || this.#paused) return;
     this.#paused = true;
     this.#context.after(

@@ -1,14 +1,14 @@
 /** `callboard group`: lists, describes, resets and deletes consumer groups. The node computes the lag. */
 import { Command } from 'commander';
 import type { GroupDescription, GroupPartition, ResetPartition } from '../../client/admin.ts';
-import { ask, withTimeout } from '../client.ts';
-import { collect, command, globalsOf, print, type Surroundings } from '../command.ts';
+import { withTimedClient, withTimeout } from '../client.ts';
+import { type CommandContext, collect, command, globalsOf, print } from '../command.ts';
 import { EXIT } from '../exit.ts';
 import { type Row, table } from '../output.ts';
 import { parseCount } from '../parse.ts';
 import { POSITION_HELP, POSITION_RULES, parsePosition, showResolvedTime } from '../position.ts';
 
-export function groupCommand(context: Surroundings): Command {
+export function groupCommand(context: CommandContext): Command {
   return new Command('group')
     .description('Inspect, reset and delete consumer groups.')
     .addCommand(list(context))
@@ -17,10 +17,10 @@ export function groupCommand(context: Surroundings): Command {
     .addCommand(remove(context));
 }
 
-function list(context: Surroundings): Command {
+function list(context: CommandContext): Command {
   const self = command('list', 'List the groups.', ['callboard group list']);
   return withTimeout(self).action(async (_options: unknown, invoked: Command) => {
-    const groups = await ask(invoked, context, (client, bounds) => client.admin().listGroups(bounds));
+    const groups = await withTimedClient(invoked, context, (client, bounds) => client.admin().listGroups(bounds));
     const sorted = [...groups].sort((a, b) => (a.group < b.group ? -1 : 1));
     print(context, globalsOf(invoked, context).json, sorted, () =>
       sorted.length === 0
@@ -30,12 +30,14 @@ function list(context: Surroundings): Command {
   });
 }
 
-function describe(context: Surroundings): Command {
+function describe(context: CommandContext): Command {
   const self = command('describe', 'Show the members of a group and the lag of every partition.', [
     'callboard group describe billing',
   ]).argument('<group>');
   return withTimeout(self).action(async (group: string, _options: unknown, invoked: Command) => {
-    const response = await ask(invoked, context, (client, bounds) => client.admin().describeGroup(group, bounds));
+    const response = await withTimedClient(invoked, context, (client, bounds) =>
+      client.admin().describeGroup(group, bounds),
+    );
     print(context, globalsOf(invoked, context).json, response, () => describeText(response));
   });
 }
@@ -78,7 +80,7 @@ interface ResetOptions {
   readonly dryRun?: boolean;
 }
 
-function reset(context: Surroundings): Command {
+function reset(context: CommandContext): Command {
   const self = command('reset', 'Reset the committed offsets of a group that has no members.', [
     'callboard group reset billing --topic orders --to beginning --dry-run',
     'callboard group reset billing --topic orders --partition 3 --to 1200',
@@ -95,12 +97,12 @@ function reset(context: Surroundings): Command {
     showResolvedTime(context.console, to);
     const chosen = options.partition.map((one) => parseCount(one, 0, 'partition'));
     const dryRun = options.dryRun === true;
-    const parts = await ask(invoked, context, (client, bounds) => {
+    const parts = await withTimedClient(invoked, context, (client, bounds) => {
       const partitions = chosen.length === 0 ? {} : { partitions: chosen };
       return client.admin().resetGroup(group, options.topic, to, { ...partitions, dryRun, ...bounds });
     });
     print(context, globalsOf(invoked, context).json, parts.map(resetJson), () => resetText(parts, dryRun));
-    if (parts.some((part) => part.error !== undefined)) context.ends(EXIT.refused);
+    if (parts.some((part) => part.error !== undefined)) context.setExitCode(EXIT.refused);
   });
 }
 
@@ -117,12 +119,12 @@ function resetText(parts: readonly ResetPartition[], dryRun: boolean): string {
   return `${table(rows)}${dryRun ? '\nNothing was changed: this was a dry run.' : ''}`;
 }
 
-function remove(context: Surroundings): Command {
+function remove(context: CommandContext): Command {
   const self = command('delete', 'Delete empty groups and their committed offsets.', [
     'callboard group delete billing',
   ]).argument('<groups...>');
   return withTimeout(self).action(async (groups: readonly string[], _options: unknown, invoked: Command) => {
-    await ask(invoked, context, async (client, bounds) => {
+    await withTimedClient(invoked, context, async (client, bounds) => {
       for (const group of groups) {
         await client.admin().deleteGroup(group, bounds);
         print(context, globalsOf(invoked, context).json, { deleted: group }, () => `Deleted ${group}.`);

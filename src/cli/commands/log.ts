@@ -5,7 +5,7 @@ import type { Command } from 'commander';
 import { crc32c } from '../../client/checksum.ts';
 import { decompress } from '../../compression/compression.ts';
 import type { Finding } from '../../log/inspect/inspect.ts';
-import { collect, command, type Surroundings } from '../command.ts';
+import { type CommandContext, collect, command } from '../command.ts';
 import type { Dependencies } from '../dependencies.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
 import { dumpFolder, type Row } from '../log/dump.ts';
@@ -14,13 +14,13 @@ import { type VerifySummary, verifyFolder } from '../log/verify.ts';
 import { bar, Lines, Progress } from '../output.ts';
 import { parseCount } from '../parse.ts';
 
-export function logCommand(context: Surroundings): Command {
+export function logCommand(context: CommandContext): Command {
   return command('log', 'Inspect a data folder offline.', ['callboard log verify', 'callboard log dump --records'])
     .addCommand(verifyCommand(context))
     .addCommand(dumpCommand(context));
 }
 
-function verifyCommand(context: Surroundings): Command {
+function verifyCommand(context: CommandContext): Command {
   return command(
     'verify',
     'Check every file for corruption. Exits with 5 on damage, or 6 if damage cannot be told apart from a torn write.',
@@ -32,7 +32,7 @@ function verifyCommand(context: Surroundings): Command {
     });
 }
 
-async function verify(context: Surroundings, folder: string, json: boolean): Promise<void> {
+async function verify(context: CommandContext, folder: string, json: boolean): Promise<void> {
   await warnIfInUse(context, folder);
   const lines = new Lines(context.console.output);
   let shown = '';
@@ -53,8 +53,8 @@ async function verify(context: Surroundings, folder: string, json: boolean): Pro
   }
   lines.add(json ? JSON.stringify({ kind: 'summary', ...summary }) : summaryText(summary));
   await lines.end();
-  if (summary.damage > 0) context.ends(EXIT.damaged);
-  else if (summary.unclear > 0) context.ends(EXIT.unclear);
+  if (summary.damage > 0) context.setExitCode(EXIT.damaged);
+  else if (summary.unclear > 0) context.setExitCode(EXIT.unclear);
 }
 
 function findingLine({ kind, file, position, partition, offset, next, what }: Finding): string {
@@ -84,7 +84,7 @@ interface DumpFlags {
   readonly json?: boolean;
 }
 
-function dumpCommand(context: Surroundings): Command {
+function dumpCommand(context: CommandContext): Command {
   return command('dump', 'Print segments and batches, and optionally index entries, records and the journal.', [
     'callboard log dump --partition 64 --from 1000 --count 5 --records',
     'callboard log dump /var/lib/callboard --journal --entries --json',
@@ -101,7 +101,7 @@ function dumpCommand(context: Surroundings): Command {
     });
 }
 
-async function dump(context: Surroundings, folder: string, flags: DumpFlags): Promise<void> {
+async function dump(context: CommandContext, folder: string, flags: DumpFlags): Promise<void> {
   await warnIfInUse(context, folder);
   const lines = new Lines(context.console.output);
   const json = flags.json === true;
@@ -151,7 +151,7 @@ function quoted(value: unknown): string {
 }
 
 /** Resolves the folder argument, which defaults to the `data` setting, and checks that it is a data folder. */
-async function folderOf({ doors: dependencies }: Surroundings, given: string | undefined): Promise<string> {
+async function folderOf({ dependencies }: CommandContext, given: string | undefined): Promise<string> {
   const folder = resolve(given ?? (await configuredFolder(dependencies)));
   if (!existsSync(folder)) throw usage(`${folder} does not exist`, 'Name the data folder of a node.');
   if (existsSync(join(folder, 'node.json'))) return folder;
@@ -167,7 +167,7 @@ async function configuredFolder(dependencies: Dependencies): Promise<string> {
   return String(settings.find(({ key }) => key === 'data')?.value);
 }
 
-async function warnIfInUse({ doors: dependencies, console }: Surroundings, folder: string): Promise<void> {
+async function warnIfInUse({ dependencies, console }: CommandContext, folder: string): Promise<void> {
   const holder = await dependencies.holderOf(folder);
   if (holder === 'dead') return;
   const who = holder === null ? 'A process' : `Process ${holder.pid}`;

@@ -9,7 +9,7 @@ import { toError } from '../../client/errors.ts';
 import type { Producer, ProducerOptions } from '../../client/producer/producer.ts';
 import { AckedFile } from '../acked.ts';
 import { withClient } from '../client.ts';
-import { collect, command, globalsOf, print, type Surroundings } from '../command.ts';
+import { type CommandContext, collect, command, globalsOf, print } from '../command.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
 import { type InputOptions, lineParser } from '../input.ts';
 import { type Line, linesOf } from '../lines.ts';
@@ -29,7 +29,7 @@ interface PubOptions extends InputOptions {
   readonly timeout: string;
 }
 
-export function pubCommand(context: Surroundings): Command {
+export function pubCommand(context: CommandContext): Command {
   return command('pub', 'Send messages from arguments, a file, or the lines of standard input.', [
     'callboard pub orders "hello"',
     'callboard pub orders --key customer-7 --header source=web \'{"total": 12}\'',
@@ -69,7 +69,7 @@ function choice(flags: string, description: string, choices: readonly string[]):
 }
 
 async function publish(
-  context: Surroundings,
+  context: CommandContext,
   invoked: Command,
   topic: string,
   messages: readonly string[],
@@ -109,7 +109,7 @@ async function publish(
 }
 
 async function openInput(
-  { console, signal }: Surroundings,
+  { console, signal }: CommandContext,
   messages: readonly string[],
   { file, raw = false, input, keySeparator }: PubOptions,
 ): Promise<Input> {

@@ -1,18 +1,18 @@
 /** `callboard start`: starts a node, prints its addresses and durability guarantee, and shuts it down on a signal. */
 import type { Command } from 'commander';
 import { formatHostPort } from '../../model/host-port.ts';
-import { command, print, type Surroundings } from '../command.ts';
+import { type CommandContext, command, print } from '../command.ts';
 import type { Dependencies, RunningNode, StartFlags } from '../dependencies.ts';
 import { CommandError, EXIT } from '../exit.ts';
 
-export function startCommand(context: Surroundings): Command {
+export function startCommand(context: CommandContext): Command {
   const start = command('start', 'Start a node and serve until Ctrl-C or SIGTERM.', [
     'callboard start',
     'callboard start --data /var/lib/callboard --shards 4',
     'CALLBOARD_NATIVE_PORT=7700 callboard start --config callboard.yaml',
   ]);
-  return withSettings(start, context.doors).action(async (_options: unknown, self: Command) => {
-    await serve(context, flagsOf(self, context.doors), self.optsWithGlobals<{ json?: boolean }>().json === true);
+  return withSettings(start, context.dependencies).action(async (_options: unknown, self: Command) => {
+    await serve(context, flagsOf(self, context.dependencies), self.optsWithGlobals<{ json?: boolean }>().json === true);
   });
 }
 
@@ -41,8 +41,8 @@ export function flagsOf(self: Command, { settings }: Dependencies): StartFlags {
 const LOG_HINT = 'See its log above.';
 const reason = (error: Error | null): string => (error === null ? '' : `: ${error.message}`);
 
-async function serve(context: Surroundings, flags: StartFlags, json: boolean): Promise<void> {
-  const { doors: dependencies, console, interrupted } = context;
+async function serve(context: CommandContext, flags: StartFlags, json: boolean): Promise<void> {
+  const { dependencies, console, interrupted } = context;
   const asked = new Promise<'asked'>((resolve) => interrupted.addEventListener('abort', () => resolve('asked')));
   const node = await dependencies.startNode(flags);
   const { stop, ended, ...facts } = node;

@@ -1,16 +1,16 @@
 /** `callboard status`: prints the node's identity, uptime, shard states, topic counts and disk usage. */
 import type { Command } from 'commander';
 import type { NodeReply } from '../../protocols/request.ts';
-import { ask, withTimeout } from '../client.ts';
-import { command, globalsOf, print, type Surroundings } from '../command.ts';
+import { withTimedClient, withTimeout } from '../client.ts';
+import { type CommandContext, command, globalsOf, print } from '../command.ts';
 
-export function statusCommand(context: Surroundings): Command {
+export function statusCommand(context: CommandContext): Command {
   const self = command('status', 'Show the uptime, shards and storage of a node.', [
     'callboard status',
     'callboard status --server 127.0.0.1:7700 --json',
   ]);
   return withTimeout(self).action(async (_options: unknown, invoked: Command) => {
-    const node = await ask(invoked, context, (client, bounds) => client.admin().node(bounds));
+    const node = await withTimedClient(invoked, context, (client, bounds) => client.admin().node(bounds));
     print(context, globalsOf(invoked, context).json, node, () => statusText(node, Date.now()));
   });
 }

@@ -2,7 +2,7 @@
 import { type Command, Option } from 'commander';
 import { toError } from '../../client/errors.ts';
 import { withClient } from '../client.ts';
-import { collect, command, globalsOf, type Surroundings } from '../command.ts';
+import { type CommandContext, collect, command, globalsOf } from '../command.ts';
 import { EXIT, usage } from '../exit.ts';
 import { compileFormat, FORMAT_HELP } from '../format.ts';
 import { parseCount, parseDuration } from '../parse.ts';
@@ -23,7 +23,7 @@ interface SubOptions {
   readonly timeout: string;
 }
 
-export function subCommand(context: Surroundings): Command {
+export function subCommand(context: CommandContext): Command {
   return command('sub', 'Print messages as tab-separated partition, offset, timestamp, key and value.', [
     'callboard sub orders',
     'callboard sub orders --from beginning --count 10',
@@ -58,7 +58,7 @@ export function subCommand(context: Surroundings): Command {
 }
 
 async function subscribe(
-  context: Surroundings,
+  context: CommandContext,
   invoked: Command,
   names: readonly string[],
   options: SubOptions,
@@ -85,7 +85,7 @@ async function subscribe(
     // Ctrl-C and a closed pipe are the normal ways to end this command.
     if (!context.signal.aborted) throw error;
   }
-  if ((options.count !== undefined || exitAtEnd) && context.interrupted.aborted) context.ends(EXIT.interrupted);
+  if ((options.count !== undefined || exitAtEnd) && context.interrupted.aborted) context.setExitCode(EXIT.interrupted);
 }
 
 /** Chooses between reading with and without a group, and rejects the options that a group cannot honour. */

@@ -6,13 +6,13 @@ import { Command } from 'commander';
 import type { Topic, TopicSettings } from '../../model/topic.ts';
 import { showQuantity, showTime } from '../../model/units.ts';
 import type { DescribeTopicReply } from '../../protocols/request.ts';
-import { ask, withTimeout } from '../client.ts';
-import { collect, command, globalsOf, print, type Surroundings } from '../command.ts';
+import { withTimedClient, withTimeout } from '../client.ts';
+import { type CommandContext, collect, command, globalsOf, print } from '../command.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
 import { type Row, table } from '../output.ts';
 import { parseCount, parseTopicSettings } from '../parse.ts';
 
-export function topicCommand(context: Surroundings): Command {
+export function topicCommand(context: CommandContext): Command {
   return new Command('topic')
     .description('Create, inspect, alter and delete topics.')
     .addCommand(create(context))
@@ -49,24 +49,24 @@ function changeOf({ partitions, set }: ChangeOptions): Change {
     : { settings, partitions: parseCount(partitions, 1, 'number of partitions') };
 }
 
-function create(context: Surroundings): Command {
+function create(context: CommandContext): Command {
   const self = command('create', 'Create a topic.', [
     'callboard topic create orders --partitions 8',
     'callboard topic create clicks --set durability=interval --set retentionMs=2d',
   ]).argument('<name>');
   return withTimeout(withChange(self)).action(async (name: string, options: ChangeOptions, invoked: Command) => {
     const change = changeOf(options);
-    const topic = await ask(invoked, context, (client, bounds) =>
+    const topic = await withTimedClient(invoked, context, (client, bounds) =>
       client.admin().createTopic(name, { ...change, ...bounds }),
     );
     print(context, globalsOf(invoked, context).json, topic, () => `Created ${name} with ${partitionsOf(topic)}.`);
   });
 }
 
-function list(context: Surroundings): Command {
+function list(context: CommandContext): Command {
   const self = command('list', 'List the topics.', ['callboard topic list', 'callboard topic list --json']);
   return withTimeout(self).action(async (_options: unknown, invoked: Command) => {
-    const topics = await ask(invoked, context, (client, bounds) => client.admin().listTopics(bounds));
+    const topics = await withTimedClient(invoked, context, (client, bounds) => client.admin().listTopics(bounds));
     const sorted = [...topics].sort((a, b) => (a.name < b.name ? -1 : 1));
     print(context, globalsOf(invoked, context).json, sorted, () =>
       sorted.length === 0 ? 'There are no topics yet.' : table(sorted.map(summaryRow)),
@@ -74,17 +74,19 @@ function list(context: Surroundings): Command {
   });
 }
 
-function describe(context: Surroundings): Command {
+function describe(context: CommandContext): Command {
   const self = command('describe', 'Show the settings and partitions of a topic.', [
     'callboard topic describe orders',
   ]).argument('<name>');
   return withTimeout(self).action(async (name: string, _options: unknown, invoked: Command) => {
-    const response = await ask(invoked, context, (client, bounds) => client.admin().describeTopic(name, bounds));
+    const response = await withTimedClient(invoked, context, (client, bounds) =>
+      client.admin().describeTopic(name, bounds),
+    );
     print(context, globalsOf(invoked, context).json, response, () => describeText(response));
   });
 }
 
-function alter(context: Surroundings): Command {
+function alter(context: CommandContext): Command {
   const self = command('alter', 'Change the settings of a topic, or add partitions.', [
     'callboard topic alter orders --partitions 16',
     'callboard topic alter orders --set retentionMs=30d',
@@ -93,14 +95,14 @@ function alter(context: Surroundings): Command {
     const change = changeOf(options);
     if (change.partitions === undefined && options.set.length === 0)
       throw usage('nothing to change', 'Give --partitions or --set.');
-    const topic = await ask(invoked, context, (client, bounds) =>
+    const topic = await withTimedClient(invoked, context, (client, bounds) =>
       client.admin().alterTopic(name, { ...change, ...bounds }),
     );
     print(context, globalsOf(invoked, context).json, topic, () => `Changed ${name}: ${partitionsOf(topic)}.`);
   });
 }
 
-function remove(context: Surroundings): Command {
+function remove(context: CommandContext): Command {
   const self = command('delete', 'Delete topics and all their messages.', [
     'callboard topic delete orders',
     'callboard topic delete orders clicks --yes',
@@ -109,7 +111,7 @@ function remove(context: Surroundings): Command {
     .option('--yes', 'skip the confirmation prompt');
   return withTimeout(self).action(async (names: readonly string[], options: { yes?: boolean }, invoked: Command) => {
     if (!options.yes) await confirm(context, `Delete ${names.join(', ')} and all stored messages?`);
-    await ask(invoked, context, async (client, bounds) => {
+    await withTimedClient(invoked, context, async (client, bounds) => {
       for (const name of names) {
         await client.admin().deleteTopic(name, bounds);
         print(context, globalsOf(invoked, context).json, { deleted: name }, () => `Deleted ${name}.`);
@@ -119,7 +121,7 @@ function remove(context: Surroundings): Command {
 }
 
 /** Asks for confirmation on a terminal. Scripts are not prompted. */
-async function confirm({ console, signal }: Surroundings, question: string): Promise<void> {
+async function confirm({ console, signal }: CommandContext, question: string): Promise<void> {
   if (!console.input.isTTY || !console.errors.isTTY) return;
   const terminal = createInterface({ input: console.input, output: console.errors });
   try {

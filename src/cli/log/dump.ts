@@ -7,13 +7,13 @@ import {
   DIRECT_FLAG,
   ENTRY_BYTES,
   type Entry,
-  entryHolds,
+  INDEX_SEED,
+  isEntryValid,
   mismatch,
   readEntry,
-  SIDECAR_SEED,
 } from '../../log/format/entry.ts';
 import * as paths from '../../log/format/paths.ts';
-import { type GroupView, inspectGroup, stretchesOf } from '../../log/inspect/inspect-journal.ts';
+import { type GroupView, inspectGroup, regionsOf } from '../../log/inspect/inspect-journal.ts';
 import * as batches from '../../model/batch.ts';
 import type { Crc32c } from '../../model/crc.ts';
 import type { Offset, PartitionId } from '../../model/ids.ts';
@@ -175,7 +175,7 @@ class Dump {
     at: number,
   ): Promise<void> {
     const { crc32c, emit } = this.#options;
-    if (!entryHolds(entries, at, SIDECAR_SEED, crc32c)) {
+    if (!isEntryValid(entries, at, INDEX_SEED, crc32c)) {
       await emit({ row: 'entry', file: place.sidecar, at, fault: 'checksum mismatch' });
       return;
     }
@@ -222,7 +222,7 @@ class Dump {
       const name = paths.parseJournalName(path.slice(paths.JOURNAL_FOLDER.length + 1));
       if (name === null) continue;
       const bytes = await this.#reader.whole(path);
-      for (const stretch of stretchesOf(bytes, name.sequence, this.#options.crc32c)) {
+      for (const stretch of regionsOf(bytes, name.sequence, this.#options.crc32c)) {
         if (stretch.kind === 'group') await this.#group(path, bytes, stretch.group);
         else if (stretch.kind === 'lost')
           await this.#options.emit({ row: 'unreadable', file: path, at: stretch.at, bytes: stretch.end - stretch.at });

@@ -19,7 +19,7 @@ import {
   type GroupView,
   inspectGroup,
   Journaled,
-  stretchesOf,
+  regionsOf,
 } from '../../log/inspect/inspect-journal.ts';
 import { BLOCK_BYTES } from '../../model/limits.ts';
 import type { Verification } from './verification.ts';
@@ -93,7 +93,7 @@ class JournalWalk {
     let chain: string | null = null;
     let lost: { at: number; end: number } | null = null;
     let previous = -1;
-    for (const stretch of stretchesOf(bytes, name.sequence, crc32c)) {
+    for (const stretch of regionsOf(bytes, name.sequence, crc32c)) {
       if (stretch.kind === 'group') {
         if (previous < 0) this.#dropSuperseded(chainOf(stretch.group), stretch.group.header.number);
         if (previous >= 0 || lost !== null) this.#reportJump(file, stretch.group, previous, lost);

@@ -177,7 +177,7 @@ class PartitionWalk {
       const bytes = await file.range(reached.position, endOf(entries[to - 1]));
       inspect.inspectBatches(entries.slice(from, to), bytes, reached, segment);
       const last = entries[to - 1];
-      if (last !== undefined) reached = inspect.reachedBehind(last);
+      if (last !== undefined) reached = inspect.reachedAfter(last);
       from = to;
     }
     await this.#unindexedTail(file, reached, segment, clean);

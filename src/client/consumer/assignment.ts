@@ -33,14 +33,14 @@ export interface AssignmentEvents {
   /** Called before the first message of newly assigned partitions is delivered. */
   assigned(partitions: readonly TopicPartition[]): Promise<void>;
   /** Called while the partitions are still owned, after waiting for in-flight messages. The last chance to commit. */
-  revoked(ownedPartitions: readonly Holding[]): Promise<void>;
+  revoked(ownedPartitions: readonly OwnedPartition[]): Promise<void>;
   /** Called after fencing, when other members may already own the partitions. */
   lost(partitions: readonly TopicPartition[]): Promise<void>;
   failed(error: CallboardError): void;
-  troubled(error: CallboardError): void;
+  transientError(error: CallboardError): void;
 }
 
-export interface Holding {
+export interface OwnedPartition {
   readonly stream: PartitionStream;
   readonly progress: Progress;
 }
@@ -58,7 +58,7 @@ export class Assignment {
   readonly #feed: Feed;
   readonly #options: AssignmentOptions;
   readonly #events: AssignmentEvents;
-  readonly #owned = new Map<string, Holding>();
+  readonly #owned = new Map<string, OwnedPartition>();
   readonly #byStream = new Map<PartitionStream, Progress>();
   /** Notified when an in-flight message has been processed. */
   readonly #processed = new Gate();
@@ -83,7 +83,7 @@ export class Assignment {
     this.#backoff = new Backoff(connection.options.world.random, connection.options.backoff);
   }
 
-  get all(): readonly Holding[] {
+  get all(): readonly OwnedPartition[] {
     return [...this.#owned.values()];
   }
 
@@ -91,7 +91,7 @@ export class Assignment {
     return this.#byStream.get(stream);
   }
 
-  find(topic: string, partition: number): Holding | undefined {
+  find(topic: string, partition: number): OwnedPartition | undefined {
     return this.all.find(({ stream }) => stream.topicName === topic && stream.partition === partition);
   }
 
@@ -101,7 +101,7 @@ export class Assignment {
   }
 
   /** Rewinds each stream to its first unprocessed message for redelivery. No handler may still be running on them. */
-  again(streams: Iterable<PartitionStream>): void {
+  rewind(streams: Iterable<PartitionStream>): void {
     for (const stream of streams) {
       const progress = this.#byStream.get(stream);
       // A seek in progress will set the position itself.
@@ -110,7 +110,7 @@ export class Assignment {
       stream.move(offset);
       progress.moved(offset);
     }
-    this.#feed.fetcher.hurry();
+    this.#feed.fetcher.fetchNow();
     this.#processed.open();
   }
 
@@ -157,7 +157,7 @@ export class Assignment {
     if (this.#stop.signal.aborted) return;
     // Retry for a deleted topic too: the coordinator will revoke it once it sees the deletion.
     if (error.retryable || error.code === 'UNKNOWN_TOPIC' || error.code === 'UNKNOWN_PARTITION') {
-      this.#events.troubled(error);
+      this.#events.transientError(error);
       await pause(this.#connection.options.world.clock, this.#backoff.nextMs(), this.#stop.signal).catch(ignore);
     } else {
       this.#target = null;
@@ -188,7 +188,7 @@ export class Assignment {
     this.#report(true);
   }
 
-  async #revoke(ownedPartitions: readonly Holding[]): Promise<void> {
+  async #revoke(ownedPartitions: readonly OwnedPartition[]): Promise<void> {
     for (const { stream } of ownedPartitions) this.#feed.fetcher.remove(stream);
     const { clock } = this.#connection.options.world;
     const untilMs = clock.monotonicMs() + this.#options.revokeMs;
@@ -237,7 +237,7 @@ export class Assignment {
   }
 
   /** Creates a stream for each partition at its committed offset, or at `from` if it has none. */
-  async #starts(named: readonly Named[], { parts }: CommittedReply): Promise<readonly Holding[]> {
+  async #starts(named: readonly Named[], { parts }: CommittedReply): Promise<readonly OwnedPartition[]> {
     const committed = new Map(parts.map((part) => [keyOf(part), part.offset]));
     const wanted = named.map(({ place }) => {
       const offset = committed.get(keyOf(place)) ?? -1;
@@ -252,7 +252,7 @@ export class Assignment {
     });
   }
 
-  #drop({ stream }: Holding): void {
+  #drop({ stream }: OwnedPartition): void {
     this.#feed.fetcher.remove(stream);
     this.#owned.delete(keyOf(stream));
     this.#byStream.delete(stream);

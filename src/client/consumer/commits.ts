@@ -8,7 +8,7 @@ import type { CallOptions } from '../network/call.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
 import { wireOffset } from '../position.ts';
 import { ignore, pause } from '../wait.ts';
-import type { Holding } from './assignment.ts';
+import type { OwnedPartition } from './assignment.ts';
 import type { Membership } from './membership.ts';
 
 export interface CommitsOptions {
@@ -27,7 +27,7 @@ export class Commits {
   readonly #connection: ReconnectingConnection;
   readonly #options: CommitsOptions;
   readonly #membership: Membership;
-  readonly #ownedPartitions: () => readonly Holding[];
+  readonly #ownedPartitions: () => readonly OwnedPartition[];
   readonly #onTransientError: (error: CallboardError) => void;
   #cancelTimer: () => void = ignore;
   #stopped = false;
@@ -36,7 +36,7 @@ export class Commits {
     connection: ReconnectingConnection,
     membership: Membership,
     options: CommitsOptions,
-    ownedPartitions: () => readonly Holding[],
+    ownedPartitions: () => readonly OwnedPartition[],
     troubled: (error: CallboardError) => void,
   ) {
     this.#connection = connection;
@@ -60,7 +60,7 @@ export class Commits {
   }
 
   /** Commits the processed offset of each given partition, if it has changed. */
-  async processed(ownedPartitions: readonly Holding[], options: CallOptions = {}): Promise<void> {
+  async processed(ownedPartitions: readonly OwnedPartition[], options: CallOptions = {}): Promise<void> {
     for (const { stream, progress } of ownedPartitions) progress.reached(stream.position);
     const dirty = ownedPartitions.filter(({ progress }) => progress.dirty);
     await this.commit(
@@ -74,7 +74,11 @@ export class Commits {
    * @throws CallboardError if the node rejects any of them.
    */
   async commit(
-    entries: readonly { readonly holding: Holding; readonly offset: number; readonly metadata: string | undefined }[],
+    entries: readonly {
+      readonly holding: OwnedPartition;
+      readonly offset: number;
+      readonly metadata: string | undefined;
+    }[],
     options: CallOptions = {},
   ): Promise<void> {
     if (entries.length === 0) return;

@@ -14,7 +14,7 @@ import { checkPosition, type Position, type TimedPosition } from '../position.ts
 import type { ReceivedMessage } from '../received-message.ts';
 import type { Topics } from '../topics.ts';
 import { EventLoopYield, ignore } from '../wait.ts';
-import { Assignment, type Holding, partitionOf } from './assignment.ts';
+import { Assignment, type OwnedPartition, partitionOf } from './assignment.ts';
 import { isInCallback, runCallback } from './callback-scope.ts';
 import { Commits } from './commits.ts';
 import { Membership } from './membership.ts';
@@ -115,7 +115,7 @@ export class Consumer {
         assigned: (places) => this.#assignment.assign(places),
         fenced: (error) => this.#fenced(error),
         failed: (error) => this.#fail(error),
-        troubled,
+        transientError: troubled,
       },
     );
     this.#assignment = new Assignment(
@@ -129,7 +129,7 @@ export class Consumer {
         revoked: (ownedPartitions) => this.#revoked(ownedPartitions),
         lost: (partitions) => this.#invokeCallback(options.onLost ?? options.onRevoked, partitions),
         failed: (error) => this.#fail(error),
-        troubled,
+        transientError: troubled,
       },
     );
     this.#commits = new Commits(
@@ -187,7 +187,7 @@ export class Consumer {
       clock,
       handed: (message: Message) => this.#markDelivered(message),
       processed: (progress: Progress, offset: number) => this.#assignment.processed(progress, offset),
-      again: (streams: Iterable<PartitionStream>) => this.#assignment.again(streams),
+      again: (streams: Iterable<PartitionStream>) => this.#assignment.rewind(streams),
       failure: () => this.#failure,
       closed: () => this.#closing !== null,
     };
@@ -231,7 +231,7 @@ export class Consumer {
 
   resume(partitions?: readonly TopicPartition[]): void {
     for (const { stream } of this.#select(partitions)) stream.paused = false;
-    this.#feed.fetcher.hurry();
+    this.#feed.fetcher.fetchNow();
     this.#feed.arrived.open();
   }
 
@@ -254,7 +254,7 @@ export class Consumer {
   /** A callback still running after one turn may be awaiting this promise, so it must not wait for the close to finish. */
   async #closeFromCallback(): Promise<void> {
     this.#closedFromCallback = true;
-    await this.#eventLoop.taken();
+    await this.#eventLoop.nextTurn();
     if (!isInCallback(this)) await this.#closing;
   }
 
@@ -285,7 +285,7 @@ export class Consumer {
     if (this.#inFlight !== null) this.#assignment.processed(this.#inFlight.progress, this.#inFlight.offset);
     this.#inFlight = null;
     for (;;) {
-      if (this.#eventLoop.due) await this.#eventLoop.taken();
+      if (this.#eventLoop.due) await this.#eventLoop.nextTurn();
       if (this.#closing !== null) return null;
       if (this.#failure !== null) throw this.#failure;
       const message = this.#feed.fetcher.take();
@@ -302,11 +302,11 @@ export class Consumer {
   #markDelivered(message: Message): Progress | null {
     const stream = this.#feed.fetcher.current;
     const progress = stream === null ? undefined : this.#assignment.progressOf(stream);
-    progress?.handed(message.offset);
+    progress?.delivered(message.offset);
     return progress ?? null;
   }
 
-  async #revoked(ownedPartitions: readonly Holding[]): Promise<void> {
+  async #revoked(ownedPartitions: readonly OwnedPartition[]): Promise<void> {
     await this.#invokeCallback(
       this.#options.onRevoked,
       ownedPartitions.map(({ stream }) => partitionOf(stream)),
@@ -343,11 +343,11 @@ export class Consumer {
     this.#feed.arrived.open();
   }
 
-  #select(partitions: readonly TopicPartition[] | undefined): readonly Holding[] {
+  #select(partitions: readonly TopicPartition[] | undefined): readonly OwnedPartition[] {
     return partitions?.map((partition) => this.#ownedPartition(partition)) ?? this.#assignment.all;
   }
 
-  #ownedPartition({ topic, partition }: TopicPartition): Holding {
+  #ownedPartition({ topic, partition }: TopicPartition): OwnedPartition {
     const owned = this.#assignment.find(topic, partition);
     if (owned !== undefined) return owned;
     throw new CallboardError('UNKNOWN_PARTITION', `${topic}/${partition} is not assigned to this consumer`);

@@ -27,7 +27,7 @@ export interface MembershipEvents {
   /** A fatal error stopped the heartbeat loop. */
   failed(error: CallboardError): void;
   /** A transient error occurred and will be retried. */
-  troubled(error: CallboardError): void;
+  transientError(error: CallboardError): void;
 }
 
 const REJOIN: ReadonlySet<CallboardError['code']> = new Set<FaultCode>(['FENCED_MEMBER', 'UNKNOWN_MEMBER']);
@@ -144,8 +144,8 @@ export class Membership {
       this.#owned = null;
       this.#busy = false;
       this.#events.fenced(error);
-    } else if (error.code === 'MEMBER_EXISTS' && this.#conflictMayExpire()) this.#events.troubled(error);
-    else if (error.retryable) this.#events.troubled(error);
+    } else if (error.code === 'MEMBER_EXISTS' && this.#conflictMayExpire()) this.#events.transientError(error);
+    else if (error.retryable) this.#events.transientError(error);
     else {
       this.#events.failed(error);
       return false;

@@ -30,7 +30,7 @@ export class Progress {
     return this.done !== this.committed;
   }
 
-  handed(offset: number): void {
+  delivered(offset: number): void {
     this.#inFlight.push(offset);
     this.#next = offset + 1;
   }

@@ -142,7 +142,7 @@ export class Reader {
 
   resume(partitions?: readonly number[]): void {
     for (const stream of this.#select(partitions)) stream.paused = false;
-    this.#feed.fetcher.hurry();
+    this.#feed.fetcher.fetchNow();
     this.#feed.arrived.open();
   }
 

@@ -71,7 +71,7 @@ class Workers {
       const failure = this.#source.failure();
       if (failure !== null) throw failure;
       if (eventLoop.due) {
-        await eventLoop.taken();
+        await eventLoop.nextTurn();
         // Recheck the loop condition: a wake-up from `close` during the yield would have been missed.
         continue;
       }

@@ -53,14 +53,14 @@ export class Feed {
 
   /** Repositions a stream and discards its prefetched data. */
   async seek(stream: PartitionStream, to: Position, signal?: AbortSignal): Promise<void> {
-    const seek = stream.depart();
+    const seek = stream.beginSeek();
     let offset: Offset | null = null;
     try {
       offset = (await findOffsets(this.#connection, [{ place: stream, at: to }], { signal }))[0] ?? null;
     } finally {
-      stream.arrive(seek, offset);
+      stream.endSeek(seek, offset);
       if (offset !== null) this.#onMoved(stream);
-      this.fetcher.hurry();
+      this.fetcher.fetchNow();
       this.arrived.open();
     }
   }

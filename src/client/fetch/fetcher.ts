@@ -64,7 +64,7 @@ export class Fetcher {
     this.#options = options;
     this.#events = events;
     this.#backoff = new Backoff(connection.options.world.random, connection.options.backoff);
-    this.#stopListening = connection.onReady(() => this.poke());
+    this.#stopListening = connection.onReady(() => this.maybeFetch());
   }
 
   /** The stream that supplied the last message. */
@@ -83,14 +83,14 @@ export class Fetcher {
   add(streams: readonly PartitionStream[]): void {
     for (const stream of streams) this.#streams.set(partitionKey(stream), stream);
     this.#order = [...this.#streams.values()];
-    this.hurry();
+    this.fetchNow();
   }
 
   remove(stream: PartitionStream): void {
     if (this.#streams.get(partitionKey(stream)) !== stream) return;
     this.#streams.delete(partitionKey(stream));
     this.#order = [...this.#streams.values()];
-    this.poke();
+    this.maybeFetch();
   }
 
   /**
@@ -103,13 +103,13 @@ export class Fetcher {
       const stream = this.#order[this.#turn] as PartitionStream;
       const before = stream.bufferedBytes;
       const message = isActive(stream) && wanted(stream) ? stream.take() : null;
-      if (stream.bufferedBytes !== before) this.poke();
+      if (stream.bufferedBytes !== before) this.maybeFetch();
       this.#current = stream;
       // Stay on this partition while it has buffered messages, which is cheaper than rotating on each message.
       if (message !== null) return message;
       this.#turn += 1;
     }
-    this.poke();
+    this.maybeFetch();
     return null;
   }
 
@@ -117,17 +117,17 @@ export class Fetcher {
    * Fetches immediately after streams are added, moved or resumed. A session with an outstanding long poll is
    * abandoned.
    */
-  hurry(): void {
+  fetchNow(): void {
     if (this.#requesting && this.#abandonedSessions < ABANDONED_SESSIONS_MAX) {
       this.#abandonedSessions += 1;
       this.#requesting = false;
       this.#session = new FetchSession();
     }
-    this.poke();
+    this.maybeFetch();
   }
 
   /** Sends a fetch if none is outstanding and a stream needs data. */
-  poke(): void {
+  maybeFetch(): void {
     if (this.#requesting || this.#closed || this.#cancelPause !== null || this.#connection.greeting === null) return;
     const request = this.#request();
     if (request === null) return;
@@ -190,7 +190,7 @@ export class Fetcher {
     let troubled = false;
     for (const part of reply.parts) troubled = this.#read(session, part) || troubled;
     if (troubled) this.#pause();
-    else this.poke();
+    else this.maybeFetch();
     if (reply.parts.length > 0) this.#events.arrived();
   }
 
@@ -234,7 +234,7 @@ export class Fetcher {
   #pause(): void {
     this.#cancelPause = this.#connection.options.world.clock.after(this.#backoff.nextMs(), () => {
       this.#cancelPause = null;
-      this.poke();
+      this.maybeFetch();
     });
   }
 }

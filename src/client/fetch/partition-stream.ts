@@ -71,13 +71,13 @@ export class PartitionStream {
   }
 
   /** Suspends the stream for a seek. Returns the sequence number to pass to {@link endSeek}. */
-  depart(): number {
+  beginSeek(): number {
     this.#seeking = true;
     return ++this.#seeks;
   }
 
   /** Completes a seek unless a newer one has begun. A null offset means that it failed and the position is kept. */
-  arrive(seek: number, offset: Offset | null): void {
+  endSeek(seek: number, offset: Offset | null): void {
     if (seek !== this.#seeks || !this.#seeking) return;
     if (offset === null) this.#seeking = false;
     else this.move(offset);

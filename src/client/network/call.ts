@@ -17,7 +17,7 @@ export interface CallOptions {
 }
 
 /** The part of a reconnecting connection that a call needs. */
-export interface Carrier {
+export interface CallChannel {
   readonly options: { readonly world: World; readonly backoff: BackoffOptions };
   readonly isReady: boolean;
   readonly closed: boolean;
@@ -56,7 +56,7 @@ const TRANSIENT_FAULTS: ReadonlySet<FaultCode> = new Set([
 ]);
 
 export class Call implements ResponseHandler {
-  readonly #connection: Carrier;
+  readonly #connection: CallChannel;
   readonly #request: Request;
   readonly #signal: AbortSignal | undefined;
   readonly #resolve: (reply: Reply) => void;
@@ -70,7 +70,7 @@ export class Call implements ResponseHandler {
   #ended = false;
 
   constructor(
-    connection: Carrier,
+    connection: CallChannel,
     request: Request,
     options: CallOptions,
     resolve: (reply: Reply) => void,

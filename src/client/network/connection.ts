@@ -11,9 +11,9 @@ import { FrameAssembler } from './assembler.ts';
 import {
   type Answered,
   type Greeting,
-  measureAnswer,
-  readAnswer,
+  measureResponse,
   readGreeting,
+  readResponse,
   writeHello,
   writeRequest,
 } from './wire.ts';
@@ -44,7 +44,7 @@ export interface ConnectionEvents {
 
 interface Entry {
   readonly request: Request;
-  readonly asker: ResponseHandler;
+  readonly handler: ResponseHandler;
   dueMs: number;
 }
 
@@ -67,7 +67,7 @@ export class Connection {
   constructor(options: ConnectionOptions, events: ConnectionEvents) {
     this.#options = options;
     this.#events = events;
-    this.#assembler = new FrameAssembler(measureAnswer);
+    this.#assembler = new FrameAssembler(measureResponse);
     this.#stopTimer = options.clock.after(options.connectTimeoutMs, () => this.close(this.#unreachable('no response')));
     this.#socket = options.transport.open(options.server, {
       opened: () => this.#sendHello(),
@@ -82,7 +82,7 @@ export class Connection {
    * ready.
    */
   submit(request: Request, handler: ResponseHandler): void {
-    const entry: Entry = { request, asker: handler, dueMs: 0 };
+    const entry: Entry = { request, handler, dueMs: 0 };
     if (this.#state === 'ready') {
       this.#waiting.push(entry);
       this.#flush();
@@ -119,7 +119,7 @@ export class Connection {
       this.#onHandshake(frame);
       return;
     }
-    const response = readAnswer(frame);
+    const response = readResponse(frame);
     if (response.ok) this.#onResponse(response.value);
     else this.close(CallboardError.from(response.fault));
   }
@@ -140,7 +140,7 @@ export class Connection {
     const entry = this.#pending.get(correlation);
     if (entry !== undefined) {
       this.#pending.delete(correlation);
-      entry.asker.done(reply);
+      entry.handler.done(reply);
     } else if (reply.call === 'refused') {
       // The node sends an unsolicited error to explain why it is closing the connection.
       this.close(CallboardError.from(reply.fault));
@@ -170,7 +170,7 @@ export class Connection {
       this.#writable = this.#socket.write(frames);
     } else {
       this.#writable = this.#socket.write(frames);
-      entry.asker.done({ call: 'produce', parts: [] });
+      entry.handler.done({ call: 'produce', parts: [] });
     }
   }
 
@@ -201,9 +201,9 @@ export class Connection {
     const sent = [...this.#pending.values()];
     this.#pending.clear();
     this.#events.closed(failure);
-    for (const entry of sent) entry.asker.lost(failure, true);
+    for (const entry of sent) entry.handler.lost(failure, true);
     for (let next = this.#waiting.shift(); next !== undefined; next = this.#waiting.shift())
-      next.asker.lost(failure, false);
+      next.handler.lost(failure, false);
   }
 
   #unreachable(why: string, cause?: Error): CallboardError {

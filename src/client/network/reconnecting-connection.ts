@@ -7,11 +7,11 @@ import { CallboardError } from '../errors.ts';
 import type { ServerAddress, World } from '../ports.ts';
 import { Gate } from '../wait.ts';
 import { Backoff, type BackoffOptions } from './backoff.ts';
-import { Call, type CallOptions, type Carrier } from './call.ts';
+import { Call, type CallChannel, type CallOptions } from './call.ts';
 import { Connection, type ResponseHandler } from './connection.ts';
 import type { Greeting } from './wire.ts';
 
-export interface LinkOptions {
+export interface ReconnectOptions {
   readonly world: World;
   /** Tried in round-robin order. */
   readonly servers: readonly ServerAddress[];
@@ -21,8 +21,8 @@ export interface LinkOptions {
   readonly backoff: BackoffOptions;
 }
 
-export class ReconnectingConnection implements Carrier {
-  readonly options: LinkOptions;
+export class ReconnectingConnection implements CallChannel {
+  readonly options: ReconnectOptions;
   readonly #backoff: Backoff;
   readonly #ready = new Gate();
   readonly #listeners = new Set<() => void>();
@@ -33,7 +33,7 @@ export class ReconnectingConnection implements Carrier {
   #lastFailure: CallboardError | null = null;
   #stopTimer: (() => void) | null = null;
 
-  constructor(options: LinkOptions) {
+  constructor(options: ReconnectOptions) {
     this.options = options;
     this.#backoff = new Backoff(options.world.random, options.backoff);
     this.#connect();

@@ -4,7 +4,7 @@ import { Decoder, Encoder } from '@msgpack/msgpack';
 import { failed, ok, type Result } from '../../model/faults.ts';
 import { FRAME_BYTES_MAX } from '../../model/limits.ts';
 import type { HelloAnswer } from '../../protocols/native/calls/hello.ts';
-import { type Answer, decodeAnswer, encodeHello, encodeRequest } from '../../protocols/native/codec.ts';
+import { type DecodedResponse, decodeResponse, encodeHello, encodeRequest } from '../../protocols/native/codec.ts';
 import { type FieldsCodec, FRAME_VERSION, measure, openFrame } from '../../protocols/native/frame.ts';
 import type { Reply, Request } from '../../protocols/request.ts';
 
@@ -37,7 +37,7 @@ export interface Answered {
 }
 
 /** Returns the length of the response frame that starts with `head`, or 0 if more bytes are needed. */
-export const measureAnswer = (head: Uint8Array): Result<number> => measure(head, RESPONSE_BYTES_MAX);
+export const measureResponse = (head: Uint8Array): Result<number> => measure(head, RESPONSE_BYTES_MAX);
 
 export function writeHello(clientId: string): readonly Uint8Array[] {
   return encodeHello(msgpack, 0, { versions: [FRAME_VERSION], client: clientId, features: [] });
@@ -58,7 +58,7 @@ export function writeRequest(correlation: number, request: Request): readonly Ui
 }
 
 /** Decodes a response. Its byte fields are views of `frame`. */
-export function readAnswer(frame: Uint8Array): Result<Answered> {
+export function readResponse(frame: Uint8Array): Result<Answered> {
   const read = readFrame(frame);
   if (!read.ok) return read;
   const { answer: response, correlation } = read.value;
@@ -67,9 +67,9 @@ export function readAnswer(frame: Uint8Array): Result<Answered> {
     : failed('BAD_FRAME', 'unexpected second hello response');
 }
 
-function readFrame(bytes: Uint8Array): Result<{ readonly correlation: number; readonly answer: Answer }> {
+function readFrame(bytes: Uint8Array): Result<{ readonly correlation: number; readonly answer: DecodedResponse }> {
   const frame = openFrame(bytes);
   if (!frame.ok) return frame;
-  const response = decodeAnswer(msgpack, frame.value);
+  const response = decodeResponse(msgpack, frame.value);
   return response.ok ? ok({ correlation: frame.value.correlation, answer: response.value }) : response;
 }

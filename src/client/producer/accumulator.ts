@@ -16,7 +16,7 @@ import { pauseMs } from '../network/backoff.ts';
 import type { World } from '../ports.ts';
 import type { Topics } from '../topics.ts';
 import type { Receipt } from './delivery.ts';
-import { type Batch, PartitionQueue, type Round } from './partition-queue.ts';
+import { type Batch, type FlushGroup, PartitionQueue } from './partition-queue.ts';
 import { checkPartition, type Partitioner, partitionOfKey, Sticky } from './partitioner.ts';
 
 export interface AccumulatorOptions {
@@ -35,7 +35,7 @@ export interface Outgoing {
   readonly receipt: Receipt | null;
   /** Size charged against the producer's memory limit. */
   readonly bytes: number;
-  readonly round: Round;
+  readonly round: FlushGroup;
   /** Delivery deadline on the monotonic clock. */
   readonly deadlineMs: number;
 }
@@ -50,11 +50,11 @@ export interface AccumulatorEvents {
 }
 
 interface OpenBatch {
-  readonly sink: TopicState;
-  readonly lane: PartitionQueue;
+  readonly topicState: TopicState;
+  readonly queue: PartitionQueue;
   readonly builder: BatchBuilder;
   readonly receipts: Receipt[];
-  readonly round: Round;
+  readonly round: FlushGroup;
   readonly openedMs: number;
   readonly deadlineMs: number;
   readonly bytesMax: number;
@@ -67,7 +67,7 @@ interface TopicState {
   readonly waiting: Fifo<Outgoing>;
   readonly sticky: Sticky;
   topic: Topic | null;
-  lanes: (PartitionQueue | undefined)[];
+  queues: (PartitionQueue | undefined)[];
   open: (OpenBatch | undefined)[];
   resolving: boolean;
   /** Set when a batch closes, so that cached metadata is rechecked once per batch rather than per message. */
@@ -148,7 +148,7 @@ export class Accumulator {
         waiting: new Fifo(),
         sticky,
         topic: null,
-        lanes: [],
+        queues: [],
         open: [],
         resolving: false,
         stale: false,
@@ -173,9 +173,9 @@ export class Accumulator {
   /** Applies new metadata. A recreated topic gets new partition queues. */
   #applyMetadata(topicState: TopicState, topic: Topic | undefined): void {
     if (topic === undefined || topic === topicState.topic) return;
-    if (topicState.lanes.some((queue) => queue !== undefined && queue.topic !== topic.id)) {
+    if (topicState.queues.some((queue) => queue !== undefined && queue.topic !== topic.id)) {
       for (const open of topicState.open) if (open !== undefined) this.#seal(open);
-      topicState.lanes = [];
+      topicState.queues = [];
     }
     topicState.topic = topic;
   }
@@ -247,8 +247,8 @@ export class Accumulator {
       this.#seal(open);
     }
     const fresh: OpenBatch = {
-      sink: topicState,
-      lane: this.#queueOf(topicState, topic, partition),
+      topicState,
+      queue: this.#queueOf(topicState, topic, partition),
       builder: this.#spare.pop() ?? new BatchBuilder(),
       receipts: [],
       round: outgoing.round,
@@ -271,9 +271,9 @@ export class Accumulator {
 
   #queueOf(topicState: TopicState, topic: Topic, partition: number): PartitionQueue {
     const queue =
-      topicState.lanes[partition] ??
+      topicState.queues[partition] ??
       new PartitionQueue(topic.name, topic.id, partition as PartitionIndex, this.#options.idempotent);
-    topicState.lanes[partition] = queue;
+    topicState.queues[partition] = queue;
     return queue;
   }
 
@@ -289,7 +289,7 @@ export class Accumulator {
 
   /** Closes a batch and advances the sticky partitioner. */
   #seal(open: OpenBatch): void {
-    const { sink: topicState, lane: queue, builder, receipts, round, memoryBytes, deadlineMs } = open;
+    const { topicState, queue, builder, receipts, round, memoryBytes, deadlineMs } = open;
     this.#open.delete(open);
     topicState.open[queue.partition] = undefined;
     topicState.sticky.turn(queue.partition, topicState.topic?.partitions.length ?? 1);
@@ -304,7 +304,7 @@ export class Accumulator {
     topicState.stale = true;
     const start = { sequence: -1, uncertain: false, state: 'queued', attempts: 0, lastError: null } as const;
     this.#sealed = true;
-    this.#events.closed({ lane: queue, bytes, count, receipts, memoryBytes, deadlineMs, round, ...start });
+    this.#events.closed({ queue, bytes, count, receipts, memoryBytes, deadlineMs, round, ...start });
   }
 
   /** Must be the caller's last step: sending can free memory, which re-enters `add` with blocked messages. */

@@ -15,16 +15,16 @@ import { CallboardError } from '../errors.ts';
 import type { Receipt } from './delivery.ts';
 
 /** The id and epoch that the node assigned to an idempotent producer. */
-export interface Identity {
+export interface ProducerIdentity {
   readonly producerId: ProducerId;
   readonly epoch: ProducerEpoch;
 }
 
 /** In-flight limit per partition. Equals the node's deduplication window, so that every retry is recognised. */
-export const LANE_IN_FLIGHT_MAX = PRODUCER_BATCHES_KEPT;
+export const PARTITION_IN_FLIGHT_MAX = PRODUCER_BATCHES_KEPT;
 
 /** The records sent between two flushes. */
-export interface Round {
+export interface FlushGroup {
   /** Number of records not yet acknowledged or failed. */
   left: number;
   /** True once a flush is waiting for these records, so they skip the linger delay. */
@@ -33,7 +33,7 @@ export interface Round {
 
 /** A closed batch, tracked until it is settled (acknowledged or failed). */
 export interface Batch {
-  readonly lane: PartitionQueue;
+  readonly queue: PartitionQueue;
   readonly bytes: Uint8Array;
   readonly count: number;
   readonly receipts: readonly Receipt[];
@@ -41,7 +41,7 @@ export interface Batch {
   readonly memoryBytes: number;
   /** Monotonic time at which the batch fails with TIMED_OUT or DISK_FULL. */
   readonly deadlineMs: number;
-  readonly round: Round;
+  readonly round: FlushGroup;
   /** Base sequence, or -1 if not yet sent under the current producer id. */
   sequence: number;
   /** True if an attempt had an unknown outcome, so the node may have stored the batch. */
@@ -62,7 +62,7 @@ export class PartitionQueue {
   readonly topic: TopicId;
   readonly partition: PartitionIndex;
   readonly idempotent: boolean;
-  identity: Identity | null = null;
+  identity: ProducerIdentity | null = null;
   /** True while the queue needs a new producer id. */
   renewing = false;
   /** End of the retry backoff, on the monotonic clock. */
@@ -85,7 +85,7 @@ export class PartitionQueue {
   }
 
   /** Unsettled batches in send order. */
-  get queue(): readonly Batch[] {
+  get batches(): readonly Batch[] {
     return this.#queue;
   }
 
@@ -106,7 +106,7 @@ export class PartitionQueue {
 
   /** Returns the next batch to send, or null if none may be sent now. */
   next(nowMs: number): Batch | null {
-    if (this.pausedUntilMs > nowMs || this.#inFlight >= LANE_IN_FLIGHT_MAX) return null;
+    if (this.pausedUntilMs > nowMs || this.#inFlight >= PARTITION_IN_FLIGHT_MAX) return null;
     if (this.#draining && this.#inFlight > 0) return null;
     if (this.idempotent && (this.identity === null || this.renewing)) return null;
     // The node accepts any sequence from an unknown producer, so a second in-flight batch could overtake the first.
@@ -164,7 +164,7 @@ export class PartitionQueue {
   }
 
   /** Switches to a new producer id. Returns the batches with an unknown outcome, which the caller must fail. */
-  adopt(identity: Identity): readonly Batch[] {
+  adopt(identity: ProducerIdentity): readonly Batch[] {
     const unknown = this.#queue.filter((batch) => batch.uncertain);
     this.identity = identity;
     this.renewing = false;
@@ -205,6 +205,6 @@ export class PartitionQueue {
   }
 }
 
-function producerOf(identity: Identity, baseSequence: number): BatchProducer {
+function producerOf(identity: ProducerIdentity, baseSequence: number): BatchProducer {
   return { producerId: identity.producerId, producerEpoch: identity.epoch, baseSequence };
 }

@@ -19,7 +19,7 @@ import type { Topics } from '../topics.ts';
 import { Gate } from '../wait.ts';
 import { Accumulator, type Outgoing } from './accumulator.ts';
 import { GroupDelivery, type Receipt, SingleDelivery } from './delivery.ts';
-import type { Batch, Round } from './partition-queue.ts';
+import type { Batch, FlushGroup } from './partition-queue.ts';
 import type { Partitioner } from './partitioner.ts';
 import { Sender } from './sender.ts';
 
@@ -75,8 +75,8 @@ export class Producer {
   readonly #blocked = new Fifo<Outgoing>();
   readonly #settled = new Gate();
   readonly #onClose: (producer: Producer) => void;
-  #rounds: Round[] = [];
-  #round: Round = { left: 0, flushed: false };
+  #rounds: FlushGroup[] = [];
+  #round: FlushGroup = { left: 0, flushed: false };
   #usedBytes = 0;
   #closing: Promise<void> | null = null;
   #cancelSweep: (() => void) | null = null;
@@ -256,13 +256,13 @@ export class Producer {
   }
 
   #stored(batch: Batch, baseOffset: number): void {
-    const { topicName, partition } = batch.lane;
+    const { topicName, partition } = batch.queue;
     for (const receipt of batch.receipts) receipt.delivered(topicName, partition, baseOffset);
     this.#release(batch.memoryBytes, batch.round, batch.count);
   }
 
   #failed(batch: Batch, error: CallboardError): void {
-    const topic = batch.lane.topicName;
+    const topic = batch.queue.topicName;
     for (const receipt of batch.receipts) receipt.failed(error);
     if (CHANGED.has(error.code)) this.#accumulator.forget(topic);
     this.#options.onError?.(error, { topic, messages: batch.count });
@@ -283,7 +283,7 @@ export class Producer {
     this.#settled.open();
   }
 
-  #release(bytes: number, round: Round, count: number): void {
+  #release(bytes: number, round: FlushGroup, count: number): void {
     this.#usedBytes -= bytes;
     round.left -= count;
     this.#admit();

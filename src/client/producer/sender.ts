@@ -9,7 +9,7 @@ import { CallboardError, toError } from '../errors.ts';
 import { Backoff, pauseMs } from '../network/backoff.ts';
 import type { ResponseHandler } from '../network/connection.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
-import type { Batch, Identity, PartitionQueue, Verdict } from './partition-queue.ts';
+import type { Batch, PartitionQueue, ProducerIdentity, Verdict } from './partition-queue.ts';
 
 export interface SenderOptions {
   readonly acks: Acks;
@@ -40,7 +40,7 @@ export class Sender {
   /** Partition queues with queued or in-flight batches. */
   readonly #busy = new Set<PartitionQueue>();
   readonly #stopListening: () => void;
-  #identity: Identity | null = null;
+  #identity: ProducerIdentity | null = null;
   #requesting = false;
   #pumping = false;
   #cancelSweep: (() => void) | null = null;
@@ -63,8 +63,8 @@ export class Sender {
 
   /** Queues a closed batch for the next {@link pump}. */
   add(batch: Batch): void {
-    batch.lane.enqueue(batch);
-    this.#busy.add(batch.lane);
+    batch.queue.enqueue(batch);
+    this.#busy.add(batch.queue);
     this.#sweepLater();
   }
 
@@ -87,7 +87,7 @@ export class Sender {
     this.#stopListening();
     this.#cancelSweep?.();
     this.#cancelWake?.();
-    for (const queue of this.#busy) for (const batch of [...queue.queue]) this.#fail(batch, error);
+    for (const queue of this.#busy) for (const batch of [...queue.batches]) this.#fail(batch, error);
   }
 
   /** Collects the batches for one request, at most one per partition. */
@@ -112,7 +112,7 @@ export class Sender {
   }
 
   #send(batches: readonly Batch[]): void {
-    const parts = batches.map(({ lane: queue, bytes }) => ({
+    const parts = batches.map(({ queue, bytes }) => ({
       topic: queue.topic,
       partition: queue.partition,
       batch: bytes,
@@ -145,22 +145,22 @@ export class Sender {
   }
 
   #stored(batch: Batch, baseOffset: number): void {
-    if (batch.lane.stored(batch)) this.#events.stored(batch, baseOffset);
-    this.#removeIfIdle(batch.lane);
+    if (batch.queue.stored(batch)) this.#events.stored(batch, baseOffset);
+    this.#removeIfIdle(batch.queue);
   }
 
   #refused(batch: Batch, refusal: Fault): void {
-    this.#applyVerdict(batch, batch.lane.refused(batch, refusal), true);
+    this.#applyVerdict(batch, batch.queue.refused(batch, refusal), true);
   }
 
   #lost(batches: readonly Batch[], error: CallboardError, sent: boolean): void {
     // No backoff here, because the connection already backs off before reconnecting.
-    for (const batch of batches) this.#applyVerdict(batch, batch.lane.lost(batch, error, sent), false);
+    for (const batch of batches) this.#applyVerdict(batch, batch.queue.lost(batch, error, sent), false);
     this.pump();
   }
 
   #applyVerdict(batch: Batch, verdict: Verdict | null, pause: boolean): void {
-    const { lane: queue } = batch;
+    const { queue } = batch;
     if (verdict === 'fail') this.#fail(batch, batch.lastError ?? new CallboardError('INTERNAL', 'the batch failed'));
     else if (verdict !== null && pause) this.#pause(queue);
     this.#removeIfIdle(queue);
@@ -174,8 +174,8 @@ export class Sender {
   }
 
   #fail(batch: Batch, error: CallboardError): void {
-    if (batch.lane.settle(batch)) this.#events.failed(batch, error);
-    this.#removeIfIdle(batch.lane);
+    if (batch.queue.settle(batch)) this.#events.failed(batch, error);
+    this.#removeIfIdle(batch.queue);
   }
 
   #removeIfIdle(queue: PartitionQueue): void {
@@ -211,7 +211,7 @@ export class Sender {
     this.#requesting = false;
     if (this.#closed) return;
     for (const queue of this.#busy) {
-      for (const batch of [...queue.queue]) {
+      for (const batch of [...queue.batches]) {
         batch.lastError = error;
         if (!error.retryable) this.#fail(batch, error);
       }
@@ -244,14 +244,14 @@ export class Sender {
   #expire(): void {
     const now = this.#nowMs();
     for (const queue of this.#busy) {
-      for (const batch of [...queue.queue]) if (batch.deadlineMs <= now) this.#fail(batch, this.#overdue(batch));
+      for (const batch of [...queue.batches]) if (batch.deadlineMs <= now) this.#fail(batch, this.#overdue(batch));
     }
     this.pump();
   }
 
   #overdue(batch: Batch): CallboardError {
-    const cause = batch.lastError ?? batch.lane.refusal ?? this.#connection.failure;
-    const where = `${batch.lane.topicName}/${batch.lane.partition}`;
+    const cause = batch.lastError ?? batch.queue.refusal ?? this.#connection.failure;
+    const where = `${batch.queue.topicName}/${batch.queue.partition}`;
     const why = cause === null ? 'no response yet' : cause.message;
     // DISK_FULL implies that nothing was stored, so a batch with an unknown outcome reports TIMED_OUT.
     const code = cause?.code === 'DISK_FULL' && !batch.uncertain ? 'DISK_FULL' : 'TIMED_OUT';
@@ -263,7 +263,7 @@ export class Sender {
   }
 }
 
-function partOf(reply: ProduceReply, { lane: queue }: Batch): ProduceReply['parts'][number] | undefined {
+function partOf(reply: ProduceReply, { queue }: Batch): ProduceReply['parts'][number] | undefined {
   return reply.parts.find((part) => part.topic === queue.topic && part.partition === queue.partition);
 }
 

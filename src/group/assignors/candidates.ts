@@ -1,6 +1,6 @@
 /** Input and output types shared by the assignors. */
 import type { TopicId } from '../../model/ids.ts';
-import { type PartitionKey, placeKey } from '../partition-sets.ts';
+import { type PartitionKey, partitionKey } from '../partition-sets.ts';
 
 export interface Candidate {
   readonly member: string;
@@ -27,6 +27,6 @@ export function subscribersOf(topic: TopicId, candidates: readonly Candidate[]):
 export function placesOf(topics: readonly TopicShape[]): PartitionKey[] {
   const places: PartitionKey[] = [];
   for (const { topic, partitions } of topics)
-    for (let partition = 0; partition < partitions; partition++) places.push(placeKey(topic, partition));
+    for (let partition = 0; partition < partitions; partition++) places.push(partitionKey(topic, partition));
   return places;
 }

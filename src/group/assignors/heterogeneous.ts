@@ -4,7 +4,7 @@
  * the actual partitions are chosen in one pass at the end.
  */
 import type { TopicId } from '../../model/ids.ts';
-import { type PartitionKey, placeKey, topicOf } from '../partition-sets.ts';
+import { type PartitionKey, partitionKey, topicOf } from '../partition-sets.ts';
 import { type Assignment, type Candidate, subscribersOf, type TopicShape } from './candidates.ts';
 
 interface Pool {
@@ -60,7 +60,7 @@ function poolsByTopic(
     };
     bySubscribers.set(key, pool);
     byTopic.set(topic, pool);
-    for (let partition = 0; partition < partitions; partition++) pool.unassigned.add(placeKey(topic, partition));
+    for (let partition = 0; partition < partitions; partition++) pool.unassigned.add(partitionKey(topic, partition));
   }
   return byTopic;
 }

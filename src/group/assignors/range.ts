@@ -2,7 +2,7 @@
  * The range assignor splits each topic into consecutive ranges, so topics with equal partition counts are
  * co-partitioned.
  */
-import { type PartitionKey, placeKey } from '../partition-sets.ts';
+import { type PartitionKey, partitionKey } from '../partition-sets.ts';
 import { type Assignment, type Candidate, subscribersOf, type TopicShape } from './candidates.ts';
 
 export function assignRange(candidates: readonly Candidate[], topics: readonly TopicShape[]): Assignment {
@@ -13,7 +13,7 @@ export function assignRange(candidates: readonly Candidate[], topics: readonly T
     for (const [order, index] of subscribers.entries()) {
       // Rounding up gives the extra partitions to the first members.
       const end = next + Math.ceil((partitions - next) / (subscribers.length - order));
-      for (; next < end; next++) assignment[index]?.add(placeKey(topic, next));
+      for (; next < end; next++) assignment[index]?.add(partitionKey(topic, next));
     }
   }
   return assignment;

@@ -15,11 +15,11 @@ import {
   bytesOf,
   type ClassicMember,
   type Effect,
-  EXPECTED_BYTES,
-  type Given,
+  type MemberAssignment,
   mayRead,
+  NO_ASSIGNMENT,
   NO_BYTES,
-  NOTHING,
+  PENDING_MEMBER_BYTES,
 } from './member.ts';
 
 export class ClassicGroup {
@@ -112,7 +112,7 @@ export class ClassicGroup {
   }
 
   /** True if every member supports one same protocol out of `offered`. */
-  agrees(offered: readonly Protocol[]): boolean {
+  supportsAny(offered: readonly Protocol[]): boolean {
     return this.#membership.agrees(offered);
   }
 
@@ -148,12 +148,12 @@ export class ClassicGroup {
   }
 
   expect(id: string, until: number): void {
-    this.#shared.bytes += EXPECTED_BYTES;
+    this.#shared.bytes += PENDING_MEMBER_BYTES;
     this.#pending.set(id, until);
   }
 
   /** Replaces a static member, fencing the old member id and transferring leadership. */
-  succeed(old: ClassicMember, successor: ClassicMember): void {
+  replaceStatic(old: ClassicMember, successor: ClassicMember): void {
     const led = this.leader === old.id;
     this.#remove(old, 'FENCED_INSTANCE', `${successor.id} has taken over instance id ${old.instance}`);
     this.#membership.add(successor);
@@ -193,7 +193,7 @@ export class ClassicGroup {
 
   #removePending(id: string): boolean {
     if (!this.#pending.delete(id)) return false;
-    this.#shared.bytes -= EXPECTED_BYTES;
+    this.#shared.bytes -= PENDING_MEMBER_BYTES;
     return true;
   }
 
@@ -202,7 +202,7 @@ export class ClassicGroup {
   }
 
   /** Emits a JoinGroup response for the current generation. */
-  welcome(member: ClassicMember, request: number, more: Partial<Joined> = {}): void {
+  respondToJoin(member: ClassicMember, request: number, more: Partial<Joined> = {}): void {
     const leads = this.leader === member.id;
     const { id } = member;
     const base = { member: id, generation: this.#generation, protocolType: this.#protocolType };
@@ -212,7 +212,7 @@ export class ClassicGroup {
   }
 
   /** Emits a JoinGroup error response that carries only the new member id (KIP-394). */
-  name(request: number, id: string, reason: Fault): void {
+  requireMemberId(request: number, id: string, reason: Fault): void {
     const nothing = { generation: -1, protocolType: '', protocol: '', leader: '', skip: false, members: [] };
     this.#effects.push({ type: 'joined', request, joined: { member: id, fault: reason, ...nothing } });
   }
@@ -233,20 +233,21 @@ export class ClassicGroup {
   }
 
   /** Installs the leader's assignment and responds to the pending SyncGroup requests. */
-  settle(assignments: ReadonlyMap<string, Given>, now: number): void {
+  applyAssignments(assignments: ReadonlyMap<string, MemberAssignment>, now: number): void {
     assert(this.#phase === 'completing', `group ${this.group} is assigned while ${this.#phase}`);
     this.#phase = 'stable';
-    for (const member of this.members.values()) this.#membership.change(member, assignments.get(member.id) ?? NOTHING);
+    for (const member of this.members.values())
+      this.#membership.change(member, assignments.get(member.id) ?? NO_ASSIGNMENT);
     this.persist();
     for (const member of this.members.values()) {
       if (member.syncing === null) continue;
-      this.give(member, member.syncing);
+      this.respondToSync(member, member.syncing);
       member.syncing = null;
       member.dueAt = now + member.sessionMs;
     }
   }
 
-  give(member: ClassicMember, request: number): void {
+  respondToSync(member: ClassicMember, request: number): void {
     const synced = { protocolType: this.#protocolType, protocol: this.#protocol, assignment: member.assignment };
     this.#effects.push({ type: 'synced', request, synced });
   }
@@ -375,10 +376,10 @@ export class ClassicGroup {
     this.#syncUntil = now + this.#membership.rebalanceMs;
     this.#record({ group: this.group, type: 'epoch', epoch: this.#generation });
     for (const member of this.members.values()) {
-      this.#membership.change(member, NOTHING);
+      this.#membership.change(member, NO_ASSIGNMENT);
       this.#unsynced.add(member.id);
       if (member.joining !== null) {
-        this.welcome(member, member.joining);
+        this.respondToJoin(member, member.joining);
         member.dueAt = now + member.sessionMs;
       }
       member.joining = null;

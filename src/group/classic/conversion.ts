@@ -8,7 +8,7 @@ import type { NamedPartitions } from '../../model/group.ts';
 import { viewOf } from '../consumer/reconcile.ts';
 import type { Group } from '../group.ts';
 import type { Groups, Topics } from '../groups.ts';
-import { type PartitionKey, packPartitions, placeKey, toTopicPartitions } from '../partition-sets.ts';
+import { type PartitionKey, packPartitions, partitionKey, toTopicPartitions } from '../partition-sets.ts';
 import type { GroupRecord, Subscription } from '../record.ts';
 import type { ClassicGroup } from './classic-group.ts';
 import { type ClassicMember, CONSUMER, NO_BYTES } from './member.ts';
@@ -59,7 +59,7 @@ export function* downgrade(group: Group, topics: Topics): Generator<GroupRecord,
   const { name, epoch } = group;
   const protocol = commonProtocol(classicMembers.map(({ subscription }) => subscription));
   // Read the assignments first, because removing a member clears them.
-  const held = classicMembers.map(({ assigned, revoking }) => namedPlaces([...assigned, ...revoking], topics));
+  const held = classicMembers.map(({ assigned, revoking }) => toNamedPartitions([...assigned, ...revoking], topics));
   for (const { id: member } of classicMembers) yield { group: name, type: 'gone', member };
   yield { group: name, type: 'generation', generation: epoch, protocolType: CONSUMER, protocol, leader: '' };
   for (const [index, { id: member, subscription }] of classicMembers.entries()) {
@@ -80,7 +80,7 @@ export function* downgrade(group: Group, topics: Topics): Generator<GroupRecord,
 }
 
 /** Groups partitions by topic name, omitting deleted topics. */
-export function namedPlaces(keys: Iterable<PartitionKey>, topics: Topics): NamedPartitions[] {
+export function toNamedPartitions(keys: Iterable<PartitionKey>, topics: Topics): NamedPartitions[] {
   return toTopicPartitions(keys).flatMap(({ topic, partitions }) => {
     const known = topics.byId(topic);
     return known === undefined ? [] : [{ topic: known.name, partitions }];
@@ -110,7 +110,7 @@ function ownedPartitions(
 ): PartitionKey[][] {
   const taken = new Set<PartitionKey>();
   const take = (named: readonly NamedPartitions[] | null | undefined): PartitionKey[] => {
-    const free = [...knownPlaces(named ?? [], topics)].filter((key) => !taken.has(key));
+    const free = [...resolvePartitions(named ?? [], topics)].filter((key) => !taken.has(key));
     for (const key of free) taken.add(key);
     return free;
   };
@@ -119,13 +119,13 @@ function ownedPartitions(
 }
 
 /** Resolves topic names to partition keys, omitting partitions that do not exist. */
-export function knownPlaces(named: readonly NamedPartitions[], topics: Topics): Set<PartitionKey> {
+export function resolvePartitions(named: readonly NamedPartitions[], topics: Topics): Set<PartitionKey> {
   const keys = new Set<PartitionKey>();
   for (const { topic, partitions } of named) {
     const known = topics.byName(topic);
     if (known === undefined) continue;
     for (const partition of partitions)
-      if (partition >= 0 && partition < known.partitions) keys.add(placeKey(known.id, partition));
+      if (partition >= 0 && partition < known.partitions) keys.add(partitionKey(known.id, partition));
   }
   return keys;
 }

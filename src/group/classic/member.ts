@@ -46,12 +46,12 @@ export interface Joiner {
 }
 
 /** Identifies a member in a request. */
-export interface Named {
+export interface MemberIdentity {
   readonly member: string;
   readonly instance?: string;
 }
 /** The leader's assignment for one member. */
-export type Given = Pick<ClassicMember, 'assignment' | 'places'>;
+export type MemberAssignment = Pick<ClassicMember, 'assignment' | 'places'>;
 
 /** Output of a classic group. Effects must run in order, because responses depend on the preceding records. */
 export type Effect =
@@ -64,7 +64,7 @@ export type Effect =
 const TOPIC_OVERHEAD_BYTES = 64;
 
 export const NO_BYTES = new Uint8Array(0);
-export const NOTHING: Given = { assignment: NO_BYTES, places: [] };
+export const NO_ASSIGNMENT: MemberAssignment = { assignment: NO_BYTES, places: [] };
 
 /** The protocol type of Kafka consumers. */
 export const CONSUMER = 'consumer';
@@ -72,13 +72,17 @@ export const CONSUMER = 'consumer';
 /** Estimated fixed memory per member, so that many small members also count against the limit. */
 const MEMBER_OVERHEAD_BYTES = 512;
 /** Estimated memory per pending member id. */
-export const EXPECTED_BYTES = 256;
+export const PENDING_MEMBER_BYTES = 256;
 
 /** Estimated memory of a decoded partition list. */
 const placesBytes = (places: readonly NamedPartitions[] | null): number =>
   (places ?? []).reduce((sum, { partitions }) => sum + TOPIC_OVERHEAD_BYTES + 8 * partitions.length, 0);
 
-export const bytesOf = ({ protocols, assignment, places }: Pick<ClassicMember, 'protocols'> & Given): number =>
+export const bytesOf = ({
+  protocols,
+  assignment,
+  places,
+}: Pick<ClassicMember, 'protocols'> & MemberAssignment): number =>
   protocols.reduce(
     (sum, { metadata, topics, owned }) =>
       sum + metadata.length + topics.length * TOPIC_OVERHEAD_BYTES + placesBytes(owned),

@@ -6,20 +6,20 @@
 import { type Fault, failed, fault, ok, type Result } from '../../model/faults.ts';
 import type { InGeneration, Join, Joined, Sync, Synced } from '../../model/group.ts';
 import { CLIENT_ID_CHARS_MAX, GROUP_MEMBERS_MAX } from '../../model/limits.ts';
-import { type Steps, settle } from '../consumer/heartbeat.ts';
+import { refreshGroup, type Steps } from '../consumer/heartbeat.ts';
 import { isBehind, reconcile } from '../consumer/reconcile.ts';
-import { type Group, isGuest, type Member } from '../group.ts';
-import { type Groups, TOO_HEAVY, type Topics } from '../groups.ts';
+import { type Group, isClassicMember, type Member } from '../group.ts';
+import { type Groups, MEMORY_LIMIT_REACHED, type Topics } from '../groups.ts';
 import type { PartitionKey } from '../partition-sets.ts';
-import { knownPlaces, namedPlaces, subscriptionOf } from './conversion.ts';
-import { CONSUMER, type Named, NO_BYTES } from './member.ts';
+import { resolvePartitions, subscriptionOf, toNamedPartitions } from './conversion.ts';
+import { CONSUMER, type MemberIdentity, NO_BYTES } from './member.ts';
 import { checkJoin } from './requests.ts';
 
 /** Pending member ids are not tracked here, so only their length is checked: a client id, a hyphen and a UUID. */
 const MEMBER_ID_CHARS_MAX = CLIENT_ID_CHARS_MAX + 37;
 
 /** The joining client, with its existing or newly generated member id. */
-export interface Guest {
+export interface JoiningClient {
   readonly id: string;
   readonly client: string;
   readonly host: string;
@@ -29,7 +29,12 @@ export interface Guest {
  * Handles JoinGroup. If only classic members remain, this downgrades the group, and the caller must repeat the join
  * there.
  */
-export function* joinAsGuest(groups: Groups, topics: Topics, request: Join, { id, client, host }: Guest): Steps {
+export function* joinMixedGroup(
+  groups: Groups,
+  topics: Topics,
+  request: Join,
+  { id, client, host }: JoiningClient,
+): Steps {
   const group = groups.get(request.group);
   if (group === undefined) return fault('UNKNOWN_MEMBER', `group ${request.group} does not exist`);
   const existing = group.members.get(id);
@@ -49,10 +54,10 @@ export function* joinAsGuest(groups: Groups, topics: Topics, request: Join, { id
   const replaces = holder !== undefined && holder !== existing ? holder.id : null;
   if (existing === undefined || !sameJoinParameters(existing, request))
     yield { group: request.group, type: 'member', member: id, subscription, replaces };
-  yield* settle(groups, topics, request.group);
+  yield* refreshGroup(groups, topics, request.group);
   const classicMember = group.members.get(id);
   if (classicMember !== undefined)
-    yield* reconcileOnJoin(group, classicMember, knownPlaces(protocols[0]?.owned ?? [], topics));
+    yield* reconcileOnJoin(group, classicMember, resolvePartitions(protocols[0]?.owned ?? [], topics));
   return null;
 }
 
@@ -68,7 +73,7 @@ function* reconcileOnJoin(group: Group, classicMember: Member, owned: ReadonlySe
 
 /** The member must be a consumer with decodable metadata that shares a protocol with the other classic members. */
 function checkProtocols(group: Group, { protocolType, protocols }: Join): Fault | null {
-  const classicMembers = [...group.members.values()].filter(isGuest);
+  const classicMembers = [...group.members.values()].filter(isClassicMember);
   const common = protocols.some(({ name }) =>
     classicMembers.every(({ subscription }) => subscription.classic?.some((one) => one.name === name)),
   );
@@ -88,16 +93,19 @@ function checkMembership(
 ): Fault | null {
   if (holder !== undefined && request.member !== '' && holder.id !== request.member)
     return fault('FENCED_INSTANCE', `${holder.id} holds instance id ${request.instance} in ${group.name}`);
-  if (existing !== undefined && (!isGuest(existing) || existing.subscription.instance !== (request.instance ?? null)))
+  if (
+    existing !== undefined &&
+    (!isClassicMember(existing) || existing.subscription.instance !== (request.instance ?? null))
+  )
     return fault('UNKNOWN_MEMBER', `member id ${existing.id} is used by another member of ${group.name}`);
-  if (holder !== undefined && !isGuest(holder) && !holder.away)
+  if (holder !== undefined && !isClassicMember(holder) && !holder.away)
     return fault('MEMBER_EXISTS', `${holder.id} holds instance id ${request.instance} in ${group.name}`);
   if (existing !== undefined || holder !== undefined) return null;
   if (request.member !== '' && (request.instance !== undefined || request.member.length > MEMBER_ID_CHARS_MAX))
     return fault('UNKNOWN_MEMBER', `group ${group.name} has no member ${request.member}`);
   if (group.members.size >= GROUP_MEMBERS_MAX)
     return fault('GROUP_FULL', `group ${group.name} has ${GROUP_MEMBERS_MAX} members`);
-  return groups.heavy ? TOO_HEAVY : null;
+  return groups.atMemoryLimit ? MEMORY_LIMIT_REACHED : null;
 }
 
 function sameJoinParameters({ subscription }: Member, { protocols, sessionMs, rebalanceMs }: Join): boolean {
@@ -116,17 +124,17 @@ function same(a: Uint8Array, b: Uint8Array): boolean {
 }
 
 /** The JoinGroup response. It names no leader, so no client computes an assignment. */
-export function joinedAsGuest({ id, epoch, subscription }: Member): Joined {
+export function mixedJoinResponse({ id, epoch, subscription }: Member): Joined {
   const protocol = subscription.classic?.[0]?.name ?? '';
   return { member: id, generation: epoch, protocolType: CONSUMER, protocol, leader: '', skip: false, members: [] };
 }
 
 /** Handles SyncGroup: returns the member's assignment, unless it must rejoin first. */
-export function syncAsGuest(group: Group, topics: Topics, request: Sync): Result<Synced> {
+export function syncMixedGroup(group: Group, topics: Topics, request: Sync): Result<Synced> {
   const found = findInGeneration(group, request);
   if (!found.ok) return found;
   const classicMember = found.value;
-  const { protocol } = joinedAsGuest(classicMember);
+  const { protocol } = mixedJoinResponse(classicMember);
   const { protocolType = CONSUMER } = request;
   if (protocolType !== CONSUMER || (request.protocol ?? protocol) !== protocol)
     return failed(
@@ -136,11 +144,16 @@ export function syncAsGuest(group: Group, topics: Topics, request: Sync): Result
   // A member that must revoke partitions learns so from this response, even though its epoch is behind.
   if (classicMember.epoch < group.epoch && classicMember.revoking.size === 0)
     return failed('REBALANCE_IN_PROGRESS', `group ${group.name} is being rebalanced`);
-  return ok({ protocolType, protocol, assignment: NO_BYTES, places: namedPlaces(classicMember.assigned, topics) });
+  return ok({
+    protocolType,
+    protocol,
+    assignment: NO_BYTES,
+    places: toNamedPartitions(classicMember.assigned, topics),
+  });
 }
 
 /** Handles Heartbeat. An `ok` result renews the session, even if its value is REBALANCE_IN_PROGRESS. */
-export function keepGuest(group: Group, request: InGeneration): Result<Fault | null> {
+export function heartbeatMixedGroup(group: Group, request: InGeneration): Result<Fault | null> {
   const found = findInGeneration(group, request);
   if (!found.ok) return found;
   return ok(
@@ -149,20 +162,20 @@ export function keepGuest(group: Group, request: InGeneration): Result<Fault | n
 }
 
 /** Finds the member, of either protocol, that a LeaveGroup entry names by member id or instance id. */
-export function leaving(group: Group, named: Named): Result<Member> {
+export function leaving(group: Group, named: MemberIdentity): Result<Member> {
   if (named.member !== '') return memberOf(group, named);
   const holder = named.instance === undefined ? undefined : group.holder(named.instance);
   if (holder !== undefined) return ok(holder);
   return failed('UNKNOWN_MEMBER', `${group.name} has no member with instance id ${named.instance}`);
 }
 
-function findClassicMember(group: Group, named: Named): Result<Member> {
+function findClassicMember(group: Group, named: MemberIdentity): Result<Member> {
   const found = memberOf(group, named);
-  if (!found.ok || isGuest(found.value)) return found;
+  if (!found.ok || isClassicMember(found.value)) return found;
   return failed('UNKNOWN_MEMBER', `group ${group.name} has no classic member ${named.member}`);
 }
 
-function memberOf(group: Group, { member: id, instance }: Named): Result<Member> {
+function memberOf(group: Group, { member: id, instance }: MemberIdentity): Result<Member> {
   const holder = instance === undefined ? undefined : group.holder(instance);
   if (holder !== undefined && holder.id !== id)
     return failed('FENCED_INSTANCE', `${holder.id} holds instance id ${instance} in ${group.name}`);

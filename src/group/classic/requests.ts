@@ -16,7 +16,14 @@ import {
 } from '../../model/limits.ts';
 import type { Groups } from '../groups.ts';
 import type { ClassicGroup } from './classic-group.ts';
-import { bytesOf, type ClassicMember, type Joiner, type Named, NOTHING, sameProtocols } from './member.ts';
+import {
+  bytesOf,
+  type ClassicMember,
+  type Joiner,
+  type MemberIdentity,
+  NO_ASSIGNMENT,
+  sameProtocols,
+} from './member.ts';
 
 /** Timeout for a member's first join, during which it cannot send heartbeats. */
 const FIRST_JOIN_MS_MAX = 300_000;
@@ -25,10 +32,10 @@ const FIRST_JOIN_MS_MAX = 300_000;
 export function join(groups: Groups, params: Join, joiner: Joiner, now: number): Fault | null {
   const error = checkJoin(params) ?? checkAdmission(groups, params);
   if (error !== null) return error;
-  const known = groups.barriers.get(params.group);
+  const known = groups.classicGroups.get(params.group);
   if (known === undefined && params.member !== '')
     return fault('UNKNOWN_MEMBER', `group ${params.group} has no member ${params.member}`);
-  const classicGroup = groups.barriers.open(params.group, groups.get(params.group));
+  const classicGroup = groups.classicGroups.open(params.group, groups.get(params.group));
   return params.member === ''
     ? joinNewMember(classicGroup, params, joiner, now)
     : rejoin(classicGroup, params, joiner, now);
@@ -46,7 +53,7 @@ export function checkJoin(params: Join): Fault | null {
     return fault('INVALID_REQUEST', `instance id must have 1 to ${CLIENT_ID_CHARS_MAX} characters`);
   if (params.protocolType === '' || params.protocols.length === 0)
     return fault('INCONSISTENT_PROTOCOL', 'a protocol type and at least one protocol are required');
-  if (params.protocols.length > MEMBER_PROTOCOLS_MAX || bytesOf({ ...params, ...NOTHING }) > MEMBER_BYTES_MAX)
+  if (params.protocols.length > MEMBER_PROTOCOLS_MAX || bytesOf({ ...params, ...NO_ASSIGNMENT }) > MEMBER_BYTES_MAX)
     return fault(
       'INVALID_REQUEST',
       `a member may have at most ${MEMBER_PROTOCOLS_MAX} protocols and ${MEMBER_BYTES_MAX} bytes of metadata`,
@@ -58,11 +65,11 @@ export function checkJoin(params: Join): Fault | null {
 function checkAdmission(groups: Groups, params: Join): Fault | null {
   const group = groups.get(params.group);
   assert((group?.members.size ?? 0) === 0, `${params.group} is not a classic group`);
-  const classicGroup = groups.barriers.get(params.group);
+  const classicGroup = groups.classicGroups.get(params.group);
   if (classicGroup === undefined && group === undefined && groups.full)
     return fault('INVALID_REQUEST', `cannot create group ${params.group}: too many groups; delete unused ones`);
   if (classicGroup !== undefined && classicGroup.members.size > 0) {
-    if (params.protocolType !== classicGroup.protocolType || !classicGroup.agrees(params.protocols))
+    if (params.protocolType !== classicGroup.protocolType || !classicGroup.supportsAny(params.protocols))
       return fault(
         'INCONSISTENT_PROTOCOL',
         `group ${params.group} requires protocol type ${classicGroup.protocolType} and a protocol that all members support`,
@@ -72,8 +79,8 @@ function checkAdmission(groups: Groups, params: Join): Fault | null {
     if (!known && size >= GROUP_MEMBERS_MAX) return fault('GROUP_FULL', `group ${params.group} has ${size} members`);
   }
   const before = classicGroup?.members.get(params.member);
-  const more = bytesOf({ ...params, ...NOTHING }) - (before === undefined ? 0 : bytesOf(before));
-  if (groups.barriers.bytes + more > GROUP_BYTES_MAX)
+  const more = bytesOf({ ...params, ...NO_ASSIGNMENT }) - (before === undefined ? 0 : bytesOf(before));
+  if (groups.classicGroups.bytes + more > GROUP_BYTES_MAX)
     return fault('GROUP_FULL', `group metadata would exceed the limit of ${GROUP_BYTES_MAX} bytes`);
   return null;
 }
@@ -86,7 +93,7 @@ function joinNewMember(classicGroup: ClassicGroup, params: Join, joiner: Joiner,
   if (holder !== undefined) replace(classicGroup, holder, params, joiner, now);
   else if (params.instance === undefined && params.twoSteps) {
     classicGroup.expect(freshId, now + params.sessionMs);
-    classicGroup.name(request, freshId, fault('MEMBER_ID_REQUIRED', `join again as ${freshId}`));
+    classicGroup.requireMemberId(request, freshId, fault('MEMBER_ID_REQUIRED', `join again as ${freshId}`));
   } else admit(classicGroup, freshId, params, joiner, now);
   return null;
 }
@@ -98,7 +105,7 @@ function admit(classicGroup: ClassicGroup, id: string, params: Join, joiner: Joi
 
 function newMember(id: string, params: Join, { client, host }: Joiner, dueAt: number): ClassicMember {
   const { sessionMs, rebalanceMs, protocols } = params;
-  const waits = { ...NOTHING, joining: null, syncing: null, fresh: false, dueAt };
+  const waits = { ...NO_ASSIGNMENT, joining: null, syncing: null, fresh: false, dueAt };
   return { id, instance: params.instance ?? null, client, host, sessionMs, rebalanceMs, protocols, ...waits };
 }
 
@@ -115,7 +122,7 @@ function replace(classicGroup: ClassicGroup, old: ClassicMember, params: Join, j
   const { assignment, places } = old;
   const givesUp = hasPendingRevocation(old, classicGroup.protocolOf(old)?.owned ?? []);
   const successor = { ...newMember(freshId, params, joiner, now + params.sessionMs), assignment, places };
-  classicGroup.succeed(old, successor);
+  classicGroup.replaceStatic(old, successor);
   if (classicGroup.phase !== 'stable' || classicGroup.protocol !== classicGroup.voted || givesUp) {
     classicGroup.wait(successor, request);
     classicGroup.rebalance(now);
@@ -123,8 +130,8 @@ function replace(classicGroup: ClassicGroup, old: ClassicMember, params: Join, j
   }
   classicGroup.persist();
   // A client without SkipAssignment (KIP-814) must not learn that it is the leader, or it would reassign.
-  if (params.maySkip) classicGroup.welcome(successor, request, { skip: classicGroup.leader === freshId });
-  else classicGroup.welcome(successor, request, { leader: leaderBefore, members: [] });
+  if (params.maySkip) classicGroup.respondToJoin(successor, request, { skip: classicGroup.leader === freshId });
+  else classicGroup.respondToJoin(successor, request, { leader: leaderBefore, members: [] });
 }
 
 /** True if the member reported owning a partition that is not in its assignment. */
@@ -146,7 +153,7 @@ function rejoin(classicGroup: ClassicGroup, params: Join, joiner: Joiner, now: n
   const member = found.value;
   if (isUnchangedRejoin(classicGroup, member, params)) {
     member.dueAt = now + member.sessionMs;
-    classicGroup.welcome(member, joiner.request);
+    classicGroup.respondToJoin(member, joiner.request);
     return null;
   }
   const { protocols, sessionMs, rebalanceMs } = params;
@@ -168,7 +175,7 @@ function isUnchangedRejoin(classicGroup: ClassicGroup, member: ClassicMember, pa
 // ---- SyncGroup, Heartbeat and LeaveGroup
 
 /** Finds a request's member, fencing it if another member has taken over its instance id. */
-function findMember(classicGroup: ClassicGroup, { member: id, instance }: Named): Result<ClassicMember> {
+function findMember(classicGroup: ClassicGroup, { member: id, instance }: MemberIdentity): Result<ClassicMember> {
   if (instance !== undefined) {
     const holder = classicGroup.holder(instance);
     if (holder !== undefined && holder !== id)
@@ -185,7 +192,7 @@ export function inGeneration(
   groups: Groups,
   params: InGeneration,
 ): Result<{ readonly barrier: ClassicGroup; readonly member: ClassicMember }> {
-  const classicGroup = groups.barriers.get(params.group);
+  const classicGroup = groups.classicGroups.get(params.group);
   if (classicGroup === undefined)
     return failed('UNKNOWN_MEMBER', `group ${params.group} has no member ${params.member}`);
   const found = findMember(classicGroup, params);
@@ -219,18 +226,18 @@ export function sync(groups: Groups, params: Sync, request: number, now: number)
   member.dueAt = now + member.sessionMs;
   classicGroup.synced(member);
   if (classicGroup.phase === 'stable') {
-    classicGroup.give(member, request);
+    classicGroup.respondToSync(member, request);
     return null;
   }
   if (member.syncing !== null)
     classicGroup.refuse(member.syncing, 'REBALANCE_IN_PROGRESS', 'superseded by a newer SyncGroup request');
   member.syncing = request;
   if (classicGroup.leader === member.id)
-    classicGroup.settle(new Map(params.assignments.map(({ member: id, ...given }) => [id, given])), now);
+    classicGroup.applyAssignments(new Map(params.assignments.map(({ member: id, ...given }) => [id, given])), now);
   return null;
 }
 
-function assignmentsTooLarge({ barriers }: Groups, { assignments }: Sync): boolean {
+function assignmentsTooLarge({ classicGroups: barriers }: Groups, { assignments }: Sync): boolean {
   let bytes = barriers.bytes;
   for (const { assignment } of assignments) bytes += assignment.length;
   return bytes > GROUP_BYTES_MAX || assignments.some(({ assignment }) => assignment.length > MEMBER_BYTES_MAX);
@@ -246,13 +253,18 @@ export function keepAlive(groups: Groups, params: InGeneration, now: number): Fa
   return fault('REBALANCE_IN_PROGRESS', `group ${params.group} is being rebalanced`);
 }
 
-export interface Left extends Named {
+export interface Left extends MemberIdentity {
   readonly fault?: Fault;
 }
 
 /** Handles LeaveGroup. An entry with an empty member id is resolved by its instance id. */
-export function leave(groups: Groups, group: string, members: readonly Named[], now: number): Result<readonly Left[]> {
-  const classicGroup = groups.barriers.get(group);
+export function leave(
+  groups: Groups,
+  group: string,
+  members: readonly MemberIdentity[],
+  now: number,
+): Result<readonly Left[]> {
+  const classicGroup = groups.classicGroups.get(group);
   if (classicGroup === undefined) return failed('UNKNOWN_MEMBER', `group ${group} has no members`);
   const left = members.map((named): Left => {
     const member = named.member === '' ? (classicGroup.holder(named.instance ?? '') ?? '') : named.member;

@@ -11,8 +11,8 @@ import {
   PATTERNS_PER_GROUP_MAX,
 } from '../../model/limits.ts';
 import { canUpgrade, downgrade, upgrade } from '../classic/conversion.ts';
-import { type Group, isGuest, type Member, topicsBytes } from '../group.ts';
-import { type Groups, TOO_HEAVY, type Topics } from '../groups.ts';
+import { type Group, isClassicMember, type Member, topicsBytes } from '../group.ts';
+import { type Groups, MEMORY_LIMIT_REACHED, type Topics } from '../groups.ts';
 import { fromTopicPartitions, isSubset, type PartitionKey } from '../partition-sets.ts';
 import { ASSIGNORS, type Assignor, type GroupRecord, type Subscription } from '../record.ts';
 import { intersects, reconcile, retarget } from './reconcile.ts';
@@ -20,7 +20,7 @@ import { intersects, reconcile, retarget } from './reconcile.ts';
 /** Yields the records to apply, then returns a fault, or null on success. */
 export type Steps = Generator<GroupRecord, Fault | null, undefined>;
 
-export interface Beat {
+export interface Heartbeat {
   readonly group: string;
   readonly member: string;
   readonly epoch: number;
@@ -37,18 +37,18 @@ export interface Beat {
 /** Special member epochs: join, leave, and the temporary leave of a static member. */
 export const JOIN = 0;
 export const LEAVE = -1;
-export const LEAVE_FOR_A_WHILE = -2;
+export const LEAVE_TEMPORARILY = -2;
 
 const SESSION_MS = { least: 1_000, most: 1_800_000 };
 const REBALANCE_MS = { least: 1_000, most: 3_600_000, default: 300_000 };
 
 /** Client id and host, shown when the group is described. */
-export interface Who {
+export interface ClientInfo {
   readonly client: string;
   readonly host: string;
 }
 
-export function* beat(groups: Groups, topics: Topics, request: Beat, clientInfo: Who): Steps {
+export function* handleHeartbeat(groups: Groups, topics: Topics, request: Heartbeat, clientInfo: ClientInfo): Steps {
   const error = check(request) ?? checkPattern(groups.get(request.group), topics, request);
   if (error !== null) return error;
   switch (request.epoch) {
@@ -56,7 +56,7 @@ export function* beat(groups: Groups, topics: Topics, request: Beat, clientInfo:
       return yield* join(groups, topics, request, clientInfo);
     case LEAVE:
       return yield* leave(groups, topics, request);
-    case LEAVE_FOR_A_WHILE:
+    case LEAVE_TEMPORARILY:
       return yield* leaveTemporarily(groups, topics, request);
     default:
       return yield* report(groups, topics, request, clientInfo);
@@ -66,7 +66,7 @@ export function* beat(groups: Groups, topics: Topics, request: Beat, clientInfo:
 /** Removes members and recomputes the target assignment. */
 export function* expel(groups: Groups, topics: Topics, group: Group, members: readonly string[]): Steps {
   for (const member of members) yield { group: group.name, type: 'gone', member };
-  yield* settle(groups, topics, group.name);
+  yield* refreshGroup(groups, topics, group.name);
   return null;
 }
 
@@ -74,11 +74,11 @@ export function* expel(groups: Groups, topics: Topics, group: Group, members: re
  * Brings a group up to date after a change: downgrades it if only classic members remain, or recomputes a stale target
  * assignment.
  */
-export function* settle(groups: Groups, topics: Topics, name: string): Steps {
+export function* refreshGroup(groups: Groups, topics: Topics, name: string): Steps {
   const group = groups.get(name);
   // Classic groups have no target assignment.
-  if (group === undefined || (group.members.size === 0 && groups.barriers.occupied(name))) return null;
-  if (group.guestsOnly && groups.mayDowngrade) yield* downgrade(group, topics);
+  if (group === undefined || (group.members.size === 0 && groups.classicGroups.occupied(name))) return null;
+  if (group.onlyClassicMembers && groups.mayDowngrade) yield* downgrade(group, topics);
   else {
     const target = retarget(group, topics);
     if (target !== null) yield target;
@@ -87,7 +87,7 @@ export function* settle(groups: Groups, topics: Topics, name: string): Steps {
 }
 
 /** True if the heartbeat would release partitions that the member may be consuming. */
-export function releases({ epoch, owned }: Beat, { assigned, revoking }: Member): boolean {
+export function releases({ epoch, owned }: Heartbeat, { assigned, revoking }: Member): boolean {
   if (epoch <= JOIN) return assigned.size + revoking.size > 0;
   return revoking.size > 0 && owned !== undefined && !intersects(fromTopicPartitions(owned), revoking);
 }
@@ -103,7 +103,7 @@ function* advance(group: Group, member: Member, owned?: ReadonlySet<PartitionKey
  * Reconciles a member whose heartbeat is being long-polled. A step that only bumps the epoch is skipped, so that a join
  * does not wake every member.
  */
-export function* nudge(group: Group, member: Member): Steps {
+export function* reconcileHeld(group: Group, member: Member): Steps {
   const step = reconcile(group, member, undefined);
   if (step !== null && (step.revoke.length > 0 || step.give.length > 0)) yield step;
   return null;
@@ -111,28 +111,28 @@ export function* nudge(group: Group, member: Member): Steps {
 
 // ---- join
 
-function* join(groups: Groups, topics: Topics, request: Beat, clientInfo: Who): Steps {
+function* join(groups: Groups, topics: Topics, request: Heartbeat, clientInfo: ClientInfo): Steps {
   const refused = checkAdmission(groups, request);
   if (refused !== null) return refused;
   const { group: name, member } = request;
-  const classicGroup = groups.barriers.get(name);
-  if (classicGroup !== undefined && groups.barriers.occupied(name)) yield* upgrade(groups, classicGroup, topics);
+  const classicGroup = groups.classicGroups.get(name);
+  if (classicGroup !== undefined && groups.classicGroups.occupied(name)) yield* upgrade(groups, classicGroup, topics);
   const group = groups.get(name);
   const existing = group?.members.get(member);
   const holder = request.instance === undefined ? undefined : group?.holder(request.instance);
-  const replaced = holder !== undefined && (holder.away || isGuest(holder)) ? holder : undefined;
+  const replaced = holder !== undefined && (holder.away || isClassicMember(holder)) ? holder : undefined;
   // A rejoining member starts without partitions. The new epoch fences any other client with the same member id.
   if (existing !== undefined && existing !== replaced) yield { group: name, type: 'gone', member };
   const subscription = subscribe(request, clientInfo);
   yield { group: name, type: 'member', member, subscription, replaces: replaced?.id ?? null };
-  yield* settle(groups, topics, name);
+  yield* refreshGroup(groups, topics, name);
   return yield* step(groups, request);
 }
 
 /** Checks limits, instance id conflicts and, for a classic group, whether it can be upgraded. */
-function checkAdmission(groups: Groups, { group: name, member, instance }: Beat): Fault | null {
+function checkAdmission(groups: Groups, { group: name, member, instance }: Heartbeat): Fault | null {
   const group = groups.get(name);
-  const classicGroup = groups.barriers.occupied(name) ? groups.barriers.get(name) : undefined;
+  const classicGroup = groups.classicGroups.occupied(name) ? groups.classicGroups.get(name) : undefined;
   if (classicGroup !== undefined && !canUpgrade(classicGroup))
     return fault(
       'INCONSISTENT_PROTOCOL',
@@ -143,22 +143,22 @@ function checkAdmission(groups: Groups, { group: name, member, instance }: Beat)
   if (group === undefined && classicGroup === undefined && groups.full)
     return fault('INVALID_REQUEST', `cannot create group ${name}: too many groups; delete unused ones`);
   const holder = instance === undefined ? undefined : group?.holder(instance);
-  if (holder !== undefined && holder.id !== member && !holder.away && !isGuest(holder))
+  if (holder !== undefined && holder.id !== member && !holder.away && !isClassicMember(holder))
     return fault('MEMBER_EXISTS', `${holder.id} holds instance id ${instance} in ${name}`);
   if (holder !== undefined || (group?.members ?? classicGroup?.members)?.has(member) === true) return null;
   if ((classicGroup ?? group)?.members.size === GROUP_MEMBERS_MAX)
     return fault('GROUP_FULL', `group ${name} has ${GROUP_MEMBERS_MAX} members`);
-  return groups.heavy ? TOO_HEAVY : null;
+  return groups.atMemoryLimit ? MEMORY_LIMIT_REACHED : null;
 }
 
-function* step(groups: Groups, request: Beat): Steps {
+function* step(groups: Groups, request: Heartbeat): Steps {
   const group = groups.get(request.group);
   const member = group?.members.get(request.member);
   if (group === undefined || member === undefined) return null;
   return yield* advance(group, member, request.owned === undefined ? undefined : fromTopicPartitions(request.owned));
 }
 
-function subscribe(request: Beat, { client, host }: Who, before?: Subscription): Subscription {
+function subscribe(request: Heartbeat, { client, host }: ClientInfo, before?: Subscription): Subscription {
   return {
     instance: request.instance ?? before?.instance ?? null,
     client,
@@ -175,25 +175,25 @@ function subscribe(request: Beat, { client, host }: Who, before?: Subscription):
 
 // ---- leave
 
-function* leave(groups: Groups, topics: Topics, request: Beat): Steps {
+function* leave(groups: Groups, topics: Topics, request: Heartbeat): Steps {
   const found = find(groups, request);
   if (!('group' in found)) return found;
   return yield* expel(groups, topics, found.group, [request.member]);
 }
 
-function* leaveTemporarily(groups: Groups, topics: Topics, request: Beat): Steps {
+function* leaveTemporarily(groups: Groups, topics: Topics, request: Heartbeat): Steps {
   const found = find(groups, request);
   if (!('group' in found)) return found;
   const { group, member } = found;
   if (member.subscription.instance === null)
     return fault('INVALID_REQUEST', `${request.member} is not a static member; leave with epoch ${LEAVE}`);
   if (!member.away) yield { group: group.name, type: 'away', member: member.id };
-  return yield* settle(groups, topics, group.name);
+  return yield* refreshGroup(groups, topics, group.name);
 }
 
 // ---- regular heartbeats
 
-function* report(groups: Groups, topics: Topics, request: Beat, clientInfo: Who): Steps {
+function* report(groups: Groups, topics: Topics, request: Heartbeat, clientInfo: ClientInfo): Steps {
   const found = find(groups, request);
   if (!('group' in found)) return found;
   const { group, member } = found;
@@ -201,16 +201,16 @@ function* report(groups: Groups, topics: Topics, request: Beat, clientInfo: Who)
   const stale = checkEpoch(member, request, owned);
   if (stale !== null) return stale;
   if (changes(request, member)) {
-    if (groups.heavy) return TOO_HEAVY;
+    if (groups.atMemoryLimit) return MEMORY_LIMIT_REACHED;
     const subscription = subscribe(request, clientInfo, member.subscription);
     yield { group: group.name, type: 'member', member: member.id, subscription, replaces: null };
   }
-  if (group.stale) yield* settle(groups, topics, group.name);
+  if (group.stale) yield* refreshGroup(groups, topics, group.name);
   return yield* advance(group, member, owned);
 }
 
 /** Also accepts the previous epoch, in case a response was lost, provided the member owns only assigned partitions. */
-function checkEpoch(member: Member, request: Beat, owned: ReadonlySet<PartitionKey> | undefined): Fault | null {
+function checkEpoch(member: Member, request: Heartbeat, owned: ReadonlySet<PartitionKey> | undefined): Fault | null {
   const { epoch } = request;
   if (member.away) return fault('FENCED_MEMBER', `${member.id} has left ${request.group} and has to join again`);
   if (request.instance !== undefined && request.instance !== member.subscription.instance)
@@ -220,7 +220,7 @@ function checkEpoch(member: Member, request: Beat, owned: ReadonlySet<PartitionK
   return fault('FENCED_MEMBER', `${member.id} sent epoch ${epoch}, expected ${member.epoch}`);
 }
 
-function changes(request: Beat, { subscription }: Member): boolean {
+function changes(request: Heartbeat, { subscription }: Member): boolean {
   if (request.topics !== undefined && !isSubset(new Set(request.topics), new Set(subscription.topics))) return true;
   if (request.topics !== undefined && new Set(request.topics).size !== subscription.topics.length) return true;
   if (request.pattern !== undefined && request.pattern !== subscription.pattern) return true;
@@ -230,10 +230,10 @@ function changes(request: Beat, { subscription }: Member): boolean {
   return request.rebalanceMs !== undefined && request.rebalanceMs !== subscription.rebalanceMs;
 }
 
-function find(groups: Groups, request: Beat): { readonly group: Group; readonly member: Member } | Fault {
+function find(groups: Groups, request: Heartbeat): { readonly group: Group; readonly member: Member } | Fault {
   const group = groups.get(request.group);
   const member = group?.members.get(request.member);
-  if (group !== undefined && member !== undefined && !isGuest(member)) return { group, member };
+  if (group !== undefined && member !== undefined && !isClassicMember(member)) return { group, member };
   const holder = request.instance === undefined ? undefined : group?.holder(request.instance);
   if (holder !== undefined)
     return fault(
@@ -245,9 +245,9 @@ function find(groups: Groups, request: Beat): { readonly group: Group; readonly 
 
 // ---- validation
 
-function check(request: Beat): Fault | null {
-  if (!Number.isSafeInteger(request.epoch) || request.epoch < LEAVE_FOR_A_WHILE)
-    return fault('INVALID_REQUEST', `epoch must be an integer of at least ${LEAVE_FOR_A_WHILE}, got ${request.epoch}`);
+function check(request: Heartbeat): Fault | null {
+  if (!Number.isSafeInteger(request.epoch) || request.epoch < LEAVE_TEMPORARILY)
+    return fault('INVALID_REQUEST', `epoch must be an integer of at least ${LEAVE_TEMPORARILY}, got ${request.epoch}`);
   if (request.epoch === JOIN && request.topics === undefined && request.pattern === undefined)
     return fault('INVALID_REQUEST', 'topics or a pattern must be given with epoch 0');
   if (request.assignor !== undefined && !ASSIGNORS.includes(request.assignor))
@@ -262,9 +262,9 @@ function check(request: Beat): Fault | null {
   );
 }
 
-function checkPattern(group: Group | undefined, topics: Topics, { pattern = '' }: Beat): Fault | null {
+function checkPattern(group: Group | undefined, topics: Topics, { pattern = '' }: Heartbeat): Fault | null {
   if (pattern === '') return null;
-  const found = topics.fitting(pattern);
+  const found = topics.tryMatching(pattern);
   if (!found.ok) return found.fault;
   const known = [...(group?.patterns() ?? [])];
   if (known.includes(pattern) || known.length < PATTERNS_PER_GROUP_MAX) return null;

@@ -118,7 +118,7 @@ function named(names: Iterable<string>, patterns: Iterable<string>, topics: Topi
 export function wants(group: Group, topics: Topics, name: string): boolean {
   if (group.wants(name)) return true;
   const topic = topics.byName(name);
-  if (topic !== undefined) for (const pattern of group.patterns()) if (topics.isFitting(pattern, topic)) return true;
+  if (topic !== undefined) for (const pattern of group.patterns()) if (topics.matches(pattern, topic)) return true;
   return false;
 }
 

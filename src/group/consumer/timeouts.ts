@@ -2,7 +2,7 @@
  * Session and rebalance timeouts of KIP-848 groups. Deadlines are not persisted, so a coordinator restart gives every
  * member a fresh session.
  */
-import { type Group, isGuest, type Member } from '../group.ts';
+import { type Group, isClassicMember, type Member } from '../group.ts';
 import type { Groups } from '../groups.ts';
 import { isBehind } from './reconcile.ts';
 
@@ -26,7 +26,7 @@ export function overdue(groups: Groups, group: Group, now: number): string[] {
   for (const member of group.members.values()) {
     const { rebalanceMs } = member.subscription;
     if (member.dueAt === 0) touch(groups, group.name, member, now);
-    const late = isGuest(member) ? member.unsynced || isBehind(group, member) : member.revoking.size > 0;
+    const late = isClassicMember(member) ? member.unsynced || isBehind(group, member) : member.revoking.size > 0;
     if (!late) member.revokingSince = 0;
     else if (member.revokingSince === 0) member.revokingSince = now;
     const silent = now > member.dueAt;

@@ -38,7 +38,7 @@ export function* expire(groups: Groups, topics: Topics, group: Group, at: number
 /** True if no member subscribes to the topic. False during a classic rebalance, when subscriptions are unknown. */
 function isUnread(groups: Groups, topics: Topics, group: Group, key: PartitionKey): boolean {
   if (group.members.size > 0) return !group.topics.has(topicOf(key));
-  const classicGroup = groups.barriers.get(group.name);
+  const classicGroup = groups.classicGroups.get(group.name);
   if (classicGroup?.phase !== 'stable' || classicGroup.protocolType !== CONSUMER) return false;
   const name = topics.byId(topicOf(key))?.name;
   return name === undefined || !classicGroup.subscribes(name);
@@ -49,7 +49,7 @@ const EVICTIONS_MAX = 1_000;
 
 /** At the group or memory limit, deletes the oldest groups without members or offsets so that they do not block new ones. */
 export function* evictUnused(groups: Groups): Steps {
-  if (!groups.full && !groups.heavy) return null;
+  if (!groups.full && !groups.atMemoryLimit) return null;
   let evicted = 0;
   for (const { name } of groups.unused) {
     if (!groups.forgettable(name)) continue;

@@ -9,11 +9,11 @@ import { COMMIT_METADATA_CHARS_MAX } from '../../model/limits.ts';
 import { CONSUMER } from '../classic/member.ts';
 import { inGeneration } from '../classic/requests.ts';
 import { touch } from '../consumer/timeouts.ts';
-import { type Group, isGuest, type Member } from '../group.ts';
+import { type Group, isClassicMember, type Member } from '../group.ts';
 import type { Groups, Topics } from '../groups.ts';
-import { packPartitions, placeKey } from '../partition-sets.ts';
+import { packPartitions, partitionKey } from '../partition-sets.ts';
 import type { CommittedEntry } from '../record.ts';
-import { type CommitDecision, checkRoom } from './offsets.ts';
+import { type CommitDecision, checkCapacity } from './offsets.ts';
 
 /** The current time in ms: `now` is monotonic, `at` is Unix time. */
 export interface Moment {
@@ -22,7 +22,7 @@ export interface Moment {
 }
 
 /** Validates a commit and builds its record. A commit also renews a classic member's session. */
-export function commitAsSaid(
+export function commitKafkaOffsets(
   groups: Groups,
   topics: Topics,
   request: KafkaCommit,
@@ -35,8 +35,8 @@ export function commitAsSaid(
   const entries: CommittedEntry[] = [];
   const parts = request.offsets.map((part) => {
     const { topic, partition, offset, metadata, leaderEpoch } = part;
-    const before = group?.offsets.get(placeKey(topic, partition));
-    const error = checkPart(topics, part) ?? checkRoom(groups, before, metadata);
+    const before = group?.offsets.get(partitionKey(topic, partition));
+    const error = checkPart(topics, part) ?? checkCapacity(groups, before, metadata);
     if (error !== null) return { topic, partition, fault: error };
     entries.push([topic, partition, offset, metadata, leaderEpoch, at]);
     return { topic, partition };
@@ -61,13 +61,13 @@ function mayCommit(groups: Groups, request: KafkaCommit, now: number): Fault | n
   if (groups.vacant(name) && generation < 0) return mayBegin(groups, name);
   // The group may have expired after its last member timed out. UNKNOWN_MEMBER makes the client rejoin instead of
   // failing.
-  if (groups.get(name) === undefined && groups.barriers.get(name) === undefined)
+  if (groups.get(name) === undefined && groups.classicGroups.get(name) === undefined)
     return fault('UNKNOWN_MEMBER', `group ${name} has no members`);
   if (generation < 0 && member === '' && instance === undefined)
     return fault('UNKNOWN_MEMBER', `group ${name} is not empty, so only its members may commit`);
   const consumer = groups.get(name)?.members.get(member);
   if (consumer === undefined) return inThisGeneration(groups, request, now);
-  if (isGuest(consumer)) return checkClassicCommit(groups, consumer, request, now);
+  if (isClassicMember(consumer)) return checkClassicCommit(groups, consumer, request, now);
   if (consumer.epoch === generation && !consumer.away) return null;
   if (consumer.epoch > generation && holdsSince(groups.get(name), request)) return null;
   return fault('STALE_MEMBER_EPOCH', `${member} is at epoch ${consumer.epoch}, not ${generation}`);
@@ -79,7 +79,7 @@ function mayCommit(groups: Groups, request: KafkaCommit, now: number): Fault | n
  */
 function holdsSince(group: Group | undefined, { member, generation, offsets }: KafkaCommit): boolean {
   return offsets.every(({ topic, partition }) => {
-    const owner = group?.owner(placeKey(topic, partition));
+    const owner = group?.owner(partitionKey(topic, partition));
     return owner?.member === member && owner.since <= generation;
   });
 }
@@ -135,13 +135,13 @@ interface Removal {
 export function dropOffsets(groups: Groups, topics: Topics, { group: name, places }: Removal): Result<CommitDecision> {
   const group = groups.get(name);
   if (group === undefined) return failed('UNKNOWN_GROUP', `group ${name} does not exist`);
-  const classicGroup = groups.barriers.get(name);
+  const classicGroup = groups.classicGroups.get(name);
   if (classicGroup !== undefined && classicGroup.members.size > 0 && classicGroup.protocolType !== CONSUMER)
     return failed(
       'GROUP_NOT_EMPTY',
       `group ${name} has members of protocol type ${classicGroup.protocolType}, whose subscriptions are unknown`,
     );
-  const keys = new Set<ReturnType<typeof placeKey>>();
+  const keys = new Set<ReturnType<typeof partitionKey>>();
   const parts = places.map(({ topic, partition }) => {
     const known = topics.byId(topic);
     if (known === undefined || partition >= known.partitions)
@@ -150,7 +150,7 @@ export function dropOffsets(groups: Groups, topics: Topics, { group: name, place
       classicGroup?.subscribes(known.name) === true || (group.members.size > 0 && group.topics.has(topic));
     if (subscribed)
       return { topic, partition, fault: fault('TOPIC_SUBSCRIBED', `${name} is subscribed to ${known.name}`) };
-    if (group.offsets.has(placeKey(topic, partition))) keys.add(placeKey(topic, partition));
+    if (group.offsets.has(partitionKey(topic, partition))) keys.add(partitionKey(topic, partition));
     return { topic, partition };
   });
   const record = keys.size === 0 ? null : ({ group: name, type: 'dropped', places: packPartitions(keys) } as const);

@@ -8,8 +8,8 @@ import { COMMIT_METADATA_CHARS_MAX } from '../../model/limits.ts';
 import type { Steps } from '../consumer/heartbeat.ts';
 import type { Committed, Group, Member } from '../group.ts';
 import type { Groups, Topics } from '../groups.ts';
-import { partitionOf, placeKey, topicOf } from '../partition-sets.ts';
-import { type CommittedEntry, type GroupRecord, portions } from '../record.ts';
+import { partitionKey, partitionOf, topicOf } from '../partition-sets.ts';
+import { type CommittedEntry, type GroupRecord, splitRecord } from '../record.ts';
 
 interface Place {
   readonly topic: TopicId;
@@ -51,12 +51,12 @@ export function commit(
     const { topic, partition, offset, metadata = '' } = part;
     const error = checkPart(topics, who.value, group, part);
     if (error !== null) return { topic, partition, fault: error };
-    const before = group?.offsets.get(placeKey(topic, partition));
+    const before = group?.offsets.get(partitionKey(topic, partition));
     const changed =
       before === undefined ||
       offset > before.offset ||
       (offset === before.offset && (metadata !== before.metadata || at - before.at >= refreshMs));
-    const full = checkRoom(groups, before, metadata);
+    const full = checkCapacity(groups, before, metadata);
     if (full !== null) return { topic, partition, fault: full };
     if (changed) entries.push([topic, partition, offset, metadata, -1, at]);
     return { topic, partition };
@@ -66,13 +66,13 @@ export function commit(
 }
 
 /** Enforces the memory limit. A commit that needs no more memory than the one it replaces always passes. */
-export function checkRoom(groups: Groups, before: Committed | undefined, metadata: string): Fault | null {
-  if (!groups.heavy || (before !== undefined && metadata.length <= before.metadata.length)) return null;
+export function checkCapacity(groups: Groups, before: Committed | undefined, metadata: string): Fault | null {
+  if (!groups.atMemoryLimit || (before !== undefined && metadata.length <= before.metadata.length)) return null;
   return fault('OFFSETS_FULL', 'the coordinator has reached its memory limit for members and offsets');
 }
 
 /** Validates the member id and epoch of an offset fetch, if given. Classic groups are not checked. */
-export function mayAsk(
+export function checkOffsetFetch(
   groups: Groups,
   { group: name, member: id, epoch }: { readonly group: string; readonly member?: string; readonly epoch?: number },
 ): Fault | null {
@@ -104,11 +104,15 @@ export function* forgetTopics(group: Group, exists: (topic: TopicId) => boolean)
  * Resets to 0 the offsets of in-memory topics committed before `startedAt`. Those topics restart empty, so every record
  * is new to the group, regardless of its offset reset policy.
  */
-export function* beginAnew(group: Group, startedAt: number, inMemory: (topic: TopicId) => boolean): Steps {
+export function* resetMemoryTopicOffsets(
+  group: Group,
+  startedAt: number,
+  inMemory: (topic: TopicId) => boolean,
+): Steps {
   const offsets: CommittedEntry[] = [];
   for (const [key, { at }] of group.offsets)
     if (at < startedAt && inMemory(topicOf(key))) offsets.push([topicOf(key), partitionOf(key), 0, '', -1, startedAt]);
-  if (offsets.length > 0) yield* portions({ group: group.name, type: 'offsets', offsets });
+  if (offsets.length > 0) yield* splitRecord({ group: group.name, type: 'offsets', offsets });
   return null;
 }
 
@@ -140,6 +144,6 @@ function checkPart(topics: Topics, member: Member | null, group: Group | undefin
     return fault('INVALID_REQUEST', `offset must be a non-negative integer, got ${part.offset}`);
   if ((part.metadata?.length ?? 0) > COMMIT_METADATA_CHARS_MAX)
     return fault('INVALID_REQUEST', `metadata is longer than ${COMMIT_METADATA_CHARS_MAX} characters`);
-  if (member === null || group?.owner(placeKey(part.topic, part.partition))?.member === member.id) return null;
+  if (member === null || group?.owner(partitionKey(part.topic, part.partition))?.member === member.id) return null;
   return fault('FENCED_MEMBER', `partition ${part.partition} of ${topic.name} is not assigned to ${member.id}`);
 }

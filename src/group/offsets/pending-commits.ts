@@ -6,7 +6,7 @@ import { failed, ok, type Result } from '../../model/faults.ts';
 import type { KafkaCommit } from '../../model/group.ts';
 import type { Groups, Topics } from '../groups.ts';
 import type { GroupRecord } from '../record.ts';
-import { commitAsSaid, type Moment } from './kafka-commits.ts';
+import { commitKafkaOffsets, type Moment } from './kafka-commits.ts';
 import type { CommitDecision } from './offsets.ts';
 
 export interface TransactionalCommit extends KafkaCommit {
@@ -21,7 +21,7 @@ export function commitInTransaction(
   moment: Moment,
 ): Result<CommitDecision> {
   const { group, producer, epoch } = request;
-  const decision = commitAsSaid(groups, topics, request, moment, true);
+  const decision = commitKafkaOffsets(groups, topics, request, moment, true);
   if (!decision.ok) return decision;
   const { record, parts } = decision.value;
   if (record?.type !== 'offsets') return decision;

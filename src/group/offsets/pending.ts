@@ -1,5 +1,5 @@
 /** A group's offsets from open transactions, by producer id. */
-import { type PartitionKey, placeKey } from '../partition-sets.ts';
+import { type PartitionKey, partitionKey } from '../partition-sets.ts';
 import type { CommittedEntry, GroupRecord } from '../record.ts';
 
 interface Pending {
@@ -43,7 +43,7 @@ export class PendingOffsets {
     if (this.#byProducer === NONE) this.#byProducer = new Map();
     this.#byProducer.set(producer, pending);
     for (const entry of offsets) {
-      const key = placeKey(entry[0], entry[1]);
+      const key = partitionKey(entry[0], entry[1]);
       this.#drop(pending, key);
       pending.entries.set(key, entry);
       this.#bytes += offsetBytes(entry[3]);
@@ -63,7 +63,7 @@ export class PendingOffsets {
   forget(topics: ReadonlySet<number>): void {
     for (const pending of this.#byProducer.values())
       for (const [topic, partition] of [...pending.entries.values()])
-        if (topics.has(topic)) this.#drop(pending, placeKey(topic, partition));
+        if (topics.has(topic)) this.#drop(pending, partitionKey(topic, partition));
   }
 
   *snapshot(group: string): Generator<GroupRecord> {

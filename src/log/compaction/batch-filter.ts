@@ -18,7 +18,7 @@ import {
 import type { Codecs } from '../../model/batch-policy.ts';
 import { writeInt16, writeInt32, writeInt64 } from '../../model/bytes.ts';
 import type { Crc32c } from '../../model/crc.ts';
-import { OPENED_BATCH_BYTES_MAX } from '../../model/limits.ts';
+import { DECOMPRESSED_BYTES_MAX } from '../../model/limits.ts';
 import { skipNullable } from '../../model/record.ts';
 import { VarintReader, varintBytes, writeVarint } from '../../model/varint.ts';
 
@@ -56,7 +56,7 @@ export class OpenBatch {
     const body =
       codec === 'none'
         ? { ok: true as const, value: packed }
-        : codecs.decompress(codec, packed, OPENED_BATCH_BYTES_MAX);
+        : codecs.decompress(codec, packed, DECOMPRESSED_BYTES_MAX);
     if (!body.ok) return null;
     const open = new OpenBatch(batch, body.value);
     return open.each(() => {}) ? open : null;

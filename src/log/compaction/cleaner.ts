@@ -26,7 +26,7 @@ import { isTransactional, readMarker } from '../../model/control.ts';
 import type { Crc32c } from '../../model/crc.ts';
 import type { Offset, PartitionId } from '../../model/ids.ts';
 import { TIMESTAMP_MIN } from '../../model/limits.ts';
-import { COMPACTED_FLAG, ENTRY_BYTES, SIDECAR_SEED, writeEntry } from '../format/entry.ts';
+import { COMPACTED_FLAG, ENTRY_BYTES, INDEX_SEED, writeEntry } from '../format/entry.ts';
 import { type ScanPiece, scanPiece } from '../inspect/checksum-scan.ts';
 import { OpenBatch, type RawRecord, rewriteBatch } from './batch-filter.ts';
 import { type HashKey, keysMax, OffsetMap } from './offset-map.ts';
@@ -109,7 +109,7 @@ export interface FilterPiece extends ScanPiece {
   /** Producers that have retained batches in a transaction still open at the start of this piece. */
   readonly open: readonly number[];
   /** True if an earlier batch could not be decoded. It may hold deleted keys, so tombstones are kept. */
-  readonly sealed: boolean;
+  readonly afterUndecodable: boolean;
   /** Base offsets of each producer's latest batches. Their headers are kept so that producer state can be rebuilt. */
   readonly last: readonly number[];
 }
@@ -126,7 +126,7 @@ export interface Filtered {
   readonly removed: number;
   /** Carried over to the next {@link FilterPiece}, as is the field below. */
   readonly open: readonly number[];
-  readonly sealed: boolean;
+  readonly afterUndecodable: boolean;
   /** Offsets of the removed transaction markers. */
   readonly markers: readonly number[];
 }
@@ -137,7 +137,7 @@ export function filterPiece(piece: FilterPiece, tools: CompactionTools): Filtere
   const kept: Uint8Array[] = [];
   const open = new Set(piece.open);
   const markers: number[] = [];
-  let { sealed } = piece;
+  let { afterUndecodable: sealed } = piece;
   let tombstonesUntil = -1;
   let removed = 0;
   for (const batch of bad.length > 0 ? [] : batchesOf(piece.bytes)) {
@@ -156,7 +156,15 @@ export function filterPiece(piece: FilterPiece, tools: CompactionTools): Filtere
     kept.push(filtered.batch);
     if (!isMarker && isTransactional(filtered.batch)) open.add(readProducerId(batch));
   }
-  return { bad, ...pack(kept, piece, tools.crc32c), tombstonesUntil, removed, open: [...open], sealed, markers };
+  return {
+    bad,
+    ...pack(kept, piece, tools.crc32c),
+    tombstonesUntil,
+    removed,
+    open: [...open],
+    afterUndecodable: sealed,
+    markers,
+  };
 }
 
 /** The delete horizon to assign now, or -1 (never) if timestamp deltas from it could overflow. */
@@ -296,7 +304,7 @@ function pack(
       durable: readNextOffset(batch),
       flags: COMPACTED_FLAG,
     };
-    writeEntry(entries, index * ENTRY_BYTES, entry, SIDECAR_SEED, crc32c);
+    writeEntry(entries, index * ENTRY_BYTES, entry, INDEX_SEED, crc32c);
     maxTimestamp = Math.max(maxTimestamp, entry.maxTimestamp);
     at += batch.length;
   }

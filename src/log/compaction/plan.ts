@@ -98,7 +98,7 @@ export function generationOf(group: readonly Segment[]): number {
 }
 
 /** Whether all the group's segments are still present and intact. Retention may have deleted some. */
-export function stillThere(log: PartitionLog, group: readonly Segment[]): boolean {
+export function isGroupIntact(log: PartitionLog, group: readonly Segment[]): boolean {
   return group.every((segment) => log.segments.includes(segment) && !hasDamage(log, segment));
 }
 

@@ -15,7 +15,7 @@
  */
 import {
   BATCH_MAGIC,
-  crcHolds,
+  hasValidCrc,
   readBaseOffset,
   readBatchBytes,
   readCrc,
@@ -29,7 +29,7 @@ import type { Epoch, Offset, PartitionId } from '../../model/ids.ts';
 
 export const ENTRY_BYTES = 64;
 const CHECKED_BYTES = 60;
-export const SIDECAR_SEED = 0;
+export const INDEX_SEED = 0;
 
 /** The batch was written directly to its segment; the journal has only the entry. */
 export const DIRECT_FLAG = 1;
@@ -79,7 +79,7 @@ export function sealEntry(bytes: Uint8Array, at: number, seed: number, crc32c: C
 }
 
 /** Verifies the checksum of the entry at `at`. */
-export function entryHolds(bytes: Uint8Array, at: number, seed: number, crc32c: Crc32c): boolean {
+export function isEntryValid(bytes: Uint8Array, at: number, seed: number, crc32c: Crc32c): boolean {
   return crc32c(bytes.subarray(at, at + CHECKED_BYTES), seed) === readUint32(bytes, at + CHECKED_BYTES);
 }
 
@@ -120,5 +120,5 @@ export function mismatch(entry: Entry, bytes: Uint8Array, at: number, crc32c: Cr
   if (readEpoch(bytes, at) !== entry.epoch) return 'leader epoch';
   if (readLastOffsetDelta(bytes, at) !== entry.next - entry.base - 1) return 'last offset delta';
   if (readCrc(bytes, at) !== entry.crc) return 'checksum field';
-  return crcHolds(bytes, at, crc32c) ? null : 'checksum';
+  return hasValidCrc(bytes, at, crc32c) ? null : 'checksum';
 }

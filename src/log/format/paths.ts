@@ -11,7 +11,7 @@ export const partitionFolder = (partition: PartitionId): string => `${PARTITIONS
 export const SPARE_NAME = 'spare';
 const ORPHAN_SUFFIX = '.unknown';
 /** Where a partition directory unknown to the catalog is moved; see actors/catalog/orphaned-directories.ts. */
-export const strayFolder = (partition: PartitionId | 'N'): string =>
+export const orphanFolder = (partition: PartitionId | 'N'): string =>
   `${PARTITIONS_FOLDER}/${partition}${ORPHAN_SUFFIX}`;
 export const manifestPath = (partition: PartitionId): string => `${partitionFolder(partition)}/manifest`;
 /** Snapshot of the partition's producer state. */

@@ -10,11 +10,11 @@ import {
   DAMAGED_FLAG,
   ENTRY_BYTES,
   type Entry,
-  entryHolds,
+  INDEX_SEED,
+  isEntryValid,
   readEntry,
   readEntryFlags,
   readEntryMaxTimestamp,
-  SIDECAR_SEED,
   writeEntry,
 } from './entry.ts';
 
@@ -31,7 +31,7 @@ export class SegmentIndex {
   /** Offset ranges whose entries are corrupt or flagged as damaged, ascending. */
   readonly damaged: (readonly [Offset, Offset])[] = [];
   /** Number of valid entries before the first corrupt one. */
-  readonly prefix: number;
+  readonly validCount: number;
   /** Number of corrupt trailing entries. Their offsets are unknown, and `count` excludes them. */
   readonly lostAtEnd: number;
 
@@ -40,7 +40,7 @@ export class SegmentIndex {
     this.bytes = bytes;
     const validEntry = (index: number): Entry | null => {
       const at = index * ENTRY_BYTES;
-      if (!entryHolds(bytes, at, SIDECAR_SEED, crc32c)) return null;
+      if (!isEntryValid(bytes, at, INDEX_SEED, crc32c)) return null;
       const entry = readEntry(bytes, at);
       return entry.partition === location.partition && entry.segment <= entry.base ? entry : null;
     };
@@ -64,7 +64,7 @@ export class SegmentIndex {
       next = entry.next;
       position = entry.position + entry.length;
     }
-    this.prefix = prefix < 0 ? whole : prefix;
+    this.validCount = prefix < 0 ? whole : prefix;
     this.lostAtEnd = whole - count;
     if (location.end !== null && next < location.end) this.damaged.push([next, location.end]);
     this.count = count;
@@ -75,7 +75,7 @@ export class SegmentIndex {
     this.damaged.push([base, successor.base]);
     for (let index = from; index < to; index++) {
       const lost = { ...successor, base, next: successor.base, length: 0, flags: DAMAGED_FLAG };
-      writeEntry(this.bytes, index * ENTRY_BYTES, lost, SIDECAR_SEED, crc32c);
+      writeEntry(this.bytes, index * ENTRY_BYTES, lost, INDEX_SEED, crc32c);
     }
   }
 

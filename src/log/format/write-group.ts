@@ -15,7 +15,7 @@ import { readInt64, readUint32, writeInt32, writeInt64 } from '../../model/bytes
 import { copyBytes } from '../../model/copy.ts';
 import type { Crc32c } from '../../model/crc.ts';
 import { BLOCK_BYTES } from '../../model/limits.ts';
-import { DIRECT_FLAG, ENTRY_BYTES, entryHolds, readEntryFlags, readEntryLength, sealEntry } from './entry.ts';
+import { DIRECT_FLAG, ENTRY_BYTES, isEntryValid, readEntryFlags, readEntryLength, sealEntry } from './entry.ts';
 
 export const GROUP_MAGIC = 0x43424a31;
 export const GROUP_HEADER_BYTES = 64;
@@ -145,8 +145,8 @@ export function readEntries(bytes: Uint8Array, at: number, header: GroupHeader, 
   const found: GroupEntry[] = [];
   let bodyAt = bodies;
   for (let i = 0; i < header.count; i++) {
-    const first = entryHolds(bytes, table + i * ENTRY_BYTES, seed, crc32c);
-    const second = entryHolds(bytes, mirror + i * ENTRY_BYTES, seed, crc32c);
+    const first = isEntryValid(bytes, table + i * ENTRY_BYTES, seed, crc32c);
+    const second = isEntryValid(bytes, mirror + i * ENTRY_BYTES, seed, crc32c);
     const entryAt = first ? table + i * ENTRY_BYTES : second ? mirror + i * ENTRY_BYTES : -1;
     const journaled = entryAt >= 0 && (readEntryFlags(bytes, entryAt) & DIRECT_FLAG) === 0;
     found.push({ entryAt, bodyAt: journaled && bodyAt >= 0 ? bodyAt : -1, clean: first && second });

@@ -35,13 +35,13 @@ export interface GroupFault {
 }
 
 /** A region of a journal file: a write group, unreadable bytes between groups, or the unused remainder. */
-export type Stretch =
+export type Region =
   | { readonly kind: 'group'; readonly group: GroupView }
   | { readonly kind: 'lost'; readonly at: number; readonly end: number }
   | { readonly kind: 'rest'; readonly at: number };
 
 /** Yields the regions of a journal file in order. The last is the remainder, which holds zeros or recycled data. */
-export function* stretchesOf(bytes: Uint8Array, sequence: number, crc32c: Crc32c): Generator<Stretch, void, undefined> {
+export function* regionsOf(bytes: Uint8Array, sequence: number, crc32c: Crc32c): Generator<Region, void, undefined> {
   let at = 0;
   for (;;) {
     const group = groupAt(bytes, at, sequence, crc32c);

@@ -9,10 +9,10 @@ import {
   DAMAGED_FLAG,
   ENTRY_BYTES,
   type Entry,
-  entryHolds,
+  INDEX_SEED,
+  isEntryValid,
   mismatch,
   readEntry,
-  SIDECAR_SEED,
 } from '../format/entry.ts';
 import type { SegmentRecord } from '../format/manifest.ts';
 
@@ -93,7 +93,7 @@ function usedBytes(bytes: Uint8Array): number {
 
 function entryFault(bytes: Uint8Array, at: number, previous: Entry | null, indexFile: Inspected): string | null {
   if (at + ENTRY_BYTES > bytes.length) return 'it is truncated';
-  if (!entryHolds(bytes, at, SIDECAR_SEED, indexFile.crc32c)) return 'checksum mismatch';
+  if (!isEntryValid(bytes, at, INDEX_SEED, indexFile.crc32c)) return 'checksum mismatch';
   const entry = readEntry(bytes, at);
   if (entry.partition !== indexFile.partition) return `it belongs to partition ${entry.partition}`;
   if (entry.segment !== indexFile.base) return `it belongs to segment ${entry.segment}`;
@@ -122,11 +122,11 @@ export function inspectBatches(entries: readonly Entry[], bytes: Uint8Array, fro
     const wrong = mismatch(entry, bytes, at, segment.crc32c);
     const flagged = (entry.flags & DAMAGED_FLAG) !== 0;
     if (wrong !== null || flagged) reportBatch(entry, wrong ?? 'was damaged when it came from the journal', segment);
-    reached = reachedBehind(entry);
+    reached = reachedAfter(entry);
   }
 }
 
-export function reachedBehind(entry: Entry): Reached {
+export function reachedAfter(entry: Entry): Reached {
   const flagged = (entry.flags & DAMAGED_FLAG) !== 0;
   return { position: entry.position + entry.length, offset: flagged ? null : entry.next };
 }

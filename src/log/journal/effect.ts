@@ -89,7 +89,7 @@ export interface JournalOptions {
   readonly fileBytes: number;
   readonly filesMax: number;
   /** Queued bytes needed to start a second concurrent write. Smaller writes cost more than they save. */
-  readonly besideBytesMin: number;
+  readonly concurrentBytesMin: number;
   readonly crc32c: Crc32c;
   /** One page-aligned buffer of GROUP_BYTES_MAX per concurrent write. */
   readonly memories: readonly Uint8Array[];

@@ -104,11 +104,11 @@ export class JournalFiles {
   get position(): number {
     return this.#position;
   }
-  get room(): number {
+  get freeBytes(): number {
     return this.#bytesMax - this.#position;
   }
   /** True if the next write would not overwrite all discarded groups. */
-  get isSpoilt(): boolean {
+  get hasStaleTail(): boolean {
     return this.#discardedGroups > 1;
   }
   /** Number of retired files that are still needed. */
@@ -166,10 +166,10 @@ export class JournalFiles {
   }
 
   full(bytes: number): boolean {
-    return this.#current === null || this.room < bytes || this.#directBytes >= DIRECT_BYTES_MAX;
+    return this.#current === null || this.freeBytes < bytes || this.#directBytes >= DIRECT_BYTES_MAX;
   }
 
-  giveUp(groups: number): void {
+  discard(groups: number): void {
     this.#discardedGroups += groups;
   }
 
@@ -183,7 +183,7 @@ export class JournalFiles {
     this.#syncedNeeds.clear();
     current.behind = behind;
     // Do not recycle an oversized file, which would never shrink.
-    if (current.keep === 'recycle' && this.room < 0) current.keep = 'remove';
+    if (current.keep === 'recycle' && this.freeBytes < 0) current.keep = 'remove';
     this.#retired.push(current);
     if (this.#discardedGroups === 0) return { cutAt: null, replacedFrom };
     // Do not recycle it either if reuse could race with the truncation.
@@ -321,7 +321,7 @@ export class JournalFiles {
     return Math.min(KEEP_BYTES_MAX, Math.floor(this.#bytesMax / most));
   }
 
-  forgetAsked(): void {
+  clearFlushRequests(): void {
     this.#flushRequests.clear();
   }
 }

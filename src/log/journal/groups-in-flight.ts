@@ -16,13 +16,13 @@ export const GROUPS_IN_FLIGHT = 2;
  */
 export type SyncMode = 'write' | 'sync' | 'later' | 'next';
 
-export interface Flight<Client> {
+export interface InFlightGroup<Client> {
   readonly requests: readonly Store<Client>[];
   readonly bytes: number;
-  readonly proof: SyncMode;
+  readonly syncMode: SyncMode;
 }
 type GroupPlace = Omit<GroupHeader, 'count' | 'bodyBytes' | 'continued'>;
-interface PendingGroup<Client> extends Flight<Client> {
+interface PendingGroup<Client> extends InFlightGroup<Client> {
   readonly writer: GroupWriter;
   /** Undefined while in flight; null on success. */
   outcome: JournalError | null | undefined;
@@ -55,7 +55,7 @@ export class GroupsInFlight<Client> {
    * writes.
    */
   suits(syncMode: SyncMode): boolean {
-    return this.#groups.every((before) => before.proof === syncMode && syncMode !== 'sync');
+    return this.#groups.every((before) => before.syncMode === syncMode && syncMode !== 'sync');
   }
 
   /** Builds a group and returns the bytes to write. */
@@ -65,19 +65,19 @@ export class GroupsInFlight<Client> {
     writer.begin(requests.length);
     for (const request of requests) writer.copyIntoGroup(request.entry, request.body);
     const bytes = writer.finish({ ...place, continued: syncMode === 'next' });
-    this.#groups.push({ writer, requests, bytes: bytes.length, proof: syncMode, outcome: undefined });
+    this.#groups.push({ writer, requests, bytes: bytes.length, syncMode, outcome: undefined });
     return bytes;
   }
 
   /** Records the completion of the write at `index`. */
-  over(index: number, error: JournalError | null): void {
+  complete(index: number, error: JournalError | null): void {
     const group = this.#groups[index];
     assert(group !== undefined && group.outcome === undefined, 'the group was being written');
     group.outcome = error;
   }
 
   /** Removes and returns the oldest group if it was written successfully. */
-  takeWritten(): Flight<Client> | undefined {
+  takeWritten(): InFlightGroup<Client> | undefined {
     const first = this.#groups[0];
     if (first?.outcome !== null) return undefined;
     this.#groups.shift();
@@ -92,7 +92,7 @@ export class GroupsInFlight<Client> {
   }
 
   /** Discards all groups and returns their requests. */
-  giveUp(): readonly Store<Client>[] {
+  discard(): readonly Store<Client>[] {
     const groups = this.#groups;
     this.#groups = [];
     this.#writers.push(...groups.map(({ writer }) => writer));

@@ -18,10 +18,10 @@ import {
 } from './effect.ts';
 
 import { JournalFiles } from './files.ts';
-import { type Flight, GroupsInFlight, type SyncMode } from './groups-in-flight.ts';
+import { GroupsInFlight, type InFlightGroup, type SyncMode } from './groups-in-flight.ts';
 import { JournalQueue } from './queue.ts';
 
-import { JournalUnsynced, type Whose } from './unsynced.ts';
+import { type BatchOwner, JournalUnsynced } from './unsynced.ts';
 
 /** Maximum size of one write. Larger writes would delay other partitions' small batches. */
 export const GROUP_BYTES_MAX = MIB / 2;
@@ -52,7 +52,7 @@ export class Journal<Client> {
   #flushForced = false;
   #refusing: Fault | null = null;
   /** Rejections to deliver once in-flight writes have settled; see {@link #refuse}. */
-  #refused: [Whose<Client>, Fault][] = [];
+  #refused: [BatchOwner<Client>, Fault][] = [];
 
   constructor(options: JournalOptions) {
     this.#options = options;
@@ -71,7 +71,7 @@ export class Journal<Client> {
 
   /** True if nothing remains to be flushed or stored again. */
   get empty(): boolean {
-    return this.files.empty && !this.#unsynced.isOwed;
+    return this.files.empty && !this.#unsynced.anyLost;
   }
 
   /**
@@ -83,7 +83,7 @@ export class Journal<Client> {
 
   /** Queues a batch for the next write group. The outcome is a `stored` or `failed` effect. */
   store(request: Store<Client>): void {
-    if (this.#writeEpochs.isBroken(request.partition, request.era)) {
+    if (this.#writeEpochs.isFenced(request.partition, request.era)) {
       release(request);
       return;
     }
@@ -101,25 +101,25 @@ export class Journal<Client> {
    * Fences the partitions' write epochs. They are told only after in-flight writes settle; otherwise they could reuse
    * offsets of batches that recovery would still find.
    */
-  #refuse(all: readonly Whose<Client>[], reason: Fault): void {
+  #refuse(all: readonly BatchOwner<Client>[], reason: Fault): void {
     for (const owner of all) {
-      this.#writeEpochs.break(owner.partition, owner.era);
-      this.#unsynced.demand(owner.partition);
+      this.#writeEpochs.fence(owner.partition, owner.era);
+      this.#unsynced.awaitResubmission(owner.partition);
       this.#refused.push([owner, reason]);
     }
     this.#dropFenced();
   }
 
   #refusal(partition: PartitionId): Fault | null {
-    if (this.#unsynced.owes(partition)) return null;
+    if (this.#unsynced.hasLostData(partition)) return null;
     if (this.#refusing !== null && partition >= FIRST_USER_PARTITION) return this.#refusing;
     if (!this.#queue.isFull) return null;
     return fault('OVERLOADED', 'the journal has too many batches waiting');
   }
 
   /** Fences the write epoch and reports the failure at once. None of its writes may be in flight. */
-  #fail({ client, partition, era: writeEpoch }: Whose<Client>, reason: Fault): void {
-    this.#writeEpochs.break(partition, writeEpoch);
+  #fail({ client, partition, era: writeEpoch }: BatchOwner<Client>, reason: Fault): void {
+    this.#writeEpochs.fence(partition, writeEpoch);
     this.outbox.push({ kind: 'failed', client, partition, era: writeEpoch, fault: reason });
   }
 
@@ -136,7 +136,7 @@ export class Journal<Client> {
    * Starts the next operation. Call it after queuing all available batches, so that one request is not split over two
    * writes.
    */
-  goOn(): void {
+  advance(): void {
     if (this.#syncing) return;
     if (this.#inFlight.count > 0 || this.#isContinued) {
       if (this.#inFlight.count === 0 || this.#mayWriteConcurrently()) this.#writeGroup();
@@ -151,7 +151,7 @@ export class Journal<Client> {
       this.#sync();
       return;
     }
-    if (this.files.isSpoilt) this.#retire();
+    if (this.files.hasStaleTail) this.#retire();
     for (const [owner, reason] of this.#refused.splice(0)) this.#fail(owner, reason);
     if (this.#holding) this.outbox.push({ kind: 'held' });
     else if (this.#queue.length === 0) return;
@@ -160,9 +160,9 @@ export class Journal<Client> {
   }
 
   #mayWriteConcurrently(): boolean {
-    if (this.#queue.bytes < this.#options.besideBytesMin || !this.#inFlight.admits) return false;
+    if (this.#queue.bytes < this.#options.concurrentBytesMin || !this.#inFlight.admits) return false;
     if (this.#syncWanted || this.#holding || this.#flushForced || this.#refused.length > 0) return false;
-    return this.files.room - this.#inFlight.bytes >= this.#queue.nextGroupBytes;
+    return this.files.freeBytes - this.#inFlight.bytes >= this.#queue.nextGroupBytes;
   }
 
   #changeFile(): void {
@@ -176,7 +176,7 @@ export class Journal<Client> {
       this.files.use();
       this.#prepareFailed = false;
       this.outbox.push({ kind: 'use' });
-      this.goOn();
+      this.advance();
     } else if (!this.files.isPreparing) this.#prepare();
   }
 
@@ -189,14 +189,14 @@ export class Journal<Client> {
     const retired = this.files.retire(this.#number);
     if (retired === false) return;
     this.outbox.push({ kind: 'retire', ...retired });
-    this.#reuse.goOn();
+    this.#reuse.advance();
   }
 
   #writeGroup(): void {
     const { files } = this;
     const ahead = this.#inFlight.bytes;
     // An atomic chain stays in one file, even past the size limit.
-    const room = this.#isContinued || this.#queue.together > 0 ? GROUP_BYTES_MAX : files.room - ahead;
+    const room = this.#isContinued || this.#queue.together > 0 ? GROUP_BYTES_MAX : files.freeBytes - ahead;
     const count = this.#queue.fitting(Math.min(GROUP_BYTES_MAX, room));
     assert(count > 0 || this.#isContinued, 'an empty write group must end an atomic chain');
     const syncMode = this.#syncModeOf(count);
@@ -219,7 +219,7 @@ export class Journal<Client> {
 
   /** Handles the completion of a write. The caller then advances the journal. */
   written(error: JournalError | null, number: number): void {
-    this.#inFlight.over(number - this.#number, error);
+    this.#inFlight.complete(number - this.#number, error);
     for (let next = this.#inFlight.takeWritten(); next !== undefined; next = this.#inFlight.takeWritten())
       this.#groupWritten(next);
     const { failure } = this.#inFlight;
@@ -227,7 +227,7 @@ export class Journal<Client> {
     else if (failure !== null) this.#failFile(failure);
   }
 
-  #groupWritten({ requests, bytes, proof: syncMode }: Flight<Client>): void {
+  #groupWritten({ requests, bytes, syncMode }: InFlightGroup<Client>): void {
     this.#number++;
     let intervalMs = Number.POSITIVE_INFINITY;
     for (const request of requests) {
@@ -254,7 +254,7 @@ export class Journal<Client> {
   /** Handles the `syncLater` timer. */
   syncDue(): void {
     this.#syncWanted = true;
-    this.goOn();
+    this.advance();
   }
 
   #sync(): void {
@@ -283,7 +283,7 @@ export class Journal<Client> {
     this.files.prepared(error === null);
     this.#prepareFailed = error !== null;
     if (error !== null && !this.files.isOpen) this.#failQueue(storageFault(error));
-    this.goOn();
+    this.advance();
   }
 
   // ---- failures
@@ -293,8 +293,8 @@ export class Journal<Client> {
    * next. Several force a new file, because recovery could find the later ones.
    */
   #refuseGroups(error: JournalError): void {
-    this.files.giveUp(this.#inFlight.count);
-    const requests = this.#inFlight.giveUp();
+    this.files.discard(this.#inFlight.count);
+    const requests = this.#inFlight.discard();
     this.#refuse(requests, storageFault(error));
     for (const request of requests) release(request);
   }
@@ -305,8 +305,8 @@ export class Journal<Client> {
     for (const written of this.#unsynced.lose()) this.#fail(written, reason);
     this.#isContinued = false;
     this.#number = this.#durableNumber + 1;
-    this.files.giveUp(this.#inFlight.count);
-    this.#failAll(this.#inFlight.giveUp(), reason);
+    this.files.discard(this.#inFlight.count);
+    this.#failAll(this.#inFlight.discard(), reason);
     this.#failQueue(reason);
     this.files.failed();
     this.#retire();
@@ -314,12 +314,12 @@ export class Journal<Client> {
 
   #failQueue(reason: Fault): void {
     this.#failAll(this.#queue.take(this.#queue.length), reason);
-    this.#unsynced.demandAll();
+    this.#unsynced.awaitAll();
   }
 
   /** Drops queued batches of fenced epochs, which would leave a hole in the log. */
   #dropFenced(): void {
-    this.#queue.dropIf(({ partition, era: writeEpoch }) => this.#writeEpochs.isBroken(partition, writeEpoch));
+    this.#queue.dropIf(({ partition, era: writeEpoch }) => this.#writeEpochs.isFenced(partition, writeEpoch));
   }
 
   // ---- partition restarts
@@ -332,18 +332,18 @@ export class Journal<Client> {
   /** Pauses writing, and emits `held` once all writes are durable. */
   hold(): void {
     this.#holding = true;
-    this.goOn();
+    this.advance();
   }
 
   /** Resumes writing after {@link hold}. */
   release(): void {
     this.#holding = false;
-    this.goOn();
+    this.advance();
   }
 
   /** Fences a write epoch at the partition's request, after a segment failure. Results in a `failed` effect. */
   abandon(partition: PartitionId, writeEpoch: number, reason: Fault, client: Client): void {
-    if (this.#writeEpochs.isBroken(partition, writeEpoch)) return;
+    if (this.#writeEpochs.isFenced(partition, writeEpoch)) return;
     this.#refuse([{ client, partition, era: writeEpoch }], reason);
   }
 
@@ -353,13 +353,13 @@ export class Journal<Client> {
    */
   forget(partition: PartitionId): { readonly era: number; readonly owed: Offset } {
     const writeEpoch = this.#writeEpochs.renew(partition);
-    const owed = this.#unsynced.demand(partition);
+    const owed = this.#unsynced.awaitResubmission(partition);
     this.#dropFenced();
     return { era: writeEpoch, owed };
   }
 
   /** Lowers the offset up to which the partition must store lost data again; 0 means none. */
-  owes(partition: PartitionId, upTo: number): void {
+  limitResubmission(partition: PartitionId, upTo: number): void {
     this.#unsynced.limit(partition, upTo);
   }
 
@@ -373,27 +373,27 @@ export class Journal<Client> {
   /** Records that the partition has flushed up to `upTo`. Infinity means that it was deleted. */
   flushed(partition: PartitionId, upTo: number): void {
     this.files.flushed(partition, upTo);
-    this.#unsynced.forgive(partition, upTo);
+    this.#unsynced.clearLost(partition, upTo);
     if (upTo === Number.POSITIVE_INFINITY) {
       this.#writeEpochs.delete(partition);
       this.durable.delete(partition);
     }
-    this.#reuse.goOn();
-    this.goOn();
+    this.#reuse.advance();
+    this.advance();
   }
 
   /** Forces partitions to flush because memory is short. */
-  hurry(): void {
+  forceFlush(): void {
     this.#flushForced = this.files.old === 0;
-    this.#reuse.hurry();
-    this.goOn();
+    this.#reuse.forceFlush();
+    this.advance();
   }
 
   /** Repeats flush requests, in case a partition crashed before responding. */
   remind(): void {
     this.#reuse.remind();
     this.#unsynced.remind();
-    this.goOn();
+    this.advance();
   }
 }
 
@@ -415,18 +415,18 @@ class WriteEpochs {
     this.#last.set(partition, writeEpoch);
   }
 
-  isBroken(partition: PartitionId, writeEpoch: number): boolean {
+  isFenced(partition: PartitionId, writeEpoch: number): boolean {
     return (this.#fenced.get(partition) ?? 0) >= writeEpoch;
   }
 
-  break(partition: PartitionId, writeEpoch: number): void {
-    if (!this.isBroken(partition, writeEpoch)) this.#fenced.set(partition, writeEpoch);
+  fence(partition: PartitionId, writeEpoch: number): void {
+    if (!this.isFenced(partition, writeEpoch)) this.#fenced.set(partition, writeEpoch);
   }
 
   /** Fences all known epochs and returns the first epoch for the restarted partition. */
   renew(partition: PartitionId): number {
     const writeEpoch = Math.max(this.#last.get(partition) ?? 0, this.#fenced.get(partition) ?? 0);
-    this.break(partition, writeEpoch);
+    this.fence(partition, writeEpoch);
     return writeEpoch + 1;
   }
 
@@ -449,7 +449,7 @@ class JournalReuse<Client> {
   }
 
   /** Call after a file is retired or a partition has flushed. */
-  goOn(): void {
+  advance(): void {
     this.collect();
     this.#askToFlush();
   }
@@ -458,13 +458,13 @@ class JournalReuse<Client> {
     for (const name of this.#files.collect()) this.#outbox.push({ kind: 'remove', name });
   }
 
-  hurry(): void {
+  forceFlush(): void {
     this.#lowMemory = true;
   }
 
   /** Repeats all outstanding flush requests. */
   remind(): void {
-    this.#files.forgetAsked();
+    this.#files.clearFlushRequests();
     this.#askToFlush();
   }
 

@@ -157,7 +157,7 @@ export function reportGroup(group: FoundGroup): GroupReport {
 }
 
 /** The recovery action for one file. */
-export interface FileJudgement {
+export interface FileRecovery {
   readonly file: FileReport;
   /** Half-open range of valid group numbers. */
   readonly numbers: readonly [number, number];
@@ -173,12 +173,12 @@ export interface FileJudgement {
 }
 
 /** Decides how to recover one shard's files, given in sequence order. */
-export function judge(series: readonly FileReport[]): readonly FileJudgement[] {
+export function classifyFiles(series: readonly FileReport[]): readonly FileRecovery[] {
   let durable = 0;
   for (const file of series) for (const group of file.groups) durable = Math.max(durable, group.durable);
   const left = series.filter((file, index) => isIncompleteReplacement(file, durable, series.slice(0, index)));
   const files = series.filter((file) => !left.includes(file));
-  const judgements: FileJudgement[] = [];
+  const judgements: FileRecovery[] = [];
   let torn = false;
   let expected = 0;
   for (const [index, file] of files.entries()) {
@@ -213,7 +213,7 @@ function isWhole(groups: readonly GroupReport[], expected: number, durable: numb
   return false;
 }
 
-function begun(file: FileReport): FileJudgement {
+function begun(file: FileReport): FileRecovery {
   const first = file.groups[0]?.number ?? 0;
   return { file, numbers: [first, first], cutAt: 0, unprovenFrom: null, damaged: [] };
 }
@@ -225,7 +225,7 @@ function classifyFile(
   supersededFrom: number,
   tornBefore: boolean,
   expectedFirst: number,
-): Omit<FileJudgement, 'unprovenFrom'> {
+): Omit<FileRecovery, 'unprovenFrom'> {
   const first = file.groups[0]?.number ?? 0;
   const damaged: number[] = [];
   // A file's first group declares its predecessor durable. A lower value means that the true first group is missing.

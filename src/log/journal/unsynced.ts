@@ -7,8 +7,8 @@ import { NumberMap } from '../../model/number-map.ts';
 import { readEntryNext } from '../format/entry.ts';
 import type { Store } from './effect.ts';
 
-export type Whose<Client> = Pick<Store<Client>, 'client' | 'partition' | 'era'>;
-export interface Written<Client> extends Whose<Client> {
+export type BatchOwner<Client> = Pick<Store<Client>, 'client' | 'partition' | 'era'>;
+export interface Written<Client> extends BatchOwner<Client> {
   /** End offset of the written batches. */
   upTo: Offset;
   /** End offset of the acknowledged batches, or 0. */
@@ -31,7 +31,7 @@ export class JournalUnsynced<Client> {
     return this.#written.size;
   }
   /** True while acknowledged data from a failed file is not durable. */
-  get isOwed(): boolean {
+  get anyLost(): boolean {
     return this.#lost.size > 0;
   }
   /** True while writes must wait: a new group would supersede lost data that has not been resubmitted. */
@@ -62,7 +62,7 @@ export class JournalUnsynced<Client> {
   settle(): readonly Written<Client>[] {
     const settled = this.#written.values();
     this.#written.clear();
-    for (const { partition, upTo } of settled) this.forgive(partition, upTo);
+    for (const { partition, upTo } of settled) this.clearLost(partition, upTo);
     return settled;
   }
 
@@ -77,7 +77,7 @@ export class JournalUnsynced<Client> {
   }
 
   /** Waits for the partition to resubmit its lost data. Returns that data's end offset, or 0 if there is none. */
-  demand(partition: PartitionId): Offset {
+  awaitResubmission(partition: PartitionId): Offset {
     const owed = this.#lost.get(partition);
     if (owed === undefined) return 0 as Offset;
     if (this.#awaited.size === 0) this.#reminders = 0;
@@ -86,7 +86,7 @@ export class JournalUnsynced<Client> {
   }
 
   /** Waits for all lost data again, with a fresh timeout, after the queue was dropped for lack of a file. */
-  demandAll(): void {
+  awaitAll(): void {
     this.#reminders = 0;
     for (const partition of this.#lost.keys()) this.#awaited.add(partition);
   }
@@ -94,7 +94,7 @@ export class JournalUnsynced<Client> {
   /**
    * Whether the partition has lost data pending. Rejecting one of its batches would discard the resubmitted ones too.
    */
-  owes(partition: PartitionId): boolean {
+  hasLostData(partition: PartitionId): boolean {
     return this.#lost.has(partition);
   }
 
@@ -103,7 +103,7 @@ export class JournalUnsynced<Client> {
    * acknowledgements.
    */
   limit(partition: PartitionId, upTo: number): void {
-    if (upTo === 0) this.forgive(partition);
+    if (upTo === 0) this.clearLost(partition);
     else if (upTo < (this.#lost.get(partition) ?? 0)) this.#lost.set(partition, upTo as Offset);
   }
 
@@ -115,7 +115,7 @@ export class JournalUnsynced<Client> {
   }
 
   /** Stops tracking the partition's lost data if `upTo` covers it: it is durable now, or will never be resubmitted. */
-  forgive(partition: PartitionId, upTo = Number.POSITIVE_INFINITY): void {
+  clearLost(partition: PartitionId, upTo = Number.POSITIVE_INFINITY): void {
     if (upTo < (this.#lost.get(partition) ?? 0)) return;
     this.#lost.delete(partition);
     this.#awaited.delete(partition);
@@ -124,6 +124,6 @@ export class JournalUnsynced<Client> {
   remind(): void {
     this.#reminders++;
     if (this.#reminders < REMINDERS_MAX) return;
-    for (const partition of this.#awaited) this.forgive(partition);
+    for (const partition of this.#awaited) this.clearLost(partition);
   }
 }

@@ -12,11 +12,11 @@ import {
   DAMAGED_FLAG,
   ENTRY_BYTES,
   type Entry,
+  INDEX_SEED,
   readEntryBase,
   readEntryLength,
   readEntryNext,
   readEntryPosition,
-  SIDECAR_SEED,
   writeEntry,
 } from '../format/entry.ts';
 import type { Segment } from './segment.ts';
@@ -71,12 +71,12 @@ export class Chunk {
   }
 
   /** True if the chunk has only index entries, and its batches are on disk. */
-  get bare(): boolean {
+  get entriesOnly(): boolean {
     return this.memory.bytes.length === 0;
   }
 
   /** Free bytes, excluding the spare block. */
-  get room(): number {
+  get freeBytes(): number {
     return this.#isClosed ? 0 : this.start + this.memory.bytes.length - BLOCK_BYTES - this.used;
   }
 
@@ -114,7 +114,7 @@ export class Chunk {
       larger.set(this.entries);
       this.entries = larger;
     }
-    writeEntry(this.entries, this.count * ENTRY_BYTES, entry, SIDECAR_SEED, crc32c);
+    writeEntry(this.entries, this.count * ENTRY_BYTES, entry, INDEX_SEED, crc32c);
     this.count++;
     this.used = entry.position + entry.length;
     this.next = entry.next;
@@ -155,14 +155,14 @@ export class Chunk {
 
   /** Copies the overlapping part of the chunk into `bytes`, which represents the segment from position `at`. */
   copyInto(bytes: Uint8Array, at: number): void {
-    if (this.bare || this.count === 0) return;
+    if (this.entriesOnly || this.count === 0) return;
     const from = Math.max(at, this.positionAt(0));
     const to = Math.min(at + bytes.length, this.used);
     if (from < to) bytes.set(this.memory.bytes.subarray(from - this.start, to - this.start), from - at);
   }
 
   /** Removes the batches from `offset` on, and any gap before them. */
-  cut(offset: Offset): void {
+  truncate(offset: Offset): void {
     while (this.count > 0 && this.baseAt(this.count - 1) >= offset) this.count--;
     this.used = this.count === 0 ? this.#from : this.endAt(this.count - 1);
     this.next = this.count === 0 ? this.first : this.nextAt(this.count - 1);

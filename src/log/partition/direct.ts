@@ -83,7 +83,7 @@ export class DirectBatches {
   }
 
   /** Drops the batches from `offset` on. */
-  cut(offset: Offset): void {
+  truncate(offset: Offset): void {
     this.#unwritten = this.#unwritten.filter(({ base }) => base < offset);
     this.#unsynced = this.#unsynced.filter(({ base }) => base < offset);
   }

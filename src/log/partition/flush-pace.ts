@@ -19,7 +19,7 @@ export class FlushPace {
   #pauseMs = 0;
 
   /** The current pause between writes; 0 for none. */
-  get restMs(): number {
+  get pauseMs(): number {
     return this.#pauseMs;
   }
 
@@ -38,7 +38,7 @@ export class FlushPace {
   }
 
   /** Disables pauses until the next file switch, because memory is short. */
-  hurry(): void {
+  disablePause(): void {
     this.#pauseMs = 0;
   }
 }

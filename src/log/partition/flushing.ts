@@ -153,7 +153,7 @@ export class Flushing {
   }
 
   /** Returns the next fsync, index write or manifest write, or null. */
-  nextProof(): Work | null {
+  nextMetadataWork(): Work | null {
     if (this.#log.inMemory || this.over) return null;
     if (this.#failed !== null) return this.#nextOfFailed(this.#failed);
     if (this.#cleanOnDisk && this.#segmentToWrite() !== null) return this.#manifest(false);
@@ -177,7 +177,7 @@ export class Flushing {
     // Finish a rolled segment first, or a steady stream of direct batches would pin its memory forever.
     if (direct !== null) return first?.rolled === true && first.written < first.bytes ? first : direct;
     for (const segment of unsealed) {
-      if (segment.listedTo === segment.end) continue;
+      if (segment.indexedTo === segment.end) continue;
       if (!this.#isWanted(segment)) return null;
       if (segment.written < this.#target(segment)) return segment;
     }
@@ -186,7 +186,7 @@ export class Flushing {
 
   /** The oldest segment with unindexed batches. */
   #firstUnindexed(): Segment | undefined {
-    return this.#log.unsealed().find(({ listedTo: indexedTo, end }) => indexedTo < end);
+    return this.#log.unsealed().find(({ indexedTo, end }) => indexedTo < end);
   }
 
   /** The next index write or fsync for the oldest segment being flushed. */
@@ -213,7 +213,7 @@ export class Flushing {
 
   /** Bytes written but not indexed. Direct batches accumulate here until the journal requests a flush. */
   #unindexedBytes(segment: Segment): number {
-    return Math.max(0, segment.written - this.#positionOf(segment, segment.listedTo));
+    return Math.max(0, segment.written - this.#positionOf(segment, segment.indexedTo));
   }
 
   /** Releases the partition's share of the budget when its actor stops. */
@@ -222,7 +222,7 @@ export class Flushing {
   }
 
   #isWanted(segment: Segment): boolean {
-    return segment.listedTo < Math.min(this.#wanted, this.#log.highWatermark) || this.#isOverdue(segment);
+    return segment.indexedTo < Math.min(this.#wanted, this.#log.highWatermark) || this.#isOverdue(segment);
   }
 
   /** Position up to which the segment must be fsynced before the next index write. */
@@ -249,12 +249,12 @@ export class Flushing {
     let chunks = this.#log.chunks.filter(
       (chunk) => chunk.segment === segment && chunk.used > segment.written && chunk.start < limit,
     );
-    while (chunks[0]?.bare === true) {
+    while (chunks[0]?.entriesOnly === true) {
       // Recovery found this direct batch damaged, so there is nothing to write.
       this.#log.synced(segment, chunks[0].used);
       chunks = chunks.slice(1);
     }
-    const gap = chunks.findIndex((chunk) => chunk.bare);
+    const gap = chunks.findIndex((chunk) => chunk.entriesOnly);
     if (gap > 0) chunks = chunks.slice(0, gap);
     const [first, last] = [chunks[0], chunks.at(-1)];
     if (first === undefined || last === undefined) return null;
@@ -283,10 +283,10 @@ export class Flushing {
   #indexWork(segment: Segment): Work | null {
     const parts: Uint8Array[] = [];
     let count = 0;
-    let indexedTo = segment.listedTo;
+    let indexedTo = segment.indexedTo;
     for (const chunk of this.#log.chunks) {
-      if (chunk.segment !== segment || chunk.next <= segment.listedTo) continue;
-      const from = chunk.indexOf(segment.listedTo);
+      if (chunk.segment !== segment || chunk.next <= segment.indexedTo) continue;
+      const from = chunk.indexOf(segment.indexedTo);
       let to = from;
       while (to < chunk.count && chunk.nextAt(to) <= this.#log.highWatermark && chunk.endAt(to) <= segment.synced) to++;
       if (to === from) break;
@@ -295,13 +295,13 @@ export class Flushing {
       indexedTo = chunk.nextAt(to - 1);
     }
     if (count === 0) return null;
-    const position = segment.listed * ENTRY_BYTES;
+    const position = segment.indexed * ENTRY_BYTES;
     return {
       kind: 'sidecar',
       segment,
       bytes: join(parts),
       position,
-      listed: segment.listed + count,
+      listed: segment.indexed + count,
       listedTo: indexedTo,
     };
   }
@@ -335,9 +335,9 @@ export class Flushing {
   /** The manifest records only the indexed part of a segment. */
   #record(segment: Segment): SegmentRecord {
     const record = toRecord(segment);
-    const indexed = { end: segment.listedTo, entries: segment.listed };
+    const indexed = { end: segment.indexedTo, entries: segment.indexed };
     if (segment !== this.#failed) return { ...record, ...indexed };
-    return { ...record, ...indexed, bytes: this.#positionOf(segment, segment.listedTo), sealed: true };
+    return { ...record, ...indexed, bytes: this.#positionOf(segment, segment.indexedTo), sealed: true };
   }
 
   /** Reschedules a failed manifest write and its deletions. */
@@ -384,9 +384,9 @@ export class Flushing {
   }
 
   #markIndexed(segment: Segment, indexed: number, indexedTo: Offset): void {
-    const isNew = segment.listed === 0;
-    segment.listed = indexed;
-    segment.listedTo = indexedTo;
+    const isNew = segment.indexed === 0;
+    segment.indexed = indexed;
+    segment.indexedTo = indexedTo;
     segment.created = true;
     if (isNew || isSealed(segment)) this.#manifestDue = true;
     this.#log.advanceHighWatermark();

@@ -42,7 +42,7 @@ export interface Placed {
   readonly index: number;
 }
 /** The segment's partial tail block must be read from disk before the append can proceed. */
-export const PREFIX_NEEDED = 'prefix needed';
+export const TAIL_BLOCK_NEEDED = 'prefix needed';
 
 const NO_BYTES = new Uint8Array(0);
 
@@ -112,7 +112,7 @@ export class PartitionLog {
   // ---- append
 
   /** Assigns offsets to a validated batch and copies it to the end of the log. */
-  append(batch: Uint8Array, now: number): Result<Placed> | typeof PREFIX_NEEDED {
+  append(batch: Uint8Array, now: number): Result<Placed> | typeof TAIL_BLOCK_NEEDED {
     if (batch.length > this.settings.batchBytesMax)
       return failed('BATCH_TOO_LARGE', `batch has ${batch.length} bytes, ${this.settings.batchBytesMax} are allowed`);
     const { batchBytesLimit = BATCH_BYTES_MAX } = this.tools;
@@ -123,8 +123,8 @@ export class PartitionLog {
       );
     this.#rollWhenFull(batch.length, now);
     const segment = this.active ?? this.#open(now);
-    const chunk = this.room(segment, batch.length);
-    if (chunk === PREFIX_NEEDED) return PREFIX_NEEDED;
+    const chunk = this.chunkFor(segment, batch.length);
+    if (chunk === TAIL_BLOCK_NEEDED) return TAIL_BLOCK_NEEDED;
     if (chunk === null) return failed('OVERLOADED', 'no memory is free for more records');
     const next = (this.logEndOffset + readLastOffsetDelta(batch) + 1) as Offset;
     const isDirect = !this.inMemory && this.direct.wants(batch.length, segment);
@@ -189,14 +189,14 @@ export class PartitionLog {
   }
 
   /** Returns a chunk with `length` free bytes, opening one if needed. Returns null if memory is exhausted. */
-  room(segment: Segment, length: number): Chunk | null | typeof PREFIX_NEEDED {
+  chunkFor(segment: Segment, length: number): Chunk | null | typeof TAIL_BLOCK_NEEDED {
     const last = this.chunks.at(-1);
-    if (last?.segment === segment && last.room >= length) return last;
-    const fits = last?.segment === segment && !last.bare;
+    if (last?.segment === segment && last.freeBytes >= length) return last;
+    const fits = last?.segment === segment && !last.entriesOnly;
     // The saved tail block is stale if replay has since added direct batches.
     const known = this.#tailBlock?.end === segment.bytes ? this.#tailBlock.bytes : null;
     const tailBlock = segment.bytes % BLOCK_BYTES === 0 ? NO_BYTES : fits ? last.lastBlock : known;
-    if (tailBlock === null) return PREFIX_NEEDED;
+    if (tailBlock === null) return TAIL_BLOCK_NEEDED;
     const chunk = this.openChunk(segment, length, tailBlock);
     // Keep the tail block if allocation failed, so that the retry need not read it again.
     if (chunk !== null) this.#tailBlock = null;
@@ -224,12 +224,12 @@ export class PartitionLog {
   }
 
   /** File position of the active segment's partial tail block. */
-  get prefixAt(): number {
+  get tailBlockPosition(): number {
     return floorBlock(this.active?.bytes ?? 0);
   }
 
   /** Supplies the partial tail block, as read from disk. */
-  givePrefix(block: Uint8Array): void {
+  setTailBlock(block: Uint8Array): void {
     const end = this.active?.bytes ?? 0;
     this.#tailBlock = { end, bytes: block.slice(0, end % BLOCK_BYTES) };
   }
@@ -265,7 +265,7 @@ export class PartitionLog {
   }
 
   /** Whether the segment has acknowledged direct batches that are not durable. */
-  owes(segment: Segment): boolean {
+  hasUnsyncedAcks(segment: Segment): boolean {
     const { syncedTo } = this.direct;
     return syncedTo !== null && syncedTo < this.highWatermark && syncedTo < segment.end;
   }
@@ -293,7 +293,7 @@ export class PartitionLog {
     for (let index = this.segments.length - 1; index >= 0; index--) {
       const segment = this.segments[index] as Segment;
       if (isSealed(segment)) break;
-      to = Math.min(to, segment.listedTo) as Offset;
+      to = Math.min(to, segment.indexedTo) as Offset;
     }
     return to;
   }
@@ -309,7 +309,7 @@ export class PartitionLog {
    * Discards unacknowledged batches after a journal or segment failure. Batches below the high watermark stay, and
    * those past `journalDurable` must be journaled again.
    */
-  cutBack(): void {
+  discardUnacknowledged(): void {
     const to = Math.max(this.durable, this.highWatermark) as Offset;
     this.truncate(to);
     // The journal may have the entry of a discarded direct batch, which must not count for the batch that replaces it.
@@ -328,7 +328,7 @@ export class PartitionLog {
       if (segment.base >= offset && segment !== this.segments[0]) this.#dropSegment(segment);
       else this.#truncateSegment(segment, chunk, offset);
     }
-    this.direct.cut(offset);
+    this.direct.truncate(offset);
     // Truncation closes a chunk. Start small again, or repeated failures would leave many large, nearly empty chunks.
     this.#chunkBytes = CHUNK_BYTES_FIRST;
   }
@@ -336,7 +336,7 @@ export class PartitionLog {
   #truncateSegment(segment: Segment, chunk: Chunk, offset: Offset): void {
     assert(chunk.segment === segment, 'the last chunk belongs to the last segment');
     const before = chunk.count;
-    chunk.cut(offset);
+    chunk.truncate(offset);
     segment.entries -= before - chunk.count;
     segment.bytes = chunk.used;
     segment.end = chunk.next;
@@ -344,7 +344,7 @@ export class PartitionLog {
     segment.synced = Math.min(segment.synced, chunk.used);
     this.logEndOffset = chunk.next;
     if (chunk.count > 0) return;
-    this.#tailBlock = chunk.bare ? null : { end: chunk.used, bytes: chunk.lastBlock.slice() };
+    this.#tailBlock = chunk.entriesOnly ? null : { end: chunk.used, bytes: chunk.lastBlock.slice() };
     this.#dropChunk();
   }
 
@@ -378,7 +378,7 @@ export class PartitionLog {
   }
 
   /** Frees all flushed chunks of an idle partition. Keeps the partial tail block if more appends are expected. */
-  rest(expectAppends = false): void {
+  releaseIdleMemory(expectAppends = false): void {
     this.evict(0);
     const last = this.chunks[0];
     if (!expectAppends) this.#tailBlock = null;
@@ -390,17 +390,17 @@ export class PartitionLog {
   }
 
   /** End of the batches that replay left on disk or relocated. They must be indexed before any read or append. */
-  get toList(): Offset {
+  get mustIndexTo(): Offset {
     return Math.min(
       this.logEndOffset,
-      Math.max(this.movedTo, this.chunks.findLast(({ bare }) => bare)?.next ?? 0),
+      Math.max(this.movedTo, this.chunks.findLast(({ entriesOnly: bare }) => bare)?.next ?? 0),
     ) as Offset;
   }
 
   /** Drops entry-only chunks once they are indexed, so that reads go to disk. */
   dropBare(): void {
-    assert(this.toList <= this.indexedTo(), 'entry-only chunks must be indexed before they are dropped');
-    while (this.chunks.some((chunk) => chunk.bare)) this.dropFirstChunk();
+    assert(this.mustIndexTo <= this.indexedTo(), 'entry-only chunks must be indexed before they are dropped');
+    while (this.chunks.some((chunk) => chunk.entriesOnly)) this.dropFirstChunk();
   }
 
   dropFirstChunk(): void {
@@ -409,6 +409,6 @@ export class PartitionLog {
 
   /** A chunk can be evicted once it is fully indexed, unless it is the last. */
   #evictable(chunk: Chunk): boolean {
-    return chunk !== this.chunks.at(-1) && chunk.next <= chunk.segment.listedTo;
+    return chunk !== this.chunks.at(-1) && chunk.next <= chunk.segment.indexedTo;
   }
 }

@@ -9,7 +9,7 @@ import { COMPACTED_FLAG, DAMAGED_FLAG, DIRECT_FLAG, type Entry } from '../format
 import type { Manifest } from '../format/manifest.ts';
 import type { SegmentIndex } from '../format/segment-index.ts';
 import { Chunk, NO_MEMORY } from './chunk.ts';
-import { type PartitionLog, PREFIX_NEEDED } from './partition-log.ts';
+import { type PartitionLog, TAIL_BLOCK_NEEDED } from './partition-log.ts';
 import { damageAt, noteDamage } from './reading.ts';
 import { fromRecord, isSealed, type Segment } from './segment.ts';
 import { estimateAges, noteReplayed } from './segment-age.ts';
@@ -24,7 +24,7 @@ export interface TailBatch {
 }
 
 /** After any result but `taken`, the caller retries the same batch. */
-export type Taken = 'taken' | 'no memory' | typeof PREFIX_NEEDED;
+export type Taken = 'taken' | 'no memory' | typeof TAIL_BLOCK_NEEDED;
 
 /** Restores the segment list. Returns the last segment if it is open, because its index must be loaded next. */
 export function restoreManifest(log: PartitionLog, manifest: Manifest): Segment | null {
@@ -45,13 +45,13 @@ export function restoreSegmentIndex(log: PartitionLog, segment: Segment, segment
   // The age in the manifest does not cover batches indexed after it was written.
   if (segmentIndex.count + segmentIndex.lostAtEnd > segment.entries) segment.agesFrom = null;
   segment.entries = segmentIndex.count;
-  segment.listed = segmentIndex.count;
+  segment.indexed = segmentIndex.count;
   const last = segmentIndex.count === 0 ? null : segmentIndex.entry(segmentIndex.count - 1);
   segment.bytes = last === null ? 0 : last.position + last.length;
   segment.written = segment.bytes;
   segment.synced = segment.bytes;
   segment.end = last?.next ?? segment.base;
-  segment.listedTo = segment.end;
+  segment.indexedTo = segment.end;
   segment.maxTimestamp = -1;
   for (let index = 0; index < segmentIndex.count; index++)
     segment.maxTimestamp = Math.max(segment.maxTimestamp, segmentIndex.entry(index).maxTimestamp);
@@ -68,9 +68,9 @@ export function sealLost(log: PartitionLog, segment: Segment, end: Offset, segme
   noteDamage(log, segment.end, end);
   segment.agesFrom = null;
   segment.entries = segmentIndex.count + segmentIndex.lostAtEnd;
-  segment.listed = segment.entries;
+  segment.indexed = segment.entries;
   segment.end = end;
-  segment.listedTo = end;
+  segment.indexedTo = end;
   segment.rolled = true;
   log.logEndOffset = end;
 }
@@ -79,7 +79,7 @@ export function sealLost(log: PartitionLog, segment: Segment, end: Offset, segme
  * Completes recovery and prepares the log for appends.
  * @param lostFrom start of the acknowledged batches that came from a failed journal file and are not durable.
  */
-export function settleEnd(log: PartitionLog, now: number, lostFrom = log.logEndOffset): void {
+export function finishRecovery(log: PartitionLog, now: number, lostFrom = log.logEndOffset): void {
   const { active } = log;
   log.hasUnsavedAges = estimateAges(log.segments, now);
   log.durable = Math.min(log.durable, Math.max(lostFrom, log.indexedTo())) as Offset;
@@ -190,7 +190,7 @@ export class Replay {
   #rewindWritten(): void {
     const { active, chunks } = this.#log;
     if (active === undefined) return;
-    const last = chunks.findLast(({ bare, segment }) => bare && segment === active);
+    const last = chunks.findLast(({ entriesOnly: bare, segment }) => bare && segment === active);
     const proven = last?.used ?? (active === this.#indexed ? this.#indexedBytes : 0);
     active.written = Math.min(active.written, proven);
     active.synced = Math.min(active.synced, proven);
@@ -205,8 +205,8 @@ export class Replay {
     const inPlace = entry.segment === segment.base && entry.position >= segment.bytes;
     const position = inPlace ? entry.position : segment.bytes;
     if (!inPlace) this.#log.movedTo = entry.next;
-    const chunk = this.#log.room(segment, position - segment.bytes + length);
-    if (chunk === PREFIX_NEEDED) return PREFIX_NEEDED;
+    const chunk = this.#log.chunkFor(segment, position - segment.bytes + length);
+    if (chunk === TAIL_BLOCK_NEEDED) return TAIL_BLOCK_NEEDED;
     if (chunk === null) return 'no memory';
     const flags = (lost ? DAMAGED_FLAG : 0) | this.#flagsOf(segment, entry);
     this.#noteGap(entry.base);

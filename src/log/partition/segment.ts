@@ -31,8 +31,8 @@ export interface Segment {
   /** Bytes fsynced. */
   synced: number;
   /** End offset and entry count of the fsynced index. These batches no longer need the journal. */
-  listedTo: Offset;
-  listed: number;
+  indexedTo: Offset;
+  indexed: number;
 }
 
 export function openSegment(base: Offset, now: number): Segment {
@@ -50,14 +50,14 @@ export function openSegment(base: Offset, now: number): Segment {
     created: false,
     written: 0,
     synced: 0,
-    listedTo: base,
-    listed: 0,
+    indexedTo: base,
+    indexed: 0,
   };
 }
 
 /** A sealed segment is rolled and fully indexed. */
 export function isSealed(segment: Segment): boolean {
-  return segment.rolled && segment.listedTo === segment.end;
+  return segment.rolled && segment.indexedTo === segment.end;
 }
 
 export function fromRecord(record: SegmentRecord): Segment {
@@ -75,8 +75,8 @@ export function fromRecord(record: SegmentRecord): Segment {
     created: true,
     written: record.bytes,
     synced: record.bytes,
-    listedTo: record.end,
-    listed: record.entries,
+    indexedTo: record.end,
+    indexed: record.entries,
   };
 }
 

@@ -209,7 +209,7 @@ export class Producers {
   }
 
   /** Base offsets in [from, to) of each producer's latest data batch and marker, which compaction must keep. */
-  lastOnes(from: Offset, to: Offset): number[] {
+  latestBatchOffsets(from: Offset, to: Offset): number[] {
     const found: number[] = [];
     for (const batches of this.#producers.values()) {
       const last = batches.at(-1);

@@ -6,7 +6,7 @@ import { type ErrorCode, errors } from './faults.ts';
 export const LEADER_EPOCH = 0 as Epoch;
 
 /** Validates the client's leader epoch; an error makes it refresh its metadata. A negative epoch skips the check. */
-export function judgeEpoch(named: number, epoch: Epoch): ErrorCode | null {
+export function checkLeaderEpoch(named: number, epoch: Epoch): ErrorCode | null {
   if (named < 0 || named === epoch) return null;
   return named < epoch ? errors.FENCED_LEADER_EPOCH : errors.UNKNOWN_LEADER_EPOCH;
 }

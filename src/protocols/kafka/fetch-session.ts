@@ -11,7 +11,7 @@ import type { TopicIdPartition } from '../topic-id-partition.ts';
 import { LEADER_EPOCH } from './broker-constants.ts';
 import type { FetchRequest as KafkaFetch } from './calls/fetch.ts';
 import { type ErrorCode, errors } from './faults.ts';
-import type { Named } from './topic-names.ts';
+import type { TopicRef } from './topic-names.ts';
 
 /** Session epoch of a full fetch that creates no session. */
 const FINAL_EPOCH = -1;
@@ -22,8 +22,8 @@ const EPOCH_MAX = 0x7fff_ffff;
 type RequestEntry = KafkaFetch['topics'][number]['partitions'][number];
 
 /** A partition that the client is fetching. */
-export class Wanted {
-  readonly topic: Named;
+export class SessionPartition {
+  readonly topic: TopicRef;
   readonly partition: number;
   /** The client's fetch offset. */
   offset = 0;
@@ -39,7 +39,7 @@ export class Wanted {
   /** The byte limit last sent to the internal session. */
   followedBytesMax = 0;
 
-  constructor(topic: Named, partition: number) {
+  constructor(topic: TopicRef, partition: number) {
     this.topic = topic;
     this.partition = partition;
   }
@@ -49,20 +49,20 @@ export class Wanted {
   }
 
   /** Whether the internal session matches the client's offset and byte limit. */
-  get settled(): boolean {
+  get inSync(): boolean {
     return this.next === this.offset && this.followedBytesMax === this.bytesMax;
   }
 }
 
 export class KafkaFetchSession {
   /** All partitions in the client's session, keyed by {@link keyOf}. */
-  #partitions = new Map<string, Wanted>();
+  #partitions = new Map<string, SessionPartition>();
   /** Partitions in the internal session, keyed by topic id and index. */
-  readonly #active = new Map<string, Wanted>();
+  readonly #active = new Map<string, SessionPartition>();
   /** Partitions whose internal position may differ from the client's. */
-  readonly #dirty = new Set<Wanted>();
+  readonly #dirty = new Set<SessionPartition>();
   /** Partitions rejected in this request; they are validated again in the next. */
-  readonly #refused: Wanted[] = [];
+  readonly #refused: SessionPartition[] = [];
   readonly #drop: TopicIdPartition[] = [];
   /** Internal session id; 0 until one is opened. */
   #nodeSession = 0;
@@ -77,11 +77,11 @@ export class KafkaFetchSession {
     return this.#session;
   }
 
-  get wanted(): Iterable<Wanted> {
+  get wanted(): Iterable<SessionPartition> {
     return this.#partitions.values();
   }
 
-  get wantsNothing(): boolean {
+  get isEmpty(): boolean {
     return this.#partitions.size === 0;
   }
 
@@ -108,7 +108,7 @@ export class KafkaFetchSession {
   }
 
   /** Partitions whose topic has not been resolved yet. */
-  unfound(): readonly Wanted[] {
+  unresolved(): readonly SessionPartition[] {
     return [...this.#dirty].filter((entry) => entry.number === undefined);
   }
 
@@ -117,7 +117,7 @@ export class KafkaFetchSession {
     const add: FetchRequest['add'][number][] = [];
     for (const entry of this.#dirty) {
       const { place } = entry;
-      if (place === undefined || entry.settled) continue;
+      if (place === undefined || entry.inSync) continue;
       add.push({ ...place, offset: id<Offset>(entry.offset), bytesMax: entry.bytesMax });
       entry.next = entry.offset;
       entry.followedBytesMax = entry.bytesMax;
@@ -138,14 +138,14 @@ export class KafkaFetchSession {
   }
 
   /** Excludes a partition from this fetch. It is validated again on the next request. */
-  refuse(entry: Wanted): void {
+  refuse(entry: SessionPartition): void {
     this.#deactivate(entry);
     this.#dirty.delete(entry);
     this.#refused.push(entry);
   }
 
   /** Advances the positions past the records in an internal reply. */
-  answered({ session, parts }: FetchReply): void {
+  applyReply({ session, parts }: FetchReply): void {
     this.#nodeSession = session;
     for (const part of parts) {
       const entry = this.at(part);
@@ -162,7 +162,7 @@ export class KafkaFetchSession {
    * Resets after a failed internal fetch, which leaves the internal session's state unknown.
    * @returns a request that closes that session, if there is one. The next fetch opens a new session.
    */
-  lost(): FetchRequest | undefined {
+  reset(): FetchRequest | undefined {
     const session = this.#nodeSession;
     this.#nodeSession = 0;
     this.#drop.length = 0;
@@ -175,12 +175,12 @@ export class KafkaFetchSession {
     return { call: 'fetch', session, add: [], drop: [], bytesMin: 0, bytesMax: 1, waitMs: 0, close: true };
   }
 
-  at(place: TopicIdPartition): Wanted | undefined {
+  at(place: TopicIdPartition): SessionPartition | undefined {
     return this.#active.get(keyOfPlace(place));
   }
 
   /** Records that the internal session dropped the partition after an error. */
-  #failed(entry: Wanted, topicGone: boolean): void {
+  #failed(entry: SessionPartition, topicGone: boolean): void {
     const { place } = entry;
     if (place !== undefined) this.#active.delete(keyOfPlace(place));
     entry.next = -1;
@@ -188,7 +188,7 @@ export class KafkaFetchSession {
     this.#dirty.add(entry);
   }
 
-  #deactivate(entry: Wanted): void {
+  #deactivate(entry: SessionPartition): void {
     const { place } = entry;
     if (entry.next < 0 || place === undefined) return;
     entry.next = -1;
@@ -197,7 +197,7 @@ export class KafkaFetchSession {
   }
 
   #replace(request: KafkaFetch, byId: boolean): void {
-    const before = byId === this.#byId ? this.#partitions : new Map<string, Wanted>();
+    const before = byId === this.#byId ? this.#partitions : new Map<string, SessionPartition>();
     if (byId !== this.#byId) for (const entry of this.#partitions.values()) this.#deactivate(entry);
     this.#partitions = new Map();
     this.#dirty.clear();
@@ -220,9 +220,9 @@ export class KafkaFetchSession {
       for (const requested of topic.partitions) this.#upsert(nameOf(topic), requested, this.#partitions);
   }
 
-  #upsert(topic: Named, requested: RequestEntry, before: ReadonlyMap<string, Wanted>): void {
+  #upsert(topic: TopicRef, requested: RequestEntry, before: ReadonlyMap<string, SessionPartition>): void {
     const key = keyOf(topic, requested.partition);
-    const entry = before.get(key) ?? new Wanted(topic, requested.partition);
+    const entry = before.get(key) ?? new SessionPartition(topic, requested.partition);
     entry.offset = requested.fetchOffset;
     entry.bytesMax = Math.min(Math.max(requested.partitionMaxBytes, 1), FETCH_BYTES_MAX);
     entry.leaderEpoch = requested.currentLeaderEpoch;
@@ -232,17 +232,17 @@ export class KafkaFetchSession {
   }
 
   /** Partitions whose offset and epochs need validation before the next fetch. */
-  get unsettled(): Iterable<Wanted> {
+  get dirty(): Iterable<SessionPartition> {
     return this.#dirty;
   }
 }
 
-const nameOf = (topic: { readonly topic: string; readonly topicId: string }): Named => ({
+const nameOf = (topic: { readonly topic: string; readonly topicId: string }): TopicRef => ({
   name: topic.topic,
   id: topic.topicId,
 });
 /** A request sets either the name or the id; the other has its default value. */
-const keyOf = ({ name, id: digits }: Named, partition: number): string => `${name}/${digits}/${partition}`;
+const keyOf = ({ name, id: digits }: TopicRef, partition: number): string => `${name}/${digits}/${partition}`;
 const keyOfPlace = ({ topic, partition }: TopicIdPartition): string => `${topic}/${partition}`;
 
 /** Returns the offset after the last batch in `bytes`. */

@@ -14,5 +14,5 @@ export function checkGroup(name: string): Fault | null {
 }
 
 /** Converts a nullable group instance id to an optional property. */
-export const named = (instance: string | null): { readonly instance?: string } =>
+export const instanceField = (instance: string | null): { readonly instance?: string } =>
   instance === null ? {} : { instance };

@@ -7,7 +7,7 @@ import { readInt16, readInt32, writeInt16, writeInt32 } from '../../model/bytes.
 import { join } from '../../model/copy.ts';
 import { failed, ok, type Result } from '../../model/faults.ts';
 import { FIELDS_BYTES_MAX, FRAME_OVERHEAD_BYTES, KIB, MIB } from '../../model/limits.ts';
-import type { Cutter } from '../assembling.ts';
+import type { FrameSplitter } from '../frame-assembler.ts';
 import { type ProduceResponse, produce } from './calls/produce.ts';
 import { Reader } from './codec/reader.ts';
 
@@ -62,7 +62,7 @@ interface Position {
   readonly partitions: number;
 }
 
-export class LongProduce implements Cutter {
+export class ProduceSplitter implements FrameSplitter {
   readonly #frameBytesMax: number;
   readonly #partBytesMax: number;
   readonly #onPart: () => void;
@@ -97,17 +97,17 @@ export class LongProduce implements Cutter {
     frameBytesMax: number,
     onPart: () => void,
     partBytesMax = frameBytesMax,
-  ): LongProduce | null {
+  ): ProduceSplitter | null {
     const length = readInt32(head, 0) + 4;
     const isLong = length > frameBytesMax && length <= LONG_BYTES_MAX;
-    return isLong ? new LongProduce(length, frameBytesMax, onPart, partBytesMax) : null;
+    return isLong ? new ProduceSplitter(length, frameBytesMax, onPart, partBytesMax) : null;
   }
 
-  get over(): boolean {
+  get done(): boolean {
     return this.#ended && this.#passing === 0;
   }
 
-  cut(chunk: Uint8Array): Result<readonly Uint8Array[]> {
+  split(chunk: Uint8Array): Result<readonly Uint8Array[]> {
     const bytes = this.#pending.length === 0 ? chunk : join([this.#pending, chunk]);
     if (this.#position === null && bytes.length >= OWN_BYTES && readInt16(bytes, 4) !== produce.key)
       return failed('FRAME_TOO_LARGE', `frame of ${this.#left} bytes; the limit is ${this.#frameBytesMax}`);
@@ -130,7 +130,7 @@ export class LongProduce implements Cutter {
       this.#left -= taken;
     }
     this.#pending = this.#passing > 0 || this.#ended ? EMPTY : bytes.slice(at);
-    if (this.over) parts.push(...this.#end(), bytes.subarray(at));
+    if (this.done) parts.push(...this.#end(), bytes.subarray(at));
     return ok(parts);
   }
 
@@ -252,7 +252,7 @@ export class LongProduce implements Cutter {
 type Answers = ProduceResponse['responses'];
 
 /** Merges the responses to the parts of a split Produce request. */
-export class LongAnswer {
+export class SplitProduceResponse {
   readonly #topics: {
     name: string;
     topicId: string;

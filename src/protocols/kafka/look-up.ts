@@ -4,22 +4,22 @@ import type { TopicId } from '../../model/ids.ts';
 import { NAMES_PER_REQUEST_MAX } from '../../model/limits.ts';
 import type { Topic } from '../../model/topic.ts';
 import type { ResolveRequest } from '../request.ts';
-import { ask, type Serving } from './asking.ts';
+import { ask, type HandlerSteps } from './handler-steps.ts';
 
 /** Returns results in the order of `names`. `create` creates missing topics if auto-creation is enabled. */
-export function lookUp(names: readonly string[], create: boolean): Serving<readonly Result<Topic>[]> {
+export function lookUp(names: readonly string[], create: boolean): HandlerSteps<readonly Result<Topic>[]> {
   return inPortions(names, (some) => ({ call: 'resolve', names: some, create }));
 }
 
 /** Returns results in the order of `ids`. */
-export function lookUpIds(ids: readonly TopicId[]): Serving<readonly Result<Topic>[]> {
+export function lookUpIds(ids: readonly TopicId[]): HandlerSteps<readonly Result<Topic>[]> {
   return inPortions(ids, (some) => ({ call: 'resolve', names: [], ids: some, create: false }));
 }
 
 function* inPortions<T>(
   all: readonly T[],
   request: (some: readonly T[]) => ResolveRequest,
-): Serving<readonly Result<Topic>[]> {
+): HandlerSteps<readonly Result<Topic>[]> {
   const found: Result<Topic>[] = [];
   for (let from = 0; from < all.length; from += NAMES_PER_REQUEST_MAX) {
     const some = all.slice(from, from + NAMES_PER_REQUEST_MAX);

@@ -5,8 +5,8 @@
 import type { Fault } from '../../model/faults.ts';
 import type { Offset, PartitionIndex, TopicId } from '../../model/ids.ts';
 import type { CommitOffsetsRequest } from '../classic.ts';
-import type { Serving } from './asking.ts';
 import { coordinatorErrorOf, errors } from './faults.ts';
+import type { HandlerSteps } from './handler-steps.ts';
 import type { Peer } from './service.ts';
 
 interface RequestEntry {
@@ -31,7 +31,7 @@ type Outcome =
   | { readonly ok: true; readonly value: { readonly parts: readonly { readonly fault?: Fault }[] } }
   | { readonly ok: false; readonly fault: Fault };
 
-export interface NamedOffsets {
+export interface ResolvedOffsets {
   /** The offsets whose topic was resolved. */
   readonly offsets: readonly GroupOffset[];
   /** The response. Submitted offsets show success until {@link settle} records their errors. */
@@ -44,7 +44,7 @@ export interface NamedOffsets {
   settle(outcome: Outcome, codeOf: (cause: Fault) => number): void;
 }
 
-export function* nameOffsets(requested: readonly Topic[], peer: Peer, byId: boolean): Serving<NamedOffsets> {
+export function* resolveOffsets(requested: readonly Topic[], peer: Peer, byId: boolean): HandlerSteps<ResolvedOffsets> {
   const wanted = requested.map(({ name, topicId }) => ({ name, id: topicId }));
   const found = yield* peer.topics.locate(wanted, byId);
   const offsets: GroupOffset[] = [];
@@ -65,7 +65,7 @@ export function* nameOffsets(requested: readonly Topic[], peer: Peer, byId: bool
     });
     return { name, topicId, partitions: responses };
   });
-  const settle: NamedOffsets['settle'] = (outcome, codeOf) => {
+  const settle: ResolvedOffsets['settle'] = (outcome, codeOf) => {
     open.forEach(({ answer: response, topic }, index) => {
       const cause = outcome.ok ? outcome.value.parts[index]?.fault : outcome.fault;
       if (cause === undefined) return;

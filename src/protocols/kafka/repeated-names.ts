@@ -3,7 +3,7 @@
  */
 
 /** Returns the keys that occur more than once. */
-export function namedTwice<K>(keys: Iterable<K>): ReadonlySet<K> {
+export function findDuplicates<K>(keys: Iterable<K>): ReadonlySet<K> {
   const seen = new Set<K>();
   const duplicates = new Set<K>();
   for (const key of keys) (seen.has(key) ? duplicates : seen).add(key);
@@ -11,7 +11,7 @@ export function namedTwice<K>(keys: Iterable<K>): ReadonlySet<K> {
 }
 
 /** Keeps the first item for each key, preserving order. */
-export function firsts<T>(all: readonly T[], keyOf: (one: T) => unknown): readonly T[] {
+export function uniqueBy<T>(all: readonly T[], keyOf: (one: T) => unknown): readonly T[] {
   const seen = new Set<unknown>();
   return all.filter((one) => {
     const key = keyOf(one);

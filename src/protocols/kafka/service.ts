@@ -8,10 +8,10 @@ import type { GroupBounds } from '../../model/group-settings.ts';
 import type { HostPort } from '../../model/host-port.ts';
 import type { Epoch } from '../../model/ids.ts';
 import type { TopicSettings } from '../../model/topic.ts';
-import type { Serving, Steps } from './asking.ts';
 import type { AnyCall, Call } from './codec/call.ts';
 import type { Members, ReadOf, WriteOf } from './codec/schema.ts';
 import type { KafkaFetchSession } from './fetch-session.ts';
+import type { HandlerSteps, Steps } from './handler-steps.ts';
 import type { TopicNames } from './topic-names.ts';
 
 /** The broker's identity and configuration, as reported to Kafka clients. */
@@ -45,11 +45,11 @@ export interface Peer {
   /** Client id of the request. */
   readonly client: string;
   readonly topics: TopicNames;
-  readonly follower: KafkaFetchSession;
+  readonly fetchSession: KafkaFetchSession;
 }
 
 /** Returned by a handler to close the connection when no response can carry the error, as with acks=0. */
-export class Ending {
+export class Disconnect {
   readonly fault: Fault;
 
   constructor(cause: Fault) {
@@ -71,7 +71,7 @@ export interface Service {
 
 export function service<Q extends Members, S extends Members>(
   call: Call<Q, S>,
-  serve: (request: ReadOf<Q>, peer: Peer, version: number) => Serving<WriteOf<S> | Ending | null>,
+  serve: (request: ReadOf<Q>, peer: Peer, version: number) => HandlerSteps<WriteOf<S> | Disconnect | null>,
   { versions = call.versions, readsFrame = false }: Partial<Pick<Service, 'versions' | 'readsFrame'>> = {},
 ): Service {
   // The cast is safe: the session decodes the request with this API's codec.
@@ -79,9 +79,9 @@ export function service<Q extends Members, S extends Members>(
 }
 
 /** Defines a handler that responds immediately, without internal requests. */
-export function known<Q extends Members, S extends Members>(
+export function immediateService<Q extends Members, S extends Members>(
   call: Call<Q, S>,
-  response: (request: ReadOf<Q>, peer: Peer, version: number) => WriteOf<S> | Ending,
+  response: (request: ReadOf<Q>, peer: Peer, version: number) => WriteOf<S> | Disconnect,
 ): Service {
   const serve: Service['serve'] = (request, peer, version) => {
     // The cast is safe: the session decodes the request with this API's codec.

@@ -7,18 +7,18 @@ import { type Fault, fault, type Result } from '../../model/faults.ts';
 import { CLIENT_ID_CHARS_MAX } from '../../model/limits.ts';
 import type { Reply, Request } from '../request.ts';
 import type { ProtocolSession, SessionAction } from '../session.ts';
-import type { Steps } from './asking.ts';
 import { apiVersions } from './calls/api-versions.ts';
 import { fetch } from './calls/fetch.ts';
 import { type ProduceResponse, produce } from './calls/produce.ts';
-import { buildResponse, HEAD_BYTES, type Head, measure, openRequest, readHead } from './codec/frame.ts';
+import { buildResponse, decodeRequest, HEAD_BYTES, type Head, measure, readHead } from './codec/frame.ts';
 import { Writer } from './codec/writer.ts';
 import { errorOf } from './faults.ts';
 import { KafkaFetchSession } from './fetch-session.ts';
-import { LongAnswer, LongProduce, partKeys } from './long-produce.ts';
+import type { Steps } from './handler-steps.ts';
+import { ProduceSplitter, partKeys, SplitProduceResponse } from './long-produce.ts';
 import { serviceOf, tooNew } from './serve/index.ts';
 import { partServices } from './serve/produce-parts.ts';
-import { type Broker, Ending, type Peer, type Service } from './service.ts';
+import { type Broker, Disconnect, type Peer, type Service } from './service.ts';
 import { TopicNames } from './topic-names.ts';
 
 /** A request that has started and whose response has not been sent. */
@@ -58,7 +58,7 @@ const CONTROL_CHARACTERS = /\p{Cc}/gu;
 
 export class KafkaSession implements ProtocolSession {
   readonly headBytes = HEAD_BYTES;
-  readonly tellsThrottle = true;
+  readonly reportsThrottle = true;
   readonly #frameBytesMax: number;
   /** Size limit for one part of a split Produce request. */
   readonly #partBytesMax: number;
@@ -72,7 +72,7 @@ export class KafkaSession implements ProtocolSession {
    * Parts emitted by the splitter and not yet processed. Prevents clients from using the pseudo API keys themselves.
    */
   #partsDue = 0;
-  #splitResponse: LongAnswer | null = null;
+  #splitResponse: SplitProduceResponse | null = null;
 
   constructor(broker: Broker, frameBytesMax: number, partBytesMax = frameBytesMax) {
     this.#frameBytesMax = frameBytesMax;
@@ -84,7 +84,7 @@ export class KafkaSession implements ProtocolSession {
     return this.#peer.client;
   }
 
-  get begun(): boolean {
+  get established(): boolean {
     return this.#begun;
   }
 
@@ -92,11 +92,11 @@ export class KafkaSession implements ProtocolSession {
     return measure(head, this.#partsDue > 0 ? this.#partBytesMax : this.#frameBytesMax);
   }
 
-  cutter(head: Uint8Array): LongProduce | null {
+  splitter(head: Uint8Array): ProduceSplitter | null {
     const onPart = (): void => {
       this.#partsDue++;
     };
-    return LongProduce.of(head, this.#frameBytesMax, onPart, this.#partBytesMax);
+    return ProduceSplitter.of(head, this.#frameBytesMax, onPart, this.#partBytesMax);
   }
 
   /** Kafka has no response for an invalid frame; the connection just closes. */
@@ -151,7 +151,7 @@ export class KafkaSession implements ProtocolSession {
 
   /** Accumulates the results of a split Produce request, and encodes the response after the last part. */
   #gather(head: Head, value: ProduceResponse | null): readonly Uint8Array[] {
-    this.#splitResponse ??= new LongAnswer();
+    this.#splitResponse ??= new SplitProduceResponse();
     const response = this.#splitResponse;
     if (value !== null) response.add(value);
     if (head.key !== partKeys.end) return EMPTY;
@@ -176,7 +176,7 @@ export class KafkaSession implements ProtocolSession {
   }
 
   #dispatch({ frame, bytes, counted }: Waiting, head: Head, service: Service, actions: SessionAction[]): void {
-    const opened = openRequest(service.call, head.version, bytes);
+    const opened = decodeRequest(service.call, head.version, bytes);
     if (!opened.ok) {
       this.#end(frame, head, opened.fault);
       return;
@@ -244,7 +244,7 @@ export class KafkaSession implements ProtocolSession {
 
   #served(running: Running, value: unknown, actions: SessionAction[]): void {
     running.handedOver = true;
-    if (value instanceof Ending) running.outcome = { type: 'end', fault: value.fault };
+    if (value instanceof Disconnect) running.outcome = { type: 'end', fault: value.fault };
     else if (!running.counted) this.#complete(running, value);
     else {
       running.value = value;
@@ -297,7 +297,7 @@ class ConnectedPeer implements Peer {
     return this.#topics;
   }
 
-  get follower(): KafkaFetchSession {
+  get fetchSession(): KafkaFetchSession {
     this.#session ??= new KafkaFetchSession();
     return this.#session;
   }

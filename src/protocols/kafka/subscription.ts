@@ -27,7 +27,7 @@ const NO_SUBSCRIPTION: Subscribed = { topics: [], owned: null };
 const decoder = new TextDecoder('utf-8', { ignoreBOM: true });
 
 /** Parses a subscription. If only the fields after the topic list are malformed, the topics are still returned. */
-export function subscribed(protocolType: string, metadata: Uint8Array): Subscribed {
+export function parseSubscription(protocolType: string, metadata: Uint8Array): Subscribed {
   if (protocolType !== CONSUMER) return NO_SUBSCRIPTION;
   const reader = new Reader(metadata);
   const version = reader.int16();

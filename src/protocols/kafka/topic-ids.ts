@@ -18,7 +18,7 @@ export class TopicIds {
     );
   }
 
-  digitsOf(topic: TopicId): string {
+  uuidOf(topic: TopicId): string {
     return this.#prefix + topic.toString(16).padStart(NUMBER_DIGITS, '0');
   }
 

@@ -5,9 +5,9 @@
 import { type Fault, failed, fault, ok, type Result } from '../../model/faults.ts';
 import type { Epoch, TopicId } from '../../model/ids.ts';
 import { checkName, type Topic } from '../../model/topic.ts';
-import type { Serving } from './asking.ts';
 import { LEADER_EPOCH } from './broker-constants.ts';
 import { type ErrorCode, errorOf, errors } from './faults.ts';
+import type { HandlerSteps } from './handler-steps.ts';
 import { lookUp, lookUpIds } from './look-up.ts';
 import { TopicIds } from './topic-ids.ts';
 
@@ -15,14 +15,14 @@ import { TopicIds } from './topic-ids.ts';
 const NAMES_MAX = 10_000;
 
 /** A topic reference in a request: a name in older versions, a UUID in newer ones. */
-export interface Named {
+export interface TopicRef {
   readonly name: string;
   /** The UUID in hex; ignored in versions that use names. */
   readonly id: string;
 }
 
 /** A topic, and the leader epoch of its partitions. */
-export interface Led {
+export interface TopicWithEpoch {
   readonly id: TopicId;
   readonly epoch: Epoch;
 }
@@ -60,7 +60,7 @@ export class TopicNames {
   }
 
   /** Resolves names to ids, looking up those that are not cached. */
-  *resolve(names: Iterable<string>, create: boolean): Serving<ReadonlyMap<string, Result<TopicId>>> {
+  *resolve(names: Iterable<string>, create: boolean): HandlerSteps<ReadonlyMap<string, Result<TopicId>>> {
     const found = new Map<string, Result<TopicId>>();
     const unknown: string[] = [];
     for (const name of new Set(names)) {
@@ -86,7 +86,7 @@ export class TopicNames {
    * Resolves topic references to internal ids, in order. The last argument bypasses the cache, for requests in which
    * the stale id of a recreated topic would go unnoticed.
    */
-  *locate(topics: readonly Named[], byId: boolean, refresh = false): Serving<readonly Result<TopicId>[]> {
+  *locate(topics: readonly TopicRef[], byId: boolean, refresh = false): HandlerSteps<readonly Result<TopicId>[]> {
     if (byId) return topics.map(({ id }) => this.#fromUuid(id));
     if (refresh) for (const { name } of topics) this.forget(name);
     const known = topics.map(({ name }) => this.#known.get(name));
@@ -99,7 +99,7 @@ export class TopicNames {
   }
 
   /** Like `locate`, but also returns leader epochs. Costs an extra lookup for topics that are not cached. */
-  *locateLed(topics: readonly Named[], byId: boolean): Serving<readonly Result<Led>[]> {
+  *locateWithEpoch(topics: readonly TopicRef[], byId: boolean): HandlerSteps<readonly Result<TopicWithEpoch>[]> {
     const found = yield* this.locate(topics, byId);
     const epochs = new Map<TopicId, Result<Epoch>>();
     const unknown = new Set<TopicId>();
@@ -123,7 +123,7 @@ export class TopicNames {
   }
 
   /** Looks up topics by UUID, in order, bypassing the cache. */
-  *byDigits(all: readonly string[]): Serving<readonly Result<Topic>[]> {
+  *byUuid(all: readonly string[]): HandlerSteps<readonly Result<Topic>[]> {
     const numbers = all.map((uuid) => this.#fromUuid(uuid));
     const found = yield* lookUpIds(numbers.flatMap((number) => (number.ok ? [number.value] : [])));
     let next = 0;
@@ -138,7 +138,7 @@ export class TopicNames {
   }
 
   /** Maps a topic's fault to an error code, and evicts the name if the topic no longer exists. */
-  errorOf(cause: Fault, { name }: Named, byId: boolean): ErrorCode {
+  errorOf(cause: Fault, { name }: TopicRef, byId: boolean): ErrorCode {
     if (cause.code !== 'UNKNOWN_TOPIC') return errorOf(cause.code);
     if (byId) return errors.UNKNOWN_TOPIC_ID;
     this.forget(name);

@@ -2,10 +2,10 @@
 import type { Fault, Result } from '../../model/faults.ts';
 import type { PartitionIndex, TopicId } from '../../model/ids.ts';
 import type { TopicIdPartition } from '../topic-id-partition.ts';
-import type { Serving } from './asking.ts';
 import { coordinatorErrorOf, type ErrorCode, errors } from './faults.ts';
+import type { HandlerSteps } from './handler-steps.ts';
 import type { Peer } from './service.ts';
-import type { Named } from './topic-names.ts';
+import type { TopicRef } from './topic-names.ts';
 
 /** @param knowsFenced false for older clients, which know only INVALID_PRODUCER_EPOCH (KIP-588). */
 export function transactionError({ code }: Fault, knowsFenced: boolean): ErrorCode {
@@ -13,9 +13,9 @@ export function transactionError({ code }: Fault, knowsFenced: boolean): ErrorCo
 }
 
 /** Collects the partitions of a request that could be resolved, and tracks their response entries. */
-export class NamedPlaces {
+export class ResolvedPartitions {
   readonly places: TopicIdPartition[] = [];
-  readonly #pending: { readonly topic: Named; readonly answer: { errorCode: number } }[] = [];
+  readonly #pending: { readonly topic: TopicRef; readonly answer: { errorCode: number } }[] = [];
   readonly #peer: Peer;
 
   constructor(peer: Peer) {
@@ -48,23 +48,26 @@ export class NamedPlaces {
     });
   }
 
-  #errorOf(cause: Fault | undefined, topic: Named): number {
+  #errorOf(cause: Fault | undefined, topic: TopicRef): number {
     return cause === undefined ? errors.UNKNOWN_SERVER_ERROR : this.#peer.topics.errorOf(cause, topic, false);
   }
 }
 
-type PartitionResponse = ReturnType<NamedPlaces['add']>[number];
+type PartitionResponse = ReturnType<ResolvedPartitions['add']>[number];
 
 /** Resolves a request's partitions and creates their response entries, in request order. */
-export function* namePlaces(
+export function* resolvePartitions(
   topics: readonly { readonly name: string; readonly partitions: readonly number[] }[],
   peer: Peer,
-): Serving<{ readonly named: NamedPlaces; readonly answers: { name: string; partitions: PartitionResponse[] }[] }> {
+): HandlerSteps<{
+  readonly named: ResolvedPartitions;
+  readonly answers: { name: string; partitions: PartitionResponse[] }[];
+}> {
   const found = yield* peer.topics.locate(
     topics.map(({ name }) => ({ name, id: '' })),
     false,
   );
-  const named = new NamedPlaces(peer);
+  const named = new ResolvedPartitions(peer);
   const responses = topics.map(({ name, partitions }, index) => ({
     name,
     partitions: named.add(name, found[index], partitions),

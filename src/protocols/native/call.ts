@@ -1,6 +1,6 @@
 /** Defines a native call: its kind number, and how its request and response map to msgpack fields and raw bytes. */
 import type { NativeCallName, ReplyOf, RequestOf } from '../request.ts';
-import type { Reading, Shape } from './shape.ts';
+import type { Shape, ValidationContext } from './shape.ts';
 
 /** A message ready to be framed. */
 export interface Written {
@@ -12,7 +12,7 @@ export interface Written {
 export interface Direction<T> {
   write(value: T): Written;
   /** Validates a decoded message. On failure, records the error in the context and returns undefined. */
-  read(fields: unknown, raw: Uint8Array, context: Reading): T | undefined;
+  read(fields: unknown, raw: Uint8Array, context: ValidationContext): T | undefined;
 }
 
 export interface Call<C extends NativeCallName> {
@@ -44,7 +44,7 @@ export function plain<C extends NativeCallName, T extends { readonly call: C }>(
 export function splitRaw<P extends { readonly length: number }, Q>(
   parts: readonly P[],
   raw: Uint8Array,
-  context: Reading,
+  context: ValidationContext,
   join: (part: P, bytes: Uint8Array) => Q,
 ): readonly Q[] | undefined {
   let at = 0;

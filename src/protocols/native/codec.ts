@@ -6,19 +6,19 @@ import { type Fault, failed, ok, type Result } from '../../model/faults.ts';
 import type { NativeCallName, Reply, ReplyOf, Request, RequestOf } from '../request.ts';
 import type { Call, Direction } from './call.ts';
 import { HELLO_KIND, type Hello, type HelloAnswer, hello, helloAnswer } from './calls/hello.ts';
-import { readUsualProduce } from './calls/produce-fields.ts';
+import { readProduceFast } from './calls/produce-fields.ts';
 import { callOfKind, calls } from './calls.ts';
 import { withCompatibleTopics } from './compatible-topics.ts';
-import { ANSWER_BIT, buildFrame, type FieldsCodec, type Frame, REFUSED_KIND } from './frame.ts';
+import { buildFrame, type FieldsCodec, type Frame, REFUSED_KIND, RESPONSE_BIT } from './frame.ts';
 import { isPlainMap } from './scan.ts';
-import { faultShape, Reading, type Shape } from './shape.ts';
+import { faultShape, type Shape, ValidationContext } from './shape.ts';
 
 /** A decoded client frame. */
 export type Incoming =
   | { readonly type: 'hello'; readonly hello: Hello }
   | { readonly type: 'request'; readonly request: Request };
 /** A decoded broker frame. */
-export type Answer =
+export type DecodedResponse =
   | { readonly type: 'hello'; readonly hello: HelloAnswer }
   | { readonly type: 'reply'; readonly reply: Reply };
 
@@ -35,9 +35,9 @@ export function encodeRequest(codec: FieldsCodec, correlation: number, request: 
 }
 
 /** Decodes a response; its raw bytes are views into the frame. A fault means that the broker violated the protocol. */
-export function decodeAnswer(codec: FieldsCodec, frame: Frame): Result<Answer> {
+export function decodeResponse(codec: FieldsCodec, frame: Frame): Result<DecodedResponse> {
   const fields = codec.decode(frame.fields);
-  if (frame.kind === (HELLO_KIND | ANSWER_BIT)) {
+  if (frame.kind === (HELLO_KIND | RESPONSE_BIT)) {
     const value = readWhole(helloAnswer, fields, false);
     return value.ok ? ok({ type: 'hello', hello: value.value }) : value;
   }
@@ -45,9 +45,9 @@ export function decodeAnswer(codec: FieldsCodec, frame: Frame): Result<Answer> {
     const value = readWhole(faultShape, fields, false);
     return value.ok ? ok({ type: 'reply', reply: { call: 'refused', fault: value.value } }) : value;
   }
-  const name = (frame.kind & ANSWER_BIT) === 0 ? undefined : callOfKind(frame.kind & ~ANSWER_BIT);
+  const name = (frame.kind & RESPONSE_BIT) === 0 ? undefined : callOfKind(frame.kind & ~RESPONSE_BIT);
   if (name === undefined) return failed('BAD_FRAME', `unknown response kind ${frame.kind}`);
-  const context = new Reading(false);
+  const context = new ValidationContext(false);
   const direction: Direction<Reply> = calls[name].reply as never;
   const reply = direction.read(fields, frame.raw, context);
   return reply === undefined ? { ok: false, fault: context.fault() } : ok({ type: 'reply', reply });
@@ -63,7 +63,7 @@ export function decodeRequest(codec: FieldsCodec, frame: Frame): Result<Incoming
   const name = callOfKind(frame.kind);
   if (name === undefined && frame.kind !== HELLO_KIND)
     return failed('UNKNOWN_CALL', `unknown request kind ${frame.kind}`);
-  const usual = name === 'produce' ? readUsualProduce(frame.fields, frame.raw) : undefined;
+  const usual = name === 'produce' ? readProduceFast(frame.fields, frame.raw) : undefined;
   if (usual !== undefined) return ok({ type: 'request', request: usual });
   if (!isPlainMap(frame.fields)) return failed('BAD_FRAME', 'fields must be a single plain msgpack map');
   const fields = codec.decode(frame.fields);
@@ -73,14 +73,18 @@ export function decodeRequest(codec: FieldsCodec, frame: Frame): Result<Incoming
     const value = readWhole(hello, fields, true);
     return value.ok ? ok({ type: 'hello', hello: value.value }) : value;
   }
-  const context = new Reading(true);
+  const context = new ValidationContext(true);
   const direction: Direction<Request> = calls[name].request as never;
   const request = direction.read(fields, frame.raw, context);
   return request === undefined ? { ok: false, fault: context.fault() } : ok({ type: 'request', request });
 }
 
-export function encodeHelloAnswer(codec: FieldsCodec, correlation: number, value: HelloAnswer): readonly Uint8Array[] {
-  return buildFrame(HELLO_KIND | ANSWER_BIT, correlation, codec.encode(value), []);
+export function encodeHelloResponse(
+  codec: FieldsCodec,
+  correlation: number,
+  value: HelloAnswer,
+): readonly Uint8Array[] {
+  return buildFrame(HELLO_KIND | RESPONSE_BIT, correlation, codec.encode(value), []);
 }
 
 /** Returns buffers to write in order: the header and fields, then the reply's batches, which are not copied. */
@@ -88,7 +92,7 @@ export function encodeReply(codec: FieldsCodec, correlation: number, reply: Repl
   if (reply.call === 'refused') return encodeFault(codec, correlation, reply.fault);
   const call: Call<NativeCallName> = calls[reply.call as NativeCallName] as never;
   const { fields, raw } = call.reply.write(withCompatibleTopics(reply) as ReplyOf<NativeCallName>);
-  return buildFrame(call.kind | ANSWER_BIT, correlation, codec.encode(fields), raw);
+  return buildFrame(call.kind | RESPONSE_BIT, correlation, codec.encode(fields), raw);
 }
 
 export function encodeFault(codec: FieldsCodec, correlation: number, fault: Fault): readonly Uint8Array[] {
@@ -96,7 +100,7 @@ export function encodeFault(codec: FieldsCodec, correlation: number, fault: Faul
 }
 
 function readWhole<T>(shape: Shape<T>, fields: unknown, strict: boolean): Result<T> {
-  const context = new Reading(strict);
+  const context = new ValidationContext(strict);
   const value = shape.read(fields, context);
   return value === undefined ? { ok: false, fault: context.fault() } : ok(value);
 }

@@ -20,7 +20,7 @@ export const HEADER_BYTES = 16;
 /** Header bytes included in the length prefix. */
 const COUNTED_HEADER_BYTES = HEADER_BYTES - 4;
 /** Set in the kind of every response. */
-export const ANSWER_BIT = 0x80;
+export const RESPONSE_BIT = 0x80;
 /** Kind of an error response, whose fields are a `Fault`. */
 export const REFUSED_KIND = 0xff;
 
@@ -66,7 +66,7 @@ function checkHeader(head: Uint8Array, counted: number): Fault | null {
   const fields = u32(head, 12);
   if (fields > counted - COUNTED_HEADER_BYTES)
     return fault('BAD_FRAME', `fields of ${fields} bytes do not fit in the frame`);
-  if (fields > FIELDS_BYTES_MAX && ((head[5] ?? 0) & ANSWER_BIT) === 0)
+  if (fields > FIELDS_BYTES_MAX && ((head[5] ?? 0) & RESPONSE_BIT) === 0)
     return fault('FRAME_TOO_LARGE', `fields of ${fields} bytes; the limit is ${FIELDS_BYTES_MAX}`);
   return null;
 }

@@ -7,7 +7,7 @@ import { FRAME_BYTES_BEFORE_HELLO_MAX } from '../../model/limits.ts';
 import type { Reply } from '../request.ts';
 import type { ProtocolSession, SessionAction } from '../session.ts';
 import type { Hello, HelloAnswer } from './calls/hello.ts';
-import { decodeRequest, encodeFault, encodeHelloAnswer, encodeReply } from './codec.ts';
+import { decodeRequest, encodeFault, encodeHelloResponse, encodeReply } from './codec.ts';
 import {
   correlationOf,
   type FieldsCodec,
@@ -23,7 +23,7 @@ export type About = Omit<HelloAnswer, 'version'>;
 
 export class NativeSession implements ProtocolSession {
   readonly headBytes = HEADER_BYTES;
-  readonly tellsThrottle = false;
+  readonly reportsThrottle = false;
   readonly #codec: FieldsCodec;
   readonly #about: About;
   /** Client id; undefined until the hello arrives. */
@@ -38,7 +38,7 @@ export class NativeSession implements ProtocolSession {
     return this.#client ?? '';
   }
 
-  get begun(): boolean {
+  get established(): boolean {
     return this.#client !== undefined;
   }
 
@@ -87,7 +87,7 @@ export class NativeSession implements ProtocolSession {
     const features = this.#about.features.filter((feature) => hello.features.includes(feature));
     return response(
       number,
-      encodeHelloAnswer(this.#codec, correlation, { ...this.#about, features, version: FRAME_VERSION }),
+      encodeHelloResponse(this.#codec, correlation, { ...this.#about, features, version: FRAME_VERSION }),
     );
   }
 

@@ -10,7 +10,7 @@ import { quoteShort } from '../../model/text.ts';
 import { checkName, checkTopicSettings, type TopicSettings } from '../../model/topic.ts';
 
 /** Validation state for one frame: the error and the path of the invalid field. */
-export class Reading {
+export class ValidationContext {
   readonly strict: boolean;
   #code: FaultCode = 'INVALID_REQUEST';
   #text = '';
@@ -42,7 +42,7 @@ export class Reading {
 
 export interface Shape<T> {
   /** Returns a validated copy. On failure, records the error in the context and returns undefined. */
-  read(value: unknown, context: Reading): T | undefined;
+  read(value: unknown, context: ValidationContext): T | undefined;
 }
 /** A field that may be missing. */
 export interface OptionalShape<T> {
@@ -68,7 +68,7 @@ export function struct<T>(shapes: ShapesOf<T>): Shape<T> {
   );
   const names = new Set(fields.map((field) => field.name));
 
-  const read = (value: unknown, context: Reading): T | undefined => {
+  const read = (value: unknown, context: ValidationContext): T | undefined => {
     if (!isMap(value)) return context.refuse('not a map');
     const out: Record<string, unknown> = {};
     for (const { name, shape, required } of fields) {
@@ -89,7 +89,7 @@ export function struct<T>(shapes: ShapesOf<T>): Shape<T> {
 }
 
 export function list<T>(item: Shape<T>, countMax: number): Shape<readonly T[]> {
-  const read = (value: unknown, context: Reading): readonly T[] | undefined => {
+  const read = (value: unknown, context: ValidationContext): readonly T[] | undefined => {
     if (!Array.isArray(value)) return context.refuse('not an array');
     if (value.length > countMax) return context.refuse(`${value.length} entries; the limit is ${countMax}`);
     const out: T[] = [];
@@ -105,7 +105,7 @@ export function list<T>(item: Shape<T>, countMax: number): Shape<readonly T[]> {
 
 /** An integer in an inclusive range. `T` is its branded type. */
 export function integer<T extends number = number>(least: number, most: number): Shape<T> {
-  const read = (value: unknown, context: Reading): T | undefined => {
+  const read = (value: unknown, context: ValidationContext): T | undefined => {
     if (!Number.isSafeInteger(value) || (value as number) < least || (value as number) > most)
       return context.refuse(`not a whole number from ${least} to ${most}`);
     return ((value as number) + 0) as T; // + 0 turns -0 into 0
@@ -130,7 +130,7 @@ export const flag: Shape<boolean> = {
 
 /** Well-formed text without control characters, safe for logs and terminals. */
 export function text(charsMin: number, charsMax: number): Shape<string> {
-  const read = (value: unknown, context: Reading): string | undefined => {
+  const read = (value: unknown, context: ValidationContext): string | undefined => {
     if (typeof value !== 'string') return context.refuse('not a string');
     if (value.length < charsMin || value.length > charsMax)
       return context.refuse(`must be ${charsMin} to ${charsMax} characters long, got ${value.length}`);
@@ -150,19 +150,19 @@ function hasControls(value: string): boolean {
 }
 
 /** Any string. For text sent by the broker, which is trusted. */
-export const prose: Shape<string> = {
+export const anyString: Shape<string> = {
   read: (value, context) => (typeof value === 'string' ? value : context.refuse('not a string')),
 };
 
 export function oneOf<const T extends string>(...allowed: readonly T[]): Shape<T> {
-  const read = (value: unknown, context: Reading): T | undefined =>
+  const read = (value: unknown, context: ValidationContext): T | undefined =>
     allowed.find((name) => name === value) ??
     context.refuse(`must be one of ${allowed.join(', ')}, got ${shown(value)}`);
   return { read };
 }
 
 export function name(what: 'topic' | 'group'): Shape<string> {
-  const read = (value: unknown, context: Reading): string | undefined => {
+  const read = (value: unknown, context: ValidationContext): string | undefined => {
     const checked = checkName(what, value);
     return checked.ok ? checked.value : context.refuse(checked.fault.message, checked.fault.code);
   };
@@ -179,14 +179,14 @@ export const topicSettings: Shape<Partial<TopicSettings>> = {
 
 /** A union whose variant is selected by the presence of `field`. */
 export function byField<A, B>(field: string, withField: Shape<A>, without: Shape<B>): Shape<A | B> {
-  const read = (value: unknown, context: Reading): A | B | undefined =>
+  const read = (value: unknown, context: ValidationContext): A | B | undefined =>
     isMap(value) && Object.hasOwn(value, field) ? withField.read(value, context) : without.read(value, context);
   return { read };
 }
 
 /** A union of a string and a map. */
 export function textOrMap<A extends string, B>(asText: Shape<A>, asMap: Shape<B>): Shape<A | B> {
-  const read = (value: unknown, context: Reading): A | B | undefined =>
+  const read = (value: unknown, context: ValidationContext): A | B | undefined =>
     typeof value === 'string' ? asText.read(value, context) : asMap.read(value, context);
   return { read };
 }
@@ -201,7 +201,7 @@ export const faultShape: Shape<Fault> = {
 };
 const faultFields = struct<{ code: string; message: string; retryable: boolean; hint: string }>({
   code: text(1, 64),
-  message: prose,
+  message: anyString,
   retryable: flag,
-  hint: prose,
+  hint: anyString,
 });

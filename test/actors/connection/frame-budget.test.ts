@@ -1,9 +1,9 @@
 /** Admission, priority and eviction in the memory budget for partial frames. */
 import test from 'ava';
-import { FrameBudget, type Unfinished } from '../../../actors/connection/frame-budget.ts';
+import { FrameBudget, type PartialFrame } from '../../../actors/connection/frame-budget.ts';
 import { MIB } from '../../../src/model/limits.ts';
 
-class Frame implements Unfinished {
+class Frame implements PartialFrame {
   filled = 0;
   sheds = 0;
   told = 0;
@@ -34,8 +34,8 @@ test('frames share the budget, and released bytes can be reserved again', (t) =>
   t.true(budget.take(second, 20));
   t.false(budget.take(third, 30));
   t.is(third.told, 0);
-  budget.give(first);
-  budget.give(first);
+  budget.release(first);
+  budget.release(first);
   t.is(third.told, 1);
   t.true(budget.take(third, 40));
   t.false(budget.take(first, 21));
@@ -56,7 +56,7 @@ test('waiters are woken one at a time while capacity remains', (t) => {
   budget.take(held, 100);
   budget.take(first, 10);
   budget.take(second, 10);
-  budget.give(held);
+  budget.release(held);
   t.deepEqual([first.told, second.told], [1, 0]);
   t.true(budget.take(first, 10));
   t.is(second.told, 1);
@@ -68,7 +68,7 @@ test('small waiting frames have priority over earlier large ones', (t) => {
   budget.take(held, 100);
   t.false(budget.take(long, 2 * MIB));
   t.false(budget.take(short, 10));
-  budget.give(held);
+  budget.release(held);
   t.deepEqual([long.told, short.told], [0, 1]);
   t.false(budget.take(new Frame(), 2 * MIB), 'a new large frame must not overtake the small one');
   t.true(budget.take(short, 10));
@@ -93,7 +93,7 @@ test('slow frames are evicted only when a reservation fails', (t) => {
   t.is(slow.sheds, 0, 'no reservation has failed yet');
   t.false(budget.take(late, 20));
   t.deepEqual([slow.sheds, fast.sheds, young.sheds], [1, 0, 0]);
-  budget.give(slow);
+  budget.release(slow);
   t.true(budget.take(late, 20));
 });
 

@@ -2,7 +2,7 @@
 import test from 'ava';
 import { makeConnection } from '../../../actors/connection.ts';
 import { HeapBudget } from '../../../actors/heap-budget.ts';
-import { greetNative } from '../../../actors/listener/native.ts';
+import { nativeSessionFactory } from '../../../actors/listener/native.ts';
 import { type ListenerInit, type LoadProtocol, makeListener } from '../../../actors/listener.ts';
 import type { Kind, Lease, Message } from '../../../runtime/actor.ts';
 import { fieldsCodec } from '../../../runtime/transport/envelope.ts';
@@ -10,7 +10,7 @@ import { GROUP_BOUNDS } from '../../../src/model/group-settings.ts';
 import { id } from '../../../src/model/ids.ts';
 import { BLOCK_BYTES, FRAME_MS_MAX, HELLO_MS_MAX, IDLE_MS_MAX, MIB, WRITE_MS_MAX } from '../../../src/model/limits.ts';
 import { TOPIC_DEFAULTS } from '../../../src/model/topic.ts';
-import { decodeAnswer, encodeHello, encodeRequest } from '../../../src/protocols/native/codec.ts';
+import { decodeResponse, encodeHello, encodeRequest } from '../../../src/protocols/native/codec.ts';
 import { HEADER_BYTES, openFrame } from '../../../src/protocols/native/frame.ts';
 import { kind, restart, type TestSocket, World } from '../../runtime/kernel/kernel-world.ts';
 import { topicOf } from './world.ts';
@@ -19,7 +19,7 @@ const init: ListenerInit = {
   listeners: { native: { host: '', port: 0, shared: false } },
   advertised: { host: '' },
   outside: { host: '' },
-  dialects: { native: (done) => done(greetNative), kafka: () => {}, outside: () => {} },
+  protocols: { native: (done) => done(nativeSessionFactory), kafka: () => {}, outside: () => {} },
   defaults: { partitions: 4, settings: TOPIC_DEFAULTS },
   autoCreate: true,
   offsetRetentionMs: 604_800_000,
@@ -28,11 +28,11 @@ const init: ListenerInit = {
   memoryEpoch: id(1),
   connectionsMax: 10,
   frameBytesMax: 4 * MIB,
-  frameRoomBytes: 32 * 1024,
+  frameBudgetBytes: 32 * 1024,
   fields: fieldsCodec,
   requests: {
     crc32c: () => 0,
-    heapRoom: new HeapBudget(MIB),
+    heapBudget: new HeapBudget(MIB),
     facts: { version: '', cluster: '', startedAt: id(0), folder: '', direct: false },
   },
 };
@@ -40,7 +40,7 @@ const init: ListenerInit = {
 function start(
   directory: Parameters<typeof kind>[0] = () => {},
   journal: (message: { readonly type: string }) => void = () => {},
-  native: LoadProtocol = (done) => done(greetNative),
+  native: LoadProtocol = (done) => done(nativeSessionFactory),
 ): {
   world: World;
   socket: TestSocket;
@@ -49,7 +49,7 @@ function start(
   const world = new World({
     listener: {
       make: ((context: never, key: string) =>
-        makeListener(context, key, { ...init, dialects: { ...init.dialects, native } })) as Kind['make'],
+        makeListener(context, key, { ...init, protocols: { ...init.protocols, native } })) as Kind['make'],
       supervision: restart,
       begins: 'start',
       keys: () => ['0.native'],
@@ -80,7 +80,7 @@ const topics = encodeRequest(fieldsCodec, 2, { call: 'topics' });
 function lastFault(socket: TestSocket): string {
   const last = socket.written.at(-1);
   const frame = last === undefined ? undefined : openFrame(last);
-  const answer = frame?.ok ? decodeAnswer(fieldsCodec, frame.value) : undefined;
+  const answer = frame?.ok ? decodeResponse(fieldsCodec, frame.value) : undefined;
   const reply = answer?.ok && answer.value.type === 'reply' ? answer.value.reply : undefined;
   return reply?.call === 'refused' ? reply.fault.code : '';
 }
@@ -99,7 +99,7 @@ test('connections accepted before the protocol loads are served afterwards', (t)
   let loads = 0;
   const { world, socket } = start(undefined, undefined, (done) => {
     loads++;
-    loaded = () => done(greetNative);
+    loaded = () => done(nativeSessionFactory);
   });
   const other = world.network.connect();
   world.clock.advance(5_000);
@@ -116,7 +116,9 @@ test('connections accepted before the protocol loads are served afterwards', (t)
 
 test('a failed protocol load closes waiting connections and is retried for the next', (t) => {
   let broken = true;
-  const { world, socket } = start(undefined, undefined, (done) => done(broken ? new Error('no files') : greetNative));
+  const { world, socket } = start(undefined, undefined, (done) =>
+    done(broken ? new Error('no files') : nativeSessionFactory),
+  );
   t.true(socket.closed);
   broken = false;
   const other = world.network.connect();
@@ -131,7 +133,10 @@ test('the protocol is loaded even without a client', (t) => {
   const world = new World({
     listener: {
       make: ((context: never, key: string) =>
-        makeListener(context, key, { ...init, dialects: { ...init.dialects, native: () => loads++ } })) as Kind['make'],
+        makeListener(context, key, {
+          ...init,
+          protocols: { ...init.protocols, native: () => loads++ },
+        })) as Kind['make'],
       supervision: restart,
       begins: 'start',
       keys: () => ['0.native'],

@@ -7,10 +7,10 @@ import { crc32c } from '@node-rs/crc32';
 import { makeConnection } from '../../../actors/connection.ts';
 import type { CoordinatorRequest } from '../../../actors/coordinator/contract.ts';
 import { HeapBudget } from '../../../actors/heap-budget.ts';
-import { greetNative } from '../../../actors/listener/native.ts';
+import { nativeSessionFactory } from '../../../actors/listener/native.ts';
 import { type ListenerInit, makeListener } from '../../../actors/listener.ts';
 import type { MetadataRequest } from '../../../actors/metadata-cache/contract.ts';
-import type { PartitionAnswer, PartitionRequest } from '../../../actors/partition/contract.ts';
+import type { PartitionRequest, PartitionResponse } from '../../../actors/partition/contract.ts';
 import { makeShardStatus } from '../../../actors/shard-status.ts';
 import type { Actor, Address, Context, Kind, Tree } from '../../../runtime/actor.ts';
 import { deadLetters } from '../../../runtime/dead-letters.ts';
@@ -26,7 +26,7 @@ import { GROUP_BOUNDS } from '../../../src/model/group-settings.ts';
 import { id, type NodeId, type TopicId } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import { TOPIC_DEFAULTS, type Topic } from '../../../src/model/topic.ts';
-import { decodeAnswer, encodeHello, encodeRequest } from '../../../src/protocols/native/codec.ts';
+import { decodeResponse, encodeHello, encodeRequest } from '../../../src/protocols/native/codec.ts';
 import { openFrame } from '../../../src/protocols/native/frame.ts';
 import type { Reply, Request } from '../../../src/protocols/request.ts';
 import { FakeLog } from '../fake-partition.ts';
@@ -62,7 +62,7 @@ const kindOf = (make: (context: Context, key: string, init: unknown) => Actor, r
 interface Options {
   readonly connectionsMax?: number;
   readonly arenaBytes?: number;
-  readonly heapRoomBytes?: number;
+  readonly heapBudgetBytes?: number;
   /** Shards whose free space query fails. */
   readonly spaceless?: readonly number[];
 }
@@ -77,19 +77,19 @@ export class ConnectionWorld {
   leasesFull = false;
   readonly shards: InProcessShards;
   /** Shared by all shards. */
-  readonly heapRoom: HeapBudget;
+  readonly heapBudget: HeapBudget;
   readonly #init: ListenerInit;
   readonly #clients: Client[] = [];
 
   constructor(options: Options = {}) {
-    this.heapRoom = new HeapBudget(options.heapRoomBytes ?? 64 * MIB);
+    this.heapBudget = new HeapBudget(options.heapBudgetBytes ?? 64 * MIB);
     const listen = { host: '127.0.0.1', port: 0, shared: false };
     const facts = { version: '1.2.3', cluster: 'test', startedAt: id<never>(5), folder: '/data', direct: true };
     this.#init = {
       listeners: { native: listen },
       advertised: { host: '' },
       outside: { host: '' },
-      dialects: { native: (done) => done(greetNative), kafka: () => {}, outside: () => {} },
+      protocols: { native: (done) => done(nativeSessionFactory), kafka: () => {}, outside: () => {} },
       defaults: { partitions: 4, settings: TOPIC_DEFAULTS },
       autoCreate: true,
       offsetRetentionMs: 604_800_000,
@@ -98,9 +98,9 @@ export class ConnectionWorld {
       memoryEpoch: id(1),
       connectionsMax: options.connectionsMax ?? 100,
       frameBytesMax: 4 * MIB,
-      frameRoomBytes: 64 * 1024 * 1024,
+      frameBudgetBytes: 64 * 1024 * 1024,
       fields: fieldsCodec,
-      requests: { crc32c: (bytes, seed) => crc32c(bytes as Buffer, seed), facts, heapRoom: this.heapRoom },
+      requests: { crc32c: (bytes, seed) => crc32c(bytes as Buffer, seed), facts, heapBudget: this.heapBudget },
     };
     this.shards = new InProcessShards({
       node: id<NodeId>(1),
@@ -224,7 +224,7 @@ export class ConnectionWorld {
         alive = false;
       },
       receive: (message: PartitionRequest, from: Address) => {
-        const answer = (reply: PartitionAnswer): void => {
+        const answer = (reply: PartitionResponse): void => {
           if (alive) context.reply(from, reply);
         };
         if (number === 67 && message.type === 'append') throw new Error('injected failure');
@@ -234,7 +234,7 @@ export class ConnectionWorld {
     } as Actor;
   }
 
-  #serve(context: Context, log: FakeLog, message: PartitionRequest, answer: (reply: PartitionAnswer) => void): void {
+  #serve(context: Context, log: FakeLog, message: PartitionRequest, answer: (reply: PartitionResponse) => void): void {
     const { type } = message;
     const request = type === 'unwatch' ? 0 : message.request;
     const begin = id<never>(log.begin);
@@ -379,7 +379,7 @@ export class Client {
   #frame(bytes: Uint8Array): void {
     const frame = openFrame(bytes);
     if (!frame.ok) throw new Error(frame.fault.message);
-    const answer = decodeAnswer(fieldsCodec, frame.value);
+    const answer = decodeResponse(fieldsCodec, frame.value);
     if (!answer.ok) throw new Error(answer.fault.message);
     if (answer.value.type === 'hello') this.greeted = true;
     else this.replies.push({ correlation: frame.value.correlation, reply: answer.value.reply });

@@ -1,5 +1,5 @@
 /** Extends StateWorld with helpers for group coordinator requests. */
-import type { CoordinatorAnswer, GroupRequest } from '../../../actors/coordinator/contract.ts';
+import type { CoordinatorResponse, GroupRequest } from '../../../actors/coordinator/contract.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import type { GroupPartitions, HeartbeatReply, HeartbeatRequest } from '../../../src/protocols/request.ts';
 import { smallBatch } from '../../model/batches.ts';
@@ -17,10 +17,10 @@ export const beatOf = ({ group = GROUP, waitMs = 0, ...rest }: Beat): HeartbeatR
 export const joining = (member: string, rest: Partial<HeartbeatRequest> = {}): HeartbeatRequest =>
   beatOf({ member, epoch: 0, topics: ['orders'], sessionMs: 6_000, ...rest });
 
-export function codeOf(response: CoordinatorAnswer | undefined): string | undefined {
+export function codeOf(response: CoordinatorResponse | undefined): string | undefined {
   return response?.type === 'refused' ? response.fault.code : undefined;
 }
-export function replyOf<R>(response: CoordinatorAnswer | undefined): R {
+export function replyOf<R>(response: CoordinatorResponse | undefined): R {
   if (response?.type !== 'answered') throw new Error(`expected a successful response, got ${JSON.stringify(response)}`);
   return response.reply as R;
 }

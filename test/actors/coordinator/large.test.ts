@@ -1,6 +1,6 @@
 /** Commits and group state larger than one log batch must not disturb other groups. */
 import test from 'ava';
-import type { CoordinatorAnswer } from '../../../actors/coordinator/contract.ts';
+import type { CoordinatorResponse } from '../../../actors/coordinator/contract.ts';
 import { coordinatorOf } from '../../../src/group/hash.ts';
 import { id } from '../../../src/model/ids.ts';
 import { COMMIT_METADATA_CHARS_MAX } from '../../../src/model/limits.ts';
@@ -35,7 +35,7 @@ class Committing extends StorageNode {
     const ask = { call: 'commitOffsets', group, member: '', generation: -1, offsets };
     const request = this.send(coordinator(group), asking(ask));
     for (let ms = 0; ms < 3_000 && this.answer(request) === undefined; ms += 5) this.world.clock.advance(5);
-    const response = this.answer(request) as unknown as CoordinatorAnswer | undefined;
+    const response = this.answer(request) as unknown as CoordinatorResponse | undefined;
     return response?.type === 'refused' ? response.fault.code : (response?.type ?? 'nothing');
   }
 }

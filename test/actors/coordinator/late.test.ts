@@ -2,7 +2,7 @@
 import test from 'ava';
 import type { Topic } from '../../../src/model/topic.ts';
 import type { HeartbeatReply } from '../../../src/protocols/request.ts';
-import type { Asker } from '../state-world.ts';
+import type { TestClient } from '../state-world.ts';
 import { type Beat, beatOf, codeOf, joining, owned, partitionsOf, replyOf, world } from './group-world.ts';
 
 const LATE = {
@@ -14,8 +14,9 @@ const LATE = {
 for (const [what, lateOf] of Object.entries(LATE))
   test(`a delayed ${what} on an old connection does not release partitions`, (t) => {
     const { world: it, topic } = world(2);
-    const [now, before] = it.askers as [Asker, Asker];
-    const beat = (by: Asker, openedAt: number, said: Beat): HeartbeatReply => replyOf(by.call(beatOf(said), openedAt));
+    const [now, before] = it.askers as [TestClient, TestClient];
+    const beat = (by: TestClient, openedAt: number, said: Beat): HeartbeatReply =>
+      replyOf(by.call(beatOf(said), openedAt));
     const first = replyOf<HeartbeatReply>(before.call(joining('a'), 1));
     it.call(joining('b'));
     beat(before, 1, { member: 'a', epoch: first.epoch });
@@ -35,7 +36,7 @@ for (const [what, lateOf] of Object.entries(LATE))
 
 test('a request on an older connection is accepted when retried', (t) => {
   const { world: it } = world(2);
-  const [one, other] = it.askers as [Asker, Asker];
+  const [one, other] = it.askers as [TestClient, TestClient];
   replyOf<HeartbeatReply>(one.call(joining('a'), 2));
   const leaving = beatOf({ member: 'a', epoch: -1 });
   t.deepEqual([codeOf(other.call(leaving, 1)), codeOf(other.call(leaving, 1))], ['OVERLOADED', undefined]);

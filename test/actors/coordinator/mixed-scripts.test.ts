@@ -1,5 +1,5 @@
 /** Runs the transcripts of groups with both classic and KIP-848 members. */
-import { type Interpreter, judgeTranscripts } from '../../scripts/transcript.ts';
+import { type Interpreter, testTranscripts } from '../../scripts/transcript.ts';
 import { ClassicConsumer, MixedWorld, NewConsumer } from './mixed-world.ts';
 
 class Stage {
@@ -60,7 +60,7 @@ class Stage {
   }
 }
 
-judgeTranscripts('mixed', (): Interpreter => {
+testTranscripts('mixed', (): Interpreter => {
   const stage = new Stage();
   return (words) => stage.interpret(words);
 });

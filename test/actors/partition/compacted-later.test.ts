@@ -4,7 +4,7 @@ import test from 'ava';
 import { compress } from '../../../src/compression/compression.ts';
 import { BatchBuilder, type BatchOptions } from '../../../src/model/batch-builder.ts';
 import { id, type Offset } from '../../../src/model/ids.ts';
-import { OPENED_BATCH_BYTES_MAX } from '../../../src/model/limits.ts';
+import { DECOMPRESSED_BYTES_MAX } from '../../../src/model/limits.ts';
 import { StorageWorld } from '../storage-world.ts';
 
 const P = 64;
@@ -25,7 +25,7 @@ test('a tombstone is kept if an older batch is too large to decompress', (t) => 
   const compression = { codec: 'gzip', compress: (bytes: Uint8Array) => compress('gzip', bytes) } as const;
   const large = [
     ['gone', 'old'],
-    ['filler', 'x'.repeat(OPENED_BATCH_BYTES_MAX)],
+    ['filler', 'x'.repeat(DECOMPRESSED_BYTES_MAX)],
   ] as const;
   t.is(world.appended(P, keyed(large, { compression })), 0);
   world.stop();

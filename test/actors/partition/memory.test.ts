@@ -1,6 +1,6 @@
 /** Partitions share their shard's memory and release it when idle. */
 import test from 'ava';
-import type { Held } from '../../../runtime/kernel/resource-tracker.ts';
+import type { ResourceCounts } from '../../../runtime/kernel/resource-tracker.ts';
 import { ProducerBudget } from '../../../src/log/budgets.ts';
 import { id, type ProducerEpoch, type ProducerId } from '../../../src/model/ids.ts';
 import { KIB, MIB } from '../../../src/model/limits.ts';
@@ -42,7 +42,7 @@ test('partitions without writes release memory even while consumers poll', (t) =
 });
 
 /** The runtime resources held by the first partition. */
-function held(world: StorageWorld): Held | undefined {
+function held(world: StorageWorld): ResourceCounts | undefined {
   return world.system
     .shard(0)
     .inspect()

@@ -153,7 +153,7 @@ test('an alarm fires once unless cancelled', (t) => {
 test('a cancelled request fails immediately and ignores a late reply', (t) => {
   const world = new World();
   const request = world.ask('a', 'poll');
-  world.tracker.giveUp(request, fault('SHUTTING_DOWN', ''));
+  world.tracker.fail(request, fault('SHUTTING_DOWN', ''));
   t.deepEqual(world.settled, ['poll: SHUTTING_DOWN']);
   t.false(world.tracker.answered({ type: 'yes', request }));
 });

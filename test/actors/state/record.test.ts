@@ -48,7 +48,7 @@ function read(bytes: Uint8Array, trimmed = false): { readonly records: string[];
     if (wrong !== null) throw new Error(wrong.code);
     next = readNextOffset(batch);
   }
-  return { records: state.records, whole: replay.whole };
+  return { records: state.records, whole: replay.complete };
 }
 
 test('records are replayed in order, skipping those before the start offset', (t) => {

@@ -7,7 +7,7 @@ import { metadata } from '../../../src/protocols/kafka/calls/metadata.ts';
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { Wire } from '../../clients/kafka/wire.ts';
 import { BIN, freePort } from '../../node/harness.ts';
-import { Measured } from '../measured.ts';
+import { ServerProcess } from '../server-process.ts';
 import { run, type Tools } from './tools.ts';
 
 export type BrokerName = 'callboard' | 'kafka' | 'ceiling';
@@ -37,7 +37,7 @@ export interface BrokerOptions {
   readonly nodeFlags: readonly string[];
 }
 
-export class Broker extends Measured<BrokerName> {
+export class Broker extends ServerProcess<BrokerName> {
   readonly #options: BrokerOptions;
 
   constructor(name: BrokerName, options: BrokerOptions) {
@@ -89,7 +89,7 @@ export class Broker extends Measured<BrokerName> {
     const configs = Object.entries(settings).map(([key, value]) => ({ name: key, value }));
     const topic = { name, numPartitions: partitions, replicationFactor: 1, assignments: [], configs };
     const wire = await Wire.connect(this.port);
-    const asked = wire.ask(createTopics, 7, { topics: [topic], timeoutMs: 30_000, validateOnly: false });
+    const asked = wire.request(createTopics, 7, { topics: [topic], timeoutMs: 30_000, validateOnly: false });
     const response = await inTime(wire, asked);
     const [made] = response?.topics ?? [];
     if (made?.errorCode !== 0) throw new Error(`${this.name}: failed to create ${name}: ${made?.errorMessage}`);
@@ -102,7 +102,7 @@ export class Broker extends Measured<BrokerName> {
 
   async deleteTopic(name: string): Promise<void> {
     const wire = await Wire.connect(this.port);
-    await inTime(wire, wire.ask(deleteTopics, 1, { topicNames: [name], timeoutMs: 30_000 }));
+    await inTime(wire, wire.request(deleteTopics, 1, { topicNames: [name], timeoutMs: 30_000 }));
   }
 }
 
@@ -122,7 +122,7 @@ async function inTime<Answer>(wire: Wire, response: Promise<Answer | null>): Pro
 async function hasLeaders(port: number, topic: string | undefined): Promise<boolean> {
   const wire = await Wire.connect(port).catch(() => null);
   if (wire === null) return false;
-  const asked = wire.ask(metadata, 1, { topics: topic === undefined ? [] : [{ name: topic, topicId: NO_UUID }] });
+  const asked = wire.request(metadata, 1, { topics: topic === undefined ? [] : [{ name: topic, topicId: NO_UUID }] });
   const response = await inTime(wire, asked);
   if (response === null || response.brokers.length === 0) return false;
   return response.topics.every(

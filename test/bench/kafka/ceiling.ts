@@ -6,7 +6,7 @@ import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { crc32c } from '@node-rs/crc32';
 import { assert } from '../../../src/model/assert.ts';
-import { crcHolds } from '../../../src/model/batch.ts';
+import { hasValidCrc } from '../../../src/model/batch.ts';
 import { FRAME_BYTES_MAX } from '../../../src/model/limits.ts';
 import { apiVersions } from '../../../src/protocols/kafka/calls/api-versions.ts';
 import { createTopics } from '../../../src/protocols/kafka/calls/create-topics.ts';
@@ -19,10 +19,10 @@ import { type ProduceRequest, produce } from '../../../src/protocols/kafka/calls
 import type { AnyCall, ResponseOf } from '../../../src/protocols/kafka/codec/call.ts';
 import {
   buildResponse,
+  decodeRequest,
   HEAD_BYTES,
   type Head,
   measure,
-  openRequest,
   readHead,
 } from '../../../src/protocols/kafka/codec/frame.ts';
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
@@ -132,7 +132,7 @@ class KafkaClient implements Client {
 
   #call(frame: Uint8Array, { key, version }: Head, response: Answer): void {
     const opened = <C extends AnyCall>(call: C) => {
-      const result = openRequest(call, version, frame);
+      const result = decodeRequest(call, version, frame);
       assert(result.ok, 'malformed request');
       return result.value.request;
     };
@@ -187,7 +187,7 @@ function store({ topicData }: ProduceRequest, response: Answer): void {
   }));
   for (const [at, { name, partitionData }] of topicData.entries())
     for (const { index, records } of partitionData) {
-      assert(records !== null && crcHolds(records, 0, crc32c), 'checksum mismatch');
+      assert(records !== null && hasValidCrc(records, 0, crc32c), 'checksum mismatch');
       partitionAt(name, index).append(records, (baseOffset) => {
         responses[at]?.partitionResponses.push({ index, errorCode: 0, baseOffset });
         left--;

@@ -1,6 +1,6 @@
 /** Target evaluation and reporting for the comparison with Kafka. */
 import test from 'ava';
-import { judge, type Report, summaryText, together } from './report.ts';
+import { evaluate, mergeReports, type Report, summaryText } from './report.ts';
 import { atLeast, atMost, CEILING, FSYNC, INTERVAL, KAFKA } from './series.ts';
 
 const sides = [
@@ -9,21 +9,21 @@ const sides = [
 ];
 
 test('a verdict has the ratio of medians and the per-round ratios', (t) => {
-  const verdict = judge({ sides }, atLeast('mibPerSecond', 1.8));
+  const verdict = evaluate({ sides }, atLeast('mibPerSecond', 1.8));
   t.is(verdict?.ratio, 200 / 110);
   t.deepEqual(verdict?.pairs, [1.9, 0.7, 200 / 110]);
   t.true(verdict?.isReached);
 });
 
 test('lower and upper bounds are both enforced', (t) => {
-  t.false(judge({ sides }, atLeast('mibPerSecond', 1.9))?.isReached);
-  t.true(judge({ sides }, atMost('mibPerSecond', 1.9))?.isReached);
-  t.false(judge({ sides }, atMost('mibPerSecond', 1.8))?.isReached);
+  t.false(evaluate({ sides }, atLeast('mibPerSecond', 1.9))?.isReached);
+  t.true(evaluate({ sides }, atMost('mibPerSecond', 1.9))?.isReached);
+  t.false(evaluate({ sides }, atMost('mibPerSecond', 1.8))?.isReached);
 });
 
 test('a missing measurement gives no verdict', (t) => {
-  t.is(judge({ sides }, atLeast('brokerCpu', 1)), undefined);
-  t.is(judge({ sides }, atLeast('mibPerSecond', 1, INTERVAL)), undefined);
+  t.is(evaluate({ sides }, atLeast('brokerCpu', 1)), undefined);
+  t.is(evaluate({ sides }, atLeast('mibPerSecond', 1, INTERVAL)), undefined);
 });
 
 test('merged reports keep the latest result of each series and count misses', (t) => {
@@ -35,7 +35,7 @@ test('merged reports keep the latest result of each series and count misses', (t
     repeated: [],
     outcomes: [{ name, share: 1, sides, targets: [atLeast('mibPerSecond', ratio)] }],
   });
-  const all = together([report('a', 5), report('b', 5), report('a', 1)]);
+  const all = mergeReports([report('a', 5), report('b', 5), report('a', 1)]);
   t.deepEqual(
     all.outcomes.map(({ name }) => name),
     ['a', 'b'],

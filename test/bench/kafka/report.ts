@@ -29,7 +29,7 @@ export function figuresText({ machine, began, disk, outcomes, failures, repeated
 }
 
 /** Merges reports from one machine, keeping the latest result of each series. */
-export function together(reports: readonly Report[]): Report {
+export function mergeReports(reports: readonly Report[]): Report {
   const outcomes = new Map(reports.flatMap((one) => one.outcomes.map((outcome) => [outcome.name, outcome])));
   const failures = reports.flatMap((one) => one.failures);
   const repeated = reports.flatMap((one) => one.repeated);
@@ -68,7 +68,7 @@ export interface Verdict {
 }
 
 /** Returns undefined if either side was not measured. */
-export function judge({ sides }: Pick<Outcome, 'sides'>, target: Target): Verdict | undefined {
+export function evaluate({ sides }: Pick<Outcome, 'sides'>, target: Target): Verdict | undefined {
   const side = (label: string): number[] => {
     const found = sides.find((one) => one.label === label);
     return found === undefined ? [] : values(found, target.measure);
@@ -86,7 +86,7 @@ export function summaryText({ outcomes }: Report): string {
   let missed = 0;
   for (const outcome of outcomes)
     for (const target of outcome.targets) {
-      const verdict = judge(outcome, target);
+      const verdict = evaluate(outcome, target);
       if (verdict === undefined) continue;
       if (!verdict.isReached) missed++;
       const { min, max } = spread(verdict.pairs);
@@ -94,7 +94,7 @@ export function summaryText({ outcomes }: Report): string {
       const ratio = `${short(verdict.ratio)} [${short(min)}..${short(max)}]`;
       const what = `${UNITS[target.measure]}: ${target.of} / ${target.against}`;
       // The reference server writes durably, so it is comparable only with fsync targets.
-      const ceiling = target.of === FSYNC.label ? judge(outcome, { ...target, of: CEILING.label }) : undefined;
+      const ceiling = target.of === FSYNC.label ? evaluate(outcome, { ...target, of: CEILING.label }) : undefined;
       const beside = hasCeiling ? [ceiling === undefined ? '' : short(ceiling.ratio)] : [];
       rows.push([outcome.name, what, wanted, ratio, ...beside, verdict.isReached ? 'reached' : '**missed**']);
     }

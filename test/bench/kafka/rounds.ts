@@ -5,9 +5,9 @@
 import type { Progress } from '../progress.ts';
 import type { Broker, BrokerName, BrokerOptions } from './broker.ts';
 import { type Figures, fillEvenly } from './clients.ts';
+import type { Footprint } from './footprint.ts';
 import { figuresLine } from './report.ts';
 import type { Series, Side, Target } from './series.ts';
-import type { Standing } from './standing.ts';
 import { run, type Tools } from './tools.ts';
 
 export interface SideRuns {
@@ -23,7 +23,7 @@ export interface Outcome {
   readonly targets: readonly Target[];
 }
 
-export interface Place {
+export interface RunContext {
   readonly tools: Tools;
   readonly brokers: Readonly<Record<BrokerName, Broker>>;
   readonly rounds: number;
@@ -36,12 +36,12 @@ export interface Place {
   keep(outcome: Outcome): void;
 }
 
-type Table = Pick<Place, 'rounds' | 'share' | 'progress' | 'say' | 'repeated' | 'keep'>;
+type Table = Pick<RunContext, 'rounds' | 'share' | 'progress' | 'say' | 'repeated' | 'keep'>;
 
 /** Counter for unique topic names. */
 let topics = 0;
 
-export async function race(series: Series, place: Place): Promise<void> {
+export async function runSeries(series: Series, place: RunContext): Promise<void> {
   const filled = new Map<Side, string>();
   if (series.filled === 'once') for (const side of series.sides) filled.set(side, await fill(series, side, place));
   const take = async (side: Side): Promise<Figures> => {
@@ -67,7 +67,7 @@ export async function race(series: Series, place: Place): Promise<void> {
 /** Reread topics need two warm-up rounds, because Callboard's first read bypasses the page cache. */
 export const uncountedRounds = ({ filled }: Pick<Series, 'filled'>): number => (filled === 'once' ? 2 : 1);
 
-export function stand(standing: Standing, place: Table, options: BrokerOptions): Promise<void> {
+export function runFootprint(standing: Footprint, place: Table, options: BrokerOptions): Promise<void> {
   const rounds = Math.min(place.rounds, standing.roundsMax);
   return inTurn(standing, place, rounds, ({ broker }) => {
     writeOut(options.below);
@@ -110,13 +110,13 @@ async function withRetry(
   }
 }
 
-async function newTopic({ partitions }: Series, { broker, settings }: Side, { brokers }: Place): Promise<string> {
+async function newTopic({ partitions }: Series, { broker, settings }: Side, { brokers }: RunContext): Promise<string> {
   const topic = `bench-${process.pid}-${topics++}`;
   await brokers[broker].createTopic(topic, partitions, settings);
   return topic;
 }
 
-async function fill(series: Series, side: Side, place: Place): Promise<string> {
+async function fill(series: Series, side: Side, place: RunContext): Promise<string> {
   const topic = await newTopic(series, side, place);
   await fillEvenly({ ...series, tools: place.tools, broker: place.brokers[side.broker], topic });
   return topic;

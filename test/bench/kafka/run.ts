@@ -10,10 +10,10 @@ import { machineText, needDisk, warmDisk } from '../machine.ts';
 import { checkMarks, pasteInto } from '../paste.ts';
 import { Progress } from '../progress.ts';
 import { Broker, type BrokerName, type BrokerOptions } from './broker.ts';
-import { figuresText, type Report, summaryText, together } from './report.ts';
-import { type Outcome, race, stand, uncountedRounds } from './rounds.ts';
+import { allFootprints } from './footprint.ts';
+import { figuresText, mergeReports, type Report, summaryText } from './report.ts';
+import { type Outcome, runFootprint, runSeries, uncountedRounds } from './rounds.ts';
 import { allSeries } from './series.ts';
-import { allStanding } from './standing.ts';
 import { install } from './tools.ts';
 
 const HELP = `Usage: npm run bench:kafka -- [options]
@@ -60,7 +60,7 @@ const isWanted = ({ name }: { readonly name: string }): boolean =>
   values.only.length === 0 || values.only.some((text) => name.includes(text));
 
 const series = allSeries(share, values.ceiling).filter(isWanted);
-const standing = allStanding(share).filter(isWanted);
+const standing = allFootprints(share).filter(isWanted);
 if (series.length + standing.length === 0) throw new Error('--only matches nothing; see --list');
 
 const START_SECONDS = 15;
@@ -100,11 +100,11 @@ class Comparison {
       for (const one of series)
         await this.#attempt(one.name, async () => {
           for (const broker of wanted) if (!broker.isRunning) await broker.start();
-          await race(one, { ...this.#table, tools: this.#options.tools, brokers });
+          await runSeries(one, { ...this.#table, tools: this.#options.tools, brokers });
         });
       for (const broker of Object.values(brokers)) await broker.dispose('SIGTERM');
     }
-    for (const one of standing) await this.#attempt(one.name, () => stand(one, this.#table, this.#options));
+    for (const one of standing) await this.#attempt(one.name, () => runFootprint(one, this.#table, this.#options));
   }
 
   get #table() {
@@ -167,5 +167,5 @@ else if (values.list) for (const { name } of [...series, ...standing]) console.l
 else {
   if (values.markdown !== undefined) checkMarks(values.markdown, ['kafka-summary', 'kafka-figures']);
   if (values.from === undefined) await measure();
-  else printReport(together(values.from.map((file) => JSON.parse(readFileSync(file, 'utf8')) as Report)));
+  else printReport(mergeReports(values.from.map((file) => JSON.parse(readFileSync(file, 'utf8')) as Report)));
 }

@@ -11,7 +11,7 @@ import { type DumpOptions, dumpFolder, type Row } from '../../../src/cli/log/dum
 import { decompress } from '../../../src/compression/compression.ts';
 import * as paths from '../../../src/log/format/paths.ts';
 import { id, type Offset } from '../../../src/model/ids.ts';
-import { JOURNAL_FILE, LIVE, type MemoryFolder, RESTING, smallFolder } from '../log-folder.ts';
+import { CLOSED_PARTITION, JOURNAL_FILE, LIVE, type MemoryFolder, smallFolder } from '../log-folder.ts';
 
 async function dump(options: Partial<DumpOptions>): Promise<Row[]> {
   const rows: Row[] = [];
@@ -35,8 +35,15 @@ const kinds = (rows: readonly Row[]): string => rows.map(({ row }) => row).join(
 test('shows manifests, segments and batches of every partition in order', async (t) => {
   const rows = await dump({});
   t.is(kinds(rows), 'manifest segment batch batch segment batch manifest segment batch');
-  t.like(rows[2], { partition: RESTING, base: 0 as Offset, next: 1 as Offset, codec: 'none', count: 1, epoch: 3 });
-  t.like(rows[3], { partition: RESTING, base: 1 as Offset, next: 3 as Offset, count: 2 });
+  t.like(rows[2], {
+    partition: CLOSED_PARTITION,
+    base: 0 as Offset,
+    next: 1 as Offset,
+    codec: 'none',
+    count: 1,
+    epoch: 3,
+  });
+  t.like(rows[3], { partition: CLOSED_PARTITION, base: 1 as Offset, next: 3 as Offset, count: 2 });
 });
 
 test('shows index entries and records on request', async (t) => {
@@ -53,7 +60,7 @@ test('shows index entries and records on request', async (t) => {
 });
 
 test('starts at an offset and stops after the batch count', async (t) => {
-  const rows = await dump({ partitions: [RESTING], from: 1, count: 1 });
+  const rows = await dump({ partitions: [CLOSED_PARTITION], from: 1, count: 1 });
   t.is(kinds(rows), 'manifest segment batch');
   t.like(rows[2], { base: 1 as Offset });
 });
@@ -71,8 +78,8 @@ test('flags corrupt items and continues', async (t) => {
     const bytes = folder.files.get(path);
     if (bytes !== undefined) bytes[at] = (bytes[at] ?? 0) ^ 1;
   };
-  flip(paths.segmentPath(RESTING, id<Offset>(0)), 70);
-  flip(paths.segmentIndexPath(RESTING, id<Offset>(3)), 5);
+  flip(paths.segmentPath(CLOSED_PARTITION, id<Offset>(0)), 70);
+  flip(paths.segmentIndexPath(CLOSED_PARTITION, id<Offset>(3)), 5);
   flip(paths.manifestPath(LIVE), 5);
   flip(JOURNAL_FILE, 4096 + 8);
   const rows = await dump({ folder, records: true, journal: true });
@@ -136,7 +143,7 @@ test('verify exits with 0 and prints a summary for an intact folder', async (t) 
 
 test('verify exits with 5 and locates the damage, in text and JSON', async (t) => {
   const folder = smallFolder();
-  const file = paths.segmentPath(RESTING, id<Offset>(0));
+  const file = paths.segmentPath(CLOSED_PARTITION, id<Offset>(0));
   folder.files.get(file)?.fill(0xff, 70, 71);
   const text = await run(t, folder, ['log', 'verify']);
   t.is(text.code, 5);

@@ -9,13 +9,13 @@ import type { Finding } from '../../../src/log/inspect/inspect.ts';
 import { id, type Offset } from '../../../src/model/ids.ts';
 import { LONG } from '../../long.ts';
 import {
+  CLOSED_PARTITION,
   groupOf,
   JOURNAL_FILE,
   LIVE,
   type MemoryFolder,
   type Placed,
   place,
-  RESTING,
   smallFolder,
   writeSegment,
 } from '../log-folder.ts';
@@ -53,11 +53,11 @@ test('an intact folder has no findings and correct counts', async (t) => {
 
 test('a missing producer snapshot that the manifest refers to is damage', async (t) => {
   const folder = smallFolder();
-  folder.files.delete(paths.producersPath(RESTING));
+  folder.files.delete(paths.producersPath(CLOSED_PARTITION));
   const { findings } = await verify(folder);
   t.deepEqual(
     findings.map(({ kind, file, what }) => [kind, file, what]),
-    [['damage', paths.producersPath(RESTING), 'producer snapshot: it is missing']],
+    [['damage', paths.producersPath(CLOSED_PARTITION), 'producer snapshot: it is missing']],
   );
 });
 
@@ -67,8 +67,8 @@ function coveredBytes(folder: MemoryFolder): ReadonlyMap<string, number> {
   const ends = (placed: readonly Placed[]): number => Math.max(...placed.map(endOf));
   return new Map([
     [JOURNAL_FILE, bytesOf(folder, JOURNAL_FILE).length - 4096],
-    [paths.segmentPath(RESTING, zero), ends(place(RESTING, zero, [1, 2]))],
-    [paths.segmentPath(RESTING, id<Offset>(3)), ends(place(RESTING, id<Offset>(3), [3]))],
+    [paths.segmentPath(CLOSED_PARTITION, zero), ends(place(CLOSED_PARTITION, zero, [1, 2]))],
+    [paths.segmentPath(CLOSED_PARTITION, id<Offset>(3)), ends(place(CLOSED_PARTITION, id<Offset>(3), [3]))],
     [paths.segmentPath(LIVE, zero), ends(place(LIVE, zero, [2, 2]))],
   ]);
 }
@@ -97,7 +97,7 @@ test('flipped bits are found in segments, indexes, manifests, snapshots and the 
 
 test('bytes after the last batch count as uncovered, with a note after a clean shutdown', async (t) => {
   for (const [partition, notes] of [
-    [RESTING, 1],
+    [CLOSED_PARTITION, 1],
     [LIVE, 0],
   ] as const) {
     const folder = smallFolder();
@@ -212,14 +212,21 @@ test('a journal file without a valid write group is new, recycled or torn', asyn
 
 test('a finding names file, position and offsets', async (t) => {
   const folder = smallFolder();
-  const file = paths.segmentPath(RESTING, zero);
-  const second = place(RESTING, zero, [1, 2])[1]?.entry;
+  const file = paths.segmentPath(CLOSED_PARTITION, zero);
+  const second = place(CLOSED_PARTITION, zero, [1, 2])[1]?.entry;
   const position = second?.position ?? 0;
   bytesOf(folder, file)[position + 70] = 0xff;
   const { findings } = await verify(folder);
   const [finding, ...others] = findings;
   t.deepEqual(others, []);
-  t.like(finding, { kind: 'damage', file, position, partition: RESTING, offset: 1 as Offset, next: 3 as Offset });
+  t.like(finding, {
+    kind: 'damage',
+    file,
+    position,
+    partition: CLOSED_PARTITION,
+    offset: 1 as Offset,
+    next: 3 as Offset,
+  });
   t.regex(finding?.what ?? '', /checksum/);
 });
 
@@ -309,10 +316,10 @@ test('write groups superseded after a failed write are ignored', async (t) => {
 
 test('files swapped between partitions or segments are damage', async (t) => {
   const swaps = [
-    [paths.segmentPath(RESTING, zero), paths.segmentPath(LIVE, zero)],
-    [paths.segmentIndexPath(RESTING, zero), paths.segmentIndexPath(LIVE, zero)],
-    [paths.segmentIndexPath(RESTING, zero), paths.segmentIndexPath(RESTING, id<Offset>(3))],
-    [paths.manifestPath(RESTING), paths.manifestPath(LIVE)],
+    [paths.segmentPath(CLOSED_PARTITION, zero), paths.segmentPath(LIVE, zero)],
+    [paths.segmentIndexPath(CLOSED_PARTITION, zero), paths.segmentIndexPath(LIVE, zero)],
+    [paths.segmentIndexPath(CLOSED_PARTITION, zero), paths.segmentIndexPath(CLOSED_PARTITION, id<Offset>(3))],
+    [paths.manifestPath(CLOSED_PARTITION), paths.manifestPath(LIVE)],
   ] as const;
   for (const [one, other] of swaps) {
     const folder = smallFolder();
@@ -324,9 +331,9 @@ test('files swapped between partitions or segments are damage', async (t) => {
 });
 
 test('missing, truncated and unexpected files are reported', async (t) => {
-  const segmentIndex = paths.segmentIndexPath(RESTING, zero);
+  const segmentIndex = paths.segmentIndexPath(CLOSED_PARTITION, zero);
   const cases: [string, (folder: MemoryFolder) => unknown, RegExp][] = [
-    ['no segment', (folder) => folder.files.delete(paths.segmentPath(RESTING, zero)), /segment is missing/],
+    ['no segment', (folder) => folder.files.delete(paths.segmentPath(CLOSED_PARTITION, zero)), /segment is missing/],
     ['no index', (folder) => folder.files.delete(segmentIndex), /manifest lists 2 batches/],
     [
       'an index without its last entry',
@@ -340,7 +347,7 @@ test('missing, truncated and unexpected files are reported', async (t) => {
     ],
     [
       'a truncated segment',
-      (folder) => folder.files.set(paths.segmentPath(RESTING, zero), new Uint8Array(10)),
+      (folder) => folder.files.set(paths.segmentPath(CLOSED_PARTITION, zero), new Uint8Array(10)),
       /bytes are missing/,
     ],
     ['no journal', (folder) => folder.files.delete(JOURNAL_FILE), /^$/],

@@ -7,7 +7,7 @@ import { CallboardError } from '../../../src/client/errors.ts';
 import { parseServer } from '../../../src/client/network/address.ts';
 import { FrameAssembler } from '../../../src/client/network/assembler.ts';
 import { Backoff } from '../../../src/client/network/backoff.ts';
-import { measureAnswer } from '../../../src/client/network/wire.ts';
+import { measureResponse } from '../../../src/client/network/wire.ts';
 import type { Transport } from '../../../src/client/ports.ts';
 import { fault } from '../../../src/model/faults.ts';
 import type { Request } from '../../../src/protocols/request.ts';
@@ -190,7 +190,7 @@ test('frame reassembly does not depend on chunk boundaries', (t) => {
     fc.property(frames, cuts, (bodies, sizes) => {
       const whole = bodies.map(frameOf);
       const stream = Buffer.concat(whole);
-      const assembler = new FrameAssembler(measureAnswer);
+      const assembler = new FrameAssembler(measureResponse);
       const out: Buffer[] = [];
       for (let at = 0; at < stream.length; ) {
         const size = sizes.next().value ?? 1;
@@ -202,7 +202,7 @@ test('frame reassembly does not depend on chunk boundaries', (t) => {
       return out.length === whole.length && out.every((frame, index) => frame.equals(whole[index] ?? Buffer.alloc(0)));
     }),
   );
-  t.true(new FrameAssembler(measureAnswer).push(new Uint8Array(16).fill(0xff)).ok === false);
+  t.true(new FrameAssembler(measureResponse).push(new Uint8Array(16).fill(0xff)).ok === false);
 });
 
 /** A frame without fields. */

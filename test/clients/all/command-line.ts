@@ -5,7 +5,7 @@
 import { equal, match } from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { Unsupported } from './driver.ts';
-import type { Stage } from './stage.ts';
+import type { ScenarioContext } from './stage.ts';
 
 const PARTITIONS = 6;
 const MESSAGES = 100_000;
@@ -37,7 +37,7 @@ async function said([program = '', ...args]: readonly string[]): Promise<Said> {
   return { lines, text };
 }
 
-export async function commandLine({ node, client, topic }: Stage): Promise<void> {
+export async function commandLine({ node, client, topic }: ScenarioContext): Promise<void> {
   const { tools } = client;
   if (tools === undefined) throw new Unsupported('this client has no CLI tools');
   const tool = (name: string, ...args: readonly string[]): Promise<Said> =>

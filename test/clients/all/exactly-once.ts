@@ -8,7 +8,7 @@ import { listOffsets } from '../../../src/protocols/kafka/calls/list-offsets.ts'
 import type { TestNode } from '../../node/harness.ts';
 import { Wire } from '../kafka/wire.ts';
 import type { Move } from './driver.ts';
-import type { Stage } from './stage.ts';
+import type { ScenarioContext } from './stage.ts';
 
 /** The Java client is the reference implementation, so it gets the largest run. */
 const MESSAGES = { 'Java client': 100_000 } as Readonly<Record<string, number>>;
@@ -27,7 +27,7 @@ const PARTITIONS = 4;
  */
 const QUIET_LOOKS = 80;
 
-export async function exactlyOnce(stage: Stage): Promise<void> {
+export async function exactlyOnce(stage: ScenarioContext): Promise<void> {
   const { node, start, client, topic } = stage;
   const count = MESSAGES[client.name] ?? MESSAGES_ELSE;
   const [source, to] = [`${topic}-from`, `${topic}-to`];
@@ -56,7 +56,10 @@ async function fill(node: TestNode, topic: string, count: number): Promise<void>
 }
 
 /** Runs the job, restarting the driver whenever it stalls. */
-async function moveOn({ node, start }: Stage, job: Move): Promise<{ readonly lives: number; readonly movers: number }> {
+async function moveOn(
+  { node, start }: ScenarioContext,
+  job: Move,
+): Promise<{ readonly lives: number; readonly movers: number }> {
   for (let movers = 1; movers <= MOVERS_MAX; movers++) {
     const driver = start();
     const watch = new AbortController();
@@ -103,7 +106,7 @@ async function killAlong(node: TestNode, topic: string, count: number): Promise<
 async function endOf(node: TestNode, topic: string): Promise<number> {
   const wire = await Wire.connect(node.kafkaPort);
   const topics = [{ name: topic, partitions: [{ partitionIndex: 0, timestamp: -1 }] }];
-  const end = await wire.ask(listOffsets, 9, { replicaId: -1, isolationLevel: 0, topics });
+  const end = await wire.request(listOffsets, 9, { replicaId: -1, isolationLevel: 0, topics });
   wire.end();
   return end?.topics[0]?.partitions[0]?.offset ?? 0;
 }

@@ -8,7 +8,7 @@ import type { Client } from './clients.ts';
 import { commandLine } from './command-line.ts';
 import type { Driver, GroupKind, Read, Seen } from './driver.ts';
 import { committedValues, exactlyOnce } from './exactly-once.ts';
-import type { Scenario, Stage } from './stage.ts';
+import type { Scenario, ScenarioContext } from './stage.ts';
 
 const PLAIN = { partition: 0, codec: 'none', acks: -1, idempotent: false } as const;
 const CODECS = ['none', 'gzip', 'snappy', 'lz4', 'zstd'];
@@ -24,7 +24,7 @@ function isSame(read: readonly Stored[], wanted: readonly Stored[], codec = ''):
   throw new Error(`${codec} ${read.length} of ${wanted.length} messages; ${difference}`.slice(0, REASON_MAX));
 }
 
-async function codecs({ start, topic }: Stage): Promise<void> {
+async function codecs({ start, topic }: ScenarioContext): Promise<void> {
   const driver = start();
   for (const codec of CODECS) {
     const messages = sampleMessages();
@@ -33,7 +33,7 @@ async function codecs({ start, topic }: Stage): Promise<void> {
   }
 }
 
-async function acks({ start, topic }: Stage): Promise<void> {
+async function acks({ start, topic }: ScenarioContext): Promise<void> {
   const driver = start();
   const messages = sampleMessages();
   for (const many of [-1, 1, 0]) await driver.ask('produce', { ...PLAIN, topic, acks: many, messages });
@@ -41,7 +41,7 @@ async function acks({ start, topic }: Stage): Promise<void> {
 }
 
 /** Kills the node twice while a producer runs. Every acknowledged record must be stored once, in order. */
-async function idempotence({ node, start, topic }: Stage): Promise<void> {
+async function idempotence({ node, start, topic }: ScenarioContext): Promise<void> {
   const driver = start();
   const messages = Array.from({ length: 400 }, (_, index) => message(`${index}`));
   await driver.ask('createTopic', { topic, partitions: 1 });
@@ -51,7 +51,7 @@ async function idempotence({ node, start, topic }: Stage): Promise<void> {
   isSame(await start().ask('read', all(topic, messages.length)), stored(messages));
 }
 
-async function killTwice(node: Stage['node']): Promise<void> {
+async function killTwice(node: ScenarioContext['node']): Promise<void> {
   for (let crash = 0; crash < 2; crash++) {
     await pause(1_200);
     await node.kill();
@@ -117,7 +117,7 @@ const groups = (kind: GroupKind): Scenario => ({
 });
 
 /** When a member is killed, the other takes over its partitions and receives its uncommitted records. */
-async function memberCrash({ start, topic }: Stage, kind: GroupKind): Promise<void> {
+async function memberCrash({ start, topic }: ScenarioContext, kind: GroupKind): Promise<void> {
   const [admin, first, second] = [start(), start(), start()];
   await admin.ask('createTopic', { topic, partitions: 4 });
   const job = { group: topic, topic, kind, instance: null };
@@ -132,7 +132,7 @@ async function memberCrash({ start, topic }: Stage, kind: GroupKind): Promise<vo
 }
 
 /** A static member that restarts after a kill regains its partitions, and the other member keeps its own. */
-async function staticMember({ start, topic }: Stage): Promise<void> {
+async function staticMember({ start, topic }: ScenarioContext): Promise<void> {
   const [admin, first, second] = [start(), start(), start()];
   await admin.ask('createTopic', { topic, partitions: 4 });
   const job = { group: topic, topic, kind: 'range' } as const;
@@ -149,7 +149,7 @@ async function staticMember({ start, topic }: Stage): Promise<void> {
 }
 
 /** Committed offsets survive a restart of both the node and the consumer. */
-async function restart({ node, start, topic }: Stage): Promise<void> {
+async function restart({ node, start, topic }: ScenarioContext): Promise<void> {
   const [admin, first] = [start(), start()];
   await admin.ask('createTopic', { topic, partitions: 4 });
   await fill(admin, topic, ['one']);
@@ -167,7 +167,7 @@ async function restart({ node, start, topic }: Stage): Promise<void> {
   ok(!hasRead('one')([await next.ask('seen', {})]), 'committed records were redelivered');
 }
 
-async function administration({ start, topic }: Stage): Promise<void> {
+async function administration({ start, topic }: ScenarioContext): Promise<void> {
   const driver = start();
   await driver.ask('createTopic', { topic, partitions: 2 });
   deepEqual(await driver.ask('describeTopic', { topic }), { partitions: 2, retention: '3600000' });
@@ -180,7 +180,7 @@ async function administration({ start, topic }: Stage): Promise<void> {
 }
 
 /** A read_committed consumer sees the committed transaction and not the aborted one. */
-async function transactions({ start, topic }: Stage): Promise<void> {
+async function transactions({ start, topic }: ScenarioContext): Promise<void> {
   const driver = start();
   await driver.ask('createTopic', { topic, partitions: 1 });
   for (const [word, commit] of [['aborted', false] as const, ['committed', true] as const])
@@ -193,7 +193,7 @@ async function transactions({ start, topic }: Stage): Promise<void> {
 }
 
 /** Batches that are retried after a lost response are stored once, in order. */
-async function droppedAnswers({ start, topic, client }: Stage): Promise<void> {
+async function droppedAnswers({ start, topic, client }: ScenarioContext): Promise<void> {
   const proxy = new LosingProxy();
   const advertised = `127.0.0.1:${await proxy.listen()}`;
   const flags = ['--topics-partitions', '1', '--log-level', 'warn', '--kafka-advertised', advertised];
@@ -214,7 +214,7 @@ async function droppedAnswers({ start, topic, client }: Stage): Promise<void> {
 }
 
 /** Migrates a group from the classic protocol to KIP-848 and back, one member at a time. */
-async function changeOver({ start, topic }: Stage): Promise<void> {
+async function changeOver({ start, topic }: ScenarioContext): Promise<void> {
   const [admin, first, second, third] = [start(), start(), start(), start()];
   await admin.ask('createTopic', { topic, partitions: 4 });
   await fill(admin, topic, ['one']);

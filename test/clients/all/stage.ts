@@ -3,7 +3,7 @@ import type { TestNode } from '../../node/harness.ts';
 import type { Client } from './clients.ts';
 import type { Driver } from './driver.ts';
 
-export interface Stage {
+export interface ScenarioContext {
   readonly node: TestNode;
   readonly client: Client;
   /** Starts a driver, which is killed when the scenario ends. */
@@ -16,5 +16,5 @@ export interface Stage {
 
 export interface Scenario {
   readonly name: string;
-  play(stage: Stage): Promise<void>;
+  play(stage: ScenarioContext): Promise<void>;
 }

@@ -4,12 +4,12 @@ import { startNode } from '../../../src/node.ts';
 import { metadata } from '../../../src/protocols/kafka/calls/metadata.ts';
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
-import { append, batch } from './asking.ts';
-import { resources, told } from './config-asking.ts';
+import { configValues, resources } from './config-requests.ts';
+import { append, batch } from './requests.ts';
 import { Wire } from './wire.ts';
 
 const asked = async (by: Wire, name: string, allowAutoTopicCreation: boolean, version = 12) => {
-  const answer = await by.ask(metadata, version, { topics: [{ topicId: NO_UUID, name }], allowAutoTopicCreation });
+  const answer = await by.request(metadata, version, { topics: [{ topicId: NO_UUID, name }], allowAutoTopicCreation });
   const [topic] = answer?.topics ?? [];
   return [topic?.errorCode, topic?.partitions.length];
 };
@@ -37,5 +37,5 @@ test('topics.autoCreate=false overrides the client', async (t) => {
   t.deepEqual(await asked(client, 'old-client', true, 3), missing);
   t.like(await append(client, 'wanted', batch()), { errorCode: errors.UNKNOWN_TOPIC_OR_PARTITION });
   const setting = 'auto.create.topics.enable';
-  t.deepEqual(await told(client, resources.NODE, '1', [setting]), { [setting]: 'false' });
+  t.deepEqual(await configValues(client, resources.NODE, '1', [setting]), { [setting]: 'false' });
 });

@@ -16,11 +16,21 @@ import { offsetForLeaderEpoch } from '../../../src/protocols/kafka/calls/offset-
 import { produce } from '../../../src/protocols/kafka/calls/produce.ts';
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
-import { append, asked, batch, fetched, fetching, leaderEpochOf, newTopic, produced, told } from './asking.ts';
-import { nodeByHand } from './own-node.ts';
+import { inProcessNode } from './own-node.ts';
+import {
+  append,
+  batch,
+  fetched,
+  fetchRequest,
+  fetchTopic,
+  leaderEpochOf,
+  newTopic,
+  produceRequest,
+  recordSizes,
+} from './requests.ts';
 import type { Wire } from './wire.ts';
 
-const { wire } = nodeByHand({ 'limits.frameBytes': 4 * 1024 * 1024 });
+const { wire } = inProcessNode({ 'limits.frameBytes': 4 * 1024 * 1024 });
 
 test('ApiVersions in an unsupported version returns the supported versions', async (t) => {
   const client = await wire(t);
@@ -29,13 +39,13 @@ test('ApiVersions in an unsupported version returns the supported versions', asy
     request: { at: () => apiVersions.request.at(5) },
     response: { at: () => apiVersions.response.at(0) },
   };
-  const answer = await client.ask(tooNew, 99, {});
+  const answer = await client.request(tooNew, 99, {});
   t.is(answer?.errorCode, errors.UNSUPPORTED_VERSION);
   t.deepEqual(
     answer?.apiKeys.find(({ apiKey }) => apiKey === apiVersions.key),
     { apiKey: 18, minVersion: 0, maxVersion: 5 },
   );
-  const again = await client.ask(apiVersions, 4, { clientSoftwareName: 'wire', clientSoftwareVersion: '1' });
+  const again = await client.request(apiVersions, 4, { clientSoftwareName: 'wire', clientSoftwareVersion: '1' });
   t.is(again?.errorCode, errors.NONE);
   t.deepEqual(again?.apiKeys, answer?.apiKeys);
 });
@@ -43,7 +53,7 @@ test('ApiVersions in an unsupported version returns the supported versions', asy
 test('ApiVersions validates the client software name and version', async (t) => {
   const client = await wire(t);
   const code = async (clientSoftwareName: string, clientSoftwareVersion: string, version = 3) =>
-    (await client.ask(apiVersions, version, { clientSoftwareName, clientSoftwareVersion }))?.errorCode;
+    (await client.request(apiVersions, version, { clientSoftwareName, clientSoftwareVersion }))?.errorCode;
   t.is(await code('apache-kafka-java', '4.4.0'), errors.NONE);
   for (const wrong of ['', 'a b', '-a', 'a.', 'a\nb']) {
     t.is(await code(wrong, '1'), errors.INVALID_REQUEST);
@@ -66,7 +76,7 @@ test('an unknown API key or an unsupported Produce version closes the connection
     bytes.writeInt16BE(key, 4);
     bytes.writeInt16BE(version, 6);
     client.send(bytes);
-    t.is(await client.answer(), null, `${key} ${version}`);
+    t.is(await client.nextResponse(), null, `${key} ${version}`);
   }
 });
 
@@ -74,29 +84,29 @@ test('responses keep request order behind a slow request', async (t) => {
   const client = await wire(t);
   const name = await newTopic(client);
   await append(client, name, batch());
-  client.answered.length = 0;
+  client.correlationIds.length = 0;
   const frames = [
-    client.frame(produce, 9, produced(name, batch())),
-    client.frame(fetch, 12, fetching(name, [{ partition: 0, fetchOffset: 2 }], { maxWaitMs: 300 })),
+    client.frame(produce, 9, produceRequest(name, batch())),
+    client.frame(fetch, 12, fetchRequest(name, [{ partition: 0, fetchOffset: 2 }], { maxWaitMs: 300 })),
     client.frame(metadata, 12, { topics: [{ topicId: NO_UUID, name }] }),
-    client.frame(produce, 9, produced(name, batch())),
+    client.frame(produce, 9, produceRequest(name, batch())),
     client.frame(apiVersions, 0, {}),
   ];
   client.send(Buffer.concat(frames));
   const first = Buffer.from(frames[0] ?? []).readInt32BE(8);
-  for (const _frame of frames) t.not(await client.answer(), null);
-  t.deepEqual(client.answered, [first, first + 1, first + 2, first + 3, first + 4]);
+  for (const _frame of frames) t.not(await client.nextResponse(), null);
+  t.deepEqual(client.correlationIds, [first, first + 1, first + 2, first + 3, first + 4]);
 });
 
 test('pipelined produce requests are stored in order, and acks=0 gets no response', async (t) => {
   const client = await wire(t);
   const name = await newTopic(client);
   const frames = Array.from({ length: 150 }, (_none, index) =>
-    client.frame(produce, 9, produced(name, batch({ values: [`${index}`] }), 0, index % 3 === 0 ? 0 : -1)),
+    client.frame(produce, 9, produceRequest(name, batch({ values: [`${index}`] }), 0, index % 3 === 0 ? 0 : -1)),
   );
   client.send(Buffer.concat(frames));
   for (let index = 0; index < 100; index++) {
-    const answer = await client.answer();
+    const answer = await client.nextResponse();
     const offset = Buffer.from(answer ?? []).readBigInt64BE(4 + 4 + 1 + 1 + 1 + name.length + 1 + 4 + 2);
     t.is(Number(offset), 3 * Math.floor(index / 2) + 1 + (index % 2));
   }
@@ -124,24 +134,24 @@ test('an invalid produce request gets a specific error code and stores nothing',
   t.is((await append(client, name, packed, 6))?.errorCode, errors.UNSUPPORTED_COMPRESSION_TYPE, 'zstd requires v7');
   const noTopic = await append(client, 'no-such-topic', good);
   t.is(noTopic?.errorCode, errors.UNKNOWN_TOPIC_OR_PARTITION);
-  const noPartition = await client.ask(produce, 9, produced(name, good, 7));
+  const noPartition = await client.request(produce, 9, produceRequest(name, good, 7));
   t.is(noPartition?.responses[0]?.partitionResponses[0]?.errorCode, errors.UNKNOWN_TOPIC_OR_PARTITION);
-  const acks = await client.ask(produce, 9, produced(name, good, 0, 2));
+  const acks = await client.request(produce, 9, produceRequest(name, good, 0, 2));
   t.is(acks?.responses[0]?.partitionResponses[0]?.errorCode, errors.INVALID_REQUIRED_ACKS);
-  const byId = await client.ask(produce, 13, {
-    ...produced('', good),
+  const byId = await client.request(produce, 13, {
+    ...produceRequest('', good),
     topicData: [{ name: '', topicId: 'f'.repeat(32), partitionData: [{ index: 0, records: good }] }],
   });
   t.is(byId?.responses[0]?.partitionResponses[0]?.errorCode, errors.UNKNOWN_TOPIC_ID);
-  t.deepEqual(told((await fetched(client, name, [{ partition: 0, fetchOffset: 0 }])).parts), [[0, 0]]);
+  t.deepEqual(recordSizes((await fetched(client, name, [{ partition: 0, fetchOffset: 0 }])).parts), [[0, 0]]);
 });
 
 test('Metadata, Produce and Fetch accept topic ids', async (t) => {
   const client = await wire(t);
   const name = await newTopic(client);
-  const named = await client.ask(metadata, 12, { topics: [{ topicId: NO_UUID, name }] });
+  const named = await client.request(metadata, 12, { topics: [{ topicId: NO_UUID, name }] });
   const topicId = named?.topics[0]?.topicId ?? '';
-  const numbered = await client.ask(metadata, 12, {
+  const numbered = await client.request(metadata, 12, {
     topics: [
       { topicId, name: null },
       { topicId: 'ab'.repeat(16), name: null },
@@ -155,15 +165,15 @@ test('Metadata, Produce and Fetch accept topic ids', async (t) => {
     ],
   );
   const records = batch();
-  const stored = await client.ask(produce, 13, {
-    ...produced('', records),
+  const stored = await client.request(produce, 13, {
+    ...produceRequest('', records),
     topicData: [{ name: '', topicId, partitionData: [{ index: 0, records }] }],
   });
   t.like(stored?.responses[0]?.partitionResponses[0], { errorCode: 0, baseOffset: 0 });
-  const request = fetching('', [{ partition: 0, fetchOffset: 0 }]);
-  const read = await client.ask(fetch, 17, {
+  const request = fetchRequest('', [{ partition: 0, fetchOffset: 0 }]);
+  const read = await client.request(fetch, 17, {
     ...request,
-    topics: [{ ...asked('', [{ partition: 0, fetchOffset: 0 }]), topicId }],
+    topics: [{ ...fetchTopic('', [{ partition: 0, fetchOffset: 0 }]), topicId }],
   });
   t.is(read?.responses[0]?.topicId, topicId);
   t.is(read?.responses[0]?.partitions[0]?.records?.length, records.length);
@@ -173,10 +183,10 @@ test('a recreated topic is a new topic, even on a connection that cached its nam
   const client = await wire(t);
   const name = await newTopic(client);
   await append(client, name, batch());
-  const described = await client.ask(metadata, 12, { topics: [{ topicId: NO_UUID, name }] });
+  const described = await client.request(metadata, 12, { topics: [{ topicId: NO_UUID, name }] });
   const topicId = described?.topics[0]?.topicId ?? '';
   const makeAnew = async (by: Wire): Promise<void> => {
-    await by.ask(deleteTopics, 6, { topics: [{ name, topicId: NO_UUID }], timeoutMs: 60_000 });
+    await by.request(deleteTopics, 6, { topics: [{ name, topicId: NO_UUID }], timeoutMs: 60_000 });
     await newTopic(by, 1, name);
   };
   await makeAnew(await wire(t));
@@ -185,7 +195,7 @@ test('a recreated topic is a new topic, even on a connection that cached its nam
   const second = first?.errorCode === errors.NONE ? first : await append(client, name, batch());
   t.like(second, { errorCode: 0, baseOffset: 0 });
   const byId = { name: '', topicId, partitionData: [{ index: 0, records: batch() }] };
-  const stored = await client.ask(produce, 13, { ...produced('', null), topicData: [byId] });
+  const stored = await client.request(produce, 13, { ...produceRequest('', null), topicData: [byId] });
   t.is(stored?.responses[0]?.partitionResponses[0]?.errorCode, errors.UNKNOWN_TOPIC_ID);
   await makeAnew(client);
   t.like(
@@ -202,7 +212,7 @@ test('ListOffsets finds the earliest offset, the latest offset and offsets by ti
   for (const age of [3_000, 2_000, 1_000]) await append(client, name, batch({ values: ['a', 'b'], time: now - age }));
   const at = async (timestamp: number, version = 9) => {
     const partitions = [{ partitionIndex: 0, timestamp }];
-    const answer = await client.ask(listOffsets, version, {
+    const answer = await client.request(listOffsets, version, {
       replicaId: -1,
       isolationLevel: 0,
       topics: [{ name, partitions }],
@@ -229,7 +239,7 @@ test('ListOffsets finds the earliest offset, the latest offset and offsets by ti
   t.deepEqual(await at(-99), [errors.UNSUPPORTED_VERSION, -1, -1]);
   const leaderEpoch = await leaderEpochOf(name, client);
   const partitions = [{ partition: 0, currentLeaderEpoch: -1, leaderEpoch }];
-  const epoch = await client.ask(offsetForLeaderEpoch, 4, { replicaId: -1, topics: [{ topic: name, partitions }] });
+  const epoch = await client.request(offsetForLeaderEpoch, 4, { replicaId: -1, topics: [{ topic: name, partitions }] });
   t.like(epoch?.topics[0]?.partitions[0], { errorCode: 0, leaderEpoch, endOffset: 9 });
 });
 
@@ -238,10 +248,10 @@ test('a fetch with a future lastFetchedEpoch is out of range', async (t) => {
   const name = await newTopic(client);
   await append(client, name, batch());
   const at = async (lastFetchedEpoch: number, fetchOffset = 1) => {
-    const [topic] = fetching(name, [{ partition: 0, fetchOffset }]).topics;
+    const [topic] = fetchRequest(name, [{ partition: 0, fetchOffset }]).topics;
     const partitions = (topic?.partitions ?? []).map((one) => ({ ...one, lastFetchedEpoch }));
-    const answer = await client.ask(fetch, 12, {
-      ...fetching(name, []),
+    const answer = await client.request(fetch, 12, {
+      ...fetchRequest(name, []),
       topics: [{ topic: name, topicId: NO_UUID, partitions }],
     });
     const { errorCode, divergingEpoch, highWatermark } = answer?.responses[0]?.partitions[0] ?? {};
@@ -259,28 +269,28 @@ test('with acks=0, a rejected batch closes the connection and a valid one is sto
   const name = await newTopic(client);
   const corrupt = batch();
   corrupt[corrupt.length - 1] = (corrupt.at(-1) ?? 0) ^ 1;
-  client.send(client.frame(produce, 9, produced(name, batch(), 0, 0)));
+  client.send(client.frame(produce, 9, produceRequest(name, batch(), 0, 0)));
   t.like(await append(client, name, batch()), { errorCode: 0, baseOffset: 1 });
-  const init = await client.ask(initProducerId, 5, { transactionalId: null, transactionTimeoutMs: 0 });
+  const init = await client.request(initProducerId, 5, { transactionalId: null, transactionTimeoutMs: 0 });
   const of = (baseSequence: number, producerEpoch: number, values?: string[]) => {
     const producer = { producerId: init?.producerId ?? -1, producerEpoch, baseSequence } as never;
     return batch(values === undefined ? { producer } : { producer, values });
   };
   t.like(await append(client, name, of(0, 1)), { errorCode: 0, baseOffset: 2 });
-  client.send(client.frame(produce, 9, produced(name, of(0, 1), 0, 0)));
+  client.send(client.frame(produce, 9, produceRequest(name, of(0, 1), 0, 0)));
   t.like(await append(client, name, of(1, 1)), { errorCode: 0, baseOffset: 3 }, 'a duplicate is not an error');
   for (const request of [
-    produced(name, of(5, 1), 0, 0),
-    produced(name, of(2, 0), 0, 0),
-    produced(name, batch({ values: ['x'.repeat(1_100_000)] }), 0, 0),
-    produced(name, corrupt, 0, 0),
-    produced(name, batch(), 7, 0),
-    produced('__consumer_offsets', batch(), 0, 0),
-    { ...produced(name, batch(), 0, 0), transactionalId: 'mine' },
+    produceRequest(name, of(5, 1), 0, 0),
+    produceRequest(name, of(2, 0), 0, 0),
+    produceRequest(name, batch({ values: ['x'.repeat(1_100_000)] }), 0, 0),
+    produceRequest(name, corrupt, 0, 0),
+    produceRequest(name, batch(), 7, 0),
+    produceRequest('__consumer_offsets', batch(), 0, 0),
+    { ...produceRequest(name, batch(), 0, 0), transactionalId: 'mine' },
   ]) {
     const one = await wire(t);
     one.send(one.frame(produce, 9, request));
-    t.is(await one.answer(), null);
+    t.is(await one.nextResponse(), null);
   }
   t.like(await append(client, name, batch()), { errorCode: 0, baseOffset: 4 });
 });
@@ -303,11 +313,11 @@ test('an invalid record is reported by index with a non-retriable error', async 
 test('topics are described and deleted by id', async (t) => {
   const client = await wire(t);
   const name = await newTopic(client);
-  const described = await client.ask(metadata, 12, { topics: [{ topicId: NO_UUID, name }] });
+  const described = await client.request(metadata, 12, { topics: [{ topicId: NO_UUID, name }] });
   const topicId = described?.topics[0]?.topicId ?? '';
   const stranger = 'f'.repeat(32);
   const never = `${topicId.slice(0, -6)}ffffff`;
-  const byId = await client.ask(metadata, 12, {
+  const byId = await client.request(metadata, 12, {
     topics: [topicId, stranger, never].map((one) => ({ topicId: one, name: null })),
   });
   t.deepEqual(
@@ -319,7 +329,7 @@ test('topics are described and deleted by id', async (t) => {
     ],
   );
   const asked = [never, topicId, stranger].map((one) => ({ topicId: one, name: null }));
-  const gone = await client.ask(deleteTopics, 6, { topics: asked, timeoutMs: 60_000 });
+  const gone = await client.request(deleteTopics, 6, { topics: asked, timeoutMs: 60_000 });
   t.deepEqual(
     gone?.responses.map((one) => [one.errorCode, one.name]),
     [
@@ -336,7 +346,7 @@ test('DeleteRecords advances the log start offset, at most to the end of the log
   for (let count = 0; count < 3; count++) await append(client, name, batch({ values: ['a', 'b'] }));
   const upTo = async (offset: number, partitionIndex = 0) => {
     const topics = [{ name, partitions: [{ partitionIndex, offset }] }];
-    const answer = await client.ask(deleteRecords, 2, { topics, timeoutMs: 60_000 });
+    const answer = await client.request(deleteRecords, 2, { topics, timeoutMs: 60_000 });
     const { errorCode, lowWatermark } = answer?.topics[0]?.partitions[0] ?? {};
     return [errorCode, lowWatermark];
   };
@@ -361,8 +371,8 @@ test('an idempotent retry returns the original offset and is stored once', async
   const client = await wire(t);
   const name = await newTopic(client);
   const init = { transactionalId: null, transactionTimeoutMs: 0 };
-  const first = await client.ask(initProducerId, 5, init);
-  const second = await client.ask(initProducerId, 5, init);
+  const first = await client.request(initProducerId, 5, init);
+  const second = await client.request(initProducerId, 5, init);
   t.true((second?.producerId ?? 0) > (first?.producerId ?? 0));
   const producerId = id<never>(first?.producerId ?? 0);
   const of = (baseSequence: number, producerEpoch = 0) =>

@@ -6,26 +6,26 @@ import { describeQuorum } from '../../../src/protocols/kafka/calls/describe-quor
 import { metadata } from '../../../src/protocols/kafka/calls/metadata.ts';
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
-import { newTopic } from './asking.ts';
-import { nodeByHand } from './own-node.ts';
+import { inProcessNode } from './own-node.ts';
+import { newTopic } from './requests.ts';
 import type { Wire } from './wire.ts';
 
-const own = nodeByHand();
+const own = inProcessNode();
 const { wire } = own;
 const METADATA = '__cluster_metadata';
 
 async function quorumOf(client: Wire, topicName: string, partitions: readonly number[] = [0]) {
   const topic = { topicName, partitions: partitions.map((partitionIndex) => ({ partitionIndex })) };
-  const answer = await client.ask(describeQuorum, 2, { topics: [topic] });
+  const answer = await client.request(describeQuorum, 2, { topics: [topic] });
   return { nodes: answer?.nodes, partitions: answer?.topics[0]?.partitions ?? [] };
 }
 
 test('DescribeCluster reports the node as the only broker and the controller', async (t) => {
   const client = await wire(t);
-  const known = await client.ask(metadata, 12, { topics: [] });
+  const known = await client.request(metadata, 12, { topics: [] });
   for (const version of [0, 1, 2]) {
     const asked = { includeClusterAuthorizedOperations: version > 0, endpointType: 1, includeFencedBrokers: true };
-    t.deepEqual(await client.ask(describeCluster, version, asked), {
+    t.deepEqual(await client.request(describeCluster, version, asked), {
       ...{ throttleTimeMs: 0, errorCode: errors.NONE, errorMessage: null, endpointType: 1 },
       ...{ clusterId: known?.clusterId ?? '', controllerId: 1 },
       brokers: [{ brokerId: 1, host: '127.0.0.1', port: own.node.kafka?.port ?? 0, rack: null, isFenced: false }],
@@ -70,7 +70,7 @@ test('a partition can be reassigned only to its current broker', async (t) => {
   const topic = await newTopic(client, 2);
   const assign = async (name: string, partitionIndex: number, replicas: readonly number[] | null, version = 1) => {
     const topics = [{ name, partitions: [{ partitionIndex, replicas }] }];
-    const answer = await client.ask(alterPartitionReassignments, version, { timeoutMs: 60_000, topics });
+    const answer = await client.request(alterPartitionReassignments, version, { timeoutMs: 60_000, topics });
     t.is(answer?.errorCode, errors.NONE);
     return answer?.responses[0]?.partitions[0]?.errorCode;
   };
@@ -85,7 +85,7 @@ test('a partition can be reassigned only to its current broker', async (t) => {
     t.is(await assign(topic, -1, replicas), errors.UNKNOWN_TOPIC_OR_PARTITION);
     t.is(await assign('no-such-topic', 0, replicas), errors.UNKNOWN_TOPIC_OR_PARTITION);
   }
-  const still = await client.ask(metadata, 12, { topics: [{ topicId: NO_UUID, name: topic }] });
+  const still = await client.request(metadata, 12, { topics: [{ topicId: NO_UUID, name: topic }] });
   t.deepEqual(
     still?.topics[0]?.partitions.map(({ replicaNodes }) => replicaNodes),
     [[1], [1]],

@@ -26,12 +26,12 @@ import { offsetFetch } from '../../../src/protocols/kafka/calls/offset-fetch.ts'
 import { produce } from '../../../src/protocols/kafka/calls/produce.ts';
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
-import { append, batch, newTopic, produced } from './asking.ts';
-import { alter, altered, resources, told } from './config-asking.ts';
-import { beating, committing, member, newGroup } from './group-asking.ts';
-import { nodeByHand } from './own-node.ts';
+import { alter, altered, configValues, resources } from './config-requests.ts';
+import { commitRequest, heartbeatRequest, member, newGroup } from './group-requests.ts';
+import { inProcessNode } from './own-node.ts';
+import { append, batch, newTopic, produceRequest } from './requests.ts';
 
-const { wire } = nodeByHand({ 'groups.initialRebalanceMs': 0 });
+const { wire } = inProcessNode({ 'groups.initialRebalanceMs': 0 });
 const { TOPIC, GROUP } = resources;
 const NO_OPERATIONS = -2_147_483_648;
 
@@ -41,7 +41,7 @@ test('an invalid topic name and an unknown topic get different errors', async (t
   const expected = [errors.UNKNOWN_TOPIC_OR_PARTITION, ...Array(3).fill(errors.INVALID_TOPIC_EXCEPTION)];
   for (const version of [4, 9, 12, 13]) {
     const topics = names.map((name) => ({ name, topicId: NO_UUID }));
-    const answer = await client.ask(metadata, version, { topics, allowAutoTopicCreation: false });
+    const answer = await client.request(metadata, version, { topics, allowAutoTopicCreation: false });
     t.deepEqual(
       answer?.topics.map(({ errorCode }) => errorCode),
       expected,
@@ -49,25 +49,26 @@ test('an invalid topic name and an unknown topic get different errors', async (t
     );
   }
   const topics = names.map((name) => ({ name, partitionIndexes: [0] }));
-  const producers = await client.ask(describeProducers, 0, { topics });
+  const producers = await client.request(describeProducers, 0, { topics });
   t.deepEqual(
     producers?.topics.map(({ partitions }) => partitions[0]?.errorCode),
     expected,
   );
   for (const [index, name] of names.entries()) {
     if (name === '') continue;
-    t.is(await told(client, TOPIC, name), expected[index], name);
+    t.is(await configValues(client, TOPIC, name), expected[index], name);
     t.is(await alter(client, TOPIC, name, ['retention.ms', 0, '5000']), expected[index], name);
     const page = { topics: [{ name }], responsePartitionLimit: 10, cursor: null };
-    t.is((await client.ask(describeTopicPartitions, 0, page))?.topics[0]?.errorCode, expected[index], name);
+    t.is((await client.request(describeTopicPartitions, 0, page))?.topics[0]?.errorCode, expected[index], name);
   }
 });
 
 test('ApiVersions v5 checks the cluster id and node id together', async (t) => {
   const client = await wire(t);
-  const clusterId = (await client.ask(metadata, 12, { topics: [] }))?.clusterId ?? '';
+  const clusterId = (await client.request(metadata, 12, { topics: [] }))?.clusterId ?? '';
   const ask = async (asked: { clusterId: string | null; nodeId: number }) =>
-    (await client.ask(apiVersions, 5, { clientSoftwareName: 'test', clientSoftwareVersion: '1', ...asked }))?.errorCode;
+    (await client.request(apiVersions, 5, { clientSoftwareName: 'test', clientSoftwareVersion: '1', ...asked }))
+      ?.errorCode;
   t.is(await ask({ clusterId: null, nodeId: -1 }), errors.NONE);
   t.is(await ask({ clusterId, nodeId: 1 }), errors.NONE);
   t.is(await ask({ clusterId: 'other', nodeId: 1 }), errors.REBOOTSTRAP_REQUIRED);
@@ -78,7 +79,7 @@ test('ApiVersions v5 checks the cluster id and node id together', async (t) => {
 
 test('DeleteTopics requires a name or an id', async (t) => {
   const client = await wire(t);
-  const gone = await client.ask(deleteTopics, 6, { topics: [{ name: null, topicId: NO_UUID }], timeoutMs: 60_000 });
+  const gone = await client.request(deleteTopics, 6, { topics: [{ name: null, topicId: NO_UUID }], timeoutMs: 60_000 });
   t.is(gone?.responses[0]?.errorCode, errors.INVALID_REQUEST);
 });
 
@@ -86,7 +87,7 @@ test('a DescribeTopicPartitions cursor must point into a requested topic', async
   const client = await wire(t);
   const name = await newTopic(client, 2);
   const ask = (topicName: string, partitionIndex: number) =>
-    client.ask(describeTopicPartitions, 0, {
+    client.request(describeTopicPartitions, 0, {
       ...{ topics: [{ name }], responsePartitionLimit: 10 },
       cursor: { topicName, partitionIndex },
     });
@@ -104,7 +105,7 @@ test('numeric configs reject null, allow whitespace, and treat Long.MAX_VALUE as
   const create = async (value: string | null) => {
     const configs = [{ name: 'retention.ms', value }];
     const wanted = { name: 'settings', numPartitions: 1, replicationFactor: 1, assignments: [], configs };
-    const answer = await client.ask(createTopics, 7, { topics: [wanted], timeoutMs: 60_000, validateOnly: true });
+    const answer = await client.request(createTopics, 7, { topics: [wanted], timeoutMs: 60_000, validateOnly: true });
     return answer?.topics[0]?.errorCode;
   };
   t.is(await create(null), errors.INVALID_CONFIG);
@@ -112,7 +113,7 @@ test('numeric configs reject null, allow whitespace, and treat Long.MAX_VALUE as
   t.is(await create('9223372036854775808'), errors.INVALID_CONFIG);
   const topic = await newTopic(client);
   const nothing = { resourceType: TOPIC, resourceName: topic, configs: [{ name: 'retention.ms', value: null }] };
-  const altered = await client.ask(alterConfigs, 2, { resources: [nothing], validateOnly: false });
+  const altered = await client.request(alterConfigs, 2, { resources: [nothing], validateOnly: false });
   t.is(altered?.responses[0]?.errorCode, errors.INVALID_REQUEST);
   for (const [value, shown] of [
     [' 5000 ', '5000'],
@@ -120,7 +121,7 @@ test('numeric configs reject null, allow whitespace, and treat Long.MAX_VALUE as
     ['9223372036854775807', '9223372036854775807'],
   ] as const) {
     t.is(await alter(client, TOPIC, topic, ['retention.ms', 0, value]), errors.NONE);
-    t.deepEqual(await told(client, TOPIC, topic, ['retention.ms']), { 'retention.ms': shown });
+    t.deepEqual(await configValues(client, TOPIC, topic, ['retention.ms']), { 'retention.ms': shown });
   }
 });
 
@@ -130,7 +131,7 @@ test('Long.MAX_VALUE round-trips for durations that have no other value for unli
   const largest = '9223372036854775807';
   for (const name of ['segment.ms', 'min.compaction.lag.ms', 'delete.retention.ms', 'flush.ms']) {
     t.is(await alter(client, TOPIC, topic, [name, 0, largest]), errors.NONE, name);
-    t.deepEqual(await told(client, TOPIC, topic, [name]), { [name]: largest });
+    t.deepEqual(await configValues(client, TOPIC, topic, [name]), { [name]: largest });
   }
   for (const name of ['segment.bytes', 'max.message.bytes'])
     t.is(await alter(client, TOPIC, topic, [name, 0, largest]), errors.INVALID_CONFIG, name);
@@ -141,7 +142,7 @@ test('validateOnly runs all checks and changes nothing', async (t) => {
   const create = async (name: string, configs: [string, string][], validateOnly: boolean) => {
     const named = configs.map(([config, value]) => ({ name: config, value }));
     const wanted = { name, numPartitions: 3, replicationFactor: 1, assignments: [], configs: named };
-    const answer = await client.ask(createTopics, 7, { topics: [wanted], timeoutMs: 60_000, validateOnly });
+    const answer = await client.request(createTopics, 7, { topics: [wanted], timeoutMs: 60_000, validateOnly });
     return answer?.topics[0];
   };
   const compacted: [string, string][] = [['cleanup.policy', 'compact']];
@@ -151,7 +152,7 @@ test('validateOnly runs all checks and changes nothing', async (t) => {
     t.is((await create('in-memory', compacted, validateOnly))?.errorCode, errors.INVALID_CONFIG);
   }
   t.like(await create('imagined', [], true), { errorCode: errors.NONE, topicId: NO_UUID, numPartitions: 3 });
-  const found = await client.ask(metadata, 12, {
+  const found = await client.request(metadata, 12, {
     topics: [{ topicId: NO_UUID, name: 'imagined' }],
     allowAutoTopicCreation: false,
   });
@@ -163,15 +164,15 @@ test('validateOnly runs all checks and changes nothing', async (t) => {
   t.is(await alterOnly('cleanup.policy', 'compact'), errors.INVALID_CONFIG);
   t.is(await alterOnly('callboard.engine', 'local'), errors.INVALID_CONFIG);
   t.is(await alterOnly('retention.ms', '5000'), errors.NONE);
-  t.deepEqual(await told(client, TOPIC, topic, ['retention.ms']), { 'retention.ms': '604800000' });
+  t.deepEqual(await configValues(client, TOPIC, topic, ['retention.ms']), { 'retention.ms': '604800000' });
   const grow = async (count: number) => {
     const topics = [{ name: topic, count, assignments: null }];
-    const grown = await client.ask(createPartitions, 3, { topics, timeoutMs: 60_000, validateOnly: true });
+    const grown = await client.request(createPartitions, 3, { topics, timeoutMs: 60_000, validateOnly: true });
     return grown?.results[0]?.errorCode;
   };
   t.is(await grow(3), errors.NONE);
   t.is(await grow(2), errors.INVALID_PARTITIONS);
-  const still = await client.ask(metadata, 12, { topics: [{ topicId: NO_UUID, name: topic }] });
+  const still = await client.request(metadata, 12, { topics: [{ topicId: NO_UUID, name: topic }] });
   t.is(still?.topics[0]?.partitions.length, 2);
 });
 
@@ -185,11 +186,11 @@ test('quota requests reject empty entity names and invalid filters', async (t) =
   const client = await wire(t);
   const entity = [{ entityType: 'client-id', entityName: '' }];
   const ops = [{ key: 'producer_byte_rate', value: 1_000, remove: false }];
-  const altered = await client.ask(alterClientQuotas, 1, { entries: [{ entity, ops }], validateOnly: true });
+  const altered = await client.request(alterClientQuotas, 1, { entries: [{ entity, ops }], validateOnly: true });
   t.is(altered?.entries[0]?.errorCode, errors.INVALID_REQUEST);
   const filter = async (...types: string[]) => {
     const components = types.map((entityType) => ({ entityType, matchType: 0, match: 'x' }));
-    return (await client.ask(describeClientQuotas, 1, { components, strict: false }))?.errorCode;
+    return (await client.request(describeClientQuotas, 1, { components, strict: false }))?.errorCode;
   };
   t.is(await filter(''), errors.INVALID_REQUEST);
   t.is(await filter('ip', 'user'), errors.INVALID_REQUEST);
@@ -201,14 +202,14 @@ test('authorized operations are reported only for existing groups', async (t) =>
   const client = await wire(t);
   const { groupId } = await member(client, newGroup(), await newTopic(client));
   const groups = [groupId, 'nobody'];
-  const classic = await client.ask(describeGroups, 6, { groups, includeAuthorizedOperations: true });
+  const classic = await client.request(describeGroups, 6, { groups, includeAuthorizedOperations: true });
   // READ, DELETE, DESCRIBE, DESCRIBE_CONFIGS, ALTER_CONFIGS
   t.deepEqual(
     classic?.groups.map(({ authorizedOperations }) => authorizedOperations),
     [3_400, NO_OPERATIONS],
   );
   const asked = { groupIds: ['', 'nobody'], includeAuthorizedOperations: true };
-  const consumer = await client.ask(consumerGroupDescribe, 1, asked);
+  const consumer = await client.request(consumerGroupDescribe, 1, asked);
   t.deepEqual(
     consumer?.groups.map((one) => [one.errorCode, one.authorizedOperations]),
     [
@@ -221,7 +222,7 @@ test('authorized operations are reported only for existing groups', async (t) =>
 test('LeaveGroup on an unknown group returns UNKNOWN_MEMBER_ID', async (t) => {
   const client = await wire(t);
   const members = [{ memberId: 'a' }, { memberId: '', groupInstanceId: 'b' }];
-  const several = await client.ask(leaveGroup, 5, { groupId: newGroup(), members });
+  const several = await client.request(leaveGroup, 5, { groupId: newGroup(), members });
   t.is(several?.errorCode, errors.NONE);
   t.deepEqual(
     several?.members.map((one) => [one.memberId, one.groupInstanceId, one.errorCode]),
@@ -230,7 +231,7 @@ test('LeaveGroup on an unknown group returns UNKNOWN_MEMBER_ID', async (t) => {
       ['', 'b', errors.UNKNOWN_MEMBER_ID],
     ],
   );
-  const one = await client.ask(leaveGroup, 2, { groupId: newGroup(), memberId: 'a' });
+  const one = await client.request(leaveGroup, 2, { groupId: newGroup(), memberId: 'a' });
   t.is(one?.errorCode, errors.UNKNOWN_MEMBER_ID);
 });
 
@@ -239,7 +240,8 @@ test('a rejected heartbeat returns no member id or epoch', async (t) => {
   const groupId = newGroup();
   const topics = { memberId: 'm', subscribedTopicNames: [await newTopic(client)] };
   const nothing = { memberId: null, memberEpoch: 0, assignment: null };
-  const ask = (more: object) => client.ask(consumerGroupHeartbeat, 1, beating(groupId, { ...topics, ...more }));
+  const ask = (more: object) =>
+    client.request(consumerGroupHeartbeat, 1, heartbeatRequest(groupId, { ...topics, ...more }));
   t.like(await ask({ rackId: '' }), { ...nothing, errorCode: errors.INVALID_REQUEST });
   t.like(await ask({ memberId: '' }), { ...nothing, errorCode: errors.INVALID_REQUEST });
   t.like(await ask({ memberEpoch: -2 }), { ...nothing, errorCode: errors.INVALID_REQUEST });
@@ -252,10 +254,10 @@ test('a commit by the removed last member of a group without offsets gets UNKNOW
   const topic = await newTopic(client, 2);
   const classic = await member(client, newGroup(), topic);
   const groupId = newGroup();
-  const beat = await client.ask(
+  const beat = await client.request(
     consumerGroupHeartbeat,
     1,
-    beating(groupId, { memberId: 'm', subscribedTopicNames: [topic] }),
+    heartbeatRequest(groupId, { memberId: 'm', subscribedTopicNames: [topic] }),
   );
   for (const one of [classic, { groupId, memberId: 'm', generationId: beat?.memberEpoch ?? -1 }]) {
     const leaving = {
@@ -263,10 +265,10 @@ test('a commit by the removed last member of a group without offsets gets UNKNOW
       memberId: '',
       members: [{ memberId: one.memberId, groupInstanceId: null, reason: null }],
     };
-    t.is((await client.ask(leaveGroup, 5, leaving))?.members[0]?.errorCode, errors.NONE);
-    const asked = committing(topic, 1, { ...one, generationIdOrMemberEpoch: one.generationId });
+    t.is((await client.request(leaveGroup, 5, leaving))?.members[0]?.errorCode, errors.NONE);
+    const asked = commitRequest(topic, 1, { ...one, generationIdOrMemberEpoch: one.generationId });
     for (const version of [8, 9]) {
-      const answer = await client.ask(offsetCommit, version, asked);
+      const answer = await client.request(offsetCommit, version, asked);
       t.is(answer?.topics[0]?.partitions[0]?.errorCode, errors.UNKNOWN_MEMBER_ID, `${version}`);
     }
   }
@@ -276,13 +278,13 @@ test('OffsetFetch checks the member epoch and returns -1 for nonexistent partiti
   const client = await wire(t);
   const name = await newTopic(client);
   const groupId = newGroup();
-  const joining = beating(groupId, { memberId: 'm', subscribedTopicNames: [name] });
-  t.is((await client.ask(consumerGroupHeartbeat, 1, joining))?.errorCode, errors.NONE);
-  const described = await client.ask(metadata, 12, { topics: [{ topicId: NO_UUID, name }] });
+  const joining = heartbeatRequest(groupId, { memberId: 'm', subscribedTopicNames: [name] });
+  t.is((await client.request(consumerGroupHeartbeat, 1, joining))?.errorCode, errors.NONE);
+  const described = await client.request(metadata, 12, { topics: [{ topicId: NO_UUID, name }] });
   const topicId = described?.topics[0]?.topicId ?? '';
   const ask = async (memberId: string | null, memberEpoch: number) => {
     const topics = [{ name, topicId, partitionIndexes: [-1, 7] }];
-    const answer = await client.ask(offsetFetch, 10, { groups: [{ groupId, memberId, memberEpoch, topics }] });
+    const answer = await client.request(offsetFetch, 10, { groups: [{ groupId, memberId, memberEpoch, topics }] });
     const { errorCode, topics: parts } = answer?.groups[0] ?? {};
     return [errorCode, parts?.[0]?.partitions.map((one) => [one.errorCode, one.committedOffset])];
   };
@@ -299,9 +301,9 @@ test('DeleteRecords is rejected on a compact-only topic', async (t) => {
     { name: 'callboard.engine', value: 'local' },
   ];
   const wanted = { name: 'compacted', numPartitions: 1, replicationFactor: 1, assignments: [], configs };
-  await client.ask(createTopics, 7, { topics: [wanted], timeoutMs: 60_000, validateOnly: false });
+  await client.request(createTopics, 7, { topics: [wanted], timeoutMs: 60_000, validateOnly: false });
   const topics = [{ name: 'compacted', partitions: [{ partitionIndex: 0, offset: 0 }] }];
-  const gone = await client.ask(deleteRecords, 2, { topics, timeoutMs: 60_000 });
+  const gone = await client.request(deleteRecords, 2, { topics, timeoutMs: 60_000 });
   t.like(gone?.topics[0]?.partitions[0], { errorCode: errors.POLICY_VIOLATION, lowWatermark: -1 });
 });
 
@@ -309,11 +311,11 @@ test('a produce request with a tiny or negative timeout still waits for the disk
   const client = await wire(t);
   const configs = [{ name: 'callboard.engine', value: 'local' }];
   const wanted = { name: 'on-disk', numPartitions: 1, replicationFactor: 1, assignments: [], configs };
-  await client.ask(createTopics, 7, { topics: [wanted], timeoutMs: 60_000, validateOnly: false });
+  await client.request(createTopics, 7, { topics: [wanted], timeoutMs: 60_000, validateOnly: false });
   // Open the partition first: on a busy machine that takes longer than a write.
   t.like(await append(client, 'on-disk', batch()), { baseOffset: 0 });
   for (const timeoutMs of [-1, 0, 1]) {
-    const answer = await client.ask(produce, 9, { ...produced('on-disk', batch()), timeoutMs });
+    const answer = await client.request(produce, 9, { ...produceRequest('on-disk', batch()), timeoutMs });
     t.is(answer?.responses[0]?.partitionResponses[0]?.errorCode, errors.NONE, `${timeoutMs}`);
   }
   t.like(await append(client, 'on-disk', batch()), { baseOffset: 4 });
@@ -323,7 +325,7 @@ test('ElectLeaders returns ELECTION_NOT_NEEDED for both election types', async (
   const client = await wire(t);
   const topic = await newTopic(client, 2);
   const elect = async (topicPartitions: { topic: string; partitions: number[] }[] | null, electionType = 0) => {
-    const answer = await client.ask(electLeaders, 2, { electionType, topicPartitions, timeoutMs: 60_000 });
+    const answer = await client.request(electLeaders, 2, { electionType, topicPartitions, timeoutMs: 60_000 });
     const codes = answer?.replicaElectionResults.map((one) => one.partitionResult.map(({ errorCode }) => errorCode));
     return [answer?.errorCode, codes];
   };
@@ -346,7 +348,7 @@ test('ListPartitionReassignments returns an empty list', async (t) => {
   const client = await wire(t);
   const names = [await newTopic(client), 'no-such-topic', 'a b'];
   for (const topics of [null, [], names.map((name) => ({ name, partitionIndexes: [0, 9] }))]) {
-    const answer = await client.ask(listPartitionReassignments, 0, { timeoutMs: 60_000, topics });
+    const answer = await client.request(listPartitionReassignments, 0, { timeoutMs: 60_000, topics });
     t.like(answer, { errorCode: errors.NONE, topics: [] });
   }
 });
@@ -355,7 +357,7 @@ test('DescribeUserScramCredentials finds no credentials', async (t) => {
   const client = await wire(t);
   const told = async (names: readonly string[] | null) => {
     const users = names?.map((name) => ({ name })) ?? null;
-    const answer = await client.ask(describeUserScramCredentials, 0, { users });
+    const answer = await client.request(describeUserScramCredentials, 0, { users });
     return [answer?.errorCode, answer?.results.map(({ user, errorCode }) => [user, errorCode])];
   };
   t.deepEqual(await told(null), [errors.NONE, []]);
@@ -369,11 +371,11 @@ test('ACL requests return SECURITY_DISABLED, like Kafka without an authorizer', 
   const disabled = { errorCode: errors.SECURITY_DISABLED, errorMessage: 'No Authorizer is configured.' };
   const any = { resourceTypeFilter: 1, patternTypeFilter: 1, operation: 1, permissionType: 1 };
   const filter = { ...any, resourceNameFilter: null, principalFilter: null, hostFilter: null };
-  t.like(await client.ask(describeAcls, 3, filter), { ...disabled, resources: [] });
+  t.like(await client.request(describeAcls, 3, filter), { ...disabled, resources: [] });
   const topic = { resourceType: 2, resourceName: 'orders', resourcePatternType: 3 };
   const rule = { ...topic, principal: 'User:somebody', host: '*', operation: 3, permissionType: 3 };
-  const created = await client.ask(createAcls, 3, { creations: [rule, rule] });
+  const created = await client.request(createAcls, 3, { creations: [rule, rule] });
   t.deepEqual(created?.results, [disabled, disabled]);
-  const deleted = await client.ask(deleteAcls, 3, { filters: [filter, filter] });
+  const deleted = await client.request(deleteAcls, 3, { filters: [filter, filter] });
   t.deepEqual(deleted?.filterResults, Array(2).fill({ ...disabled, matchingAcls: [] }));
 });

@@ -17,9 +17,9 @@ import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
 import { sized } from '../../long.ts';
 import { callboard, TestNode } from '../../node/harness.ts';
-import { append, fetched, produced } from './asking.ts';
 import type { Message, Stored } from './message.ts';
 import { readers } from './readers.ts';
+import { append, fetched, produceRequest } from './requests.ts';
 import { Wire } from './wire.ts';
 import { kafkaWriters } from './writers.ts';
 
@@ -44,7 +44,7 @@ test.after.always(async () => {
 async function makeTopic(name: string, settings: Readonly<Record<string, string>>, by = wire): Promise<number> {
   const configs = Object.entries(settings).map(([key, value]) => ({ name: key, value }));
   const asked = { name, numPartitions: 1, replicationFactor: -1, assignments: [], configs };
-  const made = await by.ask(createTopics, 7, { topics: [asked], timeoutMs: 60_000, validateOnly: false });
+  const made = await by.request(createTopics, 7, { topics: [asked], timeoutMs: 60_000, validateOnly: false });
   return made?.topics[0]?.errorCode ?? -2;
 }
 
@@ -93,10 +93,11 @@ test("every invalid record is reported with Kafka's error message", async (t) =>
     recordErrors: [1, 3, 4, 5].map((batchIndex) => ({ batchIndex, batchIndexErrorMessage: keyless })),
   });
   for (const [index, key] of ['k', null, 'k'].entries()) builder.add(now - (index === 2 ? 100_000 : 0), key, 'value');
-  const topicId = (await wire.ask(metadata, 12, { topics: [{ topicId: NO_UUID, name: 'named' }] }))?.topics[0]?.topicId;
-  const request = produced('', builder.finish(crc32c));
+  const topicId = (await wire.request(metadata, 12, { topics: [{ topicId: NO_UUID, name: 'named' }] }))?.topics[0]
+    ?.topicId;
+  const request = produceRequest('', builder.finish(crc32c));
   const topicData = request.topicData.map((one) => ({ ...one, topicId: topicId ?? '' }));
-  const byId = await wire.ask(produce, 13, { ...request, topicData });
+  const byId = await wire.request(produce, 13, { ...request, topicData });
   const part = byId?.responses[0]?.partitionResponses[0];
   t.is(part?.errorCode, errors.INVALID_TIMESTAMP);
   t.is(part?.errorMessage, 'One or more records have been rejected due to invalid timestamp');
@@ -164,9 +165,9 @@ test.serial('batches from one connection stay in order when some are recompresse
   const count = 40;
   for (let sent = 0; sent < count; sent++) {
     const records = batchOf({ key: `k${sent}`, codec: sent % CODECS.length });
-    wire.send(wire.frame(produce, 9, produced('in-order', records)));
+    wire.send(wire.frame(produce, 9, produceRequest('in-order', records)));
   }
-  for (let sent = 0; sent < count; sent++) t.not(await wire.answer(), null);
+  for (let sent = 0; sent < count; sent++) t.not(await wire.nextResponse(), null);
   const { parts } = await fetched(wire, 'in-order', [{ partition: 0, fetchOffset: 0 }]);
   const keys = [...batchesIn(parts[0]?.records ?? new Uint8Array(0))].map((batch) => {
     const records = openRecords(batch, decompress, 10_000);
@@ -189,9 +190,9 @@ test.serial('large batches survive validation and recompression intact', async (
       const builder = new BatchBuilder(1_000_000);
       builder.add(Date.now(), `key ${index}`, value);
       const compression = { codec: 'gzip', compress: (bytes: Uint8Array) => compress('gzip', bytes) } as const;
-      wire.send(wire.frame(produce, 9, produced(topic, builder.finish(crc32c, { compression }))));
+      wire.send(wire.frame(produce, 9, produceRequest(topic, builder.finish(crc32c, { compression }))));
     }
-    for (const _value of values) t.not(await wire.answer(), null);
+    for (const _value of values) t.not(await wire.nextResponse(), null);
     for (const [fetchOffset, value] of values.entries()) {
       const { parts } = await fetched(wire, topic, [{ partition: 0, fetchOffset }]);
       const [batch] = [...batchesIn(parts[0]?.records ?? new Uint8Array(0))];
@@ -219,7 +220,7 @@ test('compaction, codec and timestamp configs round-trip, and invalid values are
     includeSynonyms: false,
     includeDocumentation: false,
   };
-  const told = await wire.ask(describeConfigs, 4, asked);
+  const told = await wire.request(describeConfigs, 4, asked);
   const shown = new Map(told?.results[0]?.configs.map(({ name, value }) => [name, value]));
   for (const [name, value] of Object.entries(given))
     t.is(shown.get(name), name === 'cleanup.policy' ? 'compact,delete' : value, name);
@@ -237,7 +238,7 @@ test('compaction, codec and timestamp configs round-trip, and invalid values are
   ] as const) {
     t.is(await makeTopic('never', { [name]: value }), errors.INVALID_CONFIG, `${name}=${value}`);
     const altered = { ...resource, configs: [{ name, value }] };
-    const answer = await wire.ask(alterConfigs, 2, { resources: [altered], validateOnly: false });
+    const answer = await wire.request(alterConfigs, 2, { resources: [altered], validateOnly: false });
     t.is(answer?.responses[0]?.errorCode, errors.INVALID_CONFIG);
   }
   t.is(await makeTopic('never', { 'callboard.engine': 'memory', 'cleanup.policy': 'compact' }), errors.INVALID_CONFIG);

@@ -9,11 +9,11 @@ import { getTelemetrySubscriptions } from '../../../src/protocols/kafka/calls/ge
 import { listConfigResources } from '../../../src/protocols/kafka/calls/list-config-resources.ts';
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
-import { append, batch, newName, newTopic } from './asking.ts';
-import { alter, described, operations, resources, told } from './config-asking.ts';
-import { nodeByHand } from './own-node.ts';
+import { alter, configValues, described, operations, resources } from './config-requests.ts';
+import { inProcessNode } from './own-node.ts';
+import { append, batch, newName, newTopic } from './requests.ts';
 
-const own = nodeByHand();
+const own = inProcessNode();
 const { wire } = own;
 const { GROUP, NODE, TOPIC } = resources;
 const { SET, DELETE, APPEND, SUBTRACT } = operations;
@@ -25,9 +25,9 @@ test('APPEND and SUBTRACT work on cleanup.policy and fail on scalar configs', as
   const topic = 'listed';
   const local = [{ name: 'callboard.engine', value: 'local' }];
   const wanted = { name: topic, numPartitions: 1, replicationFactor: -1, assignments: [], configs: local };
-  const made = await client.ask(createTopics, 7, { topics: [wanted], timeoutMs: 1_000, validateOnly: false });
+  const made = await client.request(createTopics, 7, { topics: [wanted], timeoutMs: 1_000, validateOnly: false });
   t.is(made?.topics[0]?.errorCode, errors.NONE);
-  const policy = () => told(client, TOPIC, topic, ['cleanup.policy']);
+  const policy = () => configValues(client, TOPIC, topic, ['cleanup.policy']);
   t.is(await alter(client, TOPIC, topic, ['cleanup.policy', APPEND, 'compact']), errors.NONE);
   t.deepEqual(await policy(), { 'cleanup.policy': 'compact,delete' });
   t.is(await alter(client, TOPIC, topic, ['cleanup.policy', APPEND, 'compact']), errors.NONE, 'already in the list');
@@ -80,7 +80,10 @@ test('Kafka configs and native settings reflect changes to each other', async (t
   await admin.alterTopic(topic, {
     settings: Object.fromEntries(ALIKE.map(([, name, , [, value]]) => [name, value])),
   });
-  t.like(await told(client, TOPIC, topic), Object.fromEntries(ALIKE.map(([name, , , [value]]) => [name, value])));
+  t.like(
+    await configValues(client, TOPIC, topic),
+    Object.fromEntries(ALIKE.map(([name, , , [value]]) => [name, value])),
+  );
 });
 
 test('AlterConfigs resets omitted configs, except the storage engine', async (t) => {
@@ -89,11 +92,11 @@ test('AlterConfigs resets omitted configs, except the storage engine', async (t)
   const configs = Object.entries({ 'callboard.engine': 'local', 'retention.ms': '60000', 'segment.ms': '70000' });
   const wanted = { name: topic, configs: configs.map(([name, value]) => ({ name, value })), assignments: [] };
   const made = { ...wanted, numPartitions: 1, replicationFactor: -1 };
-  await client.ask(createTopics, 7, { topics: [made], timeoutMs: 60_000, validateOnly: false });
+  await client.request(createTopics, 7, { topics: [made], timeoutMs: 60_000, validateOnly: false });
   const named = { resourceType: TOPIC, resourceName: topic, configs: [{ name: 'segment.ms', value: '80000' }] };
-  const altered = await client.ask(alterConfigs, 2, { resources: [named], validateOnly: false });
+  const altered = await client.request(alterConfigs, 2, { resources: [named], validateOnly: false });
   t.is(altered?.responses[0]?.errorCode, errors.NONE);
-  t.like(await told(client, TOPIC, topic), {
+  t.like(await configValues(client, TOPIC, topic), {
     ...{ 'callboard.engine': 'local', 'segment.ms': '80000' },
     'retention.ms': '604800000',
   });
@@ -135,7 +138,7 @@ test('DescribeConfigs includes documentation on request', async (t) => {
   const asked = named.map(([resourceType, resourceName]) => ({ resourceType, resourceName, configurationKeys: null }));
   for (const includeDocumentation of [true, false]) {
     const request = { resources: asked, includeSynonyms: false, includeDocumentation };
-    for (const { configs, errorCode } of (await client.ask(describeConfigs, 4, request))?.results ?? []) {
+    for (const { configs, errorCode } of (await client.request(describeConfigs, 4, request))?.results ?? []) {
       t.deepEqual([errorCode, configs.length > 0], [errors.NONE, true]);
       for (const { name, documentation, synonyms } of configs)
         t.deepEqual([(documentation ?? '') !== '', synonyms], [includeDocumentation, []], name);
@@ -179,12 +182,12 @@ test("DescribeConfigs reports Kafka's config types", async (t) => {
 test('inter.broker.protocol.version is high enough for tools that detect features by it', async (t) => {
   const client = await wire(t);
   const name = 'inter.broker.protocol.version';
-  const { [name]: version } = Object(await told(client, NODE, '1', [name]));
+  const { [name]: version } = Object(await configValues(client, NODE, '1', [name]));
   t.true(Number.parseFloat(version) >= 2.6, '2.6 has quotas, config documentation and incremental changes');
 });
 
 test('broker configs include the node id and the topic and offset defaults', async (t) => {
-  t.like(await told(await wire(t), NODE, '1'), {
+  t.like(await configValues(await wire(t), NODE, '1'), {
     ...{ 'node.id': '1', 'broker.id': '1', 'num.partitions': '2', 'offsets.retention.minutes': '10080' },
     ...{ 'default.replication.factor': '1', 'min.insync.replicas': '1' },
   });
@@ -201,7 +204,7 @@ test('values are parsed as in Kafka: case-insensitive booleans and Java number s
     ['1.', '1'],
   ] as const) {
     t.is(await alter(client, TOPIC, topic, [ratio, SET, text]), errors.NONE, text);
-    t.deepEqual(await told(client, TOPIC, topic, [ratio]), { [ratio]: value });
+    t.deepEqual(await configValues(client, TOPIC, topic, [ratio]), { [ratio]: value });
   }
   for (const text of ['1.1', '-1.0E-4', 'E1', '.', '', '0x1'])
     t.is(await alter(client, TOPIC, topic, [ratio, SET, text]), errors.INVALID_CONFIG, text);
@@ -221,7 +224,7 @@ test('a duplicate config, a null value or an unknown operation is rejected', asy
   t.is(await alter(client, TOPIC, topic, ...twice), errors.INVALID_REQUEST);
   t.is(await alter(client, TOPIC, topic, ['retention.ms', SET, null]), errors.INVALID_REQUEST);
   t.is(await alter(client, TOPIC, topic, ['retention.ms', 9, '1']), errors.INVALID_REQUEST);
-  t.deepEqual(await told(client, TOPIC, topic, ['retention.ms']), { 'retention.ms': '604800000' });
+  t.deepEqual(await configValues(client, TOPIC, topic, ['retention.ms']), { 'retention.ms': '604800000' });
 });
 
 test('tiered storage cannot be enabled, and min.insync.replicas must be positive', async (t) => {
@@ -230,18 +233,18 @@ test('tiered storage cannot be enabled, and min.insync.replicas must be positive
   const name = 'remote.storage.enable';
   t.is(await alter(client, TOPIC, topic, [name, SET, 'false']), errors.NONE, name);
   t.is(await alter(client, TOPIC, topic, [name, SET, 'true']), errors.INVALID_CONFIG, name);
-  t.deepEqual(await told(client, TOPIC, topic, [name]), { [name]: 'false' });
+  t.deepEqual(await configValues(client, TOPIC, topic, [name]), { [name]: 'false' });
   const replicas = 'min.insync.replicas';
   t.is(await alter(client, TOPIC, topic, [replicas, SET, '1']), errors.NONE);
   t.is(await alter(client, TOPIC, topic, [replicas, SET, '0']), errors.INVALID_CONFIG);
-  t.deepEqual(await told(client, TOPIC, topic, [replicas]), { [replicas]: '1' });
+  t.deepEqual(await configValues(client, TOPIC, topic, [replicas]), { [replicas]: '1' });
 });
 
 test('ListConfigResources filters by resource type', async (t) => {
   const client = await wire(t);
   const topic = await newTopic(client);
   const list = async (version: number, ...resourceTypes: number[]) => {
-    const answer = await client.ask(listConfigResources, version, { resourceTypes });
+    const answer = await client.request(listConfigResources, version, { resourceTypes });
     t.is(answer?.errorCode, errors.NONE);
     return answer?.configResources.map((one) => `${one.resourceType} ${one.resourceName}`) ?? [];
   };
@@ -268,7 +271,7 @@ test('deleting an unsupported config does not fail the rest of the request', asy
   const topic = await newTopic(client);
   const retention = ['retention.ms', SET, '86400000'] as const;
   t.is(await alter(client, TOPIC, topic, retention, ['no.such.config', DELETE, null]), errors.NONE);
-  t.deepEqual(await told(client, TOPIC, topic, ['retention.ms']), { 'retention.ms': '86400000' });
+  t.deepEqual(await configValues(client, TOPIC, topic, ['retention.ms']), { 'retention.ms': '86400000' });
   t.is(await alter(client, TOPIC, topic, ['no.such.config', SET, '4096']), errors.INVALID_CONFIG);
 });
 
@@ -276,7 +279,7 @@ test('DescribeCluster rejects controller and unknown endpoint types', async (t) 
   const client = await wire(t);
   const code = async (version: number, endpointType: number): Promise<number | undefined> => {
     const asked = { includeClusterAuthorizedOperations: false, endpointType, includeFencedBrokers: false };
-    return (await client.ask(describeCluster, version, asked))?.errorCode;
+    return (await client.request(describeCluster, version, asked))?.errorCode;
   };
   t.is(await code(1, 1), errors.NONE);
   t.is(await code(1, 2), errors.MISMATCHED_ENDPOINT_TYPE);
@@ -285,7 +288,8 @@ test('DescribeCluster rejects controller and unknown endpoint types', async (t) 
 
 test('GetTelemetrySubscriptions assigns a unique instance id and requests no metrics', async (t) => {
   const client = await wire(t);
-  const subscriptions = (clientInstanceId: string) => client.ask(getTelemetrySubscriptions, 0, { clientInstanceId });
+  const subscriptions = (clientInstanceId: string) =>
+    client.request(getTelemetrySubscriptions, 0, { clientInstanceId });
   const [first, second] = [await subscriptions(NO_UUID), await subscriptions(NO_UUID)];
   t.like(first, { errorCode: errors.NONE, requestedMetrics: [] });
   t.regex(first?.clientInstanceId ?? '', /^[0-9a-f]{32}$/);

@@ -17,11 +17,11 @@ import { txnOffsetCommit } from '../../../src/protocols/kafka/calls/txn-offset-c
 import { writeTxnMarkers } from '../../../src/protocols/kafka/calls/write-txn-markers.ts';
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
-import { append, batch, fetched, newTopic, produced } from './asking.ts';
-import { resources, told } from './config-asking.ts';
-import { nodeByHand } from './own-node.ts';
+import { configValues, resources } from './config-requests.ts';
+import { inProcessNode } from './own-node.ts';
+import { append, batch, fetched, newTopic, produceRequest } from './requests.ts';
 
-const fixture = nodeByHand();
+const fixture = inProcessNode();
 const small = batch();
 const large = batch({ values: ['x'.repeat(10_000)] });
 
@@ -42,7 +42,7 @@ test('only one partition per response exceeds partition_max_bytes, and none star
   const wire = await fixture.wire(t);
   const topic = await newTopic(wire, 3);
   const positions = [0, 1, 2].map((partition) => ({ partition, fetchOffset: 0, partitionMaxBytes: 512 }));
-  for (let count = 0; count < 18; count++) await wire.ask(produce, 9, produced(topic, large, count % 3));
+  for (let count = 0; count < 18; count++) await wire.request(produce, 9, produceRequest(topic, large, count % 3));
   for (let round = 0; round < 6; round++) {
     const filled = (await fetched(wire, topic, positions)).parts.filter(({ records }) => records?.length);
     t.deepEqual(
@@ -72,22 +72,25 @@ for (const value of [2 ** 53, 2 ** 63 - 1024, -(2 ** 63)])
       committedMetadata: null,
     };
     const topics = [{ name, topicId: NO_UUID, partitions: [partition], partitionIndexes: [0] }];
-    t.like((await wire.ask(deleteRecords, 2, { topics, timeoutMs: 60_000 }))?.topics[0]?.partitions, outOfRange);
-    t.truthy(await wire.ask(listOffsets, 7, { replicaId: -1, isolationLevel: 0, topics }));
-    const commit = await wire.ask(offsetCommit, 4, { groupId: name, memberId: '', retentionTimeMs: value, topics });
+    t.like((await wire.request(deleteRecords, 2, { topics, timeoutMs: 60_000 }))?.topics[0]?.partitions, outOfRange);
+    t.truthy(await wire.request(listOffsets, 7, { replicaId: -1, isolationLevel: 0, topics }));
+    const commit = await wire.request(offsetCommit, 4, { groupId: name, memberId: '', retentionTimeMs: value, topics });
     t.is(commit?.topics[0]?.partitions[0]?.errorCode, errors.NONE);
-    const committed = await wire.ask(offsetFetch, 7, { groupId: name, topics });
+    const committed = await wire.request(offsetFetch, 7, { groupId: name, topics });
     t.is(committed?.topics[0]?.partitions[0]?.committedOffset, Math.sign(value) * Number.MAX_SAFE_INTEGER);
     const producer = { transactionalId: name, producerId: value, producerEpoch: 0, groupId: name };
-    t.is((await wire.ask(addOffsetsToTxn, 3, producer))?.errorCode, errors.INVALID_PRODUCER_ID_MAPPING);
-    t.is((await wire.ask(endTxn, 3, { ...producer, committed: true }))?.errorCode, errors.INVALID_PRODUCER_ID_MAPPING);
-    t.truthy(await wire.ask(txnOffsetCommit, 3, { ...producer, topics }));
-    t.truthy(await wire.ask(initProducerId, 4, { ...producer, transactionTimeoutMs: 60_000 }));
+    t.is((await wire.request(addOffsetsToTxn, 3, producer))?.errorCode, errors.INVALID_PRODUCER_ID_MAPPING);
+    t.is(
+      (await wire.request(endTxn, 3, { ...producer, committed: true }))?.errorCode,
+      errors.INVALID_PRODUCER_ID_MAPPING,
+    );
+    t.truthy(await wire.request(txnOffsetCommit, 3, { ...producer, topics }));
+    t.truthy(await wire.request(initProducerId, 4, { ...producer, transactionTimeoutMs: 60_000 }));
     t.truthy(
-      await wire.ask(listTransactions, 1, { stateFilters: [], producerIdFilters: [value], durationFilter: value }),
+      await wire.request(listTransactions, 1, { stateFilters: [], producerIdFilters: [value], durationFilter: value }),
     );
     t.truthy(
-      await wire.ask(writeTxnMarkers, 1, {
+      await wire.request(writeTxnMarkers, 1, {
         markers: [{ ...producer, transactionResult: false, coordinatorEpoch: 0, topics }],
       }),
     );
@@ -103,21 +106,21 @@ test('broker configs include listeners and session bounds, in the requested orde
     'group.min.session.timeout.ms': '6000',
     'advertised.listeners': url,
   });
-  const configs = await told(wire, resources.NODE, '1', ['unknown', ...expected.map(([name]) => name)]);
+  const configs = await configValues(wire, resources.NODE, '1', ['unknown', ...expected.map(([name]) => name)]);
   t.deepEqual(Object.entries(configs ?? {}), expected);
 });
 
 test('AlterReplicaLogDirs accepts only the directory in log.dirs', async (t) => {
   const wire = await fixture.wire(t);
   const name = await newTopic(wire);
-  const logDir = (await wire.ask(describeLogDirs, 4, { topics: [] }))?.results[0]?.logDir ?? '';
-  t.like(await told(wire, resources.NODE, '1'), { 'log.dirs': logDir });
+  const logDir = (await wire.request(describeLogDirs, 4, { topics: [] }))?.results[0]?.logDir ?? '';
+  t.like(await configValues(wire, resources.NODE, '1'), { 'log.dirs': logDir });
   for (const [path, partition, errorCode] of [
     [logDir, 0, errors.NONE],
     [logDir, 1, errors.REPLICA_NOT_AVAILABLE],
     ['/other', 0, errors.LOG_DIR_NOT_FOUND],
   ] as const) {
-    const response = await wire.ask(alterReplicaLogDirs, 2, {
+    const response = await wire.request(alterReplicaLogDirs, 2, {
       dirs: [{ path, topics: [{ name, partitions: [partition] }] }],
     });
     t.deepEqual(response?.results, [{ topicName: name, partitions: [{ partitionIndex: partition, errorCode }] }]);
@@ -127,6 +130,6 @@ test('AlterReplicaLogDirs accepts only the directory in log.dirs', async (t) => 
 test('SASL requests get ILLEGAL_SASL_STATE', async (t) => {
   const wire = await fixture.wire(t);
   const expected = { errorCode: errors.ILLEGAL_SASL_STATE };
-  for (const version of [0, 1]) t.like(await wire.ask(saslHandshake, version, { mechanism: 'PLAIN' }), expected);
-  t.like(await wire.ask(saslAuthenticate, 2, { authBytes: new Uint8Array(0) }), expected);
+  for (const version of [0, 1]) t.like(await wire.request(saslHandshake, version, { mechanism: 'PLAIN' }), expected);
+  t.like(await wire.request(saslAuthenticate, 2, { authBytes: new Uint8Array(0) }), expected);
 });

@@ -7,10 +7,10 @@ import { produce } from '../../../src/protocols/kafka/calls/produce.ts';
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
 import { sized } from '../../long.ts';
-import { append, batch, fetched, fetching, newName, newTopic, produced, told } from './asking.ts';
-import { nodeByHand } from './own-node.ts';
+import { inProcessNode } from './own-node.ts';
+import { append, batch, fetched, fetchRequest, newName, newTopic, produceRequest, recordSizes } from './requests.ts';
 
-const { wire } = nodeByHand({ 'limits.frameBytes': 4 * 1024 * 1024 });
+const { wire } = inProcessNode({ 'limits.frameBytes': 4 * 1024 * 1024 });
 
 test('a fetch session returns all partitions first and only changes afterwards', async (t) => {
   const client = await wire(t);
@@ -29,10 +29,10 @@ test('a fetch session returns all partitions first and only changes afterwards',
   const size = batch().length;
   const moved = await fetched(client, name, [{ partition: 0, fetchOffset: 1 }], { sessionId, sessionEpoch: 1 });
   t.deepEqual(moved.parts, []);
-  await client.ask(produce, 9, produced(name, batch(), 2));
-  t.deepEqual(told((await fetched(client, name, [], { sessionId, sessionEpoch: 2 })).parts), [[2, size]]);
+  await client.request(produce, 9, produceRequest(name, batch(), 2));
+  t.deepEqual(recordSizes((await fetched(client, name, [], { sessionId, sessionEpoch: 2 })).parts), [[2, size]]);
   const repeated = await fetched(client, name, [], { sessionId, sessionEpoch: 3 });
-  t.deepEqual(told(repeated.parts), [[2, size]], 'an unchanged offset returns the same records');
+  t.deepEqual(recordSizes(repeated.parts), [[2, size]], 'an unchanged offset returns the same records');
   const forgotten = await fetched(client, name, [], { sessionId, sessionEpoch: 4, forget: [2] });
   t.deepEqual(forgotten.parts, []);
   t.is((await fetched(client, name, [], { sessionId, sessionEpoch: 9 })).errorCode, errors.INVALID_FETCH_SESSION_EPOCH);
@@ -43,10 +43,10 @@ test('a fetch session returns all partitions first and only changes afterwards',
   const other = await wire(t);
   t.is((await fetched(other, name, [], { sessionId, sessionEpoch: 5 })).errorCode, errors.FETCH_SESSION_ID_NOT_FOUND);
   const back = await fetched(client, name, [{ partition: 2, fetchOffset: 0 }], { sessionId, sessionEpoch: 5 });
-  t.deepEqual(told(back.parts), [[2, size]]);
+  t.deepEqual(recordSizes(back.parts), [[2, size]]);
   const closed = await fetched(client, name, [{ partition: 0, fetchOffset: 0 }], { sessionId, sessionEpoch: -1 });
   t.is(closed.sessionId, 0);
-  t.deepEqual(told(closed.parts), [[0, size]]);
+  t.deepEqual(recordSizes(closed.parts), [[0, size]]);
   t.is((await fetched(client, name, [], { sessionId, sessionEpoch: 6 })).errorCode, errors.FETCH_SESSION_ID_NOT_FOUND);
 });
 
@@ -73,11 +73,11 @@ test('fetch sessions work with topic ids and cannot switch to names', async (t) 
   const [name, other] = [await newTopic(client), await newTopic(client)];
   for (const topic of [name, other]) await append(client, topic, batch());
   const topics = [name, other].map((topic) => ({ topicId: NO_UUID, name: topic }));
-  const ids = (await client.ask(metadata, 12, { topics }))?.topics.map(({ topicId }) => topicId) ?? [];
+  const ids = (await client.request(metadata, 12, { topics }))?.topics.map(({ topicId }) => topicId) ?? [];
   const stranger = 'ab'.repeat(16);
   const ask = async (session: object, asked: readonly string[], forget: readonly string[] = []) => {
-    const { topics: [start] = [], ...how } = fetching('', [{ partition: 0, fetchOffset: 0 }]);
-    const answer = await client.ask(fetch, 17, {
+    const { topics: [start] = [], ...how } = fetchRequest('', [{ partition: 0, fetchOffset: 0 }]);
+    const answer = await client.request(fetch, 17, {
       ...{ ...how, ...session },
       topics: asked.map((topicId) => ({ topic: '', topicId, partitions: start?.partitions ?? [] })),
       forgottenTopicsData: forget.map((topicId) => ({ topic: '', topicId, partitions: [0] })),
@@ -98,7 +98,7 @@ test('fetch sessions work with topic ids and cannot switch to names', async (t) 
   );
   await append(client, other, batch());
   const named = await fetched(client, name, [{ partition: 0, fetchOffset: 0 }], { sessionEpoch: 0 });
-  t.deepEqual(told(named.parts), [[0, batch().length]], 'nothing remains of the session that used ids');
+  t.deepEqual(recordSizes(named.parts), [[0, batch().length]], 'nothing remains of the session that used ids');
 });
 
 test('a fetch returns the first batch even if it exceeds the limits', async (t) => {
@@ -107,25 +107,25 @@ test('a fetch returns the first batch even if it exceeds the limits', async (t) 
   const long = batch({ values: ['x'.repeat(50_000)] });
   for (let count = 0; count < 3; count++) await append(client, name, long);
   const one = await fetched(client, name, [{ partition: 0, fetchOffset: 0, partitionMaxBytes: 1 }]);
-  t.deepEqual(told(one.parts), [[0, long.length]]);
+  t.deepEqual(recordSizes(one.parts), [[0, long.length]]);
   const bounded = await fetched(client, name, [{ partition: 0, fetchOffset: 1 }], { maxBytes: 1 });
-  t.deepEqual(told(bounded.parts), [[0, long.length]]);
+  t.deepEqual(recordSizes(bounded.parts), [[0, long.length]]);
   const all = await fetched(client, name, [{ partition: 0, fetchOffset: 0 }]);
-  t.deepEqual(told(all.parts), [[0, 3 * long.length]]);
+  t.deepEqual(recordSizes(all.parts), [[0, 3 * long.length]]);
 });
 
 test('a fetch response respects maxBytes across partitions', async (t) => {
   const client = await wire(t);
   const name = await newTopic(client, 6);
   const records = batch({ values: ['x'.repeat(600)] });
-  for (let index = 0; index < 6; index++) await client.ask(produce, 9, produced(name, records, index));
+  for (let index = 0; index < 6; index++) await client.request(produce, 9, produceRequest(name, records, index));
   const positions = Array.from({ length: 6 }, (_, partition) => ({ partition, fetchOffset: 0 }));
   const maxBytes = 4 * records.length - 1;
   let answer = await fetched(client, name, positions, { sessionEpoch: 0, maxBytes });
   const { sessionId } = answer;
   const given: number[] = [];
   for (let sessionEpoch = 1; sessionEpoch <= 6; sessionEpoch++) {
-    const some = told(answer.parts).filter(([, length = 0]) => length > 0);
+    const some = recordSizes(answer.parts).filter(([, length = 0]) => length > 0);
     t.true(some.length <= 3, `${some.length} batches`);
     given.push(...some.map(([partition = -1]) => partition));
     const next = some.map(([partition = -1]) => ({ partition, fetchOffset: 1 }));
@@ -140,12 +140,12 @@ test('a fetch waits for minBytes, up to maxWaitMs', async (t) => {
   const begin = Date.now();
   const empty = await fetched(client, name, [{ partition: 0, fetchOffset: 0 }], { maxWaitMs: 300 });
   t.true(Date.now() - begin >= 290);
-  t.deepEqual(told(empty.parts), [[0, 0]]);
+  t.deepEqual(recordSizes(empty.parts), [[0, 0]]);
   const size = batch().length;
   const waiting = fetched(client, name, [{ partition: 0, fetchOffset: 0 }], { maxWaitMs: 60_000, minBytes: 2 * size });
   await append(other, name, batch());
   await append(other, name, batch());
-  t.deepEqual(told((await waiting).parts), [[0, 2 * size]]);
+  t.deepEqual(recordSizes((await waiting).parts), [[0, 2 * size]]);
   t.true(Date.now() - begin < 55_000, 'woken');
 });
 
@@ -204,8 +204,10 @@ test('a session picks up a topic that is created later', async (t) => {
   await newTopic(other, 1, name);
   await append(other, name, batch());
   const { sessionId } = opened;
-  t.deepEqual(told((await fetched(client, name, [], { sessionId, sessionEpoch: 1 })).parts), [[0, batch().length]]);
-  await other.ask(deleteTopics, 6, { topics: [{ name, topicId: NO_UUID }], timeoutMs: 60_000 });
+  t.deepEqual(recordSizes((await fetched(client, name, [], { sessionId, sessionEpoch: 1 })).parts), [
+    [0, batch().length],
+  ]);
+  await other.request(deleteTopics, 6, { topics: [{ name, topicId: NO_UUID }], timeoutMs: 60_000 });
   let sessionEpoch = 1;
   const until = async (holds: (part?: Awaited<ReturnType<typeof fetched>>['parts'][number]) => boolean) => {
     while (
@@ -229,19 +231,19 @@ test('a fetch of too many partitions is rejected and the connection stays usable
   const tooMany = Array.from({ length: 10_001 }, (_none, partition) => ({ partition, fetchOffset: 0 }));
   for (let count = 0; count < sized(5, 20); count++) {
     t.is((await fetched(client, name, tooMany)).errorCode, errors.INVALID_REQUEST);
-    t.deepEqual(told((await fetched(client, name, start)).parts), [[0, batch().length]]);
+    t.deepEqual(recordSizes((await fetched(client, name, start)).parts), [[0, batch().length]]);
   }
 });
 
 test('a fetch with a replica id is rejected', async (t) => {
   const client = await wire(t);
   const name = await newTopic(client);
-  const request = fetching(name, [{ partition: 0, fetchOffset: 0 }]);
-  t.is((await client.ask(fetch, 12, { ...request, replicaId: 1 }))?.errorCode, errors.CLUSTER_AUTHORIZATION_FAILED);
+  const request = fetchRequest(name, [{ partition: 0, fetchOffset: 0 }]);
+  t.is((await client.request(fetch, 12, { ...request, replicaId: 1 }))?.errorCode, errors.CLUSTER_AUTHORIZATION_FAILED);
   const state = { ...request, topics: [], replicaState: { replicaId: 2, replicaEpoch: 1 } };
-  t.is((await client.ask(fetch, 15, state))?.errorCode, errors.CLUSTER_AUTHORIZATION_FAILED);
+  t.is((await client.request(fetch, 15, state))?.errorCode, errors.CLUSTER_AUTHORIZATION_FAILED);
   for (const version of [4, 6]) {
-    const answer = await client.ask(fetch, version, { ...request, replicaId: 1 });
+    const answer = await client.request(fetch, version, { ...request, replicaId: 1 });
     const told = answer?.responses.map((each) => [each.topic, each.partitions.map((one) => one.errorCode)]);
     t.deepEqual(told, [[name, [errors.CLUSTER_AUTHORIZATION_FAILED]]], 'these versions have no top-level error');
   }

@@ -9,13 +9,13 @@ import { listGroups } from '../../../src/protocols/kafka/calls/list-groups.ts';
 import { offsetCommit } from '../../../src/protocols/kafka/calls/offset-commit.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
 import { TestNode } from '../../node/harness.ts';
-import { newTopic } from './asking.ts';
-import { alter, altered, described, operations, resources, told } from './config-asking.ts';
-import { beating, committing, joining, newGroup } from './group-asking.ts';
-import { nodeByHand } from './own-node.ts';
+import { alter, altered, configValues, described, operations, resources } from './config-requests.ts';
+import { commitRequest, heartbeatRequest, joinRequest, newGroup } from './group-requests.ts';
+import { inProcessNode } from './own-node.ts';
+import { newTopic } from './requests.ts';
 import { Wire } from './wire.ts';
 
-const { wire } = nodeByHand({
+const { wire } = inProcessNode({
   'groups.sessionMsMin': 2_000,
   'groups.heartbeatMsMin': 500,
   'groups.heartbeatMs': 4_000,
@@ -30,7 +30,7 @@ const OF_NODE = 4;
 const BY_DEFAULT = 5;
 
 async function listed(by: Wire, ...resourceTypes: number[]) {
-  return (await by.ask(listConfigResources, 1, { resourceTypes }))?.configResources.map((one) => one.resourceName);
+  return (await by.request(listConfigResources, 1, { resourceTypes }))?.configResources.map((one) => one.resourceName);
 }
 
 test("group configs must be within the node's bounds, which the error states", async (t) => {
@@ -51,13 +51,17 @@ test("group configs must be within the node's bounds, which the error states", a
   t.regex(await refusal('share.session.timeout.ms', '45000'), /unknown group config/);
   t.regex(await refusal('streams.session.timeout.ms', '45000'), /unknown group config/);
   t.is(await alter(client, GROUP, '', [SESSION, SET, '45000']), errors.INVALID_REQUEST);
-  t.is(await told(client, GROUP, ''), errors.INVALID_REQUEST);
+  t.is(await configValues(client, GROUP, ''), errors.INVALID_REQUEST);
   const both = [
     [HEARTBEAT, SET, '1000'],
     [SESSION, SET, '1'],
   ] as const;
   t.is(await alter(client, GROUP, group, ...both), errors.INVALID_CONFIG);
-  t.deepEqual(await told(client, GROUP, group), { [SESSION]: '45000', [HEARTBEAT]: '4000' }, 'nothing has changed');
+  t.deepEqual(
+    await configValues(client, GROUP, group),
+    { [SESSION]: '45000', [HEARTBEAT]: '4000' },
+    'nothing has changed',
+  );
   t.is(
     (
       await altered(
@@ -75,7 +79,7 @@ test("group configs must be within the node's bounds, which the error states", a
   );
   t.is((await altered(client, GROUP, group, [[SESSION, SET, '3000']], true))?.errorCode, errors.INVALID_CONFIG);
   t.deepEqual(
-    await told(client, GROUP, group),
+    await configValues(client, GROUP, group),
     { [SESSION]: '45000', [HEARTBEAT]: '4000' },
     'validateOnly changes nothing',
   );
@@ -105,18 +109,18 @@ test('each value reports its source, and DELETE and AlterConfigs reset it', asyn
   t.deepEqual(await shown(), [ofNode, heartbeat]);
 
   const atOnce = (name: string, value: string) =>
-    client.ask(alterConfigs, 2, {
+    client.request(alterConfigs, 2, {
       resources: [{ resourceType: GROUP, resourceName: group, configs: [{ name, value }] }],
       validateOnly: false,
     });
   t.is((await atOnce(SESSION, '55000'))?.responses[0]?.errorCode, errors.NONE);
   t.is((await atOnce(HEARTBEAT, '6000'))?.responses[0]?.errorCode, errors.NONE);
   t.deepEqual(
-    await told(client, GROUP, group),
+    await configValues(client, GROUP, group),
     { [SESSION]: '45000', [HEARTBEAT]: '6000' },
     'omitted configs are reset',
   );
-  t.like(await told(client, NODE, '1'), {
+  t.like(await configValues(client, NODE, '1'), {
     'group.consumer.session.timeout.ms': '45000',
     'group.consumer.min.session.timeout.ms': '2000',
     'group.consumer.max.session.timeout.ms': '60000',
@@ -134,25 +138,29 @@ test('a group with configs is listed as a config resource but not as a group', a
   t.deepEqual([names.includes(group), names.includes(other)], [true, false]);
   t.true((await listed(client))?.includes(group));
   t.false((await listed(client, NODE))?.includes(group));
-  t.is((await client.ask(listConfigResources, 1, { resourceTypes: [99] }))?.errorCode, errors.UNSUPPORTED_VERSION);
-  const groups = await client.ask(listGroups, 5, { statesFilter: [], typesFilter: [] });
+  t.is((await client.request(listConfigResources, 1, { resourceTypes: [99] }))?.errorCode, errors.UNSUPPORTED_VERSION);
+  const groups = await client.request(listGroups, 5, { statesFilter: [], typesFilter: [] });
   t.false(groups?.groups.some(({ groupId }) => groupId === group));
   const topic = await newTopic(client, 2);
-  await client.ask(offsetCommit, 9, committing(topic, 1, { groupId: group }));
-  t.is((await client.ask(deleteGroups, 2, { groupsNames: [group] }))?.results[0]?.errorCode, errors.NONE);
-  t.like(await told(client, GROUP, group), { [SESSION]: '50000' }, 'configs outlive the group');
+  await client.request(offsetCommit, 9, commitRequest(topic, 1, { groupId: group }));
+  t.is((await client.request(deleteGroups, 2, { groupsNames: [group] }))?.results[0]?.errorCode, errors.NONE);
+  t.like(await configValues(client, GROUP, group), { [SESSION]: '50000' }, 'configs outlive the group');
 });
 
 test('new heartbeat and session timeouts apply from the next heartbeat', async (t) => {
   const client = await wire(t);
   const [groupId, topic] = [newGroup(), await newTopic(client)];
   const subscribed = { subscribedTopicNames: [topic] };
-  const joined = await client.ask(consumerGroupHeartbeat, 1, beating(groupId, { ...subscribed, memberId: 'silent' }));
+  const joined = await client.request(
+    consumerGroupHeartbeat,
+    1,
+    heartbeatRequest(groupId, { ...subscribed, memberId: 'silent' }),
+  );
   t.like(joined, { errorCode: 0, heartbeatIntervalMs: 4_000 });
   t.is(await alter(client, GROUP, groupId, [SESSION, SET, '2000'], [HEARTBEAT, SET, '700']), errors.NONE);
   const quiet = { rebalanceTimeoutMs: -1, topicPartitions: null };
   const beat = (memberId: string, memberEpoch = 0) =>
-    client.ask(consumerGroupHeartbeat, 1, beating(groupId, { memberId, memberEpoch, ...quiet }));
+    client.request(consumerGroupHeartbeat, 1, heartbeatRequest(groupId, { memberId, memberEpoch, ...quiet }));
   t.like(await beat('silent', joined?.memberEpoch), { errorCode: 0, heartbeatIntervalMs: 700 });
   const deadline = Date.now() + 90_000;
   while (Date.now() < deadline) {
@@ -166,7 +174,7 @@ test('new heartbeat and session timeouts apply from the next heartbeat', async (
 test('an empty classic group waits for the initial rebalance delay', async (t) => {
   const client = await wire(t);
   const begun = performance.now();
-  const joined = await client.ask(joinGroup, 3, joining(newGroup(), 'orders'));
+  const joined = await client.request(joinGroup, 3, joinRequest(newGroup(), 'orders'));
   t.is(joined?.errorCode, errors.NONE);
   t.true(performance.now() - begun > 1_400);
 });
@@ -188,10 +196,10 @@ test('group configs survive a kill and a clean restart', async (t) => {
   t.is(await settings((by) => alter(by, GROUP, group, ...given)), errors.NONE);
   await node.kill();
   await node.startAgain();
-  t.deepEqual(await settings((by) => told(by, GROUP, group)), { [SESSION]: '50000', [HEARTBEAT]: '10000' });
+  t.deepEqual(await settings((by) => configValues(by, GROUP, group)), { [SESSION]: '50000', [HEARTBEAT]: '10000' });
   t.is(await settings((by) => alter(by, GROUP, group, [SESSION, DELETE, null])), errors.NONE);
   await node.stop();
   await node.startAgain();
-  t.deepEqual(await settings((by) => told(by, GROUP, group)), { [SESSION]: '45000', [HEARTBEAT]: '10000' });
+  t.deepEqual(await settings((by) => configValues(by, GROUP, group)), { [SESSION]: '45000', [HEARTBEAT]: '10000' });
   t.deepEqual(await settings((by) => listed(by, GROUP)), [group]);
 });

@@ -6,9 +6,9 @@ import test, { type ExecutionContext } from 'ava';
 import { CallboardError, type GroupDescription } from '../../../src/client/index.ts';
 import { LIBRDKAFKA_MISSING, librdkafka } from './librdkafka.ts';
 import { type GroupMember, type MemberKind, memberKinds } from './members.ts';
-import { LOOKS_MAX, nodeOfGroups, PARTITIONS } from './own-node.ts';
+import { groupTestNode, PARTITIONS, POLLS_MAX } from './own-node.ts';
 
-const running = nodeOfGroups();
+const running = groupTestNode();
 
 /** Produces continuously and tracks which records have been consumed. */
 class Traffic {
@@ -35,7 +35,7 @@ class Traffic {
       const owned = members.flatMap((member) => member.owned.map(({ partition }) => partition));
       if (new Set(owned).size < owned.length) throw new Error(`${what}: a partition has two owners: ${owned.join()}`);
       if (isShared(now) && this.#isRead(all)) return;
-      if (looks > LOOKS_MAX)
+      if (looks > POLLS_MAX)
         throw new Error(
           `${what}: ${JSON.stringify(now.map(({ partitions }) => partitions))}, ${this.#missing(all)} unread`,
         );
@@ -55,7 +55,7 @@ class Traffic {
 
   async end(t: ExecutionContext, members: readonly GroupMember[]): Promise<void> {
     await this.#producer.close();
-    for (let looks = 0; this.#missing(members) > 0 && looks < LOOKS_MAX; looks++)
+    for (let looks = 0; this.#missing(members) > 0 && looks < POLLS_MAX; looks++)
       await new Promise((resolve) => setTimeout(resolve, 25));
     t.is(this.#missing(members), 0);
   }

@@ -10,8 +10,8 @@ import { listGroups } from '../../../src/protocols/kafka/calls/list-groups.ts';
 import { syncGroup } from '../../../src/protocols/kafka/calls/sync-group.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
 import { readAssignment, writeAssignment } from '../../../src/protocols/kafka/subscription.ts';
-import { newTopic } from './asking.ts';
-import { beating, joining, newGroup } from './group-asking.ts';
+import { heartbeatRequest, joinRequest, newGroup } from './group-requests.ts';
+import { newTopic } from './requests.ts';
 import { Wire } from './wire.ts';
 
 type Policy = 'bidirectional' | 'upgrade' | 'downgrade' | 'disabled';
@@ -28,21 +28,25 @@ async function connected(t: ExecutionContext, policy: Policy): Promise<Wire> {
 
 /** Joins and syncs as a classic-protocol consumer. */
 async function classic(by: Wire, groupId: string, topic: string) {
-  const { memberId = '', generationId = -1, leader } = (await by.ask(joinGroup, 3, joining(groupId, topic))) ?? {};
+  const {
+    memberId = '',
+    generationId = -1,
+    leader,
+  } = (await by.request(joinGroup, 3, joinRequest(groupId, topic))) ?? {};
   const assignment = writeAssignment([{ topic, partitions: [0, 1] }]);
   const assignments = leader === memberId ? [{ memberId, assignment }] : [];
   const request = { ...{ groupId, memberId, generationId }, assignments, protocolType: null, protocolName: null };
-  const synced = await by.ask(syncGroup, 3, request);
+  const synced = await by.request(syncGroup, 3, request);
   return { memberId, generationId, errorCode: synced?.errorCode, assignment: synced?.assignment ?? new Uint8Array(0) };
 }
 
 async function consumer(by: Wire, groupId: string, topic: string) {
-  const asked = beating(groupId, { memberId: 'consumer', subscribedTopicNames: [topic] });
-  return (await by.ask(consumerGroupHeartbeat, 1, asked))?.errorCode;
+  const asked = heartbeatRequest(groupId, { memberId: 'consumer', subscribedTopicNames: [topic] });
+  return (await by.request(consumerGroupHeartbeat, 1, asked))?.errorCode;
 }
 
 async function typeOf(by: Wire, groupId: string): Promise<string | undefined> {
-  const listed = await by.ask(listGroups, 5, { statesFilter: [], typesFilter: [] });
+  const listed = await by.request(listGroups, 5, { statesFilter: [], typesFilter: [] });
   return listed?.groups.find((one) => one.groupId === groupId)?.groupType;
 }
 
@@ -60,8 +64,8 @@ for (const policy of ['bidirectional', 'upgrade', 'downgrade', 'disabled'] as co
     t.is((await typeOf(client, groupId))?.toLowerCase(), mayUpgrade ? 'consumer' : 'classic');
     if (mayUpgrade) return;
     const { memberId, generationId } = member;
-    t.is((await client.ask(heartbeat, 3, { groupId, memberId, generationId }))?.errorCode, errors.NONE);
-    await client.ask(leaveGroup, 3, {
+    t.is((await client.request(heartbeat, 3, { groupId, memberId, generationId }))?.errorCode, errors.NONE);
+    await client.request(leaveGroup, 3, {
       groupId,
       memberId,
       members: [{ memberId, groupInstanceId: null, reason: null }],
@@ -77,17 +81,21 @@ for (const policy of ['bidirectional', 'upgrade', 'downgrade', 'disabled'] as co
     const guest = await classic(client, groupId, topic);
     t.is(guest.errorCode, errors.NONE);
     t.is(await typeOf(client, groupId), 'consumer');
-    await client.ask(consumerGroupHeartbeat, 1, beating(groupId, { memberId: 'consumer', memberEpoch: -1 }));
+    await client.request(
+      consumerGroupHeartbeat,
+      1,
+      heartbeatRequest(groupId, { memberId: 'consumer', memberEpoch: -1 }),
+    );
     t.is(await typeOf(client, groupId), mayDowngrade ? 'classic' : 'consumer');
     const { memberId, generationId } = guest;
-    const beat = await client.ask(heartbeat, 3, { groupId, memberId, generationId });
+    const beat = await client.request(heartbeat, 3, { groupId, memberId, generationId });
     t.is(beat?.errorCode, errors.REBALANCE_IN_PROGRESS);
-    const again = await client.ask(joinGroup, 3, joining(groupId, topic, { memberId }));
+    const again = await client.request(joinGroup, 3, joinRequest(groupId, topic, { memberId }));
     t.is(again?.errorCode, errors.NONE);
     t.is(again?.leader === memberId, mayDowngrade);
     if (mayDowngrade) return;
     const request = { groupId, memberId, generationId: again?.generationId ?? -1 };
-    const synced = await client.ask(syncGroup, 3, { ...request, assignments: [] });
+    const synced = await client.request(syncGroup, 3, { ...request, assignments: [] });
     t.deepEqual(readAssignment(synced?.assignment ?? new Uint8Array(0)), [{ topic, partitions: [0, 1] }]);
   });
 }
@@ -97,7 +105,7 @@ test('the policy is reported as group.consumer.migration.policy', async (t) => {
   const configurationKeys = ['group.consumer.migration.policy'];
   const resources = [{ resourceType: 4, resourceName: '1', configurationKeys }];
   const asked = { resources, includeSynonyms: false, includeDocumentation: false };
-  const told = (await client.ask(describeConfigs, 4, asked))?.results[0]?.configs;
+  const told = (await client.request(describeConfigs, 4, asked))?.results[0]?.configs;
   t.deepEqual(
     told?.map(({ name, value, readOnly }) => [name, value, readOnly]),
     [['group.consumer.migration.policy', 'upgrade', true]],

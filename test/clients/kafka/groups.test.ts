@@ -7,14 +7,14 @@ import { type Client, connect } from '../../../src/client/index.ts';
 import { TestNode } from '../../node/harness.ts';
 import { LIBRDKAFKA_MISSING, librdkafka } from './librdkafka.ts';
 import { type GroupMember, type LibrdkafkaMember, type MemberKind, memberKinds } from './members.ts';
-import { LOOKS_MAX, nodeOfGroups, PARTITIONS } from './own-node.ts';
+import { groupTestNode, PARTITIONS, POLLS_MAX } from './own-node.ts';
 
-const running = nodeOfGroups();
+const running = groupTestNode();
 
 async function until(what: string, holds: () => boolean | Promise<boolean>): Promise<void> {
   // Count polls instead of time, to tolerate a stalled machine.
   for (let looks = 0; !(await holds()); looks++) {
-    if (looks > LOOKS_MAX) throw new Error(`${what}: still false after ${LOOKS_MAX} polls`);
+    if (looks > POLLS_MAX) throw new Error(`${what}: still false after ${POLLS_MAX} polls`);
     await new Promise((resolve) => setTimeout(resolve, 25));
   }
 }

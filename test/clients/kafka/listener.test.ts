@@ -7,7 +7,7 @@ import { describeCluster } from '../../../src/protocols/kafka/calls/describe-clu
 import { findCoordinator } from '../../../src/protocols/kafka/calls/find-coordinator.ts';
 import { metadata } from '../../../src/protocols/kafka/calls/metadata.ts';
 import { freePort, TestNode } from '../../node/harness.ts';
-import { append, batch, fetched, newTopic } from './asking.ts';
+import { append, batch, fetched, newTopic } from './requests.ts';
 import { Wire } from './wire.ts';
 
 for (const [advertised, host, port] of [
@@ -21,9 +21,9 @@ for (const [advertised, host, port] of [
     const own = node.kafka?.port ?? 0;
     const wire = await Wire.connect(own);
     const place = { host, port: port ?? own };
-    t.like((await wire.ask(metadata, 12, { topics: [] }))?.brokers[0], place);
-    t.like((await wire.ask(describeCluster, 1, { includeClusterAuthorizedOperations: false }))?.brokers[0], place);
-    t.like((await wire.ask(findCoordinator, 4, { coordinatorKeys: ['g'] }))?.coordinators[0], {
+    t.like((await wire.request(metadata, 12, { topics: [] }))?.brokers[0], place);
+    t.like((await wire.request(describeCluster, 1, { includeClusterAuthorizedOperations: false }))?.brokers[0], place);
+    t.like((await wire.request(findCoordinator, 4, { coordinatorKeys: ['g'] }))?.coordinators[0], {
       ...place,
       errorCode: 0,
     });
@@ -42,7 +42,7 @@ for (const host of everywhere)
     t.teardown(() => node.stop());
     for (const address of ['127.0.0.1', '127.0.0.2', ...(host === '::' ? ['::1'] : [])]) {
       const wire = await Wire.connect(node.kafka?.port ?? 0, address);
-      const told = (await wire.ask(metadata, 12, { topics: [] }))?.brokers[0];
+      const told = (await wire.request(metadata, 12, { topics: [] }))?.brokers[0];
       t.like(told, { host: address, port: node.kafka?.port });
       wire.end();
     }
@@ -64,8 +64,8 @@ test('the outside listener advertises its own address and serves the same data',
     [inner, '127.0.0.1', node.kafkaPort],
     [outer, 'broker.example', 19_092],
   ] as const) {
-    t.like((await wire.ask(metadata, 12, { topics: [] }))?.brokers[0], { host, port });
-    t.like((await wire.ask(findCoordinator, 4, { coordinatorKeys: ['g'] }))?.coordinators[0], { host, port });
+    t.like((await wire.request(metadata, 12, { topics: [] }))?.brokers[0], { host, port });
+    t.like((await wire.request(findCoordinator, 4, { coordinatorKeys: ['g'] }))?.coordinators[0], { host, port });
   }
 });
 

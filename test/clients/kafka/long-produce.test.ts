@@ -6,10 +6,10 @@ import { metadata } from '../../../src/protocols/kafka/calls/metadata.ts';
 import { produce } from '../../../src/protocols/kafka/calls/produce.ts';
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
-import { batch, fetched, newName, newTopic, produced } from './asking.ts';
-import { nodeByHand } from './own-node.ts';
+import { inProcessNode } from './own-node.ts';
+import { batch, fetched, newName, newTopic, produceRequest } from './requests.ts';
 
-const own = nodeByHand({ 'limits.frameBytes': 2 * MIB });
+const own = inProcessNode({ 'limits.frameBytes': 2 * MIB });
 const { wire } = own;
 
 const PARTITIONS = 12;
@@ -27,8 +27,8 @@ test('a produce request above the frame limit is stored, and responses stay in o
   }));
   for (const [round, version] of [3, 9, 12].entries()) {
     client.send(client.frame(metadata, 12, { topics: null }));
-    const before = client.answer();
-    const stored = client.ask(produce, version, { transactionalId: null, acks: -1, timeoutMs: 60_000, topicData });
+    const before = client.nextResponse();
+    const stored = client.request(produce, version, { transactionalId: null, acks: -1, timeoutMs: 60_000, topicData });
     client.send(client.frame(metadata, 12, { topics: null }));
     t.truthy(await before);
     const answer = await stored;
@@ -39,9 +39,9 @@ test('a produce request above the frame limit is stored, and responses stay in o
     const parts = answer?.responses.flatMap(({ partitionResponses }) => partitionResponses) ?? [];
     t.is(parts[PARTITIONS]?.errorCode, errors.UNKNOWN_TOPIC_OR_PARTITION);
     for (const part of parts.toSpliced(PARTITIONS, 1)) t.like(part, { errorCode: errors.NONE, baseOffset: 2 * round });
-    t.truthy(await client.answer());
+    t.truthy(await client.nextResponse());
   }
-  const ordered = client.answered.every((correlation, at, all) => at === 0 || correlation > (all[at - 1] ?? 0));
+  const ordered = client.correlationIds.every((correlation, at, all) => at === 0 || correlation > (all[at - 1] ?? 0));
   t.true(ordered);
 });
 
@@ -53,8 +53,8 @@ test('a batch above the frame limit is rejected while the other batches are stor
     { index: 0, records: tooLong },
     { index: 1, records: batch({ values: ['beside it'] }) },
   ];
-  const request = { ...produced(topic, null), topicData: [{ name: topic, topicId: NO_UUID, partitionData }] };
-  const answer = await client.ask(produce, 9, request);
+  const request = { ...produceRequest(topic, null), topicData: [{ name: topic, topicId: NO_UUID, partitionData }] };
+  const answer = await client.request(produce, 9, request);
   t.deepEqual(
     answer?.responses.map(({ name, partitionResponses }) => [
       name,
@@ -63,7 +63,7 @@ test('a batch above the frame limit is rejected while the other batches are stor
     [[topic, [errors.MESSAGE_TOO_LARGE, errors.NONE]]],
   );
   t.is((await fetched(client, topic, [{ partition: 1, fetchOffset: 0 }])).parts[0]?.highWatermark, 1);
-  t.is(await client.ask(produce, 9, { ...request, acks: 0 }), null, 'with acks=0 the connection closes');
+  t.is(await client.request(produce, 9, { ...request, acks: 0 }), null, 'with acks=0 the connection closes');
 });
 
 test('kafkajs can send a large request and gets a clear error for an oversized batch', async (t) => {

@@ -9,7 +9,7 @@ import { incrementalAlterConfigs } from '../../../src/protocols/kafka/calls/incr
 import { metadata } from '../../../src/protocols/kafka/calls/metadata.ts';
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
-import { append, fetched, newTopic } from './asking.ts';
+import { append, fetched, newTopic } from './requests.ts';
 import { Wire } from './wire.ts';
 
 const NAMES = ['constructor', 'toString', 'hasOwnProperty', 'valueOf', '__proto__'];
@@ -27,7 +27,7 @@ test.after.always(async () => {
 
 test.serial("Object.prototype names are valid topic names, and Kafka's internal names are not", async (t) => {
   for (const name of NAMES) {
-    const missing = await client.ask(metadata, 12, {
+    const missing = await client.request(metadata, 12, {
       topics: [{ topicId: NO_UUID, name }],
       allowAutoTopicCreation: false,
     });
@@ -41,7 +41,7 @@ test.serial("Object.prototype names are valid topic names, and Kafka's internal 
       ?.records;
     t.deepEqual(read?.subarray(16), batch.subarray(16), 'equal apart from the header fields that the broker sets');
   }
-  const refused = await client.ask(metadata, 12, {
+  const refused = await client.request(metadata, 12, {
     topics: [{ topicId: NO_UUID, name: '__consumer_offsets' }],
     allowAutoTopicCreation: true,
   });
@@ -53,9 +53,9 @@ test.serial('Object.prototype names are unknown configs', async (t) => {
   for (const name of NAMES) {
     const configs = [{ name, configOperation: 0, value: '1' }];
     const resources = [{ resourceType: 2, resourceName: topic, configs }];
-    const altered = await client.ask(incrementalAlterConfigs, 1, { resources, validateOnly: false });
+    const altered = await client.request(incrementalAlterConfigs, 1, { resources, validateOnly: false });
     t.is(altered?.responses[0]?.errorCode, errors.INVALID_CONFIG, name);
-    const made = await client.ask(createTopics, 7, {
+    const made = await client.request(createTopics, 7, {
       topics: [
         {
           name: `made-${topic}`,
@@ -69,7 +69,7 @@ test.serial('Object.prototype names are unknown configs', async (t) => {
       validateOnly: false,
     });
     t.is(made?.topics[0]?.errorCode, errors.INVALID_CONFIG, name);
-    const told = await client.ask(describeConfigs, 4, {
+    const told = await client.request(describeConfigs, 4, {
       resources: [{ resourceType: 2, resourceName: topic, configurationKeys: [name] }],
       includeSynonyms: false,
       includeDocumentation: false,

@@ -6,14 +6,14 @@ import { offsetCommit } from '../../../src/protocols/kafka/calls/offset-commit.t
 import { offsetFetch } from '../../../src/protocols/kafka/calls/offset-fetch.ts';
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
-import { nodeByHand } from './own-node.ts';
+import { inProcessNode } from './own-node.ts';
 import type { Wire } from './wire.ts';
 
-const own = nodeByHand({ 'topics.partitions': 1 });
+const own = inProcessNode({ 'topics.partitions': 1 });
 
 async function commit(wire: Wire, groupId: string, name: string, committedOffset: number): Promise<void> {
   const partitions = [{ partitionIndex: 0, committedOffset, committedMetadata: null }];
-  const answer = await wire.ask(offsetCommit, 8, {
+  const answer = await wire.request(offsetCommit, 8, {
     ...{ groupId, memberId: '', topics: [{ name, topicId: NO_UUID, partitions }] },
   });
   if (answer?.topics[0]?.partitions[0]?.errorCode !== errors.NONE) throw new Error('not committed');
@@ -44,7 +44,7 @@ test('a negative offset is returned to Kafka clients and looks uncommitted to na
   const wire = await own.wire(t);
   await commit(wire, group, topic, -2);
   const topics = [{ name: topic, topicId: NO_UUID, partitionIndexes: [0] }];
-  const told = await wire.ask(offsetFetch, 7, { groupId: group, topics });
+  const told = await wire.request(offsetFetch, 7, { groupId: group, topics });
   t.is(told?.topics[0]?.partitions[0]?.committedOffset, -2);
   t.like((await client.admin().describeGroup(group)).partitions[0], { committed: -1, lag: 'unknown' });
   for await (const { value } of client.consumer({ group, topics: [topic], from: 'begin' })) {

@@ -7,8 +7,8 @@ import { metadata } from '../../../src/protocols/kafka/calls/metadata.ts';
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
 import { TestNode } from '../../node/harness.ts';
-import { newName, newTopic } from './asking.ts';
-import { alter, altered, described, operations, resources, told } from './config-asking.ts';
+import { alter, altered, configValues, described, operations, resources } from './config-requests.ts';
+import { newName, newTopic } from './requests.ts';
 import { Wire } from './wire.ts';
 
 const { TOPIC, NODE } = resources;
@@ -37,7 +37,7 @@ async function replace(
 ) {
   const configs = Object.entries(settings).map(([name, value]) => ({ name, value }));
   const request = { resources: [{ resourceType: NODE, resourceName, configs }], validateOnly };
-  return (await by.ask(alterConfigs, 2, request))?.responses[0]?.errorCode;
+  return (await by.request(alterConfigs, 2, request))?.responses[0]?.errorCode;
 }
 
 /** Returns a config's value, source, read-only flag and synonyms. */
@@ -86,11 +86,11 @@ test('topics inherit the defaults that they do not override, and report the sour
   const after = await newTopic(client);
   const used = newName();
   const first = { topics: [{ topicId: NO_UUID, name: used }], allowAutoTopicCreation: true };
-  t.is((await client.ask(metadata, 12, first))?.topics[0]?.errorCode, errors.NONE);
+  t.is((await client.request(metadata, 12, first))?.topics[0]?.errorCode, errors.NONE);
   const names = ['retention.ms', 'segment.ms', 'max.message.bytes'];
   const taken = { 'retention.ms': '2000', 'segment.ms': '70000', 'max.message.bytes': '5000' };
-  t.deepEqual(await told(client, TOPIC, after, names), taken);
-  t.deepEqual(await told(client, TOPIC, used, names), taken, 'an auto-created topic');
+  t.deepEqual(await configValues(client, TOPIC, after, names), taken);
+  t.deepEqual(await configValues(client, TOPIC, used, names), taken, 'an auto-created topic');
   const chain = [`log.retention.ms=2000 ${ALL}`, `log.retention.ms=604800000 ${BY_DEFAULT}`];
   t.deepEqual(await sources(client, TOPIC, after, 'retention.ms'), [['2000', ALL, false, ...chain]]);
   t.like(await sources(client, TOPIC, after, 'max.message.bytes'), [['5000', HERE, false]]);
@@ -100,7 +100,7 @@ test('topics inherit the defaults that they do not override, and report the sour
     [['604800000', OWN, false, ...own]],
     'the topic overrides it',
   );
-  t.deepEqual(await told(client, TOPIC, before, ['segment.ms']), { 'segment.ms': '70000' });
+  t.deepEqual(await configValues(client, TOPIC, before, ['segment.ms']), { 'segment.ms': '70000' });
   t.is(await alter(client, TOPIC, before, ['retention.ms', DELETE, null]), errors.NONE);
   t.deepEqual(
     await sources(client, TOPIC, before, 'retention.ms'),
@@ -109,7 +109,7 @@ test('topics inherit the defaults that they do not override, and report the sour
   );
   t.is(await alter(client, NODE, '', ['log.retention.ms', SET, '3000']), errors.NONE);
   for (const topic of [before, after, used])
-    t.like(await told(client, TOPIC, topic, names), { 'retention.ms': '3000' });
+    t.like(await configValues(client, TOPIC, topic, names), { 'retention.ms': '3000' });
 });
 
 test('CreateTopics returns the inherited configs', async (t) => {
@@ -117,7 +117,7 @@ test('CreateTopics returns the inherited configs', async (t) => {
   t.is(await alter(client, NODE, '1', ['compression.type', SET, 'lz4']), errors.NONE);
   const wanted = { name: 'told', numPartitions: 1, replicationFactor: -1, assignments: [], configs: [] };
   for (const validateOnly of [true, false]) {
-    const made = await client.ask(createTopics, 7, { topics: [wanted], timeoutMs: 1_000, validateOnly });
+    const made = await client.request(createTopics, 7, { topics: [wanted], timeoutMs: 1_000, validateOnly });
     const found = made?.topics[0]?.configs?.find(({ name }) => name === 'compression.type');
     t.like(found, { value: 'lz4', configSource: HERE });
   }
@@ -131,17 +131,17 @@ test('AlterConfigs replaces all configs of a resource, and validateOnly changes 
   t.is(await replace(client, '', { 'log.retention.bytes': '-7' }, true), errors.INVALID_REQUEST);
   const only = await altered(client, NODE, '', [['log.roll.ms', DELETE, null]], true);
   t.is(only?.errorCode, errors.NONE);
-  t.deepEqual(await told(client, NODE, ''), { 'log.roll.ms': '70000', 'log.retention.ms': '2000' });
+  t.deepEqual(await configValues(client, NODE, ''), { 'log.roll.ms': '70000', 'log.retention.ms': '2000' });
   t.is(await replace(client, '', { 'log.retention.bytes': '7' }), errors.NONE);
-  t.deepEqual(await told(client, NODE, ''), { 'log.retention.bytes': '7' });
-  t.like(await told(client, NODE, '1'), { 'log.roll.ms': '80000', 'log.retention.bytes': '7' });
+  t.deepEqual(await configValues(client, NODE, ''), { 'log.retention.bytes': '7' });
+  t.like(await configValues(client, NODE, '1'), { 'log.roll.ms': '80000', 'log.retention.bytes': '7' });
   t.is(await replace(client, '', {}), errors.NONE);
-  t.deepEqual(await told(client, NODE, ''), {});
+  t.deepEqual(await configValues(client, NODE, ''), {});
 });
 
 test('log.cleanup.policy supports APPEND and SUBTRACT', async (t) => {
   const client = await started(t);
-  const policy = (name: string) => told(client, NODE, name, ['log.cleanup.policy']);
+  const policy = (name: string) => configValues(client, NODE, name, ['log.cleanup.policy']);
   t.is(await alter(client, NODE, '1', ['log.cleanup.policy', APPEND, 'compact']), errors.NONE);
   t.deepEqual(await policy('1'), { 'log.cleanup.policy': 'compact,delete' });
   t.is(await alter(client, NODE, '', ['log.cleanup.policy', APPEND, 'delete']), errors.NONE);
@@ -159,12 +159,12 @@ test('log.cleanup.policy supports APPEND and SUBTRACT', async (t) => {
 
 test('an invalid node id, config or value is rejected and changes nothing', async (t) => {
   const client = await started(t);
-  const all = () => told(client, NODE, '1');
+  const all = () => configValues(client, NODE, '1');
   const before = await all();
   for (const name of ['2', 'x', '-1', ' 1', '1'.repeat(30_000)]) {
     t.is(await alter(client, NODE, name, ['log.retention.ms', SET, '1000']), errors.INVALID_REQUEST);
     t.is(await replace(client, name, { 'log.retention.ms': '1000' }), errors.INVALID_REQUEST);
-    t.is(await told(client, NODE, name), errors.INVALID_REQUEST);
+    t.is(await configValues(client, NODE, name), errors.INVALID_REQUEST);
   }
   const wrong = [
     ...[
@@ -220,8 +220,8 @@ test('dynamic configs survive a kill and are visible on every shard', async (t) 
   // Connections are spread over the shards.
   for (let round = 0; round < 8; round++) {
     client = await Wire.connect(node.kafkaPort);
-    t.deepEqual(await told(client, NODE, ''), { 'log.retention.ms': '2000000' });
-    t.like(await told(client, NODE, '1'), { 'log.retention.ms': '1000000', 'log.roll.ms': '604800000' });
+    t.deepEqual(await configValues(client, NODE, ''), { 'log.retention.ms': '2000000' });
+    t.like(await configValues(client, NODE, '1'), { 'log.retention.ms': '1000000', 'log.roll.ms': '604800000' });
     const topic = await newTopic(client);
     t.like(await sources(client, TOPIC, topic, 'retention.ms'), [['1000000', HERE, false]]);
     client.end();

@@ -10,7 +10,7 @@ interface Ending {
 }
 
 /** Starts an in-process node, by default with the memory engine. */
-export function nodeByHand(settings: Parameters<typeof startNode>[0] = {}) {
+export function inProcessNode(settings: Parameters<typeof startNode>[0] = {}) {
   let node: RunningNode;
   test.before(async () => {
     node = await startNode({ engine: 'memory', 'topics.partitions': 2, ...settings });
@@ -31,12 +31,12 @@ export function nodeByHand(settings: Parameters<typeof startNode>[0] = {}) {
 /** Partitions per topic in the group tests. */
 export const PARTITIONS = 4;
 /** Limit on polls, 25 ms apart. Counting polls instead of time tolerates a stalled machine. */
-export const LOOKS_MAX = 3_000;
+export const POLLS_MAX = 3_000;
 
 /** A KIP-848 rebalance takes several heartbeats, which are 5 s apart by default. */
 const FAST_HEARTBEATS = ['--groups-heartbeat-ms=500', '--groups-heartbeat-ms-min=500'];
 
-export function nodeOfGroups() {
+export function groupTestNode() {
   let node: TestNode;
   let client: Client;
   test.before(async () => {

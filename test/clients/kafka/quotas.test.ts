@@ -12,7 +12,7 @@ import { listGroups } from '../../../src/protocols/kafka/calls/list-groups.ts';
 import { produce } from '../../../src/protocols/kafka/calls/produce.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
 import { sized } from '../../long.ts';
-import { append, batch, fetched, fetching, newTopic, produced } from './asking.ts';
+import { append, batch, fetched, fetchRequest, newTopic, produceRequest } from './requests.ts';
 import { Wire } from './wire.ts';
 
 const RATE = 200_000;
@@ -34,14 +34,14 @@ const entity = (entityName: string | null, entityType = 'client-id') => [{ entit
 async function alter(entityName: string | null, key: string, value: number | null, entityType = 'client-id') {
   const ops = [{ key, value: value ?? 0, remove: value === null }];
   const entries = [{ entity: entity(entityName, entityType), ops }];
-  const answer = await client.ask(alterClientQuotas, 1, { entries, validateOnly: false });
+  const answer = await client.request(alterClientQuotas, 1, { entries, validateOnly: false });
   return answer?.entries[0]?.errorCode;
 }
 async function described(
   components: { entityType: string; matchType: number; match: string | null }[],
   strict = false,
 ) {
-  const answer = await client.ask(describeClientQuotas, 1, { components, strict });
+  const answer = await client.request(describeClientQuotas, 1, { components, strict });
   return answer?.entries?.map((one) => [
     one.entity[0]?.entityName,
     ...one.values.map(({ key, value }) => `${key}=${value}`),
@@ -67,7 +67,7 @@ test.serial('DescribeClientQuotas matches by client id, by default entity or all
   t.deepEqual(await described([{ entityType: 'client-id', matchType: 2, match: null }], true), [ours, all]);
   t.deepEqual(await described([{ entityType: 'user', matchType: 2, match: null }]), []);
   const strange = [{ entityType: 'strange', matchType: 2, match: null }];
-  const answer = await client.ask(describeClientQuotas, 1, { components: strange, strict: false });
+  const answer = await client.request(describeClientQuotas, 1, { components: strange, strict: false });
   t.is(answer?.errorCode, errors.UNSUPPORTED_VERSION);
   t.is(await alter('__proto__', 'producer_byte_rate', null), errors.NONE);
   t.is(await alter('__proto__', 'consumer_byte_rate', null), errors.NONE);
@@ -85,7 +85,7 @@ test.serial('unsupported or invalid quotas are rejected', async (t) => {
     t.is(await alter('a', 'request_percentage', value), errors.INVALID_REQUEST);
   t.is(await alter('somebody', 'producer_byte_rate', 5, 'user'), errors.INVALID_REQUEST);
   const entries = [{ entity: entity('a'), ops: [{ key: 'producer_byte_rate', value: 5, remove: false }] }];
-  const answer = await client.ask(alterClientQuotas, 1, { entries, validateOnly: true });
+  const answer = await client.request(alterClientQuotas, 1, { entries, validateOnly: true });
   t.is(answer?.entries[0]?.errorCode, errors.NONE);
   t.deepEqual(await described([]), []);
 });
@@ -120,7 +120,7 @@ test.serial('two connections share one produce quota and receive throttle times'
   await alter('wire', 'producer_byte_rate', RATE);
   const told: number[] = [];
   const send = (by: Wire) => async (): Promise<number> => {
-    told.push((await by.ask(produce, 9, produced(name, records)))?.throttleTimeMs ?? 0);
+    told.push((await by.request(produce, 9, produceRequest(name, records)))?.throttleTimeMs ?? 0);
     return records.length;
   };
   await comesTo(t, [0.9 * RATE, 1.1 * RATE], async () => {
@@ -139,7 +139,7 @@ test.serial('a fetch over quota gets an empty response with a throttle time', as
   await comesTo(t, [0.9 * RATE, 1.1 * RATE], () =>
     measure(async () => {
       const askedAt = performance.now();
-      const answer = await client.ask(fetch, 12, fetching(name, [{ partition: 0, fetchOffset: 0 }]));
+      const answer = await client.request(fetch, 12, fetchRequest(name, [{ partition: 0, fetchOffset: 0 }]));
       t.true(performance.now() + 1 >= quietUntil, 'the connection is muted for the throttle time');
       const bytes = answer?.responses[0]?.partitions[0]?.records?.length ?? 0;
       if (bytes > 0) {
@@ -185,7 +185,7 @@ test.serial('a fetch session continues after a throttled response', async (t) =>
   while (values.length < 8) {
     const whole = session.sessionId === 0;
     const positions = whole || values.length > 0 ? [{ partition: 0, fetchOffset: offset, partitionMaxBytes: 1 }] : [];
-    const answer = await client.ask(fetch, 12, fetching(name, positions, session));
+    const answer = await client.request(fetch, 12, fetchRequest(name, positions, session));
     t.is(answer?.errorCode, errors.NONE);
     if ((answer?.throttleTimeMs ?? 0) > 0) throttled++;
     for (const { records } of answer?.responses[0]?.partitions ?? []) {
@@ -204,15 +204,15 @@ test.serial('a fetch session continues after a throttled response', async (t) =>
 test.serial('request_percentage throttles every kind of request', async (t) => {
   await alter('wire', 'request_percentage', 0.05);
   const noticed = performance.now() + 1_500;
-  while (performance.now() < noticed) await client.ask(listGroups, 5, { statesFilter: [], typesFilter: [] });
+  while (performance.now() < noticed) await client.request(listGroups, 5, { statesFilter: [], typesFilter: [] });
   // The reported throttle times should add up to about the elapsed time.
   await comesTo(t, [0.8, 1.1], async () => {
     const told = { listed: 0, found: 0 };
     const begun = performance.now();
     while (performance.now() - begun < MEASURED_MS) {
-      const listed = await client.ask(listGroups, 5, { statesFilter: [], typesFilter: [] });
+      const listed = await client.request(listGroups, 5, { statesFilter: [], typesFilter: [] });
       told.listed += listed?.throttleTimeMs ?? 0;
-      const found = await client.ask(findCoordinator, 4, { keyType: 0, coordinatorKeys: ['a'] });
+      const found = await client.request(findCoordinator, 4, { keyType: 0, coordinatorKeys: ['a'] });
       told.found += found?.throttleTimeMs ?? 0;
       t.true((listed?.throttleTimeMs ?? 0) <= 1_000);
     }
@@ -228,7 +228,7 @@ test.serial('an acks=0 producer is throttled too', async (t) => {
   t.teardown(() => silent.end());
   const topic = await newTopic(silent);
   const begun = performance.now();
-  silent.send(silent.frame(produce, 9, produced(topic, batch({ values: ['x'.repeat(1.5 * RATE)] }), 0, 0)));
+  silent.send(silent.frame(produce, 9, produceRequest(topic, batch({ values: ['x'.repeat(1.5 * RATE)] }), 0, 0)));
   t.is((await append(silent, topic, batch()))?.baseOffset, 1, 'may have been read already');
   t.is((await append(silent, topic, batch()))?.baseOffset, 2);
   t.true(performance.now() - begun > 1_000, 'the producer is more than a second over quota');
@@ -245,7 +245,7 @@ test.serial('native and Kafka clients with the same id share a quota', async (t)
   await native.admin().createTopic('of-both', { partitions: 1 });
   const begun = performance.now();
   await native.producer().send({ topic: 'of-both', value: 'x'.repeat(2 * RATE) });
-  t.true(((await other.ask(produce, 9, produced(topic, batch())))?.throttleTimeMs ?? 0) > 0);
+  t.true(((await other.request(produce, 9, produceRequest(topic, batch())))?.throttleTimeMs ?? 0) > 0);
   await native.admin().listTopics();
   t.true(performance.now() - begun > 1_500, 'the connection is muted for the throttle time');
   await alter('wire', 'producer_byte_rate', null);

@@ -10,9 +10,9 @@ import { Reader } from '../../../src/protocols/kafka/codec/reader.ts';
 import type { WriteOf } from '../../../src/protocols/kafka/codec/schema.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
 import { calls } from '../../protocols/kafka/calls.ts';
-import { nodeByHand } from './own-node.ts';
+import { inProcessNode } from './own-node.ts';
 
-const { wire } = nodeByHand();
+const { wire } = inProcessNode();
 
 /** A reader that decodes every number as 0 and every string and array as empty. */
 class Nothing extends Reader {
@@ -57,7 +57,7 @@ class Nothing extends Reader {
 
 test('every listed API version responds to an empty request', async (t) => {
   const client = await wire(t);
-  const listed = (await client.ask(apiVersions, 0, {}))?.apiKeys ?? [];
+  const listed = (await client.request(apiVersions, 0, {}))?.apiKeys ?? [];
   t.deepEqual(
     listed.map(({ apiKey }) => apiKey),
     calls.map(({ key }) => key).sort((one, other) => one - other),
@@ -71,7 +71,11 @@ test('every listed API version responds to an empty request', async (t) => {
       // acks=0 would get no response.
       const request = call.name === 'Produce' ? { ...nothing, acks: 1 } : nothing;
       // The cast is safe because the request came from this API's own decoder.
-      const answer = await client.ask(call as typeof apiVersions, version, request as WriteOf<Record<string, never>>);
+      const answer = await client.request(
+        call as typeof apiVersions,
+        version,
+        request as WriteOf<Record<string, never>>,
+      );
       t.not(answer, null, `${call.name} ${version}`);
     }
   }
@@ -79,13 +83,13 @@ test('every listed API version responds to an empty request', async (t) => {
 
 test('an unlisted API closes the connection', async (t) => {
   const opened = await wire(t);
-  const listed = (await opened.ask(apiVersions, 0, {}))?.apiKeys ?? [];
+  const listed = (await opened.request(apiVersions, 0, {}))?.apiKeys ?? [];
   const keys = new Set(listed.map(({ apiKey }) => apiKey));
   for (let key = 0; key <= Math.max(...keys) + 20; key++) {
     if (keys.has(key)) continue;
     const client = await wire(t);
     client.send(client.frame({ ...apiVersions, key, flexible: Number.POSITIVE_INFINITY }, 0, {}));
-    t.is(await client.answer(), null, `call ${key}`);
+    t.is(await client.nextResponse(), null, `call ${key}`);
   }
 });
 
@@ -117,7 +121,7 @@ test('an unsupported version gets an error in the nearest version, if that has a
   let client = await wire(t);
   const ended: string[] = [];
   const ask = async (call: AnyCall, version: number, nearest: number): Promise<void> => {
-    const answer = await client.ask(unread(call, nearest), version, {});
+    const answer = await client.request(unread(call, nearest), version, {});
     if (answer !== null) t.is(answer.errorCode, errors.UNSUPPORTED_VERSION, `${call.name} ${version}`);
     else {
       ended.push(`${call.name} ${version}`);
@@ -128,14 +132,14 @@ test('an unsupported version gets an error in the nearest version, if that has a
   for (const call of others) if (call.versions[0] > 0) await ask(call, call.versions[0] - 1, call.versions[0]);
   for (const call of others) await ask(call, call.versions[1] + 1, call.versions[1]);
   t.deepEqual(ended, [...ENDS_BELOW, ...ENDS_ABOVE].join(', ').split(', '));
-  t.is((await client.ask(apiVersions, 0, {}))?.errorCode, errors.NONE, 'the connection stays open');
+  t.is((await client.request(apiVersions, 0, {}))?.errorCode, errors.NONE, 'the connection stays open');
 });
 
 test('extreme version numbers get UNSUPPORTED_VERSION with a message', async (t) => {
   const client = await wire(t);
   for (const version of [-32_768, -1, 32_767]) {
     const nearest = version < 0 ? 0 : 1;
-    const answer = await client.ask(unread(consumerGroupHeartbeat, nearest), version, {});
+    const answer = await client.request(unread(consumerGroupHeartbeat, nearest), version, {});
     const { errorCode, errorMessage } = answer as unknown as ConsumerGroupHeartbeatResponse;
     t.is(errorCode, errors.UNSUPPORTED_VERSION);
     t.is(errorMessage, `unsupported ConsumerGroupHeartbeat version ${version}; supported: 0 to 1`);

@@ -8,10 +8,10 @@ import { describeTopicPartitions } from '../../../src/protocols/kafka/calls/desc
 import { metadata } from '../../../src/protocols/kafka/calls/metadata.ts';
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
-import { append, batch, newTopic } from './asking.ts';
-import { nodeByHand } from './own-node.ts';
+import { inProcessNode } from './own-node.ts';
+import { append, batch, newTopic } from './requests.ts';
 
-const own = nodeByHand({ 'topics.engine': 'local' });
+const own = inProcessNode({ 'topics.engine': 'local' });
 const { wire } = own;
 /** The value of authorized operations when they were not requested. */
 const NONE = -2_147_483_648;
@@ -24,7 +24,7 @@ test('a manual assignment must use this node and consecutive partitions from 0',
   const create = async (assigned: readonly Assignment[], numPartitions = -1, replicationFactor = -1) => {
     const assignments = assigned.map(([partitionIndex, brokerIds]) => ({ partitionIndex, brokerIds: [...brokerIds] }));
     const wanted = { name: `by-hand-${++topics}`, numPartitions, replicationFactor, assignments, configs: [] };
-    const answer = await client.ask(createTopics, 7, { topics: [wanted], timeoutMs: 60_000, validateOnly: false });
+    const answer = await client.request(createTopics, 7, { topics: [wanted], timeoutMs: 60_000, validateOnly: false });
     return [answer?.topics[0]?.errorCode, answer?.topics[0]?.numPartitions];
   };
   const zero: Assignment = [0, [1]];
@@ -46,7 +46,7 @@ test('a manual assignment must use this node and consecutive partitions from 0',
   const name = await newTopic(client, 1);
   const grow = async (...brokers: number[][]) => {
     const asked = [{ name, count: 3, assignments: brokers.map((brokerIds) => ({ brokerIds })) }];
-    const grown = await client.ask(createPartitions, 3, { topics: asked, timeoutMs: 60_000, validateOnly: false });
+    const grown = await client.request(createPartitions, 3, { topics: asked, timeoutMs: 60_000, validateOnly: false });
     return grown?.results[0]?.errorCode;
   };
   t.is(await grow([1]), errors.INVALID_REPLICA_ASSIGNMENT);
@@ -59,7 +59,7 @@ test('CreateTopics defaults and validates the partition count and replication fa
   let topics = 0;
   const create = async (numPartitions: number, replicationFactor: number) => {
     const wanted = { name: `counted-${++topics}`, numPartitions, replicationFactor, assignments: [], configs: [] };
-    const answer = await client.ask(createTopics, 7, { topics: [wanted], timeoutMs: 60_000, validateOnly: false });
+    const answer = await client.request(createTopics, 7, { topics: [wanted], timeoutMs: 60_000, validateOnly: false });
     return [answer?.topics[0]?.errorCode, answer?.topics[0]?.numPartitions];
   };
   t.deepEqual(await create(-1, -1), [errors.NONE, 2]);
@@ -74,13 +74,13 @@ test('CreateTopics returns the topic id and replication factor, and no configs o
   const client = await wire(t);
   const create = async (name: string) => {
     const wanted = { name, numPartitions: 1, replicationFactor: 1, assignments: [], configs: [] };
-    const made = await client.ask(createTopics, 7, { topics: [wanted], timeoutMs: 60_000, validateOnly: false });
+    const made = await client.request(createTopics, 7, { topics: [wanted], timeoutMs: 60_000, validateOnly: false });
     return made?.topics[0];
   };
   // Kafka would treat these two names as colliding.
   for (const name of ['created.once', 'created_once']) {
     const made = await create(name);
-    const known = await client.ask(metadata, 12, { topics: [{ topicId: NO_UUID, name }] });
+    const known = await client.request(metadata, 12, { topics: [{ topicId: NO_UUID, name }] });
     t.like(made, { errorCode: errors.NONE, topicId: known?.topics[0]?.topicId ?? '', replicationFactor: 1 });
   }
   t.like(await create('created.once'), { errorCode: errors.TOPIC_ALREADY_EXISTS, topicId: NO_UUID, configs: [] });
@@ -91,7 +91,7 @@ test('CreatePartitions explains a count that is too low or too high', async (t) 
   const name = await newTopic(client, 5);
   const refusal = async (count: number) => {
     const topics = [{ name, count, assignments: null }];
-    const grown = await client.ask(createPartitions, 3, { topics, timeoutMs: 60_000, validateOnly: false });
+    const grown = await client.request(createPartitions, 3, { topics, timeoutMs: 60_000, validateOnly: false });
     return [grown?.results[0]?.errorCode, grown?.results[0]?.errorMessage];
   };
   for (const count of [5, 2])
@@ -107,7 +107,7 @@ test('DescribeTopicPartitions paginates with a cursor', async (t) => {
   const [one, two] = [await newTopic(client, 3, 'page-a'), await newTopic(client, 2, 'page-b')];
   const page = async (cursor: { topicName: string; partitionIndex: number } | null) => {
     const topics = [two, one].map((name) => ({ name }));
-    const answer = await client.ask(describeTopicPartitions, 0, { topics, responsePartitionLimit: 2, cursor });
+    const answer = await client.request(describeTopicPartitions, 0, { topics, responsePartitionLimit: 2, cursor });
     const told = answer?.topics.map(({ name, partitions }) => [name, partitions.map((each) => each.partitionIndex)]);
     return [told, answer?.nextCursor ?? null] as const;
   };
@@ -127,9 +127,9 @@ test('DescribeTopicPartitions paginates with a cursor', async (t) => {
 test('DescribeTopicPartitions without topics describes all topics', async (t) => {
   const client = await wire(t);
   const name = await newTopic(client, 2);
-  const { topicId } = (await client.ask(metadata, 12, { topics: [{ topicId: NO_UUID, name }] }))?.topics[0] ?? {};
+  const { topicId } = (await client.request(metadata, 12, { topics: [{ topicId: NO_UUID, name }] }))?.topics[0] ?? {};
   const all = { topics: [], responsePartitionLimit: 2_000, cursor: null };
-  const answer = await client.ask(describeTopicPartitions, 0, all);
+  const answer = await client.request(describeTopicPartitions, 0, all);
   const here = { leaderId: 1, leaderEpoch: 0, replicaNodes: [1], isrNodes: [1] };
   const nobody = { eligibleLeaderReplicas: [], lastKnownElr: [], offlineReplicas: [] };
   t.deepEqual(
@@ -150,7 +150,7 @@ test('DescribeLogDirs reports the sizes of existing partitions in every version'
       { topic: name, partitions: [0, 1, 9] },
       { topic: 'nowhere', partitions: [0] },
     ];
-    const answer = await client.ask(describeLogDirs, version, { topics: asked });
+    const answer = await client.request(describeLogDirs, version, { topics: asked });
     const [folder, ...others] = answer?.results ?? [];
     t.deepEqual([folder?.errorCode, others.length], [errors.NONE, 0]);
     t.true(existsSync(folder?.logDir ?? ''));
@@ -164,7 +164,7 @@ test('DescribeLogDirs reports the sizes of existing partitions in every version'
     t.true((full?.partitionSize ?? 0) >= 10_000);
     t.is(empty?.partitionSize, 0);
     t.like(full, { offsetLag: 0, isFutureKey: false });
-    const all = await client.ask(describeLogDirs, version, { topics: null });
+    const all = await client.request(describeLogDirs, version, { topics: null });
     t.true(all?.results[0]?.topics.some((each) => each.name === name));
   }
 });
@@ -173,7 +173,7 @@ test('an empty Metadata topic list means all topics in v0 and none in later vers
   const client = await wire(t);
   const name = await newTopic(client);
   const tells = async (version: number, topics: [] | null) => {
-    const answer = await client.ask(metadata, version, { topics });
+    const answer = await client.request(metadata, version, { topics });
     return answer?.topics.some((one) => one.name === name && one.errorCode === errors.NONE);
   };
   t.true(await tells(0, []), 'version 0 has no null');
@@ -185,7 +185,7 @@ test('Metadata reports leader and replicas, deduplicates topics, and includes op
   const name = await newTopic(client, 2);
   const twice = [name, name].map((each) => ({ topicId: NO_UUID, name: each }));
   const operations = { includeTopicAuthorizedOperations: true, includeClusterAuthorizedOperations: true };
-  const answer = await client.ask(metadata, 9, { topics: twice, ...operations });
+  const answer = await client.request(metadata, 9, { topics: twice, ...operations });
   t.like(answer, { controllerId: 1, clusterAuthorizedOperations: 8_096 });
   t.deepEqual(
     answer?.brokers.map((one) => [one.nodeId, one.host, one.port]),
@@ -196,6 +196,6 @@ test('Metadata reports leader and replicas, deduplicates topics, and includes op
   const replicas = { leaderId: 1, replicaNodes: [1], isrNodes: [1], offlineReplicas: [] };
   for (const partitionIndex of [0, 1])
     t.like(answer?.topics[0]?.partitions[partitionIndex], { partitionIndex, ...replicas });
-  const unasked = await client.ask(metadata, 9, { topics: twice });
+  const unasked = await client.request(metadata, 9, { topics: twice });
   t.deepEqual([unasked?.clusterAuthorizedOperations, unasked?.topics[0]?.topicAuthorizedOperations], [NONE, NONE]);
 });

@@ -6,11 +6,11 @@ import { alterConfigs } from '../../../src/protocols/kafka/calls/alter-configs.t
 import { createTopics } from '../../../src/protocols/kafka/calls/create-topics.ts';
 import { configSources } from '../../../src/protocols/kafka/config/configs.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
-import { newName, newTopic } from './asking.ts';
-import { alter, described, operations, resources, told } from './config-asking.ts';
-import { nodeByHand } from './own-node.ts';
+import { alter, configValues, described, operations, resources } from './config-requests.ts';
+import { inProcessNode } from './own-node.ts';
+import { newName, newTopic } from './requests.ts';
 
-const fixture = nodeByHand();
+const fixture = inProcessNode();
 const { TOPIC } = resources;
 const { SET, DELETE, APPEND, SUBTRACT } = operations;
 const INT = 2n ** 31n - 1n;
@@ -49,7 +49,7 @@ const RANGES = {
 test("integer configs accept exactly Kafka's range and are returned as given", async (t) => {
   const wire = await fixture.wire(t);
   const topic = await newTopic(wire);
-  const defaults = await told(wire, TOPIC, topic);
+  const defaults = await configValues(wire, TOPIC, topic);
   for (const [name, [min, max]] of Object.entries(RANGES)) {
     for (const value of [min, max - 1n, max].map(String)) {
       t.is(await alter(wire, TOPIC, topic, [name, SET, value]), errors.NONE, `${name}=${value}`);
@@ -59,7 +59,7 @@ test("integer configs accept exactly Kafka's range and are returned as given", a
       t.is(await alter(wire, TOPIC, topic, [name, SET, value]), errors.INVALID_CONFIG, `${name}=${value}`);
     t.is(await alter(wire, TOPIC, topic, [name, DELETE, null]), errors.NONE);
   }
-  t.deepEqual(await told(wire, TOPIC, topic), defaults);
+  t.deepEqual(await configValues(wire, TOPIC, topic), defaults);
 });
 
 test('configs from CreateTopics are kept until a native change or AlterConfigs replaces them', async (t) => {
@@ -77,20 +77,20 @@ test('configs from CreateTopics are kept until a native change or AlterConfigs r
   };
   const configs = Object.entries(values).map(([name, value]) => ({ name, value }));
   const topics = [{ name, numPartitions: 1, replicationFactor: 1, assignments: [], configs }];
-  await wire.ask(createTopics, 7, { topics, timeoutMs: 60_000, validateOnly: false });
-  t.like(await told(wire, TOPIC, name), values);
+  await wire.request(createTopics, 7, { topics, timeoutMs: 60_000, validateOnly: false });
+  t.like(await configValues(wire, TOPIC, name), values);
   t.like((await native.admin().describeTopic(name)).topic.settings, {
     cleanup: 'compact,delete',
     segmentMs: 1_000,
     durability: 'fsync',
   });
   await native.admin().alterTopic(name, { settings: { segmentMs: 2_000 } });
-  t.like(await told(wire, TOPIC, name), { ...values, 'segment.ms': '2000' });
-  await wire.ask(alterConfigs, 2, {
+  t.like(await configValues(wire, TOPIC, name), { ...values, 'segment.ms': '2000' });
+  await wire.request(alterConfigs, 2, {
     resources: [{ resourceType: TOPIC, resourceName: name, configs: [] }],
     validateOnly: false,
   });
-  t.like(await told(wire, TOPIC, name), { 'cleanup.policy': 'delete', preallocate: 'false' });
+  t.like(await configValues(wire, TOPIC, name), { 'cleanup.policy': 'delete', preallocate: 'false' });
 });
 
 test('an empty cleanup.policy disables retention and compaction', async (t) => {
@@ -99,7 +99,7 @@ test('an empty cleanup.policy disables retention and compaction', async (t) => {
   t.teardown(() => native.close());
   const topic = await newTopic(wire);
   t.is(await alter(wire, TOPIC, topic, ['cleanup.policy', SET, ''], ['retention.ms', SET, '1']), errors.NONE);
-  t.like(await told(wire, TOPIC, topic), { 'cleanup.policy': '', 'retention.ms': '1' });
+  t.like(await configValues(wire, TOPIC, topic), { 'cleanup.policy': '', 'retention.ms': '1' });
   t.like((await native.admin().describeTopic(topic)).topic.settings, { cleanup: 'delete', retentionMs: -1 });
   const settings = { ...TOPIC_DEFAULTS, cleanup: 'none' } as const;
   t.deepEqual([mayExpire(settings), isCompacted(settings)], [false, false]);
@@ -112,5 +112,5 @@ test('throttled replica lists support APPEND and SUBTRACT', async (t) => {
   await alter(wire, TOPIC, topic, [name, APPEND, '0:1, 1:1']);
   await alter(wire, TOPIC, topic, [name, SUBTRACT, '0:1']);
   t.is(await alter(wire, TOPIC, topic, [name, APPEND, 'x']), errors.INVALID_CONFIG);
-  t.like(await told(wire, TOPIC, topic), { [name]: '1:1' });
+  t.like(await configValues(wire, TOPIC, topic), { [name]: '1:1' });
 });

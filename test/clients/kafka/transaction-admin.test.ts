@@ -5,11 +5,11 @@ import { describeTransactions } from '../../../src/protocols/kafka/calls/describ
 import { listTransactions } from '../../../src/protocols/kafka/calls/list-transactions.ts';
 import { writeTxnMarkers } from '../../../src/protocols/kafka/calls/write-txn-markers.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
-import { newTopic } from './asking.ts';
-import { nodeByHand } from './own-node.ts';
-import { open, read, write } from './transaction-asking.ts';
+import { inProcessNode } from './own-node.ts';
+import { newTopic } from './requests.ts';
+import { open, read, write } from './transaction-requests.ts';
 
-const { wire } = nodeByHand();
+const { wire } = inProcessNode();
 
 test('an admin can inspect transactions and producers, and abort a hanging transaction', async (t) => {
   const client = await wire(t);
@@ -18,7 +18,7 @@ test('an admin can inspect transactions and producers, and abort a hanging trans
   const { producerId, producerEpoch } = who;
   const begun = Date.now();
   await write(client, topic, who, 0, ['one', 'two']);
-  const described = await client.ask(describeTransactions, 0, { transactionalIds: [who.id, 'nobody'] });
+  const described = await client.request(describeTransactions, 0, { transactionalIds: [who.id, 'nobody'] });
   t.like(described?.transactionStates[0], {
     errorCode: errors.NONE,
     transactionState: 'Ongoing',
@@ -32,7 +32,7 @@ test('an admin can inspect transactions and producers, and abort a hanging trans
   t.is(described?.transactionStates[1]?.errorCode, errors.TRANSACTIONAL_ID_NOT_FOUND);
   const list = async (filters: object) => {
     const all = { stateFilters: [], producerIdFilters: [producerId], durationFilter: -1, transactionalIdPattern: null };
-    return client.ask(listTransactions, 2, { ...all, ...filters });
+    return client.request(listTransactions, 2, { ...all, ...filters });
   };
   const mine = { transactionalId: who.id, producerId, transactionState: 'Ongoing' };
   t.deepEqual((await list({}))?.transactionStates, [mine]);
@@ -45,7 +45,7 @@ test('an admin can inspect transactions and producers, and abort a hanging trans
   await open(client, Array.from({ length: 1_000 }, (_, n) => 'ab'[Math.floor(n * n * Math.SQRT2) % 2]).join(''));
   const endless = await list({ transactionalIdPattern: '(a|b)*a(a|b){250}' });
   t.is(endless?.errorCode, errors.INVALID_REGULAR_EXPRESSION, 'the pattern exceeds the work limit');
-  const producers = await client.ask(describeProducers, 0, { topics: [{ name: topic, partitionIndexes: [0, 9] }] });
+  const producers = await client.request(describeProducers, 0, { topics: [{ name: topic, partitionIndexes: [0, 9] }] });
   const told = producers?.topics[0]?.partitions[0]?.activeProducers[0];
   t.true(Math.abs(Number(told?.lastTimestamp) - Date.now()) < 60_000);
   t.like(told, {
@@ -59,7 +59,7 @@ test('an admin can inspect transactions and producers, and abort a hanging trans
     topics: [{ name: topic, partitionIndexes: [0] }],
   };
   const end = async (epoch: number) => {
-    const answer = await client.ask(writeTxnMarkers, 1, { markers: [{ ...marker, producerEpoch: epoch }] });
+    const answer = await client.request(writeTxnMarkers, 1, { markers: [{ ...marker, producerEpoch: epoch }] });
     return answer?.markers[0]?.topics[0]?.partitions[0]?.errorCode;
   };
   t.is(await end(producerEpoch), errors.NONE);
@@ -76,7 +76,7 @@ test('WriteTxnMarkers commits or aborts, and rejects an old epoch', async (t) =>
     const mark = async (producerEpoch: number, protocol = 1) => {
       const about = { producerId, producerEpoch, transactionResult, coordinatorEpoch: 0, transactionVersion: protocol };
       const markers = [{ ...about, topics: [{ name, partitionIndexes: [0] }] }];
-      return (await client.ask(writeTxnMarkers, protocol, { markers }))?.markers[0]?.topics[0]?.partitions[0]
+      return (await client.request(writeTxnMarkers, protocol, { markers }))?.markers[0]?.topics[0]?.partitions[0]
         ?.errorCode;
     };
     t.is(await mark(who.producerEpoch - 1), errors.INVALID_PRODUCER_EPOCH);
@@ -99,7 +99,7 @@ test('WriteTxnMarkers handles several markers in one request', async (t) => {
   for (const who of all) t.is(await write(client, name, who, 0, ['one']), errors.NONE);
   const about = { transactionResult: true, coordinatorEpoch: 0, topics: [{ name, partitionIndexes: [0] }] };
   const markers = all.map(({ producerId, producerEpoch }) => ({ ...about, producerId, producerEpoch }));
-  const answer = await client.ask(writeTxnMarkers, 1, { markers });
+  const answer = await client.request(writeTxnMarkers, 1, { markers });
   t.deepEqual(
     answer?.markers.map(({ producerId, topics }) => [producerId, topics[0]?.partitions[0]?.errorCode]),
     all.map(({ producerId }) => [producerId, errors.NONE]),

@@ -19,12 +19,12 @@ import { produce } from '../../../src/protocols/kafka/calls/produce.ts';
 import { txnOffsetCommit } from '../../../src/protocols/kafka/calls/txn-offset-commit.ts';
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
-import { batch, fetching, leaderEpochOf, newTopic, produced } from './asking.ts';
-import { nodeByHand } from './own-node.ts';
-import { finish, join, newId, open, read, records, type Writer, write } from './transaction-asking.ts';
+import { inProcessNode } from './own-node.ts';
+import { batch, fetchRequest, leaderEpochOf, newTopic, produceRequest } from './requests.ts';
+import { finish, join, newId, open, read, records, type Writer, write } from './transaction-requests.ts';
 import type { Wire } from './wire.ts';
 
-const own = nodeByHand();
+const own = inProcessNode();
 const { wire } = own;
 
 /** Opens a connection with a later opening time, in milliseconds, than all earlier ones. */
@@ -35,7 +35,7 @@ async function laterWire(t: Parameters<typeof wire>[0]): Promise<Wire> {
 
 async function latest(by: Wire, name: string, isolationLevel: number): Promise<number | undefined> {
   const partitions = [{ partitionIndex: 0, timestamp: -1 }];
-  const answer = await by.ask(listOffsets, 7, { replicaId: -1, isolationLevel, topics: [{ name, partitions }] });
+  const answer = await by.request(listOffsets, 7, { replicaId: -1, isolationLevel, topics: [{ name, partitions }] });
   return answer?.topics[0]?.partitions[0]?.offset;
 }
 
@@ -43,14 +43,14 @@ test('the node advertises the transaction and group features and is the transact
   const client = await wire(t);
   const software = { clientSoftwareName: 'test', clientSoftwareVersion: '1' };
   for (const version of [3, 4]) {
-    const answer = await client.ask(apiVersions, version, software);
+    const answer = await client.request(apiVersions, version, software);
     t.deepEqual(answer?.finalizedFeatures, [
       { name: 'group.version', maxVersionLevel: 1, minVersionLevel: 1 },
       { name: 'transaction.version', maxVersionLevel: 2, minVersionLevel: 2 },
     ]);
     t.is(answer?.supportedFeatures[0]?.minVersion, version === 3 ? 1 : 0);
   }
-  const found = await client.ask(findCoordinator, 4, { keyType: 1, coordinatorKeys: ['any id'] });
+  const found = await client.request(findCoordinator, 4, { keyType: 1, coordinatorKeys: ['any id'] });
   t.like(found?.coordinators[0], { errorCode: errors.NONE, port: own.node.kafka?.port });
 });
 
@@ -97,7 +97,7 @@ test('a batched AddPartitionsToTxn returns a result per transaction, also with v
       verifyOnly,
       topics,
     }));
-    const answer = await client.ask(addPartitionsToTxn, 5, { transactions });
+    const answer = await client.request(addPartitionsToTxn, 5, { transactions });
     return answer?.resultsByTransaction.map(({ transactionalId, topicResults }) => [
       transactionalId,
       topicResults[0]?.resultsByPartition[0]?.partitionErrorCode,
@@ -177,7 +177,7 @@ test('InitProducerId with the current epoch bumps it, unless the producer was fe
   const who = await open(client);
   const goOn = async ({ id: transactionalId, producerId, producerEpoch }: Writer, version = 5) => {
     const asked = { transactionalId, transactionTimeoutMs: 60_000, producerId, producerEpoch };
-    const answer = await client.ask(initProducerId, version, asked);
+    const answer = await client.request(initProducerId, version, asked);
     return [answer?.errorCode, answer?.producerId, answer?.producerEpoch];
   };
   const next = [errors.NONE, who.producerId, who.producerEpoch + 1];
@@ -192,7 +192,7 @@ test('a timed-out transaction is aborted and its producer fenced', async (t) => 
   const client = await wire(t);
   const topic = await newTopic(client);
   const asked = { transactionalId: newId(), transactionTimeoutMs: 200, producerId: -1, producerEpoch: -1 };
-  const { producerId = -1, producerEpoch = -1 } = (await client.ask(initProducerId, 5, asked)) ?? {};
+  const { producerId = -1, producerEpoch = -1 } = (await client.request(initProducerId, 5, asked)) ?? {};
   const who = { id: asked.transactionalId, producerId, producerEpoch };
   t.is(await write(client, topic, who, 0, ['slow']), errors.NONE);
   // Count polls instead of time, to tolerate a stalled machine.
@@ -218,9 +218,9 @@ test('read_committed hides open and aborted records from Kafka and native client
   await write(client, topic, kept, 1, ['kept 2']);
   await finish(client, undone, false);
   await finish(client, kept, true);
-  await client.ask(produce, 9, produced(topic, batch({ values: ['plain 5'] })));
+  await client.request(produce, 9, produceRequest(topic, batch({ values: ['plain 5'] })));
   await write(client, topic, hanging, 0, ['open 6']);
-  await client.ask(produce, 9, produced(topic, batch({ values: ['plain 7'] })));
+  await client.request(produce, 9, produceRequest(topic, batch({ values: ['plain 7'] })));
   t.deepEqual(await read(client, topic, 1), {
     offsets: [0, 1, 2, 3, 4, 5],
     stable: 6,
@@ -252,14 +252,17 @@ test('OffsetForLeaderEpoch and DeleteRecords ignore the last stable offset', asy
   t.is(await write(client, topic, await open(client), 0, ['open', 'open']), errors.NONE);
   const leaderEpoch = await leaderEpochOf(topic, client);
   const ofEpoch = [{ partition: 0, currentLeaderEpoch: -1, leaderEpoch }];
-  const epoch = await client.ask(offsetForLeaderEpoch, 4, { replicaId: -1, topics: [{ topic, partitions: ofEpoch }] });
+  const epoch = await client.request(offsetForLeaderEpoch, 4, {
+    replicaId: -1,
+    topics: [{ topic, partitions: ofEpoch }],
+  });
   t.like(
     epoch?.topics[0]?.partitions[0],
     { errorCode: 0, endOffset: 2 },
     'a lower offset would look like log truncation',
   );
   const topics = [{ name: topic, partitions: [{ partitionIndex: 0, offset: -1 }] }];
-  const gone = await client.ask(deleteRecords, 2, { topics, timeoutMs: 60_000 });
+  const gone = await client.request(deleteRecords, 2, { topics, timeoutMs: 60_000 });
   t.like(gone?.topics[0]?.partitions[0], { errorCode: 0, lowWatermark: 2 });
 });
 
@@ -269,10 +272,10 @@ test('a waiting read_committed fetch completes when the transaction ends', async
   const who = await open(client);
   await write(client, topic, who, 0, ['one']);
   const request = {
-    ...fetching(topic, [{ partition: 0, fetchOffset: 0 }], { maxWaitMs: WAIT_MS_MAX }),
+    ...fetchRequest(topic, [{ partition: 0, fetchOffset: 0 }], { maxWaitMs: WAIT_MS_MAX }),
     isolationLevel: 1,
   };
-  const waiting = reader.ask(fetch, 12, request);
+  const waiting = reader.request(fetch, 12, request);
   await finish(client, who, true);
   t.is((await waiting)?.responses[0]?.partitions[0]?.lastStableOffset, 2);
 });
@@ -283,7 +286,7 @@ const place = (name: string, committedOffset: number) => [
 async function committed(by: Wire, groupId: string, topic: string, requireStable: boolean) {
   const topics = [{ name: topic, topicId: NO_UUID, partitionIndexes: [0] }];
   const groups = [{ groupId, memberId: null, memberEpoch: -1, topics }];
-  const part = (await by.ask(offsetFetch, 9, { groups, requireStable }))?.groups[0]?.topics[0]?.partitions[0];
+  const part = (await by.request(offsetFetch, 9, { groups, requireStable }))?.groups[0]?.topics[0]?.partitions[0];
   return part?.errorCode === errors.NONE ? part.committedOffset : part?.errorCode;
 }
 
@@ -295,12 +298,12 @@ test('offsets are committed with their transaction, or not at all', async (t) =>
   const { id: transactionalId, producerId, producerEpoch } = who;
   const asked = { transactionalId, groupId, producerId, topics: place(topic, 5) };
   const commit = async (epoch: number, version: number) => {
-    const answer = await client.ask(txnOffsetCommit, version, { ...asked, producerEpoch: epoch });
+    const answer = await client.request(txnOffsetCommit, version, { ...asked, producerEpoch: epoch });
     return answer?.topics[0]?.partitions[0]?.errorCode;
   };
   t.is(await commit(producerEpoch, 4), errors.TRANSACTION_ABORTABLE, 'the group has not been added');
   t.is(await commit(producerEpoch, 3), errors.INVALID_TXN_STATE, 'the error code for older versions');
-  const joined = await client.ask(addOffsetsToTxn, 3, { transactionalId, producerId, producerEpoch, groupId });
+  const joined = await client.request(addOffsetsToTxn, 3, { transactionalId, producerId, producerEpoch, groupId });
   t.is(joined?.errorCode, errors.NONE);
   t.is(await commit(producerEpoch, 3), errors.NONE);
   t.is(await committed(client, groupId, topic, false), -1);
@@ -322,10 +325,10 @@ test('transaction version 1: a delayed offset commit does not enter the next tra
   const { id: transactionalId, producerId, producerEpoch } = who;
   const commit = async (by: Wire, offset: number) => {
     const asked = { transactionalId, groupId, producerId, producerEpoch, topics: place(topic, offset) };
-    return (await by.ask(txnOffsetCommit, 3, asked))?.topics[0]?.partitions[0]?.errorCode;
+    return (await by.request(txnOffsetCommit, 3, asked))?.topics[0]?.partitions[0]?.errorCode;
   };
   const joinGroup = async (by: Wire) =>
-    (await by.ask(addOffsetsToTxn, 3, { transactionalId, producerId, producerEpoch, groupId }))?.errorCode;
+    (await by.request(addOffsetsToTxn, 3, { transactionalId, producerId, producerEpoch, groupId }))?.errorCode;
   t.is(await joinGroup(old), errors.NONE);
   const client = await laterWire(t);
   t.is(await commit(client, 5), errors.NONE, 'a retry on a new connection');
@@ -347,7 +350,7 @@ test('an invalid timeout, an invalid transactional id and a control batch are re
   const topic = await newTopic(client);
   const asked = { producerId: -1, producerEpoch: -1 };
   const init = async (transactionalId: string, transactionTimeoutMs: number) =>
-    (await client.ask(initProducerId, 5, { ...asked, transactionalId, transactionTimeoutMs }))?.errorCode;
+    (await client.request(initProducerId, 5, { ...asked, transactionalId, transactionTimeoutMs }))?.errorCode;
   t.is(await init('a', 900_001), errors.INVALID_TRANSACTION_TIMEOUT);
   t.is(await init('a', 0), errors.INVALID_TRANSACTION_TIMEOUT);
   t.is(await init('', 1_000), errors.INVALID_REQUEST);
@@ -355,7 +358,7 @@ test('an invalid timeout, an invalid transactional id and a control batch are re
   const who = await open(client);
   t.is((await finish(client, { ...who, id: '' }, true))?.errorCode, errors.INVALID_REQUEST);
   t.deepEqual(await join(client, topic, { ...who, id: '' }), [errors.INVALID_REQUEST]);
-  const nameless = await client.ask(describeTransactions, 0, { transactionalIds: [''] });
+  const nameless = await client.request(describeTransactions, 0, { transactionalIds: [''] });
   t.is(nameless?.transactionStates[0]?.errorCode, errors.INVALID_REQUEST);
   t.is((await finish(client, { ...who, id: 'nobody' }, true))?.errorCode, errors.INVALID_PRODUCER_ID_MAPPING);
   t.is(
@@ -365,9 +368,9 @@ test('an invalid timeout, an invalid transactional id and a control batch are re
   const bytes = records(who, 0, ['forged']);
   writeInt16(bytes, 21, 0x30);
   writeInt32(bytes, 17, crc32c(bytes.subarray(21)));
-  const forged = await client.ask(produce, 12, { ...produced(topic, bytes), transactionalId: who.id });
+  const forged = await client.request(produce, 12, { ...produceRequest(topic, bytes), transactionalId: who.id });
   t.is(forged?.responses[0]?.partitionResponses[0]?.errorCode, errors.INVALID_RECORD);
-  const plain = await client.ask(produce, 12, produced(topic, records(who, 0, ['no id'])));
+  const plain = await client.request(produce, 12, produceRequest(topic, records(who, 0, ['no id'])));
   t.is(plain?.responses[0]?.partitionResponses[0]?.errorCode, errors.TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
   const wrong = [errors.OPERATION_NOT_ATTEMPTED, errors.UNKNOWN_TOPIC_OR_PARTITION];
   t.deepEqual(await join(client, topic, who, 3, [0, 9]), wrong);

@@ -7,13 +7,13 @@ import { offsetCommit } from '../../../src/protocols/kafka/calls/offset-commit.t
 import { txnOffsetCommit } from '../../../src/protocols/kafka/calls/txn-offset-commit.ts';
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
-import { newTopic } from './asking.ts';
-import { beating, committing, joining, newGroup } from './group-asking.ts';
-import { nodeByHand } from './own-node.ts';
-import { open } from './transaction-asking.ts';
+import { commitRequest, heartbeatRequest, joinRequest, newGroup } from './group-requests.ts';
+import { inProcessNode } from './own-node.ts';
+import { newTopic } from './requests.ts';
+import { open } from './transaction-requests.ts';
 import type { Wire } from './wire.ts';
 
-const { wire } = nodeByHand({ 'groups.initialRebalanceMs': 0 });
+const { wire } = inProcessNode({ 'groups.initialRebalanceMs': 0 });
 
 interface Member {
   readonly groupId: string;
@@ -22,13 +22,13 @@ interface Member {
 /** Initializes a producer and returns a function that sends TxnOffsetCommit for a member. */
 async function committer(by: Wire, name: string) {
   const { id: transactionalId, producerId, producerEpoch } = await open(by);
-  const described = await by.ask(metadata, 12, { topics: [{ topicId: NO_UUID, name }] });
+  const described = await by.request(metadata, 12, { topics: [{ topicId: NO_UUID, name }] });
   const topicId = described?.topics[0]?.topicId ?? '';
   return async (member: Member, generationIdOrMemberEpoch: number, version = 5) => {
-    const asked = committing(name, 5, { ...member, generationIdOrMemberEpoch });
+    const asked = commitRequest(name, 5, { ...member, generationIdOrMemberEpoch });
     const topics = asked.topics.map((topic) => ({ ...topic, topicId }));
     const who = { transactionalId, producerId, producerEpoch };
-    const answer = await by.ask(txnOffsetCommit, version, { ...asked, ...who, topics });
+    const answer = await by.request(txnOffsetCommit, version, { ...asked, ...who, topics });
     return answer?.topics[0]?.partitions[0]?.errorCode;
   };
 }
@@ -38,7 +38,7 @@ test('a stale member epoch is reported as the non-fatal ILLEGAL_GENERATION befor
   const topic = await newTopic(client, 2);
   const commit = await committer(client, topic);
   const one = { groupId: newGroup(), memberId: 'one' };
-  const heartbeat = (more: object) => client.ask(consumerGroupHeartbeat, 1, beating(one.groupId, more));
+  const heartbeat = (more: object) => client.request(consumerGroupHeartbeat, 1, heartbeatRequest(one.groupId, more));
   const epoch = (await heartbeat({ ...one, subscribedTopicNames: [topic] }))?.memberEpoch ?? -1;
   t.is(await commit(one, epoch), errors.NONE);
   await heartbeat({ ...one, memberEpoch: epoch, subscribedTopicNames: [topic, 'another'] });
@@ -59,9 +59,9 @@ test('a member that awaits its assignment can commit only in a transaction', asy
   const topic = await newTopic(client, 2);
   const commit = await committer(client, topic);
   const groupId = newGroup();
-  const { memberId = '', generationId = -1 } = (await client.ask(joinGroup, 3, joining(groupId, topic))) ?? {};
-  const plain = committing(topic, 5, { groupId, memberId, generationIdOrMemberEpoch: generationId });
-  const refused = await client.ask(offsetCommit, 8, plain);
+  const { memberId = '', generationId = -1 } = (await client.request(joinGroup, 3, joinRequest(groupId, topic))) ?? {};
+  const plain = commitRequest(topic, 5, { groupId, memberId, generationIdOrMemberEpoch: generationId });
+  const refused = await client.request(offsetCommit, 8, plain);
   t.is(refused?.topics[0]?.partitions[0]?.errorCode, errors.REBALANCE_IN_PROGRESS);
   t.is(await commit({ groupId, memberId }, generationId), errors.NONE);
   t.is(await commit({ groupId, memberId }, generationId - 1), errors.ILLEGAL_GENERATION);

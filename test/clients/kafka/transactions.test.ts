@@ -15,8 +15,8 @@ import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
 import { LONG } from '../../long.ts';
 import { TestNode } from '../../node/harness.ts';
-import { newTopic } from './asking.ts';
-import { finish as end, open, read, write } from './transaction-asking.ts';
+import { newTopic } from './requests.ts';
+import { finish as end, open, read, write } from './transaction-requests.ts';
 import { Wire } from './wire.ts';
 
 const MESSAGES = LONG ? 100_000 : 600;
@@ -188,7 +188,7 @@ test('a transaction left open by a node kill can be committed with its offsets',
     producerEpoch,
     topics: [{ name: topic, topicId: NO_UUID, partitions }],
   };
-  const pending = await before.ask(txnOffsetCommit, 5, offsets);
+  const pending = await before.request(txnOffsetCommit, 5, offsets);
   t.is(pending?.topics[0]?.partitions[0]?.errorCode, errors.NONE);
   await node.kill();
   await node.startAgain();

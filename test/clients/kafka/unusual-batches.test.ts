@@ -8,18 +8,18 @@ import { createTopics } from '../../../src/protocols/kafka/calls/create-topics.t
 import { listOffsets } from '../../../src/protocols/kafka/calls/list-offsets.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
 import { datedBatch } from '../../model/batches.ts';
-import { append, fetched, newName } from './asking.ts';
-import { nodeByHand } from './own-node.ts';
+import { inProcessNode } from './own-node.ts';
+import { append, fetched, newName } from './requests.ts';
 import type { Wire } from './wire.ts';
 
-const { wire } = nodeByHand({ 'topics.engine': 'local', memory: 320 * MIB });
+const { wire } = inProcessNode({ 'topics.engine': 'local', memory: 320 * MIB });
 const COMPACTED = { 'cleanup.policy': 'compact' };
 
 async function createTopic(client: Wire, config: Readonly<Record<string, string>> = {}): Promise<string> {
   const name = newName();
   const configs = Object.entries(config).map(([key, value]) => ({ name: key, value }));
   const topics = [{ name, numPartitions: 1, replicationFactor: -1, assignments: [], configs }];
-  const response = await client.ask(createTopics, 7, { topics, timeoutMs: 60_000, validateOnly: false });
+  const response = await client.request(createTopics, 7, { topics, timeoutMs: 60_000, validateOnly: false });
   if (response?.topics[0]?.errorCode !== errors.NONE) throw new Error(`${response?.topics[0]?.errorMessage}`);
   return name;
 }
@@ -39,7 +39,7 @@ for (const codec of CODECS) {
         t.is(Number(readMaxTimestamp(stored)), now + 20);
         t.is(checkBatch(stored, crc32c), null);
         const topics = [{ name, partitions: [{ partitionIndex: 0, timestamp: now + 15 }] }];
-        const response = await client.ask(listOffsets, 9, { replicaId: -1, isolationLevel: 0, topics });
+        const response = await client.request(listOffsets, 9, { replicaId: -1, isolationLevel: 0, topics });
         t.like(response?.topics[0]?.partitions[0], { offset: 1, timestamp: now + 20 });
       }
   });

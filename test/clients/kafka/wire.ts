@@ -20,7 +20,7 @@ export class Wire {
   #bytes: Buffer = Buffer.alloc(0);
   #correlation = 0;
   /** Correlation ids of the responses, in order of arrival. */
-  readonly answered: number[] = [];
+  readonly correlationIds: number[] = [];
   readonly closed: Promise<void>;
 
   private constructor(socket: Socket) {
@@ -50,7 +50,7 @@ export class Wire {
   }
 
   /** Stops reading from the socket. */
-  deafen(): void {
+  stopReading(): void {
     this.#socket.pause();
   }
 
@@ -68,13 +68,13 @@ export class Wire {
   }
 
   /** @returns the response, or null if the connection closed. */
-  async ask<Q extends Members, S extends Members>(
+  async request<Q extends Members, S extends Members>(
     call: Call<Q, S>,
     version: number,
     request: WriteOf<Q>,
   ): Promise<ReadOf<S> | null> {
     this.send(this.frame(call, version, request));
-    const answer = await this.answer();
+    const answer = await this.nextResponse();
     if (answer === null) return null;
     const reading = new Reader(answer, 8);
     if (version >= call.flexible && call.key !== API_VERSIONS_KEY) reading.tagged([], {});
@@ -85,7 +85,7 @@ export class Wire {
   }
 
   /** Returns the next response frame with its length prefix, or null if the connection closed. */
-  answer(): Promise<Uint8Array | null> {
+  nextResponse(): Promise<Uint8Array | null> {
     const frame = this.#frames.shift();
     if (frame !== undefined || this.#over) return Promise.resolve(frame ?? null);
     return new Promise((resolve, reject) => {
@@ -103,7 +103,7 @@ export class Wire {
       const end = 4 + this.#bytes.readInt32BE(0);
       const frame = Uint8Array.from(this.#bytes.subarray(0, end));
       this.#bytes = this.#bytes.subarray(end);
-      this.answered.push(Buffer.from(frame.buffer).readInt32BE(4));
+      this.correlationIds.push(Buffer.from(frame.buffer).readInt32BE(4));
       const asked = this.#asked.shift();
       if (asked === undefined) this.#frames.push(frame);
       else asked(frame);

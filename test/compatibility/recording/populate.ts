@@ -7,10 +7,10 @@ import { consumerGroupHeartbeat } from '../../../src/protocols/kafka/calls/consu
 import { deleteRecords } from '../../../src/protocols/kafka/calls/delete-records.ts';
 import { offsetCommit } from '../../../src/protocols/kafka/calls/offset-commit.ts';
 import { txnOffsetCommit } from '../../../src/protocols/kafka/calls/txn-offset-commit.ts';
-import { append, batch, fetched } from '../../clients/kafka/asking.ts';
-import { alter, operations, resources } from '../../clients/kafka/config-asking.ts';
-import { beating, committing, member } from '../../clients/kafka/group-asking.ts';
-import { finish, open, write } from '../../clients/kafka/transaction-asking.ts';
+import { alter, operations, resources } from '../../clients/kafka/config-requests.ts';
+import { commitRequest, heartbeatRequest, member } from '../../clients/kafka/group-requests.ts';
+import { append, batch, fetched } from '../../clients/kafka/requests.ts';
+import { finish, open, write } from '../../clients/kafka/transaction-requests.ts';
 import { Wire } from '../../clients/kafka/wire.ts';
 import type { TestNode } from '../../node/harness.ts';
 
@@ -25,10 +25,11 @@ export async function populate(node: TestNode): Promise<void> {
   await node.startAgain();
   wire = await Wire.connect(node.kafkaPort);
   await storeConfigs(wire);
-  for (const groupId of ['classic', 'consumer']) await wire.ask(offsetCommit, 9, committing('orders', 1, { groupId }));
+  for (const groupId of ['classic', 'consumer'])
+    await wire.request(offsetCommit, 9, commitRequest('orders', 1, { groupId }));
   await member(wire, 'classic', 'orders');
   const subscription = { memberId: 'member', instanceId: 'instance', subscribedTopicNames: ['orders'] };
-  await wire.ask(consumerGroupHeartbeat, 1, beating('consumer', subscription));
+  await wire.request(consumerGroupHeartbeat, 1, heartbeatRequest('consumer', subscription));
   await transact(wire, 'unfinished', 4, null);
   equal((await append(wire, 'orders', batch({ values: ['last before the kill'] })))?.errorCode, 0);
   wire.end();
@@ -53,7 +54,7 @@ async function storeRecords(node: TestNode, wire: Wire): Promise<void> {
     for (const key of ['a', 'b']) await producer.send({ topic: 'compacted', key, value });
   await client.close();
   const topics = [{ name: 'orders', partitions: [{ partitionIndex: 0, offset: 1 }] }];
-  await wire.ask(deleteRecords, 2, { topics, timeoutMs: 60_000 });
+  await wire.request(deleteRecords, 2, { topics, timeoutMs: 60_000 });
   for (let polls = 0; polls < 300; polls++) {
     const { parts } = await fetched(wire, 'compacted', [{ partition: 0, fetchOffset: 0 }]);
     if (!Buffer.from(parts[0]?.records ?? []).includes('stale')) return;
@@ -66,8 +67,8 @@ async function storeRecords(node: TestNode, wire: Wire): Promise<void> {
 async function transact(wire: Wire, transactionalId: string, offset: number, commit: boolean | null): Promise<void> {
   const producer = await open(wire, transactionalId);
   equal(await write(wire, 'payments', producer, 0, [transactionalId]), 0);
-  await wire.ask(txnOffsetCommit, 5, {
-    ...committing('orders', offset, { groupId: 'billing' }),
+  await wire.request(txnOffsetCommit, 5, {
+    ...commitRequest('orders', offset, { groupId: 'billing' }),
     ...producer,
     transactionalId,
   });
@@ -83,5 +84,5 @@ async function storeConfigs(wire: Wire): Promise<void> {
     value: 50,
     remove: false,
   }));
-  await wire.ask(alterClientQuotas, 1, { entries: [{ entity, ops }], validateOnly: false });
+  await wire.request(alterClientQuotas, 1, { entries: [{ entity, ops }], validateOnly: false });
 }

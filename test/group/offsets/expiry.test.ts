@@ -5,7 +5,7 @@ import { commit as decide } from '../../../src/group/offsets/offsets.ts';
 import type { CommittedEntry } from '../../../src/group/record.ts';
 import { id } from '../../../src/model/ids.ts';
 import { ClassicWorld, INITIAL_MS } from '../classic-world.ts';
-import { GROUP, MachineWorld, Pretender } from '../machine-world.ts';
+import { FakeConsumer, GROUP, MachineWorld } from '../machine-world.ts';
 
 const RETENTION_MS = 1_000;
 
@@ -36,7 +36,7 @@ test('offsets of an empty group expire by commit time, and the group is deleted 
 
 test('retention counts from when the group was found empty, across a restart', (t) => {
   const world = made();
-  const member = new Pretender('a', ['orders']);
+  const member = new FakeConsumer('a', ['orders']);
   member.join(world);
   commit(world, [1, 0, 5, '', -1, 100]);
   t.deepEqual(left(world, 50_000), [1], 'the topic is subscribed');
@@ -54,7 +54,7 @@ test('a member that joins in time restarts the retention period', (t) => {
   const world = made();
   commit(world, [1, 0, 5, '', -1, 100]);
   t.deepEqual(left(world, 900), [1]);
-  const member = new Pretender('a', ['orders']);
+  const member = new FakeConsumer('a', ['orders']);
   member.join(world);
   t.deepEqual(left(world, 5_000), [1]);
   member.leave(world, -1);
@@ -65,7 +65,7 @@ test('a member that joins in time restarts the retention period', (t) => {
 
 test('offsets of unsubscribed topics expire in a group with members', (t) => {
   const world = made();
-  new Pretender('a', ['orders']).join(world);
+  new FakeConsumer('a', ['orders']).join(world);
   commit(world, [1, 0, 5, '', -1, 100], [2, 0, 5, '', -1, 100]);
   t.deepEqual(left(world, 1_099), [1, 2]);
   t.deepEqual(left(world, 1_100), [1]);
@@ -105,7 +105,7 @@ test('offsets of deleted topics expire in a classic group', (t) => {
   const generation = { generation: 1, protocolType: 'consumer', protocol: 'range', leader: 'a' };
   groups.apply({ group: GROUP, type: 'generation', ...generation });
   groups.apply({ group: GROUP, type: 'assigned', member: 'a', ...who, ...told, places: null, owned: [] });
-  groups.barriers.restore(groups.all(), 1);
+  groups.classicGroups.restore(groups.all(), 1);
   // Topic 9 does not exist, as when a transaction commits after its topic was deleted.
   commit(world, [1, 0, 5, '', -1, 100], [9, 0, 5, '', -1, 100]);
   t.deepEqual(left(world, 1_099), [1, 9]);

@@ -8,11 +8,11 @@ import { compress, decompress } from '../../../src/compression/compression.ts';
 import { OpenBatch, rewriteBatch } from '../../../src/log/compaction/batch-filter.ts';
 import { type CompactionTools, filterPiece, noteKeys } from '../../../src/log/compaction/cleaner.ts';
 import { keysMax, OffsetMap } from '../../../src/log/compaction/offset-map.ts';
-import { ENTRY_BYTES, readEntry, SIDECAR_SEED, writeEntry } from '../../../src/log/format/entry.ts';
+import { ENTRY_BYTES, INDEX_SEED, readEntry, writeEntry } from '../../../src/log/format/entry.ts';
 import {
   CODECS,
-  crcHolds,
   DELETE_HORIZON_FLAG,
+  hasValidCrc,
   LOG_APPEND_TIME_FLAG,
   readAttributes,
   readBaseOffset,
@@ -55,7 +55,7 @@ function pieceOf(batches: readonly Uint8Array[]): { bytes: Uint8Array; entries: 
     const base = readBaseOffset(batch);
     const place = { partition: id(64), base, next: readNextOffset(batch), segment: id(0), position } as never as object;
     const about = { length: batch.length, epoch: 0, maxTimestamp: 0, crc: readCrc(batch), durable: 0, flags: 0 };
-    writeEntry(entries, index * ENTRY_BYTES, { ...place, ...about } as never, SIDECAR_SEED, crc32c);
+    writeEntry(entries, index * ENTRY_BYTES, { ...place, ...about } as never, INDEX_SEED, crc32c);
     position += batch.length;
   }
   return { bytes: Uint8Array.from(Buffer.concat(batches)), entries };
@@ -99,7 +99,7 @@ test('retained records keep their offset, timestamp, key, value and headers', (t
         let index = 0;
         const stays = (): boolean => choices[index++]?.[1] === true;
         const written = rewriteBatch(open, { stays, horizon: horizon ?? -1 }, tools, crc32c);
-        t.true(crcHolds(written, 0, crc32c));
+        t.true(hasValidCrc(written, 0, crc32c));
         t.is(readNextOffset(written), readNextOffset(batch));
         t.is((readAttributes(written) & DELETE_HORIZON_FLAG) !== 0, horizon !== null);
         if (horizon !== null) t.is(Number(readBaseTimestamp(written)), horizon);
@@ -225,5 +225,5 @@ test('an emptied batch is kept only at the end of its segment', (t) => {
   const last = filterPiece({ ...filter, ...times, end: id(1) } as never, tools).bytes;
   t.is(readRecordCount(last), 0);
   t.is(Number(readNextOffset(last)), 1);
-  t.true(crcHolds(last, 0, crc32c));
+  t.true(hasValidCrc(last, 0, crc32c));
 });

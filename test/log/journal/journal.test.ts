@@ -61,7 +61,7 @@ test('batches submitted together share a group even when the journal is idle', (
   write(journal);
   for (const partition of [65, 66, 67]) journal.store(store(partition, 0));
   t.deepEqual(take(journal), [], 'storing alone does not start a write');
-  journal.goOn();
+  journal.advance();
   const effects = take(journal);
   t.deepEqual(kinds(effects), ['write']);
   t.like(readHeader(groupOf(effects), 0, crc32c), { count: 3, number: 2 });
@@ -201,7 +201,7 @@ test('a partition that fails before storing anything restarts with a usable writ
   write(journal);
   const { era: second } = journal.forget(id(64));
   journal.abandon(id(64), second, fault('STORAGE_FAILED', 'its segment failed'), 'client 64');
-  journal.goOn();
+  journal.advance();
   t.deepEqual(kinds(take(journal)), ['failed']);
   const { era: third } = journal.forget(id(64));
   t.true(third > second);
@@ -346,7 +346,7 @@ test('ENOSPC scans the queue once, not once per rejected batch', (t) => {
   const journal = begin();
   const refused = Array.from({ length: 100 }, (_, at) => store(64 + at, 0));
   for (const request of refused) journal.store(request);
-  journal.goOn();
+  journal.advance();
   journal.prepared(null);
   const number = numberOf(take(journal));
   let looks = 0;
@@ -361,7 +361,7 @@ test('ENOSPC scans the queue once, not once per rejected batch', (t) => {
   looks = 0;
   journal.written({ full: true, message: 'ENOSPC' }, number);
   t.is(looks, 100);
-  journal.goOn();
+  journal.advance();
   t.is(clientsOf(take(journal), 'failed').length, 100);
 });
 

@@ -1,7 +1,7 @@
 /** Journal recovery: telling valid groups, torn tails and damage apart. */
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
-import { type FileReport, FileScan, judge, reportGroup } from '../../../src/log/journal/scan.ts';
+import { classifyFiles, type FileReport, FileScan, reportGroup } from '../../../src/log/journal/scan.ts';
 import { KIB } from '../../../src/model/limits.ts';
 import { begin, give, groupOf, store, take, written } from '../journals.ts';
 
@@ -20,7 +20,7 @@ function file(sequence: number, groups: readonly Group[]): FileReport {
 }
 
 test('corruption is a torn tail after the last durable group, and damage before it', (t) => {
-  const [torn] = judge([
+  const [torn] = classifyFiles([
     file(1, [
       { number: 1, durable: 0 },
       { number: 2, durable: 1 },
@@ -28,7 +28,7 @@ test('corruption is a torn tail after the last durable group, and damage before 
     ]),
   ]);
   t.like(torn, { cutAt: 8_192, numbers: [1, 3], damaged: [] });
-  const [damaged] = judge([
+  const [damaged] = classifyFiles([
     file(1, [
       { number: 1, durable: 0 },
       { number: 2, durable: 1, clean: false },
@@ -36,14 +36,14 @@ test('corruption is a torn tail after the last durable group, and damage before 
     ]),
   ]);
   t.like(damaged, { cutAt: null, numbers: [1, 4], damaged: [2] });
-  const [missing] = judge([
+  const [missing] = classifyFiles([
     file(1, [
       { number: 1, durable: 0 },
       { number: 3, durable: 2 },
     ]),
   ]);
   t.like(missing, { cutAt: null, damaged: [2] });
-  const [hole] = judge([
+  const [hole] = classifyFiles([
     file(1, [
       { number: 1, durable: 0 },
       { number: 3, durable: 0 },
@@ -53,7 +53,7 @@ test('corruption is a torn tail after the last durable group, and damage before 
 });
 
 test('groups superseded by a later file are ignored, even if corrupt', (t) => {
-  const [first, second] = judge([
+  const [first, second] = classifyFiles([
     file(1, [
       { number: 1, durable: 0 },
       { number: 2, durable: 1, clean: false },
@@ -89,7 +89,7 @@ test('a replacement chain takes effect only when it is complete and intact', (t)
     [[{ ...first, continued: false, clean: false }], false],
     [[{ number: 3, durable: 1 }], false],
   ] as const) {
-    const judged = judge([failed, file(2, groups)]);
+    const judged = classifyFiles([failed, file(2, groups)]);
     t.deepEqual(judged[0]?.numbers, isThere ? [1, 2] : [1, 3]);
     t.is(judged[1]?.cutAt, isThere ? null : 0);
   }

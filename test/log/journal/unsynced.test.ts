@@ -38,7 +38,7 @@ const isContinued = (effects: readonly Effect[]): boolean | undefined =>
 function failed(t: ExecutionContext): Journal<string> {
   const journal = begin(4 * MIB);
   for (const partition of LAZY) journal.store(lazily(partition));
-  journal.goOn();
+  journal.advance();
   journal.prepared(null);
   t.deepEqual(clientsOf(write(journal)), ['client 65', 'client 66']);
   journal.syncDue();
@@ -65,7 +65,7 @@ test('a replacement chain is acknowledged only when its last group is durable', 
   const journal = failed(t);
   const body = new Uint8Array(300 * KIB);
   for (const partition of LAZY) journal.store(again(partition, { body }));
-  journal.goOn();
+  journal.advance();
   t.true(isContinued(take(journal)));
   written(journal, null, 1);
   const last = take(journal);
@@ -82,7 +82,7 @@ test('resubmitted batches and their successors are written despite low disk spac
   journal.refuse({ code: 'DISK_FULL', message: 'nearly' } as never);
   for (const partition of LAZY) journal.store(again(partition));
   journal.store({ ...store(66, 1), era: 2 });
-  journal.goOn();
+  journal.advance();
   t.true(kinds(take(journal)).includes('write'));
 });
 
@@ -91,7 +91,7 @@ test('a replacement chain stays in one file beyond the size limit', (t) => {
   const body = new Uint8Array(450 * KIB);
   for (let base = 1; base < 12; base++) journal.store(store(PROMPT, base, { body }));
   for (const partition of LAZY) journal.store(again(partition, { body }));
-  journal.goOn();
+  journal.advance();
   let groups = 0;
   for (let effects = take(journal); !kinds(effects).includes('replaced'); effects = take(journal)) {
     t.deepEqual(kinds(effects.filter(({ kind }) => kind !== 'prepare')), ['write']);
@@ -106,7 +106,7 @@ test('an empty group ends a chain whose remaining batches were discarded', (t) =
   const journal = failed(t);
   const body = new Uint8Array(300 * KIB);
   for (const partition of LAZY) journal.store(again(partition, { body }));
-  journal.goOn();
+  journal.advance();
   take(journal);
   journal.abandon(id(66), 2, { code: 'STORAGE_FAILED', message: 'its segment failed' } as never, 'client 66');
   written(journal, null, 1);
@@ -123,7 +123,7 @@ test('lost data is awaited again if the replacement fails with EIO or ENOSPC', (
     const journal = failed(t);
     const body = new Uint8Array(300 * KIB);
     for (const partition of LAZY) journal.store(again(partition, { body }));
-    journal.goOn();
+    journal.advance();
     take(journal);
     written(journal, null, 1);
     take(journal);
@@ -145,8 +145,8 @@ test('the journal stops waiting for a partition that flushed, restarted without 
       t.like(journal.forget(id(66)), { owed: id(1) });
       journal.release();
       t.deepEqual(take(journal), []);
-      journal.owes(id(66), 0);
-      journal.goOn();
+      journal.limitResubmission(id(66), 0);
+      journal.advance();
     },
     (journal) => {
       journal.remind();
@@ -166,17 +166,17 @@ test('the journal stops waiting for a partition that flushed, restarted without 
 test('a partition that fails after resubmitting does not block the journal', (t) => {
   const journal = begin();
   for (const partition of LAZY) journal.store(lazily(partition));
-  journal.goOn();
+  journal.advance();
   journal.prepared(null);
   write(journal);
   journal.syncDue();
   synced(journal, EIO);
   for (const partition of LAZY) journal.store(again(partition));
-  journal.goOn();
+  journal.advance();
   journal.prepared(null);
   t.deepEqual(clientsOf(write(journal)), ['client 65', 'client 66']);
   journal.abandon(id(66), 2, { code: 'STORAGE_FAILED', message: 'its segment failed' } as never, 'client 66');
-  journal.goOn();
+  journal.advance();
   synced(journal, null);
   t.deepEqual(clientsOf(take(journal), 'failed'), ['client 66']);
   give(journal, store(PROMPT, 0));

@@ -43,7 +43,7 @@ test('a steady stream of large batches is indexed and its memory released', (t) 
   let most = 0;
   for (let round = 0; round < 400; round++) {
     const work = flushing.nextWrite();
-    const proof = flushing.nextProof();
+    const proof = flushing.nextMetadataWork();
     t.truthy(work, 'a batch waits for its segment');
     // Append before completing the write, so that a batch is always pending.
     append();
@@ -71,13 +71,13 @@ test('the manifest has no gap when a segment fails before its predecessor is ful
   };
   append();
   flushing.want(1);
-  for (let step = 0; step < 6; step++) finish(flushing.nextWrite() ?? flushing.nextProof());
+  for (let step = 0; step < 6; step++) finish(flushing.nextWrite() ?? flushing.nextMetadataWork());
   t.is(Number(log.indexedTo()), 1, 'the first batch is indexed');
   // The second batch goes to the same segment, the third opens another, whose file fails.
   append();
   append();
   t.deepEqual(
-    log.segments.map(({ base, listedTo }) => [Number(base), Number(listedTo)]),
+    log.segments.map(({ base, indexedTo: listedTo }) => [Number(base), Number(listedTo)]),
     [
       [0, 1],
       [2, 2],
@@ -87,8 +87,8 @@ test('the manifest has no gap when a segment fails before its predecessor is ful
   if (second === undefined) return t.fail('expected two segments');
   log.synced(second, second.bytes);
   flushing.fail(second);
-  for (let step = 0; step < 6 && !flushing.over; step++) finish(flushing.nextProof());
-  finish(flushing.over && manifests.length < 2 ? flushing.nextProof() : null);
+  for (let step = 0; step < 6 && !flushing.over; step++) finish(flushing.nextMetadataWork());
+  finish(flushing.over && manifests.length < 2 ? flushing.nextMetadataWork() : null);
   const last = manifests.at(-1);
   const manifest = last === undefined ? 'none' : decodeManifest(last, crc32c);
   if (typeof manifest === 'string') return t.fail(manifest);

@@ -34,7 +34,7 @@ test('chunks grow with use, but repeated truncation does not leave large, nearly
     log.append(small, 1_000);
     log.journaled(log.logEndOffset, true);
     log.append(small, 1_000);
-    log.cutBack();
+    log.discardUnacknowledged();
   }
   t.is(Number(log.logEndOffset), 200 + rounds, 'acknowledged batches are kept');
   t.true(leased - before <= rounds * 32 * KIB, `${(leased - before) / KIB} KiB for ${rounds} small batches`);

@@ -2,7 +2,7 @@
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import { DIRECT_FLAG, type Entry } from '../../../src/log/format/entry.ts';
-import { PartitionLog, PREFIX_NEEDED } from '../../../src/log/partition/partition-log.ts';
+import { PartitionLog, TAIL_BLOCK_NEEDED } from '../../../src/log/partition/partition-log.ts';
 import { Replay } from '../../../src/log/partition/replay.ts';
 import { fromRecord } from '../../../src/log/partition/segment.ts';
 import { type Epoch, id, type Offset, type PartitionId } from '../../../src/model/ids.ts';
@@ -42,8 +42,8 @@ test('the tail block is read from disk after a direct batch that was journaled t
   }
   const small = entryOf({ base: 1, position: 66_636, length: body.length });
   t.true(replay.wants(small, '0-1'));
-  t.is(replay.take({ entry: small, body, damaged: false }, 1), PREFIX_NEEDED);
-  log.givePrefix(new Uint8Array(66_636 % 4_096).fill(7));
+  t.is(replay.take({ entry: small, body, damaged: false }, 1), TAIL_BLOCK_NEEDED);
+  log.setTailBlock(new Uint8Array(66_636 % 4_096).fill(7));
   t.is(replay.take({ entry: small, body, damaged: false }, 1), 'taken');
   t.is(log.chunks.at(-1)?.memory.bytes[0], 7);
 });
@@ -65,7 +65,7 @@ test('a sealed segment stays sealed when the first batch of its successor is dis
   for (let attempt = 0; attempt < 2; attempt++) {
     log.append(body, 1);
     t.is(Number(log.active?.base), 1, 'recovery would ignore a batch appended to the sealed segment');
-    log.cutBack();
+    log.discardUnacknowledged();
   }
 });
 

@@ -18,7 +18,7 @@ export const calls: readonly AnyCall[] = await Promise.all(
 );
 
 /** Every version of every call. */
-export const editions: readonly (readonly [call: AnyCall, version: number])[] = calls.flatMap((call) => {
+export const callVersions: readonly (readonly [call: AnyCall, version: number])[] = calls.flatMap((call) => {
   const [first, last] = call.versions;
   return Array.from({ length: last - first + 1 }, (_none, index) => [call, first + index] as const);
 });

@@ -9,7 +9,7 @@ import { KafkaFetchSession } from '../../../src/protocols/kafka/fetch-session.ts
 import { serveFetch } from '../../../src/protocols/kafka/serve/fetch.ts';
 import type { Peer } from '../../../src/protocols/kafka/service.ts';
 import { TopicNames } from '../../../src/protocols/kafka/topic-names.ts';
-import { fetching } from '../../clients/kafka/asking.ts';
+import { fetchRequest } from '../../clients/kafka/requests.ts';
 
 const place = { topic: id<never>(7), partition: id<never>(0) };
 const nothing = { begin: id<never>(0), end: id<never>(0), bytes: new Uint8Array(0) };
@@ -20,7 +20,7 @@ test('a read timeout is reported as KAFKA_STORAGE_ERROR', (t) => {
   topics.remember({ name: 'slow', id: place.topic, settings: TOPIC_DEFAULTS });
   const peer = { follower: new KafkaFetchSession(), topics } as unknown as Peer;
   const more = { replicaId: -1, replicaState: { replicaId: -1, replicaEpoch: -1 }, rackId: '', clusterId: null };
-  const request = { ...fetching('slow', []), ...more };
+  const request = { ...fetchRequest('slow', []), ...more };
   const partitions = [
     { partition: 0, fetchOffset: 5, partitionMaxBytes: 1, currentLeaderEpoch: -1, lastFetchedEpoch: -1 },
   ];

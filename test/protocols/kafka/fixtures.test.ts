@@ -11,9 +11,9 @@ import { produce } from '../../../src/protocols/kafka/calls/produce.ts';
 import type { AnyCall, RequestOf } from '../../../src/protocols/kafka/codec/call.ts';
 import {
   API_VERSIONS_KEY,
+  decodeRequest,
   HEAD_BYTES,
   measure,
-  openRequest,
   readHead,
 } from '../../../src/protocols/kafka/codec/frame.ts';
 import { Reader } from '../../../src/protocols/kafka/codec/reader.ts';
@@ -74,7 +74,7 @@ for (const file of files) {
       t.deepEqual(measure(request.subarray(0, HEAD_BYTES), 1 << 20), { ok: true, value: request.length }, what);
       const head = readHead(request);
       t.like(head, { key: call.key, version }, what);
-      t.true(openRequest(call, version, request).ok, what);
+      t.true(decodeRequest(call, version, request).ok, what);
       const body = bodyOf(exchange);
       const from = body.position;
       t.deepEqual(rewritten(call.request.at(version) as Codec<unknown, unknown>, body), request.subarray(from), what);
@@ -95,7 +95,7 @@ function requested<C extends AnyCall>(
 ): { readonly client: string; readonly request: RequestOf<C> } {
   const file = files.find((one) => one.startsWith(client)) ?? '';
   const exchange = exchangesOf(file).findLast((one) => one.call.key === call.key);
-  const opened = exchange && openRequest(call, exchange.version, exchange.request);
+  const opened = exchange && decodeRequest(call, exchange.version, exchange.request);
   if (!opened?.ok) throw new Error(`${client} has no ${call.name}`);
   return opened.value;
 }

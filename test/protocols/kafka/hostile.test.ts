@@ -5,12 +5,12 @@ import { fetch } from '../../../src/protocols/kafka/calls/fetch.ts';
 import { joinGroup } from '../../../src/protocols/kafka/calls/join-group.ts';
 import { metadata } from '../../../src/protocols/kafka/calls/metadata.ts';
 import type { AnyCall } from '../../../src/protocols/kafka/codec/call.ts';
-import { HEAD_BYTES, measure, openRequest } from '../../../src/protocols/kafka/codec/frame.ts';
+import { decodeRequest, HEAD_BYTES, measure } from '../../../src/protocols/kafka/codec/frame.ts';
 import { ELEMENTS_MAX, Reader } from '../../../src/protocols/kafka/codec/reader.ts';
 import type { Codec } from '../../../src/protocols/kafka/codec/schema.ts';
 import { sized } from '../../long.ts';
+import { bodiesOf, varint, withBadLengths } from './bad-lengths.ts';
 import { calls } from './calls.ts';
-import { bodiesOf, liesOf, varint } from './lies.ts';
 
 /** Counts the primitive reads that a codec performs. */
 class Counting extends Reader {
@@ -111,7 +111,7 @@ test('every length or count that exceeds the remaining bytes is rejected', (t) =
   let marks = 0;
   for (const call of calls) {
     for (const [version, body] of bodiesOf(call)) {
-      for (const { at, bytes } of liesOf(call, version, body)) {
+      for (const { at, bytes } of withBadLengths(call, version, body)) {
         const reader = new Counting(bytes);
         (call.request.at(version) as Codec<unknown, never>).read(reader);
         const fine = reader.failed && reader.steps <= 2 * bytes.length + STEPS_AFTER_FAILURE;
@@ -130,7 +130,7 @@ function frameOf(call: AnyCall, version: number, body: readonly number[]): Uint8
   return Uint8Array.from([0, 0, rest.length >> 8, rest.length & 0xff, ...rest]);
 }
 const faultOf = (call: AnyCall, version: number, body: readonly number[]): string => {
-  const opened = openRequest(call, version, frameOf(call, version, body));
+  const opened = decodeRequest(call, version, frameOf(call, version, body));
   return opened.ok ? 'read' : opened.fault.code;
 };
 
@@ -189,7 +189,7 @@ test('invalid UTF-8 is rejected, but a literal U+FFFD is accepted', (t) => {
 
 test('names of Object.prototype are ordinary names', (t) => {
   const name = [...'__proto__'].map((letter) => letter.charCodeAt(0));
-  const opened = openRequest(metadata, 1, frameOf(metadata, 1, [0, 0, 0, 1, 0, name.length, ...name]));
+  const opened = decodeRequest(metadata, 1, frameOf(metadata, 1, [0, 0, 0, 1, 0, name.length, ...name]));
   t.deepEqual(opened.ok && opened.value.request.topics?.map((topic) => topic.name), ['__proto__']);
 });
 
@@ -252,7 +252,7 @@ test('a frame truncated at any point is rejected', (t) => {
   const valid =
     bodiesOf(joinGroup).find(([version, body]) => version === 9 && body.length > 100)?.[1] ?? new Uint8Array(0);
   const whole = frameOf(joinGroup, 9, [...valid]);
-  t.true(openRequest(joinGroup, 9, whole).ok);
+  t.true(decodeRequest(joinGroup, 9, whole).ok);
   for (let length = HEAD_BYTES; length < whole.length; length++)
-    t.false(openRequest(joinGroup, 9, whole.subarray(0, length)).ok, `${length}`);
+    t.false(decodeRequest(joinGroup, 9, whole.subarray(0, length)).ok, `${length}`);
 });

@@ -4,9 +4,9 @@ import fc from 'fast-check';
 import { readInt32, writeInt32 } from '../../../src/model/bytes.ts';
 import { KIB } from '../../../src/model/limits.ts';
 import { type ProduceRequest, produce } from '../../../src/protocols/kafka/calls/produce.ts';
-import { HEAD_BYTES, openRequest, readHead } from '../../../src/protocols/kafka/codec/frame.ts';
+import { decodeRequest, HEAD_BYTES, readHead } from '../../../src/protocols/kafka/codec/frame.ts';
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
-import { LONG_BYTES_MAX, LongProduce, partKeys } from '../../../src/protocols/kafka/long-produce.ts';
+import { LONG_BYTES_MAX, ProduceSplitter, partKeys } from '../../../src/protocols/kafka/long-produce.ts';
 import { sized } from '../../long.ts';
 import { requestFrame } from './frames.ts';
 
@@ -27,18 +27,18 @@ function lengthened(frame: Uint8Array): Uint8Array {
 /** Runs the splitter. Returns its output and part count, or the fault code. */
 function cutUp(bytes: Uint8Array, sizes: readonly number[]) {
   let announced = 0;
-  const cutter = LongProduce.of(bytes, FRAME_BYTES_MAX, () => announced++);
+  const cutter = ProduceSplitter.of(bytes, FRAME_BYTES_MAX, () => announced++);
   if (cutter === null) return null;
   const out: Uint8Array[] = [];
-  for (let at = 0, turn = 0; at < bytes.length && !cutter.over; turn++) {
+  for (let at = 0, turn = 0; at < bytes.length && !cutter.done; turn++) {
     const chunk = bytes.slice(at, at + (sizes[turn % sizes.length] ?? 1));
-    const cut = cutter.cut(chunk);
+    const cut = cutter.split(chunk);
     if (!cut.ok) return cut.fault.code;
     for (const part of cut.value) out.push(part.slice());
     chunk.fill(0xdd);
     at += chunk.length;
   }
-  return { all: new Uint8Array(Buffer.concat(out)), announced, over: cutter.over };
+  return { all: new Uint8Array(Buffer.concat(out)), announced, over: cutter.done };
 }
 
 function* framesIn(bytes: Uint8Array): Generator<Uint8Array> {
@@ -81,7 +81,7 @@ test('each batch becomes its own request with the original fields, followed by a
       const frames = [...framesIn(cut.all)];
       t.deepEqual(frames.pop(), behind);
       t.is(frames.length, cut.announced);
-      const whole = openRequest(produce, version, frame);
+      const whole = decodeRequest(produce, version, frame);
       if (!whole.ok) throw new Error('the original frame is malformed');
       const wanted = whole.value.request.topicData.flatMap(({ partitionData, ...topic }) =>
         partitionData.map((partition) => ({ topic, partition })),
@@ -89,7 +89,7 @@ test('each batch becomes its own request with the original fields, followed by a
       frames.forEach((part, index) => {
         const { key, ...head } = readHead(part);
         t.deepEqual(head, { version, correlation: 7 });
-        const opened = openRequest(produce, version, part);
+        const opened = decodeRequest(produce, version, part);
         if (!opened.ok) throw new Error(opened.fault.message);
         const { topicData, ...about } = opened.value.request;
         t.deepEqual({ ...about, topicData: [] }, { ...whole.value.request, topicData: [] });

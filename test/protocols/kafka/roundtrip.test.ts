@@ -5,7 +5,7 @@ import { Reader } from '../../../src/protocols/kafka/codec/reader.ts';
 import type { Codec } from '../../../src/protocols/kafka/codec/schema.ts';
 import { Writer } from '../../../src/protocols/kafka/codec/writer.ts';
 import { sized } from '../../long.ts';
-import { anyOf, calls, editions } from './calls.ts';
+import { anyOf, calls, callVersions } from './calls.ts';
 
 const writer = new Writer();
 
@@ -18,7 +18,7 @@ function bytesOf(codec: Codec<unknown, unknown>, value: unknown): Uint8Array {
 
 for (const call of calls) {
   test(`${call.name}: requests and responses round-trip in every version`, (t) => {
-    for (const [, version] of editions.filter(([one]) => one === call)) {
+    for (const [, version] of callVersions.filter(([one]) => one === call)) {
       for (const message of [call.request, call.response]) {
         const codec = message.at(version) as Codec<unknown, unknown>;
         fc.assert(
@@ -29,7 +29,7 @@ for (const call of calls) {
             t.deepEqual(codec.read(reader), value);
             t.false(reader.failed);
             t.is(reader.left, 0);
-            t.true(bytes.length - 4 >= codec.least);
+            t.true(bytes.length - 4 >= codec.minBytes);
           }),
           { numRuns: sized(5, 2_000) },
         );

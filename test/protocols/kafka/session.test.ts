@@ -145,9 +145,9 @@ test('an internal failure produces an error response or closes the connection', 
 
 test('the first valid request establishes the session, and the client id is sanitized', (t) => {
   const kafka = session();
-  t.false(kafka.begun);
+  t.false(kafka.established);
   kafka.take(frame(apiVersions, 0, {}, `evil\u001b[2J${'x'.repeat(400)}`), 1);
-  t.true(kafka.begun);
+  t.true(kafka.established);
   t.true(kafka.client.startsWith('evil?[2J'));
   t.is(kafka.client.length, 255);
 });

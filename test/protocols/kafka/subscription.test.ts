@@ -1,7 +1,7 @@
 /** Parsing of subscriptions and assignments in the classic consumer protocol. */
 import test from 'ava';
 import fc from 'fast-check';
-import { readAssignment, subscribed, writeAssignment } from '../../../src/protocols/kafka/subscription.ts';
+import { parseSubscription, readAssignment, writeAssignment } from '../../../src/protocols/kafka/subscription.ts';
 
 const places = fc.array(
   fc.record({
@@ -42,14 +42,14 @@ test('a subscription yields its topics, and from version 1 its owned partitions'
       (...all) => {
         const [topics, held, userData] = all;
         const behind = bare(writeAssignment(held));
-        const reported = subscribed('consumer', subscription(1, topics, behind, userData));
+        const reported = parseSubscription('consumer', subscription(1, topics, behind, userData));
         return t.deepEqual(reported, { topics, owned: held }) === true;
       },
     ),
   );
-  t.deepEqual(subscribed('consumer', subscription(0, ['a'], new Uint8Array(0))), { topics: ['a'], owned: [] });
-  t.deepEqual(subscribed('consumer', subscription(1, ['a'], new Uint8Array(0))), { topics: ['a'], owned: [] });
-  t.deepEqual(subscribed('connect', subscription(0, ['a'], new Uint8Array(0))), { topics: [], owned: null });
+  t.deepEqual(parseSubscription('consumer', subscription(0, ['a'], new Uint8Array(0))), { topics: ['a'], owned: [] });
+  t.deepEqual(parseSubscription('consumer', subscription(1, ['a'], new Uint8Array(0))), { topics: ['a'], owned: [] });
+  t.deepEqual(parseSubscription('connect', subscription(0, ['a'], new Uint8Array(0))), { topics: [], owned: null });
 });
 
 test('truncated or random input never yields more items than it has bytes', (t) => {
@@ -59,13 +59,13 @@ test('truncated or random input never yields more items than it has bytes', (t) 
     bare(writeAssignment([{ topic: 'orders', partitions: [1, 2] }])),
   );
   for (let length = 0; length < whole.length; length++) {
-    const { owned } = subscribed('consumer', whole.subarray(0, length));
+    const { owned } = parseSubscription('consumer', whole.subarray(0, length));
     t.true(owned === null || owned.length === 0, `${length} bytes`);
   }
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 200 }), (bytes) => {
       const read = readAssignment(bytes);
-      const { topics } = subscribed('consumer', bytes);
+      const { topics } = parseSubscription('consumer', bytes);
       return (
         topics.length <= bytes.length && (read ?? []).flatMap(({ partitions }) => partitions).length <= bytes.length
       );
@@ -76,5 +76,5 @@ test('truncated or random input never yields more items than it has bytes', (t) 
 
 test('all topics of a subscription are read, however many there are', (t) => {
   const topics = Array.from({ length: 5_000 }, (_, n) => `topic-${n}`);
-  t.deepEqual(subscribed('consumer', subscription(0, topics, new Uint8Array(0))).topics, topics);
+  t.deepEqual(parseSubscription('consumer', subscription(0, topics, new Uint8Array(0))).topics, topics);
 });

@@ -6,7 +6,7 @@ import { isFaultCode } from '../../../src/model/faults.ts';
 import { FIELDS_BYTES_MAX, FRAME_BYTES_BEFORE_HELLO_MAX, FRAME_BYTES_MAX } from '../../../src/model/limits.ts';
 import { TOPIC_DEFAULTS } from '../../../src/model/topic.ts';
 import { calls } from '../../../src/protocols/native/calls.ts';
-import { decodeAnswer, encodeHello, encodeRequest } from '../../../src/protocols/native/codec.ts';
+import { decodeResponse, encodeHello, encodeRequest } from '../../../src/protocols/native/codec.ts';
 import { HEADER_BYTES, measure, openFrame } from '../../../src/protocols/native/frame.ts';
 import { isPlainMap } from '../../../src/protocols/native/scan.ts';
 import { NativeSession } from '../../../src/protocols/native/session.ts';
@@ -47,7 +47,7 @@ function faultOf(said: SessionAction): { code: string; message: string; ends: bo
   if (said.type === 'ask') throw new Error('it was accepted');
   const response = openFrame(whole(said.views));
   if (!response.ok) throw new Error(response.fault.message);
-  const decoded = decodeAnswer(codec, response.value);
+  const decoded = decodeResponse(codec, response.value);
   if (!decoded.ok || decoded.value.type !== 'reply' || decoded.value.reply.call !== 'refused')
     throw new Error('expected an error response');
   const { code, message } = decoded.value.reply.fault;
@@ -140,7 +140,7 @@ test('only features that both sides support are enabled', (t) => {
   const decoded = action(new NativeSession(codec, about), helloFrame());
   if (decoded.type !== 'answer') throw new Error('refused');
   const opened = openFrame(whole(decoded.views));
-  const response = opened.ok ? decodeAnswer(codec, opened.value) : opened;
+  const response = opened.ok ? decodeResponse(codec, opened.value) : opened;
   t.deepEqual(response.ok && response.value.type === 'hello' ? response.value.hello.features : [], ['b']);
 });
 

@@ -1,12 +1,12 @@
 /** Differential test of the produce fast path against the generic decoder. */
 import test from 'ava';
 import fc from 'fast-check';
-import { readUsualProduce } from '../../../src/protocols/native/calls/produce-fields.ts';
+import { readProduceFast } from '../../../src/protocols/native/calls/produce-fields.ts';
 import { calls } from '../../../src/protocols/native/calls.ts';
 import { encodeRequest } from '../../../src/protocols/native/codec.ts';
 import { openFrame } from '../../../src/protocols/native/frame.ts';
 import { isPlainMap } from '../../../src/protocols/native/scan.ts';
-import { Reading } from '../../../src/protocols/native/shape.ts';
+import { ValidationContext } from '../../../src/protocols/native/shape.ts';
 import type { ProduceRequest } from '../../../src/protocols/request.ts';
 import { msgpackFields } from './msgpack.ts';
 import { anyRequest } from './values.ts';
@@ -20,7 +20,9 @@ function fieldsOf(request: ProduceRequest): { readonly fields: Uint8Array; reado
 }
 
 function readGenerally(fields: Uint8Array, raw: Uint8Array): ProduceRequest | undefined {
-  return isPlainMap(fields) ? calls.produce.request.read(codec.decode(fields), raw, new Reading(true)) : undefined;
+  return isPlainMap(fields)
+    ? calls.produce.request.read(codec.decode(fields), raw, new ValidationContext(true))
+    : undefined;
 }
 
 test('the fast path accepts typical requests', (t) => {
@@ -34,7 +36,7 @@ test('the fast path accepts typical requests', (t) => {
       const parts = places.map((place) => ({ ...place, batch: new Uint8Array(length).fill(length) }));
       const request = { call: 'produce', acks, timeoutMs: 30_000, parts } as unknown as ProduceRequest;
       const { fields, raw } = fieldsOf(request);
-      t.deepEqual(readUsualProduce(fields, raw), request);
+      t.deepEqual(readProduceFast(fields, raw), request);
     }
 });
 
@@ -49,7 +51,7 @@ test('the generic decoder agrees on every request that the fast path accepts, in
         fields = fields.subarray(0, fields.length - (changed.cut === 3 ? 1 : 0));
         raw = raw.subarray(0, raw.length - (changed.cut === 2 ? 1 : 0));
       }
-      const usual = readUsualProduce(fields, raw);
+      const usual = readProduceFast(fields, raw);
       if (usual === undefined) return;
       taken++;
       t.deepEqual(usual, readGenerally(fields, raw));
@@ -63,8 +65,8 @@ test('duplicate partitions and trailing bytes fall back to the generic decoder',
   const part = { topic: 1, partition: 1, batch: new Uint8Array(5) };
   const request = { call: 'produce', acks: 'all', timeoutMs: 1, parts: [part, part] } as unknown as ProduceRequest;
   const { fields, raw } = fieldsOf(request);
-  t.is(readUsualProduce(fields, raw), undefined);
+  t.is(readProduceFast(fields, raw), undefined);
   const one = fieldsOf({ ...request, parts: [part] } as unknown as ProduceRequest);
-  t.is(readUsualProduce(one.fields, raw), undefined);
-  t.is(readUsualProduce(Buffer.concat([one.fields, Buffer.of(0)]), one.raw), undefined);
+  t.is(readProduceFast(one.fields, raw), undefined);
+  t.is(readProduceFast(Buffer.concat([one.fields, Buffer.of(0)]), one.raw), undefined);
 });

@@ -4,11 +4,11 @@ import fc from 'fast-check';
 import { fault, faultCodes } from '../../../src/model/faults.ts';
 import { calls } from '../../../src/protocols/native/calls.ts';
 import {
-  decodeAnswer,
   decodeRequest,
+  decodeResponse,
   encodeFault,
   encodeHello,
-  encodeHelloAnswer,
+  encodeHelloResponse,
   encodeReply,
   encodeRequest,
 } from '../../../src/protocols/native/codec.ts';
@@ -40,7 +40,7 @@ for (const call of Object.keys(calls) as (keyof typeof calls)[]) {
         t.deepEqual(decodeRequest(codec, frame), { ok: true, value: { type: 'request', request: requested } });
         const back = reopen(encodeReply(codec, correlation, decoded));
         t.is(back.correlation, correlation);
-        t.deepEqual(decodeAnswer(codec, back), { ok: true, value: { type: 'reply', reply: decoded } });
+        t.deepEqual(decodeResponse(codec, back), { ok: true, value: { type: 'reply', reply: decoded } });
       }),
       { numRuns: sized(15, 60) },
     );
@@ -52,8 +52,8 @@ test('hello and its response round-trip', (t) => {
     fc.property(anyHello, anyHelloAnswer, (requested, decoded) => {
       const frame = reopen(encodeHello(codec, 7, requested));
       t.deepEqual(decodeRequest(codec, frame), { ok: true, value: { type: 'hello', hello: requested } });
-      const back = reopen(encodeHelloAnswer(codec, 7, decoded));
-      t.deepEqual(decodeAnswer(codec, back), { ok: true, value: { type: 'hello', hello: decoded } });
+      const back = reopen(encodeHelloResponse(codec, 7, decoded));
+      t.deepEqual(decodeResponse(codec, back), { ok: true, value: { type: 'hello', hello: decoded } });
     }),
   );
 });
@@ -62,7 +62,7 @@ test('every fault round-trips', (t) => {
   for (const code of faultCodes) {
     const given = fault(code, `about ${code}`);
     const frame = reopen(encodeFault(codec, 1, given));
-    t.deepEqual(decodeAnswer(codec, frame), {
+    t.deepEqual(decodeResponse(codec, frame), {
       ok: true,
       value: { type: 'reply', reply: { call: 'refused', fault: given } },
     });

@@ -32,7 +32,7 @@ test('a mailbox bounds requests, never replies, and gives replies first', (t) =>
   const from = address('x');
   const take = (): string | null => (mailbox.take() ? (mailbox.message as Message).type : null);
   mailbox.pushRequest({ type: 'a' }, from);
-  t.true(mailbox.roomy);
+  t.true(mailbox.halfEmpty);
   mailbox.pushRequest({ type: 'b' }, from);
   t.true(mailbox.full);
   t.throws(() => mailbox.pushRequest({ type: 'c' }, from));

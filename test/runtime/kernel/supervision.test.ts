@@ -8,16 +8,16 @@ const restart: Supervision = { directive: 'restart', crashesMax: 3, windowMs: 1_
 
 test('the restart delay doubles with each crash, up to the maximum', (t) => {
   const crashes = new CrashHistory();
-  t.deepEqual(crashes.judge(restart, 0), { directive: 'restart', waitMs: 10 });
-  t.deepEqual(crashes.judge(restart, 1), { directive: 'restart', waitMs: 20 });
-  t.deepEqual(crashes.judge(restart, 2), { directive: 'restart', waitMs: 25 });
+  t.deepEqual(crashes.record(restart, 0), { directive: 'restart', waitMs: 10 });
+  t.deepEqual(crashes.record(restart, 1), { directive: 'restart', waitMs: 20 });
+  t.deepEqual(crashes.record(restart, 2), { directive: 'restart', waitMs: 25 });
 });
 
 test('one crash more than the budget escalates, until the window has passed', (t) => {
   const crashes = new CrashHistory();
-  for (const now of [0, 100, 200]) t.is(crashes.judge(restart, now).directive, 'restart');
-  t.is(crashes.judge(restart, 300).directive, 'escalate');
-  t.deepEqual(crashes.judge(restart, 1_300), { directive: 'restart', waitMs: 10 });
+  for (const now of [0, 100, 200]) t.is(crashes.record(restart, now).directive, 'restart');
+  t.is(crashes.record(restart, 300).directive, 'escalate');
+  t.deepEqual(crashes.record(restart, 1_300), { directive: 'restart', waitMs: 10 });
 });
 
 test('every directive except stop escalates when the crash limit is exceeded', (t) => {
@@ -32,7 +32,7 @@ test('every directive except stop escalates when the crash limit is exceeded', (
         now += step;
         times.push(now);
         const inWindow = times.filter((time) => now - time < 1_000).length;
-        const verdict = crashes.judge({ ...restart, directive, crashesMax }, now);
+        const verdict = crashes.record({ ...restart, directive, crashesMax }, now);
         t.is(verdict.directive, inWindow > crashesMax && directive !== 'stop' ? 'escalate' : directive);
         t.true(verdict.waitMs <= 25);
       }

@@ -50,12 +50,12 @@ test('live leases never overlap, and releasing them frees their memory', (t) => 
 test('a full arena returns null and notifies once when space is freed', (t) => {
   const arena = new Arena(0, createArena(64 * KIB));
   let notifications = 0;
-  arena.onRoom = () => {
+  arena.onSpace = () => {
     notifications += 1;
   };
   const lease = arena.lease(64 * KIB);
   t.is(arena.lease(BLOCK_BYTES), null);
-  arena.awaitRoom();
+  arena.awaitSpace();
   t.is(notifications, 0);
   lease?.release();
   t.is(notifications, 1);
@@ -100,11 +100,11 @@ test('releasing a lease on another shard wakes the waiting owner', (t) => {
   t.true(adopted?.bytes.every((byte) => byte === 42));
   t.is(there.foreignHolds(0), 1);
   let notifications = 0;
-  owner.onRoom = () => {
+  owner.onSpace = () => {
     notifications += 1;
   };
   t.is(owner.lease(BLOCK_BYTES), null);
-  owner.awaitRoom();
+  owner.awaitSpace();
   adopted?.release();
   t.is(there.foreignHolds(0), 0);
   t.deepEqual(rung, [0]);
@@ -157,12 +157,12 @@ test('the owner reclaims all references of a dead shard and keeps its own', (t) 
   const back = there.adopt(here.describe(passedBack, passedBack.bytes, 1)) as ArenaLease;
   const home = here.adopt(there.describe(back, back.bytes, 0));
   t.is(owner.bytesLeased, 4 * BLOCK_BYTES);
-  owner.takeBackFrom(1);
+  owner.reclaimFrom(1);
   t.is(owner.bytesLeased, 2 * BLOCK_BYTES, 'two are still held at home');
   kept.release();
   home?.release();
   t.is(owner.bytesLeased, 0);
-  owner.takeBackFrom(1);
+  owner.reclaimFrom(1);
   t.is(owner.bytesLeased, 0);
 });
 
@@ -174,13 +174,13 @@ test('an unused slab does not block a large allocation', (t) => {
   small?.release();
   t.is(arena.lease(32 * BLOCK_BYTES), null, 'the slab splits the free space');
   let notifications = 0;
-  arena.onRoom = () => notifications++;
-  arena.awaitRoom();
+  arena.onSpace = () => notifications++;
+  arena.awaitSpace();
   t.is(notifications, 1);
   const long = arena.lease(64 * BLOCK_BYTES);
   t.truthy(long);
   t.is(arena.lease(100), null);
-  arena.awaitRoom();
+  arena.awaitSpace();
   long?.release();
   t.is(notifications, 2);
 });

@@ -2,7 +2,7 @@
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, Socket as NetSocket } from 'node:net';
 import test from 'ava';
-import { place, readAs, readingInto, TcpSocket } from '../../../runtime/net/socket.ts';
+import { formatAddress, readAs, readingInto, TcpSocket } from '../../../runtime/net/socket.ts';
 
 test('reads into the memory it was given, without a buffer of its own', async (t) => {
   const memory = new Uint8Array(16);
@@ -46,7 +46,7 @@ test('falls back to data events if the socket has no handle', async (t) => {
 });
 
 test('formats IPv4, IPv6 and unknown addresses', (t) => {
-  t.is(place('10.0.0.1', 80), '10.0.0.1:80');
-  t.is(place('::1', 80), '[::1]:80');
-  t.is(place(undefined, undefined), 'unknown');
+  t.is(formatAddress('10.0.0.1', 80), '10.0.0.1:80');
+  t.is(formatAddress('::1', 80), '[::1]:80');
+  t.is(formatAddress(undefined, undefined), 'unknown');
 });

@@ -2,7 +2,7 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import test from 'ava';
 import type { ShardControl } from '../../../runtime/threads/shard-host.ts';
-import { endWhenSilent } from '../../../runtime/threads/thread.ts';
+import { startWatchdog } from '../../../runtime/threads/thread.ts';
 
 const CHECK_MS = 100;
 
@@ -19,7 +19,7 @@ test('a worker that resumes together with the main thread is not terminated', as
   });
   const end = async (): Promise<void> => void ends++;
   const warned = new Promise<void>((resolve) => {
-    endWhenSilent({ control: { ping } as ShardControl, ended, end }, 6 * CHECK_MS, () => {
+    startWatchdog({ control: { ping } as ShardControl, ended, end }, 6 * CHECK_MS, () => {
       Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 5 * CHECK_MS);
       resolve();
     });

@@ -267,7 +267,7 @@ export const bugs: readonly PlantedBug[] = [
     old: 'else if (this.#isGone(segment)) this.read(message, from);',
     planted: 'else if (this.#isGone(segment) && offset < 0) this.read(message, from);',
     why: 'a read that races with retention reports corruption',
-    test: 'test/actors/partition/gone-meanwhile.test.ts',
+    test: 'test/actors/partition/removed-during-read.test.ts',
   },
   {
     name: 'transactions never time out',

@@ -54,17 +54,17 @@ export function readHead(frame: Uint8Array): Head {
 }
 
 /** A decoded request. Its bytes and records fields are views into the frame. */
-export interface Opened<R> {
+export interface DecodedRequest<R> {
   readonly client: string;
   readonly request: R;
 }
 
 /** Decodes a request of a supported version. Trailing bytes are ignored, as in Kafka. */
-export function openRequest<C extends AnyCall>(
+export function decodeRequest<C extends AnyCall>(
   call: C,
   version: number,
   frame: Uint8Array,
-): Result<Opened<RequestOf<C>>> {
+): Result<DecodedRequest<RequestOf<C>>> {
   const reader = new Reader(frame, HEAD_BYTES);
   const length = reader.stringLength(false);
   const client = length < 0 ? '' : reader.text(length);

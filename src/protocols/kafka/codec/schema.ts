@@ -6,7 +6,7 @@
 import { assert } from '../../../model/assert.ts';
 import { NO_UUID, type Reader } from './reader.ts';
 import { compileStruct } from './struct.ts';
-import type { Codec, Edition, Field, Members, Nullable, ReadOf, Type, WriteOf } from './types.ts';
+import type { Codec, CodecOptions, Field, Members, Nullable, ReadOf, Type, WriteOf } from './types.ts';
 import type { Writer } from './writer.ts';
 
 export type { Codec, Members, ReadOf, WriteOf } from './types.ts';
@@ -63,7 +63,7 @@ function primitive<T>(
   read: (reader: Reader) => T,
   write: (writer: Writer, value: T) => void,
 ): Type<T> {
-  const codec: Codec<T> = { least: minBytes, read, write };
+  const codec: Codec<T> = { minBytes, read, write };
   return { zero, compile: () => codec };
 }
 
@@ -124,18 +124,18 @@ export const uuid: Type<string> = primitive(
 function lengthPrefixed<R, W>(
   zero: R,
   minBytes: (flexible: boolean) => number,
-  body: (options: Edition) => {
+  body: (options: CodecOptions) => {
     length(reader: Reader): number;
     read(reader: Reader, length: number): R;
     write(writer: Writer, value: W): void;
     writeNull(writer: Writer): void;
   },
 ): Nullable<R, W> {
-  const compile = (options: Edition): Codec<R, W> => {
+  const compile = (options: CodecOptions): Codec<R, W> => {
     const { length, read, write, writeNull } = body(options);
     const { nullable } = options;
     return {
-      least: minBytes(options.flexible),
+      minBytes: minBytes(options.flexible),
       read(reader) {
         const found = length(reader);
         if (found >= 0) return read(reader, found);
@@ -224,7 +224,7 @@ export function arrayOf<R, W>(type: Type<R, W>): Nullable<readonly R[], readonly
       const { flexible } = options;
       const item = type.compile({ ...options, nullable: false });
       return {
-        length: (reader) => reader.count(flexible, item.least),
+        length: (reader) => reader.count(flexible, item.minBytes),
         read(reader, count) {
           const items: R[] = [];
           for (let left = count; left > 0 && !reader.failed; left--) items.push(item.read(reader));
@@ -245,11 +245,11 @@ export function struct<F extends Members>(members: F): Nullable<ReadOf<F>, Write
   const zero = Object.freeze(
     Object.fromEntries(Object.entries(members).map(([name, one]) => [name, 'tag' in one ? one.default : one.zero])),
   ) as ReadOf<F>;
-  const compile = (options: Edition): Codec<ReadOf<F>, WriteOf<F>> => {
+  const compile = (options: CodecOptions): Codec<ReadOf<F>, WriteOf<F>> => {
     const plain = compileStruct<ReadOf<F>, WriteOf<F>>(members, options);
     if (!options.nullable) return plain;
     return {
-      least: 1,
+      minBytes: 1,
       read(reader) {
         if (reader.int8() >= 0) return plain.read(reader);
         return null as unknown as ReadOf<F>;

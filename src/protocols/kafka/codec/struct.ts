@@ -3,7 +3,7 @@
  * count of tagged fields, each with a varint tag, a varint size and its data. Unknown tags are skipped.
  */
 import type { Reader, Values } from './reader.ts';
-import type { Codec, Edition, Field, Member, Members } from './types.ts';
+import type { Codec, CodecOptions, Field, Member, Members } from './types.ts';
 import type { Writer } from './writer.ts';
 
 /** A field compiled for one version. */
@@ -14,7 +14,7 @@ interface Part {
   readonly tag: number;
 }
 
-export function compileStruct<R, W>(members: Members, options: Edition): Codec<R, W> {
+export function compileStruct<R, W>(members: Members, options: CodecOptions): Codec<R, W> {
   const fields = Object.entries(members).map(([name, member]): [string, Field<unknown, unknown>] => [
     name,
     fieldOf(member),
@@ -30,7 +30,7 @@ export function compileStruct<R, W>(members: Members, options: Edition): Codec<R
   const template: Values = Object.fromEntries(fields.map(([name, field]) => [name, field.default]));
   const tagged = parts.filter(({ tag }) => tag >= 0).sort((one, other) => one.tag - other.tag);
   return {
-    least: plain.reduce((sum, { codec }) => sum + codec.least, options.flexible ? 1 : 0),
+    minBytes: plain.reduce((sum, { codec }) => sum + codec.minBytes, options.flexible ? 1 : 0),
     read: compileRead(template, plain, options.flexible ? tagged : undefined) as (reader: Reader) => R,
     write: compileWrite(plain, options.flexible ? tagged : undefined) as (writer: Writer, value: W) => void,
   };

@@ -5,13 +5,13 @@ import type { Writer } from './writer.ts';
 /** One version's reader and writer. */
 export interface Codec<R, W = R> {
   /** Minimum encoded size in bytes, used to validate array lengths. */
-  readonly least: number;
+  readonly minBytes: number;
   read(reader: Reader): R;
   write(writer: Writer, value: W): void;
 }
 
 /** The options that a codec is compiled for. */
-export interface Edition {
+export interface CodecOptions {
   readonly version: number;
   readonly flexible: boolean;
   readonly nullable: boolean;
@@ -21,7 +21,7 @@ export interface Edition {
 export interface Type<R, W = R> {
   /** Value of a field that is absent from a version and has no explicit default. */
   readonly zero: R;
-  compile(options: Edition): Codec<R, W>;
+  compile(options: CodecOptions): Codec<R, W>;
 }
 
 /** A type whose encoding can represent null. */
@@ -47,7 +47,11 @@ export type Members = Readonly<Record<string, Member>>;
 
 type ReadOfMember<M> = M extends Field<infer R, never> ? R : M extends Type<infer R, never> ? R : never;
 type WriteOfMember<M> =
-  M extends Field<unknown, infer W> ? W : M extends { compile(options: Edition): Codec<unknown, infer W> } ? W : never;
+  M extends Field<unknown, infer W>
+    ? W
+    : M extends { compile(options: CodecOptions): Codec<unknown, infer W> }
+      ? W
+      : never;
 type MayBeLeftOut<F extends Members> = {
   [K in keyof F]: F[K] extends { readonly optional: true } ? K : never;
 }[keyof F];

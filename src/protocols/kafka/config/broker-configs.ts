@@ -6,7 +6,7 @@ import type { TopicSettings } from '../../../model/topic.ts';
 import { LONG_BYTES_MAX } from '../long-produce.ts';
 import type { Broker } from '../service.ts';
 import { configTypes } from './config-values.ts';
-import { configSources, type ShownConfig } from './configs.ts';
+import { configSources, type DescribedConfig } from './configs.ts';
 import { showGroupBounds } from './group-configs.ts';
 
 /**
@@ -14,12 +14,12 @@ import { showGroupBounds } from './group-configs.ts';
  */
 const LIKE_KAFKA = '4.0-IV3';
 
-export function staticBrokerConfigs(broker: Broker, { retentionMs, segmentMs }: TopicSettings): ShownConfig[] {
+export function staticBrokerConfigs(broker: Broker, { retentionMs, segmentMs }: TopicSettings): DescribedConfig[] {
   const { node, defaults, autoCreate, offsetRetentionMs, migration, groupBounds } = broker;
   const { listeners, logDir } = broker;
   const { partitions } = defaults;
   const { int, boolean, string, list } = configTypes;
-  const config = (name: string, value: unknown, type: number, about: string): ShownConfig => ({
+  const config = (name: string, value: unknown, type: number, about: string): DescribedConfig => ({
     name,
     value: String(value),
     source: configSources.node,

@@ -176,7 +176,7 @@ export const topicConfigs: ReadonlyMap<string, Config> = new Map(
 export const configNames: readonly string[] = [...topicConfigs.keys()];
 
 /** A config entry from a request. */
-export interface Given {
+export interface ConfigEntry {
   readonly name: string;
   /** Null resets the config to its default. */
   readonly value: string | null;
@@ -190,7 +190,7 @@ export interface ParsedSettings {
 }
 
 /** Validates topic configs and converts them to a catalog change. */
-export function settingsOf(entries: readonly Given[]): Result<ParsedSettings> {
+export function settingsOf(entries: readonly ConfigEntry[]): Result<ParsedSettings> {
   const settings: Partial<TopicSettings> = {};
   const byDefault: (keyof TopicSettings)[] = [];
   const configText: Record<string, string | null> = {};
@@ -219,7 +219,7 @@ export function configValue({ settings, configText }: Pick<Topic, 'settings' | '
 }
 
 /** An entry of a DescribeConfigs response. */
-export interface ShownConfig {
+export interface DescribedConfig {
   readonly name: string;
   readonly value: string;
   readonly source: number;
@@ -227,7 +227,7 @@ export interface ShownConfig {
   readonly about: string;
   readonly readOnly?: boolean;
   /** The config's values at each level, highest precedence first. */
-  readonly synonyms?: readonly Pick<ShownConfig, 'name' | 'value' | 'source'>[];
+  readonly synonyms?: readonly Pick<DescribedConfig, 'name' | 'value' | 'source'>[];
 }
 
 /** Quotes and shortens client input for an error message. */

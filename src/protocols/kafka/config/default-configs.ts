@@ -6,20 +6,20 @@ import { failed, ok, type Result } from '../../../model/faults.ts';
 import { TOPIC_DEFAULTS, type Topic, type TopicSettings } from '../../../model/topic.ts';
 import {
   type AlteredDefaults,
+  compatibleDefaults,
   type DefaultsChange,
   type DefaultsScope,
-  defaultsInForce,
-  leftBy,
+  effectiveDefaults,
 } from '../../../model/topic-defaults.ts';
-import { ask, type Serving } from '../asking.ts';
+import { ask, type HandlerSteps } from '../handler-steps.ts';
 import type { Broker } from '../service.ts';
 import { configTypes, LONG_MAX } from './config-values.ts';
 import {
   type Config,
+  type ConfigEntry,
   configSources,
   configValue,
-  type Given,
-  type ShownConfig,
+  type DescribedConfig,
   shown,
   topicConfigs,
 } from './configs.ts';
@@ -61,18 +61,21 @@ export interface Defaults {
 }
 
 /** Fetches the current topic defaults from the catalog. */
-export function* askDefaults({ defaults: { settings: set } }: Broker): Serving<Result<Defaults>> {
+export function* askDefaults({ defaults: { settings: set } }: Broker): HandlerSteps<Result<Defaults>> {
   const reported = yield* ask<'defaults'>({ call: 'defaults' });
   if (!reported.ok) return reported;
   const { altered } = reported.value;
-  return ok({ set: leftBy(altered, set), altered, inForce: defaultsInForce(set, altered) });
+  return ok({ set: compatibleDefaults(altered, set), altered, inForce: effectiveDefaults(set, altered) });
 }
 
 /**
  * Describes a topic's configs. A value counts as a topic override if it was set explicitly or differs from the current
  * default.
  */
-export function showConfigs(topic: Pick<Topic, 'settings' | 'own' | 'configText'>, defaults: Defaults): ShownConfig[] {
+export function showConfigs(
+  topic: Pick<Topic, 'settings' | 'own' | 'configText'>,
+  defaults: Defaults,
+): DescribedConfig[] {
   const { own = [], configText = {} } = topic;
   const visible = [...topicConfigs].filter(([name]) => !name.startsWith('internal.') || name in configText);
   return visible.map(([name, config]) => {
@@ -85,12 +88,12 @@ export function showConfigs(topic: Pick<Topic, 'settings' | 'own' | 'configText'
 }
 
 /** Describes the broker configs that act as topic defaults. */
-export function showDefaults(defaults: Defaults): ShownConfig[] {
+export function showDefaults(defaults: Defaults): DescribedConfig[] {
   return [...nodeConfigs].map(([name, config]) => show(name, config, synonymsOf(name, config, defaults)));
 }
 
 /** Describes the cluster-wide dynamic defaults. */
-export function showAlteredForAll({ altered: { all }, inForce }: Defaults): ShownConfig[] {
+export function showAlteredForAll({ altered: { all }, inForce }: Defaults): DescribedConfig[] {
   return [...nodeConfigs].flatMap(([name, config]) =>
     isIn(all, config)
       ? [show(name, config, [{ name, value: config.show({ ...inForce, ...all }), source: configSources.altered }])]
@@ -98,9 +101,9 @@ export function showAlteredForAll({ altered: { all }, inForce }: Defaults): Show
   );
 }
 
-type Synonym = NonNullable<ShownConfig['synonyms']>[number];
+type Synonym = NonNullable<DescribedConfig['synonyms']>[number];
 
-function show(name: string, { type, about }: Config, synonyms: readonly Synonym[]): ShownConfig {
+function show(name: string, { type, about }: Config, synonyms: readonly Synonym[]): DescribedConfig {
   const { value, source } = synonyms[0] ?? { value: '', source: configSources.byDefault };
   return { name, value, source, synonyms, type, about };
 }
@@ -129,7 +132,7 @@ export function scopeOf(resourceName: string, { node }: Broker): Result<Defaults
 }
 
 /** Parses a change of broker configs. As in Kafka, every error is INVALID_REQUEST. */
-export function defaultsChangeOf(given: readonly Given[], scope: DefaultsScope): Result<DefaultsChange> {
+export function defaultsChangeOf(given: readonly ConfigEntry[], scope: DefaultsScope): Result<DefaultsChange> {
   let settings: DefaultsChange['settings'] = {};
   for (const { name, value } of given) {
     const config = nodeConfigs.get(name);

@@ -13,7 +13,7 @@ import {
 } from '../../../model/group-settings.ts';
 import type { GroupSettingsReply } from '../../groups.ts';
 import { configTypes } from './config-values.ts';
-import { configSources, type Given, type ShownConfig } from './configs.ts';
+import { type ConfigEntry, configSources, type DescribedConfig } from './configs.ts';
 
 /** Group config names. The matching broker configs add the prefix `group.`. */
 const names = {
@@ -31,7 +31,7 @@ export const groupConfigNames: readonly string[] = [...times.keys()];
 export function showGroupConfigs(
   { inForce, own }: Pick<GroupSettingsReply, 'inForce' | 'own'>,
   bounds: GroupBounds,
-): ShownConfig[] {
+): DescribedConfig[] {
   return [...times].map(([name, time]) => {
     const ofNode = synonymsOf(time, bounds);
     const value = `${inForce[time]}`;
@@ -42,7 +42,7 @@ export function showGroupConfigs(
 }
 
 /** The broker-level values of a group config: the configured one, if it differs, then the built-in default. */
-function synonymsOf(time: GroupTime, bounds: GroupBounds): NonNullable<ShownConfig['synonyms']>[number][] {
+function synonymsOf(time: GroupTime, bounds: GroupBounds): NonNullable<DescribedConfig['synonyms']>[number][] {
   const name = `group.${names[time]}`;
   const [set, byDefault] = [bounds[time].default, GROUP_BOUNDS[time].default];
   const builtIn = { name, value: `${byDefault}`, source: configSources.byDefault };
@@ -62,7 +62,7 @@ export function showGroupBounds(bounds: GroupBounds): (readonly [name: string, v
   });
 }
 
-export function groupChangeOf(given: readonly Given[], bounds: GroupBounds): Result<GroupSettingsChange> {
+export function groupChangeOf(given: readonly ConfigEntry[], bounds: GroupBounds): Result<GroupSettingsChange> {
   let change: GroupSettingsChange = {};
   for (const { name, value } of given) {
     const time = times.get(name);

@@ -30,7 +30,7 @@ export const quotaKeys = {
 export const isQuotaKey = (key: string): key is keyof typeof quotaKeys => Object.hasOwn(quotaKeys, key);
 
 /** Returns an error message, or null if the value is valid. */
-export function judgeQuota(key: keyof typeof quotaKeys, value: number): string | null {
+export function checkQuota(key: keyof typeof quotaKeys, value: number): string | null {
   if (key === 'request_percentage')
     return Number.isFinite(value) && value > 0 ? null : `${key} must be greater than 0, got ${value}`;
   const isValid = Number.isSafeInteger(value) && value >= 1;

@@ -1,9 +1,9 @@
 /** AddOffsetsToTxn: adds a group to a transaction before its offsets are committed (transaction protocol 1). */
 
-import { ask } from '../asking.ts';
 import { addOffsetsToTxn } from '../calls/add-offsets-to-txn.ts';
 import { errors } from '../faults.ts';
 import { checkGroup } from '../group-names.ts';
+import { ask } from '../handler-steps.ts';
 import { service } from '../service.ts';
 import { transactionError } from '../transactional.ts';
 

@@ -3,11 +3,11 @@
  * one partition fails, none is added to that transaction.
  */
 
-import { ask, type Serving } from '../asking.ts';
 import { type AddPartitionsToTxnRequest, addPartitionsToTxn } from '../calls/add-partitions-to-txn.ts';
 import { errors } from '../faults.ts';
+import { ask, type HandlerSteps } from '../handler-steps.ts';
 import { type Peer, service } from '../service.ts';
-import { namePlaces } from '../transactional.ts';
+import { resolvePartitions } from '../transactional.ts';
 
 const BATCHED_SINCE = 4;
 const FENCED_SINCE = 2;
@@ -38,9 +38,9 @@ function single(request: AddPartitionsToTxnRequest): Transaction {
   };
 }
 
-function* join(one: Transaction, peer: Peer, version: number): Serving<TopicResults> {
+function* join(one: Transaction, peer: Peer, version: number): HandlerSteps<TopicResults> {
   const { transactionalId: transaction, producerId: producer, producerEpoch: epoch, verifyOnly: verify, topics } = one;
-  const { named, answers: responses } = yield* namePlaces(topics, peer);
+  const { named, answers: responses } = yield* resolvePartitions(topics, peer);
   const all = responses.flatMap(({ partitions }) => partitions);
   const isLost = all.some(({ errorCode }) => errorCode !== errors.NONE);
   if (!isLost && all.length > 0) {

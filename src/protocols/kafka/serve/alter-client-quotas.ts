@@ -4,18 +4,18 @@
  */
 import { failed, ok, type Result } from '../../../model/faults.ts';
 import type { QuotaChange } from '../../../model/quota.ts';
-import { resultOf } from '../asking.ts';
 import { type AlterClientQuotasRequest, alterClientQuotas } from '../calls/alter-client-quotas.ts';
-import { clientOf, isQuotaKey, judgeQuota, quotaKeys } from '../config/quota-entities.ts';
+import { checkQuota, clientOf, isQuotaKey, quotaKeys } from '../config/quota-entities.ts';
 import { errorOf, errors } from '../faults.ts';
-import { firsts, namedTwice } from '../repeated-names.ts';
+import { resultOf } from '../handler-steps.ts';
+import { findDuplicates, uniqueBy } from '../repeated-names.ts';
 import { service } from '../service.ts';
 
 type Entry = AlterClientQuotasRequest['entries'][number];
 
 export const serveAlterClientQuotas = service(alterClientQuotas, function* ({ entries: requested, validateOnly }) {
-  const duplicates = namedTwice(requested.map(keyOf));
-  const entries = firsts(requested, keyOf);
+  const duplicates = findDuplicates(requested.map(keyOf));
+  const entries = uniqueBy(requested, keyOf);
   const changes = entries.map((entry) => (duplicates.has(keyOf(entry)) ? DUPLICATE_ENTITY : changeOf(entry)));
   const valid = changes.flatMap((change) => (change.ok ? [change.value] : []));
   const replies =
@@ -44,7 +44,7 @@ function changeOf({ entity, ops }: Entry): Result<QuotaChange> {
       return failed('INVALID_REQUEST', `unsupported quota key ${key}; supported: ${Object.keys(quotaKeys).join(', ')}`);
     const name = quotaKeys[key];
     if (change[name] !== undefined) return failed('INVALID_REQUEST', `duplicate quota key ${key}`);
-    const error = remove ? null : judgeQuota(key, value);
+    const error = remove ? null : checkQuota(key, value);
     if (error !== null) return failed('INVALID_REQUEST', error);
     change[name] = remove ? null : value;
   }

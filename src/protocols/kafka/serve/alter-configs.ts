@@ -2,18 +2,18 @@
 import { type Fault, failed, ok, type Result } from '../../../model/faults.ts';
 import type { GroupSettingsChange } from '../../../model/group-settings.ts';
 import type { DefaultsChange } from '../../../model/topic-defaults.ts';
-import { resultOf, type Serving } from '../asking.ts';
 import { resourceTypes } from '../broker-constants.ts';
 import { alterConfigs } from '../calls/alter-configs.ts';
 import { type IncrementalAlterConfigsRequest, incrementalAlterConfigs } from '../calls/incremental-alter-configs.ts';
 import { splitList } from '../config/config-values.ts';
-import { configNames, configValue, type Given, type ParsedSettings, settingsOf } from '../config/configs.ts';
+import { type ConfigEntry, configNames, configValue, type ParsedSettings, settingsOf } from '../config/configs.ts';
 import { askDefaults, type Defaults, defaultsChangeOf, nodeConfigNames, scopeOf } from '../config/default-configs.ts';
 import { groupChangeOf, groupConfigNames } from '../config/group-configs.ts';
 import { coordinatorErrorOf, errorOf, errors } from '../faults.ts';
 import { checkGroup } from '../group-names.ts';
+import { type HandlerSteps, resultOf } from '../handler-steps.ts';
 import { lookUp } from '../look-up.ts';
-import { namedTwice } from '../repeated-names.ts';
+import { findDuplicates } from '../repeated-names.ts';
 import { type Peer, service } from '../service.ts';
 import { errorOfNamed } from '../topic-names.ts';
 
@@ -38,7 +38,7 @@ interface Change {
   readonly resourceType: number;
   readonly resourceName: string;
   /** The new values, or the reason why the change is invalid. */
-  readonly given: Result<readonly Given[]>;
+  readonly given: Result<readonly ConfigEntry[]>;
 }
 interface ResponseEntry {
   readonly resourceType: number;
@@ -62,7 +62,7 @@ export const serveIncrementalAlterConfigs = service(
   function* ({ resources, validateOnly }, peer) {
     const lists = yield* listsOf(resources, peer);
     const changes = resources.map(({ resourceType, resourceName, configs }): Change => {
-      const given: Given[] = [];
+      const given: ConfigEntry[] = [];
       let error = checkOnce(configs);
       for (const one of configs) {
         if (one.configOperation === DELETE && isNeverSet(resourceType, one.name)) continue;
@@ -94,11 +94,11 @@ type Operation = IncrementalAlterConfigsRequest['resources'][number]['configs'][
 type Failure = ReturnType<typeof failed>;
 
 function checkOnce(configs: readonly { readonly name: string }[]): Failure | null {
-  const isDuplicate = namedTwice(configs.map(({ name }) => name)).size > 0;
+  const isDuplicate = findDuplicates(configs.map(({ name }) => name)).size > 0;
   return isDuplicate ? failed('INVALID_REQUEST', 'duplicate config name in the request') : null;
 }
 
-function checkValues(configs: readonly Given[]): Failure | null {
+function checkValues(configs: readonly ConfigEntry[]): Failure | null {
   const empty = configs.find(({ value }) => value === null);
   return empty === undefined ? null : failed('INVALID_REQUEST', `${empty.name} must not be null`);
 }
@@ -108,7 +108,7 @@ const keyOf = ({ resourceType, resourceName }: Resource): string => `${resourceT
 
 /** Rejects repeated resources, because the order of their changes would be undefined. */
 function rejectDuplicates(changes: readonly Change[]): readonly Change[] {
-  const duplicates = namedTwice(changes.map(keyOf));
+  const duplicates = findDuplicates(changes.map(keyOf));
   const given = failed('INVALID_REQUEST', 'duplicate resource in the request');
   return changes.map((change) => (duplicates.has(keyOf(change)) ? { ...change, given } : change));
 }
@@ -120,7 +120,7 @@ type List = Result<(name: string) => string>;
 function* listsOf(
   resources: IncrementalAlterConfigsRequest['resources'],
   peer: Peer,
-): Serving<ReadonlyMap<string, List>> {
+): HandlerSteps<ReadonlyMap<string, List>> {
   const changed = ({ name, configOperation }: Operation): boolean =>
     LISTS.includes(name) && (configOperation === APPEND || configOperation === SUBTRACT);
   const requested = resources.filter(({ configs }) => configs.some(changed));
@@ -131,7 +131,7 @@ function* listsOf(
   return new Map([...ofTopics, ...ofNode.map((one) => [keyOf(one), listOfNode(one, defaults)] as const)]);
 }
 
-function* listsOfTopics(requested: readonly Resource[]): Serving<(readonly [string, List])[]> {
+function* listsOfTopics(requested: readonly Resource[]): HandlerSteps<(readonly [string, List])[]> {
   if (requested.length === 0) return [];
   const found = yield* lookUp(
     requested.map(({ resourceName }) => resourceName),
@@ -168,7 +168,7 @@ function valueGiven({ name, configOperation, value }: Operation, list: List): Re
   return ok((configOperation === APPEND ? [...left, ...named] : left).sort().join(','));
 }
 
-function* alter(changes: readonly Change[], validateOnly: boolean, peer: Peer): Serving<readonly ResponseEntry[]> {
+function* alter(changes: readonly Change[], validateOnly: boolean, peer: Peer): HandlerSteps<readonly ResponseEntry[]> {
   const planned = changes.map((change) => plan(change, peer));
   const valid = planned.filter((one): one is ValidChange => 'call' in one);
   const outcomes = new Map<ValidChange, Fault | undefined>();
@@ -229,7 +229,7 @@ function* execute(
   valid: readonly ValidChange[],
   validateOnly: boolean,
   outcomes: Map<ValidChange, Fault | undefined>,
-): Serving<void> {
+): HandlerSteps<void> {
   if (valid.length === 0) return;
   const replies = yield valid.map((one) => ({ ...one, validateOnly }));
   valid.forEach((one, index) => {

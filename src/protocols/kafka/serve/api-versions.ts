@@ -1,7 +1,7 @@
 /** ApiVersions: reports the supported APIs, versions and features. */
 import { type ApiVersionsResponse, apiVersions } from '../calls/api-versions.ts';
 import { errors } from '../faults.ts';
-import { known, type Service } from '../service.ts';
+import { immediateService, type Service } from '../service.ts';
 
 /** Valid client software names and versions (KIP-511). */
 const SOFTWARE = /^[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?$/;
@@ -9,17 +9,20 @@ const SOFTWARE = /^[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?$/;
 /** @param services returns all handlers. Evaluated lazily, because the list includes this one. */
 export function apiVersionsOf(services: () => Iterable<Service>): Service {
   let apiKeys: ApiVersionsResponse['apiKeys'] | undefined;
-  return known(apiVersions, ({ clientSoftwareName, clientSoftwareVersion, clusterId, nodeId }, { broker }, version) => {
-    const refused = (errorCode: number): ApiVersionsResponse => ({ errorCode, apiKeys: [] });
-    if (version >= 3 && !(SOFTWARE.test(clientSoftwareName) && SOFTWARE.test(clientSoftwareVersion)))
-      return refused(errors.INVALID_REQUEST);
-    // The expected cluster id and node id must be given together or not at all.
-    if ((clusterId === null) !== (nodeId === -1)) return refused(errors.INVALID_REQUEST);
-    if (clusterId !== null && (clusterId !== broker.cluster || nodeId !== broker.node))
-      return refused(errors.REBOOTSTRAP_REQUIRED);
-    apiKeys ??= keysOf(services());
-    return { errorCode: errors.NONE, apiKeys, ...featuresOf(version) };
-  });
+  return immediateService(
+    apiVersions,
+    ({ clientSoftwareName, clientSoftwareVersion, clusterId, nodeId }, { broker }, version) => {
+      const refused = (errorCode: number): ApiVersionsResponse => ({ errorCode, apiKeys: [] });
+      if (version >= 3 && !(SOFTWARE.test(clientSoftwareName) && SOFTWARE.test(clientSoftwareVersion)))
+        return refused(errors.INVALID_REQUEST);
+      // The expected cluster id and node id must be given together or not at all.
+      if ((clusterId === null) !== (nodeId === -1)) return refused(errors.INVALID_REQUEST);
+      if (clusterId !== null && (clusterId !== broker.cluster || nodeId !== broker.node))
+        return refused(errors.REBOOTSTRAP_REQUIRED);
+      apiKeys ??= keysOf(services());
+      return { errorCode: errors.NONE, apiKeys, ...featuresOf(version) };
+    },
+  );
 }
 
 const FEATURES = [

@@ -3,11 +3,11 @@
  */
 import type { Result } from '../../../model/faults.ts';
 import type { ConsumerReport, InspectedPartitions, InspectGroupReply } from '../../classic.ts';
-import { resultOf } from '../asking.ts';
 import { GROUP_OPERATIONS } from '../broker-constants.ts';
 import { type ConsumerGroupDescribeResponse, consumerGroupDescribe } from '../calls/consumer-group-describe.ts';
 import { NO_OPERATIONS } from '../codec/call.ts';
 import { coordinatorErrorOf, errors } from '../faults.ts';
+import { resultOf } from '../handler-steps.ts';
 import { type Peer, service } from '../service.ts';
 
 export const CONSUMER_STATES: Readonly<Record<ConsumerReport['state'], string>> = {
@@ -78,7 +78,7 @@ function toPartitions(
   { topics }: Peer,
 ): MemberResponse['assignment']['topicPartitions'] {
   return places.map(({ topic, name, partitions }) => ({
-    ...{ topicId: topics.ids.digitsOf(topic), topicName: name },
+    ...{ topicId: topics.ids.uuidOf(topic), topicName: name },
     partitions,
   }));
 }

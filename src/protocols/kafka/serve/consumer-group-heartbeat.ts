@@ -6,14 +6,14 @@ import { type Fault, fault, type Result } from '../../../model/faults.ts';
 import type { PartitionIndex } from '../../../model/ids.ts';
 import { NAME_CHARS_MAX } from '../../../model/limits.ts';
 import type { GroupPartitions, HeartbeatRequest } from '../../groups.ts';
-import { ask } from '../asking.ts';
 import {
   type ConsumerGroupHeartbeatRequest,
   type ConsumerGroupHeartbeatResponse,
   consumerGroupHeartbeat,
 } from '../calls/consumer-group-heartbeat.ts';
 import { coordinatorErrorOf, errors } from '../faults.ts';
-import { checkGroup, named } from '../group-names.ts';
+import { checkGroup, instanceField } from '../group-names.ts';
+import { ask } from '../handler-steps.ts';
 import { type Peer, service } from '../service.ts';
 
 /**
@@ -53,7 +53,14 @@ function toHeartbeat(request: RequestEntry, peer: Peer): Result<HeartbeatRequest
   const assignor = request.serverAssignor === 'uniform' ? 'sticky' : request.serverAssignor;
   if (assignor !== null && assignor !== 'sticky' && assignor !== 'range')
     return { ok: false, fault: fault('UNKNOWN_ASSIGNOR', `ServerAssignor must be uniform or range, got ${assignor}`) };
-  const heartbeat = { call: 'heartbeat', group, member, epoch, waitMs: 0, ...named(request.instanceId) } as const;
+  const heartbeat = {
+    call: 'heartbeat',
+    group,
+    member,
+    epoch,
+    waitMs: 0,
+    ...instanceField(request.instanceId),
+  } as const;
   const value: HeartbeatRequest = {
     ...heartbeat,
     ...(request.rebalanceTimeoutMs < 0 ? {} : { rebalanceMs: bounded(request.rebalanceTimeoutMs) }),
@@ -102,7 +109,7 @@ function toTopicPartitions(
   assignment: readonly GroupPartitions[],
   { topics }: Peer,
 ): NonNullable<ConsumerGroupHeartbeatResponse['assignment']>['topicPartitions'] {
-  return assignment.map(({ topic, partitions }) => ({ topicId: topics.ids.digitsOf(topic), partitions }));
+  return assignment.map(({ topic, partitions }) => ({ topicId: topics.ids.uuidOf(topic), partitions }));
 }
 
 function refused(cause: Fault): ConsumerGroupHeartbeatResponse {

@@ -2,6 +2,8 @@
 
 import { NO_AUTHORIZER } from '../broker-constants.ts';
 import { createAcls } from '../calls/create-acls.ts';
-import { known } from '../service.ts';
+import { immediateService } from '../service.ts';
 
-export const serveCreateAcls = known(createAcls, ({ creations }) => ({ results: creations.map(() => NO_AUTHORIZER) }));
+export const serveCreateAcls = immediateService(createAcls, ({ creations }) => ({
+  results: creations.map(() => NO_AUTHORIZER),
+}));

@@ -2,15 +2,15 @@
 import type { Fault, Result } from '../../../model/faults.ts';
 import { PARTITIONS_PER_TOPIC_MAX } from '../../../model/limits.ts';
 import type { Topic } from '../../../model/topic.ts';
-import { resultOf } from '../asking.ts';
 import {
   type CreatePartitionsRequest,
   type CreatePartitionsResponse,
   createPartitions,
 } from '../calls/create-partitions.ts';
 import { errorOf, errors } from '../faults.ts';
+import { resultOf } from '../handler-steps.ts';
 import { lookUp } from '../look-up.ts';
-import { firsts, namedTwice } from '../repeated-names.ts';
+import { findDuplicates, uniqueBy } from '../repeated-names.ts';
 import { type Peer, service } from '../service.ts';
 
 type RequestEntry = CreatePartitionsRequest['topics'][number];
@@ -18,8 +18,8 @@ type ResponseEntry = CreatePartitionsResponse['results'][number];
 
 export const serveCreatePartitions = service(createPartitions, function* (request, peer) {
   const { validateOnly } = request;
-  const duplicates = namedTwice(request.topics.map(({ name }) => name));
-  const topics = firsts(request.topics, ({ name }) => name);
+  const duplicates = findDuplicates(request.topics.map(({ name }) => name));
+  const topics = uniqueBy(request.topics, ({ name }) => name);
   const found = yield* lookUp(
     topics.map(({ name }) => name),
     false,

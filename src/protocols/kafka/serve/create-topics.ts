@@ -3,13 +3,13 @@ import { type Fault, fault, ok, type Result } from '../../../model/faults.ts';
 import { PARTITIONS_PER_TOPIC_MAX } from '../../../model/limits.ts';
 import { checkName, type Topic } from '../../../model/topic.ts';
 import type { CreateTopicRequest } from '../../request.ts';
-import { resultOf, type Serving } from '../asking.ts';
 import { type CreateTopicsRequest, type CreateTopicsResponse, createTopics } from '../calls/create-topics.ts';
 import { NO_UUID } from '../codec/reader.ts';
 import { settingsOf } from '../config/configs.ts';
 import { askDefaults, type Defaults, showConfigs } from '../config/default-configs.ts';
 import { type ErrorName, errorOf, errors } from '../faults.ts';
-import { firsts, namedTwice } from '../repeated-names.ts';
+import { type HandlerSteps, resultOf } from '../handler-steps.ts';
+import { findDuplicates, uniqueBy } from '../repeated-names.ts';
 import { type Peer, service } from '../service.ts';
 
 type RequestEntry = CreateTopicsRequest['topics'][number];
@@ -28,8 +28,8 @@ const rejection = (name: ErrorName, message: string): Rejection => new Rejection
 const fromFault = ({ code, message }: Fault): Rejection => new Rejection(errorOf(code), message);
 
 export const serveCreateTopics = service(createTopics, function* ({ topics: requested, validateOnly }, peer) {
-  const duplicates = namedTwice(requested.map(({ name }) => name));
-  const topics = firsts(requested, ({ name }) => name);
+  const duplicates = findDuplicates(requested.map(({ name }) => name));
+  const topics = uniqueBy(requested, ({ name }) => name);
   const plans = topics.map((one) =>
     duplicates.has(one.name) ? rejection('INVALID_REQUEST', 'duplicate topic in the request') : plan(one, peer),
   );
@@ -94,7 +94,7 @@ function assigned({ assignments, numPartitions, replicationFactor }: RequestEntr
 function* create(
   plans: readonly (CreateTopicRequest | Rejection)[],
   validateOnly: boolean,
-): Serving<readonly Result<Topic>[]> {
+): HandlerSteps<readonly Result<Topic>[]> {
   const requests = plans.flatMap((plan) => (plan instanceof Rejection ? [] : [{ ...plan, validateOnly }]));
   const replies = requests.length === 0 ? [] : yield requests;
   return requests.map((_request, index) => {
@@ -113,7 +113,7 @@ function created(topic: Topic, validateOnly: boolean, defaults: Defaults, { topi
   const { id, name, partitions } = topic;
   return {
     name,
-    topicId: validateOnly ? NO_UUID : topics.ids.digitsOf(id),
+    topicId: validateOnly ? NO_UUID : topics.ids.uuidOf(id),
     errorCode: errors.NONE,
     numPartitions: partitions.length,
     replicationFactor: 1,

@@ -2,8 +2,10 @@
 
 import { NO_AUTHORIZER } from '../broker-constants.ts';
 import { deleteAcls } from '../calls/delete-acls.ts';
-import { known } from '../service.ts';
+import { immediateService } from '../service.ts';
 
 const disabled = { ...NO_AUTHORIZER, matchingAcls: [] };
 
-export const serveDeleteAcls = known(deleteAcls, ({ filters }) => ({ filterResults: filters.map(() => disabled) }));
+export const serveDeleteAcls = immediateService(deleteAcls, ({ filters }) => ({
+  filterResults: filters.map(() => disabled),
+}));

@@ -1,8 +1,8 @@
 /** DeleteGroups: deletes empty groups and their committed offsets. Repeated names are deduplicated. */
 
-import { resultOf } from '../asking.ts';
 import { deleteGroups } from '../calls/delete-groups.ts';
 import { coordinatorErrorOf, errors } from '../faults.ts';
+import { resultOf } from '../handler-steps.ts';
 import { service } from '../service.ts';
 
 export const serveDeleteGroups = service(deleteGroups, function* (request) {

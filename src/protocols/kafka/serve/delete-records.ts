@@ -5,13 +5,13 @@ import { id, type Offset, type PartitionIndex } from '../../../model/ids.ts';
 import type { Topic } from '../../../model/topic.ts';
 import type { DeleteRecordsRequest } from '../../request.ts';
 import type { TopicIdPartition } from '../../topic-id-partition.ts';
-import { ask, type Serving } from '../asking.ts';
 import {
   type DeleteRecordsRequest as Asked,
   type DeleteRecordsResponse,
   deleteRecords,
 } from '../calls/delete-records.ts';
 import { type ErrorCode, errorOf, errors } from '../faults.ts';
+import { ask, type HandlerSteps } from '../handler-steps.ts';
 import { lookUp } from '../look-up.ts';
 import { type Peer, service } from '../service.ts';
 
@@ -67,7 +67,7 @@ function lasts(topics: Asked['topics']): Lasts {
   return all;
 }
 
-function* find(requested: Lasts): Serving<readonly Wanted[]> {
+function* find(requested: Lasts): HandlerSteps<readonly Wanted[]> {
   const found = yield* lookUp([...requested.keys()], false);
   return [...requested].flatMap(([name, offsets], at) => {
     const topic = found[at];
@@ -89,7 +89,7 @@ function validate({ settings }: Topic, index: number, before: number): ErrorCode
 }
 
 /** Computes each partition's new log start offset, looking up the high watermark where needed. */
-function* boundsOf(all: readonly Wanted[], peer: Peer): Serving<ReadonlyMap<Wanted, Part>> {
+function* boundsOf(all: readonly Wanted[], peer: Peer): HandlerSteps<ReadonlyMap<Wanted, Part>> {
   const parts = new Map<Wanted, Part>();
   const toEnd: Wanted[] = [];
   for (const one of all) {

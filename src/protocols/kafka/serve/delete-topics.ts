@@ -3,11 +3,11 @@
  */
 import { failed, ok, type Result } from '../../../model/faults.ts';
 import type { Topic } from '../../../model/topic.ts';
-import { resultOf, type Serving } from '../asking.ts';
 import { type DeleteTopicsResponse, deleteTopics } from '../calls/delete-topics.ts';
 import { NO_UUID } from '../codec/reader.ts';
 import { errorOf, errors } from '../faults.ts';
-import { firsts, namedTwice } from '../repeated-names.ts';
+import { type HandlerSteps, resultOf } from '../handler-steps.ts';
+import { findDuplicates, uniqueBy } from '../repeated-names.ts';
 import { type Peer, service } from '../service.ts';
 
 type ResponseEntry = DeleteTopicsResponse['responses'][number];
@@ -28,8 +28,8 @@ export const serveDeleteTopics = service(deleteTopics, function* (request, peer)
     const name = nameOf(one);
     return name.ok ? name.value : `#${one.topicId}`;
   };
-  const duplicates = namedTwice(all.map(meant));
-  const plans = firsts(all, meant).map((one) => plan(one, nameOf(one), duplicates.has(meant(one)), peer));
+  const duplicates = findDuplicates(all.map(meant));
+  const plans = uniqueBy(all, meant).map((one) => plan(one, nameOf(one), duplicates.has(meant(one)), peer));
   const known = plans.flatMap(({ name }) => (name === undefined ? [] : [name]));
   const replies = known.length === 0 ? [] : yield known.map((name) => ({ call: 'deleteTopic', name }));
   let next = 0;
@@ -69,7 +69,7 @@ function response(
 ): ResponseEntry {
   if (!deleted.ok) return refused(requested, errorOf(deleted.fault.code), deleted.fault.message);
   topics.forget(name);
-  return { name, topicId: topics.ids.digitsOf(deleted.value.topic.id), errorCode: errors.NONE };
+  return { name, topicId: topics.ids.uuidOf(deleted.value.topic.id), errorCode: errors.NONE };
 }
 
 function refused({ name, topicId }: RequestEntry, errorCode: number, errorMessage: string): ResponseEntry {
@@ -80,9 +80,9 @@ function refused({ name, topicId }: RequestEntry, errorCode: number, errorMessag
 function* namesOf(
   requested: readonly RequestEntry[],
   { topics }: Peer,
-): Serving<ReadonlyMap<RequestEntry, Result<string>>> {
+): HandlerSteps<ReadonlyMap<RequestEntry, Result<string>>> {
   const numbered = requested.filter(({ name }) => name === null);
-  const found = yield* topics.byDigits(numbered.map(({ topicId }) => topicId));
+  const found = yield* topics.byUuid(numbered.map(({ topicId }) => topicId));
   const named = requested.flatMap((one) => (one.name === null ? [] : [[one, ok(one.name)] as const]));
   const names = found.map(
     (topic, index) => [numbered[index] as RequestEntry, topic.ok ? ok(topic.value.name) : topic] as const,

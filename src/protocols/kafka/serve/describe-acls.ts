@@ -2,6 +2,6 @@
 
 import { NO_AUTHORIZER } from '../broker-constants.ts';
 import { describeAcls } from '../calls/describe-acls.ts';
-import { known } from '../service.ts';
+import { immediateService } from '../service.ts';
 
-export const serveDescribeAcls = known(describeAcls, () => ({ ...NO_AUTHORIZER, resources: [] }));
+export const serveDescribeAcls = immediateService(describeAcls, () => ({ ...NO_AUTHORIZER, resources: [] }));

@@ -1,9 +1,9 @@
 /** DescribeClientQuotas: lists the client-id quotas that match a filter. */
 import type { Quota } from '../../../model/quota.ts';
-import { ask } from '../asking.ts';
 import { type DescribeClientQuotasRequest, describeClientQuotas } from '../calls/describe-client-quotas.ts';
 import { CLIENT, ENTITY_TYPES, quotaKeys } from '../config/quota-entities.ts';
 import { errorOf, errors } from '../faults.ts';
+import { ask } from '../handler-steps.ts';
 import { service } from '../service.ts';
 
 /** Values of the MatchType field. */

@@ -3,14 +3,14 @@
 import { CLUSTER_OPERATIONS } from '../broker-constants.ts';
 import { describeCluster } from '../calls/describe-cluster.ts';
 import { type ErrorCode, errors } from '../faults.ts';
-import { known } from '../service.ts';
+import { immediateService } from '../service.ts';
 
 /** Values of the EndpointType field. This listener is a broker endpoint. */
 const BROKERS = 1;
 const CONTROLLERS = 2;
 const ENDPOINTS_SINCE = 1;
 
-export const serveDescribeCluster = known(describeCluster, (request, { broker }, version) => {
+export const serveDescribeCluster = immediateService(describeCluster, (request, { broker }, version) => {
   const { node, cluster, host, port } = broker;
   if (request.endpointType !== BROKERS)
     return {

@@ -1,7 +1,6 @@
 /** DescribeConfigs, for topics, groups and the broker. */
 
 import type { Result } from '../../../model/faults.ts';
-import { resultOf, type Serving } from '../asking.ts';
 import { resourceTypes } from '../broker-constants.ts';
 import {
   type DescribeConfigsRequest,
@@ -9,7 +8,7 @@ import {
   describeConfigs,
 } from '../calls/describe-configs.ts';
 import { staticBrokerConfigs } from '../config/broker-configs.ts';
-import type { ShownConfig } from '../config/configs.ts';
+import type { DescribedConfig } from '../config/configs.ts';
 import {
   askDefaults,
   type Defaults,
@@ -21,6 +20,7 @@ import {
 import { showGroupConfigs } from '../config/group-configs.ts';
 import { coordinatorErrorOf, errorOf, errors } from '../faults.ts';
 import { checkGroup } from '../group-names.ts';
+import { type HandlerSteps, resultOf } from '../handler-steps.ts';
 import { lookUp } from '../look-up.ts';
 import { type Broker, type Peer, service } from '../service.ts';
 import { errorOfNamed } from '../topic-names.ts';
@@ -44,7 +44,7 @@ export const serveDescribeConfigs = service(describeConfigs, function* (request,
 interface Described {
   readonly errorCode: number;
   readonly errorMessage: string | null;
-  readonly configs: readonly ShownConfig[];
+  readonly configs: readonly DescribedConfig[];
 }
 
 function refused(errorCode: number, errorMessage: string): Described {
@@ -54,7 +54,7 @@ function refused(errorCode: number, errorMessage: string): Described {
 function* describeTopics(
   requested: readonly RequestEntry[],
   defaults: Result<Defaults>,
-): Serving<ReadonlyMap<RequestEntry, Described>> {
+): HandlerSteps<ReadonlyMap<RequestEntry, Described>> {
   const described = new Map<RequestEntry, Described>();
   if (requested.length === 0) return described;
   const names = requested.map(({ resourceName }) => resourceName);
@@ -74,7 +74,7 @@ function* describeTopics(
   return described;
 }
 
-function known(defaults: Result<Defaults>, show: (defaults: Defaults) => readonly ShownConfig[]): Described {
+function known(defaults: Result<Defaults>, show: (defaults: Defaults) => readonly DescribedConfig[]): Described {
   if (!defaults.ok) return refused(errorOf(defaults.fault.code), defaults.fault.message);
   return { errorCode: errors.NONE, errorMessage: null, configs: show(defaults.value) };
 }
@@ -83,7 +83,7 @@ function known(defaults: Result<Defaults>, show: (defaults: Defaults) => readonl
 function* describeGroups(
   requested: readonly RequestEntry[],
   { broker }: Peer,
-): Serving<ReadonlyMap<RequestEntry, Described>> {
+): HandlerSteps<ReadonlyMap<RequestEntry, Described>> {
   const described = new Map<RequestEntry, Described>();
   const valid = requested.filter((one) => {
     if (one.resourceType !== resourceTypes.group) return false;

@@ -1,11 +1,11 @@
 /** DescribeGroups: describes classic groups. Any other group is reported as Dead, with an error from version 6. */
 import type { Result } from '../../../model/faults.ts';
 import type { ClassicReport, ClassicState, InspectGroupReply } from '../../classic.ts';
-import { resultOf } from '../asking.ts';
 import { GROUP_OPERATIONS } from '../broker-constants.ts';
 import { type DescribeGroupsResponse, describeGroups } from '../calls/describe-groups.ts';
 import { NO_OPERATIONS } from '../codec/call.ts';
 import { coordinatorErrorOf, errors } from '../faults.ts';
+import { resultOf } from '../handler-steps.ts';
 import { service } from '../service.ts';
 
 /** First version that returns GROUP_ID_NOT_FOUND. */

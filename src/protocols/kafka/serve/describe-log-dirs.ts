@@ -1,10 +1,10 @@
 /** DescribeLogDirs: reports the data directory and the size of each partition. */
 import { type Fault, ok, type Result } from '../../../model/faults.ts';
 import type { DescribeTopicReply } from '../../request.ts';
-import { ask, resultOf, type Serving } from '../asking.ts';
 import { type DescribeLogDirsRequest, describeLogDirs } from '../calls/describe-log-dirs.ts';
 import { type ErrorCode, errorOf, errors } from '../faults.ts';
-import { Ending, service } from '../service.ts';
+import { ask, type HandlerSteps, resultOf } from '../handler-steps.ts';
+import { Disconnect, service } from '../service.ts';
 
 const ERROR_SINCE = 3;
 
@@ -29,12 +29,12 @@ export const serveDescribeLogDirs = service(describeLogDirs, function* ({ topics
  * Old versions have no top-level error code, and an empty result would mean "no log directories", so disconnect
  * instead.
  */
-function refuse(cause: Fault, version: number): Ending | { errorCode: ErrorCode; results: [] } {
-  return version < ERROR_SINCE ? new Ending(cause) : { errorCode: errorOf(cause.code), results: [] };
+function refuse(cause: Fault, version: number): Disconnect | { errorCode: ErrorCode; results: [] } {
+  return version < ERROR_SINCE ? new Disconnect(cause) : { errorCode: errorOf(cause.code), results: [] };
 }
 
 /** Unknown topics are omitted, as in Kafka. */
-function* describeAll(wanted: DescribeLogDirsRequest['topics']): Serving<Result<readonly DescribeTopicReply[]>> {
+function* describeAll(wanted: DescribeLogDirsRequest['topics']): HandlerSteps<Result<readonly DescribeTopicReply[]>> {
   const names = wanted === null ? yield* everyName() : ok(wanted.map(({ topic }) => topic));
   if (!names.ok) return names;
   const replies = yield names.value.map((name) => ({ call: 'describeTopic', name }));
@@ -47,7 +47,7 @@ function* describeAll(wanted: DescribeLogDirsRequest['topics']): Serving<Result<
   return ok(topics);
 }
 
-function* everyName(): Serving<Result<readonly string[]>> {
+function* everyName(): HandlerSteps<Result<readonly string[]>> {
   const listed = yield* ask<'topics'>({ call: 'topics' });
   return listed.ok ? ok(listed.value.topics.map(({ name }) => name)) : listed;
 }

@@ -1,18 +1,18 @@
 /** DescribeProducers: lists each partition's active producers and the start offsets of their open transactions. */
 
-import { ask } from '../asking.ts';
 import { describeProducers } from '../calls/describe-producers.ts';
 import { errors } from '../faults.ts';
+import { ask } from '../handler-steps.ts';
 import { service } from '../service.ts';
 import { errorOfNamed } from '../topic-names.ts';
-import { namePlaces } from '../transactional.ts';
+import { resolvePartitions } from '../transactional.ts';
 
 /** The transaction coordinator never moves on a single node. */
 const COORDINATOR_EPOCH = 0;
 
 export const serveDescribeProducers = service(describeProducers, function* ({ topics }, peer) {
   const requested = topics.map(({ name, partitionIndexes: partitions }) => ({ name, partitions }));
-  const { named, answers: responses } = yield* namePlaces(requested, peer);
+  const { named, answers: responses } = yield* resolvePartitions(requested, peer);
   const { places } = named;
   const described = yield* ask<'describeProducers'>({ call: 'describeProducers', places });
   named.settle((index) => {

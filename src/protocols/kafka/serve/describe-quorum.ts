@@ -2,10 +2,11 @@
  * DescribeQuorum: reports the catalog log as Kafka's `__cluster_metadata` partition, with this node as leader and only
  * voter.
  */
-import { ask } from '../asking.ts';
+
 import { LEADER_EPOCH } from '../broker-constants.ts';
 import { type DescribeQuorumRequest, type DescribeQuorumResponse, describeQuorum } from '../calls/describe-quorum.ts';
 import { type ErrorCode, errorOf, errors } from '../faults.ts';
+import { ask } from '../handler-steps.ts';
 import { service } from '../service.ts';
 
 type ResponseEntry = DescribeQuorumResponse['topics'][number]['partitions'][number];

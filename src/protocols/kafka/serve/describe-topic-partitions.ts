@@ -1,7 +1,6 @@
 /** DescribeTopicPartitions: topics with their partitions by name, in pages. */
 import { ok, type Result } from '../../../model/faults.ts';
 import type { Topic } from '../../../model/topic.ts';
-import { ask, type Serving } from '../asking.ts';
 import { TOPIC_OPERATIONS } from '../broker-constants.ts';
 import {
   type DescribeTopicPartitionsRequest,
@@ -10,8 +9,9 @@ import {
 } from '../calls/describe-topic-partitions.ts';
 import { NO_UUID } from '../codec/reader.ts';
 import { errors } from '../faults.ts';
+import { ask, type HandlerSteps } from '../handler-steps.ts';
 import { lookUp } from '../look-up.ts';
-import { Ending, type Peer, service } from '../service.ts';
+import { Disconnect, type Peer, service } from '../service.ts';
 import { errorOfNamed } from '../topic-names.ts';
 
 type ResponseEntry = DescribeTopicPartitionsResponse['topics'][number];
@@ -26,7 +26,7 @@ export const serveDescribeTopicPartitions = service(describeTopicPartitions, fun
     return { topics: wanted.map(({ name }) => missing(name, errors.INVALID_REQUEST)), nextCursor: null };
   const found = yield* find(wanted.map(({ name }) => name));
   // The response has no top-level error code, and an empty list would mean "no topics", so disconnect instead.
-  if (!found.ok) return new Ending(found.fault);
+  if (!found.ok) return new Disconnect(found.fault);
   let left = Math.min(Math.max(responsePartitionLimit, 1), PARTITIONS_MAX);
   const topics: ResponseEntry[] = [];
   let nextCursor: Cursor | null = null;
@@ -60,7 +60,7 @@ function isAmong(wanted: DescribeTopicPartitionsRequest['topics'], { topicName, 
 type Found = readonly (readonly [name: string, topic: Result<Topic>])[];
 
 /** Looks up the named topics, or all topics if none is named, sorted by name. */
-function* find(names: readonly string[]): Serving<Result<Found>> {
+function* find(names: readonly string[]): HandlerSteps<Result<Found>> {
   if (names.length === 0) {
     const listed = yield* ask<'topics'>({ call: 'topics' });
     if (!listed.ok) return listed;
@@ -84,7 +84,7 @@ function describe(topic: Topic, from: number, to: number, { broker, topics }: Pe
   return {
     errorCode: errors.NONE,
     name,
-    topicId: topics.ids.digitsOf(id),
+    topicId: topics.ids.uuidOf(id),
     isInternal: false,
     partitions: partitions.slice(from, to).map((_id, index) => ({
       errorCode: errors.NONE,

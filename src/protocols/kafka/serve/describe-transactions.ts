@@ -1,9 +1,9 @@
 /** DescribeTransactions: reports the state of transactional ids and the partitions of their open transactions. */
 import type { TopicId } from '../../../model/ids.ts';
 import type { InspectTransactionReply } from '../../transactions.ts';
-import { ask, resultOf } from '../asking.ts';
 import { type DescribeTransactionsResponse, describeTransactions } from '../calls/describe-transactions.ts';
 import { coordinatorErrorOf, errors } from '../faults.ts';
+import { ask, resultOf } from '../handler-steps.ts';
 import { service } from '../service.ts';
 import { stateNames } from './list-transactions.ts';
 

@@ -1,12 +1,12 @@
 /** DescribeUserScramCredentials: the broker has no user accounts, so no credentials are found. */
 import { describeUserScramCredentials } from '../calls/describe-user-scram-credentials.ts';
 import { errors } from '../faults.ts';
-import { namedTwice } from '../repeated-names.ts';
-import { known } from '../service.ts';
+import { findDuplicates } from '../repeated-names.ts';
+import { immediateService } from '../service.ts';
 
-export const serveDescribeUserScramCredentials = known(describeUserScramCredentials, ({ users }) => {
+export const serveDescribeUserScramCredentials = immediateService(describeUserScramCredentials, ({ users }) => {
   const names = (users ?? []).map(({ name }) => name);
-  const duplicates = namedTwice(names);
+  const duplicates = findDuplicates(names);
   const results = [...new Set(names)].map((user) => ({
     user,
     errorCode: duplicates.has(user) ? errors.DUPLICATE_RESOURCE : errors.RESOURCE_NOT_FOUND,

@@ -4,9 +4,9 @@
  * producer epoch and returns the new one (KIP-890).
  */
 
-import { ask } from '../asking.ts';
 import { endTxn } from '../calls/end-txn.ts';
 import { errors } from '../faults.ts';
+import { ask } from '../handler-steps.ts';
 import { service } from '../service.ts';
 import { transactionError } from '../transactional.ts';
 

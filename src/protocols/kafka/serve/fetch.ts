@@ -3,11 +3,11 @@ import { type Fault, ok, type Result } from '../../../model/faults.ts';
 import type { Offset } from '../../../model/ids.ts';
 import { FETCH_BYTES_MAX, WAIT_MS_MAX } from '../../../model/limits.ts';
 import type { FetchReply } from '../../request.ts';
-import { ask, resultOf, type Serving } from '../asking.ts';
-import { judgeEpoch } from '../broker-constants.ts';
+import { checkLeaderEpoch } from '../broker-constants.ts';
 import { type FetchRequest, type FetchResponse, fetch } from '../calls/fetch.ts';
 import { type ErrorCode, errorOf, errors } from '../faults.ts';
-import type { KafkaFetchSession, Wanted } from '../fetch-session.ts';
+import type { KafkaFetchSession, SessionPartition } from '../fetch-session.ts';
+import { ask, type HandlerSteps, resultOf } from '../handler-steps.ts';
 import { type Peer, service } from '../service.ts';
 
 type ResponseEntry = FetchResponse['responses'][number]['partitions'][number];
@@ -22,7 +22,7 @@ const ERROR_SINCE = 7;
 const READ_COMMITTED = 1;
 
 export const serveFetch = service(fetch, function* (request, peer, version) {
-  const { follower: session } = peer;
+  const { fetchSession: session } = peer;
   const refuse = (code: ErrorCode): FetchResponse => refuseAll(code, request, version);
   const byId = version >= FIRST_BY_ID;
   // Only a follower broker may send a replica id, and there are no followers.
@@ -33,11 +33,11 @@ export const serveFetch = service(fetch, function* (request, peer, version) {
   const { refused, parted: diverged } = yield* prepare(peer, byId);
   // A request that closes a session has no partitions but the usual max wait. Respond at once: Java's close() blocks on
   // it.
-  const limits = limitsOf(request, refused.size + diverged.size > 0 || session.wantsNothing);
+  const limits = limitsOf(request, refused.size + diverged.size > 0 || session.isEmpty);
   const [reply] = yield [session.request({ ...limits, uncommitted: request.isolationLevel !== READ_COMMITTED }, whole)];
   const fetched = resultOf<'fetch'>('fetch', reply);
   if (!fetched.ok) {
-    const close = session.lost();
+    const close = session.reset();
     if (close !== undefined) yield [close];
     return refuse(errorOf(fetched.fault.code));
   }
@@ -48,13 +48,13 @@ export const serveFetch = service(fetch, function* (request, peer, version) {
   const ends = yield* divergingEnds(session, fetched.value.parts);
   for (const part of fetched.value.parts) responses.give(part, ends);
   if (whole) for (const entry of session.wanted) responses.mention(entry);
-  session.answered(fetched.value);
+  session.applyReply(fetched.value);
   return { errorCode: errors.NONE, sessionId: session.session, responses: responses.responses };
 });
 
 /** A throttled client gets an empty response and no new session (KIP-219), so it repeats the same request. */
 function throttled(reply: FetchReply, session: KafkaFetchSession, whole: boolean): FetchResponse {
-  session.answered(reply);
+  session.applyReply(reply);
   const sessionId = whole ? 0 : session.session;
   return { throttleTimeMs: reply.throttleMs ?? 0, errorCode: errors.NONE, sessionId, responses: [] };
 }
@@ -63,8 +63,11 @@ function throttled(reply: FetchReply, session: KafkaFetchSession, whole: boolean
  * Finds the log end offset of partitions fetched past their end with a LastFetchedEpoch. The client's log has diverged,
  * and the response tells it where (KIP-595).
  */
-function* divergingEnds(session: KafkaFetchSession, parts: readonly Part[]): Serving<ReadonlyMap<Wanted, Offset>> {
-  const ends = new Map<Wanted, Offset>();
+function* divergingEnds(
+  session: KafkaFetchSession,
+  parts: readonly Part[],
+): HandlerSteps<ReadonlyMap<SessionPartition, Offset>> {
+  const ends = new Map<SessionPartition, Offset>();
   const beyond = parts.filter(
     (part) => part.fault?.code === 'OFFSET_OUT_OF_RANGE' && (session.at(part)?.lastFetchedEpoch ?? -1) >= 0,
   );
@@ -100,16 +103,16 @@ function limitsOf({ maxWaitMs, minBytes, maxBytes }: FetchRequest, atOnce: boole
 }
 
 interface Prepared {
-  readonly refused: ReadonlyMap<Wanted, ErrorCode>;
+  readonly refused: ReadonlyMap<SessionPartition, ErrorCode>;
   /** Divergence offsets of partitions whose log restarted, in a newer epoch, below the client's fetch offset. */
-  readonly parted: ReadonlyMap<Wanted, Offset>;
+  readonly parted: ReadonlyMap<SessionPartition, Offset>;
 }
 
 /** Resolves topics and excludes invalid or diverged partitions from the fetch. */
-function* prepare({ follower: session, topics }: Peer, byId: boolean): Serving<Prepared> {
-  const refused = new Map<Wanted, ErrorCode>();
-  const unresolved = session.unfound();
-  const found = yield* topics.locateLed(
+function* prepare({ fetchSession: session, topics }: Peer, byId: boolean): HandlerSteps<Prepared> {
+  const refused = new Map<SessionPartition, ErrorCode>();
+  const unresolved = session.unresolved();
+  const found = yield* topics.locateWithEpoch(
     unresolved.map(({ topic }) => topic),
     byId,
   );
@@ -120,14 +123,14 @@ function* prepare({ follower: session, topics }: Peer, byId: boolean): Serving<P
       entry.epoch = topic.value.epoch;
     } else if (topic !== undefined) refused.set(entry, errorIn(topics, topic.fault, entry, byId));
   });
-  const older: Wanted[] = [];
-  for (const entry of session.unsettled) {
+  const older: SessionPartition[] = [];
+  for (const entry of session.dirty) {
     if (refused.has(entry)) continue;
     const error = validate(entry);
     if (error !== null) refused.set(entry, error);
     else if (entry.lastFetchedEpoch >= 0 && entry.lastFetchedEpoch < entry.epoch) older.push(entry);
   }
-  const diverged = new Map<Wanted, Offset>();
+  const diverged = new Map<SessionPartition, Offset>();
   const begins = older.length === 0 ? [] : yield* logStartOffsets(older);
   begins.forEach((begin, index) => {
     const entry = older[index];
@@ -139,7 +142,7 @@ function* prepare({ follower: session, topics }: Peer, byId: boolean): Serving<P
   return { refused, parted: diverged };
 }
 
-function* logStartOffsets(all: readonly Wanted[]): Serving<readonly Result<Offset>[]> {
+function* logStartOffsets(all: readonly SessionPartition[]): HandlerSteps<readonly Result<Offset>[]> {
   const parts = all.flatMap(({ place }) => (place === undefined ? [] : [{ ...place, at: 'begin' as const }]));
   const found = yield* ask<'offsets'>({ call: 'offsets', parts });
   if (!found.ok) return all.map(() => found);
@@ -147,13 +150,13 @@ function* logStartOffsets(all: readonly Wanted[]): Serving<readonly Result<Offse
 }
 
 /** The Java consumer throws on a partition-level REQUEST_TIMED_OUT, so a timeout maps to a code that it retries. */
-function errorIn(topics: Peer['topics'], cause: Fault, { topic }: Wanted, byId: boolean): ErrorCode {
+function errorIn(topics: Peer['topics'], cause: Fault, { topic }: SessionPartition, byId: boolean): ErrorCode {
   return cause.code === 'TIMED_OUT' ? errors.KAFKA_STORAGE_ERROR : topics.errorOf(cause, topic, byId);
 }
 
-function validate({ offset, partition, leaderEpoch, lastFetchedEpoch, epoch }: Wanted): ErrorCode | null {
+function validate({ offset, partition, leaderEpoch, lastFetchedEpoch, epoch }: SessionPartition): ErrorCode | null {
   if (partition < 0) return errors.UNKNOWN_TOPIC_OR_PARTITION;
-  const error = judgeEpoch(leaderEpoch, epoch);
+  const error = checkLeaderEpoch(leaderEpoch, epoch);
   if (error !== null) return error;
   // This log has never held records of a later epoch.
   if (lastFetchedEpoch > epoch) return errors.OFFSET_OUT_OF_RANGE;
@@ -164,7 +167,7 @@ function validate({ offset, partition, leaderEpoch, lastFetchedEpoch, epoch }: W
 class ResponseBuilder {
   readonly responses: { topic: string; topicId: string; partitions: ResponseEntry[] }[] = [];
   readonly #byTopic = new Map<string, ResponseEntry[]>();
-  readonly #given = new Map<Wanted, PartitionResponse>();
+  readonly #given = new Map<SessionPartition, PartitionResponse>();
   readonly #session: KafkaFetchSession;
   readonly #peer: Peer;
   readonly #byId: boolean;
@@ -172,17 +175,17 @@ class ResponseBuilder {
 
   constructor(peer: Peer, byId: boolean, committed: boolean) {
     this.#peer = peer;
-    this.#session = peer.follower;
+    this.#session = peer.fetchSession;
     this.#byId = byId;
     this.#committed = committed;
   }
 
-  refuse(entry: Wanted, errorCode: number): void {
+  refuse(entry: SessionPartition, errorCode: number): void {
     this.#add(entry, { errorCode, highWatermark: -1, logStartOffset: -1 });
   }
 
   /** @param ends end offsets of the diverged partitions. */
-  give(part: Part, ends: ReadonlyMap<Wanted, Offset>): void {
+  give(part: Part, ends: ReadonlyMap<SessionPartition, Offset>): void {
     const entry = this.#session.at(part);
     if (entry === undefined) return;
     const endOffset = ends.get(entry);
@@ -196,27 +199,27 @@ class ResponseBuilder {
   }
 
   /** Adds an empty entry with unknown offsets, unless the partition already has an entry. */
-  mention(entry: Wanted): void {
+  mention(entry: SessionPartition): void {
     if (!this.#given.has(entry)) this.#add(entry, { errorCode: errors.NONE, highWatermark: -1, logStartOffset: -1 });
   }
 
-  #fail(entry: Wanted, cause: Fault): void {
+  #fail(entry: SessionPartition, cause: Fault): void {
     if (this.#given.has(entry)) return;
     this.refuse(entry, errorIn(this.#peer.topics, cause, entry, this.#byId));
   }
 
-  diverge(entry: Wanted, endOffset: Offset): void {
+  diverge(entry: SessionPartition, endOffset: Offset): void {
     const divergingEpoch = { epoch: entry.lastFetchedEpoch, endOffset };
     this.#add(entry, { errorCode: errors.NONE, highWatermark: endOffset, logStartOffset: -1, divergingEpoch });
   }
 
-  #begin(entry: Wanted, { begin, end, stable = end }: Part) {
+  #begin(entry: SessionPartition, { begin, end, stable = end }: Part) {
     const reported = { errorCode: errors.NONE, highWatermark: end, logStartOffset: begin };
     return this.#add(entry, reported, stable);
   }
 
   #add(
-    entry: Wanted,
+    entry: SessionPartition,
     reported: Pick<ResponseEntry, 'errorCode' | 'highWatermark' | 'divergingEpoch'> & {
       readonly logStartOffset: number;
     },
@@ -240,7 +243,7 @@ class ResponseBuilder {
     return response;
   }
 
-  #partitionsOf({ topic: { name, id: topicId } }: Wanted): ResponseEntry[] {
+  #partitionsOf({ topic: { name, id: topicId } }: SessionPartition): ResponseEntry[] {
     const key = `${name}/${topicId}`;
     const known = this.#byTopic.get(key);
     if (known !== undefined) return known;

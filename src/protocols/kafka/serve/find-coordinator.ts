@@ -2,13 +2,13 @@
 import { findCoordinator } from '../calls/find-coordinator.ts';
 import { errors } from '../faults.ts';
 import { checkGroup } from '../group-names.ts';
-import { known, type Peer } from '../service.ts';
+import { immediateService, type Peer } from '../service.ts';
 
 const GROUP = 0;
 const TRANSACTION = 1;
 const NOWHERE = { nodeId: -1, host: '', port: -1 };
 
-export const serveFindCoordinator = known(findCoordinator, (request, peer) => {
+export const serveFindCoordinator = immediateService(findCoordinator, (request, peer) => {
   const one = find(request.key, request.keyType, peer);
   const coordinators = request.coordinatorKeys.map((key) => ({ key, ...find(key, request.keyType, peer) }));
   return { ...one, coordinators };

@@ -1,8 +1,9 @@
 /** GetTelemetrySubscriptions: requests no metrics, but assigns an instance id to a client that has none. */
-import { ask } from '../asking.ts';
+
 import { getTelemetrySubscriptions } from '../calls/get-telemetry-subscriptions.ts';
 import { NO_UUID } from '../codec/reader.ts';
 import { errorOf, errors } from '../faults.ts';
+import { ask } from '../handler-steps.ts';
 import { service } from '../service.ts';
 import { TELEMETRY_BYTES_MAX } from './push-telemetry.ts';
 

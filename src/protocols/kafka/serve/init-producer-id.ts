@@ -3,9 +3,9 @@
  * transactional producer gets the next epoch of its transactional id, which fences the previous instance.
  */
 import type { OpenProducerRequest } from '../../transactions.ts';
-import { ask } from '../asking.ts';
 import { initProducerId } from '../calls/init-producer-id.ts';
 import { type ErrorCode, errorOf, errors } from '../faults.ts';
+import { ask } from '../handler-steps.ts';
 import { service } from '../service.ts';
 import { transactionError } from '../transactional.ts';
 

@@ -1,11 +1,11 @@
 /** JoinGroup: the coordinator delays the response until all members have joined. */
 import type { Fault } from '../../../model/faults.ts';
-import { ask } from '../asking.ts';
 import { type JoinGroupRequest, type JoinGroupResponse, joinGroup } from '../calls/join-group.ts';
 import { errors, movedErrorOf } from '../faults.ts';
-import { checkGroup, named } from '../group-names.ts';
+import { checkGroup, instanceField } from '../group-names.ts';
+import { ask } from '../handler-steps.ts';
 import { service } from '../service.ts';
-import { subscribed } from '../subscription.ts';
+import { parseSubscription } from '../subscription.ts';
 
 /** First version in which a new member must rejoin with its assigned id (KIP-394). */
 const TWO_STEPS_SINCE = 4;
@@ -21,11 +21,11 @@ export const serveJoinGroup = service(joinGroup, function* (request, _peer, vers
   const protocols = request.protocols.map(({ name, metadata }) => ({
     name,
     metadata: metadata.slice(),
-    ...subscribed(protocolType, metadata),
+    ...parseSubscription(protocolType, metadata),
   }));
   const joined = yield* ask<'joinGroup'>({
     ...{ call: 'joinGroup', group, member, protocolType, protocols, sessionMs },
-    ...named(request.groupInstanceId),
+    ...instanceField(request.groupInstanceId),
     rebalanceMs: rebalanceTimeoutMs < 0 ? sessionMs : rebalanceTimeoutMs,
     twoSteps: version >= TWO_STEPS_SINCE,
     maySkip: version >= SKIPS_SINCE,

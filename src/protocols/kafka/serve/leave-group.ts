@@ -1,10 +1,10 @@
 /** LeaveGroup: one member, or from version 3 on several, each with its own outcome. */
 
 import type { Fault } from '../../../model/faults.ts';
-import { ask } from '../asking.ts';
 import { type LeaveGroupRequest, type LeaveGroupResponse, leaveGroup } from '../calls/leave-group.ts';
 import { coordinatorErrorOf, errors } from '../faults.ts';
-import { checkGroup, named } from '../group-names.ts';
+import { checkGroup, instanceField } from '../group-names.ts';
+import { ask } from '../handler-steps.ts';
 import { service } from '../service.ts';
 
 const SEVERAL_SINCE = 3;
@@ -15,7 +15,7 @@ export const serveLeaveGroup = service(leaveGroup, function* (request, _peer, ve
   if (error !== null) return { errorCode: coordinatorErrorOf(error.code), members: [] };
   const several = version >= SEVERAL_SINCE;
   const members = several
-    ? request.members.map((each) => ({ member: each.memberId, ...named(each.groupInstanceId) }))
+    ? request.members.map((each) => ({ member: each.memberId, ...instanceField(each.groupInstanceId) }))
     : [{ member: memberId }];
   const left = yield* ask<'leaveGroup'>({ call: 'leaveGroup', group, members });
   if (!left.ok) return refused(left.fault, several ? request.members : []);

@@ -1,9 +1,9 @@
 /** ListConfigResources: lists topics, the broker, and groups with config overrides. */
 
-import { ask } from '../asking.ts';
 import { resourceTypes } from '../broker-constants.ts';
 import { listConfigResources } from '../calls/list-config-resources.ts';
 import { coordinatorErrorOf, errorOf, errors } from '../faults.ts';
+import { ask } from '../handler-steps.ts';
 import { service } from '../service.ts';
 
 /** Valid resource types that have no instances here: broker loggers and client metrics. */

@@ -1,8 +1,8 @@
 /** ListGroups: lists classic and consumer groups, including groups of native clients. */
 import type { GroupState, GroupSummary } from '../../groups.ts';
-import { ask } from '../asking.ts';
 import { listGroups } from '../calls/list-groups.ts';
 import { coordinatorErrorOf, errors } from '../faults.ts';
+import { ask } from '../handler-steps.ts';
 import { service } from '../service.ts';
 import { CONSUMER_STATES } from './consumer-group-describe.ts';
 import { CLASSIC_STATES } from './describe-groups.ts';

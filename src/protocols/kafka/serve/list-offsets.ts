@@ -5,13 +5,13 @@
 import type { Fault } from '../../../model/faults.ts';
 import type { Epoch, PartitionIndex, Timestamp } from '../../../model/ids.ts';
 import type { OffsetsReply, OffsetsRequest } from '../../request.ts';
-import { ask, type Serving } from '../asking.ts';
-import { judgeEpoch } from '../broker-constants.ts';
+import { checkLeaderEpoch } from '../broker-constants.ts';
 import { type ListOffsetsRequest, type ListOffsetsResponse, listOffsets } from '../calls/list-offsets.ts';
 import { type ErrorCode, errors } from '../faults.ts';
-import { firsts, namedTwice } from '../repeated-names.ts';
+import { ask, type HandlerSteps } from '../handler-steps.ts';
+import { findDuplicates, uniqueBy } from '../repeated-names.ts';
 import { type Peer, service } from '../service.ts';
-import type { Led } from '../topic-names.ts';
+import type { TopicWithEpoch } from '../topic-names.ts';
 
 const READ_COMMITTED = 1;
 
@@ -36,14 +36,14 @@ const specials: Readonly<Record<number, { readonly at: At; readonly since: numbe
 
 export const serveListOffsets = service(listOffsets, function* (request, peer, version) {
   const named = request.topics.map(({ name }) => ({ name, id: '' }));
-  const found = yield* peer.topics.locateLed(named, false);
+  const found = yield* peer.topics.locateWithEpoch(named, false);
   const lookUps = new LookUps(peer, request.isolationLevel !== READ_COMMITTED);
   const requested = request.topics.flatMap(({ name, partitions }, index) =>
     partitions.map((one) => ({ name, topic: found[index], one, key: `${name}/${one.partitionIndex}` })),
   );
-  const duplicates = namedTwice(requested.map(({ key }) => key));
+  const duplicates = findDuplicates(requested.map(({ key }) => key));
   const responses = new Map<string, ResponseEntry[]>(request.topics.map(({ name }) => [name, []]));
-  for (const { name, topic, one, key } of firsts(requested, (each) => each.key)) {
+  for (const { name, topic, one, key } of uniqueBy(requested, (each) => each.key)) {
     const partitions = responses.get(name) ?? [];
     if (duplicates.has(key)) partitions.push(failure(one, errors.INVALID_REQUEST));
     else if (topic?.ok === true) lookUps.add(name, topic.value, one, version, partitions);
@@ -78,7 +78,7 @@ class LookUps {
 
   add(
     name: string,
-    { id: topic, epoch }: Led,
+    { id: topic, epoch }: TopicWithEpoch,
     requested: RequestEntry,
     version: number,
     responses: ResponseEntry[],
@@ -94,7 +94,7 @@ class LookUps {
     }
   }
 
-  *run(): Serving<void> {
+  *run(): HandlerSteps<void> {
     if (this.#parts.length === 0) return;
     const found = yield* ask<'offsets'>({ call: 'offsets', parts: this.#parts, uncommitted: this.#uncommitted });
     this.#pending.forEach((open, index) => {
@@ -133,7 +133,7 @@ function validate(
   at: At | undefined,
 ): ErrorCode | null {
   if (partitionIndex < 0) return errors.UNKNOWN_TOPIC_OR_PARTITION;
-  return judgeEpoch(currentLeaderEpoch, epoch) ?? (at === undefined ? errors.UNSUPPORTED_VERSION : null);
+  return checkLeaderEpoch(currentLeaderEpoch, epoch) ?? (at === undefined ? errors.UNSUPPORTED_VERSION : null);
 }
 
 function failure({ partitionIndex }: RequestEntry, errorCode: number): ResponseEntry {

@@ -1,9 +1,9 @@
 /** ListPartitionReassignments: always empty on a single node. */
 import { listPartitionReassignments } from '../calls/list-partition-reassignments.ts';
 import { errors } from '../faults.ts';
-import { known } from '../service.ts';
+import { immediateService } from '../service.ts';
 
-export const serveListPartitionReassignments = known(listPartitionReassignments, () => ({
+export const serveListPartitionReassignments = immediateService(listPartitionReassignments, () => ({
   errorCode: errors.NONE,
   topics: [],
 }));

@@ -1,8 +1,8 @@
 /** ListTransactions: lists transactional ids, filtered by state, producer id, duration and id pattern. */
 import type { TransactionState, TransactionSummary } from '../../transactions.ts';
-import { ask } from '../asking.ts';
 import { listTransactions } from '../calls/list-transactions.ts';
 import { coordinatorErrorOf, errors } from '../faults.ts';
+import { ask } from '../handler-steps.ts';
 import { service } from '../service.ts';
 
 /** Kafka's names for the transaction states. */

@@ -1,13 +1,13 @@
 /** Metadata: describes the broker and its topics. Missing topics are created if both client and broker allow it. */
 import { ok, type Result } from '../../../model/faults.ts';
 import type { Topic } from '../../../model/topic.ts';
-import { ask, type Serving } from '../asking.ts';
 import { CLUSTER_OPERATIONS, TOPIC_OPERATIONS } from '../broker-constants.ts';
 import { type MetadataRequest, type MetadataResponse, metadata } from '../calls/metadata.ts';
 import { NO_UUID } from '../codec/reader.ts';
 import { errorOf, errors } from '../faults.ts';
+import { ask, type HandlerSteps } from '../handler-steps.ts';
 import { lookUp } from '../look-up.ts';
-import { Ending, type Peer, service } from '../service.ts';
+import { Disconnect, type Peer, service } from '../service.ts';
 import { errorOfNamed } from '../topic-names.ts';
 
 type Described = MetadataResponse['topics'][number];
@@ -22,7 +22,7 @@ export const serveMetadata = service(metadata, function* (request, peer, version
   const all = wanted === null || (version === 0 && wanted.length === 0);
   const found = all ? yield* everyTopic(peer) : yield* someTopics(peer, wanted, request.allowAutoTopicCreation);
   // Old versions have no top-level error code, and an empty list would mean "no topics", so disconnect instead.
-  if (!found.ok && version < ERROR_SINCE) return new Ending(found.fault);
+  if (!found.ok && version < ERROR_SINCE) return new Disconnect(found.fault);
   const topics = found.ok ? found.value : [];
   return {
     brokers: [{ nodeId: broker.node, host: broker.host, port: broker.port }],
@@ -34,13 +34,17 @@ export const serveMetadata = service(metadata, function* (request, peer, version
   };
 });
 
-function* everyTopic(peer: Peer): Serving<Result<readonly Described[]>> {
+function* everyTopic(peer: Peer): HandlerSteps<Result<readonly Described[]>> {
   const listed = yield* ask<'topics'>({ call: 'topics' });
   return listed.ok ? ok(listed.value.topics.map((topic) => describe(topic, peer))) : listed;
 }
 
 /** Describes each distinct name and id once. */
-function* someTopics(peer: Peer, wanted: readonly Wanted[], create: boolean): Serving<Result<readonly Described[]>> {
+function* someTopics(
+  peer: Peer,
+  wanted: readonly Wanted[],
+  create: boolean,
+): HandlerSteps<Result<readonly Described[]>> {
   const names = [...new Set(wanted.flatMap(({ topicId, name }) => (topicId === NO_UUID ? [name ?? ''] : [])))];
   const ids = [...new Set(wanted.flatMap(({ topicId }) => (topicId === NO_UUID ? [] : [topicId])))];
   const named = names.length === 0 ? [] : yield* byName(peer, names, create);
@@ -48,7 +52,7 @@ function* someTopics(peer: Peer, wanted: readonly Wanted[], create: boolean): Se
   return ok([...named, ...numbered]);
 }
 
-function* byName(peer: Peer, names: readonly string[], create: boolean): Serving<readonly Described[]> {
+function* byName(peer: Peer, names: readonly string[], create: boolean): HandlerSteps<readonly Described[]> {
   const found = yield* lookUp(names, create);
   return found.map((topic, index) => {
     const name = names[index] ?? '';
@@ -57,8 +61,8 @@ function* byName(peer: Peer, names: readonly string[], create: boolean): Serving
   });
 }
 
-function* byId(peer: Peer, ids: readonly string[]): Serving<readonly Described[]> {
-  const found = yield* peer.topics.byDigits(ids);
+function* byId(peer: Peer, ids: readonly string[]): HandlerSteps<readonly Described[]> {
+  const found = yield* peer.topics.byUuid(ids);
   return found.map((topic, index) => {
     if (topic.ok) return describe(topic.value, peer);
     return missing(null, ids[index] ?? NO_UUID, peer.topics.errorOf(topic.fault, { name: '', id: '' }, true));
@@ -77,7 +81,7 @@ function describe(topic: Topic, { broker, topics }: Peer): Described {
   return {
     errorCode: errors.NONE,
     name,
-    topicId: topics.ids.digitsOf(id),
+    topicId: topics.ids.uuidOf(id),
     isInternal: false,
     partitions: partitions.map((_id, partitionIndex) => ({
       errorCode: errors.NONE,

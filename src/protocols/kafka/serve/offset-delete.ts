@@ -2,11 +2,11 @@
 import type { Fault } from '../../../model/faults.ts';
 import type { PartitionIndex } from '../../../model/ids.ts';
 import type { DropOffsetsRequest } from '../../classic.ts';
-import { ask } from '../asking.ts';
 import { type OffsetDeleteResponse, offsetDelete } from '../calls/offset-delete.ts';
 import { NO_UUID } from '../codec/reader.ts';
 import { coordinatorErrorOf, errors } from '../faults.ts';
 import { checkGroup } from '../group-names.ts';
+import { ask } from '../handler-steps.ts';
 import { service } from '../service.ts';
 
 export const serveOffsetDelete = service(offsetDelete, function* (request, peer) {

@@ -5,11 +5,11 @@
 import { type Fault, type FaultCode, ok, type Result } from '../../../model/faults.ts';
 import type { PartitionIndex, TopicId } from '../../../model/ids.ts';
 import type { CommittedReply, CommittedRequest } from '../../groups.ts';
-import { ask, resultOf, type Serving } from '../asking.ts';
 import { type OffsetFetchRequest, type OffsetFetchResponse, offsetFetch } from '../calls/offset-fetch.ts';
 import { NO_UUID } from '../codec/reader.ts';
 import { type ErrorCode, errors, movedErrorOf } from '../faults.ts';
 import { checkGroup } from '../group-names.ts';
+import { ask, type HandlerSteps, resultOf } from '../handler-steps.ts';
 import { type Peer, service } from '../service.ts';
 
 /** Lookup faults that mean the topic does not exist, and so has no committed offsets. */
@@ -50,7 +50,12 @@ function single({ groupId, topics }: OffsetFetchRequest): Group {
   return { groupId, memberId: null, memberEpoch: -1, topics: all };
 }
 
-function* fetchAll(groups: readonly Group[], peer: Peer, stable: boolean, byId: boolean): Serving<GroupResponse[]> {
+function* fetchAll(
+  groups: readonly Group[],
+  peer: Peer,
+  stable: boolean,
+  byId: boolean,
+): HandlerSteps<GroupResponse[]> {
   const named = groups.flatMap(({ topics }) => topics ?? []);
   const found = yield* peer.topics.locate(
     named.map(({ name, topicId }) => ({ name, id: topicId })),
@@ -99,7 +104,7 @@ function requestOf(group: Group, located: ReadonlyMap<Topic, Result<TopicId>>): 
   return { call: 'committed', group: groupId, places, ...member };
 }
 
-function* namesOfAll(): Serving<Result<ReadonlyMap<TopicId, string>>> {
+function* namesOfAll(): HandlerSteps<Result<ReadonlyMap<TopicId, string>>> {
   const listed = yield* ask<'topics'>({ call: 'topics' });
   return listed.ok ? ok(new Map(listed.value.topics.map(({ id, name }) => [id, name]))) : listed;
 }
@@ -123,7 +128,7 @@ function all(parts: readonly Committed[], names: ReadonlyMap<TopicId, string>, {
   for (const part of parts) {
     const name = names.get(part.topic);
     if (name === undefined) continue;
-    const response = responses.get(part.topic) ?? { name, topicId: topics.ids.digitsOf(part.topic), partitions: [] };
+    const response = responses.get(part.topic) ?? { name, topicId: topics.ids.uuidOf(part.topic), partitions: [] };
     responses.set(part.topic, response);
     response.partitions.push(partitionOf(part.partition, part, errors.NONE));
   }

@@ -4,16 +4,16 @@
  */
 import type { Epoch, PartitionIndex } from '../../../model/ids.ts';
 import type { OffsetsRequest } from '../../request.ts';
-import { ask } from '../asking.ts';
-import { judgeEpoch } from '../broker-constants.ts';
+import { checkLeaderEpoch } from '../broker-constants.ts';
 import {
   type OffsetForLeaderEpochRequest,
   type OffsetForLeaderEpochResponse,
   offsetForLeaderEpoch,
 } from '../calls/offset-for-leader-epoch.ts';
 import { type ErrorCode, errors } from '../faults.ts';
+import { ask } from '../handler-steps.ts';
 import { service } from '../service.ts';
-import type { Led } from '../topic-names.ts';
+import type { TopicWithEpoch } from '../topic-names.ts';
 
 type RequestEntry = OffsetForLeaderEpochRequest['topics'][number]['partitions'][number];
 type ResponseEntry = OffsetForLeaderEpochResponse['topics'][number]['partitions'][number];
@@ -21,7 +21,7 @@ type Part = OffsetsRequest['parts'][number];
 
 export const serveOffsetForLeaderEpoch = service(offsetForLeaderEpoch, function* (request, { topics }) {
   const named = request.topics.map(({ topic }) => ({ name: topic, id: '' }));
-  const found = yield* topics.locateLed(named, false);
+  const found = yield* topics.locateWithEpoch(named, false);
   const parts: Part[] = request.topics.flatMap(({ partitions }, index) => {
     const topic = found[index];
     return topic?.ok === true ? partitions.flatMap((one) => partOf(topic.value, one)) : [];
@@ -49,10 +49,10 @@ export const serveOffsetForLeaderEpoch = service(offsetForLeaderEpoch, function*
 });
 
 function validate({ partition, currentLeaderEpoch }: RequestEntry, epoch: Epoch): ErrorCode | null {
-  return partition < 0 ? errors.UNKNOWN_TOPIC_OR_PARTITION : judgeEpoch(currentLeaderEpoch, epoch);
+  return partition < 0 ? errors.UNKNOWN_TOPIC_OR_PARTITION : checkLeaderEpoch(currentLeaderEpoch, epoch);
 }
 
-function partOf({ id: topic, epoch }: Led, requested: RequestEntry): Part[] {
+function partOf({ id: topic, epoch }: TopicWithEpoch, requested: RequestEntry): Part[] {
   if (validate(requested, epoch) !== null) return [];
   return [
     { topic, partition: requested.partition as PartitionIndex, at: requested.leaderEpoch < epoch ? 'begin' : 'end' },

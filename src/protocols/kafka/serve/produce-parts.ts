@@ -2,7 +2,7 @@
 import { produce } from '../calls/produce.ts';
 import { errors } from '../faults.ts';
 import { partKeys } from '../long-produce.ts';
-import { Ending, known, type Service } from '../service.ts';
+import { Disconnect, immediateService, type Service } from '../service.ts';
 import { invalid } from '../topic-names.ts';
 import { refuseAll, serveProduce } from './produce.ts';
 
@@ -12,8 +12,8 @@ export const partServices: ReadonlyMap<number, Service> = new Map([
   [partKeys.batch, serveProduce],
   [
     partKeys.tooLong,
-    known(produce, ({ topicData, acks }) =>
-      acks === 0 ? new Ending(invalid(TOO_LONG)) : refuseAll(topicData, errors.MESSAGE_TOO_LARGE, TOO_LONG),
+    immediateService(produce, ({ topicData, acks }) =>
+      acks === 0 ? new Disconnect(invalid(TOO_LONG)) : refuseAll(topicData, errors.MESSAGE_TOO_LARGE, TOO_LONG),
     ),
   ],
   [partKeys.end, serveProduce],

@@ -9,14 +9,14 @@ import type { PartitionIndex, TopicId } from '../../../model/ids.ts';
 import { WAIT_MS_MAX } from '../../../model/limits.ts';
 import type { Acks, ProduceReply, ProduceRequest } from '../../request.ts';
 import type { TopicIdPartition } from '../../topic-id-partition.ts';
-import type { Serving } from '../asking.ts';
 import { type ProduceRequest as KafkaProduce, type ProduceResponse, produce } from '../calls/produce.ts';
 import { type ErrorCode, errors } from '../faults.ts';
+import type { HandlerSteps } from '../handler-steps.ts';
 import { lookUpIds } from '../look-up.ts';
 import { recordErrorsOf } from '../record-errors.ts';
-import { namedTwice } from '../repeated-names.ts';
-import { Ending, type Peer, service } from '../service.ts';
-import { invalid, type Named } from '../topic-names.ts';
+import { findDuplicates } from '../repeated-names.ts';
+import { Disconnect, type Peer, service } from '../service.ts';
+import { invalid, type TopicRef } from '../topic-names.ts';
 
 type ResponseEntry = ProduceResponse['responses'][number]['partitionResponses'][number];
 type Part = ProduceRequest['parts'][number];
@@ -40,7 +40,7 @@ export const serveProduce = service(
     const acks = ACKS[request.acks];
     if (acks === undefined) return refuseAll(topicData, errors.INVALID_REQUIRED_ACKS, 'acks must be 0, 1 or -1');
     if (request.transactionalId !== null && acks === 'none')
-      return new Ending(invalid('a transactional produce cannot use acks=0'));
+      return new Disconnect(invalid('a transactional produce cannot use acks=0'));
     const transaction = transactionOf(request.transactionalId, version);
     let throttleTimeMs = 0;
     const plan = yield* planProduce(topicData, peer, version, request.transactionalId !== null);
@@ -58,7 +58,7 @@ export const serveProduce = service(
 );
 
 /** Looks up the names of topics with rejected records. Error messages need them even if the request used ids. */
-function* namesOf(outcome: ProduceReply['parts'] | Fault): Serving<ReadonlyMap<TopicId, string>> {
+function* namesOf(outcome: ProduceReply['parts'] | Fault): HandlerSteps<ReadonlyMap<TopicId, string>> {
   const names = new Map<TopicId, string>();
   if ('code' in outcome) return names;
   const error = outcome.filter((part) => 'fault' in part && part.fault.records !== undefined);
@@ -77,15 +77,15 @@ function transactionOf(id: string | null, version: number): Pick<ProduceRequest,
 const clamp = (timeoutMs: number): number => Math.min(Math.max(timeoutMs, DISK_MS_MIN), WAIT_MS_MAX);
 
 /** With acks=0 there is no response, so a rejected batch is signalled by closing the connection. */
-function withoutAcks({ refused }: ProducePlan): Ending | null {
-  return refused === undefined ? null : new Ending(invalid(`a batch sent with acks=0 was rejected: ${refused}`));
+function withoutAcks({ refused }: ProducePlan): Disconnect | null {
+  return refused === undefined ? null : new Disconnect(invalid(`a batch sent with acks=0 was rejected: ${refused}`));
 }
 
 /** The batches to append, and the response entry that belongs to each. */
 class ProducePlan {
   readonly parts: Part[] = [];
   readonly responses: { name: string; topicId: string; partitionResponses: ResponseEntry[] }[] = [];
-  readonly #pending: { readonly answers: ResponseEntry[]; readonly at: number; readonly topic: Named }[] = [];
+  readonly #pending: { readonly answers: ResponseEntry[]; readonly at: number; readonly topic: TopicRef }[] = [];
   readonly #peer: Peer;
   readonly #version: number;
   readonly #byId: boolean;
@@ -105,7 +105,7 @@ class ProducePlan {
   }
 
   /** Adds a batch and reserves its response entry, in request order. */
-  open(topic: Named, responses: ResponseEntry[], part: Part): void {
+  open(topic: TopicRef, responses: ResponseEntry[], part: Part): void {
     this.#pending.push({ answers: responses, at: responses.length, topic });
     // Default to success: with acks=0, successful appends get no reply.
     responses.push({ index: part.partition, errorCode: errors.NONE, baseOffset: -1 });
@@ -121,7 +121,7 @@ class ProducePlan {
     });
   }
 
-  #failed({ partition }: TopicIdPartition, cause: Fault, topic: Named, name = topic.name): ResponseEntry {
+  #failed({ partition }: TopicIdPartition, cause: Fault, topic: TopicRef, name = topic.name): ResponseEntry {
     if (cause.records !== undefined)
       return { index: partition, baseOffset: -1, ...recordErrorsOf(cause, cause.records, `${name}-${partition}`) };
     // Clients retry CORRUPT_MESSAGE, which only helps if the batch was damaged in transit.
@@ -131,7 +131,12 @@ class ProducePlan {
   }
 }
 
-function* planProduce(topicData: Topics, peer: Peer, version: number, transactional: boolean): Serving<ProducePlan> {
+function* planProduce(
+  topicData: Topics,
+  peer: Peer,
+  version: number,
+  transactional: boolean,
+): HandlerSteps<ProducePlan> {
   const byId = version >= FIRST_BY_ID;
   const plan = new ProducePlan(peer, version);
   const named = topicData.map(({ name, topicId }) => ({ name, id: topicId }));
@@ -176,7 +181,7 @@ const NO_DUPLICATES: ReadonlySet<string> = new Set();
 function duplicatePartitions(topicData: Topics, byId: boolean): ReadonlySet<string> {
   const [first] = topicData;
   if (topicData.length === 1 && first !== undefined && areDistinct(first.partitionData)) return NO_DUPLICATES;
-  return namedTwice(
+  return findDuplicates(
     topicData.flatMap(({ name, topicId, partitionData }) =>
       partitionData.map(({ index }) => keyOf(byId ? topicId : name, index)),
     ),

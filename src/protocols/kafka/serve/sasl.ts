@@ -5,14 +5,14 @@
 import { saslAuthenticate } from '../calls/sasl-authenticate.ts';
 import { saslHandshake } from '../calls/sasl-handshake.ts';
 import { errors } from '../faults.ts';
-import { known } from '../service.ts';
+import { immediateService } from '../service.ts';
 
-export const serveSaslHandshake = known(saslHandshake, () => ({
+export const serveSaslHandshake = immediateService(saslHandshake, () => ({
   errorCode: errors.ILLEGAL_SASL_STATE,
   mechanisms: [],
 }));
 
-export const serveSaslAuthenticate = known(saslAuthenticate, () => ({
+export const serveSaslAuthenticate = immediateService(saslAuthenticate, () => ({
   errorCode: errors.ILLEGAL_SASL_STATE,
   errorMessage: 'this listener does not use SASL; set security.protocol=PLAINTEXT',
   authBytes: new Uint8Array(0),

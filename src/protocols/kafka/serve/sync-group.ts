@@ -1,10 +1,10 @@
 /** SyncGroup: the coordinator delays the response until the leader has sent the assignment. */
 
 import type { Fault } from '../../../model/faults.ts';
-import { ask } from '../asking.ts';
 import { type SyncGroupResponse, syncGroup } from '../calls/sync-group.ts';
 import { coordinatorErrorOf, type ErrorCode, errors, movedErrorOf } from '../faults.ts';
-import { checkGroup, named } from '../group-names.ts';
+import { checkGroup, instanceField } from '../group-names.ts';
+import { ask } from '../handler-steps.ts';
 import { service } from '../service.ts';
 import { readAssignment, writeAssignment } from '../subscription.ts';
 
@@ -19,7 +19,7 @@ export const serveSyncGroup = service(syncGroup, function* (request, _peer, vers
     return refused(errors.INCONSISTENT_GROUP_PROTOCOL);
   const synced = yield* ask<'syncGroup'>({
     ...{ call: 'syncGroup', group, member, generation },
-    ...named(request.groupInstanceId),
+    ...instanceField(request.groupInstanceId),
     ...(protocolType === null ? {} : { protocolType }),
     ...(protocolName === null ? {} : { protocol: protocolName }),
     assignments: request.assignments.map(({ memberId: to, assignment }) => ({

@@ -4,11 +4,11 @@
  */
 
 import type { Fault } from '../../../model/faults.ts';
-import { ask } from '../asking.ts';
 import { txnOffsetCommit } from '../calls/txn-offset-commit.ts';
 import { type ErrorCode, errors } from '../faults.ts';
-import { checkGroup, named } from '../group-names.ts';
-import { nameOffsets } from '../named-offsets.ts';
+import { checkGroup, instanceField } from '../group-names.ts';
+import { ask } from '../handler-steps.ts';
+import { resolveOffsets } from '../named-offsets.ts';
 import { service } from '../service.ts';
 import { transactionError } from '../transactional.ts';
 
@@ -19,7 +19,7 @@ const ABORTABLE_SINCE = 4;
 
 export const serveTxnOffsetCommit = service(txnOffsetCommit, function* (request, peer, version) {
   const { groupId: group, transactionalId: transaction, producerId: producer, producerEpoch: epoch } = request;
-  const { offsets, topics, settle } = yield* nameOffsets(request.topics, peer, version >= BY_ID_SINCE);
+  const { offsets, topics, settle } = yield* resolveOffsets(request.topics, peer, version >= BY_ID_SINCE);
   const whole = checkGroup(group);
   const { generationIdOrMemberEpoch: generation, memberId: member, groupInstanceId } = request;
   const identity = { group, transaction, producer, epoch, joins: version >= JOINS_SINCE, generation, member };
@@ -29,7 +29,7 @@ export const serveTxnOffsetCommit = service(txnOffsetCommit, function* (request,
           call: 'commitInTransaction',
           ...identity,
           offsets,
-          ...named(groupInstanceId),
+          ...instanceField(groupInstanceId),
         })
       : ({ ok: false, fault: whole } as const);
   settle(committed, (cause) => errorIn(cause, version));

@@ -1,9 +1,9 @@
 /** WriteTxnMarkers: lets admin tools end hanging transactions. The coordinator writes its own markers internally. */
 
-import { ask } from '../asking.ts';
 import { writeTxnMarkers } from '../calls/write-txn-markers.ts';
+import { ask } from '../handler-steps.ts';
 import { service } from '../service.ts';
-import { namePlaces } from '../transactional.ts';
+import { resolvePartitions } from '../transactional.ts';
 
 export const serveWriteTxnMarkers = service(writeTxnMarkers, function* (request, peer) {
   const markers = [];
@@ -16,7 +16,7 @@ export const serveWriteTxnMarkers = service(writeTxnMarkers, function* (request,
     transactionVersion,
   } of request.markers) {
     const inTopics = topics.map(({ name, partitionIndexes: partitions }) => ({ name, partitions }));
-    const { named, answers: responses } = yield* namePlaces(inTopics, peer);
+    const { named, answers: responses } = yield* resolvePartitions(inTopics, peer);
     const { places } = named;
     if (places.length > 0) {
       const protocol = transactionVersion >= 2 ? 2 : 1;

@@ -1,7 +1,7 @@
 /** alterTopic: changes a topic's settings or adds partitions. */
 import type { AlterTopicRequest, TopicReply } from '../../request.ts';
 import { type Call, plain } from '../call.ts';
-import { partitionCount, topicAnswer, topicName } from '../nouns.ts';
+import { partitionCount, topicName, topicResponse } from '../common-shapes.ts';
 import { optional, struct, topicSettings } from '../shape.ts';
 
 export const alterTopic: Call<'alterTopic'> = {
@@ -14,5 +14,5 @@ export const alterTopic: Call<'alterTopic'> = {
       settings: topicSettings,
     }),
   ),
-  reply: plain<'alterTopic', TopicReply<'alterTopic'>>('alterTopic', topicAnswer),
+  reply: plain<'alterTopic', TopicReply<'alterTopic'>>('alterTopic', topicResponse),
 };

@@ -4,7 +4,7 @@ import { CLIENT_ID_CHARS_MAX, COMMIT_METADATA_CHARS_MAX } from '../../../model/l
 import type { CommitReply, CommitRequest } from '../../request.ts';
 import type { TopicIdPartition } from '../../topic-id-partition.ts';
 import { type Call, plain } from '../call.ts';
-import { groupName, parts, placeFields } from '../nouns.ts';
+import { groupName, partitionFields, parts } from '../common-shapes.ts';
 import { faultShape, integer, natural, optional, struct, text } from '../shape.ts';
 
 export const commit: Call<'commit'> = {
@@ -17,7 +17,7 @@ export const commit: Call<'commit'> = {
       epoch: integer(-1, Number.MAX_SAFE_INTEGER),
       offsets: parts(
         struct<CommitRequest['offsets'][number]>({
-          ...placeFields,
+          ...partitionFields,
           offset: natural(),
           metadata: optional(text(0, COMMIT_METADATA_CHARS_MAX)),
         }),
@@ -28,7 +28,7 @@ export const commit: Call<'commit'> = {
     'commit',
     struct({
       parts: parts(
-        struct<TopicIdPartition & { readonly fault?: Fault }>({ ...placeFields, fault: optional(faultShape) }),
+        struct<TopicIdPartition & { readonly fault?: Fault }>({ ...partitionFields, fault: optional(faultShape) }),
       ),
     }),
   ),

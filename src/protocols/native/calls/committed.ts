@@ -1,8 +1,8 @@
 /** committed: returns a group's committed offsets. */
 import type { CommittedReply, CommittedRequest } from '../../request.ts';
 import { type Call, plain } from '../call.ts';
-import { clientId, groupName, placeFields, places } from '../nouns.ts';
-import { flag, integer, list, natural, optional, prose, struct } from '../shape.ts';
+import { clientId, groupName, partitionFields, places } from '../common-shapes.ts';
+import { anyString, flag, integer, list, natural, optional, struct } from '../shape.ts';
 
 export const committed: Call<'committed'> = {
   kind: 13,
@@ -20,9 +20,9 @@ export const committed: Call<'committed'> = {
     struct({
       parts: list(
         struct<CommittedReply['parts'][number]>({
-          ...placeFields,
+          ...partitionFields,
           offset: integer(Number.MIN_SAFE_INTEGER, Number.MAX_SAFE_INTEGER),
-          metadata: prose,
+          metadata: anyString,
           leaderEpoch: optional(natural()),
           unstable: optional(flag),
         }),

@@ -1,7 +1,7 @@
 /** createTopic: creates a topic, and responds once every shard can use it. */
 import type { CreateTopicRequest, TopicReply } from '../../request.ts';
 import { type Call, plain } from '../call.ts';
-import { partitionCount, topicAnswer, topicName } from '../nouns.ts';
+import { partitionCount, topicName, topicResponse } from '../common-shapes.ts';
 import { optional, struct, topicSettings } from '../shape.ts';
 
 export const createTopic: Call<'createTopic'> = {
@@ -14,5 +14,5 @@ export const createTopic: Call<'createTopic'> = {
       settings: topicSettings,
     }),
   ),
-  reply: plain<'createTopic', TopicReply<'createTopic'>>('createTopic', topicAnswer),
+  reply: plain<'createTopic', TopicReply<'createTopic'>>('createTopic', topicResponse),
 };

@@ -1,11 +1,11 @@
 /** deleteTopic: permanently deletes a topic and its records. */
 import type { DeleteTopicRequest, TopicReply } from '../../request.ts';
 import { type Call, plain } from '../call.ts';
-import { topicAnswer, topicName } from '../nouns.ts';
+import { topicName, topicResponse } from '../common-shapes.ts';
 import { struct } from '../shape.ts';
 
 export const deleteTopic: Call<'deleteTopic'> = {
   kind: 8,
   request: plain<'deleteTopic', DeleteTopicRequest>('deleteTopic', struct({ name: topicName })),
-  reply: plain<'deleteTopic', TopicReply<'deleteTopic'>>('deleteTopic', topicAnswer),
+  reply: plain<'deleteTopic', TopicReply<'deleteTopic'>>('deleteTopic', topicResponse),
 };

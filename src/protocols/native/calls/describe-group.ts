@@ -1,8 +1,8 @@
 /** describeGroup: returns members, their current and target assignments, committed offsets and lag. */
 import type { DescribeGroupReply, DescribeGroupRequest, Lag } from '../../request.ts';
 import { type Call, plain } from '../call.ts';
-import { groupName, groupPlaces, offsetOrNone, placeFields } from '../nouns.ts';
-import { amount, integer, list, natural, oneOf, optional, prose, struct, textOrMap } from '../shape.ts';
+import { groupName, groupPartitions, offsetOrNone, partitionFields } from '../common-shapes.ts';
+import { amount, anyString, integer, list, natural, oneOf, optional, struct, textOrMap } from '../shape.ts';
 import { groupState } from './groups.ts';
 
 const lag = textOrMap(
@@ -10,21 +10,21 @@ const lag = textOrMap(
   struct<Exclude<Lag, string>>({ messages: natural(), bytes: natural(), seconds: amount }),
 );
 const member = struct<DescribeGroupReply['members'][number]>({
-  member: prose,
-  instance: optional(prose),
-  client: prose,
+  member: anyString,
+  instance: optional(anyString),
+  client: anyString,
   epoch: integer(-2, Number.MAX_SAFE_INTEGER),
-  topics: list(prose, Number.MAX_SAFE_INTEGER),
-  owned: groupPlaces,
-  target: groupPlaces,
+  topics: list(anyString, Number.MAX_SAFE_INTEGER),
+  owned: groupPartitions,
+  target: groupPartitions,
 });
 const partition = struct<DescribeGroupReply['partitions'][number]>({
-  ...placeFields,
-  topicName: prose,
+  ...partitionFields,
+  topicName: anyString,
   committed: offsetOrNone,
   begin: offsetOrNone,
   end: offsetOrNone,
-  member: prose,
+  member: anyString,
   lag,
 });
 
@@ -34,10 +34,10 @@ export const describeGroup: Call<'describeGroup'> = {
   reply: plain<'describeGroup', DescribeGroupReply>(
     'describeGroup',
     struct<Omit<DescribeGroupReply, 'call'>>({
-      group: prose,
+      group: anyString,
       state: groupState,
       epoch: natural(),
-      assignor: prose,
+      assignor: anyString,
       members: list(member, Number.MAX_SAFE_INTEGER),
       partitions: list(partition, Number.MAX_SAFE_INTEGER),
     }),

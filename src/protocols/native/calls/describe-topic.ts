@@ -4,7 +4,7 @@ import type { Offset, PartitionIndex } from '../../../model/ids.ts';
 import { PARTITIONS_PER_TOPIC_MAX } from '../../../model/limits.ts';
 import type { DescribeTopicReply, DescribeTopicRequest, PartitionReport } from '../../request.ts';
 import { type Call, plain } from '../call.ts';
-import { topic, topicName } from '../nouns.ts';
+import { topic, topicName } from '../common-shapes.ts';
 import { byField, faultShape, list, natural, type Shape, struct } from '../shape.ts';
 
 const offsetPair = list(natural<Offset>(), 2);

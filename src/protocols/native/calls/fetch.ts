@@ -3,11 +3,11 @@
  */
 import type { Fault } from '../../../model/faults.ts';
 import type { Offset } from '../../../model/ids.ts';
-import { ANSWER_BYTES_MAX, FETCH_BYTES_MAX, WAIT_MS_MAX } from '../../../model/limits.ts';
+import { FETCH_BYTES_MAX, RESPONSE_BYTES_MAX, WAIT_MS_MAX } from '../../../model/limits.ts';
 import type { AbortedRecords, FetchReply, FetchRequest } from '../../request.ts';
 import type { TopicIdPartition } from '../../topic-id-partition.ts';
 import { type Call, plain, splitRaw } from '../call.ts';
-import { parts, placeFields, places } from '../nouns.ts';
+import { partitionFields, parts, places } from '../common-shapes.ts';
 import { faultShape, flag, integer, list, natural, optional, type Shape, struct } from '../shape.ts';
 
 const SESSION_MAX = 2 ** 31 - 1;
@@ -15,7 +15,7 @@ const bytesMax = integer(1, FETCH_BYTES_MAX);
 
 const requestFields = struct<Omit<FetchRequest, 'call' | 'ends' | 'uncommitted' | 'strictLimits'>>({
   session: integer(0, SESSION_MAX),
-  add: parts(struct<FetchRequest['add'][number]>({ ...placeFields, offset: natural(), bytesMax })),
+  add: parts(struct<FetchRequest['add'][number]>({ ...partitionFields, offset: natural(), bytesMax })),
   drop: places,
   bytesMin: integer(0, FETCH_BYTES_MAX),
   bytesMax,
@@ -43,12 +43,12 @@ const replyFields = struct<{ readonly session: number; readonly parts: readonly 
   session: integer(0, SESSION_MAX),
   parts: parts(
     struct<Part>({
-      ...placeFields,
+      ...partitionFields,
       fault: optional(faultShape),
       begin: natural(),
       end: natural(),
       aborted: optional(parts(aborted)),
-      length: integer(0, ANSWER_BYTES_MAX),
+      length: integer(0, RESPONSE_BYTES_MAX),
     }),
   ),
 });

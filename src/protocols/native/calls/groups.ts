@@ -1,8 +1,8 @@
 /** groups: lists all groups. */
 import type { GroupState, GroupSummary, GroupsReply, GroupsRequest } from '../../request.ts';
 import { type Call, plain } from '../call.ts';
-import { nothing } from '../nouns.ts';
-import { list, natural, oneOf, prose, type Shape, struct } from '../shape.ts';
+import { nothing } from '../common-shapes.ts';
+import { anyString, list, natural, oneOf, type Shape, struct } from '../shape.ts';
 
 export const groupState: Shape<GroupState> = oneOf(
   'empty',
@@ -21,11 +21,11 @@ export const groups: Call<'groups'> = {
     struct({
       groups: list(
         struct<GroupSummary>({
-          group: prose,
+          group: anyString,
           state: groupState,
           members: natural(),
           kind: oneOf('consumer', 'classic'),
-          protocolType: prose,
+          protocolType: anyString,
         }),
         Number.MAX_SAFE_INTEGER,
       ),

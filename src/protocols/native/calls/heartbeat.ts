@@ -2,8 +2,8 @@
 import { CLIENT_ID_CHARS_MAX, PATTERN_CHARS_MAX, SUBSCRIPTIONS_MAX, WAIT_MS_MAX } from '../../../model/limits.ts';
 import type { HeartbeatReply, HeartbeatRequest } from '../../request.ts';
 import { type Call, plain } from '../call.ts';
-import { clientId, groupName, groupPlaces, topicName } from '../nouns.ts';
-import { integer, list, natural, oneOf, optional, prose, struct, text } from '../shape.ts';
+import { clientId, groupName, groupPartitions, topicName } from '../common-shapes.ts';
+import { anyString, integer, list, natural, oneOf, optional, struct, text } from '../shape.ts';
 
 export const heartbeat: Call<'heartbeat'> = {
   kind: 11,
@@ -18,7 +18,7 @@ export const heartbeat: Call<'heartbeat'> = {
       assignor: optional(oneOf('range', 'roundrobin', 'sticky')),
       pattern: optional(text(0, PATTERN_CHARS_MAX)),
       rack: optional(text(0, CLIENT_ID_CHARS_MAX)),
-      owned: optional(groupPlaces),
+      owned: optional(groupPartitions),
       sessionMs: optional(integer(1_000, 1_800_000)),
       rebalanceMs: optional(integer(1_000, 3_600_000)),
       waitMs: integer(0, WAIT_MS_MAX),
@@ -27,10 +27,10 @@ export const heartbeat: Call<'heartbeat'> = {
   reply: plain<'heartbeat', HeartbeatReply>(
     'heartbeat',
     struct<Omit<HeartbeatReply, 'call'>>({
-      member: prose,
+      member: anyString,
       epoch: integer(-2, Number.MAX_SAFE_INTEGER),
       heartbeatMs: natural(),
-      assignment: optional(groupPlaces),
+      assignment: optional(groupPartitions),
     }),
   ),
 };

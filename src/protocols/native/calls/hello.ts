@@ -2,7 +2,7 @@
  * hello: the first frame of a connection. Negotiates the version, identifies both sides and reports the node's limits.
  */
 import { CLIENT_ID_CHARS_MAX } from '../../../model/limits.ts';
-import { integer, list, natural, optional, prose, struct, text } from '../shape.ts';
+import { anyString, integer, list, natural, optional, struct, text } from '../shape.ts';
 
 export const HELLO_KIND = 0;
 
@@ -44,11 +44,11 @@ export const hello = struct<Hello>({
 });
 export const helloAnswer = struct<HelloAnswer>({
   version: integer(0, 255),
-  software: prose,
+  software: anyString,
   node: natural(),
-  cluster: prose,
+  cluster: anyString,
   startedAt: optional(natural()),
-  features: list(prose, 1_024),
+  features: list(anyString, 1_024),
   limits: struct<HelloAnswer['limits']>({
     frameBytes: natural(),
     requestsInFlight: natural(),

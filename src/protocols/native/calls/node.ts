@@ -1,8 +1,8 @@
 /** node: returns the node's identity, shards and storage status. */
 import type { NodeReply, NodeRequest } from '../../request.ts';
 import { type Call, plain } from '../call.ts';
-import { nothing } from '../nouns.ts';
-import { flag, list, natural, oneOf, prose, struct } from '../shape.ts';
+import { nothing } from '../common-shapes.ts';
+import { anyString, flag, list, natural, oneOf, struct } from '../shape.ts';
 
 const shard = struct<NodeReply['shards'][number]>({
   shard: natural(),
@@ -10,7 +10,7 @@ const shard = struct<NodeReply['shards'][number]>({
   state: oneOf('running', 'starting'),
 });
 const storage = struct<NodeReply['storage']>({
-  folder: prose,
+  folder: anyString,
   direct: flag,
   freeBytes: natural(),
   totalBytes: natural(),
@@ -23,9 +23,9 @@ export const node: Call<'node'> = {
   reply: plain<'node', NodeReply>(
     'node',
     struct<Omit<NodeReply, 'call'>>({
-      version: prose,
+      version: anyString,
       node: natural(),
-      cluster: prose,
+      cluster: anyString,
       startedAt: natural(),
       shards: list(shard, 4_096),
       topics: natural(),

@@ -4,22 +4,22 @@ import type { Offset } from '../../../model/ids.ts';
 import type { OffsetsReply, OffsetsRequest } from '../../request.ts';
 import type { TopicIdPartition } from '../../topic-id-partition.ts';
 import { type Call, plain } from '../call.ts';
-import { offsetAt, offsetOrNone, parts, placeFault, placeFields } from '../nouns.ts';
+import { offsetAt, offsetOrNone, partitionFault, partitionFields, parts } from '../common-shapes.ts';
 import { byField, natural, struct } from '../shape.ts';
 
 type Found = TopicIdPartition & { readonly offset: Offset; readonly timestamp: number };
-const found = struct<Found>({ ...placeFields, offset: natural(), timestamp: offsetOrNone });
+const found = struct<Found>({ ...partitionFields, offset: natural(), timestamp: offsetOrNone });
 
 export const offsets: Call<'offsets'> = {
   kind: 3,
   request: plain<'offsets', OffsetsRequest>(
     'offsets',
-    struct({ parts: parts(struct<OffsetsRequest['parts'][number]>({ ...placeFields, at: offsetAt })) }),
+    struct({ parts: parts(struct<OffsetsRequest['parts'][number]>({ ...partitionFields, at: offsetAt })) }),
   ),
   reply: plain<'offsets', OffsetsReply>(
     'offsets',
     struct<{ readonly parts: readonly (Found | (TopicIdPartition & { readonly fault: Fault }))[] }>({
-      parts: parts(byField('fault', placeFault, found)),
+      parts: parts(byField('fault', partitionFault, found)),
     }),
   ),
 };

@@ -36,7 +36,7 @@ const BEFORE_PARTITION = text('partition');
 const BEFORE_LENGTH = text('length');
 
 /** @returns undefined if the request needs the generic decoder. */
-export function readUsualProduce(fields: Uint8Array, raw: Uint8Array): ProduceRequest | undefined {
+export function readProduceFast(fields: Uint8Array, raw: Uint8Array): ProduceRequest | undefined {
   const cursor = new Cursor(fields);
   if (!cursor.passes(BEFORE_ACKS)) return undefined;
   const acks = ACKS.find(([, bytes]) => cursor.passes(bytes))?.[0];

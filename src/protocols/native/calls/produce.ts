@@ -5,7 +5,7 @@ import { BATCH_BYTES_MAX, WAIT_MS_MAX } from '../../../model/limits.ts';
 import type { Acks, ProduceReply } from '../../request.ts';
 import type { TopicIdPartition } from '../../topic-id-partition.ts';
 import { type Call, plain, splitRaw } from '../call.ts';
-import { parts, placeFault, placeFields } from '../nouns.ts';
+import { partitionFault, partitionFields, parts } from '../common-shapes.ts';
 import { byField, integer, natural, oneOf, optional, struct } from '../shape.ts';
 
 interface RequestFields {
@@ -16,7 +16,7 @@ interface RequestFields {
 const requestFields = struct<RequestFields>({
   acks: oneOf('none', 'leader', 'all'),
   timeoutMs: integer(1, WAIT_MS_MAX),
-  parts: parts(struct<RequestFields['parts'][number]>({ ...placeFields, length: integer(1, BATCH_BYTES_MAX) })),
+  parts: parts(struct<RequestFields['parts'][number]>({ ...partitionFields, length: integer(1, BATCH_BYTES_MAX) })),
 });
 
 /** Repeated partitions are rejected, because a retry could not preserve the order of their batches. */
@@ -33,13 +33,13 @@ type Appended = TopicIdPartition & {
   readonly appendedAt?: Timestamp;
 };
 const appended = struct<Appended>({
-  ...placeFields,
+  ...partitionFields,
   baseOffset: natural(),
   beginOffset: natural(),
   appendedAt: optional(natural()),
 });
 const replyFields = struct<{ readonly parts: readonly (Appended | (TopicIdPartition & { readonly fault: Fault }))[] }>({
-  parts: parts(byField('fault', placeFault, appended)),
+  parts: parts(byField('fault', partitionFault, appended)),
 });
 
 export const produce: Call<'produce'> = {

@@ -2,7 +2,7 @@
 import type { ProducerEpoch } from '../../../model/ids.ts';
 import type { ProducerReply, ProducerRequest } from '../../request.ts';
 import { type Call, plain } from '../call.ts';
-import { nothing } from '../nouns.ts';
+import { nothing } from '../common-shapes.ts';
 import { integer, natural, struct } from '../shape.ts';
 
 export const producer: Call<'producer'> = {

@@ -4,12 +4,12 @@ import type { Offset } from '../../../model/ids.ts';
 import type { ResetGroupReply, ResetGroupRequest } from '../../request.ts';
 import type { TopicIdPartition } from '../../topic-id-partition.ts';
 import { type Call, plain } from '../call.ts';
-import { groupName, offsetAt, offsetOrNone, parts, placeFault, placeFields } from '../nouns.ts';
+import { groupName, offsetAt, offsetOrNone, partitionFault, partitionFields, parts } from '../common-shapes.ts';
 import { byField, flag, natural, struct } from '../shape.ts';
 
 const to = byField('offset', struct<{ readonly offset: Offset }>({ offset: natural() }), offsetAt);
 type Moved = TopicIdPartition & { readonly from: number; readonly to: Offset };
-const moved = struct<Moved>({ ...placeFields, from: offsetOrNone, to: natural() });
+const moved = struct<Moved>({ ...partitionFields, from: offsetOrNone, to: natural() });
 
 export const resetGroup: Call<'resetGroup'> = {
   kind: 16,
@@ -17,14 +17,14 @@ export const resetGroup: Call<'resetGroup'> = {
     'resetGroup',
     struct<Omit<ResetGroupRequest, 'call'>>({
       group: groupName,
-      places: parts(struct<ResetGroupRequest['places'][number]>({ ...placeFields, to })),
+      places: parts(struct<ResetGroupRequest['places'][number]>({ ...partitionFields, to })),
       dryRun: flag,
     }),
   ),
   reply: plain<'resetGroup', ResetGroupReply>(
     'resetGroup',
     struct<{ readonly parts: readonly (Moved | (TopicIdPartition & { readonly fault: Fault }))[] }>({
-      parts: parts(byField('fault', placeFault, moved)),
+      parts: parts(byField('fault', partitionFault, moved)),
     }),
   ),
 };

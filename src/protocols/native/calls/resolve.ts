@@ -3,10 +3,10 @@ import type { Fault } from '../../../model/faults.ts';
 import { NAMES_PER_REQUEST_MAX } from '../../../model/limits.ts';
 import type { ResolveReply, ResolveRequest } from '../../request.ts';
 import { type Call, plain } from '../call.ts';
-import { topicAnswer, topicName } from '../nouns.ts';
-import { byField, faultShape, flag, list, prose, struct } from '../shape.ts';
+import { topicName, topicResponse } from '../common-shapes.ts';
+import { anyString, byField, faultShape, flag, list, struct } from '../shape.ts';
 
-const missing = struct<{ readonly name: string; readonly fault: Fault }>({ name: prose, fault: faultShape });
+const missing = struct<{ readonly name: string; readonly fault: Fault }>({ name: anyString, fault: faultShape });
 
 export const resolve: Call<'resolve'> = {
   kind: 4,
@@ -16,6 +16,6 @@ export const resolve: Call<'resolve'> = {
   ),
   reply: plain<'resolve', ResolveReply>(
     'resolve',
-    struct({ topics: list(byField('fault', missing, topicAnswer), NAMES_PER_REQUEST_MAX) }),
+    struct({ topics: list(byField('fault', missing, topicResponse), NAMES_PER_REQUEST_MAX) }),
   ),
 };

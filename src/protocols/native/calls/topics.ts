@@ -1,7 +1,7 @@
 /** topics: lists all topics. */
 import type { TopicsReply, TopicsRequest } from '../../request.ts';
 import { type Call, plain } from '../call.ts';
-import { nothing, topic } from '../nouns.ts';
+import { nothing, topic } from '../common-shapes.ts';
 import { list, struct } from '../shape.ts';
 
 export const topics: Call<'topics'> = {

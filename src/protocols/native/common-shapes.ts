@@ -1,0 +1,99 @@
+/** Schemas shared by several native calls: partitions, offsets, topics and assignments. */
+
+import { CODECS } from '../../model/batch.ts';
+import type { Fault } from '../../model/faults.ts';
+import type { PartitionIndex } from '../../model/ids.ts';
+import { CLIENT_ID_CHARS_MAX, PARTITIONS_PER_REQUEST_MAX, PARTITIONS_PER_TOPIC_MAX } from '../../model/limits.ts';
+import type { Topic, TopicSettings } from '../../model/topic.ts';
+import type { GroupPartitions } from '../request.ts';
+import type { OffsetAt, TopicIdPartition } from '../topic-id-partition.ts';
+import {
+  amount,
+  anyString,
+  faultShape,
+  integer,
+  list,
+  name,
+  natural,
+  oneOf,
+  optional,
+  type Shape,
+  type ShapesOf,
+  struct,
+  text,
+  textOrMap,
+} from './shape.ts';
+
+/** The fields that identify a partition, for spreading into other schemas. */
+export const partitionFields: ShapesOf<TopicIdPartition> = {
+  topic: natural(),
+  partition: integer<PartitionIndex>(0, PARTITIONS_PER_TOPIC_MAX - 1),
+};
+export const place = struct<TopicIdPartition>(partitionFields);
+export const places = list(place, PARTITIONS_PER_REQUEST_MAX);
+
+/** A per-partition error. */
+export const partitionFault = struct<TopicIdPartition & { readonly fault: Fault }>({
+  ...partitionFields,
+  fault: faultShape,
+});
+
+/** A list with one entry per requested partition. */
+export const parts = <T>(part: Shape<T>): Shape<readonly T[]> => list(part, PARTITIONS_PER_REQUEST_MAX);
+
+/** An offset, or -1 for none. */
+export const offsetOrNone = integer(-1, Number.MAX_SAFE_INTEGER);
+
+export const offsetAt = textOrMap(oneOf('begin', 'end'), struct<Exclude<OffsetAt, string>>({ timestamp: natural() }));
+
+/** Member and instance ids, client ids. */
+export const clientId = text(1, CLIENT_ID_CHARS_MAX);
+
+export const groupPartitions = list(
+  struct<GroupPartitions>({
+    topic: natural(),
+    partitions: list(integer<PartitionIndex>(0, PARTITIONS_PER_TOPIC_MAX - 1), PARTITIONS_PER_TOPIC_MAX),
+  }),
+  PARTITIONS_PER_REQUEST_MAX,
+);
+
+export const partitionCount = integer(1, PARTITIONS_PER_TOPIC_MAX);
+
+/** The complete topic settings, as returned in responses. */
+const settings = struct<TopicSettings>({
+  engine: oneOf('local', 'memory'),
+  durability: oneOf('fsync', 'interval'),
+  flushIntervalMs: natural(),
+  retentionMs: offsetOrNone,
+  retentionBytes: offsetOrNone,
+  segmentBytes: natural(),
+  segmentMs: natural(),
+  batchBytesMax: natural(),
+  cleanup: oneOf('delete', 'compact', 'compact,delete'),
+  tombstoneRetentionMs: natural(),
+  compactionLagMsMin: natural(),
+  compactionLagMsMax: offsetOrNone,
+  dirtyRatioMin: amount,
+  timestamps: oneOf('create', 'append'),
+  timestampBeforeMsMax: offsetOrNone,
+  timestampAfterMsMax: offsetOrNone,
+  compression: oneOf('producer', ...CODECS),
+  replicas: optional(natural()),
+  minInsyncReplicas: optional(natural()),
+});
+
+/** Responses also carry `own` and `configText`, which clients ignore. */
+export const topic: Shape<Topic> = struct<Omit<Topic, 'own' | 'configText'>>({
+  id: natural(),
+  name: anyString,
+  createdAt: natural(),
+  partitions: list(natural(), PARTITIONS_PER_TOPIC_MAX),
+  settings,
+  version: natural(),
+});
+/** The response to createTopic, alterTopic and deleteTopic. */
+export const topicResponse = struct<{ readonly topic: Topic }>({ topic });
+export const topicName = name('topic');
+export const groupName = name('group');
+/** `{}`, for calls without fields. */
+export const nothing = struct<Record<never, never>>({});
