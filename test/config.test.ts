@@ -92,7 +92,7 @@ test('a wrong value says what is allowed', (t) => {
     ['topics.autoCreate: maybe', /true or false/],
     ['disk.freeRatioMin: 2', /from 0 to 0\.9/],
     ['data: ""', /non-empty/],
-    ['data: [a, b]', /one value/],
+    ['data: [a, b]', /must be a non-empty string/],
     ['data:', /one value|not empty/],
   ];
   for (const [text, message] of wrong) {
