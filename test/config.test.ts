@@ -93,7 +93,7 @@ test('a wrong value says what is allowed', (t) => {
     ['disk.freeRatioMin: 2', /from 0 to 0\.9/],
     ['data: ""', /non-empty/],
     ['data: [a, b]', /must be a non-empty string/],
-    ['data:', /one value|not empty/],
+    ['data:', /must be a non-empty string/],
   ];
   for (const [text, message] of wrong) {
     const [problem] = problemsOf(() => resolveSettings(file(text)));
