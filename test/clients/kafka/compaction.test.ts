@@ -223,7 +223,7 @@ test('compaction, codec and timestamp configs round-trip, and invalid values are
   const told = await wire.request(describeConfigs, 4, asked);
   const shown = new Map(told?.results[0]?.configs.map(({ name, value }) => [name, value]));
   for (const [name, value] of Object.entries(given))
-    t.is(shown.get(name), name === 'cleanup.policy' ? 'compact,delete' : value, name);
+    t.is(shown.get(name), name === 'cleanup.policy' ? 'delete,compact' : value, name);
   t.is(shown.get('message.timestamp.before.max.ms'), '9223372036854775807');
   const contradiction = { 'min.compaction.lag.ms': '60000', 'max.compaction.lag.ms': '5000' };
   t.is(await makeTopic('never', contradiction), errors.INVALID_CONFIG);
