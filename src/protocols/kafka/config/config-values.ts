@@ -68,7 +68,11 @@ export function restricted(base: ValueType, allowed: string, accepts: (value: st
 export const splitList = (text: string): string[] =>
   text.trim() === '' ? [] : [...new Set(text.split(',').map((item) => item.trim()))];
 
-const list: ValueType = { type: configTypes.list, allowed: 'a list', normalize: (text) => splitList(text).join(',') };
+const list: ValueType = {
+  type: configTypes.list,
+  allowed: 'a list',
+  normalize: (text) => (splitList(text).includes('') ? undefined : splitList(text).join(',')),
+};
 
 export const cleanupPolicies = restricted(list, 'delete, compact, both or empty', (value) =>
   splitList(value).every((item) => item === 'delete' || item === 'compact'),
