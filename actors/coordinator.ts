@@ -132,6 +132,8 @@ class Coordinator implements Actor<Inbox>, StateMachine<GroupRecord> {
       case 'down':
         if (message.address.name === this.#metadataCache.name) this.#wakeAfter(RESUBSCRIBE_MS, 'follow');
         break;
+      case 'metadataChanged':
+        break;
       case 'wake':
         this.#woken(message.what);
         break;

@@ -128,7 +128,7 @@ export const compose: Compose = (init, { node, shards, arenas, borrow }): Compos
     batchBytesLimit: batchLimitOf(plan.arenaBytes),
     frameBudgetBytes: frameBudgetOf(plan.arenaBytes),
     fields: fieldsCodec,
-    requests: { crc32c, facts, heapBudget: new HeapBudget(plan.heapBudgetBytes) },
+    requests: { crc32c, facts, metadata, heapBudget: new HeapBudget(plan.heapBudgetBytes) },
   };
   return { tree: nodeTree(() => accepting, Object.keys(listeners) as ProtocolName[]), init: nodeInit };
 };

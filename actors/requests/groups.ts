@@ -1,4 +1,5 @@
 /** Routes consumer group requests to the group's coordinator, and list requests to all coordinators. */
+
 import { coordinatorOf } from '../../src/group/hash.ts';
 import type { Result } from '../../src/model/faults.ts';
 import { GROUP_PARTITIONS } from '../../src/model/ids.ts';
@@ -9,6 +10,7 @@ import {
   type GroupReply,
   type GroupRequest,
 } from '../coordinator/contract.ts';
+import { leaderAddress } from '../leaders.ts';
 import { type Done, gatherWhole, NO_HOLDS, RESPONSE_MS_MAX, type RequestContext, refuse } from './request-context.ts';
 
 type Answered = Extract<CoordinatorResponse, { readonly type: 'answered' }>;
@@ -57,7 +59,7 @@ function ask(
   then: (response: Result<GroupReply>) => void,
 ): void {
   const number = context.tracker.ask<CoordinatorRequest, Answered>(
-    coordinatorAddress(context.node, coordinator),
+    leaderAddress(context.metadata, coordinator, coordinatorAddress),
     (asked) => ({
       type: 'ask',
       request: asked,

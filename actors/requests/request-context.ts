@@ -1,7 +1,9 @@
 /** The per-connection context of request handlers, with helpers for budgeting requests and assembling responses. */
+
 import type { Address, Lease } from '../../runtime/actor.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
 import { type Fault, fault, type Result } from '../../src/model/faults.ts';
+import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import type { NodeReply, Reply, Request } from '../../src/protocols/request.ts';
 import { type HeapBudget, PARTITION_REQUEST_BYTES } from '../heap-budget.ts';
 import type { Jobs } from './jobs.ts';
@@ -25,6 +27,7 @@ export interface RequestContext {
   readonly shards: number;
   readonly tracker: RequestTracker;
   readonly topics: Topics;
+  readonly metadata: ShardMetadata;
   readonly crc32c: Crc32c;
   readonly facts: NodeFacts;
   readonly heapBudget: HeapBudget;

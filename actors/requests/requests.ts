@@ -2,6 +2,7 @@
  * Dispatches one connection's decoded requests to their handlers, for any protocol, and applies quotas and memory
  * budgets. Every request completes exactly once.
  */
+
 import type { Address, Context, Down, Lease } from '../../runtime/actor.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
 import { fault } from '../../src/model/faults.ts';
@@ -9,6 +10,7 @@ import type { FetchRequest, ProduceRequest, Reply, Request } from '../../src/pro
 import type { CatalogResponse } from '../catalog/contract.ts';
 import type { CoordinatorResponse } from '../coordinator/contract.ts';
 import type { HeapBudget } from '../heap-budget.ts';
+import { metadataOf, type WithMetadata } from '../leaders.ts';
 import { type MetadataResponse, metadataCacheAddress } from '../metadata-cache/contract.ts';
 import { type PartitionResponse, REFUSALS_ONLY } from '../partition/contract.ts';
 import type { TransactionsResponse } from '../transactions/contract.ts';
@@ -37,7 +39,7 @@ import { Topics } from './topics.ts';
 import { transactionCall } from './transactions.ts';
 
 /** Dependencies shared by all connections of a shard. */
-export interface RequestServices {
+export interface RequestServices extends WithMetadata {
   readonly crc32c: Crc32c;
   readonly facts: NodeFacts;
   readonly heapBudget: HeapBudget;
@@ -72,6 +74,7 @@ export class Requests {
     connection: Pick<RequestContext, 'host' | 'openedAt' | 'client' | 'unsentBytes' | 'mute' | 'end'>,
   ) {
     const tracker = new RequestTracker(context, lastRequest);
+    const metadata = metadataOf(context, services);
     const monotonic = (): number => context.monotonic();
     this.#inFlightBudget = new InFlightBudget(services.heapBudget);
     this.#largeResponses = new LargeResponses(connection.unsentBytes);
@@ -82,7 +85,8 @@ export class Requests {
       shard: context.shard,
       shards: context.shards,
       tracker,
-      topics: new Topics(tracker, context.node, context.shard, monotonic),
+      metadata,
+      topics: new Topics(tracker, metadata, context.shard, monotonic),
       longPolls: new Set(),
       jobs: new Jobs(context),
       lease: (length) => context.lease(length),

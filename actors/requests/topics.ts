@@ -2,11 +2,14 @@
  * A per-connection topic cache, kept current by the shard's metadata cache. Concurrent lookups of one topic id share a
  * request.
  */
+
 import type { Address } from '../../runtime/actor.ts';
 import { failed, type Result } from '../../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
+import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import type { TopicIdPartition } from '../../src/protocols/topic-id-partition.ts';
+import { leaderAddress } from '../leaders.ts';
 import { type MetadataRequest, type MetadataResponse, metadataCacheAddress } from '../metadata-cache/contract.ts';
 import { type PartitionRequest, partitionAddress } from '../partition/contract.ts';
 import type { RequestTracker } from './request-tracker.ts';
@@ -22,17 +25,17 @@ type Listed = Extract<MetadataResponse, { readonly type: 'topics' }>;
 
 export class Topics {
   readonly #tracker: RequestTracker;
-  readonly #node: Address['node'];
+  readonly #metadata: ShardMetadata;
   readonly #metadataCache: Address<MetadataRequest>;
   readonly #monotonic: () => number;
   readonly #known = new Map<TopicId, Topic>();
   readonly #waiting = new Map<TopicId, ((topic: Result<Topic>) => void)[]>();
   readonly #addresses = new Map<PartitionId, Address<PartitionRequest>>();
 
-  constructor(tracker: RequestTracker, node: Address['node'], shard: number, monotonic: () => number) {
+  constructor(tracker: RequestTracker, metadata: ShardMetadata, shard: number, monotonic: () => number) {
     this.#tracker = tracker;
-    this.#node = node;
-    this.#metadataCache = metadataCacheAddress(node, shard);
+    this.#metadata = metadata;
+    this.#metadataCache = metadataCacheAddress(metadata.node, shard);
     this.#monotonic = monotonic;
   }
 
@@ -100,10 +103,11 @@ export class Topics {
     this.#known.clear();
   }
 
+  /** The partition's leader, which may be on another node. */
   addressOf(partition: PartitionId): Address<PartitionRequest> {
     const known = this.#addresses.get(partition);
-    if (known !== undefined) return known;
-    const address = partitionAddress(this.#node, partition);
+    if (known?.node === this.#metadata.leaderOf(partition)) return known;
+    const address = leaderAddress(this.#metadata, partition, partitionAddress);
     if (this.#addresses.size >= ADDRESSES_KEPT_MAX) this.#addresses.clear();
     this.#addresses.set(partition, address);
     return address;

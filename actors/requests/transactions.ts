@@ -2,6 +2,7 @@
  * Routes transaction requests to the coordinator of their transactional id, and list requests to all coordinators.
  * Resolves partition ids first.
  */
+
 import { PATTERN_TOO_COSTLY, Pattern } from '../../src/group/pattern.ts';
 import { type Fault, failed, type Result } from '../../src/model/faults.ts';
 import { FIRST_TRANSACTION_PARTITION, type PartitionId, TRANSACTION_PARTITIONS } from '../../src/model/ids.ts';
@@ -14,6 +15,7 @@ import type {
 } from '../../src/protocols/transactions.ts';
 import { transactionsOf } from '../../src/transaction/hash.ts';
 import type { PackedPlace } from '../../src/transaction/record.ts';
+import { leaderAddress } from '../leaders.ts';
 import {
   type TransactionsCall,
   type TransactionsReply,
@@ -80,7 +82,7 @@ function ask(
   then: (result: Result<TransactionsReply>) => void,
 ): void {
   context.tracker.ask<TransactionsRequest, TransactionsResponse>(
-    transactionsAddress(context.node, coordinator),
+    leaderAddress(context.metadata, coordinator, transactionsAddress),
     (request) => ({ type: 'transact', request, ask: asked }),
     (response) => then(response.type === 'transacted' ? response.result : { ok: false, fault: response.fault }),
     context.monotonic() + RESPONSE_MS_MAX,

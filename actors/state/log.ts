@@ -5,12 +5,17 @@
  *
  * Only one append is in flight, so the log has no gaps; records proposed meanwhile form the next batch. If an append
  * fails, the state is ahead of the log, so all waiters are failed and the state is reloaded.
+ *
+ * In a cluster the owner runs on every node, but holds state only on the log's leader, and reloads it at each epoch.
  */
+
 import type { Address, Context, Down, Message } from '../../runtime/actor.ts';
 import { assert, unreachable } from '../../src/model/assert.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
-import { id, type Offset, type PartitionId } from '../../src/model/ids.ts';
+import { type Epoch, id, type Offset, type PartitionId } from '../../src/model/ids.ts';
 import { MIB } from '../../src/model/limits.ts';
+import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
+import { type MetadataChanged, type MetadataRequest, metadataCacheAddress } from '../metadata-cache/contract.ts';
 import { type PartitionRequest, type PartitionResponse, partitionAddress } from '../partition/contract.ts';
 import { type Settled, StateProposals } from './proposals.ts';
 import { Replay, type Replayed, type StateCodec } from './record.ts';
@@ -20,14 +25,22 @@ export interface StateMachine<Entry> extends Replayed<Entry> {
   /** Records that rebuild the current state from empty. */
   snapshot(): Iterable<Entry>;
   /**
-   * Called after a replay or a backoff. The actor may serve requests, or must reject them if the log has a `failure`.
+   * Called after a replay, a backoff or the loss of leadership. The actor may serve requests, or must reject them
+   * while the log has a `failure`.
    */
   loaded(): void;
 }
 
-/** Messages to self. `send`: retry after a full mailbox. `go`: a response timeout or a backoff has elapsed. */
-export type StateLogWake = { readonly type: 'stateLog'; readonly wake: 'send' | 'go'; readonly turn: number };
-export type StateLogMessage = PartitionResponse | Down | StateLogWake;
+/**
+ * Messages to self. `send`: retry after a full mailbox. `go`: a response timeout or a backoff has elapsed.
+ * `subscribe`: watch the metadata again.
+ */
+export type StateLogWake = {
+  readonly type: 'stateLog';
+  readonly wake: 'send' | 'go' | 'subscribe';
+  readonly turn: number;
+};
+export type StateLogMessage = PartitionResponse | Down | MetadataChanged | StateLogWake;
 
 /** Size of each read during replay. */
 const READ_BYTES_MAX = MIB;
@@ -35,12 +48,13 @@ const READ_BYTES_MAX = MIB;
 const READ_WAIT_MS = 5_000;
 /** Exponential backoff after a failed write. */
 const BACKOFF_MS: readonly [first: number, most: number] = [100, 5_000];
+const RESUBSCRIBE_MS = 200;
 
 /**
  * `loading`: replaying. `ready`: readable and writable. `backoff`: read-only for a while after a failed write.
- * `failed`: permanently unreadable.
+ * `failed`: unreadable on this node. `standby`: this node is not the leader.
  */
-type Phase = 'loading' | 'ready' | 'backoff' | 'failed';
+type Phase = 'loading' | 'ready' | 'backoff' | 'failed' | 'standby';
 
 export class StateLog<Entry> {
   readonly #context: Context<StateLogMessage>;
@@ -48,6 +62,11 @@ export class StateLog<Entry> {
   readonly #codec: StateCodec;
   readonly #nextRequest: () => number;
   readonly #name: string;
+  readonly #id: PartitionId;
+  /** Null if the log is not replicated. */
+  readonly #metadata: ShardMetadata | null;
+  /** The epoch in which this node leads the log; null if it does not, and undefined before the start. */
+  #epoch: Epoch | null | undefined;
   /** Pinned to the incarnation that was replayed, so that a stale append cannot land after a later replay. */
   #partition: Address<PartitionRequest>;
   #watched = false;
@@ -73,7 +92,10 @@ export class StateLog<Entry> {
     machine: StateMachine<Entry>,
     codec: StateCodec,
     nextRequest: () => number,
+    metadata?: ShardMetadata,
   ) {
+    this.#id = partition;
+    this.#metadata = metadata?.clustered ? metadata : null;
     this.#context = context;
     this.#machine = machine;
     this.#codec = codec;
@@ -85,7 +107,13 @@ export class StateLog<Entry> {
 
   /** Begins the replay. Call once, before the first message. */
   start(): void {
-    this.#load();
+    if (this.#metadata === null) this.#load();
+    else this.#subscribe();
+  }
+
+  /** The leader epoch in which the state was loaded; 0 on a standalone node. */
+  get epoch(): Epoch {
+    return this.#epoch ?? id(0);
   }
 
   /** The replay is complete and the state may be read. */
@@ -96,11 +124,12 @@ export class StateLog<Entry> {
   /** The reason that proposals are currently rejected, or null if they are accepted. */
   get refusal(): Fault | null {
     if (this.#phase === 'ready') return null;
-    return this.#fault ?? fault('UNAVAILABLE', `${this.#name} is loading`);
+    return this.failure ?? this.#fault ?? fault('UNAVAILABLE', `${this.#name} is loading`);
   }
 
-  /** Set if the log is unreadable. Every request must then be rejected with this fault. */
+  /** Set while the log is unreadable or led by another node. Every request must then be rejected with this fault. */
   get failure(): Fault | null {
+    if (this.#phase === 'standby') return this.#metadata?.notLeader(this.#id) ?? null;
     return this.#phase === 'failed' ? this.#fault : null;
   }
 
@@ -134,8 +163,12 @@ export class StateLog<Entry> {
     if (next !== null) this.#send({ type: 'append', request: this.#nextRequest(), acks: 'all', bytes: next.bytes });
   }
 
-  /** Returns true if the message was meant for the state log and has been handled. */
+  /**
+   * Returns true if the message was meant only for the state log. In a cluster, the owner is left with
+   * `metadataChanged` and the metadata cache's `down`, which it may ignore.
+   */
   receive(message: Message, from: Address): boolean {
+    if (this.#metadata !== null) this.#followLeadership(this.#metadata);
     if (message.type === 'stateLog') {
       this.#woken(message as StateLogWake);
       return true;
@@ -146,6 +179,41 @@ export class StateLog<Entry> {
     if (this.#outstanding?.request === response.request) this.#onResponse(response, from);
     else if (response.type === 'records') response.lease?.release();
     return true;
+  }
+
+  // ---- leadership
+
+  get #metadataCache(): Address<MetadataRequest> {
+    return metadataCacheAddress(this.#context.node, this.#context.shard);
+  }
+
+  #subscribe(): void {
+    this.#context.watch(this.#metadataCache);
+    if (this.#context.send(this.#metadataCache, { type: 'watchMetadata' }) === 'full') this.#subscribeLater();
+  }
+
+  #subscribeLater(): void {
+    this.#context.after(RESUBSCRIBE_MS, { type: 'stateLog', wake: 'subscribe', turn: 0 });
+  }
+
+  /** Discards the state whenever the epoch changes, because another leader may have written in between. */
+  #followLeadership(metadata: ShardMetadata): void {
+    const epoch = metadata.leads(this.#id) ? (metadata.cluster.placementOf(this.#id)?.epoch ?? null) : null;
+    if (epoch === this.#epoch) return;
+    this.#epoch = epoch;
+    this.#fault = null;
+    this.#backoffMs = BACKOFF_MS[0];
+    const waiting = this.#proposals.giveUp();
+    if (epoch === null) this.#standBy();
+    else this.#load();
+    for (const settled of waiting) settled(this.refusal);
+  }
+
+  #standBy(): void {
+    this.#discardState('standby');
+    this.#outstanding = null;
+    this.#turn++;
+    this.#machine.loaded();
   }
 
   // ---- partition requests
@@ -165,8 +233,9 @@ export class StateLog<Entry> {
   }
 
   #woken(message: StateLogWake): void {
-    if (message.turn !== this.#turn) return;
-    if (message.wake === 'send' && this.#outstanding !== null) this.#send(this.#outstanding);
+    if (message.wake === 'subscribe') this.#subscribe();
+    else if (message.turn !== this.#turn) return;
+    else if (message.wake === 'send' && this.#outstanding !== null) this.#send(this.#outstanding);
     else if (this.#phase === 'loading') this.#describe();
     else if (this.#phase === 'backoff') this.#ready();
   }
@@ -203,11 +272,12 @@ export class StateLog<Entry> {
 
   /** Returns true if the terminated actor is this log's partition. */
   #down(ended: Address): boolean {
+    if (this.#metadata !== null && ended.name === this.#metadataCache.name) this.#subscribeLater();
     if (ended.name !== this.#name) return false;
     // Ignore the termination of an incarnation older than the one in use.
     if (ended.incarnation !== 0 && ended.incarnation < this.#partition.incarnation) return true;
     this.#watched = false;
-    if (this.#phase === 'failed') return true;
+    if (this.failure !== null) return true;
     this.#refused(fault('UNAVAILABLE', `${this.#name} is restarting`));
     return true;
   }
@@ -246,12 +316,16 @@ export class StateLog<Entry> {
   // ---- replay
 
   #load(): void {
-    this.#phase = 'loading';
+    this.#discardState('loading');
+    this.#describe();
+  }
+
+  #discardState(phase: Phase): void {
+    this.#phase = phase;
     // Reset proposals first: responses sent by the machine's reset must not wait for discarded records.
     this.#proposals.reset();
     this.#machine.reset();
     this.#replay = null;
-    this.#describe();
   }
 
   /** Addresses any incarnation of the partition, because it may have restarted. */

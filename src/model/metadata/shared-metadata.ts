@@ -1,4 +1,5 @@
 /** The part of the metadata that actors read synchronously: the cluster state and the documents. */
+import { type Fault, fault } from '../faults.ts';
 import type { NodeId, PartitionId } from '../ids.ts';
 import { type ClusterRecord, ClusterState } from './cluster.ts';
 import { Documents, type DocumentsRecord } from './documents.ts';
@@ -62,5 +63,12 @@ export class ShardMetadata extends SharedMetadata {
 
   leads(partition: PartitionId): boolean {
     return this.leaderOf(partition) === this.node && this.registered;
+  }
+
+  /** The fault for a request that only the partition's leader can serve. */
+  notLeader(partition: PartitionId): Fault {
+    const leader = this.leaderOf(partition);
+    const state = leader === null || leader === this.node ? 'has no active leader' : `is led by node ${leader}`;
+    return fault('NOT_LEADER', `partition ${partition} ${state}`);
   }
 }
