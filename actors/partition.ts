@@ -311,6 +311,12 @@ class PartitionActor implements Actor<Inbox> {
       case 'find':
         reads.find(message, from);
         break;
+      case 'confirm':
+        reads.confirm(message.request, from);
+        break;
+      case 'epochEnd':
+        reads.epochEnd(message, from);
+        break;
       case 'measure':
         reads.measure(message, from);
         break;

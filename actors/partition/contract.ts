@@ -5,7 +5,7 @@
 import type { Address, Lease } from '../../runtime/actor.ts';
 import type { Aborted } from '../../src/log/producers/transactions.ts';
 import type { Fault } from '../../src/model/faults.ts';
-import type { Offset, PartitionId, PartitionIndex, Timestamp, TopicId } from '../../src/model/ids.ts';
+import type { Epoch, NodeId, Offset, PartitionId, PartitionIndex, Timestamp, TopicId } from '../../src/model/ids.ts';
 import { MIB } from '../../src/model/limits.ts';
 import { TOPIC_DEFAULTS, type TopicSettings } from '../../src/model/topic.ts';
 import type { ProducerReport } from '../../src/protocols/transactions.ts';
@@ -13,24 +13,41 @@ import type { ProducerReport } from '../../src/protocols/transactions.ts';
 /** Reads stop at the last stable offset, or at the high watermark if `uncommitted` is set. */
 interface Isolation {
   readonly uncommitted?: boolean;
+  /** Lets a follower serve a `read` or `watch`, up to its own high watermark (KIP-392). */
+  readonly follower?: boolean;
+}
+
+/** `leader` acknowledges once the leader has stored the batch, so a failover may lose it. */
+export type Acks = 'none' | 'leader' | 'all';
+
+export interface ReplicaProgress {
+  readonly node: NodeId;
+  /** End of the leader's log that the replica has stored; -1 if it has not responded in this epoch. */
+  readonly stored: number;
+  readonly inSync: boolean;
 }
 
 /** Request number for an acks=0 append whose sender wants a reply only on failure. */
 export const REFUSALS_ONLY = -1;
 
 /** True if the append gets no reply, even on failure. */
-export const isSilent = ({ acks, request }: { readonly acks: 'none' | 'all'; readonly request: number }): boolean =>
+export const isSilent = ({ acks, request }: { readonly acks: Acks; readonly request: number }): boolean =>
   acks === 'none' && request !== REFUSALS_ONLY;
 
 /** A request gets one reply: `refused` or the one named below. */
-export type PartitionRequest =
+export type PartitionRequest = PartitionCall & {
+  /** In a cluster, the request is refused unless this is the partition's current epoch (KIP-320). */
+  readonly leaderEpoch?: number | undefined;
+};
+
+type PartitionCall =
   /**
    * Appends a batch whose CRC the sender has verified → `appended`, once committed. For acks=0 see {@link isSilent}.
    */
   | {
       readonly type: 'append';
       readonly request: number;
-      readonly acks: 'none' | 'all';
+      readonly acks: Acks;
       readonly bytes: Uint8Array;
       readonly lease?: Lease;
       /**
@@ -71,6 +88,13 @@ export type PartitionRequest =
       readonly request: number;
       readonly at: 'begin' | 'end' | 'newest' | Timestamp;
     } & Isolation)
+  /**
+   * Checks with a write quorum that this replica still leads → `found`, with the high watermark and the current epoch.
+   * A `barrier` first commits the whole log in the current epoch.
+   */
+  | { readonly type: 'confirm'; readonly request: number; readonly barrier?: boolean }
+  /** → `found`: the greatest epoch that is not above `epoch`, and its end offset. Both are -1 for a future epoch. */
+  | { readonly type: 'epochEnd'; readonly request: number; readonly epoch: number }
   /** Lists the producer states → `producers`. */
   | { readonly type: 'producers'; readonly request: number }
   /** Measures consumer lag in bytes and time from `offset`, which is clamped to the log's range → `measured`. */
@@ -100,7 +124,13 @@ export type PartitionResponse =
       readonly lease?: Lease;
     }
   | { readonly type: 'ready'; readonly request: number }
-  | { readonly type: 'found'; readonly request: number; readonly offset: Offset; readonly timestamp: number }
+  | {
+      readonly type: 'found';
+      readonly request: number;
+      readonly offset: Offset;
+      readonly timestamp: number;
+      readonly epoch?: Epoch;
+    }
   | {
       readonly type: 'measured';
       readonly request: number;
@@ -122,6 +152,8 @@ export type PartitionResponse =
       readonly opened: Offset;
       readonly sizeBytes: number;
       readonly segments: number;
+      /** Reported by the leader in a cluster. */
+      readonly replicas?: readonly ReplicaProgress[] | undefined;
       readonly damaged: readonly (readonly [Offset, Offset])[];
     }
   | { readonly type: 'producers'; readonly request: number; readonly producers: readonly ProducerReport[] }

@@ -90,6 +90,21 @@ const kinds = {
   GROUP_FULL: { retryable: false, hint: 'The group has reached its member limit.' },
   // the node
   NOT_LEADER: { retryable: true, hint: 'Another node leads this partition; refresh the metadata and retry.' },
+  NOT_ENOUGH_REPLICAS: { retryable: true, hint: 'Nothing was written; start the missing nodes and retry.' },
+  NOT_ENOUGH_REPLICAS_AFTER_APPEND: {
+    retryable: true,
+    hint: 'The write may still commit when the missing nodes return; an idempotent producer can retry safely.',
+  },
+  FENCED_LEADER_EPOCH: {
+    retryable: true,
+    hint: 'The partition has a newer leader epoch; refresh the metadata and retry.',
+  },
+  UNKNOWN_LEADER_EPOCH: { retryable: true, hint: 'This node has not learned of that leader epoch yet; retry shortly.' },
+  OFFSET_NOT_AVAILABLE: {
+    retryable: true,
+    hint: 'The leader has yet to confirm the end of the log with a quorum; retry shortly.',
+  },
+  COORDINATOR_FENCED: { retryable: false, hint: 'Another node has taken over as transaction coordinator.' },
   NO_QUORUM: { retryable: true, hint: 'Too few nodes are reachable; start the missing nodes and retry.' },
   INVALID_REPLICATION_FACTOR: { retryable: false, hint: 'Use no more replicas than the cluster has nodes.' },
   INVALID_ASSIGNMENT: {
@@ -133,6 +148,8 @@ export interface Fault {
   readonly records?: RecordFaults;
   /** Set on CORRUPT_BATCH if the checksum was valid: the client built the batch wrongly, and resending cannot help. */
   readonly malformed?: true;
+  /** Set on NOT_LEADER if the node that leads the partition is known. */
+  readonly leader?: number;
 }
 
 export interface RecordFaults {

@@ -203,6 +203,17 @@ export class ReadHandler {
     else this.#findTime(at, search);
   }
 
+  confirm(request: number, from: Address): void {
+    const { highWatermark: offset, epoch } = this.#log;
+    this.#reply(from, { type: 'found', request, offset, timestamp: -1, epoch });
+  }
+
+  epochEnd({ request, epoch: wanted }: Request<'epochEnd'>, from: Address): void {
+    const { epoch, logStartOffset, logEndOffset } = this.#log;
+    const offset = wanted < epoch ? logStartOffset : logEndOffset;
+    this.#reply(from, { type: 'found', request, offset, timestamp: -1, epoch });
+  }
+
   #findNewest(search: Search): void {
     const { logStartOffset: begin } = this.#log;
     const first = segmentOf(this.#log, begin);
