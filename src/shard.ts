@@ -34,6 +34,8 @@ export interface ShardPlan {
   readonly cluster: string;
   /** Absent on a standalone node. */
   readonly clustering?: ClusterPlan | undefined;
+  /** Added by each shard of a cluster node; see `NodeRegistration.shardTokens`. */
+  readonly shardToken?: string;
   readonly startedAt: Timestamp;
   /** Leader epoch of in-memory partitions. It increases on every start, because they restart empty. */
   readonly memoryEpoch: Epoch;
@@ -70,7 +72,7 @@ export const compose: Compose = (init, { node, shards, arenas, borrow }): Compos
   const crc32c = crcInArenas(plainCrc32c, arenas, borrow);
   const { settings } = plan;
   const accepting = PORTS_CAN_BE_SHARED ? shards : 1;
-  const metadata = new ShardMetadata(node, plan.clustering ? crypto.randomUUID() : null);
+  const metadata = new ShardMetadata(node, plan.shardToken);
   const facts = {
     version: plan.version,
     get cluster() {

@@ -91,6 +91,11 @@ export class World {
     this.#disks.set(host, this.disk(host).crash(kind));
   }
 
+  /** Gives a crashed host an empty disk. */
+  replaceDisk(host: string): void {
+    this.#disks.delete(host);
+  }
+
   #logger(host: string): Logger {
     const log =
       (level: string) =>

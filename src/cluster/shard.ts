@@ -1,4 +1,5 @@
 /** Entry point of a cluster node's shard. Adds the cluster actors and the peer transport to the standalone composition. */
+import { randomUUID } from 'node:crypto';
 import { clusterTree } from '../../actors/cluster/tree.ts';
 import { createNatsTransport } from '../../runtime/remote/nats-transports.ts';
 import type { PeerTransport } from '../../runtime/remote/peer-transport.ts';
@@ -15,7 +16,7 @@ export const composeClusterShard =
     const { clustering } = plan as ShardPlan;
     assert(clustering !== undefined, 'a cluster shard needs a cluster plan');
     const { config, transport } = clustering;
-    const standalone = composeStandalone(plan, where);
+    const standalone = composeStandalone({ ...(plan as ShardPlan), shardToken: randomUUID() }, where);
     return {
       ...standalone,
       tree: clusterTree(standalone.tree),

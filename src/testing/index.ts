@@ -1,3 +1,5 @@
 /** The exports of `callboard/testing`. */
 export { type ClusterOptions, startCluster, type TestCluster } from './cluster.ts';
+export { SIMULATED_FAULTS, type SimulatedFault } from './simulation/faults.ts';
+export { type ClusterSimulationOptions, type ClusterSimulationResult, simulateCluster } from './simulation/simulate.ts';
 export type { TestNode } from './test-node.ts';

@@ -2,7 +2,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import test from 'ava';
 import { type Admin, connect } from '../../src/client/index.ts';
-import { startCluster, type TestNode } from '../../src/testing/index.ts';
+import { startCluster } from '../../src/testing/cluster.ts';
+import type { TestNode } from '../../src/testing/test-node.ts';
 
 async function withAdmin<T>(node: TestNode, use: (admin: Admin) => Promise<T>) {
   const client = await connect({ server: node.server });

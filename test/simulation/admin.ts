@@ -4,7 +4,7 @@
  */
 import type { Topic } from '../../src/model/topic.ts';
 import type { Request, TopicsReply } from '../../src/protocols/request.ts';
-import type { Outcome } from './client.ts';
+import type { Outcome } from '../../src/testing/simulation/client.ts';
 import { CALL_MS_MAX, failureOf, Workload } from './workload.ts';
 
 type State = 'there' | 'gone' | 'unknown';

@@ -72,7 +72,8 @@ function findFailure(bug: PlantedBug, folder: string, unmodified: string): strin
     if (!passes(bug.test, unmodified)) throw new Error(`${bug.test} fails without ${bug.name}`);
     return passes(bug.test, folder) ? null : bug.test;
   }
-  const seeds = ['test/simulation/run.ts', '--seeds', values.seeds, '--until-failure'];
+  const seeds = ['test/simulation/run.ts', '--seeds', values.seeds, '--until-failure', '--from', String(bug.seed ?? 1)];
+  if (bug.cluster) seeds.push('--cluster');
   const { stdout, status } = spawnSync(process.execPath, seeds, { cwd: folder, encoding: 'utf8' });
   if (status === 0) return null;
   const lines = stdout.split('\n');

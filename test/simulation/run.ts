@@ -2,12 +2,14 @@
  * Runs simulation seeds in child processes: `npm run simulate -- --seeds N --from S`. Prints progress, fault coverage,
  * and a reproduction command for each failing seed.
  */
+
 import { type ChildProcess, fork } from 'node:child_process';
 import { availableParallelism } from 'node:os';
 import { parseArgs } from 'node:util';
+import { SIMULATED_FAULTS, simulateCluster } from '../../src/testing/index.ts';
 import { FAULTS } from './fault-injector.ts';
 import { MARKS } from './marks.ts';
-import { type SimulationResult, simulate } from './simulation.ts';
+import { type SimulationResult, simulate as simulateNode } from './simulation.ts';
 
 /** Minimum activity for a simulated hour to count. */
 const ACKED_PER_HOUR_LEAST = 10_000;
@@ -26,6 +28,7 @@ const NODE_OPTIONS = [...process.execArgv, '--max-semi-space-size=64', '--no-flu
 const HELP = `Usage: npm run simulate -- [options]
 Simulates a whole node under random faults, once per seed. The default 200 seeds take two to four minutes.
 
+  --cluster        simulate three nodes instead of one
   --seeds N        number of seeds (default 200)
   --hours H        run H simulated hours; 100 hours take 15 to 35 minutes
   --from S         the first seed (default 1)
@@ -35,6 +38,7 @@ Simulates a whole node under random faults, once per seed. The default 200 seeds
 
 const { values } = parseArgs({
   options: {
+    cluster: { type: 'boolean', default: false },
     seeds: { type: 'string', default: '200' },
     from: { type: 'string', default: '1' },
     hours: { type: 'string' },
@@ -46,6 +50,11 @@ const { values } = parseArgs({
     child: { type: 'boolean', default: false },
   },
 });
+
+const simulate: typeof simulateNode = values.cluster
+  ? (options) => ({ ...simulateCluster(options), marks: {} })
+  : simulateNode;
+const mode = values.cluster ? ['--cluster'] : [];
 
 if (values.help) console.log(HELP);
 else if (values.child) serve();
@@ -105,7 +114,7 @@ async function runAll(from: number, count: number): Promise<boolean> {
 /** Feeds seeds to a worker process, replacing the worker if it hangs or exits. */
 async function work(give: () => number | null, take: (result: SimulationResult) => void): Promise<void> {
   for (let seed = give(); seed !== null; ) {
-    const child = fork(import.meta.filename, ['--child'], { execArgv: NODE_OPTIONS });
+    const child = fork(import.meta.filename, ['--child', ...mode], { execArgv: NODE_OPTIONS });
     const ended = new Promise((resolve) => child.once('exit', resolve));
     while (seed !== null) {
       const result = await runIn(child, seed);
@@ -144,7 +153,7 @@ function tell({ seed, digest, violations, chosen }: SimulationResult): void {
   if (violations.length === 0) return;
   console.log(`seed ${seed} failed, with ${chosen.join(', ') || 'no faults'}:`);
   for (const violation of violations.slice(0, 3)) console.log(`  ${violation}`);
-  console.log(`  again: node test/simulation/run.ts --from ${seed} --trace`);
+  console.log(`  again: node test/simulation/run.ts ${[...mode, '--from', seed].join(' ')} --trace`);
 }
 
 /** Formats the summed counts by name, most frequent first. */
@@ -184,7 +193,7 @@ function report(results: readonly SimulationResult[], ms: number): boolean {
   console.log(`\nfaults injected\n${table(results.map((result) => result.faults))}`);
   console.log(`\ncoverage markers\n${table(results.map(({ marks }) => marks))}`);
   const met = new Set(results.flatMap((result) => [...Object.keys(result.faults), ...Object.keys(result.marks)]));
-  const unmet = [...FAULTS, ...MARKS].filter((name) => !met.has(name));
+  const unmet = (values.cluster ? SIMULATED_FAULTS : [...FAULTS, ...MARKS]).filter((name) => !met.has(name));
   console.log(`\nnever hit: ${unmet.join('; ') || 'none'}`);
   const rates = `${Math.round(acked / hours)} acknowledged operations and ${Math.round(faults / hours)} faults an hour`;
   console.log(

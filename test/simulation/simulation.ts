@@ -2,6 +2,7 @@
  * One deterministic simulation run: a node, client workloads and random faults for three simulated minutes. Then the
  * faults are healed and the final state is checked.
  */
+
 import type { Message } from '../../runtime/actor.ts';
 import { World } from '../../runtime/simulated/world.ts';
 import {
@@ -14,9 +15,9 @@ import {
 } from '../../src/jobs.ts';
 import { id, type PartitionIndex } from '../../src/model/ids.ts';
 import type { Topic, TopicSettings } from '../../src/model/topic.ts';
+import { SimulatedClient } from '../../src/testing/simulation/client.ts';
 import { Admin } from './admin.ts';
 import { Checker, PartitionHistory } from './checker.ts';
-import { SimulatedClient } from './client.ts';
 import { CommittedReader } from './committed-reader.ts';
 import { Deleter } from './deleter.ts';
 import { Digest } from './digest.ts';
@@ -26,7 +27,7 @@ import { groupsOfKafka } from './kafka-groups.ts';
 import { KafkaMember } from './kafka-member.ts';
 import { KeyedHistory } from './keyed.ts';
 import { KeyedProducer, KeyedReader } from './keyed-workloads.ts';
-import { SimulatedNode } from './node.ts';
+import { HOST, PORT, SimulatedNode } from './node.ts';
 import { OwnershipChecker } from './ownership-checker.ts';
 import { IdempotentProducer, PlainProducer } from './producer.ts';
 import { Reader } from './reader.ts';
@@ -224,6 +225,7 @@ export class Simulation {
     const { world } = this;
     const client = new SimulatedClient({
       name: 'setup',
+      address: () => ({ host: HOST, port: PORT }),
       clock: world.clock,
       network: () => world.internet.host('setup'),
       heard: (frame) => this.digest.bytes(frame),

@@ -2,6 +2,7 @@
  * Base class for simulated workloads, with a clock, a client, a random source and the checker. Also builds their
  * batches.
  */
+
 import { crc32c } from '@node-rs/crc32';
 import type { SeededRandom } from '../../runtime/simulated/random.ts';
 import type { World } from '../../runtime/simulated/world.ts';
@@ -10,8 +11,9 @@ import { BatchBuilder } from '../../src/model/batch-builder.ts';
 import { writeInt16, writeInt32 } from '../../src/model/bytes.ts';
 import type { FaultCode } from '../../src/model/faults.ts';
 import type { Reply } from '../../src/protocols/request.ts';
+import { type ClientOptions, type Outcome, SimulatedClient } from '../../src/testing/simulation/client.ts';
 import type { Checker } from './checker.ts';
-import { type ClientOptions, type Outcome, SimulatedClient } from './client.ts';
+import { HOST, PORT } from './node.ts';
 
 export interface WorkloadContext {
   readonly world: World;
@@ -45,6 +47,7 @@ export abstract class Workload {
     this.random = world.random.fork();
     const options: ClientOptions = {
       name,
+      address: () => ({ host: HOST, port: PORT }),
       clock: world.clock,
       network: () => {
         world.internet.crash(name);

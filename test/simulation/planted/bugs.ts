@@ -8,6 +8,10 @@ export interface PlantedBug {
   readonly why: string;
   /** The test that catches the bug, if the simulation cannot. */
   readonly test?: string;
+  /** The cluster simulation catches the bug, not the single-node one. */
+  readonly cluster?: true;
+  /** The first seed to try. Default: 1. */
+  readonly seed?: number;
 }
 
 export const bugs: readonly PlantedBug[] = [

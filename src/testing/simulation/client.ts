@@ -3,13 +3,12 @@
  * retries to its caller. Every call completes exactly once.
  */
 
-import type { Clock, Network, Socket, TimerHandle } from '../../runtime/ports.ts';
-import { fieldsCodec } from '../../runtime/transport/envelope.ts';
-import { RESPONSE_BYTES_MAX } from '../../src/model/limits.ts';
-import { decodeResponse, encodeHello, encodeRequest } from '../../src/protocols/native/codec.ts';
-import { measure, openFrame } from '../../src/protocols/native/frame.ts';
-import type { Reply, Request } from '../../src/protocols/request.ts';
-import { HOST, PORT } from './node.ts';
+import type { Clock, Network, Socket, TimerHandle } from '../../../runtime/ports.ts';
+import { fieldsCodec } from '../../../runtime/transport/envelope.ts';
+import { RESPONSE_BYTES_MAX } from '../../model/limits.ts';
+import { decodeResponse, encodeHello, encodeRequest } from '../../protocols/native/codec.ts';
+import { measure, openFrame } from '../../protocols/native/frame.ts';
+import type { Reply, Request } from '../../protocols/request.ts';
 
 /** `lost`: the request may have taken effect. `unsent`: it did not. */
 export type Outcome = { readonly type: 'reply'; readonly reply: Reply } | { readonly type: 'lost' | 'unsent' };
@@ -17,6 +16,8 @@ export type Heard = (outcome: Outcome) => void;
 
 export interface ClientOptions {
   readonly name: string;
+  /** Called for each connection. */
+  readonly address: () => { readonly host: string; readonly port: number };
   /** Called again after each crash of the client's host. */
   readonly network: () => Network;
   readonly clock: Clock;
@@ -110,7 +111,8 @@ export class SimulatedClient {
     this.#options.clock.after(CONNECT_MS_MAX, () => {
       if (current() && this.#state !== 'up') this.leave(false);
     });
-    this.#network.connect(HOST, PORT, handlers, (error, socket) => {
+    const { host, port } = this.#options.address();
+    this.#network.connect(host, port, handlers, (error, socket) => {
       if (!current()) socket?.destroy();
       else if (socket === undefined || error !== null) this.#ended();
       else this.#sendHello(socket);

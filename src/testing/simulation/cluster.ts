@@ -1,0 +1,148 @@
+/** A cluster in one thread with simulated time, and coroutines that act as its clients. A seed reproduces a run exactly. */
+import { PeerNetwork } from '../../../runtime/simulated/peer-network.ts';
+import { World } from '../../../runtime/simulated/world.ts';
+import * as jobs from '../../jobs.ts';
+import { ClusterState } from '../../model/metadata/cluster.ts';
+import type { ReplyOf, Request } from '../../protocols/request.ts';
+import { SimulatedClient } from './client.ts';
+import { NATIVE_PORT, SimulatedClusterNode, type SimulatedNodeOptions } from './node.ts';
+
+/** A coroutine. It yields functions that resume it later; compose tasks with `yield*`. */
+export type Task<T = void> = Generator<(resume: () => void) => void, T, void>;
+
+export interface SimulatedClusterOptions extends Partial<Pick<SimulatedNodeOptions, 'settings' | 'adjustInit'>> {
+  readonly seed: number;
+  /** Default: 3. */
+  readonly nodes?: number;
+  /** Receives every log line, disk call and injected fault. */
+  readonly trace?: ((line: string) => void) | undefined;
+}
+
+const CALL_TIMEOUT_MS = 3_000;
+
+export class SimulatedCluster {
+  readonly world: World;
+  readonly network: PeerNetwork;
+  readonly nodes: readonly SimulatedClusterNode[];
+  readonly violations: string[] = [];
+  readonly trace: (line: string) => void;
+
+  constructor({ seed, nodes = 3, trace, settings = {}, adjustInit = (init) => init }: SimulatedClusterOptions) {
+    const world = new World({ seed, jobs, ...(trace && { trace }) });
+    const network = new PeerNetwork(world.clock, world.random.fork());
+    const seeds = Array.from({ length: nodes }, (_, index) => `n${index + 1}`);
+    this.world = world;
+    this.network = network;
+    this.trace = (line) => trace?.(`${world.clock.monotonic()} ${line}`);
+    this.nodes = seeds.map(
+      (_, index) =>
+        new SimulatedClusterNode(index + 1, { world, network, seeds, settings, adjustInit, violate: this.violate }),
+    );
+    for (const node of this.nodes) this.start(node);
+  }
+
+  readonly violate = (description: string): void => {
+    this.trace(`violation: ${description}`);
+    this.violations.push(`at ${Math.round(this.world.clock.monotonic())} ms: ${description}`);
+  };
+
+  /** The newest metadata that any node has applied. */
+  get state(): ClusterState {
+    const states = this.nodes.map((node) => node.metadata?.cluster ?? new ClusterState());
+    return states.reduce((a, b) => (a.info.version >= b.info.version ? a : b));
+  }
+
+  /** Describes what keeps the cluster from being fully replicated. Empty if it is. */
+  get problems(): string[] {
+    const { info, nodes, groups, moving, assignments } = this.state;
+    if (!info.formed) return ['not formed'];
+    const down = this.nodes.filter((node) => !node.up || !node.metadata?.registered || !nodes.get(node.id)?.alive);
+    const degraded = [...groups.values()].filter(
+      ({ replicas, members, inSync, target, rebuilding, unclean }) =>
+        unclean ||
+        target !== null ||
+        rebuilding.length > 0 ||
+        replicas.some((node) => !members.includes(node) || !inSync.includes(node)),
+    );
+    const details = [...degraded, ...[...moving].map((partition) => assignments.get(partition))];
+    return [...down.map(({ name }) => `${name} is down`), ...details.map((detail) => JSON.stringify(detail))];
+  }
+
+  /** Starts a node with one or two shards, unless it is running. */
+  start(node: SimulatedClusterNode): void {
+    node.start(1 + this.world.random.below(2));
+  }
+
+  pick<T>(items: readonly T[]): T {
+    return items[this.world.random.below(items.length)] as T;
+  }
+
+  /** A native client that picks a random node for each connection. */
+  client(name: string): SimulatedClient {
+    const { clock, internet } = this.world;
+    const address = (): { host: string; port: number } => ({ host: this.pick(this.nodes).name, port: NATIVE_PORT });
+    return new SimulatedClient({
+      name,
+      clock,
+      address,
+      network: () => internet.host(name),
+      heard: () => undefined,
+      broken: this.violate,
+    });
+  }
+
+  /** Runs a task in the background. The result tells whether it has finished. */
+  spawn(task: Task<unknown>): () => boolean {
+    let isDone = false;
+    const step = (): void => {
+      const next = task.next();
+      if (next.done) isDone = true;
+      else next.value(step);
+    };
+    step();
+    return () => isDone;
+  }
+
+  /** Advances time until the condition holds or a violation occurs. Running out of time is a violation. */
+  runUntil(condition: () => boolean, timeoutMs: number, waitingFor: string): void {
+    for (let elapsed = 0; this.violations.length === 0 && !condition(); elapsed += 20) {
+      if (elapsed >= timeoutMs) this.violate(`timed out waiting for ${waitingFor}; ${this.problems.join('; ')}`);
+      this.world.clock.advance(20);
+    }
+  }
+
+  *sleep(minMs: number, maxMs = minMs): Task {
+    yield (resume) => this.world.clock.after(this.world.random.between(minMs, maxMs), resume);
+  }
+
+  /** Sends the requests without waiting in between. A request that is refused or lost gives null. */
+  *pipeline<R extends Request>(client: SimulatedClient, requests: readonly R[]): Task<(ReplyOf<R['call']> | null)[]> {
+    const replies: (ReplyOf<R['call']> | null)[] = requests.map(() => null);
+    let pending = requests.length;
+    yield (resume) => {
+      for (const [index, request] of requests.entries()) {
+        client.call(request, CALL_TIMEOUT_MS, (outcome) => {
+          if (outcome.type === 'reply' && outcome.reply.call === request.call)
+            replies[index] = outcome.reply as ReplyOf<R['call']>;
+          else this.trace(`${request.call} failed: ${JSON.stringify(outcome)}`);
+          if (--pending === 0) this.world.clock.soon(resume);
+        });
+      }
+    };
+    return replies;
+  }
+
+  /** Retries through other nodes until the request gets its response. */
+  *call<R extends Request>(client: SimulatedClient, request: R): Task<ReplyOf<R['call']>> {
+    for (;;) {
+      const [reply] = yield* this.pipeline(client, [request]);
+      if (reply) return reply;
+      yield* this.reconnect(client);
+    }
+  }
+
+  *reconnect(client: SimulatedClient): Task {
+    client.leave(false);
+    yield* this.sleep(20, 600);
+  }
+}

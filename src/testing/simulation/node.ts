@@ -1,0 +1,201 @@
+/** One node of a simulated cluster: the real actors on a seeded clock, disk and network. */
+import type { ClusterConfig } from '../../../actors/cluster/contract.ts';
+import { clusterTree } from '../../../actors/cluster/tree.ts';
+import type { NodeInit } from '../../../actors/node.ts';
+import type { Address, Message } from '../../../runtime/actor.ts';
+import { BRIDGE, type BridgeCall } from '../../../runtime/bridge.ts';
+import type { Shard } from '../../../runtime/kernel/shard.ts';
+import type { Ports } from '../../../runtime/ports.ts';
+import { RemoteRouter } from '../../../runtime/remote/remote-router.ts';
+import type { CrashKind } from '../../../runtime/simulated/disk.ts';
+import type { PeerNetwork } from '../../../runtime/simulated/peer-network.ts';
+import type { ThreadPorts, World } from '../../../runtime/simulated/world.ts';
+import { InProcessShards } from '../../../runtime/threads/in-process.ts';
+import { resolveSettings } from '../../config.ts';
+import { id, type NodeId } from '../../model/ids.ts';
+import { GIB, MIB } from '../../model/limits.ts';
+import { FEATURE_LEVEL } from '../../model/metadata/cluster.ts';
+import type { ShardMetadata } from '../../model/metadata/shared-metadata.ts';
+import type { Settings } from '../../settings.ts';
+import { compose, type ShardPlan } from '../../shard.ts';
+
+export const NATIVE_PORT = 7625;
+const ARENA_BYTES = 32 * MIB;
+const TIMING = { heartbeatMs: 100, failureTimeoutMs: 1_000 };
+const SHARD_RESTART_MS = 50;
+/** Errors that no injected fault explains. */
+const DEFECTS = new Set(['AssertionError', 'TypeError', 'ReferenceError', 'RangeError']);
+
+export interface SimulatedNodeOptions {
+  readonly world: World;
+  readonly network: PeerNetwork;
+  readonly seeds: readonly string[];
+  readonly settings: Partial<Settings>;
+  /** Replaces parts of each shard's `init`, such as lazy loaders, whose timing is not deterministic. */
+  readonly adjustInit: (init: NodeInit) => NodeInit;
+  readonly violate: (description: string) => void;
+}
+
+export class SimulatedClusterNode {
+  readonly id: NodeId;
+  readonly name: string;
+  /** The first shard's metadata. */
+  metadata: ShardMetadata | undefined;
+  readonly #options: SimulatedNodeOptions;
+  #system: InProcessShards | null = null;
+  #ports: ThreadPorts[] = [];
+  #deadShard: number | null = null;
+  #disks = 0;
+  #hostCrashed = false;
+
+  constructor(node: number, options: SimulatedNodeOptions) {
+    this.id = id(node);
+    this.name = options.seeds[node - 1] as string;
+    this.#options = options;
+  }
+
+  get up(): boolean {
+    return this.#system !== null;
+  }
+
+  get shards(): Shard[] {
+    const system = this.#system;
+    return this.#ports.flatMap((_, shard) =>
+      system === null || shard === this.#deadShard ? [] : [system.shard(shard)],
+    );
+  }
+
+  start(shards: number): void {
+    if (this.up) return;
+    const { world, network, adjustInit } = this.#options;
+    const plan = this.#plan(shards);
+    const cluster = this.#config();
+    const remoteOptions = { ...TIMING, name: this.name, credential: '', incarnationBase: world.random.below(2 ** 30) };
+    const composeShard = (shard: number): ReturnType<typeof compose> =>
+      compose(
+        { ...plan, shardToken: String(world.random.uint32()) },
+        { node: this.id, shard: id(shard), shards, arenas: [], borrow: () => [] },
+      );
+    this.#ports = [];
+    this.#deadShard = null;
+    const system: InProcessShards = new InProcessShards({
+      node: this.id,
+      shards,
+      tree: clusterTree(composeShard(0).tree),
+      init: null,
+      compose: (shard) => {
+        const init = adjustInit(Object.assign(composeShard(shard).init as NodeInit, { cluster }));
+        if (shard === 0) this.metadata = init.metadata;
+        return { init, remote: (host) => new RemoteRouter(host, network.transport(this.name, shard), remoteOptions) };
+      },
+      arenaBytes: ARENA_BYTES,
+      pipeBytes: MIB,
+      ports: (shard) => this.#createPorts(shard),
+      failed: (shard, error) => {
+        this.#checkError(`shard ${shard}`, error);
+        world.clock.soon(() => system === this.#system && this.killShard(shard));
+      },
+    });
+    this.#system = system;
+    system.start();
+  }
+
+  crash(kind: CrashKind): void {
+    if (this.up && this.metadata?.registered) this.#hostCrashed = false;
+    if (kind === 'power') this.#hostCrashed = true;
+    for (const shard of this.shards) shard.abandon();
+    this.#system = null;
+    this.#options.world.crash(this.name, kind);
+  }
+
+  /** Crashes the node and gives it an empty disk. */
+  wipe(): void {
+    this.crash('power');
+    this.#options.world.replaceDisk(this.name);
+    this.#disks++;
+  }
+
+  /** Kills a shard's thread and replaces it. If another shard is being replaced, the process restarts instead. */
+  killShard(shard: number): void {
+    const system = this.#system;
+    const ports = this.#ports[shard];
+    if (system === null || ports === undefined) return;
+    if (this.#deadShard !== null) {
+      this.crash('process');
+      this.start(this.#ports.length);
+      return;
+    }
+    this.#deadShard = shard;
+    ports.end();
+    const replace = (): void => {
+      if (system !== this.#system) return;
+      this.#deadShard = null;
+      system.replace(shard);
+    };
+    system.kill(shard, () => ports.whenQuiet(() => this.#options.world.clock.after(SHARD_RESTART_MS, replace)));
+  }
+
+  /** Sends a request to an actor. `done` is not called if this node is down or crashes. */
+  ask<Request extends Message>(
+    to: Address<Request>,
+    message: NoInfer<Request>,
+    done: (response: Message) => void,
+  ): void {
+    const bridge = { node: this.id, name: BRIDGE, incarnation: 0 };
+    const call: BridgeCall = { type: 'bridgeCall', to: to as Address, message, timeoutMs: 10_000, done };
+    if (this.#deadShard !== 0) this.shards[0]?.router.send(bridge, call, bridge);
+  }
+
+  #createPorts(shard: number): Ports {
+    const ports = this.#options.world.ports(this.name);
+    this.#ports[shard] = ports;
+    const checked =
+      (level: 'warn' | 'error'): Ports['logger']['warn'] =>
+      (fields, message) => {
+        ports.logger[level](
+          fields.error instanceof Error ? { ...fields, error: fields.error.message } : fields,
+          message,
+        );
+        this.#checkError(String(fields.actor), fields.error);
+      };
+    return { ...ports, logger: { ...ports.logger, warn: checked('warn'), error: checked('error') } };
+  }
+
+  #checkError(where: string, error: unknown): void {
+    if (error instanceof Error && DEFECTS.has(error.name))
+      this.#options.violate(`${this.name} ${where} crashed: ${error.stack}`);
+  }
+
+  #config(): ClusterConfig {
+    const { name } = this;
+    const endpoints = { native: { host: name, port: NATIVE_PORT } };
+    const identity = { id: this.id, name, directory: `${name}-disk-${this.#disks}` };
+    const registration = { ...identity, rack: '', version: '0.0.0', featureLevel: FEATURE_LEVEL, endpoints };
+    return { ...TIMING, registration, seeds: this.#options.seeds, migrated: false, hostCrashed: this.#hostCrashed };
+  }
+
+  #plan(shards: number): ShardPlan {
+    const flags = {
+      node: this.id,
+      shards,
+      'native.host': '0.0.0.0',
+      'kafka.enabled': false,
+      insecure: true,
+      ...this.#options.settings,
+    };
+    return {
+      settings: resolveSettings({ flags, machine: { cores: 2, memoryBytes: GIB, terminal: false } }).settings,
+      version: '0.0.0',
+      cluster: 'simulated',
+      startedAt: id(this.#options.world.clock.now()),
+      memoryEpoch: id(1),
+      folder: '/data',
+      direct: true,
+      nativePort: NATIVE_PORT,
+      kafkaPort: null,
+      arenaBytes: ARENA_BYTES,
+      heapBudgetBytes: ARENA_BYTES,
+      rereadBytes: 4 * MIB,
+    };
+  }
+}

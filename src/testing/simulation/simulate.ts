@@ -1,0 +1,117 @@
+/** One seed of the cluster simulation: load under faults, recovery, and a check of the logs with each node down in turn. */
+import { hash } from 'node:crypto';
+import type { NodeInit } from '../../../actors/node.ts';
+import type { TopicSettings } from '../../model/topic.ts';
+import { SimulatedCluster, type Task } from './cluster.ts';
+import { injectFaults, SIMULATED_FAULTS, type SimulatedFault } from './faults.ts';
+import { PartitionWorkload } from './partition-workload.ts';
+
+export interface ClusterSimulationOptions {
+  readonly seed: number;
+  /** Simulated time with faults, in ms. Default: 30,000. */
+  readonly durationMs?: number;
+  /** Default: a random subset. */
+  readonly faults?: readonly SimulatedFault[];
+  readonly trace?: (line: string) => void;
+}
+
+export interface ClusterSimulationResult {
+  readonly seed: number;
+  /** Empty if the run passed. */
+  readonly violations: readonly string[];
+  readonly chosen: readonly SimulatedFault[];
+  /** Equal for equal runs. */
+  readonly digest: string;
+  readonly simulatedMs: number;
+  readonly acked: number;
+  readonly recordsRead: number;
+  /** The number of injected faults, by kind. */
+  readonly faults: Readonly<Record<string, number>>;
+}
+
+/** Every seed uses the first topic and about half of the others. */
+const TOPICS: Readonly<Record<string, Partial<TopicSettings>>> = {
+  orders: {},
+  pair: { replicas: 2 },
+  interval: { durability: 'interval', flushIntervalMs: 500 },
+  memory: { engine: 'memory' },
+  trimmed: { segmentMs: 1_000, retentionBytes: 500 },
+  compacted: { cleanup: 'compact', dirtyRatioMin: 0, segmentMs: 2_000 },
+};
+const RECOVERY_MS_MAX = 60_000;
+
+/** Runs three nodes in this thread and checks for loss, duplicates, reordering and offsets that go back. */
+export function simulateCluster({
+  seed,
+  durationMs = 30_000,
+  faults: given,
+  trace,
+}: ClusterSimulationOptions): ClusterSimulationResult {
+  const workloads: PartitionWorkload[] = [];
+  const cluster = new SimulatedCluster({ seed, trace, adjustInit: (init) => noteUncleanRecoveries(init, workloads) });
+  const { clock, random } = cluster.world;
+  const chosen = given ?? SIMULATED_FAULTS.filter(() => random.chance(0.45));
+  const faults = {};
+  const finish = (tasks: readonly (() => boolean)[], waitingFor: string): void =>
+    cluster.runUntil(() => tasks.every((isDone) => isDone()), durationMs + RECOVERY_MS_MAX, waitingFor);
+  const recover = (): void =>
+    cluster.runUntil(() => cluster.problems.length === 0, RECOVERY_MS_MAX, 'full replication');
+
+  recover();
+  finish([cluster.spawn(createTopics(cluster, workloads))], 'the topics');
+  const clients = workloads.flatMap((workload) => workload.tasks()).map((task) => cluster.spawn(task));
+  finish([cluster.spawn(injectFaults(cluster, chosen, durationMs, faults))], 'the faults to end');
+  for (const workload of workloads) workload.stopping = true;
+  finish(clients, 'the clients to finish');
+  for (const node of cluster.nodes) {
+    finish([cluster.spawn(cluster.sleep(1_500))], 'the metadata to settle');
+    recover();
+    if (cluster.violations.length > 0) break;
+    cluster.trace(`verifying without ${node.name}`);
+    node.crash('process');
+    finish(
+      workloads.map((workload) => cluster.spawn(workload.verify())),
+      `the logs to be read without ${node.name}`,
+    );
+    cluster.start(node);
+  }
+
+  const acked = workloads.reduce((sum, workload) => sum + workload.acknowledged, 0);
+  const recordsRead = workloads.reduce((sum, workload) => sum + workload.recordsRead, 0);
+  const digest = hash('sha1', JSON.stringify([acked, recordsRead, random.next(), cluster.state.info])).slice(0, 16);
+  return {
+    seed,
+    violations: cluster.violations,
+    chosen,
+    digest,
+    simulatedMs: clock.monotonic(),
+    acked,
+    recordsRead,
+    faults,
+  };
+}
+
+function* createTopics(cluster: SimulatedCluster, workloads: PartitionWorkload[]): Task {
+  const client = cluster.client('admin');
+  for (const [name, settings] of Object.entries(TOPICS)) {
+    if (workloads.length > 0 && cluster.world.random.chance(0.5)) continue;
+    // The second partition stays unused, because membership changes must cover those too.
+    const { topic } = yield* cluster.call(client, { call: 'createTopic', name, partitions: 2, settings });
+    workloads.push(new PartitionWorkload(cluster, topic, 0));
+  }
+}
+
+/** An unclean recovery can be over within milliseconds, so it is observed as each shard applies its metadata. */
+function noteUncleanRecoveries(init: NodeInit, workloads: readonly PartitionWorkload[]): NodeInit {
+  const { metadata } = init;
+  if (metadata === undefined) return init;
+  const apply = metadata.apply.bind(metadata);
+  metadata.apply = (record) => {
+    apply(record);
+    for (const workload of workloads) {
+      const group = metadata.cluster.groupOf(workload.id);
+      if (group?.unclean && group.storage !== 'fsync') workload.mayLoseData = true;
+    }
+  };
+  return init;
+}
