@@ -2,9 +2,7 @@
  * Definitions of the actors' metrics. Kept separate so that the main thread can export them without loading any actor.
  */
 
-/** One listener port each. `outside` is a second Kafka listener with its own advertised address. */
-export const PROTOCOLS = ['native', 'kafka', 'outside'] as const;
-export type ProtocolName = (typeof PROTOCOLS)[number];
+import { LISTENERS } from '../src/model/listeners.ts';
 
 const connectionCounters = [
   { name: 'listeners', kind: 'gauge', help: 'Listeners that accept connections.' },
@@ -29,7 +27,13 @@ const storageCounters = [
 
 /** Defines one series per protocol. The label name `dialect` is public. */
 function perProtocol(metric: string, kind: 'gauge' | 'counter', help: string) {
-  return PROTOCOLS.map((dialect) => ({ name: `${metric}.${dialect}`, metric, labels: { dialect }, kind, help }));
+  return LISTENERS.map(({ name: dialect }) => ({
+    name: `${metric}.${dialect}`,
+    metric,
+    labels: { dialect },
+    kind,
+    help,
+  }));
 }
 
 const clusterCounters = [

@@ -12,11 +12,12 @@ import { fault } from '../src/model/faults.ts';
 import type { GroupBounds } from '../src/model/group-settings.ts';
 import type { HostPort } from '../src/model/host-port.ts';
 import type { Epoch } from '../src/model/ids.ts';
+import type { ListenerName } from '../src/model/listeners.ts';
 import type { FieldsCodec } from '../src/protocols/native/frame.ts';
 import type { ProtocolSession } from '../src/protocols/session.ts';
 import { FrameBudget } from './connection/frame-budget.ts';
+import type { PushConnectionInit, PushProtocol } from './connection/push-connection.ts';
 import type { ConnectionInit } from './connection.ts';
-import type { ProtocolName } from './counters.ts';
 import { CONNECTION_BYTES } from './heap-budget.ts';
 import type { RequestServices } from './requests/requests.ts';
 
@@ -24,12 +25,12 @@ import type { RequestServices } from './requests/requests.ts';
 export type SessionFactory = (socket: Socket) => ProtocolSession;
 /** Loads a protocol module and passes it, or the load error, to `done`. May complete synchronously. */
 export type LoadProtocol = (done: (setup: ProtocolSetup | Error) => void) => void;
-type ProtocolSetup = (init: ListenerInit, node: number) => SessionFactory;
+export type ProtocolSetup = (init: ListenerInit, node: number) => SessionFactory | PushProtocol;
 
 export interface ListenerInit {
   /** Listen addresses of the enabled protocols. */
-  readonly listeners: Readonly<Partial<Record<ProtocolName, ListenOptions>>>;
-  readonly protocols: Readonly<Record<ProtocolName, LoadProtocol>>;
+  readonly listeners: Readonly<Partial<Record<ListenerName, ListenOptions>>>;
+  readonly protocols: Readonly<Partial<Record<ListenerName, LoadProtocol>>>;
   /** Address advertised to Kafka clients. With an empty host, the connection's local address is used. */
   readonly advertised: HostPort;
   /** Address advertised on the second Kafka listener. */
@@ -71,10 +72,10 @@ const LOAD_AFTER_MS = 1_000;
 
 class Listener implements Actor<Inbox> {
   readonly #context: Context<Inbox>;
-  readonly #protocol: ProtocolName;
+  readonly #protocol: ListenerName;
   readonly #init: ListenerInit;
   /** Null until the protocol module is loaded. */
-  #createSession: SessionFactory | null = null;
+  #served: SessionFactory | PushProtocol | null = null;
   #loading = false;
   /** Connections accepted while the protocol module is loading. */
   #waiting: Socket[] = [];
@@ -88,7 +89,7 @@ class Listener implements Actor<Inbox> {
     const protocol = key.slice(key.indexOf('.') + 1);
     assert(Object.hasOwn(init.protocols, protocol), `unknown protocol ${protocol}`);
     this.#context = context;
-    this.#protocol = protocol as ProtocolName;
+    this.#protocol = protocol as ListenerName;
     this.#init = init;
     this.#frameBudget = new FrameBudget(init.frameBudgetBytes, () => context.monotonic());
     const options = init.listeners[this.#protocol];
@@ -117,7 +118,7 @@ class Listener implements Actor<Inbox> {
         break;
       case 'loaded':
         if (message.setup instanceof Error) this.#notLoaded(message.setup);
-        else this.#createSession = message.setup(this.#init, this.#context.node);
+        else this.#served = message.setup(this.#init, this.#context.node);
         for (const socket of this.#waiting.splice(0)) this.#accept(socket);
         break;
       case 'down':
@@ -146,7 +147,7 @@ class Listener implements Actor<Inbox> {
   #load(): void {
     if (this.#loading) return;
     this.#loading = true;
-    this.#context.when(this.#init.protocols[this.#protocol], (setup) => ({ type: 'loaded', setup }));
+    this.#context.when(this.#init.protocols[this.#protocol] as LoadProtocol, (setup) => ({ type: 'loaded', setup }));
   }
 
   /**
@@ -167,33 +168,38 @@ class Listener implements Actor<Inbox> {
   }
 
   #accept(socket: Socket): void {
-    if (this.#createSession === null) {
+    const served = this.#served;
+    if (served === null) {
       this.#wait(socket);
       return;
     }
-    const session = this.#createSession(socket);
-    const full = this.#connections >= this.#init.connectionsMax;
+    const isPush = typeof served !== 'function';
+    const full =
+      this.#connections >= this.#init.connectionsMax ||
+      (isPush && served.admits?.(this.#context.monotonic()) === false);
     if (this.#draining || full || !this.#init.requests.heapBudget.take(CONNECTION_BYTES)) {
-      this.#refuse(socket, session);
+      this.#refuse(socket, isPush ? null : served(socket));
       return;
     }
     this.#connections++;
     this.#context.count(`connections_accepted.${this.#protocol}`, 1);
     this.#gauge();
-    const frameBudget = this.#frameBudget;
-    const init: ConnectionInit = { socket, session, services: this.#init.requests, frameBudget };
+    const common = { socket, services: this.#init.requests, frameBudget: this.#frameBudget };
+    const init: ConnectionInit | PushConnectionInit = isPush
+      ? { ...common, protocol: served }
+      : { ...common, session: served(socket) };
     // The incarnation keeps keys unique: connections outlive their listener, and every listener counts from 1.
     const key = `${this.#context.shard}.${this.#context.self.incarnation}.${++this.#number}`;
-    this.#context.watch(this.#context.spawn('connection', key, init));
+    this.#context.watch(this.#context.spawn(isPush ? 'push-connection' : 'connection', key, init));
   }
 
-  #refuse(socket: Socket, session: ProtocolSession): void {
+  #refuse(socket: Socket, session: ProtocolSession | null): void {
     this.#context.count(`connections_refused.${this.#protocol}`, 1);
     const why = this.#draining
       ? fault('SHUTTING_DOWN', 'the node is stopping')
       : fault('OVERLOADED', `connection limit reached: ${this.#connections} are open on this shard`);
     // No need to wait for the write: `end` flushes it first.
-    socket.write(session.refuse(new Uint8Array(0), why), () => undefined);
+    if (session !== null) socket.write(session.refuse(new Uint8Array(0), why), () => undefined);
     socket.end();
   }
 

@@ -4,10 +4,11 @@ import type { Kind, Supervision, Tree } from '../runtime/actor.ts';
 import { bridge } from '../runtime/bridge.ts';
 import { deadLetters } from '../runtime/dead-letters.ts';
 import { FIRST_TRANSACTION_PARTITION, TRANSACTION_PARTITIONS } from '../src/model/ids.ts';
+import type { ListenerName } from '../src/model/listeners.ts';
 import { type CatalogInit, makeCatalog } from './catalog.ts';
+import { makePushConnection } from './connection/push-connection.ts';
 import { makeConnection } from './connection.ts';
 import { type CoordinatorInit, makeCoordinator } from './coordinator.ts';
-import type { ProtocolName } from './counters.ts';
 import { makeJanitor } from './janitor.ts';
 import type { StorageInit } from './journal/contract.ts';
 import { makeJournal } from './journal.ts';
@@ -55,7 +56,7 @@ const connection: Kind = { make: makeConnection, supervision: oneClient, begins:
  * @param acceptingShards how many shards accept connections: all of them if the platform supports port sharing.
  * @param protocols the enabled protocols.
  */
-export function nodeTree(acceptingShards: (shards: number) => number, protocols: readonly ProtocolName[]): Tree {
+export function nodeTree(acceptingShards: (shards: number) => number, protocols: readonly ListenerName[]): Tree {
   const listenerKeys = (shards: number): string[] =>
     everyShard(acceptingShards(shards)).flatMap((shard) => protocols.map((protocol) => `${shard}.${protocol}`));
   return {
@@ -139,5 +140,6 @@ export function nodeTree(acceptingShards: (shards: number) => number, protocols:
       stops: 0,
     },
     connection,
+    'push-connection': { ...connection, make: makePushConnection },
   };
 }

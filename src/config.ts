@@ -13,6 +13,7 @@ import { didYouMean } from './model/nearest.ts';
 import { checkConflicts as checkTopic } from './model/topic.ts';
 import { showBytes } from './model/units.ts';
 import { checkCluster, defaultNodeId, isClustered } from './settings/cluster.ts';
+import { defaultOptionalProtocols, enabledListeners } from './settings/listeners.ts';
 import {
   environmentName,
   flagName,
@@ -65,6 +66,8 @@ export interface Sources {
   /** Keyed by setting name, such as `native.port`. */
   readonly flags?: Readonly<Record<string, unknown>>;
   readonly machine: Machine;
+  /** The node runs inside an application, so it opens optional listeners only if they are configured. */
+  readonly embedded?: boolean;
 }
 export interface Resolved {
   readonly settings: Settings;
@@ -98,7 +101,7 @@ export function resolveSettings(sources: Sources): Resolved {
     'flag',
     Object.entries(sources.flags ?? {}).map(([key, value]) => ({ key, value, where: flagName(key) })),
   );
-  const isDefault = (key: SettingKey): boolean => origins.get(key)?.from === 'default';
+  const isDefault = (key: string): boolean => origins.get(key)?.from === 'default';
   const memory = values.get('memory') as number;
   const shards = values.get('shards') as number;
   // If only one of `memory` and `shards` is set, adjust the other's default to fit.
@@ -107,6 +110,8 @@ export function resolveSettings(sources: Sources): Resolved {
   const batchFrame = (values.get('topics.batchBytesMax') as number) + FRAME_OVERHEAD_BYTES;
   if (isDefault('limits.frameBytes'))
     values.set('limits.frameBytes', Math.max(values.get('limits.frameBytes') as number, batchFrame));
+  const hasDefaultPort = values.get('native.port') === rules['native.port'].byDefault(sources.machine);
+  defaultOptionalProtocols(values, isDefault, hasDefaultPort && sources.embedded !== true);
   const merged = Object.fromEntries(values) as Settings;
   if (isDefault('node') && isClustered(merged)) values.set('node', defaultNodeId(merged));
   const resolved = {
@@ -133,9 +138,9 @@ function checkConstraints({ settings, origins }: Resolved, problems: Problem[]):
   const refuse = (key: SettingKey, message: string): void => {
     problems.push({ where: origins[key].where, key, message });
   };
-  for (const key of ['native.host', 'kafka.host', 'admin.host'] as const) {
-    const isOff = key === 'kafka.host' && !settings['kafka.enabled'];
-    if (settings.insecure || isOff || isLoopback(settings[key])) continue;
+  const hosts = new Set(enabledListeners(settings).map(({ protocol }) => `${protocol}.host` as const));
+  for (const key of [...hosts, 'admin.host'] as const) {
+    if (settings.insecure || isLoopback(settings[key])) continue;
     refuse(
       key,
       `${settings[key]} can be reached from other machines, and there is no authentication: anyone could read, write and delete all data. Listen on 127.0.0.1, or accept the risk with --insecure`,
@@ -183,9 +188,7 @@ function checkGroupTimes(settings: Settings, refuse: (key: SettingKey, message: 
     refuse('groups.heartbeatMs', `must be less than groups.sessionMs, which is ${settings['groups.sessionMs']}`);
 }
 function checkPorts(settings: Settings, refuse: (key: SettingKey, message: string) => void): void {
-  const keys = settings['kafka.enabled']
-    ? (['native.port', 'kafka.port', 'kafka.outsidePort', 'admin.port'] as const)
-    : (['native.port', 'admin.port'] as const);
+  const keys = [...enabledListeners(settings).map(({ port }) => port), 'admin.port'] as const;
   keys.forEach((key, index) => {
     const other = keys
       .slice(0, index)

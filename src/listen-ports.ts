@@ -4,53 +4,66 @@
  */
 
 import { type AddressInfo, createServer } from 'node:net';
+import type { Listener, ListenerStatus } from './model/listeners.ts';
 import { usesEmbeddedEndpoint } from './settings/cluster.ts';
-import { hasOutsideListener, type Settings } from './settings.ts';
+import { enabledListeners, isOptional } from './settings/listeners.ts';
+import type { Settings } from './settings.ts';
 
 /** Free ports are picked below the ephemeral range, where an outgoing connection could take one before the shards bind it. */
 const FREE_PORTS_FROM = 20_000;
 const FREE_PORTS = 12_000;
 const FREE_PORT_TRIES = 20;
 
-const LISTENERS = [
-  { host: 'native.host', port: 'native.port', enabled: () => true },
-  { host: 'kafka.host', port: 'kafka.port', enabled: (settings: Settings) => settings['kafka.enabled'] },
-  { host: 'kafka.host', port: 'kafka.outsidePort', enabled: hasOutsideListener },
-  { host: 'admin.host', port: 'admin.port', enabled: () => true },
-  { host: 'cluster.host', port: 'cluster.port', enabled: usesEmbeddedEndpoint },
-] as const;
+const ADMIN = { protocol: 'admin', port: 'admin.port' } as const;
+const CLUSTER = { protocol: 'cluster', port: 'cluster.port' } as const;
 
-type Listener = (typeof LISTENERS)[number];
+type Endpoint = Listener | typeof ADMIN | typeof CLUSTER;
 
-/** Port numbers by setting. Disabled listeners are absent. */
-export type ListenPorts = Partial<Record<Listener['port'], number>>;
+export interface ListenPorts {
+  /** Port numbers by setting. Disabled and skipped listeners are absent. */
+  readonly ports: Partial<Record<Endpoint['port'], number>>;
+  /** The client listeners, including optional ones that cannot be opened. */
+  readonly listeners: ListenerStatus[];
+}
 
-/** @throws Error with one line for each address that cannot be bound. */
+/** @throws Error with one line for each required address that cannot be bound. */
 export async function resolvePorts(settings: Settings): Promise<ListenPorts> {
-  const listeners = LISTENERS.filter(({ enabled }) => enabled(settings));
-  const reserved = new Set(listeners.map(({ port }) => settings[port]));
-  const ports: ListenPorts = {};
+  const endpoints: Endpoint[] = [
+    ...enabledListeners(settings),
+    ADMIN,
+    ...(usesEmbeddedEndpoint(settings) ? [CLUSTER] : []),
+  ];
+  const reserved = new Set(endpoints.map(({ port }) => settings[port]));
+  const { ports, listeners }: ListenPorts = { ports: {}, listeners: [] };
   const problems: string[] = [];
-  for (const listener of listeners) {
-    const host = settings[listener.host];
-    const wanted = settings[listener.port];
+  for (const endpoint of endpoints) {
+    const host = settings[`${endpoint.protocol}.host`];
+    const wanted = settings[endpoint.port];
     try {
       const port = await (wanted === 0 ? pickFree(host, reserved) : probe(host, wanted));
-      ports[listener.port] = port;
+      ports[endpoint.port] = port;
       reserved.add(port);
-    } catch (error) {
-      problems.push(`can't listen on ${host}:${wanted}: ${explain(listener, error as NodeJS.ErrnoException)}`);
+      if ('name' in endpoint) listeners.push({ name: endpoint.name, title: endpoint.title, host, port });
+    } catch (cause) {
+      const error = `can't listen on ${host}:${wanted}: ${explain(endpoint, cause as NodeJS.ErrnoException)}`;
+      if ('name' in endpoint && isOptional(settings, endpoint))
+        listeners.push({ name: endpoint.name, title: endpoint.title, host, port: wanted, error });
+      else problems.push(error);
     }
   }
   if (problems.length > 0) throw new Error(problems.join('\n'));
-  return ports;
+  return { ports, listeners };
 }
 
-function explain({ host, port }: Listener, error: NodeJS.ErrnoException): string {
-  const disable = host === 'kafka.host' ? ', or turn Kafka off with kafka.enabled: false' : '';
+function explain(endpoint: Endpoint, error: NodeJS.ErrnoException): string {
+  const { protocol, port } = endpoint;
+  const disable =
+    'title' in endpoint && protocol !== 'native'
+      ? `, or turn ${endpoint.title} off with ${protocol}.enabled: false`
+      : '';
   return error.code === 'EADDRINUSE'
     ? `the port is in use. Stop the other process, or choose another ${port}${disable}.`
-    : `${error.message}. Choose another ${host} or ${port}${disable}.`;
+    : `${error.message}. Choose another ${protocol}.host or ${port}${disable}.`;
 }
 
 async function pickFree(host: string, reserved: ReadonlySet<number>): Promise<number> {

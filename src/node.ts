@@ -22,12 +22,12 @@ import { System, type SystemOptions } from '../runtime/threads/system.ts';
 import type { Admin } from './admin/server.ts';
 import type { RunningNode } from './cli/index.ts';
 import { resolveSettings, thisMachine } from './config.ts';
-import type { ListenPorts } from './listen-ports.ts';
 import { resolvePorts } from './listen-ports.ts';
 import { partitionFolder } from './log/format/paths.ts';
 import { planMemory } from './memory.ts';
 import { parseHostPort } from './model/host-port.ts';
 import { type Epoch, id, type NodeId, type Timestamp } from './model/ids.ts';
+import { type ListenerStatus, openListeners } from './model/listeners.ts';
 import { isClustered } from './settings/cluster.ts';
 import { hasOutsideListener, type Settings } from './settings.ts';
 import type { ShardPlan } from './shard.ts';
@@ -81,7 +81,7 @@ export async function startNode({ engine, ...given }: NodeOptions = {}): Promise
   };
   const flags = { ...(engine === 'memory' ? forTests : {}), ...given, ...(data === undefined ? {} : { data }) };
   try {
-    const { settings } = resolveSettings({ flags, machine: thisMachine() });
+    const { settings } = resolveSettings({ flags, machine: thisMachine(), embedded: true });
     const node = await runNode(settings, { here: settings.shards === 1 });
     if (!temporary || data === undefined) return node;
     const stop = async (): Promise<void> => {
@@ -141,6 +141,8 @@ export async function runNode(settings: Settings, options: RunOptions = {}): Pro
       await folder.release();
       throw error;
     });
+    for (const { name, error } of node.listeners ?? [])
+      if (error !== undefined) logger.warn({ listener: name, error }, 'running without a listener');
     warnIfUnreachable(settings, node, logger);
     return node;
   } catch (error) {
@@ -187,11 +189,11 @@ async function runIn(
 ): Promise<RunningNode> {
   if (!isClustered(settings) && existsSync(join(folder.path, CLUSTER_FILE)))
     throw new FolderError('OTHER_CLUSTER', `${folder.path} belongs to a cluster node. Start it with cluster.join.`);
-  const ports = await resolvePorts(settings);
+  const { ports, listeners } = await resolvePorts(settings);
   const cluster = isClustered(settings)
     ? (await import('./cluster/plan.ts')).planCluster(settings, folder, ports)
     : undefined;
-  const plan = { ...(await planOf(folder, settings, ports)), clustering: cluster?.plan };
+  const plan = { ...(await planOf(folder, settings, listeners)), clustering: cluster?.plan };
   const admin = await serve(plan, system, failure);
   cluster?.folder.clearCrashOnce(() => hasJoined(system));
   const { promise: stopped, resolve: stoppedInOrder } = deferred<Error | null>();
@@ -206,8 +208,9 @@ async function runIn(
     await ended;
   };
   return {
-    native: { host: settings['native.host'], port: plan.nativePort },
-    kafka: plan.kafkaPort === null ? null : { host: settings['kafka.host'], port: plan.kafkaPort },
+    native: { host: settings['native.host'], port: ports['native.port'] as number },
+    kafka: ports['kafka.port'] === undefined ? null : { host: settings['kafka.host'], port: ports['kafka.port'] },
+    listeners,
     admin: { host: admin.host, port: admin.port },
     shards: settings.shards,
     folder: folder.path,
@@ -222,11 +225,10 @@ async function runIn(
 
 /** Starts the shards before the admin server, so that loading it does not compete with them for CPU. */
 async function serve(plan: ShardPlan, system: System, failure: Promise<Error>): Promise<Admin> {
-  const { settings } = plan;
   await system.start(plan);
-  const admin = await serveAdmin(system, settings);
+  const admin = await serveAdmin(system, plan);
   try {
-    await untilReady(system, listenersOf(settings), failure);
+    await untilReady(system, listenersOf(plan), failure);
     return admin;
   } catch (error) {
     await admin.close();
@@ -234,7 +236,11 @@ async function serve(plan: ShardPlan, system: System, failure: Promise<Error>): 
   }
 }
 
-async function planOf(folder: DataFolder, settings: Settings, ports: ListenPorts): Promise<ShardPlan> {
+async function planOf(
+  folder: DataFolder,
+  settings: Settings,
+  listeners: readonly ListenerStatus[],
+): Promise<ShardPlan> {
   const { arenaBytes, heapBudgetBytes } = planMemory(settings.memory, settings.shards);
   const refusal = await new Promise<string | null>((resolve) => probeDirect(folder.path, resolve));
   return {
@@ -245,8 +251,7 @@ async function planOf(folder: DataFolder, settings: Settings, ports: ListenPorts
     memoryEpoch: id<Epoch>(folder.opening),
     folder: folder.path,
     direct: refusal === null,
-    nativePort: ports['native.port'] as number,
-    kafkaPort: ports['kafka.port'] ?? null,
+    listeners,
     arenaBytes,
     heapBudgetBytes,
     rereadBytes: Math.floor((thisMachine().memoryBytes * REREAD_SHARE) / settings.shards),
@@ -277,10 +282,11 @@ function systemOf(
   };
 }
 
-async function serveAdmin(system: System, settings: Settings): Promise<Admin> {
+async function serveAdmin(system: System, plan: ShardPlan): Promise<Admin> {
+  const { settings } = plan;
   const view = {
     unready: () => {
-      if (!isReady(system, listenersOf(settings))) return 'a shard is starting or stopping';
+      if (!isReady(system, listenersOf(plan))) return 'a shard is starting or stopping';
       return isClustered(settings) && !hasJoined(system) ? 'the node has not joined its cluster' : null;
     },
     metrics: () =>
@@ -295,9 +301,8 @@ async function serveAdmin(system: System, settings: Settings): Promise<Admin> {
 }
 
 /** Expected number of listener actors: one per port on each shard that accepts connections. */
-const listenersOf = (settings: Settings): number =>
-  (PORTS_CAN_BE_SHARED ? settings.shards : 1) *
-  (1 + Number(settings['kafka.enabled']) + Number(hasOutsideListener(settings)));
+const listenersOf = ({ settings, listeners }: ShardPlan): number =>
+  (PORTS_CAN_BE_SHARED ? settings.shards : 1) * openListeners(listeners).length;
 
 const hasJoined = (system: System): boolean => system.counters.total('cluster_ready') > 0;
 

@@ -4,10 +4,8 @@
  */
 
 import { crc32c as plainCrc32c } from '@node-rs/crc32';
-import type { ProtocolName } from '../actors/counters.ts';
 import { HeapBudget } from '../actors/heap-budget.ts';
 import { journalSize } from '../actors/journal.ts';
-import { nativeSessionFactory } from '../actors/listener/native.ts';
 import { type NodeInit, nodeTree } from '../actors/node.ts';
 import { PendingAppendBudget } from '../actors/partition/held-requests.ts';
 import { CompactionLock } from '../actors/partition/maintenance/compaction-lock.ts';
@@ -24,8 +22,10 @@ import { batchLimitOf, frameBudgetOf } from './memory.ts';
 import { CoordinatorStateBudget } from './model/coordinator-state-budget.ts';
 import { type HostPort, parseHostPort } from './model/host-port.ts';
 import type { Epoch, Timestamp } from './model/ids.ts';
+import { type ListenerName, type ListenerStatus, openListeners } from './model/listeners.ts';
 import { ShardMetadata } from './model/metadata/shared-metadata.ts';
-import { groupBoundsOf, hasOutsideListener, type Settings, topicDefaults } from './settings.ts';
+import { protocolLoaders } from './protocol-loaders.ts';
+import { groupBoundsOf, type Settings, topicDefaults } from './settings.ts';
 
 /** Startup parameters that the main thread posts to every shard. */
 export interface ShardPlan {
@@ -43,26 +43,12 @@ export interface ShardPlan {
   readonly folder: string;
   readonly direct: boolean;
   /** Resolved by the main thread, because all shards listen on the same port. */
-  readonly nativePort: number;
-  /** Null if the Kafka listener is disabled. */
-  readonly kafkaPort: number | null;
+  readonly listeners: readonly ListenerStatus[];
   readonly arenaBytes: number;
   readonly heapBudgetBytes: number;
   /** Page cache budget of one shard for segments that are read repeatedly. */
   readonly rereadBytes: number;
 }
-
-/** The Kafka protocol is loaded in the background, so that startup does not wait for it. */
-const protocols: NodeInit['protocols'] = {
-  native: (done) => done(nativeSessionFactory),
-  kafka: (done) =>
-    void import('../actors/listener/kafka.ts').then(({ kafkaSessionFactory: greetKafka }) => done(greetKafka), done),
-  outside: (done) =>
-    void import('../actors/listener/kafka.ts').then(
-      ({ outsideSessionFactory: greetOutside }) => done(greetOutside),
-      done,
-    ),
-};
 
 /** An empty host advertises the address that the client connected to. */
 const advertised = (text: string): HostPort => parseHostPort(text) ?? { host: '' };
@@ -81,15 +67,12 @@ export const compose: Compose = (init, { node, shards, arenas, borrow }): Compos
     startedAt: plan.startedAt,
     folder: plan.folder,
     direct: plan.direct,
+    listeners: plan.listeners,
   };
   const shared = accepting > 1;
-  const listeners: NodeInit['listeners'] = {
-    native: { host: settings['native.host'], port: plan.nativePort, shared },
-    ...(plan.kafkaPort === null ? {} : { kafka: { host: settings['kafka.host'], port: plan.kafkaPort, shared } }),
-    ...(hasOutsideListener(settings)
-      ? { outside: { host: settings['kafka.host'], port: settings['kafka.outsidePort'], shared } }
-      : {}),
-  };
+  const listeners: NodeInit['listeners'] = Object.fromEntries(
+    openListeners(plan.listeners).map(({ name, host, port }) => [name, { host, port, shared }]),
+  );
   const nodeInit: NodeInit = {
     metadata,
     codec: { encode: encodeValue, decode: decodeValue, crc32c },
@@ -122,7 +105,7 @@ export const compose: Compose = (init, { node, shards, arenas, borrow }): Compos
     readAhead: readAheadBudget(plan.arenaBytes),
     rereads: new PageCachePolicy(plan.rereadBytes),
     listeners,
-    protocols,
+    protocols: protocolLoaders(),
     advertised: advertised(settings['kafka.advertised']),
     outside: advertised(settings['kafka.outsideAdvertised']),
     connectionsMax: Math.ceil(settings['limits.connections'] / accepting),
@@ -132,5 +115,5 @@ export const compose: Compose = (init, { node, shards, arenas, borrow }): Compos
     fields: fieldsCodec,
     requests: { crc32c, facts, metadata, heapBudget: new HeapBudget(plan.heapBudgetBytes) },
   };
-  return { tree: nodeTree(() => accepting, Object.keys(listeners) as ProtocolName[]), init: nodeInit };
+  return { tree: nodeTree(() => accepting, Object.keys(listeners) as ListenerName[]), init: nodeInit };
 };

@@ -48,7 +48,7 @@ function storageOf(
 }
 
 function replyOf(
-  { node: number, facts: { version, cluster, startedAt } }: RequestContext,
+  { node: number, facts: { version, cluster, startedAt, listeners = [] } }: RequestContext,
   topics: readonly Topic[],
   responses: readonly (ShardStatusReport | Refused)[],
   storage: NodeReply['storage'],
@@ -70,5 +70,6 @@ function replyOf(
     topics: topics.length,
     partitions,
     storage,
+    listeners,
   };
 }

@@ -19,6 +19,7 @@ export interface NodeFacts {
   readonly folder: string;
   /** Whether the data directory supports direct I/O. */
   readonly direct: boolean;
+  readonly listeners?: NodeReply['listeners'];
 }
 
 export interface RequestContext {

@@ -3,6 +3,7 @@
  * let the CLI import the broker itself.
  */
 import type { Readable, Writable } from 'node:stream';
+import type { ListenerStatus } from '../model/listeners.ts';
 
 /** A setting's description for `--help`. */
 export interface SettingText {
@@ -44,6 +45,8 @@ export interface RunningNode {
   readonly native: HostPort;
   /** Null if the Kafka listener is disabled. */
   readonly kafka: HostPort | null;
+  /** The listeners of all protocols. */
+  readonly listeners?: readonly ListenerStatus[];
   readonly admin: HostPort;
   readonly shards: number;
   /** Absolute path of the data folder. */

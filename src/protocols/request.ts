@@ -14,6 +14,7 @@ import type {
   Timestamp,
   TopicId,
 } from '../model/ids.ts';
+import type { ListenerStatus } from '../model/listeners.ts';
 import type { ConfigTextChange, Topic, TopicSettings } from '../model/topic.ts';
 import type { AdministrationReply, AdministrationRequest } from './administration.ts';
 import type { ClassicReply, ClassicRequest } from './classic.ts';
@@ -281,6 +282,8 @@ export interface NodeReply {
   }[];
   readonly topics: number;
   readonly partitions: number;
+  /** Absent in the replies of older nodes. */
+  readonly listeners?: readonly ListenerStatus[];
   readonly storage: {
     readonly folder: string;
     readonly direct: boolean;

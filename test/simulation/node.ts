@@ -234,8 +234,10 @@ function planOf(shards: number, now: number, life: number, reserve: boolean): Sh
     memoryEpoch: id(life),
     folder: '/data',
     direct: true,
-    nativePort: PORT,
-    kafkaPort: KAFKA_PORT,
+    listeners: [
+      { name: 'native', title: 'native protocol', host: settings['native.host'], port: PORT },
+      { name: 'kafka', title: 'Kafka', host: settings['kafka.host'], port: KAFKA_PORT },
+    ],
     arenaBytes: ARENA_BYTES,
     heapBudgetBytes: HEAP_BUDGET_BYTES,
     rereadBytes: REREAD_BYTES,

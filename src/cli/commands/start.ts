@@ -1,6 +1,7 @@
 /** `callboard start`: starts a node, prints its addresses and durability guarantee, and shuts it down on a signal. */
 import type { Command } from 'commander';
 import { formatHostPort } from '../../model/host-port.ts';
+import { formatListener, openListeners } from '../../model/listeners.ts';
 import { type CommandContext, command, print } from '../command.ts';
 import type { Dependencies, RunningNode, StartFlags } from '../dependencies.ts';
 import { CommandError, EXIT } from '../exit.ts';
@@ -61,9 +62,12 @@ function banner(version: string, node: RunningNode): string {
   const shards = node.shards === 1 ? '1 shard' : `${node.shards} shards`;
   const native = formatHostPort(node.native.host, node.native.port);
   const kafka = node.kafka === null ? '' : `, ${formatHostPort(node.kafka.host, node.kafka.port)} (Kafka)`;
+  const others = openListeners(node.listeners ?? [])
+    .filter(({ name }) => name !== 'native' && name !== 'kafka')
+    .map((listener) => `, ${formatListener(listener)}`);
   const elsewhere = native === '127.0.0.1:7625' ? '' : ` --server ${native}`;
   return `Callboard ${version}: one node, ${shards}, Node ${process.versions.node}
-  clients  ${native} (native protocol)${kafka}
+  clients  ${native} (native protocol)${kafka}${others.join('')}
   admin    http://${formatHostPort(node.admin.host, node.admin.port)} (/health/live, /health/ready, /metrics)
   data     ${node.folder} (${node.storage === 'direct' ? 'written directly' : 'written through the page cache'})
   an ack   ${ackGuarantee(node)}

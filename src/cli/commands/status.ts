@@ -1,5 +1,6 @@
 /** `callboard status`: prints the node's identity, uptime, shard states, topic counts and disk usage. */
 import type { Command } from 'commander';
+import { formatListener } from '../../model/listeners.ts';
 import type { NodeReply } from '../../protocols/request.ts';
 import { withTimedClient, withTimeout } from '../client.ts';
 import { type CommandContext, command, globalsOf, print } from '../command.ts';
@@ -28,6 +29,9 @@ export function statusText(node: Omit<NodeReply, 'call'>, now: number): string {
     `data        ${storage.folder}`,
     `writes      ${storage.direct ? 'direct, bypassing the page cache' : 'buffered: the file system does not support direct I/O'}`,
     `disk        ${free}${storage.refusingWrites ? '; WRITES ARE REFUSED until disk space is freed' : ''}`,
+    ...(node.listeners ?? []).map(
+      (one) => `listener    ${one.error === undefined ? formatListener(one) : `${one.title} IS OFF: ${one.error}`}`,
+    ),
   ].join('\n');
 }
 

@@ -1,8 +1,9 @@
 /** node: returns the node's identity, shards and storage status. */
+import type { ListenerStatus } from '../../../model/listeners.ts';
 import type { NodeReply, NodeRequest } from '../../request.ts';
 import { type Call, plain } from '../call.ts';
 import { nothing } from '../common-shapes.ts';
-import { anyString, flag, list, natural, oneOf, struct } from '../shape.ts';
+import { anyString, flag, list, natural, oneOf, optional, struct } from '../shape.ts';
 
 const shard = struct<NodeReply['shards'][number]>({
   shard: natural(),
@@ -15,6 +16,13 @@ const storage = struct<NodeReply['storage']>({
   freeBytes: natural(),
   totalBytes: natural(),
   refusingWrites: flag,
+});
+const listener = struct<ListenerStatus>({
+  name: anyString,
+  title: anyString,
+  host: anyString,
+  port: natural(),
+  error: optional(anyString),
 });
 
 export const node: Call<'node'> = {
@@ -31,6 +39,7 @@ export const node: Call<'node'> = {
       topics: natural(),
       partitions: natural(),
       storage,
+      listeners: optional(list(listener, 256)),
     }),
   ),
 };

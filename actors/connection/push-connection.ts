@@ -1,0 +1,259 @@
+/**
+ * The connection actor of protocols in which the server also sends unprompted. It owns the socket, the timeouts and the
+ * request layer; a {@link PushHandler} supplies the protocol.
+ */
+import type { Actor, Address, Context, Drain, Lease, Message, Timer } from '../../runtime/actor.ts';
+import type { DiskError, Socket } from '../../runtime/ports.ts';
+import { FRAME_MS_MAX, HELLO_MS_MAX, MIB, WRITE_MS_MAX } from '../../src/model/limits.ts';
+import type { Request } from '../../src/protocols/request.ts';
+import { CONNECTION_BYTES } from '../heap-budget.ts';
+import { type Done, NO_HOLDS } from '../requests/request-context.ts';
+import { type RequestServices, Requests, type RequestsMessage } from '../requests/requests.ts';
+import type { FrameBudget } from './frame-budget.ts';
+import { type Framing, PushReader } from './push-reader.ts';
+import { ResponseWriter, type Writer } from './response-writer.ts';
+
+/** Why the connection asks its handler to close. */
+export type Interruption = 'idle' | 'shutdown';
+
+export interface PushHandler extends Framing {
+  /** The client id, for quotas and logs. */
+  readonly client: string;
+  /** Whether the actor must outlive its socket to finish some work, for at most {@link LINGER_MS_MAX}. */
+  readonly busy: boolean;
+  /** Handles a timer or another actor's message. Returning false passes it on to the request layer. */
+  receive(message: Message, from: Address): boolean;
+  /** Called once per turn before output is flushed, also when a write has completed. */
+  afterTurn(): void;
+  /** The last chance to send; the connection ends after this call. */
+  interrupted(why: Interruption): void;
+  /** Called once, after the last frame, whichever side closed. */
+  closed(reason: string): void;
+  /** Frees shared resources after a stop or a crash. */
+  stopped?(): void;
+  inspect?(): object;
+}
+
+/** What a listener needs from a push protocol. */
+export interface PushProtocol {
+  createHandler(connection: PushConnection): PushHandler;
+  /** Returning false refuses a new connection. */
+  admits?(monotonic: number): boolean;
+}
+
+export interface PushConnectionInit {
+  readonly socket: Socket;
+  readonly protocol: PushProtocol;
+  readonly services: RequestServices;
+  readonly frameBudget: FrameBudget;
+}
+
+type Inbox =
+  | RequestsMessage
+  | Drain
+  | { readonly type: 'readable' }
+  | { readonly type: 'written'; readonly error: DiskError | null }
+  | { readonly type: 'tick' };
+
+/** Time for the final write, the client's close and the handler's remaining work. */
+const LINGER_MS_MAX = 3_000;
+const BUDGET_RETRY_MS = 250;
+/** Input is not parsed while this much output is waiting, so that a client that never reads cannot grow it. */
+const UNSENT_BYTES_MAX = 2 * MIB;
+const NEVER = Number.POSITIVE_INFINITY;
+const READABLE: Inbox = { type: 'readable' };
+const TICK: Inbox = { type: 'tick' };
+
+export class PushConnection implements Actor<Inbox>, Writer {
+  readonly context: Context;
+  readonly socket: Socket;
+  readonly services: RequestServices;
+  readonly openedAt: number;
+  readonly #handler: PushHandler;
+  readonly #reader: PushReader;
+  readonly #writer = new ResponseWriter(this);
+  #requests: Requests | null = null;
+  /** `ending`: writing the remaining output. `ended`: our side of the socket is closed. */
+  #state: 'open' | 'ending' | 'ended' = 'open';
+  #timer: Timer | null = null;
+  /** Null until the handshake is complete. All times below are monotonic ms. */
+  #idleMs: number | null = null;
+  #idleAt: number;
+  #wakesAt = NEVER;
+  #frameAt = NEVER;
+  #writeAt = NEVER;
+  #endAt = NEVER;
+  #mutedUntil = 0;
+
+  constructor(context: Context, { socket, protocol, services, frameBudget }: PushConnectionInit) {
+    this.context = context;
+    this.socket = socket;
+    this.services = services;
+    this.openedAt = context.now();
+    this.#idleAt = context.monotonic() + HELLO_MS_MAX;
+    // If the mailbox is full, a turn is due anyway.
+    this.#reader = new PushReader(socket, frameBudget, () => context.network.deliver(READABLE));
+    this.#handler = protocol.createHandler(this);
+    context.network.attach(socket, this.#reader);
+    this.#arm(context.monotonic());
+  }
+
+  // ---- for the handler
+
+  get open(): boolean {
+    return this.#state === 'open';
+  }
+
+  /** Bytes that the operating system has not accepted yet. A handler stops pushing while this is high. */
+  get unsentBytes(): number {
+    return this.#writer.bytes;
+  }
+
+  /** Ends the handshake timeout. The client must now send a frame every `idleMs`, which may be infinite. */
+  established(idleMs: number): void {
+    this.#idleMs = idleMs;
+    this.#idleAt = this.context.monotonic() + idleMs;
+  }
+
+  /** Queues output for the end of the turn. `holds` are released once it is written. */
+  send(views: readonly Uint8Array[], holds: readonly Lease[] = NO_HOLDS): void {
+    if (this.open && views.length > 0) this.#writer.send(views, holds);
+    else for (const hold of holds) hold.release();
+  }
+
+  /** Executes a request of the protocol-independent layer. `done` may be called synchronously. */
+  request(request: Request, done: Done): void {
+    this.context.count('requests', 1);
+    this.#requests ??= new Requests(this.context, 0, this.services, {
+      host: this.socket.remote.replace(/:\d+$/, ''),
+      openedAt: this.openedAt,
+      client: () => this.#handler.client,
+      unsentBytes: () => this.#writer.bytes,
+      mute: (ms) => this.mute(ms),
+      end: (why) => this.end(why.message),
+    });
+    this.#requests.start(request, undefined, done);
+  }
+
+  /** Stops parsing input for `ms`, from the next turn on. */
+  mute(ms: number): void {
+    this.#mutedUntil = Math.max(this.#mutedUntil, this.context.monotonic() + ms);
+  }
+
+  /** Discards further input, writes the queued output and closes. */
+  end(reason: string): void {
+    if (!this.open) return;
+    this.#state = 'ending';
+    this.#endAt = this.context.monotonic() + LINGER_MS_MAX;
+    this.#reader.end();
+    this.#requests?.cancelLongPolls();
+    this.#handler.closed(reason);
+  }
+
+  // ---- for the runtime
+
+  receive(message: Inbox, from: Address): void {
+    switch (message.type) {
+      case 'readable':
+        break;
+      case 'written':
+        if (message.error !== null) this.#writer.close();
+        this.#writer.written();
+        this.#writeAt = NEVER;
+        this.#requests?.written();
+        break;
+      case 'tick':
+        this.#timer?.cancel();
+        this.#wakesAt = NEVER;
+        this.#requests?.tick(this.context.monotonic());
+        break;
+      case 'drain':
+        this.#interrupt('shutdown', 'the node is stopping');
+        break;
+      default:
+        if (this.#handler.receive(message, from)) break;
+        if (this.#requests !== null) this.#requests.receive(message);
+        else (message as Message).lease?.release();
+    }
+  }
+
+  afterTurn(): void {
+    const now = this.context.monotonic();
+    if (this.open) this.#read(now);
+    const wasPaused = this.#handler.paused;
+    this.#handler.afterTurn();
+    if (wasPaused && !this.#handler.paused) this.context.network.deliver(READABLE);
+    this.#writer.flush();
+    if (this.open || !this.#finish(now)) this.#arm(now);
+  }
+
+  write(views: readonly Uint8Array[]): void {
+    this.#writeAt = this.context.monotonic() + WRITE_MS_MAX;
+    this.context.network.write(this.socket, views, (error) => ({ type: 'written', error }));
+  }
+
+  stopped(): void {
+    this.#reader.end();
+    this.#requests?.end();
+    this.#handler.stopped?.();
+    this.services.heapBudget.release(CONNECTION_BYTES);
+  }
+
+  inspect(): unknown {
+    const { client } = this.#handler;
+    const { unsentBytes } = this;
+    return { remote: this.socket.remote, client, state: this.#state, unsentBytes, ...this.#handler.inspect?.() };
+  }
+
+  #read(now: number): void {
+    const reader = this.#reader;
+    const framesBefore = reader.frames;
+    const isMuted = now < this.#mutedUntil || this.#writer.bytes >= UNSENT_BYTES_MAX;
+    if (!isMuted) reader.read(this.#handler);
+    // Time that input spends waiting for the broker does not count against the client.
+    const isHeldBack = reader.hasInput && (isMuted || reader.starved || this.#handler.paused);
+    const isActive = isHeldBack || reader.frames > framesBefore;
+    if (isActive && this.#idleMs !== null) this.#idleAt = now + this.#idleMs;
+    if (!reader.hasInput) this.#frameAt = NEVER;
+    else if (isActive || this.#frameAt === NEVER) this.#frameAt = now + FRAME_MS_MAX;
+
+    if (reader.closeReason !== null && !isHeldBack) this.end(reader.closeReason);
+    else if (now >= this.#writeAt) this.end('the client is not reading');
+    else if (now >= this.#frameAt) this.end(`a frame was still incomplete after ${FRAME_MS_MAX} ms`);
+    else if (now >= this.#idleAt) this.#interrupt('idle', `timed out after ${this.#idleMs ?? HELLO_MS_MAX} ms`);
+  }
+
+  #interrupt(why: Interruption, reason: string): void {
+    if (this.open) this.#handler.interrupted(why);
+    this.end(reason);
+  }
+
+  /** Advances the close. Returns true once the actor has stopped. */
+  #finish(now: number): boolean {
+    const isClosed = this.#reader.closeReason !== null;
+    if (now >= this.#endAt || (isClosed && !this.#handler.busy && !this.#writer.writing)) {
+      this.socket.destroy();
+      this.context.stop();
+      return true;
+    }
+    if (this.#state === 'ending' && this.#writer.bytes === 0 && !isClosed) {
+      this.#state = 'ended';
+      this.socket.end();
+    }
+    return false;
+  }
+
+  /** Sets a single timer for the earliest deadline. */
+  #arm(now: number): void {
+    const retryAt = this.#mutedUntil > now ? this.#mutedUntil : this.#reader.starved ? now + BUDGET_RETRY_MS : NEVER;
+    const socketAt = this.open ? Math.min(this.#idleAt, this.#frameAt, this.#writeAt, retryAt) : this.#endAt;
+    const next = Math.min(socketAt, this.#requests?.nextDeadline ?? NEVER);
+    if (next >= this.#wakesAt) return;
+    this.#timer?.cancel();
+    this.#wakesAt = next;
+    this.#timer = this.context.after(Math.max(1, Math.ceil(next - now)), TICK);
+  }
+}
+
+export const makePushConnection = (context: Context, _key: string, init: unknown): Actor<Inbox> =>
+  new PushConnection(context, init as PushConnectionInit);

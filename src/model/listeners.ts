@@ -1,0 +1,36 @@
+/** The table of client listeners. Port checks, startup, metrics and `callboard status` are derived from it. */
+import { formatHostPort } from './host-port.ts';
+
+interface ListenerShape {
+  /** Names the listener in actor keys and metric labels. */
+  readonly name: string;
+  /** The prefix of its `.host` and `.enabled` settings. */
+  readonly protocol: string;
+  readonly title: string;
+  /** The port setting. 0 picks a free port for `<protocol>.port`, and disables any other. */
+  readonly port: string;
+}
+
+export const LISTENERS = [
+  { name: 'native', protocol: 'native', title: 'native protocol', port: 'native.port' },
+  { name: 'kafka', protocol: 'kafka', title: 'Kafka', port: 'kafka.port' },
+  { name: 'outside', protocol: 'kafka', title: 'Kafka', port: 'kafka.outsidePort' },
+] as const satisfies readonly ListenerShape[];
+
+export type Listener = (typeof LISTENERS)[number];
+export type ListenerName = Listener['name'];
+
+export interface ListenerStatus {
+  readonly name: string;
+  readonly title: string;
+  readonly host: string;
+  readonly port: number;
+  /** Why the node runs without this listener. Absent if it is open. */
+  readonly error?: string;
+}
+
+export const openListeners = (listeners: readonly ListenerStatus[]): ListenerStatus[] =>
+  listeners.filter(({ error }) => error === undefined);
+
+export const formatListener = ({ host, port, title }: ListenerStatus): string =>
+  `${formatHostPort(host, port)} (${title})`;
