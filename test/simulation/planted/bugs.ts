@@ -25,7 +25,7 @@ export const bugs: readonly PlantedBug[] = [
   {
     name: 'checksum not verified',
     file: 'src/log/format/entry.ts',
-    old: "return crcHolds(bytes, at, crc32c) ? null : 'checksum';",
+    old: "return hasValidCrc(bytes, at, crc32c) ? null : 'checksum';",
     planted: 'return crc32c.length < 0 ? null : null;',
     why: 'corrupt records are served',
   },
@@ -75,15 +75,15 @@ export const bugs: readonly PlantedBug[] = [
   {
     name: 'a record skipped between two fetches',
     file: 'src/protocols/fetching.ts',
-    old: '    of.next = next;\n    if',
-    planted: '    of.next = (next < end ? next + 1 : next) as Offset;\n    if',
+    old: '    entry.next = next;\n    if',
+    planted: '    entry.next = (next < end ? next + 1 : next) as Offset;\n    if',
     why: 'consumers miss acknowledged records',
   },
   {
     name: 'records repeated by the next fetch',
     file: 'src/protocols/fetching.ts',
-    old: '    of.next = next;\n    if',
-    planted: '    if (next % 7 !== 0) of.next = next;\n    if',
+    old: '    entry.next = next;\n    if',
+    planted: '    if (next % 7 !== 0) entry.next = next;\n    if',
     why: 'consumers receive duplicates',
   },
   {
@@ -97,7 +97,7 @@ export const bugs: readonly PlantedBug[] = [
   {
     name: 'retention deletes the active segment',
     file: 'src/log/partition/retention.ts',
-    old: 'if (segment === log.active || segment.end > log.committed) return false;',
+    old: 'if (segment === log.active || segment.end > log.highWatermark) return false;',
     planted: 'if (segment === log.active) return true;',
     why: 'recent records are deleted',
     test: 'test/log/partition/retention.test.ts',
@@ -111,9 +111,9 @@ export const bugs: readonly PlantedBug[] = [
   },
   {
     name: 'write epoch reused',
-    file: 'src/log/journal/eras.ts',
-    old: 'const era = Math.max(this.#last.get(partition) ?? 0, this.#broken.get(partition) ?? 0);',
-    planted: 'const era = this.#last.get(partition) ?? 0;',
+    file: 'src/log/journal/journal.ts',
+    old: 'const writeEpoch = Math.max(this.#last.get(partition) ?? 0, this.#fenced.get(partition) ?? 0);',
+    planted: 'const writeEpoch = this.#last.get(partition) ?? 0;',
     why: 'writes of the restarted partition are dropped without a response',
   },
   {
@@ -148,15 +148,15 @@ export const bugs: readonly PlantedBug[] = [
   {
     name: 'classic assignments lost on upgrade',
     file: 'src/group/classic/conversion.ts',
-    old: 'holdingsOf(barrier, guests, topics);',
-    planted: 'holdingsOf(barrier, [], topics);',
+    old: 'ownedPartitions(classicGroup, classicMembers, topics);',
+    planted: 'ownedPartitions(classicGroup, [], topics);',
     why: 'the broker reassigns partitions that classic members still own',
   },
   {
     name: 'static member returns without its assignment',
     file: 'src/group/classic/requests.ts',
-    old: 'now + ask.sessionMs), assignment, places };',
-    planted: 'now + ask.sessionMs), ...(places === null ? { assignment } : {}) };',
+    old: 'now + params.sessionMs), assignment, places };',
+    planted: 'now + params.sessionMs), ...(places === null ? { assignment } : {}) };',
     why: 'the partitions of a returning static member are not consumed',
   },
   {
@@ -183,7 +183,7 @@ export const bugs: readonly PlantedBug[] = [
   {
     name: 'fencing skipped',
     file: 'src/transaction/decide.ts',
-    old: '  if (one.epoch !== request.epoch) return fenced(one.id, request.epoch);\n',
+    old: '  if (txn.epoch !== request.epoch) return fenced(txn.id, request.epoch);\n',
     planted: '',
     why: 'a fenced producer writes into the transaction of its successor',
   },
@@ -212,32 +212,32 @@ export const bugs: readonly PlantedBug[] = [
   {
     name: 'marker before its decision',
     file: 'actors/transactions.ts',
-    old: 'if (refused === null && one !== undefined) this.#marks.begin(one);\n    });',
+    old: 'if (refused === null && one !== undefined) this.#markers.begin(one);\n    });',
     planted:
-      'if (refused === null && one === undefined) this.#marks.tick();\n    });\n    if (one !== undefined) this.#marks.begin(one);',
+      'if (refused === null && one === undefined) this.#markers.tick();\n    });\n    if (one !== undefined) this.#markers.begin(one);',
     why: 'a restart may abort a transaction whose commit markers were already written',
     test: 'test/actors/transactions.test.ts',
   },
   {
     name: 'aborted records replace committed ones',
     file: 'src/log/compaction/cleaner.ts',
-    old: 'isPlain(batch) && !isAborted(batch, piece.aborted) ? OpenBatch',
-    planted: 'isPlain(batch) ? OpenBatch',
+    old: 'isData(batch) && !isAborted(batch, piece.aborted) ? OpenBatch',
+    planted: 'isData(batch) ? OpenBatch',
     why: 'compaction drops the last committed value of a key in favour of an aborted one',
     test: 'test/log/compaction/cleaner.test.ts',
   },
   {
     name: 'compacted segment not fsynced',
     file: 'actors/partition/maintenance/segment-output.ts',
-    old: 'else disk.sync(this.#opened(), (failure) => step(() => this.#close(failure, named)));',
+    old: 'else disk.sync(this.#opened(), (failure) => resume(() => this.#close(failure, named)));',
     planted: 'else this.#close(null, named);',
     why: 'a power cut loses the only copy of the compacted records',
   },
   {
     name: 'tombstone removed too early',
     file: 'src/log/compaction/cleaner.ts',
-    old: '<= now;\n    this.#isOver',
-    planted: '<= now + 3_600_000;\n    this.#isOver',
+    old: '<= now;\n    this.#horizonPassed',
+    planted: '<= now + 3_600_000;\n    this.#horizonPassed',
     why: 'a consumer within the tombstone retention time misses a deletion',
     test: 'test/actors/partition/maintenance/compaction.test.ts',
   },
@@ -254,7 +254,7 @@ export const bugs: readonly PlantedBug[] = [
     file: 'src/log/journal/groups-in-flight.ts',
     old: '    if (first?.outcome !== null) return undefined;\n',
     planted:
-      '    if (first === undefined || this.#flying.every(({ outcome }) => outcome !== null)) return undefined;\n',
+      '    if (first === undefined || this.#groups.every(({ outcome }) => outcome !== null)) return undefined;\n',
     why: 'a power cut leaves a hole before acknowledged data, which recovery truncates',
   },
   {
@@ -276,15 +276,15 @@ export const bugs: readonly PlantedBug[] = [
   {
     name: 'transactions never time out',
     file: 'src/transaction/decide.ts',
-    old: 'now - one.startedAt >= one.timeoutMs',
-    planted: 'now - one.startedAt >= 1_000 * one.timeoutMs',
+    old: 'now - txn.startedAt >= txn.timeoutMs',
+    planted: 'now - txn.startedAt >= 1_000 * txn.timeoutMs',
     why: 'read_committed consumers wait for a dead producer',
     test: 'test/transaction/scripts.test.ts',
   },
   {
     name: 'OffsetFetch ignores a failed metadata lookup',
     file: 'src/protocols/kafka/serve/offset-fetch.ts',
-    old: '    if (why !== null) return refused(groupId, why);\n',
+    old: '    if (cause !== null) return refused(groupId, cause);\n',
     planted: '',
     why: 'a consumer resets its offsets while the metadata cache restarts',
     test: 'test/protocols/kafka/offset-fetch.test.ts',
