@@ -88,6 +88,10 @@ const kinds = {
   METADATA_TOO_LARGE: { retryable: false, hint: 'Commit offsets with shorter metadata.' },
   OFFSETS_FULL: { retryable: false, hint: 'Delete groups that are not used, or commit offsets with shorter metadata.' },
   GROUP_FULL: { retryable: false, hint: 'The group has reached its member limit.' },
+  // queues
+  UNKNOWN_QUEUE: { retryable: false, hint: 'Check the name, or declare the queue.' },
+  STALE_LEASE: { retryable: false, hint: 'Settle each message once, before its lease ends, or extend the lease.' },
+  QUEUE_FULL: { retryable: false, hint: 'Consume or purge messages, or raise the limit.' },
   // the node
   NOT_LEADER: { retryable: true, hint: 'Another node leads this partition; refresh the metadata and retry.' },
   NOT_ENOUGH_REPLICAS: { retryable: true, hint: 'Nothing was written; start the missing nodes and retry.' },

@@ -157,6 +157,9 @@ const table = {
   // Non-retriable in all clients. They would retry COORDINATOR_LOAD_IN_PROGRESS forever.
   OFFSETS_FULL: 'INVALID_COMMIT_OFFSET_SIZE',
   GROUP_FULL: 'GROUP_MAX_SIZE_REACHED',
+  UNKNOWN_QUEUE: 'GROUP_ID_NOT_FOUND',
+  STALE_LEASE: 'INVALID_REQUEST',
+  QUEUE_FULL: 'POLICY_VIOLATION',
   // Kafka has no code for overload. Every client retries this one after refreshing its metadata.
   UNAVAILABLE: 'NOT_LEADER_OR_FOLLOWER',
   NOT_LEADER: 'NOT_LEADER_OR_FOLLOWER',

@@ -1,0 +1,22 @@
+/** The messages of a shard's batcher. */
+import type { Address } from '../../runtime/actor.ts';
+import type { NewMessage, PublishOutcome } from '../../src/model/message.ts';
+
+/** → `published`, once every message is committed or has failed. Replies to different requests may be reordered. */
+export interface BatcherRequest {
+  readonly type: 'publish';
+  readonly request: number;
+  readonly messages: readonly NewMessage[];
+}
+
+export interface BatcherResponse {
+  readonly type: 'published';
+  readonly request: number;
+  readonly outcomes: readonly PublishOutcome[];
+}
+
+export const batcherAddress = (node: Address['node'], shard: number): Address<BatcherRequest> => ({
+  node,
+  name: `batcher/${shard}`,
+  incarnation: 0,
+});

@@ -1,0 +1,34 @@
+/**
+ * The messages of a queue coordinator. It stops when it loses its state or its leadership, so a `down` tells a watcher
+ * that its consumers, connection-bound leases and transient queues are gone.
+ */
+import type { Address } from '../../runtime/actor.ts';
+import type { Fault } from '../../src/model/faults.ts';
+import type { PartitionId } from '../../src/model/ids.ts';
+import type { Delivery } from '../../src/model/queue.ts';
+import type { QueueReply, QueueRequest } from '../../src/protocols/queues.ts';
+
+/** Request number of a sender that wants no reply. */
+export const NO_REPLY = 0;
+
+/** → `queueReply` or `refused` */
+export interface QueueCoordinatorRequest {
+  readonly type: 'queueRequest';
+  readonly request: number;
+  readonly ask: QueueRequest;
+}
+
+export type QueueCoordinatorResponse =
+  | { readonly type: 'queueReply'; readonly request: number; readonly reply: QueueReply }
+  | { readonly type: 'refused'; readonly request: number; readonly fault: Fault };
+
+/** Sent to the actor that called `consume`, after the reply. */
+export type QueuePush =
+  | { readonly type: 'queueDelivery'; readonly consumer: string; readonly messages: readonly Delivery[] }
+  | { readonly type: 'consumerCancelled'; readonly consumer: string; readonly fault: Fault };
+
+export const queueCoordinatorAddress = (node: Address['node'], log: PartitionId): Address<QueueCoordinatorRequest> => ({
+  node,
+  name: `queue-coordinator/${log}`,
+  incarnation: 0,
+});

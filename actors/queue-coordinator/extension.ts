@@ -1,0 +1,144 @@
+/**
+ * How a protocol adds its own matcher, state records and commands to the queue coordinator. An extension runs inside
+ * the coordinator actor. If the state log fails or moves, the actor stops and pending callbacks never run.
+ */
+import type { Address, Context, Timer } from '../../runtime/actor.ts';
+import type { Consumer, EnqueueOptions } from '../../src/delivery/consumer.ts';
+import type { Fault, Result } from '../../src/model/faults.ts';
+import type { PartitionId, PartitionIndex, TopicId } from '../../src/model/ids.ts';
+import type {
+  MessageContent,
+  NewMessage,
+  PublishOutcome,
+  RecordLocation,
+  StoredMessage,
+} from '../../src/model/message.ts';
+import type {
+  DeadLetterReason,
+  Delivery,
+  IndexedQueueRef,
+  QueueRef,
+  QueueSettings,
+  Settlement,
+} from '../../src/model/queue.ts';
+import type { Topic, TopicSettings } from '../../src/model/topic.ts';
+import type { Continuation } from '../continuation.ts';
+import type { RequestTracker } from '../requests/request-tracker.ts';
+
+export interface QueueHandle {
+  /** Never reused. */
+  readonly id: number;
+  readonly ref: QueueRef;
+  readonly settings: QueueSettings;
+  /** Messages that wait for delivery. */
+  readonly ready: number;
+  readonly consumerCount: number;
+  /** Adds a message outside of routing. Returns false if a length limit refuses it. */
+  enqueue(message: StoredMessage, options?: EnqueueOptions): boolean;
+  /** Deliveries start at the end of the actor's turn, never inside a call of this interface. */
+  subscribe(consumer: Consumer): void;
+  /** The consumer keeps its leases until {@link release}. */
+  unsubscribe(consumer: Consumer): void;
+  /** Call after adding credit. */
+  wake(): void;
+  /** Returns the lease id. Logged within 50 ms, or with the next `propose` or `whenCommitted`. */
+  settle(settlement: Settlement, owner?: string): Result<number>;
+  /** Returns the owner's leased messages to their positions. */
+  release(owner: string): void;
+  /** Finishes a message whatever its state. Returns false if it was finished already. */
+  remove(position: number): boolean;
+  /** Drops the messages that are not leased, and returns their number. */
+  purge(): number;
+}
+
+export interface DeadLetter {
+  readonly message: StoredMessage;
+  readonly reason: DeadLetterReason;
+  readonly error: string;
+  readonly deliveryCount: number;
+}
+
+/** `queues` is false if no queue matched, and `rejected` is true if a length limit refused the message. */
+export type RoutedOutcome = PublishOutcome & { readonly queues: boolean; readonly rejected: boolean };
+
+export interface ExtensionHost<Entry = unknown> {
+  readonly context: Context<Continuation>;
+  /** The node's `init`, for the extension's own settings. */
+  readonly init: unknown;
+  readonly log: PartitionId;
+  /** For requests to other actors. */
+  readonly tracker: RequestTracker;
+  readonly topics: {
+    get(topic: TopicId | string): Topic | undefined;
+    all(): Iterable<Topic>;
+    /** Creates the topic unless it exists. */
+    ensure(
+      name: string,
+      partitions: number,
+      settings: Partial<TopicSettings>,
+      then: (topic: Result<Topic>) => void,
+    ): void;
+  };
+  /** Queue memory is used up: refuse requests that add state. */
+  readonly full: boolean;
+  /** Charges the extension's own state to queue memory. A negative value frees it. */
+  charge(bytes: number): void;
+
+  /** Applies a record and logs it after a checkpoint. Everything logged in one callback is atomic. */
+  propose(record: Entry): void;
+  /** Calls back, in order, once all changes so far are committed. */
+  whenCommitted(then: () => void): void;
+  after(ms: number, run: () => void): Timer;
+  /** Requests a call of {@link QueueExtension.down}. */
+  watch(address: Address): void;
+
+  queue(ref: IndexedQueueRef | number): QueueHandle | undefined;
+  /** Creates a queue or changes its settings. Nothing about a `transient` queue is logged. */
+  declare(ref: IndexedQueueRef, settings: Partial<QueueSettings>, transient?: boolean): Result<QueueHandle>;
+  delete(queue: QueueHandle): void;
+  /** Reads unfinished messages from a position on, without leasing them. */
+  peek(queue: QueueHandle, from: number, messagesMax: number, then: (messages: Result<Delivery[]>) => void): void;
+  /** Null if the record no longer exists. */
+  read(location: RecordLocation, then: (message: Result<StoredMessage | null>) => void): void;
+
+  /** Passes the topics' later records to {@link QueueExtension.route}. Logged and idempotent. Includes a barrier. */
+  follow(topics: readonly TopicId[], then: (failure: Fault | null) => void): void;
+  unfollow(topic: TopicId): void;
+  /** Calls back, in order, once every record committed before the call is routed. Change bindings in the callback. */
+  barrier(then: (failure: Fault | null) => void): void;
+  /** The next offset to route; undefined if the partition is not followed. */
+  routedTo(partition: PartitionId): number | undefined;
+  /** Publishes through the batcher. Calls back, in order, once the messages are committed and routed here. */
+  publish(messages: readonly NewMessage[], then: (outcomes: RoutedOutcome[]) => void): void;
+  /**
+   * Appends a message exactly once, atomically with the other changes of this callback, unless it returns a fault.
+   * @param appended not called after a recovery, although the move still completes.
+   */
+  move(message: NewMessage & { readonly valueFrom?: RecordLocation }, appended?: () => void): Fault | null;
+}
+
+export interface QueueExtension<Entry = unknown, Command = unknown> {
+  /** Changes only the extension's own state. Queues that were declared before the record exist. */
+  apply(record: Entry): void;
+  snapshot(): Iterable<Entry>;
+  /** The log is replayed. Start timers, watch logged owners and subscribe internal consumers here. */
+  loaded?(): void;
+  /** Handles `queueCommand`. `respond` sends at once, so wrap it in `whenCommitted` where that matters. */
+  command(command: Command, from: Address, respond: (result: Result<unknown>) => void): void;
+  /** The matcher. Only the first `add` for a queue counts. It must not propose or move. */
+  route?(message: StoredMessage, add: (queue: QueueHandle, options?: EnqueueOptions) => void): void;
+  /** Builds the dead letter for an own queue that has a `deadLetterTopic`. Null discards the message. */
+  deadLetter?(
+    queue: QueueHandle,
+    letter: DeadLetter,
+  ): (MessageContent & { topic?: TopicId; partition?: PartitionIndex }) | null;
+  /** Compiles the `filter` setting of any queue. */
+  compileFilter?(expression: string): Result<(message: StoredMessage) => boolean>;
+  /** Called for every watched actor that ends, including those that other parts of the coordinator watch. */
+  down?(address: Address): void;
+  /** A topic was created, changed or deleted. */
+  topicsChanged?(): void;
+}
+
+/** Called with empty state before each replay. It must only construct the extension. */
+export type ExtensionFactory = (host: ExtensionHost) => QueueExtension;

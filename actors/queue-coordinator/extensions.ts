@@ -1,0 +1,4 @@
+/** The extensions of the queue coordinator. Their names are part of the storage format. */
+import type { ExtensionFactory } from './extension.ts';
+
+export const EXTENSIONS: Readonly<Record<string, ExtensionFactory>> = {};

@@ -1,0 +1,37 @@
+/** What a queue needs to know about its consumers and about a newly routed message. */
+import type { Fault } from '../model/faults.ts';
+import type { StoredMessage } from '../model/message.ts';
+import type { Delivery } from '../model/queue.ts';
+
+/** The queue subtracts each delivery, and delivers while both numbers are positive. */
+export interface Credit {
+  messages: number;
+  bytes: number;
+}
+
+export interface Consumer {
+  /** Identifies the consumer's leases. */
+  readonly owner: string;
+  readonly credit: Credit;
+  /** A second limit that several consumers share, such as that of a channel. */
+  readonly sharedCredit?: Credit;
+  /** If positive, leases are timed, and must be committed before a client sees them. Otherwise they last until released. */
+  readonly leaseMs?: number;
+  readonly autoAck?: boolean;
+  /** Consumers with a lower priority get only the messages for which the others have no credit. */
+  readonly priority?: number;
+  /** Takes all it can instead of taking turns, and is removed after one delivery. */
+  readonly once?: boolean;
+  deliver(messages: Delivery[], stored: StoredMessage[]): void;
+  /** The queue has nothing to deliver now, and is not waiting for a read. */
+  drained?(): void;
+  /** The queue was deleted or cannot be read. */
+  cancelled(reason: Fault): void;
+}
+
+export interface EnqueueOptions {
+  /** A non-negative integer below 2^48 that is returned with each delivery. */
+  readonly tag?: number;
+  /** At most once: the entry is not logged, is acked on delivery, and is dropped if the queue has no consumer. */
+  readonly transient?: boolean;
+}

@@ -1,0 +1,54 @@
+/** Single messages, as the queue protocols publish and receive them. */
+import type { Fault } from './faults.ts';
+import type { Offset, PartitionId, PartitionIndex, TopicId } from './ids.ts';
+import type { RecordHeader } from './record.ts';
+
+export interface MessageContent {
+  readonly key: Uint8Array | null;
+  readonly value: Uint8Array | null;
+  readonly headers: readonly RecordHeader[];
+}
+
+/** Its byte arrays must not be views of a frame or other leased memory. */
+export interface NewMessage extends MessageContent {
+  readonly topic: TopicId;
+  /** By default the key chooses the partition, as in Kafka's Java client. */
+  readonly partition?: PartitionIndex;
+  /** Defaults to the broker's clock. */
+  readonly timestamp?: number;
+  /** Delays the message until this time, in Unix ms. */
+  readonly deliverAt?: number;
+}
+
+export type PublishOutcome =
+  | { readonly partition: PartitionIndex; readonly offset: Offset }
+  /** A delayed message. */
+  | { readonly handle: string }
+  | { readonly fault: Fault };
+
+/** A committed record, with the place to which it was published. */
+export interface PublishedMessage extends MessageContent {
+  readonly topic: TopicId;
+  readonly partition: PartitionIndex;
+  readonly offset: Offset;
+  readonly timestamp: number;
+}
+
+/** Where a record is stored now. After relocation this differs from where it was published. */
+export interface RecordLocation {
+  readonly log: PartitionId;
+  readonly logOffset: number;
+}
+
+/** A decoded record. One object is shared by the actors of a shard, so it must not be modified. */
+export interface StoredMessage extends PublishedMessage, RecordLocation {
+  /** The batch that contains the record, as stored. */
+  readonly batch: Uint8Array;
+}
+
+/** The bytes that a message counts against credit and response limits. */
+export function contentBytes({ key, value, headers }: MessageContent): number {
+  let bytes = (key?.length ?? 0) + (value?.length ?? 0);
+  for (const header of headers) bytes += header.key.length + (header.value?.length ?? 0);
+  return bytes;
+}

@@ -1,0 +1,70 @@
+/** Message properties that protocols share. They are stored as record headers with UTF-8 values; numbers are decimal. */
+import type { RecordHeader } from './record.ts';
+
+export const PROPERTY = {
+  contentType: 'content-type',
+  contentEncoding: 'content-encoding',
+  correlationId: 'correlation-id',
+  replyTo: 'reply-to',
+  /** Unix ms. */
+  expiresAt: 'expires-at',
+  messageId: 'message-id',
+  timestamp: 'timestamp',
+  priority: 'priority',
+  deliveryMode: 'delivery-mode',
+  type: 'type',
+  userId: 'user-id',
+  appId: 'app-id',
+  tag: 'tag',
+  keys: 'keys',
+} as const;
+
+/** The history of a dead letter. Topic, partition and offset name the place where it was first published. */
+export const DEAD_LETTER = {
+  queue: 'dlq.queue',
+  topic: 'dlq.topic',
+  partition: 'dlq.partition',
+  offset: 'dlq.offset',
+  reason: 'dlq.reason',
+  error: 'dlq.error',
+  deliveries: 'dlq.deliveries',
+} as const;
+
+const USER_PREFIX = 'user.';
+const PROTOCOL_DETAIL = /^(mqtt|amqp|rocketmq|callboard)\./;
+const encoder = new TextEncoder();
+const decoder = new TextDecoder('utf-8', { ignoreBOM: true });
+
+export function textHeader(key: string, value: string | number): RecordHeader {
+  return { key, value: encoder.encode(String(value)) };
+}
+
+/** The value of the last header with this name. */
+export function headerBytes(headers: readonly RecordHeader[], name: string): Uint8Array | undefined {
+  return headers.findLast(({ key }) => key === name)?.value ?? undefined;
+}
+
+export function headerText(headers: readonly RecordHeader[], name: string): string | undefined {
+  const bytes = headerBytes(headers, name);
+  return bytes === undefined ? undefined : decoder.decode(bytes);
+}
+
+/** Undefined unless the header is a non-negative integer of at most 15 digits. */
+export function headerNumber(headers: readonly RecordHeader[], name: string): number | undefined {
+  const text = headerText(headers, name);
+  return text !== undefined && /^\d{1,15}$/.test(text) ? Number(text) : undefined;
+}
+
+/**
+ * The header name for a user property, escaped if it would be mistaken for something else.
+ * @param reserved the headers that the protocol maps to fields of its own.
+ */
+export function userHeaderName(name: string, reserved: ReadonlySet<string>): string {
+  return reserved.has(name) || name.startsWith(USER_PREFIX) || PROTOCOL_DETAIL.test(name) ? USER_PREFIX + name : name;
+}
+
+/** The inverse of {@link userHeaderName}. Null if the header is not a user property. */
+export function userPropertyName(header: string, reserved: ReadonlySet<string>): string | null {
+  if (header.startsWith(USER_PREFIX)) return header.slice(USER_PREFIX.length);
+  return reserved.has(header) || PROTOCOL_DETAIL.test(header) ? null : header;
+}

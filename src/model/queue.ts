@@ -1,0 +1,160 @@
+/** Queues: their identity, placement and settings, and the leases that consumers hold on their messages. */
+import { id, type PartitionId, type PartitionIndex, type TopicId } from './ids.ts';
+import type { PublishedMessage } from './message.ts';
+import { fnv1a } from './text.ts';
+
+/** Partitions 33..48 hold queue state. These numbers and both placement functions are part of the storage format. */
+export const FIRST_QUEUE_PARTITION = 33;
+export const QUEUE_PARTITIONS = 16;
+
+export const coordinatorOfPartition = (partition: PartitionId): PartitionId =>
+  id(FIRST_QUEUE_PARTITION + ((partition + QUEUE_PARTITIONS - 1) % QUEUE_PARTITIONS));
+
+/** @param scope a virtual host, an MQTT client id, or the name of a queue that has no scope. */
+export const coordinatorOfScope = (scope: string): PartitionId =>
+  id(FIRST_QUEUE_PARTITION + (fnv1a(scope) % QUEUE_PARTITIONS));
+
+/** A partition queue consumes every record of one partition. A message's position is its offset. */
+export interface PartitionQueueRef {
+  readonly name: string;
+  readonly topic: TopicId;
+  readonly partition: PartitionIndex;
+}
+
+/** An indexed queue holds references to the records that were routed to it, and numbers their positions itself. */
+export interface IndexedQueueRef {
+  readonly name: string;
+  /** The coordinator extension that owns the queue. Absent for native queues. */
+  readonly extension?: string;
+  /** Queues of one scope share a coordinator. */
+  readonly scope?: string;
+}
+
+export type QueueRef = PartitionQueueRef | IndexedQueueRef;
+
+/** The delay before a nacked message is delivered again. The last delay of a list repeats. */
+export type Backoff =
+  | { readonly type: 'fixed'; readonly delayMs: number }
+  | { readonly type: 'exponential'; readonly initialMs: number; readonly maxMs: number }
+  | { readonly type: 'list'; readonly delaysMs: readonly number[] };
+
+/** -1 disables a limit. */
+export interface QueueSettings {
+  /** Default duration of a timed lease. */
+  readonly leaseMs: number;
+  /** A message that fails this many deliveries is a poison message. */
+  readonly deliveriesMax: number;
+  /** Messages that are leased, wait for a retry or wait behind their key. */
+  readonly unackedMax: number;
+  readonly backoff: Backoff;
+  /** Created on first use. If empty, dead letters are counted and discarded. */
+  readonly deadLetterTopic: string;
+  readonly deadLetterExpired: boolean;
+  /** Expiry relative to the record's timestamp. The `expires-at` header applies as well. */
+  readonly messageTtlMs: number;
+  /** `key`: one unacked message per key; messages without a key are unordered. `all`: one per queue. */
+  readonly ordered: 'none' | 'key' | 'all';
+  /** `park` keeps a poison message, and so holds back its key. `block` also stops the queue. See `unparkQueue`. */
+  readonly poison: 'dead-letter' | 'park' | 'block';
+  readonly paused: boolean;
+  readonly messagesPerSecondMax: number;
+  readonly bytesPerSecondMax: number;
+  /** Only the longest-standing consumer receives messages. */
+  readonly singleActiveConsumer: boolean;
+  /** An expression that a coordinator extension compiles. Messages that do not match count as consumed. */
+  readonly filter: string;
+  /** Indexed queues: the highest value of the `priority` header that is distinguished, up to 255. */
+  readonly priorityMax: number;
+  /** Indexed queues: limits on the ready messages and the bytes of their values. */
+  readonly lengthMax: number;
+  readonly lengthBytesMax: number;
+  /** `drop-unsent` spares messages that were delivered before, and also drops when queue memory is full. */
+  readonly overflow: 'drop-head' | 'drop-unsent' | 'reject-publish' | 'reject-publish-dlx';
+}
+
+export const QUEUE_DEFAULTS: QueueSettings = {
+  leaseMs: 30_000,
+  deliveriesMax: 5,
+  unackedMax: 20_000,
+  backoff: { type: 'fixed', delayMs: 0 },
+  deadLetterTopic: '',
+  deadLetterExpired: false,
+  messageTtlMs: -1,
+  ordered: 'none',
+  poison: 'dead-letter',
+  paused: false,
+  messagesPerSecondMax: -1,
+  bytesPerSecondMax: -1,
+  singleActiveConsumer: false,
+  filter: '',
+  priorityMax: 0,
+  lengthMax: -1,
+  lengthBytesMax: -1,
+  overflow: 'drop-head',
+};
+
+export type DeadLetterReason = 'rejected' | 'delivery-limit' | 'expired' | 'overflow';
+
+export interface Delivery extends PublishedMessage {
+  readonly position: number;
+  /** The acquire time in Unix ms, raised above earlier ids of the message or ordered queue. A fencing token. */
+  readonly leaseId: number;
+  /** 1 for the first delivery. */
+  readonly deliveryCount: number;
+  /** Also set if a delivery may have been forgotten in a recovery. */
+  readonly redelivered: boolean;
+  /** The value that the extension's matcher attached, or 0. */
+  readonly tag: number;
+}
+
+/** A lease on the positions `first` to `last`, inclusive. */
+export interface MessageLease {
+  readonly first: number;
+  readonly last: number;
+  readonly deliveryCount: number;
+  readonly leaseId: number;
+}
+
+/** Applies to all of the positions `first` to `last`, or fails with STALE_LEASE and applies to none. */
+export interface Settlement {
+  readonly first: number;
+  readonly last: number;
+  /** If absent, the lease must belong to the request's `owner`. */
+  readonly leaseId?: number;
+  /** `release` returns a message without counting the delivery. `reject` dead-letters it. */
+  readonly action: 'ack' | 'nack' | 'release' | 'reject' | 'extend';
+  /** `nack`: overrides the backoff. `extend`: the new duration from now, by default the queue's `leaseMs`. */
+  readonly delayMs?: number;
+  /** `extend`: replace the lease id. */
+  readonly renewId?: boolean;
+  /** Error text for the dead letter. */
+  readonly reason?: string;
+}
+
+/** Totals since the queue was declared. */
+export interface QueueTotals {
+  delivered: number;
+  acked: number;
+  retried: number;
+  expired: number;
+  deadLettered: number;
+  /** Purged, refused by a length limit, deleted by retention, or dead without a dead-letter target. */
+  dropped: number;
+}
+
+export interface QueueReport {
+  readonly queue: QueueRef;
+  readonly id: number;
+  readonly settings: QueueSettings;
+  /** For a partition queue this counts offsets, including those of markers and compacted records. */
+  readonly ready: number;
+  readonly leased: number;
+  readonly delayed: number;
+  readonly parked: number;
+  readonly consumers: number;
+  /** The lowest unfinished position. */
+  readonly start: number;
+  /** The topics to which a native indexed queue is bound. */
+  readonly bindings: readonly TopicId[];
+  readonly totals: Readonly<QueueTotals>;
+}

@@ -1,0 +1,124 @@
+/** The internal requests for publishing single messages and for queues. */
+import type { Fault } from '../model/faults.ts';
+import type { TopicId } from '../model/ids.ts';
+import type { NewMessage, PublishOutcome } from '../model/message.ts';
+import type { Delivery, MessageLease, QueueRef, QueueReport, QueueSettings, Settlement } from '../model/queue.ts';
+import type { OffsetAt } from './topic-id-partition.ts';
+
+/** One sender's messages reach a partition in order. Each succeeds or fails on its own. */
+export interface PublishRequest {
+  readonly call: 'publish';
+  readonly messages: readonly NewMessage[];
+}
+
+export interface PublishReply {
+  readonly call: 'publish';
+  readonly outcomes: readonly PublishOutcome[];
+}
+
+export interface QueueDeclaration {
+  /** Merged into the settings of an existing queue. `ordered` and `priorityMax` cannot change. */
+  readonly settings?: Partial<QueueSettings>;
+  /** Where a new partition queue starts; by default at the beginning. */
+  readonly from?: OffsetAt | number;
+}
+
+interface Call<Name extends string> {
+  readonly call: Name;
+  readonly queue: QueueRef;
+}
+
+export interface AcquireRequest extends Call<'acquire'> {
+  /** Declares the queue first. */
+  readonly declare?: QueueDeclaration;
+  readonly messagesMax: number;
+  /** The last message may exceed it. */
+  readonly bytesMax: number;
+  readonly waitMs: number;
+  /** Overrides the queue's setting. 0 binds the leases to the connection. */
+  readonly leaseMs?: number;
+  /** Lets `settle`, `cancelAcquire` and `releaseLeases` identify the consumer, from any connection. */
+  readonly owner?: string;
+  /** Partition queues: return the stored `batches` instead of `messages`. */
+  readonly raw?: boolean;
+}
+
+export interface AcquireReply {
+  readonly call: 'acquire';
+  readonly messages: readonly Delivery[];
+  /** In offset order. They may include records that were not acquired. */
+  readonly batches: readonly Uint8Array[];
+  readonly leases: readonly MessageLease[];
+  readonly leaseMs: number;
+}
+
+export interface SettleRequest extends Call<'settle'> {
+  readonly owner?: string;
+  readonly settlements: readonly Settlement[];
+  /** Moves the acked messages to this topic, exactly once. The topic is created if necessary. */
+  readonly moveTo?: string;
+}
+
+export interface SettleReply {
+  readonly call: 'settle';
+  readonly outcomes: readonly ({ readonly leaseId: number } | { readonly fault: Fault })[];
+}
+
+/** Starts push delivery to the sender, with connection-bound leases. */
+export interface ConsumeRequest extends Call<'consume'> {
+  /** Unique among the sender's consumers of this queue. */
+  readonly consumer: string;
+  /** Initial credit. Deliveries use it up, and only `credit` adds to it. */
+  readonly messages: number;
+  readonly bytes: number;
+  readonly autoAck?: boolean;
+  readonly priority?: number;
+}
+
+/** Requests for one queue. */
+export type SingleQueueRequest =
+  | AcquireRequest
+  | SettleRequest
+  | ConsumeRequest
+  | (Call<'declareQueue'> & QueueDeclaration)
+  | Call<'describeQueue'>
+  | Call<'deleteQueue'>
+  /** Drops all messages that are not leased. */
+  | Call<'purgeQueue'>
+  /** Restarts a partition queue at another offset and voids its leases. */
+  | (Call<'resetQueue'> & { readonly to: OffsetAt | number })
+  | (Call<'unparkQueue'> & { readonly action: 'retry' | 'dead-letter' })
+  /** Lists unfinished messages from a position on, without leasing them. An empty list marks the end. */
+  | (Call<'peekQueue'> & { readonly from: number; readonly messagesMax: number })
+  /** Finishes messages whatever their state, like an ack. See {@link SettleRequest.moveTo}. */
+  | (Call<'removeMessages'> & { readonly positions: readonly number[]; readonly moveTo?: string })
+  /** A bound native indexed queue receives every later record of the topic. */
+  | (Call<'bind'> & { readonly topic: TopicId })
+  | (Call<'unbind'> & { readonly topic: TopicId })
+  /** Publishes to topics that the queue is bound to, and reports QUEUE_FULL for messages that it refuses. */
+  | (Call<'enqueue'> & { readonly messages: readonly NewMessage[] })
+  | (Call<'credit'> & { readonly consumer: string; readonly messages: number; readonly bytes: number })
+  | (Call<'cancelConsumer'> & { readonly consumer: string; readonly keepLeases?: boolean })
+  /** Completes the owner's waiting `acquire` requests. */
+  | (Call<'cancelAcquire'> & { readonly owner: string })
+  /** Also returns the owner's messages to the queue. */
+  | (Call<'releaseLeases'> & { readonly owner: string });
+
+export type QueueRequest =
+  | SingleQueueRequest
+  /** Lists the native queues, or those of an extension. */
+  | { readonly call: 'listQueues'; readonly name?: string; readonly extension?: string }
+  | { readonly call: 'queueCommand'; readonly extension: string; readonly scope: string; readonly command: unknown };
+
+type Replies<Name extends string, Fields = unknown> = Name extends string ? { readonly call: Name } & Fields : never;
+
+export type QueueReply =
+  | AcquireReply
+  | SettleReply
+  | Replies<'declareQueue' | 'describeQueue' | 'resetQueue', { readonly report: QueueReport }>
+  | Replies<'deleteQueue' | 'purgeQueue' | 'unparkQueue' | 'removeMessages', { readonly count: number }>
+  | Replies<'peekQueue', { readonly messages: readonly Delivery[] }>
+  | Replies<'enqueue', { readonly outcomes: readonly PublishOutcome[] }>
+  | Replies<'bind' | 'unbind' | 'consume' | 'credit' | 'cancelConsumer' | 'cancelAcquire' | 'releaseLeases'>
+  | Replies<'listQueues', { readonly queues: readonly QueueReport[] }>
+  | Replies<'queueCommand', { readonly result: unknown }>;
