@@ -10,9 +10,11 @@ import { decodeGroupRecord, type GroupRecord } from '../src/group/record.ts';
 import { unreachable } from '../src/model/assert.ts';
 import { type Fault, fault } from '../src/model/faults.ts';
 import { id, type PartitionId } from '../src/model/ids.ts';
+import type { ShardMetadata } from '../src/model/metadata/shared-metadata.ts';
 import type { CoordinatorRequest, CoordinatorResponse } from './coordinator/contract.ts';
 import { GroupCalls, type GroupRules } from './coordinator/group-calls.ts';
 import { GroupTopics } from './coordinator/topics.ts';
+import { metadataOf } from './leaders.ts';
 import { type MetadataRequest, type MetadataResponse, metadataCacheAddress } from './metadata-cache/contract.ts';
 import type { PartitionResponse } from './partition/contract.ts';
 import { StateLog, type StateLogMessage, type StateLogWake, type StateMachine } from './state/log.ts';
@@ -45,6 +47,9 @@ class Coordinator implements Actor<Inbox>, StateMachine<GroupRecord> {
   readonly #context: Context<Inbox>;
   readonly #log: StateLog<GroupRecord>;
   readonly #calls: GroupCalls;
+  readonly #metadata: ShardMetadata;
+  /** The highest epoch seen in a marker, by transaction log. */
+  readonly #markerEpochs = new Map<PartitionId, number>();
   /** False until the topic list arrives. Serving earlier would treat every topic as deleted. */
   #topicsKnown = false;
   #queued: { readonly message: CoordinatorRequest; readonly from: Address }[] = [];
@@ -57,7 +62,8 @@ class Coordinator implements Actor<Inbox>, StateMachine<GroupRecord> {
   constructor(context: Context<Inbox>, partition: PartitionId, init: CoordinatorInit) {
     this.#context = context;
     const nextRequest = (): number => ++this.#requests;
-    this.#log = new StateLog(context, partition, this, init.codec, nextRequest);
+    this.#log = new StateLog(context, partition, this, init.codec, nextRequest, init.metadata);
+    this.#metadata = metadataOf(context, init);
     this.#calls = new GroupCalls(context, this.#log, nextRequest, init);
     this.#expireMs = Math.min(EXPIRE_MS_MAX, Math.ceil(init.offsetRetentionMs / 10));
     this.#log.start();
@@ -176,9 +182,20 @@ class Coordinator implements Actor<Inbox>, StateMachine<GroupRecord> {
   }
 
   #serve(message: CoordinatorRequest, from: Address): void {
-    const failure = this.#log.failure;
+    const failure = this.#log.failure ?? this.#fenceSender(message);
     if (failure !== null) this.#refuse(message, from, failure);
     else this.#calls.serve(message, from);
+  }
+
+  /** A delayed marker from a replaced transaction coordinator could otherwise end the producer's next transaction. */
+  #fenceSender({ sender }: CoordinatorRequest): Fault | null {
+    if (sender === undefined) return null;
+    const { log, epoch } = sender;
+    const newest = Math.max(this.#markerEpochs.get(log) ?? 0, this.#metadata.cluster.placementOf(log)?.epoch ?? 0);
+    if (epoch < newest)
+      return fault('COORDINATOR_FENCED', `the marker has coordinator epoch ${epoch}; expected ${newest}`);
+    this.#markerEpochs.set(log, epoch);
+    return null;
   }
 
   /** Routes a partition's response to its query. A late response is dropped and its buffer released. */

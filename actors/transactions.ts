@@ -4,6 +4,7 @@
  * node, because transactions decided before a restart need their markers even if no client returns.
  * Lives on: shard `key % shards`. View: its transactions.
  */
+
 import type { Actor, Address, Context, Down, Drain, Timer } from '../runtime/actor.ts';
 import { unreachable } from '../src/model/assert.ts';
 import { type Fault, failed, fault, type Result } from '../src/model/faults.ts';
@@ -25,6 +26,7 @@ import type { Transaction } from '../src/transaction/transaction.ts';
 import { Transactions } from '../src/transaction/transactions.ts';
 import { type CatalogResponse, catalogAddress } from './catalog/contract.ts';
 import type { CoordinatorResponse } from './coordinator/contract.ts';
+import { metadataOf } from './leaders.ts';
 import { StateLog, type StateLogMessage, type StateLogWake, type StateMachine } from './state/log.ts';
 import type {
   TransactionsCall,
@@ -93,8 +95,9 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
     this.#init = init;
     this.#transactions = new Transactions(init.transactionBudget);
     const nextRequest = (): number => ++this.#requests;
-    this.#log = new StateLog(context, partition, this, init.codec, nextRequest);
-    this.#markers = new TransactionMarkers(context as unknown as Context<never>, nextRequest, (one) =>
+    this.#log = new StateLog(context, partition, this, init.codec, nextRequest, init.metadata);
+    const source = { metadata: metadataOf(context, init), log: partition, epoch: () => this.#log.epoch };
+    this.#markers = new TransactionMarkers(context as unknown as Context<never>, source, nextRequest, (one) =>
       this.#markersWritten(one),
     );
     this.#wakeAfter(BEGIN_MS);
@@ -149,7 +152,8 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
   /** Resumes writing markers for decided transactions, and serves the queued requests. */
   loaded(): void {
     // This runs again after a backoff, so skip transactions whose markers are already written.
-    for (const one of this.#transactions.ending) if (!this.#awaitingEndRecord.has(one)) this.#markers.begin(one);
+    for (const one of this.#transactions.ending)
+      if (this.#log.loaded && !this.#awaitingEndRecord.has(one)) this.#markers.begin(one);
     for (const { message, from } of this.#queued.splice(0)) this.#serve(message, from);
   }
 
@@ -179,6 +183,9 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
       case 'refused':
         if (message.request === this.#producerIdRequest) this.#producerIdRequest = 0;
         else this.#markers.answered(message.request, message.fault);
+        break;
+      case 'metadataChanged':
+        if (this.#log.refusal === null) this.#markers.tick();
         break;
       case 'down':
         break;

@@ -34,19 +34,25 @@ export const isQuery = (message: ClientRequest): message is Query => QUERIES.som
 export const isValidateOnly = (message: Mutation): boolean =>
   'validateOnly' in message && message.validateOnly === true;
 
-export function answerQuery({ quotas, defaults }: Catalog, message: Query, monotonic: number): CatalogResponse {
+export function answerQuery({ quotas, defaults, shared }: Catalog, message: Query, monotonic: number): CatalogResponse {
   const { request } = message;
+  // Each live node enforces an equal share of a quota, so that no usage has to cross the network.
+  const nodes = Math.max(1, shared.cluster.members.filter(({ alive }) => alive).length);
   switch (message.type) {
     case 'limits': {
       const { client } = message;
       const [produce, fetch] = [quotas.rateOf(client, 'produce'), quotas.rateOf(client, 'fetch')];
-      return { type: 'limits', request, limits: { produce, fetch, request: quotas.rateOf(client, 'request') } };
+      return {
+        type: 'limits',
+        request,
+        limits: { produce, fetch: fetch && Math.ceil(fetch / nodes), request: quotas.rateOf(client, 'request') },
+      };
     }
     case 'charge':
       return {
         type: 'charged',
         request,
-        throttleMs: quotas.charge(message.client, message.kind, message.amount, monotonic),
+        throttleMs: quotas.charge(message.client, message.kind, message.amount * nodes, monotonic),
       };
     case 'quotas':
       return { type: 'quotas', request, quotas: [...quotas.all()] };

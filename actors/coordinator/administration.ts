@@ -46,7 +46,7 @@ export class GroupAdministration {
     this.#context = context;
     this.#log = log;
     this.#state = state;
-    this.queries = new PartitionQueries(context, nextRequest);
+    this.queries = new PartitionQueries(context, state.metadata, nextRequest);
   }
 
   /** True while partition queries are pending and need `tick` calls. */

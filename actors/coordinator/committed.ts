@@ -3,14 +3,20 @@
  * had already committed. Each offset from before the restart is therefore checked once against the partition's
  * recovered end offset, and rewound to it if necessary. Otherwise the group would skip the new records written at those
  * offsets.
+ *
+ * In a cluster, only a change of leader epoch can lose records. Offsets of `interval` and `memory` topics are stored with
+ * an epoch, and once that epoch is over they are checked against its end offset.
  */
+
 import type { Context } from '../../runtime/actor.ts';
 import type { Committed, Group } from '../../src/group/group.ts';
 import type { Groups } from '../../src/group/groups.ts';
+import type { CommitDecision } from '../../src/group/offsets/offsets.ts';
 import { checkOffsetFetch } from '../../src/group/offsets/offsets.ts';
 import { type PartitionKey, partitionKey, partitionOf, topicOf } from '../../src/group/partition-sets.ts';
 import { type CommittedEntry, splitRecord } from '../../src/group/record.ts';
-import { fault } from '../../src/model/faults.ts';
+import { fault, ok, type Result } from '../../src/model/faults.ts';
+import type { PartitionIndex, TopicId } from '../../src/model/ids.ts';
 import type { CommittedReply, CommittedRequest } from '../../src/protocols/groups.ts';
 import type { GroupLog } from './log.ts';
 import type { PartitionQueries, PartitionQuery, QueryResponses } from './partition-queries.ts';
@@ -49,12 +55,30 @@ export class CommittedOffsets {
    */
   replayed(startedAt: number): void {
     const { groups, topics } = this.#state;
-    if (this.#known === groups) return;
+    if (this.#known === groups || this.#state.metadata.clustered) return;
     this.#known = groups;
     this.#unverified = new WeakMap();
     for (const group of groups.all())
       for (const [key, committed] of group.offsets)
         if (committed.at < startedAt && topics.byInterval(topicOf(key))) this.#unverified.set(committed, NEVER);
+  }
+
+  /** Adds the current leader epoch to offsets that need one and came without. */
+  withEpochs(decision: Result<CommitDecision>): Result<CommitDecision> {
+    if (!this.#state.metadata.clustered || !decision.ok || decision.value.record?.type !== 'offsets') return decision;
+    const { record } = decision.value;
+    const offsets = record.offsets.map(([topic, partition, offset, text, given, at]): CommittedEntry => {
+      const epoch = given >= 0 ? given : this.#volatileEpoch(topic as TopicId, partition as PartitionIndex);
+      return [topic, partition, offset, text, epoch, at];
+    });
+    return ok({ ...decision.value, record: { ...record, offsets } });
+  }
+
+  /** The leader epoch of a replicated partition that does not fsync each write; otherwise -1. */
+  #volatileEpoch(topic: TopicId, index: PartitionIndex): number {
+    const partition = this.#state.topics.partition(topic, index);
+    const placement = partition === undefined ? undefined : this.#state.metadata.cluster.placementOf(partition);
+    return placement === undefined || placement.group.storage === 'fsync' ? -1 : placement.epoch;
   }
 
   serve(incoming: Ask): void {
@@ -75,10 +99,15 @@ export class CommittedOffsets {
     const checks: OffsetCheck[] = [];
     for (const key of keys) {
       const committed = group.offsets.get(key);
-      if (committed === undefined || !this.#unverified.has(committed)) continue;
+      if (committed === undefined) continue;
+      const epoch = committed.leaderEpoch;
+      const hasEnded = epoch >= 0 && epoch < this.#volatileEpoch(topicOf(key), partitionOf(key));
+      if (!hasEnded && !this.#unverified.has(committed)) continue;
       const partition = this.#state.topics.partition(topicOf(key), partitionOf(key));
       if (partition === undefined) continue;
-      checks.push([key, committed, { partition, ask: (request) => ({ type: 'describe', request }) }]);
+      const ask: PartitionQuery['ask'] = (request) =>
+        hasEnded ? { type: 'epochEnd', request, epoch } : { type: 'describe', request };
+      checks.push([key, committed, { partition, ask }]);
     }
     return checks;
   }
@@ -89,11 +118,18 @@ export class CommittedOffsets {
     let waits = false;
     for (const [index, [key, committed]] of checks.entries()) {
       const response = responses[index] ?? null;
-      if (response?.type !== 'described')
-        waits ||= (response?.type !== 'refused' || response.fault.retryable) && this.#keepWaiting(committed);
-      else if (committed.offset <= response.opened) this.#unverified.delete(committed);
+      const end = response?.type === 'described' ? response.opened : response?.type === 'found' ? response.offset : -1;
+      if (end < 0) waits ||= (response?.type !== 'refused' || response.fault.retryable) && this.#keepWaiting(committed);
+      else if (committed.offset <= end) this.#unverified.delete(committed);
       else if (this.#state.groups.get(name)?.offsets.get(key) === committed)
-        offsets.push([topicOf(key), partitionOf(key), response.opened, '', -1, this.#state.committedAt]);
+        offsets.push([
+          topicOf(key),
+          partitionOf(key),
+          end,
+          '',
+          response?.type === 'found' ? committed.leaderEpoch : -1,
+          this.#state.committedAt,
+        ]);
     }
     const refused = offsets.length === 0 ? null : this.#rewind(name, offsets);
     if (refused !== null) this.#log.refuse(incoming, refused);
@@ -128,7 +164,7 @@ export class CommittedOffsets {
       const whole = leaderEpoch < 0 ? part : { ...part, leaderEpoch };
       parts.push(group?.pending.has(key) === true ? { ...whole, unstable: true } : whole);
     }
-    this.#log.respond(incoming, { call: 'committed', parts });
+    this.#log.respondAsLeader(incoming, { call: 'committed', parts });
   }
 }
 

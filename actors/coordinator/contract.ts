@@ -1,6 +1,8 @@
 /** Requests and responses of the group coordinator actor. */
+
 import type { Address } from '../../runtime/actor.ts';
 import type { Fault } from '../../src/model/faults.ts';
+import type { Epoch, PartitionId } from '../../src/model/ids.ts';
 import type { GroupReply, GroupRequest, SettleOffsetsRequest } from '../../src/protocols/request.ts';
 
 export type { GroupReply, GroupRequest };
@@ -17,6 +19,8 @@ export type CoordinatorRequest = {
   readonly host: string;
   /** When the client's connection was opened, in Unix ms. */
   readonly openedAt: number;
+  /** Identifies the transaction coordinator that sent a marker. */
+  readonly sender?: { readonly log: PartitionId; readonly epoch: Epoch };
   /** → `answered` or `refused`. */
   readonly ask: GroupRequest | SettleOffsetsRequest;
 };

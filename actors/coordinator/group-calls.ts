@@ -2,6 +2,7 @@
  * Dispatches the coordinator's requests, timers and topic changes to the group state machines, writes the resulting
  * records and responds once they are committed.
  */
+
 import type { Address, Context } from '../../runtime/actor.ts';
 import {
   type ClientInfo,
@@ -25,6 +26,7 @@ import type { CoordinatorStateBudget } from '../../src/model/coordinator-state-b
 import { type Fault, fault } from '../../src/model/faults.ts';
 import type { GroupBounds } from '../../src/model/group-settings.ts';
 import type { TopicId } from '../../src/model/ids.ts';
+import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import type {
   JoinGroupRequest,
@@ -33,6 +35,7 @@ import type {
   SyncGroupRequest,
 } from '../../src/protocols/classic.ts';
 import type { CommitRequest, HeartbeatRequest } from '../../src/protocols/groups.ts';
+import { metadataOf, type WithMetadata } from '../leaders.ts';
 import type { PartitionResponse } from '../partition/contract.ts';
 import type { StateLog } from '../state/log.ts';
 import type { TransactionsResponse } from '../transactions/contract.ts';
@@ -51,7 +54,7 @@ import { GroupTransactions } from './transactions.ts';
 
 type ClassicCall = JoinGroupRequest | SyncGroupRequest | KeepAliveRequest | LeaveGroupRequest;
 
-export interface GroupRules {
+export interface GroupRules extends WithMetadata {
   /** How long the first rebalance of an empty classic group waits for more members. */
   readonly initialRebalanceMs: number;
   /** How long unused committed offsets are kept. */
@@ -82,9 +85,11 @@ export class GroupCalls {
   #tickedAt = 0;
   #heartbeats: Heartbeats;
   topics = new GroupTopics([]);
+  readonly metadata: ShardMetadata;
 
   constructor(context: Context<never>, log: StateLog<GroupRecord>, nextRequest: () => number, rules: GroupRules) {
     this.#context = context;
+    this.metadata = metadataOf(context, rules);
     this.#time = new RunningTime(() => context.monotonic());
     this.#log = new GroupLog(context, log);
     this.#rules = rules;
@@ -174,7 +179,7 @@ export class GroupCalls {
         this.#log.decided(
           { request, from },
           'commitOffsets',
-          commitKafkaOffsets(this.#groups, this.topics, ask, this.#moment),
+          this.#committed.withEpochs(commitKafkaOffsets(this.#groups, this.topics, ask, this.#moment)),
         );
         break;
       case 'dropOffsets':
@@ -256,7 +261,11 @@ export class GroupCalls {
   /** Catches up with the topic changes missed during a replay or while the log was not writable. */
   settleAll(): void {
     for (const group of [...this.#groups.all()]) {
-      this.#log.propose(resetMemoryTopicOffsets(group, this.#rules.startedAt, (topic) => this.topics.inMemory(topic)));
+      // In a cluster, this node's start says nothing about a topic's data; see committed.ts.
+      if (!this.metadata.clustered)
+        this.#log.propose(
+          resetMemoryTopicOffsets(group, this.#rules.startedAt, (topic) => this.topics.inMemory(topic)),
+        );
       this.#adapt(group);
     }
   }
@@ -407,6 +416,7 @@ export class GroupCalls {
 
   #commit({ ask, ...incoming }: Incoming<CommitRequest>): void {
     const { offsetRetentionMs } = this.#rules;
-    this.#log.decided(incoming, 'commit', commit(this.#groups, this.topics, ask, this.committedAt, offsetRetentionMs));
+    const decision = commit(this.#groups, this.topics, ask, this.committedAt, offsetRetentionMs);
+    this.#log.decided(incoming, 'commit', this.#committed.withEpochs(decision));
   }
 }

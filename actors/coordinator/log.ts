@@ -57,6 +57,15 @@ export class GroupLog {
     this.#respond(incoming, { type: 'answered', request: incoming.request, reply });
   }
 
+  /** For a read that must not come from a coordinator that has been replaced without knowing it. */
+  respondAsLeader({ request, from }: Pick<Incoming<never>, 'request' | 'from'>, reply: GroupReply): void {
+    this.#log.whenConfirmed((refused) => {
+      const response: CoordinatorResponse =
+        refused === null ? { type: 'answered', request, reply } : { type: 'refused', request, fault: refused };
+      this.#context.reply(from, response);
+    });
+  }
+
   /** Acknowledges a transaction marker. */
   settled(incoming: Pick<Incoming<never>, 'request' | 'from'>): void {
     this.#respond(incoming, { type: 'settled', request: incoming.request });

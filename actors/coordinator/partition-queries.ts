@@ -1,6 +1,10 @@
 /** Queries many partitions, for lag reports and offset resets, with bounded concurrency and one overall timeout. */
+
 import type { Address, Context } from '../../runtime/actor.ts';
+import { localName } from '../../runtime/address.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
+import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
+import { leaderAddress } from '../leaders.ts';
 import { type PartitionRequest, type PartitionResponse, partitionAddress } from '../partition/contract.ts';
 
 export interface PartitionQuery {
@@ -26,12 +30,14 @@ interface QueryBatch {
 
 export class PartitionQueries {
   readonly #context: Context<never>;
+  readonly #metadata: ShardMetadata;
   readonly #nextRequest: () => number;
   readonly #batches = new Set<QueryBatch>();
   readonly #inFlight = new Map<number, { readonly survey: QueryBatch; readonly index: number }>();
 
-  constructor(context: Context<never>, nextRequest: () => number) {
+  constructor(context: Context<never>, metadata: ShardMetadata, nextRequest: () => number) {
     this.#context = context;
+    this.#metadata = metadata;
     this.#nextRequest = nextRequest;
   }
 
@@ -54,7 +60,7 @@ export class PartitionQueries {
     const incoming = this.#inFlight.get(response.request);
     if (incoming === undefined) return false;
     const { survey: batch, index } = incoming;
-    if (from.name !== `partition/${batch.questions[index]?.partition}`) return false;
+    if (localName(from.name) !== `partition/${batch.questions[index]?.partition}`) return false;
     this.#inFlight.delete(response.request);
     batch.inFlight--;
     batch.answers[index] = response;
@@ -81,7 +87,7 @@ export class PartitionQueries {
       const query = batch.questions[batch.next];
       if (query === undefined) break;
       const request = this.#nextRequest();
-      const address = partitionAddress(this.#context.node, query.partition);
+      const address = leaderAddress(this.#metadata, query.partition, partitionAddress);
       if (this.#context.send(address, query.ask(request)) === 'full') return;
       this.#inFlight.set(request, { survey: batch, index: batch.next });
       batch.next++;

@@ -1,6 +1,8 @@
 /** Types shared by the coordinator's request handlers. */
+
 import type { Address } from '../../runtime/actor.ts';
 import type { Groups } from '../../src/group/groups.ts';
+import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import type { GroupTopics } from './topics.ts';
 
 export interface Incoming<Ask> {
@@ -13,6 +15,7 @@ export interface Incoming<Ask> {
 export interface CoordinatorState {
   readonly groups: Groups;
   readonly topics: GroupTopics;
+  readonly metadata: ShardMetadata;
   /** The session clock, in ms. */
   readonly now: number;
   /** Timestamp for new commits, in Unix ms. Never before the process start, even if the clock is set back. */

@@ -59,12 +59,17 @@ export class GroupTransactions {
   #verificationsOf(group: string): Verifications<Commit> {
     const known = this.#verifications.get(group);
     if (known !== undefined) return known;
-    const made = new Verifications<Commit>(this.#context, this.#nextRequest, {
-      granted: (held) => {
-        for (const incoming of held) this.#commit(incoming);
+    const made = new Verifications<Commit>(
+      this.#context,
+      this.#nextRequest,
+      {
+        granted: (held) => {
+          for (const incoming of held) this.#commit(incoming);
+        },
+        refused: (incoming, reason) => this.#log.refuse(incoming, reason),
       },
-      refused: (incoming, reason) => this.#log.refuse(incoming, reason),
-    });
+      this.#state.metadata,
+    );
     this.#verifications.set(group, made);
     return made;
   }

@@ -234,8 +234,8 @@ export class ProduceHandler {
       tracker.tell<PartitionRequest>(to, message, () => settle({ type: 'appended', baseOffset: id(0), begin: id(0) }));
       return;
     }
-    const make = (number: number): Append =>
-      appendOf({ request: number, acks: 'all', bytes }, lease, request.transaction);
+    const acks = this.#context.metadata.clustered ? request.acks : 'all';
+    const make = (number: number): Append => appendOf({ request: number, acks, bytes }, lease, request.transaction);
     const newProducer = this.#newProducers.sending(partition, bytes);
     if (newProducer === NO_PRODUCER) {
       tracker.ask<PartitionRequest, Appended>(to, make, settle, deadline);

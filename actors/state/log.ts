@@ -11,7 +11,7 @@
 
 import type { Address, Context, Down, Message } from '../../runtime/actor.ts';
 import { assert, unreachable } from '../../src/model/assert.ts';
-import { type Fault, fault } from '../../src/model/faults.ts';
+import { type Fault, type FaultCode, fault } from '../../src/model/faults.ts';
 import { type Epoch, id, type Offset, type PartitionId } from '../../src/model/ids.ts';
 import { MIB } from '../../src/model/limits.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
@@ -49,12 +49,28 @@ const READ_WAIT_MS = 5_000;
 /** Exponential backoff after a failed write. */
 const BACKOFF_MS: readonly [first: number, most: number] = [100, 5_000];
 const RESUBSCRIBE_MS = 200;
+const QUORUM_RETRY_MS = 250;
+
+/** Replication faults, as the owner's clients see them. */
+const OWNER_FAULTS: Partial<Record<FaultCode, FaultCode>> = {
+  NOT_ENOUGH_REPLICAS: 'NO_QUORUM',
+  NOT_ENOUGH_REPLICAS_AFTER_APPEND: 'NO_QUORUM',
+  OFFSET_NOT_AVAILABLE: 'NO_QUORUM',
+  FENCED_LEADER_EPOCH: 'NOT_LEADER',
+  UNKNOWN_LEADER_EPOCH: 'NOT_LEADER',
+};
+
+function forOwner(reason: Fault): Fault {
+  const code = OWNER_FAULTS[reason.code];
+  return code === undefined ? reason : fault(code, reason.message);
+}
 
 /**
  * `loading`: replaying. `ready`: readable and writable. `backoff`: read-only for a while after a failed write.
  * `failed`: unreadable on this node. `standby`: this node is not the leader.
+ * `isolated`: it leads, but cannot reach a write quorum.
  */
-type Phase = 'loading' | 'ready' | 'backoff' | 'failed' | 'standby';
+type Phase = 'loading' | 'ready' | 'backoff' | 'failed' | 'standby' | 'isolated';
 
 export class StateLog<Entry> {
   readonly #context: Context<StateLogMessage>;
@@ -84,6 +100,8 @@ export class StateLog<Entry> {
   #end: Offset = id(0);
 
   readonly #proposals: StateProposals<Entry>;
+  /** Pending leadership checks, by request number. */
+  readonly #confirming = new Map<number, Settled>();
   #snapshotFrom: Offset = id(0);
 
   constructor(
@@ -127,10 +145,10 @@ export class StateLog<Entry> {
     return this.failure ?? this.#fault ?? fault('UNAVAILABLE', `${this.#name} is loading`);
   }
 
-  /** Set while the log is unreadable or led by another node. Every request must then be rejected with this fault. */
+  /** Set while the log is unreadable, led elsewhere or without a quorum. Reject every request with this fault. */
   get failure(): Fault | null {
     if (this.#phase === 'standby') return this.#metadata?.notLeader(this.#id) ?? null;
-    return this.#phase === 'failed' ? this.#fault : null;
+    return this.#phase === 'failed' || this.#phase === 'isolated' ? this.#fault : null;
   }
 
   /** Too many responses are waiting for a commit; new requests should be rejected. */
@@ -153,6 +171,15 @@ export class StateLog<Entry> {
   /** Calls back when all records proposed so far are committed; synchronously if they already are. */
   whenCommitted(settled: Settled): void {
     this.#proposals.whenCommitted(settled);
+  }
+
+  /** Like {@link whenCommitted}, but also checks with a quorum that no newer leader can have changed the state. */
+  whenConfirmed(settled: Settled): void {
+    this.whenCommitted((refused) => {
+      if (refused !== null || this.#metadata === null) settled(refused);
+      else if (this.loaded) this.#confirm(settled);
+      else settled(this.refusal);
+    });
   }
 
   /** Call after each message. The records that it proposed are written atomically, provided they fit one batch. */
@@ -178,6 +205,7 @@ export class StateLog<Entry> {
     const response = message as PartitionResponse;
     if (this.#outstanding?.request === response.request) this.#onResponse(response, from);
     else if (response.type === 'records') response.lease?.release();
+    else this.#confirmed(response);
     return true;
   }
 
@@ -203,10 +231,50 @@ export class StateLog<Entry> {
     this.#epoch = epoch;
     this.#fault = null;
     this.#backoffMs = BACKOFF_MS[0];
-    const waiting = this.#proposals.giveUp();
+    const waiting = this.#takeWaiters();
     if (epoch === null) this.#standBy();
     else this.#load();
     for (const settled of waiting) settled(this.refusal);
+  }
+
+  #confirm(settled: Settled): void {
+    const request = this.#nextRequest();
+    if (this.#context.send(this.#partition, this.#inEpoch({ type: 'confirm', request })) === 'sent')
+      this.#confirming.set(request, settled);
+    else settled(fault('OVERLOADED', `the mailbox of ${this.#name} is full`));
+  }
+
+  #confirmed(response: PartitionResponse): void {
+    const settled = this.#confirming.get(response.request);
+    this.#confirming.delete(response.request);
+    settled?.(response.type === 'refused' ? forOwner(response.fault) : null);
+  }
+
+  #takeWaiters(): Settled[] {
+    const waiting = [...this.#proposals.giveUp(), ...this.#confirming.values()];
+    this.#confirming.clear();
+    return waiting;
+  }
+
+  /** Makes the partition refuse the request if the epoch changes before it arrives. */
+  #inEpoch(request: PartitionRequest): PartitionRequest {
+    return this.#metadata === null ? request : { ...request, leaderEpoch: this.epoch };
+  }
+
+  /** Lets the owner reject requests at once, instead of queueing them until the missing nodes return. */
+  #awaitQuorum(reason: Fault): void {
+    this.#fault = reason;
+    this.#outstanding = null;
+    this.#wakeAfter(QUORUM_RETRY_MS);
+    if (this.#phase === 'isolated') return;
+    this.#discardState('isolated');
+    this.#machine.loaded();
+  }
+
+  #barrierPassed(): void {
+    if (this.#phase === 'isolated') this.#fault = null;
+    this.#phase = 'loading';
+    this.#send({ type: 'describe', request: this.#nextRequest() });
   }
 
   #standBy(): void {
@@ -223,9 +291,9 @@ export class StateLog<Entry> {
     this.#watched = true;
     this.#outstanding = request;
     this.#turn++;
-    if (this.#context.send(this.#partition, request) === 'full')
+    if (this.#context.send(this.#partition, this.#inEpoch(request)) === 'full')
       this.#context.whenWritable(this.#partition, { type: 'stateLog', wake: 'send', turn: this.#turn });
-    else if (this.#phase === 'loading') this.#wakeAfter(READ_WAIT_MS);
+    else if (!this.loaded) this.#wakeAfter(READ_WAIT_MS);
   }
 
   #wakeAfter(ms: number): void {
@@ -236,7 +304,7 @@ export class StateLog<Entry> {
     if (message.wake === 'subscribe') this.#subscribe();
     else if (message.turn !== this.#turn) return;
     else if (message.wake === 'send' && this.#outstanding !== null) this.#send(this.#outstanding);
-    else if (this.#phase === 'loading') this.#describe();
+    else if (this.#phase === 'loading' || this.#phase === 'isolated') this.#describe();
     else if (this.#phase === 'backoff') this.#ready();
   }
 
@@ -257,9 +325,11 @@ export class StateLog<Entry> {
         this.#appended(response.baseOffset);
         break;
       case 'refused':
-        this.#refused(response.fault);
+        this.#refused(forOwner(response.fault));
         break;
       case 'found':
+        this.#barrierPassed();
+        break;
       case 'measured':
       case 'producers':
       case 'trimmed':
@@ -284,6 +354,10 @@ export class StateLog<Entry> {
 
   /** The state may have diverged from the log: fails all waiters, reloads the state and backs off. */
   #refused(reason: Fault): void {
+    if (this.#phase === 'isolated' || (this.#phase === 'loading' && reason.code === 'NO_QUORUM')) {
+      this.#awaitQuorum(reason);
+      return;
+    }
     if (this.#phase === 'loading' && !reason.retryable) {
       this.#fail(reason);
       return;
@@ -291,7 +365,7 @@ export class StateLog<Entry> {
     this.#context.log.warn({ log: this.#name, fault: reason.code, waitMs: this.#backoffMs }, reason.message);
     this.#fault = reason.retryable ? reason : fault('UNAVAILABLE', reason.message);
     const wasLoaded = this.#phase !== 'loading';
-    const waiting = this.#proposals.giveUp();
+    const waiting = this.#takeWaiters();
     if (wasLoaded) this.#load();
     else this.#backOff();
     for (const settled of waiting) settled(this.#fault);
@@ -331,7 +405,9 @@ export class StateLog<Entry> {
   /** Addresses any incarnation of the partition, because it may have restarted. */
   #describe(): void {
     this.#partition = { ...this.#partition, incarnation: 0 };
-    this.#send({ type: 'describe', request: this.#nextRequest() });
+    const request = this.#nextRequest();
+    // The barrier commits the log in this epoch, so that no later leader can revive records that the replay missed.
+    this.#send(this.#metadata === null ? { type: 'describe', request } : { type: 'confirm', request, barrier: true });
   }
 
   #begin(begin: Offset, end: Offset): void {
@@ -403,7 +479,7 @@ export class StateLog<Entry> {
   /** Deletes the records before the latest snapshot. Best effort: the next snapshot tries again. */
   #trim(): void {
     const request: PartitionRequest = { type: 'trim', request: this.#nextRequest(), offset: this.#snapshotFrom };
-    if (this.#context.send(this.#partition, request) === 'full')
+    if (this.#context.send(this.#partition, this.#inEpoch(request)) === 'full')
       this.#context.log.warn({ log: this.#name }, 'state log not trimmed: the partition mailbox is full');
   }
 }

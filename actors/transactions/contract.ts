@@ -1,12 +1,14 @@
 /** Configuration, requests and responses of the transaction coordinator actor. */
+
 import type { Address } from '../../runtime/actor.ts';
 import type { CoordinatorStateBudget } from '../../src/model/coordinator-state-budget.ts';
 import type { Result } from '../../src/model/faults.ts';
 import type { InspectTransactionReply, TransactionSummary } from '../../src/protocols/transactions.ts';
 import type { End, Join, Joined, Open, Writer } from '../../src/transaction/decide.ts';
+import type { WithMetadata } from '../leaders.ts';
 import type { StateCodec } from '../state/record.ts';
 
-export interface TransactionsInit {
+export interface TransactionsInit extends WithMetadata {
   readonly codec: StateCodec;
   /** Maximum transaction timeout that a producer may request. */
   readonly transactionMsMax: number;

@@ -2,12 +2,16 @@
  * Sends commit and abort markers to a transaction's partitions and groups, retrying until each has acknowledged.
  * Duplicate markers have no effect.
  */
+
 import type { Address, Context, Message } from '../../runtime/actor.ts';
 import { coordinatorOf } from '../../src/group/hash.ts';
 import type { Fault, FaultCode } from '../../src/model/faults.ts';
+import type { Epoch, NodeId } from '../../src/model/ids.ts';
 import { id, type PartitionId } from '../../src/model/ids.ts';
+import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import type { Transaction } from '../../src/transaction/transaction.ts';
 import { type CoordinatorRequest, coordinatorAddress } from '../coordinator/contract.ts';
+import { leaderAddress } from '../leaders.ts';
 import { type PartitionRequest, partitionAddress } from '../partition/contract.ts';
 
 /** Concurrency per transaction, so that a large one cannot fill the shared cross-thread rings. */
@@ -17,8 +21,19 @@ const RETRY_MS = 2_000;
 /** Faults that need no retry: the target was deleted or has already seen a newer epoch. */
 const FINAL_FAULTS: readonly FaultCode[] = ['UNKNOWN_PARTITION', 'UNKNOWN_TOPIC', 'UNKNOWN_GROUP', 'PRODUCER_FENCED'];
 
+/** The coordinator that sends the markers. */
+interface MarkerSource {
+  readonly metadata: ShardMetadata;
+  readonly log: PartitionId;
+  epoch(): Epoch;
+}
+
 interface Target {
-  readonly address: Address;
+  /** The partition, or the state log of the group. */
+  readonly log: PartitionId;
+  addressOf(node: NodeId, log: PartitionId): Address<never>;
+  /** The leader when the marker was last sent. */
+  sentTo: NodeId | null;
   make(request: number): Message;
   /** Id of the in-flight request; 0 if none. */
   request: number;
@@ -31,14 +46,21 @@ interface Marking {
 
 export class TransactionMarkers {
   readonly #context: Context<never>;
+  readonly #source: MarkerSource;
   readonly #nextRequest: () => number;
   /** Called when all of a transaction's markers are acknowledged. */
   readonly #onComplete: (transaction: Transaction) => void;
   readonly #markings = new Map<Transaction, Marking>();
   readonly #inFlight = new Map<number, { readonly marking: Marking; readonly target: Target }>();
 
-  constructor(context: Context<never>, nextRequest: () => number, onComplete: (transaction: Transaction) => void) {
+  constructor(
+    context: Context<never>,
+    source: MarkerSource,
+    nextRequest: () => number,
+    onComplete: (transaction: Transaction) => void,
+  ) {
     this.#context = context;
+    this.#source = source;
     this.#nextRequest = nextRequest;
     this.#onComplete = onComplete;
   }
@@ -59,9 +81,9 @@ export class TransactionMarkers {
     const { marking, target } = incoming;
     target.request = 0;
     if (this.#markings.get(marking.transaction) !== marking) return true;
-    if (refused === null || FINAL_FAULTS.includes(refused.code)) marking.targets.delete(target);
+    if (refused === null || this.#isFinal(target, refused)) marking.targets.delete(target);
     else {
-      const { address } = target;
+      const address = this.#addressOf(target);
       this.#context.log.warn({ to: address.name, fault: refused.code }, 'transaction marker rejected; retrying');
       return true;
     }
@@ -69,12 +91,25 @@ export class TransactionMarkers {
     return true;
   }
 
-  /** Resends markers that timed out, were rejected or hit a full mailbox. */
+  /** A former replica may not know a partition that still exists elsewhere. */
+  #isFinal({ log }: Target, { code }: Fault): boolean {
+    if (code === 'UNKNOWN_PARTITION' && this.#source.metadata.cluster.assignments.has(log)) return false;
+    return FINAL_FAULTS.includes(code);
+  }
+
+  #addressOf({ log, addressOf }: Target): Address {
+    return leaderAddress(this.#source.metadata, log, addressOf) as Address;
+  }
+
+  /** Resends markers that timed out, were rejected, hit a full mailbox or went to a former leader. */
   tick(): void {
     const now = this.#context.monotonic();
     for (const marking of [...this.#markings.values()]) {
       for (const target of marking.targets)
-        if (target.request !== 0 && now - target.sentAt >= RETRY_MS) {
+        if (
+          target.request !== 0 &&
+          (now - target.sentAt >= RETRY_MS || target.sentTo !== this.#source.metadata.leaderOf(target.log))
+        ) {
           this.#inFlight.delete(target.request);
           target.request = 0;
         }
@@ -108,21 +143,27 @@ export class TransactionMarkers {
 
   #send(marking: Marking, target: Target): boolean {
     const request = this.#nextRequest();
-    if (this.#context.send(target.address, target.make(request)) === 'full') return false;
+    if (this.#context.send(this.#addressOf(target), target.make(request)) === 'full') return false;
     target.request = request;
+    target.sentTo = this.#source.metadata.leaderOf(target.log);
     target.sentAt = this.#context.monotonic();
     this.#inFlight.set(request, { marking, target });
     return true;
   }
 
   *#targetsOf({ places, groups, producer, epoch, commit }: Transaction): Generator<Target> {
-    const { node } = this.#context;
-    const fresh = { request: 0, sentAt: 0 };
+    const sender = { log: this.#source.log, epoch: this.#source.epoch() };
+    const fresh = { sentTo: null, request: 0, sentAt: 0 };
     for (const partition of places.keys()) {
       const make = (request: number): PartitionRequest => ({
-        ...{ type: 'mark', request, producer, epoch, commit, coordinatorEpoch: 0 },
+        type: 'mark',
+        request,
+        producer,
+        epoch,
+        commit,
+        coordinatorEpoch: sender.epoch,
       });
-      yield { address: partitionAddress(node, id<PartitionId>(partition)) as unknown as Address, make, ...fresh };
+      yield { log: id(partition), addressOf: partitionAddress, make, ...fresh };
     }
     for (const group of groups) {
       const ask = { call: 'settleOffsets', group, producer, epoch, commit } as const;
@@ -132,9 +173,10 @@ export class TransactionMarkers {
         client: '',
         host: '',
         openedAt: 0,
+        sender,
         ask,
       });
-      yield { address: coordinatorAddress(node, coordinatorOf(group)) as unknown as Address, make, ...fresh };
+      yield { log: id(coordinatorOf(group)), addressOf: coordinatorAddress, make, ...fresh };
     }
   }
 }

@@ -3,10 +3,13 @@
  * The producer's requests are queued in order until the reply. A marker that arrives in the meantime forces a new
  * verification, so that a late write cannot open a hanging transaction.
  */
+
 import type { Context } from '../../../runtime/actor.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
+import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
 import type { Join } from '../../../src/transaction/decide.ts';
 import { transactionsOf } from '../../../src/transaction/hash.ts';
+import { leaderAddress, metadataOf } from '../../leaders.ts';
 import { type TransactionsResponse, transactionsAddress } from '../../transactions/contract.ts';
 
 /** Timeout for the coordinator's reply. */
@@ -30,12 +33,19 @@ export interface VerificationEvents<Held> {
 
 export class Verifications<Held> {
   readonly #context: Context<never>;
+  readonly #metadata: ShardMetadata;
   readonly #nextRequest: () => number;
   readonly #events: VerificationEvents<Held>;
   /** Keyed by producer id and epoch, so that a fenced producer's result does not apply to its successor. */
   readonly #byWriter = new Map<string, Pending<Held>>();
 
-  constructor(context: Context<never>, nextRequest: () => number, events: VerificationEvents<Held>) {
+  constructor(
+    context: Context<never>,
+    nextRequest: () => number,
+    events: VerificationEvents<Held>,
+    metadata?: ShardMetadata,
+  ) {
+    this.#metadata = metadataOf(context, { metadata });
     this.#context = context;
     this.#nextRequest = nextRequest;
     this.#events = events;
@@ -67,9 +77,11 @@ export class Verifications<Held> {
     const { join } = pending;
     pending.isStale = false;
     pending.request = this.#nextRequest();
-    const to = transactionsAddress(this.#context.node, transactionsOf(join.transaction));
+    const to = leaderAddress(this.#metadata, transactionsOf(join.transaction), transactionsAddress);
     const message = { type: 'transact', request: pending.request, ask: { call: 'join', ...join } } as const;
-    if (this.#context.send(to, message) === 'full')
+    if (this.#context.peers?.isReachable(to.node) === false)
+      this.#refuse(pending, fault('UNAVAILABLE', `the transaction coordinator on node ${to.node} is unreachable`));
+    else if (this.#context.send(to, message) === 'full')
       this.#refuse(pending, fault('OVERLOADED', 'the transaction coordinator has too many pending requests'));
   }
 
