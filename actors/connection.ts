@@ -265,6 +265,7 @@ class Connection implements Actor<Inbox>, Writer {
     return new Requests(this.#context, this.#lastRequest, this.#services, {
       host: this.#socket.remote.replace(/:\d+$/, ''),
       openedAt: this.#openedAt,
+      redirects: this.#session.redirects === true,
       client: () => this.#session.client,
       unsentBytes: () => this.#writer.bytes,
       mute: (ms) => this.#mute(ms),

@@ -2,13 +2,17 @@
  * Reports a shard's liveness and storage status. Kind `shard-status`, keyed by shard, started with the node.
  * Lives on: every shard. View: the shard.
  */
+
 import type { Actor, Address, Context } from '../runtime/actor.ts';
 import type { DiskError, DiskSpace } from '../runtime/ports.ts';
 import { failed, ok, type Result } from '../src/model/faults.ts';
+import type { ShardTree } from '../src/protocols/cluster.ts';
 
 export type ShardStatusRequest =
   /** Requests the status; the reply is `counted`. */
   | { readonly type: 'count'; readonly request: number }
+  /** → `tree` */
+  | { readonly type: 'describeTree'; readonly request: number }
   /** From the janitor: whether the shard is rejecting writes for lack of disk space. */
   | { readonly type: 'writes'; readonly refused: boolean };
 
@@ -21,6 +25,14 @@ export interface ShardStatusReport {
   readonly space: Result<DiskSpace>;
   readonly refusingWrites: boolean;
 }
+
+export interface ShardTreeReport {
+  readonly type: 'tree';
+  readonly request: number;
+  readonly tree: ShardTree;
+}
+
+const ACTORS_PER_KIND_MAX = 100;
 
 type Inbox =
   | ShardStatusRequest
@@ -56,10 +68,27 @@ class ShardStatusActor implements Actor<Inbox> {
         this.#context.disk.space((error, space) => ({ type: 'space', request, from, error, space }));
         break;
       }
+      case 'describeTree':
+        this.#context.reply<ShardTreeReport>(from, { type: 'tree', request: message.request, tree: this.#tree() });
+        break;
       case 'space':
         this.#reply(message);
         break;
     }
+  }
+
+  #tree(): ShardTree {
+    const counts = new Map<string, number>();
+    const actors = this.#context
+      .listActors()
+      .sort((a, b) => b.crashes - a.crashes || b.mailbox - a.mailbox)
+      .filter(({ name }) => {
+        const [kind = ''] = name.split('/');
+        const count = (counts.get(kind) ?? 0) + 1;
+        counts.set(kind, count);
+        return count <= ACTORS_PER_KIND_MAX;
+      });
+    return { shard: this.#context.shard, actors, kinds: [...counts].map(([kind, count]) => ({ kind, count })) };
   }
 
   #reply({ request, from, error, space }: Extract<Inbox, { readonly type: 'space' }>): void {

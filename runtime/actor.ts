@@ -144,6 +144,18 @@ export interface Context<In extends Message = Message> {
   when<T>(begin: (done: (value: T) => void) => void, toMessage: (value: T) => In): void;
   count(counter: string, by: number): void;
   gauge(counter: string, value: number): void;
+  /** The live actors of this shard, for diagnostics. */
+  listActors(): ActorSummary[];
+}
+
+export interface ActorSummary {
+  readonly name: string;
+  /** Empty for a top-level actor. */
+  readonly parent: string;
+  readonly state: string;
+  readonly directive: Directive;
+  readonly mailbox: number;
+  readonly crashes: number;
 }
 
 type Answer<In> = (error: DiskError | null) => In;

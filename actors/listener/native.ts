@@ -1,4 +1,5 @@
 /** Creates native protocol sessions. */
+
 import {
   FETCH_BYTES_MAX,
   FETCH_SESSIONS_MAX,
@@ -8,13 +9,14 @@ import {
 } from '../../src/model/limits.ts';
 import { type About, NativeSession } from '../../src/protocols/native/session.ts';
 import type { ListenerInit, SessionFactory } from '../listener.ts';
+import { nodeRoutesOf } from '../requests/cluster.ts';
 
 export function nativeSessionFactory(init: ListenerInit, node: number): SessionFactory {
-  const about: About = {
-    software: init.requests.facts.version,
+  const { facts, metadata } = init.requests;
+  const fixed = {
+    software: facts.version,
     node,
-    cluster: init.requests.facts.cluster,
-    startedAt: init.requests.facts.startedAt,
+
     features: [],
     limits: {
       frameBytes: init.frameBytesMax,
@@ -25,5 +27,8 @@ export function nativeSessionFactory(init: ListenerInit, node: number): SessionF
       idleMs: IDLE_MS_MAX,
     },
   };
-  return () => new NativeSession(init.fields, about);
+  const standalone = { ...fixed, cluster: facts.cluster, startedAt: facts.startedAt };
+  const about = (): About =>
+    metadata?.clustered ? { ...fixed, cluster: facts.cluster, nodes: nodeRoutesOf(metadata.cluster) } : standalone;
+  return () => new NativeSession(init.fields, about());
 }

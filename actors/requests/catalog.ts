@@ -1,4 +1,5 @@
 /** Handles requests for topics, topic defaults and producer ids through the metadata cache and the catalog. */
+import { fault } from '../../src/model/faults.ts';
 import type {
   AlterDefaultsRequest,
   AlterTopicRequest,
@@ -42,6 +43,11 @@ export function changeTopic(
   done: Done,
 ): void {
   const call: TopicChange = request.call;
+  const replicas = request.call === 'deleteTopic' ? 0 : (request.settings.replicas ?? 0);
+  if (replicas > 1 && !context.metadata.clustered) {
+    refuse(done, fault('INVALID_REPLICATION_FACTOR', `replicas is ${replicas}, but this is a standalone node`));
+    return;
+  }
   context.tracker.ask<CatalogRequest, Changed>(
     catalogAddress(context.node),
     (number) => changeOf(request, number),

@@ -2,6 +2,7 @@
  * Runs a connection's fetch sessions and turns their effects into partition requests. Records pass from partition
  * memory to the socket without a copy.
  */
+
 import type { Lease } from '../../runtime/actor.ts';
 import { assert, unreachable } from '../../src/model/assert.ts';
 import { fault } from '../../src/model/faults.ts';
@@ -11,6 +12,7 @@ import { type FetchEffect, type FetchPartition, FetchSession } from '../../src/p
 import type { FetchRequest } from '../../src/protocols/request.ts';
 import { FETCH_PARTITION_BYTES } from '../heap-budget.ts';
 import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';
+import { partitionAddress } from '../partition/contract.ts';
 import { type Done, NO_HOLDS, RESPONSE_MS_MAX, type RequestContext, refuse } from './request-context.ts';
 
 type Records = Extract<PartitionResponse, { readonly type: 'records' }>;
@@ -228,7 +230,7 @@ export class Fetches {
     this.#bytesHeld += bytesMax;
     this.#context.tracker.ask<PartitionRequest, Records>(
       this.#address(of),
-      (request) => ({ type: 'read', request, offset, bytesMax, uncommitted }),
+      (request) => ({ type: 'read', request, offset, bytesMax, uncommitted, follower: this.#readsFollower(of) }),
       (response) => {
         this.#bytesHeld -= bytesMax;
         this.#step(session, () => {
@@ -251,11 +253,15 @@ export class Fetches {
   #watch(session: OpenSession, { of, offset, uncommitted }: Watch): void {
     of.watch = this.#context.tracker.ask<PartitionRequest, Ready>(
       this.#address(of),
-      (request) => ({ type: 'watch', request, offset, uncommitted }),
+      (request) => ({ type: 'watch', request, offset, uncommitted, follower: this.#readsFollower(of) }),
       (response) => {
         of.watch = undefined;
-        // If the partition terminated, read again: that either restarts it or returns the error.
-        if (response.type === 'ready' || response.fault.code === 'UNAVAILABLE')
+        // If the partition terminated or its leader changed, read again: that either finds it or returns the error.
+        if (
+          response.type === 'ready' ||
+          response.fault.code === 'UNAVAILABLE' ||
+          (response.fault.code === 'NOT_LEADER' && !this.#context.redirects)
+        )
           this.#step(session, () => session.machine.ready(of));
         else this.#step(session, () => session.machine.failed(of, response.fault));
       },
@@ -279,8 +285,15 @@ export class Fetches {
     waiting.done({ call: 'fetch', session: session.number, parts: effect.parts }, effect.holds);
   }
 
+  /** A protocol that redirects has already checked that the client may read this node's replica. */
+  #readsFollower({ id }: FetchPartition): boolean {
+    return this.#context.redirects === true && id !== undefined && !this.#context.metadata.leads(id);
+  }
+
   #address(of: FetchPartition) {
     assert(of.id !== undefined, 'the partition id must be resolved before use');
-    return this.#context.topics.addressOf(of.id);
+    return this.#readsFollower(of)
+      ? partitionAddress(this.#context.node, of.id)
+      : this.#context.topics.addressOf(of.id);
   }
 }

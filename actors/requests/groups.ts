@@ -11,7 +11,15 @@ import {
   type GroupRequest,
 } from '../coordinator/contract.ts';
 import { leaderAddress } from '../leaders.ts';
-import { type Done, gatherWhole, NO_HOLDS, RESPONSE_MS_MAX, type RequestContext, refuse } from './request-context.ts';
+import {
+  type Done,
+  gatherWhole,
+  NO_HOLDS,
+  RESPONSE_MS_MAX,
+  type RequestContext,
+  redirection,
+  refuse,
+} from './request-context.ts';
 
 type Answered = Extract<CoordinatorResponse, { readonly type: 'answered' }>;
 
@@ -21,6 +29,13 @@ type ListRequest = Extract<GroupRequest, { readonly call: 'groups' | 'alteredGro
 export function groupCall(context: RequestContext, request: GroupRequest, done: Done): void {
   if (request.call === 'groups' || request.call === 'alteredGroups') {
     list(context, request, done);
+    return;
+  }
+  // Kafka clients send group config requests to any broker.
+  const isConfig = request.call === 'groupSettings' || request.call === 'alterGroup';
+  const elsewhere = isConfig ? null : redirection(context, coordinatorOf(request.group));
+  if (elsewhere !== null) {
+    refuse(done, elsewhere);
     return;
   }
   ask(context, coordinatorOf(request.group), request, waitOf(request), (response) => {
@@ -38,7 +53,11 @@ function waitOf(request: GroupRequest): number {
 }
 
 function list(context: RequestContext, request: ListRequest, done: Done): void {
-  const settle = gatherWhole<GroupReply>(GROUP_PARTITIONS, done, (replies) => {
+  // Kafka clients merge the group lists of all brokers.
+  const keys = Array.from({ length: GROUP_PARTITIONS }, (_, index) => index + 1).filter(
+    (key) => request.call === 'alteredGroups' || redirection(context, key) === null,
+  );
+  const settle = gatherWhole<GroupReply>(keys.length, done, (replies) => {
     if (request.call === 'groups') {
       const groups = replies.flatMap((reply) => (reply.call === 'groups' ? reply.groups : []));
       done({ call: 'groups', groups: groups.sort((a, b) => (a.group < b.group ? -1 : 1)) }, NO_HOLDS);
@@ -47,8 +66,7 @@ function list(context: RequestContext, request: ListRequest, done: Done): void {
       done({ call: 'alteredGroups', groups: groups.sort() }, NO_HOLDS);
     }
   });
-  for (let key = 1; key <= GROUP_PARTITIONS; key++)
-    ask(context, key, request, 0, (response) => settle(key - 1, response));
+  for (const [index, key] of keys.entries()) ask(context, key, request, 0, (response) => settle(index, response));
 }
 
 function ask(

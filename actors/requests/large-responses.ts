@@ -10,6 +10,10 @@ import { type Done, FEW_PARTITIONS } from './request-context.ts';
 export function hasLargeResponse(request: Request): boolean {
   switch (request.call) {
     case 'topics':
+    case 'describeCluster':
+    case 'changeCluster':
+    case 'clusterTree':
+    case 'routes':
     case 'describeTopic':
     case 'groups':
     case 'alteredGroups':

@@ -2,8 +2,10 @@
  * Handles requests that fan out to partitions: offset lookups, record deletion, descriptions and transaction markers.
  * Each partition succeeds or fails independently.
  */
+
 import type { Fault, Result } from '../../src/model/faults.ts';
 import { CATALOG_PARTITION, id, type PartitionId, type PartitionIndex } from '../../src/model/ids.ts';
+import { replicasOf } from '../../src/model/metadata/replicas.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import type { CatalogLogRequest } from '../../src/protocols/administration.ts';
 import type {
@@ -16,12 +18,14 @@ import type {
 import type { TopicIdPartition } from '../../src/protocols/topic-id-partition.ts';
 import type { DescribeProducersRequest, MarkTransactionRequest } from '../../src/protocols/transactions.ts';
 import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';
+import { partitionAddress } from '../partition/contract.ts';
 import {
   type Done,
   gather,
   NO_HOLDS,
   RESPONSE_MS_MAX,
   type RequestContext,
+  redirection,
   refuse,
   tooManyInFlight,
 } from './request-context.ts';
@@ -88,6 +92,11 @@ function askEach<P extends TopicIdPartition, A extends Success, Fields extends o
         settle(index, { topic, partition, fault: where.fault });
         return;
       }
+      const elsewhere = redirection(context, where.value);
+      if (elsewhere !== null) {
+        settle(index, { topic, partition, fault: elsewhere });
+        return;
+      }
       context.tracker.ask<PartitionRequest, A>(
         context.topics.addressOf(where.value),
         (request) => make(request, place),
@@ -105,8 +114,12 @@ function offsets(context: RequestContext, { parts: asked, uncommitted = false }:
   askEach(
     context,
     asked,
-    (request, { at }) => ({ type: 'find', request, at: typeof at === 'string' ? at : at.timestamp, uncommitted }),
-    ({ offset, timestamp }: Found) => ({ offset, timestamp }),
+    (request, { at }) =>
+      typeof at === 'object' && 'epoch' in at
+        ? { type: 'epochEnd', request, epoch: at.epoch }
+        : { type: 'find', request, at: typeof at === 'string' ? at : at.timestamp, uncommitted },
+    ({ offset, timestamp, epoch }: Found) =>
+      epoch === undefined ? { offset, timestamp } : { offset, timestamp, epoch },
     (parts) => done({ call: 'offsets', parts }, NO_HOLDS),
   );
 }
@@ -171,13 +184,20 @@ function describePartitions(context: RequestContext, topic: Topic, then: Done): 
     refuse(then, tooManyInFlight(topic.partitions.length));
     return;
   }
+  const { metadata, redirects } = context;
+  const placement = topic.partitions.flatMap((id) => replicasOf(metadata.cluster, id) ?? []);
   const settle = gather<DescribeTopicReply['partitions'][number]>(topic.partitions.length, (partitions) =>
-    done({ call: 'describeTopic', topic, partitions }, NO_HOLDS),
+    done({ call: 'describeTopic', topic, partitions, ...(metadata.clustered ? { placement } : {}) }, NO_HOLDS),
   );
   topic.partitions.forEach((id, index) => {
     const partition = index as PartitionIndex;
+    // A client that addresses nodes itself is told about this node's replicas.
+    if (redirects && metadata.cluster.placementOf(id)?.assigned.includes(context.node) === false) {
+      settle(index, { partition, fault: metadata.notLeader(id) });
+      return;
+    }
     context.tracker.ask<PartitionRequest, Described>(
-      context.topics.addressOf(id),
+      redirects ? partitionAddress(context.node, id) : context.topics.addressOf(id),
       (request) => ({ type: 'describe', request }),
       (response) => {
         settle(

@@ -22,7 +22,7 @@ import type { Topic } from '../../src/model/topic.ts';
 import type { ProduceReply, ProduceRequest } from '../../src/protocols/request.ts';
 import type { TopicIdPartition } from '../../src/protocols/topic-id-partition.ts';
 import { type PartitionRequest, type PartitionResponse, REFUSALS_ONLY } from '../partition/contract.ts';
-import { type Done, gather, NO_HOLDS, type RequestContext } from './request-context.ts';
+import { type Done, gather, NO_HOLDS, type RequestContext, redirection } from './request-context.ts';
 import type { Refused } from './request-tracker.ts';
 import { partitionAt } from './topics.ts';
 
@@ -184,7 +184,9 @@ export class ProduceHandler {
       const { topic, partition } = part;
       const where = this.#locate(part, entry.found);
       const prepared = entry.prepared?.get(part);
-      const wrong = where.ok ? this.#validate(part, prepared) : where.fault;
+      const wrong = where.ok
+        ? (redirection(this.#context, where.value) ?? this.#validate(part, prepared))
+        : where.fault;
       const written = prepared?.ok === true && prepared.value !== 'as it came' ? prepared.value : null;
       if (!where.ok || wrong !== null) {
         written?.lease?.release();

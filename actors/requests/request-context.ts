@@ -3,6 +3,7 @@
 import type { Address, Lease } from '../../runtime/actor.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
 import { type Fault, fault, type Result } from '../../src/model/faults.ts';
+import type { PartitionId } from '../../src/model/ids.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import type { NodeReply, Reply, Request } from '../../src/protocols/request.ts';
 import { type HeapBudget, PARTITION_REQUEST_BYTES } from '../heap-budget.ts';
@@ -29,6 +30,9 @@ export interface RequestContext {
   readonly tracker: RequestTracker;
   readonly topics: Topics;
   readonly metadata: ShardMetadata;
+  /** Requests for another node are rejected with NOT_LEADER instead of being forwarded. */
+  readonly redirects?: boolean;
+  isReachable(node: Address['node']): boolean;
   readonly crc32c: Crc32c;
   readonly facts: NodeFacts;
   readonly heapBudget: HeapBudget;
@@ -68,6 +72,11 @@ export const NO_HOLDS: readonly Lease[] = [];
 
 /** Timeout for requests to other actors. Produce uses the client's timeout instead. */
 export const RESPONSE_MS_MAX = 30_000;
+
+/** The fault that sends the client to the leader of a partition or state log; null if this node takes the request. */
+export function redirection({ redirects, metadata }: RequestContext, log: number): Fault | null {
+  return redirects && !metadata.leads(log as PartitionId) ? metadata.notLeader(log as PartitionId) : null;
+}
 
 export function refuse(done: Done, fault: Fault): void {
   done({ call: 'refused', fault }, NO_HOLDS);

@@ -16,6 +16,7 @@ import { type PartitionResponse, REFUSALS_ONLY } from '../partition/contract.ts'
 import type { TransactionsResponse } from '../transactions/contract.ts';
 import { freshUuid } from '../uuid.ts';
 import { changeTopic, defaultsCall, producer, resolve, topics } from './catalog.ts';
+import { clusterCall } from './cluster.ts';
 import { Fetches } from './fetches.ts';
 import { groupCall } from './groups.ts';
 import { type JobDone, Jobs } from './jobs.ts';
@@ -71,7 +72,7 @@ export class Requests {
     context: Context<RequestTrackerMessage | JobDone>,
     lastRequest: number,
     services: RequestServices,
-    connection: Pick<RequestContext, 'host' | 'openedAt' | 'client' | 'unsentBytes' | 'mute' | 'end'>,
+    connection: Pick<RequestContext, 'host' | 'openedAt' | 'redirects' | 'client' | 'unsentBytes' | 'mute' | 'end'>,
   ) {
     const tracker = new RequestTracker(context, lastRequest);
     const metadata = metadataOf(context, services);
@@ -87,6 +88,7 @@ export class Requests {
       tracker,
       metadata,
       topics: new Topics(tracker, metadata, context.shard, monotonic),
+      isReachable: (node) => context.peers?.isReachable(node) ?? true,
       longPolls: new Set(),
       jobs: new Jobs(context),
       lease: (length) => context.lease(length),
@@ -299,6 +301,12 @@ export class Requests {
         break;
       case 'freshId':
         done({ call: 'freshId', id: context.freshId() }, NO_HOLDS);
+        break;
+      case 'describeCluster':
+      case 'changeCluster':
+      case 'clusterTree':
+      case 'routes':
+        clusterCall(context, request, done);
         break;
       case 'node':
         node(context, done);

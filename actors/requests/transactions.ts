@@ -30,6 +30,7 @@ import {
   NO_HOLDS,
   RESPONSE_MS_MAX,
   type RequestContext,
+  redirection,
   refuse,
 } from './request-context.ts';
 
@@ -81,6 +82,11 @@ function ask(
   asked: TransactionsCall,
   then: (result: Result<TransactionsReply>) => void,
 ): void {
+  const elsewhere = redirection(context, coordinator);
+  if (elsewhere !== null) {
+    then({ ok: false, fault: elsewhere });
+    return;
+  }
   context.tracker.ask<TransactionsRequest, TransactionsResponse>(
     leaderAddress(context.metadata, coordinator, transactionsAddress),
     (request) => ({ type: 'transact', request, ask: asked }),
@@ -96,13 +102,16 @@ function transactions(context: RequestContext, text: string, done: Done): void {
     return;
   }
   const fits = ({ transaction }: TransactionSummary): boolean => text === '' || pattern.value.matches(transaction);
-  const settle = gatherWhole<TransactionsReply>(TRANSACTION_PARTITIONS, done, (replies) => {
+  // Kafka clients merge the lists of all brokers.
+  const keys = Array.from({ length: TRANSACTION_PARTITIONS }, (_, index) => FIRST_TRANSACTION_PARTITION + index).filter(
+    (key) => redirection(context, key) === null,
+  );
+  const settle = gatherWhole<TransactionsReply>(keys.length, done, (replies) => {
     const all = replies.flatMap((reply) => (reply.call === 'list' ? reply.transactions.filter(fits) : []));
     if (pattern.value.overBudget) refuse(done, PATTERN_TOO_COSTLY);
     else done({ call: 'transactions', transactions: all }, NO_HOLDS);
   });
-  for (let index = 0; index < TRANSACTION_PARTITIONS; index++)
-    ask(context, FIRST_TRANSACTION_PARTITION + index, { call: 'list' }, (result) => settle(index, result));
+  for (const [index, key] of keys.entries()) ask(context, key, { call: 'list' }, (result) => settle(index, result));
 }
 
 /** Adds partitions atomically: if one does not exist, none is added. */

@@ -6,8 +6,9 @@
  *     fresh ─▶ running ─▶ settling ─▶ resting ─▶ fresh …
  *                             └────▶ gone
  */
+
 import { assert } from '../../src/model/assert.ts';
-import type { Actor, Address, Down, Drain, Kind, Message } from '../actor.ts';
+import type { Actor, ActorSummary, Address, Down, Drain, Kind, Message } from '../actor.ts';
 import { asArenaLease } from '../memory/arena-lease.ts';
 import type { TimerHandle } from '../ports.ts';
 import { ActorContext } from './context.ts';
@@ -304,6 +305,17 @@ export class Cell implements KernelCell {
 
   holdsLeaseOn(arena: number): boolean {
     return this.#context?.resources.holdsLeaseOn(arena) ?? false;
+  }
+
+  summarize(): ActorSummary {
+    return {
+      name: this.name,
+      parent: this.parent?.name ?? '',
+      state: this.#state,
+      directive: this.kind.supervision.directive,
+      mailbox: this.mailbox.length,
+      crashes: this.#crashes?.recent ?? 0,
+    };
   }
 
   inspect(): CellView {

@@ -6,6 +6,7 @@
 
 import type { Fault } from '../model/faults.ts';
 import type {
+  NodeId,
   Offset,
   PartitionId,
   PartitionIndex,
@@ -15,9 +16,11 @@ import type {
   TopicId,
 } from '../model/ids.ts';
 import type { ListenerStatus } from '../model/listeners.ts';
+import type { ReplicaReport } from '../model/metadata/replicas.ts';
 import type { ConfigTextChange, Topic, TopicSettings } from '../model/topic.ts';
 import type { AdministrationReply, AdministrationRequest } from './administration.ts';
 import type { ClassicReply, ClassicRequest } from './classic.ts';
+import type { ClusterReply, ClusterRequest } from './cluster.ts';
 import type {
   AlteredGroupsReply,
   AlteredGroupsRequest,
@@ -142,8 +145,8 @@ export interface OffsetsRequest {
   readonly call: 'offsets';
   /** Use read_uncommitted. */
   readonly uncommitted?: boolean;
-  /** `newest` selects the first record with the maximum timestamp. */
-  readonly parts: readonly (TopicIdPartition & { readonly at: OffsetAt | 'newest' })[];
+  /** `newest` selects the first record with the maximum timestamp, and `epoch` the end of that leader epoch. */
+  readonly parts: readonly (TopicIdPartition & { readonly at: OffsetAt | 'newest' | { readonly epoch: number } })[];
 }
 export interface OffsetsReply {
   readonly call: 'offsets';
@@ -152,7 +155,7 @@ export interface OffsetsReply {
    * -1.
    */
   readonly parts: readonly (TopicIdPartition &
-    ({ readonly offset: Offset; readonly timestamp: number } | { readonly fault: Fault }))[];
+    ({ readonly offset: Offset; readonly timestamp: number; readonly epoch?: number } | { readonly fault: Fault }))[];
 }
 
 /** Permanently deletes the records before an offset by advancing the log start offset. */
@@ -191,6 +194,8 @@ export interface CreateTopicRequest {
   readonly name: string;
   /** Defaults to the node's setting. */
   readonly partitions?: number;
+  /** The replicas of each partition. By default the controller chooses them. */
+  readonly assignments?: readonly (readonly NodeId[])[];
   readonly settings: Partial<TopicSettings>;
   readonly configText?: ConfigTextChange;
   /** Validate the request and return the result without applying it. */
@@ -201,6 +206,8 @@ export interface AlterTopicRequest {
   readonly name: string;
   /** The new partition count, which can only increase. */
   readonly partitions?: number;
+  /** The replicas of each added partition. */
+  readonly assignments?: readonly (readonly NodeId[])[];
   readonly settings: Partial<TopicSettings>;
   readonly configText?: ConfigTextChange;
   /** Settings to reset to their defaults. */
@@ -240,6 +247,8 @@ export interface PartitionReport {
 export interface DescribeTopicReply {
   readonly call: 'describeTopic';
   readonly topic: Topic;
+  /** In a cluster: the leader and replicas of each partition. */
+  readonly placement?: readonly ReplicaReport[];
   readonly partitions: readonly (PartitionReport | { readonly partition: PartitionIndex; readonly fault: Fault })[];
 }
 
@@ -329,6 +338,7 @@ export type GroupReply =
   | AlterGroupReply;
 
 export type Request =
+  | ClusterRequest
   | ProduceRequest
   | FetchRequest
   | OffsetsRequest
@@ -347,6 +357,7 @@ export type Request =
   | NodeRequest;
 
 export type Reply =
+  | ClusterReply
   | ProduceReply
   | FetchReply
   | OffsetsReply

@@ -1,7 +1,9 @@
 /** The table of native protocol calls. */
+
 import type { NativeCallName } from '../request.ts';
 import type { Call } from './call.ts';
 import { alterTopic } from './calls/alter-topic.ts';
+import { clusterCalls } from './calls/cluster.ts';
 import { commit } from './calls/commit.ts';
 import { committed } from './calls/committed.ts';
 import { createTopic } from './calls/create-topic.ts';
@@ -39,6 +41,7 @@ export const calls: { readonly [C in NativeCallName]: Call<C> } = {
   resetGroup,
   deleteGroup,
   node,
+  ...clusterCalls,
 };
 
 const byKind: ReadonlyMap<number, NativeCallName> = new Map(

@@ -1,8 +1,10 @@
 /** Generators of valid requests and responses for every native call. */
+
 import fc from 'fast-check';
 import { fault, faultCodes } from '../../../src/model/faults.ts';
 import type { Hello, HelloAnswer } from '../../../src/protocols/native/calls/hello.ts';
 import type { NativeCallName, ReplyOf, RequestOf } from '../../../src/protocols/request.ts';
+import { clusterReplies, clusterRequests } from './cluster-values.ts';
 
 /** Branded types exist only at compile time, so plain values are generated. */
 type Arb<T> = fc.Arbitrary<T>;
@@ -66,6 +68,7 @@ const call = <C extends NativeCallName>(
 const groupState = fc.constantFrom('empty', 'assigning', 'reconciling', 'preparing', 'completing', 'stable');
 
 export const anyRequest: { readonly [C in NativeCallName]: Arb<RequestOf<C>> } = {
+  ...clusterRequests,
   produce: call('produce', {
     acks: fc.constantFrom('none', 'leader', 'all'),
     timeoutMs: fc.integer({ min: 1, max: 60_000 }),
@@ -141,6 +144,7 @@ export const anyRequest: { readonly [C in NativeCallName]: Arb<RequestOf<C>> } =
 };
 
 export const anyReply: { readonly [C in NativeCallName]: Arb<ReplyOf<C>> } = {
+  ...clusterReplies,
   produce: call('produce', { parts: orFault({ baseOffset: safe, beginOffset: safe }) }),
   fetch: call('fetch', {
     session: fc.nat(2 ** 31 - 1),

@@ -1,11 +1,13 @@
 /** describeTopic: returns a topic with the offsets and size of each partition. */
+
 import type { Fault } from '../../../model/faults.ts';
 import type { Offset, PartitionIndex } from '../../../model/ids.ts';
 import { PARTITIONS_PER_TOPIC_MAX } from '../../../model/limits.ts';
 import type { DescribeTopicReply, DescribeTopicRequest, PartitionReport } from '../../request.ts';
 import { type Call, plain } from '../call.ts';
 import { topic, topicName } from '../common-shapes.ts';
-import { byField, faultShape, list, natural, type Shape, struct } from '../shape.ts';
+import { byField, faultShape, list, natural, optional, type Shape, struct } from '../shape.ts';
+import { replicaReport } from './cluster.ts';
 
 const offsetPair = list(natural<Offset>(), 2);
 const range: Shape<readonly [Offset, Offset]> = {
@@ -40,6 +42,7 @@ export const describeTopic: Call<'describeTopic'> = {
     struct<Omit<DescribeTopicReply, 'call'>>({
       topic,
       partitions: list(byField('fault', missing, report), PARTITIONS_PER_TOPIC_MAX),
+      placement: optional(list(replicaReport, PARTITIONS_PER_TOPIC_MAX)),
     }),
   ),
 };

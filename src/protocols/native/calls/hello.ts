@@ -1,8 +1,11 @@
 /**
  * hello: the first frame of a connection. Negotiates the version, identifies both sides and reports the node's limits.
  */
+
 import { CLIENT_ID_CHARS_MAX } from '../../../model/limits.ts';
+import type { NodeRoute } from '../../cluster.ts';
 import { anyString, integer, list, natural, optional, struct, text } from '../shape.ts';
+import { nodeRoutes } from './cluster.ts';
 
 export const HELLO_KIND = 0;
 
@@ -23,6 +26,8 @@ export interface HelloAnswer {
   readonly cluster: string;
   /** Node start time in Unix ms. A change tells the client that in-memory topics were reset. */
   readonly startedAt?: number;
+  /** Sent instead of `startedAt` by a cluster node, whose restart resets no topic. */
+  readonly nodes?: readonly NodeRoute[];
   readonly features: readonly string[];
   readonly limits: {
     /** Maximum request frame size. */
@@ -48,6 +53,7 @@ export const helloAnswer = struct<HelloAnswer>({
   node: natural(),
   cluster: anyString,
   startedAt: optional(natural()),
+  nodes: optional(nodeRoutes),
   features: list(anyString, 1_024),
   limits: struct<HelloAnswer['limits']>({
     frameBytes: natural(),

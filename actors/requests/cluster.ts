@@ -1,0 +1,223 @@
+/** Handles the requests that describe and change the cluster. Descriptions work without a controller. */
+import { onNode } from '../../runtime/address.ts';
+import type { NodeId, PartitionId, TopicId } from '../../src/model/ids.ts';
+import {
+  type ClusterNode,
+  type ClusterState,
+  nodesOf,
+  type PartitionGroup,
+  writeQuorum,
+} from '../../src/model/metadata/cluster.ts';
+import type { OperatorCommand } from '../../src/model/metadata/cluster-commands.ts';
+import { isAlive, liveNode } from '../../src/model/metadata/replicas.ts';
+import type {
+  ClusterChange,
+  ClusterRequest,
+  MoveStatus,
+  NodeRoute,
+  NodeStatus,
+  NodeTree,
+  PartitionGroupStatus,
+  RoutesReply,
+  ShardTree,
+} from '../../src/protocols/cluster.ts';
+import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
+import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';
+import { type ShardStatusRequest, type ShardTreeReport, shardStatusAddress } from '../shard-status.ts';
+import { type Done, gather, NO_HOLDS, RESPONSE_MS_MAX, type RequestContext, refuse } from './request-context.ts';
+
+type Described = Extract<PartitionResponse, { readonly type: 'described' }>;
+interface Move {
+  readonly partition: PartitionId;
+  readonly to: readonly NodeId[];
+  readonly phase: MoveStatus['phase'];
+}
+
+/** Operators ask for the status when nodes are failing, so it does not wait long for them. */
+const STATUS_WAIT_MS = 2_000;
+
+export function clusterCall(context: RequestContext, request: ClusterRequest, done: Done): void {
+  if (request.call === 'describeCluster') describeCluster(context, done);
+  else if (request.call === 'changeCluster') changeCluster(context, request.change, done);
+  else if (request.call === 'clusterTree') clusterTree(context, done);
+  else routes(context, request.topics, done);
+}
+
+function describeCluster(context: RequestContext, done: Done): void {
+  context.tracker.ask<CatalogRequest, Extract<CatalogResponse, { type: 'quorum' }>>(
+    catalogAddress(context.node),
+    (request) => ({ type: 'describeQuorum', request }),
+    (response) => {
+      const { cluster } = context.metadata;
+      const status = {
+        cluster: context.facts.cluster,
+        node: context.node,
+        nodes: cluster.members.map((node) => nodeStatus(context, node)),
+        groups: [...cluster.groups.values()].map((group) => groupStatus(context, group)),
+        ...(response.type === 'quorum' ? { quorum: { ...response.quorum, at: context.now() } } : {}),
+      };
+      const running = [...cluster.moving].flatMap((partition) => {
+        const move = cluster.assignments.get(partition)?.move;
+        return move ? [{ partition, to: cluster.groups.get(move.group)?.replicas ?? [], phase: move.phase }] : [];
+      });
+      describeMoves(context, running, done, (moves) => done({ call: 'describeCluster', ...status, moves }, NO_HOLDS));
+    },
+    context.monotonic() + STATUS_WAIT_MS,
+  );
+}
+
+function nodeStatus({ metadata: { cluster }, isReachable }: RequestContext, node: ClusterNode): NodeStatus {
+  const { id, name, rack, version, state, alive, shardTokens } = node;
+  const partitionsWhere = (matches: (group: PartitionGroup) => boolean): number =>
+    [...cluster.groups.values()].filter(matches).reduce((sum, group) => sum + cluster.partitionsOf(group.id).size, 0);
+  return {
+    node: id,
+    name,
+    rack,
+    version,
+    state,
+    alive,
+    reachable: isReachable(id),
+    shards: shardTokens.length,
+    leaders: partitionsWhere(({ leader }) => leader === id),
+    replicas: partitionsWhere((group) => nodesOf(group).includes(id)),
+  };
+}
+
+function groupStatus(
+  { metadata: { cluster }, isReachable }: RequestContext,
+  group: PartitionGroup,
+): PartitionGroupStatus {
+  const { id, storage, leader, epoch, replicas, members, inSync, rebuilding } = group;
+  const isUp = (node: NodeId | null): boolean =>
+    isAlive(cluster, node) && isReachable(node) && !rebuilding.includes(node);
+  const isAvailable = isUp(leader) && members.filter(isUp).length >= writeQuorum(members.length);
+  const isComplete = replicas.every((node) => isUp(node) && inSync.includes(node) && members.includes(node));
+  return {
+    group: id,
+    storage,
+    leader: liveNode(cluster, leader),
+    epoch,
+    replicas,
+    members,
+    inSync,
+    rebuilding,
+    partitions: cluster.partitionsOf(id).size,
+    health: !isAvailable ? 'unavailable' : isComplete ? 'healthy' : 'under-replicated',
+  };
+}
+
+/** Adds topic names, and asks the leaders of running moves for their progress. */
+function describeMoves(
+  context: RequestContext,
+  moves: readonly Move[],
+  done: Done,
+  then: (moves: readonly MoveStatus[]) => void,
+): void {
+  const settle = gather<MoveStatus>(moves.length, then);
+  if (moves.length === 0) return;
+  context.topics.list((topics) => {
+    if (!topics.ok) {
+      refuse(done, topics.fault);
+      return;
+    }
+    const names = new Map(
+      topics.value.flatMap(({ name, partitions }) =>
+        partitions.map((id, partition) => [id, { topic: name, partition }] as const),
+      ),
+    );
+    moves.forEach(({ partition, to, phase }, index) => {
+      const from = context.metadata.cluster.groupOf(partition)?.replicas ?? [];
+      const status = { ...(names.get(partition) ?? { topic: '', partition }), from, to, phase, copied: 0 };
+      if (phase === 'planned' || phase === 'queued') settle(index, status);
+      else
+        context.tracker.ask<PartitionRequest, Described>(
+          context.topics.addressOf(partition),
+          (request) => ({ type: 'describe', request }),
+          (log) => settle(index, log.type === 'described' ? { ...status, copied: copiedFraction(log, to) } : status),
+          context.monotonic() + STATUS_WAIT_MS,
+        );
+    });
+  });
+}
+
+function copiedFraction({ begin, appended, replicas = [] }: Described, to: readonly NodeId[]): number {
+  const stored = Math.min(...to.map((node) => replicas.find((replica) => replica.node === node)?.stored ?? -1));
+  return stored >= appended ? 1 : Math.max(0, (stored - begin) / (appended - begin));
+}
+
+function commandOf(change: ClusterChange): OperatorCommand {
+  if (change.kind !== 'move') return change;
+  return {
+    kind: 'move',
+    moves: change.moves.map((move) => (move.replicas.length > 0 ? move : { ...move, replicas: null })),
+  };
+}
+
+function changeCluster(context: RequestContext, change: ClusterChange, done: Done): void {
+  context.tracker.ask<CatalogRequest, Extract<CatalogResponse, { type: 'clusterChanged' }>>(
+    catalogAddress(context.node),
+    (request) => ({ type: 'cluster', request, command: commandOf(change) }),
+    (response) => {
+      if (response.type === 'refused') {
+        refuse(done, response.fault);
+        return;
+      }
+      const plan = response.moves.map(
+        ({ partition, replicas }): Move => ({ partition, to: replicas ?? [], phase: 'planned' }),
+      );
+      describeMoves(context, plan, done, (moves) => done({ call: 'changeCluster', moves }, NO_HOLDS));
+    },
+    context.monotonic() + RESPONSE_MS_MAX,
+  );
+}
+
+function clusterTree(context: RequestContext, done: Done): void {
+  const members = context.metadata.cluster.members.map(({ id, name, shardTokens }) => ({
+    node: id,
+    name,
+    count: shardTokens.length,
+  }));
+  if (members.length === 0) members.push({ node: context.node, name: '', count: context.shards });
+  const settleNode = gather<NodeTree>(members.length, (nodes) => done({ call: 'clusterTree', nodes }, NO_HOLDS));
+  members.forEach(({ node, name, count }, index) => {
+    const settle = gather<ShardTree>(count, (shards) => settleNode(index, { node, name, shards }));
+    for (let shard = 0; shard < count; shard++)
+      context.tracker.ask<ShardStatusRequest, ShardTreeReport>(
+        onNode(context.node, shardStatusAddress(node, shard)),
+        (request) => ({ type: 'describeTree', request }),
+        (response) =>
+          settle(
+            shard,
+            response.type === 'tree' ? response.tree : { shard, actors: [], kinds: [], fault: response.fault },
+          ),
+        context.monotonic() + STATUS_WAIT_MS,
+      );
+  });
+}
+
+export const nodeRoutesOf = ({ members }: ClusterState): NodeRoute[] =>
+  members.flatMap(({ id, alive, endpoints: { native } }) => (native ? [{ node: id, ...native, alive }] : []));
+
+function routes(context: RequestContext, topics: readonly TopicId[], done: Done): void {
+  const { metadata } = context;
+  const { version, controller } = metadata.cluster.info;
+  const nodes = nodeRoutesOf(metadata.cluster);
+  // A controller that is cut off still appears as the controller in its own metadata.
+  const reached = nodes.filter(({ node }) => context.isReachable(node as NodeId)).length;
+  const isolated =
+    metadata.clustered &&
+    (controller === null ||
+      !context.isReachable(controller) ||
+      2 * reached < nodes.filter(({ alive }) => alive).length);
+  const distinct = [...new Set(topics)];
+  const settle = gather<RoutesReply['topics']>(distinct.length, (found) =>
+    done({ call: 'routes', cluster: context.facts.cluster, version, nodes, isolated, topics: found.flat() }, NO_HOLDS),
+  );
+  const leaderOf = (partition: PartitionId): number => metadata.leaderOf(partition) ?? -1;
+  distinct.forEach((topic, index) => {
+    context.topics.lookUp(topic, (found) =>
+      settle(index, found.ok ? [{ topic, leaders: found.value.partitions.map(leaderOf) }] : []),
+    );
+  });
+}

@@ -1,0 +1,137 @@
+/** Internal request API for describing and changing the cluster. A node id of -1 means that there is no such node. */
+import type { Fault } from '../model/faults.ts';
+import type { NodeId, PartitionId, TopicId } from '../model/ids.ts';
+import type { ClusterNode, PartitionMove, StorageClass } from '../model/metadata/cluster.ts';
+import type { OperatorCommand } from '../model/metadata/cluster-commands.ts';
+
+// ---- status
+
+export interface NodeStatus extends Pick<ClusterNode, 'name' | 'rack' | 'version' | 'state' | 'alive'> {
+  readonly node: number;
+  /** As seen by the responding node. `alive` is the controller's opinion, which is stale without a quorum. */
+  readonly reachable: boolean;
+  readonly shards: number;
+  /** Numbers of partitions, including state logs. */
+  readonly leaders: number;
+  readonly replicas: number;
+}
+
+export interface PartitionGroupStatus {
+  readonly group: number;
+  readonly storage: StorageClass;
+  readonly leader: number;
+  readonly epoch: number;
+  /** The wanted replicas. They differ from `members` until a membership change has completed. */
+  readonly replicas: readonly number[];
+  readonly members: readonly number[];
+  readonly inSync: readonly number[];
+  readonly rebuilding: readonly number[];
+  readonly partitions: number;
+  readonly health: 'healthy' | 'under-replicated' | 'unavailable';
+}
+
+export interface MoveStatus {
+  /** Empty for a state log, whose id is then in `partition`. */
+  readonly topic: string;
+  readonly partition: number;
+  readonly from: readonly number[];
+  readonly to: readonly number[];
+  readonly phase: PartitionMove['phase'] | 'planned';
+  /** The fraction of the log's offsets that the slowest destination has stored. */
+  readonly copied: number;
+}
+
+export interface QuorumReport {
+  readonly controller: number;
+  readonly term: number;
+  /** Index of the last committed entry of the metadata log. */
+  readonly committed: number;
+  readonly at: number;
+  readonly nodes: readonly { readonly node: number; readonly voter: boolean; readonly applied: number }[];
+}
+
+export interface ClusterStatus {
+  readonly cluster: string;
+  /** The responding node. */
+  readonly node: number;
+  /** Empty on a standalone node. */
+  readonly nodes: readonly NodeStatus[];
+  readonly groups: readonly PartitionGroupStatus[];
+  readonly moves: readonly MoveStatus[];
+  /** Absent if no controller responded. */
+  readonly quorum?: QuorumReport;
+}
+
+// ---- changes
+
+export type ClusterChange =
+  | Exclude<OperatorCommand, { readonly kind: 'move' | 'preferLeaders' }>
+  /** An empty list of replicas cancels the partition's move. */
+  | {
+      readonly kind: 'move';
+      readonly moves: readonly { readonly partition: PartitionId; readonly replicas: readonly NodeId[] }[];
+    }
+  | { readonly kind: 'preferLeaders'; readonly partitions: readonly PartitionId[] };
+
+// ---- supervision trees
+
+export interface ActorStatus {
+  readonly name: string;
+  /** Empty for an actor that its shard supervises. */
+  readonly parent: string;
+  readonly state: string;
+  /** What follows a crash. */
+  readonly directive: string;
+  readonly mailbox: number;
+  /** Crashes within the supervision window. */
+  readonly crashes: number;
+}
+
+export interface ShardTree {
+  readonly shard: number;
+  /** At most 100 actors of each kind, the most troubled first. */
+  readonly actors: readonly ActorStatus[];
+  readonly kinds: readonly { readonly kind: string; readonly count: number }[];
+  /** Set if the shard did not respond. */
+  readonly fault?: Fault;
+}
+
+export interface NodeTree {
+  readonly node: number;
+  readonly name: string;
+  readonly shards: readonly ShardTree[];
+}
+
+// ---- routes
+
+/** A node's native listener. */
+export interface NodeRoute {
+  readonly node: number;
+  readonly host: string;
+  readonly port: number;
+  readonly alive: boolean;
+}
+
+export interface RoutesReply {
+  readonly call: 'routes';
+  readonly cluster: string;
+  readonly version: number;
+  readonly nodes: readonly NodeRoute[];
+  /** The node cannot reach the controller, so its routes may be stale. */
+  readonly isolated: boolean;
+  /** The leader of each partition. Unknown topics are omitted. */
+  readonly topics: readonly { readonly topic: TopicId; readonly leaders: readonly number[] }[];
+}
+
+export type ClusterRequest =
+  | { readonly call: 'describeCluster' }
+  | { readonly call: 'changeCluster'; readonly change: ClusterChange }
+  | { readonly call: 'clusterTree' }
+  | { readonly call: 'routes'; readonly topics: readonly TopicId[] };
+
+export type ClusterReply =
+  | ({ readonly call: 'describeCluster' } & ClusterStatus)
+  /** `moves` is the plan of a rebalance. */
+  | { readonly call: 'changeCluster'; readonly moves: readonly MoveStatus[] }
+  | { readonly call: 'clusterTree'; readonly nodes: readonly NodeTree[] }
+  | RoutesReply;

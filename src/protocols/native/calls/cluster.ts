@@ -1,0 +1,177 @@
+/** describeCluster, changeCluster, clusterTree and routes. */
+import type { NodeId, PartitionId, TopicId } from '../../../model/ids.ts';
+import { NAMES_PER_REQUEST_MAX } from '../../../model/limits.ts';
+import { REPLICAS_MAX } from '../../../model/metadata/cluster.ts';
+import type { ReplicaReport } from '../../../model/metadata/replicas.ts';
+import type {
+  ActorStatus,
+  ClusterChange,
+  ClusterStatus,
+  MoveStatus,
+  NodeRoute,
+  NodeStatus,
+  NodeTree,
+  PartitionGroupStatus,
+  QuorumReport,
+  RoutesReply,
+  ShardTree,
+} from '../../cluster.ts';
+import { type Call, plain } from '../call.ts';
+import { nothing, parts } from '../common-shapes.ts';
+import {
+  amount,
+  anyString,
+  faultShape,
+  flag,
+  integer,
+  list,
+  natural,
+  oneOf,
+  optional,
+  type Shape,
+  struct,
+} from '../shape.ts';
+
+const many = <T>(item: Shape<T>) => list(item, Number.MAX_SAFE_INTEGER);
+const count = natural();
+const node = natural<NodeId>();
+const nodes = many(node);
+const nodeOrNone = integer(-1, Number.MAX_SAFE_INTEGER);
+const partition = natural<PartitionId>();
+
+export const replicaReport = struct<ReplicaReport>({
+  group: count,
+  leader: nodeOrNone,
+  epoch: natural(),
+  replicas: nodes,
+  inSync: nodes,
+  adding: nodes,
+  removing: nodes,
+  moving: flag,
+});
+
+export const nodeRoutes = many(struct<NodeRoute>({ node, host: anyString, port: integer(1, 65_535), alive: flag }));
+
+const nodeStatus = struct<NodeStatus>({
+  node,
+  name: anyString,
+  rack: anyString,
+  version: anyString,
+  state: oneOf('active', 'draining', 'removing', 'removed'),
+  alive: flag,
+  reachable: flag,
+  shards: count,
+  leaders: count,
+  replicas: count,
+});
+
+const groupStatus = struct<PartitionGroupStatus>({
+  group: count,
+  storage: oneOf('fsync', 'interval', 'memory'),
+  leader: nodeOrNone,
+  epoch: count,
+  replicas: nodes,
+  members: nodes,
+  inSync: nodes,
+  rebuilding: nodes,
+  partitions: count,
+  health: oneOf('healthy', 'under-replicated', 'unavailable'),
+});
+
+const moves = many(
+  struct<MoveStatus>({
+    topic: anyString,
+    partition: count,
+    from: nodes,
+    to: nodes,
+    phase: oneOf('planned', 'queued', 'copying', 'joint'),
+    copied: amount,
+  }),
+);
+
+const quorum = struct<QuorumReport>({
+  controller: node,
+  term: count,
+  committed: count,
+  at: amount,
+  nodes: many(struct({ node: count, voter: flag, applied: count })),
+});
+
+const describeCluster: Call<'describeCluster'> = {
+  kind: 30,
+  request: plain('describeCluster', nothing),
+  reply: plain(
+    'describeCluster',
+    struct<ClusterStatus>({
+      cluster: anyString,
+      node,
+      nodes: many(nodeStatus),
+      groups: many(groupStatus),
+      moves,
+      quorum: optional(quorum),
+    }),
+  ),
+};
+
+type Change<Kind> = Extract<ClusterChange, { readonly kind: Kind }>;
+const changes: { readonly [Kind in ClusterChange['kind']]: Shape<Change<Kind>> } = {
+  move: struct({ kind: oneOf('move'), moves: parts(struct({ partition, replicas: list(node, REPLICAS_MAX) })) }),
+  transfer: struct({ kind: oneOf('transfer'), partition, to: node }),
+  preferLeaders: struct({ kind: oneOf('preferLeaders'), partitions: parts(partition) }),
+  drain: struct<Change<'drain'>>({ kind: oneOf('drain'), node, cancel: optional(flag) }),
+  removeNode: struct<Change<'removeNode'>>({ kind: oneOf('removeNode'), node, replaceWith: optional(node) }),
+  rebalance: struct({ kind: oneOf('rebalance'), dryRun: flag }),
+  recover: struct({ kind: oneOf('recover'), group: count }),
+};
+const changeKind = oneOf(...(Object.keys(changes) as ClusterChange['kind'][]));
+const change: Shape<ClusterChange> = {
+  read(value, context) {
+    const kind = changeKind.read((value as { kind?: unknown } | null)?.kind, context);
+    return kind === undefined ? context.inside('kind') : changes[kind].read(value, context);
+  },
+};
+
+const changeCluster: Call<'changeCluster'> = {
+  kind: 31,
+  request: plain('changeCluster', struct<{ change: ClusterChange }>({ change })),
+  reply: plain('changeCluster', struct<{ moves: readonly MoveStatus[] }>({ moves })),
+};
+
+const actor = struct<ActorStatus>({
+  name: anyString,
+  parent: anyString,
+  state: anyString,
+  directive: anyString,
+  mailbox: count,
+  crashes: count,
+});
+const shardTree = struct<ShardTree>({
+  shard: count,
+  actors: many(actor),
+  kinds: many(struct({ kind: anyString, count })),
+  fault: optional(faultShape),
+});
+const nodeTree = struct<NodeTree>({ node, name: anyString, shards: many(shardTree) });
+
+const clusterTree: Call<'clusterTree'> = {
+  kind: 32,
+  request: plain('clusterTree', nothing),
+  reply: plain('clusterTree', struct<{ nodes: readonly NodeTree[] }>({ nodes: many(nodeTree) })),
+};
+
+const routes: Call<'routes'> = {
+  kind: 33,
+  request: plain('routes', struct<{ topics: readonly TopicId[] }>({ topics: list(natural(), NAMES_PER_REQUEST_MAX) })),
+  reply: plain(
+    'routes',
+    struct<Omit<RoutesReply, 'call'>>({
+      cluster: anyString,
+      version: count,
+      nodes: nodeRoutes,
+      isolated: flag,
+      topics: many(struct({ topic: natural(), leaders: many(nodeOrNone) })),
+    }),
+  ),
+};
+
+export const clusterCalls = { describeCluster, changeCluster, clusterTree, routes };
