@@ -11,6 +11,8 @@ const dependencies: Dependencies = {
   settingsInForce: async ({ settings, config }) => effectiveSettings(await loadSettings(settings, process.env, config)),
   // Broker modules are imported lazily, so that client commands start quickly.
   holderOf: async (folder) => (await import('../runtime/disk/lock.ts')).lockHolder(folder),
+  runChaos: async (options) => (await import('./testing/chaos/run.ts')).runChaos(options),
+  recoverQuorum: async (folder, apply) => (await import('./cluster/recover-quorum.ts')).recoverQuorum(folder, apply),
   startNode: async ({ settings, config }) => {
     const checked = (await loadSettings(settings, process.env, config)).settings;
     const { runNode } = await import('./node.ts');

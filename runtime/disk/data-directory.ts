@@ -244,9 +244,9 @@ export function raiseFormat({ path, identity }: DataFolder): void {
     replaceFileDurably(path, IDENTITY_FILE, checkedText({ ...identity, format: FOLDER_FORMAT }, crc32));
 }
 
-export function replaceFileDurably(folder: string, name: string, text: string): void {
+export function replaceFileDurably(folder: string, name: string, content: string | Uint8Array): void {
   const path = join(folder, name);
-  fs.writeFileSync(`${path}.new`, text, { mode: FILE_MODE, flush: true });
+  fs.writeFileSync(`${path}.new`, content, { mode: FILE_MODE, flush: true });
   fs.renameSync(`${path}.new`, path);
   syncFolder(folder);
 }

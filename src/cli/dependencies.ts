@@ -2,7 +2,9 @@
  * Interfaces that the entry point injects into the CLI: node startup, settings and process I/O. The import rules do not
  * let the CLI import the broker itself.
  */
+
 import type { Readable, Writable } from 'node:stream';
+import type { ChaosOptions, ChaosReport } from '../model/chaos.ts';
 import type { ListenerStatus } from '../model/listeners.ts';
 
 /** A setting's description for `--help`. */
@@ -75,6 +77,15 @@ export interface Console {
   exit(code: number): void;
 }
 
+/** The metadata log of a stopped node, and the voters that an offline recovery excludes. */
+export interface QuorumRecovery {
+  readonly node: number;
+  readonly lastTerm: number;
+  readonly lastIndex: number;
+  readonly excluded: readonly number[];
+  readonly applied: boolean;
+}
+
 export interface Dependencies {
   readonly version: string;
   readonly settings: readonly SettingText[];
@@ -84,4 +95,6 @@ export interface Dependencies {
   holderOf(folder: string): Promise<{ readonly pid: number } | null | 'dead'>;
   /** @throws if the settings are invalid or the node cannot start. */
   startNode(flags: StartFlags): Promise<RunningNode>;
+  runChaos(options: ChaosOptions): Promise<ChaosReport>;
+  recoverQuorum(folder: string, apply: boolean): Promise<QuorumRecovery>;
 }

@@ -111,6 +111,7 @@ const commands: Readonly<Record<string, Load>> = {
   topic: async () => (await import('./commands/topic.ts')).topicCommand,
   group: async () => (await import('./commands/group.ts')).groupCommand,
   log: async () => (await import('./commands/log.ts')).logCommand,
+  chaos: async () => (await import('./commands/chaos.ts')).chaosCommand,
   status: async () => (await import('./commands/status.ts')).statusCommand,
   config: async () => (await import('./commands/config.ts')).configCommand,
 };

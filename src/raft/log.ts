@@ -7,7 +7,15 @@ export class RaftLog {
   voters: readonly ServerId[] = [];
   #entries: RaftEntry[] = [];
   #unwrittenFrom = Number.POSITIVE_INFINITY;
-  #isSnapshotUnwritten = false;
+  #isSnapshotUnwritten = true;
+
+  /** Replays the durable writes. The first {@link takeUnwritten} returns the whole log. */
+  constructor(writes: readonly RaftWrite[]) {
+    for (const { snapshot, firstIndex, entries } of writes) {
+      if (snapshot !== undefined) this.install(snapshot);
+      this.write(firstIndex, entries);
+    }
+  }
 
   get lastIndex(): number {
     return this.snapshot.index + this.#entries.length;

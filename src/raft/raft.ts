@@ -43,7 +43,7 @@ interface Progress {
 type Incoming<Kind> = RaftMessage & { readonly kind: Kind };
 
 export class Raft {
-  readonly log = new RaftLog();
+  readonly log: RaftLog;
   term = 0;
   commit = 0;
   leader: ServerId | null = null;
@@ -62,14 +62,11 @@ export class Raft {
   /** @param writes the durable state. The first {@link Ready} writes it again in full. */
   constructor(options: RaftOptions, writes: readonly RaftWrite[]) {
     this.#options = options;
-    this.log.install(this.log.snapshot);
-    for (const { term, vote, commit, snapshot, firstIndex, entries } of writes) {
-      if (snapshot !== undefined) this.log.install(snapshot);
-      this.log.write(firstIndex, entries);
-      this.term = term;
-      this.#vote = vote;
-      this.commit = commit;
-    }
+    this.log = new RaftLog(writes);
+    const { term, vote, commit } = writes.at(-1) ?? this.#written;
+    this.term = term;
+    this.#vote = vote;
+    this.commit = commit;
   }
 
   /** Creates a cluster with this server as its only voter and `data` as its initial state. */

@@ -1,4 +1,7 @@
 /** The exports of `callboard/testing`. */
+
+export type { ChaosOptions, ChaosReport, ChaosScenario } from '../model/chaos.ts';
+export { runChaos } from './chaos/run.ts';
 export { type ClusterOptions, startCluster, type TestCluster } from './cluster.ts';
 export { SIMULATED_FAULTS, type SimulatedFault } from './simulation/faults.ts';
 export { type ClusterSimulationOptions, type ClusterSimulationResult, simulateCluster } from './simulation/simulate.ts';

@@ -110,6 +110,8 @@ export function testDependencies(node: RunningNode = fakeNode(), started: unknow
       started.push(flags);
       return Promise.resolve(effective);
     },
+    runChaos: () => Promise.reject(new Error('not available in this test')),
+    recoverQuorum: () => Promise.reject(new Error('not available in this test')),
     holderOf: () => Promise.resolve(null),
     startNode: (flags) => {
       started.push(flags);

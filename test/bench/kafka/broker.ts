@@ -18,7 +18,7 @@ const POLL_MS = 5;
 /** Request timeout, so that a hung broker does not block the remaining series. */
 const RESPONSE_MS_MAX = 60_000;
 /** The defaults of kafka-run-class.sh and kafka-server-start.sh. */
-const JAVA_FLAGS = [
+export const JAVA_FLAGS = [
   '-Xms1G',
   '-Xmx1G',
   '-server',

@@ -127,6 +127,8 @@ async function run(
     settings: [],
     settingsInForce: () =>
       Promise.resolve([{ key: 'data', value: path, text: path, from: 'default', where: 'default' }]),
+    runChaos: () => Promise.reject(new Error('not available in this test')),
+    recoverQuorum: () => Promise.reject(new Error('not available in this test')),
     holderOf: () => Promise.resolve(holder),
     startNode: () => Promise.reject(new Error('the log commands must not start a node')),
   };

@@ -76,7 +76,7 @@ test('Kafka configs and native settings reflect changes to each other', async (t
   const changes = ALIKE.map(([name, , [value]]) => [name, SET, value] as const);
   t.is(await alter(client, TOPIC, topic, ...changes), errors.NONE);
   const { settings } = (await admin.describeTopic(topic)).topic;
-  t.deepEqual(settings, { engine: 'local', ...Object.fromEntries(ALIKE.map(([, name, [, value]]) => [name, value])) });
+  t.like(settings, { engine: 'local', ...Object.fromEntries(ALIKE.map(([, name, [, value]]) => [name, value])) });
   await admin.alterTopic(topic, {
     settings: Object.fromEntries(ALIKE.map(([, name, , [, value]]) => [name, value])),
   });

@@ -1,0 +1,115 @@
+/** `callboard cluster local`: runs a cluster of ordinary nodes on this machine, for trying things out. */
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { join } from 'node:path';
+import { createInterface } from 'node:readline';
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { Command } from 'commander';
+import { type CommandContext, command, globalsOf, print } from '../command.ts';
+import { CommandError, EXIT, usage } from '../exit.ts';
+import { parseCount } from '../parse.ts';
+
+const NODES_MAX = 7;
+/** Long enough to see the cluster work without the node. */
+const RESTART_MS = 10_000;
+
+interface LocalNode {
+  readonly node: number;
+  readonly ports: Readonly<Record<'native' | 'cluster' | 'kafka' | 'admin', number>>;
+  pid?: number | undefined;
+}
+
+export function localClusterCommand(context: CommandContext): Command {
+  return command(
+    'local',
+    'Run a cluster on this machine until Ctrl-C. A node that you kill restarts after 10 seconds.',
+    ['callboard cluster local', 'callboard cluster local --nodes 5 -- --cluster-nats nats://127.0.0.1:4222'],
+  )
+    .argument('[flags...]', 'flags of "callboard start" for every node')
+    .option('--nodes <count>', `1 to ${NODES_MAX}`, '3')
+    .option('--data <folder>', "parent of the nodes' data folders", './data-cluster')
+    .option('--port-offset <number>', 'added to every port', '0')
+    .action(async (extra: string[], flags: Record<'nodes' | 'data' | 'portOffset', string>, self: Command) => {
+      const length = parseCount(flags.nodes, 1, 'node count');
+      const offset = parseCount(flags.portOffset, 0, 'port offset');
+      if (length > NODES_MAX) throw usage(`--nodes is ${length}; expected 1 to ${NODES_MAX}`);
+      const nodes = Array.from({ length }, (_, index): LocalNode => {
+        const native = offset + 7625 + 100 * index;
+        return {
+          node: index + 1,
+          ports: { native, cluster: native + 1, kafka: offset + 9092 + index, admin: offset + 7680 + index },
+        };
+      });
+      const common = [
+        '--cluster-join',
+        nodes.map(({ ports }) => `127.0.0.1:${ports.cluster}`).join(),
+        '--shards=1',
+        '--log-level=warn',
+        '--log-format=pretty',
+      ];
+      await runNodes(context, nodes, globalsOf(self, context).json, ({ node, ports }) => [
+        ...Object.entries(ports).map(([name, port]) => `--${name}-port=${port}`),
+        `--data=${join(flags.data, `node-${node}`)}`,
+        `--cluster-advertised=127.0.0.1:${ports.cluster}`,
+        ...common,
+        ...extra,
+      ]);
+    });
+}
+
+async function runNodes(
+  context: CommandContext,
+  nodes: LocalNode[],
+  json: boolean,
+  flagsOf: (node: LocalNode) => string[],
+): Promise<void> {
+  const failed = new AbortController();
+  const signal = AbortSignal.any([context.signal, failed.signal]);
+  const supervise = async (node: LocalNode): Promise<void> => {
+    const log = (line: string): void => void context.console.errors.write(`node ${node.node}: ${line}\n`);
+    while (!signal.aborted) {
+      // Detached, so that Ctrl-C reaches a node only once, from here. A second signal would make it exit uncleanly.
+      const child = spawn(process.execPath, [process.argv[1] as string, 'start', ...flagsOf(node)], {
+        detached: true,
+        stdio: ['ignore', 'ignore', 'pipe'],
+      });
+      const stop = (): void => void child.kill('SIGTERM');
+      if (node.pid !== undefined) log(`restarted as process ${child.pid}`);
+      node.pid = child.pid;
+      signal.addEventListener('abort', stop);
+      createInterface({ input: child.stderr }).on('line', log);
+      const [code] = await once(child, 'close');
+      signal.removeEventListener('abort', stop);
+      if (code) failed.abort(new CommandError(EXIT.failed, `node ${node.node} exited with status ${code}`));
+      if (!signal.aborted) log(`ended; restarting in ${RESTART_MS / 1_000} s`);
+      await Promise.allSettled([sleep(RESTART_MS, undefined, { signal })]);
+    }
+  };
+  process.once('SIGHUP', () => failed.abort(new CommandError(EXIT.interrupted, 'the terminal was closed')));
+  const ended = Promise.all(nodes.map(supervise));
+  const isReady = ({ ports }: LocalNode): Promise<boolean> =>
+    fetch(`http://127.0.0.1:${ports.admin}/health/ready`, { signal }).then(
+      ({ ok }) => ok,
+      () => false,
+    );
+  for (const node of nodes) while (!signal.aborted && !(await isReady(node))) await sleep(100);
+  if (!signal.aborted) print(context, json, { nodes }, () => banner(nodes));
+  await ended;
+  failed.signal.throwIfAborted();
+}
+
+function banner(nodes: readonly LocalNode[]): string {
+  const rows = nodes.map(
+    ({ node, pid, ports }) =>
+      `  node ${node}  process ${pid}  native 127.0.0.1:${ports.native}  Kafka 127.0.0.1:${ports.kafka}  http://127.0.0.1:${ports.admin}`,
+  );
+  return `The cluster is ready.
+${rows.join('\n')}
+
+Try in another terminal:
+  export CALLBOARD_SERVER=${nodes.map(({ ports }) => `127.0.0.1:${ports.native}`).join()}
+  npx callboard pub orders hello
+  kill -9 ${nodes[0]?.pid}
+  npx callboard sub orders --from beginning --count 1
+  npx callboard cluster status`;
+}

@@ -1,0 +1,60 @@
+/** The options and the report of a chaos run, shared by the harness and the CLI. */
+
+export const CHAOS_SCENARIOS = ['kill-leader', 'partition', 'pause', 'slow-disk', 'restart'] as const;
+export type ChaosScenario = (typeof CHAOS_SCENARIOS)[number];
+
+export interface ChaosOptions {
+  /** Injected in turn, each on the leader of a random partition. Default: all. */
+  readonly scenarios?: readonly ChaosScenario[];
+  /** Default: 60,000. The run continues until each scenario has been injected once. */
+  readonly durationMs?: number;
+  /** Determines the targets and lengths of the faults. Default: random. */
+  readonly seed?: number;
+  /** 3 to 9. Default: 3. */
+  readonly nodes?: number;
+  /** Messages per second that the harness produces. Default: 200. */
+  readonly rate?: number;
+  /** Default: `chaos`. */
+  readonly topic?: string;
+  /** The run fails if an acknowledgement takes longer. Default: 15,000. */
+  readonly unavailableMsMax?: number;
+  /** The command line of a program to test in place of the built-in consumer. */
+  readonly program?: readonly string[];
+  /** Fail if the consumer processes a message twice. */
+  readonly exactlyOnce?: boolean;
+  /** Fail if the program processes a partition out of order. Always checked for the built-in consumer. */
+  readonly ordered?: boolean;
+  readonly onProgress?: (line: string) => void;
+  readonly signal?: AbortSignal;
+}
+
+export interface ChaosFault {
+  readonly kind: ChaosScenario | 'kill-program';
+  readonly node: number | null;
+  /** Since the start of the load. */
+  readonly fromMs: number;
+  readonly toMs: number;
+}
+
+export interface ChaosReport {
+  readonly passed: boolean;
+  readonly failures: readonly string[];
+  readonly seed: number;
+  readonly acknowledged: number;
+  readonly processed: number;
+  /** Acknowledged messages that the log lacks, holds twice or holds out of order. */
+  readonly log: ChaosAnomalies;
+  /** The same for what the consumer processed. Redeliveries count as duplicated. */
+  readonly consumer: ChaosAnomalies;
+  /** The longest wait for an acknowledgement. */
+  readonly unavailableMs: number;
+  readonly faults: readonly ChaosFault[];
+  /** One entry per second. */
+  readonly timeline: readonly { readonly acknowledged: number; readonly processed: number }[];
+}
+
+export interface ChaosAnomalies {
+  readonly lost: number;
+  readonly duplicated: number;
+  readonly reordered: number;
+}

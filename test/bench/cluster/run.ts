@@ -1,0 +1,112 @@
+/**
+ * `npm run bench:cluster -- [--rounds 3] [--records 300000] [--only embedded,nats-server,kafka]` compares three
+ * replicas with Kafka's. It needs nats-server, Python with confluent-kafka, and the tools of `bench:kafka`.
+ */
+import { execFile } from 'node:child_process';
+import { homedir } from 'node:os';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { parseArgs, promisify } from 'node:util';
+import kafkajs from 'kafkajs';
+import { install } from '../kafka/tools.ts';
+import { short, showSpread, spread, table } from '../stats.ts';
+import { cpuSecondsOf, memoryMib } from '../usage.ts';
+import { type BenchCluster, callboard, kafka } from './clusters.ts';
+
+const IDLE_SECONDS = 10;
+const { values } = parseArgs({
+  options: {
+    rounds: { type: 'string', default: '3' },
+    records: { type: 'string', default: '300000' },
+    only: { type: 'string', default: 'embedded,nats-server,kafka' },
+  },
+});
+const tools = install(join(homedir(), '.cache', 'callboard-bench'), console.error);
+const execute = promisify(execFile);
+const cpuOf = (pids: number[]) => pids.reduce((sum, pid) => sum + cpuSecondsOf(pid), 0);
+
+async function createTopic({ brokers }: BenchCluster, topic: string, numPartitions: number) {
+  const admin = new kafkajs.Kafka({ brokers, logLevel: 0, retry: { retries: 200, maxRetryTime: 500 } }).admin();
+  await admin.connect();
+  while ((await admin.describeCluster()).brokers.length < 3) await sleep(200);
+  const configEntries = [{ name: 'min.insync.replicas', value: '2' }];
+  await admin.createTopics({
+    topics: [{ topic, numPartitions, replicationFactor: 3, configEntries }],
+    waitForLeaders: false,
+    timeout: 30_000,
+  });
+  await admin.disconnect();
+}
+
+async function produce(cluster: BenchCluster) {
+  const before = cpuOf(cluster.pids());
+  const load = ['-P', '-b', cluster.brokers.join(), '-t', 'load', '-s', '1024', '-a', '-1', '-q', '-X', 'linger.ms=5'];
+  const { stdout, stderr } = await execute(tools.performance, [...load, '-c', values.records]);
+  const rate = new RegExp(`${values.records} delivered .*, 0 failed\\) in \\d+ms: (\\d+) msgs/s`).exec(stdout)?.[1];
+  if (rate === undefined) throw new Error(`${cluster.name}: ${stdout}${stderr}`);
+  // A majority acknowledges, so the third replica may still be copying. That work counts too.
+  let used = cpuOf(cluster.pids());
+  for (let waits = 0, previous = 0; waits < 10 && used - previous > 0.2; waits++) {
+    await sleep(500);
+    [previous, used] = [used, cpuOf(cluster.pids())];
+  }
+  return { mibPerSecond: Number(rate) / 1024, cpuPerGb: (used - before) / (Number(values.records) * 1024e-9) };
+}
+
+async function ackGaps(cluster: BenchCluster) {
+  await createTopic(cluster, 'gap', 1);
+  const gaps: number[] = [];
+  while (gaps.length < (cluster.restart ? Number(values.rounds) : 1)) {
+    const args = [
+      join(import.meta.dirname, 'ack_gap.py'),
+      cluster.brokers.join(),
+      'gap',
+      ...cluster.pids().map(String),
+    ];
+    const [leader = 0, gap = 0] = (await execute('python3', args)).stdout.split(' ').map(Number);
+    gaps.push(gap);
+    await cluster.restart?.(leader);
+  }
+  return gaps;
+}
+
+async function idle(transport: string) {
+  const cluster = await callboard(transport);
+  try {
+    await createTopic(cluster, 'idle', 10_000);
+    await sleep(IDLE_SECONDS * 1_000);
+    const pids = cluster.pids().slice(0, 3);
+    const before = cpuOf(pids);
+    await sleep(IDLE_SECONDS * 1_000);
+    const percent = (100 * (cpuOf(pids) - before)) / 3 / IDLE_SECONDS;
+    return [cluster.name, short(percent), short(Math.max(...pids.map((pid) => memoryMib(pid, 'VmRSS'))))];
+  } finally {
+    await cluster.stop();
+  }
+}
+
+const names = values.only.split(',');
+const entries: { cluster: BenchCluster; runs: Awaited<ReturnType<typeof produce>>[] }[] = [];
+try {
+  for (const name of names)
+    entries.push({ cluster: await (name === 'kafka' ? kafka(tools) : callboard(name)), runs: [] });
+  for (const { cluster } of entries) await createTopic(cluster, 'load', 6);
+  for (let round = 0; round <= Number(values.rounds); round++) {
+    for (const { cluster, runs } of entries) {
+      const result = await produce(cluster);
+      console.error(`${round === 0 ? 'warm-up' : `round ${round}`}: ${cluster.name} ${JSON.stringify(result)}`);
+      if (round > 0) runs.push(result);
+    }
+  }
+  const rows: string[][] = [];
+  for (const { cluster, runs } of entries.toReversed()) {
+    const columns = [runs.map((run) => run.mibPerSecond), runs.map((run) => run.cpuPerGb), await ackGaps(cluster)];
+    rows.unshift([cluster.name, ...columns.map((column) => showSpread(spread(column)))]);
+    await cluster.stop();
+  }
+  console.log(table(['Three replicas', 'MiB/s', 'Server CPU s/GB', 'Ack gap, ms'], rows));
+} finally {
+  await Promise.all(entries.map(({ cluster }) => cluster.stop()));
+}
+const idleRows = await Promise.all(names.filter((name) => name !== 'kafka').map(idle));
+console.log(`\n${table(['10,000 idle partitions', '% of a core per node', 'Largest node, MiB'], idleRows)}`);
