@@ -59,6 +59,7 @@ export function makeMetadataCache(context: Context<Inbox>, _key: string, init: u
 class MetadataCache implements Actor<Inbox> {
   readonly #context: Context<Inbox>;
   readonly #autoCreate: boolean;
+  readonly #metadata: ShardMetadata;
   readonly #copy: MetadataCopy;
   readonly #shared: SharedMetadataUpdater;
   readonly #subscribers: Subscribers;
@@ -76,11 +77,8 @@ class MetadataCache implements Actor<Inbox> {
   constructor(context: Context<Inbox>, init: MetadataCacheInit) {
     this.#context = context;
     this.#autoCreate = init.autoCreate;
-    this.#shared = new SharedMetadataUpdater(
-      context,
-      init.metadata ?? new ShardMetadata(context.node),
-      init.cluster?.seeds ?? [],
-    );
+    this.#metadata = init.metadata ?? new ShardMetadata(context.node);
+    this.#shared = new SharedMetadataUpdater(context, this.#metadata, init.cluster?.seeds ?? []);
     this.#copy = new MetadataCopy(context.shard, context.shards);
     this.#subscribers = new Subscribers(context, (subscriber) => ({ type: 'wake', what: 'subscriber', subscriber }));
     this.#subscribe();
@@ -287,6 +285,7 @@ class MetadataCache implements Actor<Inbox> {
     }
     this.#context.reply(from, { type: 'applied', version: message.version });
     if (before) return;
+    this.#metadata.topicName = (topic) => this.#copy.find(topic)?.name;
     this.#context.log.debug({ topics: this.#copy.size }, 'metadata cache loaded');
     for (const [partition, address] of [...this.#partitions]) this.#registerPartition(partition, address);
     for (const early of this.#queued.splice(0)) this.#serve(early.message, early.from);

@@ -28,6 +28,7 @@ import { planMemory } from './memory.ts';
 import { parseHostPort } from './model/host-port.ts';
 import { type Epoch, id, type NodeId, type Timestamp } from './model/ids.ts';
 import { type ListenerStatus, openListeners } from './model/listeners.ts';
+import { NodeSecurity } from './security/node-security.ts';
 import { isClustered } from './settings/cluster.ts';
 import { hasOutsideListener, type Settings } from './settings.ts';
 import type { ShardPlan } from './shard.ts';
@@ -124,6 +125,7 @@ export async function runNode(settings: Settings, options: RunOptions = {}): Pro
     logger,
     failed,
   });
+  const security = new NodeSecurity(settings, system, logger);
   try {
     const folder = await openFolder(
       settings.data,
@@ -136,7 +138,7 @@ export async function runNode(settings: Settings, options: RunOptions = {}): Pro
       await system.stop(0);
       failed(error);
     });
-    const node = await runIn(folder, settings, system, failure).catch(async (error: unknown) => {
+    const node = await runIn(folder, settings, system, security, failure).catch(async (error: unknown) => {
       await system.stop(STOP_MS_MAX);
       await folder.release();
       throw error;
@@ -147,6 +149,7 @@ export async function runNode(settings: Settings, options: RunOptions = {}): Pro
     return node;
   } catch (error) {
     await system.stop(STOP_MS_MAX);
+    await security.close();
     throw error;
   }
 }
@@ -185,6 +188,7 @@ async function runIn(
   folder: DataFolder,
   settings: Settings,
   system: System,
+  security: NodeSecurity,
   failure: Promise<Error>,
 ): Promise<RunningNode> {
   if (!isClustered(settings) && existsSync(join(folder.path, CLUSTER_FILE)))
@@ -193,12 +197,17 @@ async function runIn(
   const cluster = isClustered(settings)
     ? (await import('./cluster/plan.ts')).planCluster(settings, folder, ports)
     : undefined;
-  const plan = { ...(await planOf(folder, settings, listeners)), clustering: cluster?.plan };
-  const admin = await serve(plan, system, failure);
+  const plan = {
+    ...(await planOf(folder, settings, listeners)),
+    clustering: cluster?.plan,
+    securityChannel: security.channel,
+  };
+  const admin = await serve(plan, system, security, failure);
   cluster?.folder.clearCrashOnce(() => hasJoined(system));
   const { promise: stopped, resolve: stoppedInOrder } = deferred<Error | null>();
   const ended = Promise.race([failure, stopped]).then(async (error) => {
     await admin.close();
+    await security.close();
     cluster?.folder.close(error === null);
     await folder.release();
     return error;
@@ -224,8 +233,9 @@ async function runIn(
 }
 
 /** Starts the shards before the admin server, so that loading it does not compete with them for CPU. */
-async function serve(plan: ShardPlan, system: System, failure: Promise<Error>): Promise<Admin> {
+async function serve(plan: ShardPlan, system: System, security: NodeSecurity, failure: Promise<Error>): Promise<Admin> {
   await system.start(plan);
+  await security.start();
   const admin = await serveAdmin(system, plan);
   try {
     await untilReady(system, listenersOf(plan), failure);

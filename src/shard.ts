@@ -25,6 +25,7 @@ import type { Epoch, Timestamp } from './model/ids.ts';
 import { type ListenerName, type ListenerStatus, openListeners } from './model/listeners.ts';
 import { ShardMetadata } from './model/metadata/shared-metadata.ts';
 import { protocolLoaders } from './protocol-loaders.ts';
+import { shardSecurity } from './security/shard-security.ts';
 import { groupBoundsOf, type Settings, topicDefaults } from './settings.ts';
 
 /** Startup parameters that the main thread posts to every shard. */
@@ -36,6 +37,8 @@ export interface ShardPlan {
   readonly clustering?: ClusterPlan | undefined;
   /** Added by each shard of a cluster node; see `NodeRegistration.shardTokens`. */
   readonly shardToken?: string;
+  /** See `NodeSecurity.channel`. Absent in the simulator, which has no main thread. */
+  readonly securityChannel?: string;
   readonly startedAt: Timestamp;
   /** Leader epoch of in-memory partitions. It increases on every start, because they restart empty. */
   readonly memoryEpoch: Epoch;
@@ -53,7 +56,7 @@ export interface ShardPlan {
 /** An empty host advertises the address that the client connected to. */
 const advertised = (text: string): HostPort => parseHostPort(text) ?? { host: '' };
 
-export const compose: Compose = (init, { node, shards, arenas, borrow }): Composition => {
+export const compose: Compose = (init, { node, shard, shards, arenas, borrow }): Composition => {
   const plan = init as ShardPlan;
   const crc32c = crcInArenas(plainCrc32c, arenas, borrow);
   const { settings } = plan;
@@ -73,6 +76,9 @@ export const compose: Compose = (init, { node, shards, arenas, borrow }): Compos
   const listeners: NodeInit['listeners'] = Object.fromEntries(
     openListeners(plan.listeners).map(({ name, host, port }) => [name, { host, port, shared }]),
   );
+  const security = plan.securityChannel
+    ? shardSecurity(settings, metadata, `${plan.securityChannel}.${shard}`)
+    : undefined;
   const nodeInit: NodeInit = {
     metadata,
     codec: { encode: encodeValue, decode: decodeValue, crc32c },
@@ -113,7 +119,7 @@ export const compose: Compose = (init, { node, shards, arenas, borrow }): Compos
     batchBytesLimit: batchLimitOf(plan.arenaBytes),
     frameBudgetBytes: frameBudgetOf(plan.arenaBytes),
     fields: fieldsCodec,
-    requests: { crc32c, facts, metadata, heapBudget: new HeapBudget(plan.heapBudgetBytes) },
+    requests: { crc32c, security, facts, metadata, heapBudget: new HeapBudget(plan.heapBudgetBytes) },
   };
   return { tree: nodeTree(() => accepting, Object.keys(listeners) as ListenerName[]), init: nodeInit };
 };

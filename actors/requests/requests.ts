@@ -8,6 +8,7 @@ import type { Crc32c } from '../../src/model/crc.ts';
 import { fault } from '../../src/model/faults.ts';
 import type { FetchRequest, ProduceRequest, Reply, Request } from '../../src/protocols/request.ts';
 import type { CatalogResponse } from '../catalog/contract.ts';
+import type { ConnectionSecurity } from '../connection/security.ts';
 import type { CoordinatorResponse } from '../coordinator/contract.ts';
 import type { HeapBudget } from '../heap-budget.ts';
 import { metadataOf, type WithMetadata } from '../leaders.ts';
@@ -41,6 +42,8 @@ import { transactionCall } from './transactions.ts';
 
 /** Dependencies shared by all connections of a shard. */
 export interface RequestServices extends WithMetadata {
+  /** Absent in the simulator. */
+  readonly security?: ConnectionSecurity | undefined;
   readonly crc32c: Crc32c;
   readonly facts: NodeFacts;
   readonly heapBudget: HeapBudget;

@@ -18,6 +18,19 @@ const kinds = {
   INVALID_REQUEST: { retryable: false, hint: 'Correct the named field.' },
   HELLO_REQUIRED: { retryable: false, hint: 'Send hello as the first request on every connection.' },
   TOO_MANY_REQUESTS: { retryable: true, hint: 'Wait for responses before sending more requests on this connection.' },
+  // access
+  AUTHENTICATION_REQUIRED: { retryable: false, hint: 'Log in with a password, a token or a client certificate.' },
+  AUTHENTICATION_FAILED: { retryable: false, hint: 'Check the credentials and the mechanism.' },
+  BANNED: { retryable: false, hint: 'Ask an administrator to lift the ban.' },
+  TOPIC_DENIED: { retryable: false, hint: 'Ask an administrator for access to the topic; see "callboard acl".' },
+  GROUP_DENIED: { retryable: false, hint: 'Ask an administrator for the right: "callboard acl allow --type group".' },
+  TRANSACTION_DENIED: {
+    retryable: false,
+    hint: 'Ask an administrator for the right: "callboard acl allow --type transaction".',
+  },
+  ACCESS_DENIED: { retryable: false, hint: 'Ask an administrator for the right; see "callboard acl".' },
+  UNKNOWN_USER: { retryable: false, hint: 'List the users to check the name.' },
+  USER_EXISTS: { retryable: false, hint: 'Choose another name, or alter the existing user.' },
   // names
   INVALID_NAME: {
     retryable: false,

@@ -1,6 +1,6 @@
 /** The part of the metadata that actors read synchronously: the cluster state and the documents. */
 import { type Fault, fault } from '../faults.ts';
-import type { NodeId, PartitionId } from '../ids.ts';
+import type { NodeId, PartitionId, TopicId } from '../ids.ts';
 import { type ClusterRecord, ClusterState } from './cluster.ts';
 import { Documents, type DocumentsRecord } from './documents.ts';
 
@@ -38,6 +38,8 @@ export class ShardMetadata extends SharedMetadata {
   readonly shardToken: string | null;
   /** False until the first copy has arrived; documents appear to be missing until then. */
   loaded = false;
+  /** Returns undefined if the topic does not exist. Supplied by the metadata cache. */
+  topicName: (topic: string | TopicId) => string | undefined = () => undefined;
 
   constructor(node: NodeId, shardToken: string | null = null) {
     super();

@@ -1,0 +1,36 @@
+/** The security services that a connection needs beyond the hooks that all protocols use. */
+import type { Policy } from '../../src/access/policy.ts';
+import type { Origin, Principal, SaslMechanism, Security } from '../../src/model/access.ts';
+import type { Result } from '../../src/model/faults.ts';
+import type { TopicId } from '../../src/model/ids.ts';
+import type { AccessReply, AccessRequest } from '../../src/protocols/access.ts';
+
+export interface SaslInput {
+  readonly mechanism: SaslMechanism;
+  readonly message: string;
+  /** The state from the previous step of this exchange. It never leaves the node. */
+  readonly state?: unknown;
+}
+
+export interface SaslOutput {
+  readonly message: string;
+  readonly state?: unknown;
+  /** Present once the exchange is complete. */
+  readonly principal?: Principal;
+}
+
+export interface ConnectionSecurity extends Security {
+  /** Null until the shard has received its metadata. */
+  readonly policy: Policy | null;
+  readonly audits: boolean;
+  readonly autoCreatesTopics: boolean;
+  /** Calls `done` once there is a policy, or after a timeout. */
+  whenLoaded(done: () => void): void;
+  /** Returns undefined if the topic does not exist. */
+  topicName(topic: string | TopicId): string | undefined;
+  mechanisms(origin: Origin): SaslMechanism[];
+  /** The identity of a connection before any login: anonymous, that of its certificate, or none. */
+  identify(origin: Origin): Principal | null;
+  sasl(input: SaslInput, origin: Origin, done: (result: Result<SaslOutput>) => void): void;
+  execute(request: AccessRequest, caller: Principal & Origin, done: (result: Result<AccessReply>) => void): void;
+}

@@ -1,0 +1,160 @@
+/** Identities, rights and the security hooks that every protocol calls. */
+import { type Fault, ok, type Result } from './faults.ts';
+
+/** Largest frame that a client may send before it has logged in. */
+export const LOGIN_FRAME_BYTES_MAX = 32 * 1024;
+
+export const SCRAM_MECHANISMS = ['SCRAM-SHA-256', 'SCRAM-SHA-512'] as const;
+export type ScramMechanism = (typeof SCRAM_MECHANISMS)[number];
+export const SASL_MECHANISMS = ['PLAIN', ...SCRAM_MECHANISMS, 'OAUTHBEARER'] as const;
+export type SaslMechanism = (typeof SASL_MECHANISMS)[number];
+
+export const ACTIONS = [
+  'read',
+  'write',
+  'create',
+  'delete',
+  'alter',
+  'describe',
+  'clusterAction',
+  'describeConfigs',
+  'alterConfigs',
+  'idempotentWrite',
+] as const;
+export type Action = (typeof ACTIONS)[number];
+
+export const RESOURCE_TYPES = [
+  'topic',
+  'group',
+  'transaction',
+  'queue',
+  'mqtt',
+  'mqttClient',
+  'exchange',
+  'cluster',
+] as const;
+export type ResourceType = (typeof RESOURCE_TYPES)[number];
+
+export interface Resource {
+  readonly type: ResourceType;
+  readonly name: string;
+}
+
+export const CLUSTER: Resource = { type: 'cluster', name: 'cluster' };
+
+/** Allows or denies one action. A matching `deny` rule overrides every `allow` rule. */
+export interface AclRule {
+  readonly effect: 'allow' | 'deny';
+  /** A user name, or `*` for every authenticated user. */
+  readonly user: string;
+  /** An IP address, a CIDR range, or `*`. */
+  readonly address: string;
+  readonly action: Action | 'all';
+  readonly type: ResourceType;
+  /** A resource name, or `*` for all. For `mqtt`, a topic filter in which `%u` stands for the user. */
+  readonly name: string;
+  /** The rule covers every name that starts with `name`. */
+  readonly prefix: boolean;
+}
+
+export interface Ban {
+  readonly type: 'address' | 'user';
+  /** An IP address, a CIDR range or a user name. */
+  readonly name: string;
+  /** End of the ban in Unix ms. If absent, the ban is permanent. */
+  readonly until?: number;
+}
+
+export const TOPIC_MODES = ['read-write', 'read-only', 'write-only'] as const;
+export type TopicMode = (typeof TOPIC_MODES)[number];
+
+/** An authenticated identity. Plain data without secrets. */
+export interface Principal {
+  readonly user: string;
+  /** The client's IP address. */
+  readonly address: string;
+  /** The account's stamp at login. Absent if a certificate, token or plugin vouched for the user. */
+  readonly stamp?: string;
+  /** When the login expires, in Unix ms. */
+  readonly expiresAt?: number;
+  /** One of the node's own services, which has every right. */
+  readonly internal?: true;
+}
+
+export const ANONYMOUS = 'ANONYMOUS';
+
+/** Where a login comes from. */
+export interface Origin {
+  readonly address: string;
+  readonly encrypted: boolean;
+  /** Common name of a verified client certificate. */
+  readonly certificate?: string | undefined;
+}
+
+/** @param socket has `remote` in the form `address:port`. */
+export function originOf(socket: { readonly remote: string } & Partial<Omit<Origin, 'address'>>): Origin {
+  const address = socket.remote.replace(/^\[|\]?:\d+$/g, '');
+  return { address, encrypted: socket.encrypted === true, certificate: socket.certificate };
+}
+
+/** Whether a secret sent over this connection is hidden from the network. */
+export const isConfidential = ({ address, encrypted }: Origin): boolean =>
+  encrypted || /^((::ffff:)?127(\.\d+){3}|::1|localhost)$/.test(address);
+
+export type Credentials =
+  | { readonly type: 'password'; readonly user: string; readonly password: string }
+  | { readonly type: 'token'; readonly token: string }
+  /** RocketMQ: the HMAC-SHA1 of `content` under the account's signing key, in base64 or hex. */
+  | { readonly type: 'signature'; readonly user: string; readonly content: Uint8Array; readonly signature: string }
+  /** Only a client certificate can identify this client. */
+  | { readonly type: 'none' };
+
+export interface AuditEvent {
+  readonly operation: string;
+  readonly resource: { readonly type: string; readonly name: string };
+  /** JSON data. Members named like passwords, tokens or secrets are hidden. */
+  readonly details?: unknown;
+  /** The fault code, if the operation was denied or failed. */
+  readonly error?: string | undefined;
+}
+
+export interface Authorizer {
+  /** Whether clients must log in. */
+  readonly enabled: boolean;
+  /** Changes whenever accounts, rules, bans or topic modes do. */
+  readonly version: number;
+  /** Returns null if the action is allowed now. Includes the check of {@link revoked}. */
+  authorize(principal: Principal, action: Action, resource: Resource): Fault | null;
+  /** Returns the reason if the login has expired, its credentials have changed, or it is banned. */
+  revoked(principal: Principal): Fault | null;
+  audit(principal: Principal, event: AuditEvent): void;
+}
+
+/** The hooks for actors. */
+export interface Security extends Authorizer {
+  /** Calls `done` exactly once, possibly synchronously. Use it with `context.when`. */
+  authenticate(credentials: Credentials, origin: Origin, done: (result: Result<Principal>) => void): void;
+}
+
+/** Checks credentials against an external system. Null leaves them to the next authenticator; an exception denies. */
+export type Authenticator = (
+  credentials: Credentials,
+  origin: Origin,
+) => Promise<{ readonly user: string; readonly expiresAt?: number } | null>;
+
+/** The hooks for async code on the main thread. */
+export interface ServiceSecurity extends Authorizer {
+  authenticate(credentials: Credentials, origin: Origin): Promise<Result<Principal>>;
+  /** Returns a function that removes the authenticator. */
+  addAuthenticator(authenticator: Authenticator): () => void;
+}
+
+/** For actors that run without a main thread, as in the simulator. */
+export const NO_SECURITY: Security = {
+  enabled: false,
+  version: 0,
+  authenticate: (_credentials, { address }, done) => done(ok({ user: ANONYMOUS, address })),
+  authorize: () => null,
+  revoked: () => null,
+  audit: () => {},
+};

@@ -1,0 +1,144 @@
+/** The rights that each internal request needs. The type demands a row for every call, so none is allowed by default. */
+import { type Action, CLUSTER, type ResourceType } from '../model/access.ts';
+import type { TopicId } from '../model/ids.ts';
+import type { CallName, Reply, Request } from './request.ts';
+
+export interface Need {
+  readonly action: Action;
+  readonly type: ResourceType;
+  /** A topic may be given by id. */
+  readonly name: string | TopicId;
+}
+
+/** The names of a request's lists of partitions. */
+type PartitionList<Q> = {
+  [K in keyof Q]-?: NonNullable<Q[K]> extends readonly { readonly topic: TopicId }[] ? K : never;
+}[keyof Q];
+
+export interface Rights<Q = Request, R = Reply> {
+  /** The whole request is refused unless the client has all of these. */
+  needs(request: Q): readonly Need[];
+  /** The right needed on the topic of each listed partition. Denied partitions get a fault in the reply's `parts`. */
+  readonly each?: readonly [list: PartitionList<Q>, action: Action];
+  /** Removes from the reply what the client may not describe. */
+  visible?(reply: R, describable: (type: ResourceType, name: string | TopicId) => boolean): R;
+  /** Whether the request is an administrative change. The audit log names the resource of the first need. */
+  readonly audit?: true | ((request: Q) => boolean);
+}
+
+const need = (action: Action, type: ResourceType, name: string | TopicId): Need => ({ action, type, name });
+const loginOnly = (): Need[] => [];
+const onCluster = (action: Action) => (): Need[] => [need(action, 'cluster', CLUSTER.name)];
+const onTopic = (action: Action) => (r: { readonly name: string }) => [need(action, 'topic', r.name)];
+const onGroup = (action: Action) => (r: { readonly group: string }) => [need(action, 'group', r.group)];
+const onTransaction = (action: Action) => (r: { readonly transaction: string }) => [
+  need(action, 'transaction', r.transaction),
+];
+const onTopics = (action: Action, partitions: readonly { readonly topic: TopicId }[]): Need[] =>
+  partitions.map(({ topic }) => need(action, 'topic', topic));
+
+/** Unlike `Extract`, this also selects a member that serves several calls. */
+type OfCall<T, C> = T extends { readonly call: infer Calls } ? (C extends Calls ? T : never) : never;
+
+export const RIGHTS: { readonly [C in CallName]: Rights<OfCall<Request, C>, OfCall<Reply, C>> } = {
+  // records
+  produce: {
+    needs: (r) => (r.transaction === undefined ? [] : [need('write', 'transaction', r.transaction.id)]),
+    each: ['parts', 'write'],
+  },
+  // A fetch session outlives its request, so it checks the read right at every read.
+  fetch: { needs: loginOnly },
+  offsets: { needs: loginOnly, each: ['parts', 'describe'] },
+  deleteRecords: { needs: loginOnly, each: ['parts', 'delete'], audit: true },
+  producer: { needs: onCluster('idempotentWrite') },
+  // topics; `resolve` needs describe on each topic, and create on each that it would create
+  resolve: { needs: loginOnly },
+  topics: {
+    needs: loginOnly,
+    visible: (r, may) => ({ ...r, topics: r.topics.filter(({ name }) => may('topic', name)) }),
+  },
+  createTopic: { needs: onTopic('create'), audit: true },
+  alterTopic: {
+    needs: (r) => {
+      const grows = r.partitions !== undefined;
+      const configures = !grows || Object.keys({ ...r.settings, ...r.configText, ...r.byDefault }).length > 0;
+      return [...(grows ? onTopic('alter')(r) : []), ...(configures ? onTopic('alterConfigs')(r) : [])];
+    },
+    audit: true,
+  },
+  deleteTopic: { needs: onTopic('delete'), audit: true },
+  describeTopic: { needs: onTopic('describe') },
+  // groups
+  heartbeat: {
+    needs: (r) => [need('read', 'group', r.group), ...(r.topics ?? []).map((name) => need('describe', 'topic', name))],
+  },
+  joinGroup: { needs: onGroup('read') },
+  syncGroup: { needs: onGroup('read') },
+  keepAlive: { needs: onGroup('read') },
+  leaveGroup: { needs: onGroup('read') },
+  commit: { needs: onGroup('read'), each: ['offsets', 'read'] },
+  commitOffsets: { needs: onGroup('read'), each: ['offsets', 'read'] },
+  committed: {
+    needs: (r) => [need('describe', 'group', r.group), ...onTopics('describe', r.places ?? [])],
+    visible: (r, may) => ({ ...r, parts: r.parts.filter(({ topic }) => may('topic', topic)) }),
+  },
+  dropOffsets: { needs: onGroup('delete'), each: ['places', 'read'], audit: true },
+  resetGroup: { needs: onGroup('read'), each: ['places', 'read'], audit: (r) => !r.dryRun },
+  groups: {
+    needs: loginOnly,
+    visible: (r, may) => ({
+      ...r,
+      groups: r.groups.filter(({ group }) => may('group', group) || may('cluster', CLUSTER.name)),
+    }),
+  },
+  alteredGroups: { needs: onCluster('describeConfigs') },
+  describeGroup: {
+    needs: onGroup('describe'),
+    visible: (r, may) => ({ ...r, partitions: r.partitions.filter(({ topicName }) => may('topic', topicName)) }),
+  },
+  inspectGroup: { needs: onGroup('describe') },
+  groupSettings: { needs: onGroup('describeConfigs') },
+  alterGroup: { needs: onGroup('alterConfigs'), audit: true },
+  deleteGroup: { needs: onGroup('delete'), audit: true },
+  // transactions
+  openProducer: { needs: onTransaction('write') },
+  joinTransaction: {
+    needs: (r) => [
+      need('write', 'transaction', r.transaction),
+      ...onTopics('write', r.places),
+      ...r.groups.map((group) => need('read', 'group', group)),
+    ],
+  },
+  commitInTransaction: {
+    needs: (r) => [need('write', 'transaction', r.transaction), need('read', 'group', r.group)],
+    each: ['offsets', 'read'],
+  },
+  endTransaction: { needs: onTransaction('write') },
+  inspectTransaction: {
+    needs: onTransaction('describe'),
+    visible: (r, may) => ({ ...r, places: r.places.filter(({ topic }) => may('topic', topic)) }),
+  },
+  transactions: {
+    needs: loginOnly,
+    visible: (r, may) => ({
+      ...r,
+      transactions: r.transactions.filter(({ transaction }) => may('transaction', transaction)),
+    }),
+  },
+  markTransaction: { needs: onCluster('alter'), audit: true },
+  describeProducers: { needs: loginOnly, each: ['places', 'read'] },
+  // the node
+  node: { needs: onCluster('describe') },
+  describeCluster: { needs: onCluster('describe') },
+  clusterTree: { needs: onCluster('describe') },
+  changeCluster: { needs: onCluster('alter'), audit: true },
+  routes: { needs: loginOnly },
+  catalogLog: { needs: onCluster('describe') },
+  quotas: { needs: onCluster('describeConfigs') },
+  alterQuota: { needs: onCluster('alterConfigs'), audit: true },
+  // Every description of a topic's configuration includes the defaults.
+  defaults: { needs: loginOnly },
+  alterDefaults: { needs: onCluster('alterConfigs'), audit: true },
+  throttle: { needs: loginOnly },
+  freshId: { needs: loginOnly },
+};

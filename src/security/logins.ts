@@ -1,0 +1,173 @@
+/** Turns credentials into a principal, using accounts, tokens, certificates and authenticator plugins. */
+import { createHmac, randomBytes } from 'node:crypto';
+import { setTimeout } from 'node:timers/promises';
+import type { SaslInput, SaslOutput } from '../../actors/connection/security.ts';
+import type { Logger } from '../../runtime/ports.ts';
+import { LoginThrottle } from '../access/login-throttle.ts';
+import type { Account, Policy } from '../access/policy.ts';
+import { isUserName, USER_NAME_RULE } from '../access/rules.ts';
+import type { Authenticator, Credentials, Origin, Principal } from '../model/access.ts';
+import { type AuthSettings, checkMechanism } from '../settings/auth.ts';
+import { identify } from './identify.ts';
+import type { JwtVerifier } from './jwt.ts';
+import { decoyCredential, type Passwords, sameSecret } from './passwords.ts';
+import { loginFailure, Refusal } from './refusal.ts';
+import { checkAuthorizationId, finishScram, parseBearer, parsePlain, type ScramExchange, startScram } from './sasl.ts';
+import { isServiceToken, verifyServiceToken } from './service-token.ts';
+
+const PLUGIN_MS_MAX = 5_000;
+const LOG_INTERVAL_MS = 100;
+const JWT = /^eyJ[\w-]+\.[\w-]+\.[\w-]+$/;
+const MECHANISM_OF = { password: 'PLAIN', token: 'OAUTHBEARER', signature: 'SIGNATURE' } as const;
+
+type Identity = Omit<Principal, 'address'>;
+
+export interface LoginOptions {
+  readonly settings: AuthSettings;
+  readonly logger: Logger;
+  readonly passwords: Passwords;
+  readonly verifyJwt: JwtVerifier | null;
+  readonly authenticators: ReadonlySet<Authenticator>;
+  readPolicy(): Promise<Policy>;
+}
+
+export function secretOf({ secret }: Policy): string {
+  if (secret === null) throw new Refusal('UNAVAILABLE', 'the node is starting');
+  return secret;
+}
+
+function admit(policy: Policy, principal: Principal): Principal {
+  const revoked = policy.revoked(principal);
+  if (revoked !== null) throw new Refusal(revoked.code, revoked.message);
+  return principal;
+}
+
+function identityOf(account: Account | undefined): Identity {
+  if (account === undefined) throw loginFailure();
+  return { user: account.name, stamp: account.stamp };
+}
+
+export class Logins {
+  readonly #options: LoginOptions;
+  readonly #throttle = new LoginThrottle();
+  #nextLogAt = 0;
+
+  constructor(options: LoginOptions) {
+    this.#options = options;
+  }
+
+  /** @throws Refusal */
+  async authenticate(credentials: Credentials, origin: Origin): Promise<Principal> {
+    const policy = await this.#options.readPolicy();
+    const secret = secretOf(policy);
+    if (credentials.type === 'none') {
+      const principal = identify(this.#options.settings, origin);
+      if (principal === null) throw new Refusal('AUTHENTICATION_REQUIRED', 'this node requires a login');
+      return admit(policy, principal);
+    }
+    if (credentials.type === 'token' && isServiceToken(credentials.token))
+      return admit(policy, verifyServiceToken(secret, credentials.token));
+    // MQTT and AMQP clients have only a password field for their token.
+    if (credentials.type === 'password' && this.#options.verifyJwt !== null && JWT.test(credentials.password))
+      return this.authenticate({ type: 'token', token: credentials.password }, origin);
+    this.#checkMechanism(MECHANISM_OF[credentials.type], origin);
+    const user = credentials.type === 'token' ? '' : credentials.user;
+    return this.#attempt(policy, user, origin, () => this.#verify(policy.accounts.get(user), credentials, origin));
+  }
+
+  /** @throws Refusal */
+  async sasl({ mechanism, message, state }: SaslInput, origin: Origin): Promise<SaslOutput> {
+    if (mechanism === 'PLAIN' || mechanism === 'OAUTHBEARER') {
+      const { authorizationId, credentials } = mechanism === 'PLAIN' ? parsePlain(message) : parseBearer(message);
+      const principal = await this.authenticate(credentials, origin);
+      checkAuthorizationId(authorizationId, principal.user);
+      return { message: '', principal };
+    }
+    this.#checkMechanism(mechanism, origin);
+    const policy = await this.#options.readPolicy();
+    const lookUp = (user: string) =>
+      policy.accounts.get(user)?.scram[mechanism] ?? decoyCredential(mechanism, secretOf(policy), user);
+    if (state === undefined) {
+      const started = startScram(message, randomBytes(18).toString('hex'), lookUp);
+      return { message: started.serverFirst, state: started };
+    }
+    const exchange = state as ScramExchange;
+    let serverFinal = '';
+    const principal = await this.#attempt(policy, exchange.user, origin, async () => {
+      serverFinal = finishScram(mechanism, exchange, message, lookUp(exchange.user));
+      return identityOf(policy.accounts.get(exchange.user));
+    });
+    return { message: serverFinal, principal };
+  }
+
+  #checkMechanism(mechanism: string, origin: Origin): void {
+    const reason = checkMechanism(this.#options.settings, mechanism, origin);
+    if (reason !== null) throw loginFailure(reason);
+  }
+
+  /** Applies bans and throttling. The key includes the user, so one misconfigured client does not lock out its whole host. */
+  async #attempt(
+    policy: Policy,
+    user: string,
+    { address }: Origin,
+    verify: () => Promise<Identity>,
+  ): Promise<Principal> {
+    if (user !== '' && !isUserName(user)) throw loginFailure(USER_NAME_RULE);
+    admit(policy, { user, address });
+    const key = `${address} ${user}`;
+    const waitMs = this.#throttle.reserve(key, performance.now());
+    if (waitMs === null) throw new Refusal('TOO_MANY_REQUESTS', `too many failed logins from ${address}`);
+    if (waitMs > 0) await setTimeout(waitMs);
+    try {
+      const identity = await verify();
+      if (!isUserName(identity.user)) throw loginFailure(USER_NAME_RULE);
+      this.#throttle.succeeded(key);
+      return admit(policy, { ...identity, address });
+    } catch (error) {
+      if (error instanceof Refusal && error.fault.retryable) throw error;
+      const now = performance.now();
+      this.#throttle.failed(key, now);
+      if (now < this.#nextLogAt) throw error;
+      this.#nextLogAt = now + LOG_INTERVAL_MS;
+      // An unknown name may be a password that was typed into the wrong field.
+      this.#options.logger.warn({ address, user: policy.accounts.has(user) ? user : undefined }, 'login failed');
+      throw error;
+    }
+  }
+
+  /** Plugins are asked only about names without an account, and about tokens that the node cannot verify itself. */
+  async #verify(account: Account | undefined, credentials: Credentials, origin: Origin): Promise<Identity> {
+    const { verifyJwt, passwords } = this.#options;
+    if (credentials.type === 'token' && verifyJwt !== null && JWT.test(credentials.token))
+      return verifyJwt(credentials.token);
+    const external = account === undefined ? await this.#askPlugins(credentials, origin) : null;
+    if (external !== null) return external;
+    if (credentials.type === 'password' && (await passwords.verify(account, credentials.password)))
+      return identityOf(account);
+    if (credentials.type === 'signature' && account?.signingKey) {
+      const { content, signature } = credentials;
+      const expected = createHmac('sha1', account.signingKey).update(content).digest();
+      if (
+        sameSecret(expected.toString('base64'), signature) ||
+        sameSecret(expected.toString('hex'), signature.toLowerCase())
+      )
+        return identityOf(account);
+    }
+    throw loginFailure();
+  }
+
+  async #askPlugins(credentials: Credentials, origin: Origin): Promise<Identity | null> {
+    for (const authenticator of this.#options.authenticators) {
+      const timeout = setTimeout(PLUGIN_MS_MAX, 'late' as const, { ref: false });
+      const result = await Promise.race([authenticator(credentials, origin), timeout]).catch(() => {
+        throw loginFailure();
+      });
+      if (result === 'late')
+        throw new Refusal('UNAVAILABLE', `an authenticator did not respond within ${PLUGIN_MS_MAX} ms`);
+      // Copied by field, so that a plugin cannot mark a principal as internal.
+      if (result)
+        return { user: result.user, ...(result.expiresAt === undefined ? {} : { expiresAt: result.expiresAt }) };
+    }
+    return null;
+  }
+}

@@ -1,0 +1,142 @@
+/** The parts of the security service that load on first use: logins and the administration of accounts and rules. */
+import { randomBytes } from 'node:crypto';
+import { type Account, documentKeys } from '../access/policy.ts';
+import { type Origin, type Principal, SCRAM_MECHANISMS } from '../model/access.ts';
+import type { AccessReply, AccessRequest, UserDescription } from '../protocols/access.ts';
+import { acceptsSecrets, acceptsTokens } from '../settings/auth.ts';
+import type { AuditLog } from './audit-log.ts';
+import {
+  alterBan,
+  alterScram,
+  alterUser,
+  deleteUser,
+  isActive,
+  removeRules,
+  writeRule,
+  writeTopicMode,
+} from './changes.ts';
+import type { JwtVerifier } from './jwt.ts';
+import { type LoginOptions, Logins, secretOf } from './logins.ts';
+import { Passwords } from './passwords.ts';
+import { Refusal } from './refusal.ts';
+import { serviceToken } from './service-token.ts';
+import type { PolicyStore } from './store.ts';
+
+export interface ServiceOptions extends Pick<LoginOptions, 'settings' | 'logger' | 'authenticators'> {
+  readonly store: PolicyStore;
+  readonly auditLog: AuditLog;
+}
+
+export async function createService(options: ServiceOptions): Promise<SecurityService> {
+  const { settings } = options;
+  return new SecurityService(
+    options,
+    acceptsTokens(settings) ? (await import('./jwt.ts')).jwtVerifier(settings) : null,
+  );
+}
+
+function describeUser({ name, admin, scram, signingKey }: Account): UserDescription {
+  const mechanisms = SCRAM_MECHANISMS.flatMap((mechanism) =>
+    scram[mechanism] ? [{ mechanism, iterations: scram[mechanism].iterations }] : [],
+  );
+  return { name, admin, mechanisms, hasSigningKey: signingKey !== undefined };
+}
+
+export class SecurityService {
+  readonly logins: Logins;
+  readonly #options: ServiceOptions;
+  readonly #passwords = new Passwords();
+  readonly #generatedPassword = randomBytes(16).toString('hex');
+
+  constructor(options: ServiceOptions, verifyJwt: JwtVerifier | null) {
+    this.#options = options;
+    this.logins = new Logins({
+      ...options,
+      verifyJwt,
+      passwords: this.#passwords,
+      readPolicy: () => options.store.read(),
+    });
+  }
+
+  /**
+   * Creates the cluster's secret and first administrator, unless they exist. Safe to retry and to run on all nodes at once.
+   * @returns the administrator's password if this process generated it.
+   */
+  async bootstrap(isRetry: boolean): Promise<string | null> {
+    const { store, settings } = this.#options;
+    const policy = await store.read();
+    if (policy.secret === null) {
+      const password = settings['admin.password'] || this.#generatedPassword;
+      const admin = { name: 'admin', create: !policy.accounts.has('admin'), admin: true, password };
+      await store.write([
+        { key: documentKeys.secret, json: JSON.stringify(randomBytes(32).toString('base64')), ifVersion: 0 },
+        ...(policy.accounts.get('admin')?.admin ? [] : [await alterUser(policy, admin, this.#passwords)]),
+      ]);
+    } else if (!isRetry) return null;
+    // A write that timed out may still have been committed, so the stored credential decides.
+    return (await this.#passwords.verify(store.policy.accounts.get('admin'), this.#generatedPassword))
+      ? this.#generatedPassword
+      : null;
+  }
+
+  async tokenFor(principal: Principal): Promise<string> {
+    return serviceToken(secretOf(await this.#options.store.read()), principal);
+  }
+
+  /** @throws Refusal */
+  async execute(request: AccessRequest, caller?: Principal & Origin): Promise<AccessReply> {
+    const { store, settings, auditLog } = this.#options;
+    const policy = await store.read();
+    const { call } = request;
+    switch (call) {
+      case 'users':
+        return {
+          call,
+          users: [...policy.accounts.values()].map(describeUser).sort((a, b) => (a.name < b.name ? -1 : 1)),
+        };
+      case 'alterUser':
+        if ((request.password || request.signingKey) && caller !== undefined && !acceptsSecrets(settings, caller))
+          throw new Refusal(
+            'INVALID_REQUEST',
+            'setting a password from another machine needs TLS or auth.allowCleartext',
+          );
+        await store.write([await alterUser(policy, request, this.#passwords)]);
+        return { call };
+      case 'alterScram':
+        await store.write([alterScram(policy, request)]);
+        return { call };
+      case 'deleteUser':
+        await store.write(deleteUser(policy, request.name));
+        return { call };
+      case 'acls':
+        return { call, rules: policy.rules };
+      case 'alterAcls': {
+        const removals = removeRules(policy, request.remove);
+        await store.write([...removals, ...request.add.map(writeRule)]);
+        return { call, removed: removals.length };
+      }
+      case 'bans':
+        return { call, bans: [...policy.bans.keys()].filter(isActive) };
+      case 'alterBan':
+        await store.write(alterBan(policy, request.ban, caller));
+        return { call };
+      case 'topicAccess': {
+        const { name, mode = policy.topicModes.get(name) ?? 'read-write' } = request;
+        if (request.mode !== undefined) await store.write([writeTopicMode(name, mode)]);
+        const topic = { type: 'topic', name } as const;
+        return {
+          call,
+          mode,
+          producers: policy.usersAllowed('write', topic),
+          consumers: policy.usersAllowed('read', topic),
+        };
+      }
+      case 'auditLog':
+        return { call, entries: auditLog.read(request.limit) };
+    }
+  }
+
+  close(): Promise<void> {
+    return this.#passwords.close();
+  }
+}

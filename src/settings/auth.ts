@@ -1,0 +1,97 @@
+/** The `auth.*`, `audit.*` and `tls.*` settings. */
+import { isConfidential, type Origin, SASL_MECHANISMS } from '../model/access.ts';
+import { boolean, list, optionalText, type SettingsOf, setting, splitList, text } from './parsers.ts';
+
+const MECHANISMS = [...SASL_MECHANISMS, 'CERTIFICATE', 'SIGNATURE'];
+const LISTENERS = ['native', 'kafka', 'outside', 'mqtt', 'amqp', 'rocketmq', 'admin'];
+/** RFC 7518, section 3.2. */
+const JWT_SECRET_CHARS_MIN = 32;
+
+const listOf = (choices: readonly string[]) => list(choices.join(', '), (item) => choices.includes(item));
+
+export const authRules = {
+  'auth.enabled': setting('Require a login, and deny everything that no ACL rule allows.', boolean, false),
+  'admin.password': {
+    ...setting('Initial password of the account admin. If empty, one is generated and shown once.', optionalText, ''),
+    secret: true,
+  },
+  'auth.mechanisms': {
+    ...setting('Accepted ways to log in.', listOf(MECHANISMS), MECHANISMS.join()),
+    defaultText: 'all',
+  },
+  'auth.allowCleartext': setting('Accept passwords and tokens from other machines without TLS.', boolean, false),
+  'auth.superusers': setting(
+    'Users who have every right, however they log in.',
+    list('user names', () => true),
+    '',
+  ),
+  'auth.jwtKeys': setting('Public keys that sign tokens: a JWKS URL, a JWKS file or a PEM file.', optionalText, ''),
+  'auth.jwtSecret': {
+    ...setting('Shared secret of tokens that are signed with HMAC.', optionalText, ''),
+    secret: true,
+  },
+  'auth.jwtIssuer': setting('Required issuer (iss) of tokens.', optionalText, ''),
+  'auth.jwtAudience': setting('Required audience (aud) of tokens.', optionalText, ''),
+  'auth.jwtUserClaim': setting('Claim that holds the user name.', text, 'sub'),
+  'audit.enabled': setting('Keep the audit log even if auth.enabled is off.', boolean, false),
+  'tls.cert': setting(
+    'PEM certificate chain file. Turns on TLS for all client listeners; reloaded when it changes.',
+    optionalText,
+    '',
+  ),
+  'tls.key': setting('PEM private key file of tls.cert.', optionalText, ''),
+  'tls.ca': setting('PEM file of the authorities that sign client and node certificates.', optionalText, ''),
+  'tls.except': setting('Listeners that stay without TLS.', listOf(LISTENERS), ''),
+} as const;
+
+export type AuthSettings = SettingsOf<typeof authRules>;
+
+export const acceptsTokens = (settings: AuthSettings): boolean =>
+  settings['auth.jwtKeys'] !== '' || settings['auth.jwtSecret'] !== '';
+
+export const keepsAuditLog = (settings: AuthSettings): boolean => settings['auth.enabled'] || settings['audit.enabled'];
+
+export const acceptsSecrets = (settings: AuthSettings, origin: Origin): boolean =>
+  settings['auth.allowCleartext'] || isConfidential(origin);
+
+/** Returns the reason if the client may not use the mechanism. */
+export function checkMechanism(settings: AuthSettings, mechanism: string, origin: Origin): string | null {
+  if (!splitList(settings['auth.mechanisms']).includes(mechanism))
+    return `${mechanism} is not in auth.mechanisms (${settings['auth.mechanisms']})`;
+  const exposesSecret = (mechanism === 'PLAIN' || mechanism === 'OAUTHBEARER') && !acceptsSecrets(settings, origin);
+  return exposesSecret
+    ? 'passwords and tokens from other machines need TLS; use TLS or SCRAM, or set auth.allowCleartext'
+    : null;
+}
+
+export const policyOptionsOf = (settings: AuthSettings) => ({
+  enabled: settings['auth.enabled'],
+  superusers: splitList(settings['auth.superusers']),
+  now: Date.now,
+});
+
+/** The certificate files of a listener, or undefined if it does not use TLS. */
+export function tlsOf(settings: AuthSettings, listener = ''): { cert: string; key: string; ca: string } | undefined {
+  if (settings['tls.cert'] === '' || splitList(settings['tls.except']).includes(listener)) return undefined;
+  return { cert: settings['tls.cert'], key: settings['tls.key'], ca: settings['tls.ca'] };
+}
+
+export function checkAuth(settings: AuthSettings, refuse: (key: keyof AuthSettings, message: string) => void): void {
+  const { 'auth.jwtKeys': keys, 'auth.jwtSecret': secret } = settings;
+  if ((settings['tls.cert'] === '') !== (settings['tls.key'] === ''))
+    refuse('tls.key', 'must be set together with tls.cert');
+  if (settings['tls.ca'] !== '' && settings['tls.cert'] === '') refuse('tls.ca', 'needs tls.cert and tls.key');
+  if (secret !== '' && secret.length < JWT_SECRET_CHARS_MIN)
+    refuse('auth.jwtSecret', `must have at least ${JWT_SECRET_CHARS_MIN} characters`);
+  if (secret !== '' && keys !== '') refuse('auth.jwtSecret', 'cannot be combined with auth.jwtKeys');
+  if (acceptsTokens(settings) && !settings['auth.enabled'])
+    refuse(keys === '' ? 'auth.jwtSecret' : 'auth.jwtKeys', 'has no effect without auth.enabled');
+  if (!/^https?:/.test(keys)) return;
+  if (!URL.canParse(keys) || !isConfidential({ address: new URL(keys).hostname, encrypted: keys.startsWith('https:') }))
+    refuse('auth.jwtKeys', `must be an https URL unless it is on this machine; it is ${keys}`);
+  if (settings['auth.jwtAudience'] === '')
+    refuse(
+      'auth.jwtKeys',
+      "needs auth.jwtAudience, or else the provider's tokens for other applications would be accepted",
+    );
+}
