@@ -1,15 +1,20 @@
 /** Creates Kafka protocol sessions. Loaded lazily, because it imports about a third of a shard's code. */
 
+import { coordinatorOf } from '../../src/group/hash.ts';
 import { type HostPort, parseHostPort } from '../../src/model/host-port.ts';
 import { FRAME_BYTES_MAX, FRAME_OVERHEAD_BYTES } from '../../src/model/limits.ts';
 import { KafkaSession } from '../../src/protocols/kafka/session.ts';
+import { transactionsOf } from '../../src/transaction/hash.ts';
 import type { ListenerInit, SessionFactory } from '../listener.ts';
 
 export const outsideSessionFactory = (init: ListenerInit, node: number): SessionFactory =>
-  kafkaSessionFactory(init, node, init.outside);
+  kafkaSessionFactory(init, node, 'outside');
 
-export function kafkaSessionFactory(init: ListenerInit, node: number, advertised = init.advertised): SessionFactory {
-  const { version, cluster, folder: logDir } = init.requests.facts;
+export function kafkaSessionFactory(init: ListenerInit, node: number, listener = 'kafka'): SessionFactory {
+  const advertised = listener === 'outside' ? init.outside : init.advertised;
+  const { metadata } = init.requests;
+  const topology = metadata?.clustered ? { metadata, listener, coordinatorOf, transactionsOf } : undefined;
+  const { version, folder: logDir } = init.requests.facts;
   const { defaults, autoCreate, offsetRetentionMs, migration, groupBounds, memoryEpoch, frameBytesMax } = init;
   const settings = { logDir, defaults, autoCreate, offsetRetentionMs, migration, groupBounds, memoryEpoch };
   // A single batch may exceed the frame limit, unless the operator lowered that limit.
@@ -17,7 +22,8 @@ export function kafkaSessionFactory(init: ListenerInit, node: number, advertised
   return (socket) => {
     const { host, port } = { ...parseHostPort(socket.local), ...withoutEmpty(advertised) };
     const listeners = describeListeners(init, parseHostPort(socket.local)?.host ?? '');
-    const broker = { node, cluster, version, host: host ?? '', port: port ?? 0, listeners, ...settings };
+    const { cluster } = init.requests.facts;
+    const broker = { node, cluster, topology, version, host: host ?? '', port: port ?? 0, listeners, ...settings };
     return new KafkaSession(broker, frameBytesMax, Math.max(frameBytesMax, batchFrame));
   };
 }

@@ -3,7 +3,9 @@
  * differs are forwarded, so a repeated full fetch costs the partitions no more than an incremental one. A client that
  * does not advance its fetch offset receives the same records again.
  */
+
 import { batchEnd, readNextOffset } from '../../model/batch.ts';
+import type { PartitionId } from '../../model/ids.ts';
 import { id, type Offset, type PartitionIndex, type TopicId } from '../../model/ids.ts';
 import { FETCH_BYTES_MAX } from '../../model/limits.ts';
 import type { FetchReply, FetchRequest } from '../request.ts';
@@ -33,6 +35,8 @@ export class SessionPartition {
   lastFetchedEpoch = -1;
   /** Internal topic id, once resolved. */
   number: TopicId | undefined;
+  /** Set in a cluster. */
+  id: PartitionId | undefined;
   epoch = LEADER_EPOCH;
   /** Position of the internal session; -1 if the partition is not in it. */
   next = -1;
@@ -71,6 +75,7 @@ export class KafkaFetchSession {
   #sessionsOpened = 0;
   #epoch = 0;
   #byId = false;
+  #clusterVersion = 0;
 
   /** The session id to put in the response. */
   get session(): number {
@@ -105,6 +110,13 @@ export class KafkaFetchSession {
     this.#epoch = this.#epoch === EPOCH_MAX ? 1 : this.#epoch + 1;
     this.#change(request);
     return 'changes';
+  }
+
+  /** After a change in the cluster, every partition's leader and epoch must be validated again. */
+  noteClusterVersion(version: number): void {
+    if (version === this.#clusterVersion) return;
+    this.#clusterVersion = version;
+    for (const entry of this.#partitions.values()) this.#dirty.add(entry);
   }
 
   /** Partitions whose topic has not been resolved yet. */

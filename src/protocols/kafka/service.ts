@@ -7,6 +7,7 @@ import type { Fault } from '../../model/faults.ts';
 import type { GroupBounds } from '../../model/group-settings.ts';
 import type { HostPort } from '../../model/host-port.ts';
 import type { Epoch } from '../../model/ids.ts';
+import type { ShardMetadata } from '../../model/metadata/shared-metadata.ts';
 import type { TopicSettings } from '../../model/topic.ts';
 import type { AnyCall, Call } from './codec/call.ts';
 import type { Members, ReadOf, WriteOf } from './codec/schema.ts';
@@ -37,6 +38,17 @@ export interface Broker {
   readonly groupBounds: GroupBounds;
   /** Leader epoch of in-memory topics. It increases on every start, because their logs restart empty. */
   readonly memoryEpoch: Epoch;
+  /** Absent on a standalone node. */
+  readonly topology?: Topology | undefined;
+}
+
+export interface Topology {
+  readonly metadata: ShardMetadata;
+  /** The listener that the client used. Other brokers are advertised with the same one. */
+  readonly listener: string;
+  /** The state log of a group or transactional id. */
+  coordinatorOf(group: string): number;
+  transactionsOf(transaction: string): number;
 }
 
 /** Per-connection state available to handlers. */

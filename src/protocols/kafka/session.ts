@@ -59,6 +59,7 @@ const CONTROL_CHARACTERS = /\p{Cc}/gu;
 export class KafkaSession implements ProtocolSession {
   readonly headBytes = HEAD_BYTES;
   readonly reportsThrottle = true;
+  readonly redirects = true;
   readonly #frameBytesMax: number;
   /** Size limit for one part of a split Produce request. */
   readonly #partBytesMax: number;
@@ -164,6 +165,8 @@ export class KafkaSession implements ProtocolSession {
     const head = readHead(next.bytes);
     const service = head.key < 0 ? this.#partService(head.key) : serviceOf(head.key);
     if (service === undefined) this.#end(frame, head, fault('UNKNOWN_CALL', `unsupported API key ${head.key}`));
+    else if (!hasJoined(this.#peer.broker))
+      this.#end(frame, head, fault('UNAVAILABLE', 'the node is still joining the cluster'));
     else if (head.version < service.versions[0] || head.version > service.versions[1])
       this.#wrongVersion(frame, head, service);
     else this.#dispatch(next, head, service, actions);
@@ -293,7 +296,7 @@ class ConnectedPeer implements Peer {
   }
 
   get topics(): TopicNames {
-    this.#topics ??= new TopicNames(this.broker.cluster, this.broker.memoryEpoch);
+    this.#topics ??= new TopicNames(this.broker.cluster, this.broker.memoryEpoch, this.broker.topology?.metadata);
     return this.#topics;
   }
 
@@ -304,3 +307,7 @@ class ConnectedPeer implements Peer {
 }
 
 const isProduce = (request: Request): boolean => request.call === 'produce';
+
+/** A connection from before the node knew its cluster would report wrong cluster and topic ids. */
+const hasJoined = ({ cluster, topology }: Broker): boolean =>
+  topology === undefined || (topology.metadata.cluster.info.formed && topology.metadata.cluster.info.id === cluster);

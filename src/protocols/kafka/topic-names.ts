@@ -2,8 +2,10 @@
  * Per-connection cache of topic ids by name, which saves a lookup per request. An entry is evicted on UNKNOWN_TOPIC,
  * because the topic may have been deleted and recreated with a new id.
  */
+
 import { type Fault, failed, fault, ok, type Result } from '../../model/faults.ts';
-import type { Epoch, TopicId } from '../../model/ids.ts';
+import type { Epoch, PartitionId, TopicId } from '../../model/ids.ts';
+import type { ShardMetadata } from '../../model/metadata/shared-metadata.ts';
 import { checkName, type Topic } from '../../model/topic.ts';
 import { LEADER_EPOCH } from './broker-constants.ts';
 import { type ErrorCode, errorOf, errors } from './faults.ts';
@@ -25,22 +27,34 @@ export interface TopicRef {
 export interface TopicWithEpoch {
   readonly id: TopicId;
   readonly epoch: Epoch;
+  /** Set in a cluster, where each partition has its own epoch; see {@link TopicNames.epochAt}. */
+  readonly partitions?: readonly PartitionId[];
 }
 
 export class TopicNames {
   readonly ids: TopicIds;
   readonly #memoryEpoch: Epoch;
+  readonly #metadata: ShardMetadata | undefined;
   readonly #known = new Map<string, TopicId>();
   /** Never stale, because a topic's storage engine cannot change. */
   readonly #epochs = new Map<TopicId, Epoch>();
 
-  constructor(cluster: string, memoryEpoch: Epoch) {
+  constructor(cluster: string, memoryEpoch: Epoch, metadata?: ShardMetadata) {
+    this.#metadata = metadata;
     this.ids = new TopicIds(cluster);
     this.#memoryEpoch = memoryEpoch;
   }
 
   epochOf({ settings }: Pick<Topic, 'settings'>): Epoch {
     return settings.engine === 'memory' ? this.#memoryEpoch : LEADER_EPOCH;
+  }
+
+  /** The current leader epoch of a partition; undefined if the cluster has no such partition. */
+  epochAt({ epoch, partitions }: TopicWithEpoch, index: number): Epoch | undefined {
+    if (index < 0) return undefined;
+    return partitions === undefined
+      ? epoch
+      : this.#metadata?.cluster.placementOf(partitions[index] as PartitionId)?.epoch;
   }
 
   /** Returns the cached id without a lookup. */
@@ -100,6 +114,7 @@ export class TopicNames {
 
   /** Like `locate`, but also returns leader epochs. Costs an extra lookup for topics that are not cached. */
   *locateWithEpoch(topics: readonly TopicRef[], byId: boolean): HandlerSteps<readonly Result<TopicWithEpoch>[]> {
+    if (this.#metadata !== undefined) return yield* this.#locatePartitions(topics, byId);
     const found = yield* this.locate(topics, byId);
     const epochs = new Map<TopicId, Result<Epoch>>();
     const unknown = new Set<TopicId>();
@@ -119,6 +134,18 @@ export class TopicNames {
       if (!topic.ok) return topic;
       const epoch = epochs.get(topic.value) ?? failed('INTERNAL', 'topic lookup returned no result');
       return epoch.ok ? ok({ id: topic.value, epoch: epoch.value }) : epoch;
+    });
+  }
+
+  /** Bypasses the cache, because a topic may have gained partitions. */
+  *#locatePartitions(topics: readonly TopicRef[], byId: boolean): HandlerSteps<readonly Result<TopicWithEpoch>[]> {
+    const keys = topics.map(({ id, name }) => (byId ? id : name));
+    const distinct = [...new Set(keys)];
+    const found = byId ? yield* this.byUuid(distinct) : yield* lookUp(distinct, false);
+    const byKey = new Map(distinct.map((key, index) => [key, found[index]]));
+    return keys.map((key) => {
+      const topic = byKey.get(key) ?? failed('INTERNAL', 'topic lookup returned no result');
+      return topic.ok ? ok({ id: topic.value.id, epoch: LEADER_EPOCH, partitions: topic.value.partitions }) : topic;
     });
   }
 

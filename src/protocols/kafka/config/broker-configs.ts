@@ -1,10 +1,13 @@
 /** The read-only broker configs that Kafka clients and tools look up. */
+
 import { CLASSIC_SESSION_MS } from '../../../model/group-settings.ts';
 import type { HostPort } from '../../../model/host-port.ts';
 import { FETCH_BYTES_MAX } from '../../../model/limits.ts';
+import { writeQuorum } from '../../../model/metadata/cluster.ts';
 import type { TopicSettings } from '../../../model/topic.ts';
 import { LONG_BYTES_MAX } from '../long-produce.ts';
 import type { Broker } from '../service.ts';
+import { allBrokers, defaultReplicas } from '../topology.ts';
 import { configTypes } from './config-values.ts';
 import { configSources, type DescribedConfig } from './configs.ts';
 import { showGroupBounds } from './group-configs.ts';
@@ -18,6 +21,8 @@ export function staticBrokerConfigs(broker: Broker, { retentionMs, segmentMs }: 
   const { node, defaults, autoCreate, offsetRetentionMs, migration, groupBounds } = broker;
   const { listeners, logDir } = broker;
   const { partitions } = defaults;
+  const replicas = defaultReplicas(broker);
+  const rack = allBrokers(broker).find(({ nodeId }) => nodeId === node)?.rack;
   const { int, boolean, string, list } = configTypes;
   const config = (name: string, value: unknown, type: number, about: string): DescribedConfig => ({
     name,
@@ -30,14 +35,15 @@ export function staticBrokerConfigs(broker: Broker, { retentionMs, segmentMs }: 
   return [
     config('node.id', node, int, 'Id of this node.'),
     config('broker.id', node, int, 'Id of this node.'),
+    ...(rack ? [config('broker.rack', rack, string, 'Rack of this node.')] : []),
     config('inter.broker.protocol.version', LIKE_KAFKA, string, 'Kafka version that this broker is compatible with.'),
     config('num.partitions', partitions, int, 'Default partition count of new topics.'),
-    config('default.replication.factor', 1, int, 'Always 1 on a single node.'),
-    config('min.insync.replicas', 1, int, 'Always 1 on a single node.'),
+    config('default.replication.factor', defaults.settings.replicas || replicas, int, 'Replicas of new topics.'),
+    config('min.insync.replicas', defaults.settings.minInsyncReplicas ?? 1, int, 'Default for new topics.'),
     config('auto.create.topics.enable', autoCreate, boolean, 'Create a topic when it is first used.'),
     config('offsets.retention.minutes', Math.ceil(offsetRetentionMs / 60_000), int, 'How long offsets are kept.'),
     config('group.consumer.migration.policy', migration, string, 'Allowed online migrations between group protocols.'),
-    config('process.roles', 'broker,controller', list, 'A single node has both roles.'),
+    config('process.roles', 'broker,controller', list, 'Every node has both roles.'),
     config(
       'listeners',
       listeners.map(({ name, bound }) => listenerUrl(name, bound)),
@@ -62,13 +68,13 @@ export function staticBrokerConfigs(broker: Broker, { retentionMs, segmentMs }: 
     config('log.roll.hours', hours(segmentMs), int, 'log.roll.ms, rounded up to hours.'),
     config('log.cleaner.enable', true, boolean, 'Compaction is always available.'),
     config('delete.topic.enable', true, boolean, 'Topics can always be deleted.'),
-    config('unclean.leader.election.enable', false, boolean, 'A single node holds no elections.'),
+    config('unclean.leader.election.enable', false, boolean, 'Use "callboard cluster recover" instead.'),
     config('authorizer.class.name', '', string, 'No authorizer is configured.'),
     config('socket.request.max.bytes', LONG_BYTES_MAX, int, 'Maximum size of a Produce request.'),
     config('fetch.max.bytes', FETCH_BYTES_MAX, int, 'Maximum record bytes in a Fetch response.'),
-    config('offsets.topic.replication.factor', 1, int, 'Always 1 on a single node.'),
-    config('transaction.state.log.replication.factor', 1, int, 'Always 1 on a single node.'),
-    config('transaction.state.log.min.isr', 1, int, 'Always 1 on a single node.'),
+    config('offsets.topic.replication.factor', replicas, int, 'One replica per node, up to three.'),
+    config('transaction.state.log.replication.factor', replicas, int, 'One replica per node, up to three.'),
+    config('transaction.state.log.min.isr', writeQuorum(replicas), int, 'A majority of the replicas.'),
     config('group.coordinator.rebalance.protocols', 'classic,consumer', list, 'Supported group protocols.'),
     config('group.min.session.timeout.ms', CLASSIC_SESSION_MS.min, int, 'Minimum session timeout in classic groups.'),
     config('group.max.session.timeout.ms', CLASSIC_SESSION_MS.max, int, 'Maximum session timeout in classic groups.'),

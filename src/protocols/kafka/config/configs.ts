@@ -3,7 +3,9 @@
  * supported value, and configs without a matching setting have no effect. In both cases the client's value is stored
  * and reported back, so that tools which copy or reconcile topics see what they set.
  */
+
 import { failed, ok, type Result } from '../../../model/faults.ts';
+import { REPLICAS_MAX } from '../../../model/metadata/cluster.ts';
 import {
   type ConfigTextChange,
   TOPIC_DEFAULTS,
@@ -136,7 +138,13 @@ export const topicConfigs: ReadonlyMap<string, Config> = new Map(
       long(0),
       'How far in the future a timestamp may be.',
     ),
-    'min.insync.replicas': noEffect(int(1), '1', 'Capped at the replication factor, which is 1 on a single node.'),
+    'min.insync.replicas': mapped(
+      'minInsyncReplicas',
+      int(1),
+      'Replicas that must store a write with acks=all; at least a majority, at most all.',
+      (value) => Math.min(REPLICAS_MAX, Number(value)),
+      (count) => String(count ?? 1),
+    ),
     'unclean.leader.election.enable': noEffect(boolean, 'false'),
     preallocate: noEffect(boolean, 'false'),
     'remote.storage.enable': noEffect(

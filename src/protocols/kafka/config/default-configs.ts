@@ -131,10 +131,18 @@ export function scopeOf(resourceName: string, { node }: Broker): Result<Defaults
     : failed('INVALID_REQUEST', `broker resource name must be empty or ${node}, got ${shown(resourceName)}`);
 }
 
+/** Kafka's reassignment tool deletes these when a move completes. They cannot be set, so there is nothing to delete. */
+const THROTTLES = [
+  'leader.replication.throttled.rate',
+  'follower.replication.throttled.rate',
+  'replica.alter.log.dirs.io.max.bytes.per.second',
+];
+
 /** Parses a change of broker configs. As in Kafka, every error is INVALID_REQUEST. */
 export function defaultsChangeOf(given: readonly ConfigEntry[], scope: DefaultsScope): Result<DefaultsChange> {
   let settings: DefaultsChange['settings'] = {};
   for (const { name, value } of given) {
+    if (value === null && THROTTLES.includes(name)) continue;
     const config = nodeConfigs.get(name);
     if (config === undefined || config.setting === null)
       return failed(

@@ -1,5 +1,7 @@
-/** AlterPartitionReassignments: on a single node, the only valid reassignment is a no-op. */
+/** AlterPartitionReassignments: starts or cancels moves. On a standalone node, the only valid one is a no-op. */
+
 import type { Result } from '../../../model/faults.ts';
+import type { NodeId, PartitionId } from '../../../model/ids.ts';
 import type { Topic } from '../../../model/topic.ts';
 import {
   type AlterPartitionReassignmentsRequest,
@@ -7,8 +9,11 @@ import {
   alterPartitionReassignments,
 } from '../calls/alter-partition-reassignments.ts';
 import { errorOf, errors } from '../faults.ts';
+import { ask } from '../handler-steps.ts';
 import { lookUp } from '../look-up.ts';
+import type { Broker } from '../service.ts';
 import { service } from '../service.ts';
+import { checkAssignment, placementOf } from '../topology.ts';
 
 type RequestEntry = AlterPartitionReassignmentsRequest['topics'][number]['partitions'][number];
 type ResponseEntry = AlterPartitionReassignmentsResponse['responses'][number]['partitions'][number];
@@ -20,10 +25,23 @@ export const serveAlterPartitionReassignments = service(
       topics.map(({ name }) => name),
       false,
     );
+    const moves: { partition: PartitionId; replicas: readonly NodeId[] }[] = [];
     const responses = topics.map(({ name, partitions }, index) => ({
       name,
-      partitions: partitions.map((requested) => validate(requested, found[index], broker.node)),
+      partitions: partitions.map((requested) => {
+        const topic = found[index];
+        const entry = validate(requested, topic, broker, allowReplicationFactorChange);
+        const partition = topic?.ok ? topic.value.partitions[requested.partitionIndex] : undefined;
+        if (entry.errorCode === errors.NONE && partition !== undefined)
+          moves.push({ partition, replicas: (requested.replicas ?? []) as NodeId[] });
+        return entry;
+      }),
     }));
+    if (broker.topology !== undefined && moves.length > 0) {
+      const changed = yield* ask<'changeCluster'>({ call: 'changeCluster', change: { kind: 'move', moves } });
+      if (!changed.ok)
+        return { errorCode: errorOf(changed.fault.code), errorMessage: changed.fault.message, responses: [] };
+    }
     return { allowReplicationFactorChange, errorCode: errors.NONE, responses };
   },
 );
@@ -31,7 +49,8 @@ export const serveAlterPartitionReassignments = service(
 function validate(
   { partitionIndex, replicas }: RequestEntry,
   topic: Result<Topic> | undefined,
-  node: number,
+  broker: Broker,
+  mayResize: boolean,
 ): ResponseEntry {
   const response = (errorCode: number, errorMessage: string | null) => ({ partitionIndex, errorCode, errorMessage });
   if (topic === undefined) return response(errors.UNKNOWN_SERVER_ERROR, null);
@@ -39,8 +58,15 @@ function validate(
   const { name, partitions } = topic.value;
   if (partitions[partitionIndex] === undefined)
     return response(errors.UNKNOWN_TOPIC_OR_PARTITION, `${name} has ${partitions.length} partitions`);
-  if (replicas === null) return response(errors.NO_REASSIGNMENT_IN_PROGRESS, null);
-  if (replicas.length !== 1 || replicas[0] !== node)
-    return response(errors.INVALID_REPLICA_ASSIGNMENT, `replicas must be [${node}], the only broker`);
+  const current = placementOf(broker, topic.value, partitionIndex);
+  if (replicas === null) return response(current.moving ? errors.NONE : errors.NO_REASSIGNMENT_IN_PROGRESS, null);
+  const invalid = checkAssignment(broker, replicas);
+  if (invalid !== null) return response(errors.INVALID_REPLICA_ASSIGNMENT, invalid);
+  const count = current.replicas.length - current.removing.length;
+  if (!mayResize && replicas.length !== count)
+    return response(
+      errors.INVALID_REPLICATION_FACTOR,
+      `the replication factor must stay ${count}, got ${replicas.length}`,
+    );
   return response(errors.NONE, null);
 }

@@ -1,5 +1,7 @@
 /** CreatePartitions: adds partitions to topics. A repeated topic gets a single error entry. */
+
 import type { Fault, Result } from '../../../model/faults.ts';
+import type { NodeId } from '../../../model/ids.ts';
 import { PARTITIONS_PER_TOPIC_MAX } from '../../../model/limits.ts';
 import type { Topic } from '../../../model/topic.ts';
 import {
@@ -12,6 +14,7 @@ import { resultOf } from '../handler-steps.ts';
 import { lookUp } from '../look-up.ts';
 import { findDuplicates, uniqueBy } from '../repeated-names.ts';
 import { type Peer, service } from '../service.ts';
+import { checkAssignments, placementOf } from '../topology.ts';
 
 type RequestEntry = CreatePartitionsRequest['topics'][number];
 type ResponseEntry = CreatePartitionsResponse['results'][number];
@@ -31,8 +34,12 @@ export const serveCreatePartitions = service(createPartitions, function* (reques
   );
   const valid = topics.filter((_asked, index) => results[index]?.errorCode === errors.NONE);
   if (valid.length === 0) return { results };
-  const replies = yield valid.map(({ name, count }) => ({
-    ...{ call: 'alterTopic' as const, name, partitions: count, settings: {} },
+  const replies = yield valid.map(({ name, count, assignments }) => ({
+    call: 'alterTopic' as const,
+    name,
+    partitions: count,
+    settings: {},
+    ...(assignments === null ? {} : { assignments: assignments.map(({ brokerIds }) => brokerIds as NodeId[]) }),
     validateOnly,
   }));
   let next = 0;
@@ -65,13 +72,16 @@ function validate(
       errors.INVALID_PARTITIONS,
       `partition count must be 1 to ${PARTITIONS_PER_TOPIC_MAX}, got ${count}`,
     );
-  const here = assignments?.every(({ brokerIds }) => brokerIds.length === 1 && brokerIds[0] === broker.node) ?? true;
-  if (!here || (assignments !== null && assignments.length !== count - had))
-    return refused(
-      name,
-      errors.INVALID_REPLICA_ASSIGNMENT,
-      `each new partition must be assigned to broker ${broker.node} only`,
-    );
+  const { replicas, removing } = placementOf(broker, topic.value, 0);
+  const error =
+    assignments !== null && assignments.length !== count - had
+      ? `${count - had} new partitions need as many assignments, got ${assignments.length}`
+      : checkAssignments(
+          broker,
+          assignments?.map(({ brokerIds }) => brokerIds) ?? [],
+          replicas.length - removing.length,
+        );
+  if (error !== null) return refused(name, errors.INVALID_REPLICA_ASSIGNMENT, error);
   return { name, errorCode: errors.NONE };
 }
 

@@ -1,6 +1,9 @@
 /** CreateTopics: creates topics, or only validates the request. */
+
 import { type Fault, fault, ok, type Result } from '../../../model/faults.ts';
+import type { NodeId } from '../../../model/ids.ts';
 import { PARTITIONS_PER_TOPIC_MAX } from '../../../model/limits.ts';
+import { REPLICAS_MAX } from '../../../model/metadata/cluster.ts';
 import { checkName, type Topic } from '../../../model/topic.ts';
 import type { CreateTopicRequest } from '../../request.ts';
 import { type CreateTopicsRequest, type CreateTopicsResponse, createTopics } from '../calls/create-topics.ts';
@@ -10,7 +13,9 @@ import { askDefaults, type Defaults, showConfigs } from '../config/default-confi
 import { type ErrorName, errorOf, errors } from '../faults.ts';
 import { type HandlerSteps, resultOf } from '../handler-steps.ts';
 import { findDuplicates, uniqueBy } from '../repeated-names.ts';
+import type { Broker } from '../service.ts';
 import { type Peer, service } from '../service.ts';
+import { checkAssignments, defaultReplicas } from '../topology.ts';
 
 type RequestEntry = CreateTopicsRequest['topics'][number];
 type ResponseEntry = CreateTopicsResponse['topics'][number];
@@ -47,25 +52,41 @@ export const serveCreateTopics = service(createTopics, function* ({ topics: requ
 });
 
 function plan(requested: RequestEntry, { broker }: Peer): CreateTopicRequest | Rejection {
-  const { name, numPartitions, replicationFactor, assignments, configs } = requested;
+  const { name, replicationFactor, assignments, configs } = requested;
   const named = checkName('topic', name);
   if (!named.ok) return fromFault(named.fault);
-  const count = assignments.length > 0 ? assigned(requested, broker.node) : counted(numPartitions, replicationFactor);
+  const count = assignments.length > 0 ? assigned(requested, broker) : counted(requested, broker);
   if (count instanceof Rejection) return count;
   const empty = configs.find(({ value }) => value === null);
   if (empty !== undefined) return rejection('INVALID_CONFIG', `${empty.name} must not be null`);
   const parsed = settingsOf(configs);
   if (!parsed.ok) return fromFault(parsed.fault);
   const { settings, configText } = parsed.value;
-  return { call: 'createTopic', name, settings, configText, ...(count === undefined ? {} : { partitions: count }) };
+  const request: CreateTopicRequest = {
+    call: 'createTopic',
+    name,
+    settings,
+    configText,
+    ...(count === undefined ? {} : { partitions: count }),
+  };
+  const layout = assignments
+    .toSorted((a, b) => a.partitionIndex - b.partitionIndex)
+    .map(({ brokerIds }) => brokerIds as NodeId[]);
+  const replicas = layout[0]?.length ?? replicationFactor;
+  if (broker.topology === undefined || replicas === -1) return request;
+  return { ...request, settings: { ...settings, replicas }, ...(layout.length > 0 ? { assignments: layout } : {}) };
 }
 
 /** Validates the partition count and replication factor; -1 selects the default. */
-function counted(numPartitions: number, replicationFactor: number): number | undefined | Rejection {
-  if (replicationFactor !== -1 && replicationFactor !== 1)
+function counted(
+  { numPartitions, replicationFactor }: RequestEntry,
+  { topology }: Broker,
+): number | undefined | Rejection {
+  const most = Math.min(REPLICAS_MAX, topology?.metadata.cluster.members.length ?? 1);
+  if (replicationFactor !== -1 && (replicationFactor < 1 || replicationFactor > most))
     return rejection(
       'INVALID_REPLICATION_FACTOR',
-      `replication factor must be 1 on a single node, got ${replicationFactor}`,
+      `replication factor must be ${most === 1 ? '1 on a single node' : `1 to ${most}`}, got ${replicationFactor}`,
     );
   if (numPartitions === -1) return undefined;
   if (numPartitions < 1 || numPartitions > PARTITIONS_PER_TOPIC_MAX)
@@ -77,18 +98,16 @@ function counted(numPartitions: number, replicationFactor: number): number | und
 }
 
 /** Validates a manual replica assignment and returns the partition count. */
-function assigned({ assignments, numPartitions, replicationFactor }: RequestEntry, node: number): number | Rejection {
+function assigned({ assignments, numPartitions, replicationFactor }: RequestEntry, broker: Broker): number | Rejection {
   if (numPartitions !== -1 || replicationFactor !== -1)
     return rejection('INVALID_REQUEST', 'NumPartitions and ReplicationFactor must be -1 when Assignments is set');
   const numbers = assignments.map(({ partitionIndex }) => partitionIndex).sort((one, other) => one - other);
   const dense = numbers.every((number, index) => number === index);
-  const here = assignments.every(({ brokerIds }) => brokerIds.length === 1 && brokerIds[0] === node);
-  if (!dense || !here)
-    return rejection(
-      'INVALID_REPLICA_ASSIGNMENT',
-      `partitions must be consecutive from 0 and assigned to broker ${node} only`,
-    );
-  return numbers.length;
+  const layout = assignments.map(({ brokerIds }) => brokerIds);
+  const error = dense
+    ? checkAssignments(broker, layout, layout[0]?.length ?? 0)
+    : 'partitions must be consecutive from 0';
+  return error === null ? numbers.length : rejection('INVALID_REPLICA_ASSIGNMENT', error);
 }
 
 function* create(
@@ -109,14 +128,14 @@ function refused(name: string, cause: Rejection | undefined): ResponseEntry {
   return { name, topicId: NO_UUID, errorCode: code, errorMessage: message, configs: [] };
 }
 
-function created(topic: Topic, validateOnly: boolean, defaults: Defaults, { topics }: Peer): ResponseEntry {
+function created(topic: Topic, validateOnly: boolean, defaults: Defaults, { topics, broker }: Peer): ResponseEntry {
   const { id, name, partitions } = topic;
   return {
     name,
     topicId: validateOnly ? NO_UUID : topics.ids.uuidOf(id),
     errorCode: errors.NONE,
     numPartitions: partitions.length,
-    replicationFactor: 1,
+    replicationFactor: (broker.topology && topic.settings.replicas) || defaultReplicas(broker),
     configs: showConfigs(topic, defaults).map(({ name: config, value, source }) => ({
       name: config,
       value,

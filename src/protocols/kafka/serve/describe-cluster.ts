@@ -1,9 +1,10 @@
-/** DescribeCluster: one broker, which is its own controller. */
+/** DescribeCluster: the brokers and the controller. */
 
 import { CLUSTER_OPERATIONS } from '../broker-constants.ts';
 import { describeCluster } from '../calls/describe-cluster.ts';
 import { type ErrorCode, errors } from '../faults.ts';
 import { immediateService } from '../service.ts';
+import { allBrokers, controllerOf, liveBrokers } from '../topology.ts';
 
 /** Values of the EndpointType field. This listener is a broker endpoint. */
 const BROKERS = 1;
@@ -11,7 +12,7 @@ const CONTROLLERS = 2;
 const ENDPOINTS_SINCE = 1;
 
 export const serveDescribeCluster = immediateService(describeCluster, (request, { broker }, version) => {
-  const { node, cluster, host, port } = broker;
+  const { cluster } = broker;
   if (request.endpointType !== BROKERS)
     return {
       errorCode: wrongEndpoint(request.endpointType, version),
@@ -23,8 +24,11 @@ export const serveDescribeCluster = immediateService(describeCluster, (request, 
   return {
     errorCode: errors.NONE,
     clusterId: cluster,
-    controllerId: node,
-    brokers: [{ brokerId: node, host, port }],
+    controllerId: controllerOf(broker),
+    brokers: (request.includeFencedBrokers ? allBrokers : liveBrokers)(broker).map(({ nodeId, ...address }) => ({
+      brokerId: nodeId,
+      ...address,
+    })),
     ...(request.includeClusterAuthorizedOperations ? { clusterAuthorizedOperations: CLUSTER_OPERATIONS } : {}),
   };
 });

@@ -1,4 +1,5 @@
 /** DescribeTopicPartitions: topics with their partitions by name, in pages. */
+
 import { ok, type Result } from '../../../model/faults.ts';
 import type { Topic } from '../../../model/topic.ts';
 import { TOPIC_OPERATIONS } from '../broker-constants.ts';
@@ -13,6 +14,7 @@ import { ask, type HandlerSteps } from '../handler-steps.ts';
 import { lookUp } from '../look-up.ts';
 import { Disconnect, type Peer, service } from '../service.ts';
 import { errorOfNamed } from '../topic-names.ts';
+import { describePartition } from '../topology.ts';
 
 type ResponseEntry = DescribeTopicPartitionsResponse['topics'][number];
 type Cursor = NonNullable<DescribeTopicPartitionsRequest['cursor']>;
@@ -79,23 +81,16 @@ function missing(name: string, errorCode: number): ResponseEntry {
 
 function describe(topic: Topic, from: number, to: number, { broker, topics }: Peer): ResponseEntry {
   const { id, name, partitions } = topic;
-  const leaderEpoch = topics.epochOf(topic);
-  const self = [broker.node];
+
   return {
     errorCode: errors.NONE,
     name,
     topicId: topics.ids.uuidOf(id),
     isInternal: false,
     partitions: partitions.slice(from, to).map((_id, index) => ({
-      errorCode: errors.NONE,
-      partitionIndex: from + index,
-      leaderId: broker.node,
-      leaderEpoch,
-      replicaNodes: self,
-      isrNodes: self,
+      ...describePartition(broker, topic, from + index),
       eligibleLeaderReplicas: [],
       lastKnownElr: [],
-      offlineReplicas: [],
     })),
     topicAuthorizedOperations: TOPIC_OPERATIONS,
   };

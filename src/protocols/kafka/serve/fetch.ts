@@ -1,4 +1,5 @@
 /** Fetch: returns record batches as stored, without copying them. */
+
 import { type Fault, ok, type Result } from '../../../model/faults.ts';
 import type { Offset } from '../../../model/ids.ts';
 import { FETCH_BYTES_MAX, WAIT_MS_MAX } from '../../../model/limits.ts';
@@ -9,6 +10,7 @@ import { type ErrorCode, errorOf, errors } from '../faults.ts';
 import type { KafkaFetchSession, SessionPartition } from '../fetch-session.ts';
 import { ask, type HandlerSteps, resultOf } from '../handler-steps.ts';
 import { type Peer, service } from '../service.ts';
+import { routeFetch } from '../topology.ts';
 
 type ResponseEntry = FetchResponse['responses'][number]['partitions'][number];
 type Part = FetchReply['parts'][number];
@@ -25,15 +27,15 @@ export const serveFetch = service(fetch, function* (request, peer, version) {
   const { fetchSession: session } = peer;
   const refuse = (code: ErrorCode): FetchResponse => refuseAll(code, request, version);
   const byId = version >= FIRST_BY_ID;
-  // Only a follower broker may send a replica id, and there are no followers.
+  // Only a follower broker may send a replica id, and replication does not use this protocol.
   if (request.replicaId >= 0 || request.replicaState.replicaId >= 0) return refuse(errors.CLUSTER_AUTHORIZATION_FAILED);
   const taken = session.take(request, byId);
   if (taken !== 'whole' && taken !== 'changes') return refuse(taken);
   const whole = taken === 'whole';
-  const { refused, parted: diverged } = yield* prepare(peer, byId);
+  const { refused, diverged, redirected } = yield* prepare(peer, byId, request.rackId);
   // A request that closes a session has no partitions but the usual max wait. Respond at once: Java's close() blocks on
   // it.
-  const limits = limitsOf(request, refused.size + diverged.size > 0 || session.isEmpty);
+  const limits = limitsOf(request, refused.size + diverged.size + redirected.size > 0 || session.isEmpty);
   const [reply] = yield [session.request({ ...limits, uncommitted: request.isolationLevel !== READ_COMMITTED }, whole)];
   const fetched = resultOf<'fetch'>('fetch', reply);
   if (!fetched.ok) {
@@ -44,7 +46,8 @@ export const serveFetch = service(fetch, function* (request, peer, version) {
   if (fetched.value.throttleMs !== undefined) return throttled(fetched.value, session, whole);
   const responses = new ResponseBuilder(peer, byId, request.isolationLevel === READ_COMMITTED);
   for (const [entry, error] of refused) responses.refuse(entry, error);
-  for (const [entry, endOffset] of diverged) responses.diverge(entry, endOffset);
+  for (const [entry, { offset, epoch }] of diverged) responses.diverge(entry, offset, epoch);
+  for (const [entry, replica] of redirected) responses.redirect(entry, replica);
   const ends = yield* divergingEnds(session, fetched.value.parts);
   for (const part of fetched.value.parts) responses.give(part, ends);
   if (whole) for (const entry of session.wanted) responses.mention(entry);
@@ -102,14 +105,24 @@ function limitsOf({ maxWaitMs, minBytes, maxBytes }: FetchRequest, atOnce: boole
   };
 }
 
+type EpochEnd = { readonly offset: Offset; readonly epoch?: number };
+
 interface Prepared {
   readonly refused: ReadonlyMap<SessionPartition, ErrorCode>;
-  /** Divergence offsets of partitions whose log restarted, in a newer epoch, below the client's fetch offset. */
-  readonly parted: ReadonlyMap<SessionPartition, Offset>;
+  /** Partitions in which the client's last epoch ended below its fetch offset. */
+  readonly diverged: ReadonlyMap<SessionPartition, EpochEnd>;
+  /** The replica in the client's rack that it should read instead. */
+  readonly redirected: ReadonlyMap<SessionPartition, number>;
 }
 
 /** Resolves topics and excludes invalid or diverged partitions from the fetch. */
-function* prepare({ fetchSession: session, topics }: Peer, byId: boolean): HandlerSteps<Prepared> {
+function* prepare(
+  { fetchSession: session, topics, broker: { topology } }: Peer,
+  byId: boolean,
+  rack: string,
+): HandlerSteps<Prepared> {
+  session.noteClusterVersion(topology?.metadata.cluster.info.version ?? 0);
+  const redirected = new Map<SessionPartition, number>();
   const refused = new Map<SessionPartition, ErrorCode>();
   const unresolved = session.unresolved();
   const found = yield* topics.locateWithEpoch(
@@ -120,37 +133,47 @@ function* prepare({ fetchSession: session, topics }: Peer, byId: boolean): Handl
     const topic = found[index];
     if (topic?.ok === true) {
       entry.number = topic.value.id;
+      entry.id = topic.value.partitions?.[entry.partition];
       entry.epoch = topic.value.epoch;
     } else if (topic !== undefined) refused.set(entry, errorIn(topics, topic.fault, entry, byId));
   });
   const older: SessionPartition[] = [];
   for (const entry of session.dirty) {
     if (refused.has(entry)) continue;
-    const error = validate(entry);
-    if (error !== null) refused.set(entry, error);
+    if (entry.id !== undefined) entry.epoch = topology?.metadata.cluster.placementOf(entry.id)?.epoch ?? entry.epoch;
+    const route = (topology && routeFetch(topology, entry.id, entry.leaderEpoch, rack)) ?? validate(entry);
+    if (typeof route === 'number') refused.set(entry, route);
+    else if (route !== null) redirected.set(entry, route.replica);
+    else if (entry.id !== undefined && !topology?.metadata.leads(entry.id)) continue;
     else if (entry.lastFetchedEpoch >= 0 && entry.lastFetchedEpoch < entry.epoch) older.push(entry);
   }
-  const diverged = new Map<SessionPartition, Offset>();
-  const begins = older.length === 0 ? [] : yield* logStartOffsets(older);
-  begins.forEach((begin, index) => {
+  const diverged = new Map<SessionPartition, EpochEnd>();
+  const ends = older.length === 0 ? [] : yield* lastEpochEnds(older);
+  ends.forEach((end, index) => {
     const entry = older[index];
     if (entry === undefined) return;
-    if (!begin.ok) refused.set(entry, errorIn(topics, begin.fault, entry, byId));
-    else if (begin.value < entry.offset) diverged.set(entry, begin.value);
+    if (!end.ok) refused.set(entry, errorIn(topics, end.fault, entry, byId));
+    else if (end.value.offset < entry.offset) diverged.set(entry, end.value);
   });
-  for (const entry of [...refused.keys(), ...diverged.keys()]) session.refuse(entry);
-  return { refused, parted: diverged };
+  for (const entry of [...refused.keys(), ...diverged.keys(), ...redirected.keys()]) session.refuse(entry);
+  // The topic may yet be recreated or gain the partition.
+  for (const [entry, error] of refused) if (error === errors.UNKNOWN_TOPIC_OR_PARTITION) entry.number = undefined;
+  return { refused, diverged, redirected };
 }
 
-function* logStartOffsets(all: readonly SessionPartition[]): HandlerSteps<readonly Result<Offset>[]> {
-  const parts = all.flatMap(({ place }) => (place === undefined ? [] : [{ ...place, at: 'begin' as const }]));
+/** On a standalone node, only a memory topic has earlier epochs, and none of their records remain. */
+function* lastEpochEnds(all: readonly SessionPartition[]): HandlerSteps<readonly Result<EpochEnd>[]> {
+  const parts = all.flatMap(({ place, id, lastFetchedEpoch: epoch }) =>
+    place === undefined ? [] : [{ ...place, at: id === undefined ? ('begin' as const) : { epoch } }],
+  );
   const found = yield* ask<'offsets'>({ call: 'offsets', parts });
   if (!found.ok) return all.map(() => found);
-  return found.value.parts.map((part) => ('fault' in part ? { ok: false, fault: part.fault } : ok(part.offset)));
+  return found.value.parts.map((part) => ('fault' in part ? { ok: false, fault: part.fault } : ok(part)));
 }
 
 /** The Java consumer throws on a partition-level REQUEST_TIMED_OUT, so a timeout maps to a code that it retries. */
 function errorIn(topics: Peer['topics'], cause: Fault, { topic }: SessionPartition, byId: boolean): ErrorCode {
+  if (cause.code === 'OFFSET_NOT_AVAILABLE') return errors.NOT_LEADER_OR_FOLLOWER;
   return cause.code === 'TIMED_OUT' ? errors.KAFKA_STORAGE_ERROR : topics.errorOf(cause, topic, byId);
 }
 
@@ -208,8 +231,12 @@ class ResponseBuilder {
     this.refuse(entry, errorIn(this.#peer.topics, cause, entry, this.#byId));
   }
 
-  diverge(entry: SessionPartition, endOffset: Offset): void {
-    const divergingEpoch = { epoch: entry.lastFetchedEpoch, endOffset };
+  redirect(entry: SessionPartition, preferredReadReplica: number): void {
+    this.#add(entry, { errorCode: errors.NONE, highWatermark: -1, logStartOffset: -1, preferredReadReplica });
+  }
+
+  diverge(entry: SessionPartition, endOffset: Offset, epoch = entry.lastFetchedEpoch): void {
+    const divergingEpoch = { epoch, endOffset };
     this.#add(entry, { errorCode: errors.NONE, highWatermark: endOffset, logStartOffset: -1, divergingEpoch });
   }
 
@@ -220,7 +247,7 @@ class ResponseBuilder {
 
   #add(
     entry: SessionPartition,
-    reported: Pick<ResponseEntry, 'errorCode' | 'highWatermark' | 'divergingEpoch'> & {
+    reported: Pick<ResponseEntry, 'errorCode' | 'highWatermark' | 'divergingEpoch' | 'preferredReadReplica'> & {
       readonly logStartOffset: number;
     },
     lastStableOffset = reported.highWatermark,

@@ -1,8 +1,10 @@
-/** FindCoordinator: this node coordinates every group and transactional id. */
+/** FindCoordinator: a group or transactional id is coordinated by the leader of its state log. */
+import type { PartitionId } from '../../../model/ids.ts';
 import { findCoordinator } from '../calls/find-coordinator.ts';
 import { errors } from '../faults.ts';
 import { checkGroup } from '../group-names.ts';
 import { immediateService, type Peer } from '../service.ts';
+import { liveBrokers } from '../topology.ts';
 
 const GROUP = 0;
 const TRANSACTION = 1;
@@ -14,14 +16,24 @@ export const serveFindCoordinator = immediateService(findCoordinator, (request, 
   return { ...one, coordinators };
 });
 
-function find(key: string, type: number, { broker: { node, host, port } }: Peer) {
-  if (type === TRANSACTION && key !== '')
-    return { nodeId: node, host, port, errorCode: errors.NONE, errorMessage: null };
+function find(key: string, type: number, { broker }: Peer) {
+  if (type === TRANSACTION && key !== '') return leaderOf(broker, broker.topology?.transactionsOf(key));
   if (type !== GROUP) {
     const errorMessage = 'the key must be a group id or a non-empty transactional id';
     return { ...NOWHERE, errorCode: errors.INVALID_REQUEST, errorMessage };
   }
   const error = checkGroup(key);
   if (error !== null) return { ...NOWHERE, errorCode: errors.INVALID_GROUP_ID, errorMessage: error.message };
-  return { nodeId: node, host, port, errorCode: errors.NONE, errorMessage: null };
+  return leaderOf(broker, broker.topology?.coordinatorOf(key));
+}
+
+function leaderOf(broker: Peer['broker'], log: number | undefined) {
+  const leader = log === undefined ? broker.node : broker.topology?.metadata.leaderOf(log as PartitionId);
+  const address = liveBrokers(broker).find(({ nodeId }) => nodeId === leader);
+  if (address !== undefined) return { ...address, errorCode: errors.NONE, errorMessage: null };
+  return {
+    ...NOWHERE,
+    errorCode: errors.COORDINATOR_NOT_AVAILABLE,
+    errorMessage: `state log ${log} has no live leader`,
+  };
 }

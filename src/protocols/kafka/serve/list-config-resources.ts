@@ -5,6 +5,7 @@ import { listConfigResources } from '../calls/list-config-resources.ts';
 import { coordinatorErrorOf, errorOf, errors } from '../faults.ts';
 import { ask } from '../handler-steps.ts';
 import { service } from '../service.ts';
+import { liveBrokers } from '../topology.ts';
 
 /** Valid resource types that have no instances here: broker loggers and client metrics. */
 const WITHOUT = [8, 16];
@@ -24,7 +25,8 @@ export const serveListConfigResources = service(listConfigResources, function* (
       configResources.push({ resourceName, resourceType: resourceTypes.group });
   }
   if (wanted(resourceTypes.node))
-    configResources.push({ resourceName: String(broker.node), resourceType: resourceTypes.node });
+    for (const { nodeId } of liveBrokers(broker))
+      configResources.push({ resourceName: String(nodeId), resourceType: resourceTypes.node });
   if (wanted(resourceTypes.topic)) {
     const listed = yield* ask<'topics'>({ call: 'topics' });
     if (!listed.ok) return { errorCode: errorOf(listed.fault.code), configResources: [] };

@@ -14,6 +14,8 @@ import { type Peer, service } from '../service.ts';
 import type { TopicWithEpoch } from '../topic-names.ts';
 
 const READ_COMMITTED = 1;
+/** Older clients do not know OFFSET_NOT_AVAILABLE (KIP-207). */
+const NOT_AVAILABLE_SINCE = 5;
 
 type ResponseEntry = ListOffsetsResponse['topics'][number]['partitions'][number];
 type RequestEntry = ListOffsetsRequest['topics'][number]['partitions'][number];
@@ -50,7 +52,7 @@ export const serveListOffsets = service(listOffsets, function* (request, peer, v
     else if (topic === undefined) partitions.push(failure(one, errors.UNKNOWN_SERVER_ERROR));
     else partitions.push(failure(one, peer.topics.errorOf(topic.fault, { name, id: '' }, false)));
   }
-  yield* lookUps.run();
+  yield* lookUps.run(version);
   return { topics: [...responses].map(([name, partitions]) => ({ name, partitions })) };
 });
 
@@ -78,11 +80,16 @@ class LookUps {
 
   add(
     name: string,
-    { id: topic, epoch }: TopicWithEpoch,
+    located: TopicWithEpoch,
     requested: RequestEntry,
     version: number,
     responses: ResponseEntry[],
   ): void {
+    const epoch = this.#peer.topics.epochAt(located, requested.partitionIndex);
+    if (epoch === undefined) {
+      responses.push(failure(requested, errors.UNKNOWN_TOPIC_OR_PARTITION));
+      return;
+    }
     const at = atOf(requested.timestamp, version);
     const error = validate(requested, epoch, at);
     if (error !== null) responses.push(failure(requested, error));
@@ -90,16 +97,19 @@ class LookUps {
     else if (at !== undefined) {
       this.#pending.push({ name, asked: requested, epoch, answers: responses, at: responses.length });
       responses.push(failure(requested, errors.UNKNOWN_SERVER_ERROR));
-      this.#parts.push({ topic, partition: requested.partitionIndex as PartitionIndex, at });
+      this.#parts.push({ topic: located.id, partition: requested.partitionIndex as PartitionIndex, at });
     }
   }
 
-  *run(): HandlerSteps<void> {
+  *run(version: number): HandlerSteps<void> {
     if (this.#parts.length === 0) return;
     const found = yield* ask<'offsets'>({ call: 'offsets', parts: this.#parts, uncommitted: this.#uncommitted });
     this.#pending.forEach((open, index) => {
       const part = found.ok ? found.value.parts[index] : { fault: found.fault };
-      if (part !== undefined) open.answers[open.at] = this.#answer(open, part);
+      if (part === undefined) return;
+      const entry = this.#answer(open, part);
+      const isTooNew = entry.errorCode === errors.OFFSET_NOT_AVAILABLE && version < NOT_AVAILABLE_SINCE;
+      open.answers[open.at] = isTooNew ? failure(open.asked, errors.LEADER_NOT_AVAILABLE) : entry;
     });
   }
 
@@ -116,7 +126,7 @@ class LookUps {
       errorCode: errors.NONE,
       timestamp,
       offset,
-      leaderEpoch: epoch,
+      leaderEpoch: part.epoch ?? epoch,
     };
   }
 }
@@ -127,12 +137,7 @@ function atOf(timestamp: number, version: number): At | undefined {
   return special !== undefined && version >= special.since ? special.at : undefined;
 }
 
-function validate(
-  { partitionIndex, currentLeaderEpoch }: RequestEntry,
-  epoch: Epoch,
-  at: At | undefined,
-): ErrorCode | null {
-  if (partitionIndex < 0) return errors.UNKNOWN_TOPIC_OR_PARTITION;
+function validate({ currentLeaderEpoch }: RequestEntry, epoch: Epoch, at: At | undefined): ErrorCode | null {
   return checkLeaderEpoch(currentLeaderEpoch, epoch) ?? (at === undefined ? errors.UNSUPPORTED_VERSION : null);
 }
 

@@ -1,4 +1,5 @@
-/** Metadata: describes the broker and its topics. Missing topics are created if both client and broker allow it. */
+/** Metadata: describes the brokers and topics. Missing topics are created if both client and broker allow it. */
+
 import { ok, type Result } from '../../../model/faults.ts';
 import type { Topic } from '../../../model/topic.ts';
 import { CLUSTER_OPERATIONS, TOPIC_OPERATIONS } from '../broker-constants.ts';
@@ -9,6 +10,7 @@ import { ask, type HandlerSteps } from '../handler-steps.ts';
 import { lookUp } from '../look-up.ts';
 import { Disconnect, type Peer, service } from '../service.ts';
 import { errorOfNamed } from '../topic-names.ts';
+import { controllerOf, describePartition, liveBrokers } from '../topology.ts';
 
 type Described = MetadataResponse['topics'][number];
 type Wanted = NonNullable<MetadataRequest['topics']>[number];
@@ -25,9 +27,9 @@ export const serveMetadata = service(metadata, function* (request, peer, version
   if (!found.ok && version < ERROR_SINCE) return new Disconnect(found.fault);
   const topics = found.ok ? found.value : [];
   return {
-    brokers: [{ nodeId: broker.node, host: broker.host, port: broker.port }],
+    brokers: liveBrokers(broker),
     clusterId: broker.cluster,
-    controllerId: broker.node,
+    controllerId: controllerOf(broker),
     topics: request.includeTopicAuthorizedOperations ? topics.map(withOperations) : topics,
     ...(request.includeClusterAuthorizedOperations ? { clusterAuthorizedOperations: CLUSTER_OPERATIONS } : {}),
     errorCode: found.ok ? errors.NONE : errorOf(found.fault.code),
@@ -76,21 +78,13 @@ function missing(name: string | null, topicId: string, errorCode: number): Descr
 function describe(topic: Topic, { broker, topics }: Peer): Described {
   const { id, name, partitions } = topic;
   topics.remember(topic);
-  const leaderEpoch = topics.epochOf(topic);
-  const self = [broker.node];
+
   return {
     errorCode: errors.NONE,
     name,
     topicId: topics.ids.uuidOf(id),
     isInternal: false,
-    partitions: partitions.map((_id, partitionIndex) => ({
-      errorCode: errors.NONE,
-      partitionIndex,
-      leaderId: broker.node,
-      leaderEpoch,
-      replicaNodes: self,
-      isrNodes: self,
-    })),
+    partitions: partitions.map((_id, index) => describePartition(broker, topic, index)),
   };
 }
 

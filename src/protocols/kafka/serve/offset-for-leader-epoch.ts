@@ -1,8 +1,8 @@
 /**
- * OffsetForLeaderEpoch. The current epoch ends at the end of the log. Earlier epochs exist only for in-memory topics,
- * whose records were lost in a restart; as in Kafka, they end at the log start offset, where consumers resume.
+ * OffsetForLeaderEpoch (KIP-320). A replicated partition answers from its epoch history. On a standalone node, earlier
+ * epochs exist only for in-memory topics, whose records were lost in a restart; they end at the log start offset.
  */
-import type { Epoch, PartitionIndex } from '../../../model/ids.ts';
+import type { PartitionIndex } from '../../../model/ids.ts';
 import type { OffsetsRequest } from '../../request.ts';
 import { checkLeaderEpoch } from '../broker-constants.ts';
 import {
@@ -10,7 +10,7 @@ import {
   type OffsetForLeaderEpochResponse,
   offsetForLeaderEpoch,
 } from '../calls/offset-for-leader-epoch.ts';
-import { type ErrorCode, errors } from '../faults.ts';
+import { errors } from '../faults.ts';
 import { ask } from '../handler-steps.ts';
 import { service } from '../service.ts';
 import type { TopicWithEpoch } from '../topic-names.ts';
@@ -22,41 +22,36 @@ type Part = OffsetsRequest['parts'][number];
 export const serveOffsetForLeaderEpoch = service(offsetForLeaderEpoch, function* (request, { topics }) {
   const named = request.topics.map(({ topic }) => ({ name: topic, id: '' }));
   const found = yield* topics.locateWithEpoch(named, false);
-  const parts: Part[] = request.topics.flatMap(({ partitions }, index) => {
-    const topic = found[index];
-    return topic?.ok === true ? partitions.flatMap((one) => partOf(topic.value, one)) : [];
-  });
-  const ends = parts.length === 0 ? undefined : yield* ask<'offsets'>({ call: 'offsets', parts, uncommitted: true });
-  let next = 0;
-  const responses = request.topics.map(({ topic: name, partitions }, index) => {
-    const topic = found[index];
-    const response = (requested: RequestEntry): ResponseEntry => {
-      if (topic?.ok !== true) return failure(requested, errors.UNKNOWN_TOPIC_OR_PARTITION);
-      const { epoch } = topic.value;
-      const error = validate(requested, epoch);
-      if (error !== null) return failure(requested, error);
-      const end = ends?.ok === true ? ends.value.parts[next++] : undefined;
-      if (end === undefined) return failure(requested, errors.NOT_LEADER_OR_FOLLOWER);
-      if ('fault' in end) return failure(requested, topics.errorOf(end.fault, { name, id: '' }, false));
+  const pending: { name: string; part: Part; leaderEpoch: number; entry: ResponseEntry }[] = [];
+  const responses = request.topics.map(({ topic: name, partitions }, index) => ({
+    topic: name,
+    partitions: partitions.map((requested) => {
+      const topic = found[index];
+      const epoch = topic?.ok ? topics.epochAt(topic.value, requested.partition) : undefined;
+      if (!topic?.ok || epoch === undefined) return failure(requested, errors.UNKNOWN_TOPIC_OR_PARTITION);
+      const entry = failure(requested, checkLeaderEpoch(requested.currentLeaderEpoch, epoch) ?? errors.NONE);
       // An unknown epoch has no end offset.
-      const { partition, leaderEpoch } = requested;
-      if (leaderEpoch < 0 || leaderEpoch > epoch) return failure(requested, errors.NONE);
-      return { errorCode: errors.NONE, partition, leaderEpoch, endOffset: end.offset };
-    };
-    return { topic: name, partitions: partitions.map(response) };
+      const leaderEpoch = requested.leaderEpoch > epoch ? -1 : requested.leaderEpoch;
+      if (entry.errorCode === errors.NONE)
+        pending.push({ name, part: partOf(topic.value, requested), leaderEpoch, entry });
+      return entry;
+    }),
+  }));
+  if (pending.length === 0) return { topics: responses };
+  const ends = yield* ask<'offsets'>({ call: 'offsets', parts: pending.map(({ part }) => part), uncommitted: true });
+  pending.forEach(({ name, leaderEpoch, entry }, index) => {
+    const end = ends.ok ? ends.value.parts[index] : ends;
+    if (end === undefined || ('fault' in end && end.fault.retryable))
+      Object.assign(entry, { errorCode: errors.NOT_LEADER_OR_FOLLOWER });
+    else if ('fault' in end) Object.assign(entry, { errorCode: topics.errorOf(end.fault, { name, id: '' }, false) });
+    else if (leaderEpoch >= 0) Object.assign(entry, { leaderEpoch: end.epoch ?? leaderEpoch, endOffset: end.offset });
   });
   return { topics: responses };
 });
 
-function validate({ partition, currentLeaderEpoch }: RequestEntry, epoch: Epoch): ErrorCode | null {
-  return partition < 0 ? errors.UNKNOWN_TOPIC_OR_PARTITION : checkLeaderEpoch(currentLeaderEpoch, epoch);
-}
-
-function partOf({ id: topic, epoch }: TopicWithEpoch, requested: RequestEntry): Part[] {
-  if (validate(requested, epoch) !== null) return [];
-  return [
-    { topic, partition: requested.partition as PartitionIndex, at: requested.leaderEpoch < epoch ? 'begin' : 'end' },
-  ];
+function partOf({ id: topic, epoch, partitions }: TopicWithEpoch, { partition, leaderEpoch }: RequestEntry): Part {
+  const standalone = leaderEpoch < epoch ? 'begin' : 'end';
+  return { topic, partition: partition as PartitionIndex, at: partitions ? { epoch: leaderEpoch } : standalone };
 }
 
 function failure({ partition }: RequestEntry, errorCode: number): ResponseEntry {

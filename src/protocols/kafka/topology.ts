@@ -1,0 +1,119 @@
+/** Brokers, leaders and replicas as Kafka clients see them. A standalone node appears as a cluster of one. */
+import type { NodeId, PartitionId } from '../../model/ids.ts';
+import { REPLICAS_DEFAULT, REPLICAS_MAX } from '../../model/metadata/cluster.ts';
+import { isAlive, NO_NODE, type ReplicaReport, replicasOf } from '../../model/metadata/replicas.ts';
+import type { Topic } from '../../model/topic.ts';
+import { checkLeaderEpoch, LEADER_EPOCH } from './broker-constants.ts';
+import { type ErrorCode, errors } from './faults.ts';
+import type { Broker } from './service.ts';
+
+export interface BrokerAddress {
+  readonly nodeId: number;
+  readonly host: string;
+  readonly port: number;
+  readonly rack: string | null;
+  readonly isFenced: boolean;
+}
+
+/** Every node with the listener that this client uses. The responding node never reports itself as fenced. */
+export function allBrokers({ node, host, port, topology }: Broker): BrokerAddress[] {
+  if (topology === undefined) return [{ nodeId: node, host, port, rack: null, isFenced: false }];
+  return topology.metadata.cluster.members.flatMap(({ id, endpoints, rack, alive }) => {
+    const endpoint = endpoints[topology.listener];
+    return endpoint ? [{ nodeId: id, ...endpoint, rack: rack || null, isFenced: !alive && id !== node }] : [];
+  });
+}
+
+export const liveBrokers = (broker: Broker): BrokerAddress[] => allBrokers(broker).filter(({ isFenced }) => !isFenced);
+
+/** Any node forwards admin requests, so this one stands in for a controller that clients cannot use. */
+export function controllerOf(broker: Broker): number {
+  const controller = broker.topology?.metadata.cluster.info.controller;
+  return liveBrokers(broker).find(({ nodeId }) => nodeId === controller)?.nodeId ?? broker.node;
+}
+
+export const defaultReplicas = (broker: Broker): number => Math.min(REPLICAS_DEFAULT, allBrokers(broker).length);
+
+export function placementOf({ node, memoryEpoch, topology }: Broker, topic: Topic, index: number): ReplicaReport {
+  const placed = topology && replicasOf(topology.metadata.cluster, topic.partitions[index] as PartitionId);
+  if (placed !== undefined) return placed;
+  // In a cluster, only a topic that is being deleted has no placement.
+  const replicas = topology === undefined ? [node as NodeId] : [];
+  const epoch = topic.settings.engine === 'memory' ? memoryEpoch : LEADER_EPOCH;
+  return {
+    group: 0,
+    leader: replicas[0] ?? NO_NODE,
+    epoch,
+    replicas,
+    inSync: replicas,
+    adding: [],
+    removing: [],
+    moving: false,
+  };
+}
+
+/** A partition entry of Metadata and DescribeTopicPartitions. */
+export function describePartition(broker: Broker, topic: Topic, partitionIndex: number) {
+  const { leader, epoch, replicas, inSync } = placementOf(broker, topic, partitionIndex);
+  const cluster = broker.topology?.metadata.cluster;
+  return {
+    errorCode: leader === NO_NODE ? errors.LEADER_NOT_AVAILABLE : errors.NONE,
+    partitionIndex,
+    leaderId: leader,
+    leaderEpoch: epoch,
+    replicaNodes: replicas,
+    isrNodes: inSync,
+    offlineReplicas: cluster === undefined ? [] : replicas.filter((node) => !isAlive(cluster, node)),
+  };
+}
+
+/** Returns why these replicas cannot hold a partition, or null if they can. */
+export function checkAssignment({ node, topology }: Broker, replicas: readonly number[]): string | null {
+  const known: number[] = topology?.metadata.cluster.members.flatMap(({ id, state }) =>
+    state === 'removing' ? [] : [id],
+  ) ?? [node];
+  const fits = replicas.length >= 1 && replicas.length <= REPLICAS_MAX;
+  if (fits && replicas.every((id, index) => known.includes(id) && replicas.indexOf(id) === index)) return null;
+  const expected =
+    known.length === 1
+      ? `[${known[0]}], the only broker`
+      : `1 to ${REPLICAS_MAX} different brokers out of ${known.join(', ')}`;
+  return `replicas must be ${expected}, got [${replicas.slice(0, 10).join(', ')}]`;
+}
+
+/** As in Kafka, all partitions of a manual assignment need the same number of replicas. */
+export function checkAssignments(
+  broker: Broker,
+  assignments: readonly (readonly number[])[],
+  count: number,
+): string | null {
+  for (const replicas of assignments) {
+    const error = checkAssignment(broker, replicas);
+    if (error !== null) return error;
+    if (replicas.length !== count) return `every partition must have ${count} replicas, got ${replicas.length}`;
+  }
+  return null;
+}
+
+/**
+ * Decides where a consumer reads (KIP-392): here (null), nowhere until it refreshes its metadata, or from an in-sync
+ * replica in its rack. Followers serve only clients that name a rack, so that the others always find the leader.
+ */
+export function routeFetch(
+  { metadata }: NonNullable<Broker['topology']>,
+  partition: PartitionId | undefined,
+  clientEpoch: number,
+  rack: string,
+): ErrorCode | { readonly replica: NodeId } | null {
+  const { cluster, node } = metadata;
+  const placement = partition === undefined ? undefined : cluster.placementOf(partition);
+  if (partition === undefined || placement === undefined) return errors.UNKNOWN_TOPIC_OR_PARTITION;
+  const error = checkLeaderEpoch(clientEpoch, placement.epoch);
+  if (error !== null) return error;
+  const { leader, inSync } = placement.group;
+  if (leader !== node) return rack !== '' && inSync.includes(node) ? null : errors.NOT_LEADER_OR_FOLLOWER;
+  if (rack === '' || cluster.nodes.get(node)?.rack === rack) return null;
+  const near = inSync.filter((id) => cluster.nodes.get(id)?.rack === rack);
+  const replica = near[partition % near.length];
+  return replica === undefined ? null : { replica };
+}
