@@ -6,24 +6,28 @@
  */
 import type { Actor, Context, Drain, Lease, Timer } from '../runtime/actor.ts';
 import type { DiskError, Socket } from '../runtime/ports.ts';
+import { originOf } from '../src/model/access.ts';
 import { assert } from '../src/model/assert.ts';
 import { type Fault, fault } from '../src/model/faults.ts';
 import { FRAME_MS_MAX, HELLO_MS_MAX, IDLE_MS_MAX, WRITE_MS_MAX } from '../src/model/limits.ts';
 import { NumberMap } from '../src/model/number-map.ts';
-import type { Reply } from '../src/protocols/request.ts';
+import type { Reply, Request } from '../src/protocols/request.ts';
 import type { ProtocolSession, SessionAction } from '../src/protocols/session.ts';
 import type { FrameBudget } from './connection/frame-budget.ts';
 import { FrameReader, type FrameReaderMessage, FrameWatch } from './connection/frame-reader.ts';
+import { Login, type LoginOwner } from './connection/login.ts';
 import { ResponseWriter, type Writer } from './connection/response-writer.ts';
+import type { Continuation } from './continuation.ts';
 import { CONNECTION_BYTES } from './heap-budget.ts';
 import { journalAddress } from './journal/contract.ts';
-import { NO_HOLDS } from './requests/request-context.ts';
+import { type Done, NO_HOLDS } from './requests/request-context.ts';
 import { type RequestServices, Requests, type RequestsMessage } from './requests/requests.ts';
 
 export type Inbox =
   | FrameReaderMessage
   | RequestsMessage
   | Drain
+  | Continuation
   | { readonly type: 'retry' }
   | { readonly type: 'written'; readonly error: DiskError | null }
   | { readonly type: 'tick' };
@@ -64,11 +68,12 @@ interface Exchange {
   holds: readonly Lease[];
 }
 
-class Connection implements Actor<Inbox>, Writer {
+class Connection implements Actor<Inbox>, Writer, LoginOwner {
   readonly #context: Context<Inbox>;
   readonly #socket: Socket;
   readonly #session: ProtocolSession;
   readonly #services: RequestServices;
+  readonly #login: Login | undefined;
   readonly #openedAt: number;
   /** Created lazily and freed when idle, to keep idle connections small. */
   #requests: Requests | null = null;
@@ -106,6 +111,8 @@ class Connection implements Actor<Inbox>, Writer {
     this.#session = session;
     this.#writer = new ResponseWriter(this);
     this.#services = services;
+    this.#login = services.security && new Login(context, services.security, originOf(socket), this);
+    if (this.#login !== undefined) session.useAccess?.(this.#login);
     this.#openedAt = context.now();
     this.#idleCheckAt = context.monotonic() + HELLO_MS_MAX;
     this.#reader = new FrameReader(context, socket, session, frameBudget, this.#writer);
@@ -147,6 +154,9 @@ class Connection implements Actor<Inbox>, Writer {
       case 'written':
         this.#written(message.error);
         break;
+      case 'resume':
+        message.run();
+        break;
       case 'tick':
         this.#tick();
         break;
@@ -184,6 +194,7 @@ class Connection implements Actor<Inbox>, Writer {
     return {
       remote: this.#socket.remote,
       client: this.#session.client,
+      ...(this.#login?.enabled ? { user: this.#login.user } : {}),
       state: this.#state,
       inFlight: this.#inFlight,
       unsentBytes: this.#writer.bytes,
@@ -257,8 +268,17 @@ class Connection implements Actor<Inbox>, Writer {
     if (request.call !== 'throttle') this.#context.count('requests', 1);
     const lease = last ? exchange.lease : undefined;
     if (last) exchange.lease = undefined;
+    if (this.#login === undefined) this.execute(request, lease, reply);
+    else this.#login.start(request, lease, reply);
+  }
+
+  execute(request: Request, lease: Lease | undefined, done: Done): void {
     this.#requests ??= this.#makeRequests();
-    this.#requests.start(request, lease, reply);
+    this.#requests.start(request, lease, done);
+  }
+
+  disconnect(reason: Fault): void {
+    this.#endWithError(reason, []);
   }
 
   #makeRequests(): Requests {
@@ -266,6 +286,8 @@ class Connection implements Actor<Inbox>, Writer {
       host: this.#socket.remote.replace(/:\d+$/, ''),
       openedAt: this.#openedAt,
       redirects: this.#session.redirects === true,
+      user: () => this.#login?.user,
+      denyRead: (topic) => this.#login?.denyRead(topic) ?? null,
       client: () => this.#session.client,
       unsentBytes: () => this.#writer.bytes,
       mute: (ms) => this.#mute(ms),
@@ -374,6 +396,7 @@ class Connection implements Actor<Inbox>, Writer {
     const isBusy = this.#inFlight > 0 || framesTaken !== this.#framesSeen;
     this.#framesSeen = framesTaken;
     if (!this.#session.established) this.#close(`no hello within ${HELLO_MS_MAX} ms`);
+    else if (this.#login?.rejection) this.#close(this.#login.rejection.message);
     else if (!isBusy && this.#idle) this.#close(`no request for ${IDLE_MS_MAX} ms`);
     else {
       this.#idle = !isBusy;

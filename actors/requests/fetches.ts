@@ -187,7 +187,9 @@ export class Fetches {
   #locate(session: OpenSession, of: FetchPartition): void {
     this.#context.topics.locate(of, (where) => {
       this.#step(session, () => {
-        if (where.ok) session.machine.located(of, where.value);
+        const denied = where.ok && this.#context.denyRead?.(of.topic);
+        if (denied) session.machine.failed(of, denied);
+        else if (where.ok) session.machine.located(of, where.value);
         else session.machine.failed(of, where.fault);
       });
     });
@@ -234,8 +236,12 @@ export class Fetches {
       (response) => {
         this.#bytesHeld -= bytesMax;
         this.#step(session, () => {
+          const denied = this.#context.denyRead?.(of.topic);
           if (response.type === 'refused') session.machine.failed(of, response.fault);
-          else if (session.machine.records(of, response, response.lease)) {
+          else if (denied) {
+            response.lease?.release();
+            session.machine.failed(of, denied);
+          } else if (session.machine.records(of, response, response.lease)) {
             this.#bytesHeld += response.bytes.length;
             this.#queueHint(of);
           }

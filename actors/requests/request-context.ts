@@ -3,7 +3,7 @@
 import type { Address, Lease } from '../../runtime/actor.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
 import { type Fault, fault, type Result } from '../../src/model/faults.ts';
-import type { PartitionId } from '../../src/model/ids.ts';
+import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import type { NodeReply, Reply, Request } from '../../src/protocols/request.ts';
 import { type HeapBudget, PARTITION_REQUEST_BYTES } from '../heap-budget.ts';
@@ -51,6 +51,10 @@ export interface RequestContext {
   readonly host: string;
   /** Client id of the connection. */
   client(): string;
+  /** The logged-in user, whose quotas apply. */
+  user?(): string | undefined;
+  /** Returns the reason if the client may not read the topic now. */
+  denyRead?(topic: TopicId): Fault | null;
   readonly jobs: Jobs;
   /** Allocates arena memory; returns null if none is free. */
   lease(length: number): Lease | null;

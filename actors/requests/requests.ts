@@ -6,6 +6,7 @@
 import type { Address, Context, Down, Lease } from '../../runtime/actor.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
 import { fault } from '../../src/model/faults.ts';
+import { isAccessRequest } from '../../src/protocols/access.ts';
 import type { FetchRequest, ProduceRequest, Reply, Request } from '../../src/protocols/request.ts';
 import type { CatalogResponse } from '../catalog/contract.ts';
 import type { ConnectionSecurity } from '../connection/security.ts';
@@ -75,7 +76,10 @@ export class Requests {
     context: Context<RequestTrackerMessage | JobDone>,
     lastRequest: number,
     services: RequestServices,
-    connection: Pick<RequestContext, 'host' | 'openedAt' | 'redirects' | 'client' | 'unsentBytes' | 'mute' | 'end'>,
+    connection: Pick<
+      RequestContext,
+      'host' | 'openedAt' | 'redirects' | 'client' | 'user' | 'denyRead' | 'unsentBytes' | 'mute' | 'end'
+    >,
   ) {
     const tracker = new RequestTracker(context, lastRequest);
     const metadata = metadataOf(context, services);
@@ -260,6 +264,10 @@ export class Requests {
   }
 
   #forward(request: ControlRequest, done: Done): void {
+    if (request.call === 'authenticate' || isAccessRequest(request)) {
+      refuse(done, fault('UNKNOWN_CALL', `${request.call} needs the security service`));
+      return;
+    }
     const context = this.#context;
     switch (request.call) {
       case 'offsets':

@@ -1,20 +1,29 @@
 /** Internal request API for logins, accounts, ACL rules, bans, topic modes and the audit log. */
 import type { AclRule, Action, Ban, Resource, SaslMechanism, ScramMechanism, TopicMode } from '../model/access.ts';
+import { ANONYMOUS } from '../model/access.ts';
 import type { Fault } from '../model/faults.ts';
 
 /** What a protocol session knows about its connection's login. */
 export interface SessionAccess {
   /** Whether clients must log in. */
   readonly enabled: boolean;
-  /** The client has logged in, or does not need to. */
-  readonly admitted: boolean;
+  /** Undefined while the client has yet to log in. */
+  readonly user: string | undefined;
+  /** Null if the client has a valid login or needs none. */
+  readonly rejection: Fault | null;
   /** The mechanisms offered on this connection. */
   readonly mechanisms: readonly SaslMechanism[];
   /** Returns null if the client has the right. */
   authorize(action: Action, resource: Resource): Fault | null;
 }
 
-export const OPEN_ACCESS: SessionAccess = { enabled: false, admitted: true, mechanisms: [], authorize: () => null };
+export const OPEN_ACCESS: SessionAccess = {
+  enabled: false,
+  user: ANONYMOUS,
+  rejection: null,
+  mechanisms: [],
+  authorize: () => null,
+};
 
 /** One step of a SASL exchange. */
 export interface AuthenticateRequest {

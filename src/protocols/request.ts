@@ -18,6 +18,7 @@ import type {
 import type { ListenerStatus } from '../model/listeners.ts';
 import type { ReplicaReport } from '../model/metadata/replicas.ts';
 import type { ConfigTextChange, Topic, TopicSettings } from '../model/topic.ts';
+import type { AccessReply, AccessRequest, AuthenticateReply, AuthenticateRequest } from './access.ts';
 import type { AdministrationReply, AdministrationRequest } from './administration.ts';
 import type { ClassicReply, ClassicRequest } from './classic.ts';
 import type { ClusterReply, ClusterRequest } from './cluster.ts';
@@ -338,6 +339,8 @@ export type GroupReply =
   | AlterGroupReply;
 
 export type Request =
+  | AuthenticateRequest
+  | AccessRequest
   | ClusterRequest
   | ProduceRequest
   | FetchRequest
@@ -357,6 +360,8 @@ export type Request =
   | NodeRequest;
 
 export type Reply =
+  | AuthenticateReply
+  | AccessReply
   | ClusterReply
   | ProduceReply
   | FetchReply
@@ -388,6 +393,7 @@ export type NativeCallName = Exclude<
   | 'alteredGroups'
   | 'alterGroup'
   | 'deleteRecords'
+  | 'alterScram'
   | 'freshId'
 >;
 export type RequestOf<C extends CallName> = Extract<Request, { readonly call: C }>;

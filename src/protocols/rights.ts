@@ -127,6 +127,21 @@ export const RIGHTS: { readonly [C in CallName]: Rights<OfCall<Request, C>, OfCa
   },
   markTransaction: { needs: onCluster('alter'), audit: true },
   describeProducers: { needs: loginOnly, each: ['places', 'read'] },
+  // access; `authenticate` is the only call that is served before the login
+  authenticate: { needs: loginOnly },
+  users: { needs: onCluster('describe') },
+  alterUser: { needs: onCluster('alter'), audit: true },
+  alterScram: { needs: onCluster('alter'), audit: true },
+  deleteUser: { needs: onCluster('alter'), audit: true },
+  acls: { needs: onCluster('describe') },
+  alterAcls: { needs: onCluster('alter'), audit: true },
+  bans: { needs: onCluster('describe') },
+  alterBan: { needs: onCluster('alter'), audit: true },
+  topicAccess: {
+    needs: (r) => [...(r.mode === undefined ? [] : onTopic('alterConfigs')(r)), ...onCluster('describe')()],
+    audit: (r) => r.mode !== undefined,
+  },
+  auditLog: { needs: onCluster('alter') },
   // the node
   node: { needs: onCluster('describe') },
   describeCluster: { needs: onCluster('describe') },

@@ -3,6 +3,7 @@
  * for the connection to perform. It has no access to the clock or the socket.
  */
 import type { Fault, Result } from '../model/faults.ts';
+import type { SessionAccess } from './access.ts';
 import type { FrameSplitter } from './frame-assembler.ts';
 import type { Reply, Request } from './request.ts';
 
@@ -49,6 +50,8 @@ export interface ProtocolSession {
    * Handles a reply, which is null for a produce without acks. Its buffers stay valid until the response is written.
    */
   reply(frame: number, ask: number, reply: Reply | null): readonly SessionAction[];
+  /** Called before the first frame, except in the simulator. */
+  useAccess?(access: SessionAccess): void;
   /** Frees caches when the connection is idle. */
   rest(): void;
   /** Encodes the final error response for a frame that {@link ProtocolSession.measure} rejected. */

@@ -3,12 +3,14 @@
  * the response. Framing and response order are left to the session.
  */
 
+import type { SaslMechanism } from '../../model/access.ts';
 import type { Fault } from '../../model/faults.ts';
 import type { GroupBounds } from '../../model/group-settings.ts';
 import type { HostPort } from '../../model/host-port.ts';
 import type { Epoch } from '../../model/ids.ts';
 import type { ShardMetadata } from '../../model/metadata/shared-metadata.ts';
 import type { TopicSettings } from '../../model/topic.ts';
+import type { SessionAccess } from '../access.ts';
 import type { AnyCall, Call } from './codec/call.ts';
 import type { Members, ReadOf, WriteOf } from './codec/schema.ts';
 import type { KafkaFetchSession } from './fetch-session.ts';
@@ -53,6 +55,9 @@ export interface Topology {
 
 /** Per-connection state available to handlers. */
 export interface Peer {
+  readonly access: SessionAccess;
+  /** The SASL exchange in progress. If `bare`, its messages have no request header. */
+  sasl: { readonly mechanism: SaslMechanism; readonly bare: boolean } | null;
   readonly broker: Broker;
   /** Client id of the request. */
   readonly client: string;

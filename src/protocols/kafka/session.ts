@@ -2,9 +2,12 @@
  * Protocol state of one Kafka connection, free of I/O. As in Kafka, requests run one at a time and responses keep their
  * order. Produce requests are pipelined: the next request starts as soon as the batches have been submitted.
  */
+
+import { LOGIN_FRAME_BYTES_MAX } from '../../model/access.ts';
 import { assert } from '../../model/assert.ts';
 import { type Fault, fault, type Result } from '../../model/faults.ts';
 import { CLIENT_ID_CHARS_MAX } from '../../model/limits.ts';
+import { OPEN_ACCESS, type SessionAccess } from '../access.ts';
 import type { Reply, Request } from '../request.ts';
 import type { ProtocolSession, SessionAction } from '../session.ts';
 import { apiVersions } from './calls/api-versions.ts';
@@ -18,6 +21,7 @@ import type { Steps } from './handler-steps.ts';
 import { ProduceSplitter, partKeys, SplitProduceResponse } from './long-produce.ts';
 import { serviceOf, tooNew } from './serve/index.ts';
 import { partServices } from './serve/produce-parts.ts';
+import { isAllowedBeforeLogin, serveBareSasl, serveSaslAuthenticate } from './serve/sasl.ts';
 import { type Broker, Disconnect, type Peer, type Service } from './service.ts';
 import { TopicNames } from './topic-names.ts';
 
@@ -89,11 +93,17 @@ export class KafkaSession implements ProtocolSession {
     return this.#begun;
   }
 
+  useAccess(access: SessionAccess): void {
+    this.#peer.access = access;
+  }
+
   measure(head: Uint8Array): Result<number> {
+    if (this.#peer.access.user === undefined) return measure(head, LOGIN_FRAME_BYTES_MAX);
     return measure(head, this.#partsDue > 0 ? this.#partBytesMax : this.#frameBytesMax);
   }
 
   splitter(head: Uint8Array): ProduceSplitter | null {
+    if (this.#peer.access.user === undefined) return null;
     const onPart = (): void => {
       this.#partsDue++;
     };
@@ -163,8 +173,15 @@ export class KafkaSession implements ProtocolSession {
   #begin(next: Waiting, actions: SessionAction[]): void {
     const { frame } = next;
     const head = readHead(next.bytes);
+    if (this.#peer.sasl?.bare) {
+      const call = { service: serveSaslAuthenticate, serving: serveBareSasl(next.bytes, this.#peer) };
+      this.#step(this.#push({ frame, head, call, outcome: undefined }), actions);
+      return;
+    }
+    const rejection = isAllowedBeforeLogin(head.key) ? null : this.#peer.access.rejection;
     const service = head.key < 0 ? this.#partService(head.key) : serviceOf(head.key);
-    if (service === undefined) this.#end(frame, head, fault('UNKNOWN_CALL', `unsupported API key ${head.key}`));
+    if (rejection !== null) this.#end(frame, head, rejection);
+    else if (service === undefined) this.#end(frame, head, fault('UNKNOWN_CALL', `unsupported API key ${head.key}`));
     else if (!hasJoined(this.#peer.broker))
       this.#end(frame, head, fault('UNAVAILABLE', 'the node is still joining the cluster'));
     else if (head.version < service.versions[0] || head.version > service.versions[1])
@@ -248,6 +265,7 @@ export class KafkaSession implements ProtocolSession {
   #served(running: Running, value: unknown, actions: SessionAction[]): void {
     running.handedOver = true;
     if (value instanceof Disconnect) running.outcome = { type: 'end', fault: value.fault };
+    else if (value instanceof Uint8Array) running.outcome = { type: 'answer', views: [value] };
     else if (!running.counted) this.#complete(running, value);
     else {
       running.value = value;
@@ -288,6 +306,8 @@ export class KafkaSession implements ProtocolSession {
 class ConnectedPeer implements Peer {
   readonly broker: Broker;
   client = '';
+  access = OPEN_ACCESS;
+  sasl: Peer['sasl'] = null;
   #topics: TopicNames | null = null;
   #session: KafkaFetchSession | null = null;
 

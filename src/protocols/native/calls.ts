@@ -2,6 +2,7 @@
 
 import type { NativeCallName } from '../request.ts';
 import type { Call } from './call.ts';
+import { accessCalls } from './calls/access.ts';
 import { alterTopic } from './calls/alter-topic.ts';
 import { clusterCalls } from './calls/cluster.ts';
 import { commit } from './calls/commit.ts';
@@ -23,6 +24,7 @@ import { resolve } from './calls/resolve.ts';
 import { topics } from './calls/topics.ts';
 
 export const calls: { readonly [C in NativeCallName]: Call<C> } = {
+  ...accessCalls,
   produce,
   fetch,
   offsets,

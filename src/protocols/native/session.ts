@@ -2,8 +2,11 @@
  * Protocol state of one native connection, free of I/O. After the hello, requests run concurrently and responses are
  * matched by correlation id. Also decides which faults close the connection.
  */
+
+import { LOGIN_FRAME_BYTES_MAX } from '../../model/access.ts';
 import { type Fault, fault, type Result } from '../../model/faults.ts';
 import { FRAME_BYTES_BEFORE_HELLO_MAX } from '../../model/limits.ts';
+import { OPEN_ACCESS, type SessionAccess } from '../access.ts';
 import type { Reply } from '../request.ts';
 import type { ProtocolSession, SessionAction } from '../session.ts';
 import type { Hello, HelloAnswer } from './calls/hello.ts';
@@ -28,6 +31,7 @@ export class NativeSession implements ProtocolSession {
   readonly #about: About;
   /** Client id; undefined until the hello arrives. */
   #client: string | undefined;
+  #access = OPEN_ACCESS;
 
   constructor(codec: FieldsCodec, about: About) {
     this.#codec = codec;
@@ -42,9 +46,13 @@ export class NativeSession implements ProtocolSession {
     return this.#client !== undefined;
   }
 
+  useAccess(access: SessionAccess): void {
+    this.#access = access;
+  }
+
   measure(head: Uint8Array): Result<number> {
     const cap = this.#client === undefined ? FRAME_BYTES_BEFORE_HELLO_MAX : this.#about.limits.frameBytes;
-    return measure(head, cap);
+    return measure(head, this.#access.user === undefined ? Math.min(cap, LOGIN_FRAME_BYTES_MAX) : cap);
   }
 
   take(bytes: Uint8Array, number: number): readonly SessionAction[] {
@@ -84,10 +92,12 @@ export class NativeSession implements ProtocolSession {
         ),
       );
     this.#client = hello.client;
+    const { enabled, user } = this.#access;
+    const login = enabled ? ({ login: user === undefined ? 'required' : 'optional' } as const) : {};
     const features = this.#about.features.filter((feature) => hello.features.includes(feature));
     return response(
       number,
-      encodeHelloResponse(this.#codec, correlation, { ...this.#about, features, version: FRAME_VERSION }),
+      encodeHelloResponse(this.#codec, correlation, { ...this.#about, ...login, features, version: FRAME_VERSION }),
     );
   }
 

@@ -4,6 +4,7 @@ import fc from 'fast-check';
 import { fault, faultCodes } from '../../../src/model/faults.ts';
 import type { Hello, HelloAnswer } from '../../../src/protocols/native/calls/hello.ts';
 import type { NativeCallName, ReplyOf, RequestOf } from '../../../src/protocols/request.ts';
+import { accessReplies, accessRequests } from './access-values.ts';
 import { clusterReplies, clusterRequests } from './cluster-values.ts';
 
 /** Branded types exist only at compile time, so plain values are generated. */
@@ -68,6 +69,7 @@ const call = <C extends NativeCallName>(
 const groupState = fc.constantFrom('empty', 'assigning', 'reconciling', 'preparing', 'completing', 'stable');
 
 export const anyRequest: { readonly [C in NativeCallName]: Arb<RequestOf<C>> } = {
+  ...accessRequests,
   ...clusterRequests,
   produce: call('produce', {
     acks: fc.constantFrom('none', 'leader', 'all'),
@@ -144,6 +146,7 @@ export const anyRequest: { readonly [C in NativeCallName]: Arb<RequestOf<C>> } =
 };
 
 export const anyReply: { readonly [C in NativeCallName]: Arb<ReplyOf<C>> } = {
+  ...accessReplies,
   ...clusterReplies,
   produce: call('produce', { parts: orFault({ baseOffset: safe, beginOffset: safe }) }),
   fetch: call('fetch', {

@@ -8,6 +8,7 @@ import { serveAlterClientQuotas } from './alter-client-quotas.ts';
 import { serveAlterConfigs, serveIncrementalAlterConfigs } from './alter-configs.ts';
 import { serveAlterPartitionReassignments } from './alter-partition-reassignments.ts';
 import { serveAlterReplicaLogDirs } from './alter-replica-log-dirs.ts';
+import { serveAlterUserScramCredentials } from './alter-user-scram-credentials.ts';
 import { apiVersionsOf, keysOf } from './api-versions.ts';
 import { serveConsumerGroupDescribe } from './consumer-group-describe.ts';
 import { serveConsumerGroupHeartbeat } from './consumer-group-heartbeat.ts';
@@ -82,6 +83,7 @@ const services: readonly Service[] = [
   serveDescribeClientQuotas,
   serveAlterClientQuotas,
   serveDescribeUserScramCredentials,
+  serveAlterUserScramCredentials,
   serveDescribeAcls,
   serveCreateAcls,
   serveDeleteAcls,

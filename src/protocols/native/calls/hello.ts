@@ -4,7 +4,7 @@
 
 import { CLIENT_ID_CHARS_MAX } from '../../../model/limits.ts';
 import type { NodeRoute } from '../../cluster.ts';
-import { anyString, integer, list, natural, optional, struct, text } from '../shape.ts';
+import { anyString, integer, list, natural, oneOf, optional, struct, text } from '../shape.ts';
 import { nodeRoutes } from './cluster.ts';
 
 export const HELLO_KIND = 0;
@@ -29,6 +29,8 @@ export interface HelloAnswer {
   /** Sent instead of `startedAt` by a cluster node, whose restart resets no topic. */
   readonly nodes?: readonly NodeRoute[];
   readonly features: readonly string[];
+  /** Absent if authentication is off; `optional` if a certificate has identified the client. */
+  readonly login?: 'required' | 'optional';
   readonly limits: {
     /** Maximum request frame size. */
     readonly frameBytes: number;
@@ -55,6 +57,7 @@ export const helloAnswer = struct<HelloAnswer>({
   startedAt: optional(natural()),
   nodes: optional(nodeRoutes),
   features: list(anyString, 1_024),
+  login: optional(oneOf('required', 'optional')),
   limits: struct<HelloAnswer['limits']>({
     frameBytes: natural(),
     requestsInFlight: natural(),

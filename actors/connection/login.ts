@@ -1,0 +1,165 @@
+/** The login of a request-response connection. Every request passes through here before it is executed. */
+import type { Context, Lease } from '../../runtime/actor.ts';
+import type { Action, Origin, Principal, Resource, SaslMechanism } from '../../src/model/access.ts';
+import { type Fault, fault, type Result } from '../../src/model/faults.ts';
+import type { TopicId } from '../../src/model/ids.ts';
+import {
+  type AccessReply,
+  type AuthenticateRequest,
+  isAccessRequest,
+  type SessionAccess,
+} from '../../src/protocols/access.ts';
+import type { Request } from '../../src/protocols/request.ts';
+import { type Continuation, resume } from '../continuation.ts';
+import { type Done, NO_HOLDS, refuse } from '../requests/request-context.ts';
+import { denyRead, guardRequest } from '../requests/request-guard.ts';
+import type { ConnectionSecurity, SaslOutput } from './security.ts';
+
+export interface LoginOwner {
+  /** Executes a permitted request and takes ownership of the lease. */
+  execute(request: Request, lease: Lease | undefined, done: Done): void;
+  /** Closes the connection after the responses that are ready. */
+  disconnect(reason: Fault): void;
+}
+
+const NOT_LOGGED_IN = fault('AUTHENTICATION_REQUIRED', 'this node requires a login');
+
+export class Login implements SessionAccess {
+  readonly #context: Pick<Context<Continuation>, 'when' | 'now'>;
+  readonly #security: ConnectionSecurity;
+  readonly #origin: Origin;
+  readonly #owner: LoginOwner;
+  #principal: Principal | null;
+  /** Set at the first request. From then on the user cannot change (KIP-368). */
+  #used = false;
+  #verifying = false;
+  #saslState: unknown;
+  /** Requests that arrived before the shard had its rules. */
+  #held: Parameters<LoginOwner['execute']>[] | null = null;
+
+  constructor(
+    context: Pick<Context<Continuation>, 'when' | 'now'>,
+    security: ConnectionSecurity,
+    origin: Origin,
+    owner: LoginOwner,
+  ) {
+    this.#context = context;
+    this.#security = security;
+    this.#origin = origin;
+    this.#owner = owner;
+    this.#principal = security.identify(origin);
+  }
+
+  get enabled(): boolean {
+    return this.#security.enabled;
+  }
+
+  get user(): string | undefined {
+    return this.#principal?.user;
+  }
+
+  get rejection(): Fault | null {
+    return this.#principal === null ? NOT_LOGGED_IN : this.#security.revoked(this.#principal);
+  }
+
+  get mechanisms(): SaslMechanism[] {
+    return this.#security.mechanisms(this.#origin);
+  }
+
+  authorize(action: Action, resource: Resource): Fault | null {
+    return this.#principal === null ? NOT_LOGGED_IN : this.#security.authorize(this.#principal, action, resource);
+  }
+
+  denyRead(topic: TopicId): Fault | null {
+    return this.#principal === null ? NOT_LOGGED_IN : denyRead(this.#security, this.#principal, topic);
+  }
+
+  start(request: Request, lease: Lease | undefined, done: Done): void {
+    const principal = this.#principal;
+    const { rejection } = this;
+    if (request.call === 'authenticate') {
+      lease?.release();
+      this.#authenticate(request, done);
+    } else if (request.call === 'throttle') this.#owner.execute(request, lease, done);
+    else if (principal === null || rejection !== null) {
+      lease?.release();
+      this.#reject(rejection ?? NOT_LOGGED_IN, done);
+    } else if (this.#held !== null || (this.#security.policy === null && (this.enabled || request.call === 'produce')))
+      this.#hold(request, lease, done);
+    else this.#guard(principal, request, lease, done);
+  }
+
+  #guard(principal: Principal, request: Request, lease: Lease | undefined, done: Done): void {
+    this.#used = true;
+    let unused = lease;
+    guardRequest(this.#security, principal, request, done, (permitted, respond) => {
+      if (isAccessRequest(permitted)) {
+        this.#context.when<Result<AccessReply>>(
+          (finish) => this.#security.execute(permitted, { ...this.#origin, ...principal }, finish),
+          (result) => resume(() => (result.ok ? respond(result.value, NO_HOLDS) : refuse(respond, result.fault))),
+        );
+        return;
+      }
+      unused = undefined;
+      this.#owner.execute(permitted, lease, respond);
+    });
+    unused?.release();
+  }
+
+  #hold(...request: Parameters<LoginOwner['execute']>): void {
+    if (this.#held === null)
+      this.#context.when<void>(
+        (done) => this.#security.whenLoaded(done),
+        () => resume(() => this.#startHeld()),
+      );
+    this.#held ??= [];
+    this.#held.push(request);
+  }
+
+  #startHeld(): void {
+    const held = this.#held ?? [];
+    this.#held = null;
+    for (const [request, lease, done] of held) {
+      if (this.#security.policy !== null) this.start(request, lease, done);
+      else {
+        lease?.release();
+        refuse(done, fault('UNAVAILABLE', 'the node has not loaded its metadata yet'));
+      }
+    }
+  }
+
+  #authenticate({ mechanism, message }: AuthenticateRequest, done: Done): void {
+    if (!this.enabled) refuse(done, fault('INVALID_REQUEST', 'authentication is not enabled on this node'));
+    else if (this.#verifying) this.#reject(fault('AUTHENTICATION_FAILED', 'another login is in progress'), done);
+    else {
+      this.#verifying = true;
+      this.#context.when<Result<SaslOutput>>(
+        (finish) => this.#security.sasl({ mechanism, message, state: this.#saslState }, this.#origin, finish),
+        (result) => resume(() => (result.ok ? this.#verified(result.value, done) : this.#reject(result.fault, done))),
+      );
+    }
+  }
+
+  #verified({ message, state, principal }: SaslOutput, done: Done): void {
+    this.#verifying = false;
+    this.#saslState = state;
+    if (principal === undefined) done({ call: 'authenticate', message }, NO_HOLDS);
+    else if (this.#used && principal.user !== this.user)
+      this.#reject(fault('AUTHENTICATION_FAILED', 'a connection cannot change its user'), done);
+    else {
+      this.#principal = principal;
+      const { user, expiresAt = Number.POSITIVE_INFINITY } = principal;
+      const lifetimeMs = Math.max(1, Math.floor(expiresAt - this.#context.now()));
+      done(
+        { call: 'authenticate', message, user, ...(Number.isSafeInteger(lifetimeMs) ? { lifetimeMs } : {}) },
+        NO_HOLDS,
+      );
+    }
+  }
+
+  #reject(reason: Fault, done: Done): void {
+    this.#principal = null;
+    refuse(done, reason);
+    this.#owner.disconnect(reason);
+  }
+}

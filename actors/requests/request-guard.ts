@@ -1,0 +1,138 @@
+/** Enforces the table of rights on one request, filters its reply and writes its audit entry. */
+import { type Action, CLUSTER, type Principal } from '../../src/model/access.ts';
+import { type Fault, fault } from '../../src/model/faults.ts';
+import type { TopicId } from '../../src/model/ids.ts';
+import type { Reply, Request, ResolveRequest } from '../../src/protocols/request.ts';
+import { type Need, RIGHTS, type Rights } from '../../src/protocols/rights.ts';
+import type { TopicIdPartition } from '../../src/protocols/topic-id-partition.ts';
+import type { ConnectionSecurity } from '../connection/security.ts';
+import { type Done, NO_HOLDS, refuse } from './request-context.ts';
+
+type Run = (request: Request, done: Done) => void;
+type Check = (need: Need) => Fault | null;
+
+function check(security: ConnectionSecurity, principal: Principal, { action, type, name: given }: Need): Fault | null {
+  const name = typeof given === 'string' ? given : security.topicName(given);
+  if (name === undefined) return fault('UNKNOWN_TOPIC', `there is no topic with id ${given}`);
+  const denied = security.authorize(principal, action, { type, name });
+  if (denied === null) return null;
+  // Ids are easy to guess, so the message must not reveal the name behind one.
+  if (name !== given && security.authorize(principal, 'describe', { type, name }) !== null)
+    return fault(denied.code, `user ${principal.user} has no ${action} right on the topic with id ${given}`);
+  // Kafka accepts an alternative for each of these two rights.
+  if (action === 'create' && type === 'topic' && security.authorize(principal, action, CLUSTER) === null) return null;
+  return action === 'idempotentWrite' && security.policy?.allowsAny(principal, 'write', 'topic') ? null : denied;
+}
+
+/** The check that a fetch session makes at every read. */
+export function denyRead(security: ConnectionSecurity, principal: Principal, topic: TopicId): Fault | null {
+  if (!security.enabled && !security.policy?.restricts) return null;
+  const revoked = security.revoked(principal);
+  // Retriable, because a client whose login expired during a long poll can log in again.
+  if (revoked !== null) return fault('UNAVAILABLE', revoked.message);
+  return check(security, principal, { action: 'read', type: 'topic', name: topic });
+}
+
+/** Passes the permitted part of the request to `run`, synchronously, or completes the request without calling it. */
+export function guardRequest(
+  security: ConnectionSecurity,
+  principal: Principal,
+  request: Request,
+  done: Done,
+  run: Run,
+): void {
+  const rights = RIGHTS[request.call] as Rights;
+  const respond = security.audits && isAudited(rights, request) ? audited(security, principal, request, done) : done;
+  if (!security.enabled && !security.policy?.restricts) {
+    run(request, respond);
+    return;
+  }
+  const deny: Check = (need) => check(security, principal, need);
+  let denied = security.revoked(principal);
+  for (const need of rights.needs(request)) denied ??= deny(need);
+  const filtered = filtering(rights, deny, respond);
+  if (denied !== null) refuse(respond, denied);
+  else if (request.call === 'resolve') guardResolve(security, deny, request, respond, run);
+  else if (rights.each === undefined) run(request, filtered);
+  else guardPartitions(rights.each, deny, request, filtered, run);
+}
+
+function filtering({ visible }: Rights, deny: Check, done: Done): Done {
+  if (visible === undefined) return done;
+  return (reply, holds) => {
+    if (reply === null || reply.call === 'refused') done(reply, holds);
+    else
+      done(
+        visible(reply, (type, name) => deny({ action: 'describe', type, name }) === null),
+        holds,
+      );
+  };
+}
+
+/** Puts the results of the permitted items into the gaps between the denied ones. */
+function interleave<D, T>(denials: readonly (D | null)[], results: readonly T[]): (D | T)[] {
+  let next = 0;
+  return denials.map((denial) => denial ?? (results[next++] as T));
+}
+
+const partitionsOf = (request: Request, list: string): readonly TopicIdPartition[] => Reflect.get(request, list) ?? [];
+
+function guardPartitions(
+  [list, action]: readonly [string, Action],
+  deny: Check,
+  request: Request,
+  done: Done,
+  run: Run,
+): void {
+  const partitions = partitionsOf(request, list);
+  const denials = partitions.map(({ topic, partition }) => {
+    const denied = deny({ action, type: 'topic', name: topic });
+    return denied && { topic, partition, fault: denied };
+  });
+  const first = denials.find((denial) => denial !== null);
+  if (first === undefined) run(request, done);
+  else if (request.call === 'produce' && request.acks === 'none') refuse(done, first.fault);
+  else if (!denials.includes(null)) done({ call: request.call, parts: denials } as Reply, NO_HOLDS);
+  else
+    run({ ...request, [list]: partitions.filter((_, index) => denials[index] === null) }, (reply, holds) => {
+      if (reply === null || !('parts' in reply)) done(reply, holds);
+      else done({ ...reply, parts: interleave(denials, reply.parts as unknown[]) } as Reply, holds);
+    });
+}
+
+/** A client without the describe right gets the same fault whether or not the named topic exists. */
+function guardResolve(security: ConnectionSecurity, deny: Check, request: ResolveRequest, done: Done, run: Run): void {
+  const { names, ids = [] } = request;
+  const creates = (name: string | TopicId): boolean =>
+    request.create && security.autoCreatesTopics && security.topicName(name) === undefined;
+  const denials = [...names, ...ids].map((name) => {
+    const denied =
+      deny({ action: 'describe', type: 'topic', name }) ??
+      (creates(name) ? deny({ action: 'create', type: 'topic', name }) : null);
+    return denied && { name: String(name), fault: denied };
+  });
+  const allowed = names.filter((_, index) => denials[index] === null);
+  const allowedIds = ids.filter((_, index) => denials[names.length + index] === null);
+  run({ ...request, names: allowed, ids: allowedIds, create: allowed.some(creates) }, (reply, holds) =>
+    done(reply?.call === 'resolve' ? { ...reply, topics: interleave(denials, reply.topics) } : reply, holds),
+  );
+}
+
+function isAudited({ audit }: Rights, request: Request): boolean {
+  if (audit === undefined || ('validateOnly' in request && request.validateOnly)) return false;
+  return audit === true || audit(request);
+}
+
+function audited(security: ConnectionSecurity, principal: Principal, request: Request, done: Done): Done {
+  const { call: operation, ...details } = request;
+  const { needs, each } = RIGHTS[operation] as Rights;
+  const topic = each && partitionsOf(request, each[0])[0]?.topic;
+  const { type, name } = needs(request)[0] ?? (topic === undefined ? CLUSTER : { type: 'topic', name: topic });
+  const resource = { type, name: typeof name === 'string' ? name : (security.topicName(name) ?? String(name)) };
+  return (reply, holds) => {
+    const outcomes = (reply !== null && 'parts' in reply ? reply.parts : [reply]) as ({ fault?: Fault } | null)[];
+    const error = outcomes.every((outcome) => outcome?.fault) ? outcomes[0]?.fault?.code : undefined;
+    security.audit(principal, { operation, resource, details, error });
+    done(reply, holds);
+  };
+}

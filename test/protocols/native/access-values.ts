@@ -1,0 +1,53 @@
+/** Generators for the requests and replies of the access calls. */
+import fc from 'fast-check';
+import { ACTIONS, RESOURCE_TYPES, SASL_MECHANISMS, SCRAM_MECHANISMS, TOPIC_MODES } from '../../../src/model/access.ts';
+
+type Model<T> = { [K in keyof T]: fc.Arbitrary<T[K]> };
+const record = <T>(model: Model<T>) => fc.record(model).map((value) => ({ ...value }) as T);
+const message = <C extends string, T>(call: C, model: Model<T>) => record(model).map((fields) => ({ call, ...fields }));
+const few = <T>(item: fc.Arbitrary<T>) => fc.array(item, { maxLength: 3 });
+
+const name = fc.stringMatching(/^[a-z]{1,12}$/);
+const flag = fc.boolean();
+const mode = fc.constantFrom(...TOPIC_MODES);
+const rules = few(
+  record({
+    effect: fc.constantFrom('allow', 'deny'),
+    user: name,
+    address: fc.ipV4(),
+    action: fc.constantFrom(...ACTIONS),
+    type: fc.constantFrom(...RESOURCE_TYPES),
+    name,
+    prefix: flag,
+  }),
+);
+const ban = record({ type: fc.constantFrom('address', 'user'), name, until: fc.nat() });
+const mechanisms = few(record({ mechanism: fc.constantFrom(...SCRAM_MECHANISMS), iterations: fc.nat() }));
+
+export const accessRequests = {
+  authenticate: message('authenticate', { mechanism: fc.constantFrom(...SASL_MECHANISMS), message: fc.string() }),
+  users: message('users', {}),
+  alterUser: message('alterUser', { name, create: flag, password: name, signingKey: name, admin: flag }),
+  deleteUser: message('deleteUser', { name }),
+  acls: message('acls', {}),
+  alterAcls: message('alterAcls', { add: rules, remove: rules }),
+  bans: message('bans', {}),
+  alterBan: message('alterBan', { ban }),
+  topicAccess: message('topicAccess', { name, mode }),
+  auditLog: message('auditLog', { limit: fc.integer({ min: 1, max: 1_000 }) }),
+};
+
+export const accessReplies = {
+  authenticate: message('authenticate', { message: fc.string(), user: name, lifetimeMs: fc.nat() }),
+  users: message('users', { users: few(record({ name, admin: flag, hasSigningKey: flag, mechanisms })) }),
+  alterUser: message('alterUser', {}),
+  deleteUser: message('deleteUser', {}),
+  acls: message('acls', { rules }),
+  alterAcls: message('alterAcls', { removed: fc.nat() }),
+  bans: message('bans', { bans: few(ban) }),
+  alterBan: message('alterBan', {}),
+  topicAccess: message('topicAccess', { mode, producers: few(name), consumers: few(name) }),
+  auditLog: message('auditLog', {
+    entries: few(record({ time: name, user: name, address: name, operation: name, resource: name, error: name })),
+  }),
+};
