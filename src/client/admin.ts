@@ -2,8 +2,10 @@
  * The admin API: topics, groups, offsets and node status. Callers use topic names; ids stay internal. Mutating calls
  * are not retried after a disconnect, because they may already have been applied.
  */
+import type { NodeId, PartitionId } from '../model/ids.ts';
 import { id, type PartitionIndex } from '../model/ids.ts';
 import type { Topic, TopicSettings } from '../model/topic.ts';
+import type { ClusterChange, ClusterStatus, MoveStatus, NodeTree } from '../protocols/cluster.ts';
 import type {
   DescribeGroupReply,
   DescribeTopicReply,
@@ -98,8 +100,8 @@ export class Admin {
 
   /** Returns the topic with each partition's offsets, size and damaged ranges. */
   async describeTopic(name: string, options: CallOptions = {}): Promise<Omit<DescribeTopicReply, 'call'>> {
-    const { topic, partitions } = await this.#connection.call({ call: 'describeTopic', name }, options);
-    return { topic, partitions };
+    const { call: _, ...description } = await this.#connection.call({ call: 'describeTopic', name }, options);
+    return description;
   }
 
   /** Looks up the start offset, end offset, or first offset at or after a time. Defaults to all partitions. */
@@ -183,6 +185,84 @@ export class Admin {
   async node(options: CallOptions = {}): Promise<Omit<NodeReply, 'call'>> {
     const { call: _, ...node } = await this.#connection.call({ call: 'node' }, options);
     return node;
+  }
+
+  /** Returns the nodes, partition groups and moves. A standalone node has none. */
+  async describeCluster(options: CallOptions = {}): Promise<ClusterStatus> {
+    const { call: _, ...status } = await this.#connection.call({ call: 'describeCluster' }, options);
+    return status;
+  }
+
+  /** Returns the live actors of every node. */
+  async clusterTree(options: CallOptions = {}): Promise<readonly NodeTree[]> {
+    return (await this.#connection.call({ call: 'clusterTree' }, options)).nodes;
+  }
+
+  /**
+   * Starts moving a partition. Like the other changes of the cluster, it resolves once the controller has accepted the
+   * change; {@link describeCluster} shows the progress.
+   * @param replicas node ids, the preferred leader first. Null cancels the move in progress.
+   */
+  async movePartition(
+    topic: string,
+    index: number,
+    replicas: readonly number[] | null,
+    options: CallOptions = {},
+  ): Promise<void> {
+    if (replicas?.length === 0)
+      throw new CallboardError('INVALID_OPTION', 'replicas is empty; give node ids, or null to cancel');
+    const partition = await this.#partitionId(topic, index, options);
+    await this.#change({ kind: 'move', moves: [{ partition, replicas: (replicas ?? []) as NodeId[] }] }, options);
+  }
+
+  /** Makes an in-sync replica the leader and preferred leader of a partition. */
+  async transferLeader(topic: string, index: number, node: number, options: CallOptions = {}): Promise<void> {
+    const partition = await this.#partitionId(topic, index, options);
+    await this.#change({ kind: 'transfer', partition, to: node as NodeId }, options);
+  }
+
+  /** Moves leaderships off a node, and its replicas if other nodes can take them. `cancel` makes it active again. */
+  async drainNode(
+    node: number,
+    { cancel = false, ...call }: { readonly cancel?: boolean } & CallOptions = {},
+  ): Promise<void> {
+    await this.#change({ kind: 'drain', node: node as NodeId, cancel }, call);
+  }
+
+  /** Removes a live or dead node once its replicas have been copied elsewhere. */
+  async removeNode(
+    node: number,
+    { replaceWith, ...call }: { readonly replaceWith?: number } & CallOptions = {},
+  ): Promise<void> {
+    const replacement = replaceWith === undefined ? {} : { replaceWith: replaceWith as NodeId };
+    await this.#change({ kind: 'removeNode', node: node as NodeId, ...replacement }, call);
+  }
+
+  /** Spreads replicas and leaders evenly, and returns the planned moves. `dryRun` starts none of them. */
+  rebalance({
+    dryRun = false,
+    ...call
+  }: { readonly dryRun?: boolean } & CallOptions = {}): Promise<readonly MoveStatus[]> {
+    return this.#change({ kind: 'rebalance', dryRun }, call);
+  }
+
+  /** Continues a partition group that has lost its quorum with its live replicas. Acknowledged data may be lost. */
+  async recoverGroup(group: number, options: CallOptions = {}): Promise<void> {
+    await this.#change({ kind: 'recover', group }, options);
+  }
+
+  async #change(change: ClusterChange, options: CallOptions): Promise<readonly MoveStatus[]> {
+    return (await this.#connection.call({ call: 'changeCluster', change }, options)).moves;
+  }
+
+  async #partitionId(topic: string, index: number, options: CallOptions): Promise<PartitionId> {
+    const { partitions } = await this.#topics.refresh(topic, options);
+    const partition = partitions[index];
+    if (partition !== undefined) return partition;
+    throw new CallboardError(
+      'UNKNOWN_PARTITION',
+      `topic ${topic} has ${partitions.length} partitions; partition ${index} does not exist`,
+    );
   }
 
   /** Fetches the map from topic id to name, unless there are no partitions to name. */

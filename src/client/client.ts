@@ -2,6 +2,7 @@
  * The client's entry point. A `Client` owns one connection for admin and produce requests, and creates producers,
  * consumers and readers. Closing it flushes and closes those first.
  */
+
 import { Admin } from './admin.ts';
 import { Broadcast, type BroadcastOptions } from './consumer/broadcast.ts';
 import { isInCallback, outsideCallback } from './consumer/callback-scope.ts';
@@ -11,6 +12,8 @@ import { aborted, CallboardError } from './errors.ts';
 import { checkServer, parseServer } from './network/address.ts';
 import type { BackoffOptions } from './network/backoff.ts';
 import { ReconnectingConnection } from './network/reconnecting-connection.ts';
+import { RouteMonitor } from './network/route-monitor.ts';
+import { Routes } from './network/routes.ts';
 import { tcp } from './network/tcp.ts';
 import { positive } from './options.ts';
 import type { Clock, Random, ServerAddress, Transport, World } from './ports.ts';
@@ -24,6 +27,8 @@ export interface ConnectOptions {
   readonly server?: string | ServerAddress;
   /** Addresses to try in order. Takes precedence over `server`. */
   readonly servers?: readonly (string | ServerAddress)[];
+  /** Also connect to the other nodes of a cluster, for failover and to reach leaders directly; default true. */
+  readonly discover?: boolean;
   /** A name shown in the node's logs and in group descriptions, up to 255 characters; default `callboard-client`. */
   readonly clientId?: string;
   /** Timeout for the initial connection in ms, shared among all servers; default 10,000. */
@@ -55,6 +60,7 @@ export async function connect(options: ConnectOptions = {}): Promise<Client> {
   const connection = new ReconnectingConnection({
     world,
     servers,
+    routes: options.discover === false ? undefined : new Routes(),
     clientId: options.clientId ?? 'callboard-client',
     // Split the timeout so that an unresponsive server leaves time for the others and for the backoff delays.
     connectTimeoutMs: servers.length === 1 ? connectTimeoutMs : connectTimeoutMs / (servers.length + 1),
@@ -85,6 +91,7 @@ function serversOf(options: ConnectOptions): readonly ServerAddress[] {
 export class Client {
   readonly #connection: ReconnectingConnection;
   readonly #topics: Topics;
+  readonly #monitor: RouteMonitor | undefined;
   readonly #open = new Set<Closable>();
   readonly #forget = (closable: Closable): void => void this.#open.delete(closable);
   /** Opens an additional connection to the same servers. */
@@ -95,6 +102,7 @@ export class Client {
   constructor(connection: ReconnectingConnection) {
     this.#connection = connection;
     this.#topics = new Topics(connection);
+    this.#monitor = connection.options.routes && new RouteMonitor(connection, connection.options.routes);
   }
 
   /** True while the client's main connection is established. */
@@ -153,6 +161,7 @@ export class Client {
 
   async #close(options: { readonly signal?: AbortSignal }): Promise<void> {
     const ends = await Promise.allSettled([...this.#open].map((closable) => closable.close(options)));
+    this.#monitor?.close();
     this.#connection.close();
     for (const end of ends) if (end.status === 'rejected') throw end.reason;
   }

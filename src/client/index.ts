@@ -1,6 +1,15 @@
 /** The public exports of the `callboard` package. */
 /// <reference types="node" preserve="true" />
+export type { ReplicaReport } from '../model/metadata/replicas.ts';
 export type { Topic, TopicSettings } from '../model/topic.ts';
+export type {
+  ActorStatus,
+  ClusterStatus,
+  MoveStatus,
+  NodeStatus,
+  NodeTree,
+  PartitionGroupStatus,
+} from '../protocols/cluster.ts';
 export type { Acks, GroupSummary, Lag } from '../protocols/request.ts';
 export {
   Admin,

@@ -1,8 +1,10 @@
 /**
  * `callboard topic`: creates, lists, describes, alters and deletes topics. Settings are validated before connecting.
  */
+
 import { createInterface } from 'node:readline/promises';
 import { Command } from 'commander';
+import type { ReplicaReport } from '../../model/metadata/replicas.ts';
 import type { Topic, TopicSettings } from '../../model/topic.ts';
 import { showQuantity, showTime } from '../../model/units.ts';
 import type { DescribeTopicReply } from '../../protocols/request.ts';
@@ -24,6 +26,8 @@ export function topicCommand(context: CommandContext): Command {
 
 interface ChangeOptions {
   readonly partitions?: string;
+  readonly replicas?: string;
+  readonly minInsyncReplicas?: string;
   readonly set: readonly string[];
 }
 /** The request fields that `create` and `alter` share. */
@@ -35,6 +39,8 @@ interface Change {
 const withChange = (target: Command): Command =>
   target
     .option('--partitions <number>', 'number of partitions')
+    .option('--replicas <number>', 'copies of each partition, 1 to 5; by default one per node, up to 3')
+    .option('--min-insync-replicas <number>', 'replicas that must store a write with acks=all')
     .option(
       '--set <name=value>',
       'topic setting (repeatable), such as durability=interval, retentionMs=7d or engine=memory',
@@ -42,8 +48,11 @@ const withChange = (target: Command): Command =>
       [],
     );
 
-function changeOf({ partitions, set }: ChangeOptions): Change {
-  const settings: Partial<TopicSettings> = parseTopicSettings(set);
+function changeOf({ partitions, set, replicas, minInsyncReplicas }: ChangeOptions): Change {
+  const flags = Object.entries({ replicas, minInsyncReplicas }).flatMap(([name, value]) =>
+    value === undefined ? [] : [`${name}=${value}`],
+  );
+  const settings: Partial<TopicSettings> = parseTopicSettings([...set, ...flags]);
   return partitions === undefined
     ? { settings }
     : { settings, partitions: parseCount(partitions, 1, 'number of partitions') };
@@ -93,7 +102,7 @@ function alter(context: CommandContext): Command {
   ]).argument('<name>');
   return withTimeout(withChange(self)).action(async (name: string, options: ChangeOptions, invoked: Command) => {
     const change = changeOf(options);
-    if (change.partitions === undefined && options.set.length === 0)
+    if (change.partitions === undefined && Object.keys(change.settings).length === 0)
       throw usage('nothing to change', 'Give --partitions or --set.');
     const topic = await withTimedClient(invoked, context, (client, bounds) =>
       client.admin().alterTopic(name, { ...change, ...bounds }),
@@ -147,7 +156,7 @@ const summaryRow = ({ name, partitions, settings }: Topic): Row => ({
   retention: settings.retentionMs < 0 ? 'forever' : showTime(settings.retentionMs),
 });
 
-function describeText({ topic, partitions }: Omit<DescribeTopicReply, 'call'>): string {
+function describeText({ topic, partitions, placement }: Omit<DescribeTopicReply, 'call'>): string {
   const settings = Object.entries(topic.settings).map(
     ([name, value]) => `  ${name.padEnd(20)} ${showQuantity(name, value)}`,
   );
@@ -158,6 +167,20 @@ function describeText({ topic, partitions }: Omit<DescribeTopicReply, 'call'>): 
     const ranges = damaged.map(([first, last]) => `${first}..${last}`).join(', ');
     return { partition, begin, end, durable, bytes, segments, state: ranges === '' ? 'ok' : `damaged at ${ranges}` };
   });
-  return [`${topic.name}, created ${new Date(topic.createdAt).toISOString()}`, ...settings, '', table(rows)].join('\n');
+  const placed = rows.map((row, partition) => ({ partition, ...replicaColumns(placement?.[partition]), ...row }));
+  return [`${topic.name}, created ${new Date(topic.createdAt).toISOString()}`, ...settings, '', table(placed)].join(
+    '\n',
+  );
 }
+function replicaColumns(report: ReplicaReport | undefined): Row {
+  if (report === undefined) return {};
+  const { group, leader, replicas, inSync, moving } = report;
+  return {
+    group,
+    leader: leader < 0 ? 'none' : String(leader),
+    replicas: `${replicas.join()}${moving ? ' (moving)' : ''}`,
+    'in sync': inSync.join() || '-',
+  };
+}
+
 const EMPTY_ROW = { partition: 0, begin: '?', end: '?', durable: '?', bytes: '?', segments: '?', state: '' };

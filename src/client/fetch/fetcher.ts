@@ -1,13 +1,15 @@
 /**
- * Prefetches partition streams through an incremental fetch session on a dedicated connection. Buffering is limited
+ * Prefetches partition streams through an incremental fetch session with each leader. Buffering is limited
  * overall and per partition, so a slowly consumed partition does not block the others. After a reconnect, a new session
  * resumes at each stream's fetch offset.
  */
+
 import { KIB, MIB } from '../../model/limits.ts';
 import type { FetchReply, FetchRequest, Reply } from '../../protocols/request.ts';
 import type { TopicIdPartition } from '../../protocols/topic-id-partition.ts';
 import { CallboardError } from '../errors.ts';
 import { Backoff } from '../network/backoff.ts';
+import { LeaderConnections } from '../network/leader-connections.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
 import type { ReceivedMessage } from '../received-message.ts';
 import { ignore } from '../wait.ts';
@@ -43,28 +45,21 @@ const INCOMPLETE_WAIT_MS = 10;
 const ABANDONED_SESSIONS_MAX = 4;
 
 export class Fetcher {
-  readonly #connection: ReconnectingConnection;
   readonly #options: FetcherOptions;
   readonly #events: FetcherEvents;
-  readonly #backoff: Backoff;
+
   readonly #streams = new Map<PartitionKey, PartitionStream>();
-  #session = new FetchSession();
-  /** Sessions abandoned with a fetch outstanding. Each is closed when its response arrives. */
-  #abandonedSessions = 0;
-  #requesting = false;
+  readonly #leaders: LeaderConnections;
+  readonly #sources = new Map<ReconnectingConnection, Source>();
   #closed = false;
   #order: PartitionStream[] = [];
   #turn = 0;
   #current: PartitionStream | null = null;
-  #cancelPause: (() => void) | null = null;
-  readonly #stopListening: () => void;
 
   constructor(connection: ReconnectingConnection, options: FetcherOptions, events: FetcherEvents) {
-    this.#connection = connection;
     this.#options = options;
     this.#events = events;
-    this.#backoff = new Backoff(connection.options.world.random, connection.options.backoff);
-    this.#stopListening = connection.onReady(() => this.maybeFetch());
+    this.#leaders = new LeaderConnections(connection, () => this.#reroute());
   }
 
   /** The stream that supplied the last message. */
@@ -83,12 +78,14 @@ export class Fetcher {
   add(streams: readonly PartitionStream[]): void {
     for (const stream of streams) this.#streams.set(partitionKey(stream), stream);
     this.#order = [...this.#streams.values()];
+    for (const stream of streams) this.#assign(stream);
     this.fetchNow();
   }
 
   remove(stream: PartitionStream): void {
     if (this.#streams.get(partitionKey(stream)) !== stream) return;
     this.#streams.delete(partitionKey(stream));
+    for (const source of this.#sources.values()) source.streams.delete(partitionKey(stream));
     this.#order = [...this.#streams.values()];
     this.maybeFetch();
   }
@@ -118,42 +115,65 @@ export class Fetcher {
    * abandoned.
    */
   fetchNow(): void {
-    if (this.#requesting && this.#abandonedSessions < ABANDONED_SESSIONS_MAX) {
-      this.#abandonedSessions += 1;
-      this.#requesting = false;
-      this.#session = new FetchSession();
-    }
+    for (const source of this.#sources.values()) source.abandonFetch();
     this.maybeFetch();
   }
 
-  /** Sends a fetch if none is outstanding and a stream needs data. */
+  /** Sends a fetch on each connection that has none outstanding and a stream that needs data. */
   maybeFetch(): void {
-    if (this.#requesting || this.#closed || this.#cancelPause !== null || this.#connection.greeting === null) return;
-    const request = this.#request();
-    if (request === null) return;
-    this.#requesting = true;
-    const session = this.#session;
-    this.#connection.submit(request, {
-      done: (reply) => this.#onResponse(session, reply),
-      lost: () => this.#lost(session),
-    });
+    for (const source of this.#sources.values()) {
+      if (source.requesting || this.#closed || source.cancelPause !== null || !source.connection.isReady) continue;
+      const request = this.#request(source);
+      if (request === null) continue;
+      source.requesting = true;
+      const { session } = source;
+      source.connection.submit(request, {
+        done: (reply) => this.#onResponse(source, session, reply),
+        lost: () => this.#lost(source, session),
+      });
+    }
   }
 
   close(): void {
     this.#closed = true;
-    this.#cancelPause?.();
-    this.#stopListening();
+    for (const source of this.#sources.values()) source.cancelPause?.();
+    this.#leaders.close();
+  }
+
+  /** Gives the stream to its leader's connection. A response on its previous connection is then ignored. */
+  #assign(stream: PartitionStream): void {
+    const key = partitionKey(stream);
+    const connection = this.#leaders.connectionFor(stream);
+    const source = this.#sources.get(connection) ?? new Source(connection);
+    if (source.streams.get(key) === stream) return;
+    for (const other of this.#sources.values()) other.streams.delete(key);
+    this.#sources.set(connection, source);
+    source.streams.set(key, stream);
+    source.abandonFetch();
+    stream.moved = true;
+  }
+
+  #reroute(): void {
+    if (this.#closed) return;
+    for (const stream of this.#order) this.#assign(stream);
+    for (const [connection, source] of this.#sources) {
+      if (!connection.closed) continue;
+      source.cancelPause?.();
+      this.#sources.delete(connection);
+    }
+    this.maybeFetch();
   }
 
   /** Builds the next incremental fetch, or returns null if no stream needs data. */
-  #request(): FetchRequest | null {
+  #request({ connection, session, streams }: Source): FetchRequest | null {
+    if (streams.size === 0) return null;
     let buffered = 0;
     for (const stream of this.#order) buffered += stream.bufferedBytes;
     const { prefetchBytes, fetchWaitMs } = this.#options;
     const share = Math.max(SHARE_BYTES_MIN, prefetchBytes / Math.max(this.#order.length, 1));
     const wanted = new Map<PartitionKey, PartitionStream>();
     let isComplete = true;
-    for (const [key, stream] of this.#streams) {
+    for (const [key, stream] of streams) {
       if (!isActive(stream) || stream.fault !== null) continue;
       // An empty stream may always fetch, so that stalled partitions holding the budget cannot starve it.
       const mayFetch = stream.bufferedBytes === 0 || (buffered < prefetchBytes && stream.bufferedBytes < share);
@@ -161,55 +181,58 @@ export class Fetcher {
       else isComplete = false;
     }
     if (wanted.size === 0) return null;
-    const limits = this.#connection.greeting?.limits ?? { fetchBytes: PART_BYTES_MAX, waitMs: 0 };
+    const limits = connection.greeting?.limits ?? { fetchBytes: PART_BYTES_MAX, waitMs: 0 };
     return {
       call: 'fetch',
-      session: this.#session.number,
-      ...this.#session.change(wanted, PART_BYTES_MAX),
+      session: session.number,
+      ...session.change(wanted, PART_BYTES_MAX),
       bytesMin: 1,
-      bytesMax: Math.min(Math.max(prefetchBytes - buffered, RESPONSE_BYTES_MIN), limits.fetchBytes),
+      bytesMax: Math.min(
+        Math.max(Math.floor(((prefetchBytes - buffered) * streams.size) / this.#order.length), RESPONSE_BYTES_MIN),
+        limits.fetchBytes,
+      ),
       // Wait only briefly if partitions were excluded, so that they are fetched soon after they drain.
       waitMs: Math.min(isComplete ? fetchWaitMs : INCOMPLETE_WAIT_MS, fetchWaitMs, limits.waitMs),
     };
   }
 
-  #onResponse(session: FetchSession, reply: Reply): void {
-    if (session !== this.#session) {
-      this.#leave(reply);
+  #onResponse(source: Source, session: FetchSession, reply: Reply): void {
+    if (session !== source.session) {
+      this.#leave(source, reply);
       return;
     }
-    this.#requesting = false;
+    source.requesting = false;
     if (this.#closed) return;
     if (reply.call !== 'fetch') {
-      this.#session = new FetchSession();
-      this.#pause();
+      source.session = new FetchSession();
+      this.#pause(source);
       return;
     }
-    this.#backoff.reset();
+    source.backoff.reset();
     session.number = reply.session;
     let troubled = false;
-    for (const part of reply.parts) troubled = this.#read(session, part) || troubled;
-    if (troubled) this.#pause();
+    for (const part of reply.parts) troubled = this.#read(source, session, part) || troubled;
+    if (troubled) this.#pause(source);
     else this.maybeFetch();
     if (reply.parts.length > 0) this.#events.arrived();
   }
 
   /** Closes an abandoned session and discards its response. The current session fetches the same data. */
-  #leave(reply: Reply): void {
-    this.#abandonedSessions -= 1;
+  #leave(source: Source, reply: Reply): void {
+    source.abandonedSessions -= 1;
     if (reply.call !== 'fetch' || this.#closed) return;
     const nothing = { add: [], drop: [], bytesMin: 0, bytesMax: 1, waitMs: 0 } as const;
-    this.#connection.submit(
+    source.connection.submit(
       { call: 'fetch', session: reply.session, ...nothing, close: true },
       { done: ignore, lost: ignore },
     );
   }
 
   /** Applies one partition of a response. Returns true if the partition should be retried after a backoff. */
-  #read(session: FetchSession, part: FetchReply['parts'][number]): boolean {
+  #read(source: Source, session: FetchSession, part: FetchReply['parts'][number]): boolean {
     const stream = session.streamOf(part);
     // The stream was removed or repositioned while the fetch was in flight.
-    if (stream === undefined || stream.moved || this.#streams.get(partitionKey(part)) !== stream) return false;
+    if (stream === undefined || stream.moved || source.streams.get(partitionKey(part)) !== stream) return false;
     if (part.fault === undefined) {
       stream.end = part.end;
       stream.add(part.bytes, part.aborted);
@@ -224,18 +247,44 @@ export class Fetcher {
     return outcome === 'waits';
   }
 
-  #lost(session: FetchSession): void {
-    if (session === this.#session) {
-      this.#requesting = false;
-      this.#session = new FetchSession();
-    } else this.#abandonedSessions -= 1;
+  #lost(source: Source, session: FetchSession): void {
+    if (session === source.session) source.resetSession();
+    else source.abandonedSessions -= 1;
   }
 
-  #pause(): void {
-    this.#cancelPause = this.#connection.options.world.clock.after(this.#backoff.nextMs(), () => {
-      this.#cancelPause = null;
+  #pause(source: Source): void {
+    source.cancelPause = source.connection.options.world.clock.after(source.backoff.nextMs(), () => {
+      source.cancelPause = null;
       this.maybeFetch();
     });
+  }
+}
+
+/** The streams that are fetched on one connection. */
+class Source {
+  readonly connection: ReconnectingConnection;
+  readonly backoff: Backoff;
+  readonly streams = new Map<PartitionKey, PartitionStream>();
+  session = new FetchSession();
+  /** Sessions abandoned with a fetch outstanding. Each is closed when its response arrives. */
+  abandonedSessions = 0;
+  requesting = false;
+  cancelPause: (() => void) | null = null;
+
+  constructor(connection: ReconnectingConnection) {
+    this.connection = connection;
+    this.backoff = new Backoff(connection.options.world.random, connection.options.backoff);
+  }
+
+  resetSession(): void {
+    this.requesting = false;
+    this.session = new FetchSession();
+  }
+
+  abandonFetch(): void {
+    if (!this.requesting || this.abandonedSessions >= ABANDONED_SESSIONS_MAX) return;
+    this.abandonedSessions += 1;
+    this.resetSession();
   }
 }
 

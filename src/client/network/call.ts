@@ -2,7 +2,7 @@
  * Runs one request with retries, backoff, a deadline and cancellation. It settles exactly once and then removes its
  * timers and listeners.
  */
-import type { FaultCode } from '../../model/faults.ts';
+import type { Fault, FaultCode } from '../../model/faults.ts';
 import type { Reply, Request } from '../../protocols/request.ts';
 import { aborted, CallboardError } from '../errors.ts';
 import type { World } from '../ports.ts';
@@ -41,12 +41,18 @@ const IDEMPOTENT_CALLS: ReadonlySet<Request['call']> = new Set([
   'committed',
   'groups',
   'describeGroup',
+  'describeCluster',
+  'clusterTree',
+  'routes',
   'node',
 ]);
 
+/** Faults that end when a new leader is ready. */
+const FAILOVER_FAULTS: readonly FaultCode[] = ['UNAVAILABLE', 'NOT_LEADER', 'NO_QUORUM', 'OFFSET_NOT_AVAILABLE'];
+
 /** Faults that can clear by waiting. Other retryable faults need the caller to act first. */
 const TRANSIENT_FAULTS: ReadonlySet<FaultCode> = new Set([
-  'UNAVAILABLE',
+  ...FAILOVER_FAULTS,
   'OVERLOADED',
   'TIMED_OUT',
   'SHUTTING_DOWN',
@@ -99,13 +105,14 @@ export class Call implements ResponseHandler {
 
   done(reply: Reply): void {
     if (this.#ended) return;
-    if (reply.call !== 'refused') {
+    const fault = faultOf(reply);
+    if (fault === undefined) {
       this.#end();
       this.#resolve(reply);
       return;
     }
-    this.#last = CallboardError.from(reply.fault);
-    if (IDEMPOTENT_CALLS.has(this.#request.call) && TRANSIENT_FAULTS.has(reply.fault.code)) {
+    this.#last = CallboardError.from(fault);
+    if (IDEMPOTENT_CALLS.has(this.#request.call) && TRANSIENT_FAULTS.has(fault.code)) {
       this.#cancelPause = this.#connection.options.world.clock.after(this.#backoff.nextMs(), () => this.#attempt());
     } else this.#fail(this.#last);
   }
@@ -156,4 +163,13 @@ export class Call implements ResponseHandler {
     this.#signal?.removeEventListener('abort', this.#abort);
     this.#cancelled.abort();
   }
+}
+
+/** An offset lookup is repeated as a whole while one of its partitions fails over. */
+function faultOf(reply: Reply): Fault | undefined {
+  if (reply.call === 'refused') return reply.fault;
+  if (reply.call !== 'offsets') return undefined;
+  return reply.parts
+    .flatMap((part) => ('fault' in part ? part.fault : []))
+    .find(({ code }) => FAILOVER_FAULTS.includes(code));
 }

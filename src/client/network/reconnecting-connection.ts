@@ -2,6 +2,7 @@
  * A connection that reconnects with jittered backoff, rotating through the servers. Idempotent calls are retried across
  * reconnects until their deadline; other calls are never sent twice.
  */
+
 import type { Reply, ReplyOf, Request } from '../../protocols/request.ts';
 import { CallboardError } from '../errors.ts';
 import type { ServerAddress, World } from '../ports.ts';
@@ -9,12 +10,16 @@ import { Gate } from '../wait.ts';
 import { Backoff, type BackoffOptions } from './backoff.ts';
 import { Call, type CallChannel, type CallOptions } from './call.ts';
 import { Connection, type ResponseHandler } from './connection.ts';
+import type { Routes } from './routes.ts';
 import type { Greeting } from './wire.ts';
 
 export interface ReconnectOptions {
   readonly world: World;
   /** Tried in round-robin order. */
   readonly servers: readonly ServerAddress[];
+  /** Adds the cluster's other nodes to `servers`. */
+  readonly routes?: Routes | undefined;
+  readonly onDisconnect?: () => void;
   readonly clientId: string;
   readonly connectTimeoutMs: number;
   readonly requestTimeoutMs: number;
@@ -24,6 +29,7 @@ export interface ReconnectOptions {
 export class ReconnectingConnection implements CallChannel {
   readonly options: ReconnectOptions;
   readonly #backoff: Backoff;
+  readonly #stopWatchingRoutes: (() => void) | undefined;
   readonly #ready = new Gate();
   readonly #listeners = new Set<() => void>();
   #connection: Connection | null = null;
@@ -36,6 +42,11 @@ export class ReconnectingConnection implements CallChannel {
   constructor(options: ReconnectOptions) {
     this.options = options;
     this.#backoff = new Backoff(options.world.random, options.backoff);
+    // A node that hangs or is cut off keeps its sockets open.
+    this.#stopWatchingRoutes = options.routes?.onChange((failed) => {
+      if (this.#greeting !== null && failed.includes(this.#greeting.node))
+        this.reconnect('the cluster reports the node as down');
+    });
     this.#connect();
   }
 
@@ -82,22 +93,32 @@ export class ReconnectingConnection implements CallChannel {
     }) as Promise<ReplyOf<R['call']>>;
   }
 
+  /** Gives up the current node and continues with the next. */
+  reconnect(reason: string): void {
+    this.#connection?.close(new CallboardError('DISCONNECTED', reason));
+  }
+
   /** Closes permanently and fails pending calls with CLOSED. */
   close(): void {
     if (this.#closed !== null) return;
     this.#closed = new CallboardError('CLOSED', 'the client was closed');
     this.#stopTimer?.();
+    this.#stopWatchingRoutes?.();
     this.#connection?.close(this.#closed);
     this.#ready.fail(this.#closed);
   }
 
   #connect(): void {
-    const { servers, world, ...rest } = this.options;
+    const { servers: seeds, routes, world, ...rest } = this.options;
+    const servers = routes?.withSeeds(seeds) ?? seeds;
     const server = servers[this.#server % servers.length] as ServerAddress;
     const connection: Connection = new Connection(
       { ...rest, server, transport: world.transport, clock: world.clock },
       {
-        ready: (greeting) => this.#opened(greeting),
+        ready: (greeting) => {
+          if (seeds.includes(server) || greeting.cluster === routes?.cluster) this.#opened(greeting);
+          else this.reconnect(`${server.host}:${server.port} belongs to another cluster`);
+        },
         closed: (error) => this.#lost(error),
       },
     );
@@ -119,5 +140,6 @@ export class ReconnectingConnection implements CallChannel {
     this.#lastFailure = error;
     this.#server += 1;
     this.#stopTimer = this.options.world.clock.after(this.#backoff.nextMs(), () => this.#connect());
+    this.options.onDisconnect?.();
   }
 }

@@ -55,7 +55,13 @@ export interface Batch {
 export type Verdict = 'retry' | 'renew' | 'fail';
 
 /** Faults that guarantee that the batch was not stored. */
-const NOT_STORED: ReadonlySet<FaultCode> = new Set(['OVERLOADED', 'TOO_MANY_REQUESTS', 'DISK_FULL', 'SHUTTING_DOWN']);
+const NOT_STORED: ReadonlySet<FaultCode> = new Set([
+  'OVERLOADED',
+  'TOO_MANY_REQUESTS',
+  'DISK_FULL',
+  'SHUTTING_DOWN',
+  'NOT_ENOUGH_REPLICAS',
+]);
 
 export class PartitionQueue {
   readonly topicName: string;
@@ -87,6 +93,10 @@ export class PartitionQueue {
   /** Unsettled batches in send order. */
   get batches(): readonly Batch[] {
     return this.#queue;
+  }
+
+  get inFlight(): number {
+    return this.#inFlight;
   }
 
   get idle(): boolean {

@@ -2,12 +2,14 @@
  * Sends closed batches: builds produce requests from the partition queues, handles responses, backs off after failures,
  * obtains producer ids and enforces delivery deadlines. Each batch succeeds or fails exactly once.
  */
+
 import { type Fault, fault } from '../../model/faults.ts';
 import { KIB, MIB, WAIT_MS_MAX } from '../../model/limits.ts';
 import type { Acks, ProduceReply, Reply } from '../../protocols/request.ts';
 import { CallboardError, toError } from '../errors.ts';
 import { Backoff, pauseMs } from '../network/backoff.ts';
 import type { ResponseHandler } from '../network/connection.ts';
+import { LeaderConnections } from '../network/leader-connections.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
 import type { Batch, PartitionQueue, ProducerIdentity, Verdict } from './partition-queue.ts';
 
@@ -39,7 +41,9 @@ export class Sender {
   readonly #backoff: Backoff;
   /** Partition queues with queued or in-flight batches. */
   readonly #busy = new Set<PartitionQueue>();
-  readonly #stopListening: () => void;
+  readonly #leaders: LeaderConnections;
+  /** The connection that carried each partition's latest batch. */
+  readonly #sentOn = new WeakMap<PartitionQueue, ReconnectingConnection>();
   #identity: ProducerIdentity | null = null;
   #requesting = false;
   #pumping = false;
@@ -53,7 +57,7 @@ export class Sender {
     this.#options = options;
     this.#events = events;
     this.#backoff = new Backoff(connection.options.world.random, connection.options.backoff);
-    this.#stopListening = connection.onReady(() => this.pump());
+    this.#leaders = new LeaderConnections(connection, () => this.pump());
   }
 
   /** True if no batch is queued or in flight. */
@@ -74,9 +78,9 @@ export class Sender {
     this.#pumping = true;
     while (this.#connection.greeting !== null) {
       if (this.#options.idempotent) this.#identify();
-      const batches = this.#gather();
-      if (batches.length === 0) break;
-      this.#send(batches);
+      const { connection, batches } = this.#gather();
+      if (connection === null) break;
+      this.#send(connection, batches);
     }
     this.#pumping = false;
   }
@@ -84,14 +88,26 @@ export class Sender {
   /** Fails all remaining batches with `error`. */
   close(error: CallboardError): void {
     this.#closed = true;
-    this.#stopListening();
+
     this.#cancelSweep?.();
     this.#cancelWake?.();
     for (const queue of this.#busy) for (const batch of [...queue.batches]) this.#fail(batch, error);
+    this.#leaders.close();
+  }
+
+  /**
+   * Batches on different connections could overtake each other, so a partition changes its connection only when none is
+   * in flight; null means that it must wait. Without acks that moment is unknown, and the main connection is used.
+   */
+  #connectionFor(queue: PartitionQueue): ReconnectingConnection | null {
+    if (this.#options.acks === 'none') return this.#connection;
+    const connection = this.#leaders.connectionFor(queue);
+    return queue.inFlight === 0 || this.#sentOn.get(queue) === connection ? connection : null;
   }
 
   /** Collects the batches for one request, at most one per partition. */
-  #gather(): Batch[] {
+  #gather(): { connection: ReconnectingConnection | null; batches: Batch[] } {
+    let connection: ReconnectingConnection | null = null;
     const batches: Batch[] = [];
     const now = this.#nowMs();
     const frameBytesMax = (this.#connection.greeting?.limits.frameBytes ?? 0) - FIELDS_BYTES;
@@ -104,14 +120,18 @@ export class Sender {
         continue;
       }
       if (batches.length > 0 && bytes + batch.bytes.length > Math.min(REQUEST_BYTES, frameBytesMax)) continue;
+      const wanted = this.#connectionFor(queue);
+      connection ??= wanted;
+      if (wanted === null || wanted !== connection) continue;
+      this.#sentOn.set(queue, wanted);
       queue.sending(batch);
       batches.push(batch);
       bytes += batch.bytes.length;
     }
-    return batches;
+    return { connection, batches };
   }
 
-  #send(batches: readonly Batch[]): void {
+  #send(connection: ReconnectingConnection, batches: readonly Batch[]): void {
     const parts = batches.map(({ queue, bytes }) => ({
       topic: queue.topic,
       partition: queue.partition,
@@ -122,7 +142,7 @@ export class Sender {
       done: (reply) => this.#onResponse(batches, reply),
       lost: (error, sent) => this.#lost(batches, error, sent),
     };
-    this.#connection.submit({ call: 'produce', acks: this.#options.acks, timeoutMs, parts }, handler);
+    connection.submit({ call: 'produce', acks: this.#options.acks, timeoutMs, parts }, handler);
   }
 
   #onResponse(batches: readonly Batch[], reply: Reply): void {

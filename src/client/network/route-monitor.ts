@@ -1,0 +1,77 @@
+/**
+ * Keeps a client's routes current. It polls on a connection of its own with a short timeout, because pushed updates would
+ * stop unnoticed if the node hung or was cut off. Against a standalone node it does nothing.
+ */
+import type { TopicId } from '../../model/ids.ts';
+import { NAMES_PER_REQUEST_MAX } from '../../model/limits.ts';
+import { ignore } from '../wait.ts';
+import { ReconnectingConnection, type ReconnectOptions } from './reconnecting-connection.ts';
+import type { Routes } from './routes.ts';
+
+const POLL_MS = 1_000;
+const TIMEOUT_MS = 2_000;
+
+export class RouteMonitor {
+  readonly #options: ReconnectOptions;
+  readonly #routes: Routes;
+  #connection: ReconnectingConnection | null = null;
+  #version = -1;
+  #state: 'waiting' | 'polling' | 'closed' = 'waiting';
+  #cancelTimer = ignore;
+
+  constructor(main: ReconnectingConnection, routes: Routes) {
+    this.#options = { ...main.options, requestTimeoutMs: TIMEOUT_MS };
+    this.#routes = routes;
+    const onHandshake = (): void => {
+      const { greeting } = main;
+      if (greeting?.nodes === undefined || routes.nodes.length > 0) return;
+      this.#pollAfter(POLL_MS);
+      routes.update(greeting.cluster, greeting.nodes);
+    };
+    routes.onNewTopic = () => this.#pollAfter(0);
+    main.onReady(onHandshake);
+    onHandshake();
+  }
+
+  close(): void {
+    this.#state = 'closed';
+    this.#cancelTimer();
+    this.#connection?.close();
+  }
+
+  #pollAfter(ms: number): void {
+    if (this.#state !== 'waiting') return;
+    this.#cancelTimer();
+    this.#cancelTimer = this.#options.world.clock.after(ms, () => {
+      this.#state = 'polling';
+      // A failed poll leaves the old routes in use until the next one.
+      const next = (): void => {
+        if (this.#state === 'polling') this.#state = 'waiting';
+        this.#pollAfter(POLL_MS);
+      };
+      this.#poll().then(next, next);
+    });
+  }
+
+  async #poll(): Promise<void> {
+    this.#connection ??= new ReconnectingConnection(this.#options);
+    const connection = this.#connection;
+    const { cluster, version, nodes, isolated } = await connection.call({ call: 'routes', topics: [] });
+    if (isolated) {
+      connection.reconnect('the node is cut off from its cluster');
+      return;
+    }
+    const { leaders } = this.#routes;
+    const isNew = version !== this.#version || cluster !== this.#routes.cluster;
+    const stale: TopicId[] = [...leaders.keys()].filter((topic) => isNew || leaders.get(topic) === null);
+    if (!isNew && stale.length === 0) return;
+    while (stale.length > 0) {
+      const topics = stale.splice(0, NAMES_PER_REQUEST_MAX);
+      const reply = await connection.call({ call: 'routes', topics });
+      for (const topic of topics) leaders.delete(topic);
+      for (const found of reply.topics) leaders.set(found.topic, found.leaders);
+    }
+    this.#version = version;
+    this.#routes.update(cluster, nodes);
+  }
+}
