@@ -182,6 +182,11 @@ class Listener implements Actor<Inbox> {
       return;
     }
     this.#connections++;
+    this.#init.requests.plugins?.emit(this.#context, {
+      type: 'clientConnected',
+      protocol: this.#protocol,
+      address: socket.remote,
+    });
     this.#context.count(`connections_accepted.${this.#protocol}`, 1);
     this.#gauge();
     const common = { socket, services: this.#init.requests, frameBudget: this.#frameBudget };

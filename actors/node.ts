@@ -15,6 +15,7 @@ import { makeJournal } from './journal.ts';
 import { type ListenerInit, makeListener } from './listener.ts';
 import { type MetadataCacheInit, makeMetadataCache } from './metadata-cache.ts';
 import { makePartition, PARTITION_DRAIN_RESTARTS } from './partition.ts';
+import { pluginGateway } from './plugins/gateway.ts';
 import { makeShardStatus } from './shard-status.ts';
 import type { TransactionsInit } from './transactions/contract.ts';
 import { makeTransactions } from './transactions.ts';
@@ -62,6 +63,7 @@ export function nodeTree(acceptingShards: (shards: number) => number, protocols:
   return {
     'dead-letters': deadLetters,
     bridge,
+    'plugin-gateway': pluginGateway,
     journal: {
       make: makeJournal,
       supervision: { ...vital, directive: 'escalate' },

@@ -28,6 +28,7 @@ import { planMemory } from './memory.ts';
 import { parseHostPort } from './model/host-port.ts';
 import { type Epoch, id, type NodeId, type Timestamp } from './model/ids.ts';
 import { type ListenerStatus, openListeners } from './model/listeners.ts';
+import { PluginService } from './plugins/service.ts';
 import { NodeSecurity } from './security/node-security.ts';
 import { isClustered } from './settings/cluster.ts';
 import { hasOutsideListener, type Settings } from './settings.ts';
@@ -125,8 +126,11 @@ export async function runNode(settings: Settings, options: RunOptions = {}): Pro
     logger,
     failed,
   });
+  const plugins = new PluginService(settings, system, logger);
   const security = new NodeSecurity(settings, system, logger);
   try {
+    await plugins.load();
+    security.addAuthenticator(plugins.authenticate);
     const folder = await openFolder(
       settings.data,
       { nodeId: settings.node },
@@ -138,7 +142,7 @@ export async function runNode(settings: Settings, options: RunOptions = {}): Pro
       await system.stop(0);
       failed(error);
     });
-    const node = await runIn(folder, settings, system, security, failure).catch(async (error: unknown) => {
+    const node = await runIn(folder, settings, system, security, plugins, failure).catch(async (error: unknown) => {
       await system.stop(STOP_MS_MAX);
       await folder.release();
       throw error;
@@ -148,6 +152,7 @@ export async function runNode(settings: Settings, options: RunOptions = {}): Pro
     warnIfUnreachable(settings, node, logger);
     return node;
   } catch (error) {
+    await plugins.stop();
     await system.stop(STOP_MS_MAX);
     await security.close();
     throw error;
@@ -189,6 +194,7 @@ async function runIn(
   settings: Settings,
   system: System,
   security: NodeSecurity,
+  plugins: PluginService,
   failure: Promise<Error>,
 ): Promise<RunningNode> {
   if (!isClustered(settings) && existsSync(join(folder.path, CLUSTER_FILE)))
@@ -201,18 +207,22 @@ async function runIn(
     ...(await planOf(folder, settings, listeners)),
     clustering: cluster?.plan,
     securityChannel: security.channel,
+    pluginHooks: plugins.hooks,
   };
   const admin = await serve(plan, system, security, failure);
+  plugins.start();
   cluster?.folder.clearCrashOnce(() => hasJoined(system));
   const { promise: stopped, resolve: stoppedInOrder } = deferred<Error | null>();
   const ended = Promise.race([failure, stopped]).then(async (error) => {
     await admin.close();
+    await plugins.stop();
     await security.close();
     cluster?.folder.close(error === null);
     await folder.release();
     return error;
   });
   const stop = async (): Promise<void> => {
+    await plugins.stop();
     stoppedInOrder(unflushedError(await system.stop(STOP_MS_MAX)));
     await ended;
   };

@@ -23,6 +23,7 @@ import {
   text,
   time,
 } from './settings/parsers.ts';
+import { pluginRules } from './settings/plugins.ts';
 
 export type { Machine, Rule } from './settings/parsers.ts';
 
@@ -90,6 +91,7 @@ export const rules = {
   insecure: setting('Allow listening on non-loopback addresses without authentication.', boolean, false),
   ...authRules,
   ...clusterRules,
+  ...pluginRules,
   'topics.autoCreate': setting('Create a topic when it is first used.', boolean, true),
   'topics.partitions': setting('Default partition count of new topics.', integer(1, 10_000), 4),
   'topics.engine': topicDefault(

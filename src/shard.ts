@@ -11,6 +11,7 @@ import { PendingAppendBudget } from '../actors/partition/held-requests.ts';
 import { CompactionLock } from '../actors/partition/maintenance/compaction-lock.ts';
 import { PageCachePolicy } from '../actors/partition/read/page-cache-policy.ts';
 import { readAheadBudget } from '../actors/partition/read/read-ahead.ts';
+import { ShardPlugins } from '../actors/plugins/shard-plugins.ts';
 import { crcInArenas } from '../runtime/memory/arena-crc.ts';
 import { PORTS_CAN_BE_SHARED } from '../runtime/net/listener.ts';
 import type { Compose, Composition } from '../runtime/threads/shard-host.ts';
@@ -24,6 +25,7 @@ import { type HostPort, parseHostPort } from './model/host-port.ts';
 import type { Epoch, Timestamp } from './model/ids.ts';
 import { type ListenerName, type ListenerStatus, openListeners } from './model/listeners.ts';
 import { ShardMetadata } from './model/metadata/shared-metadata.ts';
+import { hookReader } from './plugins/hook-table.ts';
 import { protocolLoaders } from './protocol-loaders.ts';
 import { shardSecurity } from './security/shard-security.ts';
 import { groupBoundsOf, type Settings, topicDefaults } from './settings.ts';
@@ -39,6 +41,7 @@ export interface ShardPlan {
   readonly shardToken?: string;
   /** See `NodeSecurity.channel`. Absent in the simulator, which has no main thread. */
   readonly securityChannel?: string;
+  readonly pluginHooks?: SharedArrayBuffer | undefined;
   readonly startedAt: Timestamp;
   /** Leader epoch of in-memory partitions. It increases on every start, because they restart empty. */
   readonly memoryEpoch: Epoch;
@@ -79,6 +82,7 @@ export const compose: Compose = (init, { node, shard, shards, arenas, borrow }):
   const security = plan.securityChannel
     ? shardSecurity(settings, metadata, `${plan.securityChannel}.${shard}`)
     : undefined;
+  const plugins = new ShardPlugins(metadata, hookReader(plan.pluginHooks));
   const nodeInit: NodeInit = {
     metadata,
     codec: { encode: encodeValue, decode: decodeValue, crc32c },
@@ -119,7 +123,7 @@ export const compose: Compose = (init, { node, shard, shards, arenas, borrow }):
     batchBytesLimit: batchLimitOf(plan.arenaBytes),
     frameBudgetBytes: frameBudgetOf(plan.arenaBytes),
     fields: fieldsCodec,
-    requests: { crc32c, security, facts, metadata, heapBudget: new HeapBudget(plan.heapBudgetBytes) },
+    requests: { crc32c, plugins, security, facts, metadata, heapBudget: new HeapBudget(plan.heapBudgetBytes) },
   };
   return { tree: nodeTree(() => accepting, Object.keys(listeners) as ListenerName[]), init: nodeInit };
 };

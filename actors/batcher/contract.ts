@@ -7,6 +7,8 @@ export interface BatcherRequest {
   readonly type: 'publish';
   readonly request: number;
   readonly messages: readonly NewMessage[];
+  /** Schemas apply to these messages, but interceptors do not. */
+  readonly fromPlugin?: true;
 }
 
 export interface BatcherResponse {

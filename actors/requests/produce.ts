@@ -45,6 +45,7 @@ interface Entry {
   readonly lease: Lease | undefined;
   readonly deadline: number;
   readonly done: Done;
+  readonly rejected: ReadonlyMap<Part, Fault> | undefined;
   /** Results of topic lookups; null if none was needed. */
   found: Map<TopicId, Result<Topic>> | null;
   /** Outstanding operations: first topic lookups, then validation jobs. */
@@ -69,14 +70,15 @@ export class ProduceHandler {
     this.#context = context;
   }
 
-  /** Takes ownership of the lease. */
-  start(request: ProduceRequest, lease: Lease | undefined, done: Done): void {
+  /** Takes ownership of the lease. `rejected` has the batches that an interceptor refused. */
+  start(request: ProduceRequest, lease: Lease | undefined, done: Done, rejected?: ReadonlyMap<Part, Fault>): void {
     const deadline = this.#context.monotonic() + request.timeoutMs;
     const entry: Entry = {
       request,
       lease,
       deadline,
       done,
+      rejected,
       found: null,
       missing: 0,
       prepared: null,
@@ -185,7 +187,9 @@ export class ProduceHandler {
       const where = this.#locate(part, entry.found);
       const prepared = entry.prepared?.get(part);
       const wrong = where.ok
-        ? (redirection(this.#context, where.value) ?? this.#validate(part, prepared))
+        ? (redirection(this.#context, where.value) ??
+          this.#rejection(entry, part, where.value) ??
+          this.#validate(part, prepared))
         : where.fault;
       const written = prepared?.ok === true && prepared.value !== 'as it came' ? prepared.value : null;
       if (!where.ok || wrong !== null) {
@@ -205,6 +209,13 @@ export class ProduceHandler {
       }
     });
     lease?.release();
+  }
+
+  /** A new producer will retry a batch that failed temporarily, so its later batches must not be stored first. */
+  #rejection({ rejected }: Entry, part: Part, partition: PartitionId): Fault | undefined {
+    const reason = rejected?.get(part);
+    if (reason?.retryable) this.#newProducers.sending(partition, part.batch);
+    return reason;
   }
 
   #validate({ batch }: Part, prepared: Prepared | undefined): Fault | null {

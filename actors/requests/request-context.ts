@@ -7,6 +7,7 @@ import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import type { NodeReply, Reply, Request } from '../../src/protocols/request.ts';
 import { type HeapBudget, PARTITION_REQUEST_BYTES } from '../heap-budget.ts';
+import type { ShardPlugins } from '../plugins/shard-plugins.ts';
 import type { Jobs } from './jobs.ts';
 import type { RequestTracker } from './request-tracker.ts';
 import type { Topics } from './topics.ts';
@@ -34,6 +35,7 @@ export interface RequestContext {
   readonly redirects?: boolean;
   isReachable(node: Address['node']): boolean;
   readonly crc32c: Crc32c;
+  readonly plugins?: ShardPlugins;
   readonly facts: NodeFacts;
   readonly heapBudget: HeapBudget;
   readonly inFlightBudget: InFlightBudget;

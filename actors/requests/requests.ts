@@ -15,6 +15,8 @@ import type { HeapBudget } from '../heap-budget.ts';
 import { metadataOf, type WithMetadata } from '../leaders.ts';
 import { type MetadataResponse, metadataCacheAddress } from '../metadata-cache/contract.ts';
 import { type PartitionResponse, REFUSALS_ONLY } from '../partition/contract.ts';
+import type { PluginResult } from '../plugins/contract.ts';
+import type { ShardPlugins } from '../plugins/shard-plugins.ts';
 import type { TransactionsResponse } from '../transactions/contract.ts';
 import { freshUuid } from '../uuid.ts';
 import { changeTopic, defaultsCall, producer, resolve, topics } from './catalog.ts';
@@ -25,6 +27,7 @@ import { type JobDone, Jobs } from './jobs.ts';
 import { hasLargeResponse, LargeResponses } from './large-responses.ts';
 import { node } from './node.ts';
 import { partitionCall } from './partitions.ts';
+import { InterceptedProduces, pluginsCall } from './plugins.ts';
 import { ProduceHandler } from './produce.ts';
 import { ClientQuotas, quotaCall } from './quotas.ts';
 import {
@@ -46,6 +49,7 @@ export interface RequestServices extends WithMetadata {
   /** Absent in the simulator. */
   readonly security?: ConnectionSecurity | undefined;
   readonly crc32c: Crc32c;
+  readonly plugins?: ShardPlugins;
   readonly facts: NodeFacts;
   readonly heapBudget: HeapBudget;
 }
@@ -53,7 +57,7 @@ export interface RequestServices extends WithMetadata {
 type MetadataChange = Extract<MetadataResponse, { readonly type: 'topicChanged' | 'topicGone' }>;
 /** Replies that carry a request number. */
 export type NumberedAnswer = Extract<
-  PartitionResponse | MetadataResponse | CatalogResponse | CoordinatorResponse | TransactionsResponse,
+  PartitionResponse | MetadataResponse | CatalogResponse | CoordinatorResponse | TransactionsResponse | PluginResult,
   { readonly request: number }
 >;
 /** Messages that the owning actor must pass to {@link Requests.receive}. */
@@ -65,7 +69,7 @@ export class Requests {
   readonly #context: RequestContext;
   readonly #inFlightBudget: InFlightBudget;
   readonly #largeResponses: LargeResponses;
-  readonly #produces: ProduceHandler;
+  readonly #produces: InterceptedProduces;
   readonly #fetches: Fetches;
   readonly #quotas: ClientQuotas;
   /** Set when the connection is closing; fetches then no longer wait for data. */
@@ -104,7 +108,7 @@ export class Requests {
       now: () => context.now(),
       freshId: () => freshUuid(context.random),
     };
-    this.#produces = new ProduceHandler(this.#context);
+    this.#produces = new InterceptedProduces(this.#context, new ProduceHandler(this.#context));
     this.#fetches = new Fetches(this.#context);
     this.#quotas = new ClientQuotas(this.#context);
   }
@@ -318,6 +322,9 @@ export class Requests {
       case 'clusterTree':
       case 'routes':
         clusterCall(context, request, done);
+        break;
+      case 'plugins':
+        pluginsCall(context, request, done);
         break;
       case 'node':
         node(context, done);

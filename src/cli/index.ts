@@ -113,6 +113,7 @@ const commands: Readonly<Record<string, Load>> = {
   cluster: async () => (await import('./commands/cluster.ts')).clusterCommand,
   node: async () => (await import('./commands/node.ts')).nodeCommand,
   partition: async () => (await import('./commands/partition.ts')).partitionCommand,
+  plugin: async () => (await import('./commands/plugin.ts')).pluginCommand,
   log: async () => (await import('./commands/log.ts')).logCommand,
   chaos: async () => (await import('./commands/chaos.ts')).chaosCommand,
   status: async () => (await import('./commands/status.ts')).statusCommand,

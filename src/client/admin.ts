@@ -2,8 +2,10 @@
  * The admin API: topics, groups, offsets and node status. Callers use topic names; ids stay internal. Mutating calls
  * are not retried after a disconnect, because they may already have been applied.
  */
+
 import type { NodeId, PartitionId } from '../model/ids.ts';
 import { id, type PartitionIndex } from '../model/ids.ts';
+import type { PluginAction, PluginStatus } from '../model/plugins.ts';
 import type { Topic, TopicSettings } from '../model/topic.ts';
 import type { ClusterChange, ClusterStatus, MoveStatus, NodeTree } from '../protocols/cluster.ts';
 import type {
@@ -179,6 +181,20 @@ export class Admin {
   /** Deletes an empty group and its committed offsets. */
   async deleteGroup(group: string, options: CallOptions = {}): Promise<void> {
     await this.#connection.call({ call: 'deleteGroup', group }, options);
+  }
+
+  /** Lists the plugins of all live nodes. */
+  async listPlugins(options: CallOptions = {}): Promise<readonly PluginStatus[]> {
+    return (await this.#connection.call({ call: 'plugins', action: 'list', name: '' }, options)).plugins;
+  }
+
+  /** Reloads, disables or enables a plugin, and returns its status on each node. */
+  async changePlugin(
+    name: string,
+    action: Exclude<PluginAction, 'list'>,
+    options: CallOptions = {},
+  ): Promise<readonly PluginStatus[]> {
+    return (await this.#connection.call({ call: 'plugins', action, name }, options)).plugins;
   }
 
   /** Returns the node's identity, shard states and storage status. */

@@ -60,6 +60,13 @@ const kinds = {
     retryable: false,
     hint: 'Stored bytes do not match their checksum and there is no other copy: seek beyond the range; run "callboard log verify".',
   },
+  // plugins and schemas
+  UNKNOWN_PLUGIN: { retryable: false, hint: 'List the plugins to check the name.' },
+  INVALID_PLUGIN: { retryable: false, hint: 'Correct the plugin and reload it; the log of the node has the details.' },
+  REJECTED_RECORD: {
+    retryable: false,
+    hint: 'A plugin or schema of the topic refused the record; correct it and send its batch again.',
+  },
   // producers
   UNKNOWN_PRODUCER: { retryable: false, hint: 'Request a new producer id.' },
   PRODUCER_FENCED: { retryable: false, hint: 'A newer instance of this producer is running; stop this one.' },

@@ -46,6 +46,7 @@ import type {
   ResetGroupReply,
   ResetGroupRequest,
 } from './groups.ts';
+import type { PluginsReply, PluginsRequest } from './plugins.ts';
 import type { OffsetAt, TopicIdPartition } from './topic-id-partition.ts';
 import type { TransactionReply, TransactionRequest } from './transactions.ts';
 
@@ -339,6 +340,7 @@ export type GroupReply =
   | AlterGroupReply;
 
 export type Request =
+  | PluginsRequest
   | AuthenticateRequest
   | AccessRequest
   | ClusterRequest
@@ -360,6 +362,7 @@ export type Request =
   | NodeRequest;
 
 export type Reply =
+  | PluginsReply
   | AuthenticateReply
   | AccessReply
   | ClusterReply

@@ -144,6 +144,7 @@ export const RIGHTS: { readonly [C in CallName]: Rights<OfCall<Request, C>, OfCa
   auditLog: { needs: onCluster('alter') },
   // the node
   node: { needs: onCluster('describe') },
+  plugins: { needs: (r) => onCluster(r.action === 'list' ? 'describe' : 'alter')(), audit: (r) => r.action !== 'list' },
   describeCluster: { needs: onCluster('describe') },
   clusterTree: { needs: onCluster('describe') },
   changeCluster: { needs: onCluster('alter'), audit: true },

@@ -197,7 +197,7 @@ function bufferOf(bytes: Uint8Array | null): Buffer | null {
  * @param aborted producer id and first offset of each aborted transaction, which ends at that producer's next control
  * batch
  */
-function* committedIn(bytes: Uint8Array, aborted: readonly AbortedRecords[]): Generator<Uint8Array> {
+export function* committedIn(bytes: Uint8Array, aborted: readonly AbortedRecords[]): Generator<Uint8Array> {
   const waiting = [...aborted].sort(([, one], [, other]) => one - other);
   const abortedProducers = new Set<number>();
   for (const batch of batchesIn(bytes)) {

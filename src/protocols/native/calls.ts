@@ -17,6 +17,7 @@ import { groups } from './calls/groups.ts';
 import { heartbeat } from './calls/heartbeat.ts';
 import { node } from './calls/node.ts';
 import { offsets } from './calls/offsets.ts';
+import { plugins } from './calls/plugins.ts';
 import { produce } from './calls/produce.ts';
 import { producer } from './calls/producer.ts';
 import { resetGroup } from './calls/reset-group.ts';
@@ -43,6 +44,7 @@ export const calls: { readonly [C in NativeCallName]: Call<C> } = {
   resetGroup,
   deleteGroup,
   node,
+  plugins,
   ...clusterCalls,
 };
 

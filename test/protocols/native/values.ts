@@ -6,6 +6,7 @@ import type { Hello, HelloAnswer } from '../../../src/protocols/native/calls/hel
 import type { NativeCallName, ReplyOf, RequestOf } from '../../../src/protocols/request.ts';
 import { accessReplies, accessRequests } from './access-values.ts';
 import { clusterReplies, clusterRequests } from './cluster-values.ts';
+import { pluginsReply, pluginsRequest } from './plugin-values.ts';
 
 /** Branded types exist only at compile time, so plain values are generated. */
 type Arb<T> = fc.Arbitrary<T>;
@@ -71,6 +72,7 @@ const groupState = fc.constantFrom('empty', 'assigning', 'reconciling', 'prepari
 export const anyRequest: { readonly [C in NativeCallName]: Arb<RequestOf<C>> } = {
   ...accessRequests,
   ...clusterRequests,
+  plugins: pluginsRequest,
   produce: call('produce', {
     acks: fc.constantFrom('none', 'leader', 'all'),
     timeoutMs: fc.integer({ min: 1, max: 60_000 }),
@@ -148,6 +150,7 @@ export const anyRequest: { readonly [C in NativeCallName]: Arb<RequestOf<C>> } =
 export const anyReply: { readonly [C in NativeCallName]: Arb<ReplyOf<C>> } = {
   ...accessReplies,
   ...clusterReplies,
+  plugins: pluginsReply,
   produce: call('produce', { parts: orFault({ baseOffset: safe, beginOffset: safe }) }),
   fetch: call('fetch', {
     session: fc.nat(2 ** 31 - 1),

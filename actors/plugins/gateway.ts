@@ -1,0 +1,167 @@
+/**
+ * Queues calls for the plugin host, which polls from the main thread, and answers its questions about the cluster.
+ * Lives on: shard 0. View: the calls that the host has not taken yet, and all topics if the node has plugins.
+ */
+import type { Actor, Address, Context, Down, Drain, Kind } from '../../runtime/actor.ts';
+import { unreachable } from '../../src/model/assert.ts';
+import { failed, ok, type Result } from '../../src/model/faults.ts';
+import { MIB } from '../../src/model/limits.ts';
+import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
+import { type Continuation, resume } from '../continuation.ts';
+import { leaderAddress, metadataOf, type WithMetadata } from '../leaders.ts';
+import { type PartitionRequest, partitionAddress } from '../partition/contract.ts';
+import { type Refused, RequestTracker, type RequestTrackerMessage } from '../requests/request-tracker.ts';
+import type { Caller, PluginCall, PluginGatewayRequest, PluginResult, PluginWork } from './contract.ts';
+import { TopicEvents, type TopicEventsMessage } from './topic-events.ts';
+
+type Ready = { readonly type: 'ready'; readonly request: number };
+type Inbox = PluginGatewayRequest | TopicEventsMessage | RequestTrackerMessage | Ready | Refused | Continuation | Drain;
+
+const QUEUE_BYTES_MAX = 64 * MIB;
+const CALL_OVERHEAD_BYTES = 1_024;
+const NO_BYTES = new Uint8Array(0);
+
+class PluginGateway implements Actor<Inbox> {
+  readonly #context: Context<Inbox>;
+  readonly #metadata: ShardMetadata;
+  readonly #tracker: RequestTracker;
+  readonly #queue: PluginWork[] = [];
+  #queuedBytes = 0;
+  #poll: Caller | null = null;
+  #topics: TopicEvents | null = null;
+
+  constructor(context: Context<Inbox>, init: WithMetadata) {
+    this.#context = context;
+    this.#metadata = metadataOf(context, init);
+    this.#tracker = new RequestTracker(context);
+  }
+
+  receive(message: Inbox, from: Address): void {
+    switch (message.type) {
+      case 'pluginNotice':
+        this.#enqueue(message.call, NO_BYTES, null);
+        break;
+      case 'topics':
+      case 'topicChanged':
+      case 'topicGone':
+      case 'metadataChanged':
+        this.#topics?.receive(message);
+        break;
+      case 'down':
+        this.#down(message);
+        break;
+      case 'writable':
+        this.#tracker.receive(message);
+        break;
+      case 'ready':
+      case 'refused':
+        this.#tracker.answered(message);
+        break;
+      case 'resume':
+        message.run();
+        break;
+      case 'drain':
+        this.#context.stop();
+        break;
+      default:
+        this.#serve(message, { from, request: message.request });
+    }
+  }
+
+  afterTurn(): void {
+    if (this.#poll === null) return;
+    for (const call of this.#topics?.takeChanges() ?? []) this.#queue.push({ call, bytes: NO_BYTES, caller: null });
+    if (this.#queue.length === 0) return;
+    this.#respond(this.#poll, ok(this.#queue.splice(0)));
+    this.#poll = null;
+    this.#queuedBytes = 0;
+  }
+
+  inspect(): unknown {
+    return { queued: this.#queue.length };
+  }
+
+  #serve(message: Extract<PluginGatewayRequest, { request: number }>, caller: Caller): void {
+    const metadata = this.#metadata;
+    switch (message.type) {
+      case 'pluginCall':
+        this.#enqueue(message.call, message.bytes ?? NO_BYTES, caller);
+        message.lease?.release();
+        break;
+      case 'takeWork':
+        this.#poll = caller;
+        if (message.followTopics) this.#topics ??= new TopicEvents(this.#context, metadata);
+        break;
+      case 'finishWork': {
+        const { from, request } = message.caller;
+        this.#context.reply<PluginResult>(from, { type: 'pluginResult', request, ...message.outcome });
+        this.#respond(caller, ok(null));
+        break;
+      }
+      case 'liveNodes': {
+        const live = metadata.cluster.members.filter(({ alive }) => alive).map(({ id }) => id);
+        this.#respond(caller, ok([...new Set([...live, metadata.node])]));
+        break;
+      }
+      case 'findLeader':
+        this.#respond(caller, ok(metadata.leaderOf(message.partition) ?? metadata.node));
+        break;
+      case 'ledPartitions':
+        this.#respond(caller, ok(this.#topics?.ledPartitions(message.patterns) ?? []));
+        break;
+      case 'awaitOffset':
+        this.#awaitOffset(message, caller);
+        break;
+      default:
+        unreachable(message);
+    }
+  }
+
+  #down(message: Down): void {
+    this.#tracker.receive(message);
+    this.#topics?.down(message);
+  }
+
+  #enqueue(call: PluginCall, bytes: Uint8Array, caller: Caller | null): void {
+    if (this.#queuedBytes < QUEUE_BYTES_MAX) {
+      this.#queuedBytes += CALL_OVERHEAD_BYTES + bytes.length;
+      this.#queue.push({ call, bytes: new Uint8Array(bytes), caller });
+    } else if (caller !== null) this.#respond(caller, failed('OVERLOADED', 'too many calls are waiting for plugins'));
+  }
+
+  #awaitOffset(
+    { partition, offset, uncommitted, waitMs }: Extract<Inbox, { type: 'awaitOffset' }>,
+    caller: Caller,
+  ): void {
+    const leader = leaderAddress(this.#metadata, partition, partitionAddress);
+    const request = this.#tracker.ask<PartitionRequest, Ready>(
+      leader,
+      (number) => ({ type: 'watch', request: number, offset, uncommitted }),
+      (response) => {
+        timer.cancel();
+        this.#respond(caller, response.type === 'ready' ? ok(true) : { ok: false, fault: response.fault });
+      },
+      Number.POSITIVE_INFINITY,
+    );
+    const giveUp = (): void => {
+      this.#tracker.forget(request);
+      this.#tracker.tell<PartitionRequest>(leader, { type: 'unwatch', request });
+      this.#respond(caller, ok(false));
+    };
+    const timer = this.#context.after(waitMs, resume(giveUp));
+  }
+
+  #respond({ from, request }: Caller, result: Result<unknown>): void {
+    this.#context.reply<PluginResult>(from, { type: 'pluginResult', request, result });
+  }
+}
+
+export const pluginGateway: Kind = {
+  make: (context: Context<Inbox>, _key, init) => new PluginGateway(context, init as WithMetadata),
+  supervision: { directive: 'restart', crashesMax: Number.POSITIVE_INFINITY, windowMs: 60_000, backoffMs: [20, 2_000] },
+  place: () => 0,
+  begins: 'demand',
+  mailboxMax: 16_384,
+  // The host has stopped by then, so callers must not wait for it.
+  stops: 0,
+};

@@ -1,0 +1,63 @@
+/** A shard's view of the node's plugins and schema bindings, and its way to call them. */
+import type { Context, Lease } from '../../runtime/actor.ts';
+import { SCHEMAS_NAMESPACE, schemaDocumentKey } from '../../src/model/metadata/schemas.ts';
+import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
+import { type BrokerEvent, matchesTopic, type PluginHooks } from '../../src/model/plugins.ts';
+import type { RequestTracker } from '../requests/request-tracker.ts';
+import {
+  type InterceptCall,
+  type PluginCall,
+  type PluginGatewayRequest,
+  type PluginOutcome,
+  type PluginResult,
+  pluginGatewayAddress,
+} from './contract.ts';
+
+export class ShardPlugins {
+  readonly #metadata: ShardMetadata;
+  readonly hooks: () => PluginHooks;
+
+  constructor(metadata: ShardMetadata, hooks: () => PluginHooks) {
+    this.#metadata = metadata;
+    this.hooks = hooks;
+  }
+
+  /** False if no topic can have an interceptor or a schema, which spares the check of each topic. */
+  get mayIntercept(): boolean {
+    const { loaded, documents } = this.#metadata;
+    return !loaded || documents.version(SCHEMAS_NAMESPACE) > 0 || this.hooks().intercepts.length > 0;
+  }
+
+  /** Returns null if publishes to the topic are stored as they are. */
+  interceptCall(topic: string, independent: boolean, fromPlugin = false): InterceptCall | null {
+    const { documents } = this.#metadata;
+    const hasSchema = documents.get(SCHEMAS_NAMESPACE, schemaDocumentKey('topic', topic)) !== undefined;
+    if (!hasSchema && (fromPlugin || !matchesTopic(this.hooks().intercepts, topic))) return null;
+    const registryVersion = documents.version(SCHEMAS_NAMESPACE);
+    return { kind: 'intercept', topic, independent, fromPlugin, hasSchema, registryVersion };
+  }
+
+  /** Takes ownership of the lease. The actor must pass `pluginResult` messages to the tracker. */
+  call<T>(
+    tracker: RequestTracker,
+    fields: { readonly call: PluginCall; readonly bytes?: Uint8Array; readonly lease?: Lease },
+    deadline: number,
+    then: (outcome: PluginOutcome<T>) => void,
+  ): void {
+    tracker.ask<PluginGatewayRequest, PluginResult<T>>(
+      pluginGatewayAddress(this.#metadata.node),
+      (request) => ({ type: 'pluginCall', request, ...fields }),
+      (response) => then(response.type === 'refused' ? { result: { ok: false, fault: response.fault } } : response),
+      deadline,
+    );
+  }
+
+  /** Events are best effort: one is dropped if the gateway's mailbox is full. */
+  emit(context: Pick<Context, 'send' | 'node'>, event: BrokerEvent): void {
+    if (this.hooks().events)
+      context.send(pluginGatewayAddress(context.node), {
+        type: 'pluginNotice',
+        call: { kind: 'events', events: [event] },
+      });
+  }
+}

@@ -1,0 +1,106 @@
+/** Passes produce requests through interceptors and schema validation, and forwards plugin administration. */
+import type { Lease } from '../../runtime/actor.ts';
+import { type Fault, fault } from '../../src/model/faults.ts';
+import type { PluginStatus } from '../../src/model/plugins.ts';
+import type { PluginsRequest } from '../../src/protocols/plugins.ts';
+import type { ProduceRequest } from '../../src/protocols/request.ts';
+import type { Rejection } from '../plugins/contract.ts';
+import { TopicOrder } from '../plugins/topic-order.ts';
+import type { ProduceHandler } from './produce.ts';
+import { type Done, gather, NO_HOLDS, RESPONSE_MS_MAX, type RequestContext, refuse } from './request-context.ts';
+
+type Part = ProduceRequest['parts'][number];
+
+interface Verdict {
+  readonly batch?: Uint8Array | undefined;
+  readonly fault?: Fault;
+}
+
+/**
+ * A rewritten batch keeps its producer id, epoch, sequence and record count, so the partition deduplicates it and
+ * ties it to its transaction like any other.
+ */
+export class InterceptedProduces {
+  readonly #context: RequestContext;
+  readonly #handler: ProduceHandler;
+  #order: TopicOrder | null = null;
+
+  constructor(context: RequestContext, handler: ProduceHandler) {
+    this.#context = context;
+    this.#handler = handler;
+  }
+
+  /** Takes ownership of the lease. */
+  start(request: ProduceRequest, lease: Lease | undefined, done: Done): void {
+    const mayWait = this.#context.plugins?.mayIntercept || this.#order?.idle === false;
+    if (mayWait && request.parts.some((part) => this.#mustWait(part))) this.#intercept(request, lease, done);
+    else this.#handler.start(request, lease, done);
+  }
+
+  #mustWait({ topic }: Part): boolean {
+    const name = this.#context.topics.known(topic)?.name;
+    return name === undefined || this.#order?.has(topic) || this.#context.plugins?.interceptCall(name, false) !== null;
+  }
+
+  #intercept(request: ProduceRequest, lease: Lease | undefined, done: Done): void {
+    this.#order ??= new TopicOrder();
+    const ready = this.#order.enter(request.parts.map(({ topic }) => topic));
+    const settle = gather<Verdict>(request.parts.length, (verdicts) =>
+      ready(() => this.#resume(request, verdicts, lease, done)),
+    );
+    const deadline = this.#context.monotonic() + (request.acks === 'none' ? RESPONSE_MS_MAX : request.timeoutMs);
+    for (const [index, part] of request.parts.entries())
+      this.#interceptPart(part, lease, deadline, (verdict) => settle(index, verdict));
+  }
+
+  #interceptPart(part: Part, lease: Lease | undefined, deadline: number, then: (verdict: Verdict) => void): void {
+    const { topics, plugins, tracker } = this.#context;
+    topics.lookUp(part.topic, (topic) => {
+      if (!topic.ok) return then({ fault: topic.fault });
+      const call = plugins?.interceptCall(topic.value.name, false);
+      if (!call) return then({});
+      const fields = { call, bytes: part.batch, ...(lease && { lease: lease.retain() }) };
+      plugins?.call<readonly Rejection[]>(tracker, fields, deadline, ({ result, bytes }) => {
+        if (!result.ok) return then({ fault: result.fault });
+        const [rejection] = result.value;
+        then(rejection === undefined ? { batch: bytes } : { fault: rejectionFault(rejection) });
+      });
+    });
+  }
+
+  #resume(request: ProduceRequest, verdicts: readonly Verdict[], lease: Lease | undefined, done: Done): void {
+    // A request's batches are either all inside its lease or all on the heap.
+    const isRewritten = verdicts.some(({ batch }) => batch !== undefined);
+    const rejected = new Map<Part, Fault>();
+    const parts = request.parts.map((original, index) => {
+      const verdict = verdicts[index] as Verdict;
+      const part = isRewritten ? { ...original, batch: verdict.batch ?? new Uint8Array(original.batch) } : original;
+      if (verdict.fault !== undefined) rejected.set(part, verdict.fault);
+      return part;
+    });
+    if (isRewritten) lease?.release();
+    this.#handler.start({ ...request, parts }, isRewritten ? undefined : lease, done, rejected);
+  }
+}
+
+const rejectionFault = ([at, reason]: Rejection): Fault => ({
+  ...fault('REJECTED_RECORD', `record ${at}: ${reason}`),
+  records: { count: 1, named: [{ at, why: 'unsound' }] },
+});
+
+export function pluginsCall(context: RequestContext, { action, name }: PluginsRequest, done: Done): void {
+  if (context.plugins === undefined) {
+    refuse(done, fault('UNAVAILABLE', 'this node has no plugin host'));
+    return;
+  }
+  const deadline = context.monotonic() + RESPONSE_MS_MAX;
+  context.plugins.call<PluginStatus[]>(
+    context.tracker,
+    { call: { kind: 'manage', action, name } },
+    deadline,
+    ({ result }) => {
+      if (result.ok) done({ call: 'plugins', plugins: result.value }, NO_HOLDS);
+      else refuse(done, result.fault);
+    },
+  );
+}

@@ -1,0 +1,13 @@
+/** A thread of a worker process that keeps checking its limits while the main thread is stuck in a loop. */
+import { writeSync } from 'node:fs';
+import { workerData } from 'node:worker_threads';
+
+const CHECK_MS = 100;
+const { memoryBytes, parent, reasonFd } = workerData as { memoryBytes: number; parent: number; reasonFd: number };
+
+setInterval(() => {
+  if (process.ppid !== parent) process.kill(process.pid, 'SIGKILL');
+  if (process.memoryUsage.rss() <= memoryBytes) return;
+  writeSync(reasonFd, `it exceeded its memory limit of ${Math.round(memoryBytes / 2 ** 20)} MiB`);
+  process.kill(process.pid, 'SIGKILL');
+}, CHECK_MS);

@@ -1,0 +1,49 @@
+/**
+ * Runs a module in a child process with a memory limit. Unlike a thread, a process can be limited in its Buffers too,
+ * can be ended inside a blocking call, and cannot take the node down with a native crash.
+ */
+import { fork } from 'node:child_process';
+import { fileURLToPath } from 'node:url';
+import { MIB } from '../../src/model/limits.ts';
+import { REASON_FD } from './limits.ts';
+
+export interface WorkerProcess<Out> {
+  send(message: Out): void;
+  kill(reason: string): void;
+  /** Resolves with the reason, after the last message has been received. */
+  readonly ended: Promise<string>;
+}
+
+/** The module must call `enforceLimits`. Its output goes to this process's standard error. */
+export function startWorkerProcess<In, Out extends object>(
+  module: URL,
+  memoryBytes: number,
+  receive: (message: In) => void,
+): WorkerProcess<Out> {
+  const child = fork(fileURLToPath(module), [String(memoryBytes)], {
+    // V8 must collect garbage well before the process reaches its limit.
+    execArgv: [`--max-old-space-size=${Math.floor(memoryBytes / MIB / 2)}`, '--max-semi-space-size=8'],
+    serialization: 'advanced',
+    stdio: ['ignore', 2, 2, 'ipc', 'pipe'],
+  });
+  let reason: string | undefined;
+  const kill = (why: string): void => {
+    reason ??= why;
+    child.kill('SIGKILL');
+  };
+  child.on('message', (message) => receive(message as In));
+  child.on('error', (error) => kill(error.message));
+  // Without free file descriptors, the child has no streams.
+  child.stdio?.[REASON_FD]?.on('data', (text) => kill(String(text))).on('error', (error: Error) => kill(error.message));
+  const ended = new Promise<string>((resolve) => {
+    child.once('close', (code, signal) => {
+      const hint = signal === 'SIGABRT' ? ', probably because it ran out of heap memory' : '';
+      resolve(reason ?? `its process ended with ${signal ?? `exit code ${code}`}${hint}`);
+    });
+  });
+  const send = (message: Out): void => {
+    // A failed write means that the process is ending, which `ended` reports with a better reason.
+    if (child.connected) child.send(message, (error) => error && child.kill('SIGKILL'));
+  };
+  return { send, kill, ended };
+}

@@ -1,0 +1,85 @@
+/** Requests from the plugin host and its workers to the broker's actors. A refusal is thrown as a CallboardError. */
+import { type CatalogResponse, catalogAddress } from '../../actors/catalog/contract.ts';
+import { type MetadataResponse, metadataCacheAddress } from '../../actors/metadata-cache/contract.ts';
+import { type PartitionRequest, type PartitionResponse, partitionAddress } from '../../actors/partition/contract.ts';
+import { type PluginGatewayRequest, type PluginResult, pluginGatewayAddress } from '../../actors/plugins/contract.ts';
+import type { Refused } from '../../actors/requests/request-tracker.ts';
+import type { Address, Message } from '../../runtime/actor.ts';
+import { CallboardError } from '../client/errors.ts';
+import { type Fault, fault, isFaultCode } from '../model/faults.ts';
+import type { NodeId, PartitionId } from '../model/ids.ts';
+import type { DocumentWrite } from '../model/metadata/documents.ts';
+import type { Topic } from '../model/topic.ts';
+
+export type Ask = (to: Address, message: Message) => Promise<Message>;
+
+/** The bridge actor numbers the requests. */
+type Unnumbered<Request> = Request extends unknown ? Omit<Request, 'request'> : never;
+type OfType<Union, Type> = Extract<Union, { readonly type: Type }>;
+
+/** Long polls end before a request's 30 s timeout. */
+export const LONG_POLL_MS = 20_000;
+
+export const faultOf = (error: unknown): Fault =>
+  error instanceof CallboardError && isFaultCode(error.code)
+    ? fault(error.code, error.message)
+    : fault('INTERNAL', String(error));
+
+export class Broker {
+  readonly node: NodeId;
+  readonly #ask: Ask;
+
+  constructor(node: NodeId, ask: Ask) {
+    this.node = node;
+    this.#ask = ask;
+  }
+
+  async ask<Request extends Message, Response>(
+    to: Address<Request>,
+    message: NoInfer<Unnumbered<Request>>,
+  ): Promise<Response> {
+    const response = await this.#ask(to as Address, message as Message);
+    if (response.type === 'refused') throw CallboardError.from((response as Refused).fault);
+    return response as Response;
+  }
+
+  async gateway<T>(message: Unnumbered<PluginGatewayRequest>, node = this.node): Promise<T> {
+    const { result }: PluginResult<T> = await this.ask(pluginGatewayAddress(node), message);
+    if (!result.ok) throw CallboardError.from(result.fault);
+    return result.value;
+  }
+
+  leaderOf(partition: PartitionId): Promise<NodeId> {
+    return this.gateway({ type: 'findLeader', partition });
+  }
+
+  async partition<Type extends PartitionResponse['type']>(
+    id: PartitionId,
+    message: Unnumbered<PartitionRequest>,
+  ): Promise<OfType<PartitionResponse, Type>> {
+    return this.ask(partitionAddress(await this.leaderOf(id), id), message);
+  }
+
+  /** Creates a missing topic if the node allows auto-creation. */
+  async topic(name: string): Promise<Topic> {
+    const request = { type: 'resolve', topic: name, create: true } as const;
+    const { topic }: OfType<MetadataResponse, 'resolved'> = await this.ask(metadataCacheAddress(this.node, 0), request);
+    return topic;
+  }
+
+  newProducer(): Promise<OfType<CatalogResponse, 'producer'>> {
+    return this.ask(catalogAddress(this.node), { type: 'producer' });
+  }
+
+  /** Returns no documents if the namespace still has `knownVersion` after `waitMs`. */
+  readDocuments(namespace: string, knownVersion = -1, waitMs = 0): Promise<OfType<MetadataResponse, 'documents'>> {
+    return this.ask(metadataCacheAddress(this.node, 0), { type: 'readDocuments', namespace, knownVersion, waitMs });
+  }
+
+  writeDocuments(
+    namespace: string,
+    writes: readonly DocumentWrite[],
+  ): Promise<OfType<CatalogResponse, 'documentsWritten'>> {
+    return this.ask(catalogAddress(this.node), { type: 'writeDocuments', namespace, writes });
+  }
+}

@@ -1,0 +1,48 @@
+/**
+ * The hooks of the node's plugins, in memory that the main thread writes and every shard reads. A new or restarted
+ * shard therefore never accepts a publish before it knows the interceptors.
+ */
+import { MIB } from '../model/limits.ts';
+import { NO_HOOKS, type PluginHooks } from '../model/plugins.ts';
+
+/** With 100 patterns each, their JSON fits the table. */
+export const PLUGINS_MAX = 32;
+
+/** The version is odd while the text is being written. */
+const [VERSION, LENGTH] = [0, 1];
+
+export class HookTable {
+  readonly memory: SharedArrayBuffer;
+  readonly #header: Int32Array;
+  readonly #text: Buffer;
+  #version = 0;
+  #hooks = NO_HOOKS;
+
+  constructor(memory = new SharedArrayBuffer(MIB)) {
+    this.memory = memory;
+    this.#header = new Int32Array(memory, 0, 2);
+    this.#text = Buffer.from(memory, this.#header.byteLength);
+  }
+
+  write(hooks: PluginHooks): void {
+    Atomics.add(this.#header, VERSION, 1);
+    Atomics.store(this.#header, LENGTH, this.#text.write(JSON.stringify(hooks)));
+    Atomics.add(this.#header, VERSION, 1);
+  }
+
+  read(): PluginHooks {
+    for (;;) {
+      const version = Atomics.load(this.#header, VERSION);
+      if (version === this.#version) return this.#hooks;
+      const text = this.#text.toString('utf8', 0, Atomics.load(this.#header, LENGTH));
+      if (version % 2 === 1 || version !== Atomics.load(this.#header, VERSION)) continue;
+      this.#hooks = JSON.parse(text);
+      this.#version = version;
+    }
+  }
+}
+
+export function hookReader(memory: SharedArrayBuffer | undefined): () => PluginHooks {
+  const table = memory && new HookTable(memory);
+  return () => table?.read() ?? NO_HOOKS;
+}

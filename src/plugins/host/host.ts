@@ -1,0 +1,186 @@
+/** Owns the node's plugins and its schema validator, and passes each call from the gateway to the right ones. */
+
+import { resolve } from 'node:path';
+import type { InterceptCall, PluginCall, PluginOutcome, Rejection } from '../../../actors/plugins/contract.ts';
+import type { Logger } from '../../../runtime/ports.ts';
+import { failed, ok } from '../../model/faults.ts';
+import type { NodeId } from '../../model/ids.ts';
+import { matchesTopic } from '../../model/plugins.ts';
+import { splitList } from '../../settings/parsers.ts';
+import type { Settings } from '../../settings.ts';
+import { type Ask, Broker } from '../broker.ts';
+import { HookTable, PLUGINS_MAX } from '../hook-table.ts';
+import type { Identity, Login } from '../index.ts';
+import type { PluginMetric } from '../worker-protocol.ts';
+import { PluginAdministration } from './administration.ts';
+import type { HostServices } from './instance.ts';
+import { PluginSupervisor } from './supervisor.ts';
+
+export interface LabelledMetric extends PluginMetric {
+  readonly help: string;
+  readonly labels: Readonly<Record<string, string>>;
+}
+
+const STOPPING = { result: failed('SHUTTING_DOWN', 'the node is stopping') };
+
+export class PluginHost {
+  readonly #settings: Settings;
+  readonly #services: HostServices;
+  readonly #plugins: PluginSupervisor[] = [];
+  readonly #hooks = new HookTable();
+  readonly #administration: PluginAdministration;
+  #validator: PluginSupervisor | undefined;
+  #loadingValidator: Promise<PluginSupervisor> | undefined;
+  #stopping = false;
+
+  constructor(settings: Settings, ask: Ask, logger: Logger) {
+    this.#settings = settings;
+    this.#services = { ask, logger };
+    this.#administration = new PluginAdministration(new Broker(settings.node as NodeId, ask), this.#plugins);
+  }
+
+  /** The caller must call {@link stop} even if this throws. */
+  async load(): Promise<SharedArrayBuffer> {
+    const files = splitList(this.#settings.plugins);
+    if (files.length > PLUGINS_MAX) throw new Error(`plugins names ${files.length} files; the limit is ${PLUGINS_MAX}`);
+    for (const file of files) {
+      const plugin = await this.#supervise(resolve(file));
+      const namesake = this.#named(plugin.manifest.name);
+      this.#plugins.push(plugin);
+      if (namesake) throw new Error(`${namesake.status.file} and ${file} are both named ${plugin.manifest.name}`);
+    }
+    this.#publishHooks();
+    return this.#hooks.memory;
+  }
+
+  start(): void {
+    void this.#administration.follow();
+  }
+
+  async stop(): Promise<void> {
+    await Promise.all(this.#plugins.map((plugin) => plugin.stop()));
+    // The validator stops last, because a plugin's `stop` handler may publish.
+    this.#stopping = true;
+    await Promise.allSettled([this.#loadingValidator]);
+    await this.#validator?.stop();
+  }
+
+  async handle(call: PluginCall, bytes: Uint8Array): Promise<PluginOutcome> {
+    if (this.#stopping) return STOPPING;
+    switch (call.kind) {
+      case 'intercept':
+        return this.#intercept(call, bytes);
+      case 'manage':
+        return { result: await this.#administration.manage(call) };
+      case 'deliver':
+        return (await this.#named(call.plugin)?.call(call, bytes)) ?? { result: ok('unreachable') };
+
+      case 'events':
+      case 'partitionsChanged':
+        for (const plugin of this.#plugins)
+          if (call.kind !== 'events' || plugin.manifest.events) void plugin.call(call, bytes);
+        return { result: ok(null) };
+    }
+  }
+
+  /** The first plugin that accepts decides. A failed plugin accepts nobody, but does not lock out the node's accounts. */
+  async authenticate(login: Login): Promise<Identity | null> {
+    for (const plugin of this.#enabled.filter(({ manifest }) => manifest.authenticates)) {
+      const outcome = await plugin.call({ kind: 'authenticate', login }, new Uint8Array(0));
+      if (outcome?.result.ok && outcome.result.value !== null) return outcome.result.value as Identity;
+    }
+    return null;
+  }
+
+  metrics(): LabelledMetric[] {
+    return this.#plugins.concat(this.#validator ?? []).flatMap(({ status, metrics, bypassed }): LabelledMetric[] => {
+      const metric = (
+        name: string,
+        kind: PluginMetric['kind'],
+        value: number,
+        help: string,
+        labels = {},
+      ): LabelledMetric => ({ name: `plugin_${name}`, kind, value, help, labels: { plugin: status.name, ...labels } });
+      return [
+        metric('up', 'gauge', Number(status.state === 'running'), '1 while the plugin is running.'),
+        metric('restarts', 'counter', status.restarts, 'Failures of the plugin.'),
+        metric('memory_bytes', 'gauge', status.memoryBytes, "Resident memory of the plugin's process."),
+        metric('bypassed_batches', 'counter', bypassed, 'Batches stored unchanged because the plugin was down.'),
+        ...metrics.map(({ name, kind, value }) =>
+          metric(kind, kind, value, `The ${kind}s that plugins report.`, { name }),
+        ),
+      ];
+    });
+  }
+
+  get #enabled(): PluginSupervisor[] {
+    return this.#plugins.filter(({ state }) => state !== 'disabled');
+  }
+
+  #named(name: string): PluginSupervisor | undefined {
+    return this.#plugins.find(({ manifest }) => manifest.name === name);
+  }
+
+  #supervise(file: string | null): Promise<PluginSupervisor> {
+    const {
+      node,
+      'plugin.deadlineMs': deadlineMs,
+      'plugin.memory': memoryBytes,
+      'plugin.onFailure': onFailure,
+    } = this.#settings;
+    const options = { file, node: node as NodeId, deadlineMs, memoryBytes, onFailure };
+    return PluginSupervisor.load(options, this.#services, () => this.#publishHooks());
+  }
+
+  #publishHooks(): void {
+    const manifests = this.#enabled.map(({ manifest }) => manifest);
+    this.#hooks.write({
+      intercepts: manifests.flatMap(({ intercepts }) => intercepts),
+      events: manifests.some(({ events }) => events),
+    });
+  }
+
+  #loadValidator(): Promise<PluginSupervisor> {
+    this.#loadingValidator ??= this.#supervise(null).then(
+      (validator) => {
+        this.#validator = validator;
+        void validator.setEnabled(true);
+        return validator;
+      },
+      (error) => {
+        this.#loadingValidator = undefined;
+        throw error;
+      },
+    );
+    return this.#loadingValidator;
+  }
+
+  /** The validator runs last, so that it sees the records as they will be stored. */
+  async #intercept(call: InterceptCall, original: Uint8Array): Promise<PluginOutcome> {
+    const chain = call.fromPlugin
+      ? []
+      : this.#enabled.filter(({ manifest }) => matchesTopic(manifest.intercepts, call.topic));
+    const mayRoute = chain.some(({ manifest }) => manifest.routesTo.length > 0);
+    if (call.hasSchema || (mayRoute && call.registryVersion > 0)) chain.push(await this.#loadValidator());
+    let bytes = original;
+    let rejected: readonly Rejection[] = [];
+    for (const plugin of chain) {
+      const outcome = await plugin.call({ ...call, rejected }, bytes);
+      if (outcome !== null) {
+        if (!outcome.result.ok) return outcome;
+        bytes = outcome.bytes ?? bytes;
+        rejected = outcome.result.value as Rejection[];
+        if (rejected.length > 0 && !call.independent) return { result: outcome.result };
+      } else if (plugin.state !== 'disabled') {
+        if (plugin.state === 'stopped' || plugin.manifest.onFailure === 'closed') return unavailable(plugin);
+        plugin.bypassed++;
+      }
+    }
+    return bytes === original ? { result: ok(rejected) } : { result: ok(rejected), bytes };
+  }
+}
+
+/** Omits the plugin's error, which may quote another client's data. */
+const unavailable = ({ manifest, state }: PluginSupervisor): PluginOutcome => ({
+  result: failed('UNAVAILABLE', `plugin ${manifest.name} is ${state}`),
+});

@@ -1,0 +1,121 @@
+/** One process of a plugin, from loading its module until it ends. */
+import type { PluginOutcome } from '../../../actors/plugins/contract.ts';
+import type { Logger } from '../../../runtime/ports.ts';
+import { startWorkerProcess, type WorkerProcess } from '../../../runtime/processes/worker-process.ts';
+import type { Ask } from '../broker.ts';
+import type { FromWorker, Manifest, PluginMetric, ToWorker, WorkerCall, WorkerOptions } from '../worker-protocol.ts';
+
+const WORKER_URL = new URL(`../worker/main${import.meta.url.slice(-3)}`, import.meta.url);
+const PING_MS = 250;
+const LOAD_MS_MAX = 25_000;
+const STOP_MS_MAX = 5_000;
+
+export interface HostServices {
+  readonly ask: Ask;
+  readonly logger: Logger;
+}
+
+export class PluginInstance {
+  readonly #process: WorkerProcess<ToWorker>;
+  readonly #services: HostServices;
+  readonly #calls = new Map<number, (outcome: PluginOutcome | null) => void>();
+  #lastCall = 0;
+  /** Counts ticks instead of elapsed time, so that a pause of the node itself is not blamed on the plugin. */
+  #silentMs = 0;
+  #manifest: Manifest | undefined;
+  #onLoaded: ((manifest: Manifest) => void) | undefined;
+  #onStarted: ((started: boolean) => void) | undefined;
+  /** Null if the process ended first. */
+  readonly loaded: Promise<Manifest | null>;
+  /** Resolves with the reason. */
+  readonly ended: Promise<string>;
+  metrics: readonly PluginMetric[] = [];
+  memoryBytes = 0;
+
+  constructor(options: WorkerOptions, services: HostServices) {
+    this.#services = services;
+    this.#process = startWorkerProcess<FromWorker, ToWorker>(WORKER_URL, options.memoryBytes, (message) =>
+      this.#receive(message),
+    );
+    this.ended = this.#process.ended;
+    const timer = setInterval(() => this.#checkResponsive(), PING_MS);
+    this.loaded = new Promise((resolve) => {
+      this.#onLoaded = resolve;
+      void this.ended.then(() => {
+        clearInterval(timer);
+        resolve(null);
+        for (const settle of this.#calls.values()) settle(null);
+      });
+    });
+    this.#process.send({ type: 'load', options });
+  }
+
+  /** Runs the plugin's `start` handler, and resolves with whether it succeeded. */
+  start(): Promise<boolean> {
+    this.#process.send({ type: 'start' });
+    return new Promise((resolve) => {
+      this.#onStarted = resolve;
+      void this.ended.then(() => resolve(false));
+    });
+  }
+
+  /** Resolves with null if the process ends first. */
+  call(call: WorkerCall, bytes: Uint8Array): Promise<PluginOutcome | null> {
+    const id = ++this.#lastCall;
+    this.#process.send({ type: 'call', id, call, bytes });
+    return new Promise((resolve) => this.#calls.set(id, resolve));
+  }
+
+  /** Lets the plugin finish the calls that it has received and run its `stop` handler. */
+  async stop(): Promise<void> {
+    this.#process.send({ type: 'stop' });
+    const timer = setTimeout(() => this.#process.kill('it did not stop in time'), STOP_MS_MAX);
+    await this.ended;
+    clearTimeout(timer);
+  }
+
+  kill(reason: string): void {
+    this.#process.kill(reason);
+  }
+
+  /** The worker times its asynchronous handlers itself. This catches those that block its event loop. */
+  #checkResponsive(): void {
+    const limitMs = this.#manifest?.deadlineMs ?? LOAD_MS_MAX;
+    if (this.#silentMs > limitMs) this.kill(`it did not respond within its deadline of ${limitMs} ms`);
+    else if (this.#manifest !== undefined) this.#process.send({ type: 'ping' });
+    this.#silentMs += PING_MS;
+  }
+
+  #receive(message: FromWorker): void {
+    switch (message?.type) {
+      case 'loaded':
+        this.#manifest = message.manifest;
+        this.#silentMs = 0;
+        this.#onLoaded?.(message.manifest);
+        break;
+      case 'started':
+        this.#onStarted?.(true);
+        break;
+      case 'pong':
+        this.#silentMs = 0;
+        this.metrics = message.metrics;
+        this.memoryBytes = message.memoryBytes;
+        break;
+      case 'outcome':
+        // A ping may be queued behind many batches.
+        this.#silentMs = 0;
+        this.#calls.get(message.id)?.(message.outcome);
+        this.#calls.delete(message.id);
+        break;
+      case 'ask':
+        this.#services.ask(message.to, message.message).then(
+          (response) => this.#process.send({ type: 'response', id: message.id, response }),
+          (error) => this.kill(`its request to ${message.to.name} failed: ${error}`),
+        );
+        break;
+      case 'log':
+        this.#services.logger[message.level]({ plugin: this.#manifest?.name }, message.text);
+        break;
+    }
+  }
+}

@@ -1,0 +1,53 @@
+/** The messages between the plugin host and a plugin's process. */
+
+import type { InterceptCall, PluginCall, PluginOutcome, Rejection } from '../../actors/plugins/contract.ts';
+import type { Address, Message } from '../../runtime/actor.ts';
+import type { Logger } from '../../runtime/ports.ts';
+import type { Credentials, Origin } from '../model/access.ts';
+import type { NodeId } from '../model/ids.ts';
+
+export interface WorkerOptions {
+  /** Absolute path of the module, or null for the built-in schema validator. */
+  readonly file: string | null;
+  readonly node: NodeId;
+  readonly deadlineMs: number;
+  readonly memoryBytes: number;
+  readonly onFailure: 'open' | 'closed';
+}
+
+/** What a plugin declares, with the node's defaults applied. */
+export interface Manifest extends Pick<WorkerOptions, 'deadlineMs' | 'onFailure'> {
+  readonly name: string;
+  readonly intercepts: readonly string[];
+  readonly routesTo: readonly string[];
+  readonly consumes: readonly string[];
+  readonly events: boolean;
+  readonly authenticates: boolean;
+}
+
+export interface PluginMetric {
+  readonly name: string;
+  readonly kind: 'counter' | 'gauge';
+  value: number;
+}
+
+/** `rejected` lists the records that earlier interceptors refused. */
+export type ChainedIntercept = InterceptCall & { readonly rejected: readonly Rejection[] };
+export type WorkerCall =
+  | Exclude<PluginCall, { kind: 'intercept' | 'manage' }>
+  | ChainedIntercept
+  | { readonly kind: 'authenticate'; readonly login: Credentials & Origin };
+
+export type ToWorker =
+  | { readonly type: 'load'; readonly options: WorkerOptions }
+  | { readonly type: 'start' | 'stop' | 'ping' }
+  | { readonly type: 'call'; readonly id: number; readonly call: WorkerCall; readonly bytes: Uint8Array }
+  | { readonly type: 'response'; readonly id: number; readonly response: Message };
+
+export type FromWorker =
+  | { readonly type: 'loaded'; readonly manifest: Manifest }
+  | { readonly type: 'started' }
+  | { readonly type: 'pong'; readonly memoryBytes: number; readonly metrics: readonly PluginMetric[] }
+  | { readonly type: 'outcome'; readonly id: number; readonly outcome: PluginOutcome }
+  | { readonly type: 'ask'; readonly id: number; readonly to: Address; readonly message: Message }
+  | { readonly type: 'log'; readonly level: keyof Logger; readonly text: string };

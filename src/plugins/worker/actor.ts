@@ -1,0 +1,183 @@
+/** A plugin actor: a mailbox whose asynchronous handlers run one at a time, with timers and supervised children. */
+import { setTimeout as sleep, setImmediate as turn } from 'node:timers/promises';
+import type { ActorAddress, ActorContext, Behavior, Delivery, Timer } from '../index.ts';
+import { expect, NAME, NAME_HELP } from './definition.ts';
+
+const MAILBOX_MAX = 10_000;
+const CRASHES_MAX = 5;
+const CRASH_WINDOW_MS = 60_000;
+const BACKOFF_MS_MIN = 50;
+const TIMER_MS_MAX = 2 ** 31 - 1;
+
+type Context = ActorContext<unknown>;
+
+/** What all actors of a plugin share. */
+export interface ActorServices {
+  readonly deadlineMs: number;
+  readonly api: Pick<Context, 'state' | 'log' | 'nodes' | 'publish' | 'count' | 'gauge'>;
+  send(from: ActorAddress, to: ActorAddress<never>, message: unknown): Promise<Delivery>;
+  /** Ends the plugin's process. */
+  crash(reason: unknown): void;
+}
+
+export class PluginActor {
+  readonly #services: ActorServices;
+  readonly #create: () => Behavior<unknown>;
+  readonly #parent: PluginActor | null;
+  readonly #context: Context;
+  readonly #children = new Map<string, PluginActor>();
+  readonly #timers = new Set<Timer>();
+  #behavior: Behavior<unknown> | null = null;
+  #tail: Promise<unknown> = Promise.resolve();
+  #queued = 0;
+  #crashedAt: number[] = [];
+  #ended = false;
+
+  constructor(
+    services: ActorServices,
+    self: Context['self'],
+    create: () => Behavior<unknown>,
+    parent: PluginActor | null = null,
+  ) {
+    this.#services = services;
+    this.#create = create;
+    this.#parent = parent;
+    this.#context = {
+      ...services.api,
+      self,
+      send: (to, message) => services.send(self, to, message),
+      after: (ms, message) => this.#startTimer(ms, message, false),
+      every: (ms, message) => this.#startTimer(ms, message, true),
+      spawn: (name, createChild) => this.#spawn(name, createChild as () => Behavior<unknown>),
+      stop: (child) => this.#stopChild(child),
+    };
+  }
+
+  get isFull(): boolean {
+    return this.#queued >= MAILBOX_MAX;
+  }
+
+  /** Finds a descendant by the names on the way to it. */
+  find([name, ...rest]: readonly string[]): PluginActor | undefined {
+    return name ? this.#children.get(name)?.find(rest) : this;
+  }
+
+  /** Queues a handler, and resolves with whether it ran and succeeded. */
+  run(handler: (context: Context) => unknown): Promise<boolean> {
+    this.#queued++;
+    const result = this.#tail.then(async () => {
+      // Lets the process answer pings between handlers.
+      await turn();
+      this.#queued--;
+      const succeeded = await this.#attempt(handler);
+      while (this.#behavior === null && !this.#ended) {
+        await sleep(BACKOFF_MS_MIN * 2 ** this.#crashedAt.length);
+        await this.#attempt(() => this.#incarnate());
+      }
+      return succeeded;
+    });
+    this.#tail = result;
+    return result;
+  }
+
+  start(): Promise<boolean> {
+    return this.run(() => this.#incarnate());
+  }
+
+  deliver(message: unknown, from: ActorAddress): Delivery {
+    if (this.isFull) return 'full';
+    void this.run((context) => this.#behavior?.receive?.(message, context, from));
+    return 'sent';
+  }
+
+  /** Handles the queued messages first. Children stop before their parent. */
+  async stop(): Promise<void> {
+    await this.run(async (context) => {
+      this.#ended = true;
+      await Promise.all([...this.#children.values()].map((child) => child.stop()));
+      await this.#behavior?.stop?.(context);
+      this.#release();
+    });
+  }
+
+  #incarnate(): unknown {
+    this.#behavior = this.#create();
+    return this.#behavior.start?.(this.#context);
+  }
+
+  async #attempt(handler: (context: Context) => unknown): Promise<boolean> {
+    if (this.#ended) return false;
+    const { deadlineMs, crash } = this.#services;
+    // A running handler cannot be cancelled, so even a child's late handler ends the process.
+    const deadline = setTimeout(crash, deadlineMs, `a handler did not finish within its deadline of ${deadlineMs} ms`);
+    try {
+      await handler(this.#context);
+      return true;
+    } catch (error) {
+      this.#crashed(error);
+      return false;
+    } finally {
+      clearTimeout(deadline);
+    }
+  }
+
+  #crashed(error: unknown): void {
+    const now = performance.now();
+    this.#crashedAt = [...this.#crashedAt.filter((at) => now - at < CRASH_WINDOW_MS), now];
+    this.#release();
+    if (this.#parent !== null && this.#crashedAt.length <= CRASHES_MAX) {
+      this.#context.log.warn(`child ${this.#context.self.actor} crashed: ${error}`);
+      return;
+    }
+    this.#ended = true;
+    if (this.#parent === null) this.#services.crash(error);
+    else void this.#parent.run(() => Promise.reject(error));
+  }
+
+  #release(): void {
+    this.#behavior = null;
+    for (const timer of this.#timers) timer.cancel();
+    for (const child of this.#children.values()) {
+      child.#ended = true;
+      child.#release();
+    }
+    this.#children.clear();
+  }
+
+  #spawn(name: string, create: () => Behavior<unknown>): ActorAddress {
+    expect(NAME.test(name) && !this.#children.has(name), "the child's name", name, `an unused name of ${NAME_HELP}`);
+    const { self } = this.#context;
+    const address = { ...self, actor: self.actor === undefined ? name : `${self.actor}/${name}` };
+    const child = new PluginActor(this.#services, address, create, this);
+    this.#children.set(name, child);
+    void child.start();
+    return address;
+  }
+
+  async #stopChild({ actor = '' }: ActorAddress<never>): Promise<void> {
+    const name = actor.slice(actor.lastIndexOf('/') + 1);
+    const child = this.#children.get(name);
+    if (child === undefined || child.#context.self.actor !== actor) return;
+    this.#children.delete(name);
+    await child.stop();
+  }
+
+  #startTimer(ms: number, message: unknown, repeats: boolean): Timer {
+    expect(ms >= 0 && ms <= TIMER_MS_MAX, 'the delay', ms, `0 to ${TIMER_MS_MAX} ms`);
+    const fire = async (context: Context): Promise<void> => {
+      if (!this.#timers.has(timer)) return;
+      await this.#behavior?.receive?.(message, context, context.self);
+      if (repeats && this.#timers.has(timer)) timeout.refresh();
+      else timer.cancel();
+    };
+    const timeout = setTimeout(() => this.run(fire), ms);
+    const timer: Timer = {
+      cancel: () => {
+        clearTimeout(timeout);
+        this.#timers.delete(timer);
+      },
+    };
+    this.#timers.add(timer);
+    return timer;
+  }
+}

@@ -1,0 +1,186 @@
+/**
+ * Copies the committed records of one partition to the targets in their route headers, exactly once and in order.
+ *
+ * The forwarder is an idempotent producer whose sequence numbers follow from the source log: the n-th record routed to
+ * a partition has sequence n. After a crash or failover it counts again from its checkpoint and skips the sequences
+ * that each target already has. Two forwarders that overlap produce the same sequences, so they need no fencing.
+ */
+import type { LedPartition } from '../../../actors/plugins/contract.ts';
+import { crc32c } from '../../client/checksum.ts';
+import type { ReceivedMessage } from '../../client/received-message.ts';
+import { BATCH_HEADER_BYTES, SEQUENCE_MAX } from '../../model/batch.ts';
+import { recordBytesMax } from '../../model/batch-builder.ts';
+import { stampTime } from '../../model/batch-policy.ts';
+import type { Offset, PartitionId, ProducerEpoch, ProducerId } from '../../model/ids.ts';
+import { MIB } from '../../model/limits.ts';
+import { matchesTopic } from '../../model/plugins.ts';
+import type { Topic } from '../../model/topic.ts';
+import { type Broker, LONG_POLL_MS } from '../broker.ts';
+import type { Manifest } from '../worker-protocol.ts';
+import { inBatches, offsetAfter } from './consumer.ts';
+import { buildBatch, type TimedContent } from './records.ts';
+import { parseRoute, ROUTE_HEADER } from './route-header.ts';
+import { DurableState } from './state.ts';
+import type { Cursor, OpenCursor } from './tailer.ts';
+
+const CHECKPOINT_MS = 5_000;
+const CHECKPOINTS_CHARS_MAX = 2 * MIB;
+const ROUND_MESSAGES_MAX = 5_000;
+const SEQUENCES = SEQUENCE_MAX + 1;
+
+/** Stored under `<topic>/<partition>`; part of the data format. */
+interface Checkpoint {
+  /** Tells a re-created topic from the one that the checkpoint belongs to. */
+  readonly source: PartitionId;
+  readonly producerId: ProducerId;
+  readonly offset: Offset;
+  /** How many records before `offset` were routed to each partition. */
+  readonly counts: Readonly<Record<PartitionId, number>>;
+}
+
+interface Routed {
+  readonly topic: Topic;
+  readonly records: TimedContent[];
+}
+
+/** Splits records into runs that fit a batch. */
+function* runsOf(records: readonly TimedContent[], bytesMax: number): Generator<TimedContent[]> {
+  const run: TimedContent[] = [];
+  let bytes = BATCH_HEADER_BYTES;
+  for (const record of records) {
+    const size = recordBytesMax(record.key, record.value, record.headers);
+    if (run.length > 0 && bytes + size > bytesMax) {
+      yield run.splice(0);
+      bytes = BATCH_HEADER_BYTES;
+    }
+    run.push(record);
+    bytes += size;
+  }
+  if (run.length > 0) yield run;
+}
+
+class Forwarder implements Cursor {
+  readonly #broker: Broker;
+  readonly #manifest: Manifest;
+  readonly #store: (checkpoint: Checkpoint) => Promise<unknown>;
+  /** How many records each target had when this forwarder first used it. */
+  readonly #storedCounts = new Map<PartitionId, number>();
+  #position: Checkpoint;
+  #saved: Checkpoint;
+  #savedAt = performance.now();
+
+  constructor(
+    broker: Broker,
+    manifest: Manifest,
+    checkpoint: Checkpoint,
+    store: (checkpoint: Checkpoint) => Promise<unknown>,
+  ) {
+    this.#broker = broker;
+    this.#manifest = manifest;
+    this.#store = store;
+    this.#position = checkpoint;
+    this.#saved = checkpoint;
+  }
+
+  get offset(): Offset {
+    return this.#position.offset;
+  }
+
+  async advance(messages: Iterable<ReceivedMessage>, next: Offset): Promise<void> {
+    for (const round of inBatches(messages, ROUND_MESSAGES_MAX)) {
+      const targets = [...(await this.#groupByTarget(round))];
+      const counts = { ...this.#position.counts };
+      // A replay from further back could count records that went to a deleted topic of the same name.
+      if (targets.some(([id]) => counts[id] === undefined)) await this.#save();
+      await Promise.all(targets.map(([id, routed]) => this.#append(id, counts[id] ?? 0, routed)));
+      for (const [id, { records }] of targets) counts[id] = (counts[id] ?? 0) + records.length;
+      this.#position = { ...this.#position, offset: offsetAfter(round), counts };
+    }
+    if (next > this.offset) this.#position = { ...this.#position, offset: next };
+    if (performance.now() - this.#savedAt > CHECKPOINT_MS) await this.#save();
+  }
+
+  async #save(): Promise<void> {
+    if (this.#saved === this.#position) return;
+    await this.#store(this.#position);
+    this.#saved = this.#position;
+    this.#savedAt = performance.now();
+  }
+
+  async #groupByTarget(messages: readonly ReceivedMessage[]): Promise<Map<PartitionId, Routed>> {
+    const topics = new Map<string, Topic>();
+    const targets = new Map<PartitionId, Routed>();
+    for (const message of messages)
+      for (const route of message.headers.map(parseRoute)) {
+        if (route?.plugin !== this.#manifest.name || !matchesTopic(this.#manifest.routesTo, route.topic)) continue;
+        const topic = topics.get(route.topic) ?? (await this.#broker.topic(route.topic));
+        topics.set(route.topic, topic);
+        const id = topic.partitions[route.partition % topic.partitions.length] as PartitionId;
+        const routed = targets.get(id) ?? { topic, records: [] };
+        routed.records.push({ ...message, headers: message.headers.filter(({ key }) => key !== ROUTE_HEADER) });
+        targets.set(id, routed);
+      }
+    return targets;
+  }
+
+  /** @param first how many records were routed to the partition before these. */
+  async #append(id: PartitionId, first: number, { topic: { settings }, records }: Routed): Promise<void> {
+    const stored = this.#storedCounts.get(id) ?? (await this.#countStored(id, first));
+    this.#storedCounts.set(id, stored);
+    let count = Math.max(first, stored);
+    for (const run of runsOf(records.slice(count - first), Math.min(settings.batchBytesMax, MIB))) {
+      const { producerId } = this.#position;
+      const bytes = buildBatch(run, { producerId, producerEpoch: 0 as ProducerEpoch, baseSequence: count % SEQUENCES });
+      if (settings.timestamps === 'append') stampTime(bytes, Date.now(), crc32c);
+      await this.#broker.partition(id, { type: 'append', acks: 'all', bytes });
+      count += run.length;
+    }
+  }
+
+  /** The target's producer state includes uncommitted batches, so it only counts once those are committed. */
+  async #countStored(id: PartitionId, first: number): Promise<number> {
+    const readLastSequence = async (): Promise<number | undefined> => {
+      const { producers } = await this.#broker.partition<'producers'>(id, { type: 'producers' });
+      return producers.find(({ producer }) => producer === this.#position.producerId)?.lastSequence;
+    };
+    const last = await readLastSequence();
+    if (last === undefined) return first;
+    const { appended } = await this.#broker.partition<'described'>(id, { type: 'describe' });
+    const watch = {
+      type: 'awaitOffset',
+      partition: id,
+      offset: (appended - 1) as Offset,
+      uncommitted: true,
+      waitMs: LONG_POLL_MS,
+    } as const;
+    if (!(await this.#broker.gateway(watch)) || (await readLastSequence()) !== last)
+      throw new Error('a route target has uncommitted records');
+    const ahead = (last + 1 - (first % SEQUENCES) + SEQUENCES) % SEQUENCES;
+    if (ahead < SEQUENCES / 2) return first + ahead;
+    // The target lost acknowledged records, as interval durability allows, and would refuse every later sequence.
+    await this.#store({ ...this.#position, producerId: (await this.#broker.newProducer()).producerId, counts: {} });
+    throw new Error('a route target lost records; continuing with a new producer id');
+  }
+}
+
+export function forwarderCursors(broker: Broker, manifest: Manifest): OpenCursor {
+  const checkpoints = new DurableState(broker, `plugin-routes/${manifest.name}`, CHECKPOINTS_CHARS_MAX);
+  const opened = new Set<PartitionId>();
+  return async ({ id, topic, index }: LedPartition, restartAt) => {
+    // An in-memory log may have restarted at offset 0 since another process wrote the checkpoint.
+    const mayBeReset = topic.settings.engine === 'memory' && !opened.has(id);
+    const key = `${topic.name}/${index}`;
+    let current = await checkpoints.get<Checkpoint>(key);
+    // Keeps the stored checkpoint if another forwarder has changed the producer id.
+    const store = async (next: Checkpoint): Promise<Checkpoint> =>
+      checkpoints.update<Checkpoint>(key, (stored) =>
+        stored && stored.producerId !== current?.producerId ? stored : next,
+      );
+    if (current?.source !== id || restartAt !== null || mayBeReset) {
+      const { offset } = await broker.partition<'found'>(id, { type: 'find', at: 'begin' });
+      current = await store({ source: id, producerId: (await broker.newProducer()).producerId, offset, counts: {} });
+    }
+    opened.add(id);
+    return new Forwarder(broker, manifest, current, store);
+  };
+}

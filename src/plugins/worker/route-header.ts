@@ -1,0 +1,21 @@
+/** The header that stores an interceptor's routing decision with the record: `<plugin>:<topic>:<partition>`. */
+import type { RecordHeader } from '../../model/record.ts';
+
+export const ROUTE_HEADER = 'callboard-route';
+
+export interface Route {
+  readonly plugin: string;
+  readonly topic: string;
+  readonly partition: number;
+}
+
+export const routeHeader = ({ plugin, topic, partition }: Route): RecordHeader => ({
+  key: ROUTE_HEADER,
+  value: Buffer.from(`${plugin}:${topic}:${partition}`),
+});
+
+export function parseRoute({ key, value }: RecordHeader): Route | null {
+  if (key !== ROUTE_HEADER || value === null) return null;
+  const [, plugin, topic, partition] = /^([\w-]+):([\w.-]{1,249}):(\d{1,5})$/.exec(Buffer.from(value).toString()) ?? [];
+  return plugin && topic ? { plugin, topic, partition: Number(partition) } : null;
+}

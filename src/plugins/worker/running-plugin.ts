@@ -1,0 +1,173 @@
+/** A loaded plugin inside its process: builds its context, and turns the host's calls into handlers of its actor. */
+import { deserialize, serialize } from 'node:v8';
+import type { PluginOutcome } from '../../../actors/plugins/contract.ts';
+import { ok } from '../../model/faults.ts';
+import type { NodeId } from '../../model/ids.ts';
+import { MIB } from '../../model/limits.ts';
+import { type BrokerEvent, matchesTopic } from '../../model/plugins.ts';
+import { type Broker, faultOf } from '../broker.ts';
+import type { ActorAddress, ActorContext, Delivery, Identity, Login, Plugin } from '../index.ts';
+import type { ChainedIntercept, Manifest, PluginMetric, WorkerCall, WorkerOptions } from '../worker-protocol.ts';
+import { type ActorServices, PluginActor } from './actor.ts';
+import { consumerCursors } from './consumer.ts';
+import { expect, manifestOf, NAME, NAME_HELP } from './definition.ts';
+import { forwarderCursors } from './forwarder.ts';
+import { BatchInterception } from './interceptor.ts';
+import { Publisher } from './publisher.ts';
+import { DurableState } from './state.ts';
+import { Tailer } from './tailer.ts';
+
+const METRICS_MAX = 100;
+const MESSAGE_BYTES_MAX = MIB;
+/** A batch is copied several times, so it may take only this share of the memory limit. */
+const BATCH_MEMORY_SHARE = 1 / 16;
+
+export interface WorkerEnvironment extends Pick<ActorServices, 'crash'> {
+  readonly options: WorkerOptions;
+  readonly broker: Broker;
+  readonly log: ActorContext['log'];
+  readonly beforeBatch?: (call: ChainedIntercept) => Promise<void>;
+}
+
+/** Resolves when the outcome has been written to the host. */
+type Respond = (outcome: PluginOutcome) => Promise<void>;
+
+export class RunningPlugin {
+  readonly manifest: Manifest;
+  readonly metrics = new Map<string, PluginMetric>();
+  readonly #definition: Plugin<unknown>;
+  readonly #environment: WorkerEnvironment;
+  readonly #actor: PluginActor;
+  readonly #tailers: Tailer[] = [];
+
+  constructor(definition: Plugin<unknown>, environment: WorkerEnvironment) {
+    const { broker, options, log, crash } = environment;
+    this.#definition = definition;
+    this.#environment = environment;
+    this.manifest = manifestOf(definition, options);
+    const { name, deadlineMs, consumes, intercepts, routesTo } = this.manifest;
+    const publisher = new Publisher(broker);
+    const api: ActorServices['api'] = {
+      log,
+      state: new DurableState(broker, `plugin-state/${name}`),
+      nodes: () => broker.gateway({ type: 'liveNodes' }),
+      publish: (message) => publisher.publish(message),
+      count: (metric, by = 1) => this.#measure('counter', metric, by),
+      gauge: (metric, value) => this.#measure('gauge', metric, value),
+    };
+    const services = { api, deadlineMs, crash, send: this.#send.bind(this) };
+    this.#actor = new PluginActor(services, { plugin: name, node: broker.node }, () => definition);
+    if (definition.consume)
+      this.#tailers.push(
+        new Tailer(broker, consumes, consumerCursors(broker, name, definition.consume, this.#actor), log.warn),
+      );
+    if (routesTo.length > 0)
+      this.#tailers.push(new Tailer(broker, intercepts, forwarderCursors(broker, this.manifest), log.warn));
+    if (definition.intercept) for (const metric of ['records_intercepted', 'records_rejected']) api.count(metric, 0);
+  }
+
+  async start(): Promise<void> {
+    await this.#actor.start();
+  }
+
+  refreshPartitions(): void {
+    for (const tailer of this.#tailers) void tailer.refresh();
+  }
+
+  async stop(): Promise<void> {
+    await Promise.all(this.#tailers.map((tailer) => tailer.stop()));
+    await this.#actor.stop();
+  }
+
+  handle(call: WorkerCall, bytes: Uint8Array, respond: Respond): Promise<unknown> {
+    switch (call.kind) {
+      case 'intercept':
+        return this.#actor.run((context) => this.#intercept(call, bytes, context, respond));
+      case 'authenticate':
+        return this.#actor.run(async (context) =>
+          respond({ result: ok(await this.#authenticate(call.login, context)) }),
+        );
+      case 'deliver':
+        return respond({ result: ok(this.#deliver(call.actor, bytes)) });
+      case 'events':
+        for (const event of call.events) this.#notify(event);
+        return respond({ result: ok(null) });
+      case 'partitionsChanged':
+        this.refreshPartitions();
+        return respond({ result: ok(null) });
+    }
+  }
+
+  async #authenticate(login: Login, context: ActorContext<unknown>): Promise<Identity | null> {
+    const identity = await this.#definition.authenticate?.(login, context);
+    if (!identity) return null;
+    const { user, expiresAt } = identity;
+    expect(
+      typeof user === 'string' && Number.isFinite(expiresAt ?? 0),
+      'the identity',
+      identity,
+      '{ user, expiresAt? }',
+    );
+    return expiresAt === undefined ? { user } : { user, expiresAt };
+  }
+
+  #notify(event: BrokerEvent): void {
+    if (this.#actor.isFull) this.#measure('counter', 'events_dropped', 1);
+    else void this.#actor.run((context) => this.#definition.onEvent?.(event, context));
+  }
+
+  async #intercept(
+    call: ChainedIntercept,
+    batch: Uint8Array,
+    context: ActorContext<unknown>,
+    respond: Respond,
+  ): Promise<void> {
+    const { broker, options, beforeBatch } = this.#environment;
+    const { intercept } = this.#definition;
+    // The call may have been queued before a reload changed the topics.
+    if (!intercept || !matchesTopic(this.manifest.intercepts, call.topic))
+      return respond({ result: ok(call.rejected) });
+    await beforeBatch?.(call);
+    const batchBytesMax = Math.floor(options.memoryBytes * BATCH_MEMORY_SHARE);
+    const interception = new BatchInterception({ broker, manifest: this.manifest, intercept, batchBytesMax }, call);
+    await respond(await interception.run(batch, context));
+    if (interception.failure !== null) throw interception.failure.error;
+  }
+
+  async #send(from: ActorAddress, to: ActorAddress<never>, message: unknown): Promise<Delivery> {
+    const { broker } = this.#environment;
+    const { plugin, node = broker.node, actor = '' } = to;
+    const isAddress = typeof plugin === 'string' && typeof actor === 'string' && Number.isInteger(node) && node > 0;
+    expect(isAddress, 'the recipient', to, '{ plugin, node?, actor? }');
+    const bytes = serialize([message, from]);
+    expect(bytes.length <= MESSAGE_BYTES_MAX, "the message's size", bytes.length, `at most ${MESSAGE_BYTES_MAX} bytes`);
+    if (plugin === from.plugin && node === broker.node) return this.#deliver(actor, bytes);
+    return broker
+      .gateway<Delivery>({ type: 'pluginCall', call: { kind: 'deliver', plugin, actor }, bytes }, node as NodeId)
+      .catch((error) => (faultOf(error).code === 'OVERLOADED' ? 'full' : 'unreachable'));
+  }
+
+  #deliver(path: string, bytes: Uint8Array): Delivery {
+    const [message, from] = deserialize(bytes);
+    return this.#actor.find(path.split('/'))?.deliver(message, from) ?? 'unreachable';
+  }
+
+  #measure(kind: PluginMetric['kind'], name: string, value: number): void {
+    expect(
+      Number.isFinite(value) && (kind === 'gauge' || value >= 0),
+      name,
+      value,
+      'a number, which for a counter is not negative',
+    );
+    let metric = this.metrics.get(name);
+    if (metric === undefined) {
+      expect(typeof name === 'string' && NAME.test(name), "the metric's name", name, NAME_HELP);
+      if (this.metrics.size >= METRICS_MAX)
+        throw new RangeError(`cannot add ${name}: a plugin can have ${METRICS_MAX} metrics`);
+      metric = { name, kind, value: 0 };
+      this.metrics.set(name, metric);
+    }
+    expect(metric.kind === kind, name, metric.kind, kind);
+    metric.value = kind === 'gauge' ? value : metric.value + value;
+  }
+}

@@ -1,0 +1,26 @@
+/** plugins: lists the plugins, or reloads, disables or enables one. */
+import { PLUGIN_ACTIONS, PLUGIN_STATES, type PluginStatus } from '../../../model/plugins.ts';
+import type { PluginsReply, PluginsRequest } from '../../plugins.ts';
+import { type Call, plain } from '../call.ts';
+import { anyString, list, natural, oneOf, struct, text } from '../shape.ts';
+
+const ITEMS_MAX = 10_000;
+
+const status = struct<PluginStatus>({
+  name: anyString,
+  node: natural(),
+  file: anyString,
+  state: oneOf(...PLUGIN_STATES),
+  restarts: natural(),
+  lastError: anyString,
+  intercepts: list(anyString, ITEMS_MAX),
+  consumes: list(anyString, ITEMS_MAX),
+  onFailure: oneOf('open', 'closed'),
+  memoryBytes: natural(),
+});
+
+export const plugins: Call<'plugins'> = {
+  kind: 80,
+  request: plain<'plugins', PluginsRequest>('plugins', struct({ action: oneOf(...PLUGIN_ACTIONS), name: text(0, 64) })),
+  reply: plain<'plugins', PluginsReply>('plugins', struct({ plugins: list(status, ITEMS_MAX) })),
+};
