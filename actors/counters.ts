@@ -40,6 +40,24 @@ const clusterCounters = [
   { name: 'cluster_ready', kind: 'gauge', help: '1 while this node is a registered, live member of a cluster.' },
   { name: 'cluster_controller', kind: 'gauge', help: '1 on the controller.' },
   { name: 'cluster_nodes_unreachable', kind: 'gauge', help: 'Cluster members that this node cannot reach.' },
+  { name: 'replication_requests', kind: 'counter', help: 'Requests sent to other replicas.' },
+  { name: 'replication_bytes', kind: 'counter', help: 'Bytes of batches sent to followers.' },
+  { name: 'replication_recoveries', kind: 'counter', help: 'Leader epochs that partitions began on this node.' },
+  { name: 'replication_truncations', kind: 'counter', help: 'Uncommitted log tails that were discarded.' },
+  { name: 'replication_resets', kind: 'counter', help: 'Replicas that discarded their log to copy it again.' },
+  { name: 'replication_repairs', kind: 'counter', help: 'Damaged segments repaired from another replica.' },
+  { name: 'replication_checkpoints', kind: 'counter', help: 'Checkpoints written by replicas.' },
+  { name: 'replication_elections_requested', kind: 'counter', help: 'Requests to replace this node as a leader.' },
+  {
+    name: 'replication_uncommitted_bytes',
+    kind: 'gauge',
+    help: 'Bytes that leaders have appended and not yet committed.',
+  },
+  {
+    name: 'replication_under_replicated_partitions',
+    kind: 'gauge',
+    help: 'Partitions led by this node with a replica out of sync.',
+  },
 ] as const;
 
 export const nodeCounters = [...clusterCounters, ...connectionCounters, ...storageCounters];

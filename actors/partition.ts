@@ -3,6 +3,7 @@
  * partition/contract.ts. Kind `partition`, keyed by partition id, started on demand.
  * Lives on: shard `id % shards`. View: one partition.
  */
+
 import type { Actor, Address, Context, Down, Drain, Lease } from '../runtime/actor.ts';
 import type { Manifest } from '../src/log/format/manifest.ts';
 import { partitionFolder } from '../src/log/format/paths.ts';
@@ -28,6 +29,7 @@ import {
 } from './partition/contract.ts';
 import { HeldRequests } from './partition/held-requests.ts';
 import { PartitionMaintenance } from './partition/maintenance/maintenance.ts';
+import type { Parts, Replication, RunningReplica } from './partition/parts.ts';
 import { ReadHandler } from './partition/read/read-handler.ts';
 import { readTailBlock } from './partition/read/reader.ts';
 import { PartitionRecovery } from './partition/recovery/recovery.ts';
@@ -73,11 +75,15 @@ class PartitionActor implements Actor<Inbox> {
   #parts: Parts | null = null;
   readonly #startupQueue: HeldRequests;
   readonly #claim: JournalClaim;
+  /** Null on a standalone node. */
+  readonly #replication: Replication | null;
+  #replica: RunningReplica | null = null;
   #drainRequested = false;
   /** After a crash, shutdown waits for recovery: acknowledged batches may not be durable yet. */
   #mustRecover = false;
 
-  constructor(context: Context<Inbox>, partition: PartitionId, init: StorageInit) {
+  constructor(context: Context<Inbox>, partition: PartitionId, init: StorageInit, replication: Replication | null) {
+    this.#replication = replication;
     this.#context = context;
     this.#partition = partition;
     this.#init = init;
@@ -88,6 +94,7 @@ class PartitionActor implements Actor<Inbox> {
   }
 
   receive(message: Inbox, from: Address): void {
+    if (this.#replication?.receive(message, from)) return;
     switch (message.type) {
       case 'resume':
         message.run();
@@ -138,6 +145,7 @@ class PartitionActor implements Actor<Inbox> {
   }
 
   stopped(): void {
+    this.#replication?.stopped(this.#state === 'gone');
     if (this.#log?.inMemory === true && this.#state !== 'gone')
       this.#init.memoryEnds.set(this.#partition, this.#log.logEndOffset);
     this.#startupQueue.take();
@@ -151,7 +159,16 @@ class PartitionActor implements Actor<Inbox> {
     const log = this.#log;
     if (log === null) return { state: this.#state };
     const { logStartOffset: begin, logEndOffset: end, durable, highWatermark: committed, segments, chunks } = log;
-    return { state: this.#state, begin, end, durable, committed, segments: segments.length, chunks: chunks.length };
+    return {
+      state: this.#state,
+      begin,
+      end,
+      durable,
+      committed,
+      segments: segments.length,
+      chunks: chunks.length,
+      ...this.#replica?.inspect(),
+    };
   }
 
   // ---- configuration
@@ -182,14 +199,13 @@ class PartitionActor implements Actor<Inbox> {
     if (this.#log !== null) {
       // The storage engine is fixed at creation: data never moves between disk and memory.
       this.#log.settings = { ...settings, engine: this.#log.settings.engine };
+      this.#replica?.configure(this.#log.settings);
       return;
     }
     this.#log = new PartitionLog(this.#partition, settings, logTools(this.#context, settings.engine, this.#init));
+    this.#log.replicated = this.#replication !== null;
     if (this.#log.inMemory) {
-      this.#log.epoch = this.#init.memoryEpoch;
-      this.#log.logStartOffset = this.#init.memoryEnds.get(this.#partition) ?? this.#log.logStartOffset;
-      finishRecovery(this.#log, this.#context.now());
-      this.#ready(this.#log, null, new Producers());
+      this.#openInMemory(this.#log);
       return;
     }
     this.#context.watch(journalAddress(this.#context.node, this.#context.shard));
@@ -200,7 +216,18 @@ class PartitionActor implements Actor<Inbox> {
       if (recovery.producers.rebuilt) this.#parts?.writer.snapshot(() => {});
     });
     this.#recovery = recovery;
-    recovery.begin();
+    if (this.#replication === null) recovery.begin();
+    else this.#replication.load(this.#log, (batches) => recovery.begin(batches));
+  }
+
+  #openInMemory(log: PartitionLog): void {
+    if (this.#replication === null) {
+      log.epoch = this.#init.memoryEpoch;
+      log.logStartOffset = this.#init.memoryEnds.get(this.#partition) ?? log.logStartOffset;
+    }
+    const producers = this.#replication?.loadInMemory(log) ?? new Producers();
+    finishRecovery(log, this.#context.now());
+    this.#ready(log, null, producers);
   }
 
   #ready(log: PartitionLog, manifest: Manifest | null, producers: Producers): void {
@@ -209,7 +236,7 @@ class PartitionActor implements Actor<Inbox> {
     this.#claim.limit(log);
     const flushing = new Flushing(log, manifest, this.#init.unindexed);
     flushing.want(log.mustIndexTo);
-    const appends = new PartitionAppends(this.#context, log, this.#identity, producers, this.#init.pendingAppends, {
+    const appends = new PartitionAppends(this.#context, log, this.#identity, producers, this.#init, {
       tailBlockNeeded: () => readTailBlock(this.#context, log, reads.reader, () => appends.retryPending()),
     });
     const writer = new PartitionWriter(this.#context, log, flushing, () => producers, this.#init.pace, {
@@ -225,7 +252,7 @@ class PartitionActor implements Actor<Inbox> {
       producers,
       init: this.#init,
     });
-    this.#parts = { log, producers, flushing, appends, writer, reads, maintenance };
+    this.#parts = { log, producers, flushing, appends, writer, reads, maintenance, claim: this.#claim };
     this.#advance();
   }
 
@@ -233,7 +260,12 @@ class PartitionActor implements Actor<Inbox> {
     if (!parts.flushing.reached(parts.log.mustIndexTo)) return;
     parts.log.dropBare();
     this.#state = 'ready';
-    for (const { message, from } of this.#startupQueue.take()) this.#serve(parts, message, from);
+    this.#replica =
+      this.#replication?.start(parts, {
+        serve: (message, from) => this.#serve(parts, message, from),
+        refuse: (message, from, reason) => this.#refuse(message, from, reason),
+      }) ?? null;
+    for (const { message, from } of this.#startupQueue.take()) this.#request(message, from);
     parts.maintenance.begin();
   }
 
@@ -243,6 +275,7 @@ class PartitionActor implements Actor<Inbox> {
     this.#state = 'gone';
     this.#init.memoryEnds.delete(this.#partition);
     for (const { message, from } of this.#startupQueue.take()) this.#refuse(message, from, unknown(this.#partition));
+    this.#replica?.close(unknown(this.#partition));
     this.#parts?.appends.refuseAll(unknown(this.#partition));
     this.#parts?.maintenance.refuseAll(unknown(this.#partition));
     this.#parts?.maintenance.compaction.stop();
@@ -253,7 +286,12 @@ class PartitionActor implements Actor<Inbox> {
   /** Waits for in-flight writes first. If the deletion fails, the janitor finds the directory later. */
   #removeFolder(): void {
     const { writer, maintenance } = this.#parts ?? {};
-    if (writer?.idle === false || maintenance?.compaction.idle === false || this.#recovery !== null) {
+    if (
+      writer?.idle === false ||
+      this.#replica?.idle === false ||
+      maintenance?.compaction.idle === false ||
+      this.#recovery !== null
+    ) {
       this.#context.after(
         50,
         resume(() => this.#removeFolder()),
@@ -269,6 +307,7 @@ class PartitionActor implements Actor<Inbox> {
   #request(message: PartitionRequest, from: Address): void {
     this.#parts?.maintenance.used();
     if (this.#state === 'gone') this.#refuse(message, from, unknown(this.#partition));
+    else if (this.#replica !== null) this.#replica.admit(message, from);
     else if (this.#parts !== null && this.#state !== 'listing') this.#serve(this.#parts, message, from);
     else if (this.#startupQueue.length >= STARTUP_QUEUE_MAX)
       this.#refuse(message, from, fault('UNAVAILABLE', 'the partition is starting'));
@@ -352,9 +391,12 @@ class PartitionActor implements Actor<Inbox> {
     }
     parts.flushing.want(this.#claim.wanted);
     if (this.#state === 'listing') this.#serveOnceIndexed(parts);
+    this.#replica?.advance();
     parts.appends.committed();
     parts.reads.committed();
+    const { logStartOffset } = parts.log;
     parts.maintenance.enforceLimits();
+    if (parts.log.logStartOffset > logStartOffset) this.#replica?.advance();
     parts.writer.pump();
     parts.maintenance.completeTrims();
     this.#claim.settle(parts.log, parts.flushing, parts.writer, () => this.#advance());
@@ -366,12 +408,18 @@ class PartitionActor implements Actor<Inbox> {
     this.#state = 'draining';
     const { log, flushing, appends, writer, maintenance } = parts;
     writer.stopThrottling();
+    this.#replica?.close(fault('NOT_LEADER', 'the node is stopping'));
     appends.refuseHeld(fault('SHUTTING_DOWN', 'the node is stopping'));
     if (log.inMemory) {
       this.#context.stop();
       return;
     }
     maintenance.compaction.stop();
+    if (this.#replica?.saveTail() === false) {
+      writer.pump();
+      return;
+    }
+    if (log.replicated && log.highWatermark < log.logEndOffset) this.#context.stop();
     if (!appends.idle || !writer.idle || !maintenance.compaction.idle || this.#claim.busy) return;
     if (!flushing.reached(log.logEndOffset)) {
       flushing.want(log.logEndOffset);
@@ -383,21 +431,16 @@ class PartitionActor implements Actor<Inbox> {
   }
 }
 
-interface Parts {
-  readonly log: PartitionLog;
-  readonly producers: Producers;
-  readonly flushing: Flushing;
-  readonly appends: PartitionAppends;
-  readonly writer: PartitionWriter;
-  readonly reads: ReadHandler;
-  readonly maintenance: PartitionMaintenance;
-}
-
 const unknown = (partition: PartitionId): Fault =>
   fault('UNKNOWN_PARTITION', `the topic of partition ${partition} was deleted`);
 
-export function makePartition(context: Context<Inbox>, key: string, init: unknown): Actor<Inbox> {
-  return new PartitionActor(context, id(Number(key)), init as StorageInit);
+export function makePartition(
+  context: Context<Inbox>,
+  key: string,
+  init: unknown,
+  replication: Replication | null = null,
+): Actor<Inbox> {
+  return new PartitionActor(context, id(Number(key)), init as StorageInit, replication);
 }
 
 interface LogTools {

@@ -212,13 +212,18 @@ export interface ActorNetwork<In extends Message> {
 
 // ---- supervision
 
-/** What follows a crash: continue with the same state, restart, stop for good, or crash the parent. */
-export type Directive = 'resume' | 'restart' | 'stop' | 'escalate';
+/**
+ * What follows a crash: continue with the same state, restart, stop for good, or crash the parent. `elect` restarts, and
+ * after too many crashes also asks for a replica on another node to take over.
+ */
+export type Directive = 'resume' | 'restart' | 'elect' | 'stop' | 'escalate';
 export interface Supervision {
   readonly directive: Directive;
-  /** More crashes than this within `windowMs` escalate, unless the directive is `stop`. */
+  /** More crashes than this within `windowMs` escalate, unless the directive is `stop` or `elect`. */
   readonly crashesMax: number;
   readonly windowMs: number;
+  /** For `elect`: the kind, keyed by shard, that receives `{ type: 'elect' }` from the crashed actor's address. */
+  readonly elector?: string;
   /** Initial and maximum restart delay. The delay doubles with each crash. */
   readonly backoffMs: readonly [first: number, most: number];
 }

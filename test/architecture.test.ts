@@ -24,7 +24,7 @@ const COMMON = 'src/protocols/[^/]+$';
 const importRules: readonly ImportRule[] = [
   { from: /^src\/model\//, ours: ['src/model/'], others: [], why: 'the model has no dependencies' },
   {
-    from: /^src\/(raft|log|group|delivery|transaction|routing|catalog)\//,
+    from: /^src\/(raft|replication|log|group|delivery|transaction|routing|catalog)\//,
     ours: ['src/$1/', 'src/model/'],
     others: [],
     why: 'state machines depend only on the model',

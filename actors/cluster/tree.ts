@@ -1,15 +1,34 @@
 /** The actors that a cluster node adds to, or replaces in, the tree of actors/node.ts. A standalone node loads none of them. */
-import type { Tree } from '../../runtime/actor.ts';
+
+import type { Kind, Tree } from '../../runtime/actor.ts';
 import { fromLog } from '../node.ts';
+import { makeReplicatedPartition } from '../partition/replication/replication.ts';
 import { makeClusterCatalog } from './catalog.ts';
 import { makeMembership } from './membership.ts';
 import { makeRaft } from './raft.ts';
+import { makeReplicaManager } from './replica-manager.ts';
+import { makeReplicator } from './replicator.ts';
 
 const control = { control: true, place: () => 0, mailboxMax: 4_096, supervision: fromLog } as const;
 
 export function clusterTree(standalone: Tree): Tree {
   return {
     ...standalone,
+    partition: {
+      ...(standalone.partition as Kind),
+      make: makeReplicatedPartition,
+      supervision: { ...fromLog, directive: 'elect', crashesMax: 4, elector: 'replica-manager' },
+    },
+    replicator: { make: makeReplicator, supervision: fromLog, begins: 'demand', gathers: true, mailboxMax: 65_536 },
+    'replica-manager': {
+      make: makeReplicaManager,
+      supervision: fromLog,
+      place: Number,
+      begins: 'start',
+      keys: (shards) => Array.from({ length: shards }, (_, shard) => String(shard)),
+      mailboxMax: 16_384,
+      stops: 4,
+    },
     catalog: {
       ...control,
       make: makeClusterCatalog,

@@ -1,4 +1,5 @@
 /** The messages that the journal actor accepts and sends. `→` names the reply. */
+
 import type { Address, Lease } from '../../runtime/actor.ts';
 import type { ProducerBudget, UnindexedBudget } from '../../src/log/budgets.ts';
 import type { FlushPace } from '../../src/log/partition/flush-pace.ts';
@@ -6,6 +7,7 @@ import type { TailBatch } from '../../src/log/partition/replay.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { Epoch, Offset, PartitionId } from '../../src/model/ids.ts';
+import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import type { PendingAppendBudget } from '../partition/held-requests.ts';
 import type { CompactionLock } from '../partition/maintenance/compaction-lock.ts';
 import type { PageCachePolicy } from '../partition/read/page-cache-policy.ts';
@@ -65,6 +67,7 @@ export type JournalResponse =
 
 /** Settings and budgets shared by a shard's journal, partitions and janitor. */
 export interface StorageInit {
+  readonly metadata?: ShardMetadata;
   readonly crc32c: Crc32c;
   /** Epoch of in-memory partitions; changes on every node start. */
   readonly memoryEpoch: Epoch;

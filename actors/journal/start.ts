@@ -24,7 +24,7 @@ export interface JournalStart {
   readonly nextSequence: number;
   /** In write order. */
   readonly files: readonly StartFile[];
-  /** Highest known durable offset of each partition. */
+  /** Last known durable offset of each partition. */
   readonly durable: ReadonlyMap<PartitionId, Offset>;
   readonly damaged: ReadonlySet<string>;
   /** End offset, per partition, of directly written batches that may not have been fsynced in their segments. */
@@ -212,7 +212,8 @@ function needsOf(
       if (!isOurs(partition)) continue;
       if (directTo > 0) direct.set(partition, directTo);
       needs.set(partition, next);
-      durable.set(partition, Math.max(durable.get(partition) ?? 0, known) as Offset);
+      // The last value counts, because a replica's reset lowers it.
+      durable.set(partition, known);
     }
   }
   return needs;

@@ -232,7 +232,15 @@ export class Cell implements KernelCell {
       'crashed',
     );
     if (directive === 'resume' && this.#actor !== null) return;
-    const restarts = directive === 'restart' || directive === 'resume';
+    if (directive === 'elect') {
+      const { node, shard, router } = this.#host;
+      router.send(
+        { node, name: `${this.kind.supervision.elector}/${shard}`, incarnation: 0 },
+        { type: 'elect' },
+        this.address,
+      );
+    }
+    const restarts = directive === 'restart' || directive === 'elect' || directive === 'resume';
     this.#end('crashed', restarts && this.#mayStart ? now + verdict.waitMs : null);
     if (directive !== 'escalate') return;
     const escalation = new Error(`${this.name} escalated: ${error.message}`, { cause: error });

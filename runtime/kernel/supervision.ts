@@ -16,14 +16,16 @@ export class CrashHistory {
     return this.#times.length;
   }
 
-  /** Records a crash at `now` (monotonic, ms). Exceeding `crashesMax` escalates, unless the directive is `stop`. */
+  /** Records a crash at `now` (monotonic, ms). Exceeding `crashesMax` escalates, unless the directive is `stop` or `elect`. */
   record(supervision: Supervision, now: number): Verdict {
     const { directive, crashesMax, windowMs, backoffMs } = supervision;
     this.#times = this.#times.filter((time) => now - time < windowMs);
     this.#times.push(now);
-    if (directive !== 'stop' && this.#times.length > crashesMax) return { directive: 'escalate', waitMs: 0 };
-    if (directive !== 'restart') return { directive, waitMs: 0 };
+    const isRepeated = this.#times.length > crashesMax;
     const [first, most] = backoffMs;
-    return { directive, waitMs: Math.min(most, first * 2 ** (this.#times.length - 1)) };
+    const waitMs = Math.min(most, first * 2 ** (this.#times.length - 1));
+    if (directive === 'elect') return { directive: isRepeated ? 'elect' : 'restart', waitMs };
+    if (directive !== 'stop' && isRepeated) return { directive: 'escalate', waitMs: 0 };
+    return { directive, waitMs: directive === 'restart' ? waitMs : 0 };
   }
 }

@@ -15,13 +15,15 @@ import {
   TRANSACTIONAL_FLAG,
 } from './batch.ts';
 import { BatchBuilder } from './batch-builder.ts';
-import { readInt16, writeInt16, writeInt32 } from './bytes.ts';
+import { readInt16, readInt32, writeInt16, writeInt32, writeInt64 } from './bytes.ts';
 import type { Crc32c } from './crc.ts';
 import type { ProducerEpoch, ProducerId } from './ids.ts';
 import { Records } from './record.ts';
 
 const ABORT = 0;
 const COMMIT = 1;
+/** Kafka's LEADER_CHANGE, which its clients skip. */
+const EPOCH_MARKER = 2;
 
 export interface Marker {
   readonly producer: number;
@@ -61,4 +63,25 @@ export function readMarker(batch: Uint8Array): 'commit' | 'abort' | null {
   if (key === null || key.length < 4) return null;
   const type = readInt16(key, 2);
   return type === COMMIT ? 'commit' : type === ABORT ? 'abort' : null;
+}
+
+/** Returns the coordinator epoch of a transaction marker. */
+export function readCoordinatorEpoch(batch: Uint8Array): number {
+  const records = new Records(batch, batch.subarray(BATCH_HEADER_BYTES));
+  const value = records.next() ? records.value : null;
+  return value === null || value.length < 6 ? 0 : readInt32(value, 2);
+}
+
+/** The batch with which a new leader commits its predecessors' batches. It has no timestamp, so lookups by time skip it. */
+export function epochMarkerBatch(crc32c: Crc32c): Uint8Array {
+  const key = new Uint8Array(4);
+  writeInt16(key, 2, EPOCH_MARKER);
+  const builder = new BatchBuilder(BATCH_HEADER_BYTES + BATCH_CHECKED_FROM);
+  builder.add(0, key, new Uint8Array(6));
+  const batch = builder.finish(crc32c);
+  writeInt16(batch, 21, CONTROL_FLAG);
+  writeInt64(batch, 27, -1);
+  writeInt64(batch, 35, -1);
+  stampProducer(batch, { producerId: -1 as ProducerId, producerEpoch: -1 as ProducerEpoch, baseSequence: -1 }, crc32c);
+  return batch;
 }

@@ -76,10 +76,14 @@ interface Rewriting {
   maxTimestamp: number;
   tombstonesUntil: number;
   removed: number;
+  /** Whether a delete horizon had passed, so that tombstones or markers may have been removed. */
+  purged: boolean;
   readonly markers: number[];
 }
 
 export class PartitionCompaction {
+  /** Set by a replica, to keep the segments unchanged while they are repaired or copied. */
+  isPostponed: (() => boolean) | null = null;
   readonly #context: Context<Continuation>;
   readonly #parts: CompactionParts;
   #busy = false;
@@ -112,7 +116,7 @@ export class PartitionCompaction {
    */
   sweep(done: () => void): void {
     const { log, flushing } = this.#parts;
-    if (this.#swept || this.#busy || this.#stopped || log.inMemory || !flushing.settled) {
+    if (this.#swept || this.#busy || this.#stopped || log.inMemory || !flushing.settled || this.isPostponed?.()) {
       done();
       return;
     }
@@ -129,7 +133,7 @@ export class PartitionCompaction {
   /** Starts a compaction if one is due. */
   runIfDue(): void {
     const { log, flushing, lock, producers } = this.#parts;
-    if (this.#busy || this.#stopped || !this.#swept || !flushing.settled) return;
+    if (this.#busy || this.#stopped || !this.#swept || !flushing.settled || this.isPostponed?.()) return;
     const plan = planCompaction(log, producers.transactions.stable(log.highWatermark), this.#context.now());
     if (plan === null || !lock.enter(this)) return;
     this.#busy = true;
@@ -269,7 +273,7 @@ export class PartitionCompaction {
     const generation = generationOf(group);
     const base = (group[0] as Segment).base;
     const output = new SegmentOutput(this.#context, { partition, base, generation }, run.output);
-    const counts = { entries: 0, maxTimestamp: -1, tombstonesUntil: -1, removed: 0, markers: [] };
+    const counts = { entries: 0, maxTimestamp: -1, tombstonesUntil: -1, removed: 0, purged: false, markers: [] };
     const rewriting: Rewriting = { run, group, generation, output, ...counts };
     output.begin((error) => {
       if (error !== null) this.#abort(rewriting, 'a segment could not be created', error);
@@ -332,6 +336,7 @@ export class PartitionCompaction {
     rewriting.entries += filtered.entries.length / ENTRY_BYTES;
     rewriting.maxTimestamp = Math.max(rewriting.maxTimestamp, filtered.maxTimestamp);
     rewriting.removed += filtered.removed;
+    rewriting.purged ||= filtered.purged;
     rewriting.markers.push(...filtered.markers);
     rewriting.run.open = filtered.open;
     rewriting.run.sealed = filtered.afterUndecodable;
@@ -385,6 +390,7 @@ export class PartitionCompaction {
     }
     const { bytes } = output;
     run.bytesAfter += bytes;
+    if (rewriting.purged) log.purgedTo = Math.max(log.purgedTo, (group.at(-1) as Segment).end) as Offset;
     replaceGroup(log, group, { generation, bytes, entries, maxTimestamp, tombstonesUntil });
     forget(group);
     done();

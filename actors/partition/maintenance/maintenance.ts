@@ -40,6 +40,8 @@ const COMPACTION_MS_MAX = 15_000;
 
 export class PartitionMaintenance {
   readonly compaction: PartitionCompaction;
+  /** Whether retention deletes records. A follower adopts its leader's log start offset instead. */
+  expires: boolean;
   readonly #context: Context<Continuation>;
   readonly #parts: MaintenanceParts;
   /** Segment count at the last retention check. A segment roll triggers another check. */
@@ -56,6 +58,7 @@ export class PartitionMaintenance {
   constructor(context: Context<Continuation>, parts: MaintenanceParts) {
     this.#context = context;
     this.#parts = parts;
+    this.expires = !parts.log.replicated;
     const { log, flushing, writer, reads, producers, init } = parts;
     this.compaction = new PartitionCompaction(context, {
       ...{ log, flushing, writer, reader: reads.reader, producers, lock: init.compactions },
@@ -162,7 +165,7 @@ export class PartitionMaintenance {
 
   #retain(): void {
     const { log } = this.#parts;
-    this.#forget(retain(log, this.#context.now()));
+    this.#forget(retain(log, this.#context.now(), this.expires));
     this.#segmentsSeen = log.segments.length;
   }
 
@@ -175,7 +178,7 @@ export class PartitionMaintenance {
 
   /** Advances the log start offset. Replies once the manifest with the new offset is durable. */
   trim({ request, offset }: PartitionRequest & { readonly type: 'trim' }, from: Address): void {
-    const { log, flushing } = this.#parts;
+    const { log } = this.#parts;
     if (offset > log.highWatermark) {
       const reason = fault('OFFSET_OUT_OF_RANGE', `offset ${offset} is beyond the high watermark ${log.highWatermark}`);
       this.#context.reply(from, { type: 'refused', request, fault: reason } as PartitionResponse);
@@ -183,10 +186,15 @@ export class PartitionMaintenance {
       const reason = fault('OVERLOADED', 'too many record deletions are pending for this partition');
       this.#context.reply(from, { type: 'refused', request, fault: reason } as PartitionResponse);
     } else {
-      this.#forget(trim(log, offset));
-      if (flushing.beginOnDisk < log.logStartOffset) flushing.manifestDue();
+      this.advanceLogStart(offset);
       this.#trims.push({ request, from, begin: log.logStartOffset });
     }
+  }
+
+  advanceLogStart(offset: Offset): void {
+    const { log, flushing } = this.#parts;
+    this.#forget(trim(log, offset));
+    if (flushing.beginOnDisk < log.logStartOffset) flushing.manifestDue();
   }
 
   /** Replies to the `trim` requests whose log start offset is now durable. */

@@ -1,4 +1,5 @@
 /** Serves a partition's read-only requests: fetches from memory or disk, timestamp lookups and long-poll watches. */
+
 import type { Address, Context, Lease } from '../../../runtime/actor.ts';
 import type { PartitionLog } from '../../../src/log/partition/partition-log.ts';
 import {
@@ -19,10 +20,11 @@ import {
 import type { Aborted, PartitionTransactions } from '../../../src/log/producers/transactions.ts';
 import { readBatchBytes, readMaxTimestamp } from '../../../src/model/batch.ts';
 import type { Codecs } from '../../../src/model/batch-policy.ts';
+import { endOfEpoch, epochAt } from '../../../src/model/epoch-history.ts';
 import { type Fault, failed, fault, ok } from '../../../src/model/faults.ts';
-import { id, type Offset } from '../../../src/model/ids.ts';
+import { type Epoch, id, type Offset } from '../../../src/model/ids.ts';
 import { type Continuation, resume } from '../../continuation.ts';
-import type { PartitionRequest, PartitionResponse } from '../contract.ts';
+import type { PartitionRequest, PartitionResponse, ReplicaProgress } from '../contract.ts';
 import type { ReadBudget } from './read-ahead.ts';
 import { PartitionReader } from './reader.ts';
 
@@ -98,7 +100,7 @@ export class ReadHandler {
       return;
     }
     const location = located.value;
-    if (location.kind === 'end') this.#replyRecords(message, from, { bytes: NO_BYTES, next: offset });
+    if (location.kind === 'end') this.readNothing(message, from);
     else if (location.kind === 'segment') this.#readSegment(location.segment, message, from);
     else {
       const { chunk, from: first, to } = location;
@@ -107,6 +109,10 @@ export class ReadHandler {
       const lease = chunk.memory.retain();
       this.#replyRecords(message, from, { bytes, lease, next: chunk.nextAt(to - 1) });
     }
+  }
+
+  readNothing(message: Request<'read'>, from: Address): void {
+    this.#replyRecords(message, from, { bytes: NO_BYTES, next: message.offset });
   }
 
   #replyRecords(
@@ -160,6 +166,10 @@ export class ReadHandler {
     if (at >= 0) this.#watchers.splice(at, 1);
   }
 
+  refuseWatches(reason: Fault): void {
+    for (const { from, request } of this.#watchers.splice(0)) this.#refuse(from, request, reason);
+  }
+
   /** Drops the watches of a terminated reader. */
   down(address: Address): void {
     if (this.#readers.get(address.name) !== address.incarnation) return;
@@ -193,6 +203,7 @@ export class ReadHandler {
         request,
         offset: isSeen ? offset : seen,
         timestamp: isSeen ? timestamp : -1,
+        ...(this.#log.replicated && { epoch: this.#epochAt(Math.min(offset, seen)) }),
       });
     };
     const refuse = (problem: Fault): void => this.#refuse(from, request, problem);
@@ -209,9 +220,21 @@ export class ReadHandler {
   }
 
   epochEnd({ request, epoch: wanted }: Request<'epochEnd'>, from: Address): void {
-    const { epoch, logStartOffset, logEndOffset } = this.#log;
-    const offset = wanted < epoch ? logStartOffset : logEndOffset;
-    this.#reply(from, { type: 'found', request, offset, timestamp: -1, epoch });
+    const { epoch: current, epochs, replicated, logStartOffset, logEndOffset } = this.#log;
+    const found = (epoch: number, offset: number): void =>
+      this.#reply(from, { type: 'found', request, offset: offset as Offset, timestamp: -1, epoch: epoch as Epoch });
+    if (wanted > current) found(-1, -1);
+    else if (wanted === current) found(current, logEndOffset);
+    else if (!replicated) found(wanted, logStartOffset);
+    else
+      found(
+        epochs.findLast(([epoch]) => epoch <= wanted)?.[0] ?? wanted,
+        Math.max(logStartOffset, endOfEpoch(epochs, wanted, logEndOffset)),
+      );
+  }
+
+  #epochAt(offset: number): Epoch {
+    return offset < this.#log.logEndOffset ? epochAt(this.#log.epochs, offset) : this.#log.epoch;
   }
 
   #findNewest(search: Search): void {
@@ -326,7 +349,7 @@ export class ReadHandler {
     }
   }
 
-  describe(request: number, from: Address): void {
+  describe(request: number, from: Address, replicas?: readonly ReplicaProgress[]): void {
     const { logStartOffset: begin, durable, logEndOffset: appended, sizeBytes, segments, damaged } = this.#log;
     const end = this.#stable;
     this.#reply(from, {
@@ -339,6 +362,7 @@ export class ReadHandler {
       opened: this.#opened,
       sizeBytes,
       segments: segments.length,
+      ...(replicas && { replicas }),
       damaged: damaged.map(([first, behind]) => [first, id<Offset>(behind - 1)] as const),
     });
   }

@@ -3,6 +3,7 @@
  * segment cannot be recovered, so deleted records that are still on disk reappear. Index corruption is reported later,
  * by reads.
  */
+
 import type { Context } from '../../../runtime/actor.ts';
 import type { DiskError } from '../../../runtime/ports.ts';
 import { ENTRY_BYTES } from '../../../src/log/format/entry.ts';
@@ -16,6 +17,7 @@ import {
 } from '../../../src/log/format/paths.ts';
 import { SegmentIndex } from '../../../src/log/format/segment-index.ts';
 import type { Crc32c } from '../../../src/model/crc.ts';
+import { NO_EPOCHS, withBatch } from '../../../src/model/epoch-history.ts';
 import { id, type Offset, type PartitionId } from '../../../src/model/ids.ts';
 import { type Continuation, resume } from '../../continuation.ts';
 
@@ -28,10 +30,12 @@ export function rebuildManifest(
 ): void {
   const records: SegmentRecord[] = [];
   let begin: Offset = id(0);
+  let epochs = NO_EPOCHS;
   const read = (names: readonly SegmentName[]): void => {
     const [name, ...others] = names;
     if (name === undefined) {
-      done(joined(partition, begin, records));
+      const manifest = joined(partition, begin, records);
+      done(manifest && { ...manifest, epochs });
       return;
     }
     const { base, generation } = name;
@@ -63,8 +67,11 @@ export function rebuildManifest(
   function recordOf(segmentIndex: SegmentIndex, { base, generation }: SegmentName): SegmentRecord {
     const last = segmentIndex.count === 0 ? null : segmentIndex.entry(segmentIndex.count - 1);
     let maxTimestamp = -1;
-    for (let index = 0; index < segmentIndex.count; index++)
-      maxTimestamp = Math.max(maxTimestamp, segmentIndex.entry(index).maxTimestamp);
+    for (let index = 0; index < segmentIndex.count; index++) {
+      const entry = segmentIndex.entry(index);
+      maxTimestamp = Math.max(maxTimestamp, entry.maxTimestamp);
+      if (entry.length > 0) epochs = withBatch(epochs, entry.epoch, entry.base);
+    }
     return {
       base,
       generation,

@@ -14,7 +14,7 @@ import {
   segmentPath,
 } from '../../../src/log/format/paths.ts';
 import { SegmentIndex } from '../../../src/log/format/segment-index.ts';
-import { ceilBlock, floorBlock } from '../../../src/log/partition/chunk.ts';
+import { ceilBlock, floorBlock, NO_MEMORY } from '../../../src/log/partition/chunk.ts';
 import { type PartitionLog, TAIL_BLOCK_NEEDED } from '../../../src/log/partition/partition-log.ts';
 import {
   finishRecovery,
@@ -44,6 +44,9 @@ interface LostEntries {
   readonly recorded: Offset;
 }
 
+/** Stands for the journal file's name when the batches come from a checkpoint. */
+const CHECKPOINT = 'checkpoint';
+
 export class PartitionRecovery {
   readonly #context: Context<Continuation>;
   readonly #log: PartitionLog;
@@ -59,6 +62,11 @@ export class PartitionRecovery {
   #tails: Tail[] = [];
   /** Index of the next batch in `#tails[0]`. */
   #index = 0;
+  #checkpointed: readonly TailBatch[] = [];
+  /** A replica's high watermark according to the journal. */
+  #committed = 0;
+  /** The next batch, if it was written directly and is not committed. It must be in memory, where it can be truncated. */
+  #loaded: { readonly body: Uint8Array; readonly syncedTo: number } | null = null;
   #busy = false;
   #ended = false;
   #suspectIndex: (LostEntries & { readonly end: Offset }) | null = null;
@@ -73,7 +81,9 @@ export class PartitionRecovery {
     this.producers = new ProducersRecovery(context, log);
   }
 
-  begin(): void {
+  /** @param checkpointed the batches of a replica's checkpoint, which precede those in the journal. */
+  begin(checkpointed: readonly TailBatch[] = []): void {
+    this.#checkpointed = checkpointed;
     const path = manifestPath(this.#log.partition);
     this.#context.disk.readAll(path, (error, bytes) =>
       resume(() => {
@@ -186,6 +196,9 @@ export class PartitionRecovery {
       resume(() => {
         if (bytes === undefined && error?.code !== 'ENOENT') this.#fail(path, error);
         this.#replay = new Replay(this.#log, this.#last);
+        const batches = this.#checkpointed.filter(({ entry }) => entry.next > this.#log.indexedTo());
+        if (batches.length > 0)
+          this.#tails.push({ type: 'tail', file: CHECKPOINT, batches, durable: 0 as Offset, lease: NO_MEMORY });
         this.producers.restore(bytes, () => this.#requestReplay());
       }),
     );
@@ -206,7 +219,9 @@ export class PartitionRecovery {
 
   /** Queues a window of replayed batches. Its lease is released once they have been applied. */
   tail(message: Tail): void {
-    this.#tails.push(message);
+    const batches = message.batches.filter(({ entry }) => (entry.checkpoint ?? 0) === this.#log.checkpoint);
+    if (batches.length > 0) this.#committed = message.durable;
+    this.#tails.push({ ...message, batches });
     this.#advance();
   }
 
@@ -228,7 +243,7 @@ export class PartitionRecovery {
       this.#index = 0;
       this.#tails.shift();
       tail.lease.release();
-      this.#acknowledgeTail();
+      if (tail.file !== CHECKPOINT) this.#acknowledgeTail();
     }
     if (this.#ended) this.#resolveLostEntries();
   }
@@ -252,20 +267,30 @@ export class PartitionRecovery {
 
   /** @returns false if replay must wait for I/O or memory; {@link #advance} is called again afterwards. */
   #take(replay: Replay, batch: TailBatch, { file, durable }: Tail): boolean {
-    const { entry, body, damaged } = batch;
+    const { entry, damaged } = batch;
+    const body = this.#loaded?.body ?? batch.body;
     const wanted = replay.wants(entry, file);
-    if ((entry.flags & DIRECT_FLAG) !== 0) {
+    if ((entry.flags & DIRECT_FLAG) !== 0 && this.#loaded === null && file !== CHECKPOINT) {
       if (!wanted && !this.producers.wants(entry)) return true;
       this.#readDirect(replay, entry, durable, wanted);
       return false;
     }
-    if (wanted) {
-      const taken = replay.take(batch, this.#context.now());
-      if (taken === TAIL_BLOCK_NEEDED) this.#readTailBlock();
-      if (taken === 'no memory') this.#await(() => this.#context.whenLeasable(resume(() => this.#resume())));
-      if (taken !== 'taken') return false;
-    }
+    if (wanted && !this.#place(replay, { entry, body, damaged })) return false;
     if (body !== null && !damaged && (wanted || this.producers.wants(entry))) this.producers.feed(entry, body);
+    return true;
+  }
+
+  #place(replay: Replay, batch: TailBatch): boolean {
+    const taken = replay.take(batch, this.#context.now());
+    if (taken === TAIL_BLOCK_NEEDED) this.#readTailBlock();
+    if (taken === 'no memory') this.#await(() => this.#context.whenLeasable(resume(() => this.#resume())));
+    if (taken !== 'taken') return false;
+    if (this.#loaded !== null) {
+      const segment = this.#log.active as Segment;
+      this.#markUnsynced(this.#loaded.syncedTo, ceilBlock(segment.bytes));
+      this.#log.synced(segment, segment.bytes);
+      this.#loaded = null;
+    }
     return true;
   }
 
@@ -295,8 +320,13 @@ export class PartitionRecovery {
     const verify = (bytes: Uint8Array | null): void => {
       const isValid = bytes !== null && mismatch(entry, bytes, 0, this.#log.tools.crc32c) === null;
       const from = place?.synced ?? 0;
+      const isUnproven = wanted && isValid && entry.next > durable;
+      if (isUnproven && this.#log.replicated) {
+        this.#loaded = { body: bytes.slice(), syncedTo: from };
+        return;
+      }
       if (wanted) replay.readDirect(entry, isValid, durable, this.#context.now());
-      if (wanted && isValid && entry.next > durable) this.#markUnsynced(from, ceilBlock(entry.position + entry.length));
+      if (isUnproven) this.#markUnsynced(from, ceilBlock(entry.position + entry.length));
       if (isValid && bytes !== null) this.producers.feed(entry, bytes);
       this.#index++;
     };
@@ -413,9 +443,13 @@ export class PartitionRecovery {
         { partition, batches: torn, end: this.#log.logEndOffset },
         'truncated a torn tail of the log',
       );
-    finishRecovery(this.#log, this.#context.now(), this.#recovered.lostFrom);
+    const log = this.#log;
+    const { lostFrom = log.logEndOffset } = this.#recovered;
+    log.commit(Math.min(this.#committed, log.logEndOffset));
+    finishRecovery(log, this.#context.now(), Math.max(lostFrom, log.checkpointEnd) as Offset);
+    log.needsCheckpoint = log.replicated && (torn > 0 || log.movedTo > log.highWatermark);
     this.producers.producers.truncate(this.#log.logEndOffset);
-    this.producers.producers.commit(this.#log.logEndOffset);
+    this.producers.producers.commit(log.replicated ? log.highWatermark : log.logEndOffset);
     this.#log.writeEpoch = this.#recovered.era;
     this.#done(this.#manifest);
   }

@@ -13,12 +13,12 @@ import { isControl, markerBatch } from '../../../src/model/control.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
 import type { Offset } from '../../../src/model/ids.ts';
 import { type Continuation, resume } from '../../continuation.ts';
-import { type JournalRequest, type JournalResponse, journalAddress } from '../../journal/contract.ts';
+import { type JournalRequest, type JournalResponse, journalAddress, type StorageInit } from '../../journal/contract.ts';
 import type { TransactionsResponse } from '../../transactions/contract.ts';
 import { isSilent, type PartitionIdentity, type PartitionRequest, type PartitionResponse } from '../contract.ts';
 import { type Held, HeldRequests, type PendingAppendBudget } from '../held-requests.ts';
 import { VERIFY_MS_MAX, Verifications } from './verifications.ts';
-import { type Waiter, Waiters } from './waiters.ts';
+import { type AppendQuorum, type Waiter, Waiters } from './waiters.ts';
 
 export type Append = PartitionRequest & { readonly type: 'append' };
 type Mark = PartitionRequest & { readonly type: 'mark' };
@@ -49,6 +49,10 @@ export class PartitionAppends {
   /** Batches below this offset have been sent to the journal. */
   #storedTo: Offset;
   #blocked = false;
+  /** The pending appends wait for {@link resume}. */
+  #isPaused = false;
+  /** A replica's last write error, and the end of the batches that it is writing again. */
+  #failure: { readonly fault: Fault; readonly end: Offset } | null = null;
   #retryMs = RETRY_MS_MIN;
   #refusal: { readonly fault: Fault; readonly until: number } | null = null;
 
@@ -57,15 +61,20 @@ export class PartitionAppends {
     log: PartitionLog,
     identity: PartitionIdentity | null,
     producers: Producers,
-    budget: PendingAppendBudget,
+    { pendingAppends: budget, metadata }: Pick<StorageInit, 'pendingAppends' | 'metadata'>,
     events: AppendEvents,
   ) {
     this.#context = context;
     this.#identity = identity;
-    this.#verifications = new Verifications(context as unknown as Context<never>, () => ++this.#lastRequest, {
-      granted: (held) => this.#granted(held),
-      refused: ({ message, from }, reason) => this.#refuse(message, from, reason),
-    });
+    this.#verifications = new Verifications(
+      context as unknown as Context<never>,
+      () => ++this.#lastRequest,
+      {
+        granted: (held) => this.#granted(held),
+        refused: ({ message, from }, reason) => this.#refuse(message, from, reason),
+      },
+      metadata,
+    );
     this.#log = log;
     this.#producers = producers;
     this.#waiters = new Waiters(context, log);
@@ -84,6 +93,40 @@ export class PartitionAppends {
       this.#log.highWatermark === this.#log.logEndOffset &&
       this.#waiters.idle
     );
+  }
+
+  /** Whether any request is waiting for its response. */
+  get hasWaiting(): boolean {
+    return this.#pending.length > 0 || !this.#waiters.isEmpty;
+  }
+
+  /** A replica takes no further batches until it has stored those whose write failed. */
+  get failure(): Fault | null {
+    if (this.#failure !== null && this.#log.stored >= this.#failure.end) this.#failure = null;
+    return this.#failure?.fault ?? null;
+  }
+
+  set quorum(quorum: AppendQuorum | null) {
+    this.#waiters.quorum = quorum;
+  }
+
+  /** Retries the appends that the quorum had paused. Returns false if there are none or they must still wait. */
+  resume(): boolean {
+    if (!this.#isPaused || this.#waiters.quorum?.isPaused) return false;
+    this.#isPaused = false;
+    this.retryPending();
+    return true;
+  }
+
+  /** The whole log is in a checkpoint, so nothing is left to journal. */
+  checkpointed(): void {
+    this.#storedTo = this.#log.logEndOffset;
+    this.#failure = null;
+  }
+
+  /** Rejects the appends that wait for other replicas. */
+  refuseUnreplicated(reason: Fault): void {
+    this.#waiters.refuseUnless(({ locally }) => locally === true, reason);
   }
 
   append(message: Append, from: Address): void {
@@ -117,7 +160,8 @@ export class PartitionAppends {
     const anew = message.follows === true || (granted && message.transaction?.joins === true);
     const verdict = this.#producers.check(message.bytes, 0, anew);
     if (verdict.kind === 'fault') this.#refuse(message, from, verdict.fault);
-    else if (verdict.kind === 'duplicate')
+    // A deposed leader may not know of the open transaction, so in a cluster every marker has to commit.
+    else if (verdict.kind === 'duplicate' && !(this.#log.replicated && isControl(message.bytes)))
       this.#repeat(message, waiterOf(message, from, verdict.baseOffset, verdict.nextOffset));
     else if (verdict.kind === 'begin' && !granted) this.#verify(message, from);
     else this.#place(message, from);
@@ -179,10 +223,10 @@ export class PartitionAppends {
   }
 
   #refusalNow(): Fault | null {
-    if (this.#refusal === null) return null;
+    if (this.#refusal === null) return this.failure;
     if (this.#context.monotonic() < this.#refusal.until) return this.#refusal.fault;
     this.#refusal = null;
-    return null;
+    return this.failure;
   }
 
   #repeat(message: Append, waiter: Waiter): void {
@@ -191,6 +235,11 @@ export class PartitionAppends {
   }
 
   #place(message: Append, from: Address): void {
+    if (this.#waiters.quorum?.isPaused) {
+      this.#isPaused = true;
+      this.#pending.keep({ message, from });
+      return;
+    }
     const placed = this.#log.append(message.bytes, this.#context.now());
     if (placed === TAIL_BLOCK_NEEDED) {
       this.#pending.keep({ message, from });
@@ -280,7 +329,8 @@ export class PartitionAppends {
     this.#storedTo = this.#log.journalDurable;
     if (response.fault.code === 'DISK_FULL')
       this.#refusal = { fault: response.fault, until: this.#context.monotonic() + FULL_MS };
-    this.#waiters.truncated(response.fault);
+    if (this.#log.replicated) this.#replicaFailed(response.fault);
+    else this.#waiters.truncated(response.fault);
     this.#storeAgain();
   }
 
@@ -309,7 +359,16 @@ export class PartitionAppends {
     this.#retryMs = Math.min(2 * this.#retryMs, RETRY_MS_MAX);
   }
 
-  /** Rejects all pending appends after topic deletion. */
+  #replicaFailed(reason: Fault): void {
+    this.#failure = { fault: reason, end: this.#log.logEndOffset };
+    const unknownOutcome = fault(
+      'NOT_ENOUGH_REPLICAS_AFTER_APPEND',
+      `node ${this.#context.node} has yet to store the batch: ${reason.message}`,
+    );
+    this.#waiters.refuseUnless(({ next }) => next <= this.#log.stored, unknownOutcome);
+  }
+
+  /** Rejects all pending appends, after topic deletion or the loss of the leadership or the quorum. */
   refuseAll(reason: Fault): void {
     this.#verifications.refuseAll(reason);
     this.#waiters.refuseAll(reason);
@@ -320,6 +379,10 @@ export class PartitionAppends {
   abandon(error: DiskError): void {
     const code = error.code === 'ENOSPC' ? 'DISK_FULL' : 'STORAGE_FAILED';
     const reason = fault(code, `the segment could not be written: ${error.message}`);
+    if (this.#log.replicated) {
+      this.#replicaFailed(reason);
+      return;
+    }
     const { partition, writeEpoch: era } = this.#log;
     const message: JournalRequest = { type: 'abandon', partition, era, fault: reason };
     if (this.#context.send(this.#journal, message) === 'full')
@@ -337,8 +400,8 @@ export class PartitionAppends {
   }
 }
 
-function waiterOf({ request, bytes }: Append, from: Address, base: Offset, next: Offset): Waiter {
-  return { from, request, base, next, durably: isControl(bytes) };
+function waiterOf({ request, bytes, acks }: Append, from: Address, base: Offset, next: Offset): Waiter {
+  return { from, request, base, next, durably: isControl(bytes), locally: acks === 'leader' };
 }
 
 const PENDING_MAX = 1_000;

@@ -13,12 +13,25 @@ export interface Waiter {
   readonly next: Offset;
   /** Set for transaction markers. The coordinator never resends an acknowledged marker, so it must be durable first. */
   readonly durably: boolean;
+  /** Set for acks=leader, which does not wait for other replicas. */
+  readonly locally?: boolean;
+}
+
+/** What the appends of a leader in a cluster depend on. */
+export interface AppendQuorum {
+  /** End of the batches that are committed and stored on `minInsyncReplicas` replicas. */
+  readonly acknowledgedTo: number;
+  /** End of those that a write quorum has also fsynced. */
+  readonly durableTo: number;
+  /** New batches must wait. */
+  readonly isPaused: boolean;
 }
 
 /** Completed waiters are removed in bulk: above this count, or when no others remain. */
 const ANSWERED_MAX = 1_024;
 
 export class Waiters {
+  quorum: AppendQuorum | null = null;
   readonly #context: Context<Continuation>;
   readonly #log: PartitionLog;
   /** Sorted by offset; the first `#answered` entries are complete. */
@@ -37,9 +50,13 @@ export class Waiters {
     return this.#inOrder.length === this.#answered;
   }
 
+  get isEmpty(): boolean {
+    return this.idle && this.#outOfOrder.length === 0;
+  }
+
   /** Registers a newly appended batch. */
   placed(waiter: Waiter): void {
-    (waiter.durably ? this.#outOfOrder : this.#inOrder).push(waiter);
+    (waiter.durably || (waiter.locally && this.quorum !== null) ? this.#outOfOrder : this.#inOrder).push(waiter);
   }
 
   /** Registers a duplicate of a batch that is already in the log. */
@@ -50,7 +67,7 @@ export class Waiters {
 
   /** Acknowledges the appends that are now committed. */
   committed(): void {
-    const { highWatermark: committed } = this.#log;
+    const committed = this.quorum?.acknowledgedTo ?? this.#log.highWatermark;
     let waiter = this.#inOrder[this.#answered];
     while (waiter !== undefined && waiter.next <= committed) {
       this.#acknowledge(waiter);
@@ -68,8 +85,12 @@ export class Waiters {
 
   /** Rejects the appends whose batches were truncated. */
   truncated(reason: Fault): void {
+    this.refuseUnless((waiter) => waiter.next <= this.#log.logEndOffset, reason);
+  }
+
+  refuseUnless(mayWait: (waiter: Waiter) => boolean, reason: Fault): void {
     const isKept = (waiter: Waiter): boolean => {
-      if (waiter.next <= this.#log.logEndOffset) return true;
+      if (mayWait(waiter)) return true;
       this.#refuse(waiter, reason);
       return false;
     };
@@ -86,7 +107,9 @@ export class Waiters {
     this.#outOfOrder = [];
   }
 
-  #isComplete({ next, durably }: Waiter): boolean {
+  #isComplete({ next, durably, locally }: Waiter): boolean {
+    if (locally) return next <= this.#log.stored;
+    if (this.quorum !== null) return next <= (durably ? this.quorum.durableTo : this.quorum.acknowledgedTo);
     return next <= (durably ? this.#log.durable : this.#log.highWatermark);
   }
 

@@ -159,7 +159,8 @@ export class PartitionWriter {
       throw new Error(`after a failed segment the manifest could not be written: ${error.message}`);
     }
     const ofSegment = work.kind === 'segment' || work.kind === 'sync';
-    const owed = ofSegment && this.#log.hasUnsyncedAcks(work.segment);
+    // Sealing the segment would drop the batches that a replica has acknowledged but cannot index yet.
+    const owed = ofSegment && (this.#log.replicated || this.#log.hasUnsyncedAcks(work.segment));
     if (ofSegment && error.code !== 'ENOSPC' && !owed) this.#flushing.fail(work.segment);
     else {
       // A failed fsync may drop dirty pages and a second fsync would still succeed, so write the data again.

@@ -114,6 +114,8 @@ export interface FilterPiece extends ScanPiece {
   readonly last: readonly number[];
 }
 export interface Filtered {
+  /** Whether tombstones or transaction markers may have been removed. */
+  readonly purged: boolean;
   /** Indexes of corrupt batches. If there are any, the output is empty. */
   readonly bad: readonly number[];
   readonly bytes: Uint8Array;
@@ -140,6 +142,7 @@ export function filterPiece(piece: FilterPiece, tools: CompactionTools): Filtere
   let { afterUndecodable: sealed } = piece;
   let tombstonesUntil = -1;
   let removed = 0;
+  let purged = false;
   for (const batch of bad.length > 0 ? [] : batchesOf(piece.bytes)) {
     const isMarker = !isData(batch);
     const opened = OpenBatch.open(batch, tools);
@@ -149,6 +152,7 @@ export function filterPiece(piece: FilterPiece, tools: CompactionTools): Filtere
       isMarker ? filterMarker(one, effective, open, tools) : filterBatch(one, effective, table, tools);
     const filtered = opened === null ? { batch, until: -1, removed: 0 } : filter(opened);
     removed += filtered.removed;
+    purged ||= filtered.removed > 0 && hasExpired(batch, piece.now);
     if (filtered.until >= 0 && !sealed)
       tombstonesUntil = tombstonesUntil < 0 ? filtered.until : Math.min(tombstonesUntil, filtered.until);
     if (filtered.batch === null && isMarker) markers.push(readBaseOffset(batch));
@@ -162,6 +166,7 @@ export function filterPiece(piece: FilterPiece, tools: CompactionTools): Filtere
     tombstonesUntil,
     removed,
     open: [...open],
+    purged,
     afterUndecodable: sealed,
     markers,
   };
@@ -264,6 +269,9 @@ class RecordFilter {
   }
 }
 
+const hasExpired = (batch: Uint8Array, now: number): boolean =>
+  (readAttributes(batch) & DELETE_HORIZON_FLAG) !== 0 && readBaseTimestamp(batch) <= now;
+
 const isData = (batch: Uint8Array): boolean => (readAttributes(batch) & CONTROL_FLAG) === 0;
 
 function isAborted(batch: Uint8Array, aborted: readonly AbortedRange[]): boolean {
@@ -279,9 +287,9 @@ function* batchesOf(bytes: Uint8Array): Generator<Uint8Array, void, undefined> {
 }
 
 /** Concatenates the batches and builds their index entries. */
-function pack(
+export function pack(
   batches: readonly Uint8Array[],
-  { partition, segment, position }: FilterPiece,
+  { partition, segment, position }: Pick<FilterPiece, 'partition' | 'segment' | 'position'>,
   crc32c: Crc32c,
 ): Pick<Filtered, 'bytes' | 'entries' | 'maxTimestamp'> {
   const bytes = new Uint8Array(batches.reduce((sum, batch) => sum + batch.length, 0));

@@ -4,7 +4,7 @@
  * and to the segment index later.
  *
  * ```
- * 0  partition i64 | 8 base offset i64 | 16 segment's base offset i64 | 24 max timestamp i64
+ * 0  checkpoint number u16, partition u48 | 8 base offset i64 | 16 segment's base offset i64 | 24 max timestamp i64
  * 32 durable offset of the partition when the entry was made i64 | 40 position in the segment u32
  * 44 bits 24-27 of the batch length u4, flags u4 | 45 bits 0-23 of the batch length u24
  * 48 last offset delta u32 | 52 leader epoch u32 | 56 the batch's CRC-32C u32
@@ -23,7 +23,7 @@ import {
   readLastOffsetDelta,
   readMagic,
 } from '../../model/batch.ts';
-import { readInt32, readInt64, readUint32, writeInt32, writeInt64 } from '../../model/bytes.ts';
+import { readInt32, readInt64, readUint32, writeInt16, writeInt32, writeInt64 } from '../../model/bytes.ts';
 import type { Crc32c } from '../../model/crc.ts';
 import type { Epoch, Offset, PartitionId } from '../../model/ids.ts';
 
@@ -56,11 +56,14 @@ export interface Entry {
   /** The partition's durable offset when the entry was created. */
   readonly durable: Offset;
   readonly flags: number;
+  /** Number of the replica's checkpoint when the entry was created, if it had one; see checkpoint.ts. */
+  checkpoint?: number;
 }
 
 /** Writes `entry` at `at`, with a checksum seeded by `seed`. */
 export function writeEntry(into: Uint8Array, at: number, entry: Entry, seed: number, crc32c: Crc32c): void {
   writeInt64(into, at, entry.partition);
+  if (entry.checkpoint !== undefined) writeInt16(into, at, entry.checkpoint);
   writeInt64(into, at + 8, entry.base);
   writeInt64(into, at + 16, entry.segment);
   writeInt64(into, at + 24, entry.maxTimestamp);
@@ -83,7 +86,8 @@ export function isEntryValid(bytes: Uint8Array, at: number, seed: number, crc32c
   return crc32c(bytes.subarray(at, at + CHECKED_BYTES), seed) === readUint32(bytes, at + CHECKED_BYTES);
 }
 
-export const readEntryPartition = (bytes: Uint8Array, at: number): PartitionId => readInt64(bytes, at) as PartitionId;
+export const readEntryPartition = (bytes: Uint8Array, at: number): PartitionId =>
+  ((readInt32(bytes, at) & 0xffff) * 2 ** 32 + readUint32(bytes, at + 4)) as PartitionId;
 export const readEntryBase = (bytes: Uint8Array, at: number): Offset => readInt64(bytes, at + 8) as Offset;
 export const readEntryNext = (bytes: Uint8Array, at: number): Offset =>
   (readInt64(bytes, at + 8) + readUint32(bytes, at + 48) + 1) as Offset;
@@ -96,7 +100,7 @@ export const readEntryFlags = (bytes: Uint8Array, at: number): number => (bytes[
 
 /** Decodes an entry whose checksum was already verified. */
 export function readEntry(bytes: Uint8Array, at: number): Entry {
-  return {
+  const entry: Entry = {
     partition: readEntryPartition(bytes, at),
     base: readEntryBase(bytes, at),
     next: readEntryNext(bytes, at),
@@ -109,6 +113,9 @@ export function readEntry(bytes: Uint8Array, at: number): Entry {
     epoch: readUint32(bytes, at + 52) as Epoch,
     crc: readUint32(bytes, at + 56),
   };
+  const checkpoint = readInt32(bytes, at) >>> 16;
+  if (checkpoint !== 0) entry.checkpoint = checkpoint;
+  return entry;
 }
 
 /** Compares the batch at `at` with its entry. Returns the name of the first mismatch, or null if it is intact. */

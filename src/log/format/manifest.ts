@@ -2,7 +2,9 @@
  * A partition's manifest lists its segments and its log start offset, and is replaced atomically. The log end offset
  * comes from the segment indexes and the journal instead.
  */
+
 import type { Crc32c } from '../../model/crc.ts';
+import type { EpochHistory } from '../../model/epoch-history.ts';
 import type { Offset, PartitionId } from '../../model/ids.ts';
 import { decodeChecked, encodeChecked } from './checksummed-json.ts';
 
@@ -39,6 +41,10 @@ export interface Manifest {
   readonly producers: boolean;
   /** Ascending and without gaps; only the last one may be open. */
   readonly segments: readonly SegmentRecord[];
+  /** Only in a cluster. Later epochs are recovered from the open segment's index and the journal. */
+  readonly epochs?: EpochHistory;
+  /** Only in a cluster: compaction may have removed tombstones and transaction markers below this offset. */
+  readonly purgedTo?: Offset;
 }
 
 export function encodeManifest(manifest: Manifest, crc32c: Crc32c): Uint8Array {
@@ -50,9 +56,9 @@ export function decodeManifest(bytes: Uint8Array, crc32c: Crc32c): Manifest | st
   const decoded = decodeChecked(bytes, crc32c);
   if (typeof decoded === 'string') return decoded;
   // The checksum matched, so the value has the shape that encodeManifest wrote.
-  const { version, partition, begin, clean, cleanedTo, producers, segments } = decoded.value as Manifest & {
+  const { version, ...manifest } = decoded.value as Manifest & {
     readonly version: number;
   };
   if (version !== MANIFEST_VERSION) return `it has version ${version}, this node knows ${MANIFEST_VERSION}`;
-  return { partition, begin, clean, cleanedTo, producers, segments };
+  return manifest;
 }

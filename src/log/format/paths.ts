@@ -14,6 +14,8 @@ const ORPHAN_SUFFIX = '.unknown';
 export const orphanFolder = (partition: PartitionId | 'N'): string =>
   `${PARTITIONS_FOLDER}/${partition}${ORPHAN_SUFFIX}`;
 export const manifestPath = (partition: PartitionId): string => `${partitionFolder(partition)}/manifest`;
+/** Only replicas have one; see checkpoint.ts. */
+export const checkpointPath = (partition: PartitionId): string => `${partitionFolder(partition)}/checkpoint`;
 /** Snapshot of the partition's producer state. */
 export const producersPath = (partition: PartitionId): string => `${partitionFolder(partition)}/producers`;
 export const segmentPath = (partition: PartitionId, base: Offset, generation = 0): string =>

@@ -147,7 +147,7 @@ export function reportGroup(group: FoundGroup): GroupReport {
     if (known === undefined) partitions.set(partition, { partition, next, durable, directTo });
     else {
       known.next = next;
-      known.durable = Math.max(known.durable, durable) as Offset;
+      known.durable = durable;
       known.directTo = Math.max(known.directTo, directTo) as Offset;
     }
   }

@@ -5,8 +5,10 @@
  * Crash safety depends on this order: write the segment, fsync it, write and fsync the index, update the manifest. Only
  * then may the journal drop the data.
  */
+
 import { assert } from '../../model/assert.ts';
 import { join } from '../../model/copy.ts';
+import { epochsBefore } from '../../model/epoch-history.ts';
 import type { Offset } from '../../model/ids.ts';
 import type { UnindexedBudget } from '../budgets.ts';
 import { ENTRY_BYTES } from '../format/entry.ts';
@@ -313,9 +315,11 @@ export class Flushing {
     this.#removed = [];
     const { partition, logStartOffset: begin, cleanedTo, keepsProducers: producers, tools } = this.#log;
     const segments = this.#manifestSegments().map((segment) => this.#record(segment));
+    const { replicated, epochs, purgedTo } = this.#log;
+    const replica = replicated && { epochs: epochsBefore(epochs, Math.max(begin, this.#log.indexedTo())), purgedTo };
     return {
       kind: 'manifest',
-      bytes: encodeManifest({ partition, begin, clean, cleanedTo, producers, segments }, tools.crc32c),
+      bytes: encodeManifest({ partition, begin, clean, cleanedTo, producers, segments, ...replica }, tools.crc32c),
       clean,
       begin,
       remove,

@@ -7,6 +7,7 @@
 import { assert } from '../../model/assert.ts';
 import { readCrc, readLastOffsetDelta, readMaxTimestamp } from '../../model/batch.ts';
 import type { Crc32c } from '../../model/crc.ts';
+import { epochsBefore, NO_EPOCHS, withBatch } from '../../model/epoch-history.ts';
 import { failed, ok, type Result } from '../../model/faults.ts';
 import type { Epoch, Offset, PartitionId } from '../../model/ids.ts';
 import { BATCH_BYTES_MAX, BLOCK_BYTES, KIB, MIB } from '../../model/limits.ts';
@@ -51,6 +52,16 @@ export class PartitionLog {
   readonly tools: Tools;
   settings: TopicSettings;
   epoch = 0 as Epoch;
+  /** In a cluster, batches are committed by {@link commit} instead of by being stored. */
+  replicated = false;
+  epochs = NO_EPOCHS;
+  /** Compaction may have removed tombstones and transaction markers below this offset. */
+  purgedTo = 0 as Offset;
+  /** The number of the replica's checkpoint, and the end of its batches or 0; see format/checkpoint.ts. */
+  checkpoint = 0;
+  checkpointEnd = 0 as Offset;
+  /** Recovery departed from the journal, which must be superseded before the replica appends. */
+  needsCheckpoint = false;
   /** Contiguous and in offset order. The last one receives appends. */
   segments: Segment[] = [];
   /** The cached tail of the log, in offset order. */
@@ -76,7 +87,9 @@ export class PartitionLog {
   journalDurable = 0 as Offset;
   /** Everything below this offset is fsynced, in the journal or a segment. */
   durable = 0 as Offset;
-  /** Records below this offset meet the topic's durability guarantee and are visible to consumers. */
+  /** Records below this offset meet the topic's durability guarantee on this node. */
+  stored = 0 as Offset;
+  /** Records below this offset are committed and visible to consumers. */
   highWatermark = 0 as Offset;
   readonly direct = new DirectBatches();
   /** Half-open offset ranges that failed their checksums, ascending. */
@@ -84,6 +97,7 @@ export class PartitionLog {
   /** Incremented when appended batches are discarded, so that late journal responses can be ignored. */
   writeEpoch = 1;
   cacheBytesMax = CACHE_BYTES_FIRST;
+  #committedByQuorum = 0;
   #chunkBytes = CHUNK_BYTES_FIRST;
   /** The partial tail block after its chunk was evicted. Valid while the segment is `end` bytes long. */
   #tailBlock: { readonly end: number; readonly bytes: Uint8Array } | null = null;
@@ -121,6 +135,11 @@ export class PartitionLog {
         'BATCH_TOO_LARGE',
         `batch has ${batch.length} bytes; the node's memory setting allows ${batchBytesLimit}`,
       );
+    return this.appendInEpoch(batch, this.epoch, now);
+  }
+
+  /** Appends without the size limits, which do not apply to a batch that a leader has accepted. */
+  appendInEpoch(batch: Uint8Array, epoch: Epoch, now: number): Result<Placed> | typeof TAIL_BLOCK_NEEDED {
     this.#rollWhenFull(batch.length, now);
     const segment = this.active ?? this.#open(now);
     const chunk = this.chunkFor(segment, batch.length);
@@ -135,17 +154,19 @@ export class PartitionLog {
       segment: segment.base,
       position: segment.bytes,
       length: batch.length,
-      epoch: this.epoch,
+      epoch,
       maxTimestamp: readMaxTimestamp(batch),
       crc: readCrc(batch),
-      durable: this.durable,
+      // A replica recovers its high watermark from this field.
+      durable: Math.min(this.durable, this.highWatermark) as Offset,
       flags: isDirect ? DIRECT_FLAG : 0,
     };
+    if (this.checkpoint !== 0) entry.checkpoint = this.checkpoint;
     this.place(chunk, batch, entry);
     noteAppended(segment, batch, now);
     if (isFarFuture(entry.maxTimestamp, now)) this.firstFarFuture ??= entry;
     if (isDirect) this.direct.add(entry.base, segment, segment.bytes);
-    if (this.inMemory) this.#settleInMemory();
+    if (this.inMemory) this.#markDurable();
     return ok({ entry, chunk, index: chunk.count - 1 });
   }
 
@@ -162,6 +183,7 @@ export class PartitionLog {
     segment.end = entry.next;
     if (entry.maxTimestamp > segment.maxTimestamp) segment.maxTimestamp = entry.maxTimestamp;
     this.logEndOffset = entry.next;
+    if (this.replicated) this.epochs = withBatch(this.epochs, entry.epoch, entry.base);
   }
 
   /** Rolls the active segment if it has reached its size, entry or age limit. */
@@ -273,16 +295,41 @@ export class PartitionLog {
   /** Advances the durable offset, and the high watermark according to the topic's durability. Neither moves back. */
   advanceHighWatermark(): void {
     const { syncedTo, writtenTo } = this.direct;
-    const durable = Math.max(this.indexedTo(), Math.min(this.journalDurable, syncedTo ?? this.logEndOffset)) as Offset;
+    const indexedTo = this.indexedTo();
+    const durable = Math.max(indexedTo, Math.min(this.journalDurable, syncedTo ?? this.logEndOffset)) as Offset;
     if (durable > this.durable) this.durable = durable;
     const written = Math.min(this.journalWritten, writtenTo ?? this.logEndOffset);
     const guaranteed = this.settings.durability === 'fsync' ? this.durable : written;
-    this.highWatermark = Math.max(this.highWatermark, guaranteed, this.durable) as Offset;
+    this.stored = Math.max(this.stored, guaranteed, this.durable) as Offset;
+    this.#raiseHighWatermark(indexedTo);
   }
 
-  #settleInMemory(): void {
+  /** Records that a quorum has committed the batches below `offset`. They become visible once they are stored here. */
+  commit(offset: number): void {
+    if (offset <= this.#committedByQuorum) return;
+    this.#committedByQuorum = offset;
+    this.#raiseHighWatermark(0);
+  }
+
+  /** Only committed batches are ever indexed. */
+  #raiseHighWatermark(indexedTo: number): void {
+    const committed = this.replicated ? Math.max(this.#committedByQuorum, indexedTo) : this.stored;
+    this.highWatermark = Math.max(this.highWatermark, Math.min(this.stored, committed)) as Offset;
+  }
+
+  /** Ends the log at `end`, up to which a checkpoint has made it durable, and starts a new write epoch. */
+  checkpointed(end: Offset): void {
+    assert(end >= this.highWatermark, 'cannot truncate committed batches');
+    if (end < this.logEndOffset) this.truncate(end);
+    this.damaged = this.damaged.filter(([first]) => first < end);
+    this.writeEpoch++;
+    this.#markDurable();
+  }
+
+  #markDurable(): void {
     this.durable = this.logEndOffset;
-    this.highWatermark = this.logEndOffset;
+    this.stored = this.logEndOffset;
+    this.#raiseHighWatermark(0);
     this.journalWritten = this.logEndOffset;
     this.journalDurable = this.logEndOffset;
   }
@@ -307,11 +354,11 @@ export class PartitionLog {
 
   /**
    * Discards unacknowledged batches after a journal or segment failure. Batches below the high watermark stay, and
-   * those past `journalDurable` must be journaled again.
+   * those past `journalDurable` must be journaled again. A replica keeps all its batches, because others may have copied them.
    */
   discardUnacknowledged(): void {
     const to = Math.max(this.durable, this.highWatermark) as Offset;
-    this.truncate(to);
+    if (!this.replicated) this.truncate(to);
     // The journal may have the entry of a discarded direct batch, which must not count for the batch that replaces it.
     this.journalDurable = Math.min(this.journalDurable, this.logEndOffset) as Offset;
     this.journalWritten = Math.min(this.journalWritten, this.journalDurable) as Offset;
@@ -329,6 +376,8 @@ export class PartitionLog {
       else this.#truncateSegment(segment, chunk, offset);
     }
     this.direct.truncate(offset);
+    this.stored = Math.min(this.stored, this.logEndOffset) as Offset;
+    this.epochs = epochsBefore(this.epochs, this.logEndOffset);
     // Truncation closes a chunk. Start small again, or repeated failures would leave many large, nearly empty chunks.
     this.#chunkBytes = CHUNK_BYTES_FIRST;
   }
@@ -351,6 +400,7 @@ export class PartitionLog {
   #dropSegment(segment: Segment): void {
     while (this.chunks.at(-1)?.segment === segment) this.#dropChunk();
     this.segments.pop();
+    this.#tailBlock = null;
     const active = this.active;
     assert(active !== undefined, 'the first segment stays');
     // A sealed segment stays closed: the manifest may record its end, and recovery would ignore later batches.
@@ -392,7 +442,7 @@ export class PartitionLog {
   /** End of the batches that replay left on disk or relocated. They must be indexed before any read or append. */
   get mustIndexTo(): Offset {
     return Math.min(
-      this.logEndOffset,
+      this.replicated ? this.highWatermark : this.logEndOffset,
       Math.max(this.movedTo, this.chunks.findLast(({ entriesOnly: bare }) => bare)?.next ?? 0),
     ) as Offset;
   }

@@ -192,3 +192,14 @@ function positionOf(log: PartitionLog, segment: Segment, offset: Offset): number
   }
   return Math.floor((segment.bytes * (offset - segment.base)) / (segment.end - segment.base));
 }
+
+/** Size of the batches above the high watermark, which are all in memory. */
+export function uncommittedBytes({ chunks, highWatermark }: PartitionLog): number {
+  let bytes = 0;
+  for (let index = chunks.length - 1; index >= 0; index--) {
+    const chunk = chunks[index] as Chunk;
+    if (chunk.next <= highWatermark) break;
+    bytes += chunk.used - chunk.positionAt(chunk.indexOf(highWatermark));
+  }
+  return bytes;
+}

@@ -4,6 +4,7 @@
  */
 
 import { assert } from '../../model/assert.ts';
+import { withBatch } from '../../model/epoch-history.ts';
 import type { Offset } from '../../model/ids.ts';
 import { COMPACTED_FLAG, DAMAGED_FLAG, DIRECT_FLAG, type Entry } from '../format/entry.ts';
 import type { Manifest } from '../format/manifest.ts';
@@ -32,6 +33,8 @@ export function restoreManifest(log: PartitionLog, manifest: Manifest): Segment 
   log.logStartOffset = manifest.begin;
   log.cleanedTo = manifest.cleanedTo;
   log.keepsProducers = manifest.producers;
+  log.epochs = manifest.epochs ?? log.epochs;
+  log.purgedTo = manifest.purgedTo ?? log.purgedTo;
   const last = log.segments.at(-1);
   log.logEndOffset = last?.end ?? manifest.begin;
   return last === undefined || isSealed(last) ? null : last;
@@ -53,8 +56,11 @@ export function restoreSegmentIndex(log: PartitionLog, segment: Segment, segment
   segment.end = last?.next ?? segment.base;
   segment.indexedTo = segment.end;
   segment.maxTimestamp = -1;
-  for (let index = 0; index < segmentIndex.count; index++)
-    segment.maxTimestamp = Math.max(segment.maxTimestamp, segmentIndex.entry(index).maxTimestamp);
+  for (let index = 0; index < segmentIndex.count; index++) {
+    const { maxTimestamp, epoch, base, length } = segmentIndex.entry(index);
+    segment.maxTimestamp = Math.max(segment.maxTimestamp, maxTimestamp);
+    if (length > 0) log.epochs = withBatch(log.epochs, epoch, base);
+  }
   for (const [first, behind] of segmentIndex.damaged) noteDamage(log, first, behind);
   log.logEndOffset = segment.end;
   return last === null || (last.flags & (COMPACTED_FLAG | DAMAGED_FLAG)) !== 0 ? null : last;
@@ -87,6 +93,7 @@ export function finishRecovery(log: PartitionLog, now: number, lostFrom = log.lo
   log.journalWritten = log.journalDurable;
   // Roll instead of appending to a damaged block.
   if (active !== undefined && damageAt(log, (log.logEndOffset - 1) as Offset) !== null) active.rolled = true;
+  log.commit(log.logStartOffset);
   if (log.logEndOffset >= log.logStartOffset) return;
   // A power failure lost records that were deleted before they became durable. Do not reuse their offsets.
   log.roll(log.logStartOffset, now);
@@ -177,6 +184,7 @@ export class Replay {
   /** Rolls back to `base`. When the journal has an offset twice, the partition discarded the earlier batch. */
   #supersede(base: Offset): void {
     this.#log.durable = Math.min(this.#log.durable, base) as Offset;
+    this.#log.stored = Math.min(this.#log.stored, base) as Offset;
     this.#log.highWatermark = Math.min(this.#log.highWatermark, base) as Offset;
     this.#log.journalDurable = Math.min(this.#log.journalDurable, base) as Offset;
     this.#log.journalWritten = this.#log.journalDurable;
@@ -208,7 +216,7 @@ export class Replay {
     const chunk = this.#log.chunkFor(segment, position - segment.bytes + length);
     if (chunk === TAIL_BLOCK_NEEDED) return TAIL_BLOCK_NEEDED;
     if (chunk === null) return 'no memory';
-    const flags = (lost ? DAMAGED_FLAG : 0) | this.#flagsOf(segment, entry);
+    const flags = (lost ? DAMAGED_FLAG : 0) | (entry.flags & DIRECT_FLAG) | this.#flagsOf(segment, entry);
     this.#noteGap(entry.base);
     this.#log.place(chunk, body ?? NO_MEMORY.bytes, { ...entry, segment: segment.base, position, length, flags });
     noteReplayed(segment, lost ? null : body, now);

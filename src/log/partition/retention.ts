@@ -3,6 +3,7 @@
  * (rolled ones for the memory engine), never the active one.
  */
 
+import { epochsFrom } from '../../model/epoch-history.ts';
 import type { Offset } from '../../model/ids.ts';
 import { mayExpire, segmentMsOf } from '../../model/topic.ts';
 import type { PartitionLog } from './partition-log.ts';
@@ -12,9 +13,9 @@ import { ageOf } from './segment-age.ts';
 const KEPT = { retentionMs: -1, retentionBytes: -1 };
 
 /** Removes expired, excess and fully deleted segments, and returns them so that their files can be deleted. */
-export function retain(log: PartitionLog, now: number): readonly Segment[] {
+export function retain(log: PartitionLog, now: number, expires = true): readonly Segment[] {
   rollIfOld(log, now);
-  const { retentionMs, retentionBytes } = mayExpire(log.settings) ? log.settings : KEPT;
+  const { retentionMs, retentionBytes } = expires && mayExpire(log.settings) ? log.settings : KEPT;
   const removed: Segment[] = [];
   let bytes = log.sizeBytes;
   for (const segment of log.segments) {
@@ -58,6 +59,7 @@ function take(log: PartitionLog, removed: readonly Segment[]): readonly Segment[
   const last = removed.at(-1);
   if (last === undefined) return removed;
   log.segments.splice(0, removed.length);
+  log.epochs = epochsFrom(log.epochs, last.end);
   if (last.end > log.logStartOffset) log.logStartOffset = last.end;
   while (log.chunks[0] !== undefined && removed.includes(log.chunks[0].segment)) log.dropFirstChunk();
   log.damaged = log.damaged.filter((range) => range[1] > log.logStartOffset);

@@ -19,11 +19,11 @@ import {
   readProducerId,
   SEQUENCE_MAX,
 } from '../../model/batch.ts';
-import { isControl, isTransactional, readMarker } from '../../model/control.ts';
+import { isControl, isTransactional, readCoordinatorEpoch, readMarker } from '../../model/control.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../model/faults.ts';
 import { id, type Offset } from '../../model/ids.ts';
 import { PRODUCER_BATCHES_KEPT, PRODUCERS_PER_PARTITION_MAX, REQUESTS_IN_FLIGHT_MAX } from '../../model/limits.ts';
-import { PartitionTransactions, type TransactionsSnapshot } from './transactions.ts';
+import { isTable, PartitionTransactions, type TransactionsSnapshot } from './transactions.ts';
 
 export type Verdict =
   | { readonly kind: 'accept' }
@@ -37,6 +37,8 @@ export type Verdict =
 export interface ProducersSnapshot extends TransactionsSnapshot {
   /** All batches below it are in the snapshot. */
   readonly upTo: number;
+  /** Only in a cluster. */
+  readonly coordinators?: readonly (readonly [producerId: number, coordinatorEpoch: number])[];
   /** Least recently used first. */
   readonly producers: readonly (readonly [producerId: number, ...batches: readonly SnapshotBatch[]])[];
 }
@@ -80,6 +82,8 @@ export class Producers {
   #end = 0 as Offset;
   #producersMax: number;
   #transactions = new PartitionTransactions();
+  /** The highest coordinator epoch in each producer's markers. A truncation keeps it, since that coordinator did exist. */
+  #coordinators: Map<number, number> | null = null;
 
   constructor(producersMax = PRODUCERS_PER_PARTITION_MAX) {
     this.#producersMax = producersMax;
@@ -106,7 +110,11 @@ export class Producers {
   check(header: Uint8Array, at = 0, isNewEpoch = false): Verdict {
     const producerId = readProducerId(header, at);
     if (producerId === NO_PRODUCER) return ACCEPT;
-    if (isControl(header, at)) return this.#checkMarker(producerId, readProducerEpoch(header, at), isNewEpoch);
+    if (isControl(header, at))
+      return (
+        this.#checkCoordinator(producerId, header.subarray(at)) ??
+        this.#checkMarker(producerId, readProducerEpoch(header, at), isNewEpoch)
+      );
     if (isNewEpoch && !this.#producers.has(producerId) && readBaseSequence(header, at) > 0)
       return refuse('OUT_OF_ORDER_SEQUENCE', producerId, 'its epoch begins at sequence 0');
     const verdict = this.#checkSequence(producerId, header, at);
@@ -132,6 +140,22 @@ export class Producers {
     if (open >= 0) return ACCEPT;
     const nextOffset = before?.firstSequence === NONE ? before.nextOffset : this.#end;
     return { kind: 'duplicate', baseOffset: nextOffset, nextOffset };
+  }
+
+  #checkCoordinator(producerId: number, marker: Uint8Array): Verdict | null {
+    const known = this.#coordinators?.get(producerId);
+    if (known === undefined || readCoordinatorEpoch(marker) >= known) return null;
+    return refuse(
+      'COORDINATOR_FENCED',
+      producerId,
+      `coordinator epoch ${readCoordinatorEpoch(marker)} is older than ${known}`,
+    );
+  }
+
+  #noteCoordinator(producerId: number, epoch: number): void {
+    if (epoch <= (this.#coordinators?.get(producerId) ?? 0)) return;
+    this.#coordinators ??= new Map();
+    this.#coordinators.set(producerId, epoch);
   }
 
   #checkTransaction(producerId: number, epoch: number, transactional: boolean): Verdict {
@@ -191,6 +215,7 @@ export class Producers {
     if (isControl(header, at)) {
       const marker = readMarker(at === 0 ? header : header.subarray(at));
       if (marker !== null) this.#transactions.end(producerId, marker === 'commit', baseOffset);
+      this.#noteCoordinator(producerId, readCoordinatorEpoch(header.subarray(at)));
     } else if (isTransactional(header, at)) this.#transactions.add(producerId, epoch, baseOffset);
   }
 
@@ -245,14 +270,17 @@ export class Producers {
       const below = batches.filter((batch) => batch.nextOffset <= upTo).slice(-PRODUCER_BATCHES_KEPT);
       if (below.length > 0) producers.push([producerId, ...below.map(toPlain)]);
     }
-    return { upTo, producers, ...this.#transactions.snapshot(upTo) };
+    const coordinators = this.#coordinators && {
+      coordinators: [...this.#coordinators].filter(([producerId]) => this.#producers.has(producerId)),
+    };
+    return { upTo, producers, ...this.#transactions.snapshot(upTo), ...coordinators };
   }
 
   /** Validates and restores a snapshot read from disk. */
   static restore(snapshot: unknown, producersMax = PRODUCERS_PER_PARTITION_MAX): Result<Producers> {
     const restored = new Producers(producersMax);
     if (typeof snapshot !== 'object' || snapshot === null) return badSnapshot('it is not an object');
-    const { upTo, producers, open, aborted } = snapshot as { [field: string]: unknown };
+    const { upTo, producers, open, aborted, coordinators = [] } = snapshot as { [field: string]: unknown };
     const transactions = PartitionTransactions.restore(open, aborted);
     if (transactions === null) return badSnapshot('its transactions are wrong');
     restored.#transactions = transactions;
@@ -270,6 +298,8 @@ export class Producers {
       if (batches.length === 0) return badSnapshot(`producer ${producer[0]} has no batches`);
       restored.#producers.set(producer[0], batches);
     }
+    if (!isTable(coordinators, 2)) return badSnapshot('its coordinator epochs are wrong');
+    restored.#coordinators = coordinators.length > 0 ? new Map(coordinators as readonly [number, number][]) : null;
     restored.#committed = upTo as Offset;
     restored.#end = upTo as Offset;
     return ok(restored);
@@ -288,6 +318,7 @@ export class Producers {
     for (const producerId of this.#producers.keys()) {
       if (this.#producers.size <= this.#producersMax) return;
       this.#producers.delete(producerId);
+      this.#coordinators?.delete(producerId);
     }
   }
 }
@@ -303,7 +334,7 @@ function findDuplicate(batches: readonly Batch[], epoch: number, first: number, 
 }
 
 function refuse(
-  code: 'PRODUCER_FENCED' | 'OUT_OF_ORDER_SEQUENCE' | 'INVALID_TRANSACTION_STATE',
+  code: 'PRODUCER_FENCED' | 'COORDINATOR_FENCED' | 'OUT_OF_ORDER_SEQUENCE' | 'INVALID_TRANSACTION_STATE',
   producerId: number,
   message: string,
 ): Verdict {

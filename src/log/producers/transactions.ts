@@ -179,7 +179,7 @@ export class PartitionTransactions {
   }
 }
 
-function isTable(value: unknown, width: number): value is readonly (readonly number[])[] {
+export function isTable(value: unknown, width: number): value is readonly (readonly number[])[] {
   const isRow = (row: unknown): boolean =>
     Array.isArray(row) && row.length === width && row.every((one) => Number.isSafeInteger(one) && one >= 0);
   return Array.isArray(value) && value.every(isRow);

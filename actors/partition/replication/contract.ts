@@ -1,0 +1,86 @@
+/** The messages and the state that a shard's partitions share with its replicators and its replica manager. */
+import type { Address } from '../../../runtime/actor.ts';
+import { SharedUsage } from '../../../src/log/budgets.ts';
+import type { LogOrigin } from '../../../src/log/format/checkpoint.ts';
+import type { Epoch, NodeId, Offset, PartitionId } from '../../../src/model/ids.ts';
+import { MIB } from '../../../src/model/limits.ts';
+import type { NodeCommand } from '../../../src/model/metadata/cluster-commands.ts';
+import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
+import type { Range, ReplicaMessage } from '../../../src/replication/protocol.ts';
+import type { StorageInit } from '../../journal/contract.ts';
+import { partitionAddress } from '../contract.ts';
+
+export type ReplicationInit = StorageInit & { readonly metadata: ShardMetadata };
+
+/** Asks any replica for committed batches → `repairData`, whose range is empty if it has no intact copy. */
+export type RepairMessage =
+  | { readonly type: 'repair'; readonly start: Offset; readonly end: Offset; readonly batchEpoch: Epoch }
+  | ({ readonly type: 'repairData' } & Range);
+
+export type PeerMessage = ReplicaMessage | RepairMessage;
+
+export type ReplicaNotice =
+  /** Opens the partition, and makes it look at the metadata. */
+  | { readonly type: 'placementChanged' }
+  /** → `caughtUp`, once `node` has stored the log as it is now. Repeating a request does not move its goal. */
+  | { readonly type: 'catchUp'; readonly request: number; readonly node: NodeId }
+  /** From a replicator: the peer is reachable and there is room to send. */
+  | { readonly type: 'peerWritable'; readonly node: NodeId }
+  /** From a replicator: messages to or from the peer's replica may have been lost. */
+  | { readonly type: 'peerLost'; readonly node: NodeId };
+
+/** A peer message goes to the sending partition's replica on the peer. `awaitPeer` → `peerWritable`. */
+export type ReplicatorRequest = PeerMessage | { readonly type: 'awaitPeer' };
+
+export type ManagerRequest =
+  | { readonly type: 'caughtUp'; readonly request: number }
+  | { readonly type: 'command'; readonly command: NodeCommand }
+  /** The sending partition stops to complete a reset, and must be started again. */
+  | { readonly type: 'reopen' }
+  /** The sending partition keeps crashing or cannot write to its disk. */
+  | { readonly type: 'elect' };
+
+export const replicaAddress = (node: NodeId, partition: PartitionId): Address<PeerMessage | ReplicaNotice> =>
+  partitionAddress(node, partition) as Address;
+
+export const partitionOf = ({ name }: Address): PartitionId =>
+  Number.parseInt(name.slice(name.indexOf('/') + 1), 10) as PartitionId;
+
+export const replicatorAddress = (node: NodeId, shard: number, peer: NodeId): Address<ReplicatorRequest> => ({
+  node,
+  name: `replicator/${shard}.${peer}`,
+  incarnation: 0,
+});
+
+export const replicaManagerAddress = (node: NodeId, shard: number): Address<ManagerRequest> => ({
+  node,
+  name: `replica-manager/${shard}`,
+  incarnation: 0,
+});
+
+/** Outlives the shard's actors. A new shard registers again, which renews its epochs and marks its memory logs as lost. */
+export class ShardReplicas {
+  readonly open = new Set<PartitionId>();
+  /** R6: the last epoch in which each partition led. */
+  readonly ledEpochs = new Map<PartitionId, number>();
+  /** How the next incarnation of a partition in memory starts. */
+  readonly memoryOrigins = new Map<PartitionId, LogOrigin | 'lost'>();
+  /** The followers that are too far behind to be in sync. */
+  readonly lagging = new Map<PartitionId, readonly NodeId[]>();
+  /** Bytes that wait in each peer's replicator. */
+  readonly queuedBytes = new Map<NodeId, number>();
+  readonly uncommittedBytes = new SharedUsage();
+  /** Bytes received from leaders and not yet appended. */
+  readonly inboxBytes = new SharedUsage();
+
+  static readonly #byShard = new WeakMap<ShardMetadata, ShardReplicas>();
+
+  static of({ metadata }: ReplicationInit): ShardReplicas {
+    const replicas = ShardReplicas.#byShard.get(metadata) ?? new ShardReplicas();
+    ShardReplicas.#byShard.set(metadata, replicas);
+    return replicas;
+  }
+}
+
+/** Limits the log memory that a slow peer can pin. Beyond it, partitions wait and later read from disk. */
+export const QUEUED_BYTES_MAX = 2 * MIB;

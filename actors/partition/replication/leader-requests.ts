@@ -1,0 +1,227 @@
+/** Applies the client guarantees of one leader epoch: when requests are served, acknowledged or refused. */
+import type { Address, Context } from '../../../runtime/actor.ts';
+import { uncommittedBytes } from '../../../src/log/partition/reading.ts';
+import { type Fault, fault } from '../../../src/model/faults.ts';
+import type { NodeId } from '../../../src/model/ids.ts';
+import { MIB } from '../../../src/model/limits.ts';
+import type { Leader } from '../../../src/replication/leader.ts';
+import { TICK_MS } from '../../../src/replication/progress.ts';
+import { isIntact, reachedBy, reachedByQuorum } from '../../../src/replication/quorum.ts';
+import type { Continuation } from '../../continuation.ts';
+import type { Acks, PartitionRequest } from '../contract.ts';
+import { type Held, HeldRequests } from '../held-requests.ts';
+import type { Parts, RequestHandler } from '../parts.ts';
+import type { AppendQuorum } from '../write/waiters.ts';
+import { type ReplicationInit, ShardReplicas } from './contract.ts';
+
+/** Limits on the requests that wait for the recovery or for a quorum's confirmation. */
+const HELD_MAX = 10_000;
+const HELD_TICKS_MAX = 5_000 / TICK_MS;
+/** Appends fail when followers are reachable but nothing is acknowledged for this long. */
+const STALLED_TICKS_MAX = 15_000 / TICK_MS;
+/** Uncommitted batches cannot leave memory, so appends wait beyond this size. */
+const UNCOMMITTED_BYTES_MAX = 8 * MIB;
+
+interface Deferred extends Held {
+  readonly isReady: () => boolean;
+  ticks: number;
+}
+
+export class LeaderRequests implements AppendQuorum {
+  readonly leader: Leader;
+  readonly #context: Context<Continuation>;
+  readonly #parts: Parts;
+  readonly #handler: RequestHandler;
+  readonly #init: ReplicationInit;
+  readonly #shard: ShardReplicas;
+  /** Requests that arrived during recovery. */
+  readonly #held: HeldRequests;
+  #heldTicks = 0;
+  #deferred: Deferred[] = [];
+  #stalled = { at: -1, ticks: 0 };
+  #notedBytes = 0;
+
+  constructor(
+    context: Context<Continuation>,
+    leader: Leader,
+    parts: Parts,
+    handler: RequestHandler,
+    init: ReplicationInit,
+  ) {
+    this.leader = leader;
+    this.#context = context;
+    this.#parts = parts;
+    this.#handler = handler;
+    this.#init = init;
+    this.#shard = ShardReplicas.of(init);
+    this.#held = new HeldRequests(init.pendingAppends);
+  }
+
+  get isWaiting(): boolean {
+    return this.#held.length > 0 || this.#deferred.length > 0 || this.#parts.appends.hasWaiting;
+  }
+
+  // ---- appends
+
+  get acknowledgedTo(): number {
+    const { highWatermark } = this.#parts.log;
+    const count = this.#minInsync;
+    return count === 1
+      ? highWatermark
+      : Math.min(highWatermark, reachedBy(this.leader.placement.assigned, count, this.leader.storedBy));
+  }
+
+  get durableTo(): number {
+    return Math.min(this.acknowledgedTo, this.leader.durableOnQuorum);
+  }
+
+  /** A partition may always have one uncommitted batch, so that those without a quorum cannot starve the others. */
+  get isPaused(): boolean {
+    const bytes = uncommittedBytes(this.#parts.log);
+    const isShardFull = this.#shard.uncommittedBytes.total >= 2 * this.#init.journalFileBytes;
+    return this.leader.store.busy || bytes >= UNCOMMITTED_BYTES_MAX || (bytes > 0 && isShardFull);
+  }
+
+  /** As in Kafka, the setting is capped by the replication factor. */
+  get #minInsync(): number {
+    return Math.min(this.#parts.log.settings.minInsyncReplicas ?? 1, this.leader.placement.group.replicas.length);
+  }
+
+  readonly #isAvailable = (node: NodeId): boolean =>
+    this.#context.peers?.isReachable(node) === true && isIntact(this.leader.placement, node);
+
+  /** Says which nodes are missing if too few are available for `acks`. */
+  #shortage(acks: Acks): string | null {
+    const { placement } = this.leader;
+    const { assigned } = placement;
+    if (assigned.every(this.#isAvailable)) return null;
+    const missing = assigned.filter((node) => !this.#isAvailable(node));
+    const hasQuorum = reachedByQuorum(placement, (node) => (missing.includes(node) ? -1 : 0)) === 0;
+    if (hasQuorum && (acks !== 'all' || assigned.length - missing.length >= this.#minInsync)) return null;
+    const states = missing.map((node) => `node ${node} is ${isIntact(placement, node) ? 'unreachable' : 'rebuilding'}`);
+    const needed = hasQuorum ? `${this.#minInsync} replicas (minInsyncReplicas)` : 'a majority of its replicas';
+    return `the partition needs ${needed}: ${states.join(', ')}`;
+  }
+
+  #slowNodes(): string {
+    const nodes = [...this.leader.followers].filter(([, { isBehind }]) => isBehind).map(([node]) => node);
+    return `the partition is waiting for node ${nodes.join(', ') || this.#context.node}`;
+  }
+
+  // ---- requests
+
+  admit(message: PartitionRequest, from: Address): void {
+    if (this.leader.isServing && this.#held.length === 0) {
+      this.#serve(message, from);
+      return;
+    }
+    const isFull = this.#held.length >= HELD_MAX || (message.type === 'append' && this.#init.pendingAppends.isFull);
+    const reason = isFull ? 'too many requests are waiting for the new leader' : this.#shortage('leader');
+    if (reason === null) this.#held.add({ message, from });
+    else this.#giveUp({ message, from }, reason);
+  }
+
+  #serve(message: PartitionRequest, from: Address): void {
+    const { log, maintenance } = this.#parts;
+    const { leader } = this;
+    if (message.type === 'append' || message.type === 'mark') {
+      const shortage = this.#shortage(message.type === 'append' ? message.acks : 'all');
+      if (shortage === null) this.#handler.serve(message, from);
+      else this.#giveUp({ message, from }, shortage);
+    } else if (message.type === 'trim' && message.offset <= log.highWatermark) {
+      if (this.#defer({ message, from }, () => leader.logStartOnQuorum >= message.offset))
+        maintenance.advanceLogStart(message.offset);
+    } else if (this.#dependsOnLogEnd(message)) {
+      const round = ++leader.round;
+      const end = message.type === 'confirm' && message.barrier ? leader.barrier() : 0;
+      this.#defer({ message, from }, () => leader.confirmedRound >= round && log.highWatermark >= end);
+    } else if (message.type === 'describe') this.#describe(message.request, from);
+    else this.#handler.serve(message, from);
+  }
+
+  /** A deposed leader would answer these from a log that is too short (KIP-207). */
+  #dependsOnLogEnd(message: PartitionRequest): boolean {
+    if (message.type === 'read') return message.offset > this.#parts.log.logEndOffset;
+    if (message.type === 'find') return message.at !== 'begin';
+    return message.type === 'confirm' || message.type === 'trim';
+  }
+
+  #describe(request: number, from: Address): void {
+    const { placement, followers, storedBy } = this.leader;
+    const replicas = placement.assigned.map((node) => ({
+      node,
+      stored: storedBy(node),
+      inSync: placement.group.inSync.includes(node) && this.#isAvailable(node) && !followers.get(node)?.isLagging,
+    }));
+    this.#parts.reads.describe(request, from, replicas);
+  }
+
+  #defer(held: Held, isReady: () => boolean): boolean {
+    const reason =
+      this.#deferred.length >= HELD_MAX ? 'too many requests are waiting for a quorum' : this.#shortage('leader');
+    if (reason === null) this.#deferred.push({ ...held, isReady, ticks: 0 });
+    else this.#giveUp(held, reason);
+    return reason === null;
+  }
+
+  #giveUp({ message, from }: Held, reason: string): void {
+    const isWrite = message.type === 'append' || message.type === 'mark' || message.type === 'trim';
+    if (message.type === 'describe') this.#describe(message.request, from);
+    else if (message.type === 'unwatch') this.#handler.serve(message, from);
+    else this.#handler.refuse(message, from, fault(isWrite ? 'NOT_ENOUGH_REPLICAS' : 'OFFSET_NOT_AVAILABLE', reason));
+  }
+
+  /** Continues the requests that no longer have to wait. Returns true if the leader may have more to send. */
+  advance(): boolean {
+    if (!this.leader.isServing) return false;
+    const { log, appends } = this.#parts;
+    const hadHeld = this.#held.length > 0;
+    if (hadHeld) for (const { message, from } of this.#held.take()) this.#serve(message, from);
+    this.#noteUncommitted(uncommittedBytes(log));
+    const hasResumed = appends.resume();
+    if (this.#deferred.length === 0) return hadHeld || hasResumed;
+    let hasServed = false;
+    for (const request of this.#deferred.splice(0)) {
+      const { message, from } = request;
+      if (!request.isReady()) this.#deferred.push(request);
+      else if (message.type === 'trim' && message.offset > log.logStartOffset && message.offset <= log.highWatermark) {
+        this.#serve(message, from);
+        hasServed = true;
+      } else this.#handler.serve(message, from);
+    }
+    return hadHeld || hasResumed || hasServed;
+  }
+
+  #noteUncommitted(bytes: number): void {
+    if (bytes !== this.#notedBytes) this.#shard.uncommittedBytes.note(this, bytes);
+    this.#notedBytes = bytes;
+  }
+
+  /** Fails the requests that have lost their quorum or waited too long. */
+  tick(): void {
+    const shortage = this.#shortage('leader');
+    if (this.#held.length > 0 && (shortage !== null || ++this.#heldTicks > HELD_TICKS_MAX)) {
+      this.#heldTicks = 0;
+      for (const held of this.#held.take()) this.#giveUp(held, shortage ?? this.#slowNodes());
+    }
+    for (const request of this.#deferred.splice(0))
+      if (shortage === null && ++request.ticks <= HELD_TICKS_MAX) this.#deferred.push(request);
+      else this.#giveUp(request, shortage ?? this.#slowNodes());
+    const { appends } = this.#parts;
+    const at = this.acknowledgedTo;
+    this.#stalled = { at, ticks: appends.hasWaiting && at === this.#stalled.at ? this.#stalled.ticks + 1 : 0 };
+    const isStalled = this.#stalled.ticks > STALLED_TICKS_MAX;
+    const reason = this.#shortage('all') ?? (isStalled ? this.#slowNodes() : null);
+    if (reason === null) return;
+    const failure = fault('NOT_ENOUGH_REPLICAS_AFTER_APPEND', reason);
+    if (shortage !== null || isStalled) appends.refuseAll(failure);
+    else appends.refuseUnreplicated(failure);
+  }
+
+  /** Ends the epoch. Returns the requests that have not been served, which a later epoch may take over. */
+  end(reason: Fault | null): Held[] {
+    if (reason !== null) this.#parts.appends.refuseAll(reason);
+    this.#noteUncommitted(0);
+    return [...this.#deferred.splice(0), ...this.#held.take()];
+  }
+}

@@ -1,0 +1,86 @@
+/** A partition's connection to its other replicas. Requests go through the peer's replicator, responses go directly. */
+import type { Address, Context, Message } from '../../../runtime/actor.ts';
+import { onNode } from '../../../runtime/address.ts';
+import type { NodeId, PartitionId } from '../../../src/model/ids.ts';
+import type { ReplicaNetwork } from '../../../src/replication/protocol.ts';
+import type { Continuation } from '../../continuation.ts';
+import {
+  type PeerMessage,
+  QUEUED_BYTES_MAX,
+  type ReplicatorRequest,
+  replicaAddress,
+  replicatorAddress,
+  type ShardReplicas,
+} from './contract.ts';
+
+interface Route {
+  readonly replicator: Address<ReplicatorRequest>;
+  readonly replica: Address<PeerMessage>;
+  /** `awaitPeer` was sent and not yet answered. */
+  isWaiting: boolean;
+  /** The replicator has given this partition its turn, so one message may exceed the limit. */
+  hasTurn: boolean;
+}
+
+export class PartitionNetwork implements ReplicaNetwork {
+  readonly node: NodeId;
+  readonly #context: Context<Continuation>;
+  readonly #partition: PartitionId;
+  readonly #queuedBytes: Map<NodeId, number>;
+  readonly #routes = new Map<NodeId, Route>();
+
+  constructor(context: Context<Continuation>, partition: PartitionId, shard: ShardReplicas) {
+    this.node = context.node;
+    this.#context = context;
+    this.#partition = partition;
+    this.#queuedBytes = shard.queuedBytes;
+  }
+
+  readonly isReachable = (node: NodeId): boolean => this.#context.peers?.isReachable(node) ?? false;
+
+  maySend(node: NodeId): boolean {
+    const route = this.#route(node);
+    if (this.isReachable(node) && (route.hasTurn || (this.#queuedBytes.get(node) ?? 0) < QUEUED_BYTES_MAX)) return true;
+    this.awaitPeer(node);
+    return false;
+  }
+
+  awaitPeer(node: NodeId): void {
+    const route = this.#route(node);
+    route.isWaiting ||= this.#context.send(route.replicator, { type: 'awaitPeer' }) === 'sent';
+  }
+
+  writable(node: NodeId): void {
+    Object.assign(this.#route(node), { isWaiting: false, hasTurn: true });
+  }
+
+  send(node: NodeId, message: PeerMessage): void {
+    const { bytes, lease } = message as Message;
+    const route = this.#route(node);
+    route.hasTurn = false;
+    if (this.#context.send(route.replicator, message) === 'full') lease?.release();
+    else if (bytes !== undefined) this.#queuedBytes.set(node, (this.#queuedBytes.get(node) ?? 0) + bytes.length);
+  }
+
+  respond(node: NodeId, message: PeerMessage): void {
+    this.#context.reply(this.#route(node).replica, message);
+  }
+
+  /** Returns the peer if the terminated actor was its replicator. */
+  down({ name }: Address): NodeId | undefined {
+    const [node] = [...this.#routes].find(([, { replicator }]) => replicator.name === name) ?? [];
+    if (node !== undefined) this.#routes.delete(node);
+    return node;
+  }
+
+  #route(node: NodeId): Route {
+    const known = this.#routes.get(node);
+    if (known !== undefined) return known;
+    const replicator = replicatorAddress(this.node, this.#context.shard, node);
+    const replica = onNode(this.node, replicaAddress(node, this.#partition));
+    const route = { replicator, replica, isWaiting: false, hasTurn: false };
+    this.#context.watch(replicator);
+    this.#routes.set(node, route);
+    return route;
+  }
+}

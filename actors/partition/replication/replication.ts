@@ -1,0 +1,115 @@
+/** Adds replication to a partition actor: loads the replica's state, and holds its messages until the log is open. */
+import type { Actor, Address, Context, Down, Message } from '../../../runtime/actor.ts';
+import { CHECKPOINT_NUMBER_MAX } from '../../../src/log/format/checkpoint.ts';
+import { checkpointPath } from '../../../src/log/format/paths.ts';
+import type { PartitionLog } from '../../../src/log/partition/partition-log.ts';
+import type { TailBatch } from '../../../src/log/partition/replay.ts';
+import { Producers } from '../../../src/log/producers/producers.ts';
+import { assert } from '../../../src/model/assert.ts';
+import { CATALOG_PARTITION, id, type PartitionId } from '../../../src/model/ids.ts';
+import type { Continuation } from '../../continuation.ts';
+import { makePartition } from '../../partition.ts';
+import type { Parts, Replication, RequestHandler } from '../parts.ts';
+import { loadCheckpoint } from './checkpoint-loader.ts';
+import { type PeerMessage, type ReplicaNotice, type ReplicationInit, ShardReplicas } from './contract.ts';
+import { PartitionReplica } from './replica.ts';
+
+type Inbox = PeerMessage | ReplicaNotice;
+
+const TYPES: ReadonlySet<string> = new Set<Inbox['type']>([
+  'fence',
+  'fenced',
+  'fetch',
+  'replicate',
+  'replicated',
+  'mismatch',
+  'reset',
+  'repair',
+  'repairData',
+  'placementChanged',
+  'catchUp',
+  'peerWritable',
+  'peerLost',
+]);
+/** Only the newest messages are kept while the log opens. Their senders retry. */
+const EARLY_MAX = 16;
+
+/** The catalog's partition stays local: a cluster node only reads it to migrate a standalone folder. */
+export function makeReplicatedPartition(context: Context, key: string, init: unknown): Actor<never> {
+  const partition = id<PartitionId>(Number(key));
+  const replication =
+    partition === CATALOG_PARTITION ? null : new PartitionReplication(context, partition, init as ReplicationInit);
+  return makePartition(context, key, init, replication);
+}
+
+class PartitionReplication implements Replication {
+  readonly #context: Context<Continuation>;
+  readonly #partition: PartitionId;
+  readonly #init: ReplicationInit;
+  readonly #shard: ShardReplicas;
+  readonly #early: (readonly [Inbox, Address])[] = [];
+  #replica: PartitionReplica | null = null;
+  #hasLostData = false;
+
+  constructor(context: Context<Continuation>, partition: PartitionId, init: ReplicationInit) {
+    this.#context = context;
+    this.#partition = partition;
+    this.#init = init;
+    this.#shard = ShardReplicas.of(init);
+  }
+
+  load(log: PartitionLog, done: (batches: readonly TailBatch[]) => void): void {
+    loadCheckpoint(this.#context, log, (checkpoint) => {
+      if (typeof checkpoint !== 'string') {
+        log.checkpoint = checkpoint.number;
+        log.checkpointEnd = checkpoint.batches.at(-1)?.entry.next ?? id(0);
+        done(checkpoint.batches);
+        return;
+      }
+      this.#context.log.error(
+        { file: checkpointPath(log.partition), reason: checkpoint },
+        'the checkpoint is damaged; keeping only the indexed records',
+      );
+      // No journal entry has a number above the maximum, and the next one wraps around to a random value.
+      log.checkpoint = CHECKPOINT_NUMBER_MAX + 1 + this.#context.random.below(CHECKPOINT_NUMBER_MAX);
+      this.#hasLostData = true;
+      done([]);
+    });
+  }
+
+  loadInMemory(log: PartitionLog): Producers {
+    const origin = this.#shard.memoryOrigins.get(this.#partition);
+    this.#hasLostData = origin === 'lost';
+    if (origin === undefined || origin === 'lost') return new Producers();
+    log.logStartOffset = origin.start;
+    log.epochs = origin.epochs;
+    const producers = Producers.restore(origin.producers);
+    assert(producers.ok, "the leader's producer state must be valid");
+    return producers.value;
+  }
+
+  receive(message: Message, from: Address): boolean {
+    this.#replica?.refresh();
+    if (message.type === 'down') return this.#replica?.down((message as Down).address) ?? false;
+    if (!TYPES.has(message.type)) return false;
+    if (this.#replica !== null) this.#replica.receive(message as Inbox, from);
+    else if (this.#early.push([message as Inbox, from]) > EARLY_MAX) this.#early.shift();
+    return true;
+  }
+
+  start(parts: Parts, handler: RequestHandler): PartitionReplica {
+    const replica = new PartitionReplica(this.#context, parts, handler, this.#init, this.#hasLostData);
+    this.#replica = replica;
+    this.#shard.open.add(this.#partition);
+    for (const [message, from] of this.#early.splice(0)) replica.receive(message, from);
+    return replica;
+  }
+
+  stopped(isDeleted: boolean): void {
+    this.#shard.open.delete(this.#partition);
+    this.#replica?.stopped();
+    if (!isDeleted) return;
+    this.#shard.ledEpochs.delete(this.#partition);
+    this.#shard.memoryOrigins.delete(this.#partition);
+  }
+}

@@ -1,0 +1,236 @@
+/** The operations that replication performs on a partition's log: copying, reading, truncating and resetting it. */
+import type { Context } from '../../../runtime/actor.ts';
+import {
+  CHECKPOINT_NUMBER_MAX,
+  type CheckpointBatch,
+  encodeCheckpoint,
+  type LogOrigin,
+} from '../../../src/log/format/checkpoint.ts';
+import { checkpointPath } from '../../../src/log/format/paths.ts';
+import { type PartitionLog, TAIL_BLOCK_NEEDED } from '../../../src/log/partition/partition-log.ts';
+import { locate } from '../../../src/log/partition/reading.ts';
+import type { ProducersSnapshot } from '../../../src/log/producers/producers.ts';
+import { readBaseOffset } from '../../../src/model/batch.ts';
+import { epochMarkerBatch } from '../../../src/model/control.ts';
+import { epochsBefore } from '../../../src/model/epoch-history.ts';
+import type { Epoch, Offset } from '../../../src/model/ids.ts';
+import { KIB } from '../../../src/model/limits.ts';
+import type { Batches, Range, ReplicaStore, Reset } from '../../../src/replication/protocol.ts';
+import { batchesOfRange } from '../../../src/replication/range.ts';
+import { type Continuation, resume } from '../../continuation.ts';
+import { journalAddress } from '../../journal/contract.ts';
+import type { Parts } from '../parts.ts';
+import { readTailBlock } from '../read/reader.ts';
+
+/** Size of one replicated range, unless its first batch is larger. */
+const RANGE_BYTES_MAX = 256 * KIB;
+const MEMORY_RETRY_MS = 20;
+const DISK_RETRY_MS = 500;
+
+export class PartitionStore implements ReplicaStore {
+  readonly log: PartitionLog;
+  busy = false;
+  readonly #context: Context<Continuation>;
+  readonly #parts: Parts;
+  readonly #restart: (origin: LogOrigin) => void;
+  /** An append waits for memory or for the partial tail block. */
+  #isWaiting = false;
+
+  /** @param restart called when the log has been discarded, and the actor must start again. */
+  constructor(context: Context<Continuation>, parts: Parts, restart: (origin: LogOrigin) => void) {
+    this.log = parts.log;
+    this.#context = context;
+    this.#parts = parts;
+    this.#restart = restart;
+  }
+
+  get needsFsync(): boolean {
+    return this.log.settings.durability === 'fsync';
+  }
+
+  get storedLogStart(): number {
+    return this.log.inMemory ? this.log.logStartOffset : this.#parts.flushing.beginOnDisk;
+  }
+
+  append(range: Range): boolean {
+    return this.#appendAll(batchesOfRange(range, this.log.logEndOffset, this.log.tools.crc32c), range.batchEpoch);
+  }
+
+  appendEpochMarker(epoch: Epoch): boolean {
+    return this.#appendAll([epochMarkerBatch(this.log.tools.crc32c)], epoch);
+  }
+
+  #appendAll(batches: Iterable<Uint8Array>, epoch: Epoch): boolean {
+    const { appends, producers } = this.#parts;
+    if (this.#isWaiting || appends.failure !== null) return false;
+    const now = this.#context.now();
+    for (const batch of batches) {
+      const placed = this.log.appendInEpoch(batch, epoch, now);
+      if (placed === TAIL_BLOCK_NEEDED || !placed.ok) {
+        this.#wait(placed === TAIL_BLOCK_NEEDED);
+        break;
+      }
+      producers.append(placed.value.chunk.batchAt(placed.value.index));
+    }
+    appends.store();
+    this.#parts.maintenance.used();
+    return !this.#isWaiting;
+  }
+
+  #wait(needsTailBlock: boolean): void {
+    const context = this.#context;
+    const done = (): void => {
+      this.#isWaiting = false;
+    };
+    this.#isWaiting = true;
+    if (needsTailBlock) readTailBlock(context, this.log, this.#parts.reads.reader, done);
+    else {
+      context.send(journalAddress(context.node, context.shard), { type: 'hurry' });
+      context.after(MEMORY_RETRY_MS, resume(done));
+    }
+  }
+
+  commit(offset: number): void {
+    this.log.commit(offset);
+  }
+
+  trim(offset: number): void {
+    if (Math.min(offset, this.log.highWatermark) > this.log.logStartOffset)
+      this.#parts.maintenance.advanceLogStart(offset as Offset);
+  }
+
+  read(offset: Offset, limit: Offset, done: (batches: Batches | null) => void): void {
+    const located = locate(this.log, offset, RANGE_BYTES_MAX, limit);
+    if (!located.ok || located.value.kind === 'end') done(null);
+    else if (located.value.kind === 'chunk') {
+      const { chunk, from, to } = located.value;
+      const bytes = chunk.memory.bytes.subarray(
+        chunk.positionAt(from) - chunk.start,
+        chunk.endAt(to - 1) - chunk.start,
+      );
+      done({ base: chunk.baseAt(from), next: chunk.nextAt(to - 1), payload: { bytes, lease: chunk.memory.retain() } });
+    } else {
+      this.#parts.maintenance.used();
+      this.#parts.reads.reader.read(located.value.segment, offset, RANGE_BYTES_MAX, limit, (_fault, read) =>
+        done(
+          read && {
+            base: readBaseOffset(read.bytes),
+            next: read.next,
+            payload: { bytes: read.bytes, lease: read.lease },
+          },
+        ),
+      );
+    }
+  }
+
+  producersAt(offset: Offset): ProducersSnapshot {
+    return this.#parts.producers.snapshot(offset);
+  }
+
+  truncate(offset: Offset): boolean {
+    if (this.log.inMemory) this.#endAt(offset);
+    else this.checkpoint(offset);
+    return this.log.inMemory;
+  }
+
+  /**
+   * Works towards a checkpoint of the log below `end`, and truncates the rest. Committed batches go to their segments
+   * first, so the caller repeats the call for as long as it wants the checkpoint.
+   */
+  checkpoint(end: Offset): void {
+    const { log, flushing } = this.#parts;
+    flushing.want(log.highWatermark);
+    if (this.busy || !flushing.reached(log.highWatermark)) return;
+    const batches: CheckpointBatch[] = [];
+    for (const chunk of log.chunks)
+      for (let index = chunk.indexOf(log.indexedTo()); index < chunk.count && chunk.nextAt(index) <= end; index++)
+        batches.push([chunk.entryBytes(index), chunk.batchAt(index)]);
+    this.#supersedeJournal(batches, undefined, () => {
+      log.checkpointEnd = batches.length > 0 ? end : (0 as Offset);
+      log.needsCheckpoint = false;
+      this.#endAt(end);
+    });
+  }
+
+  /** Removes the checkpoint's batches once they are in segments, so that retention and compaction apply to them. */
+  shrinkCheckpoint(): void {
+    const { log, flushing } = this.#parts;
+    if (log.checkpointEnd === 0 || this.busy || log.highWatermark < log.checkpointEnd) return;
+    flushing.want(log.checkpointEnd);
+    if (!flushing.reached(log.checkpointEnd)) return;
+    this.#write(encodeCheckpoint({ number: log.checkpoint }, [], log.tools.crc32c), () => {
+      log.checkpointEnd = 0 as Offset;
+    });
+  }
+
+  #endAt(end: Offset): void {
+    const { log, producers, appends } = this.#parts;
+    if (end < log.logEndOffset) {
+      this.#context.count('replication_truncations', 1);
+      this.#context.log.info(
+        { partition: log.partition, from: end, to: log.logEndOffset - 1 },
+        'truncating uncommitted records',
+      );
+    }
+    log.checkpointed(end);
+    producers.truncate(end);
+    appends.checkpointed();
+  }
+
+  reset({ start, source, producers }: Reset): void {
+    const { partition, logEndOffset: end } = this.log;
+    this.#context.count('replication_resets', 1);
+    this.#context.log.info({ partition, end, start }, 'the replica cannot continue its log; copying it again');
+    const epochs = epochsBefore(source.epochs, start);
+    this.discard({ start, epochs, purgedTo: source.purgedTo, producers: producers as ProducersSnapshot });
+  }
+
+  /** Records the reset. The actor's next incarnation deletes the files, when no I/O on them is left. */
+  discard(origin: LogOrigin): void {
+    const restart = (): void => {
+      this.busy = true;
+      this.#restart(origin);
+    };
+    if (this.log.inMemory) restart();
+    else this.#supersedeJournal([], origin, restart);
+  }
+
+  #supersedeJournal(batches: readonly CheckpointBatch[], reset: LogOrigin | undefined, done: () => void): void {
+    const { log, claim } = this.#parts;
+    const number = (log.checkpoint % CHECKPOINT_NUMBER_MAX) + 1;
+    this.#write(encodeCheckpoint({ number, reset }, batches, log.tools.crc32c), () => {
+      this.#context.count('replication_checkpoints', 1);
+      log.checkpoint = number;
+      claim.wanted = 0;
+      claim.release(Number.MAX_SAFE_INTEGER);
+      done();
+    });
+  }
+
+  /**
+   * The producer snapshot goes first, because it replaces the journal's indexed batches. A failed write may still have
+   * taken effect, so the log stays unchanged until a retry succeeds.
+   */
+  #write(bytes: Uint8Array, done: () => void): void {
+    const context = this.#context;
+    const { partition } = this.log;
+    const finish = (error: string | undefined): void => {
+      if (error === undefined) {
+        this.busy = false;
+        done();
+        return;
+      }
+      context.log.error({ partition, error }, 'partition write failed (checkpoint)');
+      context.after(
+        DISK_RETRY_MS,
+        resume(() => this.#write(bytes, done)),
+      );
+    };
+    this.busy = true;
+    this.#parts.writer.snapshot((written) => {
+      if (written)
+        context.disk.replace(checkpointPath(partition), bytes, (error) => resume(() => finish(error?.message)));
+      else finish('the producer snapshot could not be written');
+    }, true);
+  }
+}
