@@ -192,6 +192,8 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner {
 
   inspect(): unknown {
     return {
+      protocol: this.#services.meter?.protocol,
+      openedAt: this.#openedAt,
       remote: this.#socket.remote,
       client: this.#session.client,
       ...(this.#login?.enabled ? { user: this.#login.user } : {}),
@@ -256,7 +258,11 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner {
 
   #dispatch(exchange: Exchange, { frame, ask, request, last }: SessionAction & { readonly type: 'ask' }): void {
     assert(last || request.call !== 'produce', 'a produce request must be the last user of its frame');
+    const { call } = request;
+    const startedAt = this.#context.monotonic();
+    this.#services.meter?.started(request);
     const reply = (reply: Reply | null, holds: readonly Lease[]): void => {
+      this.#services.meter?.completed(call, reply, this.#context.monotonic() - startedAt);
       if (reply?.call === 'refused') this.#context.count('requests_refused', 1);
       if (holds.length > 0) exchange.holds = exchange.holds.length === 0 ? holds : [...exchange.holds, ...holds];
       this.#performAll(this.#session.reply(frame, ask, reply));

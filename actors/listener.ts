@@ -3,6 +3,7 @@
  * `<shard>.<protocol>`, started with the node.
  * Lives on: every shard. View: the connections that this shard accepts on the port.
  */
+
 import type { Actor, Context, Down, Drain } from '../runtime/actor.ts';
 import type { Listening, ListenOptions, Socket } from '../runtime/ports.ts';
 import type { TopicDefaults } from '../src/catalog/decide.ts';
@@ -13,12 +14,14 @@ import type { GroupBounds } from '../src/model/group-settings.ts';
 import type { HostPort } from '../src/model/host-port.ts';
 import type { Epoch } from '../src/model/ids.ts';
 import type { ListenerName } from '../src/model/listeners.ts';
+import type { EmitMetric } from '../src/model/metrics.ts';
 import type { FieldsCodec } from '../src/protocols/native/frame.ts';
 import type { ProtocolSession } from '../src/protocols/session.ts';
 import { FrameBudget } from './connection/frame-budget.ts';
 import type { PushConnectionInit, PushProtocol } from './connection/push-connection.ts';
 import type { ConnectionInit } from './connection.ts';
 import { CONNECTION_BYTES } from './heap-budget.ts';
+import type { ShardTraffic } from './monitor/traffic.ts';
 import type { RequestServices } from './requests/requests.ts';
 
 /** Creates the protocol session for a new connection. */
@@ -54,6 +57,7 @@ export interface ListenerInit {
   /** Epoch of in-memory partitions; changes on every node start. */
   readonly memoryEpoch: Epoch;
   readonly requests: RequestServices;
+  readonly traffic?: ShardTraffic;
 }
 
 type Inbox =
@@ -90,7 +94,7 @@ class Listener implements Actor<Inbox> {
     assert(Object.hasOwn(init.protocols, protocol), `unknown protocol ${protocol}`);
     this.#context = context;
     this.#protocol = protocol as ListenerName;
-    this.#init = init;
+    this.#init = { ...init, requests: { ...init.requests, meter: init.traffic?.meter(protocol) } };
     this.#frameBudget = new FrameBudget(init.frameBudgetBytes, () => context.monotonic());
     const options = init.listeners[this.#protocol];
     assert(options !== undefined, `protocol ${protocol} is not enabled`);
@@ -137,6 +141,10 @@ class Listener implements Actor<Inbox> {
 
   stopped(): void {
     if (this.#listening !== null) this.#context.count('listeners', -1);
+  }
+
+  metrics(emit: EmitMetric): void {
+    emit('protocol_connections', [this.#protocol], this.#connections);
   }
 
   inspect(): unknown {

@@ -14,6 +14,7 @@ import type { StorageInit } from './journal/contract.ts';
 import { makeJournal } from './journal.ts';
 import { type ListenerInit, makeListener } from './listener.ts';
 import { type MetadataCacheInit, makeMetadataCache } from './metadata-cache.ts';
+import { makeMonitor } from './monitor.ts';
 import { makePartition, PARTITION_DRAIN_RESTARTS } from './partition.ts';
 import { pluginGateway } from './plugins/gateway.ts';
 import { makeShardStatus } from './shard-status.ts';
@@ -133,6 +134,7 @@ export function nodeTree(acceptingShards: (shards: number) => number, protocols:
       keys: everyShard,
       mailboxMax: 1_024,
     },
+    monitor: { make: makeMonitor, supervision: fromLog, place: onShardOfKey, begins: 'demand', mailboxMax: 1_024 },
     listener: {
       make: makeListener,
       supervision: vital,

@@ -15,6 +15,7 @@ import { unreachable } from '../src/model/assert.ts';
 import type { Crc32c } from '../src/model/crc.ts';
 import { type Fault, fault } from '../src/model/faults.ts';
 import { FIRST_USER_PARTITION, id, type PartitionId } from '../src/model/ids.ts';
+import type { EmitMetric } from '../src/model/metrics.ts';
 import type { Engine, TopicSettings } from '../src/model/topic.ts';
 import { type Continuation, resume } from './continuation.ts';
 import { type JournalResponse, journalAddress, type StorageInit } from './journal/contract.ts';
@@ -153,6 +154,15 @@ class PartitionActor implements Actor<Inbox> {
     this.#parts?.maintenance.ended();
     this.#parts?.reads.reader.ended();
     this.#parts?.flushing.ended();
+  }
+
+  metrics(emit: EmitMetric): void {
+    if (this.#identity === null || this.#parts === null) return;
+    const { appends, log } = this.#parts;
+    const labels = [this.#identity.topic];
+    emit('topic_enqueued_messages', labels, appends.enqueued.messages);
+    emit('topic_enqueued_bytes', labels, appends.enqueued.bytes);
+    emit('topic_stored_bytes', labels, log.sizeBytes);
   }
 
   inspect(): unknown {

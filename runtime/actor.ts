@@ -2,7 +2,9 @@
  * The actor API. An actor handles one message at a time, synchronously; disk, network and timer results arrive as later
  * messages. A handler that throws crashes its actor: the kernel frees its resources and applies its supervision policy.
  */
+
 import type { NodeId, ShardId } from '../src/model/ids.ts';
+import type { EmitMetric } from '../src/model/metrics.ts';
 import type {
   DiskEntry,
   DiskError,
@@ -72,6 +74,8 @@ export interface Actor<In extends Message = Message> {
   stopped?(): void;
   /** Returns a small, structured-cloneable snapshot for diagnostics. Called between messages. */
   inspect?(): unknown;
+  /** Reports the current values of labelled metrics. Called between messages. */
+  metrics?(emit: EmitMetric): void;
 }
 export type ActorFactory<In extends Message = Message> = (
   context: Context<In>,
@@ -146,7 +150,11 @@ export interface Context<In extends Message = Message> {
   gauge(counter: string, value: number): void;
   /** The live actors of this shard, for diagnostics. */
   listActors(): ActorSummary[];
+  visitActors(visit: ActorVisitor): void;
 }
+
+/** Sees only the diagnostic methods of another actor, which do not change its state. */
+export type ActorVisitor = (address: Address, actor: Pick<Actor, 'inspect' | 'metrics'>) => void;
 
 export interface ActorSummary {
   readonly name: string;

@@ -19,7 +19,9 @@ import { createLogger } from '../runtime/platform/logger.ts';
 import { NodeRandom } from '../runtime/platform/random.ts';
 import type { Logger } from '../runtime/ports.ts';
 import { System, type SystemOptions } from '../runtime/threads/system.ts';
+import type { AdminHost } from './admin/broker.ts';
 import type { Admin } from './admin/server.ts';
+import { adminHostOf } from './admin-host.ts';
 import type { RunningNode } from './cli/index.ts';
 import { resolveSettings, thisMachine } from './config.ts';
 import { resolvePorts } from './listen-ports.ts';
@@ -142,11 +144,13 @@ export async function runNode(settings: Settings, options: RunOptions = {}): Pro
       await system.stop(0);
       failed(error);
     });
-    const node = await runIn(folder, settings, system, security, plugins, failure).catch(async (error: unknown) => {
-      await system.stop(STOP_MS_MAX);
-      await folder.release();
-      throw error;
-    });
+    const node = await runIn(folder, settings, system, security, plugins, logger, failure).catch(
+      async (error: unknown) => {
+        await system.stop(STOP_MS_MAX);
+        await folder.release();
+        throw error;
+      },
+    );
     for (const { name, error } of node.listeners ?? [])
       if (error !== undefined) logger.warn({ listener: name, error }, 'running without a listener');
     warnIfUnreachable(settings, node, logger);
@@ -195,6 +199,7 @@ async function runIn(
   system: System,
   security: NodeSecurity,
   plugins: PluginService,
+  logger: Logger,
   failure: Promise<Error>,
 ): Promise<RunningNode> {
   if (!isClustered(settings) && existsSync(join(folder.path, CLUSTER_FILE)))
@@ -209,7 +214,7 @@ async function runIn(
     securityChannel: security.channel,
     pluginHooks: plugins.hooks,
   };
-  const admin = await serve(plan, system, security, failure);
+  const admin = await serve(plan, system, security, logger, failure);
   plugins.start();
   cluster?.folder.clearCrashOnce(() => hasJoined(system));
   const { promise: stopped, resolve: stoppedInOrder } = deferred<Error | null>();
@@ -243,10 +248,16 @@ async function runIn(
 }
 
 /** Starts the shards before the admin server, so that loading it does not compete with them for CPU. */
-async function serve(plan: ShardPlan, system: System, security: NodeSecurity, failure: Promise<Error>): Promise<Admin> {
+async function serve(
+  plan: ShardPlan,
+  system: System,
+  security: NodeSecurity,
+  logger: Logger,
+  failure: Promise<Error>,
+): Promise<Admin> {
   await system.start(plan);
   await security.start();
-  const admin = await serveAdmin(system, plan);
+  const admin = await serveAdmin(system, plan, adminHostOf(plan, system, security, logger));
   try {
     await untilReady(system, listenersOf(plan), failure);
     return admin;
@@ -302,7 +313,7 @@ function systemOf(
   };
 }
 
-async function serveAdmin(system: System, plan: ShardPlan): Promise<Admin> {
+async function serveAdmin(system: System, plan: ShardPlan, host: AdminHost): Promise<Admin> {
   const { settings } = plan;
   const view = {
     unready: () => {
@@ -317,7 +328,13 @@ async function serveAdmin(system: System, plan: ShardPlan): Promise<Admin> {
   };
   // Imported lazily, because node:http is slow to load.
   const { startAdmin } = await import('./admin/server.ts');
-  return startAdmin({ host: settings['admin.host'], port: settings['admin.port'], view });
+  const { AdminServices } = await import('./admin/services.ts');
+  return startAdmin({
+    host: settings['admin.host'],
+    port: settings['admin.port'],
+    view,
+    services: new AdminServices(host),
+  });
 }
 
 /** Expected number of listener actors: one per port on each shard that accepts connections. */

@@ -8,6 +8,7 @@ import { GROUP_BOUNDS, type GroupBounds, type GroupTime, type TimeBounds } from 
 import { FRAME_BYTES_MAX, GIB, KIB, MIB } from './model/limits.ts';
 import { TOPIC_DEFAULTS, TOPIC_SETTING_RULES, type TopicSettings } from './model/topic.ts';
 import { NO_UNITS, parseQuantity, showBytes, showQuantity, unitsHelp, unitsOf } from './model/units.ts';
+import { adminRules } from './settings/admin.ts';
 import { authRules } from './settings/auth.ts';
 import { clusterRules } from './settings/cluster.ts';
 import {
@@ -87,7 +88,12 @@ export const rules = {
   ),
   'kafka.outsideAdvertised': setting('Address advertised to clients of kafka.outsidePort.', address, ''),
   'admin.host': setting('Address that the admin HTTP server listens on.', text, '127.0.0.1'),
-  'admin.port': setting('Port of health checks and metrics; 0 picks a free one.', integer(0, 65_535), 7680),
+  'admin.port': setting(
+    'Port of the portal, the admin API, health checks and metrics; 0 picks a free one.',
+    integer(0, 65_535),
+    7680,
+  ),
+  ...adminRules,
   insecure: setting('Allow listening on non-loopback addresses without authentication.', boolean, false),
   ...authRules,
   ...clusterRules,

@@ -6,6 +6,7 @@
 import { crc32c as plainCrc32c } from '@node-rs/crc32';
 import { HeapBudget } from '../actors/heap-budget.ts';
 import { journalSize } from '../actors/journal.ts';
+import { ShardTraffic } from '../actors/monitor/traffic.ts';
 import { type NodeInit, nodeTree } from '../actors/node.ts';
 import { PendingAppendBudget } from '../actors/partition/held-requests.ts';
 import { CompactionLock } from '../actors/partition/maintenance/compaction-lock.ts';
@@ -123,6 +124,7 @@ export const compose: Compose = (init, { node, shard, shards, arenas, borrow }):
     batchBytesLimit: batchLimitOf(plan.arenaBytes),
     frameBudgetBytes: frameBudgetOf(plan.arenaBytes),
     fields: fieldsCodec,
+    traffic: new ShardTraffic(),
     requests: { crc32c, plugins, security, facts, metadata, heapBudget: new HeapBudget(plan.heapBudgetBytes) },
   };
   return { tree: nodeTree(() => accepting, Object.keys(listeners) as ListenerName[]), init: nodeInit };

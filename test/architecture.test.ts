@@ -48,7 +48,13 @@ const importRules: readonly ImportRule[] = [
     why: 'the CLI reaches the broker through the public client',
   },
   {
-    from: /^src\/(client|admin|compression)\//,
+    from: /^src\/admin\//,
+    ours: ['src/admin/', 'src/client/', 'src/model/', 'src/settings', COMMON],
+    others: ['node:', '*'],
+    why: 'the admin server reaches the broker through the client or injected functions',
+  },
+  {
+    from: /^src\/(client|compression)\//,
     ours: ['src/$1/', 'src/client/', 'src/compression/', 'src/model/', 'src/protocols/native/', COMMON, 'src/log/'],
     others: ['node:', '*'],
     why: 'these reach the broker through its protocol or injected functions',

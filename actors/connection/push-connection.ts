@@ -132,7 +132,12 @@ export class PushConnection implements Actor<Inbox>, Writer {
       mute: (ms) => this.mute(ms),
       end: (why) => this.end(why.message),
     });
-    this.#requests.start(request, undefined, done);
+    const startedAt = this.context.monotonic();
+    this.services.meter?.started(request);
+    this.#requests.start(request, undefined, (reply, holds) => {
+      this.services.meter?.completed(request.call, reply, this.context.monotonic() - startedAt);
+      done(reply, holds);
+    });
   }
 
   /** Stops parsing input for `ms`, from the next turn on. */
@@ -201,8 +206,16 @@ export class PushConnection implements Actor<Inbox>, Writer {
 
   inspect(): unknown {
     const { client } = this.#handler;
-    const { unsentBytes } = this;
-    return { remote: this.socket.remote, client, state: this.#state, unsentBytes, ...this.#handler.inspect?.() };
+    const { unsentBytes, openedAt } = this;
+    return {
+      protocol: this.services.meter?.protocol,
+      openedAt,
+      remote: this.socket.remote,
+      client,
+      state: this.#state,
+      unsentBytes,
+      ...this.#handler.inspect?.(),
+    };
   }
 
   #read(now: number): void {

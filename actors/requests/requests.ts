@@ -14,6 +14,7 @@ import type { CoordinatorResponse } from '../coordinator/contract.ts';
 import type { HeapBudget } from '../heap-budget.ts';
 import { metadataOf, type WithMetadata } from '../leaders.ts';
 import { type MetadataResponse, metadataCacheAddress } from '../metadata-cache/contract.ts';
+import type { ProtocolMeter } from '../monitor/traffic.ts';
 import { type PartitionResponse, REFUSALS_ONLY } from '../partition/contract.ts';
 import type { PluginResult } from '../plugins/contract.ts';
 import type { ShardPlugins } from '../plugins/shard-plugins.ts';
@@ -52,6 +53,8 @@ export interface RequestServices extends WithMetadata {
   readonly plugins?: ShardPlugins;
   readonly facts: NodeFacts;
   readonly heapBudget: HeapBudget;
+  /** Added by each listener for its protocol. */
+  readonly meter?: ProtocolMeter | undefined;
 }
 
 type MetadataChange = Extract<MetadataResponse, { readonly type: 'topicChanged' | 'topicGone' }>;

@@ -8,7 +8,7 @@
  */
 
 import { assert } from '../../src/model/assert.ts';
-import type { Actor, ActorSummary, Address, Down, Drain, Kind, Message } from '../actor.ts';
+import type { Actor, ActorSummary, ActorVisitor, Address, Down, Drain, Kind, Message } from '../actor.ts';
 import { asArenaLease } from '../memory/arena-lease.ts';
 import type { TimerHandle } from '../ports.ts';
 import { ActorContext } from './context.ts';
@@ -313,6 +313,10 @@ export class Cell implements KernelCell {
 
   holdsLeaseOn(arena: number): boolean {
     return this.#context?.resources.holdsLeaseOn(arena) ?? false;
+  }
+
+  visit(visit: ActorVisitor): void {
+    if (this.#actor !== null) visit(this.address, this.#actor);
   }
 
   summarize(): ActorSummary {

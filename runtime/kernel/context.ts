@@ -2,7 +2,18 @@
 
 import { assert } from '../../src/model/assert.ts';
 import type { NodeId, ShardId } from '../../src/model/ids.ts';
-import type { ActorDisk, ActorNetwork, ActorSummary, Address, Lease, Message, Peers, Sent, Timer } from '../actor.ts';
+import type {
+  ActorDisk,
+  ActorNetwork,
+  ActorSummary,
+  ActorVisitor,
+  Address,
+  Lease,
+  Message,
+  Peers,
+  Sent,
+  Timer,
+} from '../actor.ts';
 import type { Logger, Ports, Random } from '../ports.ts';
 import { type IoOwner, TrackedDisk, TrackedNetwork } from './actor-io.ts';
 import type { Host, KernelCell, KernelContext, Watch } from './host.ts';
@@ -135,6 +146,10 @@ export class ActorContext implements KernelContext, IoOwner {
 
   gauge(counter: string, value: number): void {
     this.#host.ports.counters.set(counter, value);
+  }
+
+  visitActors(visit: ActorVisitor): void {
+    this.#host.visitActors(visit);
   }
 
   listActors(): ActorSummary[] {

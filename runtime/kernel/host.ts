@@ -1,7 +1,7 @@
 /** The interfaces through which the shard, its router, its cells and their contexts call each other. */
 
 import type { NodeId, ShardId } from '../../src/model/ids.ts';
-import type { ActorSummary, Address, Context, Down, Kind, Message, Peers, Sent } from '../actor.ts';
+import type { ActorSummary, ActorVisitor, Address, Context, Down, Kind, Message, Peers, Sent } from '../actor.ts';
 import type { Arena } from '../memory/arena.ts';
 import type { Ports } from '../ports.ts';
 
@@ -50,6 +50,7 @@ export interface Host {
   readonly dead: boolean;
   nextIncarnation(): number;
   listActors(): ActorSummary[];
+  visitActors(visit: ActorVisitor): void;
   /** Adds the cell to the run queue. */
   ready(cell: KernelCell): void;
   /** Returns false once shutdown has reached this kind's phase. */

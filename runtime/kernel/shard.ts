@@ -8,7 +8,7 @@
 
 import { assert } from '../../src/model/assert.ts';
 import type { NodeId, ShardId } from '../../src/model/ids.ts';
-import type { ActorSummary, Address, Kind, Message, Tree } from '../actor.ts';
+import type { ActorSummary, ActorVisitor, Address, Kind, Message, Tree } from '../actor.ts';
 import { nameOf, type Placement, Placements } from '../address.ts';
 import type { Arena } from '../memory/arena.ts';
 import type { ArenaMap } from '../memory/arena-map.ts';
@@ -412,6 +412,10 @@ export class Shard implements Host {
   }
 
   // ---- inspection
+
+  visitActors(visit: ActorVisitor): void {
+    for (const cell of this.router.cells.values()) cell.visit(visit);
+  }
 
   listActors(): ActorSummary[] {
     return [...this.router.cells.values()].map((cell) => cell.summarize());

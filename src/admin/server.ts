@@ -1,8 +1,10 @@
-/** The admin HTTP server: read-only health checks and Prometheus metrics. Every request is limited in size and time. */
+/** The admin HTTP server: health checks, Prometheus metrics, and the socket of the API and the portal. Every request is limited in size and time. */
+
 import type { IncomingMessage, Server, ServerResponse } from 'node:http';
 import { createRequire } from 'node:module';
 import type { AddressInfo, Socket } from 'node:net';
 import type { Metric, Metrics } from './metrics.ts';
+import { type AdminServices, Lazy } from './services.ts';
 
 // An ES import would also load Node's fetch and WebSocket clients, which costs 20 ms and 3 MiB at startup.
 const { createServer }: typeof import('node:http') = createRequire(import.meta.url)('node:http');
@@ -21,6 +23,7 @@ export interface AdminOptions {
   /** 0 picks a free port. */
   readonly port: number;
   readonly view: NodeView;
+  readonly services?: AdminServices;
 }
 export interface Admin {
   readonly host: string;
@@ -43,6 +46,8 @@ const CONNECTIONS_MAX = 64;
 const PIPELINE_MAX = 8;
 /** Input is passed to the HTTP parser in slices of this size, so parsing stops soon after a connection is closed. */
 const PIECE_BYTES = 1024;
+/** API requests may wait for messages or for a failover. */
+const API_MS_MAX = 60_000;
 const CLOSE_MS_MAX = 1_000;
 
 interface HttpResponse {
@@ -52,7 +57,7 @@ interface HttpResponse {
 }
 interface Route {
   readonly help: string;
-  answer(view: NodeView, metrics: () => Promise<Metrics>): HttpResponse | Promise<HttpResponse>;
+  answer(view: NodeView, scrape: () => Promise<HttpResponse>): HttpResponse | Promise<HttpResponse>;
 }
 
 const json = (status: number, value: unknown): HttpResponse => ({
@@ -77,10 +82,7 @@ const routes: ReadonlyMap<string, Route> = new Map<string, Route>([
     '/metrics',
     {
       help: 'counters and gauges as Prometheus text',
-      answer: async (_view, loaded) => {
-        const metrics = await loaded();
-        return { status: 200, type: metrics.contentType, body: await metrics.text() };
-      },
+      answer: (_view, scrape) => scrape(),
     },
   ],
 ]);
@@ -96,15 +98,13 @@ const text = (status: number, message: string): HttpResponse => ({
  * Resolves once the server is listening.
  * @throws Error naming the host and port if they cannot be bound.
  */
-export async function startAdmin({ host, port, view }: AdminOptions): Promise<Admin> {
-  let loading: Promise<Metrics> | null = null;
-  const metrics = (): Promise<Metrics> => {
-    loading ??= loadMetrics(view).catch((error: unknown) => {
-      // The import can fail temporarily (out of file descriptors), so let the next request retry it.
-      loading = null;
-      throw error;
-    });
-    return loading;
+export async function startAdmin({ host, port, view, services }: AdminOptions): Promise<Admin> {
+  const metrics = new Lazy(() => loadMetrics(view));
+  const scrape = async (request: IncomingMessage): Promise<HttpResponse> => {
+    const registry = await metrics.get();
+    const [fixed, labelled = ''] = await Promise.all([registry.text(), services?.labelledMetrics(request)]);
+    if (labelled === null) return text(403, 'the credentials do not allow describing the cluster');
+    return { status: 200, type: registry.contentType, body: fixed + labelled };
   };
   const server = createServer({
     maxHeaderSize: HEADER_BYTES_MAX,
@@ -121,14 +121,19 @@ export async function startAdmin({ host, port, view }: AdminOptions): Promise<Ad
   const waiting = new WeakMap<Socket, number>();
   server.on('request', (request, response) => {
     if (!admit(request.socket, response, waiting)) return;
-    respond(request, response, view, metrics).catch((error: unknown) => {
-      // A throwing view is a bug in the node. Report it and keep serving.
-      send(request, response, json(500, { status: 'failed', reason: String(error) }));
-    });
+    const app = services?.serves(request) ? services : undefined;
+    if (app) request.socket.setTimeout(API_MS_MAX);
+    (app?.handle(request, response) ?? respond(request, response, view, () => scrape(request))).catch(
+      (error: unknown) => {
+        // A throwing view is a bug in the node. Report it and keep serving.
+        send(request, response, json(500, { status: 'failed', reason: String(error) }));
+      },
+    );
   });
   server.on('clientError', rejectMalformed);
   const address = await listening(server, host, port);
-  return { host: address.address, port: address.port, close: () => close(server) };
+  services?.start();
+  return { host: address.address, port: address.port, close: () => close(server).then(() => services?.close()) };
 }
 
 /** Loads prom-client on the first scrape, to keep it out of startup time. */
@@ -169,7 +174,7 @@ async function respond(
   request: IncomingMessage,
   response: ServerResponse,
   view: NodeView,
-  metrics: () => Promise<Metrics>,
+  scrape: () => Promise<HttpResponse>,
 ): Promise<void> {
   const { method = '', url = '' } = request;
   const route = routes.get(url.split('?', 1)[0] ?? '');
@@ -181,7 +186,7 @@ async function respond(
     return send(request, response, text(405, 'only GET and HEAD are allowed'));
   }
   if (hasBody) return send(request, response, text(413, 'requests must not have a body'));
-  send(request, response, await route.answer(view, metrics));
+  send(request, response, await route.answer(view, scrape));
 }
 
 function send(request: IncomingMessage, response: ServerResponse, { status, type, body }: HttpResponse): void {

@@ -3,6 +3,7 @@
  * consumers and readers. Closing it flushes and closes those first.
  */
 
+import type { ReplyOf, Request } from '../protocols/request.ts';
 import { Admin } from './admin.ts';
 import { Broadcast, type BroadcastOptions } from './consumer/broadcast.ts';
 import { isInCallback, outsideCallback } from './consumer/callback-scope.ts';
@@ -11,6 +12,7 @@ import { Reader, type ReaderOptions } from './consumer/reader.ts';
 import { aborted, CallboardError } from './errors.ts';
 import { checkServer, parseServer } from './network/address.ts';
 import type { BackoffOptions } from './network/backoff.ts';
+import type { CallOptions } from './network/call.ts';
 import { ReconnectingConnection } from './network/reconnecting-connection.ts';
 import { RouteMonitor } from './network/route-monitor.ts';
 import { Routes } from './network/routes.ts';
@@ -131,6 +133,11 @@ export class Client {
   consumer(options: ConsumerOptions): Consumer {
     this.#checkOpen();
     return this.#keep(new Consumer(this.#newConnection, this.#topics, options, this.#forget));
+  }
+
+  /** Sends one request of the native protocol. For tools; applications use the methods above. */
+  call<R extends Request>(request: R, options: CallOptions = {}): Promise<ReplyOf<R['call']>> {
+    return this.#connection.call(request, options);
   }
 
   /** Returns the API for managing topics, groups and offsets. */

@@ -2,6 +2,7 @@
  * A partition's append path: validates producer state, appends each batch to the log, sends it to the journal and
  * replies once it is committed.
  */
+
 import type { Address, Context, Timer } from '../../../runtime/actor.ts';
 import type { DiskError } from '../../../runtime/ports.ts';
 import { DIRECT_FLAG, ENTRY_BYTES, readEntryFlags } from '../../../src/log/format/entry.ts';
@@ -14,6 +15,7 @@ import { type Fault, fault } from '../../../src/model/faults.ts';
 import type { Offset } from '../../../src/model/ids.ts';
 import { type Continuation, resume } from '../../continuation.ts';
 import { type JournalRequest, type JournalResponse, journalAddress, type StorageInit } from '../../journal/contract.ts';
+import { Volume } from '../../monitor/traffic.ts';
 import type { TransactionsResponse } from '../../transactions/contract.ts';
 import { isSilent, type PartitionIdentity, type PartitionRequest, type PartitionResponse } from '../contract.ts';
 import { type Held, HeldRequests, type PendingAppendBudget } from '../held-requests.ts';
@@ -35,6 +37,7 @@ const RETRY_MS_MIN = 10;
 const RETRY_MS_MAX = 1_000;
 
 export class PartitionAppends {
+  readonly enqueued = new Volume();
   readonly #context: Context<Continuation>;
   readonly #log: PartitionLog;
   readonly #producers: Producers;
@@ -254,6 +257,7 @@ export class PartitionAppends {
     }
     this.#pending.placed();
     const { chunk, index, entry } = placed.value;
+    if (!isControl(message.bytes)) this.enqueued.add(entry.next - entry.base, message.bytes.length);
     this.#producers.append(chunk.batchAt(index));
     if (message.acks !== 'none') this.#waiters.placed(waiterOf(message, from, entry.base, entry.next));
     message.lease?.release();

@@ -1,0 +1,132 @@
+/**
+ * Reports a shard's labelled metrics and connected clients to the admin server of any node. Kind `monitor`, keyed by
+ * shard, started on demand. Lives on: every shard. View: the diagnostics of the shard's actors.
+ */
+import type { Actor, Address, Context, Timer } from '../runtime/actor.ts';
+import type { Fault } from '../src/model/faults.ts';
+import { type EmitMetric, type Sample, SampleSet } from '../src/model/metrics.ts';
+import type { Topic } from '../src/model/topic.ts';
+import {
+  type ClientQuery,
+  type ClientReport,
+  type MonitorQuery,
+  type MonitorResults,
+  SLOW_CLIENT_BYTES,
+} from '../src/protocols/monitoring.ts';
+import type { ReplyOf, Request } from '../src/protocols/request.ts';
+import type { ListenerInit } from './listener.ts';
+import { Requests, type RequestsMessage } from './requests/requests.ts';
+
+type Query = { readonly type: 'monitor'; readonly request: number; readonly query: MonitorQuery };
+type Inbox = RequestsMessage | Query | { readonly type: 'tick' };
+
+/** Bounds the size of a response. The admin server applies `metrics.seriesMax` to what it exports. */
+const SERIES_MAX = 10_000;
+const TICK_MS = 250;
+const CONNECTION = /^[^/]*connection\//;
+
+class Monitor implements Actor<Inbox> {
+  readonly #context: Context<Inbox>;
+  readonly #init: ListenerInit;
+  readonly #requests: Requests;
+  #timer: Timer | null = null;
+
+  constructor(context: Context<Inbox>, init: ListenerInit) {
+    this.#context = context;
+    this.#init = init;
+    this.#requests = new Requests(context, 0, init.requests, {
+      host: '',
+      openedAt: context.now(),
+      client: () => 'callboard-monitor',
+      unsentBytes: () => 0,
+      mute: () => {},
+      end: () => context.stop(),
+    });
+  }
+
+  receive(message: Inbox, from: Address): void {
+    if (message.type === 'monitor') this.#query(message, from);
+    else if (message.type === 'tick') {
+      this.#timer = null;
+      this.#requests.tick(this.#context.monotonic());
+    } else this.#requests.receive(message);
+  }
+
+  afterTurn(): void {
+    // Responses leave at once, so requests that wait for output space can always continue.
+    this.#requests.written();
+    if (!this.#requests.idle) this.#timer ??= this.#context.after(TICK_MS, { type: 'tick' });
+  }
+
+  stopped(): void {
+    this.#requests.end();
+  }
+
+  #query({ request, query }: Query, from: Address): void {
+    const respond = (result: unknown): void => this.#context.reply(from, { type: 'monitored', request, result });
+    const refuse = (fault: Fault): void => this.#context.reply(from, { type: 'refused', request, fault });
+    const call = <R extends Request>(call: R, resultOf: (reply: ReplyOf<R['call']>) => unknown): void =>
+      this.#requests.start(call, undefined, (reply) => {
+        if (reply?.call === 'refused') refuse(reply.fault);
+        else respond(resultOf(reply as ReplyOf<R['call']>));
+      });
+    switch (query.kind) {
+      case 'call':
+        call(query.request, (reply) => reply);
+        break;
+      case 'samples':
+        call({ call: 'topics' }, ({ topics }) => this.#samples(topics));
+        break;
+      case 'topicNames':
+        call({ call: 'topics' }, ({ topics }) => topics.map(({ name }) => name));
+        break;
+      case 'clients':
+        respond(this.#clients(query));
+        break;
+      case 'disconnect':
+        respond(this.#disconnect(query.actor));
+        break;
+    }
+  }
+
+  #samples(topics: readonly Topic[]): Sample[] {
+    const names = new Map<number, string>(topics.map(({ id, name }) => [id, name]));
+    const set = new SampleSet(SERIES_MAX);
+    const emit: EmitMetric = (name, given, value) => {
+      const labels = given.map((label) => (typeof label === 'number' ? names.get(label) : label));
+      if (labels.every((label) => label !== undefined)) set.add(name, labels, value);
+    };
+    this.#init.traffic?.metrics(emit, (topic) => names.has(topic));
+    this.#context.visitActors((_address, actor) => actor.metrics?.(emit));
+    return set.samples;
+  }
+
+  #clients({ search, slow, offset, limit }: ClientQuery): MonitorResults['clients'] {
+    const items: ClientReport[] = [];
+    const wanted = search.toLowerCase();
+    const matches = ({ protocol, remote, client, user, unsentBytes = 0 }: ClientReport): boolean =>
+      (!slow || unsentBytes > SLOW_CLIENT_BYTES) &&
+      [protocol, remote, client, user].join(' ').toLowerCase().includes(wanted);
+    let total = 0;
+    this.#context.visitActors(({ name }, actor) => {
+      if (!CONNECTION.test(name)) return;
+      const report = (): ClientReport => ({ ...(actor.inspect?.() as object), actor: name });
+      if ((slow || search !== '') && !matches(report())) return;
+      if (total++ >= offset && items.length < limit) items.push(report());
+    });
+    return { total, items };
+  }
+
+  #disconnect(name: string): boolean {
+    let found = false;
+    this.#context.visitActors((address) => {
+      if (address.name !== name || !CONNECTION.test(name)) return;
+      this.#context.reply(address, { type: 'drain' });
+      found = true;
+    });
+    return found;
+  }
+}
+
+export const makeMonitor = (context: Context<Inbox>, _key: string, init: unknown): Actor<Inbox> =>
+  new Monitor(context, init as ListenerInit);

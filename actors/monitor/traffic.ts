@@ -1,0 +1,128 @@
+/** Counts a shard's client traffic by protocol and topic. The work is per request and batch, never per record. */
+import { batchEnd, CONTROL_FLAG, readAttributes, readRecordCount } from '../../src/model/batch.ts';
+import type { Fault } from '../../src/model/faults.ts';
+import type { TopicId } from '../../src/model/ids.ts';
+import { type EmitMetric, LATENCY_BOUNDS_MS } from '../../src/model/metrics.ts';
+import type { FetchReply, ProduceReply, ProduceRequest, Reply, Request } from '../../src/protocols/request.ts';
+
+export class Volume {
+  messages = 0;
+  bytes = 0;
+
+  add(messages: number, bytes: number): void {
+    this.messages += messages;
+    this.bytes += bytes;
+  }
+}
+
+class Histogram {
+  readonly counts = new Float64Array(LATENCY_BOUNDS_MS.length + 1);
+  sumMs = 0;
+
+  record(ms: number): void {
+    let bucket = 0;
+    while (bucket < LATENCY_BOUNDS_MS.length && ms > (LATENCY_BOUNDS_MS[bucket] as number)) bucket++;
+    this.counts[bucket] = (this.counts[bucket] as number) + 1;
+    this.sumMs += ms;
+  }
+}
+
+/** Deleted topics are only removed when metrics are read, so the table needs a limit of its own. */
+const TOPICS_MAX = 100_000;
+
+export class ProtocolMeter {
+  readonly protocol: string;
+  readonly #received = new Volume();
+  readonly #sent = new Volume();
+  readonly #sentByTopic: Map<TopicId, Volume>;
+  readonly #errors = new Map<string, number>([['INTERNAL', 0]]);
+  readonly #latency = { produce: new Histogram(), fetch: new Histogram(), other: new Histogram() };
+
+  constructor(protocol: string, sentByTopic: Map<TopicId, Volume>) {
+    this.protocol = protocol;
+    this.#sentByTopic = sentByTopic;
+  }
+
+  received(messages: number, bytes: number): void {
+    this.#received.add(messages, bytes);
+  }
+
+  sent(messages: number, bytes: number, topic?: TopicId): void {
+    this.#sent.add(messages, bytes);
+    if (topic === undefined) return;
+    if (!this.#sentByTopic.has(topic) && this.#sentByTopic.size < TOPICS_MAX)
+      this.#sentByTopic.set(topic, new Volume());
+    this.#sentByTopic.get(topic)?.add(messages, bytes);
+  }
+
+  failed({ code }: Fault): void {
+    this.#errors.set(code, (this.#errors.get(code) ?? 0) + 1);
+  }
+
+  /** Call before a request is executed: afterwards the memory of its batches may be in other use. */
+  started(request: Request): void {
+    if (request.call === 'produce') this.#producing(request);
+  }
+
+  completed(call: Request['call'], reply: Reply | null, ms: number): void {
+    if (call === 'produce') this.#latency.produce.record(ms);
+    else if (call === 'fetch') this.#latency.fetch.record(ms);
+    else this.#latency.other.record(ms);
+    if (reply?.call === 'produce') this.#produced(reply);
+    else if (reply?.call === 'fetch') this.#fetched(reply);
+    else if (reply?.call === 'refused') this.failed(reply.fault);
+  }
+
+  #producing({ parts }: ProduceRequest): void {
+    for (const { batch } of parts)
+      if (batchEnd(batch, 0) > 0) this.received(Math.max(0, readRecordCount(batch)), batch.length);
+  }
+
+  #produced({ parts }: ProduceReply): void {
+    for (const part of parts) if ('fault' in part) this.failed(part.fault);
+  }
+
+  #fetched({ parts }: FetchReply): void {
+    for (const { topic, bytes, fault } of parts) {
+      if (fault !== undefined) this.failed(fault);
+      let messages = 0;
+      for (let at = 0, end = batchEnd(bytes, 0); end > 0; at = end, end = batchEnd(bytes, at))
+        if ((readAttributes(bytes, at) & CONTROL_FLAG) === 0) messages += readRecordCount(bytes, at);
+      if (messages > 0) this.sent(messages, bytes.length, topic);
+    }
+  }
+
+  metrics(emit: EmitMetric): void {
+    const { protocol } = this;
+    emit('protocol_enqueued_messages', [protocol], this.#received.messages);
+    emit('protocol_enqueued_bytes', [protocol], this.#received.bytes);
+    emit('protocol_dequeued_messages', [protocol], this.#sent.messages);
+    emit('protocol_dequeued_bytes', [protocol], this.#sent.bytes);
+    for (const [code, count] of this.#errors) emit('request_errors', [protocol, code], count);
+    for (const [request, { counts, sumMs }] of Object.entries(this.#latency)) {
+      for (const [bucket, count] of counts.entries())
+        emit('request_duration_seconds', [protocol, request, String(bucket)], count);
+      emit('request_duration_seconds', [protocol, request, 'sum'], sumMs / 1_000);
+    }
+  }
+}
+
+export class ShardTraffic {
+  readonly #meters = new Map<string, ProtocolMeter>();
+  readonly #sentByTopic = new Map<TopicId, Volume>();
+
+  meter(protocol: string): ProtocolMeter {
+    const meter = this.#meters.get(protocol) ?? new ProtocolMeter(protocol, this.#sentByTopic);
+    this.#meters.set(protocol, meter);
+    return meter;
+  }
+
+  metrics(emit: EmitMetric, exists: (topic: TopicId) => boolean): void {
+    for (const meter of this.#meters.values()) meter.metrics(emit);
+    for (const [topic, { messages, bytes }] of this.#sentByTopic) {
+      if (!exists(topic)) this.#sentByTopic.delete(topic);
+      emit('topic_dequeued_messages', [topic], messages);
+      emit('topic_dequeued_bytes', [topic], bytes);
+    }
+  }
+}

@@ -1,0 +1,38 @@
+/** Connects the admin server to the node's actors, security service and native listener. */
+import type { Logger } from '../runtime/ports.ts';
+import type { System } from '../runtime/threads/system.ts';
+import type { AdminHost } from './admin/broker.ts';
+import { id } from './model/ids.ts';
+import type { ListenerStatus } from './model/listeners.ts';
+import type { NodeSecurity } from './security/node-security.ts';
+import { isClustered } from './settings/cluster.ts';
+import type { ShardPlan } from './shard.ts';
+
+const LOOPBACK_OF: Readonly<Record<string, string>> = { '0.0.0.0': '127.0.0.1', '::': '::1' };
+
+export function adminHostOf(
+  { settings, version, listeners }: ShardPlan,
+  system: System,
+  security: NodeSecurity,
+  logger: Logger,
+): AdminHost {
+  const { host, port } = listeners.find(({ name }) => name === 'native') as ListenerStatus;
+  const server = { host: LOOPBACK_OF[host] ?? host, port };
+  return {
+    settings,
+    version,
+    security,
+    logger,
+    isController: () => system.ready && (!isClustered(settings) || system.counters.total('cluster_controller') > 0),
+    ask: (node, name, message, timeoutMs) => system.ask({ node: id(node), name, incarnation: 0 }, message, timeoutMs),
+    async connect(principal) {
+      const { connect } = await import('./client/client.ts');
+      return connect({
+        ...(await security.clientOptions(principal)),
+        server,
+        clientId: 'callboard-admin',
+        discover: false,
+      });
+    },
+  };
+}

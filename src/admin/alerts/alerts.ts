@@ -1,0 +1,81 @@
+/**
+ * Runs the alert rules on the controller. Rules, alerts and delivery positions are metadata documents, and an event is
+ * recorded by compare-and-set before it is sent. It therefore happens once per cluster, also across a failover.
+ */
+import type { Broker } from '../broker.ts';
+import type { Sampler } from '../monitoring/sampler.ts';
+import { AlertEvaluator, type AlertEvent, type AlertState } from './evaluator.ts';
+import { type Notifier, notifiersOf } from './notifiers.ts';
+import { type AlertRule, DEFAULT_RULES, MEASURES } from './rules.ts';
+
+const RULES = 'alert-rules';
+const ALERTS = 'alerts';
+const NO_ALERTS: AlertState = { firing: [], events: [] };
+
+export class Alerts {
+  readonly #broker: Broker;
+  readonly #sampler: Sampler;
+  #evaluator = new AlertEvaluator();
+
+  constructor(broker: Broker, sampler: Sampler) {
+    this.#broker = broker;
+    this.#sampler = sampler;
+  }
+
+  /** A stored rule replaces the default of the same name. */
+  async rules(): Promise<AlertRule[]> {
+    const stored = (await this.#broker.readDocuments(RULES)).map(({ json }): AlertRule => JSON.parse(json));
+    return [...new Map([...DEFAULT_RULES, ...stored].map((rule) => [rule.name, rule])).values()];
+  }
+
+  async setRule(name: string, rule: AlertRule | null): Promise<void> {
+    await this.#broker.writeDocuments(RULES, [{ key: name, json: rule && JSON.stringify(rule) }]);
+  }
+
+  async state(): Promise<AlertState> {
+    return (await this.#read('state', NO_ALERTS)).value;
+  }
+
+  async run(signal: AbortSignal): Promise<void> {
+    if (!this.#broker.host.isController()) {
+      this.#evaluator = new AlertEvaluator();
+      return;
+    }
+    const snapshot = await this.#sampler.snapshot(this.#broker.settings['alerts.intervalMs'] / 2);
+    const { value: before, version } = await this.#read('state', NO_ALERTS);
+    const after = this.#evaluator.evaluate(
+      before,
+      await this.rules(),
+      (measure) => MEASURES[measure].read(snapshot),
+      snapshot.at,
+    );
+    if (after !== before) await this.#write('state', after, version);
+    const deliveries = notifiersOf(this.#broker, signal).map((notifier) =>
+      this.#deliver(notifier, after.events, snapshot.cluster.cluster).catch((error: Error) => {
+        if (!signal.aborted)
+          this.#broker.host.logger.warn(
+            { target: notifier.name, error: error.message },
+            'failed to send an alert; will retry',
+          );
+      }),
+    );
+    await Promise.all(deliveries);
+  }
+
+  async #deliver({ name, send }: Notifier, events: readonly AlertEvent[], cluster: string): Promise<void> {
+    let { value: delivered, version } = await this.#read(name, 0);
+    for (const event of events.filter(({ id }) => id > delivered)) {
+      await send(JSON.stringify({ cluster, ...event }));
+      version = await this.#write(name, event.id, version);
+    }
+  }
+
+  async #read<T>(key: string, initial: T): Promise<{ value: T; version: number }> {
+    const document = (await this.#broker.readDocuments(ALERTS)).find((document) => document.key === key);
+    return document ? { value: JSON.parse(document.json), version: document.version } : { value: initial, version: 0 };
+  }
+
+  #write(key: string, value: unknown, ifVersion: number): Promise<number> {
+    return this.#broker.writeDocuments(ALERTS, [{ key, json: JSON.stringify(value), ifVersion }]);
+  }
+}

@@ -1,0 +1,100 @@
+/** Alert rules, and the values that they can watch. */
+import { diskUsed, replicationOf, sum, totalLag, totalsBy } from '../monitoring/collect.ts';
+import type { Snapshot } from '../monitoring/sampler.ts';
+
+/** A subject that is absent no longer exists, unless the list is incomplete. A null value is unknown. */
+export interface Measurement {
+  readonly values: ReadonlyMap<string, number | null>;
+  readonly complete: boolean;
+}
+
+/** Errors that are the broker's fault, not the client's. */
+const SERVER_ERRORS = [
+  'INTERNAL',
+  'STORAGE_FAILED',
+  'DATA_DAMAGED',
+  'DISK_FULL',
+  'OVERLOADED',
+  'TIMED_OUT',
+  'NOT_ENOUGH_REPLICAS',
+];
+
+const ofCluster = (value: number | null): Measurement => ({ values: new Map([['cluster', value]]), complete: true });
+
+const groupLag =
+  (unit: 'messages' | 'seconds') =>
+  ({ groups }: Snapshot): Measurement => ({
+    values: new Map(groups?.map(({ group, topics }) => [group, topics && totalLag(topics)[unit]])),
+    complete: groups !== null,
+  });
+
+export const MEASURES = {
+  lagMessages: { unit: 'messages of lag', read: groupLag('messages') },
+  lagSeconds: { unit: 'seconds of lag', read: groupLag('seconds') },
+  queuePending: {
+    unit: 'pending messages',
+    read: ({ samples, nodes }) => ({
+      values: totalsBy(samples, 'queue_pending_messages'),
+      complete: ![...nodes.values()].includes(null),
+    }),
+  },
+  diskUsedPercent: {
+    unit: 'percent of its disk in use',
+    read: ({ nodes }) => ({
+      values: new Map([...nodes].map(([node, reading]) => [`node-${node}`, reading && 100 * diskUsed(reading.status)])),
+      complete: true,
+    }),
+  },
+  errorsPerMinute: {
+    unit: 'server errors per minute',
+    read: ({ rates }) =>
+      ofCluster(rates && 60 * sum(SERVER_ERRORS.map((code) => totalsBy(rates, 'request_errors', 1).get(code) ?? 0))),
+  },
+  underReplicatedPartitions: {
+    unit: 'under-replicated partitions',
+    read: ({ cluster }) => ofCluster(replicationOf(cluster).underReplicated),
+  },
+  unavailablePartitions: {
+    unit: 'unavailable partitions',
+    read: ({ cluster }) => ofCluster(replicationOf(cluster).unavailable),
+  },
+  nodesDown: {
+    unit: 'nodes down',
+    read: ({ cluster }) => ofCluster(cluster.nodes.filter(({ alive }) => !alive).length),
+  },
+} satisfies Record<string, { unit: string; read(snapshot: Snapshot): Measurement }>;
+
+export type Measure = keyof typeof MEASURES;
+
+export interface AlertRule {
+  readonly name: string;
+  readonly measure: Measure;
+  /** A group, queue or node. A trailing `*` matches any ending. */
+  readonly subject: string;
+  readonly above: number;
+  /** How long the value must stay above the threshold to fire, and at or below it to clear. */
+  readonly forMs: number;
+  readonly severity: 'warning' | 'critical';
+  readonly enabled: boolean;
+}
+
+const rule = (
+  name: string,
+  measure: Measure,
+  above: number,
+  forMs: number,
+  severity: AlertRule['severity'],
+): AlertRule => ({ name, measure, subject: '*', above, forMs, severity, enabled: true });
+
+export const DEFAULT_RULES: readonly AlertRule[] = [
+  rule('consumer-lag', 'lagMessages', 100_000, 300_000, 'warning'),
+  rule('queue-backlog', 'queuePending', 100_000, 300_000, 'warning'),
+  rule('disk-space', 'diskUsedPercent', 90, 60_000, 'critical'),
+  rule('server-errors', 'errorsPerMinute', 10, 60_000, 'warning'),
+  rule('missing-replicas', 'underReplicatedPartitions', 0, 60_000, 'warning'),
+  rule('unavailable-partitions', 'unavailablePartitions', 0, 15_000, 'critical'),
+  rule('node-down', 'nodesDown', 0, 60_000, 'critical'),
+];
+
+export const covers = ({ subject: pattern }: AlertRule, subject: string): boolean =>
+  pattern.endsWith('*') ? subject.startsWith(pattern.slice(0, -1)) : subject === pattern;

@@ -1,0 +1,148 @@
+/** Declares the routes under /api/v1. One definition gives a route its rights check, validation, types and OpenAPI entry. */
+import { type Static, type TObject, type TProperties, Type } from '@sinclair/typebox';
+import { Ajv } from 'ajv';
+import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
+import { CLUSTER } from '../model/access.ts';
+import type { Broker } from './broker.ts';
+import type { Core } from './core.ts';
+import { schemaError } from './errors.ts';
+import type { Access, Operation } from './openapi.ts';
+import { ClientPool, Session } from './session.ts';
+
+type ParamNames<Path> = Path extends `${string}:${infer Name}/${infer Rest}`
+  ? Name | ParamNames<Rest>
+  : Path extends `${string}:${infer Name}`
+    ? Name
+    : never;
+
+interface RouteOptions<Query, Body> {
+  readonly summary: string;
+  /** Default: `admin`. */
+  readonly access?: Access;
+  readonly query?: Query;
+  readonly body?: Body;
+  /** The status of a success. By default 200, or 204 if the handler returns nothing. */
+  readonly status?: number;
+}
+
+type AddRoute = <Path extends string, Query extends TProperties, Body extends TProperties>(
+  path: Path,
+  options: RouteOptions<Query, Body>,
+  handler: (input: {
+    readonly params: Readonly<Record<ParamNames<Path>, string>>;
+    readonly query: Static<TObject<Query>>;
+    readonly body: Static<TObject<Body>>;
+    /** Absent on a public route. */
+    readonly session: Session;
+    readonly request: FastifyRequest;
+  }) => Promise<unknown>,
+) => void;
+
+const PUBLIC_BODY_BYTES_MAX = 32 * 1024;
+
+const options = { useDefaults: true, allowUnionTypes: true, validateSchema: false, meta: false };
+const validators = { query: new Ajv({ ...options, coerceTypes: true }), body: new Ajv(options) };
+
+/** An object that has no other fields. */
+export const exactly = <Fields extends TProperties>(fields: Fields): TObject<Fields> =>
+  Type.Object(fields, { additionalProperties: false });
+
+export const oneOf = <const Value extends string>(
+  values: readonly Value[],
+  options: { default?: NoInfer<Value>; description?: string } = {},
+) => Type.Unsafe<Value>({ type: 'string', enum: values, ...options });
+
+export const natural = (description: string) =>
+  Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER, description });
+
+export const PAGE = {
+  search: Type.String({ default: '', maxLength: 300, description: 'Keeps items that contain this text, in any case.' }),
+  offset: Type.Integer({ default: 0, minimum: 0, maximum: Number.MAX_SAFE_INTEGER, description: 'Items to skip.' }),
+  limit: Type.Integer({ default: 50, minimum: 1, maximum: 500 }),
+};
+
+export interface Page<Item> {
+  readonly items: readonly Item[];
+  readonly total: number;
+}
+
+/** Filters a list by `textOf` its items, which is by default all their values, and returns one page. */
+export function page<Item extends object | string>(
+  items: readonly Item[],
+  { search, offset, limit }: Static<TObject<typeof PAGE>>,
+  textOf = (item: Item): string => (typeof item === 'string' ? item : Object.values(item).join(' ')),
+): Page<Item> {
+  const matching =
+    search === '' ? items : items.filter((item) => textOf(item).toLowerCase().includes(search.toLowerCase()));
+  return { items: matching.slice(offset, offset + limit), total: matching.length };
+}
+
+export class Api {
+  readonly fastify: FastifyInstance;
+  readonly core: Core;
+  readonly broker: Broker;
+  readonly operations: Operation[] = [];
+  readonly get = this.#method('get');
+  readonly post = this.#method('post');
+  readonly put = this.#method('put');
+  readonly patch = this.#method('patch');
+  readonly delete = this.#method('delete');
+  readonly #pool: ClientPool;
+  readonly #sessions = new WeakMap<FastifyRequest, Session>();
+
+  constructor(fastify: FastifyInstance, core: Core) {
+    this.fastify = fastify;
+    this.core = core;
+    this.broker = core.broker;
+    this.#pool = new ClientPool(core.broker.host);
+    fastify.addHook('onClose', async () => this.#pool.close());
+  }
+
+  /** Authenticates and authorizes the caller. The session ends with the response. */
+  async sessionOf(
+    request: FastifyRequest,
+    { raw: response }: FastifyReply,
+    access: Exclude<Access, 'public'>,
+  ): Promise<Session> {
+    const session = new Session(this.#pool, await this.core.logins.identify(request.raw));
+    if (access !== 'delegated') session.require(access === 'admin' ? 'alter' : 'describe', CLUSTER);
+    if (response.destroyed) await session.end(false);
+    else response.once('close', () => session.end(response.writableEnded && response.statusCode < 400));
+    return session;
+  }
+
+  #method(method: Operation['method']): AddRoute {
+    return (path, { summary, access = 'admin', status, ...fields }, handler) => {
+      const query = exactly(fields.query ?? {});
+      const body = exactly(fields.body ?? {});
+      this.operations.push({ method, path, summary, access, query, body: fields.body && body });
+      this.fastify.route({
+        method: method.toUpperCase(),
+        url: `/api/v1${path}`,
+        ...(access === 'public' ? { bodyLimit: PUBLIC_BODY_BYTES_MAX } : {}),
+        // This hook runs before the body is read.
+        onRequest: async (request, reply) => {
+          if (access !== 'public') this.#sessions.set(request, await this.sessionOf(request, reply, access));
+        },
+        handler: async (request, reply) => {
+          const result = await handler({
+            params: request.params as never,
+            query: validated('query', query, request.query),
+            body: validated('body', body, request.body ?? {}),
+            session: this.#sessions.get(request) as Session,
+            request,
+          });
+          return reply.code(status ?? (result === undefined ? 204 : 200)).send(result);
+        },
+      });
+    };
+  }
+}
+
+/** Ajv caches compiled schemas, so each is compiled at its route's first request. */
+function validated<T>(part: keyof typeof validators, schema: TObject, value: unknown): T {
+  const validate = validators[part].compile(schema);
+  const error = validate(value) ? undefined : validate.errors?.[0];
+  if (error !== undefined) throw schemaError(part, error);
+  return value as T;
+}

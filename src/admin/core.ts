@@ -1,0 +1,34 @@
+/** The parts of the admin server that work without the HTTP framework. */
+import type { IncomingMessage } from 'node:http';
+import { CLUSTER } from '../model/access.ts';
+import { Alerts } from './alerts/alerts.ts';
+import { type AdminHost, Broker, nullIfRefused } from './broker.ts';
+import { Logins } from './logins.ts';
+import { labelledMetrics } from './monitoring/exposition.ts';
+import { Sampler } from './monitoring/sampler.ts';
+
+export type Core = ReturnType<typeof createCore>;
+
+export function createCore(host: AdminHost) {
+  const broker = new Broker(host);
+  const sampler = new Sampler(broker);
+  const logins = new Logins(host.security);
+  let scraping: Promise<string | null> | null = null;
+
+  /** The labels name topics and groups, so a secured node omits these metrics from an anonymous scrape. */
+  async function scrape(request: IncomingMessage): Promise<string | null> {
+    if (host.security.enabled) {
+      const principal = await logins.identify(request).catch(nullIfRefused);
+      if (principal === null || host.security.authorize(principal, 'describe', CLUSTER) !== null)
+        return request.headers.authorization === undefined ? '' : null;
+    }
+    scraping ??= labelledMetrics(broker)
+      .catch(nullIfRefused)
+      .finally(() => {
+        scraping = null;
+      });
+    return (await scraping) ?? '';
+  }
+
+  return { broker, sampler, logins, alerts: new Alerts(broker, sampler), scrape };
+}

@@ -1,0 +1,80 @@
+/** Identifies HTTP callers by password, token or client certificate, and keeps the portal's logins. */
+import type { IncomingMessage } from 'node:http';
+import type { TLSSocket } from 'node:tls';
+import { CallboardError } from '../client/errors.ts';
+import type { Credentials, Origin, Principal, ServiceSecurity } from '../model/access.ts';
+
+const TOKEN_PREFIX = 'login.';
+const LOGIN_MS = 12 * 3_600_000;
+/** The oldest login ends when there are more. */
+const LOGINS_MAX = 1_000;
+
+export class Logins {
+  readonly #security: ServiceSecurity;
+  readonly #principals = new Map<string, Principal>();
+
+  constructor(security: ServiceSecurity) {
+    this.#security = security;
+  }
+
+  /** @throws CallboardError if the caller is not authenticated. */
+  async identify(request: IncomingMessage): Promise<Principal> {
+    const credentials = credentialsOf(request);
+    if (!this.#security.enabled || credentials.type !== 'token' || !credentials.token.startsWith(TOKEN_PREFIX))
+      return this.#authenticate(credentials, request);
+    const known = this.#principals.get(credentials.token);
+    if (known === undefined) throw new CallboardError('AUTHENTICATION_REQUIRED', 'the login has ended');
+    // Rules and bans apply to the address of this request.
+    const principal = { ...known, address: originOf(request).address };
+    const revoked = this.#security.revoked(principal);
+    if (revoked !== null) throw CallboardError.from(revoked);
+    return principal;
+  }
+
+  /** Returns a bearer token for this node, so that a browser need not keep the password. */
+  async open(user: string, password: string, request: IncomingMessage): Promise<{ token: string; expiresAt: number }> {
+    const principal = await this.#authenticate({ type: 'password', user, password }, request);
+    const expiresAt = Math.min(Date.now() + LOGIN_MS, principal.expiresAt ?? Number.POSITIVE_INFINITY);
+    const token = TOKEN_PREFIX + Buffer.from(crypto.getRandomValues(new Uint8Array(32))).toString('base64url');
+    const [oldest = ''] = this.#principals.keys();
+    if (this.#principals.size >= LOGINS_MAX) this.#principals.delete(oldest);
+    this.#principals.set(token, { ...principal, expiresAt });
+    return { token, expiresAt };
+  }
+
+  close(request: IncomingMessage): void {
+    const credentials = credentialsOf(request);
+    if (credentials.type === 'token') this.#principals.delete(credentials.token);
+  }
+
+  async #authenticate(credentials: Credentials, request: IncomingMessage): Promise<Principal> {
+    const origin = originOf(request);
+    // A request without any credentials is not a failed login.
+    if (this.#security.enabled && credentials.type === 'none' && origin.certificate === undefined)
+      throw new CallboardError(
+        'AUTHENTICATION_REQUIRED',
+        'send an Authorization header with Basic or Bearer credentials',
+      );
+    const result = await this.#security.authenticate(credentials, origin);
+    if (!result.ok) throw CallboardError.from(result.fault);
+    return result.value;
+  }
+}
+
+function credentialsOf({ headers }: IncomingMessage): Credentials {
+  const [scheme = '', value = ''] = (headers.authorization ?? '').split(/ +/);
+  if (scheme.toLowerCase() === 'bearer') return { type: 'token', token: value };
+  if (scheme.toLowerCase() !== 'basic') return { type: 'none' };
+  const [user = '', ...password] = Buffer.from(value, 'base64').toString().split(':');
+  return { type: 'password', user, password: password.join(':') };
+}
+
+function originOf(request: IncomingMessage): Origin {
+  const socket = request.socket as TLSSocket;
+  const name = socket.authorized ? socket.getPeerCertificate().subject?.CN : undefined;
+  return {
+    address: socket.remoteAddress ?? '',
+    encrypted: socket.encrypted === true,
+    certificate: typeof name === 'string' ? name : undefined,
+  };
+}

@@ -1,0 +1,73 @@
+/** Firing alerts, their history and their rules. */
+import { Type } from '@sinclair/typebox';
+import { DEFAULT_RULES, MEASURES, type Measure } from '../alerts/rules.ts';
+import { type Api, oneOf, PAGE, page } from '../api.ts';
+import { invalid, notFound } from '../errors.ts';
+
+const RULES_MAX = 100;
+
+const RULE = {
+  measure: oneOf(Object.keys(MEASURES) as Measure[]),
+  subject: Type.String({
+    default: '*',
+    maxLength: 255,
+    pattern: '^([^*]+|[^*]*\\*)$',
+    description: 'A group, a queue or node-N. A trailing * matches any ending.',
+  }),
+  above: Type.Number({ minimum: 0 }),
+  forMs: Type.Integer({
+    default: 60_000,
+    minimum: 0,
+    maximum: 86_400_000,
+    description: 'How long a change must last before the alert fires or clears.',
+  }),
+  severity: oneOf(['warning', 'critical'], { default: 'warning' }),
+  enabled: Type.Boolean({ default: true }),
+};
+
+export function alertRoutes(api: Api): void {
+  const { alerts } = api.core;
+  const list = { access: 'describe', query: PAGE } as const;
+
+  api.get('/alerts', { summary: 'List the firing alerts', ...list }, async ({ query }) =>
+    page((await alerts.state()).firing, query),
+  );
+
+  api.get('/alerts/events', { summary: 'List recent alert events, newest first', ...list }, async ({ query }) =>
+    page((await alerts.state()).events.toReversed(), query),
+  );
+
+  api.get('/alerts/rules', { summary: 'List the alert rules', ...list }, async ({ query }) =>
+    page(
+      (await alerts.rules()).map((rule) => ({
+        ...rule,
+        builtIn: DEFAULT_RULES.some(({ name }) => name === rule.name),
+      })),
+      query,
+    ),
+  );
+
+  api.put(
+    '/alerts/rules/:name',
+    { summary: 'Create or replace an alert rule', body: RULE },
+    async ({ session, params: { name }, body }) => {
+      if (!/^\w[\w.-]{0,63}$/.test(name))
+        throw invalid('name', 'must have 1 to 64 letters, digits, dots, underscores or hyphens');
+      const others = (await alerts.rules()).filter((rule) => rule.name !== name);
+      if (others.length >= RULES_MAX) throw invalid('name', `is new, and the limit of ${RULES_MAX} rules is reached`);
+      await alerts.setRule(name, { name, ...body });
+      session.audit('setAlertRule', 'alertRule', name, body);
+      return { name, ...body };
+    },
+  );
+
+  api.delete(
+    '/alerts/rules/:name',
+    { summary: 'Delete a rule, or restore a built-in one' },
+    async ({ session, params: { name } }) => {
+      if (!(await alerts.rules()).some((rule) => rule.name === name)) throw notFound(`alert rule ${name}`);
+      await alerts.setRule(name, null);
+      session.audit('deleteAlertRule', 'alertRule', name);
+    },
+  );
+}

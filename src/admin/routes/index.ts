@@ -1,0 +1,23 @@
+/** Every group of routes, in the order of the OpenAPI document. */
+import type { Api } from '../api.ts';
+import { loginRoutes, rightsRoutes, userRoutes } from './access.ts';
+import { alertRoutes } from './alerts.ts';
+import { clientRoutes } from './clients.ts';
+import { clusterRoutes } from './cluster.ts';
+import { groupRoutes } from './groups.ts';
+import { messageRoutes } from './messages.ts';
+import { overviewRoutes } from './overview.ts';
+import { topicRoutes } from './topics.ts';
+
+export const ROUTES: readonly ((api: Api) => void)[] = [
+  overviewRoutes,
+  topicRoutes,
+  messageRoutes,
+  groupRoutes,
+  clientRoutes,
+  clusterRoutes,
+  alertRoutes,
+  loginRoutes,
+  userRoutes,
+  rightsRoutes,
+];

@@ -1,0 +1,73 @@
+/** The cluster's key figures, and this node's status and settings. */
+import { CLUSTER } from '../../model/access.ts';
+import { type Rule, rules, type Settings, settingDescriptions, showValue } from '../../settings.ts';
+import { type Api, PAGE, page } from '../api.ts';
+import type { Core } from '../core.ts';
+import { replicationOf, total, totalsBy } from '../monitoring/collect.ts';
+import type { TimeSeries } from '../monitoring/history.ts';
+import { totalsOf } from '../monitoring/sampler.ts';
+import type { Session } from '../session.ts';
+
+export type Overview = Awaited<ReturnType<typeof overview>>;
+export type SettingReport = ReturnType<typeof describeSettings>[number];
+
+async function overview({ sampler }: Core, session: Session) {
+  const snapshot = await sampler.snapshot();
+  const { cluster, nodes, groups, samples, rates } = snapshot;
+  const status = nodes.get(cluster.node)?.status;
+  const current = totalsOf(snapshot);
+  const history = Object.fromEntries(Object.keys(current).map((key) => [key, sampler.history.get(key)]));
+  const connections = totalsBy(samples, 'protocol_connections');
+  return {
+    cluster: cluster.cluster,
+    topics: status?.topics ?? null,
+    partitions: status?.partitions ?? null,
+    groups: groups?.length ?? null,
+    replication: replicationOf(cluster),
+    current,
+    history: history as Record<keyof typeof current, TimeSeries>,
+    nodes: [...nodes].map(([node, reading]) => ({
+      node,
+      startedAt: reading?.status.startedAt ?? null,
+      storage: reading?.status.storage ?? null,
+      connections: reading && total(reading.samples, 'protocol_connections'),
+    })),
+    listeners: (status?.listeners ?? []).map((listener) => ({
+      ...listener,
+      connections: connections.get(listener.name) ?? 0,
+    })),
+    busiestTopics: [...totalsBy(rates ?? [], 'topic_enqueued_messages')]
+      .filter(([name, rate]) => rate > 0 && session.may('describe', { type: 'topic', name }))
+      .sort(([, a], [, b]) => b - a)
+      .slice(0, 5)
+      .map(([name, messagesPerSecond]) => ({ name, messagesPerSecond })),
+  };
+}
+
+const describeSettings = (settings: Settings) =>
+  settingDescriptions.map(({ key, description, defaultText, flag, environment }) => {
+    const rule: Rule<unknown> = rules[key];
+    const value = rule.secret && settings[key] !== '' ? '(hidden)' : showValue(key, settings[key]);
+    return { key, value, default: defaultText, description, flag, environment };
+  });
+
+export function overviewRoutes(api: Api): void {
+  api.get(
+    '/overview',
+    { summary: 'Get current and recent figures of the cluster; rates are per second', access: 'describe' },
+    ({ session }) => overview(api.core, session),
+  );
+
+  api.get('/node', { summary: 'Get the status of this node', access: 'delegated' }, async ({ session }) =>
+    (await session.admin()).node(),
+  );
+
+  api.get(
+    '/settings',
+    { summary: 'List the settings of this node, without secrets', access: 'delegated', query: PAGE },
+    async ({ session, query }) => {
+      session.require('describeConfigs', CLUSTER);
+      return page(describeSettings(api.broker.settings), query);
+    },
+  );
+}

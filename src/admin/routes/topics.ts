@@ -1,0 +1,121 @@
+/** Lists, creates, changes and deletes topics. */
+import { Type } from '@sinclair/typebox';
+import { checkName, checkTopicSettings, TOPIC_SETTING_RULES, type TopicSettings } from '../../model/topic.ts';
+import type { DescribeTopicReply } from '../../protocols/request.ts';
+import { type Api, PAGE, page } from '../api.ts';
+import { mapConcurrently, nullIfRefused } from '../broker.ts';
+import { invalid } from '../errors.ts';
+import { sum, totalsBy } from '../monitoring/collect.ts';
+
+const CHANGE = {
+  partitions: Type.Optional(Type.Integer({ minimum: 1, maximum: 10_000 })),
+  settings: Type.Record(Type.String(), Type.Unknown(), { default: {}, description: 'See GET /topic-settings.' }),
+};
+
+export type TopicSummary = ReturnType<typeof summarize>;
+
+/** Totals are null while a partition is unavailable. `messages` counts offsets, including those of compacted records. */
+function summarize({ topic, partitions }: DescribeTopicReply) {
+  const reports = partitions.flatMap((partition) => ('fault' in partition ? [] : [partition]));
+  const isComplete = reports.length === partitions.length;
+  return {
+    name: topic.name,
+    createdAt: topic.createdAt,
+    partitions: partitions.length,
+    messages: isComplete ? sum(reports.map(({ begin, end }) => end - begin)) : null,
+    bytes: isComplete ? sum(reports.map(({ bytes }) => bytes)) : null,
+    settings: topic.settings,
+    overridden: topic.own ?? [],
+  };
+}
+
+function settingsOf(given: Readonly<Record<string, unknown>>): Partial<TopicSettings> {
+  for (const [name, value] of Object.entries(given)) {
+    const checked = checkTopicSettings({ [name]: value });
+    if (!checked.ok) throw invalid(`settings.${name}`, `is invalid: ${checked.fault.message}`);
+  }
+  return given;
+}
+
+export function topicRoutes(api: Api): void {
+  const access = 'delegated';
+
+  api.get('/topics', { summary: 'List topics by name', access, query: PAGE }, async ({ session, query }) => {
+    const [names, { rates }] = await Promise.all([
+      api.broker.monitor({ kind: 'topicNames' }),
+      api.core.sampler.snapshot(),
+    ]);
+    const { items, total } = page(
+      names.filter((name) => session.may('describe', { type: 'topic', name })).sort(),
+      query,
+    );
+    const enqueued = totalsBy(rates ?? [], 'topic_enqueued_messages');
+    const describe = async (name: string) => ({
+      name,
+      ...(await session.call({ call: 'describeTopic', name }).then(summarize, nullIfRefused)),
+      messagesPerSecond: enqueued.get(name) ?? 0,
+    });
+    return { items: await mapConcurrently(items, describe), total };
+  });
+
+  api.post(
+    '/topics',
+    { summary: 'Create a topic', access, status: 201, body: { name: Type.String(), ...CHANGE } },
+    async ({ session, body }) => {
+      if (!checkName('topic', body.name).ok)
+        throw invalid('name', 'must have 1 to 249 letters, digits, dots, underscores or hyphens');
+      const { topic } = await session.call({ call: 'createTopic', ...body, settings: settingsOf(body.settings) });
+      return { name: topic.name, partitions: topic.partitions.length, settings: topic.settings };
+    },
+  );
+
+  api.get('/topics/:name', { summary: 'Describe a topic', access }, async ({ session, params: { name } }) =>
+    summarize(await session.call({ call: 'describeTopic', name })),
+  );
+
+  api.patch(
+    '/topics/:name',
+    { summary: 'Change settings or add partitions', access, body: CHANGE },
+    async ({ session, params: { name }, body }) => {
+      const topic = await (await session.admin()).alterTopic(name, { ...body, settings: settingsOf(body.settings) });
+      return { name, partitions: topic.partitions.length, settings: topic.settings };
+    },
+  );
+
+  api.delete('/topics/:name', { summary: 'Delete a topic and its messages', access }, async ({ session, params }) =>
+    (await session.admin()).deleteTopic(params.name),
+  );
+
+  api.get(
+    '/topics/:name/partitions',
+    { summary: "List a topic's partitions", access, query: PAGE },
+    async ({ session, params: { name }, query }) => {
+      const { partitions, placement } = await session.call({ call: 'describeTopic', name });
+      return page(
+        partitions.map((report) => ({ ...placement?.[report.partition], ...report })),
+        query,
+        ({ partition }) => String(partition),
+      );
+    },
+  );
+
+  api.get(
+    '/topics/:name/groups',
+    { summary: 'List the groups that consume a topic', access, query: PAGE },
+    async ({ session, params: { name }, query }) => {
+      await session.topic(name);
+      const { groups } = await api.core.sampler.snapshot();
+      const consumers = (groups ?? []).flatMap(({ topics, ...group }) => {
+        const lag = topics?.find(({ topic }) => topic === name);
+        return lag && session.may('describe', { type: 'group', name: group.group })
+          ? [{ ...group, topics: [name], lag }]
+          : [];
+      });
+      return page(consumers, query, ({ group }) => group);
+    },
+  );
+
+  api.get('/topic-settings', { summary: 'Describe the values that each topic setting accepts', access }, async () =>
+    Object.fromEntries(Object.entries(TOPIC_SETTING_RULES).map(([name, { allowed }]) => [name, allowed])),
+  );
+}

@@ -1,0 +1,79 @@
+/** Loads the API, the labelled metrics and the alerts on first use, which keeps them out of start-up time and idle memory. */
+import type { IncomingMessage, ServerResponse } from 'node:http';
+import type { AdminHost } from './broker.ts';
+
+/** Caches a successful load. An import can fail temporarily, for lack of file descriptors. */
+export class Lazy<T> {
+  readonly #load: () => Promise<T>;
+  #loading: Promise<T> | null = null;
+
+  constructor(load: () => Promise<T>) {
+    this.#load = load;
+  }
+
+  get(): Promise<T> {
+    this.#loading ??= this.#load().catch((error: unknown) => {
+      this.#loading = null;
+      throw error;
+    });
+    return this.#loading;
+  }
+
+  /** Resolves with null instead of starting a load. */
+  async peek(): Promise<T | null> {
+    return this.#loading?.catch(() => null) ?? null;
+  }
+}
+
+const APP_PATHS = /^\/(api|assets|registry)(\/|\?|$)|^\/(\?|$)/;
+
+export class AdminServices {
+  readonly #host: AdminHost;
+  readonly #stopping = new AbortController();
+  #timer: NodeJS.Timeout | undefined;
+  readonly #core = new Lazy(async () => (await import('./core.ts')).createCore(this.#host));
+  readonly #app = new Lazy(async () => (await import('./app.ts')).createApp(await this.#core.get()));
+
+  constructor(host: AdminHost) {
+    this.#host = host;
+  }
+
+  start(): void {
+    const { settings } = this.#host;
+    if (settings['alerts.enabled'])
+      this.#timer = setTimeout(() => this.#runAlerts(), settings['alerts.intervalMs']).unref();
+  }
+
+  serves({ url = '' }: IncomingMessage): boolean {
+    return this.#host.settings['admin.api'] && APP_PATHS.test(url);
+  }
+
+  async handle(request: IncomingMessage, response: ServerResponse): Promise<void> {
+    (await this.#app.get()).routing(request, response);
+  }
+
+  /** Returns null if the request has credentials that do not allow reading them. */
+  labelledMetrics(request: IncomingMessage): Promise<string | null> {
+    return this.#core.get().then(
+      (core) => core.scrape(request),
+      () => '',
+    );
+  }
+
+  async close(): Promise<void> {
+    this.#stopping.abort();
+    clearTimeout(this.#timer);
+    await (await this.#app.peek())?.close();
+  }
+
+  async #runAlerts(): Promise<void> {
+    const { signal } = this.#stopping;
+    try {
+      const core = await (this.#host.isController() ? this.#core.get() : this.#core.peek());
+      await core?.alerts.run(signal);
+    } catch (error) {
+      if (!signal.aborted) this.#host.logger.warn({ error: String(error) }, 'failed to evaluate the alert rules');
+    }
+    if (!signal.aborted) this.#timer?.refresh();
+  }
+}

@@ -1,0 +1,84 @@
+/** The labelled metrics. Actors report them on request, so a series lasts as long as the state that it describes. */
+
+export interface MetricDefinition {
+  readonly kind: 'counter' | 'gauge' | 'histogram';
+  readonly labels: readonly string[];
+  readonly help: string;
+}
+
+const counter = (labels: string[], help: string): MetricDefinition => ({ kind: 'counter', labels, help });
+const gauge = (labels: string[], help: string): MetricDefinition => ({ kind: 'gauge', labels, help });
+
+/** Exported with the prefix `callboard_` and the label `node`. Counters also get the suffix `_total`. */
+export const METRICS = {
+  topic_enqueued_messages: counter(['topic'], 'Messages appended by partition leaders.'),
+  topic_enqueued_bytes: counter(['topic'], 'Bytes appended by partition leaders.'),
+  topic_dequeued_messages: counter(['topic'], 'Messages sent to consumers. A fetch counts whole batches.'),
+  topic_dequeued_bytes: counter(['topic'], 'Bytes sent to consumers.'),
+  topic_stored_bytes: gauge(['topic'], 'Size of the open partition replicas.'),
+  protocol_connections: gauge(['protocol'], 'Open connections.'),
+  protocol_enqueued_messages: counter(['protocol'], 'Messages received from clients, including rejected ones.'),
+  protocol_enqueued_bytes: counter(['protocol'], 'Message bytes received from clients.'),
+  protocol_dequeued_messages: counter(['protocol'], 'Messages sent to clients.'),
+  protocol_dequeued_bytes: counter(['protocol'], 'Message bytes sent to clients.'),
+  request_errors: counter(['protocol', 'code'], 'Requests, batches and messages that failed.'),
+  request_duration_seconds: {
+    kind: 'histogram',
+    labels: ['protocol', 'request'],
+    help: 'Time from decoding a request to its response, including the wait of a long poll.',
+  },
+  queue_pending_messages: gauge(['queue'], 'Messages waiting for a delivery or a retry.'),
+  queue_leased_messages: gauge(['queue'], 'Messages delivered and not settled yet.'),
+  queue_dequeued_messages: counter(['queue'], 'Deliveries, including redeliveries.'),
+  queue_acked_messages: counter(['queue'], 'Messages acknowledged.'),
+  queue_retried_messages: counter(['queue'], 'Messages returned for another delivery.'),
+  queue_dead_lettered_messages: counter(['queue'], 'Messages moved to a dead-letter topic.'),
+  disk_used_ratio: gauge([], 'Used fraction of the data disk.'),
+  // The controller alone reports the following, for the whole cluster.
+  group_members: gauge(['group'], 'Members of the consumer group.'),
+  group_lag_messages: gauge(['group', 'topic'], 'Messages after the committed offsets.'),
+  group_lag_seconds: gauge(['group', 'topic'], 'Age of the oldest message after the committed offsets.'),
+  partitions_under_replicated: gauge([], 'Partitions with a replica that is missing or out of sync.'),
+  partitions_unavailable: gauge([], 'Partitions without a leader or a quorum.'),
+  partitions_moving: gauge([], 'Partitions that are moving to other nodes.'),
+} as const satisfies Record<string, MetricDefinition>;
+
+export type MetricName = keyof typeof METRICS;
+
+/** Upper bounds of the latency buckets. One more bucket takes everything above. */
+export const LATENCY_BOUNDS_MS = [0.25, 0.5, 1, 2.5, 5, 10, 25, 50, 100, 250, 500, 1_000, 2_500, 10_000];
+
+/** A topic id as a label value is replaced by the topic's name. Values of the same series are added up. */
+export type EmitMetric = (name: MetricName, labels: readonly (string | number)[], value: number) => void;
+
+/** A histogram's samples have one more label value: the bucket's index, or `sum`. */
+export type Sample = [name: MetricName, labels: readonly string[], value: number];
+
+/** The label value of the series that combines those beyond the limit. */
+export const OTHER = '(other)';
+
+/** Adds up samples of the same series, and limits the series of each metric. */
+export class SampleSet {
+  readonly #metrics = new Map<MetricName, Map<string, Sample>>();
+  readonly #seriesMax: number;
+
+  constructor(seriesMax: number) {
+    this.#seriesMax = seriesMax;
+  }
+
+  add(name: MetricName, given: readonly string[], value: number): void {
+    const series = this.#metrics.get(name) ?? new Map<string, Sample>();
+    this.#metrics.set(name, series);
+    const fits = series.size < this.#seriesMax || METRICS[name].kind === 'histogram' || series.has(given.join('\0'));
+    const labels = fits ? given : given.map(() => OTHER);
+    const key = labels.join('\0');
+    const known = series.get(key);
+    if (known === undefined) series.set(key, [name, labels, value]);
+    else known[2] = name === 'group_lag_seconds' ? Math.max(known[2], value) : known[2] + value;
+  }
+
+  /** The samples of each metric are adjacent. */
+  get samples(): Sample[] {
+    return [...this.#metrics.values()].flatMap((series) => [...series.values()]);
+  }
+}

@@ -1,0 +1,43 @@
+/** The messages between the admin server and the `monitor` actor of a shard. */
+import type { Sample } from '../model/metrics.ts';
+import type { Reply, Request } from './request.ts';
+
+/** A client with more unsent output than this is not keeping up. */
+export const SLOW_CLIENT_BYTES = 256 * 1024;
+
+export interface ClientReport {
+  /** The name of the connection's actor. */
+  readonly actor: string;
+  readonly protocol?: string;
+  readonly remote?: string;
+  readonly client?: string;
+  readonly user?: string;
+  readonly openedAt?: number;
+  readonly unsentBytes?: number;
+  /** Protocols add their own details. */
+  readonly [detail: string]: unknown;
+}
+
+export interface ClientQuery {
+  readonly search: string;
+  readonly slow: boolean;
+  readonly offset: number;
+  readonly limit: number;
+}
+
+export type MonitorQuery =
+  | { readonly kind: 'samples' }
+  | { readonly kind: 'topicNames' }
+  | ({ readonly kind: 'clients' } & ClientQuery)
+  | { readonly kind: 'disconnect'; readonly actor: string }
+  /** Executes a request whose reply has no records, without checking rights. */
+  | { readonly kind: 'call'; readonly request: Request };
+
+export interface MonitorResults {
+  readonly samples: readonly Sample[];
+  readonly topicNames: readonly string[];
+  readonly clients: { readonly total: number; readonly items: readonly ClientReport[] };
+  /** False if there is no such connection. */
+  readonly disconnect: boolean;
+  readonly call: Reply;
+}
