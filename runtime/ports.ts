@@ -104,6 +104,10 @@ export interface Socket {
   readonly remote: string;
   /** The local `address:port`. */
   readonly local: string;
+  /** True over TLS, WSS and QUIC. */
+  readonly encrypted?: boolean;
+  /** Common name of the peer's verified certificate. */
+  readonly certificate?: string | undefined;
   /** Writes the views in order. They must not change until `done`, when the OS has accepted the bytes. */
   write(views: readonly Uint8Array[], done: Done): void;
   /** Stops reading, to apply back-pressure. */
@@ -120,12 +124,32 @@ export interface SocketHandlers {
   /** Called exactly once, as the last event. */
   closed(reason: string): void;
 }
+/** Paths of PEM files. `ca` is empty if clients are not asked for certificates. */
+export interface TlsFiles {
+  readonly cert: string;
+  readonly key: string;
+  readonly ca: string;
+}
+
+export interface WebSocketOptions {
+  /** Subprotocols, most preferred first. */
+  readonly protocols: readonly string[];
+  /** Origins of the web pages that may connect, besides local ones; `*` allows all. */
+  readonly origins: readonly string[];
+  readonly messageBytesMax: number;
+}
+
+/** Every transport yields the same byte stream, so the simulated network ignores the choice. */
 export interface ListenOptions {
   readonly host: string;
   /** 0 picks a free port. */
   readonly port: number;
   /** Several shards listen on the same port and the operating system spreads the connections. */
   readonly shared: boolean;
+  readonly tls?: TlsFiles | undefined;
+  readonly websocket?: WebSocketOptions;
+  /** Listens on UDP with these ALPN ids. Needs `tls`, and cannot be shared. */
+  readonly quic?: { readonly protocols: readonly string[] };
 }
 export interface Listening {
   readonly host: string;

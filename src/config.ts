@@ -12,6 +12,7 @@ import { FRAME_OVERHEAD_BYTES } from './model/limits.ts';
 import { didYouMean } from './model/nearest.ts';
 import { checkConflicts as checkTopic } from './model/topic.ts';
 import { showBytes } from './model/units.ts';
+import { checkAuth } from './settings/auth.ts';
 import { checkCluster, defaultNodeId, isClustered } from './settings/cluster.ts';
 import { defaultOptionalProtocols, enabledListeners } from './settings/listeners.ts';
 import {
@@ -41,7 +42,14 @@ export class ConfigError extends Error {
 }
 
 /** Environment variables that the CLI reads and that are not node settings. */
-const COMMAND_NAMES = ['CALLBOARD_CONFIG', 'CALLBOARD_SERVER'];
+const COMMAND_NAMES = [
+  'CALLBOARD_CONFIG',
+  'CALLBOARD_SERVER',
+  'CALLBOARD_USER',
+  'CALLBOARD_PASSWORD',
+  'CALLBOARD_TOKEN',
+  'CALLBOARD_CA',
+];
 /** Variables that Kubernetes injects for services named callboard or callboard-*. They are ignored. */
 const SERVICE_LINK = /^CALLBOARD(_\w+)?_(SERVICE_(HOST|PORT)(_\w+)?|PORT_\d+_(TCP|UDP|SCTP)(_\w+)?)$/;
 /** Kubernetes also injects CALLBOARD_KAFKA_PORT, which collides with a setting. Its value is a URL, not a number. */
@@ -140,13 +148,14 @@ function checkConstraints({ settings, origins }: Resolved, problems: Problem[]):
   };
   const hosts = new Set(enabledListeners(settings).map(({ protocol }) => `${protocol}.host` as const));
   for (const key of [...hosts, 'admin.host'] as const) {
-    if (settings.insecure || isLoopback(settings[key])) continue;
+    if (settings.insecure || settings['auth.enabled'] || isLoopback(settings[key])) continue;
     refuse(
       key,
-      `${settings[key]} can be reached from other machines, and there is no authentication: anyone could read, write and delete all data. Listen on 127.0.0.1, or accept the risk with --insecure`,
+      `${settings[key]} can be reached from other machines, and there is no authentication: anyone could read, write and delete all data. Listen on 127.0.0.1, use --auth-enabled, or accept the risk with --insecure`,
     );
   }
   checkPorts(settings, refuse);
+  checkAuth(settings, refuse);
   checkCluster(settings, settings.insecure || isLoopback(settings['cluster.host']), refuse);
   checkGroupTimes(settings, refuse);
   const topic = checkTopic(topicDefaults(settings));
@@ -192,6 +201,7 @@ function checkPorts(settings: Settings, refuse: (key: SettingKey, message: strin
   keys.forEach((key, index) => {
     const other = keys
       .slice(0, index)
+      .filter((earlier) => earlier.endsWith('.quicPort') === key.endsWith('.quicPort'))
       .find((earlier) => settings[earlier] !== 0 && settings[earlier] === settings[key]);
     if (other !== undefined) refuse(key, `must differ from ${other}, which is ${settings[other]} as well`);
   });

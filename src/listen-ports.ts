@@ -40,7 +40,8 @@ export async function resolvePorts(settings: Settings): Promise<ListenPorts> {
     const host = settings[`${endpoint.protocol}.host`];
     const wanted = settings[endpoint.port];
     try {
-      const port = await (wanted === 0 ? pickFree(host, reserved) : probe(host, wanted));
+      const check = endpoint.port.endsWith('.quicPort') ? probeUdp : probe;
+      const port = await (wanted === 0 ? pickFree(host, reserved) : check(host, wanted));
       ports[endpoint.port] = port;
       reserved.add(port);
       if ('name' in endpoint) listeners.push({ name: endpoint.name, title: endpoint.title, host, port });
@@ -84,5 +85,13 @@ function probe(host: string, port: number): Promise<number> {
       const bound = (server.address() as AddressInfo).port;
       server.close(() => resolve(bound));
     });
+  });
+}
+
+async function probeUdp(host: string, port: number): Promise<number> {
+  const socket = (await import('node:dgram')).createSocket(host.includes(':') ? 'udp6' : 'udp4');
+  return new Promise((resolve, reject) => {
+    socket.once('error', (error) => socket.close(() => reject(error)));
+    socket.bind(port, host, () => socket.close(() => resolve(port)));
   });
 }

@@ -29,9 +29,10 @@ import { partitionFolder } from './log/format/paths.ts';
 import { planMemory } from './memory.ts';
 import { parseHostPort } from './model/host-port.ts';
 import { type Epoch, id, type NodeId, type Timestamp } from './model/ids.ts';
-import { type ListenerStatus, openListeners } from './model/listeners.ts';
+import { type ListenerStatus, openListeners, usesQuic } from './model/listeners.ts';
 import { PluginService } from './plugins/service.ts';
 import { NodeSecurity } from './security/node-security.ts';
+import { checkTransports } from './security/transports.ts';
 import { isClustered } from './settings/cluster.ts';
 import { hasOutsideListener, type Settings } from './settings.ts';
 import type { ShardPlan } from './shard.ts';
@@ -204,6 +205,7 @@ async function runIn(
 ): Promise<RunningNode> {
   if (!isClustered(settings) && existsSync(join(folder.path, CLUSTER_FILE)))
     throw new FolderError('OTHER_CLUSTER', `${folder.path} belongs to a cluster node. Start it with cluster.join.`);
+  await checkTransports(settings);
   const { ports, listeners } = await resolvePorts(settings);
   const cluster = isClustered(settings)
     ? (await import('./cluster/plan.ts')).planCluster(settings, folder, ports)
@@ -339,7 +341,10 @@ async function serveAdmin(system: System, plan: ShardPlan, host: AdminHost): Pro
 
 /** Expected number of listener actors: one per port on each shard that accepts connections. */
 const listenersOf = ({ settings, listeners }: ShardPlan): number =>
-  (PORTS_CAN_BE_SHARED ? settings.shards : 1) * openListeners(listeners).length;
+  openListeners(listeners).reduce(
+    (sum, { name }) => sum + (PORTS_CAN_BE_SHARED && !usesQuic(name) ? settings.shards : 1),
+    0,
+  );
 
 const hasJoined = (system: System): boolean => system.counters.total('cluster_ready') > 0;
 

@@ -11,6 +11,8 @@ const lazy =
 export function protocolLoaders(): Record<ListenerName, LoadProtocol> {
   return {
     native: (done) => done(nativeSessionFactory),
+    native_ws: (done) => done(nativeSessionFactory),
+    native_quic: (done) => done(nativeSessionFactory),
     kafka: lazy(async () => (await import('../actors/listener/kafka.ts')).kafkaSessionFactory),
     outside: lazy(async () => (await import('../actors/listener/kafka.ts')).outsideSessionFactory),
   };

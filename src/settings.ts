@@ -25,6 +25,7 @@ import {
   time,
 } from './settings/parsers.ts';
 import { pluginRules } from './settings/plugins.ts';
+import { transportRules } from './settings/transports.ts';
 
 export type { Machine, Rule } from './settings/parsers.ts';
 
@@ -73,6 +74,7 @@ export const rules = {
   } satisfies Rule<number>,
   'native.host': setting('Address that the native protocol listens on.', text, '127.0.0.1'),
   'native.port': setting('Port of the native protocol; 0 picks a free one.', integer(0, 65_535), 7625),
+  ...transportRules('native', 'the native protocol'),
   'kafka.enabled': setting('Serve Kafka clients.', boolean, true),
   'kafka.host': setting('Address that the Kafka protocol listens on.', text, '127.0.0.1'),
   'kafka.port': setting('Port for Kafka clients; 0 picks a free one.', integer(0, 65_535), 9092),

@@ -24,11 +24,12 @@ import { batchLimitOf, frameBudgetOf } from './memory.ts';
 import { CoordinatorStateBudget } from './model/coordinator-state-budget.ts';
 import { type HostPort, parseHostPort } from './model/host-port.ts';
 import type { Epoch, Timestamp } from './model/ids.ts';
-import { type ListenerName, type ListenerStatus, openListeners } from './model/listeners.ts';
+import { type ListenerName, type ListenerStatus, openListeners, usesQuic } from './model/listeners.ts';
 import { ShardMetadata } from './model/metadata/shared-metadata.ts';
 import { hookReader } from './plugins/hook-table.ts';
 import { protocolLoaders } from './protocol-loaders.ts';
 import { shardSecurity } from './security/shard-security.ts';
+import { transportOf } from './security/transports.ts';
 import { groupBoundsOf, type Settings, topicDefaults } from './settings.ts';
 
 /** Startup parameters that the main thread posts to every shard. */
@@ -78,7 +79,9 @@ export const compose: Compose = (init, { node, shard, shards, arenas, borrow }):
   };
   const shared = accepting > 1;
   const listeners: NodeInit['listeners'] = Object.fromEntries(
-    openListeners(plan.listeners).map(({ name, host, port }) => [name, { host, port, shared }]),
+    openListeners(plan.listeners)
+      .filter(({ name }) => shard === 0 || !usesQuic(name))
+      .map(({ name, host, port }) => [name, { host, port, shared, ...transportOf(settings, name) }]),
   );
   const security = plan.securityChannel
     ? shardSecurity(settings, metadata, `${plan.securityChannel}.${shard}`)

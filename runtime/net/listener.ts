@@ -31,6 +31,13 @@ export class NodeNetwork implements Network {
     accept: (socket: Socket) => SocketHandlers,
     done: (error: string | null, listening?: Listening) => void,
   ): void {
+    const refused = (error: Error): void => done(error.message);
+    if (options.quic !== undefined) {
+      import('./quic.ts')
+        .then(({ listenQuic }) => listenQuic(options, accept, this.#failed))
+        .then((opened) => done(null, opened), refused);
+      return;
+    }
     const server = createServer({
       allowHalfOpen: false,
       noDelay: true,
@@ -39,18 +46,30 @@ export class NodeNetwork implements Network {
       // Do not read until the socket has been switched to the shared read buffer.
       pauseOnConnect: true,
     });
+    const bind = (cleanUp?: () => void): void => {
+      const failedToBind = (error: Error): void => {
+        cleanUp?.();
+        refused(error);
+      };
+      server.once('error', failedToBind);
+      const reusePort = options.shared && PORTS_CAN_BE_SHARED;
+      server.listen({ host: options.host, port: options.port, reusePort, backlog: 4096 }, () => {
+        server.off('error', failedToBind);
+        server.on('error', (error) => this.#failed(error.message));
+        done(null, listening(server, cleanUp));
+      });
+    };
+    if (options.tls !== undefined || options.websocket !== undefined) {
+      import('./handshakes.ts')
+        .then(({ serveHandshakes }) => serveHandshakes(server, options, accept, this.#failed))
+        .then(bind, refused);
+      return;
+    }
     server.on('connection', (raw) => {
       const socket = new TcpSocket(readAs(raw, this.#onread));
       socket.attach(accept(socket));
     });
-    const refused = (error: Error): void => done(error.message);
-    server.once('error', refused);
-    const reusePort = options.shared && PORTS_CAN_BE_SHARED;
-    server.listen({ host: options.host, port: options.port, reusePort, backlog: 4096 }, () => {
-      server.off('error', refused);
-      server.on('error', (error) => this.#failed(error.message));
-      done(null, listening(server));
-    });
+    bind();
   }
 
   connect(
@@ -78,7 +97,7 @@ export class NodeNetwork implements Network {
   }
 }
 
-function listening(server: Server): Listening {
+function listening(server: Server, cleanUp?: () => void): Listening {
   const { address, port } = server.address() as AddressInfo;
   return {
     host: address,
@@ -86,6 +105,7 @@ function listening(server: Server): Listening {
     close(done) {
       // Server.close only calls back after all connections close, but the port is free by the next loop iteration.
       server.close();
+      cleanUp?.();
       setImmediate(done);
     },
   };

@@ -2,6 +2,7 @@
 import type { Command } from 'commander';
 import { type Client, connect } from '../client/client.ts';
 import { type CommandContext, globalsOf } from './command.ts';
+import { credentialsOf } from './credentials.ts';
 import { parseDuration } from './parse.ts';
 
 /** A node that does not complete the handshake within this time is reported as unreachable. */
@@ -37,7 +38,13 @@ export async function withClient<T>(
       errors.write(`No node answers at ${server}; trying for ${Math.round(connectTimeoutMs / 1_000)} s.\n`);
   }, CONNECTION_CHECK_MS);
   try {
-    client = await connect({ servers, clientId: 'callboard-cli', connectTimeoutMs, signal: context.signal });
+    client = await connect({
+      ...credentialsOf(command, context.console),
+      servers,
+      clientId: 'callboard-cli',
+      connectTimeoutMs,
+      signal: context.signal,
+    });
     return await work(client);
   } finally {
     clearInterval(monitor);

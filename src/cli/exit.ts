@@ -77,6 +77,13 @@ function fromClientError(error: CallboardError, server: string): Failure {
         message: `no node answers at ${server}: ${message.replace(`${server}: `, '')}`,
         hint: 'Start one with "callboard start", or name another with --server or CALLBOARD_SERVER.',
       };
+    case 'AUTHENTICATION_REQUIRED':
+      return {
+        exitCode: EXIT.refused,
+        code,
+        message,
+        hint: 'Set CALLBOARD_USER and CALLBOARD_PASSWORD; see "callboard --help".',
+      };
     case 'TIMED_OUT':
       return { exitCode: EXIT.unreachable, code, message, hint };
     case 'ABORTED':

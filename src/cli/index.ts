@@ -5,6 +5,7 @@
 import { setImmediate as turn } from 'node:timers/promises';
 import { Command, CommanderError, type Option } from 'commander';
 import type { CommandContext } from './command.ts';
+import { withCredentialOptions } from './credentials.ts';
 import type { Console, Dependencies } from './dependencies.ts';
 import { CommandError, EXIT, EXIT_HELP, toFailure } from './exit.ts';
 import { DEFAULT_SERVER } from './parse.ts';
@@ -80,6 +81,7 @@ async function program(context: CommandContext, argv: readonly string[]): Promis
     .option('--json', 'print JSON, one value per line')
     .helpCommand(false)
     .addHelpText('after', `\n${EXAMPLES}\n\n${EXIT_HELP}`);
+  withCredentialOptions(root);
   for (const load of wanted(argv)) root.addCommand((await load())(context));
   for (const command of everyCommand(root)) {
     command
@@ -114,6 +116,10 @@ const commands: Readonly<Record<string, Load>> = {
   node: async () => (await import('./commands/node.ts')).nodeCommand,
   partition: async () => (await import('./commands/partition.ts')).partitionCommand,
   plugin: async () => (await import('./commands/plugin.ts')).pluginCommand,
+  user: async () => (await import('./commands/user.ts')).userCommand,
+  acl: async () => (await import('./commands/acl.ts')).aclCommand,
+  ban: async () => (await import('./commands/ban.ts')).banCommand,
+  audit: async () => (await import('./commands/audit.ts')).auditCommand,
   log: async () => (await import('./commands/log.ts')).logCommand,
   chaos: async () => (await import('./commands/chaos.ts')).chaosCommand,
   status: async () => (await import('./commands/status.ts')).statusCommand,

@@ -54,10 +54,11 @@ export function parseTopicSettings(pairs: readonly string[]): Record<string, unk
 /** Parses a comma-separated list of `host[:port]`. IPv6 addresses go in brackets. */
 export function parseServers(text: string): string[] {
   return text.split(',').map((one) => {
-    const [, host, port] = /^(\[[0-9a-fA-F:.]+\]|[^\s:,[\]]+)(?::(\d+))?$/.exec(one.trim()) ?? [];
+    const [, scheme = '', host, port] =
+      /^((?:tcp|tls|wss?|quic):\/\/)?(\[[0-9a-fA-F:.]+\]|[^\s:,[\]]+)(?::(\d+))?$/.exec(one.trim()) ?? [];
     if (host === undefined || Number(port ?? 1) < 1 || Number(port ?? 1) > 65_535)
       throw usage(`"${one}" is not a valid server address`, `Write it as host:port, for example ${DEFAULT_SERVER}.`);
-    return `${host}:${port ?? DEFAULT_SERVER.split(':')[1]}`;
+    return `${scheme}${host}:${port ?? DEFAULT_SERVER.split(':')[1]}`;
   });
 }
 

@@ -3,7 +3,9 @@
  * consumers and readers. Closing it flushes and closes those first.
  */
 
+import { isConfidential } from '../model/access.ts';
 import type { ReplyOf, Request } from '../protocols/request.ts';
+import { Access } from './access.ts';
 import { Admin } from './admin.ts';
 import { Broadcast, type BroadcastOptions } from './consumer/broadcast.ts';
 import { isInCallback, outsideCallback } from './consumer/callback-scope.ts';
@@ -13,18 +15,21 @@ import { aborted, CallboardError } from './errors.ts';
 import { checkServer, parseServer } from './network/address.ts';
 import type { BackoffOptions } from './network/backoff.ts';
 import type { CallOptions } from './network/call.ts';
+import { type LoginOptions, loginOf } from './network/login.ts';
 import { ReconnectingConnection } from './network/reconnecting-connection.ts';
 import { RouteMonitor } from './network/route-monitor.ts';
 import { Routes } from './network/routes.ts';
-import { tcp } from './network/tcp.ts';
+import { isEncrypted, loadTransport, schemeOf } from './network/transports.ts';
 import { positive } from './options.ts';
-import type { Clock, Random, ServerAddress, Transport, World } from './ports.ts';
+import type { Clock, Random, ServerAddress, TlsOptions, Transport, World } from './ports.ts';
 import { Producer, type ProducerOptions } from './producer/producer.ts';
 import { systemClock, systemRandom } from './system.ts';
 import { Topics } from './topics.ts';
 import { ignore } from './wait.ts';
 
-export interface ConnectOptions {
+export interface ConnectOptions extends LoginOptions {
+  /** Connects with TLS. A server can also select its transport: `tls://`, `ws://`, `wss://` or `quic://`. */
+  readonly tls?: boolean | TlsOptions;
   /** Comma-separated `host:port` list. Defaults to CALLBOARD_SERVER, or else 127.0.0.1:7625. */
   readonly server?: string | ServerAddress;
   /** Addresses to try in order. Takes precedence over `server`. */
@@ -52,17 +57,20 @@ interface Closable {
 
 /** Connects to a node, or rejects if none responds in time. Once connected, the client reconnects automatically. */
 export async function connect(options: ConnectOptions = {}): Promise<Client> {
+  const servers = serversOf(options);
+  const scheme = schemeOf(servers, Boolean(options.tls));
   const world: World = {
-    transport: options.transport ?? tcp,
+    transport: options.transport ?? (await loadTransport(scheme, typeof options.tls === 'object' ? options.tls : {})),
     clock: options.clock ?? systemClock,
     random: options.random ?? systemRandom,
   };
   const connectTimeoutMs = positive('connectTimeoutMs', options.connectTimeoutMs ?? 10_000);
-  const servers = serversOf(options);
   const connection = new ReconnectingConnection({
     world,
     servers,
-    routes: options.discover === false ? undefined : new Routes(),
+    logIn: loginOf(options, (address) => isConfidential({ address, encrypted: isEncrypted(scheme) })),
+    // Nodes advertise only their TCP ports.
+    routes: options.discover === false || (scheme !== 'tcp' && scheme !== 'tls') ? undefined : new Routes(),
     clientId: options.clientId ?? 'callboard-client',
     // Split the timeout so that an unresponsive server leaves time for the others and for the backoff delays.
     connectTimeoutMs: servers.length === 1 ? connectTimeoutMs : connectTimeoutMs / (servers.length + 1),
@@ -138,6 +146,12 @@ export class Client {
   /** Sends one request of the native protocol. For tools; applications use the methods above. */
   call<R extends Request>(request: R, options: CallOptions = {}): Promise<ReplyOf<R['call']>> {
     return this.#connection.call(request, options);
+  }
+
+  /** Returns the API for managing users, rights and bans. */
+  access(): Access {
+    this.#checkOpen();
+    return new Access(this.#connection);
   }
 
   /** Returns the API for managing topics, groups and offsets. */

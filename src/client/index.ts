@@ -1,7 +1,10 @@
 /** The public exports of the `callboard` package. */
 /// <reference types="node" preserve="true" />
+
+export type { AclRule, Ban, TopicMode } from '../model/access.ts';
 export type { ReplicaReport } from '../model/metadata/replicas.ts';
 export type { Topic, TopicSettings } from '../model/topic.ts';
+export type { AuditEntry, TopicAccess, UserDescription } from '../protocols/access.ts';
 export type {
   ActorStatus,
   ClusterStatus,
@@ -11,6 +14,7 @@ export type {
   PartitionGroupStatus,
 } from '../protocols/cluster.ts';
 export type { Acks, GroupSummary, Lag } from '../protocols/request.ts';
+export { Access, type RuleOptions, type UserOptions } from './access.ts';
 export {
   Admin,
   type GroupDescription,
@@ -27,7 +31,7 @@ export type { Handler, RunOptions } from './consumer/workers.ts';
 export { CallboardError, type ClientCode } from './errors.ts';
 export type { Message, OutgoingMessage, Payload, Sent, TopicPartition } from './message.ts';
 export { parseServer } from './network/address.ts';
-export type { Clock, Random, ServerAddress, Socket, SocketHandlers, Transport } from './ports.ts';
+export type { Clock, Random, ServerAddress, Socket, SocketHandlers, TlsOptions, Transport } from './ports.ts';
 export type { Position, TimedPosition } from './position.ts';
 export { murmur2, type Partitioner, partitionOfKey } from './producer/partitioner.ts';
 export { Producer, type ProducerOptions, type SendOptions } from './producer/producer.ts';

@@ -7,6 +7,21 @@
 export interface ServerAddress {
   readonly host: string;
   readonly port: number;
+  /** Default: `tcp`, or `tls` with the option of that name. */
+  readonly scheme?: 'tcp' | 'tls' | 'ws' | 'wss' | 'quic';
+}
+
+/** PEM contents, as in node:tls. */
+export interface TlsOptions {
+  /** Authorities to trust instead of the system's. */
+  readonly ca?: string | Buffer | (string | Buffer)[];
+  /** A client certificate, whose common name is the user. Not used over QUIC. */
+  readonly cert?: string | Buffer;
+  readonly key?: string | Buffer;
+  /** The name that the node's certificate must have; default: the host. */
+  readonly servername?: string;
+  /** False accepts any certificate, including that of an impostor. */
+  readonly rejectUnauthorized?: boolean;
 }
 
 /** Socket event callbacks. `closed` is called exactly once, and last. */

@@ -13,6 +13,8 @@ interface ListenerShape {
 
 export const LISTENERS = [
   { name: 'native', protocol: 'native', title: 'native protocol', port: 'native.port' },
+  { name: 'native_ws', protocol: 'native', title: 'native protocol over WebSocket', port: 'native.wsPort' },
+  { name: 'native_quic', protocol: 'native', title: 'native protocol over QUIC', port: 'native.quicPort' },
   { name: 'kafka', protocol: 'kafka', title: 'Kafka', port: 'kafka.port' },
   { name: 'outside', protocol: 'kafka', title: 'Kafka', port: 'kafka.outsidePort' },
 ] as const satisfies readonly ListenerShape[];
@@ -34,3 +36,7 @@ export const openListeners = (listeners: readonly ListenerStatus[]): ListenerSta
 
 export const formatListener = ({ host, port, title }: ListenerStatus): string =>
   `${formatHostPort(host, port)} (${title})`;
+
+/** A QUIC listener runs on shard 0 only, because its UDP port cannot be shared. */
+export const usesQuic = (name: string): boolean =>
+  LISTENERS.some((row) => row.name === name && row.port.endsWith('.quicPort'));

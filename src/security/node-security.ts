@@ -17,7 +17,7 @@ import {
 import { type Fault, failed, ok, type Result } from '../model/faults.ts';
 import { id } from '../model/ids.ts';
 import type { AccessReply, AccessRequest } from '../protocols/access.ts';
-import { keepsAuditLog, policyOptionsOf } from '../settings/auth.ts';
+import { keepsAuditLog, policyOptionsOf, tlsOf } from '../settings/auth.ts';
 import { isClustered } from '../settings/cluster.ts';
 import type { Settings } from '../settings.ts';
 import { AuditLog } from './audit-log.ts';
@@ -107,9 +107,11 @@ export class NodeSecurity implements ServiceSecurity {
   }
 
   /** Options with which the client connects to any node of this cluster, with all rights or those of `principal`. */
-  async clientOptions(principal = NODE_PRINCIPAL): Promise<ConnectOptions & { token?: () => Promise<string> }> {
+  async clientOptions(principal = NODE_PRINCIPAL): Promise<ConnectOptions> {
     const token = async (): Promise<string> => (await this.#load()).tokenFor(principal);
-    return { ...(this.enabled ? { token } : {}) };
+    const files = tlsOf(this.#settings, 'native');
+    const transport = files && (await import('./service-transport.ts')).serviceTransport(files);
+    return { ...(this.enabled ? { token } : {}), ...(transport ? { transport } : {}) };
   }
 
   async #handle(call: SecurityCall): Promise<Result<unknown>> {

@@ -20,8 +20,11 @@ export function startCommand(context: CommandContext): Command {
 /** Adds a flag for every setting. */
 export function withSettings(target: Command, dependencies: Dependencies): Command {
   target.option('--config <file>', 'YAML settings file (default: callboard.yaml, if it exists)');
-  for (const { flag, description, defaultText, isSwitch } of dependencies.settings)
-    target.option(isSwitch ? flag : `${flag} <value>`, `${description} (default: ${defaultText})`);
+  for (const { flag, description, defaultText, isSwitch, allowed } of dependencies.settings)
+    target.option(
+      isSwitch ? flag : `${flag} ${allowed === 'true or false' && defaultText === 'false' ? '[value]' : '<value>'}`,
+      `${description} (default: ${defaultText})`,
+    );
   return target.addHelpText(
     'after',
     '\nEvery flag is also a key of the settings file and an environment variable: --native-port, native.port,\nCALLBOARD_NATIVE_PORT. Flags win over the environment, the environment over the file. See "callboard config".',

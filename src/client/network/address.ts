@@ -4,14 +4,15 @@ import type { ServerAddress } from '../ports.ts';
 
 const PORT_DEFAULT = 7625;
 
-/** Reads `host`, `host:port`, `[v6]` or `[v6]:port`; the port defaults to 7625. */
+/** Reads `host`, `host:port`, `[v6]` or `[v6]:port`, optionally after a scheme such as `tls://`; the port defaults to 7625. */
 export function parseServer(text: string): ServerAddress {
-  const match = /^(?:\[([0-9a-fA-F:.]+)\]|([^\s:[\]]+))(?::(\d{1,5}))?$/.exec(text);
+  const [, scheme, address = text] = /^(tcp|tls|wss?|quic):\/\/([^/]*)\/?$/.exec(text) ?? [];
+  const match = /^(?:\[([0-9a-fA-F:.]+)\]|([^\s:[\]]+))(?::(\d{1,5}))?$/.exec(address);
   const host = match?.[1] ?? match?.[2];
   const port = match?.[3] === undefined ? PORT_DEFAULT : Number(match[3]);
   if (host === undefined || !isPort(port))
     throw new CallboardError('INVALID_OPTION', `server ${JSON.stringify(text)} is not host:port`);
-  return { host, port };
+  return scheme === undefined ? { host, port } : ({ host, port, scheme } as ServerAddress);
 }
 
 /** Validates an address up front. Otherwise a bad fallback address would only throw during failover, inside a timer. */

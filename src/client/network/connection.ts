@@ -3,11 +3,13 @@
  * Limits in-flight requests and closes itself if a response is overdue. Reconnects and retries happen in higher layers.
  */
 import { REQUESTS_IN_FLIGHT_MAX } from '../../model/limits.ts';
+import type { AuthenticateReply, AuthenticateRequest } from '../../protocols/access.ts';
 import type { Reply, Request } from '../../protocols/request.ts';
-import { CallboardError } from '../errors.ts';
+import { CallboardError, toError } from '../errors.ts';
 import { Fifo } from '../fifo.ts';
 import type { Clock, ServerAddress, Socket, Transport } from '../ports.ts';
 import { FrameAssembler } from './assembler.ts';
+import type { LogIn } from './login.ts';
 import {
   type Answered,
   type Greeting,
@@ -30,6 +32,7 @@ export interface ConnectionOptions {
   readonly clock: Clock;
   readonly server: ServerAddress;
   readonly clientId: string;
+  readonly logIn?: LogIn | undefined;
   /** Timeout for connecting and completing the handshake. */
   readonly connectTimeoutMs: number;
   /** The connection closes if a response takes this much longer than the request's own wait time. */
@@ -59,10 +62,11 @@ export class Connection {
   readonly #pending = new Map<number, Entry>();
   readonly #waiting = new Fifo<Entry>();
   #correlation = 0;
-  #state: 'opening' | 'greeting' | 'ready' | 'closed' = 'opening';
+  #state: 'opening' | 'greeting' | 'login' | 'ready' | 'closed' = 'opening';
   #writable = true;
   #failure: CallboardError | undefined;
   #stopTimer: () => void;
+  #stopRenewal: (() => void) | undefined;
 
   constructor(options: ConnectionOptions, events: ConnectionEvents) {
     this.#options = options;
@@ -130,10 +134,48 @@ export class Connection {
       this.close(CallboardError.from(greeting.fault));
       return;
     }
+    const { logIn, server } = this.#options;
+    const { login } = greeting.value;
+    this.#state = 'login';
+    if (login !== undefined && logIn !== undefined) this.#logIn(logIn, () => this.#becomeReady(greeting.value));
+    else if (login === 'required')
+      this.close(new CallboardError('AUTHENTICATION_REQUIRED', `${server.host}:${server.port} requires a login`));
+    else this.#becomeReady(greeting.value);
+  }
+
+  #logIn(logIn: LogIn, then?: () => void): void {
+    logIn(this.#options.server.host, (request) => this.#authenticate(request)).then(
+      (renewMs) => {
+        if (this.#failure !== undefined) return;
+        if (renewMs !== undefined) this.#stopRenewal = this.#options.clock.after(renewMs, () => this.#logIn(logIn));
+        then?.();
+      },
+      (error: unknown) => this.close(toError(error)),
+    );
+  }
+
+  /** Bypasses the queue, which opens only after the login. */
+  #authenticate(request: AuthenticateRequest): Promise<AuthenticateReply> {
+    return new Promise((resolve, reject) => {
+      const done = (reply: Reply): void => {
+        if (reply.call === 'authenticate') resolve(reply);
+        else {
+          this.close(
+            reply.call === 'refused' ? CallboardError.from(reply.fault) : this.#unreachable('unexpected response'),
+          );
+          reject(this.#failure);
+        }
+      };
+      if (this.#failure === undefined) this.#write({ request, handler: { done, lost: reject }, dueMs: 0 });
+      else reject(this.#failure);
+    });
+  }
+
+  #becomeReady(greeting: Greeting): void {
     this.#state = 'ready';
     this.#stopTimer();
     this.#sweep();
-    this.#events.ready(greeting.value);
+    this.#events.ready(greeting);
   }
 
   #onResponse({ correlation, reply }: Answered): void {
@@ -192,8 +234,10 @@ export class Connection {
 
   #closed(error?: Error): void {
     if (this.#state === 'closed') return;
-    const handshakeHint = this.#state === 'greeting' ? ' during the handshake; this may be the Kafka port' : '';
+    const handshakeHint =
+      this.#state === 'greeting' ? ' during the handshake; this may be the Kafka port, or the node may need TLS' : '';
     this.#state = 'closed';
+    this.#stopRenewal?.();
     this.#stopTimer();
     const why = error?.message ?? `the node closed the connection${handshakeHint}`;
     const failure = this.#failure ?? this.#unreachable(why, error);

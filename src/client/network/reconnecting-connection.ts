@@ -10,6 +10,7 @@ import { Gate } from '../wait.ts';
 import { Backoff, type BackoffOptions } from './backoff.ts';
 import { Call, type CallChannel, type CallOptions } from './call.ts';
 import { Connection, type ResponseHandler } from './connection.ts';
+import type { LogIn } from './login.ts';
 import type { Routes } from './routes.ts';
 import type { Greeting } from './wire.ts';
 
@@ -21,10 +22,14 @@ export interface ReconnectOptions {
   readonly routes?: Routes | undefined;
   readonly onDisconnect?: () => void;
   readonly clientId: string;
+  readonly logIn?: LogIn | undefined;
   readonly connectTimeoutMs: number;
   readonly requestTimeoutMs: number;
   readonly backoff: BackoffOptions;
 }
+
+/** Waiting does not cure these, so pending calls fail at once. Reconnecting continues. */
+const LOGIN_FAULTS: readonly string[] = ['AUTHENTICATION_REQUIRED', 'AUTHENTICATION_FAILED', 'BANNED'];
 
 export class ReconnectingConnection implements CallChannel {
   readonly options: ReconnectOptions;
@@ -138,6 +143,7 @@ export class ReconnectingConnection implements CallChannel {
     this.#greeting = null;
     if (this.#closed !== null) return;
     this.#lastFailure = error;
+    if (LOGIN_FAULTS.includes(error.code)) this.#ready.fail(error);
     this.#server += 1;
     this.#stopTimer = this.options.world.clock.after(this.#backoff.nextMs(), () => this.#connect());
     this.options.onDisconnect?.();

@@ -1,0 +1,85 @@
+/** Carries a byte stream in binary WebSocket messages. Message boundaries have no meaning. */
+import { createServer } from 'node:http';
+import type { Socket } from 'node:net';
+import { Duplex } from 'node:stream';
+import { type WebSocket, WebSocketServer } from 'ws';
+import type { WebSocketOptions } from '../ports.ts';
+
+/** A message is buffered whole before the protocol sees it, so input is limited until the node has first responded. */
+const UNANSWERED_BYTES_MAX = 256 * 1024;
+const UNSUPPORTED_DATA = 1003;
+const LOCAL_PAGE = /^https?:\/\/(localhost|127\.0\.0\.1|\[::1\])(:\d+)?$/;
+
+/** Any web page can open a WebSocket to a visitor's machine, so browsers are admitted only by their origin. */
+function isAllowed(origin: string | undefined, origins: readonly string[]): boolean {
+  return origin === undefined || LOCAL_PAGE.test(origin) || origins.includes('*') || origins.includes(origin);
+}
+
+/** Returns a function that performs the HTTP upgrade on a connection. */
+export function websocketUpgrader(
+  { protocols, origins, messageBytesMax }: WebSocketOptions,
+  upgraded: (socket: Socket, stream: Duplex) => void,
+): (socket: Socket) => void {
+  const server = new WebSocketServer({
+    noServer: true,
+    clientTracking: false,
+    perMessageDeflate: false,
+    autoPong: false,
+    maxPayload: messageBytesMax,
+    handleProtocols: (offered) => protocols.find((protocol) => offered.has(protocol)) ?? false,
+    verifyClient: ({ origin }, done) =>
+      done(isAllowed(origin, origins), 403, 'This origin is not in the wsOrigins setting.'),
+  });
+  const http = createServer((_request, response) => {
+    response.writeHead(426, { upgrade: 'websocket', connection: 'close' }).end('This port serves WebSocket clients.\n');
+  });
+  http.on('upgrade', (request, socket: Socket, head) => {
+    server.handleUpgrade(request, socket, head, (websocket) => upgraded(socket, streamOf(websocket, socket)));
+  });
+  return (socket) => {
+    http.emit('connection', socket);
+    socket.resume();
+  };
+}
+
+function streamOf(websocket: WebSocket, socket: Socket): Duplex {
+  let unanswered = 0;
+  let ponging = false;
+  const count = (chunk: Buffer): void => {
+    unanswered += chunk.length;
+    if (unanswered > UNANSWERED_BYTES_MAX) stream.destroy(new Error('too much data before the first response'));
+  };
+  const stream = new Duplex({
+    allowHalfOpen: false,
+    read: () => websocket.resume(),
+    writev(chunks, done) {
+      socket.off('data', count);
+      websocket.send(Buffer.concat(chunks.map(({ chunk }) => chunk)), done);
+    },
+    final(done) {
+      websocket.close();
+      done();
+    },
+    destroy(error, done) {
+      websocket.terminate();
+      done(error);
+    },
+  });
+  socket.on('data', count);
+  websocket.on('message', (data, isBinary) => {
+    // [MQTT-6.0.0-1]
+    if (!isBinary) websocket.close(UNSUPPORTED_DATA, 'only binary messages are accepted');
+    else if (!stream.push(data)) websocket.pause();
+  });
+  // One pong at a time, so that a peer that never reads cannot pile them up.
+  websocket.on('ping', (data) => {
+    if (ponging) return;
+    ponging = true;
+    websocket.pong(data, false, () => {
+      ponging = false;
+    });
+  });
+  websocket.on('error', (error) => stream.destroy(error));
+  websocket.on('close', () => stream.push(null));
+  return stream;
+}

@@ -1,0 +1,114 @@
+/** `callboard acl`: grants, denies, revokes and lists rights, and shows or sets a topic's access. */
+import { type Command, Option } from 'commander';
+import { ACTIONS, type AclRule, RESOURCE_TYPES, TOPIC_MODES, type TopicMode } from '../../model/access.ts';
+import { accessAction } from '../access-action.ts';
+import { type CommandContext, command } from '../command.ts';
+import { CommandError, EXIT, usage } from '../exit.ts';
+import { table } from '../output.ts';
+
+const ACTION_NAMES = [...ACTIONS, 'all'] as const;
+
+export function aclCommand(context: CommandContext): Command {
+  return command('acl', 'Manage the rights of users.', [
+    "callboard acl allow billing read,write 'orders*'",
+    'callboard acl list billing',
+  ])
+    .addCommand(add(context, 'allow', 'Grant rights.'))
+    .addCommand(add(context, 'deny', 'Deny rights, whatever other rules allow.'))
+    .addCommand(remove(context))
+    .addCommand(list(context))
+    .addCommand(topic(context));
+}
+
+const ruleCommand = (name: string, summary: string): Command =>
+  command(name, summary, [
+    `callboard acl ${name} billing read,write 'orders*'`,
+    `callboard acl ${name} billing read invoices --type group`,
+  ])
+    .argument('<user>', 'a user name, or * for all users')
+    .argument('<actions>', `comma-separated: ${ACTION_NAMES.join(', ')}`)
+    .argument('[name]', 'a name, a prefix followed by *, or * for all; omit it with --type cluster')
+    .addOption(new Option('--type <type>', 'the type of the resource').choices(RESOURCE_TYPES).default('topic'))
+    .option('--address <range>', 'only for clients at this IP address or CIDR range', '*');
+
+function rulesOf(self: Command, effect: AclRule['effect']): AclRule[] {
+  const { type, address } = self.opts<Pick<AclRule, 'type' | 'address'>>();
+  const [user = '', actions = '', pattern = type === 'cluster' ? type : ''] = self.args;
+  if (pattern === '')
+    throw usage(`the name of the ${type} is missing`, "Give a name, a prefix such as 'orders*', or '*'.");
+  if (/\*./.test(pattern)) throw usage(`"${pattern}" is not a valid pattern`, 'A * may only be the last character.');
+  const prefix = pattern.length > 1 && pattern.endsWith('*');
+  return actions.split(',').map((given) => {
+    const action = ACTION_NAMES.find((name) => name.toLowerCase() === given.toLowerCase());
+    if (action === undefined) throw usage(`"${given}" is not an action`, `Use ${ACTION_NAMES.join(', ')}.`);
+    return { effect, user, address, action, type, name: prefix ? pattern.slice(0, -1) : pattern, prefix };
+  });
+}
+
+const ruleTable = (rules: readonly AclRule[]): string =>
+  table(
+    rules.map(({ effect, user, action, type, name, prefix, address }) => ({
+      effect,
+      user,
+      action,
+      type,
+      name: prefix ? `${name}*` : name,
+      address,
+    })),
+  );
+
+function add(context: CommandContext, effect: AclRule['effect'], summary: string): Command {
+  return accessAction(context, ruleCommand(effect, summary), (self) => {
+    const rules = rulesOf(self, effect);
+    return async (access, limits) => {
+      await access.addRules(rules, limits);
+      return [rules, ruleTable(rules)];
+    };
+  });
+}
+
+function remove(context: CommandContext): Command {
+  const target = ruleCommand('remove', 'Remove rules. This applies to open connections.').option(
+    '--deny',
+    'remove deny rules instead of allow rules',
+  );
+  return accessAction(context, target, (self) => {
+    const rules = rulesOf(self, self.opts().deny ? 'deny' : 'allow');
+    return async (access, limits) => {
+      const removed = await access.removeRules(rules, limits);
+      if (removed === 0)
+        throw new CommandError(EXIT.refused, 'there is no such rule', 'Write it as "callboard acl list" shows it.');
+      return [{ removed }, `Removed ${removed} of ${rules.length} rules.`];
+    };
+  });
+}
+
+function list(context: CommandContext): Command {
+  const target = command('list', 'List all rules, or those that apply to a user.', [
+    'callboard acl list billing',
+  ]).argument('[user]');
+  return accessAction(context, target, ({ args: [name] }) => async (access, limits) => {
+    const rules = (await access.rules(limits)).filter(
+      ({ user }) => name === undefined || user === name || user === '*',
+    );
+    return [rules, rules.length === 0 ? 'No rules.' : ruleTable(rules)];
+  });
+}
+
+function topic(context: CommandContext): Command {
+  const target = command('topic', 'Show who may use a topic, or make it read-only or write-only.', [
+    'callboard acl topic orders',
+    'callboard acl topic orders --mode read-only',
+  ])
+    .argument('<name>')
+    .addOption(new Option('--mode <mode>', 'set the mode, which binds all users').choices(TOPIC_MODES));
+  return accessAction(context, target, ({ args: [name = ''] }) => async (access, limits) => {
+    const { mode } = target.opts<{ mode?: TopicMode }>();
+    if (mode !== undefined) await access.setTopicMode(name, mode, limits);
+    const found = await access.topic(name, limits);
+    return [
+      found,
+      `mode       ${found.mode}\nproducers  ${found.producers.join(', ')}\nconsumers  ${found.consumers.join(', ')}`,
+    ];
+  });
+}

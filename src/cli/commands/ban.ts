@@ -1,0 +1,57 @@
+/** `callboard ban`: keeps addresses or users out, permanently or for a time. */
+import { type Command, Option } from 'commander';
+import type { Ban } from '../../model/access.ts';
+import { accessAction } from '../access-action.ts';
+import { type CommandContext, command } from '../command.ts';
+import { table } from '../output.ts';
+import { parseDuration } from '../parse.ts';
+
+const targetCommand = (name: string, summary: string): Command =>
+  command(name, summary, [`callboard ban ${name} 192.0.2.0/24`, `callboard ban ${name} billing --type user`])
+    .argument('<name>', 'an IP address, a CIDR range or a user name')
+    .addOption(new Option('--type <type>', 'what the name stands for').choices(['address', 'user']).default('address'));
+
+function banOf(self: Command): Ban {
+  const { type, for: duration } = self.opts<{ type: Ban['type']; for?: string }>();
+  return {
+    type,
+    name: self.args[0] ?? '',
+    ...(duration === undefined ? {} : { until: Date.now() + parseDuration(duration) }),
+  };
+}
+
+export function banCommand(context: CommandContext): Command {
+  const timed = targetCommand('add', 'Ban an address or a user, including open connections.').option(
+    '--for <duration>',
+    'end the ban after this time',
+  );
+  const add = accessAction(context, timed, (self) => {
+    const ban = banOf(self);
+    return async (access, limits) => {
+      await access.ban(ban, limits);
+      return [ban, `Banned ${ban.name}.`];
+    };
+  });
+  const remove = accessAction(context, targetCommand('remove', 'Lift a ban.'), (self) => async (access, limits) => {
+    const ban = banOf(self);
+    await access.unban(ban, limits);
+    return [ban, `Lifted the ban on ${ban.name}.`];
+  });
+  const list = accessAction(
+    context,
+    command('list', 'List the bans.', ['callboard ban list']),
+    () => async (access, limits) => {
+      const bans = await access.bans(limits);
+      const rows = bans.map(({ type, name, until }) => ({
+        type,
+        name,
+        until: new Date(until ?? Number.NaN).toJSON() ?? 'permanent',
+      }));
+      return [bans, rows.length === 0 ? 'No bans.' : table(rows)];
+    },
+  );
+  return command('ban', 'Ban addresses or users.', ['callboard ban add 192.0.2.0/24 --for 1h'])
+    .addCommand(add)
+    .addCommand(remove)
+    .addCommand(list);
+}

@@ -1,0 +1,117 @@
+/** `callboard user`: adds, changes, lists and deletes accounts. */
+import { randomBytes } from 'node:crypto';
+import { addAbortSignal } from 'node:stream';
+import type { Command } from 'commander';
+import type { UserOptions } from '../../client/index.ts';
+import { accessAction } from '../access-action.ts';
+import { type CommandContext, command } from '../command.ts';
+import { withoutNewline } from '../credentials.ts';
+import { usage } from '../exit.ts';
+import { table } from '../output.ts';
+
+const LINE_CHARS_MAX = 4_096;
+
+export function userCommand(context: CommandContext): Command {
+  const self = command('user', 'Manage the accounts of all protocols.', [
+    'callboard user add billing --password-stdin',
+    'callboard user list',
+  ]);
+  for (const make of [add, alter, list, remove]) self.addCommand(make(context));
+  return self;
+}
+
+const withAccountOptions = (target: Command): Command =>
+  target
+    .argument('<name>')
+    .option('--password-stdin', 'read the password from standard input')
+    .option('--signing-key-stdin', "read RocketMQ's secret key from standard input; an empty line removes it")
+    .option('--admin', 'give the user every right');
+
+async function readLine({ console, signal }: CommandContext): Promise<string> {
+  let text = '';
+  for await (const chunk of addAbortSignal(signal, console.input).setEncoding('utf8')) {
+    text += chunk;
+    if (text.includes('\n') || text.length > LINE_CHARS_MAX) break;
+  }
+  if (/\n./.test(text)) throw usage('standard input must hold a single line');
+  return withoutNewline(text);
+}
+
+async function accountOf(self: Command, context: CommandContext): Promise<UserOptions> {
+  const { passwordStdin, signingKeyStdin, admin } = self.opts<Record<string, boolean | undefined>>();
+  if (passwordStdin && signingKeyStdin)
+    throw usage('only one secret can be read from standard input', 'Set the other with "callboard user alter".');
+  return {
+    ...(passwordStdin ? { password: await readLine(context) } : {}),
+    ...(signingKeyStdin ? { signingKey: await readLine(context) } : {}),
+    ...(admin === undefined ? {} : { admin }),
+  };
+}
+
+function add(context: CommandContext): Command {
+  const target = command('add', 'Add a user. Without a secret, a password is generated and printed.', [
+    'callboard user add billing --password-stdin',
+    'callboard user add ops --admin',
+  ]);
+  return accessAction(context, withAccountOptions(target), async (self) => {
+    const [name = ''] = self.args;
+    const account = await accountOf(self, context);
+    const generated =
+      'password' in account || 'signingKey' in account ? {} : { password: randomBytes(16).toString('hex') };
+    return async (access, limits) => {
+      await access.addUser(name, { ...account, ...generated }, limits);
+      return [
+        { name, ...generated },
+        `Added ${name}${generated.password ? ` with the password ${generated.password}` : '.'}`,
+      ];
+    };
+  });
+}
+
+function alter(context: CommandContext): Command {
+  const target = command('alter', "Change a user. A new secret ends the user's logins.", [
+    'callboard user alter billing --password-stdin',
+  ]);
+  return accessAction(
+    context,
+    withAccountOptions(target).option('--no-admin', 'leave only the rights from ACL rules'),
+    async (self) => {
+      const [name = ''] = self.args;
+      const change = await accountOf(self, context);
+      if (Object.keys(change).length === 0)
+        throw usage('nothing to change', 'Give --password-stdin, --signing-key-stdin, --admin or --no-admin.');
+      return async (access, limits) => {
+        await access.alterUser(name, change, limits);
+        return [{ name }, `Changed ${name}.`];
+      };
+    },
+  );
+}
+
+function list(context: CommandContext): Command {
+  return accessAction(
+    context,
+    command('list', 'List the users.', ['callboard user list']),
+    () => async (access, limits) => {
+      const users = await access.users(limits);
+      const rows = users.map(({ name, admin, mechanisms, hasSigningKey }) => ({
+        name,
+        admin,
+        credentials: [...mechanisms.map(({ mechanism }) => mechanism), ...(hasSigningKey ? ['signing key'] : [])].join(
+          ', ',
+        ),
+      }));
+      return [users, rows.length === 0 ? 'No users.' : table(rows)];
+    },
+  );
+}
+
+function remove(context: CommandContext): Command {
+  const target = command('delete', 'Delete a user and its ACL rules.', ['callboard user delete billing']).argument(
+    '<name>',
+  );
+  return accessAction(context, target, ({ args: [name = ''] }) => async (access, limits) => {
+    await access.deleteUser(name, limits);
+    return [{ name }, `Deleted ${name}.`];
+  });
+}

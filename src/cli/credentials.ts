@@ -1,0 +1,45 @@
+/** The login and TLS options of client commands. Secrets come from files or the environment, never from arguments. */
+import { readFileSync } from 'node:fs';
+import type { Command } from 'commander';
+import type { ConnectOptions } from '../client/index.ts';
+import type { Console } from './dependencies.ts';
+import { usage } from './exit.ts';
+
+export function withCredentialOptions(root: Command): Command {
+  return root
+    .option('--user <name>', 'log in as this user (default: CALLBOARD_USER)')
+    .option('--password-file <file>', 'file with the password (default: the value of CALLBOARD_PASSWORD)')
+    .option('--token-file <file>', 'file with a bearer token (default: the value of CALLBOARD_TOKEN)')
+    .option('--ca <file>', 'use TLS and trust this authority (default: CALLBOARD_CA)')
+    .option('--client-cert <file>', 'PEM certificate to log in with')
+    .option('--client-key <file>', 'PEM private key of --client-cert');
+}
+
+export const withoutNewline = (text: string): string => text.replace(/\r?\n$/, '');
+
+function read(file: string): string {
+  try {
+    return withoutNewline(readFileSync(file, 'utf8'));
+  } catch (error) {
+    throw usage(`cannot read ${file} (${(error as NodeJS.ErrnoException).code})`);
+  }
+}
+
+export function credentialsOf(command: Command, { environment }: Console): ConnectOptions {
+  const given = command.optsWithGlobals<Record<string, string | undefined>>();
+  const { ca = environment.CALLBOARD_CA, clientCert: cert, clientKey: key = cert, tokenFile, passwordFile } = given;
+  const files = Object.entries({ ca, cert, key }).flatMap(([name, file]) => (file ? [[name, read(file)]] : []));
+  const tls = files.length > 0 && Object.fromEntries(files);
+  if (tokenFile) return { tls, token: () => read(tokenFile) };
+  const user = given.user ?? environment.CALLBOARD_USER;
+  const password = passwordFile ? read(passwordFile) : environment.CALLBOARD_PASSWORD;
+  if (!user && !password && (cert || environment.CALLBOARD_TOKEN)) return { tls, token: environment.CALLBOARD_TOKEN };
+  if ((user || 'admin') === 'admin' && !password && environment.CALLBOARD_ADMIN_PASSWORD)
+    return { tls, user: 'admin', password: environment.CALLBOARD_ADMIN_PASSWORD };
+  if (!user !== !password)
+    throw usage(
+      'a login needs both a user and a password',
+      'Give --user or CALLBOARD_USER, and --password-file or CALLBOARD_PASSWORD.',
+    );
+  return { tls, user, password };
+}

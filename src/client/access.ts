@@ -1,0 +1,89 @@
+/** Manages accounts, ACL rules, bans and topic modes. Changes apply to all nodes and to open connections. */
+import type { AclRule, Ban, TopicMode } from '../model/access.ts';
+import type { AlterUserRequest, AuditEntry, TopicAccess, UserDescription } from '../protocols/access.ts';
+import type { CallOptions } from './network/call.ts';
+import type { ReconnectingConnection } from './network/reconnecting-connection.ts';
+
+export type UserOptions = Pick<AlterUserRequest, 'password' | 'signingKey' | 'admin'>;
+
+/** By default a rule allows, from any address, on the topic with exactly this name. */
+export type RuleOptions = Pick<AclRule, 'user' | 'action' | 'name'> & Partial<AclRule>;
+
+const withDefaults = (rule: RuleOptions): AclRule => ({
+  effect: 'allow',
+  address: '*',
+  type: 'topic',
+  prefix: false,
+  ...rule,
+});
+
+export class Access {
+  readonly #connection: ReconnectingConnection;
+
+  /** Use `client.access()` instead. */
+  constructor(connection: ReconnectingConnection) {
+    this.#connection = connection;
+  }
+
+  async users(options?: CallOptions): Promise<readonly UserDescription[]> {
+    return (await this.#connection.call({ call: 'users' }, options)).users;
+  }
+
+  /** @throws USER_EXISTS */
+  async addUser(name: string, user: UserOptions, options?: CallOptions): Promise<void> {
+    await this.#connection.call({ ...user, call: 'alterUser', name, create: true }, options);
+  }
+
+  /** Replacing a password or signing key ends the user's logins. @throws UNKNOWN_USER */
+  async alterUser(name: string, change: UserOptions, options?: CallOptions): Promise<void> {
+    await this.#connection.call({ ...change, call: 'alterUser', name, create: false }, options);
+  }
+
+  /** Also deletes the user's rules. @throws UNKNOWN_USER */
+  async deleteUser(name: string, options?: CallOptions): Promise<void> {
+    await this.#connection.call({ call: 'deleteUser', name }, options);
+  }
+
+  async rules(options?: CallOptions): Promise<readonly AclRule[]> {
+    return (await this.#connection.call({ call: 'acls' }, options)).rules;
+  }
+
+  /** Adds up to 1,000 rules atomically, such as `{ user: 'billing', action: 'read', name: 'orders', prefix: true }`. */
+  async addRules(rules: readonly RuleOptions[], options?: CallOptions): Promise<void> {
+    await this.#connection.call({ call: 'alterAcls', add: rules.map(withDefaults), remove: [] }, options);
+  }
+
+  /** Returns how many of the rules existed. */
+  async removeRules(rules: readonly RuleOptions[], options?: CallOptions): Promise<number> {
+    return (await this.#connection.call({ call: 'alterAcls', add: [], remove: rules.map(withDefaults) }, options))
+      .removed;
+  }
+
+  async bans(options?: CallOptions): Promise<readonly Ban[]> {
+    return (await this.#connection.call({ call: 'bans' }, options)).bans;
+  }
+
+  async ban(ban: Ban, options?: CallOptions): Promise<void> {
+    await this.#connection.call({ call: 'alterBan', ban }, options);
+  }
+
+  unban(ban: Omit<Ban, 'until'>, options?: CallOptions): Promise<void> {
+    return this.ban({ ...ban, until: 0 }, options);
+  }
+
+  /** Returns the topic's mode and the users who may produce to it or consume from it. */
+  async topic(name: string, options?: CallOptions): Promise<TopicAccess> {
+    const { call: _, ...access } = await this.#connection.call({ call: 'topicAccess', name }, options);
+    return access;
+  }
+
+  /** The mode binds administrators too, and also works without authentication. */
+  async setTopicMode(name: string, mode: TopicMode, options?: CallOptions): Promise<void> {
+    await this.#connection.call({ call: 'topicAccess', name, mode }, options);
+  }
+
+  /** Returns the connected node's newest entries, oldest first. `limit` is at most 1,000. */
+  async auditLog(limit = 100, options?: CallOptions): Promise<readonly AuditEntry[]> {
+    return (await this.#connection.call({ call: 'auditLog', limit }, options)).entries;
+  }
+}

@@ -1,0 +1,61 @@
+/** The transport of quic:// servers: one bidirectional stream per connection. */
+import { randomFillSync, X509Certificate } from 'node:crypto';
+import { lookup } from 'node:dns/promises';
+import { Duplex } from 'node:stream';
+import { checkServerIdentity, rootCertificates } from 'node:tls';
+import { QUICClient } from '@matrixai/quic';
+import type { ServerAddress, Socket, TlsOptions, Transport } from '../ports.ts';
+import { ignore } from '../wait.ts';
+import { attachStream } from './tcp.ts';
+
+const IDLE_MS = 60_000;
+const silent = { debug: ignore, info: ignore, warn: ignore, error: ignore, getChild: () => silent };
+
+async function dial({ host, port }: ServerAddress, tls: TlsOptions, signal: AbortSignal): Promise<QUICClient> {
+  const { address, family } = await lookup(host, { family: host === 'localhost' ? 4 : 0 });
+  const { servername: serverName = host, rejectUnauthorized: verifyPeer = true } = tls;
+  const client = await QUICClient.createQUICClient(
+    {
+      host: address,
+      port,
+      serverName,
+      localHost: family === 4 ? '0.0.0.0' : '::',
+      crypto: { ops: { randomBytes: async (buffer) => void randomFillSync(new Uint8Array(buffer)) } },
+      config: {
+        ca: [tls.ca ?? rootCertificates].flat().map(String),
+        verifyPeer,
+        applicationProtos: ['callboard'],
+        enableEarlyData: false,
+        maxIdleTimeout: IDLE_MS,
+        readableChunkSize: 32 * 1024,
+      },
+      logger: silent as never,
+    },
+    { signal },
+  );
+  const [leaf = new Uint8Array()] = client.connection.getRemoteCertsChain();
+  const mismatch = verifyPeer && checkServerIdentity(serverName, new X509Certificate(leaf).toLegacyObject());
+  if (!mismatch && !signal.aborted) return client;
+  await client.destroy({ force: true });
+  throw mismatch || signal.reason;
+}
+
+export const quicTransport = (tls: TlsOptions): Transport => ({
+  open(server, handlers) {
+    const cancel = new AbortController();
+    let socket: Socket | undefined;
+    dial(server, tls, cancel.signal)
+      .then((client) => {
+        const stream = Duplex.fromWeb(client.connection.newStream() as never);
+        // Closing the connection, unlike cancelling the stream, does not wait for a blocked write.
+        const close = (): void => void client.destroy({ force: true }).catch(ignore);
+        socket = { ...attachStream(stream.once('close', close), handlers), close };
+        handlers.opened();
+      })
+      .catch((error: Error) => handlers.closed(error));
+    return {
+      write: (chunks) => socket?.write(chunks) ?? false,
+      close: () => (socket ? socket.close() : cancel.abort()),
+    };
+  },
+});

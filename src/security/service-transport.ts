@@ -1,0 +1,32 @@
+/** The TLS transport with which a node's own services reach the nodes of their cluster. */
+import { X509Certificate } from 'node:crypto';
+import { readFileSync } from 'node:fs';
+import { connect } from 'node:tls';
+import type { TlsFiles } from '../../runtime/ports.ts';
+import { attachStream } from '../client/network/tcp.ts';
+import type { Transport } from '../client/ports.ts';
+
+/** Trusts the node's own certificate at any address, since it rarely names loopback. Others are verified as usual. */
+export function serviceTransport(files: TlsFiles): Transport {
+  const own = new Set<string>();
+  let ca: Buffer | undefined;
+  const reload = (): void => {
+    try {
+      own.add(new X509Certificate(readFileSync(files.cert)).fingerprint256);
+      ca = files.ca === '' ? undefined : readFileSync(files.ca);
+    } catch {
+      // The listeners report broken files, and keep the previous certificate too.
+    }
+  };
+  reload();
+  return {
+    open({ host, port }, handlers) {
+      reload();
+      const socket = connect({ host, port, ca, rejectUnauthorized: false }, () => {
+        if (socket.authorized || own.has(socket.getPeerCertificate().fingerprint256)) handlers.opened();
+        else socket.destroy(new Error(`untrusted certificate (${socket.authorizationError}); check tls.ca`));
+      });
+      return attachStream(socket.setNoDelay(), handlers);
+    },
+  };
+}

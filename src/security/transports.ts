@@ -1,0 +1,47 @@
+/** Derives each listener's transport from the settings. A port setting named `wsPort` or `quicPort` selects that transport. */
+import type { ListenOptions } from '../../runtime/ports.ts';
+import { KIB } from '../model/limits.ts';
+import { LISTENERS, usesQuic } from '../model/listeners.ts';
+import { tlsOf } from '../settings/auth.ts';
+import { enabledListeners } from '../settings/listeners.ts';
+import { splitList } from '../settings/parsers.ts';
+import type { Settings } from '../settings.ts';
+
+/** WebSocket subprotocols and ALPN ids. */
+const PROTOCOL_IDS: Readonly<Record<string, readonly string[]>> = { native: ['callboard'], mqtt: ['mqtt', 'mqttv3.1'] };
+/** Native clients split their frames, whereas most MQTT clients send each packet as one message. */
+const NATIVE_MESSAGE_BYTES_MAX = 128 * KIB;
+
+export function transportOf(settings: Settings, name: string): Pick<ListenOptions, 'tls' | 'websocket' | 'quic'> {
+  const { protocol = '', port = '' } = LISTENERS.find((row) => row.name === name) ?? {};
+  const protocols = PROTOCOL_IDS[protocol] ?? [];
+  if (usesQuic(name)) return { tls: tlsOf(settings), quic: { protocols } };
+  const tls = tlsOf(settings, name === 'outside' ? name : protocol);
+  if (!port.endsWith('.wsPort')) return { tls };
+  const origins = splitList(Reflect.get(settings, `${protocol}.wsOrigins`));
+  const messageBytesMax = protocol === 'native' ? NATIVE_MESSAGE_BYTES_MAX : settings['limits.frameBytes'];
+  return { tls, websocket: { protocols, origins, messageBytesMax } };
+}
+
+/** @throws if the certificate files or the QUIC package cannot be used. */
+export async function checkTransports(
+  settings: Settings,
+  loadQuic = (): Promise<unknown> => import('@matrixai/quic'),
+): Promise<void> {
+  const files = tlsOf(settings);
+  const quic = enabledListeners(settings).find(({ name }) => usesQuic(name));
+  try {
+    if (files !== undefined) (await import('../../runtime/net/tls.ts')).tlsOptions(files);
+  } catch (cause) {
+    throw new Error(`tls.cert, tls.key and tls.ca must be readable, matching PEM files: ${(cause as Error).message}`, {
+      cause,
+    });
+  }
+  if (quic === undefined) return;
+  if (files === undefined) throw new Error(`${quic.port} needs tls.cert and tls.key, because QUIC is always encrypted`);
+  await loadQuic().catch((cause: unknown) => {
+    const problem =
+      'needs the optional package @matrixai/quic, which is not installed or does not support this platform';
+    throw new Error(`${quic.port} ${problem}. Run "npm install @matrixai/quic", or set ${quic.port} to 0.`, { cause });
+  });
+}
