@@ -33,6 +33,7 @@ import { type ListenerStatus, openListeners, usesQuic } from './model/listeners.
 import { PluginService } from './plugins/service.ts';
 import { NodeSecurity } from './security/node-security.ts';
 import { checkTransports } from './security/transports.ts';
+import { tlsOf } from './settings/auth.ts';
 import { isClustered } from './settings/cluster.ts';
 import { hasOutsideListener, type Settings } from './settings.ts';
 import type { ShardPlan } from './shard.ts';
@@ -238,6 +239,8 @@ async function runIn(
     kafka: ports['kafka.port'] === undefined ? null : { host: settings['kafka.host'], port: ports['kafka.port'] },
     listeners,
     admin: { host: admin.host, port: admin.port },
+    ...(settings['auth.enabled'] ? { auth: true } : {}),
+    ...(tlsOf(settings) ? { tls: ['native', 'kafka', 'admin'].filter((name) => tlsOf(settings, name)) } : {}),
     shards: settings.shards,
     folder: folder.path,
     storage: plan.direct ? 'direct' : 'buffered',
@@ -331,7 +334,9 @@ async function serveAdmin(system: System, plan: ShardPlan, host: AdminHost): Pro
   // Imported lazily, because node:http is slow to load.
   const { startAdmin } = await import('./admin/server.ts');
   const { AdminServices } = await import('./admin/services.ts');
+  const tls = tlsOf(settings, 'admin');
   return startAdmin({
+    secure: tls && (await import('../runtime/net/https.ts')).httpsServers(tls),
     host: settings['admin.host'],
     port: settings['admin.port'],
     view,

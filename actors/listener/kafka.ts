@@ -29,15 +29,24 @@ export function kafkaSessionFactory(init: ListenerInit, node: number, listener =
 }
 
 /** A listener without a configured advertised address is reported at `localHost`, which the client has reached. */
-function describeListeners({ listeners, advertised, outside }: ListenerInit, localHost: string) {
+function describeListeners({ listeners, advertised, outside, requests }: ListenerInit, localHost: string) {
+  const protocolOf = (bound?: { tls?: unknown }): string =>
+    `${requests.security?.enabled ? 'SASL_' : ''}${bound?.tls ? 'SSL' : 'PLAINTEXT'}`;
   const all = [
-    ['PLAINTEXT', listeners.kafka, advertised],
+    [protocolOf(listeners.kafka), listeners.kafka, advertised],
     ['OUTSIDE', listeners.outside, outside],
   ] as const;
   return all.flatMap(([name, bound, address]) =>
     bound === undefined
       ? []
-      : [{ name, bound, advertised: { host: localHost, port: bound.port, ...withoutEmpty(address) } }],
+      : [
+          {
+            name,
+            protocol: protocolOf(bound),
+            bound,
+            advertised: { host: localHost, port: bound.port, ...withoutEmpty(address) },
+          },
+        ],
   );
 }
 

@@ -5,6 +5,7 @@
  */
 import { failed } from '../../src/model/faults.ts';
 import type { QuotaKind, QuotaLimits } from '../../src/model/quota.ts';
+import { USER_MARK } from '../../src/model/quota.ts';
 import type { AlterQuotaRequest, QuotasRequest } from '../../src/protocols/request.ts';
 import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
 import { type Done, NO_HOLDS, RESPONSE_MS_MAX, type RequestContext, refuse } from './request-context.ts';
@@ -40,22 +41,22 @@ export class ClientQuotas {
     const client = this.#context.client();
     if (client !== this.#client) {
       this.#client = client;
-      this.#limits = NONE;
+      // The old limits stay until the refresh, or alternating client ids would escape the user's quota.
       this.#lookUpAt = 0;
     }
     const now = this.#context.monotonic();
-    if (now >= this.#lookUpAt && !this.#refreshing) this.#lookUp(client, now);
+    if (now >= this.#lookUpAt && !this.#refreshing) this.#lookUp(now);
   }
 
-  #lookUp(client: string, now: number): void {
+  #lookUp(now: number): void {
     this.#refreshing = true;
     this.#lookUpAt = now + LOOK_UP_MS;
     this.#context.tracker.ask<CatalogRequest, Limits>(
       catalogAddress(this.#context.node),
-      (request) => ({ type: 'limits', request, client }),
+      (request) => ({ type: 'limits', request, client: this.#subject }),
       (response) => {
         this.#refreshing = false;
-        if (response.type === 'limits' && client === this.#client) this.#limits = response.limits;
+        if (response.type === 'limits') this.#limits = response.limits;
       },
       now + RESPONSE_MS_MAX,
     );
@@ -99,8 +100,14 @@ export class ClientQuotas {
     this.#report('fetch', sizeBytes, () => undefined);
   }
 
+  get #subject(): string {
+    const client = this.#context.client().replaceAll(USER_MARK, '?');
+    const user = this.#context.user?.();
+    return user === undefined ? client : client + USER_MARK + user;
+  }
+
   #report(kind: QuotaKind, amount: number, then: (throttleMs: number) => void): void {
-    const client = this.#context.client();
+    const client = this.#subject;
     this.#context.tracker.ask<CatalogRequest, Charged>(
       catalogAddress(this.#context.node),
       (request) => ({ type: 'charge', request, client, kind, amount }),

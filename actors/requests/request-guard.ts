@@ -100,14 +100,17 @@ function guardPartitions(
     });
 }
 
-/** A client without the describe right gets the same fault whether or not the named topic exists. */
+/**
+ * The config calls look topics up too, so their right suffices. A client with neither right gets
+ * the same fault whether or not the named topic exists.
+ */
 function guardResolve(security: ConnectionSecurity, deny: Check, request: ResolveRequest, done: Done, run: Run): void {
   const { names, ids = [] } = request;
   const creates = (name: string | TopicId): boolean =>
     request.create && security.autoCreatesTopics && security.topicName(name) === undefined;
   const denials = [...names, ...ids].map((name) => {
     const denied =
-      deny({ action: 'describe', type: 'topic', name }) ??
+      (deny({ action: 'describeConfigs', type: 'topic', name }) && deny({ action: 'describe', type: 'topic', name })) ??
       (creates(name) ? deny({ action: 'create', type: 'topic', name }) : null);
     return denied && { name: String(name), fault: denied };
   });

@@ -1,6 +1,6 @@
 /** The admin HTTP server: health checks, Prometheus metrics, and the socket of the API and the portal. Every request is limited in size and time. */
 
-import type { IncomingMessage, Server, ServerResponse } from 'node:http';
+import type { IncomingMessage, Server, ServerOptions, ServerResponse } from 'node:http';
 import { createRequire } from 'node:module';
 import type { AddressInfo, Socket } from 'node:net';
 import type { Metric, Metrics } from './metrics.ts';
@@ -24,6 +24,8 @@ export interface AdminOptions {
   readonly port: number;
   readonly view: NodeView;
   readonly services?: AdminServices;
+  /** Creates an HTTPS server to use instead of an HTTP server. */
+  readonly secure?: ((options: ServerOptions) => Server) | undefined;
 }
 export interface Admin {
   readonly host: string;
@@ -98,7 +100,7 @@ const text = (status: number, message: string): HttpResponse => ({
  * Resolves once the server is listening.
  * @throws Error naming the host and port if they cannot be bound.
  */
-export async function startAdmin({ host, port, view, services }: AdminOptions): Promise<Admin> {
+export async function startAdmin({ host, port, view, services, secure }: AdminOptions): Promise<Admin> {
   const metrics = new Lazy(() => loadMetrics(view));
   const scrape = async (request: IncomingMessage): Promise<HttpResponse> => {
     const registry = await metrics.get();
@@ -106,7 +108,7 @@ export async function startAdmin({ host, port, view, services }: AdminOptions): 
     if (labelled === null) return text(403, 'the credentials do not allow describing the cluster');
     return { status: 200, type: registry.contentType, body: fixed + labelled };
   };
-  const server = createServer({
+  const server = (secure ?? createServer)({
     maxHeaderSize: HEADER_BYTES_MAX,
     headersTimeout: HEADER_MS_MAX,
     requestTimeout: REQUEST_MS_MAX,
@@ -117,7 +119,7 @@ export async function startAdmin({ host, port, view, services }: AdminOptions): 
   server.setTimeout(REQUEST_MS_MAX);
   // Keep-alive clients could hold every slot forever. At the limit, close idle connections so that a retry succeeds.
   server.on('drop', () => server.closeIdleConnections());
-  server.on('connection', readInPieces);
+  server.on(secure ? 'secureConnection' : 'connection', readInPieces);
   const waiting = new WeakMap<Socket, number>();
   server.on('request', (request, response) => {
     if (!admit(request.socket, response, waiting)) return;

@@ -2,7 +2,7 @@
  * Client quotas, enforced with a token bucket per client and quota kind. Quotas are persisted; usage is kept only in
  * memory.
  */
-import { DEBT_MS_MAX, QUOTAS_MAX, type Quota, type QuotaKind, THROTTLE_MS_MAX } from '../model/quota.ts';
+import { DEBT_MS_MAX, QUOTAS_MAX, type Quota, type QuotaKind, THROTTLE_MS_MAX, USER_MARK } from '../model/quota.ts';
 
 /** Bucket capacity, expressed as time at the client's rate. */
 const BURST_MS = 250;
@@ -46,8 +46,7 @@ export class Quotas {
 
   /** The client's allowance per second, in bytes or ms; null if unlimited. */
   rateOf(client: string, kind: QuotaKind): number | null {
-    const name = names[kind];
-    const quota = this.#quotas.get(client)?.[name] ?? this.#quotas.get(null)?.[name];
+    const { quota } = this.#find(client, kind);
     if (quota === undefined) return null;
     return kind === 'request' ? quota * PERCENT_MS : quota;
   }
@@ -56,7 +55,7 @@ export class Quotas {
   charge(client: string, kind: QuotaKind, amount: number, now: number): number {
     const rate = this.rateOf(client, kind);
     if (rate === null) return 0;
-    const key = `${kind} ${client}`;
+    const key = `${kind} ${this.#find(client, kind).bucket}`;
     const perMs = rate / 1_000;
     const before = this.#buckets.get(key) ?? { tokens: BURST_MS * perMs, at: now };
     const gained = Math.min(BURST_MS * perMs, before.tokens + (now - before.at) * perMs);
@@ -65,6 +64,16 @@ export class Quotas {
     this.#remember(key, { tokens, at: now });
     const debtMs = Math.ceil(Math.max(0, -tokens / perMs));
     return Math.min(debtMs, kind === 'request' ? REQUEST_THROTTLE_MS_MAX : THROTTLE_MS_MAX);
+  }
+
+  /** Kafka's precedence: the user, the default user, the client id, the default client id. */
+  #find(subject: string, kind: QuotaKind): { quota: number | undefined; bucket: string } {
+    const [client = '', user] = subject.split(USER_MARK);
+    const limitOf = (entity: string | null) => this.#quotas.get(entity)?.[names[kind]];
+    const byUser = user === undefined ? undefined : (limitOf(USER_MARK + user) ?? limitOf(USER_MARK));
+    return byUser === undefined
+      ? { quota: limitOf(client) ?? limitOf(null), bucket: client }
+      : { quota: byUser, bucket: USER_MARK + user };
   }
 
   /** Reinserts the bucket to keep the map in least-recently-used order. */

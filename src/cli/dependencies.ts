@@ -50,6 +50,10 @@ export interface RunningNode {
   /** The listeners of all protocols. */
   readonly listeners?: readonly ListenerStatus[];
   readonly admin: HostPort;
+  /** Present if clients must log in. */
+  readonly auth?: boolean;
+  /** Which of `native`, `kafka` and `admin` use TLS. Absent without a certificate. */
+  readonly tls?: readonly string[];
   readonly shards: number;
   /** Absolute path of the data folder. */
   readonly folder: string;

@@ -31,3 +31,9 @@ export const THROTTLE_MS_MAX = 10_000;
  * successive throttle delays.
  */
 export const DEBT_MS_MAX = 600_000;
+
+/**
+ * The `client` of a user's quota is this mark and the user name, or the mark alone for the default user. A connection
+ * reports its usage as client id, mark and user name. Neither name can contain the mark.
+ */
+export const USER_MARK = '\n';

@@ -68,14 +68,15 @@ function banner(version: string, node: RunningNode): string {
   const others = openListeners(node.listeners ?? [])
     .filter(({ name }) => name !== 'native' && name !== 'kafka')
     .map((listener) => `, ${formatListener(listener)}`);
-  const elsewhere = native === '127.0.0.1:7625' ? '' : ` --server ${native}`;
+  const server = node.tls?.includes('native') ? `tls://${native}` : native;
+  const elsewhere = server === '127.0.0.1:7625' ? '' : ` --server ${server}`;
   return `Callboard ${version}: one node, ${shards}, Node ${process.versions.node}
   clients  ${native} (native protocol)${kafka}${others.join('')}
-  admin    http://${formatHostPort(node.admin.host, node.admin.port)} (/health/live, /health/ready, /metrics)
+  admin    ${node.tls?.includes('admin') ? 'https' : 'http'}://${formatHostPort(node.admin.host, node.admin.port)} (/health/live, /health/ready, /metrics)
   data     ${node.folder} (${node.storage === 'direct' ? 'written directly' : 'written through the page cache'})
   an ack   ${ackGuarantee(node)}
 
-Try in another terminal:
+Try in another terminal${node.auth ? ', with CALLBOARD_USER and CALLBOARD_PASSWORD set' : ''}:
   npx callboard pub orders "hello"${elsewhere}
   npx callboard sub orders --from beginning${elsewhere}
 `;

@@ -26,7 +26,12 @@ export interface Broker {
   readonly host: string;
   readonly port: number;
   /** All Kafka listeners, with the addresses that they bind and advertise. */
-  readonly listeners: readonly { readonly name: string; readonly bound: HostPort; readonly advertised: HostPort }[];
+  readonly listeners: readonly {
+    readonly name: string;
+    readonly protocol: string;
+    readonly bound: HostPort;
+    readonly advertised: HostPort;
+  }[];
   readonly logDir: string;
   /** Static defaults for new topics. */
   readonly defaults: { readonly partitions: number; readonly settings: TopicSettings };

@@ -58,7 +58,7 @@ export function staticBrokerConfigs(broker: Broker, { retentionMs, segmentMs }: 
     ),
     config(
       'listener.security.protocol.map',
-      listeners.map(({ name }) => `${name}:PLAINTEXT`),
+      listeners.map(({ name, protocol }) => `${name}:${protocol}`),
       string,
       'Security protocol of each listener.',
     ),

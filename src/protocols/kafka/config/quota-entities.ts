@@ -1,8 +1,9 @@
-/** Kafka's quota entities and keys. Only client-id quotas are supported. */
+/** Kafka's quota entities and keys. A quota belongs to either a user or a client id. */
 import { failed, ok, type Result } from '../../../model/faults.ts';
+import { USER_MARK } from '../../../model/quota.ts';
 
-export const CLIENT = 'client-id';
-/** All entity types that Kafka defines. Filters on `user` or `ip` are valid but match nothing. */
+const CLIENT = 'client-id';
+/** All entity types that Kafka defines. Filters on `ip` are valid but match nothing. */
 export const ENTITY_TYPES: ReadonlySet<string> = new Set([CLIENT, 'user', 'ip']);
 
 export interface Entity {
@@ -11,14 +12,21 @@ export interface Entity {
   readonly entityName: string | null;
 }
 
-/** Returns the entity's client id, or null for the default client quota. */
+/** Returns the `client` of the entity's quota. */
 export function clientOf(entity: readonly Entity[]): Result<string | null> {
   const [first] = entity;
-  if (first === undefined || entity.length > 1 || first.entityType !== CLIENT)
-    return failed('INVALID_REQUEST', `only ${CLIENT} quotas are supported, not user or ip quotas`);
-  if (first.entityName === '') return failed('INVALID_REQUEST', 'client-id must not be empty');
-  return ok(first.entityName);
+  if (first === undefined || entity.length > 1 || (first.entityType !== CLIENT && first.entityType !== 'user'))
+    return failed('INVALID_REQUEST', `a quota must be for either a user or a ${CLIENT}, not both and not an ip`);
+  const { entityType, entityName } = first;
+  if (entityName === '' || entityName?.includes(USER_MARK))
+    return failed('INVALID_REQUEST', `${entityType} must not be empty or contain a line break`);
+  return ok(entityType === CLIENT ? entityName : USER_MARK + (entityName ?? ''));
 }
+
+export const entityOf = (client: string | null): Entity =>
+  client?.startsWith(USER_MARK)
+    ? { entityType: 'user', entityName: client.slice(USER_MARK.length) || null }
+    : { entityType: CLIENT, entityName: client };
 
 /** The supported quota keys and their internal names. */
 export const quotaKeys = {

@@ -1,5 +1,5 @@
 /**
- * AlterClientQuotas: sets produce, fetch and request-time quotas by client id. Other quotas are rejected, because they
+ * AlterClientQuotas: sets produce, fetch and request-time quotas by user or client id. Other quotas are rejected, because they
  * would not be enforced.
  */
 import { failed, ok, type Result } from '../../../model/faults.ts';

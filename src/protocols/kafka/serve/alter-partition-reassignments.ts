@@ -1,8 +1,10 @@
 /** AlterPartitionReassignments: starts or cancels moves. On a standalone node, the only valid one is a no-op. */
 
+import { CLUSTER } from '../../../model/access.ts';
 import type { Result } from '../../../model/faults.ts';
 import type { NodeId, PartitionId } from '../../../model/ids.ts';
 import type { Topic } from '../../../model/topic.ts';
+import { errorFields } from '../acls.ts';
 import {
   type AlterPartitionReassignmentsRequest,
   type AlterPartitionReassignmentsResponse,
@@ -20,7 +22,9 @@ type ResponseEntry = AlterPartitionReassignmentsResponse['responses'][number]['p
 
 export const serveAlterPartitionReassignments = service(
   alterPartitionReassignments,
-  function* ({ topics, allowReplicationFactorChange }, { broker }) {
+  function* ({ topics, allowReplicationFactorChange }, { broker, access }) {
+    const denied = access.authorize('alter', CLUSTER);
+    if (denied !== null) return { ...errorFields(denied), responses: [] };
     const found = yield* lookUp(
       topics.map(({ name }) => name),
       false,

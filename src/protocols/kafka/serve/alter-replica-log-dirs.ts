@@ -1,4 +1,6 @@
 /** AlterReplicaLogDirs: the broker has one log directory, so the only valid move is a no-op. */
+
+import { CLUSTER } from '../../../model/access.ts';
 import type { Result } from '../../../model/faults.ts';
 import type { Topic } from '../../../model/topic.ts';
 import { alterReplicaLogDirs } from '../calls/alter-replica-log-dirs.ts';
@@ -6,7 +8,7 @@ import { type ErrorCode, errorOf, errors } from '../faults.ts';
 import { lookUp } from '../look-up.ts';
 import { service } from '../service.ts';
 
-export const serveAlterReplicaLogDirs = service(alterReplicaLogDirs, function* ({ dirs }, { broker }) {
+export const serveAlterReplicaLogDirs = service(alterReplicaLogDirs, function* ({ dirs }, { broker, access }) {
   // Target directory by topic and partition. As in Kafka, the last entry of a repeated partition wins.
   const targets = new Map<string, Map<number, string>>();
   for (const { path, topics } of dirs)
@@ -16,11 +18,13 @@ export const serveAlterReplicaLogDirs = service(alterReplicaLogDirs, function* (
       for (const partition of partitions) paths.set(partition, path);
     }
   const found = yield* lookUp([...targets.keys()], false);
+  const denied = access.authorize('alter', CLUSTER) && errors.CLUSTER_AUTHORIZATION_FAILED;
   const results = [...targets].map(([topicName, paths], index) => ({
     topicName,
     partitions: [...paths].map(([partitionIndex, path]) => ({
       partitionIndex,
-      errorCode: path === broker.logDir ? checkReplica(found[index], partitionIndex) : errors.LOG_DIR_NOT_FOUND,
+      errorCode:
+        denied ?? (path === broker.logDir ? checkReplica(found[index], partitionIndex) : errors.LOG_DIR_NOT_FOUND),
     })),
   }));
   return { results };

@@ -3,7 +3,7 @@
  */
 import type { Result } from '../../../model/faults.ts';
 import type { ConsumerReport, InspectedPartitions, InspectGroupReply } from '../../classic.ts';
-import { GROUP_OPERATIONS } from '../broker-constants.ts';
+import { operationsOn } from '../acls.ts';
 import { type ConsumerGroupDescribeResponse, consumerGroupDescribe } from '../calls/consumer-group-describe.ts';
 import { NO_OPERATIONS } from '../codec/call.ts';
 import { coordinatorErrorOf, errors } from '../faults.ts';
@@ -26,11 +26,13 @@ type MemberResponse = ResponseEntry['members'][number];
 
 export const serveConsumerGroupDescribe = service(consumerGroupDescribe, function* (request, peer) {
   const { groupIds, includeAuthorizedOperations } = request;
-  const authorizedOperations = includeAuthorizedOperations ? GROUP_OPERATIONS : NO_OPERATIONS;
   const replies = groupIds.length === 0 ? [] : yield groupIds.map((group) => ({ call: 'inspectGroup', group }));
   return {
     groups: groupIds.map((group, index) => {
       const described = response(group, resultOf<'inspectGroup'>('inspectGroup', replies[index]), peer);
+      const authorizedOperations = includeAuthorizedOperations
+        ? operationsOn(peer.access, 'group', group)
+        : NO_OPERATIONS;
       return described.errorCode === errors.NONE ? { ...described, authorizedOperations } : described;
     }),
   };

@@ -1,7 +1,7 @@
-/** DescribeClientQuotas: lists the client-id quotas that match a filter. */
+/** DescribeClientQuotas: lists the user and client-id quotas that match a filter. */
 import type { Quota } from '../../../model/quota.ts';
 import { type DescribeClientQuotasRequest, describeClientQuotas } from '../calls/describe-client-quotas.ts';
-import { CLIENT, ENTITY_TYPES, quotaKeys } from '../config/quota-entities.ts';
+import { ENTITY_TYPES, entityOf, quotaKeys } from '../config/quota-entities.ts';
 import { errorOf, errors } from '../faults.ts';
 import { ask } from '../handler-steps.ts';
 import { service } from '../service.ts';
@@ -42,9 +42,10 @@ function validate({ components }: DescribeClientQuotasRequest): string | null {
 /** Every filter component must match. A strict filter must also cover every part of the entity. */
 function matches({ client }: Quota, { components, strict }: DescribeClientQuotasRequest): boolean {
   if (strict && components.length === 0) return false;
+  const entity = entityOf(client);
   return components.every(({ entityType, matchType, match }) => {
-    if (entityType !== CLIENT) return false;
-    return matchType === ANY || (matchType === DEFAULT ? client === null : client === match);
+    if (entityType !== entity.entityType) return false;
+    return matchType === ANY || entity.entityName === (matchType === DEFAULT ? null : match);
   });
 }
 
@@ -53,5 +54,5 @@ function entryOf(quota: Quota) {
     const value = quota[name];
     return value === undefined ? [] : [{ key, value }];
   });
-  return { entity: [{ entityType: CLIENT, entityName: quota.client }], values };
+  return { entity: [entityOf(quota.client)], values };
 }

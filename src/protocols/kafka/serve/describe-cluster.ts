@@ -1,6 +1,6 @@
 /** DescribeCluster: the brokers and the controller. */
 
-import { CLUSTER_OPERATIONS } from '../broker-constants.ts';
+import { operationsOn } from '../acls.ts';
 import { describeCluster } from '../calls/describe-cluster.ts';
 import { type ErrorCode, errors } from '../faults.ts';
 import { immediateService } from '../service.ts';
@@ -11,7 +11,7 @@ const BROKERS = 1;
 const CONTROLLERS = 2;
 const ENDPOINTS_SINCE = 1;
 
-export const serveDescribeCluster = immediateService(describeCluster, (request, { broker }, version) => {
+export const serveDescribeCluster = immediateService(describeCluster, (request, { broker, access }, version) => {
   const { cluster } = broker;
   if (request.endpointType !== BROKERS)
     return {
@@ -29,7 +29,9 @@ export const serveDescribeCluster = immediateService(describeCluster, (request, 
       brokerId: nodeId,
       ...address,
     })),
-    ...(request.includeClusterAuthorizedOperations ? { clusterAuthorizedOperations: CLUSTER_OPERATIONS } : {}),
+    ...(request.includeClusterAuthorizedOperations
+      ? { clusterAuthorizedOperations: operationsOn(access, 'cluster') }
+      : {}),
   };
 });
 

@@ -28,6 +28,11 @@ import { errorOfNamed } from '../topic-names.ts';
 type RequestEntry = DescribeConfigsRequest['resources'][number];
 type ResponseEntry = DescribeConfigsResponse['results'][number];
 
+const RESOURCES: Readonly<Record<number, 'topic' | 'group'>> = {
+  [resourceTypes.topic]: 'topic',
+  [resourceTypes.group]: 'group',
+};
+
 export const serveDescribeConfigs = service(describeConfigs, function* (request, peer) {
   const ofTopics = request.resources.filter(({ resourceType }) => resourceType === resourceTypes.topic);
   const ofNode = request.resources.filter(({ resourceType }) => resourceType === resourceTypes.node);
@@ -35,6 +40,9 @@ export const serveDescribeConfigs = service(describeConfigs, function* (request,
   const topics = defaults === null ? null : yield* describeTopics(ofTopics, defaults);
   const groups = yield* describeGroups(request.resources, peer);
   const results = request.resources.map((requested) => {
+    const type = RESOURCES[requested.resourceType] ?? 'cluster';
+    const denied = peer.access.authorize('describeConfigs', { type, name: requested.resourceName });
+    if (denied !== null) return show(refused(errorOf(denied.code), denied.message), requested, request);
     const response = topics?.get(requested) ?? groups.get(requested) ?? describeOther(requested, defaults, peer.broker);
     return show(response, requested, request);
   });

@@ -1,7 +1,7 @@
 /** DescribeGroups: describes classic groups. Any other group is reported as Dead, with an error from version 6. */
 import type { Result } from '../../../model/faults.ts';
 import type { ClassicReport, ClassicState, InspectGroupReply } from '../../classic.ts';
-import { GROUP_OPERATIONS } from '../broker-constants.ts';
+import { operationsOn } from '../acls.ts';
 import { type DescribeGroupsResponse, describeGroups } from '../calls/describe-groups.ts';
 import { NO_OPERATIONS } from '../codec/call.ts';
 import { coordinatorErrorOf, errors } from '../faults.ts';
@@ -20,13 +20,15 @@ export const CLASSIC_STATES: Readonly<Record<ClassicState, string>> = {
 
 type ResponseEntry = DescribeGroupsResponse['groups'][number];
 
-export const serveDescribeGroups = service(describeGroups, function* (request, _peer, version) {
+export const serveDescribeGroups = service(describeGroups, function* (request, peer, version) {
   const { groups, includeAuthorizedOperations } = request;
-  const authorizedOperations = includeAuthorizedOperations ? GROUP_OPERATIONS : NO_OPERATIONS;
   const replies = groups.length === 0 ? [] : yield groups.map((group) => ({ call: 'inspectGroup', group }));
   return {
     groups: groups.map((group, index) => {
       const described = response(group, resultOf<'inspectGroup'>('inspectGroup', replies[index]), version);
+      const authorizedOperations = includeAuthorizedOperations
+        ? operationsOn(peer.access, 'group', group)
+        : NO_OPERATIONS;
       return described.errorCode === errors.NONE ? { ...described, authorizedOperations } : described;
     }),
   };

@@ -2,7 +2,7 @@
 
 import { ok, type Result } from '../../../model/faults.ts';
 import type { Topic } from '../../../model/topic.ts';
-import { TOPIC_OPERATIONS } from '../broker-constants.ts';
+import { operationsOn } from '../acls.ts';
 import {
   type DescribeTopicPartitionsRequest,
   type DescribeTopicPartitionsResponse,
@@ -79,7 +79,7 @@ function missing(name: string, errorCode: number): ResponseEntry {
   return { errorCode, name, topicId: NO_UUID, isInternal: false, partitions: [] };
 }
 
-function describe(topic: Topic, from: number, to: number, { broker, topics }: Peer): ResponseEntry {
+function describe(topic: Topic, from: number, to: number, { broker, topics, access }: Peer): ResponseEntry {
   const { id, name, partitions } = topic;
 
   return {
@@ -92,6 +92,6 @@ function describe(topic: Topic, from: number, to: number, { broker, topics }: Pe
       eligibleLeaderReplicas: [],
       lastKnownElr: [],
     })),
-    topicAuthorizedOperations: TOPIC_OPERATIONS,
+    topicAuthorizedOperations: operationsOn(access, 'topic', topic.name),
   };
 }

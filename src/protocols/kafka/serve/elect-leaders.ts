@@ -2,9 +2,12 @@
  * ElectLeaders: returns partitions to their preferred leaders, together with the rest of their partition groups. An
  * unclean election would risk the data of a whole group, so it is left to `callboard cluster recover`.
  */
+
+import { CLUSTER } from '../../../model/access.ts';
 import { ok, type Result } from '../../../model/faults.ts';
 import { NO_NODE } from '../../../model/metadata/replicas.ts';
 import type { Topic } from '../../../model/topic.ts';
+import { errorFields } from '../acls.ts';
 import { electLeaders } from '../calls/elect-leaders.ts';
 import { errorOf, errors } from '../faults.ts';
 import { ask } from '../handler-steps.ts';
@@ -15,51 +18,56 @@ import { placementOf } from '../topology.ts';
 const PREFERRED = 0;
 const UNCLEAN = 1;
 
-export const serveElectLeaders = service(electLeaders, function* ({ electionType, topicPartitions }, { broker }) {
-  const listed = topicPartitions === null ? yield* ask<'topics'>({ call: 'topics' }) : ok({ topics: [] });
-  if (!listed.ok) return { errorCode: errorOf(listed.fault.code), replicaElectionResults: [] };
-  const wanted =
-    topicPartitions ??
-    listed.value.topics.map(({ name, partitions }) => ({ topic: name, partitions: [...partitions.keys()] }));
-  const names = [...new Set(wanted.map(({ topic }) => topic))];
-  const found = yield* lookUp(names, false);
-  const topics = new Map(names.map((name, index) => [name, found[index]]));
-  const results = wanted.map(({ topic, partitions }) => ({
-    topic,
-    partitionResult: partitions.map((partition) => check(broker, electionType, topics.get(topic), partition)),
-  }));
+export const serveElectLeaders = service(
+  electLeaders,
+  function* ({ electionType, topicPartitions }, { broker, access }) {
+    const denied = access.authorize('alter', CLUSTER);
+    if (denied !== null) return { ...errorFields(denied), replicaElectionResults: [] };
+    const listed = topicPartitions === null ? yield* ask<'topics'>({ call: 'topics' }) : ok({ topics: [] });
+    if (!listed.ok) return { errorCode: errorOf(listed.fault.code), replicaElectionResults: [] };
+    const wanted =
+      topicPartitions ??
+      listed.value.topics.map(({ name, partitions }) => ({ topic: name, partitions: [...partitions.keys()] }));
+    const names = [...new Set(wanted.map(({ topic }) => topic))];
+    const found = yield* lookUp(names, false);
+    const topics = new Map(names.map((name, index) => [name, found[index]]));
+    const results = wanted.map(({ topic, partitions }) => ({
+      topic,
+      partitionResult: partitions.map((partition) => check(broker, electionType, topics.get(topic), partition)),
+    }));
 
-  const needed = results.flatMap(({ topic, partitionResult }) =>
-    partitionResult
-      .filter(({ errorCode }) => errorCode === errors.PREFERRED_LEADER_NOT_AVAILABLE)
-      .map((entry) => ({ entry, topic: topics.get(topic) })),
-  );
-  const partitions = needed.flatMap(({ entry, topic }) =>
-    topic?.ok ? (topic.value.partitions[entry.partitionId] ?? []) : [],
-  );
-  if (partitions.length > 0) {
-    const changed = yield* ask<'changeCluster'>({
-      call: 'changeCluster',
-      change: { kind: 'preferLeaders', partitions },
-    });
-    for (const { entry, topic } of needed) {
-      const after = check(broker, electionType, changed.ok ? topic : changed, entry.partitionId);
-      Object.assign(
-        entry,
-        after.errorCode === errors.ELECTION_NOT_NEEDED ? { errorCode: errors.NONE, errorMessage: null } : after,
-      );
-    }
-  }
-
-  const errorCode = electionType === PREFERRED || electionType === UNCLEAN ? errors.NONE : errors.INVALID_REQUEST;
-  if (topicPartitions !== null) return { errorCode, replicaElectionResults: results };
-  // A request for all partitions lists only those that needed an election.
-  for (const result of results)
-    result.partitionResult = result.partitionResult.filter(
-      (entry) => errorCode === errors.NONE && entry.errorCode !== errors.ELECTION_NOT_NEEDED,
+    const needed = results.flatMap(({ topic, partitionResult }) =>
+      partitionResult
+        .filter(({ errorCode }) => errorCode === errors.PREFERRED_LEADER_NOT_AVAILABLE)
+        .map((entry) => ({ entry, topic: topics.get(topic) })),
     );
-  return { errorCode, replicaElectionResults: results.filter(({ partitionResult }) => partitionResult.length > 0) };
-});
+    const partitions = needed.flatMap(({ entry, topic }) =>
+      topic?.ok ? (topic.value.partitions[entry.partitionId] ?? []) : [],
+    );
+    if (partitions.length > 0) {
+      const changed = yield* ask<'changeCluster'>({
+        call: 'changeCluster',
+        change: { kind: 'preferLeaders', partitions },
+      });
+      for (const { entry, topic } of needed) {
+        const after = check(broker, electionType, changed.ok ? topic : changed, entry.partitionId);
+        Object.assign(
+          entry,
+          after.errorCode === errors.ELECTION_NOT_NEEDED ? { errorCode: errors.NONE, errorMessage: null } : after,
+        );
+      }
+    }
+
+    const errorCode = electionType === PREFERRED || electionType === UNCLEAN ? errors.NONE : errors.INVALID_REQUEST;
+    if (topicPartitions !== null) return { errorCode, replicaElectionResults: results };
+    // A request for all partitions lists only those that needed an election.
+    for (const result of results)
+      result.partitionResult = result.partitionResult.filter(
+        (entry) => errorCode === errors.NONE && entry.errorCode !== errors.ELECTION_NOT_NEEDED,
+      );
+    return { errorCode, replicaElectionResults: results.filter(({ partitionResult }) => partitionResult.length > 0) };
+  },
+);
 
 /** The response for a partition whose leader stays as it is now. */
 function check(broker: Broker, type: number, topic: Result<Topic> | undefined, partitionId: number) {

@@ -1,5 +1,6 @@
 /** FindCoordinator: a group or transactional id is coordinated by the leader of its state log. */
 import type { PartitionId } from '../../../model/ids.ts';
+import { errorFields } from '../acls.ts';
 import { findCoordinator } from '../calls/find-coordinator.ts';
 import { errors } from '../faults.ts';
 import { checkGroup } from '../group-names.ts';
@@ -16,7 +17,9 @@ export const serveFindCoordinator = immediateService(findCoordinator, (request, 
   return { ...one, coordinators };
 });
 
-function find(key: string, type: number, { broker }: Peer) {
+function find(key: string, type: number, { broker, access }: Peer) {
+  const denied = access.authorize('describe', { type: type === TRANSACTION ? 'transaction' : 'group', name: key });
+  if (denied !== null) return { ...NOWHERE, ...errorFields(denied) };
   if (type === TRANSACTION && key !== '') return leaderOf(broker, broker.topology?.transactionsOf(key));
   if (type !== GROUP) {
     const errorMessage = 'the key must be a group id or a non-empty transactional id';

@@ -1,5 +1,7 @@
 /** ListConfigResources: lists topics, the broker, and groups with config overrides. */
 
+import { CLUSTER } from '../../../model/access.ts';
+import { errorFields } from '../acls.ts';
 import { resourceTypes } from '../broker-constants.ts';
 import { listConfigResources } from '../calls/list-config-resources.ts';
 import { coordinatorErrorOf, errorOf, errors } from '../faults.ts';
@@ -11,7 +13,9 @@ import { liveBrokers } from '../topology.ts';
 const WITHOUT = [8, 16];
 const KNOWN: readonly number[] = [...Object.values(resourceTypes), ...WITHOUT];
 
-export const serveListConfigResources = service(listConfigResources, function* (request, { broker }, version) {
+export const serveListConfigResources = service(listConfigResources, function* (request, { broker, access }, version) {
+  const denied = access.authorize('describeConfigs', CLUSTER);
+  if (denied !== null) return { ...errorFields(denied), configResources: [] };
   // Version 0 lists only client metrics subscriptions, and there are none.
   if (version === 0) return { errorCode: errors.NONE, configResources: [] };
   if (!request.resourceTypes.every((type) => KNOWN.includes(type)))

@@ -2,7 +2,7 @@
 
 import { ok, type Result } from '../../../model/faults.ts';
 import type { Topic } from '../../../model/topic.ts';
-import { CLUSTER_OPERATIONS, TOPIC_OPERATIONS } from '../broker-constants.ts';
+import { operationsOn } from '../acls.ts';
 import { type MetadataRequest, type MetadataResponse, metadata } from '../calls/metadata.ts';
 import { NO_UUID } from '../codec/reader.ts';
 import { errorOf, errors } from '../faults.ts';
@@ -30,8 +30,10 @@ export const serveMetadata = service(metadata, function* (request, peer, version
     brokers: liveBrokers(broker),
     clusterId: broker.cluster,
     controllerId: controllerOf(broker),
-    topics: request.includeTopicAuthorizedOperations ? topics.map(withOperations) : topics,
-    ...(request.includeClusterAuthorizedOperations ? { clusterAuthorizedOperations: CLUSTER_OPERATIONS } : {}),
+    topics: request.includeTopicAuthorizedOperations ? topics.map((topic) => withOperations(topic, peer)) : topics,
+    ...(request.includeClusterAuthorizedOperations
+      ? { clusterAuthorizedOperations: operationsOn(peer.access, 'cluster') }
+      : {}),
     errorCode: found.ok ? errors.NONE : errorOf(found.fault.code),
   };
 });
@@ -88,6 +90,8 @@ function describe(topic: Topic, { broker, topics }: Peer): Described {
   };
 }
 
-function withOperations(topic: Described): Described {
-  return topic.errorCode === errors.NONE ? { ...topic, topicAuthorizedOperations: TOPIC_OPERATIONS } : topic;
+function withOperations(topic: Described, { access }: Peer): Described {
+  return topic.errorCode === errors.NONE
+    ? { ...topic, topicAuthorizedOperations: operationsOn(access, 'topic', topic.name ?? '') }
+    : topic;
 }

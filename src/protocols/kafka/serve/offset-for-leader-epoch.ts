@@ -27,6 +27,8 @@ export const serveOffsetForLeaderEpoch = service(offsetForLeaderEpoch, function*
     topic: name,
     partitions: partitions.map((requested) => {
       const topic = found[index];
+      if (topic?.ok === false && topic.fault.code === 'TOPIC_DENIED')
+        return failure(requested, errors.TOPIC_AUTHORIZATION_FAILED);
       const epoch = topic?.ok ? topics.epochAt(topic.value, requested.partition) : undefined;
       if (!topic?.ok || epoch === undefined) return failure(requested, errors.UNKNOWN_TOPIC_OR_PARTITION);
       const entry = failure(requested, checkLeaderEpoch(requested.currentLeaderEpoch, epoch) ?? errors.NONE);
