@@ -147,8 +147,9 @@ class ChaosRun {
 
   async #leaderOf(partition: number): Promise<number> {
     for (const deadline = performance.now() + STALL_MS_MAX; performance.now() < deadline; await this.#sleep(100)) {
-      const report = (await this.#client.admin().describeTopic(this.#options.topic)).partitions[partition];
-      if (report !== undefined && 'leader' in report && typeof report.leader === 'number') return report.leader;
+      const leader =
+        (await this.#client.admin().describeTopic(this.#options.topic)).placement?.[partition]?.leader ?? -1;
+      if (leader > 0) return leader;
     }
     throw new Error(`partition ${partition} has had no leader for ${STALL_MS_MAX / 1_000} s`);
   }

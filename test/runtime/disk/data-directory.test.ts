@@ -78,7 +78,7 @@ test('a newer format, another node, another cluster and a corrupt node.json have
   const text = readFileSync(path, 'utf8');
   t.is((await refusal(folder, 2)).code, 'OTHER_NODE');
   t.is((await refusal(folder, 1, 'd')).code, 'OTHER_CLUSTER');
-  writeFileSync(path, JSON.stringify({ format: 2, anything: true }));
+  writeFileSync(path, JSON.stringify({ format: 99, anything: true }));
   t.is((await refusal(folder)).code, 'NEWER_FORMAT');
   for (const broken of ['', '{', 'null', '[]', '{"format":0}', '{"format":1,"clusterId":"","nodeId":1,"created":""}']) {
     writeFileSync(path, broken);

@@ -69,7 +69,7 @@ export const bugs: readonly PlantedBug[] = [
     name: 'fetch beyond the high watermark',
     file: 'src/log/partition/reading.ts',
     old: 'upTo: Offset): Located {\n  const limit = Math.min(upTo, ',
-    planted: 'upTo: Offset): Located {\n  const limit = Math.min(log.end, ',
+    planted: 'upTo: Offset): Located {\n  const limit = Math.min(log.logEndOffset, ',
     why: 'consumers see records that may be truncated',
   },
   {

@@ -1,0 +1,146 @@
+/** The controller's decisions: placement, failover, shrinking, lost disks and feature levels. */
+import test from 'ava';
+import { applyCommand } from '../../src/catalog/cluster/commands.ts';
+import { Draft } from '../../src/catalog/cluster/draft.ts';
+import { place, planRebalance } from '../../src/catalog/cluster/placement.ts';
+import { Reconciler, wantedVoters } from '../../src/catalog/cluster/reconciler.ts';
+import type { NodeId, PartitionId } from '../../src/model/ids.ts';
+import {
+  ClusterState,
+  type NodeRegistration,
+  type PartitionGroup,
+  type StorageClass,
+} from '../../src/model/metadata/cluster.ts';
+
+const ids = (...nodes: number[]) => nodes as NodeId[];
+
+/** One node per letter of `racks`, and 60 partitions. `group` is the one that node 1 prefers to lead. */
+function controller(racks: string, replicas: number, storage: StorageClass = 'fsync') {
+  const state = new ClusterState();
+  const reconciler = new Reconciler();
+  const world = { now: 0, down: [] as number[], cutOff: 0 };
+  const change = <T>(edit: (draft: Draft) => T) => {
+    const draft = new Draft(state);
+    const result = edit(draft);
+    for (const record of draft.finish()) state.apply(record);
+    return result;
+  };
+  const reconcile = (changes: Partial<typeof world> = {}) => {
+    const { now, down, cutOff } = Object.assign(world, changes);
+    change((draft) =>
+      reconciler.reconcile(draft, {
+        controller: 3 as NodeId,
+        now,
+        mayForm: true,
+        isAlive: ({ id }) => !down.includes(id),
+        reaches: (from, to) => from !== cutOff && to !== cutOff,
+      }),
+    );
+  };
+  const register = (id: number, given: Partial<NodeRegistration> = {}) => {
+    const identity = { id: id as NodeId, name: `n${id}`, directory: 'first', rack: racks[id - 1] ?? 'a' };
+    const node = {
+      ...identity,
+      shardTokens: [String(state.info.version)],
+      version: '',
+      featureLevel: 1,
+      endpoints: {},
+      ...given,
+    };
+    return change((draft) => applyCommand(draft, { kind: 'register', node, hostCrashed: false }));
+  };
+  for (let node = 1; node <= racks.length; node++) register(node);
+  reconcile();
+  const partitions = Array.from({ length: 60 }, (_, index) => (64 + index) as PartitionId);
+  change((draft) => place(draft, partitions, replicas, storage));
+  const groups = () => partitions.map((partition) => state.groupOf(partition) as PartitionGroup);
+  const group = () => groups().find(({ replicas: [first, second] }) => first === 1 && second === 2) as PartitionGroup;
+  const progress = (nodes: NodeId[], version = group().version) =>
+    change((draft) =>
+      applyCommand(draft, { kind: 'groupProgress', group: group().id, version, inSync: nodes, caughtUp: nodes }),
+    );
+  return { state, change, reconcile, register, groups, group, progress };
+}
+
+test('replicas span the racks and leaders are spread evenly', (t) => {
+  const { state, groups } = controller('aabbcc', 3);
+  for (const { replicas } of groups()) t.is(new Set(replicas.map((node) => state.nodes.get(node)?.rack)).size, 3);
+  for (const node of state.nodes.keys()) t.is(groups().filter(({ leader }) => leader === node).length, 10);
+});
+
+test('there is one voter below three nodes, then three, and five from seven nodes', (t) => {
+  t.deepEqual(
+    [1, 2, 3, 6, 7].map((nodes) => wantedVoters(controller('a'.repeat(nodes), 1).state, []).length),
+    [1, 1, 3, 3, 5],
+  );
+});
+
+for (const failure of [{ down: [1] }, { cutOff: 1 }]) {
+  test(`a leader is replaced after ${JSON.stringify(failure)}, and returns after 30 s in sync`, (t) => {
+    const { group, reconcile, progress } = controller('aaa', 3);
+    const { epoch } = group();
+    reconcile(failure);
+    t.like(group(), { leader: 2, members: [1, 2, 3] });
+    t.true(group().epoch > epoch);
+    reconcile({ down: [], cutOff: 0 });
+    progress(ids(1, 2, 3));
+    reconcile();
+    reconcile({ now: 29_000 });
+    t.is<unknown, unknown>(group().leader, 2);
+    reconcile({ now: 30_000 });
+    t.is<unknown, unknown>(group().leader, 1);
+  });
+}
+
+test('two replicas shrink to the survivor, and the other returns through a joint phase', (t) => {
+  const { group, reconcile, progress } = controller('aaa', 2);
+  reconcile({ down: [1] });
+  t.deepEqual(group().members, ids(2));
+  reconcile({ down: [] });
+  t.is(group().target, null);
+  const stale = group().version;
+  progress(ids(1, 2));
+  reconcile();
+  progress(ids(1, 2), stale);
+  t.deepEqual([group().members, group().target], [ids(2), ids(1, 2)]);
+  progress(ids(1, 2));
+  t.deepEqual([group().members, group().target], [ids(1, 2), null]);
+});
+
+test('three replicas never shrink, and two do not shrink to one that lost its disk', (t) => {
+  const three = controller('aaa', 3);
+  three.reconcile({ down: [1, 2] });
+  t.is(three.group().members.length, 3);
+  const two = controller('aaa', 2);
+  two.register(1, { directory: 'second' });
+  two.reconcile({ down: [2] });
+  t.like(two.group(), { members: [1, 2], rebuilding: [1], leader: 2 });
+});
+
+test('after two lost disks, only groups that do not fsync recover on their own', (t) => {
+  for (const storage of ['fsync', 'interval', 'memory'] as const) {
+    const { group, reconcile, register } = controller('aaa', 3, storage);
+    for (const node of [1, 2]) register(node, { directory: 'second' });
+    reconcile();
+    t.is(group().unclean, storage !== 'fsync');
+  }
+});
+
+test('a newer node may join, but not an older one or a stranger with a taken id', (t) => {
+  const { state, register } = controller('aaa', 3);
+  t.is(register(1, { featureLevel: 2 }), null);
+  t.is(state.featureLevel, 1);
+  t.is(register(2, { featureLevel: 0 })?.code, 'UNSUPPORTED_VERSION');
+  t.regex(register(2, { name: 'stranger', directory: 'other' })?.message ?? '', /belongs to n2/);
+});
+
+test('rebalancing gives a new node its share, two moves at a time, and then plans nothing more', (t) => {
+  const { state, change, register, reconcile } = controller('aaa', 3);
+  register(4);
+  reconcile();
+  t.is(change(planRebalance).filter(({ partition, replicas }) => partition >= 64 && replicas?.[0] === 4).length, 15);
+  change((draft) => applyCommand(draft, { kind: 'rebalance', dryRun: false }));
+  reconcile();
+  t.is([...state.assignments.values()].filter(({ move }) => move?.phase === 'copying').length, 2);
+  t.deepEqual(change(planRebalance), []);
+});

@@ -1,0 +1,71 @@
+/** Checks the files in deploy/ as far as possible without a container engine, and TLS between nodes. */
+import { execFileSync, spawnSync } from 'node:child_process';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import test from 'ava';
+import { parse, parseAllDocuments } from 'yaml';
+import { connect } from '../../src/client/index.ts';
+import { resolveSettings, thisMachine } from '../../src/config.ts';
+import { startCluster } from '../../src/testing/cluster.ts';
+import { hasNatsServer, startNatsServers } from './nats-servers.ts';
+
+const pathOf = (name: string) => join(import.meta.dirname, '../../deploy', name);
+const read = (name: string) => readFileSync(pathOf(name), 'utf8');
+const image = Object.fromEntries([...read('Dockerfile').matchAll(/^ENV (\w+)=(.*)$/gm)].map((match) => match.slice(1)));
+const settingsOf = (environment: object) =>
+  resolveSettings({ environment: { ...image, ...environment }, machine: thisMachine() }).settings;
+
+test('the Compose nodes have valid settings and different ids', (t) => {
+  const { services } = parse(read('compose.yaml').replace(/\$\{[^}]+\}/g, 'long-enough-secret'), { merge: true });
+  for (const node of [1, 2, 3])
+    t.like(settingsOf(services[`node-${node}`].environment), { node, 'auth.enabled': true });
+});
+
+test('each Kubernetes pod has valid settings and finds itself in cluster.join', (t) => {
+  const [container] = parseAllDocuments(read('kubernetes.yaml'))[3]?.toJS().spec.template.spec.containers ?? [];
+  for (const node of [1, 2, 3]) {
+    const environment: Record<string, string> = {
+      POD: `callboard-${node - 1}`,
+      NAMESPACE: 'default',
+      CALLBOARD_CLUSTER_TOKEN: 'secret',
+    };
+    for (const { name, value } of container.env)
+      environment[name] ??= value.replace(/\$\((\w+)\)/g, (_: string, key: string) => environment[key]);
+    t.like(settingsOf(environment), { node, 'auth.enabled': true });
+  }
+});
+
+const transports =
+  spawnSync('openssl', ['version']).status === 0 ? ['embedded', ...(hasNatsServer ? ['nats.conf'] : [])] : [];
+for (const transport of transports) {
+  test(`two nodes replicate with a token and TLS: ${transport}`, async (t) => {
+    const folder = mkdtempSync(join(tmpdir(), 'callboard-deploy-'));
+    t.teardown(() => rmSync(folder, { recursive: true }));
+    execFileSync(pathOf('make-secrets.sh'), { cwd: folder, stdio: 'ignore' });
+    const [cert, key, config] = ['certs/cert.pem', 'certs/key.pem', 'nats.conf'].map((name) => join(folder, name)) as [
+      string,
+      string,
+      string,
+    ];
+    const text = `NATS_NAME: one\nNATS_PASSWORD: secret\n${read('nats.conf').replaceAll('"certs/', `"${folder}/certs/`)}`;
+    let servers = '';
+    if (transport === 'nats.conf') {
+      writeFileSync(config, text);
+      execFileSync('nats-server', ['-t', '--config', config], { stdio: 'pipe' });
+      // The routes name Compose hosts, so the test runs one server without them.
+      writeFileSync(config, text.slice(0, text.indexOf('\ncluster {')));
+      const nats = await startNatsServers(1, ['--config', config]);
+      t.teardown(nats.stop);
+      servers = nats.urls.join().replace('nats://', 'tls://callboard:secret@');
+    }
+    const tls = { 'cluster.tlsCa': cert, ...(servers === '' && { 'cluster.tlsCert': cert, 'cluster.tlsKey': key }) };
+    const cluster = await startCluster({
+      nodes: 2,
+      settings: { ...tls, 'cluster.nats': servers, 'cluster.token': 'token', 'topics.minInsyncReplicas': 2 },
+    });
+    t.teardown(() => cluster.stop());
+    await using client = await connect({ servers: cluster.servers });
+    t.like(await client.producer().send({ topic: 'orders', partition: 1, value: 'hello' }), { partition: 1 });
+  });
+}
