@@ -3,6 +3,7 @@
  */
 
 import { LISTENERS } from '../src/model/listeners.ts';
+import { queueCounters } from './delivery/counters.ts';
 
 const connectionCounters = [
   { name: 'listeners', kind: 'gauge', help: 'Listeners that accept connections.' },
@@ -60,4 +61,4 @@ const clusterCounters = [
   },
 ] as const;
 
-export const nodeCounters = [...clusterCounters, ...connectionCounters, ...storageCounters];
+export const nodeCounters = [...clusterCounters, ...connectionCounters, ...storageCounters, ...queueCounters];

@@ -5,6 +5,7 @@ import { bridge } from '../runtime/bridge.ts';
 import { deadLetters } from '../runtime/dead-letters.ts';
 import { FIRST_TRANSACTION_PARTITION, TRANSACTION_PARTITIONS } from '../src/model/ids.ts';
 import type { ListenerName } from '../src/model/listeners.ts';
+import { makeBatcher } from './batcher.ts';
 import { type CatalogInit, makeCatalog } from './catalog.ts';
 import { makePushConnection } from './connection/push-connection.ts';
 import { makeConnection } from './connection.ts';
@@ -17,7 +18,10 @@ import { type MetadataCacheInit, makeMetadataCache } from './metadata-cache.ts';
 import { makeMonitor } from './monitor.ts';
 import { makePartition, PARTITION_DRAIN_RESTARTS } from './partition.ts';
 import { pluginGateway } from './plugins/gateway.ts';
+import type { QueueCoordinatorInit } from './queue-coordinator/engine.ts';
+import { makeQueueCoordinator } from './queue-coordinator.ts';
 import { makeShardStatus } from './shard-status.ts';
+import { makeStarter } from './starter.ts';
 import type { TransactionsInit } from './transactions/contract.ts';
 import { makeTransactions } from './transactions.ts';
 
@@ -26,6 +30,7 @@ export type NodeInit = CatalogInit &
   CoordinatorInit &
   MetadataCacheInit &
   ListenerInit &
+  QueueCoordinatorInit &
   StorageInit &
   TransactionsInit;
 
@@ -51,6 +56,26 @@ const byNumber = (key: string, shards: number): number => Number(key) % shards;
 const transactionKeys = Array.from({ length: TRANSACTION_PARTITIONS }, (_, index) =>
   String(FIRST_TRANSACTION_PARTITION + index),
 );
+
+const queueKinds: Tree = {
+  batcher: {
+    make: makeBatcher,
+    supervision: fromLog,
+    place: onShardOfKey,
+    begins: 'demand',
+    gathers: true,
+    mailboxMax: 16_384,
+  },
+  'queue-coordinator': {
+    make: makeQueueCoordinator,
+    supervision: fromLog,
+    place: byNumber,
+    begins: 'demand',
+    mailboxMax: 16_384,
+    stops: 3,
+  },
+  starter: { make: makeStarter, supervision: fromLog, place: () => 0, begins: 'start', mailboxMax: 16, stops: 0 },
+};
 
 const connection: Kind = { make: makeConnection, supervision: oneClient, begins: 'spawn', mailboxMax: 1_024, stops: 1 };
 
@@ -126,6 +151,7 @@ export function nodeTree(acceptingShards: (shards: number) => number, protocols:
       mailboxMax: 16_384,
       stops: 3,
     },
+    ...queueKinds,
     'shard-status': {
       make: makeShardStatus,
       supervision: fromLog,

@@ -9,6 +9,7 @@ import { runInNewContext } from 'node:vm';
 import { crc32c } from '@node-rs/crc32';
 import { compress, decompress } from './compression/compression.ts';
 import { openLz4Frame } from './compression/lz4-frame.ts';
+import { type BatchBodies, decompressBodies } from './delivery/record-decoding.ts';
 import {
   type CompactionTools,
   type Filtered,
@@ -90,4 +91,9 @@ export function filterSegment(piece: FilterPiece): Filtered {
 /** Finds the real max timestamps of a request's compressed batches. */
 export function auditTimestamps(batches: readonly Uint8Array[]): AuditResult[] {
   return afterCollecting(auditBatches(batches, tools.decompress));
+}
+
+/** Decompresses the batches that a queue coordinator has read. */
+export function decompressBatches(bytes: Uint8Array): BatchBodies {
+  return afterCollecting(decompressBodies(bytes, tools.decompress));
 }

@@ -18,6 +18,7 @@ import { PORTS_CAN_BE_SHARED } from '../runtime/net/listener.ts';
 import type { Compose, Composition } from '../runtime/threads/shard-host.ts';
 import { decodeValue, encodeValue, fieldsCodec } from '../runtime/transport/envelope.ts';
 import type { ClusterPlan } from './cluster/plan.ts';
+import { RECORD_CACHE_BYTES_MAX, RecordCache } from './delivery/record-cache.ts';
 import { ProducerBudget, UnindexedBudget } from './log/budgets.ts';
 import { FlushPace } from './log/partition/flush-pace.ts';
 import { batchLimitOf, frameBudgetOf } from './memory.ts';
@@ -116,6 +117,8 @@ export const compose: Compose = (init, { node, shard, shards, arenas, borrow }):
     producers: new ProducerBudget(plan.heapBudgetBytes / 2),
     groupBudget: new CoordinatorStateBudget((3 * plan.heapBudgetBytes) / 8),
     transactionBudget: new CoordinatorStateBudget(plan.heapBudgetBytes / 8),
+    queueBudget: new CoordinatorStateBudget((3 * plan.heapBudgetBytes) / 4),
+    recordCache: new RecordCache(Math.min(plan.heapBudgetBytes / 4, RECORD_CACHE_BYTES_MAX)),
     readAhead: readAheadBudget(plan.arenaBytes),
     rereads: new PageCachePolicy(plan.rereadBytes),
     listeners,

@@ -22,12 +22,35 @@ export type QueueCoordinatorResponse =
   | { readonly type: 'queueReply'; readonly request: number; readonly reply: QueueReply }
   | { readonly type: 'refused'; readonly request: number; readonly fault: Fault };
 
+/** From a partition with `keepUnconsumed` → `retentionAnswer` or `refused`. */
+export interface RetentionQuery {
+  readonly type: 'retentionQuery';
+  readonly request: number;
+  readonly log: PartitionId;
+  readonly end: number;
+  /** Retention would delete the `expiredBytes` below this offset. */
+  readonly before: number;
+  readonly expiredBytes: number;
+  /** Records below this offset must go even if they are unconsumed. */
+  readonly dropBefore: number;
+}
+
+export interface RetentionAnswer {
+  readonly type: 'retentionAnswer';
+  readonly request: number;
+  /** The lowest offset that the coordinator needs, at most the query's `end`. */
+  readonly lowest: number;
+}
+
 /** Sent to the actor that called `consume`, after the reply. */
 export type QueuePush =
   | { readonly type: 'queueDelivery'; readonly consumer: string; readonly messages: readonly Delivery[] }
   | { readonly type: 'consumerCancelled'; readonly consumer: string; readonly fault: Fault };
 
-export const queueCoordinatorAddress = (node: Address['node'], log: PartitionId): Address<QueueCoordinatorRequest> => ({
+export const queueCoordinatorAddress = (
+  node: Address['node'],
+  log: PartitionId,
+): Address<QueueCoordinatorRequest | RetentionQuery> => ({
   node,
   name: `queue-coordinator/${log}`,
   incarnation: 0,

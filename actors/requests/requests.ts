@@ -30,6 +30,7 @@ import { node } from './node.ts';
 import { partitionCall } from './partitions.ts';
 import { InterceptedProduces, pluginsCall } from './plugins.ts';
 import { ProduceHandler } from './produce.ts';
+import { isQueueRequest, publish, queueCall } from './queues.ts';
 import { ClientQuotas, quotaCall } from './quotas.ts';
 import {
   type Done,
@@ -329,11 +330,15 @@ export class Requests {
       case 'plugins':
         pluginsCall(context, request, done);
         break;
+      case 'publish':
+        publish(context, request, done);
+        break;
       case 'node':
         node(context, done);
         break;
       default:
-        groupCall(context, request, done);
+        if (isQueueRequest(request)) queueCall(context, request, done);
+        else groupCall(context, request, done);
     }
   }
 }

@@ -22,6 +22,8 @@ export interface Consumer {
   readonly priority?: number;
   /** Takes all it can instead of taking turns, and is removed after one delivery. */
   readonly once?: boolean;
+  /** The consumer gets the stored batches, so their size limits a delivery too. */
+  readonly wholeBatches?: boolean;
   deliver(messages: Delivery[], stored: StoredMessage[]): void;
   /** The queue has nothing to deliver now, and is not waiting for a read. */
   drained?(): void;

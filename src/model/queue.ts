@@ -6,6 +6,8 @@ import { fnv1a } from './text.ts';
 /** Partitions 33..48 hold queue state. These numbers and both placement functions are part of the storage format. */
 export const FIRST_QUEUE_PARTITION = 33;
 export const QUEUE_PARTITIONS = 16;
+/** The internal partition to which all coordinators copy records that would otherwise block retention. */
+export const RELOCATION_LOG: PartitionId = id(57);
 
 export const coordinatorOfPartition = (partition: PartitionId): PartitionId =>
   id(FIRST_QUEUE_PARTITION + ((partition + QUEUE_PARTITIONS - 1) % QUEUE_PARTITIONS));

@@ -47,6 +47,7 @@ import type {
   ResetGroupRequest,
 } from './groups.ts';
 import type { PluginsReply, PluginsRequest } from './plugins.ts';
+import type { PublishReply, PublishRequest, QueueReply, QueueRequest } from './queues.ts';
 import type { OffsetAt, TopicIdPartition } from './topic-id-partition.ts';
 import type { TransactionReply, TransactionRequest } from './transactions.ts';
 
@@ -340,6 +341,8 @@ export type GroupReply =
   | AlterGroupReply;
 
 export type Request =
+  | PublishRequest
+  | QueueRequest
   | PluginsRequest
   | AuthenticateRequest
   | AccessRequest
@@ -362,6 +365,8 @@ export type Request =
   | NodeRequest;
 
 export type Reply =
+  | PublishReply
+  | QueueReply
   | PluginsReply
   | AuthenticateReply
   | AccessReply
@@ -389,6 +394,8 @@ export type CallName = Request['call'];
 export type NativeCallName = Exclude<
   CallName,
   | ClassicRequest['call']
+  | QueueRequest['call']
+  | 'publish'
   | AdministrationRequest['call']
   | TransactionRequest['call']
   | 'commitInTransaction'

@@ -1,6 +1,8 @@
 /** The rights that each internal request needs. The type demands a row for every call, so none is allowed by default. */
+
 import { type Action, CLUSTER, type ResourceType } from '../model/access.ts';
 import type { TopicId } from '../model/ids.ts';
+import type { QueueRef } from '../model/queue.ts';
 import type { CallName, Reply, Request } from './request.ts';
 
 export interface Need {
@@ -36,6 +38,16 @@ const onTransaction = (action: Action) => (r: { readonly transaction: string }) 
 ];
 const onTopics = (action: Action, partitions: readonly { readonly topic: TopicId }[]): Need[] =>
   partitions.map(({ topic }) => need(action, 'topic', topic));
+
+/** A native queue is the group of the same name. The queues of a protocol are authorized by that protocol. */
+const onQueue =
+  (action: Action) =>
+  ({ queue }: { readonly queue: QueueRef }): Need[] => {
+    if (!('topic' in queue))
+      return queue.extension === undefined ? [need(action, 'group', queue.name)] : onCluster('alter')();
+    return [need(action, 'group', queue.name), need(action === 'describe' ? action : 'read', 'topic', queue.topic)];
+  };
+const onTarget = (topic: string | undefined): Need[] => (topic ? [need('write', 'topic', topic)] : []);
 
 /** Unlike `Extract`, this also selects a member that serves several calls. */
 type OfCall<T, C> = T extends { readonly call: infer Calls } ? (C extends Calls ? T : never) : never;
@@ -100,6 +112,34 @@ export const RIGHTS: { readonly [C in CallName]: Rights<OfCall<Request, C>, OfCa
   groupSettings: { needs: onGroup('describeConfigs') },
   alterGroup: { needs: onGroup('alterConfigs'), audit: true },
   deleteGroup: { needs: onGroup('delete'), audit: true },
+  // queues
+  publish: { needs: (r) => onTopics('write', r.messages) },
+  enqueue: { needs: (r) => onTopics('write', r.messages) },
+  declareQueue: { needs: (r) => [...onQueue('read')(r), ...onTarget(r.settings?.deadLetterTopic)] },
+  acquire: { needs: (r) => [...onQueue('read')(r), ...onTarget(r.declare?.settings?.deadLetterTopic)] },
+  settle: { needs: (r) => [...onQueue('read')(r), ...onTarget(r.moveTo)] },
+  removeMessages: { needs: (r) => [...onQueue('read')(r), ...onTarget(r.moveTo)], audit: true },
+  bind: { needs: (r) => [...onQueue('read')(r), need('read', 'topic', r.topic)] },
+  unbind: { needs: onQueue('read') },
+  consume: { needs: onQueue('read') },
+  credit: { needs: onQueue('read') },
+  cancelConsumer: { needs: onQueue('read') },
+  cancelAcquire: { needs: onQueue('read') },
+  releaseLeases: { needs: onQueue('read') },
+  peekQueue: { needs: onQueue('read') },
+  resetQueue: { needs: onQueue('read'), audit: true },
+  unparkQueue: { needs: onQueue('read'), audit: true },
+  purgeQueue: { needs: onQueue('delete'), audit: true },
+  deleteQueue: { needs: onQueue('delete'), audit: true },
+  describeQueue: { needs: onQueue('describe') },
+  listQueues: {
+    needs: (r) => (r.extension === undefined ? [] : onCluster('describe')()),
+    visible: (r, may) => ({
+      ...r,
+      queues: r.queues.filter(({ queue }) => may('group', queue.name) || may('cluster', CLUSTER.name)),
+    }),
+  },
+  queueCommand: { needs: onCluster('alter') },
   // transactions
   openProducer: { needs: onTransaction('write') },
   joinTransaction: {

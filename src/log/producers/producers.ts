@@ -7,6 +7,7 @@
  * older epochs are fenced, also by a transaction marker. An unknown producer may start at any sequence, because it
  * cannot know that it was evicted; UNKNOWN_PRODUCER is never returned.
  */
+
 import {
   lastSequence,
   NO_PRODUCER,
@@ -19,6 +20,7 @@ import {
   readProducerId,
   SEQUENCE_MAX,
 } from '../../model/batch.ts';
+import { isBrokerProducer } from '../../model/broker-producer.ts';
 import { isControl, isTransactional, readCoordinatorEpoch, readMarker } from '../../model/control.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../model/faults.ts';
 import { id, type Offset } from '../../model/ids.ts';
@@ -317,6 +319,7 @@ export class Producers {
   #forgetOldest(): void {
     for (const producerId of this.#producers.keys()) {
       if (this.#producers.size <= this.#producersMax) return;
+      if (isBrokerProducer(producerId) || producerId === this.#newest) continue;
       this.#producers.delete(producerId);
       this.#coordinators?.delete(producerId);
     }

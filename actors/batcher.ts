@@ -1,0 +1,123 @@
+/**
+ * Collects single messages from a shard's connections into batches. Kind `batcher`, keyed by shard, started on demand.
+ * Lives on: every shard. View: the messages that are not committed yet.
+ */
+import type { Actor, Address, Context, Message } from '../runtime/actor.ts';
+import { admit } from '../src/delivery/admission.ts';
+import type { Crc32c } from '../src/model/crc.ts';
+import { fault } from '../src/model/faults.ts';
+import type { PartitionId } from '../src/model/ids.ts';
+import { MIB } from '../src/model/limits.ts';
+import { contentBytes, type NewMessage, type PublishOutcome } from '../src/model/message.ts';
+import type { ShardMetadata } from '../src/model/metadata/shared-metadata.ts';
+import type { BatcherRequest, BatcherResponse } from './batcher/contract.ts';
+import { PartitionProducer, type Publication } from './batcher/partition-producer.ts';
+import { BrokerClient } from './delivery/broker-client.ts';
+import { gather } from './requests/request-context.ts';
+
+export interface BatcherInit {
+  readonly crc32c: Crc32c;
+  readonly metadata?: ShardMetadata;
+}
+
+/** Requests are refused while this much is pending. Each message also counts its heap objects. */
+const PENDING_BYTES_MAX = 48 * MIB;
+const MESSAGE_BYTES = 500;
+/** How long a message is retried; enough for a failover. */
+const TIMEOUT_MS = 20_000;
+
+export function makeBatcher(context: Context, _key: string, init: unknown): Actor {
+  return new Batcher(context, init as BatcherInit);
+}
+
+class Batcher implements Actor {
+  readonly #client: BrokerClient;
+  readonly #crc32c: Crc32c;
+  readonly #producers = new Map<PartitionId, PartitionProducer>();
+  readonly #unflushed = new Set<PartitionProducer>();
+  /** Requests wait here, in order, while a topic is looked up. */
+  readonly #waiting: (Publication & { readonly messages: readonly NewMessage[]; lookedUp: boolean })[] = [];
+  #lookingUp = false;
+  #pendingBytes = 0;
+  #turns = 0;
+
+  constructor(context: Context, init: BatcherInit) {
+    this.#client = new BrokerClient(context, init);
+    this.#crc32c = init.crc32c;
+    this.#client.topics.start((deleted) => {
+      for (const log of deleted ? this.#producers.keys() : [])
+        if (this.#client.topics.ownerOf(log) === undefined) this.#producers.delete(log);
+    });
+  }
+
+  receive(message: Message, from: Address): void {
+    if (message.type === 'publish') this.#accept(message as BatcherRequest, from);
+    else this.#client.receive(message);
+  }
+
+  afterTurn(): void {
+    if (this.#client.topics.loaded && !this.#lookingUp && this.#waiting.length > 0) this.#admitWaiting();
+    for (const producer of this.#unflushed) producer.flush();
+    this.#unflushed.clear();
+    this.#client.afterTurn();
+  }
+
+  inspect(): unknown {
+    return { partitions: this.#producers.size, pendingBytes: this.#pendingBytes };
+  }
+
+  #accept({ request, messages }: BatcherRequest, from: Address): void {
+    const { context } = this.#client;
+    const respond = (outcomes: readonly PublishOutcome[]): void =>
+      context.reply(from, { type: 'published', request, outcomes } satisfies BatcherResponse);
+    if (this.#pendingBytes >= PENDING_BYTES_MAX) {
+      const refusal = { fault: fault('OVERLOADED', 'too many published messages are waiting to be committed') };
+      respond(messages.map(() => refusal));
+      return;
+    }
+    const bytes = messages.reduce((sum, message) => sum + MESSAGE_BYTES + contentBytes(message), 0);
+    this.#pendingBytes += bytes;
+    const settle = gather<PublishOutcome>(messages.length, (outcomes) => {
+      this.#pendingBytes -= bytes;
+      respond(outcomes);
+    });
+    this.#waiting.push({ messages, settle, deadline: context.monotonic() + TIMEOUT_MS, lookedUp: false });
+  }
+
+  #admitWaiting(): void {
+    const { topics, context } = this.#client;
+    const now = context.now();
+    let admitted = 0;
+    this.#turns++;
+    for (const publication of this.#waiting) {
+      const unknown = publication.messages.find(({ topic }) => topics.get(topic) === undefined);
+      if (unknown !== undefined && !publication.lookedUp) {
+        publication.lookedUp = true;
+        this.#lookingUp = true;
+        topics.refresh(unknown.topic, () => {
+          this.#lookingUp = false;
+        });
+        break;
+      }
+      for (const [index, message] of publication.messages.entries()) this.#admit(publication, index, message, now);
+      admitted++;
+    }
+    this.#waiting.splice(0, admitted);
+  }
+
+  #admit(publication: Publication, index: number, message: NewMessage, now: number): void {
+    const admitted = admit(message, this.#client.topics.get(message.topic), now, this.#turns);
+    if ('code' in admitted) publication.settle(index, { fault: admitted });
+    else if (message.deliverAt !== undefined)
+      publication.settle(index, {
+        fault: fault('INVALID_REQUEST', 'a message with deliverAt must be sent to a scheduler'),
+      });
+    else {
+      const { log, partition, timestamp, size } = admitted;
+      const producer = this.#producers.get(log) ?? new PartitionProducer(this.#client, this.#crc32c, log, partition);
+      this.#producers.set(log, producer);
+      producer.add({ publication, index, message, timestamp, size });
+      this.#unflushed.add(producer);
+    }
+  }
+}

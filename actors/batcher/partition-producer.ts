@@ -1,0 +1,140 @@
+/**
+ * The batcher's idempotent producer for one partition. One batch is in flight, and the messages that arrive meanwhile
+ * form the next, so a retry neither duplicates nor reorders.
+ */
+import { countFitting } from '../../src/delivery/admission.ts';
+import { SEQUENCE_MAX, stampProducer } from '../../src/model/batch.ts';
+import { BatchBuilder } from '../../src/model/batch-builder.ts';
+import { batchPolicyOf, type PreparedBatch, stampTime } from '../../src/model/batch-policy.ts';
+import type { Crc32c } from '../../src/model/crc.ts';
+import type { Fault, Result } from '../../src/model/faults.ts';
+import { id, type Offset, type PartitionId, type PartitionIndex, type ProducerId } from '../../src/model/ids.ts';
+import { KIB } from '../../src/model/limits.ts';
+import type { MessageContent, PublishOutcome } from '../../src/model/message.ts';
+import { TOPIC_DEFAULTS } from '../../src/model/topic.ts';
+import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
+import { resume } from '../continuation.ts';
+import { type BrokerClient, RETRY_MS } from '../delivery/broker-client.ts';
+
+/** One `publish` request. */
+export interface Publication {
+  /** Monotonic ms. */
+  readonly deadline: number;
+  settle(index: number, outcome: PublishOutcome): void;
+}
+
+interface Pending {
+  readonly publication: Publication;
+  readonly index: number;
+  readonly message: MessageContent;
+  readonly timestamp: number;
+  readonly size: number;
+}
+
+const BATCH_BYTES = 512 * KIB;
+const EPOCH_MAX = 0x7fff;
+/** An oversized message gets its own builder, so that this one's buffer stays small. */
+const sharedBuilder = new BatchBuilder();
+
+export class PartitionProducer {
+  readonly #client: BrokerClient;
+  readonly #crc32c: Crc32c;
+  readonly #log: PartitionId;
+  readonly #partition: PartitionIndex;
+  readonly #queued: Pending[] = [];
+  #inFlight: Pending[] = [];
+  #producerId: ProducerId | null = null;
+  #epoch = 0;
+  #sequence = 0;
+
+  constructor(client: BrokerClient, crc32c: Crc32c, log: PartitionId, partition: PartitionIndex) {
+    this.#client = client;
+    this.#crc32c = crc32c;
+    this.#log = log;
+    this.#partition = partition;
+  }
+
+  add(pending: Pending): void {
+    this.#queued.push(pending);
+  }
+
+  flush(): void {
+    const [first] = this.#queued;
+    if (first === undefined || this.#inFlight.length > 0) return;
+    const { context, topics } = this.#client;
+    const settings = topics.ownerOf(this.#log)?.topic.settings ?? TOPIC_DEFAULTS;
+    this.#inFlight = this.#queued.splice(0, countFitting(this.#queued, Math.min(BATCH_BYTES, settings.batchBytesMax)));
+    const builder = first.size > BATCH_BYTES ? new BatchBuilder() : sharedBuilder;
+    builder.clear();
+    for (const { timestamp, message } of this.#inFlight)
+      builder.add(timestamp, message.key, message.value, message.headers);
+    const batch = builder.finish(this.#crc32c);
+    const send = (bytes: Uint8Array): void => {
+      if (settings.timestamps === 'append') stampTime(bytes, context.now(), this.#crc32c);
+      this.#send(bytes);
+    };
+    if (settings.compression === 'producer' || settings.compression === 'none') send(batch);
+    else
+      context.run('prepareBatch', { batch, demands: batchPolicyOf(settings, context.now(), 1) }, (error, result) => {
+        // The messages are valid, so a batch that cannot be compressed is stored as it is.
+        const prepared = error === null ? (result as Result<PreparedBatch>) : null;
+        return resume(() => send(prepared?.ok && typeof prepared.value !== 'string' ? prepared.value : batch));
+      });
+  }
+
+  #send(batch: Uint8Array): void {
+    if (this.#producerId === null) {
+      this.#register(batch);
+      return;
+    }
+    stampProducer(
+      batch,
+      { producerId: this.#producerId, producerEpoch: id(this.#epoch), baseSequence: this.#sequence },
+      this.#crc32c,
+    );
+    this.#client.append(this.#log, batch, (response) => {
+      if (response.type === 'refused') return this.#refused(batch, response.fault);
+      const committed = this.#inFlight.splice(0);
+      this.#sequence = (this.#sequence + committed.length) % (SEQUENCE_MAX + 1);
+      this.#client.context.count('messages_published', committed.length);
+      let offset: number = response.baseOffset;
+      for (const { publication, index } of committed)
+        publication.settle(index, { partition: this.#partition, offset: offset++ as Offset });
+      this.flush();
+    });
+  }
+
+  #register(batch: Uint8Array): void {
+    this.#client.ask<CatalogRequest, CatalogResponse & { type: 'producer' }>(
+      catalogAddress(this.#client.context.node),
+      (request) => ({ type: 'producer', request }),
+      (response) => {
+        if (response.type === 'refused') return this.#refused(batch, response.fault);
+        this.#producerId = response.producerId;
+        this.#epoch = 0;
+        this.#send(batch);
+      },
+    );
+  }
+
+  #refused(batch: Uint8Array, reason: Fault): void {
+    const now = this.#client.context.monotonic();
+    const hasTime = ({ publication }: Pending): boolean => now < publication.deadline;
+    // A topic without fsync has lost earlier batches, and so does not have this one either.
+    const lostSequence = reason.code === 'OUT_OF_ORDER_SEQUENCE';
+    const retry = (lostSequence || (reason.retryable && reason.code !== 'DISK_FULL')) && this.#inFlight.every(hasTime);
+    if (lostSequence || !retry) {
+      // The new epoch also fences an abandoned batch that is still on its way.
+      this.#sequence = 0;
+      if (++this.#epoch > EPOCH_MAX || reason.code === 'PRODUCER_FENCED') this.#producerId = null;
+    }
+    if (retry) {
+      this.#client.after(RETRY_MS, () => this.#send(batch));
+      return;
+    }
+    const overdue = this.#queued.splice(0, this.#queued.findLastIndex((pending) => !hasTime(pending)) + 1);
+    for (const { publication, index } of [...this.#inFlight.splice(0), ...overdue])
+      publication.settle(index, { fault: reason });
+    this.flush();
+  }
+}

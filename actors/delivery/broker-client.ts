@@ -1,0 +1,136 @@
+/** Lets a broker actor use topics and partitions as a client does, wherever their leaders are. */
+import type { Address, Context, Message, Timer } from '../../runtime/actor.ts';
+import { copyBytes } from '../../src/model/copy.ts';
+import { fault } from '../../src/model/faults.ts';
+import type { PartitionId } from '../../src/model/ids.ts';
+import type { NewMessage, PublishOutcome } from '../../src/model/message.ts';
+import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
+import { type BatcherRequest, type BatcherResponse, batcherAddress } from '../batcher/contract.ts';
+import { type Continuation, resume } from '../continuation.ts';
+import { FirstDeadline } from '../first-deadline.ts';
+import { leaderAddress, metadataOf } from '../leaders.ts';
+import { type PartitionRequest, type PartitionResponse, partitionAddress } from '../partition/contract.ts';
+import {
+  type Answer,
+  type Numbered,
+  type Refused,
+  RequestTracker,
+  type RequestTrackerMessage,
+} from '../requests/request-tracker.ts';
+import { TopicDirectory } from './topic-directory.ts';
+
+export type PartitionReply<Type extends PartitionResponse['type']> =
+  | Extract<PartitionResponse, { type: Type }>
+  | Refused;
+
+/** Delay before a failed request is repeated. */
+export const RETRY_MS = 100;
+const TIMEOUT_MS = 10_000;
+/** Longer than the batcher keeps trying. */
+const PUBLISH_TIMEOUT_MS = 60_000;
+
+export class BrokerClient {
+  readonly context: Context<Continuation>;
+  readonly metadata: ShardMetadata;
+  readonly tracker: RequestTracker;
+  /** Empty until it is started. */
+  readonly topics: TopicDirectory;
+  readonly #timer: FirstDeadline;
+  #armedFor = Number.POSITIVE_INFINITY;
+
+  constructor(context: Context, init: { readonly metadata?: ShardMetadata }) {
+    this.context = context;
+    this.metadata = metadataOf(context, init);
+    this.tracker = new RequestTracker(context);
+    this.topics = new TopicDirectory(context, this.tracker);
+    this.#timer = new FirstDeadline(context, () => {
+      this.#armedFor = Number.POSITIVE_INFINITY;
+      this.tracker.tick(context.monotonic());
+    });
+  }
+
+  /** Takes every message that is not a request to the actor. */
+  receive(message: Message): void {
+    this.topics.receive(message);
+    if (message.type === 'resume') (message as Continuation).run();
+    else if (message.type === 'down' || message.type === 'writable')
+      this.tracker.receive(message as RequestTrackerMessage);
+    else if ('request' in message && !this.tracker.answered(message as Answer)) message.lease?.release();
+  }
+
+  afterTurn(): void {
+    if (this.tracker.nextDeadline >= this.#armedFor) return;
+    this.#armedFor = this.tracker.nextDeadline;
+    this.#timer.within(Math.max(1, Math.ceil(this.#armedFor - this.context.monotonic())));
+  }
+
+  after(ms: number, run: () => void): Timer {
+    return this.context.after(ms, resume(run));
+  }
+
+  ask<To extends Message, Reply extends Answer>(
+    to: Address<To>,
+    make: (request: number) => To & Numbered,
+    then: (response: Reply | Refused) => void,
+    timeoutMs = TIMEOUT_MS,
+  ): void {
+    this.tracker.ask(to, make, then, this.context.monotonic() + timeoutMs);
+  }
+
+  leaderOf(log: PartitionId): Address<PartitionRequest> {
+    return leaderAddress(this.metadata, log, partitionAddress);
+  }
+
+  partition<Type extends PartitionResponse['type']>(
+    log: PartitionId,
+    make: (request: number) => PartitionRequest & Numbered,
+    then: (response: PartitionReply<Type>) => void,
+  ): void {
+    this.ask(this.leaderOf(log), make, then);
+  }
+
+  /** Looks up a read_committed offset, and keeps trying during a failover. */
+  find(
+    log: PartitionId,
+    at: (PartitionRequest & { type: 'find' })['at'],
+    then: (response: PartitionReply<'found'>) => void,
+    deadline = this.context.monotonic() + TIMEOUT_MS,
+  ): void {
+    this.partition<'found'>(
+      log,
+      (request) => ({ type: 'find', request, at }),
+      (response) => {
+        if (response.type === 'found' || !response.fault.retryable || this.context.monotonic() >= deadline)
+          then(response);
+        else this.after(RETRY_MS, () => this.find(log, at, then, deadline));
+      },
+    );
+  }
+
+  /** One attempt to commit a copy of the batch. */
+  append(log: PartitionId, batch: Uint8Array, then: (response: PartitionReply<'appended'>) => void): void {
+    const lease = this.context.lease(batch.length);
+    if (lease === null) {
+      this.after(0, () =>
+        then({ type: 'refused', request: 0, fault: fault('OVERLOADED', 'no memory is free for a batch') }),
+      );
+      return;
+    }
+    copyBytes(lease.bytes, 0, batch);
+    this.partition<'appended'>(
+      log,
+      (request) => ({ type: 'append', request, acks: 'all', bytes: lease.bytes, lease }),
+      then,
+    );
+  }
+
+  publish(messages: readonly NewMessage[], then: (outcomes: readonly PublishOutcome[]) => void): void {
+    this.ask<BatcherRequest, BatcherResponse>(
+      batcherAddress(this.context.node, this.context.shard),
+      (request) => ({ type: 'publish', request, messages }),
+      (response) =>
+        then(response.type === 'published' ? response.outcomes : messages.map(() => ({ fault: response.fault }))),
+      PUBLISH_TIMEOUT_MS,
+    );
+  }
+}

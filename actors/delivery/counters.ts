@@ -1,0 +1,23 @@
+/** Definitions of the queue metrics. */
+
+const EVENTS = {
+  delivered: 'delivered',
+  acked: 'acked',
+  retried: 'retried',
+  expired: 'expired',
+  deadLettered: 'dead_lettered',
+  dropped: 'dropped',
+};
+
+export const queueCounters = [
+  ...Object.entries(EVENTS).map(([total, event]) => ({
+    name: `queue_messages.${total}`,
+    metric: 'queue_messages',
+    labels: { event },
+    kind: 'counter' as const,
+    help: 'Messages of all queues, by what happened to them.',
+  })),
+  { name: 'queue_memory_bytes', kind: 'gauge', help: 'Estimated memory of queue indexes, leases and sessions.' },
+  { name: 'queue_records_relocated', kind: 'counter', help: 'Unconsumed records copied out of the way of retention.' },
+  { name: 'messages_published', kind: 'counter', help: 'Single messages that the broker batched and committed.' },
+] as const;

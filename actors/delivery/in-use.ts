@@ -1,0 +1,36 @@
+/**
+ * Records which on-demand owners of state logs have ever been used. Those own timers, so they must run without a
+ * request; the others cost nothing.
+ */
+import { id, type PartitionId } from '../../src/model/ids.ts';
+import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
+import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
+import { type BrokerClient, RETRY_MS } from './broker-client.ts';
+
+/** Its keys are actor names, such as `queue-coordinator/33`. Part of the storage format. */
+const NAMESPACE = 'actors-in-use';
+
+export function actorsInUse(metadata: ShardMetadata): { readonly name: string; readonly log: PartitionId }[] {
+  return metadata.documents.list(NAMESPACE).map(({ key }) => ({ name: key, log: id(Number(key.split('/')[1])) }));
+}
+
+export function queueLogsInUse(metadata: ShardMetadata): PartitionId[] {
+  return actorsInUse(metadata).flatMap(({ name, log }) => (name.startsWith('queue-coordinator/') ? log : []));
+}
+
+/** Registers the calling actor, and retries until that succeeds. */
+export function markInUse(client: BrokerClient, then: () => void): void {
+  const { self, node } = client.context;
+  if (client.metadata.documents.get(NAMESPACE, self.name) !== undefined) then();
+  else
+    client.ask<CatalogRequest, CatalogResponse & { type: 'documentsWritten' }>(
+      catalogAddress(node),
+      (request) => ({
+        type: 'writeDocuments',
+        request,
+        namespace: NAMESPACE,
+        writes: [{ key: self.name, json: 'true' }],
+      }),
+      (response) => (response.type === 'refused' ? client.after(RETRY_MS, () => markInUse(client, then)) : then()),
+    );
+}

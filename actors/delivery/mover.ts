@@ -1,0 +1,156 @@
+/** Appends messages exactly once on behalf of a state log's owner. See src/delivery/move.ts for the logged state. */
+import { admit, countFitting } from '../../src/delivery/admission.ts';
+import { type MovedMessage, type MoveRecord, Moves, type MoveTarget, pendingBytesOf } from '../../src/delivery/move.ts';
+import { BatchBuilder } from '../../src/model/batch-builder.ts';
+import { stampTime } from '../../src/model/batch-policy.ts';
+import { brokerProducerId } from '../../src/model/broker-producer.ts';
+import type { Crc32c } from '../../src/model/crc.ts';
+import { type Fault, fault } from '../../src/model/faults.ts';
+import { id, type PartitionId } from '../../src/model/ids.ts';
+import { KIB, MIB } from '../../src/model/limits.ts';
+import type { NewMessage, RecordLocation } from '../../src/model/message.ts';
+import { textHeader } from '../../src/model/properties.ts';
+import { type BrokerClient, RETRY_MS } from './broker-client.ts';
+import type { RecordReader } from './record-reader.ts';
+
+export interface MoverOwner {
+  readonly client: BrokerClient;
+  readonly reader: RecordReader;
+  readonly crc32c: Crc32c;
+  readonly log: PartitionId;
+  /** Must apply the record to {@link Mover.state}. */
+  propose(record: MoveRecord): void;
+  whenCommitted(then: () => void): void;
+}
+
+/** Larger values are logged by reference where possible. */
+const INLINE_BYTES_MAX = 64 * KIB;
+const BATCH_BYTES = 512 * KIB;
+/** Keeps each step of the state log within one batch. The limit per target leaves room when one is unavailable. */
+const PENDING_BYTES_MAX = 5 * MIB;
+const TARGET_BYTES_MAX = 2 * MIB;
+const RETRY_MS_MAX = 2_000;
+/** Marks a message whose value was deleted before the move could read it. */
+const VALUE_LOST = textHeader('callboard.value-lost', 'true');
+
+/** A view would keep its whole read buffer alive. */
+const copy = (bytes: Uint8Array | null): Uint8Array | null => bytes && new Uint8Array(bytes);
+
+export class Mover {
+  readonly state = new Moves();
+  readonly #owner: MoverOwner;
+  readonly #sending = new Set<PartitionId>();
+  readonly #callbacks = new Map<MovedMessage, () => void>();
+
+  constructor(owner: MoverOwner) {
+    this.#owner = owner;
+  }
+
+  /** A retryable fault means that too many moves are pending. */
+  move(source: NewMessage & { readonly valueFrom?: RecordLocation }, appended?: () => void): Fault | null {
+    const { topics, context } = this.#owner.client;
+    const admitted = admit(source, topics.get(source.topic), context.now(), this.#owner.log);
+    if ('code' in admitted) return admitted;
+    const { log: target, timestamp, size } = admitted;
+    const from = (source.value?.length ?? 0) > INLINE_BYTES_MAX ? source.valueFrom : undefined;
+    const value = from === undefined ? source.value : null;
+    const bytes = pendingBytesOf({ ...source, value });
+    if (bytes > PENDING_BYTES_MAX)
+      return fault(
+        'BATCH_TOO_LARGE',
+        `the message has ${bytes} bytes; the limit for exactly-once delivery is ${PENDING_BYTES_MAX}`,
+      );
+    if (
+      this.state.bytes + bytes > PENDING_BYTES_MAX ||
+      (this.state.targets.get(target)?.bytes ?? 0) >= TARGET_BYTES_MAX
+    )
+      return fault('OVERLOADED', 'too many messages are waiting to be moved');
+    const headers = source.headers.map((header) => ({ key: header.key, value: copy(header.value) }));
+    const reference = from && { valueFrom: { log: from.log, logOffset: from.logOffset } };
+    const message = { key: copy(source.key), value: copy(value), headers, timestamp, size, ...reference };
+    if (appended !== undefined) this.#callbacks.set(message, appended);
+    this.#owner.propose({ type: 'moveQueued', target, message });
+    return null;
+  }
+
+  /** Starts a batch for each idle target, or resumes the one that an earlier leader started. */
+  flush(): void {
+    if (this.state.bytes === 0) return;
+    for (const [log, target] of this.state.targets) {
+      if (target.messages.length === 0 || this.#sending.has(log)) continue;
+      this.#sending.add(log);
+      if (target.count === 0) {
+        const bytesMax = this.#owner.client.topics.ownerOf(log)?.topic.settings.batchBytesMax ?? 0;
+        const count = countFitting(target.messages, Math.min(BATCH_BYTES, bytesMax));
+        this.#owner.propose({
+          type: 'moveStarted',
+          target: log,
+          count,
+          epoch: target.epoch,
+          sequence: target.sequence,
+        });
+      }
+      this.#owner.whenCommitted(() => this.#build(log, target));
+    }
+  }
+
+  #build(log: PartitionId, target: MoveTarget): void {
+    const { reader, crc32c, client } = this.#owner;
+    const messages = target.messages.slice(0, target.count);
+    reader.readAll(
+      messages.flatMap(({ valueFrom }) => valueFrom ?? []),
+      (sources) => {
+        const builder = new BatchBuilder();
+        for (const message of messages) {
+          const source = message.valueFrom === undefined ? message : sources.shift();
+          builder.add(
+            message.timestamp,
+            message.key,
+            source?.value ?? null,
+            source ? message.headers : [...message.headers, VALUE_LOST],
+          );
+        }
+        const producerId = brokerProducerId(this.#owner.log);
+        const batch = builder.finish(crc32c, {
+          producer: { producerId, producerEpoch: id(target.epoch), baseSequence: target.sequence },
+        });
+        if (client.topics.ownerOf(log)?.topic.settings.timestamps === 'append')
+          stampTime(batch, client.context.now(), crc32c);
+        this.#send(log, target, batch, RETRY_MS);
+      },
+    );
+  }
+
+  #send(log: PartitionId, target: MoveTarget, batch: Uint8Array, retryMs: number): void {
+    const { client } = this.#owner;
+    if (client.topics.ownerOf(log) === undefined) {
+      client.context.count('queue_messages.dropped', target.messages.length);
+      this.#finish({ type: 'moveDropped', target: log }, target.messages);
+      return;
+    }
+    client.append(log, batch, (response) => {
+      if (response.type === 'appended')
+        this.#finish({ type: 'moveFinished', target: log }, target.messages.slice(0, target.count));
+      else if (response.fault.code === 'OUT_OF_ORDER_SEQUENCE') {
+        // The target has lost earlier batches, so it cannot have this one. A deposed leader fails to commit this record.
+        this.#finish(
+          { type: 'moveStarted', target: log, count: target.count, epoch: target.epoch + 1, sequence: 0 },
+          [],
+        );
+      } else {
+        if (retryMs === RETRY_MS)
+          client.context.log.warn({ partition: log, fault: response.fault.code }, 'move refused; retrying');
+        client.after(retryMs, () => this.#send(log, target, batch, Math.min(2 * retryMs, RETRY_MS_MAX)));
+      }
+    });
+  }
+
+  #finish(record: MoveRecord, messages: readonly MovedMessage[]): void {
+    this.#owner.propose(record);
+    this.#sending.delete(record.target);
+    for (const message of messages) {
+      this.#callbacks.get(message)?.();
+      this.#callbacks.delete(message);
+    }
+  }
+}

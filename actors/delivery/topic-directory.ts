@@ -1,0 +1,134 @@
+/** An actor's synchronous view of all topics, kept current by the shard's metadata cache. */
+import type { Address, Context, Down, Message } from '../../runtime/actor.ts';
+import { ok, type Result } from '../../src/model/faults.ts';
+import { id, type PartitionId, type PartitionIndex, type TopicId } from '../../src/model/ids.ts';
+import type { Topic, TopicSettings } from '../../src/model/topic.ts';
+import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
+import { type MetadataRequest, type MetadataResponse, metadataCacheAddress } from '../metadata-cache/contract.ts';
+import type { RequestTracker } from '../requests/request-tracker.ts';
+
+const TIMEOUT_MS = 10_000;
+const RETRY_MS = 200;
+
+export class TopicDirectory {
+  loaded = false;
+  readonly #context: Context<never>;
+  readonly #tracker: RequestTracker;
+  readonly #cache: Address<MetadataRequest>;
+  readonly #topics = new Map<TopicId, Topic>();
+  /** Filled on demand, because an actor uses few of a node's topics. */
+  readonly #names = new Map<string, TopicId>();
+  readonly #partitions = new Map<PartitionId, { topic: Topic; index: PartitionIndex } | undefined>();
+  #changed: (deleted: boolean) => void = () => {};
+  #following = false;
+
+  constructor(context: Context<never>, tracker: RequestTracker) {
+    this.#context = context;
+    this.#tracker = tracker;
+    this.#cache = metadataCacheAddress(context.node, context.shard);
+  }
+
+  /** @param changed called after loading and after each change, with whether a topic may have been deleted. */
+  start(changed: (deleted: boolean) => void): void {
+    this.#changed = changed;
+    this.#follow();
+  }
+
+  all(): Iterable<Topic> {
+    return this.#topics.values();
+  }
+
+  get(topic: TopicId | string): Topic | undefined {
+    if (typeof topic === 'number') return this.#topics.get(topic);
+    const found =
+      this.#topics.get(this.#names.get(topic) as TopicId) ?? [...this.all()].find(({ name }) => name === topic);
+    if (found !== undefined) this.#names.set(topic, found.id);
+    return found;
+  }
+
+  ownerOf(partition: PartitionId): { readonly topic: Topic; readonly index: PartitionIndex } | undefined {
+    if (!this.#partitions.has(partition)) {
+      const topic = [...this.all()].find(({ partitions }) => partitions.includes(partition));
+      this.#partitions.set(partition, topic && { topic, index: id(topic.partitions.indexOf(partition)) });
+    }
+    return this.#partitions.get(partition);
+  }
+
+  /** Asks the metadata cache, for a topic whose notification may still be on its way. */
+  refresh(topic: TopicId, then: () => void): void {
+    this.#tracker.ask<MetadataRequest, MetadataResponse & { type: 'resolved' }>(
+      this.#cache,
+      (request) => ({ type: 'resolve', request, topic, create: false }),
+      (response) => {
+        if (response.type === 'resolved') this.#update(response.topic);
+        then();
+      },
+      this.#context.monotonic() + TIMEOUT_MS,
+    );
+  }
+
+  ensure(
+    name: string,
+    partitions: number,
+    settings: Partial<TopicSettings>,
+    then: (topic: Result<Topic>) => void,
+  ): void {
+    const known = this.get(name);
+    if (known !== undefined) {
+      then(ok(known));
+      return;
+    }
+    this.#tracker.ask<CatalogRequest, CatalogResponse & { type: 'changed' }>(
+      catalogAddress(this.#context.node),
+      (request) => ({ type: 'create', request, name, partitions, settings, onDemand: true }),
+      (response) => {
+        if (response.type === 'refused') then({ ok: false, fault: response.fault });
+        else this.refresh(response.topic.id, () => then(ok(response.topic)));
+      },
+      this.#context.monotonic() + TIMEOUT_MS,
+    );
+  }
+
+  receive(received: Message): void {
+    const message = received as MetadataResponse | Down;
+    if (message.type === 'topicChanged') this.#update(message.topic);
+    else if (message.type === 'topicGone') {
+      this.#topics.delete(message.topic);
+      this.#names.delete(message.name);
+      this.#notify(true);
+    } else if (message.type === 'down' && message.address.name === this.#cache.name && this.#following)
+      this.#followLater();
+  }
+
+  #update(topic: Topic): void {
+    if ((this.#topics.get(topic.id)?.version ?? 0) >= topic.version) return;
+    this.#topics.set(topic.id, topic);
+    this.#notify(false);
+  }
+
+  #notify(deleted: boolean): void {
+    this.#partitions.clear();
+    if (this.loaded) this.#changed(deleted);
+  }
+
+  #follow(): void {
+    this.#tracker.ask<MetadataRequest, MetadataResponse & { type: 'topics' }>(
+      this.#cache,
+      (request) => ({ type: 'follow', request }),
+      (response) => {
+        if (response.type === 'refused') return this.#followLater();
+        this.#topics.clear();
+        for (const topic of response.topics) this.#topics.set(topic.id, topic);
+        this.loaded = true;
+        this.#following = true;
+        this.#notify(true);
+      },
+      this.#context.monotonic() + TIMEOUT_MS,
+    );
+  }
+
+  #followLater(): void {
+    this.#following = false;
+    this.#tracker.alarm(this.#context.monotonic() + RETRY_MS, () => this.#follow());
+  }
+}

@@ -1,0 +1,219 @@
+/**
+ * Owns queues, their bindings and their leases. Kind `queue-coordinator`, keyed by its state log, from
+ * FIRST_QUEUE_PARTITION upwards. It serves one replay of that log and then stops, which tells its consumers to register
+ * again; the starter brings it back on the log's leader.
+ * Lives on: shard `key % shards`, which is that of its partition queues' partitions. View: its queues.
+ */
+import type { Actor, Address, Context, Down, Message } from '../runtime/actor.ts';
+import { isMoveRecord } from '../src/delivery/move.ts';
+import { QUEUE_RECORD_TYPES } from '../src/delivery/queue-state.ts';
+import { type Fault, fault } from '../src/model/faults.ts';
+import { id, type PartitionId } from '../src/model/ids.ts';
+import type { QueueReply } from '../src/protocols/queues.ts';
+import { resume } from './continuation.ts';
+import { BrokerClient } from './delivery/broker-client.ts';
+import { markInUse } from './delivery/in-use.ts';
+import { QueueCalls } from './queue-coordinator/calls.ts';
+import {
+  NO_REPLY,
+  type QueueCoordinatorRequest,
+  type QueueCoordinatorResponse,
+  type RetentionAnswer,
+  type RetentionQuery,
+} from './queue-coordinator/contract.ts';
+import { Dispatcher } from './queue-coordinator/dispatcher.ts';
+import { type CoordinatorRecord, Engine, type QueueCoordinatorInit } from './queue-coordinator/engine.ts';
+import { EXTENSIONS } from './queue-coordinator/extensions.ts';
+import { extensionHost } from './queue-coordinator/host.ts';
+import { LossGuard } from './queue-coordinator/loss-guard.ts';
+import { Retention } from './queue-coordinator/retention.ts';
+import { RoutedPublisher } from './queue-coordinator/routed-publisher.ts';
+import { Router } from './queue-coordinator/router.ts';
+import { StateLog, type StateMachine } from './state/log.ts';
+
+type Incoming = QueueCoordinatorRequest | RetentionQuery;
+
+/** Limits the requests that wait for the replay, and those that wait for a commit or a barrier. */
+const WAITING_MAX = 50_000;
+
+export function makeQueueCoordinator(context: Context, key: string, init: unknown): Actor {
+  return new QueueCoordinator(context, id(Number(key)), init as QueueCoordinatorInit);
+}
+
+function assemble(engine: Engine) {
+  const router = new Router(engine);
+  const publisher = new RoutedPublisher(engine);
+  const guard = new LossGuard(engine, router);
+  router.onUndelivered = (message, rejected) => publisher.noteUndelivered(message, rejected);
+  engine.reader.mayRead = (log, waiter) => guard.mayRead(log, waiter);
+  for (const [name, create] of Object.entries(EXTENSIONS))
+    engine.extensions.set(name, create(extensionHost(name, engine, router, publisher)));
+  const calls = new QueueCalls(engine, router, publisher);
+  return { engine, router, publisher, calls, dispatcher: new Dispatcher(engine), retention: new Retention(engine) };
+}
+
+class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
+  readonly #context: Context;
+  readonly #client: BrokerClient;
+  readonly #log: StateLog<CoordinatorRecord>;
+  readonly #queued: { readonly message: Incoming; readonly from: Address }[] = [];
+  #parts: ReturnType<typeof assemble>;
+  #phase: 'loading' | 'starting' | 'serving' | 'draining' | 'ended' = 'loading';
+  #turnRequested = false;
+
+  constructor(context: Context, log: PartitionId, init: QueueCoordinatorInit) {
+    this.#context = context;
+    this.#client = new BrokerClient(context, init);
+    let requests = 0;
+    this.#log = new StateLog(context, log, this, init.codec, () => ++requests, init.metadata);
+    this.#parts = assemble(new Engine(this.#client, init, log, this.#log));
+    this.#log.start();
+  }
+
+  receive(message: Message, from: Address): void {
+    if (this.#log.receive(message, from) || this.#phase === 'ended') return;
+    const { engine, calls } = this.#parts;
+    engine.now = this.#context.now();
+    if (message.type === 'queueRequest' || message.type === 'retentionQuery') this.#admit(message as Incoming, from);
+    else if (message.type === 'drain') this.#drain();
+    else if (this.#phase === 'draining') message.lease?.release();
+    else this.#client.receive(message);
+    if (message.type === 'down' && this.#phase === 'serving') {
+      const { address } = message as Down;
+      calls.consumers.down(address);
+      for (const extension of engine.extensions.values()) extension.down?.(address);
+    }
+    engine.seal();
+  }
+
+  afterTurn(): void {
+    if (this.#phase === 'serving') this.#work();
+    this.#log.flush();
+    this.#client.afterTurn();
+    if (this.#phase === 'draining' && this.#log.idle) this.#context.stop();
+  }
+
+  inspect(): unknown {
+    const { state, mover } = this.#parts.engine;
+    return {
+      phase: this.#phase,
+      queues: state.queues.size,
+      routedPartitions: state.routed.size,
+      pendingMoveBytes: mover.state.bytes,
+    };
+  }
+
+  stopped(): void {
+    this.#parts.engine.state.dispose();
+  }
+
+  // ---- StateMachine
+
+  reset(): void {
+    if (this.#phase !== 'loading') {
+      this.#phase = 'ended';
+      this.#context.stop();
+      return;
+    }
+    const { state, init, log } = this.#parts.engine;
+    state.dispose();
+    this.#parts = assemble(new Engine(this.#client, init, log, this.#log));
+  }
+
+  apply(record: CoordinatorRecord): void {
+    this.#parts.engine.apply(record);
+  }
+
+  decode(value: unknown): CoordinatorRecord | null {
+    const record = value as CoordinatorRecord | null;
+    if (typeof record?.type !== 'string') return null;
+    const known =
+      record.type === 'extension'
+        ? Object.hasOwn(EXTENSIONS, record.name)
+        : QUEUE_RECORD_TYPES.has(record.type) || isMoveRecord(record);
+    return known ? record : null;
+  }
+
+  snapshot(): Iterable<CoordinatorRecord> {
+    return this.#parts.engine.snapshot();
+  }
+
+  loaded(): void {
+    if (this.#log.failure !== null) this.#admitQueued();
+    if (this.#phase !== 'loading' || this.#log.refusal !== null) return;
+    this.#phase = 'starting';
+    markInUse(this.#client, () => this.#client.topics.start((deleted) => this.#topicsChanged(deleted)));
+  }
+
+  // ---- serving
+
+  #topicsChanged(deleted: boolean): void {
+    const { engine, router } = this.#parts;
+    for (const queue of deleted ? engine.state.queues.values() : [])
+      if ('topic' in queue.ref && this.#client.topics.get(queue.ref.topic) === undefined) engine.delete(queue);
+    router.topicsChanged();
+    if (this.#phase === 'starting') this.#start();
+    else for (const extension of engine.extensions.values()) extension.topicsChanged?.();
+  }
+
+  #start(): void {
+    const { engine, router } = this.#parts;
+    this.#phase = 'serving';
+    for (const queue of engine.state.queues.values()) {
+      queue.beginRecovery();
+      queue.wake();
+    }
+    router.start();
+    for (const extension of engine.extensions.values()) extension.loaded?.();
+    this.#admitQueued();
+  }
+
+  #work(): void {
+    const { engine, router, dispatcher, publisher } = this.#parts;
+    engine.now = this.#context.now();
+    engine.runCommitted();
+    router.route();
+    dispatcher.run();
+    publisher.confirm();
+    router.advanceBarriers();
+    if (!(engine.endTurn() || router.busy) || this.#turnRequested) return;
+    this.#turnRequested = true;
+    const nextTurn = resume(() => {
+      this.#turnRequested = false;
+    });
+    this.#context.reply(this.#context.self, nextTurn);
+  }
+
+  #admitQueued(): void {
+    for (const { message, from } of this.#queued.splice(0)) this.#admit(message, from);
+  }
+
+  #admit(message: Incoming, from: Address): void {
+    const { engine, router, calls, retention } = this.#parts;
+    const { request } = message;
+    const respond = (reply: QueueReply | Fault): void => {
+      const response: QueueCoordinatorResponse =
+        'call' in reply ? { type: 'queueReply', request, reply } : { type: 'refused', request, fault: reply };
+      if (request !== NO_REPLY) this.#context.reply(from, response);
+    };
+    const commit = (reply: QueueReply | Fault): void => {
+      if (request !== NO_REPLY) engine.whenCommitted(() => respond(reply));
+    };
+    // A sender that wants no reply could not learn of a refusal; its credit limits it instead.
+    const waiting = this.#queued.length + (request === NO_REPLY ? 0 : engine.awaitingCommit + router.pendingBarriers);
+    if (this.#log.failure !== null) respond(this.#log.failure);
+    else if (this.#phase === 'draining') respond(fault('SHUTTING_DOWN', 'the node is stopping'));
+    else if (waiting >= WAITING_MAX) respond(fault('OVERLOADED', 'too many queue requests are pending'));
+    else if (this.#phase !== 'serving') this.#queued.push({ message, from });
+    else if (message.type === 'queueRequest') calls.handle(message.ask, { from, respond, commit });
+    else
+      retention.answer(message, (lowest) =>
+        this.#context.reply(from, { type: 'retentionAnswer', request, lowest } satisfies RetentionAnswer),
+      );
+  }
+
+  #drain(): void {
+    if (this.#phase === 'serving') this.#parts.engine.checkpoint();
+    this.#phase = 'draining';
+  }
+}

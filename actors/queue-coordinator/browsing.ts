@@ -1,0 +1,118 @@
+/** Reads and moves a queue's messages by position, outside of delivery. */
+import { deliveryOf } from '../../src/delivery/dispatch.ts';
+import type { Queue } from '../../src/delivery/queue.ts';
+import { type Fault, fault } from '../../src/model/faults.ts';
+import type { TopicId } from '../../src/model/ids.ts';
+import { MIB } from '../../src/model/limits.ts';
+import { contentBytes, type StoredMessage } from '../../src/model/message.ts';
+import type { Delivery } from '../../src/model/queue.ts';
+import type { Engine } from './engine.ts';
+
+const PEEK_BYTES = MIB;
+const MOVE_RETRY_MS = 20;
+const MOVE_TIMEOUT_MS = 20_000;
+
+export function peek(
+  { reader }: Engine,
+  { window }: Queue,
+  from: number,
+  messagesMax: number,
+  then: (messages: Delivery[]) => void,
+): void {
+  const messages: Delivery[] = [];
+  let next = from;
+  let bytes = 0;
+  reader.until((waiter) => {
+    let entries = window.from(next);
+    while (messages.length < messagesMax && bytes < PEEK_BYTES) {
+      const { done, value: entry } = entries.next();
+      const found = done ? 'end' : reader.lookup(entry.log, entry.logOffset, waiter);
+      if (found === 'loading') return false;
+      if (found === 'end') break;
+      next = entry.position + 1;
+      if (!('next' in found)) {
+        const deliveries = window.get(entry.position)?.deliveries ?? 0;
+        messages.push(deliveryOf(found, entry, 0, deliveries, deliveries > 0));
+        bytes += contentBytes(found);
+      } else if (!window.backlog.indexed && found.next > next) {
+        next = found.next;
+        entries = window.from(next);
+      }
+    }
+    then(messages);
+    return true;
+  });
+}
+
+export interface Removal {
+  readonly positions: readonly number[];
+  /** The topic that receives the messages. */
+  readonly moveTo: string | undefined;
+  /** Checked right before a message is removed. */
+  mayRemove?(position: number): boolean;
+}
+
+/** Finishes messages, each atomically with its move. Reports the removed positions, and the fault that ended it early. */
+export function removeMessages(
+  engine: Engine,
+  queue: Queue,
+  removal: Removal,
+  then: (removed: number[], failure: Fault | null) => void,
+): void {
+  const { reader, client, mover, deadLetters } = engine;
+  const { window } = queue;
+  const remaining = removal.positions.toSorted((a, b) => b - a);
+  const removed: number[] = [];
+  const deadline = engine.now + MOVE_TIMEOUT_MS;
+  let target: TopicId | undefined;
+  let failure: Fault | null = null;
+  /** Returns false if the move has to wait or has failed. */
+  const move = (name: string, message: StoredMessage, retry: () => void): boolean => {
+    if (target === undefined) {
+      deadLetters.ensureTarget(name, message, (topic) => {
+        if (topic.ok) target = topic.value.id;
+        else failure = topic.fault;
+        client.after(0, retry);
+      });
+      return false;
+    }
+    const refusal = mover.move({
+      topic: target,
+      key: message.key,
+      value: message.value,
+      headers: message.headers,
+      valueFrom: message,
+    });
+    if (refusal === null) return true;
+    if (!refusal.retryable || engine.now >= deadline) failure = refusal;
+    client.after(MOVE_RETRY_MS, retry);
+    return false;
+  };
+  reader.until((waiter) => {
+    for (; remaining.length > 0 && failure === null && engine.state.has(queue); remaining.pop()) {
+      const position = remaining.at(-1) as number;
+      const entry = window.entryAt(position);
+      if (entry === undefined || removal.mayRemove?.(position) === false) continue;
+      const message = reader.lookup(entry.log, entry.logOffset, waiter);
+      if (message === 'loading') return false;
+      if (message === 'end' || 'next' in message) continue;
+      if (!window.backlog.indexed) {
+        // Deleted records at the head would count as unfinished messages.
+        const { log, next } = window.backlog;
+        const head = next < position ? reader.lookup(log, next, waiter) : 'end';
+        if (head === 'loading') return false;
+        if (head !== 'end' && 'next' in head) window.skip(next, head.next - 1);
+        queue.wake();
+      }
+      if (!queue.canReach(position))
+        failure = fault(
+          'INVALID_REQUEST',
+          `more than ${queue.settings.unackedMax} unfinished messages precede position ${position}; remove earlier ones first`,
+        );
+      else if (removal.moveTo !== undefined && !move(removal.moveTo, message, waiter.wake)) return false;
+      else if (queue.remove(position)) removed.push(position);
+    }
+    then(removed, failure);
+    return true;
+  });
+}

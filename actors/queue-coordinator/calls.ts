@@ -1,0 +1,321 @@
+/** Handles the requests of src/protocols/queues.ts. */
+import type { Address } from '../../runtime/actor.ts';
+import type { Queue } from '../../src/delivery/queue.ts';
+import { keyOf } from '../../src/delivery/queue-state.ts';
+import { type Fault, failed, fault, ok, type Result } from '../../src/model/faults.ts';
+import type { PartitionId } from '../../src/model/ids.ts';
+import type { PartitionQueueRef, QueueRef, QueueReport } from '../../src/model/queue.ts';
+import { isIntegerIn } from '../../src/model/queue-settings.ts';
+import { quoteShort } from '../../src/model/text.ts';
+import type {
+  QueueDeclaration,
+  QueueReply,
+  QueueRequest,
+  SettleRequest,
+  SingleQueueRequest,
+} from '../../src/protocols/queues.ts';
+import { gather } from '../requests/request-context.ts';
+import { partitionAt } from '../requests/topics.ts';
+import { peek, removeMessages } from './browsing.ts';
+import { boundOwner, Consumers, type Respond } from './consumers.ts';
+import type { Engine } from './engine.ts';
+import type { RoutedPublisher } from './routed-publisher.ts';
+import type { Router } from './router.ts';
+import { checkQueueRequest } from './validation.ts';
+
+export interface Caller {
+  readonly from: Address;
+  readonly respond: Respond;
+  /** Responds once all changes so far are committed. */
+  readonly commit: Respond;
+}
+
+type RequestOf<Name> = Extract<QueueRequest, { call: Name }>;
+
+const PEEK_MESSAGES_MAX = 10_000;
+
+const unknownQueue = ({ name }: QueueRef): Fault => fault('UNKNOWN_QUEUE', `queue ${quoteShort(name)} does not exist`);
+const queueFull = ({ ref }: Queue) => ({
+  fault: fault('QUEUE_FULL', `queue ${ref.name} has reached its length limit`),
+});
+
+export class QueueCalls {
+  readonly consumers: Consumers;
+  readonly #engine: Engine;
+  readonly #router: Router;
+  readonly #publisher: RoutedPublisher;
+  /** Requests that wait, in order, for the start offset of their new queue. */
+  readonly #creating = new Map<string, (() => void)[]>();
+
+  constructor(engine: Engine, router: Router, publisher: RoutedPublisher) {
+    this.#engine = engine;
+    this.#router = router;
+    this.#publisher = publisher;
+    this.consumers = new Consumers(engine);
+  }
+
+  handle(request: QueueRequest, caller: Caller): void {
+    if (request.call === 'queueCommand') this.#command(request, caller);
+    else if (request.call === 'listQueues') this.#list(request, caller);
+    else {
+      const invalid = checkQueueRequest(request);
+      if (invalid === null) this.#locate(request, caller);
+      else caller.respond(invalid);
+    }
+  }
+
+  #command({ extension: name, command }: RequestOf<'queueCommand'>, { from, respond }: Caller): void {
+    const extension = this.#engine.extensions.get(name);
+    if (extension === undefined)
+      respond(fault('UNKNOWN_CALL', `the queue coordinator has no extension ${quoteShort(name)}`));
+    else
+      extension.command(command, from, (result) =>
+        respond(result.ok ? { call: 'queueCommand', result: result.value } : result.fault),
+      );
+  }
+
+  /** An unavailable partition leaves its queues' counts incomplete instead of failing the list. */
+  #list({ name, extension }: RequestOf<'listQueues'>, { commit }: Caller): void {
+    const queues = [...this.#engine.state.queues.values()].filter(
+      (queue) => queue.extension === extension && (name ?? queue.ref.name) === queue.ref.name,
+    );
+    const settle = gather<QueueReport>(queues.length, (reports) => commit({ call: 'listQueues', queues: reports }));
+    for (const [index, queue] of queues.entries()) {
+      const report = (end: number): void => settle(index, this.#report(queue, end));
+      this.#catchUp(queue, () => report(0), report);
+    }
+  }
+
+  #locate(request: SingleQueueRequest, caller: Caller): void {
+    const ref = request.queue;
+    const creating = this.#creating.size === 0 ? undefined : this.#creating.get(keyOf(ref));
+    const queue = this.#engine.state.find(ref);
+    const declaration =
+      request.call === 'declareQueue' ? request : request.call === 'acquire' ? request.declare : undefined;
+    const serve = (declared: Result<Queue>): void =>
+      declared.ok ? this.#serve(declared.value, request, caller) : caller.respond(declared.fault);
+    if (creating !== undefined) creating.push(() => this.#locate(request, caller));
+    else if (declaration === undefined)
+      serve(queue === undefined ? { ok: false, fault: unknownQueue(ref) } : ok(queue));
+    else if (queue !== undefined || !('topic' in ref)) serve(this.#engine.declare(ref, declaration.settings ?? {}));
+    else {
+      const waiting: (() => void)[] = [];
+      this.#creating.set(keyOf(ref), waiting);
+      this.#findStart(ref, declaration.from, (start) => {
+        this.#creating.delete(keyOf(ref));
+        serve(start.ok ? this.#engine.declare(ref, declaration.settings ?? {}, { start: start.value }) : start);
+        for (const retry of waiting) retry();
+      });
+    }
+  }
+
+  #findStart(
+    ref: PartitionQueueRef,
+    from: QueueDeclaration['from'],
+    then: (start: Result<readonly [PartitionId, number]>) => void,
+  ): void {
+    const { client, reader } = this.#engine;
+    const unknown = failed('UNKNOWN_TOPIC', `topic ${ref.topic} does not exist`);
+    client.topics.refresh(ref.topic, () => {
+      const topic = client.topics.get(ref.topic);
+      const log = topic === undefined ? unknown : partitionAt(topic, ref);
+      if (!log.ok) return then(log);
+      const at = typeof from === 'object' ? from.timestamp : typeof from === 'number' ? 'end' : (from ?? 'begin');
+      reader.find(log.value, at, (found) => {
+        if (found.type === 'refused') then({ ok: false, fault: found.fault });
+        else if (client.topics.get(ref.topic) === undefined) then(unknown);
+        else if (typeof from !== 'number') then(ok([log.value, found.offset]));
+        else if (isIntegerIn(from, 0, found.offset)) then(ok([log.value, from]));
+        else then(failed('OFFSET_OUT_OF_RANGE', `the start offset must be from 0 to ${found.offset}, got ${from}`));
+      });
+    });
+  }
+
+  /** Waits until the queue knows of every committed record. Passes on the end offset of a partition queue. */
+  #catchUp(queue: Queue, refuse: (reason: Fault) => void, then: (end: number) => void): void {
+    const { backlog } = queue.window;
+    const { state, reader } = this.#engine;
+    const proceed = (end: number): void => (state.has(queue) ? then(end) : refuse(unknownQueue(queue.ref)));
+    if (backlog.indexed) this.#router.barrier((failure) => (failure === null ? proceed(0) : refuse(failure)));
+    else
+      reader.find(backlog.log, 'end', (found) =>
+        found.type === 'found' ? proceed(found.offset) : refuse(found.fault),
+      );
+  }
+
+  #report(queue: Queue, end: number): QueueReport {
+    return queue.report(end, this.#engine.state.bindingsOf(queue));
+  }
+
+  #serve(queue: Queue, request: SingleQueueRequest, caller: Caller): void {
+    const { from, respond, commit } = caller;
+    const { consumers } = this;
+    const { call } = request;
+    switch (call) {
+      case 'acquire':
+        if (request.waitMs > 0 || queue.ready > 0 || !queue.window.backlog.indexed)
+          consumers.acquire(queue, request, from, respond);
+        else this.#catchUp(queue, respond, () => consumers.acquire(queue, request, from, respond));
+        break;
+      case 'settle':
+        this.#settle(queue, request, caller);
+        break;
+      case 'consume':
+        respond(consumers.consume(queue, request, from) ?? { call });
+        break;
+      case 'credit':
+        respond(consumers.credit(queue, request, from) ?? { call });
+        break;
+      case 'cancelConsumer':
+        consumers.cancel(queue, request.consumer, request.keepLeases === true, from);
+        respond({ call });
+        break;
+      case 'cancelAcquire':
+      case 'releaseLeases':
+        for (const owner of [request.owner, boundOwner(from, request.owner)]) {
+          consumers.cancelAcquires(queue, owner);
+          if (call === 'releaseLeases') queue.release(owner);
+        }
+        commit({ call });
+        break;
+      default:
+        this.#administer(queue, request, caller);
+    }
+  }
+
+  #administer(queue: Queue, request: SingleQueueRequest, caller: Caller): void {
+    const { respond, commit } = caller;
+    const engine = this.#engine;
+    const caughtUp = (act: (end: number) => QueueReply): void =>
+      this.#catchUp(queue, respond, (end) => commit(act(end)));
+    const { call } = request;
+    switch (call) {
+      case 'declareQueue':
+      case 'describeQueue':
+        caughtUp((end) => ({ call, report: this.#report(queue, end) }));
+        break;
+      case 'purgeQueue':
+        caughtUp((end) => ({ call, count: queue.purge(end) }));
+        break;
+      case 'deleteQueue':
+        caughtUp((end) => {
+          const { ready, bindings } = this.#report(queue, end);
+          for (const topic of bindings) this.#router.unfollow(queue.id, topic);
+          engine.delete(queue);
+          return { call, count: ready };
+        });
+        break;
+      case 'resetQueue':
+        this.#reset(queue, request, caller);
+        break;
+      case 'unparkQueue':
+        commit({ call, count: queue.unpark(request.action) });
+        break;
+      case 'peekQueue': {
+        const count = Math.min(request.messagesMax, PEEK_MESSAGES_MAX);
+        this.#catchUp(queue, respond, () =>
+          peek(engine, queue, request.from, count, (messages) => commit({ call, messages })),
+        );
+        break;
+      }
+      case 'removeMessages':
+        removeMessages(engine, queue, { positions: request.positions, moveTo: request.moveTo }, ({ length }, failure) =>
+          commit(failure ?? { call, count: length }),
+        );
+        break;
+      case 'bind':
+        this.#bind(queue, request, caller);
+        break;
+      case 'unbind':
+        caughtUp(() => {
+          this.#router.unfollow(queue.id, request.topic);
+          return { call };
+        });
+        break;
+      case 'enqueue':
+        this.#enqueue(queue, request, caller);
+        break;
+      default:
+        respond(fault('UNKNOWN_CALL', `${call} is not a queue request`));
+    }
+  }
+
+  #settle(queue: Queue, { settlements, owner, moveTo }: SettleRequest, { from, commit }: Caller): void {
+    const ownerOf = (position: number) => (queue.window.get(position)?.until === 0 ? boundOwner(from, owner) : owner);
+    /** The lease ids of the messages to move. Their acks take effect with the move. */
+    const moving = new Map<number, number | undefined>();
+    const outcomes = settlements.map((settlement) => {
+      const holder = ownerOf(settlement.first);
+      if (moveTo === undefined || settlement.action !== 'ack') {
+        const settled = queue.settle(settlement, holder);
+        return settled.ok ? { leaseId: settled.value } : { fault: settled.fault };
+      }
+      const held = queue.held(settlement, holder);
+      for (const { entry, leaseId } of held.ok ? held.value : []) moving.set(entry.position, leaseId);
+      return held.ok ? { leaseId: held.value[0]?.leaseId ?? 0 } : { fault: held.fault };
+    });
+    if (moving.size === 0) {
+      commit({ call: 'settle', outcomes });
+      return;
+    }
+    const mayRemove = (position: number): boolean => queue.window.get(position)?.leaseId === moving.get(position);
+    removeMessages(this.#engine, queue, { positions: [...moving.keys()], moveTo, mayRemove }, (removed, failure) => {
+      for (const position of removed) moving.delete(position);
+      for (const [index, { first, last }] of settlements.entries())
+        for (let position = first; position <= last; position++)
+          if (moving.has(position))
+            outcomes[index] = {
+              fault: failure ?? fault('STALE_LEASE', `the lease on message ${position} ended before it was moved`),
+            };
+      commit({ call: 'settle', outcomes });
+    });
+  }
+
+  #reset(queue: Queue, { to }: RequestOf<'resetQueue'>, { respond, commit }: Caller): void {
+    const engine = this.#engine;
+    this.#findStart(queue.ref as PartitionQueueRef, to, (start) => {
+      if (!start.ok) return respond(start.fault);
+      this.#catchUp(queue, respond, (end) => {
+        if (engine.full) return respond(fault('QUEUE_FULL', 'queue memory is full'));
+        this.consumers.cancelAcquires(queue);
+        engine.delete(queue);
+        const fresh = engine.declare(queue.ref, queue.settings, { start: start.value });
+        commit(fresh.ok ? { call: 'resetQueue', report: this.#report(fresh.value, end) } : fresh.fault);
+      });
+    });
+  }
+
+  #bind(queue: Queue, { topic }: RequestOf<'bind'>, { respond, commit }: Caller): void {
+    const { client, state, deadLetters } = this.#engine;
+    const { deadLetterTopic, overflow } = queue.settings;
+    const bind = (): void =>
+      this.#router.follow(queue.id, [topic], (failure) => {
+        if (state.has(queue)) return commit(failure ?? { call: 'bind' });
+        this.#router.unfollow(queue.id, topic);
+        respond(unknownQueue(queue.ref));
+      });
+    client.topics.refresh(topic, () => {
+      if (client.topics.get(topic)?.name === deadLetterTopic)
+        respond(fault('INVALID_REQUEST', `a queue cannot be bound to its own dead-letter topic, ${deadLetterTopic}`));
+      // Refused messages are not kept, so they cannot wait for their topic to be created.
+      else if (overflow === 'reject-publish-dlx' && deadLetterTopic !== '')
+        deadLetters.ensureTarget(deadLetterTopic, { topic }, (target) => (target.ok ? bind() : respond(target.fault)));
+      else bind();
+    });
+  }
+
+  #enqueue(queue: Queue, { messages }: RequestOf<'enqueue'>, { respond }: Caller): void {
+    const unbound = messages.find(({ topic }) => !this.#engine.state.followers.get(topic)?.has(queue.id));
+    if (unbound !== undefined)
+      respond(fault('INVALID_REQUEST', `queue ${queue.ref.name} is not bound to topic ${unbound.topic}`));
+    else if (queue.settings.overflow === 'reject-publish' && queue.refuses(0))
+      respond({ call: 'enqueue', outcomes: messages.map(() => queueFull(queue)) });
+    else
+      this.#publisher.publish(messages, (outcomes) =>
+        respond({
+          call: 'enqueue',
+          outcomes: outcomes.map(({ rejected, queues: _, ...outcome }) => (rejected ? queueFull(queue) : outcome)),
+        }),
+      );
+  }
+}

@@ -1,0 +1,180 @@
+/** The consumers that other actors register, by `acquire` or `consume`. They end with their sender. */
+import type { Address } from '../../runtime/actor.ts';
+import type { Consumer } from '../../src/delivery/consumer.ts';
+import type { Queue } from '../../src/delivery/queue.ts';
+import { readNextOffset } from '../../src/model/batch.ts';
+import { type Fault, fault } from '../../src/model/faults.ts';
+import type { StoredMessage } from '../../src/model/message.ts';
+import type { Delivery, MessageLease } from '../../src/model/queue.ts';
+import type { AcquireReply, AcquireRequest, ConsumeRequest, QueueReply } from '../../src/protocols/queues.ts';
+import type { QueuePush } from './contract.ts';
+import type { Engine } from './engine.ts';
+
+export type Respond = (reply: QueueReply | Fault) => void;
+
+interface Sender {
+  readonly address: Address;
+  readonly consumers: Map<Consumer, Queue>;
+  /** The queues in which it may hold connection-bound leases, by id. */
+  readonly bound: Set<number>;
+}
+
+const CONSUMERS_PER_QUEUE_MAX = 10_000;
+/** How long after its `waitMs` an acquire still waits for a read. */
+const READ_GRACE_MS = 2_000;
+
+/** The owner of a connection-bound lease. */
+export const boundOwner = ({ name, incarnation }: Address, consumer = ''): string =>
+  `${name}#${incarnation}/${consumer}`;
+
+function leasesOf(messages: readonly Delivery[]): MessageLease[] {
+  const leases: (Omit<MessageLease, 'last'> & { last: number })[] = [];
+  for (const { position, deliveryCount, leaseId } of messages) {
+    const previous = leases.at(-1);
+    if (previous?.last === position - 1 && previous.deliveryCount === deliveryCount) previous.last = position;
+    else leases.push({ first: position, last: position, deliveryCount, leaseId });
+  }
+  return leases;
+}
+
+function batchesOf(messages: readonly StoredMessage[]): Uint8Array[] {
+  const batches: Uint8Array[] = [];
+  let next = 0;
+  for (const { batch, logOffset } of messages) {
+    if (logOffset < next) continue;
+    batches.push(batch);
+    next = readNextOffset(batch);
+  }
+  return batches;
+}
+
+export class Consumers {
+  readonly #engine: Engine;
+  readonly #senders = new Map<string, Sender>();
+  /** Completes a waiting acquire without messages. */
+  readonly #cancellations = new WeakMap<Consumer, () => void>();
+
+  constructor(engine: Engine) {
+    this.#engine = engine;
+  }
+
+  acquire(queue: Queue, request: AcquireRequest, from: Address, respond: Respond): void {
+    const engine = this.#engine;
+    const { messagesMax, bytesMax, waitMs, raw = false, owner = '', leaseMs = queue.settings.leaseMs } = request;
+    const empty: AcquireReply = { call: 'acquire', messages: [], batches: [], leases: [], leaseMs };
+    let open = true;
+    let waited = waitMs === 0;
+    const close = (reply: QueueReply | Fault, commitFirst = false): void => {
+      if (!open) return;
+      open = false;
+      timer.cancel();
+      this.#remove(from, consumer, queue);
+      if (commitFirst) engine.whenCommitted(() => respond(reply));
+      else respond(reply);
+    };
+    const timeOut = (): void => {
+      if (waited || !open) {
+        close(empty);
+        return;
+      }
+      waited = true;
+      timer = engine.client.after(READ_GRACE_MS, timeOut);
+      queue.wake();
+    };
+    let timer = engine.client.after(waited ? READ_GRACE_MS : waitMs, timeOut);
+    const consumer: Consumer = {
+      owner: leaseMs > 0 ? owner : boundOwner(from, owner),
+      credit: { messages: messagesMax, bytes: bytesMax },
+      leaseMs,
+      once: true,
+      wholeBatches: raw,
+      deliver: (messages, stored) =>
+        close(
+          { ...empty, leases: leasesOf(messages), ...(raw ? { batches: batchesOf(stored) } : { messages }) },
+          leaseMs > 0,
+        ),
+      drained: () => waited && close(empty),
+      cancelled: close,
+    };
+    this.#cancellations.set(consumer, () => close(empty));
+    const refusal = this.#add(from, consumer, queue);
+    if (refusal !== null) close(refusal);
+  }
+
+  cancelAcquires(queue: Queue, owner?: string): void {
+    for (const consumer of queue.consumers)
+      if (owner === undefined || consumer.owner === owner) this.#cancellations.get(consumer)?.();
+  }
+
+  consume(
+    queue: Queue,
+    { consumer: name, messages, bytes, autoAck = false, priority = 0 }: ConsumeRequest,
+    from: Address,
+  ): Fault | null {
+    if (this.#find(queue, from, name) !== undefined) return fault('INVALID_REQUEST', `consumer ${name} already exists`);
+    const push = (message: QueuePush): void => this.#engine.client.context.reply(from, message);
+    const consumer: Consumer = {
+      owner: boundOwner(from, name),
+      credit: { messages, bytes },
+      autoAck,
+      priority,
+      deliver: (delivered) => push({ type: 'queueDelivery', consumer: name, messages: delivered }),
+      cancelled: (reason) => {
+        this.#remove(from, consumer, queue);
+        push({ type: 'consumerCancelled', consumer: name, fault: reason });
+      },
+    };
+    return this.#add(from, consumer, queue);
+  }
+
+  credit(queue: Queue, request: Pick<ConsumeRequest, 'consumer' | 'messages' | 'bytes'>, from: Address): Fault | null {
+    const consumer = this.#find(queue, from, request.consumer);
+    if (consumer === undefined) return fault('UNKNOWN_MEMBER', `consumer ${request.consumer} does not exist`);
+    consumer.credit.messages += request.messages;
+    consumer.credit.bytes += request.bytes;
+    queue.wake();
+    return null;
+  }
+
+  cancel(queue: Queue, name: string, keepLeases: boolean, from: Address): void {
+    const consumer = this.#find(queue, from, name);
+    if (consumer !== undefined) this.#remove(from, consumer, queue);
+    if (!keepLeases) queue.release(boundOwner(from, name));
+  }
+
+  down({ name, incarnation }: Address): void {
+    const sender = this.#senders.get(name);
+    if (sender === undefined || (incarnation !== 0 && incarnation !== sender.address.incarnation)) return;
+    this.#senders.delete(name);
+    for (const [consumer, queue] of sender.consumers) queue.unsubscribe(consumer);
+    const prefix = boundOwner(sender.address);
+    for (const id of sender.bound)
+      this.#engine.state.queues.get(id)?.releaseWhere(({ owner, until }) => until === 0 && owner.startsWith(prefix));
+  }
+
+  #find(queue: Queue, from: Address, name: string): Consumer | undefined {
+    const owner = boundOwner(from, name);
+    return queue.consumers.find((consumer) => consumer.owner === owner && !consumer.once);
+  }
+
+  #add(from: Address, consumer: Consumer, queue: Queue): Fault | null {
+    if (queue.consumerCount >= CONSUMERS_PER_QUEUE_MAX)
+      return fault('GROUP_FULL', `queue ${queue.ref.name} has ${CONSUMERS_PER_QUEUE_MAX} consumers`);
+    let sender = this.#senders.get(from.name);
+    if (sender?.address.incarnation !== from.incarnation) {
+      if (sender !== undefined) this.down(sender.address);
+      sender = { address: from, consumers: new Map(), bound: new Set() };
+      this.#senders.set(from.name, sender);
+      this.#engine.client.context.watch(from);
+    }
+    sender.consumers.set(consumer, queue);
+    if (!consumer.leaseMs) sender.bound.add(queue.id);
+    queue.subscribe(consumer);
+    return null;
+  }
+
+  #remove(from: Address, consumer: Consumer, queue: Queue): void {
+    this.#senders.get(from.name)?.consumers.delete(consumer);
+    queue.unsubscribe(consumer);
+  }
+}

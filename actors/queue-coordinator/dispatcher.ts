@@ -1,0 +1,87 @@
+/** Serves the queues that changed during a turn: ends leases, delivers, expires, dead-letters, and sets their timers. */
+import type { Timer } from '../../runtime/actor.ts';
+import { Dispatch } from '../../src/delivery/dispatch.ts';
+import type { Queue } from '../../src/delivery/queue.ts';
+import type { Engine } from './engine.ts';
+
+const DEAD_LETTER_RETRY_MS = 20;
+/** Deadlines are wall-clock times, so long timers are checked against the clock now and then. */
+const TIMER_MS_MAX = 60_000;
+const NEVER = Number.POSITIVE_INFINITY;
+
+export class Dispatcher {
+  readonly #engine: Engine;
+  readonly #timers = new Map<Queue, { readonly at: number; readonly timer: Timer }>();
+
+  constructor(engine: Engine) {
+    this.#engine = engine;
+  }
+
+  run(): void {
+    const { touched, state } = this.#engine;
+    if (touched.size === 0) return;
+    this.#engine.touched = new Set();
+    for (const queue of touched) {
+      if (state.has(queue)) this.#serve(queue);
+      else this.#cancelTimer(queue);
+    }
+  }
+
+  #serve(queue: Queue): void {
+    const { now, full, reader, state } = this.#engine;
+    const { window } = queue;
+    // A consumer may propose a record, whose checkpoint must include this queue.
+    if (!queue.transient) state.changedQueues.add(queue);
+    queue.endDue();
+    let wakeAt = NEVER;
+    if (queue.consumers.length > 0) {
+      const filter = this.#engine.filterOf(queue);
+      const end = new Dispatch(queue, {
+        now,
+        full,
+        filter,
+        lookup: ({ log, logOffset }) => reader.lookup(log, logOffset, queue),
+      }).run();
+      if (end === 'yield') queue.wake();
+      else if (end === 'throttled') wakeAt = Math.ceil(queue.throttledUntil);
+      if (!state.has(queue)) return;
+    }
+    const size = window.size;
+    wakeAt = Math.min(wakeAt, queue.trimHead(), this.#moveDead(queue), window.nextDeadline);
+    if (window.size < size) queue.wake();
+    if (!queue.transient && (queue.changed || window.hasChanges)) state.changedQueues.add(queue);
+    else state.changedQueues.delete(queue);
+    state.recharge(queue);
+    if (wakeAt < (this.#timers.get(queue)?.at ?? NEVER)) this.#setTimer(queue, wakeAt);
+  }
+
+  /** Returns when to try again. A message that its dead-letter topic refuses is parked. */
+  #moveDead(queue: Queue): number {
+    const { reader, deadLetters, now } = this.#engine;
+    for (const slot of queue.window.dead) {
+      const message = reader.lookup(slot.entry.log, slot.entry.logOffset, queue);
+      if (typeof message === 'string') break;
+      const history = { reason: slot.reason || 'rejected', error: slot.error, deliveryCount: slot.deliveries };
+      const outcome = 'next' in message ? 'discarded' : deadLetters.write(queue, { message, ...history });
+      if (outcome === 'later') return now + DEAD_LETTER_RETRY_MS;
+      if (outcome === 'refused') queue.window.transition(slot, 'parked');
+      else queue.finish(slot, outcome === 'moved' ? 'deadLettered' : 'dropped');
+      queue.wake();
+    }
+    return NEVER;
+  }
+
+  #setTimer(queue: Queue, at: number): void {
+    this.#cancelTimer(queue);
+    const timer = this.#engine.client.after(Math.min(TIMER_MS_MAX, Math.max(1, at - this.#engine.now)), () => {
+      this.#cancelTimer(queue);
+      queue.wake();
+    });
+    this.#timers.set(queue, { at, timer });
+  }
+
+  #cancelTimer(queue: Queue): void {
+    this.#timers.get(queue)?.timer.cancel();
+    this.#timers.delete(queue);
+  }
+}

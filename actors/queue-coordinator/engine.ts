@@ -1,0 +1,240 @@
+/**
+ * The core of a queue coordinator: its state, and how changes reach the state log. Definitions and moves are proposed
+ * as records. Routing, leases and acks take effect at once and are logged by checkpoints. Every write ends with a
+ * checkpoint, so the log always describes one moment.
+ */
+import { isMoveRecord, type MoveRecord } from '../../src/delivery/move.ts';
+import { emptyTotals, type Queue, type QueueEnvironment } from '../../src/delivery/queue.ts';
+import { type QueueRecord, QueueState } from '../../src/delivery/queue-state.ts';
+import type { RecordCache } from '../../src/delivery/record-cache.ts';
+import type { CoordinatorStateBudget } from '../../src/model/coordinator-state-budget.ts';
+import { failed, fault, ok, type Result } from '../../src/model/faults.ts';
+import type { PartitionId } from '../../src/model/ids.ts';
+import type { StoredMessage } from '../../src/model/message.ts';
+import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
+import type { QueueRef, QueueSettings } from '../../src/model/queue.ts';
+import { mergeQueueSettings, overriddenSettings } from '../../src/model/queue-settings.ts';
+import type { BrokerClient } from '../delivery/broker-client.ts';
+import { Mover } from '../delivery/mover.ts';
+import { RecordReader } from '../delivery/record-reader.ts';
+import { FirstDeadline } from '../first-deadline.ts';
+import type { StateLog } from '../state/log.ts';
+import type { StateCodec } from '../state/record.ts';
+import { DeadLetterWriter } from './dead-letter-writer.ts';
+import type { QueueExtension } from './extension.ts';
+
+export interface QueueCoordinatorInit {
+  readonly codec: StateCodec;
+  readonly metadata?: ShardMetadata;
+  readonly startedAt: number;
+  /** Both are shared by the coordinators of a shard. */
+  readonly queueBudget: CoordinatorStateBudget;
+  readonly recordCache: RecordCache;
+}
+
+export type CoordinatorRecord =
+  | QueueRecord
+  | MoveRecord
+  | { readonly type: 'extension'; readonly name: string; readonly record: unknown };
+
+type Filter = (message: StoredMessage) => boolean;
+
+/** How long changes that no response waits for may stay unlogged. */
+const QUEUE_CHECKPOINT_MS = 50;
+const OFFSET_CHECKPOINT_MS = 1_000;
+
+export class Engine implements QueueEnvironment {
+  readonly client: BrokerClient;
+  readonly init: QueueCoordinatorInit;
+  readonly log: PartitionId;
+  readonly state: QueueState;
+  readonly reader: RecordReader;
+  readonly mover: Mover;
+  readonly deadLetters: DeadLetterWriter;
+  readonly extensions = new Map<string, QueueExtension>();
+  /** Queues to dispatch at the end of the turn. */
+  touched = new Set<Queue>();
+  readonly totals = emptyTotals();
+  now = 0;
+  rerouting = true;
+  /** Callbacks that wait for a commit. */
+  awaitingCommit = 0;
+  readonly #stateLog: StateLog<CoordinatorRecord>;
+  readonly #checkpointTimer: FirstDeadline;
+  readonly #filters = new WeakMap<QueueSettings, Filter>();
+  readonly #waiting: (() => void)[] = [];
+  readonly #committed: (() => void)[][] = [];
+  #mustCheckpoint = false;
+  #checkpointing = false;
+
+  constructor(
+    client: BrokerClient,
+    init: QueueCoordinatorInit,
+    log: PartitionId,
+    stateLog: StateLog<CoordinatorRecord>,
+  ) {
+    this.client = client;
+    this.init = init;
+    this.log = log;
+    this.#stateLog = stateLog;
+    this.state = new QueueState(this, init.queueBudget);
+    this.reader = new RecordReader(client, init.recordCache);
+    this.mover = new Mover({
+      client,
+      log,
+      reader: this.reader,
+      crc32c: init.codec.crc32c,
+      propose: (record) => this.#append(record),
+      whenCommitted: (then) => this.whenCommitted(then),
+    });
+    this.deadLetters = new DeadLetterWriter(client, this.mover, this.extensions);
+    this.#checkpointTimer = new FirstDeadline(client.context, () => this.checkpoint());
+  }
+
+  // ---- QueueEnvironment
+
+  get full(): boolean {
+    return this.init.queueBudget.full;
+  }
+
+  random(): number {
+    return this.client.context.random.next();
+  }
+
+  touch(queue: Queue): void {
+    this.touched.add(queue);
+    if (!queue.transient) this.state.changedQueues.add(queue);
+  }
+
+  deadLetterRefused(queue: Queue, message: StoredMessage): boolean {
+    return this.deadLetters.write(queue, { message, reason: 'overflow', error: '', deliveryCount: 0 }) === 'moved';
+  }
+
+  // ---- definitions
+
+  declare(
+    ref: QueueRef,
+    change: Partial<QueueSettings>,
+    options: { transient?: boolean; start?: readonly [PartitionId, number] } = {},
+  ): Result<Queue> {
+    const existing = this.state.find(ref);
+    const merged = mergeQueueSettings(existing?.settings, change, !('topic' in ref));
+    if (!merged.ok) return merged;
+    const settings = merged.value;
+    if (settings === existing?.settings) return ok(existing);
+    const filter = settings.filter === '' ? null : this.#compileFilter(settings.filter);
+    if (filter?.ok === false) return filter;
+    if ('topic' in ref && this.client.topics.get(ref.topic)?.name === settings.deadLetterTopic)
+      return failed(
+        'INVALID_SETTING',
+        `deadLetterTopic must not be ${settings.deadLetterTopic}, which the queue consumes`,
+      );
+    if (existing === undefined && this.full)
+      return failed('QUEUE_FULL', 'queue memory is full; consume or delete queues, or give the node more memory');
+    // Ids follow the clock, because those of transient queues are not logged.
+    const id = existing?.id ?? Math.max(this.state.lastId + 1, this.now * 1_000);
+    const record = { type: 'declared', id, ref, settings: overriddenSettings(settings), start: options.start } as const;
+    if (existing?.transient ?? options.transient) this.state.apply(record, true);
+    else this.propose(record);
+    const queue = this.state.queues.get(id) as Queue;
+    queue.wake();
+    return ok(queue);
+  }
+
+  delete(queue: Queue): void {
+    if (!this.state.has(queue)) return;
+    if (queue.transient) this.state.apply({ type: 'deleted', id: queue.id });
+    else this.propose({ type: 'deleted', id: queue.id });
+    this.totals.dropped += queue.ready;
+    queue.wake();
+    const reason = fault('UNKNOWN_QUEUE', `queue ${queue.ref.name} was deleted`);
+    for (const consumer of queue.consumers) consumer.cancelled(reason);
+  }
+
+  filterOf({ settings }: Queue): Filter | undefined {
+    if (settings.filter !== '' && !this.#filters.has(settings)) {
+      const compiled = this.#compileFilter(settings.filter);
+      if (compiled.ok) this.#filters.set(settings, compiled.value);
+    }
+    return this.#filters.get(settings);
+  }
+
+  #compileFilter(expression: string): Result<Filter> {
+    for (const extension of this.extensions.values())
+      if (extension.compileFilter) return extension.compileFilter(expression);
+    return failed('INVALID_SETTING', 'filter must be empty, because no extension evaluates filters');
+  }
+
+  // ---- state log
+
+  apply(record: CoordinatorRecord): void {
+    if (this.#checkpointing) return;
+    if (record.type === 'extension') this.extensions.get(record.name)?.apply(record.record);
+    else if (isMoveRecord(record)) this.mover.state.apply(record);
+    else this.state.apply(record);
+  }
+
+  *snapshot(): Generator<CoordinatorRecord> {
+    yield* this.state.snapshot();
+    yield* this.mover.state.snapshot();
+    for (const [name, extension] of this.extensions)
+      for (const record of extension.snapshot()) yield { type: 'extension', name, record };
+  }
+
+  /** The checkpoint comes first, so that a recovery never routes earlier records with later bindings. */
+  propose(record: CoordinatorRecord): void {
+    this.checkpoint();
+    this.#append(record);
+  }
+
+  #append(record: CoordinatorRecord): void {
+    this.#stateLog.propose(record);
+    this.#mustCheckpoint = true;
+  }
+
+  checkpoint(): void {
+    this.#mustCheckpoint = false;
+    this.#checkpointing = true;
+    for (const record of this.state.checkpoint()) this.#stateLog.propose(record);
+    this.#checkpointing = false;
+  }
+
+  /** Calls back in a later turn, and never if the commit fails. */
+  whenCommitted(then: () => void): void {
+    this.#waiting.push(then);
+    this.awaitingCommit++;
+  }
+
+  /** Must precede every call into the state log that may start a write. */
+  seal(): void {
+    if (this.#mustCheckpoint) this.checkpoint();
+  }
+
+  runCommitted(): void {
+    for (const callbacks of this.#committed.splice(0)) {
+      this.awaitingCommit -= callbacks.length;
+      for (const then of callbacks) then();
+    }
+  }
+
+  /** Returns true if work is left for another turn. */
+  endTurn(): boolean {
+    this.mover.flush();
+    if (this.#waiting.length > 0) {
+      this.checkpoint();
+      const callbacks = this.#waiting.splice(0);
+      this.#stateLog.whenCommitted((failure) => {
+        if (failure === null) this.#committed.push(callbacks);
+      });
+    }
+    this.seal();
+    if (this.state.changedQueues.size > 0) this.#checkpointTimer.within(QUEUE_CHECKPOINT_MS);
+    else if (this.state.changedOffsets.size > 0) this.#checkpointTimer.within(OFFSET_CHECKPOINT_MS);
+    for (const name of Object.keys(this.totals) as (keyof typeof this.totals)[]) {
+      if (this.totals[name] > 0) this.client.context.count(`queue_messages.${name}`, this.totals[name]);
+      this.totals[name] = 0;
+    }
+    this.client.context.gauge('queue_memory_bytes', this.init.queueBudget.bytes);
+    return this.touched.size > 0 || this.#committed.length > 0;
+  }
+}

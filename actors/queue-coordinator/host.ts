@@ -1,0 +1,40 @@
+/** Implements the interface that the coordinator offers to an extension. */
+import type { Queue } from '../../src/delivery/queue.ts';
+import { ok } from '../../src/model/faults.ts';
+import { peek } from './browsing.ts';
+import type { Engine } from './engine.ts';
+import type { ExtensionHost } from './extension.ts';
+import type { RoutedPublisher } from './routed-publisher.ts';
+import type { Router } from './router.ts';
+
+export function extensionHost(name: string, engine: Engine, router: Router, publisher: RoutedPublisher): ExtensionHost {
+  const { client, state, init, log } = engine;
+  const { context, tracker, topics } = client;
+  return {
+    context,
+    tracker,
+    topics,
+    init,
+    log,
+    get full() {
+      return engine.full;
+    },
+    charge: (bytes) => state.charge(bytes),
+    propose: (record) => engine.propose({ type: 'extension', name, record }),
+    whenCommitted: (then) => engine.whenCommitted(then),
+    after: (ms, run) => client.after(ms, run),
+    watch: (address) => context.watch(address),
+    queue: (ref) => (typeof ref === 'number' ? state.queues.get(ref) : state.find(ref)),
+    declare: (ref, settings, transient = false) => engine.declare(ref, settings, { transient }),
+    delete: (queue) => engine.delete(queue as Queue),
+    peek: (queue, from, messagesMax, then) =>
+      peek(engine, queue as Queue, from, messagesMax, (messages) => then(ok(messages))),
+    read: (location, then) => engine.reader.read(location, (message) => then(ok(message))),
+    follow: (followed, then) => router.follow(name, followed, then),
+    unfollow: (topic) => router.unfollow(name, topic),
+    barrier: (then) => router.barrier(then),
+    routedTo: (partition) => state.routed.get(partition),
+    publish: (messages, then) => publisher.publish(messages, then),
+    move: (message, appended) => engine.mover.move(message, appended),
+  };
+}

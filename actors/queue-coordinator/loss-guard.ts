@@ -1,0 +1,65 @@
+/**
+ * Topics without fsync can lose records and then reuse their offsets. Before such a log is read in a new epoch, the
+ * entries and acks beyond the end of the old epoch are discarded. On a standalone node, each start is a new epoch.
+ */
+import type { PartitionId } from '../../src/model/ids.ts';
+import { type PartitionReply, RETRY_MS } from '../delivery/broker-client.ts';
+import type { Waiter } from '../delivery/record-reader.ts';
+import type { Engine } from './engine.ts';
+import type { Router } from './router.ts';
+
+export class LossGuard {
+  readonly #engine: Engine;
+  readonly #router: Router;
+  readonly #checking = new Map<PartitionId, Set<Waiter>>();
+
+  constructor(engine: Engine, router: Router) {
+    this.#engine = engine;
+    this.#router = router;
+  }
+
+  mayRead(log: PartitionId, waiter: Waiter): boolean {
+    const { client, state, init } = this.#engine;
+    const settings = client.topics.ownerOf(log)?.topic.settings;
+    const known = state.epochs.get(log);
+    if (
+      settings === undefined ||
+      (known === undefined && settings.engine === 'local' && settings.durability === 'fsync')
+    )
+      return true;
+    const epoch = client.metadata.clustered ? (client.metadata.cluster.placementOf(log)?.epoch ?? 0) : init.startedAt;
+    if (known === epoch) return true;
+    if (!this.#checking.has(log)) this.#check(log, known, epoch);
+    this.#checking.get(log)?.add(waiter);
+    return false;
+  }
+
+  #check(log: PartitionId, known: number | undefined, epoch: number): void {
+    const { client, init, state } = this.#engine;
+    const waiters = new Set<Waiter>();
+    this.#checking.set(log, waiters);
+    const finish = (): void => {
+      this.#checking.delete(log);
+      for (const waiter of waiters) waiter.wake();
+    };
+    const received = (response: PartitionReply<'found' | 'described'>): void => {
+      if (response.type === 'refused') return void client.after(RETRY_MS, finish);
+      const end = response.type === 'found' ? response.offset : response.opened;
+      init.recordCache.forget(log);
+      if (known === undefined || end < 0) this.#engine.propose({ type: 'epoch', log, epoch });
+      else {
+        this.#engine.propose({ type: 'epoch', log, epoch, end });
+        this.#router.rewound(log, end);
+        for (const queue of state.queues.values()) queue.wake();
+      }
+      finish();
+    };
+    if (client.metadata.clustered)
+      client.partition<'found'>(
+        log,
+        (request) => ({ type: 'epochEnd', request, epoch: known ?? epoch, leaderEpoch: epoch }),
+        received,
+      );
+    else client.partition<'described'>(log, (request) => ({ type: 'describe', request }), received);
+  }
+}

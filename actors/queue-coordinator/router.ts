@@ -1,0 +1,250 @@
+/**
+ * Reads the committed records of followed topics and adds them to indexed queues. Routing lags the log. A barrier hides
+ * the lag: it fetches the end offsets from the partition leaders and completes once routing has passed them.
+ */
+import type { EnqueueOptions } from '../../src/delivery/consumer.ts';
+import type { Queue } from '../../src/delivery/queue.ts';
+import type { Follower } from '../../src/delivery/queue-state.ts';
+import { type Fault, fault } from '../../src/model/faults.ts';
+import type { PartitionId, TopicId } from '../../src/model/ids.ts';
+import type { StoredMessage } from '../../src/model/message.ts';
+import { RETRY_MS } from '../delivery/broker-client.ts';
+import type { Waiter } from '../delivery/record-reader.ts';
+import { FirstDeadline } from '../first-deadline.ts';
+import type { Engine } from './engine.ts';
+import type { QueueHandle } from './extension.ts';
+
+interface BarrierRequest {
+  /** Topics to include although they may not be followed yet. */
+  readonly topics: readonly TopicId[];
+  passed(failure: Fault | null, ends: ReadonlyMap<PartitionId, number>): void;
+}
+
+/** Concurrent requests share one round of offset lookups. */
+interface BarrierRound {
+  readonly requests: readonly BarrierRequest[];
+  readonly ends: Map<PartitionId, number>;
+  missing: number;
+  failure: Fault | null;
+}
+
+/** Records and index entries per turn. */
+const WORK_PER_TURN = 20_000;
+/** Index entries that force a checkpoint, so that it fits one batch of the state log. */
+const UNLOGGED_ENTRIES_MAX = 50_000;
+/** Queues whose consumers keep up continue to work when queue memory is full. */
+const BACKLOG_WHEN_FULL = 100;
+
+export class Router {
+  /** Told about each record that reached no queue or was refused by one. */
+  onUndelivered: (message: StoredMessage, rejected: boolean) => void = () => {};
+  readonly #engine: Engine;
+  readonly #waiters = new Map<PartitionId, Waiter>();
+  readonly #readable = new Set<PartitionId>();
+  readonly #requests: BarrierRequest[] = [];
+  readonly #resumeTimer: FirstDeadline;
+  #round: BarrierRound | null = null;
+  /** The queue that routing waits for, because memory is full and it may not drop messages. */
+  #blockedBy: Queue | null = null;
+  #work = 0;
+  #unlogged = 0;
+  /** The record being routed, and its result so far. */
+  #message: StoredMessage | null = null;
+  #stamp = 0;
+  #matched = false;
+  #rejected = false;
+
+  constructor(engine: Engine) {
+    this.#engine = engine;
+    this.#resumeTimer = new FirstDeadline(engine.client.context, () => {});
+  }
+
+  get #paused(): boolean {
+    const queue = this.#blockedBy;
+    return queue !== null && this.#engine.full && queue.ready > BACKLOG_WHEN_FULL && this.#engine.state.has(queue);
+  }
+
+  get busy(): boolean {
+    return (this.#readable.size > 0 && !this.#paused) || (this.#round === null && this.#requests.length > 0);
+  }
+
+  get pendingBarriers(): number {
+    return this.#requests.length;
+  }
+
+  /** Routes again from the checkpoint. */
+  start(): void {
+    const engine = this.#engine;
+    for (const log of engine.state.routed.keys()) this.#readable.add(log);
+    this.barrier((failure) => {
+      if (failure !== null || this.#paused) engine.client.after(RETRY_MS, () => this.start());
+      else {
+        engine.rerouting = false;
+        for (const queue of engine.state.queues.values()) queue.endRecovery();
+      }
+    });
+  }
+
+  /** While routing is paused, it passes at once, so that queues can still be consumed, purged and deleted. */
+  barrier(then: (failure: Fault | null) => void): void {
+    this.#requests.push({ topics: [], passed: (failure) => then(failure) });
+  }
+
+  follow(follower: Follower, topics: readonly TopicId[], then: (failure: Fault | null) => void): void {
+    const { state, client } = this.#engine;
+    const passed: BarrierRequest['passed'] = (failure, ends) => {
+      const unknown = topics.find((topic) => client.topics.get(topic) === undefined);
+      const added = topics.filter((topic) => !state.followers.get(topic)?.has(follower));
+      if (failure !== null) return then(failure);
+      if (unknown !== undefined) return then(fault('UNKNOWN_TOPIC', `topic ${unknown} does not exist`));
+      if (this.#paused && added.length > 0) return then(fault('QUEUE_FULL', 'queue memory is full'));
+      for (const topic of added) {
+        this.#engine.propose({ type: 'followed', topic, follower });
+        this.#open(topic, ends);
+      }
+      then(null);
+    };
+    this.#requests.push({ topics, passed });
+  }
+
+  unfollow(follower: Follower, topic: TopicId): void {
+    const { followers } = this.#engine.state;
+    if (!followers.get(topic)?.has(follower)) return;
+    this.#engine.propose({ type: 'unfollowed', topic, follower });
+    if (!followers.has(topic)) this.#closeUnfollowed();
+  }
+
+  /** Forgets deleted topics, and reads added partitions from their beginning. */
+  topicsChanged(): void {
+    const { state, client } = this.#engine;
+    for (const [topic, followers] of state.followers) {
+      if (client.topics.get(topic) !== undefined) this.#open(topic, new Map());
+      else for (const follower of followers) this.unfollow(follower, topic);
+    }
+  }
+
+  /** Call after a log's routed offset has moved back. */
+  rewound(log: PartitionId, end: number): void {
+    this.#readable.add(log);
+    if ((this.#round?.ends.get(log) ?? 0) > end) this.#round?.ends.set(log, end);
+  }
+
+  #open(topic: TopicId, starts: ReadonlyMap<PartitionId, number>): void {
+    const { state, client } = this.#engine;
+    const logs = client.topics.get(topic)?.partitions.filter((log) => !state.routed.has(log)) ?? [];
+    if (logs.length > 0)
+      this.#engine.propose({ type: 'routed', offsets: logs.map((log) => [log, starts.get(log) ?? 0]) });
+    for (const log of logs) this.#readable.add(log);
+  }
+
+  #closeUnfollowed(): void {
+    const logs = [...this.#engine.state.routed.keys()].filter((log) => this.#followersOf(log) === undefined);
+    this.#engine.propose({ type: 'routed', offsets: logs.map((log) => [log, -1]) });
+    for (const log of logs) this.#waiters.delete(log);
+  }
+
+  #followersOf(log: PartitionId): ReadonlySet<Follower> | undefined {
+    const owner = this.#engine.client.topics.ownerOf(log);
+    return owner && this.#engine.state.followers.get(owner.topic.id);
+  }
+
+  // ---- routing
+
+  route(): void {
+    if (!this.#paused) this.#blockedBy = null;
+    this.#work = 0;
+    for (const log of this.#readable) {
+      if (this.#paused || this.#work >= WORK_PER_TURN) break;
+      this.#readable.delete(log);
+      this.#routeLog(log);
+    }
+    // Other coordinators may free the memory, so check again in a later turn.
+    if (this.#paused) this.#resumeTimer.within(RETRY_MS);
+    if (this.#unlogged < UNLOGGED_ENTRIES_MAX) return;
+    this.#unlogged = 0;
+    this.#engine.checkpoint();
+  }
+
+  #routeLog(log: PartitionId): void {
+    const { state, reader, client } = this.#engine;
+    const start = state.routed.get(log);
+    const followers = this.#followersOf(log);
+    if (start === undefined || followers === undefined) return;
+    const waiter = this.#waiters.get(log) ?? { wake: () => void this.#readable.add(log) };
+    this.#waiters.set(log, waiter);
+    let offset = start;
+    for (;;) {
+      if (this.#paused || this.#work++ >= WORK_PER_TURN) {
+        waiter.wake();
+        break;
+      }
+      const found = reader.lookup(log, offset, waiter);
+      if (typeof found === 'string') break;
+      if (!('next' in found)) this.#routeMessage(found, followers);
+      else if (found.lost) client.context.count('queue_messages.dropped', found.next - offset);
+      offset = 'next' in found ? found.next : offset + 1;
+    }
+    if (offset === start) return;
+    state.routed.set(log, offset);
+    state.changedOffsets.add(log);
+  }
+
+  #routeMessage(message: StoredMessage, followers: ReadonlySet<Follower>): void {
+    const { state, extensions } = this.#engine;
+    this.#message = message;
+    this.#stamp++;
+    this.#matched = false;
+    this.#rejected = false;
+    for (const follower of followers) {
+      if (typeof follower === 'string') extensions.get(follower)?.route?.(message, this.#add);
+      else this.#add(state.queues.get(follower));
+    }
+    this.#message = null;
+    if (!this.#matched || this.#rejected) this.onUndelivered(message, this.#rejected);
+  }
+
+  readonly #add = (handle: QueueHandle | undefined, options?: EnqueueOptions): void => {
+    const queue = handle as Queue | undefined;
+    if (queue === undefined || queue.routingStamp === this.#stamp) return;
+    queue.routingStamp = this.#stamp;
+    this.#matched = true;
+    this.#work++;
+    this.#unlogged++;
+    if (!queue.enqueue(this.#message as StoredMessage, options)) this.#rejected = true;
+    else if (this.#engine.full && queue.settings.overflow !== 'drop-unsent' && queue.ready > BACKLOG_WHEN_FULL)
+      this.#blockedBy = queue;
+  };
+
+  // ---- barriers
+
+  advanceBarriers(): void {
+    if (this.#round === null && this.#requests.length > 0) this.#round = this.#beginRound();
+    const round = this.#round;
+    if (round === null || round.missing > 0) return;
+    const { routed } = this.#engine.state;
+    if (round.failure === null && !this.#paused)
+      for (const [log, end] of round.ends) if ((routed.get(log) ?? end) < end) return;
+    // A partition that is unfollowed and followed again in this round must not be read twice.
+    for (const [log, offset] of routed) round.ends.set(log, offset);
+    this.#round = null;
+    for (const { passed } of round.requests) passed(round.failure, round.ends);
+  }
+
+  #beginRound(): BarrierRound {
+    const { state, client, reader } = this.#engine;
+    const requests = this.#requests.splice(0);
+    const topics = new Set(requests.flatMap((request) => request.topics));
+    const logs = new Set([
+      ...state.routed.keys(),
+      ...[...topics].flatMap((topic) => client.topics.get(topic)?.partitions ?? []),
+    ]);
+    const round: BarrierRound = { requests, ends: new Map(), missing: logs.size, failure: null };
+    for (const log of logs)
+      reader.find(log, 'end', (response) => {
+        round.missing--;
+        if (response.type === 'found') round.ends.set(log, response.offset);
+        else if (response.fault.code !== 'UNKNOWN_PARTITION') round.failure = response.fault;
+      });
+    return round;
+  }
+}

@@ -1,0 +1,94 @@
+/** Sends `publish` to the shard's batcher, and queue requests to the leaders of their coordinators. */
+import { ok, type Result } from '../../src/model/faults.ts';
+import type { PartitionId } from '../../src/model/ids.ts';
+import { coordinatorOfPartition, coordinatorOfScope } from '../../src/model/queue.ts';
+import type { PublishRequest, QueueReply, QueueRequest } from '../../src/protocols/queues.ts';
+import type { Request } from '../../src/protocols/request.ts';
+import { type BatcherRequest, type BatcherResponse, batcherAddress } from '../batcher/contract.ts';
+import { queueLogsInUse } from '../delivery/in-use.ts';
+import { leaderAddress } from '../leaders.ts';
+import {
+  type QueueCoordinatorRequest,
+  type QueueCoordinatorResponse,
+  queueCoordinatorAddress,
+} from '../queue-coordinator/contract.ts';
+import { type Done, gatherWhole, NO_HOLDS, RESPONSE_MS_MAX, type RequestContext, refuse } from './request-context.ts';
+
+const QUEUE_CALLS: Record<QueueRequest['call'], true> = {
+  acquire: true,
+  settle: true,
+  consume: true,
+  credit: true,
+  cancelConsumer: true,
+  cancelAcquire: true,
+  releaseLeases: true,
+  declareQueue: true,
+  describeQueue: true,
+  deleteQueue: true,
+  purgeQueue: true,
+  resetQueue: true,
+  unparkQueue: true,
+  peekQueue: true,
+  removeMessages: true,
+  bind: true,
+  unbind: true,
+  enqueue: true,
+  listQueues: true,
+  queueCommand: true,
+};
+
+export const isQueueRequest = (request: Request): request is QueueRequest => Object.hasOwn(QUEUE_CALLS, request.call);
+
+export function publish(context: RequestContext, { messages }: PublishRequest, done: Done): void {
+  context.tracker.ask<BatcherRequest, BatcherResponse>(
+    batcherAddress(context.node, context.shard),
+    (request) => ({ type: 'publish', request, messages }),
+    (response) =>
+      response.type === 'refused'
+        ? refuse(done, response.fault)
+        : done({ call: 'publish', outcomes: response.outcomes }, NO_HOLDS),
+    context.monotonic() + RESPONSE_MS_MAX,
+  );
+}
+
+export function queueCall(context: RequestContext, request: QueueRequest, done: Done): void {
+  const respond = (reply: Result<QueueReply>): void =>
+    reply.ok ? done(reply.value, NO_HOLDS) : refuse(done, reply.fault);
+  if (request.call === 'listQueues') list(context, request, done);
+  else if (request.call === 'queueCommand') ask(context, coordinatorOfScope(request.scope), request, respond);
+  else if ('topic' in request.queue)
+    context.topics.locate(request.queue, (log) =>
+      log.ok ? ask(context, coordinatorOfPartition(log.value), request, respond) : respond(log),
+    );
+  else ask(context, coordinatorOfScope(request.queue.scope ?? request.queue.name), request, respond);
+}
+
+function list(context: RequestContext, request: QueueRequest, done: Done): void {
+  const logs = queueLogsInUse(context.metadata);
+  const settle = gatherWhole<QueueReply>(logs.length, done, (replies) =>
+    done(
+      { call: 'listQueues', queues: replies.flatMap((reply) => (reply.call === 'listQueues' ? reply.queues : [])) },
+      NO_HOLDS,
+    ),
+  );
+  for (const [index, log] of logs.entries()) ask(context, log, request, (reply) => settle(index, reply));
+}
+
+function ask(
+  context: RequestContext,
+  log: PartitionId,
+  call: QueueRequest,
+  then: (reply: Result<QueueReply>) => void,
+): void {
+  const waitMs = call.call === 'acquire' ? call.waitMs : 0;
+  const number = context.tracker.ask<QueueCoordinatorRequest, QueueCoordinatorResponse>(
+    leaderAddress(context.metadata, log, queueCoordinatorAddress),
+    (request) => ({ type: 'queueRequest', request, ask: call }),
+    (response) => {
+      context.longPolls.delete(number);
+      then(response.type === 'queueReply' ? ok(response.reply) : { ok: false, fault: response.fault });
+    },
+    context.monotonic() + waitMs + RESPONSE_MS_MAX,
+  );
+  if (waitMs > 0) context.longPolls.add(number);
+}

@@ -1,0 +1,42 @@
+/**
+ * Keeps the queue coordinators and schedulers that are in use running on the leaders of their state logs. Kind
+ * `starter`, started with the node.
+ * Lives on: shard 0. View: the actors that it watches.
+ */
+import type { Actor, Context, Down, Drain } from '../runtime/actor.ts';
+import { actorsInUse } from './delivery/in-use.ts';
+import { metadataOf, type WithMetadata } from './leaders.ts';
+import { type MetadataChanged, metadataCacheAddress } from './metadata-cache/contract.ts';
+
+type Inbox = MetadataChanged | Down | Drain | { readonly type: 'retry'; readonly name: string };
+
+const RETRY_MS = 250;
+
+export function makeStarter(context: Context<Inbox>, _key: string, init: unknown): Actor<Inbox> {
+  const metadata = metadataOf(context, init as WithMetadata);
+  const cache = metadataCacheAddress(context.node, context.shard);
+  const watched = new Set<string>();
+  const watchAll = (): void => {
+    if (!watched.has(cache.name)) {
+      watched.add(cache.name);
+      context.watch(cache);
+      if (context.send(cache, { type: 'watchMetadata' }) === 'full')
+        context.after(RETRY_MS, { type: 'retry', name: cache.name });
+    }
+    for (const { name, log } of actorsInUse(metadata)) {
+      if (watched.has(name) || !metadata.leads(log)) continue;
+      watched.add(name);
+      // Watching starts an on-demand actor.
+      context.watch({ node: context.node, name, incarnation: 0 });
+    }
+  };
+  watchAll();
+  return {
+    receive(message) {
+      if (message.type === 'retry') watched.delete(message.name);
+      if (message.type === 'drain') context.stop();
+      else if (message.type === 'down') context.after(RETRY_MS, { type: 'retry', name: message.address.name });
+      else watchAll();
+    },
+  };
+}

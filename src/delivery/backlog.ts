@@ -1,0 +1,106 @@
+/** The messages of a queue that its delivery window has not reached. The lowest position is always delivered first. */
+import type { PartitionId } from '../model/ids.ts';
+import { type IndexEntry, type LogRange, type LogUsage, QueueIndex } from './queue-index.ts';
+
+/** Each priority has its own range of positions, called a lane. Lane 0 has the highest priority. */
+export const LANE_POSITIONS = 2 ** 44;
+export const laneOf = (position: number): number => Math.floor(position / LANE_POSITIONS);
+
+export type Backlog = PartitionBacklog | IndexedBacklog;
+
+/** The rest of a partition. It stores only an offset, and does not know where the partition ends. */
+export class PartitionBacklog {
+  readonly indexed = false;
+  readonly length = 0;
+  readonly bytes = 0;
+  readonly memoryBytes = 0;
+  readonly log: PartitionId;
+  next: number;
+
+  constructor(log: PartitionId, next: number) {
+    this.log = log;
+    this.next = next;
+  }
+
+  peek(): IndexEntry {
+    return this.#entryAt(this.next);
+  }
+
+  /** Removes the positions up to `last`, and passes those below `first` to `keep`. */
+  cut(first: number, last: number, keep: (entry: IndexEntry) => void): void {
+    for (; this.next < first; this.next++) keep(this.peek());
+    this.next = Math.max(this.next, last + 1);
+  }
+
+  /** How many entries precede a position in its lane, at most. */
+  distanceTo(position: number): number {
+    return position - this.next;
+  }
+
+  *from(position: number): Generator<IndexEntry> {
+    for (let offset = Math.max(position, this.next); ; offset++) yield this.#entryAt(offset);
+  }
+
+  measure({ log }: LogRange, usage: LogUsage): void {
+    if (log === this.log) usage.lowest = Math.min(usage.lowest, this.next);
+  }
+
+  #entryAt(offset: number): IndexEntry {
+    return { position: offset, log: this.log, logOffset: offset, size: 0, expiresAt: 0, tag: 0, transient: false };
+  }
+}
+
+export class IndexedBacklog {
+  readonly indexed = true;
+  /** The lanes that have been used, in order. */
+  lanes: readonly QueueIndex[] = [];
+
+  get length(): number {
+    return this.lanes.reduce((sum, lane) => sum + lane.length, 0);
+  }
+
+  get bytes(): number {
+    return this.lanes.reduce((sum, lane) => sum + lane.bytes, 0);
+  }
+
+  get memoryBytes(): number {
+    return this.lanes.reduce((sum, lane) => sum + lane.memoryBytes, 0);
+  }
+
+  lane(number: number): QueueIndex {
+    const known = this.#find(number);
+    if (known !== undefined) return known;
+    const lane = new QueueIndex(number * LANE_POSITIONS);
+    this.lanes = [...this.lanes, lane].sort((a, b) => a.end - b.end);
+    return lane;
+  }
+
+  peek(): IndexEntry | undefined {
+    return this.lanes.find(({ length }) => length > 0)?.peek();
+  }
+
+  cut(first: number, last: number, keep: (entry: IndexEntry) => void): void {
+    const lane = this.#find(laneOf(last));
+    if (lane === undefined) return;
+    for (let entry = lane.peek(); entry !== undefined && entry.position <= last; entry = lane.peek()) {
+      lane.shift();
+      if (entry.position < first) keep(entry);
+    }
+  }
+
+  distanceTo(position: number): number {
+    return position - (this.#find(laneOf(position))?.peek()?.position ?? position);
+  }
+
+  *from(position: number): Generator<IndexEntry> {
+    for (const lane of this.lanes) yield* lane.from(position);
+  }
+
+  measure(range: LogRange, usage: LogUsage): void {
+    for (const lane of this.lanes) lane.measure(range, usage);
+  }
+
+  #find(number: number): QueueIndex | undefined {
+    return this.lanes.find(({ end }) => laneOf(end) === number);
+  }
+}

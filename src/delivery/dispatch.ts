@@ -1,0 +1,217 @@
+/** One round of handing a queue's messages to its consumers, within their credit and the queue's limits. */
+import { MIB } from '../model/limits.ts';
+import { contentBytes, type RecordLocation, type StoredMessage } from '../model/message.ts';
+import type { Delivery } from '../model/queue.ts';
+import type { Consumer } from './consumer.ts';
+import { creditOf, type Queue } from './queue.ts';
+import type { IndexEntry } from './queue-index.ts';
+import type { Gap, Lookup } from './record-cache.ts';
+import type { Slot } from './window.ts';
+
+export interface DispatchSource {
+  readonly now: number;
+  /** Queue memory is used up, so windows must stay small. */
+  readonly full: boolean;
+  readonly filter: ((message: StoredMessage) => boolean) | undefined;
+  lookup(location: RecordLocation): Lookup;
+}
+
+/** Why a round ended. `yield`: it used its share of the turn and should be repeated. */
+export type DispatchEnd = 'no credit' | 'drained' | 'loading' | 'throttled' | 'yield';
+
+const STEPS_MAX = 10_000;
+const BYTES_MAX = 2 * MIB;
+const WINDOW_MAX_WHEN_FULL = 1_000;
+/** A rate-limited queue saves up unused allowance for this long. */
+const BURST_MS = 200;
+
+export function deliveryOf(
+  message: StoredMessage,
+  entry: IndexEntry,
+  leaseId: number,
+  deliveryCount: number,
+  redelivered: boolean,
+): Delivery {
+  const { topic, partition, offset, timestamp, key, value, headers } = message;
+  return {
+    topic,
+    partition,
+    offset,
+    timestamp,
+    key,
+    value,
+    headers,
+    position: entry.position,
+    tag: entry.tag,
+    leaseId,
+    deliveryCount,
+    redelivered,
+  };
+}
+
+/** Two 32-bit hashes, so that long keys take no memory. A collision only makes two keys take turns. */
+function digestOf(key: Uint8Array): string {
+  let a = 0x811c9dc5;
+  let b = key.length;
+  for (const byte of key) {
+    a = Math.imul(a ^ byte, 0x01000193);
+    b = Math.imul(b ^ (b >>> 15) ^ byte, 0x5bd1e995);
+  }
+  return String.fromCharCode(a, a >>> 16, b, b >>> 16);
+}
+
+export class Dispatch {
+  readonly #queue: Queue;
+  readonly #source: DispatchSource;
+  readonly #leased = new Map<Consumer, { slots: Slot[]; messages: StoredMessage[] }>();
+  #lastServed: Consumer | null = null;
+  #steps = 0;
+  #bytes = 0;
+
+  constructor(queue: Queue, source: DispatchSource) {
+    this.#queue = queue;
+    this.#source = source;
+  }
+
+  run(): DispatchEnd {
+    const queue = this.#queue;
+    const end = queue.stopped ? 'drained' : this.#leaseAll();
+    if (this.#lastServed !== null && queue.consumers.length > 1 && !queue.settings.singleActiveConsumer) {
+      const next = queue.consumers.indexOf(this.#lastServed) + 1;
+      queue.consumers = [...queue.consumers.slice(next), ...queue.consumers.slice(0, next)];
+    }
+    // Consumers may change the queue, so they are called only after all leases are complete.
+    const rounds = [...this.#leased].map(([consumer, { slots, messages }]) => ({
+      consumer,
+      messages,
+      deliveries: this.#complete(consumer, slots, messages),
+    }));
+    for (const { consumer, deliveries, messages } of rounds) consumer.deliver(deliveries, messages);
+    if (end !== 'loading' && end !== 'yield')
+      for (const consumer of queue.consumers) if (end !== 'no credit' || consumer.once) consumer.drained?.();
+    return end;
+  }
+
+  #leaseAll(): DispatchEnd {
+    const { consumers, settings } = this.#queue;
+    let eligible = settings.singleActiveConsumer ? consumers.slice(0, 1) : consumers;
+    for (;;) {
+      eligible = eligible.filter((consumer) => creditOf(consumer) > 0);
+      if (eligible.length === 0) return 'no credit';
+      const top = eligible.reduce((max, { priority = 0 }) => Math.max(max, priority), Number.NEGATIVE_INFINITY);
+      for (const consumer of eligible) {
+        while ((consumer.priority ?? 0) === top && creditOf(consumer) > 0) {
+          const end = this.#leaseNext(consumer);
+          if (end !== null) return end;
+          if (!consumer.once && eligible.length > 1) break;
+        }
+      }
+    }
+  }
+
+  /** Returns null after leasing one message. */
+  #leaseNext(consumer: Consumer): DispatchEnd | null {
+    const queue = this.#queue;
+    const { window } = queue;
+    const { now, filter } = this.#source;
+    const ordered = queue.settings.ordered !== 'none';
+    if (queue.throttledUntil > now) return 'throttled';
+    while (this.#steps++ < STEPS_MAX && this.#bytes < BYTES_MAX) {
+      if (ordered && !this.#assignKeys()) return 'loading';
+      const entry = this.#candidate();
+      if (entry === undefined) return 'drained';
+      const message = this.#source.lookup(entry);
+      if (typeof message === 'string') return message === 'end' ? 'drained' : 'loading';
+      if ('next' in message) {
+        this.#skip(entry, message);
+        continue;
+      }
+      const slot = window.reach(entry.position) as Slot;
+      if (ordered && !this.#assignKeys()) return 'loading';
+      const expiresAt = window.backlog.indexed ? entry.expiresAt : queue.expiryOf(message);
+      if (filter?.(message) === false) window.finish(slot);
+      else if (slot.state !== 'ready') continue;
+      else if (expiresAt > 0 && expiresAt < now) queue.discard(slot, 'expired');
+      else {
+        this.#lease(consumer, slot, message);
+        return null;
+      }
+    }
+    return 'yield';
+  }
+
+  #candidate(): IndexEntry | undefined {
+    const { window, settings } = this.#queue;
+    const returned = window.firstReady()?.entry;
+    const sizeMax = settings.ordered === 'all' ? 1 : settings.unackedMax;
+    if (window.size >= sizeMax || (this.#source.full && window.size >= WINDOW_MAX_WHEN_FULL)) return returned;
+    const fresh = window.backlog.peek();
+    return returned === undefined || (fresh !== undefined && fresh.position < returned.position) ? fresh : returned;
+  }
+
+  /** Keys are not logged, so after a recovery they are read again. Returns false while that is in progress. */
+  #assignKeys(): boolean {
+    const { window, settings } = this.#queue;
+    for (const slot of window.unkeyed) {
+      const message = this.#source.lookup(slot.entry);
+      if (typeof message === 'string') return false;
+      if (settings.ordered === 'all') window.assignKey(slot, '');
+      else window.assignKey(slot, 'next' in message || message.key === null ? null : digestOf(message.key));
+    }
+    return true;
+  }
+
+  #skip({ position }: IndexEntry, gap: Gap): void {
+    const { window } = this.#queue;
+    const slot = window.get(position);
+    const last = slot !== undefined || window.backlog.indexed ? position : gap.next - 1;
+    if (gap.lost || window.backlog.indexed) this.#queue.count('dropped', last - position + 1);
+    if (slot === undefined) window.skip(position, last);
+    else window.finish(slot);
+  }
+
+  #lease(consumer: Consumer, slot: Slot, message: StoredMessage): void {
+    const { credit, sharedCredit, leaseMs } = consumer;
+    const bytes = contentBytes(message);
+    credit.messages--;
+    credit.bytes -= bytes;
+    if (sharedCredit !== undefined) {
+      sharedCredit.messages--;
+      sharedCredit.bytes -= bytes;
+    }
+    this.#throttle(bytes);
+    slot.deliveries++;
+    slot.owner = consumer.owner;
+    this.#queue.window.transition(slot, 'leased', leaseMs ? this.#source.now + leaseMs : 0);
+    this.#lastServed = consumer;
+    const leased = this.#leased.get(consumer);
+    if (!consumer.wholeBatches) this.#bytes += bytes;
+    else if (leased !== undefined && leased.messages.at(-1)?.batch !== message.batch)
+      this.#bytes += message.batch.length;
+    leased?.slots.push(slot);
+    leased?.messages.push(message);
+    if (leased === undefined) this.#leased.set(consumer, { slots: [slot], messages: [message] });
+  }
+
+  #throttle(bytes: number): void {
+    const queue = this.#queue;
+    // A disabled limit is negative, and so is its cost.
+    const seconds = Math.max(1 / queue.settings.messagesPerSecondMax, bytes / queue.settings.bytesPerSecondMax);
+    if (seconds > 0)
+      queue.throttledUntil = Math.max(queue.throttledUntil, this.#source.now - BURST_MS) + 1_000 * seconds;
+  }
+
+  #complete(consumer: Consumer, slots: Slot[], messages: StoredMessage[]): Delivery[] {
+    const queue = this.#queue;
+    const repeated = slots.map(({ leaseId, entry }) => leaseId > 0 || queue.mayHaveDelivered(entry.position));
+    queue.assignLeaseId(slots);
+    queue.count('delivered', slots.length);
+    if (consumer.once) queue.unsubscribe(consumer);
+    const size = queue.window.size;
+    for (const slot of slots) if (consumer.autoAck || slot.entry.transient) queue.finish(slot, 'acked');
+    if (queue.window.size < size && (queue.ready > 0 || !queue.window.backlog.indexed)) queue.wake();
+    return slots.map(({ entry, leaseId, deliveries }, index) =>
+      deliveryOf(messages[index] as StoredMessage, entry, leaseId, deliveries, repeated[index] === true),
+    );
+  }
+}

@@ -1,0 +1,235 @@
+/** The queues, bindings and routing offsets of one coordinator, and the records that store them. */
+import type { CoordinatorStateBudget } from '../model/coordinator-state-budget.ts';
+import type { PartitionId, TopicId } from '../model/ids.ts';
+import { QUEUE_DEFAULTS, type QueueRef, type QueueSettings, RELOCATION_LOG } from '../model/queue.ts';
+import { overriddenSettings } from '../model/queue-settings.ts';
+import { IndexedBacklog, PartitionBacklog } from './backlog.ts';
+import { Queue, type QueueEnvironment } from './queue.ts';
+import type { WindowChange } from './window.ts';
+
+/** The subscriber of a topic: a native queue's id, or an extension's name. */
+export type Follower = number | string;
+
+/** Part of the storage format. */
+export type QueueRecord =
+  /** Creates a queue or replaces its settings. `start` is set for a new partition queue. */
+  | {
+      readonly type: 'declared';
+      readonly id: number;
+      readonly ref: QueueRef;
+      readonly settings: Partial<QueueSettings>;
+      readonly start?: readonly [PartitionId, number] | undefined;
+    }
+  | { readonly type: 'deleted'; readonly id: number }
+  | ({ readonly type: 'window'; readonly id: number } & WindowChange)
+  /** The {@link TOTALS}, the last lease id, and whether the queue has had a consumer with unlogged deliveries. */
+  | { readonly type: 'summary'; readonly id: number; readonly values: readonly [number[], number, boolean] }
+  | { readonly type: 'followed' | 'unfollowed'; readonly topic: TopicId; readonly follower: Follower }
+  /** The next offset to route; -1 ends the routing of a partition. */
+  | { readonly type: 'routed'; readonly offsets: readonly (readonly [PartitionId, number])[] }
+  /** The records at these ascending offsets were copied to the relocation log, from `base` on. */
+  | {
+      readonly type: 'relocated';
+      readonly log: PartitionId;
+      readonly offsets: readonly number[];
+      readonly base: number;
+    }
+  /** A log that can lose records has a new epoch. If `end` is set, the earlier records from there on are gone. */
+  | { readonly type: 'epoch'; readonly log: PartitionId; readonly epoch: number; readonly end?: number };
+
+export const QUEUE_RECORD_TYPES: ReadonlySet<string> = new Set<QueueRecord['type']>([
+  'declared',
+  'deleted',
+  'window',
+  'summary',
+  'followed',
+  'unfollowed',
+  'routed',
+  'relocated',
+  'epoch',
+]);
+
+const TOTALS = ['delivered', 'acked', 'retried', 'expired', 'deadLettered', 'dropped'] as const;
+/** Heap of an idle queue. */
+const QUEUE_BYTES = 1_000;
+
+export function keyOf(ref: QueueRef): string {
+  return JSON.stringify('topic' in ref ? [ref.name, ref.topic, ref.partition] : [ref.name, ref.extension, ref.scope]);
+}
+
+function summaryOf({ id, totals, lastLeaseId, hadUnloggedConsumer }: Queue): QueueRecord {
+  return { type: 'summary', id, values: [TOTALS.map((name) => totals[name]), lastLeaseId, hadUnloggedConsumer] };
+}
+
+export class QueueState {
+  readonly queues = new Map<number, Queue>();
+  readonly followers = new Map<TopicId, Set<Follower>>();
+  readonly routed = new Map<PartitionId, number>();
+  readonly epochs = new Map<PartitionId, number>();
+  /** What the next checkpoint must cover. */
+  readonly changedQueues = new Set<Queue>();
+  readonly changedOffsets = new Set<PartitionId>();
+  lastId = 0;
+  readonly #byRef = new Map<string, Queue>();
+  readonly #environment: QueueEnvironment;
+  readonly #budget: CoordinatorStateBudget;
+  #charged = 0;
+
+  constructor(environment: QueueEnvironment, budget: CoordinatorStateBudget) {
+    this.#environment = environment;
+    this.#budget = budget;
+  }
+
+  find(ref: QueueRef): Queue | undefined {
+    return this.#byRef.get(keyOf(ref));
+  }
+
+  has(queue: Queue): boolean {
+    return this.queues.get(queue.id) === queue;
+  }
+
+  bindingsOf(queue: Queue): TopicId[] {
+    return [...this.followers].filter(([, followers]) => followers.has(queue.id)).map(([topic]) => topic);
+  }
+
+  charge(bytes: number): void {
+    this.#charged += bytes;
+    this.#budget.note(bytes);
+  }
+
+  /** Brings a queue's share of the memory budget up to date. */
+  recharge(queue: Queue): void {
+    const bytes = this.has(queue)
+      ? QUEUE_BYTES + 3 * queue.ref.name.length + queue.settings.filter.length + queue.window.memoryBytes
+      : 0;
+    this.charge(bytes - queue.charged);
+    queue.charged = bytes;
+  }
+
+  dispose(): void {
+    this.charge(-this.#charged);
+  }
+
+  /** @param transient the record is not logged, and neither is anything else about its queue. */
+  apply(record: QueueRecord, transient = false): void {
+    switch (record.type) {
+      case 'declared':
+        this.#declare(record, transient);
+        break;
+      case 'deleted':
+        this.#delete(record.id);
+        break;
+      case 'window':
+        this.queues.get(record.id)?.window.apply(record);
+        break;
+      case 'summary': {
+        const queue = this.queues.get(record.id) as Queue;
+        [, queue.lastLeaseId, queue.hadUnloggedConsumer] = record.values;
+        for (const [index, name] of TOTALS.entries()) queue.totals[name] = record.values[0][index] ?? 0;
+        break;
+      }
+      case 'followed':
+        this.followers.set(
+          record.topic,
+          (this.followers.get(record.topic) ?? new Set<Follower>()).add(record.follower),
+        );
+        break;
+      case 'unfollowed':
+        this.followers.get(record.topic)?.delete(record.follower);
+        if (this.followers.get(record.topic)?.size === 0) this.followers.delete(record.topic);
+        break;
+      case 'routed':
+        for (const [log, offset] of record.offsets) {
+          if (offset < 0) this.routed.delete(log);
+          else this.routed.set(log, offset);
+        }
+        break;
+      case 'relocated':
+        this.#relocate(record);
+        break;
+      case 'epoch':
+        this.epochs.set(record.log, record.epoch);
+        if (record.end !== undefined) this.#truncate(record.log, record.end);
+    }
+  }
+
+  /** Records for the changes that have taken effect but are not logged. They must be written atomically. */
+  *checkpoint(): Generator<QueueRecord> {
+    for (const queue of this.changedQueues) {
+      if (!this.has(queue) || !(queue.changed || queue.window.hasChanges)) continue;
+      queue.changed = false;
+      for (const change of queue.window.takeChanges()) yield { type: 'window', id: queue.id, ...change };
+      yield summaryOf(queue);
+    }
+    this.changedQueues.clear();
+    if (this.changedOffsets.size === 0) return;
+    yield { type: 'routed', offsets: [...this.changedOffsets].map((log) => [log, this.routed.get(log) ?? -1]) };
+    this.changedOffsets.clear();
+  }
+
+  *snapshot(): Generator<QueueRecord> {
+    // Preserves the highest id, even if its queue no longer exists.
+    yield { type: 'deleted', id: this.lastId };
+    for (const queue of this.queues.values()) {
+      if (queue.transient) continue;
+      const { id, ref, settings, window } = queue;
+      const start = window.backlog.indexed ? undefined : ([window.backlog.log, window.backlog.next] as const);
+      yield { type: 'declared', id, ref, settings: overriddenSettings(settings), start };
+      for (const change of window.snapshot()) yield { type: 'window', id, ...change };
+      yield summaryOf(queue);
+    }
+    for (const [topic, followers] of this.followers)
+      for (const follower of followers) yield { type: 'followed', topic, follower };
+    yield { type: 'routed', offsets: [...this.routed] };
+    for (const [log, epoch] of this.epochs) yield { type: 'epoch', log, epoch };
+  }
+
+  #declare({ id, ref, start, settings: overrides }: QueueRecord & { type: 'declared' }, transient: boolean): void {
+    const settings = { ...QUEUE_DEFAULTS, ...overrides };
+    const queue =
+      this.queues.get(id) ??
+      new Queue(
+        this.#environment,
+        { id, ref, settings, transient },
+        start ? new PartitionBacklog(...start) : new IndexedBacklog(),
+      );
+    queue.settings = settings;
+    queue.throttledUntil = 0;
+    this.queues.set(id, queue);
+    this.#byRef.set(keyOf(ref), queue);
+    this.lastId = Math.max(this.lastId, id);
+    this.recharge(queue);
+  }
+
+  #delete(id: number): void {
+    this.lastId = Math.max(this.lastId, id);
+    const queue = this.queues.get(id);
+    if (queue === undefined) return;
+    this.queues.delete(id);
+    this.#byRef.delete(keyOf(queue.ref));
+    this.recharge(queue);
+  }
+
+  #relocate({ log, offsets, base }: QueueRecord & { type: 'relocated' }): void {
+    const copies = new Map(offsets.map((offset, index) => [offset, base + index]));
+    const range = { log, before: (offsets.at(-1) ?? 0) + 1 };
+    for (const { window } of this.queues.values()) {
+      if (!window.backlog.indexed) continue;
+      window.rewrite(range, (entry) => {
+        const logOffset = copies.get(entry.logOffset);
+        return logOffset === undefined ? entry : { ...entry, log: RELOCATION_LOG, logOffset };
+      });
+    }
+  }
+
+  #truncate(log: PartitionId, end: number): void {
+    if ((this.routed.get(log) ?? 0) > end) this.routed.set(log, end);
+    for (const { window, totals } of this.queues.values()) {
+      const { backlog } = window;
+      const length = window.size + backlog.length;
+      window.rewrite({ log, before: Number.POSITIVE_INFINITY }, (entry) => (entry.logOffset < end ? entry : null));
+      totals.dropped += length - window.size - backlog.length;
+      if (!backlog.indexed && backlog.log === log) backlog.next = Math.min(backlog.next, end);
+    }
+  }
+}

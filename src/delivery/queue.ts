@@ -1,0 +1,426 @@
+/** One queue's rules for admitting, settling, retrying and expiring messages. dispatch.ts hands them to consumers. */
+import { failed, ok, type Result } from '../model/faults.ts';
+import type { TopicId } from '../model/ids.ts';
+import type { StoredMessage } from '../model/message.ts';
+import { headerNumber, PROPERTY } from '../model/properties.ts';
+import type {
+  DeadLetterReason,
+  QueueRef,
+  QueueReport,
+  QueueSettings,
+  QueueTotals,
+  Settlement,
+} from '../model/queue.ts';
+import { retryDelayMs } from '../model/queue-settings.ts';
+import { type Backlog, laneOf } from './backlog.ts';
+import type { Consumer, EnqueueOptions } from './consumer.ts';
+import { type IndexEntry, isInRange, type LogRange } from './queue-index.ts';
+import { DeliveryWindow, type Slot } from './window.ts';
+
+export interface QueueEnvironment {
+  /** Unix ms. It does not advance between the routing of a message and the first attempt to deliver it. */
+  readonly now: number;
+  /** Queue memory is used up. */
+  readonly full: boolean;
+  /** The records being routed may have been confirmed and delivered before a recovery. */
+  readonly rerouting: boolean;
+  /** Sums over all queues, for metrics. */
+  readonly totals: QueueTotals;
+  random(): number;
+  /** Schedules the queue for dispatch and for the next checkpoint. */
+  touch(queue: Queue): void;
+  /** Dead-letters a message that never entered the queue. Returns false if it was discarded. */
+  deadLetterRefused(queue: Queue, message: StoredMessage): boolean;
+}
+
+const ERROR_CHARS_MAX = 1_000;
+/** Expiry and eviction pause while this many dead letters wait to be moved. */
+const DEAD_MAX = 1_000;
+const EXPIRED_PER_TURN_MAX = 10_000;
+
+export const emptyTotals = (): QueueTotals => ({
+  delivered: 0,
+  acked: 0,
+  retried: 0,
+  expired: 0,
+  deadLettered: 0,
+  dropped: 0,
+});
+
+/** How many messages a consumer can take now. */
+export function creditOf({ credit, sharedCredit = credit }: Consumer): number {
+  return credit.bytes > 0 && sharedCredit.bytes > 0 ? Math.max(0, Math.min(credit.messages, sharedCredit.messages)) : 0;
+}
+
+export class Queue {
+  readonly id: number;
+  readonly ref: QueueRef;
+  readonly transient: boolean;
+  readonly window: DeliveryWindow;
+  settings: QueueSettings;
+  totals = emptyTotals();
+  /** The consumer whose turn is next comes first. */
+  consumers: readonly Consumer[] = [];
+  lastLeaseId = 0;
+  /** The queue has had a consumer whose deliveries are not logged. */
+  hadUnloggedConsumer = false;
+  /** A change outside the window awaits a checkpoint. */
+  changed = false;
+  /** Unix ms at which the rate limits allow the next delivery. */
+  throttledUntil = 0;
+  /** Bytes charged to queue memory. */
+  charged = 0;
+  /** Identifies the last record routed here, so that several matching bindings add it once. */
+  routingStamp = 0;
+  /** The lane ends below which deliveries may have been forgotten; `all` until re-routing is complete. */
+  #recovered: readonly number[] | 'all' | null = null;
+  readonly #environment: QueueEnvironment;
+
+  constructor(
+    environment: QueueEnvironment,
+    definition: Pick<Queue, 'id' | 'ref' | 'settings' | 'transient'>,
+    backlog: Backlog,
+  ) {
+    this.#environment = environment;
+    this.id = definition.id;
+    this.ref = definition.ref;
+    this.settings = definition.settings;
+    this.transient = definition.transient;
+    this.window = new DeliveryWindow(backlog, this.settings.ordered !== 'none', !this.transient);
+  }
+
+  get ready(): number {
+    const { backlog, counts } = this.window;
+    return backlog.length + counts.ready + counts.blocked;
+  }
+
+  get consumerCount(): number {
+    return this.consumers.length;
+  }
+
+  /** The name of the extension that owns the queue. */
+  get extension(): string | undefined {
+    return 'topic' in this.ref ? undefined : this.ref.extension;
+  }
+
+  get stopped(): boolean {
+    return this.settings.paused || (this.settings.poison === 'block' && this.window.counts.parked > 0);
+  }
+
+  wake(): void {
+    this.#environment.touch(this);
+  }
+
+  count(total: keyof QueueTotals, messages = 1): void {
+    this.totals[total] += messages;
+    this.#environment.totals[total] += messages;
+    if (total === 'dropped' && messages > 0) this.changed = true;
+  }
+
+  /** @param end the end offset of a partition queue's partition. */
+  report(end: number, bindings: readonly TopicId[]): QueueReport {
+    const { backlog, counts, slots } = this.window;
+    let start = backlog.peek()?.position ?? (backlog.indexed ? (backlog.lanes.at(-1)?.end ?? 0) : 0);
+    for (const { entry } of slots) start = Math.min(start, entry.position);
+    const ready = this.ready + (backlog.indexed ? 0 : Math.max(0, end - backlog.next));
+    const { leased, delayed, parked } = counts;
+    const { ref: queue, id, settings, consumerCount: consumers } = this;
+    return {
+      queue,
+      id,
+      settings,
+      ready,
+      leased,
+      delayed,
+      parked,
+      consumers,
+      start,
+      bindings,
+      totals: { ...this.totals },
+    };
+  }
+
+  // ---- consumers
+
+  subscribe(consumer: Consumer): void {
+    if (!this.consumers.includes(consumer)) this.consumers = [...this.consumers, consumer];
+    if (!consumer.leaseMs && !this.hadUnloggedConsumer) {
+      this.hadUnloggedConsumer = true;
+      this.changed = true;
+    }
+    this.wake();
+  }
+
+  unsubscribe(consumer: Consumer): void {
+    this.consumers = this.consumers.filter((other) => other !== consumer);
+    this.wake();
+  }
+
+  beginRecovery(): void {
+    if (this.hadUnloggedConsumer && this.window.backlog.indexed) this.#recovered = 'all';
+  }
+
+  endRecovery(): void {
+    const { backlog } = this.window;
+    if (this.#recovered === 'all' && backlog.indexed) this.#recovered = backlog.lanes.map(({ end }) => end);
+  }
+
+  mayHaveDelivered(position: number): boolean {
+    if (this.#recovered === null) return false;
+    return (
+      this.#recovered === 'all' || this.#recovered.some((end) => position < end && laneOf(end) === laneOf(position))
+    );
+  }
+
+  // ---- admission
+
+  enqueue(message: StoredMessage, { tag = 0, transient = false }: EnqueueOptions = {}): boolean {
+    const { backlog } = this.window;
+    const { rerouting, full } = this.#environment;
+    if (!backlog.indexed || (transient && (rerouting || this.consumers.length === 0))) return true;
+    const { overflow, priorityMax } = this.settings;
+    const size = message.value?.length ?? 0;
+    this.wake();
+    if (!rerouting && this.refuses(size)) {
+      const moved = overflow === 'reject-publish-dlx' && this.#environment.deadLetterRefused(this, message);
+      this.count(moved ? 'deadLettered' : 'dropped');
+      return false;
+    }
+    if (full && overflow === 'drop-unsent' && this.ready > this.#credit()) this.#dropOldest();
+    const priority =
+      priorityMax === 0 ? 0 : Math.min(priorityMax, headerNumber(message.headers, PROPERTY.priority) ?? 0);
+    const position = backlog.lane(priorityMax - priority).end;
+    const { log, logOffset } = message;
+    this.window.add({ position, log, logOffset, size, expiresAt: this.expiryOf(message), tag, transient });
+    return true;
+  }
+
+  /** Whether a length limit refuses a new message of this size. */
+  refuses(size: number): boolean {
+    return this.#rejectsOverflow && this.#exceedsLimit(1, size);
+  }
+
+  /** The last moment at which the message may be delivered, or 0. */
+  expiryOf({ headers, timestamp }: StoredMessage): number {
+    const { messageTtlMs } = this.settings;
+    const own = headers.length === 0 ? undefined : headerNumber(headers, PROPERTY.expiresAt);
+    if (own === undefined && messageTtlMs < 0) return 0;
+    const { now } = this.#environment;
+    const never = Number.MAX_SAFE_INTEGER;
+    const expiresAt = Math.min(
+      own ?? never,
+      messageTtlMs < 0 ? never : (timestamp < 0 ? now : timestamp) + messageTtlMs,
+    );
+    // A time to live of zero means "only if a consumer is waiting".
+    return Math.max(1, expiresAt === timestamp && this.window.backlog.indexed ? now : expiresAt);
+  }
+
+  get #rejectsOverflow(): boolean {
+    return this.settings.overflow === 'reject-publish' || this.settings.overflow === 'reject-publish-dlx';
+  }
+
+  /** Messages that consumers are about to take do not count. */
+  #exceedsLimit(addedMessages: number, addedBytes: number): boolean {
+    const { lengthMax, lengthBytesMax } = this.settings;
+    if (lengthMax < 0 && lengthBytesMax < 0) return false;
+    const waiting = this.ready + addedMessages - this.#credit();
+    if (lengthMax >= 0 && waiting > lengthMax) return true;
+    return (
+      lengthBytesMax >= 0 &&
+      waiting > 0 &&
+      this.window.backlog.bytes + this.window.readyBytes + addedBytes > lengthBytesMax
+    );
+  }
+
+  #credit(): number {
+    const { ordered, singleActiveConsumer, unackedMax } = this.settings;
+    if (this.stopped || ordered !== 'none' || this.throttledUntil > this.#environment.now) return 0;
+    const active = singleActiveConsumer ? this.consumers.slice(0, 1) : this.consumers;
+    return Math.min(
+      Math.max(0, unackedMax - this.window.size),
+      active.reduce((sum, consumer) => sum + creditOf(consumer), 0),
+    );
+  }
+
+  /** Drops from the lowest priority. Returns false if there is nothing to drop. */
+  #dropOldest(): boolean {
+    const { backlog } = this.window;
+    const unsent = backlog.indexed ? backlog.lanes.findLast(({ length }) => length > 0)?.peek() : undefined;
+    const returned = this.settings.overflow === 'drop-unsent' ? undefined : this.window.firstReady()?.entry;
+    const oldest = returned && (!unsent || laneOf(returned.position) >= laneOf(unsent.position)) ? returned : unsent;
+    if (oldest !== undefined) this.discard(this.window.reach(oldest.position) as Slot, 'overflow');
+    return oldest !== undefined;
+  }
+
+  // ---- settlement
+
+  /** The slots that a settlement names, if their lease is still valid. */
+  held({ first, last, leaseId }: Settlement, owner?: string): Result<Slot[]> {
+    const { now } = this.#environment;
+    const slots: Slot[] = [];
+    for (let position = first; position <= last; position++) {
+      const slot = this.window.get(position);
+      const isHolder = leaseId === undefined ? slot?.owner === owner : slot?.leaseId === leaseId;
+      if (slot?.state !== 'leased' || !isHolder || (slot.until > 0 && slot.until <= now))
+        return failed('STALE_LEASE', `the lease on message ${position} of queue ${this.ref.name} has ended`);
+      slots.push(slot);
+    }
+    return ok(slots);
+  }
+
+  settle(settlement: Settlement, owner?: string): Result<number> {
+    const held = this.held(settlement, owner);
+    if (!held.ok) return held;
+    const slots = held.value;
+    const { action, delayMs, reason } = settlement;
+    const { now } = this.#environment;
+    if (action === 'extend' && settlement.renewId) this.assignLeaseId(slots);
+    for (const slot of slots) {
+      if (reason !== undefined) this.window.setError(slot, reason.slice(0, ERROR_CHARS_MAX));
+      if (action === 'ack') this.finish(slot, 'acked');
+      else if (action === 'reject') this.discard(slot, 'rejected');
+      else if (action === 'nack')
+        this.#retry(slot, delayMs ?? retryDelayMs(this.settings.backoff, slot.deliveries, this.#environment.random()));
+      else if (action === 'release') {
+        slot.deliveries--;
+        this.window.transition(slot, 'ready');
+      } else if (slot.until > 0) this.window.transition(slot, 'leased', now + (delayMs ?? this.settings.leaseMs));
+    }
+    this.wake();
+    return ok(slots[0]?.leaseId ?? 0);
+  }
+
+  /** Gives the slots one new lease id. */
+  assignLeaseId(slots: readonly Slot[]): void {
+    let leaseId = Math.max(this.#environment.now, this.settings.ordered === 'none' ? 0 : this.lastLeaseId + 1);
+    for (const slot of slots) leaseId = Math.max(leaseId, slot.leaseId + 1);
+    for (const slot of slots) slot.leaseId = leaseId;
+    this.lastLeaseId = leaseId;
+  }
+
+  release(owner: string): void {
+    this.releaseWhere((slot) => slot.owner === owner);
+  }
+
+  releaseWhere(matches: (slot: Slot) => boolean): void {
+    for (const slot of this.window.slots) if (slot.state === 'leased' && matches(slot)) this.#retry(slot, 0);
+    this.wake();
+  }
+
+  remove(position: number): boolean {
+    const slot = this.window.reach(position);
+    if (slot !== undefined) this.finish(slot, 'acked');
+    this.wake();
+    return slot !== undefined;
+  }
+
+  /** @param end the end offset of a partition queue's partition. */
+  purge(end = 0): number {
+    const { backlog } = this.window;
+    const before = this.totals.dropped;
+    for (const slot of this.window.slots)
+      if (slot.state !== 'leased' && slot.state !== 'dead') this.finish(slot, 'dropped');
+    this.count('dropped', backlog.indexed ? backlog.length : Math.max(0, end - backlog.next));
+    if (backlog.indexed) this.window.clearIndex();
+    else if (end > backlog.next) this.window.skip(backlog.next, end - 1);
+    this.wake();
+    return this.totals.dropped - before;
+  }
+
+  unpark(action: 'retry' | 'dead-letter'): number {
+    const parked = [...this.window.slots].filter(({ state }) => state === 'parked');
+    for (const slot of parked) {
+      if (action === 'dead-letter') this.discard(slot, slot.reason || 'delivery-limit');
+      else {
+        slot.deliveries = 0;
+        this.window.transition(slot, 'ready');
+      }
+    }
+    this.wake();
+    return parked.length;
+  }
+
+  finish(slot: Slot, total: keyof QueueTotals): void {
+    this.window.finish(slot);
+    this.count(total);
+  }
+
+  /** Dead-letters a message if the queue is set up for that, and otherwise drops it. */
+  discard(slot: Slot, reason: DeadLetterReason): void {
+    const { deadLetterTopic, deadLetterExpired } = this.settings;
+    const expired = reason === 'expired';
+    if (deadLetterTopic === '' || (expired && !deadLetterExpired)) this.finish(slot, expired ? 'expired' : 'dropped');
+    else {
+      if (expired) this.count('expired');
+      slot.reason = reason;
+      this.window.transition(slot, 'dead');
+    }
+  }
+
+  #retry(slot: Slot, delayMs: number): void {
+    const { deliveriesMax, poison } = this.settings;
+    if (deliveriesMax < 0 || slot.deliveries < deliveriesMax) {
+      this.count('retried');
+      if (delayMs > 0) this.window.transition(slot, 'delayed', this.#environment.now + delayMs);
+      else this.window.transition(slot, 'ready');
+    } else if (poison === 'dead-letter') this.discard(slot, 'delivery-limit');
+    else this.window.transition(slot, 'parked');
+  }
+
+  // ---- timers and limits
+
+  /** Ends the leases and retry delays that are due. */
+  endDue(): void {
+    for (const slot of this.window.takeDue(this.#environment.now)) {
+      if (slot.state === 'leased') this.#retry(slot, 0);
+      else this.window.transition(slot, 'ready');
+    }
+  }
+
+  /** Removes expired and excess messages from the head. Returns when to call again, in Unix ms. */
+  trimHead(): number {
+    const { backlog } = this.window;
+    let next = this.#expire(() => this.window.firstReady()?.entry);
+    if (!backlog.indexed) return next;
+    for (const lane of backlog.lanes)
+      next = Math.min(
+        next,
+        this.#expire(() => lane.peek()),
+      );
+    while (!this.#rejectsOverflow && this.#exceedsLimit(0, 0)) if (!this.#dropOldest()) break;
+    return next;
+  }
+
+  #expire(head: () => IndexEntry | undefined): number {
+    const { now } = this.#environment;
+    for (let left = EXPIRED_PER_TURN_MAX; left > 0; left--) {
+      const entry = head();
+      if (entry === undefined || entry.expiresAt === 0 || this.window.counts.dead >= DEAD_MAX)
+        return Number.POSITIVE_INFINITY;
+      if (entry.expiresAt >= now) return entry.expiresAt + 1;
+      this.discard(this.window.reach(entry.position) as Slot, 'expired');
+    }
+    return now;
+  }
+
+  /** Dead-letters some of the messages whose records retention is about to delete. */
+  evict(range: LogRange): void {
+    const { backlog, counts } = this.window;
+    for (const slot of this.window.slots)
+      if (slot.state !== 'dead' && isInRange(slot.entry, range)) this.discard(slot, 'overflow');
+    const positions: number[] = [];
+    for (const entries of backlog.indexed ? backlog.lanes.map((lane) => lane.within(range)) : [backlog.from(0)])
+      for (const entry of entries) {
+        if (!isInRange(entry, range) || counts.dead + positions.length >= DEAD_MAX) break;
+        if (this.canReach(entry.position)) positions.push(entry.position);
+      }
+    for (const position of positions) this.discard(this.window.reach(position) as Slot, 'overflow');
+    this.wake();
+  }
+
+  /** Whether the window stays within its limit if it is extended to this position. */
+  canReach(position: number): boolean {
+    const distance = this.window.backlog.distanceTo(position);
+    return distance <= 0 || this.window.size + distance < this.settings.unackedMax;
+  }
+}

@@ -1,0 +1,121 @@
+/** Turns a read_committed read into messages, and defines the records of the relocation log. */
+import {
+  BATCH_HEADER_BYTES,
+  batchesIn,
+  codecOf,
+  readAttributes,
+  readBaseOffset,
+  readNextOffset,
+  readProducerId,
+} from '../model/batch.ts';
+import { isControl, isTransactional } from '../model/control.ts';
+import { id, type PartitionId, type PartitionIndex, type TopicId } from '../model/ids.ts';
+import { DECOMPRESSED_BYTES_MAX, MIB } from '../model/limits.ts';
+import type { StoredMessage } from '../model/message.ts';
+import { headerText, textHeader } from '../model/properties.ts';
+import { RELOCATION_LOG } from '../model/queue.ts';
+import { type Decompress, type RecordHeader, Records } from '../model/record.ts';
+import type { Span } from './record-cache.ts';
+
+export interface LogRead {
+  readonly log: PartitionId;
+  readonly topic: TopicId;
+  readonly partition: PartitionIndex;
+  readonly first: number;
+  readonly bytes: Uint8Array;
+  readonly aborted: readonly (readonly [producer: number, first: number])[];
+}
+
+/** The records section of each of a read's leading batches. */
+export type BatchBodies = readonly (Uint8Array | 'uncompressed' | 'unreadable')[];
+
+/** Heap estimates. Decoding stops at the limit, because a small batch can hold very many records. */
+const SPAN_BYTES = 2_048;
+const MESSAGE_BYTES = 320;
+const HEADER_BYTES = 180;
+const DECODED_BYTES_MAX = 2 * MIB;
+const ORIGIN = 'callboard.origin';
+
+export function hasCompressedBatch(bytes: Uint8Array): boolean {
+  for (const batch of batchesIn(bytes)) if (codecOf(readAttributes(batch)) !== 'none') return true;
+  return false;
+}
+
+/** Runs in a job thread. Stops early once the output is large. */
+export function decompressBodies(bytes: Uint8Array, decompress: Decompress): BatchBodies {
+  const bodies: BatchBodies[number][] = [];
+  let total = 0;
+  for (const batch of batchesIn(bytes)) {
+    const codec = codecOf(readAttributes(batch)) ?? 'none';
+    const body =
+      codec === 'none' ? null : decompress(codec, batch.subarray(BATCH_HEADER_BYTES), DECOMPRESSED_BYTES_MAX);
+    if (body?.ok === false) return [...bodies, 'unreadable'];
+    bodies.push(body?.value ?? 'uncompressed');
+    total += body?.value.length ?? 0;
+    if (total >= MIB) break;
+  }
+  return bodies;
+}
+
+/** Covers at least one offset. Unreadable records get a span of their own. */
+export function decodeSpan(read: LogRead, bodies?: BatchBodies): Span {
+  const { log, topic, partition, first } = read;
+  const messages: StoredMessage[] = [];
+  let { aborted } = read;
+  let next = first;
+  let bufferBytes = SPAN_BYTES + read.bytes.length;
+  let decodedBytes = 0;
+  let index = 0;
+  const span = (end: number, lost = false): Span => ({
+    log,
+    first,
+    next: end,
+    lost,
+    messages,
+    memoryBytes: bufferBytes + decodedBytes,
+  });
+  const unreadable = (batch: Uint8Array): Span => (next > first ? span(next) : span(readNextOffset(batch), true));
+  for (const batch of batchesIn(read.bytes)) {
+    const body = bodies === undefined ? 'uncompressed' : bodies[index++];
+    if (body === undefined) break;
+    if (body === 'unreadable') return unreadable(batch);
+    const covers = ([producer, start]: LogRead['aborted'][number]): boolean =>
+      producer === readProducerId(batch) && start <= readBaseOffset(batch);
+    if (isControl(batch)) aborted = aborted.filter((transaction) => !covers(transaction));
+    else if (!isTransactional(batch) || !aborted.some(covers)) {
+      if (body !== 'uncompressed') bufferBytes += body.length;
+      const records = new Records(batch, body === 'uncompressed' ? batch.subarray(BATCH_HEADER_BYTES) : body);
+      while (records.next()) {
+        if (records.offset < first) continue;
+        const { offset, timestamp, key, value, headers } = records;
+        const message = { topic, partition, offset, timestamp, key, value, headers, log, logOffset: offset, batch };
+        messages.push(log === RELOCATION_LOG ? withOrigin(message) : message);
+        next = offset + 1;
+        decodedBytes += MESSAGE_BYTES + headers.length * HEADER_BYTES;
+        if (decodedBytes >= DECODED_BYTES_MAX) return span(next);
+      }
+      if (records.damaged) return unreadable(batch);
+    }
+    next = Math.max(next, readNextOffset(batch));
+  }
+  return span(next);
+}
+
+/** The headers of a message's copy in the relocation log. The last one says where and when it was published. */
+export function relocatedHeaders({ headers, topic, partition, offset, timestamp }: StoredMessage): RecordHeader[] {
+  return [...headers, textHeader(ORIGIN, [topic, partition, offset, timestamp].join())];
+}
+
+function withOrigin(copy: StoredMessage): StoredMessage {
+  const [topic = 0, partition = 0, offset = 0, timestamp = 0] = (headerText(copy.headers, ORIGIN) ?? '')
+    .split(',')
+    .map(Number);
+  return {
+    ...copy,
+    topic: id(topic),
+    partition: id(partition),
+    offset: id(offset),
+    timestamp,
+    headers: copy.headers.slice(0, -1),
+  };
+}

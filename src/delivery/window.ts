@@ -1,0 +1,382 @@
+/**
+ * The delivery window: the unfinished messages that have left a queue's backlog. A position that is in neither is
+ * finished, so one stuck message ahead of millions of acked ones costs one slot.
+ *
+ * Changes take effect at once and are collected for the next checkpoint. A snapshot may be taken in between, so
+ * applying a {@link WindowChange} is idempotent.
+ */
+import type { DeadLetterReason } from '../model/queue.ts';
+import { type Backlog, laneOf } from './backlog.ts';
+import { popPosition, pushPosition } from './position-heap.ts';
+import {
+  addUsage,
+  type IndexEntry,
+  isInRange,
+  type LogRange,
+  type LogUsage,
+  packEntries,
+  type Rewrite,
+  unpackEntries,
+} from './queue-index.ts';
+
+/** `blocked`: behind an earlier message with the same key. `dead`: waiting to be moved to the dead-letter topic. */
+export type SlotState = 'ready' | 'blocked' | 'leased' | 'delayed' | 'parked' | 'dead';
+
+export interface Slot {
+  entry: IndexEntry;
+  state: SlotState;
+  deliveries: number;
+  leaseId: number;
+  /** The end of a timed lease or retry delay, in Unix ms; otherwise 0. */
+  until: number;
+  owner: string;
+  reason: DeadLetterReason | '';
+  error: string;
+  /** The ordering key, once it is known. */
+  key: string | null;
+}
+
+type Range = [first: number, last: number];
+type LoggedState = [
+  state: SlotState,
+  deliveries: number,
+  leaseId: number,
+  until: number,
+  owner: string,
+  reason: Slot['reason'],
+  error: string,
+];
+
+/** Part of the storage format. The fields are applied in this order. */
+export interface WindowChange {
+  /** Packed entries for the backlog and, in snapshots, for the window. */
+  readonly added?: Uint8Array;
+  readonly slots?: Uint8Array;
+  /** In snapshots: the next position of each lane. */
+  readonly ends?: readonly number[];
+  readonly finished?: readonly Range[];
+  readonly states?: readonly [...Range, LoggedState][];
+}
+
+const SLOT_BYTES = 250;
+const SLOTS_PER_RECORD = 1_000;
+const NO_SLOTS: readonly Slot[] = [];
+const byPosition = (a: Slot, b: Slot): number => a.entry.position - b.entry.position;
+
+export class DeliveryWindow {
+  readonly backlog: Backlog;
+  readonly counts: Record<SlotState, number> = { ready: 0, blocked: 0, leased: 0, delayed: 0, parked: 0, dead: 0 };
+  /** Bytes of the ready and blocked slots. */
+  readyBytes = 0;
+  /** No lease or delay ends earlier. */
+  nextDeadline = Number.POSITIVE_INFINITY;
+  /** Collections are created on demand, because most queues are idle. */
+  #slots: Map<number, Slot> | null = null;
+  #dead: Set<Slot> | null = null;
+  #unlogged: { added: IndexEntry[]; finished: Range[]; changed: Set<Slot> } | null = null;
+  /** A heap. It may hold positions that are no longer ready. */
+  readonly #ready: number[] = [];
+  readonly #order: { readonly unkeyed: Set<Slot>; readonly byKey: Map<string, Slot[]> } | null;
+  readonly #logged: boolean;
+  #errorChars = 0;
+
+  constructor(backlog: Backlog, ordered: boolean, logged: boolean) {
+    this.backlog = backlog;
+    this.#order = ordered ? { unkeyed: new Set(), byKey: new Map() } : null;
+    this.#logged = logged;
+  }
+
+  get size(): number {
+    return this.#slots?.size ?? 0;
+  }
+
+  get memoryBytes(): number {
+    return this.size * SLOT_BYTES + 2 * this.#errorChars + this.backlog.memoryBytes;
+  }
+
+  get hasChanges(): boolean {
+    return this.#unlogged !== null;
+  }
+
+  get slots(): Iterable<Slot> {
+    return this.#slots?.values() ?? NO_SLOTS;
+  }
+
+  /** In the order in which they died. */
+  get dead(): Iterable<Slot> {
+    return this.#dead ?? NO_SLOTS;
+  }
+
+  /** An ordered queue must pass these to {@link assignKey} before it delivers anything. */
+  get unkeyed(): Iterable<Slot> {
+    return this.#order?.unkeyed ?? NO_SLOTS;
+  }
+
+  get(position: number): Slot | undefined {
+    return this.#slots?.get(position);
+  }
+
+  /** Undefined if the message is finished. */
+  entryAt(position: number): IndexEntry | undefined {
+    const entry: IndexEntry | undefined = this.get(position)?.entry ?? this.backlog.from(position).next().value;
+    return entry?.position === position ? entry : undefined;
+  }
+
+  firstReady(): Slot | undefined {
+    for (; this.#ready.length > 0; popPosition(this.#ready)) {
+      const slot = this.get(this.#ready[0] as number);
+      if (slot?.state === 'ready') return slot;
+    }
+    return undefined;
+  }
+
+  /** The unfinished messages from a position on, in order. */
+  *from(position: number): Generator<IndexEntry> {
+    const slots = [...this.slots]
+      .filter(({ entry }) => entry.position >= position)
+      .sort(byPosition)
+      .reverse();
+    for (const entry of this.backlog.from(position)) {
+      while ((slots.at(-1)?.entry.position ?? entry.position) < entry.position) yield (slots.pop() as Slot).entry;
+      yield entry;
+    }
+    for (const { entry } of slots.reverse()) yield entry;
+  }
+
+  // ---- changes
+
+  add(entry: IndexEntry): void {
+    this.#push(entry);
+    if (!entry.transient) this.#changes?.added.push(entry);
+  }
+
+  /** Extends the window to a position. Returns undefined if that message is finished. */
+  reach(position: number): Slot | undefined {
+    this.backlog.cut(position + 1, position, (entry) => this.#open(entry));
+    return this.get(position);
+  }
+
+  /** Connection-bound leases and blocking are not logged. */
+  transition(slot: Slot, state: SlotState, until = 0): void {
+    this.#setState(slot, state, until);
+    if (state !== 'leased' || until > 0) this.#changes?.changed.add(slot);
+  }
+
+  setError(slot: Slot, error: string): void {
+    this.#errorChars += error.length - slot.error.length;
+    slot.error = error;
+  }
+
+  finish(slot: Slot): void {
+    this.#close(slot);
+    if (!slot.entry.transient) this.#logFinished(slot.entry.position, slot.entry.position);
+  }
+
+  /** Finishes positions at the head of the backlog. */
+  skip(first: number, last: number): void {
+    this.backlog.cut(first, last, (entry) => this.#open(entry));
+    this.#logFinished(first, last);
+  }
+
+  clearIndex(): void {
+    for (const lane of this.backlog.indexed ? this.backlog.lanes : []) {
+      const head = lane.peek();
+      if (head !== undefined) this.#logFinished(head.position, lane.end - 1);
+      lane.clear();
+    }
+  }
+
+  /** @param key null if the message is unordered. */
+  assignKey(slot: Slot, key: string | null): void {
+    this.#order?.unkeyed.delete(slot);
+    if (key === null) return;
+    slot.key = key;
+    const earlier = this.#order?.byKey.get(key);
+    if (earlier === undefined) this.#order?.byKey.set(key, [slot]);
+    else {
+      earlier.push(slot);
+      if (slot.state === 'ready') this.#setState(slot, 'blocked', 0);
+    }
+  }
+
+  /** Returns the slots whose lease or delay has ended. The caller must change their state. */
+  takeDue(now: number): readonly Slot[] {
+    if (now < this.nextDeadline) return NO_SLOTS;
+    const due: Slot[] = [];
+    let next = Number.POSITIVE_INFINITY;
+    for (const slot of this.slots) {
+      if (slot.until > now) next = Math.min(next, slot.until);
+      else if (slot.until > 0) due.push(slot);
+    }
+    // Large windows are scanned less often: at most once per ms for each 1,000 slots.
+    this.nextDeadline = Math.max(next, now + Math.floor(this.size / 1_000));
+    return due;
+  }
+
+  // ---- retention
+
+  measure(range: LogRange, usage: LogUsage): void {
+    for (const { entry } of this.slots) if (isInRange(entry, range)) addUsage(usage, entry);
+    this.backlog.measure(range, usage);
+  }
+
+  /** Not collected for a checkpoint: the caller applies a record of its own. */
+  rewrite(range: LogRange, change: Rewrite): void {
+    for (const slot of this.slots) {
+      const entry = isInRange(slot.entry, range) ? change(slot.entry) : slot.entry;
+      if (entry === null) this.#close(slot);
+      else slot.entry = entry;
+    }
+    if (this.backlog.indexed) for (const lane of this.backlog.lanes) lane.rewrite(range, change);
+  }
+
+  // ---- persistence
+
+  /** Returns the changes since the last call, in pieces that each fit a record. */
+  *takeChanges(): Generator<WindowChange> {
+    if (this.#unlogged === null) return;
+    const { added, finished, changed } = this.#unlogged;
+    this.#unlogged = null;
+    const states = statesOf([...changed].sort(byPosition));
+    yield {
+      added: packEntries(added),
+      finished: finished.sort((a, b) => a[0] - b[0]),
+      states: states.splice(0, SLOTS_PER_RECORD),
+    };
+    while (states.length > 0) yield { states: states.splice(0, SLOTS_PER_RECORD) };
+  }
+
+  *snapshot(): Generator<WindowChange> {
+    const slots = [...this.slots].sort(byPosition);
+    while (slots.length > 0) {
+      const part = slots.splice(0, SLOTS_PER_RECORD);
+      yield { slots: packEntries(part.map(({ entry }) => entry)), states: statesOf(part) };
+    }
+    if (!this.backlog.indexed || this.backlog.lanes.length === 0) return;
+    for (const lane of this.backlog.lanes) for (const added of lane.packed()) yield { added };
+    yield { ends: this.backlog.lanes.map(({ end }) => end) };
+  }
+
+  apply({ added, slots, ends = [], finished = [], states = [] }: WindowChange): void {
+    for (const entry of added ? unpackEntries(added) : []) if (!entry.transient) this.#push(entry);
+    for (const entry of slots ? unpackEntries(slots) : []) if (!entry.transient) this.#open(entry);
+    if (this.backlog.indexed) for (const end of ends) this.backlog.lane(laneOf(end)).end = end;
+    for (const [first, last] of finished) {
+      for (const slot of this.#between(first, last)) this.#close(slot);
+      this.backlog.cut(first, last, (entry) => this.#open(entry));
+    }
+    for (const [first, last, [state, deliveries, leaseId, until, owner, reason, error]] of states) {
+      this.reach(last);
+      for (const slot of this.#between(first, last)) {
+        Object.assign(slot, { deliveries, leaseId, owner, reason });
+        this.setError(slot, error);
+        this.#setState(slot, state, until);
+      }
+    }
+    // Discards stale heap entries, which would otherwise pile up during a replay.
+    this.firstReady();
+  }
+
+  #between(first: number, last: number): Slot[] {
+    if (last - first >= this.size)
+      return [...this.slots].filter(({ entry }) => entry.position >= first && entry.position <= last);
+    return Array.from({ length: last - first + 1 }, (_, index) => this.get(first + index)).filter(
+      (slot) => slot !== undefined,
+    );
+  }
+
+  get #changes() {
+    if (this.#logged) this.#unlogged ??= { added: [], finished: [], changed: new Set() };
+    return this.#unlogged;
+  }
+
+  #logFinished(first: number, last: number): void {
+    const finished = this.#changes?.finished;
+    const previous = finished?.at(-1);
+    if (previous?.[1] === first - 1) previous[1] = last;
+    else finished?.push([first, last]);
+  }
+
+  #push(entry: IndexEntry): void {
+    const lane = this.backlog.indexed ? this.backlog.lane(laneOf(entry.position)) : null;
+    if (lane !== null && entry.position >= lane.end) lane.push(entry);
+  }
+
+  #open(entry: IndexEntry): void {
+    const slot: Slot = {
+      entry,
+      state: 'ready',
+      deliveries: 0,
+      leaseId: 0,
+      until: 0,
+      owner: '',
+      reason: '',
+      error: '',
+      key: null,
+    };
+    this.#slots ??= new Map();
+    this.#slots.set(entry.position, slot);
+    this.#order?.unkeyed.add(slot);
+    this.#count(slot, 1);
+    pushPosition(this.#ready, entry.position);
+  }
+
+  #close(slot: Slot): void {
+    this.#slots?.delete(slot.entry.position);
+    this.#unlogged?.changed.delete(slot);
+    this.#count(slot, -1);
+    this.setError(slot, '');
+    if (this.#order === null) return;
+    this.#order.unkeyed.delete(slot);
+    if (slot.key === null) return;
+    const sameKey = this.#order.byKey.get(slot.key) as Slot[];
+    sameKey.splice(sameKey.indexOf(slot), 1);
+    if (sameKey[0] === undefined) this.#order.byKey.delete(slot.key);
+    else if (sameKey[0].state === 'blocked') this.#setState(sameKey[0], 'ready', 0);
+  }
+
+  #setState(slot: Slot, state: SlotState, until: number): void {
+    this.#count(slot, -1);
+    slot.state = state;
+    slot.until = until;
+    this.#count(slot, 1);
+    if (state === 'ready') pushPosition(this.#ready, slot.entry.position);
+    if (until > 0 && until < this.nextDeadline) this.nextDeadline = until;
+  }
+
+  #count(slot: Slot, sign: 1 | -1): void {
+    this.counts[slot.state] += sign;
+    if (slot.state === 'ready' || slot.state === 'blocked') this.readyBytes += sign * slot.entry.size;
+    if (slot.state !== 'dead') return;
+    this.#dead ??= new Set();
+    if (sign > 0) this.#dead.add(slot);
+    else this.#dead.delete(slot);
+  }
+}
+
+function loggedState({ state, deliveries, leaseId, until, owner, reason, error }: Slot): LoggedState {
+  if (state === 'leased' && until === 0) return ['ready', deliveries - 1, leaseId, 0, '', reason, error];
+  return [
+    state === 'blocked' ? 'ready' : state,
+    deliveries,
+    leaseId,
+    until,
+    state === 'leased' ? owner : '',
+    reason,
+    error,
+  ];
+}
+
+/** Merges sorted slots into ranges of equal state. */
+function statesOf(slots: readonly Slot[]): [...Range, LoggedState][] {
+  const ranges: [...Range, LoggedState][] = [];
+  for (const slot of slots) {
+    const { position } = slot.entry;
+    const state = loggedState(slot);
+    const previous = ranges.at(-1);
+    if (previous?.[1] === position - 1 && state.every((value, index) => value === previous[2][index]))
+      previous[1] = position;
+    else ranges.push([position, position, state]);
+  }
+  return ranges;
+}
