@@ -49,7 +49,7 @@ const importRules: readonly ImportRule[] = [
   },
   {
     from: /^src\/admin\//,
-    ours: ['src/admin/', 'src/client/', 'src/model/', 'src/settings', COMMON],
+    ours: ['src/admin/', 'src/client/', 'src/model/', 'src/schemas/', 'src/settings', COMMON],
     others: ['node:', '*'],
     why: 'the admin server reaches the broker through the client or injected functions',
   },
@@ -72,10 +72,28 @@ const importRules: readonly ImportRule[] = [
     why: 'entry points wire everything together',
   },
   {
+    from: /^src\/schemas\//,
+    ours: ['src/schemas/', 'src/model/'],
+    others: ['node:', '*'],
+    why: 'the registry is independent of where it runs',
+  },
+  {
+    from: /^src\/plugins\//,
+    ours: ['src/', 'runtime/', 'actors/[^/]+/(contract|request-tracker)\\.ts$'],
+    others: ['node:', 'sucrase'],
+    why: 'the plugin host reaches actors only by message',
+  },
+  {
+    from: /^docs\/examples\/plugins\//,
+    ours: [],
+    others: ['node:', 'callboard'],
+    why: 'examples use only the public API',
+  },
+  {
     from: /^actors\//,
     ours: [
       'actors/',
-      'src/(?!(?:admin|cli|client|cluster|compression|settings|testing)/)[^/]+/',
+      'src/(?!(?:admin|plugins|schemas|cli|client|cluster|compression|settings|testing)/)[^/]+/',
       'runtime/(actor|ports|address|bridge|dead-letters)\\.ts$',
     ],
     others: [],

@@ -1,7 +1,9 @@
 /** The messages of the plugin gateway, which connects the actors with the plugin host on the main thread. */
+
 import type { Address, Lease } from '../../runtime/actor.ts';
 import type { Result } from '../../src/model/faults.ts';
 import type { NodeId, Offset, PartitionId, PartitionIndex } from '../../src/model/ids.ts';
+import type { Sample } from '../../src/model/metrics.ts';
 import type { BrokerEvent, PluginAction } from '../../src/model/plugins.ts';
 import type { Topic } from '../../src/model/topic.ts';
 
@@ -31,9 +33,18 @@ export type PluginCall =
   /** Partitions were added or removed, or their leaders changed. */
   | { readonly kind: 'partitionsChanged' };
 
+export interface PluginCallFields {
+  readonly call: PluginCall;
+  readonly bytes?: Uint8Array;
+  readonly lease?: Lease;
+  /** Replaces `bytes` for heap data, which could be too large for a ring between shards. */
+  readonly payload?: Uint8Array;
+}
+
 export interface PluginOutcome<T = unknown> {
   readonly result: Result<T>;
-  readonly bytes?: Uint8Array;
+  /** The rewritten batch of an intercept call. */
+  readonly batch?: Uint8Array;
 }
 
 export interface PluginResult<T = unknown> extends PluginOutcome<T> {
@@ -63,10 +74,11 @@ export interface LedPartition {
 export type PluginGatewayRequest =
   | { readonly type: 'pluginNotice'; readonly call: PluginCall }
   | ({ readonly request: number } & (
-      | { readonly type: 'pluginCall'; readonly call: PluginCall; readonly bytes?: Uint8Array; readonly lease?: Lease }
+      | ({ readonly type: 'pluginCall' } & PluginCallFields)
       /** The host's long poll → `PluginWork[]`. With `followTopics`, the gateway reports topic and leader changes. */
       | { readonly type: 'takeWork'; readonly followTopics: boolean }
       | { readonly type: 'finishWork'; readonly caller: Caller; readonly outcome: PluginOutcome }
+      | { readonly type: 'reportMetrics'; readonly samples: readonly Sample[] }
       /** → `NodeId[]` */
       | { readonly type: 'liveNodes' }
       /** → `NodeId`; this node if there is no leader. */

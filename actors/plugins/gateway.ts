@@ -2,11 +2,13 @@
  * Queues calls for the plugin host, which polls from the main thread, and answers its questions about the cluster.
  * Lives on: shard 0. View: the calls that the host has not taken yet, and all topics if the node has plugins.
  */
+
 import type { Actor, Address, Context, Down, Drain, Kind } from '../../runtime/actor.ts';
 import { unreachable } from '../../src/model/assert.ts';
 import { failed, ok, type Result } from '../../src/model/faults.ts';
 import { MIB } from '../../src/model/limits.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
+import type { Sample } from '../../src/model/metrics.ts';
 import { type Continuation, resume } from '../continuation.ts';
 import { leaderAddress, metadataOf, type WithMetadata } from '../leaders.ts';
 import { type PartitionRequest, partitionAddress } from '../partition/contract.ts';
@@ -27,6 +29,7 @@ class PluginGateway implements Actor<Inbox> {
   readonly #tracker: RequestTracker;
   readonly #queue: PluginWork[] = [];
   #queuedBytes = 0;
+  #samples: readonly Sample[] = [];
   #poll: Caller | null = null;
   #topics: TopicEvents | null = null;
 
@@ -77,6 +80,10 @@ class PluginGateway implements Actor<Inbox> {
     this.#queuedBytes = 0;
   }
 
+  metrics(emit: (...sample: Sample) => void): void {
+    for (const sample of this.#samples) emit(...sample);
+  }
+
   inspect(): unknown {
     return { queued: this.#queue.length };
   }
@@ -85,7 +92,7 @@ class PluginGateway implements Actor<Inbox> {
     const metadata = this.#metadata;
     switch (message.type) {
       case 'pluginCall':
-        this.#enqueue(message.call, message.bytes ?? NO_BYTES, caller);
+        this.#enqueue(message.call, message.bytes ?? message.payload ?? NO_BYTES, caller);
         message.lease?.release();
         break;
       case 'takeWork':
@@ -98,6 +105,10 @@ class PluginGateway implements Actor<Inbox> {
         this.#respond(caller, ok(null));
         break;
       }
+      case 'reportMetrics':
+        this.#samples = message.samples;
+        this.#respond(caller, ok(null));
+        break;
       case 'liveNodes': {
         const live = metadata.cluster.members.filter(({ alive }) => alive).map(({ id }) => id);
         this.#respond(caller, ok([...new Set([...live, metadata.node])]));

@@ -97,15 +97,20 @@ export class MessageInterceptor {
       // An invalid timestamp is refused later, when the message is admitted.
       builder.add(Number.isSafeInteger(timestamp) && timestamp >= 0 ? timestamp : clock.now(), key, value, headers);
     }
-    plugins.call(tracker, { call: group.call, bytes: builder.finish(crc32c) }, clock.monotonic() + TIMEOUT_MS, finish);
+    plugins.call(
+      tracker,
+      { call: group.call, payload: builder.finish(crc32c) },
+      clock.monotonic() + TIMEOUT_MS,
+      finish,
+    );
   }
 
-  #finish(topic: TopicId, group: Group, { result, bytes }: PluginOutcome<Rejection[]>): void {
+  #finish(topic: TopicId, group: Group, { result, batch }: PluginOutcome<Rejection[]>): void {
     const pending = (this.#pendingBytes.get(topic) as number) - group.bytes;
     if (pending === 0) this.#pendingBytes.delete(topic);
     else this.#pendingBytes.set(topic, pending);
     const reasons = new Map(result.ok ? result.value : []);
-    const changed = bytes && new Records(bytes, bytes.subarray(BATCH_HEADER_BYTES));
+    const changed = batch && new Records(batch, batch.subarray(BATCH_HEADER_BYTES));
     for (const [index, { message, done }] of group.entries.entries()) {
       const reason = reasons.get(index);
       changed?.next();

@@ -1,12 +1,12 @@
 /** A shard's view of the node's plugins and schema bindings, and its way to call them. */
-import type { Context, Lease } from '../../runtime/actor.ts';
+import type { Context } from '../../runtime/actor.ts';
 import { SCHEMAS_NAMESPACE, schemaDocumentKey } from '../../src/model/metadata/schemas.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import { type BrokerEvent, matchesTopic, type PluginHooks } from '../../src/model/plugins.ts';
 import type { RequestTracker } from '../requests/request-tracker.ts';
 import {
   type InterceptCall,
-  type PluginCall,
+  type PluginCallFields,
   type PluginGatewayRequest,
   type PluginOutcome,
   type PluginResult,
@@ -40,7 +40,7 @@ export class ShardPlugins {
   /** Takes ownership of the lease. The actor must pass `pluginResult` messages to the tracker. */
   call<T>(
     tracker: RequestTracker,
-    fields: { readonly call: PluginCall; readonly bytes?: Uint8Array; readonly lease?: Lease },
+    fields: PluginCallFields,
     deadline: number,
     then: (outcome: PluginOutcome<T>) => void,
   ): void {

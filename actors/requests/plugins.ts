@@ -1,5 +1,7 @@
 /** Passes produce requests through interceptors and schema validation, and forwards plugin administration. */
+
 import type { Lease } from '../../runtime/actor.ts';
+import { copyBytes } from '../../src/model/copy.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
 import type { PluginStatus } from '../../src/model/plugins.ts';
 import type { PluginsRequest } from '../../src/protocols/plugins.ts';
@@ -59,27 +61,48 @@ export class InterceptedProduces {
       if (!topic.ok) return then({ fault: topic.fault });
       const call = plugins?.interceptCall(topic.value.name, false);
       if (!call) return then({});
-      const fields = { call, bytes: part.batch, ...(lease && { lease: lease.retain() }) };
-      plugins?.call<readonly Rejection[]>(tracker, fields, deadline, ({ result, bytes }) => {
+      const fields = lease ? { call, bytes: part.batch, lease: lease.retain() } : { call, payload: part.batch };
+      plugins?.call<readonly Rejection[]>(tracker, fields, deadline, ({ result, batch }) => {
         if (!result.ok) return then({ fault: result.fault });
         const [rejection] = result.value;
-        then(rejection === undefined ? { batch: bytes } : { fault: rejectionFault(rejection) });
+        then(rejection === undefined ? { batch } : { fault: rejectionFault(rejection) });
       });
     });
   }
 
   #resume(request: ProduceRequest, verdicts: readonly Verdict[], lease: Lease | undefined, done: Done): void {
-    // A request's batches are either all inside its lease or all on the heap.
-    const isRewritten = verdicts.some(({ batch }) => batch !== undefined);
+    let { parts } = request;
+    let holder = lease;
+    let shortage: Fault | undefined;
+    if (verdicts.some(({ batch }) => batch !== undefined)) {
+      const copy = this.#copyToArena(
+        parts.map((part, index) => ({ ...part, batch: verdicts[index]?.batch ?? part.batch })),
+      );
+      if (copy === null) shortage = fault('OVERLOADED', 'no memory is free for a rewritten batch');
+      else {
+        lease?.release();
+        [parts, holder] = copy;
+      }
+    }
     const rejected = new Map<Part, Fault>();
-    const parts = request.parts.map((original, index) => {
-      const verdict = verdicts[index] as Verdict;
-      const part = isRewritten ? { ...original, batch: verdict.batch ?? new Uint8Array(original.batch) } : original;
-      if (verdict.fault !== undefined) rejected.set(part, verdict.fault);
-      return part;
+    for (const [index, part] of parts.entries()) {
+      const reason = verdicts[index]?.fault ?? shortage;
+      if (reason !== undefined) rejected.set(part, reason);
+    }
+    this.#handler.start({ ...request, parts }, holder, done, rejected);
+  }
+
+  /** All batches of a request must lie in one lease. */
+  #copyToArena(parts: readonly Part[]): [Part[], Lease] | null {
+    const lease = this.#context.lease(parts.reduce((sum, { batch }) => sum + batch.length, 0));
+    if (lease === null) return null;
+    let end = 0;
+    const copies = parts.map((part) => {
+      copyBytes(lease.bytes, end, part.batch);
+      end += part.batch.length;
+      return { ...part, batch: lease.bytes.subarray(end - part.batch.length, end) };
     });
-    if (isRewritten) lease?.release();
-    this.#handler.start({ ...request, parts }, isRewritten ? undefined : lease, done, rejected);
+    return [copies, lease];
   }
 }
 

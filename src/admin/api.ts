@@ -140,7 +140,7 @@ export class Api {
 }
 
 /** Ajv caches compiled schemas, so each is compiled at its route's first request. */
-function validated<T>(part: keyof typeof validators, schema: TObject, value: unknown): T {
+export function validated<T>(part: keyof typeof validators, schema: TObject, value: unknown): T {
   const validate = validators[part].compile(schema);
   const error = validate(value) ? undefined : validate.errors?.[0];
   if (error !== undefined) throw schemaError(part, error);

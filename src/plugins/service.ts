@@ -13,10 +13,11 @@ import type { Authenticator } from '../model/access.ts';
 import { failed } from '../model/faults.ts';
 import type { NodeId } from '../model/ids.ts';
 import type { Settings } from '../settings.ts';
-import type { LabelledMetric, PluginHost } from './host/host.ts';
+import type { PluginHost } from './host/host.ts';
 
 /** The longest timer that Node supports. */
 const POLL_MS = 2 ** 31 - 1;
+const METRICS_MS = 1_000;
 const RETRY_MS = 50;
 
 export class PluginService {
@@ -24,6 +25,7 @@ export class PluginService {
   readonly #system: System;
   readonly #logger: Logger;
   #host: PluginHost | undefined;
+  #metricsTimer: NodeJS.Timeout | undefined;
   #stopped = false;
   /** The memory of the hook table, for the shards. Undefined without plugins. */
   hooks: SharedArrayBuffer | undefined;
@@ -48,20 +50,28 @@ export class PluginService {
   readonly authenticate: Authenticator = async (credentials, origin) =>
     this.#host?.authenticate({ ...credentials, ...origin }) ?? null;
 
-  metrics(): LabelledMetric[] {
-    return this.#host?.metrics() ?? [];
-  }
-
   async stop(): Promise<void> {
     await this.#host?.stop();
     this.#stopped = true;
+    clearInterval(this.#metricsTimer);
   }
 
   async #loadHost(): Promise<PluginHost> {
     const { PluginHost } = await import('./host/host.ts');
     if (this.#stopped) throw new Error('the node is stopping');
     this.#host ??= new PluginHost(this.#settings, (to, message) => this.#system.ask(to, message), this.#logger);
+    this.#metricsTimer ??= setInterval(() => this.#reportMetrics(), METRICS_MS).unref();
     return this.#host;
+  }
+
+  #reportMetrics(): void {
+    const samples = this.#host?.metrics() ?? [];
+    if (samples.length > 0)
+      void this.#system.ask(pluginGatewayAddress(this.#settings.node as NodeId), {
+        type: 'reportMetrics',
+        request: 0,
+        samples,
+      });
   }
 
   async #poll(): Promise<void> {

@@ -106,12 +106,9 @@ export function deleteVersions(
   const kept = history.flatMap((one) =>
     !targets.includes(one) ? one : permanent ? [] : { ...one, deleted: true as const },
   );
-  const bound = registry.entries('topic').find(([, { key, value }]) => [...key, ...value].includes(subject));
+  const [bound] = registry.topicsBoundTo(subject);
   if (bound !== undefined && kept.every(({ deleted }) => deleted))
-    throw new RegistryError(
-      'referenced',
-      `Topic ${bound[0]} is bound to subject '${subject}'; delete the binding first`,
-    );
+    throw new RegistryError('referenced', `Topic ${bound} is bound to subject '${subject}'; delete the binding first`);
   const used = new Set(
     [...kept, ...registry.allVersions(true).filter((one) => one.subject !== subject)].map(({ id }) => id),
   );

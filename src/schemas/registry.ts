@@ -18,13 +18,14 @@ const ERROR_CODES = {
   versionSoftDeleted: 40406,
   versionNotSoftDeleted: 40407,
   compatibilityNotConfigured: 40408,
-  bindingNotFound: 404,
+
   incompatible: 409,
   invalidSchema: 42201,
   invalidVersion: 42202,
   invalidCompatibility: 42203,
   notPermitted: 42205,
   referenced: 42206,
+  invalidSubject: 42208,
   storeFailed: 50001,
 };
 
@@ -46,6 +47,8 @@ const formats = {
 };
 export const formatOf = async ({ schemaType }: Schema): Promise<SchemaFormat> => (await formats[schemaType]()).format;
 
+const DOCUMENT_OVERHEAD_CHARS = 100;
+
 type Kind = keyof SchemaDocuments;
 
 export class Registry {
@@ -58,7 +61,11 @@ export class Registry {
   constructor(documents: readonly MetadataDocument[] = [], version = 0) {
     this.#values = new Map(documents.map(({ key, json }) => [key, JSON.parse(json)]));
     this.version = version;
-    this.chars = documents.reduce((sum, { key, json }) => sum + key.length + json.length, 0);
+    this.chars = documents.reduce((sum, { key, json }) => sum + DOCUMENT_OVERHEAD_CHARS + key.length + json.length, 0);
+  }
+
+  has(key: string): boolean {
+    return this.#values.has(key);
   }
 
   get<K extends Kind>(kind: K, name: string | number): SchemaDocuments[K] | undefined {
@@ -108,6 +115,12 @@ export class Registry {
     const ids = new Set(this.allVersions(withDeleted).map(({ id }) => id));
     return [...ids].filter((id) =>
       this.schema(id).references.some((one) => one.subject === subject && one.version === version),
+    );
+  }
+
+  topicsBoundTo(subject: string): string[] {
+    return this.entries('topic').flatMap(([topic, { key, value }]) =>
+      [...key, ...value].includes(subject) ? topic : [],
     );
   }
 

@@ -4,7 +4,10 @@ import type { Validate } from './formats/format.ts';
 import { formatOf, type Registry } from './registry.ts';
 
 /** Confluent's wire format: a zero byte and the schema id as a big-endian int32. */
-const FRAME_BYTES = 5;
+export const FRAME_BYTES = 5;
+
+export const schemaIdOf = (payload: Buffer): number | null =>
+  payload.length >= FRAME_BYTES && payload[0] === 0 ? payload.readInt32BE(1) : null;
 
 /** Returns the reason for rejecting the payload, or null. */
 type CheckPayload = (payload: Buffer) => string | null;
@@ -25,9 +28,10 @@ async function subjectCheck(registry: Registry, subject: string, { encoding }: S
   }
   const latest = [...versions.values()].at(-1) as Validate;
   return (payload) => {
-    if (encoding === 'plain' || payload.length < FRAME_BYTES || payload[0] !== 0)
+    const id = schemaIdOf(payload);
+    if (encoding === 'plain' || id === null)
       return encoding === 'confluent' ? `${subject}: it does not start with a schema id` : latest(payload, false);
-    const id = payload.readInt32BE(1);
+
     const validate = versions.get(id);
     const problem = validate
       ? validate(payload.subarray(FRAME_BYTES), true)

@@ -1,4 +1,5 @@
 /** Every group of routes, in the order of the OpenAPI document. */
+
 import type { Api } from '../api.ts';
 import { loginRoutes, rightsRoutes, userRoutes } from './access.ts';
 import { alertRoutes } from './alerts.ts';
@@ -7,6 +8,8 @@ import { clusterRoutes } from './cluster.ts';
 import { groupRoutes } from './groups.ts';
 import { messageRoutes } from './messages.ts';
 import { overviewRoutes } from './overview.ts';
+import { pluginRoutes } from './plugins.ts';
+import { schemaRoutes } from './schemas.ts';
 import { topicRoutes } from './topics.ts';
 
 export const ROUTES: readonly ((api: Api) => void)[] = [
@@ -17,6 +20,8 @@ export const ROUTES: readonly ((api: Api) => void)[] = [
   clientRoutes,
   clusterRoutes,
   alertRoutes,
+  pluginRoutes,
+  schemaRoutes,
   loginRoutes,
   userRoutes,
   rightsRoutes,

@@ -5,21 +5,17 @@ import type { InterceptCall, PluginCall, PluginOutcome, Rejection } from '../../
 import type { Logger } from '../../../runtime/ports.ts';
 import { failed, ok } from '../../model/faults.ts';
 import type { NodeId } from '../../model/ids.ts';
+import type { Sample } from '../../model/metrics.ts';
 import { matchesTopic } from '../../model/plugins.ts';
 import { splitList } from '../../settings/parsers.ts';
 import type { Settings } from '../../settings.ts';
 import { type Ask, Broker } from '../broker.ts';
 import { HookTable, PLUGINS_MAX } from '../hook-table.ts';
 import type { Identity, Login } from '../index.ts';
-import type { PluginMetric } from '../worker-protocol.ts';
+
 import { PluginAdministration } from './administration.ts';
 import type { HostServices } from './instance.ts';
 import { PluginSupervisor } from './supervisor.ts';
-
-export interface LabelledMetric extends PluginMetric {
-  readonly help: string;
-  readonly labels: Readonly<Record<string, string>>;
-}
 
 const STOPPING = { result: failed('SHUTTING_DOWN', 'the node is stopping') };
 
@@ -92,25 +88,16 @@ export class PluginHost {
     return null;
   }
 
-  metrics(): LabelledMetric[] {
-    return this.#plugins.concat(this.#validator ?? []).flatMap(({ status, metrics, bypassed }): LabelledMetric[] => {
-      const metric = (
-        name: string,
-        kind: PluginMetric['kind'],
-        value: number,
-        help: string,
-        labels = {},
-      ): LabelledMetric => ({ name: `plugin_${name}`, kind, value, help, labels: { plugin: status.name, ...labels } });
-      return [
-        metric('up', 'gauge', Number(status.state === 'running'), '1 while the plugin is running.'),
-        metric('restarts', 'counter', status.restarts, 'Failures of the plugin.'),
-        metric('memory_bytes', 'gauge', status.memoryBytes, "Resident memory of the plugin's process."),
-        metric('bypassed_batches', 'counter', bypassed, 'Batches stored unchanged because the plugin was down.'),
-        ...metrics.map(({ name, kind, value }) =>
-          metric(kind, kind, value, `The ${kind}s that plugins report.`, { name }),
-        ),
-      ];
-    });
+  metrics(): Sample[] {
+    return this.#plugins
+      .concat(this.#validator ?? [])
+      .flatMap(({ status, metrics, bypassed }): Sample[] => [
+        ['plugin_up', [status.name], Number(status.state === 'running')],
+        ['plugin_restarts', [status.name], status.restarts],
+        ['plugin_memory_bytes', [status.name], status.memoryBytes],
+        ['plugin_bypassed_batches', [status.name], bypassed],
+        ...metrics.map(({ name, kind, value }): Sample => [`plugin_${kind}`, [status.name, name], value]),
+      ]);
   }
 
   get #enabled(): PluginSupervisor[] {
@@ -168,7 +155,7 @@ export class PluginHost {
       const outcome = await plugin.call({ ...call, rejected }, bytes);
       if (outcome !== null) {
         if (!outcome.result.ok) return outcome;
-        bytes = outcome.bytes ?? bytes;
+        bytes = outcome.batch ?? bytes;
         rejected = outcome.result.value as Rejection[];
         if (rejected.length > 0 && !call.independent) return { result: outcome.result };
       } else if (plugin.state !== 'disabled') {
@@ -176,7 +163,7 @@ export class PluginHost {
         plugin.bypassed++;
       }
     }
-    return bytes === original ? { result: ok(rejected) } : { result: ok(rejected), bytes };
+    return bytes === original ? { result: ok(rejected) } : { result: ok(rejected), batch: bytes };
   }
 }
 

@@ -88,7 +88,7 @@ export class BatchInterception {
       context.count('records_intercepted', readRecordCount(batch));
       context.count('records_rejected', this.#rejected.size - this.#call.rejected.length);
       const result = ok([...this.#rejected]);
-      return this.#changed.size === 0 ? { result } : { result, bytes: this.#rebuild(batch, body.value) };
+      return this.#changed.size === 0 ? { result } : { result, batch: this.#rebuild(batch, body.value) };
     } catch (error) {
       return { result: { ok: false, fault: faultOf(error) } };
     }

@@ -143,7 +143,10 @@ export class RunningPlugin {
     expect(bytes.length <= MESSAGE_BYTES_MAX, "the message's size", bytes.length, `at most ${MESSAGE_BYTES_MAX} bytes`);
     if (plugin === from.plugin && node === broker.node) return this.#deliver(actor, bytes);
     return broker
-      .gateway<Delivery>({ type: 'pluginCall', call: { kind: 'deliver', plugin, actor }, bytes }, node as NodeId)
+      .gateway<Delivery>(
+        { type: 'pluginCall', call: { kind: 'deliver', plugin, actor }, payload: bytes },
+        node as NodeId,
+      )
       .catch((error) => (faultOf(error).code === 'OVERLOADED' ? 'full' : 'unreachable'));
   }
 

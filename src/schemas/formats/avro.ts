@@ -8,8 +8,9 @@ import { DEPTH_MAX, locateProblem, type SchemaFormat, type SchemaSource } from '
 
 const { types } = avro;
 
-/** Array items such as null take no bytes, so the payload's size does not limit their number. */
-const EMPTY_ITEMS_MAX = 1_000;
+/** Values such as null take no bytes, so the payload's size alone does not limit their number. */
+const VALUES_PER_BYTE_MAX = 16;
+const EMPTY_VALUES_MAX = 10_000;
 const FIXED_SIZES: Readonly<Record<string, number>> = { null: 0, float: 4, double: 8 };
 
 function parse({ text, references }: SchemaSource): avro.Type {
@@ -21,13 +22,13 @@ function parse({ text, references }: SchemaSource): avro.Type {
 class PayloadWalker {
   readonly #bytes: Buffer;
   readonly #path: (string | number)[];
-  #itemsLeft: number;
+  #valuesLeft: number;
   position = 0;
 
   constructor(bytes: Buffer, path: (string | number)[]) {
     this.#bytes = bytes;
     this.#path = path;
-    this.#itemsLeft = bytes.length + EMPTY_ITEMS_MAX;
+    this.#valuesLeft = VALUES_PER_BYTE_MAX * bytes.length + EMPTY_VALUES_MAX;
   }
 
   value(type: avro.Type): void {
@@ -55,6 +56,7 @@ class PayloadWalker {
 
   #member(name: string | number, type: avro.Type): void {
     if (this.#path.push(name) > DEPTH_MAX) throw new Error(`nested more than ${DEPTH_MAX} levels deep`);
+    if (--this.#valuesLeft < 0) throw new Error('the message has too many values for its size');
     this.value(type);
     this.#path.pop();
   }
@@ -64,8 +66,7 @@ class PayloadWalker {
     for (let count = this.#long(); count !== 0; count = this.#long()) {
       // A negative count is followed by the block's size in bytes.
       if (count < 0) this.#long();
-      this.#itemsLeft -= Math.abs(count);
-      if (this.#itemsLeft < 0) throw new Error(`${Math.abs(count)} items do not fit the message`);
+
       for (let left = Math.abs(count); left > 0; left--) item(index++);
     }
   }
@@ -121,6 +122,13 @@ export const format: SchemaFormat = {
         if (walker.position < payload.length)
           throw new Error(`${payload.length - walker.position} bytes follow the value`);
       });
+  },
+  decode(source, payload) {
+    const type = parse(source);
+    if (type.typeName === 'bytes') return payload.toString('latin1');
+    // avsc trusts item counts.
+    new PayloadWalker(payload, []).value(type);
+    return JSON.parse(type.toString(type.fromBuffer(payload)));
   },
   incompatibilities(reader, writer) {
     const problem = locateProblem(() => parse(reader).createResolver(parse(writer)));

@@ -15,6 +15,8 @@ export type Validate = (payload: Buffer, framed: boolean) => string | null;
 export interface SchemaFormat {
   /** @throws if the schema is invalid. */
   compile(source: SchemaSource): Validate;
+  /** Converts a payload that followed a schema id to JSON data. @throws if it is invalid. */
+  decode(source: SchemaSource, payload: Buffer): unknown;
   /** Lists the reasons why `reader` may fail on data written with `writer`. */
   incompatibilities(reader: SchemaSource, writer: SchemaSource): string[];
 }

@@ -40,5 +40,6 @@ export const format: SchemaFormat = {
       }
     };
   },
+  decode: (_source, payload) => JSON.parse(payload.toString()),
   incompatibilities: jsonIncompatibilities,
 };

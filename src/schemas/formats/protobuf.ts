@@ -68,13 +68,14 @@ function checkField(
 }
 
 /** Reads Confluent's message indexes: a count, then one index per nesting level. An empty list means the first message. */
-function readMessageType(messages: protobuf.Type[], reader: protobuf.Reader): protobuf.Type | undefined {
+function readMessageType(messages: protobuf.Type[], reader: protobuf.Reader): protobuf.Type {
   let candidates = messages;
   let type = messages[0];
   for (let left = reader.sint32(); left !== 0 && type !== undefined; left--) {
     type = candidates[reader.sint32()];
     candidates = messagesIn(type?.nestedArray ?? []);
   }
+  if (type === undefined) throw new Error('the schema has no message with that index');
   return type;
 }
 
@@ -110,9 +111,14 @@ export const format: SchemaFormat = {
       locateProblem((path) => {
         const reader = protobuf.Reader.create(payload);
         const type = framed ? readMessageType(messages, reader) : messages[0];
-        if (type === undefined) throw new Error('the schema has no message with that index');
+        if (type === undefined) throw new Error('the schema has no message');
         checkMessage(type.fieldsById, payload.subarray(reader.pos), path);
       });
+  },
+  decode(source, payload) {
+    const reader = protobuf.Reader.create(payload);
+    const type = readMessageType(messagesIn(parseProtobuf(source).declared), reader);
+    return type.toObject(type.decode(reader), { longs: String, enums: String, bytes: String, json: true });
   },
   incompatibilities: (reader, writer) => [
     ...compareMessages(messagesIn(parseProtobuf(reader).declared), messagesIn(parseProtobuf(writer).declared)),

@@ -1,0 +1,107 @@
+/** Binds subjects to topics, decodes messages, and mounts the schema registry at /registry. */
+import { Type } from '@sinclair/typebox';
+import { checkName, isInternal } from '../../model/topic.ts';
+import { bind } from '../../schemas/changes.ts';
+import { documentWrite, formatOf, type Registry } from '../../schemas/registry.ts';
+import { FRAME_BYTES, schemaIdOf } from '../../schemas/validator.ts';
+import { type Api, oneOf, PAGE, page } from '../api.ts';
+import { invalid, notFound } from '../errors.ts';
+import { confluentApi, SUBJECT } from '../schemas/confluent-api.ts';
+import { RegistryStore } from '../schemas/store.ts';
+
+const subjects = (part: string) =>
+  Type.Array(SUBJECT, { default: [], maxItems: 16, description: `Subjects that ${part} must match.` });
+const BINDING = {
+  value: subjects('values'),
+  key: subjects('keys'),
+  match: oneOf(['any', 'all'], { default: 'any' }),
+  encoding: oneOf(['auto', 'confluent', 'plain'], { default: 'auto' }),
+  onFailure: oneOf(['reject', 'ignore'], { default: 'reject' }),
+};
+
+function bindingOf(registry: Registry, topic: string) {
+  const binding = registry.get('topic', topic);
+  if (binding === undefined) throw notFound(`a schema binding of topic ${topic}`);
+  return binding;
+}
+
+async function decode(registry: Registry, payload: Buffer): Promise<object> {
+  const id = schemaIdOf(payload);
+  if (id === null) throw invalid('value', 'does not start with a schema id');
+  const schema = registry.schema(id);
+  const format = await formatOf(schema);
+  try {
+    return {
+      id,
+      schemaType: schema.schemaType,
+      value: format.decode(registry.source(schema), payload.subarray(FRAME_BYTES)),
+    };
+  } catch (error) {
+    throw invalid('value', `cannot be decoded with schema ${id}: ${(error as Error).message}`);
+  }
+}
+
+export function schemaRoutes(api: Api): void {
+  const store = new RegistryStore(api.broker);
+  const access = 'delegated';
+  api.fastify.register(confluentApi(api, store), { prefix: '/registry' });
+
+  api.get(
+    '/schemas',
+    { summary: 'List the latest schema of each subject', access: 'describe', query: PAGE },
+    async ({ query }) => {
+      const registry = await store.read();
+      const latest = new Map(registry.allVersions().map((one) => [one.subject, one]));
+      const { items, total } = page([...latest.values()], query, ({ subject }) => subject);
+      const described = items.map((one) => ({
+        ...one,
+        schemaType: registry.schema(one.id).schemaType,
+        compatibility: registry.compatibility(one.subject),
+        topics: registry.topicsBoundTo(one.subject),
+      }));
+      return { items: described, total };
+    },
+  );
+  api.post(
+    '/schemas/decode',
+    {
+      summary: 'Decode a value that starts with a schema id',
+      access,
+      body: { value: Type.String({ description: 'Base64.' }) },
+    },
+    async ({ body }) => decode(await store.read(), Buffer.from(body.value, 'base64')),
+  );
+
+  api.get(
+    '/topics/:name/schema',
+    { summary: "Show a topic's schema binding", access },
+    async ({ session, params: { name } }) => {
+      session.require('describeConfigs', { type: 'topic', name });
+      return bindingOf(await store.read(), name);
+    },
+  );
+  api.put(
+    '/topics/:name/schema',
+    { summary: 'Validate publishes to a topic', access, body: BINDING },
+    async ({ session, params: { name }, body }) => {
+      session.require('alterConfigs', { type: 'topic', name });
+      if (!checkName('topic', name).ok || isInternal(name)) throw invalid('name', 'must be the name of a user topic');
+      if (body.value.length + body.key.length === 0) throw invalid('value', 'or key must name a subject');
+      const binding = await store.change((registry) => bind(registry, name, body));
+      session.audit('bindSchema', 'topic', name);
+      return binding;
+    },
+  );
+  api.delete(
+    '/topics/:name/schema',
+    { summary: 'Stop validating publishes to a topic', access },
+    async ({ session, params: { name } }) => {
+      session.require('alterConfigs', { type: 'topic', name });
+      await store.change((registry) => ({
+        result: bindingOf(registry, name),
+        writes: [documentWrite('topic', name, null)],
+      }));
+      session.audit('unbindSchema', 'topic', name);
+    },
+  );
+}

@@ -1,0 +1,30 @@
+/** Measures records of 100 bytes per second through an interceptor. Usage: npm run bench:plugins -- [seconds] */
+import { fileURLToPath } from 'node:url';
+import { connect } from '../../../src/client/index.ts';
+import { TestNode } from '../../node/harness.ts';
+
+const durationMs = 1_000 * Number(process.argv[2] ?? 6);
+const SENDERS = 4;
+
+const node = await TestNode.start({
+  flags: ['--plugins', fileURLToPath(new URL('./pass-through.ts', import.meta.url))],
+});
+try {
+  await using client = await connect({ server: node.server });
+  const producer = client.producer();
+  for (const topic of ['no-plugin', 'pass-through', 'rewrite']) {
+    const messages = Array.from({ length: 2_000 }, () => ({ topic, value: Buffer.alloc(100, 'x') }));
+    await producer.sendBatch(messages);
+    const start = performance.now();
+    let acknowledged = 0;
+    const send = async (): Promise<void> => {
+      for (; performance.now() - start < durationMs; acknowledged += messages.length)
+        await producer.sendBatch(messages);
+    };
+    await Promise.all(Array.from({ length: SENDERS }, send));
+    const rate = Math.round((1_000 * acknowledged) / (performance.now() - start));
+    console.log(`${topic.padEnd(14)}${rate.toLocaleString('en')} records/s`);
+  }
+} finally {
+  await node.dispose();
+}

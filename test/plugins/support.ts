@@ -1,0 +1,38 @@
+/** Helpers that the plugin and schema tests share. */
+import { join } from 'node:path';
+import { setTimeout } from 'node:timers/promises';
+import type { Client, ReceivedMessage } from '../../src/client/index.ts';
+import { root } from '../source.ts';
+
+const POLLS_MAX = 1_200;
+
+export const example = (name: string): string => join(root, 'docs/examples/plugins', `${name}.ts`);
+export const PROBE = join(root, 'test/plugins/fixtures/probe.ts');
+
+/** Polls until the condition returns a truthy value. */
+export async function until<T>(condition: () => T | Promise<T>): Promise<NonNullable<T>> {
+  for (let polls = 0; polls < POLLS_MAX; polls++) {
+    const result = await condition();
+    if (result) return result;
+    await setTimeout(50);
+  }
+  throw new Error(`never true: ${condition}`);
+}
+
+/** Reads from the beginning, up to a count or to the first value that matches. */
+export async function read(client: Client, topic: string, end: number | RegExp): Promise<ReceivedMessage[]> {
+  await until(async () => (await client.admin().listTopics()).some(({ name }) => name === topic));
+  await using reader = client.reader({ topic, from: 'begin' });
+  const signal = AbortSignal.timeout(90_000);
+  const messages: ReceivedMessage[] = [];
+  for (;;)
+    for (const message of await reader.poll({ signal })) {
+      messages.push(message);
+      if (typeof end === 'number' ? messages.length === end : end.test(message.text() ?? '')) return messages;
+    }
+}
+
+export const readTexts = async (...args: Parameters<typeof read>): Promise<(string | null)[]> =>
+  (await read(...args)).map((message) => message.text());
+
+export const numbers = (count: number): string[] => Array.from({ length: count }, (_, index) => String(index));

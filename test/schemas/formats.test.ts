@@ -1,0 +1,105 @@
+/** Payload validation and compatibility rules of the three schema languages. */
+import test from 'ava';
+import avsc from 'avsc';
+import fc from 'fast-check';
+import protobufjs from 'protobufjs';
+import { format as avro } from '../../src/schemas/formats/avro.ts';
+import { format as json } from '../../src/schemas/formats/json.ts';
+import { format as protobuf } from '../../src/schemas/formats/protobuf.ts';
+import { serializeProtobuf } from '../../src/schemas/formats/protobuf-file.ts';
+
+const source = (schema: unknown) => ({
+  text: typeof schema === 'string' ? schema : JSON.stringify(schema),
+  references: [],
+});
+
+const AVRO: avsc.Schema = {
+  type: 'record',
+  name: 'Item',
+  fields: [
+    { name: 'name', type: 'string' },
+    { name: 'sizes', type: { type: 'array', items: 'int' } },
+    { name: 'flags', type: { type: 'map', values: 'boolean' } },
+    { name: 'part', type: ['null', 'Item'] },
+  ],
+};
+const PROTO = `syntax = "proto3"; package shop;
+  message Item { string name = 1; repeated sint32 sizes = 2; map<string, bool> flags = 3; optional Item part = 4; }`;
+const fields = {
+  name: fc.string({ unit: 'grapheme', minLength: 1 }),
+  sizes: fc.array(fc.integer()),
+  flags: fc.dictionary(fc.stringMatching(/^[a-z]{1,5}$/), fc.boolean()),
+};
+const item = fc.record({ ...fields, part: fc.option(fc.record({ ...fields, part: fc.constant(null) })) });
+
+const avroType = avsc.Type.forSchema(AVRO);
+const protoType = protobufjs.parse(PROTO).root.lookupType('Item');
+const encodeProto = (value: object) => Buffer.from(protoType.encode(value).finish());
+for (const [name, validate, encode] of [
+  ['Avro', avro.compile(source(AVRO)), (value: object) => avroType.toBuffer(value)],
+  ['Protobuf text', protobuf.compile(source(PROTO)), encodeProto],
+  ['Protobuf descriptor', protobuf.compile(source(serializeProtobuf(source(PROTO)))), encodeProto],
+] as const)
+  test(`${name}: encoded values pass, truncated ones name a field, and noise does not throw`, (t) => {
+    const property = fc.property(item, fc.uint8Array(), (value, noise) => {
+      t.is(validate(encode(value), false), null);
+      t.regex(validate(encode(value).subarray(0, -1), false) ?? '', /^field (name|sizes|flags|part)/);
+      t.notThrows(() => validate(Buffer.from(noise), true));
+    });
+    fc.assert(property, { seed: 1 });
+  });
+
+test('Avro limits nesting and the number of empty values', (t) => {
+  const nulls = avro.compile(source({ type: 'array', items: 'null' }));
+  t.regex(nulls(Buffer.from('feffffffff7f', 'hex'), false) ?? '', /too many values/);
+  t.regex(avro.compile(source(AVRO))(Buffer.from('00000002'.repeat(200), 'hex'), false) ?? '', /100 levels deep/);
+});
+
+test('Protobuf checks wire types and required fields, with well-known imports', (t) => {
+  const schema = source(
+    'import "google/protobuf/timestamp.proto"; message A { required google.protobuf.Timestamp at = 1; }',
+  );
+  const validate = protobuf.compile(schema);
+  t.is(validate(Buffer.from('0a020a00', 'hex'), false), 'field at.seconds: wire type is 2; expected 0 for int64');
+  t.is(validate(Buffer.alloc(0), false), 'field at: is required');
+  t.deepEqual(protobuf.decode(schema, Buffer.from('000a020805', 'hex')), { at: { seconds: '5' } });
+});
+
+test('Protobuf fields may be renamed and widened, but not change their encoding', (t) => {
+  const after = (from: string, to: string) =>
+    protobuf.incompatibilities(source(PROTO.replaceAll(from, to)), source(PROTO));
+  t.deepEqual(after('sint32 sizes', 'sint64 lengths'), []);
+  t.deepEqual(after('string name', 'int32 name'), ['field Item.name: int32 cannot read string']);
+  t.deepEqual(after('Item', 'Thing'), ['message shop.Item is missing']);
+});
+
+test('a JSON Schema can read a narrower one, but not the reverse', (t) => {
+  const closed = (properties: object) => ({ type: 'object', properties, additionalProperties: false });
+  const tree = (type: string) => ({
+    $ref: '#/$defs/node',
+    $defs: { node: closed({ size: { type }, next: { $ref: '#/$defs/node' } }) },
+  });
+  const pairs = [
+    [{ type: 'number' }, { type: 'integer' }],
+    [{ enum: [1, 2] }, { const: 1 }],
+    [{ items: { maxLength: 9 } }, { items: { maxLength: 5 } }],
+    [{}, { required: ['a'] }],
+    [{}, { properties: { a: { type: 'string' } } }],
+    [closed({ a: {}, b: {} }), closed({ a: {} })],
+    [{ anyOf: [{ type: 'null' }, { type: 'string' }] }, { type: 'string' }],
+    [tree('number'), tree('integer')],
+  ];
+  for (const [wide, narrow] of pairs) {
+    t.deepEqual(json.incompatibilities(source(wide), source(narrow)), []);
+    t.notDeepEqual(json.incompatibilities(source(narrow), source(wide)), [], JSON.stringify(narrow));
+  }
+});
+
+test('JSON errors give the path of the field', (t) => {
+  const schema = {
+    $schema: 'https://json-schema.org/draft/2020-12/schema',
+    $async: true,
+    prefixItems: [{ required: ['a'] }],
+  };
+  t.is(json.compile(source(schema))(Buffer.from('[{}]'), false), "field 0.a: must have required property 'a'");
+});

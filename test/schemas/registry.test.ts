@@ -1,0 +1,125 @@
+/** The registry API, bindings and validation on a real node, also with Confluent's Python serializers. */
+import { execFile, spawnSync } from 'node:child_process';
+import { fileURLToPath } from 'node:url';
+import { promisify } from 'node:util';
+import test from 'ava';
+import { connect } from '../../src/client/index.ts';
+import { TestNode } from '../node/harness.ts';
+import { example, readTexts } from '../plugins/support.ts';
+
+const node = await TestNode.start({ flags: ['--topics-partitions', '1', '--plugins', example('route')] });
+const base = `http://127.0.0.1:${node.adminPort}`;
+const client = await connect({ server: node.server });
+const producer = client.producer();
+
+test.after.always(async () => {
+  await client.close();
+  await node.dispose();
+});
+
+async function http(method: string, path: string, body?: object): Promise<Record<string, unknown>> {
+  const response = await fetch(base + path, { method, body: JSON.stringify(body) });
+  return JSON.parse((await response.text()) || '{}');
+}
+const register = (subject: string, schema: object, more = {}) =>
+  http('POST', `/registry/subjects/${subject}/versions`, { schema: JSON.stringify(schema), ...more });
+const bind = (topic: string, binding: object) => http('PUT', `/api/v1/topics/${topic}/schema`, binding);
+const record = (...fields: object[]) => ({ type: 'record', name: 'Item', fields });
+const ID = { name: 'id', type: 'int' };
+
+test.serial('equal schemas share an id, and new versions must be compatible', async (t) => {
+  for (const subject of ['items', 'items', 'copy'])
+    t.deepEqual(await register(subject, record(ID)), { id: 1, version: 1 });
+  const breaking = record(ID, { name: 'size', type: 'int' });
+  const refused = await register('items', breaking);
+  t.is(refused.error_code, 409);
+  t.regex(String(refused.message), /Item.size/);
+  const check = await http('POST', '/registry/compatibility/subjects/items/versions/latest', {
+    schema: JSON.stringify(breaking),
+  });
+  t.deepEqual(check, { is_compatible: false });
+  t.like(await register('items', record(ID, { name: 'size', type: 'int', default: 0 })), { version: 2 });
+  await http('PUT', '/registry/config/items', { compatibility: 'BACKWARD_TRANSITIVE' });
+  t.like(await register('items', breaking), { error_code: 409 });
+  await http('DELETE', '/registry/config/items');
+  t.like(await register('items', breaking), { version: 3 });
+  t.deepEqual(await http('GET', '/registry/config'), { compatibilityLevel: 'BACKWARD' });
+  t.deepEqual(await http('GET', '/registry/subjects/items/versions/1/schema'), record(ID));
+  t.deepEqual(await http('GET', '/registry/schemas/ids/1/subjects'), ['copy', 'items']);
+  t.like(await http('POST', '/api/v1/schemas/decode', { value: btoa('\0\0\0\0\x01\x0e') }), { value: { id: 7 } });
+});
+
+test.serial('deletion is soft first, and spares referenced versions', async (t) => {
+  const references = [{ name: 'Item', subject: 'copy', version: -1 }];
+  const { id } = await register('list', { type: 'array', items: 'Item' }, { references });
+  t.like(await http('DELETE', '/registry/subjects/copy'), { error_code: 42206 });
+  t.like(await http('DELETE', '/registry/subjects/list?permanent=true'), { error_code: 40405 });
+  t.deepEqual(await http('DELETE', '/registry/subjects/list'), [1]);
+  t.like(await http('GET', `/registry/schemas/ids/${id}`), { references: [{ version: 1 }] });
+  t.deepEqual(await http('DELETE', '/registry/subjects/list/versions/1?permanent=true'), 1);
+  t.like(await http('GET', `/registry/schemas/ids/${id}`), { error_code: 40403 });
+  t.like(await register('list', { type: 'string' }), { id: Number(id) + 1 });
+});
+
+test.serial('bad requests get the error codes that Confluent clients expect', async (t) => {
+  t.like(await register('bad', { type: 'nothing' }), { error_code: 42201 });
+  t.like(await register('bad', {}, { schemaType: 'XML' }), { error_code: 42201 });
+  t.like(await register('bad', { $ref: `${base}/health/live` }, { schemaType: 'JSON' }), { error_code: 42201 });
+  t.like(await http('GET', '/registry/subjects/bad/versions'), { error_code: 40401 });
+  t.like(await http('GET', '/registry/subjects/items/versions/9'), { error_code: 40402 });
+  t.like(await http('GET', '/registry/subjects/items/versions/first'), { error_code: 42202 });
+  t.like(await http('PUT', '/registry/config', { compatibility: 'SOME' }), { error_code: 42203 });
+  t.like(await bind('a', { value: ['bad'] }), { error: { message: "Subject 'bad' not found." } });
+});
+
+test.serial('a binding applies at once, to routed records too, and survives a crash', async (t) => {
+  await register('priced', { properties: { price: { type: 'number' } }, required: ['price'] }, { schemaType: 'JSON' });
+  await bind('orders.eu', { value: ['priced'] });
+  const rejected = { code: 'REJECTED_RECORD', message: /priced version 1: field price: must be number/ };
+  const value = '{"region":"eu","price":"low"}';
+  for (const topic of ['orders.eu', 'orders']) await t.throwsAsync(producer.send({ topic, value }), rejected);
+  t.like(await http('DELETE', '/registry/subjects/priced'), { error_code: 42206 });
+  await node.kill();
+  await node.startAgain();
+  const topic = 'orders.eu';
+  await t.throwsAsync(client.producer({ compression: 'gzip' }).send({ topic, value }), rejected);
+  await producer.sendBatch([
+    { topic, value: '{"price":1}' },
+    { topic, value: null },
+  ]);
+  await http('DELETE', `/api/v1/topics/${topic}/schema`);
+  await producer.send({ topic, value: 'free' });
+  t.deepEqual(await readTexts(client, topic, 3), ['{"price":1}', null, 'free']);
+});
+
+test.serial('the options of a binding decide what is accepted', async (t) => {
+  const cases: [object, boolean][] = [
+    [{ value: ['priced', 'copy'] }, true],
+    [{ value: ['priced', 'copy'], match: 'all' }, false],
+    [{ value: ['priced'], encoding: 'confluent' }, false],
+    [{ key: ['priced'] }, false],
+    [{ key: ['priced'], onFailure: 'ignore' }, true],
+  ];
+  for (const [binding, accepted] of cases) {
+    await bind('options', binding);
+    const sent = producer.send({ topic: 'options', key: 'k', value: '{"price":1}' });
+    t.is(await sent.then(Boolean, () => false), accepted, JSON.stringify(binding));
+  }
+  t.like(await http('GET', '/api/v1/schemas?search=priced'), { items: [{ schemaType: 'JSON', topics: ['options'] }] });
+  t.like(await http('POST', '/api/v1/plugins/route/disable'), { items: [{ state: 'disabled' }] });
+});
+
+if (
+  process.env.REQUIRE_LIBRDKAFKA ||
+  spawnSync('python3', ['-c', 'import confluent_kafka, fastavro, google.protobuf']).status === 0
+)
+  test.serial("confluent-kafka's serializers round-trip, and a rejection names the field", async (t) => {
+    const script = fileURLToPath(new URL('./serializers.py', import.meta.url));
+    const { stdout } = await promisify(execFile)('python3', [script, node.kafka, base]);
+    t.is(JSON.parse(stdout).length, 3);
+    for (const { equal, errors } of JSON.parse(stdout)) {
+      t.true(equal);
+      t.regex(errors[0], /field name: /);
+      t.is(errors[1], null);
+    }
+  });
