@@ -117,7 +117,9 @@ class Janitor implements Actor<Inbox> {
     this.#refusing = refusing;
     const { node, shard } = this.#context;
     // Sent on every check, because a restarted journal has lost this state.
-    this.#context.send(journalAddress(node, shard), { type: 'refuse', fault: refusing });
+    const journal = journalAddress(node, shard);
+    const gatekeeper = this.#init.metadata?.clustered ? { ...journal, name: `replica-manager/${shard}` } : journal;
+    this.#context.send(gatekeeper, { type: 'refuse', fault: refusing });
     this.#context.send(shardStatusAddress(node, shard), { type: 'writes', refused: refusing !== null });
     if (shard === 0) this.#keepReserve(freeBytes);
     if (!changed) return;

@@ -29,7 +29,8 @@ const whole = (max: number): fc.Arbitrary<number> => fc.integer({ min: 0, max })
 const big = fc.maxSafeInteger().map((value) => Math.abs(value));
 const entries: fc.Arbitrary<Entry> = fc
   .record({
-    partition: big,
+    partition: whole(2 ** 48 - 1),
+    checkpoint: fc.oneof(fc.constant(0), whole(0xffff)),
     base: whole(2 ** 50),
     count: fc.integer({ min: 1, max: 2 ** 31 - 1 }),
     segment: big,
@@ -41,7 +42,10 @@ const entries: fc.Arbitrary<Entry> = fc
     durable: big,
     flags: whole(7),
   })
-  .map(({ count, ...rest }) => ({ ...rest, next: rest.base + count }) as unknown as Entry);
+  .map(
+    ({ count, checkpoint, ...rest }) =>
+      ({ ...rest, ...(checkpoint > 0 && { checkpoint }), next: rest.base + count }) as unknown as Entry,
+  );
 
 test('an entry is read back as it was written', (t) => {
   fc.assert(

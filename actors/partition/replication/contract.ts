@@ -1,8 +1,12 @@
 /** The messages and the state that a shard's partitions share with its replicators and its replica manager. */
+
 import type { Address } from '../../../runtime/actor.ts';
 import { SharedUsage } from '../../../src/log/budgets.ts';
 import type { LogOrigin } from '../../../src/log/format/checkpoint.ts';
+import type { PartitionLog } from '../../../src/log/partition/partition-log.ts';
+import type { Fault } from '../../../src/model/faults.ts';
 import type { Epoch, NodeId, Offset, PartitionId } from '../../../src/model/ids.ts';
+import { FIRST_USER_PARTITION } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import type { NodeCommand } from '../../../src/model/metadata/cluster-commands.ts';
 import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
@@ -33,6 +37,8 @@ export type ReplicaNotice =
 export type ReplicatorRequest = PeerMessage | { readonly type: 'awaitPeer' };
 
 export type ManagerRequest =
+  /** From the janitor, which on a standalone node sends it to the journal. */
+  | { readonly type: 'refuse'; readonly fault: Fault | null }
   | { readonly type: 'caughtUp'; readonly request: number }
   | { readonly type: 'command'; readonly command: NodeCommand }
   /** The sending partition stops to complete a reset, and must be started again. */
@@ -72,6 +78,13 @@ export class ShardReplicas {
   readonly uncommittedBytes = new SharedUsage();
   /** Bytes received from leaders and not yet appended. */
   readonly inboxBytes = new SharedUsage();
+  /** Set while free space is low. Replicas check it before they append, because they cannot take a batch back. */
+  diskFull: Fault | null = null;
+
+  /** Internal logs stay writable. */
+  diskFullFor({ partition, inMemory }: PartitionLog): Fault | null {
+    return inMemory || partition < FIRST_USER_PARTITION ? null : this.diskFull;
+  }
 
   static readonly #byShard = new WeakMap<ShardMetadata, ShardReplicas>();
 

@@ -22,7 +22,12 @@ const STALLED_TICKS_MAX = 15_000 / TICK_MS;
 /** Uncommitted batches cannot leave memory, so appends wait beyond this size. */
 const UNCOMMITTED_BYTES_MAX = 8 * MIB;
 
-interface Deferred extends Held {
+interface Confirmable extends Held {
+  /** Set if the request stands for a write that is to be rejected. */
+  readonly refusal?: Fault;
+}
+
+interface Deferred extends Confirmable {
   readonly isReady: () => boolean;
   ticks: number;
 }
@@ -82,6 +87,11 @@ export class LeaderRequests implements AppendQuorum {
     return this.leader.store.busy || bytes >= UNCOMMITTED_BYTES_MAX || (bytes > 0 && isShardFull);
   }
 
+  refuseOnceConfirmed(request: number, from: Address, refusal: Fault): void {
+    const round = ++this.leader.round;
+    this.#defer({ message: { type: 'confirm', request }, from, refusal }, () => this.leader.confirmedRound >= round);
+  }
+
   /** As in Kafka, the setting is capped by the replication factor. */
   get #minInsync(): number {
     return Math.min(this.#parts.log.settings.minInsyncReplicas ?? 1, this.leader.placement.group.replicas.length);
@@ -126,7 +136,9 @@ export class LeaderRequests implements AppendQuorum {
     const { leader } = this;
     if (message.type === 'append' || message.type === 'mark') {
       const shortage = this.#shortage(message.type === 'append' ? message.acks : 'all');
-      if (shortage === null) this.#handler.serve(message, from);
+      const diskFull = message.type === 'append' ? this.#shard.diskFullFor(log) : null;
+      if (diskFull !== null) this.#handler.refuse(message, from, diskFull);
+      else if (shortage === null) this.#handler.serve(message, from);
       else this.#giveUp({ message, from }, shortage);
     } else if (message.type === 'trim' && message.offset <= log.highWatermark) {
       if (this.#defer({ message, from }, () => leader.logStartOnQuorum >= message.offset))
@@ -156,7 +168,7 @@ export class LeaderRequests implements AppendQuorum {
     this.#parts.reads.describe(request, from, replicas);
   }
 
-  #defer(held: Held, isReady: () => boolean): boolean {
+  #defer(held: Confirmable, isReady: () => boolean): boolean {
     const reason =
       this.#deferred.length >= HELD_MAX ? 'too many requests are waiting for a quorum' : this.#shortage('leader');
     if (reason === null) this.#deferred.push({ ...held, isReady, ticks: 0 });
@@ -164,8 +176,9 @@ export class LeaderRequests implements AppendQuorum {
     return reason === null;
   }
 
-  #giveUp({ message, from }: Held, reason: string): void {
-    const isWrite = message.type === 'append' || message.type === 'mark' || message.type === 'trim';
+  #giveUp({ message, from, refusal }: Confirmable, reason: string): void {
+    const isWrite =
+      refusal !== undefined || message.type === 'append' || message.type === 'mark' || message.type === 'trim';
     if (message.type === 'describe') this.#describe(message.request, from);
     else if (message.type === 'unwatch') this.#handler.serve(message, from);
     else this.#handler.refuse(message, from, fault(isWrite ? 'NOT_ENOUGH_REPLICAS' : 'OFFSET_NOT_AVAILABLE', reason));
@@ -184,6 +197,7 @@ export class LeaderRequests implements AppendQuorum {
     for (const request of this.#deferred.splice(0)) {
       const { message, from } = request;
       if (!request.isReady()) this.#deferred.push(request);
+      else if (request.refusal !== undefined) this.#handler.refuse(message, from, request.refusal);
       else if (message.type === 'trim' && message.offset > log.logStartOffset && message.offset <= log.highWatermark) {
         this.#serve(message, from);
         hasServed = true;
@@ -219,9 +233,17 @@ export class LeaderRequests implements AppendQuorum {
   }
 
   /** Ends the epoch. Returns the requests that have not been served, which a later epoch may take over. */
-  end(reason: Fault | null): Held[] {
-    if (reason !== null) this.#parts.appends.refuseAll(reason);
+  end(reason: Fault): Held[] {
+    this.#parts.appends.refuseAll(reason);
+    for (const { message, from, refusal } of this.#deferred)
+      if (refusal !== undefined) this.#handler.refuse(message, from, reason);
+    const unserved = [...this.#deferred.filter(({ refusal }) => refusal === undefined), ...this.#held.take()];
+    this.releaseBudgets();
+    return unserved;
+  }
+
+  releaseBudgets(): void {
     this.#noteUncommitted(0);
-    return [...this.#deferred.splice(0), ...this.#held.take()];
+    this.#held.take();
   }
 }

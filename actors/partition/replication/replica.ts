@@ -92,7 +92,7 @@ export class PartitionReplica implements RunningReplica {
     this.#init = init;
     this.#shard = ShardReplicas.of(init);
     this.#topicSettings = log.settings;
-    this.#store = new PartitionStore(context, parts, (origin) => this.#restart(origin));
+    this.#store = new PartitionStore(context, parts, this.#shard, (origin) => this.#restart(origin));
     this.#network = new PartitionNetwork(context, log.partition, this.#shard);
     this.#machine = new Replica(this.#store, this.#network, this.#shard.ledEpochs.get(log.partition) ?? -1);
     this.#repair = new PartitionRepair(context, parts, this.#store, this.#network);
@@ -211,7 +211,7 @@ export class PartitionReplica implements RunningReplica {
   admit(message: PartitionRequest, from: Address): void {
     const { type, leaderEpoch } = message;
     const epoch = this.#placement?.epoch;
-    this.#isUsed ||= type !== 'describe' && type !== 'scrub';
+    this.#isUsed ||= type !== 'scrub';
     if (type === 'scrub' || type === 'taken') this.#handler.serve(message, from);
     else if (leaderEpoch !== undefined && epoch !== undefined && leaderEpoch !== epoch && type !== 'unwatch') {
       const code = leaderEpoch < epoch ? 'FENCED_LEADER_EPOCH' : 'UNKNOWN_LEADER_EPOCH';
@@ -254,6 +254,7 @@ export class PartitionReplica implements RunningReplica {
         this.#repair.receive(from.node, message);
         break;
       default:
+        this.#isUsed ||= message.type === 'replicate' && message.round > 0;
         this.#machine.receive(from.node, message, this.#shard.inboxBytes.total < SHARD_INBOX_BYTES_MAX);
     }
   }
@@ -403,6 +404,6 @@ export class PartitionReplica implements RunningReplica {
       memoryOrigins.set(partition, this.#origin ?? (logEndOffset > 0 || this.#loss !== null ? 'lost' : EMPTY));
     lagging.delete(partition);
     inboxBytes.note(this, 0);
-    this.#requests?.end(null);
+    this.#requests?.releaseBudgets();
   }
 }

@@ -1,4 +1,5 @@
 /** The operations that replication performs on a partition's log: copying, reading, truncating and resetting it. */
+
 import type { Context } from '../../../runtime/actor.ts';
 import {
   CHECKPOINT_NUMBER_MAX,
@@ -11,36 +12,47 @@ import { type PartitionLog, TAIL_BLOCK_NEEDED } from '../../../src/log/partition
 import { locate } from '../../../src/log/partition/reading.ts';
 import type { ProducersSnapshot } from '../../../src/log/producers/producers.ts';
 import { readBaseOffset } from '../../../src/model/batch.ts';
-import { epochMarkerBatch } from '../../../src/model/control.ts';
+import { epochMarkerBatch, isControl } from '../../../src/model/control.ts';
 import { epochsBefore } from '../../../src/model/epoch-history.ts';
 import type { Epoch, Offset } from '../../../src/model/ids.ts';
-import { KIB } from '../../../src/model/limits.ts';
+import { KIB, MIB } from '../../../src/model/limits.ts';
 import type { Batches, Range, ReplicaStore, Reset } from '../../../src/replication/protocol.ts';
 import { batchesOfRange } from '../../../src/replication/range.ts';
 import { type Continuation, resume } from '../../continuation.ts';
 import { journalAddress } from '../../journal/contract.ts';
 import type { Parts } from '../parts.ts';
 import { readTailBlock } from '../read/reader.ts';
+import type { ShardReplicas } from './contract.ts';
 
 /** Size of one replicated range, unless its first batch is larger. */
 const RANGE_BYTES_MAX = 256 * KIB;
 const MEMORY_RETRY_MS = 20;
 const DISK_RETRY_MS = 500;
+/** What a replica still accepts on a nearly full disk, so that a new leader can commit its log and serve reads. */
+const RECOVERY_RESERVE_BYTES = 16 * MIB;
 
 export class PartitionStore implements ReplicaStore {
   readonly log: PartitionLog;
   busy = false;
   readonly #context: Context<Continuation>;
   readonly #parts: Parts;
+  readonly #shard: ShardReplicas;
   readonly #restart: (origin: LogOrigin) => void;
   /** An append waits for memory or for the partial tail block. */
   #isWaiting = false;
+  #reserveUsed = 0;
 
   /** @param restart called when the log has been discarded, and the actor must start again. */
-  constructor(context: Context<Continuation>, parts: Parts, restart: (origin: LogOrigin) => void) {
+  constructor(
+    context: Context<Continuation>,
+    parts: Parts,
+    shard: ShardReplicas,
+    restart: (origin: LogOrigin) => void,
+  ) {
     this.log = parts.log;
     this.#context = context;
     this.#parts = parts;
+    this.#shard = shard;
     this.#restart = restart;
   }
 
@@ -53,7 +65,18 @@ export class PartitionStore implements ReplicaStore {
   }
 
   append(range: Range): boolean {
+    if (!this.#hasDiskSpace(range)) return false;
     return this.#appendAll(batchesOfRange(range, this.log.logEndOffset, this.log.tools.crc32c), range.batchEpoch);
+  }
+
+  #hasDiskSpace({ bytes, batchEpoch }: Range): boolean {
+    if (bytes === undefined || this.#shard.diskFullFor(this.log) === null) {
+      this.#reserveUsed = 0;
+      return true;
+    }
+    if (batchEpoch === this.log.epoch && !isControl(bytes)) return false;
+    this.#reserveUsed += bytes.length;
+    return this.#reserveUsed <= RECOVERY_RESERVE_BYTES;
   }
 
   appendEpochMarker(epoch: Epoch): boolean {

@@ -162,7 +162,7 @@ export class PartitionAppends {
     // In transaction protocol version 2 (KIP-890), each transaction has its own epoch.
     const anew = message.follows === true || (granted && message.transaction?.joins === true);
     const verdict = this.#producers.check(message.bytes, 0, anew);
-    if (verdict.kind === 'fault') this.#refuse(message, from, verdict.fault);
+    if (verdict.kind === 'fault') this.#refuseProducer(message, from, verdict.fault);
     // A deposed leader may not know of the open transaction, so in a cluster every marker has to commit.
     else if (verdict.kind === 'duplicate' && !(this.#log.replicated && isControl(message.bytes)))
       this.#repeat(message, waiterOf(message, from, verdict.baseOffset, verdict.nextOffset));
@@ -262,6 +262,15 @@ export class PartitionAppends {
     if (message.acks !== 'none') this.#waiters.placed(waiterOf(message, from, entry.base, entry.next));
     message.lease?.release();
     this.store();
+  }
+
+  #refuseProducer(message: Append, from: Address, reason: Fault): void {
+    const { quorum } = this.#waiters;
+    if (quorum === null || isSilent(message)) this.#refuse(message, from, reason);
+    else {
+      message.lease?.release();
+      quorum.refuseOnceConfirmed(message.request, from, reason);
+    }
   }
 
   #refuse(message: Append, from: Address, reason: Fault): void {

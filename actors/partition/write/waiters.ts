@@ -25,6 +25,8 @@ export interface AppendQuorum {
   readonly durableTo: number;
   /** New batches must wait. */
   readonly isPaused: boolean;
+  /** A deposed leader's producer state is out of date, so the rejection waits until the epoch is confirmed. */
+  refuseOnceConfirmed(request: number, from: Address, reason: Fault): void;
 }
 
 /** Completed waiters are removed in bulk: above this count, or when no others remain. */

@@ -93,7 +93,10 @@ export function finishRecovery(log: PartitionLog, now: number, lostFrom = log.lo
   log.journalWritten = log.journalDurable;
   // Roll instead of appending to a damaged block.
   if (active !== undefined && damageAt(log, (log.logEndOffset - 1) as Offset) !== null) active.rolled = true;
-  log.commit(log.logStartOffset);
+  // Only committed records are deleted, so the batch that holds the last deleted one is committed.
+  const lastDeleted = log.logStartOffset - 1;
+  const chunk = log.chunks.find(({ first, next }) => first <= lastDeleted && lastDeleted < next);
+  log.commit(chunk?.nextAt(chunk.indexOf(lastDeleted)) ?? log.logStartOffset);
   if (log.logEndOffset >= log.logStartOffset) return;
   // A power failure lost records that were deleted before they became durable. Do not reuse their offsets.
   log.roll(log.logStartOffset, now);

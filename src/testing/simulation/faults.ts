@@ -1,5 +1,8 @@
 /** Injects a seeded mix of overlapping faults and operator actions into a simulated cluster. */
+
 import { catalogAddress } from '../../../actors/catalog/contract.ts';
+import { journalAddress } from '../../../actors/journal/contract.ts';
+import type { Address } from '../../../runtime/actor.ts';
 import { FIRST_USER_PARTITION } from '../../model/ids.ts';
 import type { SimulatedCluster, Task } from './cluster.ts';
 import type { SimulatedClusterNode } from './node.ts';
@@ -66,6 +69,27 @@ const FAULTS = {
     world
       .disk(node.name)
       .faults.add({ operations: ['write', 'sync'], effect: { kind: 'error', code: 'EIO' }, times: 1 }).remove,
+  'clean restart': (cluster, node) => {
+    node.stop(() => undefined);
+    return () => {
+      node.crash('process');
+      cluster.start(node);
+    };
+  },
+  // Flushes make partitions without a quorum write checkpoints.
+  'forced flushes': (cluster) => {
+    let isActive = true;
+    const flush = (): void => {
+      for (const { id, shards } of cluster.nodes)
+        for (const { router, shard } of shards)
+          router.send(journalAddress(id, shard) as Address, { type: 'hurry' }, journalAddress(id, shard) as Address);
+      if (isActive) cluster.world.clock.after(400, flush);
+    };
+    flush();
+    return () => {
+      isActive = false;
+    };
+  },
   'partition move': (cluster, node) => {
     const partitions = [...cluster.state.assignments.keys()].filter((partition) => partition >= FIRST_USER_PARTITION);
     const replicas = [node, ...others(cluster, node)].slice(0, 2 + cluster.world.random.below(2)).map(({ id }) => id);

@@ -23,6 +23,7 @@ export const NATIVE_PORT = 7625;
 const ARENA_BYTES = 32 * MIB;
 const TIMING = { heartbeatMs: 100, failureTimeoutMs: 1_000 };
 const SHARD_RESTART_MS = 50;
+const STOP_PHASE_MS_MAX = 3_000;
 /** Errors that no injected fault explains. */
 const DEFECTS = new Set(['AssertionError', 'TypeError', 'ReferenceError', 'RangeError']);
 
@@ -46,6 +47,7 @@ export class SimulatedClusterNode {
   #ports: ThreadPorts[] = [];
   #deadShard: number | null = null;
   #disks = 0;
+  #isStopping = false;
   #hostCrashed = false;
 
   constructor(node: number, options: SimulatedNodeOptions) {
@@ -77,6 +79,7 @@ export class SimulatedClusterNode {
         { node: this.id, shard: id(shard), shards, arenas: [], borrow: () => [] },
       );
     this.#ports = [];
+    this.#isStopping = false;
     this.#deadShard = null;
     const system: InProcessShards = new InProcessShards({
       node: this.id,
@@ -108,6 +111,25 @@ export class SimulatedClusterNode {
     this.#options.world.crash(this.name, kind);
   }
 
+  /** Shuts down cleanly, phase by phase. `done` is not called if the node crashes first. */
+  stop(done: () => void): void {
+    const system = this.#system;
+    const drain = ([phase, ...later]: readonly number[]): void => {
+      if (system !== this.#system) return;
+      if (phase === undefined) {
+        this.crash('process');
+        done();
+        return;
+      }
+      let open = this.shards.length;
+      for (const shard of this.shards)
+        shard.drain(phase, STOP_PHASE_MS_MAX, () => --open === 0 && this.#options.world.clock.soon(() => drain(later)));
+    };
+    const phases = this.#isStopping || this.#deadShard !== null ? [] : (this.shards[0]?.phases ?? []);
+    this.#isStopping = true;
+    drain(phases);
+  }
+
   /** Crashes the node and gives it an empty disk. */
   wipe(): void {
     this.crash('power');
@@ -120,7 +142,7 @@ export class SimulatedClusterNode {
     const system = this.#system;
     const ports = this.#ports[shard];
     if (system === null || ports === undefined) return;
-    if (this.#deadShard !== null) {
+    if (this.#deadShard !== null || this.#isStopping) {
       this.crash('process');
       this.start(this.#ports.length);
       return;
