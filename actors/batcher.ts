@@ -11,6 +11,7 @@ import { MIB } from '../src/model/limits.ts';
 import { contentBytes, type NewMessage, type PublishOutcome } from '../src/model/message.ts';
 import type { ShardMetadata } from '../src/model/metadata/shared-metadata.ts';
 import type { BatcherRequest, BatcherResponse } from './batcher/contract.ts';
+import { publishDelayed } from './batcher/delayed.ts';
 import { PartitionProducer, type Publication } from './batcher/partition-producer.ts';
 import { BrokerClient } from './delivery/broker-client.ts';
 import { gather } from './requests/request-context.ts';
@@ -108,11 +109,12 @@ class Batcher implements Actor {
   #admit(publication: Publication, index: number, message: NewMessage, now: number): void {
     const admitted = admit(message, this.#client.topics.get(message.topic), now, this.#turns);
     if ('code' in admitted) publication.settle(index, { fault: admitted });
-    else if (message.deliverAt !== undefined)
-      publication.settle(index, {
-        fault: fault('INVALID_REQUEST', 'a message with deliverAt must be sent to a scheduler'),
-      });
-    else {
+    else if (message.deliverAt !== undefined) {
+      const delayed = { ...message, ...admitted, deliverAt: message.deliverAt };
+      publishDelayed(this.#client, this.#crc32c, delayed, publication.deadline, (outcome) =>
+        publication.settle(index, outcome),
+      );
+    } else {
       const { log, partition, timestamp, size } = admitted;
       const producer = this.#producers.get(log) ?? new PartitionProducer(this.#client, this.#crc32c, log, partition);
       this.#producers.set(log, producer);

@@ -4,6 +4,7 @@
 
 import { LISTENERS } from '../src/model/listeners.ts';
 import { queueCounters } from './delivery/counters.ts';
+import { schedulerCounters } from './scheduler/counters.ts';
 
 const connectionCounters = [
   { name: 'listeners', kind: 'gauge', help: 'Listeners that accept connections.' },
@@ -61,4 +62,10 @@ const clusterCounters = [
   },
 ] as const;
 
-export const nodeCounters = [...clusterCounters, ...connectionCounters, ...storageCounters, ...queueCounters];
+export const nodeCounters = [
+  ...clusterCounters,
+  ...connectionCounters,
+  ...storageCounters,
+  ...schedulerCounters,
+  ...queueCounters,
+];

@@ -20,6 +20,7 @@ import { makePartition, PARTITION_DRAIN_RESTARTS } from './partition.ts';
 import { pluginGateway } from './plugins/gateway.ts';
 import type { QueueCoordinatorInit } from './queue-coordinator/engine.ts';
 import { makeQueueCoordinator } from './queue-coordinator.ts';
+import { makeScheduler, type SchedulerInit } from './scheduler.ts';
 import { makeShardStatus } from './shard-status.ts';
 import { makeStarter } from './starter.ts';
 import type { TransactionsInit } from './transactions/contract.ts';
@@ -31,6 +32,7 @@ export type NodeInit = CatalogInit &
   MetadataCacheInit &
   ListenerInit &
   QueueCoordinatorInit &
+  SchedulerInit &
   StorageInit &
   TransactionsInit;
 
@@ -65,6 +67,14 @@ const queueKinds: Tree = {
     begins: 'demand',
     gathers: true,
     mailboxMax: 16_384,
+  },
+  scheduler: {
+    make: makeScheduler,
+    supervision: fromLog,
+    place: byNumber,
+    begins: 'demand',
+    mailboxMax: 16_384,
+    stops: 3,
   },
   'queue-coordinator': {
     make: makeQueueCoordinator,

@@ -25,6 +25,7 @@ import {
   time,
 } from './settings/parsers.ts';
 import { pluginRules } from './settings/plugins.ts';
+import { schedulerRules } from './settings/scheduler.ts';
 import { transportRules } from './settings/transports.ts';
 
 export type { Machine, Rule } from './settings/parsers.ts';
@@ -99,6 +100,7 @@ export const rules = {
   insecure: setting('Allow listening on non-loopback addresses without authentication.', boolean, false),
   ...authRules,
   ...clusterRules,
+  ...schedulerRules,
   ...pluginRules,
   'topics.autoCreate': setting('Create a topic when it is first used.', boolean, true),
   'topics.partitions': setting('Default partition count of new topics.', integer(1, 10_000), 4),

@@ -31,6 +31,7 @@ import { hookReader } from './plugins/hook-table.ts';
 import { protocolLoaders } from './protocol-loaders.ts';
 import { shardSecurity } from './security/shard-security.ts';
 import { transportOf } from './security/transports.ts';
+import { schedulerLimitsOf } from './settings/scheduler.ts';
 import { groupBoundsOf, type Settings, topicDefaults } from './settings.ts';
 
 /** Startup parameters that the main thread posts to every shard. */
@@ -102,6 +103,7 @@ export const compose: Compose = (init, { node, shard, shards, arenas, borrow }):
     offsetRetentionMs: settings['groups.offsetRetentionMs'],
     migration: settings['groups.migration'],
     groupBounds: groupBoundsOf(settings),
+    schedulerLimits: schedulerLimitsOf(settings),
     transactionMsMax: settings['transactions.timeoutMsMax'],
     transactionalIdMs: settings['transactions.idRetentionMs'],
     crc32c,

@@ -49,6 +49,7 @@ import { GroupLog } from './log.ts';
 import { MixedGroupCalls } from './mixed-group-calls.ts';
 import type { Incoming } from './parts.ts';
 import { RunningTime } from './running-time.ts';
+import { ShareCalls } from './share-calls.ts';
 import { GroupTopics } from './topics.ts';
 import { GroupTransactions } from './transactions.ts';
 
@@ -84,6 +85,7 @@ export class GroupCalls {
   #groups: Groups;
   #tickedAt = 0;
   #heartbeats: Heartbeats;
+  #shares: ShareCalls;
   topics = new GroupTopics([]);
   readonly metadata: ShardMetadata;
 
@@ -94,7 +96,8 @@ export class GroupCalls {
     this.#log = new GroupLog(context, log);
     this.#rules = rules;
     this.#groups = emptyGroups(rules);
-    this.#heartbeats = new Heartbeats(this.#groups);
+    this.#heartbeats = new Heartbeats(this.#groups, this.#rules.metadata);
+    this.#shares = new ShareCalls(this, metadataOf(this.#context, this.#rules));
     this.#classic = new ClassicCalls(context, this.#log, this);
     this.#mixed = new MixedGroupCalls(context, this.#log, this);
     this.#administration = new GroupAdministration(context, this.#log, this, nextRequest);
@@ -151,7 +154,8 @@ export class GroupCalls {
     this.#administration.reset();
     this.#groups.dispose();
     this.#groups = emptyGroups(this.#rules);
-    this.#heartbeats = new Heartbeats(this.#groups);
+    this.#heartbeats = new Heartbeats(this.#groups, this.#rules.metadata);
+    this.#shares = new ShareCalls(this, metadataOf(this.#context, this.#rules));
   }
 
   refuseHeld(reason: Fault): void {
@@ -175,6 +179,13 @@ export class GroupCalls {
       case 'leaveGroup':
         this.#classicCall({ request, ask, from }, { client, host });
         break;
+      case 'shareHeartbeat':
+      case 'describeShareGroup': {
+        const reply = this.#shares.serve(ask, { client, host }, this.#context.monotonic());
+        if (reply.ok) this.#log.respond({ request, from }, reply.value);
+        else this.#log.refuse({ request, from }, reply.fault);
+        break;
+      }
       case 'commitOffsets':
         this.#log.decided(
           { request, from },
@@ -302,7 +313,8 @@ export class GroupCalls {
       this.#classic.tick();
     }
     const now = this.now;
-    for (const held of this.#heartbeats.all()) if (now >= held.until) this.#answerHeld(held);
+    for (const held of this.#heartbeats.all())
+      if (now >= held.until || this.#heartbeats.limitsChanged(held)) this.#answerHeld(held);
   }
 
   /** Updates a group's offsets and target assignment to the current topics. */

@@ -9,6 +9,8 @@ import { heartbeatMsOf } from '../../src/group/consumer/timeouts.ts';
 import type { Group, Member } from '../../src/group/group.ts';
 import type { Groups } from '../../src/group/groups.ts';
 import { fromTopicPartitions, toTopicPartitions } from '../../src/group/partition-sets.ts';
+import { groupLimitsOf, type MemberLimits } from '../../src/model/group-limits.ts';
+import type { SharedMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import type { HeartbeatReply, HeartbeatRequest } from '../../src/protocols/request.ts';
 import type { Incoming } from './parts.ts';
 
@@ -23,15 +25,18 @@ interface LastSent {
   readonly from: Address;
   readonly epoch: number;
   readonly moves: number;
+  readonly limits: MemberLimits | undefined;
 }
 
 export class Heartbeats {
   readonly #held = new Map<string, Map<string, Held>>();
   readonly #lastSent = new WeakMap<Member, LastSent>();
   readonly #groups: Groups;
+  readonly #metadata: SharedMetadata | undefined;
   readonly guards = new MemberConnectionGuards();
 
-  constructor(groups: Groups) {
+  constructor(groups: Groups, metadata?: SharedMetadata) {
+    this.#metadata = metadata;
     this.#groups = groups;
   }
 
@@ -73,15 +78,30 @@ export class Heartbeats {
 
   /** Builds the response, including the assignment if the member may lack it, and records it as sent. */
   reply(incoming: Incoming<HeartbeatRequest>, member: Member): HeartbeatReply {
+    const limits = this.#limitsOf(incoming.ask.group);
     const base = {
       call: 'heartbeat',
       member: member.id,
       epoch: member.epoch,
       heartbeatMs: heartbeatMsOf(this.#groups, incoming.ask.group, member),
+      ...(limits && { limits }),
     } as const;
     const assignment = this.hasUpdate(incoming, member) ? toTopicPartitions(member.assigned) : undefined;
-    this.#lastSent.set(member, { from: incoming.from, epoch: member.epoch, moves: member.moves });
+    this.#lastSent.set(member, { from: incoming.from, epoch: member.epoch, moves: member.moves, limits });
     return assignment === undefined ? base : { ...base, assignment };
+  }
+
+  limitsChanged({ ask, member }: Held): boolean {
+    return JSON.stringify(this.#limitsOf(ask.group)) !== JSON.stringify(this.#lastSent.get(member)?.limits);
+  }
+
+  /** Members beyond the number of partitions are idle, and need no share of the rates. */
+  #limitsOf(name: string): MemberLimits | undefined {
+    const limits = this.#metadata && groupLimitsOf(this.#metadata.documents, name);
+    const group = this.#groups.get(name);
+    if (limits === undefined || group === undefined) return undefined;
+    const partitions = [...group.topics.values()].reduce((sum, count) => sum + count, 0);
+    return { ...limits, members: Math.min(group.members.size, partitions) };
   }
 
   #unknown({ ask, from }: Incoming<HeartbeatRequest>, member: Member): boolean {

@@ -26,6 +26,7 @@ import { Fetches } from './fetches.ts';
 import { groupCall } from './groups.ts';
 import { type JobDone, Jobs } from './jobs.ts';
 import { hasLargeResponse, LargeResponses } from './large-responses.ts';
+import { namedQueueCall } from './named-queues/calls.ts';
 import { node } from './node.ts';
 import { partitionCall } from './partitions.ts';
 import { InterceptedProduces, pluginsCall } from './plugins.ts';
@@ -43,6 +44,7 @@ import {
   tooManyInFlight,
 } from './request-context.ts';
 import { RequestTracker, type RequestTrackerMessage } from './request-tracker.ts';
+import { schedulingCall } from './scheduling.ts';
 import { Topics } from './topics.ts';
 import { transactionCall } from './transactions.ts';
 
@@ -317,6 +319,20 @@ export class Requests {
         break;
       case 'throttle':
         this.#quotas.settle((throttleMs) => done({ call: 'throttle', throttleMs }, NO_HOLDS));
+        break;
+      case 'schedule':
+      case 'cancelScheduled':
+      case 'reschedule':
+      case 'listScheduled':
+      case 'countScheduled':
+        schedulingCall(context, request, done);
+        break;
+      case 'defineQueue':
+      case 'queueDefinitions':
+      case 'dropQueue':
+      case 'receive':
+      case 'limitGroup':
+        namedQueueCall(context, request, done);
         break;
       case 'freshId':
         done({ call: 'freshId', id: context.freshId() }, NO_HOLDS);

@@ -42,7 +42,7 @@ export function parsePosition(given: string, now: number): Position {
 }
 
 /** Returns NaN unless `text` starts with a real ISO 8601 date. Date.parse alone would turn February 30 into March 2. */
-function parseTime(text: string): number {
+export function parseTime(text: string): number {
   const [date] = /^\d{4}-\d{2}(-\d{2})?/.exec(text) ?? [];
   return date !== undefined && isoTime(Date.parse(date)).startsWith(date) ? Date.parse(text) : Number.NaN;
 }

@@ -29,6 +29,10 @@ export interface SubscriberOptions {
 /** Without a group, each topic needs its own connection and prefetch buffer. */
 const TOPICS_MAX = 256;
 const TOPIC_POLL_MS = 500;
+/** Small enough that several workers share a short backlog. */
+const QUEUE_BATCH = 100;
+/** With --exit-at-end, a queue counts as drained once it delivers nothing for this long. */
+const QUEUE_IDLE_MS = 1_000;
 /** A partition can reach its end without delivering a message, for example by skipping a transaction marker. */
 const END_POLL_MS = 100;
 /** Time allowed for committing and leaving the group on exit. */
@@ -112,6 +116,26 @@ export class Subscriber {
       clearInterval(timer);
       await this.#lines.end();
       await close();
+    }
+  }
+
+  /** Prints messages as a worker of `queue`, and acks them once they are written. */
+  async work(queue: string, from: TimedPosition): Promise<void> {
+    const { topics, exitAtEnd, count } = this.#options;
+    const names = topics instanceof RegExp ? (await this.#firstMatches(topics)).names : topics;
+    const worker = this.#client.queue({ queue, topics: names, from, onError: this.#warn });
+    const wait = { signal: this.#signal, ...(exitAtEnd && { waitMs: QUEUE_IDLE_MS }) };
+    try {
+      while (!this.#signal.aborted) {
+        const messages = await worker.receive({ messagesMax: Math.min(QUEUE_BATCH, count - this.#printed), ...wait });
+        for (const message of messages) await this.#print(message);
+        await this.#lines.end();
+        // After an output error the lines may be lost, so their messages return to the queue.
+        if (messages.length === 0 || !this.#context.console.output.writable) return;
+        for (const message of messages) void message.ack();
+      }
+    } finally {
+      await worker.close({ signal: AbortSignal.timeout(LEAVE_TIMEOUT_MS) });
     }
   }
 

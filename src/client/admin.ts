@@ -3,6 +3,7 @@
  * are not retried after a disconnect, because they may already have been applied.
  */
 
+import type { GroupLimits } from '../model/group-limits.ts';
 import type { NodeId, PartitionId } from '../model/ids.ts';
 import { id, type PartitionIndex } from '../model/ids.ts';
 import type { PluginAction, PluginStatus } from '../model/plugins.ts';
@@ -22,6 +23,9 @@ import type { TopicPartition } from './message.ts';
 import type { CallOptions } from './network/call.ts';
 import type { ReconnectingConnection } from './network/reconnecting-connection.ts';
 import { type Position, type TimedPosition, wireOffset, wirePosition } from './position.ts';
+import { DeadLetters } from './queue/dead-letters.ts';
+import { QueueAdmin } from './queue/queue-admin.ts';
+import { ScheduledAdmin } from './queue/scheduled-admin.ts';
 import type { Topics } from './topics.ts';
 
 /** The result of an offset lookup. */
@@ -60,6 +64,9 @@ export interface ResetPartition extends TopicPartition {
 }
 
 export class Admin {
+  readonly queues: QueueAdmin;
+  readonly deadLetters: DeadLetters;
+  readonly scheduled: ScheduledAdmin;
   readonly #connection: ReconnectingConnection;
   readonly #topics: Topics;
 
@@ -67,6 +74,9 @@ export class Admin {
   constructor(connection: ReconnectingConnection, topics: Topics) {
     this.#connection = connection;
     this.#topics = topics;
+    this.queues = new QueueAdmin(connection, topics);
+    this.deadLetters = new DeadLetters(connection, topics);
+    this.scheduled = new ScheduledAdmin(connection);
   }
 
   async createTopic(
@@ -176,6 +186,12 @@ export class Admin {
         ? { topic, partition: part.partition, from: -1, to: -1, error: CallboardError.from(part.fault) }
         : { topic, partition: part.partition, from: part.from, to: part.to },
     );
+  }
+
+  /** Pauses or rate-limits a group's native consumers, and returns its limits. The group need not exist yet. */
+  async limitGroup(group: string, change: Partial<GroupLimits> = {}, options: CallOptions = {}): Promise<GroupLimits> {
+    const { call: _, ...limits } = await this.#connection.call({ ...change, call: 'limitGroup', group }, options);
+    return limits;
   }
 
   /** Deletes an empty group and its committed offsets. */

@@ -12,6 +12,7 @@ import { isInCallback, outsideCallback } from './consumer/callback-scope.ts';
 import { Consumer, type ConsumerOptions } from './consumer/consumer.ts';
 import { Reader, type ReaderOptions } from './consumer/reader.ts';
 import { aborted, CallboardError } from './errors.ts';
+import type { OutgoingMessage, Sent } from './message.ts';
 import { checkServer, parseServer } from './network/address.ts';
 import type { BackoffOptions } from './network/backoff.ts';
 import type { CallOptions } from './network/call.ts';
@@ -23,6 +24,11 @@ import { isEncrypted, loadTransport, schemeOf } from './network/transports.ts';
 import { positive } from './options.ts';
 import type { Clock, Random, ServerAddress, TlsOptions, Transport, World } from './ports.ts';
 import { Producer, type ProducerOptions } from './producer/producer.ts';
+import { enqueue } from './queue/enqueue.ts';
+import { QueueConsumer, type QueueOptions, type QueueRunOptions } from './queue/queue-consumer.ts';
+import { type RequestOptions, RequestReply, type Responder } from './queue/request-reply.ts';
+import { type DueTime, type Scheduled, ScheduleSender } from './queue/schedule-sender.ts';
+import type { ReceivedMessage } from './received-message.ts';
 import { systemClock, systemRandom } from './system.ts';
 import { Topics } from './topics.ts';
 import { ignore } from './wait.ts';
@@ -106,6 +112,8 @@ export class Client {
   readonly #forget = (closable: Closable): void => void this.#open.delete(closable);
   /** Opens an additional connection to the same servers. */
   readonly #newConnection = (): ReconnectingConnection => new ReconnectingConnection(this.#connection.options);
+  #scheduler: ScheduleSender | undefined;
+  #requestReply: RequestReply | undefined;
   #closing: Promise<void> | null = null;
 
   /** Use {@link connect} instead. */
@@ -154,6 +162,41 @@ export class Client {
     return new Access(this.#connection);
   }
 
+  /**
+   * Creates a worker of a queue.
+   * @example await client.queue({ queue: 'work', topics: 'orders' }).run(async (message) => ship(message.json()));
+   */
+  queue(options: QueueOptions): QueueConsumer {
+    this.#checkOpen();
+    return this.#keep(new QueueConsumer(this.#newConnection, options, this.#forget));
+  }
+
+  /** Sends to a topic of a queue with a length limit, and rejects with QUEUE_FULL if the queue refuses the message. */
+  enqueue(queue: string, message: OutgoingMessage, options: CallOptions = {}): Promise<Sent> {
+    return enqueue(this.#connection, this.#topics, queue, message, options);
+  }
+
+  /**
+   * Stores a message and appends it to its topic when it is due, with that time as its timestamp.
+   * @example const { handle } = await client.schedule({ topic: 'orders', value: 'hi' }, { delayMs: 10_000 });
+   */
+  schedule(message: OutgoingMessage, due: DueTime): Promise<Scheduled> {
+    this.#scheduler ??= new ScheduleSender(this.#connection, this.#topics);
+    return this.#scheduler.send(message, due);
+  }
+
+  /** Sends a request and resolves with its reply. Rejects with TIMED_OUT, or RESPONDER_FAILED if the handler threw. */
+  async request(message: OutgoingMessage, options: RequestOptions = {}): Promise<ReceivedMessage> {
+    return this.#exchange().request(message, options);
+  }
+
+  /** Answers requests as a worker of a queue, until the client closes or the signal is aborted. */
+  async respond(options: QueueOptions & QueueRunOptions, responder: Responder): Promise<void> {
+    const exchange = this.#exchange();
+    const worker = this.queue(options);
+    await worker.run((request) => exchange.respond(request, responder), options).finally(() => worker.close());
+  }
+
   /** Returns the API for managing topics, groups and offsets. */
   admin(): Admin {
     this.#checkOpen();
@@ -182,9 +225,19 @@ export class Client {
 
   async #close(options: { readonly signal?: AbortSignal }): Promise<void> {
     const ends = await Promise.allSettled([...this.#open].map((closable) => closable.close(options)));
+    // Handlers may reply or schedule until their consumers have closed.
+    ends.push(
+      ...(await Promise.allSettled([this.#requestReply?.close(options), this.#scheduler?.flush(options.signal)])),
+    );
     this.#monitor?.close();
     this.#connection.close();
     for (const end of ends) if (end.status === 'rejected') throw end.reason;
+  }
+
+  #exchange(): RequestReply {
+    this.#checkOpen();
+    this.#requestReply ??= new RequestReply(this.#connection, this.#topics);
+    return this.#requestReply;
   }
 
   #keep<T extends Closable>(closable: T): T {

@@ -8,6 +8,7 @@ export type ClientCode =
   | 'DISCONNECTED'
   | 'INVALID_OPTION'
   | 'UNSUPPORTED_HERE'
+  | 'RESPONDER_FAILED'
   | 'LOCAL_FAILURE';
 
 const clientKinds: Record<ClientCode, { readonly retryable: boolean; readonly hint: string }> = {
@@ -22,6 +23,7 @@ const clientKinds: Record<ClientCode, { readonly retryable: boolean; readonly hi
   },
   INVALID_OPTION: { retryable: false, hint: 'Correct the named option.' },
   LOCAL_FAILURE: { retryable: false, hint: 'See the cause: a file, a callback or a handler of this program failed.' },
+  RESPONDER_FAILED: { retryable: false, hint: 'The handler of the request threw this error.' },
   UNSUPPORTED_HERE: { retryable: false, hint: 'Use a newer Node, or another option.' },
 };
 

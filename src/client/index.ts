@@ -2,7 +2,9 @@
 /// <reference types="node" preserve="true" />
 
 export type { AclRule, Ban, TopicMode } from '../model/access.ts';
+export type { GroupLimits } from '../model/group-limits.ts';
 export type { ReplicaReport } from '../model/metadata/replicas.ts';
+export type { Backoff, QueueSettings, QueueTotals } from '../model/queue.ts';
 export type { Topic, TopicSettings } from '../model/topic.ts';
 export type { AuditEntry, TopicAccess, UserDescription } from '../protocols/access.ts';
 export type {
@@ -35,4 +37,23 @@ export type { Clock, Random, ServerAddress, Socket, SocketHandlers, TlsOptions, 
 export type { Position, TimedPosition } from './position.ts';
 export { murmur2, type Partitioner, partitionOfKey } from './producer/partitioner.ts';
 export { Producer, type ProducerOptions, type SendOptions } from './producer/producer.ts';
+export type { DeadLetter, DeadLetterSelection, DeadLetters, RedriveOptions } from './queue/dead-letters.ts';
+export type { RetryPolicy } from './queue/group-retry.ts';
+export type { DeclareQueueOptions, QueueAdmin, QueueCounts, QueueDescription } from './queue/queue-admin.ts';
+export {
+  QueueConsumer,
+  type QueueHandler,
+  type QueueOptions,
+  type QueueRunOptions,
+  type ReceiveOptions,
+} from './queue/queue-consumer.ts';
+export { QueueMessage, type RetryOptions } from './queue/queue-message.ts';
+export type { RequestOptions, Responder } from './queue/request-reply.ts';
+export type { DueTime, Scheduled } from './queue/schedule-sender.ts';
+export type {
+  ListScheduledOptions,
+  ScheduledAdmin,
+  ScheduledMessage,
+  ScheduledPartition,
+} from './queue/scheduled-admin.ts';
 export { ReceivedMessage } from './received-message.ts';

@@ -110,6 +110,9 @@ const kinds = {
   GROUP_FULL: { retryable: false, hint: 'The group has reached its member limit.' },
   // queues
   UNKNOWN_QUEUE: { retryable: false, hint: 'Check the name, or declare the queue.' },
+  DELAY_TOO_LONG: { retryable: false, hint: 'Choose an earlier time, or raise scheduler.delayMsMax on the nodes.' },
+  SCHEDULER_FULL: { retryable: false, hint: 'Cancel scheduled messages, or raise memory or scheduler.messagesMax.' },
+  UNKNOWN_SCHEDULED: { retryable: false, hint: 'The message was already delivered, cancelled or rescheduled.' },
   STALE_LEASE: { retryable: false, hint: 'Settle each message once, before its lease ends, or extend the lease.' },
   QUEUE_FULL: { retryable: false, hint: 'Consume or purge messages, or raise the limit.' },
   // the node

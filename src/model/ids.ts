@@ -55,5 +55,14 @@ export const GROUP_PARTITIONS = 16;
 /** Partitions 17..32 hold transaction state, by hash of the transactional id. Part of the storage format. */
 export const FIRST_TRANSACTION_PARTITION = 17;
 export const TRANSACTION_PARTITIONS = 16;
+/** Partitions 49..52 hold scheduler state, and 53..56 the payloads of its messages. Part of the storage format. */
+export const FIRST_SCHEDULER_PARTITION = 49;
+export const SCHEDULER_PARTITIONS = 4;
 /** First partition id that topics get. */
 export const FIRST_USER_PARTITION: PartitionId = id(64);
+
+/** Partitions with client payloads refuse writes when the disk is nearly full; state logs do not. */
+export function holdsPayloads(partition: PartitionId): boolean {
+  const index = partition - FIRST_SCHEDULER_PARTITION - SCHEDULER_PARTITIONS;
+  return partition >= FIRST_USER_PARTITION || (index >= 0 && index < SCHEDULER_PARTITIONS);
+}

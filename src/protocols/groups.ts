@@ -10,6 +10,7 @@ import type {
   Lag,
   MemberReport,
 } from '../model/group.ts';
+import type { MemberLimits } from '../model/group-limits.ts';
 import type { GroupSettingsChange, GroupTime, GroupTimes } from '../model/group-settings.ts';
 import type { Offset } from '../model/ids.ts';
 import type { OffsetAt, TopicIdPartition } from './topic-id-partition.ts';
@@ -49,6 +50,8 @@ export interface HeartbeatReply {
   readonly heartbeatMs: number;
   /** The full assignment, sent after a join and when it changes. The member must release all other partitions. */
   readonly assignment?: readonly GroupPartitions[];
+  /** Present while the group is paused or rate-limited. */
+  readonly limits?: MemberLimits;
 }
 /**
  * Never moves an offset backwards: committing a lower offset succeeds with no effect. Use {@link ResetGroupRequest} to

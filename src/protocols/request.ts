@@ -46,8 +46,10 @@ import type {
   ResetGroupReply,
   ResetGroupRequest,
 } from './groups.ts';
+import type { NamedQueueReply, NamedQueueRequest, ShareGroupReply, ShareGroupRequest } from './named-queues.ts';
 import type { PluginsReply, PluginsRequest } from './plugins.ts';
 import type { PublishReply, PublishRequest, QueueReply, QueueRequest } from './queues.ts';
+import type { SchedulingReply, SchedulingRequest } from './scheduling.ts';
 import type { OffsetAt, TopicIdPartition } from './topic-id-partition.ts';
 import type { TransactionReply, TransactionRequest } from './transactions.ts';
 
@@ -314,6 +316,7 @@ export interface RefusedReply {
 /** Requests handled by the group coordinator. */
 export type GroupRequest =
   | ClassicRequest
+  | ShareGroupRequest
   | HeartbeatRequest
   | CommitInTransactionRequest
   | CommitRequest
@@ -328,6 +331,7 @@ export type GroupRequest =
 
 export type GroupReply =
   | ClassicReply
+  | ShareGroupReply
   | HeartbeatReply
   | CommitInTransactionReply
   | CommitReply
@@ -360,6 +364,8 @@ export type Request =
   | ProducerRequest
   | AdministrationRequest
   | FreshIdRequest
+  | NamedQueueRequest
+  | SchedulingRequest
   | GroupRequest
   | TransactionRequest
   | NodeRequest;
@@ -384,6 +390,8 @@ export type Reply =
   | ProducerReply
   | AdministrationReply
   | FreshIdReply
+  | NamedQueueReply
+  | SchedulingReply
   | GroupReply
   | TransactionReply
   | NodeReply
@@ -394,7 +402,17 @@ export type CallName = Request['call'];
 export type NativeCallName = Exclude<
   CallName,
   | ClassicRequest['call']
-  | QueueRequest['call']
+  | ShareGroupRequest['call']
+  | 'acquire'
+  | 'cancelAcquire'
+  | 'consume'
+  | 'credit'
+  | 'cancelConsumer'
+  | 'bind'
+  | 'unbind'
+  | 'describeQueue'
+  | 'deleteQueue'
+  | 'queueCommand'
   | 'publish'
   | AdministrationRequest['call']
   | TransactionRequest['call']

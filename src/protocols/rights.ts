@@ -3,6 +3,7 @@
 import { type Action, CLUSTER, type ResourceType } from '../model/access.ts';
 import type { TopicId } from '../model/ids.ts';
 import type { QueueRef } from '../model/queue.ts';
+import type { DefineQueueRequest } from './named-queues.ts';
 import type { CallName, Reply, Request } from './request.ts';
 
 export interface Need {
@@ -47,6 +48,8 @@ const onQueue =
       return queue.extension === undefined ? [need(action, 'group', queue.name)] : onCluster('alter')();
     return [need(action, 'group', queue.name), need(action === 'describe' ? action : 'read', 'topic', queue.topic)];
   };
+const configuresQueue = (r: DefineQueueRequest): boolean =>
+  r.share !== undefined || Object.keys(r.settings ?? {}).length > 0;
 const onTarget = (topic: string | undefined): Need[] => (topic ? [need('write', 'topic', topic)] : []);
 
 /** Unlike `Extract`, this also selects a member that serves several calls. */
@@ -140,6 +143,38 @@ export const RIGHTS: { readonly [C in CallName]: Rights<OfCall<Request, C>, OfCa
     }),
   },
   queueCommand: { needs: onCluster('alter') },
+  defineQueue: {
+    needs: (r) => [
+      ...(r.share === undefined ? [need('read', 'group', r.name)] : []),
+      ...(configuresQueue(r) ? [need('alterConfigs', 'group', r.name)] : []),
+      ...(r.topics ?? []).map((topic) => need('read', 'topic', topic)),
+      ...onTarget(r.settings?.deadLetterTopic),
+    ],
+    audit: configuresQueue,
+  },
+  queueDefinitions: {
+    needs: loginOnly,
+    visible: (r, may) => ({
+      ...r,
+      definitions: r.definitions.filter(({ name }) => may('group', name) || may('cluster', CLUSTER.name)),
+    }),
+  },
+  dropQueue: { needs: (r) => [need('delete', 'group', r.name)], audit: true },
+  receive: { needs: (r) => [need('read', 'group', r.name), ...onTopics('read', r.places)] },
+  shareHeartbeat: {
+    needs: (r) => [need('read', 'group', r.group), ...(r.topics ?? []).map((name) => need('describe', 'topic', name))],
+  },
+  describeShareGroup: { needs: onGroup('describe') },
+  limitGroup: { needs: onGroup('alterConfigs'), audit: true },
+  // delayed messages; cancelling or rescheduling can hit another client's message, so it counts as deleting a record
+  schedule: { needs: (r) => onTopics('write', [r]) },
+  cancelScheduled: { needs: (r) => onTopics('delete', [r]) },
+  reschedule: { needs: (r) => onTopics('delete', [r]) },
+  listScheduled: { needs: (r) => onTopics('read', [r]) },
+  countScheduled: {
+    needs: loginOnly,
+    visible: (r, may) => ({ ...r, parts: r.parts.filter(({ topic }) => may('topic', topic)) }),
+  },
   // transactions
   openProducer: { needs: onTransaction('write') },
   joinTransaction: {

@@ -7,14 +7,17 @@ import { EXIT } from '../exit.ts';
 import { type Row, table } from '../output.ts';
 import { parseCount } from '../parse.ts';
 import { POSITION_HELP, POSITION_RULES, parsePosition, showResolvedTime } from '../position.ts';
+import { groupLimitCommands } from '../queues/group-limits.ts';
 
 export function groupCommand(context: CommandContext): Command {
-  return new Command('group')
-    .description('Inspect, reset and delete consumer groups.')
+  const group = new Command('group')
+    .description('Inspect, reset, pause and delete consumer groups.')
     .addCommand(list(context))
     .addCommand(describe(context))
     .addCommand(reset(context))
     .addCommand(remove(context));
+  for (const limit of groupLimitCommands(context)) group.addCommand(limit);
+  return group;
 }
 
 function list(context: CommandContext): Command {

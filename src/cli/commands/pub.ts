@@ -16,9 +16,11 @@ import { type Line, linesOf } from '../lines.ts';
 import { Progress } from '../output.ts';
 import { parseCount, parseDuration } from '../parse.ts';
 import { type Input, Publisher } from '../publisher.ts';
+import { publishDelayed } from '../queues/delayed-publisher.ts';
+import { type DueOptions, parseDue, withDueOptions } from '../queues/options.ts';
 import { Tally } from '../tally.ts';
 
-interface PubOptions extends InputOptions {
+interface PubOptions extends InputOptions, DueOptions {
   readonly file?: string;
   readonly raw?: boolean;
   readonly skipInvalid?: boolean;
@@ -30,12 +32,13 @@ interface PubOptions extends InputOptions {
 }
 
 export function pubCommand(context: CommandContext): Command {
-  return command('pub', 'Send messages from arguments, a file, or the lines of standard input.', [
+  const self = command('pub', 'Send messages from arguments, a file, or the lines of standard input.', [
     'callboard pub orders "hello"',
     'callboard pub orders --key customer-7 --header source=web \'{"total": 12}\'',
     'seq 100000 | callboard pub orders --compression zstd',
     'callboard pub prices --key-separator , < prices.txt',
     'callboard sub orders --exit-at-end --json | callboard pub copy --input json',
+    'callboard pub orders "remind me" --delay 10s',
     'callboard pub backups --file picture.jpg',
     'tail -f app.log | callboard pub logs --acked stored.tsv',
   ])
@@ -58,10 +61,11 @@ export function pubCommand(context: CommandContext): Command {
         'none',
       ),
     )
-    .option('--timeout <duration>', 'how long to retry each message, including while the node is unreachable', '120s')
-    .action((topic: string, messages: readonly string[], options: PubOptions, invoked: Command) =>
+    .option('--timeout <duration>', 'how long to retry each message, including while the node is unreachable', '120s');
+  return withDueOptions(self).action(
+    (topic: string, messages: readonly string[], options: PubOptions, invoked: Command) =>
       publish(context, invoked, topic, messages, options),
-    );
+  );
 }
 
 function choice(flags: string, description: string, choices: readonly string[]): Option {
@@ -81,12 +85,19 @@ async function publish(
   const timeoutMs = parseDuration(options.timeout);
   const parse = lineParser(topic, options);
   const repeat = parseCount(options.repeat, 1, 'repeat count');
+  const due = parseDue(options);
+  if (due !== null && (acked !== undefined || acks !== 'all' || compression !== 'none' || skipInvalid))
+    throw usage('--acked, --acks, --compression and --skip-invalid cannot be used with --delay or --at');
   const input = await openInput(context, messages, options);
   const unit = Array.isArray(input) ? 'message' : 'line';
   if (acked !== undefined && acks === 'none') throw usage('--acked cannot be used with --acks none');
   const isTyped = console.input.isTTY && messages.length === 0 && options.file === undefined;
   if (isTyped) console.errors.write('Each line is sent as a message. Press Ctrl-D to finish.\n');
 
+  if (due !== null)
+    return withClient(invoked, context, timeoutMs, (client) =>
+      publishDelayed(context, client, input, { topic, parse, repeat, unit, due, json }),
+    );
   const tally = new Tally(acked === undefined ? null : new AckedFile(acked), acks);
   const stopReason = await withClient(invoked, context, timeoutMs, async (client) => {
     const producer = client.producer({ acks, compression, deliveryTimeoutMs: timeoutMs, onError: tally.lost });

@@ -13,6 +13,7 @@ import { Subscriber, type SubscriberOptions } from '../subscriber.ts';
 interface SubOptions {
   readonly from?: string;
   readonly group?: string;
+  readonly queue?: string;
   readonly count?: string;
   readonly partition: readonly string[];
   readonly exitAtEnd?: boolean;
@@ -32,12 +33,14 @@ export function subCommand(context: CommandContext): Command {
     'callboard sub orders --partition 3 --from 1200',
     "callboard sub orders 'audit.*' --format '%t %k=%s\\n'",
     'callboard sub orders --group billing --from beginning',
+    'callboard sub orders --queue work',
   ])
     .argument('<topics...>', 'topic names, or patterns with * and ?; several topics add a leading topic column')
     .option('-o, --from <position>', "where to start (default: end); a group's committed offsets take precedence")
     .option('-e, --exit-at-end', 'exit after the messages that exist now; --from then defaults to beginning')
     .option('-n, --count <number>', 'exit after this many messages')
     .option('-g, --group <name>', 'join this consumer group and commit the printed messages')
+    .option('-q, --queue <name>', 'work on this queue and ack the printed messages; --from defaults to beginning')
     .option('-p, --partition <number>', 'read only this partition (repeatable)', collect, [])
     .option('-r, --regex', 'treat the topics as regular expressions that match whole names')
     .option('-w, --wait', 'wait for topics that do not exist yet (the default on a terminal or with --group)')
@@ -65,7 +68,10 @@ async function subscribe(
 ): Promise<void> {
   const { exitAtEnd = false } = options;
   const isTerminal = context.console.output.isTTY === true;
-  const from = parseStartPosition(options.from ?? (exitAtEnd ? 'beginning' : 'end'), Date.now());
+  const from = parseStartPosition(
+    options.from ?? (exitAtEnd || options.queue !== undefined ? 'beginning' : 'end'),
+    Date.now(),
+  );
   const run = readMode(options, from);
   const topics = parseTopics(names, options.regex === true);
   const showTopic = topics instanceof RegExp || topics.length > 1;
@@ -89,7 +95,16 @@ async function subscribe(
 }
 
 /** Chooses between reading with and without a group, and rejects the options that a group cannot honour. */
-function readMode({ group, partition }: SubOptions, from: StartPosition): (subscriber: Subscriber) => Promise<void> {
+function readMode(
+  { group, queue, partition }: SubOptions,
+  from: StartPosition,
+): (subscriber: Subscriber) => Promise<void> {
+  if (queue !== undefined) {
+    if (group !== undefined || partition.length > 0) throw usage('--group and --partition cannot be used with --queue');
+    if (typeof from === 'object' && !('timestamp' in from))
+      throw usage('a queue cannot begin at an offset', 'Move it with "callboard queue reset", or give a time.');
+    return (subscriber) => subscriber.work(queue, from);
+  }
   if (group === undefined) return (subscriber) => subscriber.read(from);
   if (partition.length > 0) throw usage('--partition cannot be used with --group', 'The group assigns the partitions.');
   if (typeof from === 'object' && !('timestamp' in from))

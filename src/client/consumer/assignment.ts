@@ -23,6 +23,8 @@ export interface AssignmentOptions {
   readonly topics: readonly string[];
   /** Start position for partitions without a committed offset. */
   readonly from: TimedPosition;
+  /** Starts at its beginning regardless of `from`. */
+  readonly retryTopic?: string | undefined;
   /** How long a revocation waits for in-flight messages. */
   readonly revokeMs: number;
 }
@@ -239,9 +241,10 @@ export class Assignment {
   /** Creates a stream for each partition at its committed offset, or at `from` if it has none. */
   async #starts(named: readonly Named[], { parts }: CommittedReply): Promise<readonly OwnedPartition[]> {
     const committed = new Map(parts.map((part) => [keyOf(part), part.offset]));
-    const wanted = named.map(({ place }) => {
+    const wanted = named.map(({ place, known }) => {
+      const from: TimedPosition = known.name === this.#options.retryTopic ? 'begin' : this.#options.from;
       const offset = committed.get(keyOf(place)) ?? -1;
-      return { place, at: offset >= 0 ? { offset } : this.#options.from };
+      return { place, at: offset >= 0 ? { offset } : from };
     });
     const offsets = await findOffsets(this.#connection, wanted, { signal: this.#stop.signal });
     return named.map(({ place, known }, index) => {

@@ -4,6 +4,7 @@
  * Messages are delivered only from owned partitions.
  */
 
+import { retryTopicOf } from '../../model/named-queue.ts';
 import { CallboardError, toError } from '../errors.ts';
 import { Feed } from '../fetch/feed.ts';
 import type { PartitionStream } from '../fetch/partition-stream.ts';
@@ -11,6 +12,8 @@ import type { Message, TopicPartition } from '../message.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
 import { notNegative, positive } from '../options.ts';
 import { checkPosition, type Position, type TimedPosition } from '../position.ts';
+import { checkRetryPolicy, GroupRetry, type RetryPolicy } from '../queue/group-retry.ts';
+import type { RetryOptions } from '../queue/queue-message.ts';
 import type { ReceivedMessage } from '../received-message.ts';
 import type { Topics } from '../topics.ts';
 import { EventLoopYield, ignore } from '../wait.ts';
@@ -20,6 +23,7 @@ import { Commits } from './commits.ts';
 import { Membership } from './membership.ts';
 import type { Progress } from './progress.ts';
 import { feedOptions, type ReadOptions } from './reader.ts';
+import { Throttle } from './throttle.ts';
 import { type Handler, type RunOptions, runHandler } from './workers.ts';
 
 export interface ConsumerOptions extends ReadOptions {
@@ -33,6 +37,11 @@ export interface ConsumerOptions extends ReadOptions {
   readonly from?: TimedPosition;
   /** Auto-commit interval in ms; default 1,000. With 0, only `commit` commits. */
   readonly autoCommitMs?: number;
+  /**
+   * Also consumes `<group>.retry`, and enables `retry` and `reject`. A `run` handler that throws then retries its message
+   * instead of stopping the consumer.
+   */
+  readonly retry?: RetryPolicy | boolean;
   /** Default `sticky`. */
   readonly assignor?: 'range' | 'roundrobin' | 'sticky';
   /** Static member id. A consumer that restarts with the same id regains its partitions without a rebalance. */
@@ -74,6 +83,8 @@ export class Consumer {
   readonly #commits: Commits;
   readonly #onClose: (consumer: Consumer) => void;
   readonly #eventLoop: EventLoopYield;
+  readonly #throttle: Throttle;
+  readonly #retry: GroupRetry | null;
   #started = false;
   #closedFromCallback = false;
   #failure: CallboardError | null = null;
@@ -93,17 +104,22 @@ export class Consumer {
   ) {
     this.#options = options;
     this.#onClose = onClose;
-    const names = typeof options.topics === 'string' ? [options.topics] : (options.topics ?? []);
+    const given = typeof options.topics === 'string' ? [options.topics] : (options.topics ?? []);
     const sessionMs = positive('sessionMs', options.sessionMs ?? 45_000);
     const rebalanceMs = positive('rebalanceMs', options.rebalanceMs ?? 300_000);
     const intervalMs = notNegative('autoCommitMs', options.autoCommitMs ?? 1_000);
     const { group, instance, assignor = 'sticky', from = 'end' } = options;
-    if (names.length === 0) throw new CallboardError('INVALID_OPTION', 'topics must name at least one topic');
+    if (given.length === 0) throw new CallboardError('INVALID_OPTION', 'topics must name at least one topic');
     checkPosition(from, 'from');
+    const policy = options.retry ? checkRetryPolicy(options.retry) : null;
+    const retryTopic = policy === null ? undefined : retryTopicOf(group);
+    const names = retryTopic === undefined ? given : [...given, retryTopic];
     const feed = feedOptions(options);
     this.#fetchConnection = newConnection();
     this.#groupConnection = newConnection();
     this.#eventLoop = new EventLoopYield(this.#fetchConnection.options.world.clock);
+    this.#throttle = new Throttle(this.#fetchConnection.options.world.clock);
+    this.#retry = policy && new GroupRetry(this.#groupConnection, group, policy);
     const troubled = (error: CallboardError): void => options.onError?.(error);
     this.#feed = new Feed(this.#fetchConnection, { ...feed, waitsForTopics: true }, troubled, (stream) =>
       this.#assignment.progressOf(stream)?.moved(stream.position),
@@ -114,6 +130,9 @@ export class Consumer {
       {
         assigned: (places) => this.#assignment.assign(places),
         fenced: (error) => this.#fenced(error),
+        limited: (limits) => {
+          if (this.#throttle.update(limits)) this.#feed.arrived.open();
+        },
         failed: (error) => this.#fail(error),
         transientError: troubled,
       },
@@ -122,7 +141,7 @@ export class Consumer {
       this.#groupConnection,
       topics,
       this.#feed,
-      { group, topics: names, from, revokeMs: REVOKE_SHARE * rebalanceMs },
+      { group, topics: names, from, retryTopic, revokeMs: REVOKE_SHARE * rebalanceMs },
       {
         holds: (places, settled) => this.#membership.holds(places, settled),
         assigned: (partitions) => this.#invokeCallback(options.onAssigned, partitions),
@@ -185,17 +204,31 @@ export class Consumer {
     const source = {
       feed: this.#feed,
       clock,
+      throttle: this.#throttle,
       handed: (message: Message) => this.#markDelivered(message),
       processed: (progress: Progress, offset: number) => this.#assignment.processed(progress, offset),
       again: (streams: Iterable<PartitionStream>) => this.#assignment.rewind(streams),
       failure: () => this.#failure,
       closed: () => this.#closing !== null,
     };
-    const running = runHandler(source, (message) => runCallback(this, handler, message), options).finally(() => {
+    const running = runHandler(source, (message) => this.#handle(handler, message), options).finally(() => {
       this.#running = null;
     });
     this.#running = running;
     return running.finally(() => (this.#closedFromCallback ? this.#closing : undefined));
+  }
+
+  /**
+   * Skips a message and receives a copy later, or dead-letters it at the delivery limit. Needs the `retry` option. Await
+   * this before the message counts as processed.
+   */
+  async retry(message: Message, options: RetryOptions = {}): Promise<void> {
+    await this.#retries().retry(message, options);
+  }
+
+  /** Like {@link retry}, but dead-letters the message at once. */
+  async reject(message: Message, error?: unknown): Promise<void> {
+    await this.#retries().reject(message, error);
   }
 
   /** Marks a message as ready to commit. Use it before `break`, or when work completes out of order. */
@@ -281,6 +314,21 @@ export class Consumer {
     }
   }
 
+  #retries(): GroupRetry {
+    if (this.#retry === null)
+      throw new CallboardError('INVALID_OPTION', 'the consumer was created without the retry option');
+    return this.#retry;
+  }
+
+  #handle(handler: Handler, message: ReceivedMessage): Promise<void> {
+    const handled = runCallback(this, handler, message);
+    if (this.#retry === null) return handled;
+    return handled.catch((error) => {
+      this.#options.onError?.(toError(error));
+      return this.retry(message, { error });
+    });
+  }
+
   async #next(): Promise<ReceivedMessage | null> {
     if (this.#inFlight !== null) this.#assignment.processed(this.#inFlight.progress, this.#inFlight.offset);
     this.#inFlight = null;
@@ -288,13 +336,18 @@ export class Consumer {
       if (this.#eventLoop.due) await this.#eventLoop.nextTurn();
       if (this.#closing !== null) return null;
       if (this.#failure !== null) throw this.#failure;
-      const message = this.#feed.fetcher.take();
+      const { waitMs } = this.#throttle;
+      const message = waitMs > 0 ? null : this.#feed.fetcher.take();
       const progress = message === null ? null : this.#markDelivered(message);
       if (message !== null && progress !== null) {
         this.#inFlight = { progress, offset: message.offset };
         return message;
       }
-      if (message === null) await this.#feed.arrived.wait({ clock: this.#fetchConnection.options.world.clock });
+      if (message === null)
+        await this.#feed.arrived.wait({
+          clock: this.#fetchConnection.options.world.clock,
+          ...(waitMs > 0 && { timeoutMs: waitMs }),
+        });
     }
   }
 
@@ -303,6 +356,7 @@ export class Consumer {
     const stream = this.#feed.fetcher.current;
     const progress = stream === null ? undefined : this.#assignment.progressOf(stream);
     progress?.delivered(message.offset);
+    this.#throttle.charge(message);
     return progress ?? null;
   }
 

@@ -24,6 +24,8 @@ export interface MembershipEvents {
   assigned(places: readonly GroupPartitions[]): void;
   /** The member was removed from the group and has lost all its partitions. */
   fenced(error: CallboardError): void;
+  /** Called after each heartbeat with the group's limits, if it has any. */
+  limited(limits: HeartbeatReply['limits']): void;
   /** A fatal error stopped the heartbeat loop. */
   failed(error: CallboardError): void;
   /** A transient error occurred and will be retried. */
@@ -123,6 +125,7 @@ export class Membership {
     this.#conflictSinceMs = null;
     this.#epoch = reply.epoch;
     this.#heartbeatMs = reply.heartbeatMs;
+    this.#events.limited(reply.limits);
     if (reply.assignment === undefined) return;
     this.#busy = true;
     this.#events.assigned(reply.assignment);

@@ -10,6 +10,7 @@ import type { Clock } from '../ports.ts';
 import type { ReceivedMessage } from '../received-message.ts';
 import { EventLoopYield } from '../wait.ts';
 import type { Progress } from './progress.ts';
+import type { Throttle } from './throttle.ts';
 
 /** Processes one message. The message counts as processed when the handler returns or its promise resolves. */
 export type Handler = (message: ReceivedMessage) => void | Promise<void>;
@@ -24,6 +25,7 @@ export interface RunOptions {
 export interface WorkSource {
   readonly feed: Feed;
   readonly clock: Clock;
+  readonly throttle: Throttle;
   /** Records a message as in flight. Returns null if its partition is no longer owned. */
   handed(message: ReceivedMessage): Progress | null;
   processed(progress: Progress, offset: number): void;
@@ -75,9 +77,11 @@ class Workers {
         // Recheck the loop condition: a wake-up from `close` during the yield would have been missed.
         continue;
       }
-      const message = feed.fetcher.take((stream) => (this.#active.get(stream) ?? 0) < this.#concurrency);
+      const { waitMs } = this.#source.throttle;
+      const message =
+        waitMs > 0 ? null : feed.fetcher.take((stream) => (this.#active.get(stream) ?? 0) < this.#concurrency);
       if (message !== null) this.#start(message);
-      else await feed.arrived.wait({ clock, signal }).catch(endedBy(signal));
+      else await feed.arrived.wait({ clock, signal, ...(waitMs > 0 && { timeoutMs: waitMs }) }).catch(endedBy(signal));
     }
   }
 

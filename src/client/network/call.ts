@@ -41,6 +41,18 @@ const IDEMPOTENT_CALLS: ReadonlySet<Request['call']> = new Set([
   'committed',
   'groups',
   'describeGroup',
+  'defineQueue',
+  'queueDefinitions',
+  'declareQueue',
+  'listQueues',
+  'peekQueue',
+  'receive',
+  'settle',
+  'releaseLeases',
+  'limitGroup',
+  'schedule',
+  'listScheduled',
+  'countScheduled',
   'describeCluster',
   'clusterTree',
   'routes',
@@ -59,6 +71,8 @@ const TRANSIENT_FAULTS: ReadonlySet<FaultCode> = new Set([
   'TOO_MANY_REQUESTS',
   'DISK_FULL',
   'STORAGE_FAILED',
+  'NOT_ENOUGH_REPLICAS',
+  'NOT_ENOUGH_REPLICAS_AFTER_APPEND',
 ]);
 
 export class Call implements ResponseHandler {

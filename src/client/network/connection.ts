@@ -262,7 +262,7 @@ const startsLikeHttp = (chunk: Uint8Array): boolean => HTTP.equals(chunk.subarra
 /** How long the request allows the node to delay its response, in ms. */
 function waitOf(request: Request): number {
   if (request.call === 'produce') return request.timeoutMs;
-  if (request.call === 'fetch' || request.call === 'heartbeat') return request.waitMs;
+  if (request.call === 'fetch' || request.call === 'heartbeat' || request.call === 'receive') return request.waitMs;
   return 0;
 }
 

@@ -5,7 +5,7 @@
  */
 import { assert } from '../../model/assert.ts';
 import { type Fault, fault } from '../../model/faults.ts';
-import { FIRST_USER_PARTITION, type Offset, type PartitionId } from '../../model/ids.ts';
+import { holdsPayloads, type Offset, type PartitionId } from '../../model/ids.ts';
 import { MIB } from '../../model/limits.ts';
 import { readEntryDurable, readEntryLength, readEntryNext } from '../format/entry.ts';
 import {
@@ -112,7 +112,7 @@ export class Journal<Client> {
 
   #refusal(partition: PartitionId): Fault | null {
     if (this.#unsynced.hasLostData(partition)) return null;
-    if (this.#refusing !== null && partition >= FIRST_USER_PARTITION) return this.#refusing;
+    if (this.#refusing !== null && holdsPayloads(partition)) return this.#refusing;
     if (!this.#queue.isFull) return null;
     return fault('OVERLOADED', 'the journal has too many batches waiting');
   }

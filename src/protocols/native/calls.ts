@@ -20,8 +20,10 @@ import { offsets } from './calls/offsets.ts';
 import { plugins } from './calls/plugins.ts';
 import { produce } from './calls/produce.ts';
 import { producer } from './calls/producer.ts';
+import { queueCalls } from './calls/queues.ts';
 import { resetGroup } from './calls/reset-group.ts';
 import { resolve } from './calls/resolve.ts';
+import { schedulingCalls } from './calls/scheduling.ts';
 import { topics } from './calls/topics.ts';
 
 export const calls: { readonly [C in NativeCallName]: Call<C> } = {
@@ -43,6 +45,8 @@ export const calls: { readonly [C in NativeCallName]: Call<C> } = {
   describeGroup,
   resetGroup,
   deleteGroup,
+  ...queueCalls,
+  ...schedulingCalls,
   node,
   plugins,
   ...clusterCalls,

@@ -7,6 +7,7 @@ import type { NativeCallName, ReplyOf, RequestOf } from '../../../src/protocols/
 import { accessReplies, accessRequests } from './access-values.ts';
 import { clusterReplies, clusterRequests } from './cluster-values.ts';
 import { pluginsReply, pluginsRequest } from './plugin-values.ts';
+import { anyQueueReply, anyQueueRequest } from './queue-values.ts';
 
 /** Branded types exist only at compile time, so plain values are generated. */
 type Arb<T> = fc.Arbitrary<T>;
@@ -70,6 +71,7 @@ const call = <C extends NativeCallName>(
 const groupState = fc.constantFrom('empty', 'assigning', 'reconciling', 'preparing', 'completing', 'stable');
 
 export const anyRequest: { readonly [C in NativeCallName]: Arb<RequestOf<C>> } = {
+  ...anyQueueRequest,
   ...accessRequests,
   ...clusterRequests,
   plugins: pluginsRequest,
@@ -148,6 +150,7 @@ export const anyRequest: { readonly [C in NativeCallName]: Arb<RequestOf<C>> } =
 };
 
 export const anyReply: { readonly [C in NativeCallName]: Arb<ReplyOf<C>> } = {
+  ...anyQueueReply,
   ...accessReplies,
   ...clusterReplies,
   plugins: pluginsReply,

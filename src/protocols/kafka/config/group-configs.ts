@@ -1,6 +1,6 @@
 /**
- * Maps Kafka's consumer group configs to group settings, which default to the node's. Configs of share and streams
- * groups are rejected, because those group types are not implemented.
+ * Maps Kafka's consumer group configs to group settings, which default to the node's. Share group configs are in
+ * share-configs.ts. Those of streams groups are rejected, because that group type is not implemented.
  */
 import { failed, ok, type Result } from '../../../model/faults.ts';
 import {
@@ -14,6 +14,7 @@ import {
 import type { GroupSettingsReply } from '../../groups.ts';
 import { configTypes } from './config-values.ts';
 import { type ConfigEntry, configSources, type DescribedConfig } from './configs.ts';
+import { shareConfigNames } from './share-configs.ts';
 
 /** Group config names. The matching broker configs add the prefix `group.`. */
 const names = {
@@ -26,7 +27,7 @@ const about: Readonly<Record<GroupTime, string>> = {
 };
 const times = new Map<string, GroupTime>(GROUP_TIMES.map((time) => [names[time], time]));
 
-export const groupConfigNames: readonly string[] = [...times.keys()];
+export const groupConfigNames: readonly string[] = [...times.keys(), ...shareConfigNames];
 
 export function showGroupConfigs(
   { inForce, own }: Pick<GroupSettingsReply, 'inForce' | 'own'>,
@@ -65,6 +66,7 @@ export function showGroupBounds(bounds: GroupBounds): (readonly [name: string, v
 export function groupChangeOf(given: readonly ConfigEntry[], bounds: GroupBounds): Result<GroupSettingsChange> {
   let change: GroupSettingsChange = {};
   for (const { name, value } of given) {
+    if (shareConfigNames.includes(name)) continue;
     const time = times.get(name);
     if (time === undefined)
       return failed('INVALID_SETTING', `unknown group config ${name}; supported: ${groupConfigNames.join(', ')}`);

@@ -2,6 +2,7 @@
 import { type Fault, failed, ok, type Result } from '../../../model/faults.ts';
 import type { GroupSettingsChange } from '../../../model/group-settings.ts';
 import type { DefaultsChange } from '../../../model/topic-defaults.ts';
+import type { DefineQueueRequest } from '../../named-queues.ts';
 import { resourceTypes } from '../broker-constants.ts';
 import { alterConfigs } from '../calls/alter-configs.ts';
 import { type IncrementalAlterConfigsRequest, incrementalAlterConfigs } from '../calls/incremental-alter-configs.ts';
@@ -9,9 +10,10 @@ import { splitList } from '../config/config-values.ts';
 import { type ConfigEntry, configNames, configValue, type ParsedSettings, settingsOf } from '../config/configs.ts';
 import { askDefaults, type Defaults, defaultsChangeOf, nodeConfigNames, scopeOf } from '../config/default-configs.ts';
 import { groupChangeOf, groupConfigNames } from '../config/group-configs.ts';
+import { shareChangeOf } from '../config/share-configs.ts';
 import { coordinatorErrorOf, errorOf, errors } from '../faults.ts';
 import { checkGroup } from '../group-names.ts';
-import { type HandlerSteps, resultOf } from '../handler-steps.ts';
+import { ask, type HandlerSteps, resultOf } from '../handler-steps.ts';
 import { lookUp } from '../look-up.ts';
 import { findDuplicates } from '../repeated-names.ts';
 import { type Peer, service } from '../service.ts';
@@ -209,14 +211,21 @@ function plan(change: Change, { broker }: Peer): ValidChange | ResponseEntry {
   if (error !== null) return response(change, errors.INVALID_REQUEST, error.message);
   const altered = groupChangeOf(given.value, broker.groupBounds);
   if (!altered.ok) return refused(altered.fault);
-  return { call: 'alterGroup', group: resourceName, change: altered.value };
+  const share = shareChangeOf(resourceName, given.value);
+  if (!share.ok) return refused(share.fault);
+  return { call: 'alterGroup', group: resourceName, change: altered.value, share: share.value };
 }
 
 /** A validated change, as an internal request. */
 type ValidChange =
   | ({ readonly call: 'alterTopic'; readonly name: string } & ParsedSettings)
   | { readonly call: 'alterDefaults'; readonly change: DefaultsChange }
-  | { readonly call: 'alterGroup'; readonly group: string; readonly change: GroupSettingsChange };
+  | {
+      readonly call: 'alterGroup';
+      readonly group: string;
+      readonly change: GroupSettingsChange;
+      readonly share: DefineQueueRequest | null;
+    };
 
 function codeOf(one: ValidChange, cause: Fault): number {
   if (one.call === 'alterGroup') return coordinatorErrorOf(cause.code);
@@ -232,9 +241,11 @@ function* execute(
 ): HandlerSteps<void> {
   if (valid.length === 0) return;
   const replies = yield valid.map((one) => ({ ...one, validateOnly }));
-  valid.forEach((one, index) => {
-    outcomes.set(one, faultOf(resultOf(one.call, replies[index])));
-  });
+  for (const [index, one] of valid.entries()) {
+    const result = resultOf(one.call, replies[index]);
+    const share = result.ok && one.call === 'alterGroup' ? one.share : null;
+    outcomes.set(one, faultOf(share === null ? result : yield* ask<'defineQueue'>({ ...share, validateOnly })));
+  }
 }
 
 function response(

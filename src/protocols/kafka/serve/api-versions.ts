@@ -28,6 +28,8 @@ export function apiVersionsOf(services: () => Iterable<Service>): Service {
 const FEATURES = [
   /** Server-side assignment (KIP-848). */
   { name: 'group.version', level: 1 },
+  /** Share groups (KIP-932). */
+  { name: 'share.version', level: 1 },
   /** An epoch bump per transaction, and partitions added implicitly by Produce (KIP-890). */
   { name: 'transaction.version', level: 2 },
 ];

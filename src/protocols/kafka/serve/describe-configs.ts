@@ -18,6 +18,7 @@ import {
   showDefaults,
 } from '../config/default-configs.ts';
 import { showGroupConfigs } from '../config/group-configs.ts';
+import { showShareConfigs } from '../config/share-configs.ts';
 import { coordinatorErrorOf, errorOf, errors } from '../faults.ts';
 import { checkGroup } from '../group-names.ts';
 import { type HandlerSteps, resultOf } from '../handler-steps.ts';
@@ -101,11 +102,16 @@ function* describeGroups(
   });
   if (valid.length === 0) return described;
   const replies = yield valid.map(({ resourceName: group }) => ({ call: 'groupSettings', group }));
+  const queues = yield valid.map(({ resourceName: name }) => ({ call: 'queueDefinitions', name }));
   valid.forEach((one, index) => {
     const found = resultOf<'groupSettings'>('groupSettings', replies[index]);
     if (!found.ok) described.set(one, refused(coordinatorErrorOf(found.fault.code), found.fault.message));
     else {
-      const configs = showGroupConfigs(found.value, broker.groupBounds);
+      const queue = resultOf('queueDefinitions', queues[index]);
+      const configs = [
+        ...showGroupConfigs(found.value, broker.groupBounds),
+        ...(queue.ok ? queue.value.definitions.flatMap(showShareConfigs) : []),
+      ];
       described.set(one, { errorCode: errors.NONE, errorMessage: null, configs });
     }
   });

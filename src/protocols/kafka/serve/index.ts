@@ -2,6 +2,13 @@
 import type { ApiVersionsResponse } from '../calls/api-versions.ts';
 import { errors } from '../faults.ts';
 import type { Service } from '../service.ts';
+import { serveShareAcknowledge, serveShareFetch } from '../share/delivery.ts';
+import { serveShareGroupDescribe, serveShareGroupHeartbeat } from '../share/membership.ts';
+import {
+  serveAlterShareGroupOffsets,
+  serveDeleteShareGroupOffsets,
+  serveDescribeShareGroupOffsets,
+} from '../share/offsets.ts';
 import { serveAddOffsetsToTxn } from './add-offsets-to-txn.ts';
 import { serveAddPartitionsToTxn } from './add-partitions-to-txn.ts';
 import { serveAlterClientQuotas } from './alter-client-quotas.ts';
@@ -109,6 +116,13 @@ const services: readonly Service[] = [
   serveListGroups,
   serveDeleteGroups,
   serveConsumerGroupHeartbeat,
+  serveShareGroupDescribe,
+  serveShareGroupHeartbeat,
+  serveShareAcknowledge,
+  serveShareFetch,
+  serveAlterShareGroupOffsets,
+  serveDeleteShareGroupOffsets,
+  serveDescribeShareGroupOffsets,
   serveConsumerGroupDescribe,
   serveGetTelemetrySubscriptions,
   servePushTelemetry,

@@ -1,9 +1,10 @@
-/** ListGroups: lists classic and consumer groups, including groups of native clients. */
-import type { GroupState, GroupSummary } from '../../groups.ts';
+/** ListGroups: lists classic, consumer and share groups, including groups of native clients. */
+import type { GroupState } from '../../groups.ts';
 import { listGroups } from '../calls/list-groups.ts';
 import { coordinatorErrorOf, errors } from '../faults.ts';
 import { ask } from '../handler-steps.ts';
 import { service } from '../service.ts';
+import { listShareGroups } from '../share/membership.ts';
 import { CONSUMER_STATES } from './consumer-group-describe.ts';
 import { CLASSIC_STATES } from './describe-groups.ts';
 
@@ -14,13 +15,17 @@ export const serveListGroups = service(listGroups, function* (request) {
   if (!listed.ok) return { errorCode: coordinatorErrorOf(listed.fault.code), groups: [] };
   const states = new Set(request.statesFilter.map((state) => state.toLowerCase()));
   const types = new Set(request.typesFilter.map((type) => type.toLowerCase()));
-  const wanted = ({ state, kind }: GroupSummary): boolean =>
-    (states.size === 0 || states.has(STATES[state].toLowerCase())) && (types.size === 0 || types.has(kind));
-  return {
-    errorCode: errors.NONE,
-    groups: listed.value.groups.filter(wanted).map(({ group, state, kind, protocolType }) => ({
-      ...{ groupId: group, protocolType, groupState: STATES[state] },
-      groupType: kind,
-    })),
-  };
+  const shared = yield* listShareGroups();
+  if (!shared.ok) return { errorCode: coordinatorErrorOf(shared.fault.code), groups: [] };
+  const others = listed.value.groups.map(({ group, state, kind, protocolType }) => ({
+    groupId: group,
+    protocolType,
+    groupState: STATES[state],
+    groupType: kind,
+  }));
+  const groups = [...others, ...shared.value].filter(
+    ({ groupState, groupType }) =>
+      (states.size === 0 || states.has(groupState.toLowerCase())) && (types.size === 0 || types.has(groupType)),
+  );
+  return { errorCode: errors.NONE, groups };
 });

@@ -1,9 +1,12 @@
 /** heartbeat: joins or leaves a group, renews the session, and exchanges assigned and owned partitions. */
+
+import type { MemberLimits } from '../../../model/group-limits.ts';
 import { CLIENT_ID_CHARS_MAX, PATTERN_CHARS_MAX, SUBSCRIPTIONS_MAX, WAIT_MS_MAX } from '../../../model/limits.ts';
 import type { HeartbeatReply, HeartbeatRequest } from '../../request.ts';
 import { type Call, plain } from '../call.ts';
 import { clientId, groupName, groupPartitions, topicName } from '../common-shapes.ts';
 import { anyString, integer, list, natural, oneOf, optional, struct, text } from '../shape.ts';
+import { groupLimitFields } from './queues.ts';
 
 export const heartbeat: Call<'heartbeat'> = {
   kind: 11,
@@ -31,6 +34,7 @@ export const heartbeat: Call<'heartbeat'> = {
       epoch: integer(-2, Number.MAX_SAFE_INTEGER),
       heartbeatMs: natural(),
       assignment: optional(groupPartitions),
+      limits: optional(struct<MemberLimits>({ ...groupLimitFields, members: natural() })),
     }),
   ),
 };

@@ -1,0 +1,43 @@
+/** Hands a published message with `deliverAt` to its scheduler. */
+import { BatchBuilder } from '../../src/model/batch-builder.ts';
+import type { Crc32c } from '../../src/model/crc.ts';
+import type { NewMessage, PublishOutcome } from '../../src/model/message.ts';
+import { formatHandle, type ScheduleHandle } from '../../src/model/schedule.ts';
+import type { ScheduleReply, ScheduleRequest } from '../../src/protocols/scheduling.ts';
+import { type BrokerClient, RETRY_MS } from '../delivery/broker-client.ts';
+import { leaderAddress } from '../leaders.ts';
+import { type SchedulerRequest, type SchedulerResponse, schedulerAddress, schedulerOf } from '../scheduler/contract.ts';
+import { freshUuid } from '../uuid.ts';
+
+/** @param deadline retries end at this monotonic time. */
+export function publishDelayed(
+  client: BrokerClient,
+  crc32c: Crc32c,
+  message: Required<NewMessage>,
+  deadline: number,
+  then: (outcome: PublishOutcome) => void,
+): void {
+  const { topic, partition, deliverAt } = message;
+  const builder = new BatchBuilder(0);
+  builder.add(message.timestamp, message.key, message.value, message.headers);
+  const ask: ScheduleRequest = {
+    call: 'schedule',
+    topic,
+    partition,
+    batch: builder.finish(crc32c),
+    times: [Math.ceil(deliverAt)],
+    token: freshUuid(client.context.random),
+  };
+  const attempt = (): void =>
+    client.ask<SchedulerRequest, SchedulerResponse>(
+      leaderAddress(client.metadata, schedulerOf(ask), schedulerAddress),
+      (request) => ({ type: 'scheduling', request, ask }),
+      (response) => {
+        if (response.type !== 'refused')
+          then({ handle: formatHandle((response.reply as ScheduleReply).handles[0] as ScheduleHandle) });
+        else if (response.fault.retryable && client.context.monotonic() < deadline) client.after(RETRY_MS, attempt);
+        else then({ fault: response.fault });
+      },
+    );
+  attempt();
+}

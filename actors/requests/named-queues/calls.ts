@@ -1,0 +1,159 @@
+/** Creates, changes, lists and deletes named queues, and stores group limits. */
+import { redefine } from '../../../src/delivery/definition.ts';
+import { unreachable } from '../../../src/model/assert.ts';
+import { failed, fault, ok, type Result } from '../../../src/model/faults.ts';
+import {
+  GROUP_LIMIT_DOCUMENTS,
+  type GroupLimits,
+  groupLimitsOf,
+  LIMITED_GROUPS_MAX,
+  NO_GROUP_LIMITS,
+} from '../../../src/model/group-limits.ts';
+import type { PartitionIndex } from '../../../src/model/ids.ts';
+import {
+  definitionOf,
+  NAMED_QUEUES_MAX,
+  QUEUE_DOCUMENTS,
+  type QueueDefinition,
+} from '../../../src/model/named-queue.ts';
+import { QUEUE_DEFAULTS, type QueueRef } from '../../../src/model/queue.ts';
+import type { Topic } from '../../../src/model/topic.ts';
+import type { DefineQueueRequest, LimitGroupRequest, NamedQueueRequest } from '../../../src/protocols/named-queues.ts';
+import { type Done, gatherWhole, NO_HOLDS, type RequestContext, refuse } from '../request-context.ts';
+import { askQueues, updateDocument } from './parts.ts';
+import { receive } from './receive.ts';
+
+export function namedQueueCall(context: RequestContext, request: NamedQueueRequest, done: Done): void {
+  const { loaded, documents } = context.metadata;
+  if (!loaded) {
+    refuse(done, fault('UNAVAILABLE', 'the metadata is loading'));
+    return;
+  }
+  switch (request.call) {
+    case 'receive':
+      receive(context, request, done);
+      break;
+    case 'defineQueue': {
+      const topics = [...new Set(request.topics)];
+      const settle = gatherWhole<Topic>(topics.length, done, (found) => define(context, request, found, done));
+      for (const [index, topic] of topics.entries()) context.topics.lookUp(topic, (found) => settle(index, found));
+      break;
+    }
+    case 'queueDefinitions': {
+      const definitions =
+        request.name === undefined
+          ? documents
+              .list(QUEUE_DOCUMENTS)
+              .map(({ key }) => definitionOf(documents, key))
+              .filter(({ kind }) => kind !== 'unused')
+          : [definitionOf(documents, request.name)];
+      done({ call: request.call, definitions }, NO_HOLDS);
+      break;
+    }
+    case 'dropQueue':
+      drop(context, request.name, done);
+      break;
+    case 'limitGroup':
+      limitGroup(context, request, done);
+      break;
+    default:
+      unreachable(request);
+  }
+}
+
+function define(context: RequestContext, request: DefineQueueRequest, topics: readonly Topic[], done: Done): void {
+  const { name } = request;
+  const before = definitionOf(context.metadata.documents, name);
+  const decide = (): Result<QueueDefinition | null> => {
+    const next = redefine(definitionOf(context.metadata.documents, name), request);
+    if (!next.ok) return next;
+    const { kind, settings, share } = next.value;
+    if (kind === 'unused' && request.share === undefined)
+      return failed('UNKNOWN_QUEUE', `queue ${name} does not exist`);
+    if (topics.some((topic) => topic.name === settings.deadLetterTopic))
+      return failed('INVALID_SETTING', `queue ${name} cannot consume its own dead-letter topic`);
+    if (kind === 'unused' && Object.keys({ ...settings, ...share }).length === 0) return ok(null);
+    return checkRoom(context, QUEUE_DOCUMENTS, name, NAMED_QUEUES_MAX) ?? next;
+  };
+  const respond = (definition: QueueDefinition | null): void =>
+    done({ call: 'defineQueue', definition: definition ?? before }, NO_HOLDS);
+  if (request.validateOnly === true) {
+    const decided = decide();
+    if (decided.ok) respond(decided.value);
+    else refuse(done, decided.fault);
+    return;
+  }
+  updateDocument(context, { namespace: QUEUE_DOCUMENTS, key: name }, decide, done, (definition) => {
+    if (definition === null || definition.kind === 'unused') return respond(definition);
+    const settings = { ...QUEUE_DEFAULTS, ...definition.settings };
+    const declare = (queues: readonly QueueRef[], then = (): void => respond(definition)): void =>
+      askQueues(
+        context,
+        queues.map((queue) => ({ call: 'declareQueue' as const, queue, settings, from: request.from ?? 'begin' })),
+        done,
+        then,
+      );
+    const added = topics.flatMap(({ id, partitions }) =>
+      partitions.map((_, index) => ({ name, topic: id, partition: index as PartitionIndex })),
+    );
+    const bindings = topics.map(({ id }) => ({ call: 'bind' as const, queue: { name }, topic: id }));
+    if (definition.kind === 'indexed')
+      declare([{ name }], () => askQueues(context, bindings, done, () => respond(definition)));
+    else if (before.kind === 'unused' || JSON.stringify(before) === JSON.stringify(definition)) declare(added);
+    else withParts(context, name, done, (parts) => declare([...parts, ...added]));
+  });
+}
+
+/** The definition goes first, so that consumers stop declaring parts. Repeating the request finishes an interrupted one. */
+function drop(context: RequestContext, name: string, done: Done): void {
+  const existed = definitionOf(context.metadata.documents, name).kind !== 'unused';
+  updateDocument(
+    context,
+    { namespace: QUEUE_DOCUMENTS, key: name },
+    () => ok(null),
+    done,
+    () =>
+      withParts(context, name, done, (parts) => {
+        if (!existed && parts.length === 0) refuse(done, fault('UNKNOWN_QUEUE', `queue ${name} does not exist`));
+        else
+          askQueues(
+            context,
+            parts.map((queue) => ({ call: 'deleteQueue' as const, queue })),
+            done,
+            () => done({ call: 'dropQueue' }, NO_HOLDS),
+          );
+      }),
+  );
+}
+
+function withParts(context: RequestContext, name: string, done: Done, then: (parts: QueueRef[]) => void): void {
+  askQueues(context, [{ call: 'listQueues', name }], done, (lists) =>
+    then(lists.flatMap(({ queues }) => queues.map(({ queue }) => queue))),
+  );
+}
+
+function limitGroup(context: RequestContext, { call, group, ...change }: LimitGroupRequest, done: Done): void {
+  const decide = (): Result<GroupLimits | null> => {
+    const limits = { ...NO_GROUP_LIMITS, ...groupLimitsOf(context.metadata.documents, group), ...change };
+    if (limits.messagesPerSecondMax === 0 || limits.bytesPerSecondMax === 0)
+      return failed('INVALID_SETTING', 'a rate limit is 0; expected at least 1, or -1 for none');
+    if (!limits.paused && limits.messagesPerSecondMax < 0 && limits.bytesPerSecondMax < 0) return ok(null);
+    return checkRoom(context, GROUP_LIMIT_DOCUMENTS, group, LIMITED_GROUPS_MAX) ?? ok(limits);
+  };
+  updateDocument(context, { namespace: GROUP_LIMIT_DOCUMENTS, key: group }, decide, done, (limits) =>
+    done({ call, ...(limits ?? NO_GROUP_LIMITS) }, NO_HOLDS),
+  );
+}
+
+function checkRoom(
+  { metadata: { documents } }: RequestContext,
+  namespace: string,
+  key: string,
+  countMax: number,
+): Result<never> | null {
+  if (documents.get(namespace, key) !== undefined || documents.list(namespace).length < countMax) return null;
+  return failed(
+    'INVALID_REQUEST',
+    `cannot add ${key}: the limit of ${countMax} ${namespace} is reached; delete unused ones`,
+  );
+}

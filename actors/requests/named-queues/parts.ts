@@ -1,0 +1,68 @@
+/** Sends requests to the parts of a named queue, and updates metadata documents. */
+import { ok, type Result } from '../../../src/model/faults.ts';
+import type { QueueRequest } from '../../../src/protocols/queues.ts';
+import type { ReplyOf } from '../../../src/protocols/request.ts';
+import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../../catalog/contract.ts';
+import { queueCall } from '../queues.ts';
+import { type Done, gatherWhole, RESPONSE_MS_MAX, type RequestContext, refuse } from '../request-context.ts';
+
+/** Time for the winner of a conflict to become visible on this shard. */
+const CONFLICT_RETRY_MS = 20;
+
+export function askQueue<R extends QueueRequest>(
+  context: RequestContext,
+  request: R,
+  then: (reply: Result<ReplyOf<R['call']>>) => void,
+): void {
+  queueCall(context, request, (reply) =>
+    then(reply?.call === 'refused' ? { ok: false, fault: reply.fault } : ok(reply as ReplyOf<R['call']>)),
+  );
+}
+
+/** Calls `then` if all requests succeed; otherwise rejects the client's request. */
+export function askQueues<R extends QueueRequest>(
+  context: RequestContext,
+  requests: readonly R[],
+  done: Done,
+  then: (replies: readonly ReplyOf<R['call']>[]) => void,
+): void {
+  const settle = gatherWhole(requests.length, done, then);
+  for (const [index, request] of requests.entries()) askQueue(context, request, (reply) => settle(index, reply));
+}
+
+/** Writes the value that `decide` derives from the current metadata, and decides again after a concurrent write. */
+export function updateDocument<T>(
+  context: RequestContext,
+  { namespace, key }: { readonly namespace: string; readonly key: string },
+  decide: () => Result<T | null>,
+  done: Done,
+  then: (value: T | null) => void,
+): void {
+  const deadline = context.monotonic() + RESPONSE_MS_MAX;
+  const attempt = (): void => {
+    const current = context.metadata.documents.get(namespace, key);
+    const decided = decide();
+    const json = decided.ok && decided.value !== null ? JSON.stringify(decided.value) : null;
+    if (!decided.ok) refuse(done, decided.fault);
+    else if (json === (current?.json ?? null)) then(decided.value);
+    else
+      context.tracker.ask<CatalogRequest, CatalogResponse>(
+        catalogAddress(context.node),
+        (request) => ({
+          type: 'writeDocuments',
+          request,
+          namespace,
+          writes: [{ key, json, ifVersion: current?.version ?? 0 }],
+        }),
+        (response) => {
+          const retryAt = context.monotonic() + CONFLICT_RETRY_MS;
+          if (response.type !== 'refused') then(decided.value);
+          else if (response.fault.code === 'VERSION_CONFLICT' && retryAt < deadline)
+            context.tracker.alarm(retryAt, attempt);
+          else refuse(done, response.fault);
+        },
+        deadline,
+      );
+  };
+  attempt();
+}

@@ -1,0 +1,43 @@
+/** Routes requests about delayed messages to the scheduler of their partition. */
+import { ok, type Result } from '../../src/model/faults.ts';
+import type { PartitionId } from '../../src/model/ids.ts';
+import type { SchedulingReply, SchedulingRequest } from '../../src/protocols/scheduling.ts';
+import { leaderAddress } from '../leaders.ts';
+import {
+  SCHEDULERS,
+  type SchedulerRequest,
+  type SchedulerResponse,
+  schedulerAddress,
+  schedulerOf,
+} from '../scheduler/contract.ts';
+import { type Done, gatherWhole, NO_HOLDS, RESPONSE_MS_MAX, type RequestContext, refuse } from './request-context.ts';
+
+export function schedulingCall(context: RequestContext, request: SchedulingRequest, done: Done): void {
+  if (request.call !== 'countScheduled') {
+    askScheduler(context, schedulerOf(request), request, (reply) =>
+      reply.ok ? done(reply.value, NO_HOLDS) : refuse(done, reply.fault),
+    );
+    return;
+  }
+  const settle = gatherWhole<SchedulingReply>(SCHEDULERS.length, done, (replies) =>
+    done(
+      { call: 'countScheduled', parts: replies.flatMap((reply) => ('parts' in reply ? reply.parts : [])) },
+      NO_HOLDS,
+    ),
+  );
+  for (const [index, log] of SCHEDULERS.entries()) askScheduler(context, log, request, (reply) => settle(index, reply));
+}
+
+function askScheduler(
+  context: RequestContext,
+  log: PartitionId,
+  ask: SchedulingRequest,
+  then: (reply: Result<SchedulingReply>) => void,
+): void {
+  context.tracker.ask<SchedulerRequest, SchedulerResponse>(
+    leaderAddress(context.metadata, log, schedulerAddress),
+    (request) => ({ type: 'scheduling', request, ask }),
+    (response) => then(response.type === 'refused' ? { ok: false, fault: response.fault } : ok(response.reply)),
+    context.monotonic() + RESPONSE_MS_MAX,
+  );
+}

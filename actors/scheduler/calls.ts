@@ -1,0 +1,187 @@
+/** Serves the scheduling requests of one term, and runs its delivery and cleaning. */
+import { checkDueTime, measureRecords } from '../../src/delivery/schedule/admission.ts';
+import { packEntries } from '../../src/delivery/schedule/due-index.ts';
+import { type Receipt, type Target, takeEntries } from '../../src/delivery/schedule/schedule.ts';
+import { unreachable } from '../../src/model/assert.ts';
+import { failed, ok, type Result } from '../../src/model/faults.ts';
+import { KIB } from '../../src/model/limits.ts';
+import { formatHandle, type ScheduleHandle } from '../../src/model/schedule.ts';
+import type { Topic } from '../../src/model/topic.ts';
+import type {
+  CancelScheduledRequest,
+  ListScheduledRequest,
+  RescheduleRequest,
+  ScheduleRequest,
+  SchedulingReply,
+  SchedulingRequest,
+} from '../../src/protocols/scheduling.ts';
+import { partitionAt } from '../requests/topics.ts';
+import type { SchedulerLimits } from './contract.ts';
+import { Dispatcher } from './dispatcher.ts';
+import { PayloadLog } from './payload-log.ts';
+import type { Term } from './term.ts';
+
+type Outcome = Result<SchedulingReply>;
+
+const CLEAN_INTERVAL_MS = 30_000;
+const PAGE_BYTES_MAX = 256 * KIB;
+
+export class SchedulerCalls {
+  readonly #term: Term;
+  readonly #limits: SchedulerLimits;
+  readonly #payloads: PayloadLog;
+  readonly #dispatcher: Dispatcher;
+
+  /** The state log must be writable. */
+  constructor(term: Term, limits: SchedulerLimits) {
+    this.#term = term;
+    this.#limits = limits;
+    this.#payloads = new PayloadLog(term);
+    this.#dispatcher = new Dispatcher(term, this.#payloads);
+    for (const target of term.schedule.targets()) this.#dispatcher.wake(target);
+    this.#cleanLater();
+  }
+
+  /** The caller must hold the outcome back until the log has committed. */
+  serve(ask: SchedulingRequest, done: (outcome: Outcome) => void): void {
+    switch (ask.call) {
+      case 'schedule':
+        this.#schedule(ask, done);
+        break;
+      case 'cancelScheduled':
+        done(this.#cancel(ask));
+        break;
+      case 'reschedule':
+        done(this.#reschedule(ask));
+        break;
+      case 'listScheduled':
+        this.#list(ask, done);
+        break;
+      case 'countScheduled':
+        done(this.#count());
+        break;
+      default:
+        unreachable(ask);
+    }
+  }
+
+  /** The clock is truncated to milliseconds, so delays count from the next one. */
+  get #nextMillisecond(): number {
+    return Math.floor(this.#term.services.context.now()) + 1;
+  }
+
+  #schedule(ask: ScheduleRequest, done: (outcome: Outcome) => void): void {
+    const baseTime = ask.relative === true ? this.#nextMillisecond : 0;
+    this.#term.lookUp(ask.topic, (topic) => {
+      const repeated = this.#repeated(ask);
+      if (repeated !== null) return done(repeated);
+      const sizes = topic.ok ? this.#admit(ask, baseTime, topic.value) : topic;
+      if (!sizes.ok) return done(sizes);
+      this.#payloads.append(ask.batch, (offset) =>
+        done(offset.ok ? (this.#repeated(ask) ?? this.#enter(ask, baseTime, offset.value, sizes.value)) : offset),
+      );
+    });
+  }
+
+  /** The original outcome, if the request is a retry. */
+  #repeated(ask: ScheduleRequest): Outcome | null {
+    const receipt = ask.token === undefined ? undefined : this.#term.schedule.receipt(ask.token);
+    return receipt === undefined ? null : ok({ call: 'schedule', handles: handlesOf(ask, receipt) });
+  }
+
+  #admit(ask: ScheduleRequest, baseTime: number, topic: Topic): Result<number[]> {
+    const { schedule, services } = this.#term;
+    const { delayMsMax, messagesMax } = this.#limits;
+    const partition = partitionAt(topic, ask);
+    if (!partition.ok) return partition;
+    const now = this.#nextMillisecond;
+    for (const time of ask.times) {
+      const fault = checkDueTime(baseTime + time, now, delayMsMax);
+      if (fault !== null) return { ok: false, fault };
+    }
+    if (schedule.count + ask.times.length > messagesMax)
+      return failed(
+        'SCHEDULER_FULL',
+        `the scheduler of ${topic.name}/${ask.partition} holds ${schedule.count} messages; the limit is ${messagesMax}`,
+      );
+    return measureRecords(ask.batch, ask.times.length, topic, services.crc32c);
+  }
+
+  #enter(ask: ScheduleRequest, baseTime: number, baseOffset: number, sizes: readonly number[]): Outcome {
+    const { schedule, services } = this.#term;
+    const { topic, partition, token } = ask;
+    const receipt = { firstId: schedule.target(ask)?.nextId ?? 0, baseTime };
+    const handles = handlesOf(ask, receipt);
+    const entries = handles.map(({ deliverAt, id }, index) => ({
+      deliverAt,
+      id,
+      offset: baseOffset + index,
+      size: sizes[index] as number,
+    }));
+    services.log.propose({ topic, partition, type: 'scheduled', entries: packEntries(entries) });
+    if (token !== undefined) services.log.propose({ type: 'receipt', token, ...receipt });
+    services.context.count('scheduled_accepted', entries.length);
+    this.#dispatcher.wake(schedule.target(ask) as Target);
+    return ok({ call: 'schedule', handles });
+  }
+
+  #cancel({ call, ...handle }: CancelScheduledRequest): Outcome {
+    const { schedule, services } = this.#term;
+    if (schedule.target(handle)?.waiting.has(handle) !== true) return notWaiting(handle);
+    services.log.propose({ ...handle, type: 'cancelled' });
+    services.context.count('scheduled_cancelled', 1);
+    return ok({ call });
+  }
+
+  #reschedule({ call, to, relative, ...handle }: RescheduleRequest): Outcome {
+    const { schedule, services } = this.#term;
+    const now = this.#nextMillisecond;
+    const deliverAt = relative === true ? now + to : to;
+    const fault = checkDueTime(deliverAt, now, this.#limits.delayMsMax);
+    if (fault !== null) return { ok: false, fault };
+    const target = schedule.target(handle);
+    if (target?.waiting.has(handle) !== true) return notWaiting(handle);
+    services.log.propose({ ...handle, type: 'rescheduled', to: deliverAt });
+    this.#dispatcher.wake(target);
+    return ok({ call, handle: { ...handle, deliverAt } });
+  }
+
+  #list({ call, topic, partition, after, countMax }: ListScheduledRequest, done: (outcome: Outcome) => void): void {
+    const { schedule, services } = this.#term;
+    const waiting = schedule.target({ topic, partition })?.waiting;
+    const start = { deliverAt: after?.deliverAt ?? 0, id: (after?.id ?? -1) + 1 };
+    const entries = takeEntries(waiting?.from(start) ?? [], PAGE_BYTES_MAX, countMax);
+    const page = {
+      call,
+      total: waiting?.count ?? 0,
+      handles: entries.map(({ deliverAt, id }) => ({ topic, partition, deliverAt, id })),
+    };
+    if (entries.length === 0) done(ok({ ...page, batch: new Uint8Array(0) }));
+    else
+      this.#payloads.read(entries, (read) =>
+        done(read.ok ? ok({ ...page, batch: read.value.finish(services.crc32c) }) : read),
+      );
+  }
+
+  #count(): Outcome {
+    const parts = this.#term.schedule
+      .targets()
+      .filter(({ waiting }) => waiting.count > 0)
+      .map(({ id, waiting }) => ({ ...id, messages: waiting.count, deliverAt: waiting.nextDue }));
+    return ok({ call: 'countScheduled', parts });
+  }
+
+  #cleanLater(): void {
+    this.#term.after(CLEAN_INTERVAL_MS, () => {
+      this.#dispatcher.dropDeleted();
+      this.#payloads.clean(() => this.#cleanLater());
+    });
+  }
+}
+
+function handlesOf({ topic, partition, times }: ScheduleRequest, { firstId, baseTime }: Receipt): ScheduleHandle[] {
+  return times.map((time, index) => ({ topic, partition, deliverAt: baseTime + time, id: firstId + index }));
+}
+
+const notWaiting = (handle: ScheduleHandle): Outcome =>
+  failed('UNKNOWN_SCHEDULED', `no waiting message has the handle ${formatHandle(handle)}`);

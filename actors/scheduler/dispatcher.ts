@@ -1,0 +1,147 @@
+/**
+ * Appends due messages to their partitions exactly once. A move is committed with its producer sequence before the
+ * append, so a new leader resends the same sequence and the partition drops the duplicate. Each partition has one move
+ * in flight, and one that is unavailable does not delay the others.
+ */
+import type { Timer } from '../../runtime/actor.ts';
+import { packEntries } from '../../src/delivery/schedule/due-index.ts';
+import { type Target, takeEntries } from '../../src/delivery/schedule/schedule.ts';
+import { BATCH_HEADER_BYTES } from '../../src/model/batch.ts';
+import { brokerProducerId } from '../../src/model/broker-producer.ts';
+import type { Fault } from '../../src/model/faults.ts';
+import { id, type PartitionId, type ProducerEpoch } from '../../src/model/ids.ts';
+import { KIB } from '../../src/model/limits.ts';
+import type { Topic } from '../../src/model/topic.ts';
+import { partitionAt } from '../requests/topics.ts';
+import type { PayloadLog } from './payload-log.ts';
+import type { Term } from './term.ts';
+
+const MOVE_BYTES_MAX = 256 * KIB;
+/** Bounds the payloads in memory when many partitions are due at once. */
+const MOVES_MAX = 32;
+/** Timers are monotonic, so they must wake this often to notice a jump of the wall clock. */
+const SLEEP_MS_MAX = 1_000;
+const RETRY_MS = 100;
+/** For faults that need an operator, such as a lowered batch size limit. */
+const BLOCKED_RETRY_MS = 5_000;
+
+export class Dispatcher {
+  readonly #term: Term;
+  readonly #payloads: PayloadLog;
+  readonly #timers = new Map<Target, Timer>();
+  readonly #active = new Set<Target>();
+  /** Due targets that wait for a free move, oldest first. */
+  readonly #queued = new Set<Target>();
+
+  constructor(term: Term, payloads: PayloadLog) {
+    this.#term = term;
+    this.#payloads = payloads;
+  }
+
+  /** Starts the target's next move or sets its timer. Call whenever its earliest due time may have dropped. */
+  wake(target: Target): void {
+    if (this.#active.has(target) || this.#term.schedule.target(target.id) !== target) return;
+    const waitMs = target.moving.length > 0 ? 0 : target.waiting.nextDue - this.#term.services.context.now();
+    if (waitMs > 0) this.#wakeAfter(target, waitMs === Infinity ? null : Math.min(waitMs, SLEEP_MS_MAX));
+    else if (this.#active.size >= MOVES_MAX) this.#queued.add(target);
+    else {
+      this.#active.add(target);
+      this.#term.lookUp(target.id.topic, (topic) =>
+        topic.ok ? this.#start(target, topic.value) : this.#failed(target, topic.fault),
+      );
+    }
+  }
+
+  /** Drops and counts the messages of deleted topics. */
+  dropDeleted(): void {
+    for (const target of this.#term.schedule.targets())
+      this.#term.lookUp(target.id.topic, (topic) => {
+        if (!topic.ok && topic.fault.code === 'UNKNOWN_TOPIC' && !this.#active.has(target)) this.#drop(target);
+      });
+  }
+
+  #drop(target: Target): void {
+    const { log, context } = this.#term.services;
+    this.#wakeAfter(target, null);
+    if (this.#term.schedule.target(target.id) !== target) return;
+    context.count('scheduled_dropped', target.waiting.count + target.moving.length);
+    log.propose({ ...target.id, type: 'topicDeleted' });
+  }
+
+  #wakeAfter(target: Target, ms: number | null): void {
+    this.#timers.get(target)?.cancel();
+    if (ms === null) this.#timers.delete(target);
+    else
+      this.#timers.set(
+        target,
+        this.#term.after(ms, () => this.wake(target)),
+      );
+  }
+
+  #start(target: Target, topic: Topic): void {
+    const { log, context } = this.#term.services;
+    if (target.moving.length === 0) {
+      const bytesMax = Math.min(MOVE_BYTES_MAX, topic.settings.batchBytesMax - BATCH_HEADER_BYTES);
+      const due = takeEntries(target.waiting.dueBy(context.now()), bytesMax);
+      if (due.length > 0) log.propose({ ...target.id, type: 'moveStarted', entries: packEntries(due) });
+    }
+    const partition = partitionAt(topic, target.id);
+    if (!partition.ok) this.#failed(target, partition.fault);
+    else if (target.moving.length > 0) this.#append(target, partition.value);
+    else this.#continue(target);
+  }
+
+  #append(target: Target, partition: PartitionId): void {
+    const term = this.#term;
+    const { log, context, crc32c } = term.services;
+    const producer = {
+      producerId: brokerProducerId(term.services.partition),
+      producerEpoch: id<ProducerEpoch>(target.epoch),
+      baseSequence: target.sequence,
+    };
+    this.#payloads.read(target.moving, (records) => {
+      if (!records.ok) return this.#failed(target, records.fault);
+      const bytes = records.value.finish(crc32c, { producer });
+      term.whenCommitted(() =>
+        term.ask(
+          partition,
+          (request) => ({ type: 'append', request, acks: 'all', bytes }),
+          (appended) => {
+            if (!appended.ok) return this.#failed(target, appended.fault);
+            context.count('scheduled_delivered', target.moving.length);
+            log.propose({ ...target.id, type: 'moveFinished' });
+            this.#continue(target);
+          },
+        ),
+      );
+    });
+  }
+
+  #continue(target: Target): void {
+    this.#queued.add(target);
+    this.#release(target);
+  }
+
+  #failed(target: Target, { code, message, retryable }: Fault): void {
+    const { log, context } = this.#term.services;
+    if (code === 'UNKNOWN_TOPIC') this.#drop(target);
+    else {
+      // A topic without fsync can lose earlier moves. This one was not stored, so a new epoch cannot duplicate it.
+      const lostTail = code === 'OUT_OF_ORDER_SEQUENCE';
+      if (lostTail) log.propose({ ...target.id, type: 'sequenceReset' });
+      if (!retryable)
+        context.log.warn({ ...target.id, fault: code }, `due messages were refused; retrying: ${message}`);
+      this.#wakeAfter(target, retryable || lostTail ? RETRY_MS : BLOCKED_RETRY_MS);
+    }
+    this.#release(target);
+  }
+
+  #release(target: Target): void {
+    this.#active.delete(target);
+    for (const next of this.#queued) {
+      if (this.#active.size >= MOVES_MAX) return;
+      this.#queued.delete(next);
+      this.wake(next);
+    }
+  }
+}

@@ -1,0 +1,164 @@
+/** Stores the records of waiting messages in an internal partition, so that a restart replays only their small entries. */
+import { type DueEntry, packEntries } from '../../src/delivery/schedule/due-index.ts';
+import { takeEntries } from '../../src/delivery/schedule/schedule.ts';
+import { BATCH_HEADER_BYTES, batchesIn } from '../../src/model/batch.ts';
+import { BatchBuilder } from '../../src/model/batch-builder.ts';
+import { type Fault, fault, ok, type Result } from '../../src/model/faults.ts';
+import { id, type PartitionId, SCHEDULER_PARTITIONS } from '../../src/model/ids.ts';
+import { KIB, MIB } from '../../src/model/limits.ts';
+import { Records } from '../../src/model/record.ts';
+import type { Term } from './term.ts';
+
+type Payload = Pick<Records, 'key' | 'value' | 'headers'>;
+
+/** Payloads at most this many offsets apart are read in sequence, since they probably share a batch. */
+const RUN_GAP = 64;
+const PARALLEL_READS = 8;
+/** Unreferenced bytes that are never worth a relocation: a few segments. */
+const GARBAGE_BYTES_MIN = 32 * MIB;
+/** One relocation step copies at most this many bytes, out of this many of the oldest offsets. */
+const RELOCATION_BYTES = 64 * KIB;
+const RELOCATION_OFFSETS = 4_096;
+
+export class PayloadLog {
+  readonly #term: Term;
+  readonly #partition: PartitionId;
+  /** Appends whose entries are not logged yet. Each lands at or above its `from`. */
+  readonly #appending = new Set<{ readonly from: number }>();
+
+  constructor(term: Term) {
+    this.#term = term;
+    this.#partition = id(term.services.partition + SCHEDULER_PARTITIONS);
+  }
+
+  /** Calls back with the base offset once the batch is committed. */
+  append(bytes: Uint8Array, then: (offset: Result<number>) => void): void {
+    const pending = { from: this.#term.schedule.payloadEnd };
+    this.#appending.add(pending);
+    this.#term.ask<'appended'>(
+      this.#partition,
+      (request) => ({ type: 'append', request, acks: 'all', bytes }),
+      (appended) => {
+        this.#appending.delete(pending);
+        then(appended.ok ? ok(appended.value.baseOffset) : appended);
+      },
+    );
+  }
+
+  /** Collects the records of one or more entries in that order, stamped with the current time. */
+  read(entries: readonly DueEntry[], then: (records: Result<BatchBuilder>) => void): void {
+    const runs = runsOf(entries);
+    const found = new Map<number, Payload>();
+    let readers = PARALLEL_READS;
+    let failure: Fault | null = null;
+    const readNext = (error: Fault | null): void => {
+      failure ??= error;
+      const run = failure === null ? runs.shift() : undefined;
+      if (run !== undefined) this.#readRun(run, found, readNext);
+      else if (--readers === 0)
+        then(failure === null ? ok(this.#assemble(entries, found)) : { ok: false, fault: failure });
+    };
+    for (let reader = 0; reader < PARALLEL_READS; reader++) readNext(null);
+  }
+
+  /**
+   * Deletes the unreferenced start of the log. While less than half of the rest is referenced, the oldest payloads are
+   * copied to the end, so that one distant message cannot pin the log. Stops at the first failure.
+   */
+  clean(done: () => void): void {
+    const term = this.#term;
+    const lowest = Math.min(term.schedule.lowestOffset, ...[...this.#appending].map(({ from }) => from));
+    term.whenCommitted(() =>
+      term.ask<'measured'>(
+        this.#partition,
+        (request) => ({ type: 'measure', request, offset: id(lowest) }),
+        (log) => {
+          if (!log.ok) return done();
+          const live = term.schedule.targets().reduce((sum, { waiting }) => sum + waiting.payloadBytes, 0);
+          const next = log.value.sizeBytes > 2 * live + GARBAGE_BYTES_MIN ? () => this.#relocate(lowest, done) : done;
+          if (log.value.begin >= lowest) next();
+          else term.ask(this.#partition, (request) => ({ type: 'trim', request, offset: id(lowest) }), next);
+        },
+      ),
+    );
+  }
+
+  #relocate(lowest: number, done: () => void): void {
+    const { schedule, services } = this.#term;
+    const target = schedule.targets().find(({ waiting }) => waiting.lowestOffset === lowest);
+    if (target === undefined) {
+      done();
+      return;
+    }
+    const oldest = [...target.waiting.storedBelow(lowest + RELOCATION_OFFSETS)].sort(byOffset);
+    const entries = takeEntries(oldest, RELOCATION_BYTES);
+    this.read(entries, (records) => {
+      if (!records.ok) return done();
+      this.append(records.value.finish(services.crc32c), (base) => {
+        if (!base.ok) return done();
+        const copies = entries.map((entry, index) => ({ ...entry, offset: base.value + index }));
+        services.log.propose({ ...target.id, type: 'relocated', entries: packEntries(copies) });
+        services.context.count('scheduled_relocated', copies.length);
+        this.clean(done);
+      });
+    });
+  }
+
+  /** @param run entries in offset order. */
+  #readRun(run: readonly DueEntry[], found: Map<number, Payload>, then: (error: Fault | null) => void): void {
+    const { offset } = run[0] as DueEntry;
+    const bytesMax = run.reduce((sum, { size }) => sum + size + BATCH_HEADER_BYTES, 0);
+    this.#term.ask<'records'>(
+      this.#partition,
+      (request) => ({ type: 'read', request, offset: id(offset), bytesMax }),
+      (read) => {
+        if (!read.ok && read.fault.code !== 'OFFSET_OUT_OF_RANGE') return then(read.fault);
+        const count = read.ok ? extract(read.value.bytes, run, found) : 0;
+        // A listing can race with the deletion of a payload that was just delivered or relocated.
+        if (count === 0)
+          then(fault('UNAVAILABLE', `payload ${offset} of partition ${this.#partition} is not readable`));
+        else if (count < run.length) this.#readRun(run.slice(count), found, then);
+        else then(null);
+      },
+    );
+  }
+
+  #assemble(entries: readonly DueEntry[], found: ReadonlyMap<number, Payload>): BatchBuilder {
+    const builder = new BatchBuilder();
+    const now = Math.floor(this.#term.services.context.now());
+    for (const { offset } of entries) {
+      const { key, value, headers } = found.get(offset) as Payload;
+      builder.add(now, key, value, headers);
+    }
+    return builder;
+  }
+}
+
+const byOffset = (one: DueEntry, other: DueEntry): number => one.offset - other.offset;
+const copyOf = (bytes: Uint8Array | null): Uint8Array | null => bytes && new Uint8Array(bytes);
+
+function runsOf(entries: readonly DueEntry[]): DueEntry[][] {
+  const runs: DueEntry[][] = [];
+  let previous = -Infinity;
+  for (const entry of [...entries].sort(byOffset)) {
+    if (entry.offset - previous > RUN_GAP) runs.push([]);
+    runs.at(-1)?.push(entry);
+    previous = entry.offset;
+  }
+  return runs;
+}
+
+/** Copies the payloads of the run's leading entries into `found`, and returns their number. */
+function extract(bytes: Uint8Array, run: readonly DueEntry[], found: Map<number, Payload>): number {
+  let count = 0;
+  for (const batch of batchesIn(bytes)) {
+    const records = new Records(batch, batch.subarray(BATCH_HEADER_BYTES));
+    while (count < run.length && records.next()) {
+      if (records.offset !== run[count]?.offset) continue;
+      const headers = records.headers.map(({ key, value }) => ({ key, value: copyOf(value) }));
+      found.set(records.offset, { key: copyOf(records.key), value: copyOf(records.value), headers });
+      count++;
+    }
+  }
+  return count;
+}

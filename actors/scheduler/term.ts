@@ -1,0 +1,80 @@
+/**
+ * A scheduler's state and outgoing requests between two reloads of its log. Ending the term silences all its callbacks,
+ * so work that began under an earlier leadership cannot change the new state.
+ */
+import type { Context, Timer } from '../../runtime/actor.ts';
+import { Schedule, type ScheduleRecord } from '../../src/delivery/schedule/schedule.ts';
+import type { Crc32c } from '../../src/model/crc.ts';
+import { failed, ok, type Result } from '../../src/model/faults.ts';
+import type { PartitionId, TopicId } from '../../src/model/ids.ts';
+import type { Topic } from '../../src/model/topic.ts';
+import { type Continuation, resume } from '../continuation.ts';
+import type { BrokerClient } from '../delivery/broker-client.ts';
+import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';
+import type { StateLog } from '../state/log.ts';
+
+/** The parts of a scheduler that outlive a term. */
+export interface SchedulerServices {
+  readonly context: Context<Continuation>;
+  readonly partition: PartitionId;
+  readonly log: StateLog<ScheduleRecord>;
+  readonly client: BrokerClient;
+  readonly crc32c: Crc32c;
+}
+
+type ResponseOf<Type> = Extract<PartitionResponse, { type: Type }>;
+
+export class Term {
+  readonly schedule = new Schedule();
+  readonly services: SchedulerServices;
+  #ended = false;
+
+  constructor(services: SchedulerServices) {
+    this.services = services;
+  }
+
+  end(): void {
+    this.#ended = true;
+  }
+
+  after(ms: number, run: () => void): Timer {
+    return this.services.context.after(
+      ms,
+      resume(() => {
+        if (!this.#ended) run();
+      }),
+    );
+  }
+
+  /** Runs once all earlier proposals are committed. A failed commit ends the term instead. */
+  whenCommitted(run: () => void): void {
+    this.services.log.whenCommitted((refused) => {
+      if (refused === null && !this.#ended) run();
+    });
+  }
+
+  lookUp(topic: TopicId, then: (topic: Result<Topic>) => void): void {
+    const { topics } = this.services.client;
+    const respond = (): void => {
+      const found = topics.get(topic);
+      if (!this.#ended)
+        then(found === undefined ? failed('UNKNOWN_TOPIC', `topic ${topic} does not exist`) : ok(found));
+    };
+    if (topics.get(topic) === undefined) topics.refresh(topic, respond);
+    else respond();
+  }
+
+  /** Sends a request to the partition's leader. Bytes in the response are valid only during `then`. */
+  ask<Type extends PartitionResponse['type']>(
+    partition: PartitionId,
+    make: (request: number) => PartitionRequest,
+    then: (response: Result<ResponseOf<Type>>) => void,
+  ): void {
+    const settle = (response: PartitionResponse): void => {
+      if (!this.#ended)
+        then(response.type === 'refused' ? { ok: false, fault: response.fault } : ok(response as ResponseOf<Type>));
+      if (response.type === 'records') response.lease?.release();
+    };
+    this.services.client.partition(partition, make, settle);
+  }
+}

@@ -1,0 +1,121 @@
+/** `callboard dlq`: lists, shows, redrives and deletes the dead letters of a queue or consumer group. */
+import { Command } from 'commander';
+import type { DeadLetter, DeadLetterSelection } from '../../client/index.ts';
+import { type CommandContext, command } from '../command.ts';
+import { CommandError, EXIT, usage } from '../exit.ts';
+import { table } from '../output.ts';
+import { parseCount } from '../parse.ts';
+import { type AdminWork, adminAction, cell, counted } from '../queues/admin-action.ts';
+import { isoTime, messageJson, plain } from '../record.ts';
+
+interface SelectOptions {
+  readonly all?: boolean;
+  readonly search?: string;
+}
+
+const SEARCH = ['--search <text>', 'only those with this text in the key, value or error'] as const;
+
+const onQueue = (name: string, summary: string, examples: string[]): Command =>
+  command(
+    name,
+    summary,
+    examples.map((rest) => `callboard dlq ${name} ${rest}`),
+  ).argument('<name>', 'a queue or consumer group');
+
+const withSelection = (self: Command): Command =>
+  self
+    .argument('[ids...]', 'ids from "dlq list"')
+    .option('--all', 'select every dead letter')
+    .option(...SEARCH);
+
+export function dlqCommand(context: CommandContext): Command {
+  const listCommand = onQueue('list', 'List dead letters.', ['work', 'work --search timeout --json'])
+    .option(...SEARCH)
+    .option('--limit <number>', 'list at most this many', '100');
+  const showCommand = onQueue('show', 'Show a dead letter with its history.', ['work 0:12']).argument('<id>');
+  const redriveCommand = withSelection(
+    onQueue('redrive', 'Deliver dead letters again.', ['work 0:12 0:13', 'work --all --rate 100']),
+  )
+    .option('--to <topic>', 'move them to this topic instead of NAME.retry, which only native consumers read')
+    .option('--rate <number>', 'messages per second');
+  return new Command('dlq')
+    .description('Inspect, redrive and delete dead letters.')
+    .addCommand(adminAction(context, listCommand, list))
+    .addCommand(adminAction(context, showCommand, show))
+    .addCommand(adminAction(context, redriveCommand, redrive))
+    .addCommand(
+      adminAction(
+        context,
+        withSelection(onQueue('delete', 'Discard dead letters.', ['work 0:12', 'work --all'])),
+        remove,
+      ),
+    );
+}
+
+const toJson = (letter: DeadLetter): object => ({ ...letter, message: JSON.parse(messageJson(letter.message)) });
+
+function list(name: string, options: SelectOptions & { limit: string }): AdminWork {
+  const limit = parseCount(options.limit, 1, 'limit');
+  return async (admin, limits) => {
+    const letters = await admin.deadLetters.list(name, { search: options.search, limit, ...limits });
+    const rows = letters.map(({ id, origin, reason, deliveries, error, message }) => ({
+      id,
+      origin: cell(`${origin.topic}/${origin.partition}@${origin.offset}`),
+      reason: cell(reason),
+      deliveries,
+      error: cell(error),
+      key: cell(message.key),
+      value: cell(message.value),
+    }));
+    const more = rows.length === limit ? `\nShowing the first ${limit}; raise --limit for more.` : '';
+    return [letters.map(toJson), table(rows) + more || 'No dead letters found.'];
+  };
+}
+
+const show =
+  (name: string, id: string): AdminWork =>
+  async (admin, limits) => {
+    const [letter] = await admin.deadLetters.list(name, { ids: [id], ...limits });
+    if (letter === undefined) throw new CommandError(EXIT.refused, `${name} has no dead letter ${id}`);
+    const { timestamp, key, value, headers } = letter.message;
+    const lines = headers.map((header) => `${cell(header.key)}: ${plain(header.value)}`);
+    return [
+      toJson(letter),
+      [`id: ${id}`, `time: ${isoTime(timestamp)}`, `key: ${plain(key)}`, ...lines, '', plain(value)].join('\n'),
+    ];
+  };
+
+function select(ids: readonly string[], { all = false, search }: SelectOptions): DeadLetterSelection {
+  if (ids.length === 0 && !all && !search) throw usage('no dead letters are selected', 'Give ids, --search or --all.');
+  if (ids.length > 0 && all) throw usage('--all cannot be used with ids');
+  return { ids: ids.length > 0 ? [...new Set(ids)] : undefined, search };
+}
+
+function summary(verb: string, count: number, { ids = [] }: DeadLetterSelection): string {
+  const text = `${verb} ${counted(count, 'dead letter')}.`;
+  if (count < ids.length)
+    throw new CommandError(EXIT.refused, `${counted(ids.length - count, 'id')} matched no dead letter`, text);
+  return text;
+}
+
+function redrive(name: string, ids: string[], options: SelectOptions & { to?: string; rate?: string }): AdminWork {
+  const selection = select(ids, options);
+  const messagesPerSecond = options.rate === undefined ? undefined : parseCount(options.rate, 1, 'rate');
+  return async (admin, limits) => {
+    const redriven = await admin.deadLetters.redrive(name, {
+      ...selection,
+      to: options.to,
+      messagesPerSecond,
+      ...limits,
+    });
+    return [{ redriven }, summary('Redrove', redriven, selection)];
+  };
+}
+
+function remove(name: string, ids: string[], options: SelectOptions): AdminWork {
+  const selection = select(ids, options);
+  return async (admin, limits) => {
+    const deleted = await admin.deadLetters.delete(name, { ...selection, ...limits });
+    return [{ deleted }, summary('Deleted', deleted, selection)];
+  };
+}

@@ -1,0 +1,146 @@
+/** `callboard queue`: creates, inspects and changes queues, including those of Kafka share groups. */
+import { Command } from 'commander';
+import type { QueueDescription, QueueSettings } from '../../client/index.ts';
+import { QUEUE_DEFAULTS } from '../../model/queue.ts';
+import { showQuantity } from '../../model/units.ts';
+import { type CommandContext, collect, command } from '../command.ts';
+import { usage } from '../exit.ts';
+import { table } from '../output.ts';
+import { POSITION_HELP, parsePosition } from '../position.ts';
+import { type AdminWork, adminAction, counted } from '../queues/admin-action.ts';
+import { parseQueueSettings, showBackoff } from '../queues/options.ts';
+
+const onQueue = (name: string, summary: string, ...examples: string[]): Command =>
+  command(
+    name,
+    summary,
+    (examples.length === 0 ? [''] : examples).map((rest) => `callboard queue ${name} work ${rest}`.trim()),
+  ).argument('<queue>');
+
+const withSettings = (self: Command): Command =>
+  self.option('--set <name=value>', `a setting (repeatable): ${Object.keys(QUEUE_DEFAULTS).join(', ')}`, collect, []);
+
+export function queueCommand(context: CommandContext): Command {
+  const parent = new Command('queue').description('Create, inspect, pause and delete queues.');
+  const add = <Arguments extends unknown[]>(self: Command, prepare: (...given: Arguments) => AdminWork): Command =>
+    parent.addCommand(adminAction(context, self, prepare));
+  add(command('list', 'List the queues and share groups.', ['callboard queue list']), () => list);
+  add(
+    withSettings(
+      onQueue(
+        'create',
+        'Create a queue, or add topics to one.',
+        '--topic orders --set leaseMs=2min --set ordered=key',
+        '--topic orders --set priorityMax=9',
+      ),
+    )
+      .option('--topic <name>', 'a topic to consume (repeatable)', collect, [])
+      .option('--from <position>', 'beginning, end, a time or an age', 'beginning'),
+    create,
+  );
+  add(onQueue('describe', "Show a queue's messages, totals and settings."), describe);
+  add(
+    withSettings(
+      onQueue('alter', 'Change settings.', '--set backoff=1s..10min', '--set backoff=1s,5s,1min --set deliveriesMax=4'),
+    ),
+    (name: string, { set }: { set: string[] }) => {
+      if (set.length === 0) throw usage('nothing to change', 'Give --set name=value.');
+      return alter(name, parseQueueSettings(set), 'Changed');
+    },
+  );
+  add(onQueue('pause', 'Stop delivering messages.'), (name: string) => alter(name, { paused: true }, 'Paused'));
+  add(onQueue('resume', 'Resume a paused queue.'), (name: string) => alter(name, { paused: false }, 'Resumed'));
+  add(onQueue('purge', 'Drop all messages that are not leased.'), purge);
+  add(
+    onQueue('reset', 'Restart a queue at another position.', '--topic orders --to 2h')
+      .requiredOption('--topic <name>', 'the topic in which to move')
+      .requiredOption('--to <position>', POSITION_HELP),
+    reset,
+  );
+  add(
+    onQueue('unpark', 'Retry the parked poison messages.').option('--dead-letter', 'dead-letter them instead'),
+    unpark,
+  );
+  return add(onQueue('delete', 'Delete a queue. Its topics remain.'), remove);
+}
+
+const list: AdminWork = async (admin, limits) => {
+  const queues = await admin.queues.list(limits);
+  const rows = queues.map(({ name, ready, leased, delayed, parked, settings, topics }) => ({
+    queue: name,
+    ready,
+    leased,
+    delayed,
+    parked,
+    paused: settings.paused,
+    topics: topics.join(),
+  }));
+  return [queues, table(rows) || 'There are no queues yet.'];
+};
+
+function create(name: string, options: { topic: string[]; from: string; set: string[] }): AdminWork {
+  const from = parsePosition(options.from, Date.now());
+  const settings = parseQueueSettings(options.set);
+  if (options.topic.length === 0) throw usage('--topic is required');
+  if (typeof from === 'object' && 'offset' in from)
+    throw usage('a queue cannot begin at an offset', 'Move it with "callboard queue reset", or give a time.');
+  return async (admin, limits) => {
+    await admin.queues.declare(name, { topics: options.topic, from, settings, ...limits });
+    const queue = await admin.queues.describe(name, limits);
+    return [queue, `Queue ${name} consumes ${queue.topics.join(', ')}.`];
+  };
+}
+
+const describe =
+  (name: string): AdminWork =>
+  async (admin, limits) => {
+    const queue = await admin.queues.describe(name, limits);
+    return [queue, describeText(queue)];
+  };
+
+function describeText({ name, topics, totals, settings, partitions, ...counts }: QueueDescription): string {
+  const line = (values: object): string =>
+    Object.entries(values)
+      .map(([label, value]) => `${value} ${label}`)
+      .join(', ');
+  const shown = Object.entries({ ...settings, backoff: showBackoff(settings.backoff) }).map(([setting, value]) => ({
+    setting,
+    value: showQuantity(setting, value),
+  }));
+  const head = `${name} on ${topics.join(', ')}: ${line(counts)}\ntotal: ${line(totals)}`;
+  return [head, table(partitions.map((row) => ({ ...row }))), table(shown)].filter(Boolean).join('\n\n');
+}
+
+const alter =
+  (name: string, change: Partial<QueueSettings>, verb: string): AdminWork =>
+  async (admin, limits) => [{ name, settings: await admin.queues.alter(name, change, limits) }, `${verb} ${name}.`];
+
+const purge =
+  (name: string): AdminWork =>
+  async (admin, limits) => {
+    const purged = await admin.queues.purge(name, limits);
+    return [{ name, purged }, `Purged ${counted(purged, 'message')} from ${name}.`];
+  };
+
+function reset(name: string, options: { topic: string; to: string }): AdminWork {
+  const to = parsePosition(options.to, Date.now());
+  return async (admin, limits) => {
+    await admin.queues.reset(name, options.topic, to, limits);
+    const { partitions } = await admin.queues.describe(name, limits);
+    return [partitions, table(partitions.map((row) => ({ ...row })))];
+  };
+}
+
+const unpark =
+  (name: string, { deadLetter }: { deadLetter?: boolean }): AdminWork =>
+  async (admin, limits) => {
+    const unparked = await admin.queues.unpark(name, deadLetter ? 'dead-letter' : 'retry', limits);
+    return [{ name, unparked }, `Unparked ${counted(unparked, 'message')} in ${name}.`];
+  };
+
+const remove =
+  (name: string): AdminWork =>
+  async (admin, limits) => {
+    await admin.queues.delete(name, limits);
+    return [{ deleted: name }, `Deleted ${name}.`];
+  };

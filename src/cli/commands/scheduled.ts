@@ -1,0 +1,70 @@
+/** `callboard scheduled`: lists, cancels and reschedules delayed messages. */
+import { Command } from 'commander';
+import type { ScheduledMessage } from '../../client/index.ts';
+import { HELD } from '../../model/schedule.ts';
+import { type CommandContext, command } from '../command.ts';
+import { usage } from '../exit.ts';
+import { table } from '../output.ts';
+import { parseCount } from '../parse.ts';
+import { type AdminWork, adminAction, cell } from '../queues/admin-action.ts';
+import { type DueOptions, parseDue, withDueOptions } from '../queues/options.ts';
+import { isoTime, show } from '../record.ts';
+
+export function scheduledCommand(context: CommandContext): Command {
+  const listCommand = command('list', 'List the messages that are due next.', ['callboard scheduled list orders'])
+    .argument('[topic]')
+    .option('--limit <number>', 'list at most this many', '100');
+  const cancelCommand = command('cancel', 'Cancel a delayed message.', [
+    'callboard scheduled cancel 1-0-1798018229717-5',
+  ]);
+  const rescheduleCommand = command('reschedule', 'Change the due time of a message, and print its new handle.', [
+    'callboard scheduled reschedule 1-0-1798018229717-5 --delay 1h',
+  ]);
+  return new Command('scheduled')
+    .description('List, cancel and reschedule delayed messages.')
+    .addCommand(adminAction(context, listCommand, list))
+    .addCommand(adminAction(context, cancelCommand.argument('<handle>'), cancel))
+    .addCommand(adminAction(context, withDueOptions(rescheduleCommand.argument('<handle>')), reschedule));
+}
+
+const toJson = ({ key, value, headers, ...scheduled }: ScheduledMessage): object => ({
+  ...scheduled,
+  key: show(key),
+  value: show(value),
+  headers: headers.map((header) => ({ key: header.key, value: show(header.value) })),
+});
+
+const toRow = ({ handle, deliverAt, topic, partition, key, value }: ScheduledMessage) => ({
+  handle,
+  due: deliverAt === HELD ? 'held' : isoTime(deliverAt),
+  topic,
+  partition,
+  key: cell(key),
+  value: cell(value),
+});
+
+function list(topic: string | undefined, options: { limit: string }): AdminWork {
+  const limit = parseCount(options.limit, 1, 'limit');
+  return async ({ scheduled }, limits) => {
+    const listed = await scheduled.list({ topic, limit, ...limits });
+    const total = (await scheduled.count({ topic, ...limits })).reduce((sum, { messages }) => sum + messages, 0);
+    const more = total > limit ? `\nShowing ${listed.length} of ${total}; raise --limit for more.` : '';
+    return [listed.map(toJson), table(listed.map(toRow)) + more || 'No messages are scheduled.'];
+  };
+}
+
+const cancel =
+  (handle: string): AdminWork =>
+  async ({ scheduled }, limits) => {
+    await scheduled.cancel(handle, limits);
+    return [{ cancelled: handle }, `Cancelled ${handle}.`];
+  };
+
+function reschedule(handle: string, options: DueOptions): AdminWork {
+  const due = parseDue(options);
+  if (due === null) throw usage('the new time is missing', 'Give --delay or --at.');
+  return async ({ scheduled }, limits) => {
+    const moved = await scheduled.reschedule(handle, due, limits);
+    return [moved, `Scheduled ${moved.handle} for ${isoTime(moved.deliverAt)}.`];
+  };
+}

@@ -1,0 +1,75 @@
+/** Parses due times and queue settings. */
+import type { Command } from 'commander';
+import type { Backoff, DueTime, QueueSettings } from '../../client/index.ts';
+import { didYouMean } from '../../model/nearest.ts';
+import { QUEUE_DEFAULTS } from '../../model/queue.ts';
+import { mergeQueueSettings } from '../../model/queue-settings.ts';
+import { BYTE_UNITS, parseQuantity, showTime, TIME_UNITS, unitsOf } from '../../model/units.ts';
+import { usage } from '../exit.ts';
+import { parsePair } from '../parse.ts';
+import { parseTime } from '../position.ts';
+
+export interface DueOptions {
+  readonly delay?: string;
+  readonly at?: string;
+}
+
+export const withDueOptions = (target: Command): Command =>
+  target
+    .option('--delay <duration>', 'deliver after this long, such as 10s or 30d')
+    .option('--at <time>', 'deliver at this time, such as 2027-01-01T08:00Z, or at ms since 1970');
+
+/** Returns null if neither option is given. */
+export function parseDue({ delay, at }: DueOptions): DueTime | null {
+  if (delay !== undefined && at !== undefined) throw usage('--delay cannot be used with --at');
+  if (delay !== undefined) return { delayMs: parseDelay(delay) };
+  if (at === undefined) return null;
+  const time = /^(@\d{1,15}|\d{13,15})$/.test(at) ? Number(at.replace('@', '')) : parseTime(at);
+  if (time >= 0) return { at: time };
+  throw usage(`"${at}" is not a valid time`, 'Give a time such as 2027-01-01T08:00Z, or milliseconds since 1970.');
+}
+
+/** Unlike a timeout, a delay may be 0 or last for months. A bare number means seconds. */
+function parseDelay(text: string): number {
+  const ms = parseQuantity(/^\d+$/.test(text) ? `${text}s` : text, TIME_UNITS);
+  if (ms !== undefined && ms >= 0) return ms;
+  throw usage(`"${text}" is not a valid delay`, 'Give seconds, or a number with a unit: 500ms, 10s, 30d.');
+}
+
+/** `5s` is fixed, `1s..10min` exponential, and `1s,5s,1min` a list. */
+function parseBackoff(text: string): Backoff {
+  const [, initial, max] = /^(.+)\.\.(.+)$/.exec(text) ?? [];
+  if (initial !== undefined && max !== undefined)
+    return { type: 'exponential', initialMs: parseDelay(initial), maxMs: parseDelay(max) };
+  return text.includes(',')
+    ? { type: 'list', delaysMs: text.split(',').map(parseDelay) }
+    : { type: 'fixed', delayMs: parseDelay(text) };
+}
+
+export function showBackoff(backoff: Backoff): string {
+  if (backoff.type === 'exponential') return `${showTime(backoff.initialMs)}..${showTime(backoff.maxMs)}`;
+  return backoff.type === 'fixed' ? showTime(backoff.delayMs) : backoff.delaysMs.map(showTime).join();
+}
+
+function parseSetting(name: string, text: string): unknown {
+  const known = Object.keys(QUEUE_DEFAULTS);
+  if (!known.includes(name))
+    throw usage(
+      `unknown queue setting ${JSON.stringify(name)}${didYouMean(name, known)}`,
+      `Known settings: ${known.join(', ')}.`,
+    );
+  if (name === 'backoff') return parseBackoff(text);
+  const type = typeof QUEUE_DEFAULTS[name as keyof QueueSettings];
+  if (type === 'number') return parseQuantity(text, name === 'bytesPerSecondMax' ? BYTE_UNITS : unitsOf(name)) ?? text;
+  return type === 'boolean' && /^(true|false)$/.test(text) ? text === 'true' : text;
+}
+
+/** Parses `--set name=value` pairs, and validates them by the same rules as the node. */
+export function parseQueueSettings(pairs: readonly string[]): Partial<QueueSettings> {
+  const settings = Object.fromEntries(
+    pairs.map((pair) => parsePair(pair, 'setting')).map(([name, text]) => [name, parseSetting(name, text)]),
+  );
+  const checked = mergeQueueSettings(undefined, settings, true);
+  if (!checked.ok) throw usage(checked.fault.message);
+  return settings;
+}

@@ -1,0 +1,49 @@
+/** Converts between the client's message types and those of the queue requests. */
+
+import type { MessageContent } from '../../model/message.ts';
+import type { Delivery } from '../../model/queue.ts';
+import { checkMessage, type Message, type OutgoingMessage, type Payload, recordHeaders } from '../message.ts';
+
+const ERROR_CHARS_MAX = 1_000;
+
+const bytesOf = (payload: Payload): Uint8Array | null =>
+  typeof payload === 'string' ? Buffer.from(payload) : (payload ?? null);
+const bufferOf = (bytes: Uint8Array | null): Buffer | null =>
+  bytes === null || Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
+
+/** @throws CallboardError INVALID_OPTION if the message is invalid. */
+export function contentOf(message: OutgoingMessage): MessageContent {
+  const error = checkMessage(message);
+  if (error !== null) throw error;
+  return { key: bytesOf(message.key), value: bytesOf(message.value), headers: recordHeaders(message.headers) };
+}
+
+export function buffersOf({ key, value, headers }: MessageContent): Pick<Message, 'key' | 'value' | 'headers'> {
+  return {
+    key: bufferOf(key),
+    value: bufferOf(value),
+    headers: headers.map((header) => ({ key: header.key, value: bufferOf(header.value) })),
+  };
+}
+
+export function messageOf(topic: string, delivery: Delivery): Message {
+  const { key, value, headers } = buffersOf(delivery);
+  return {
+    topic,
+    partition: delivery.partition,
+    offset: delivery.offset,
+    timestamp: delivery.timestamp,
+    key,
+    value,
+    headers,
+  };
+}
+
+/** One bounded line of text for a dead letter's history. */
+export function errorText(error: unknown): string {
+  const text = error instanceof Error ? error.message : String(error);
+  return text
+    .slice(0, ERROR_CHARS_MAX)
+    .replace(/\p{Cc}/gu, ' ')
+    .toWellFormed();
+}

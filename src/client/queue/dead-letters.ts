@@ -1,0 +1,185 @@
+/**
+ * Lists, deletes and redrives the dead letters of a queue or consumer group. A built-in queue on the dead-letter topic,
+ * named like the topic, records which of them are resolved.
+ */
+import type { PartitionIndex } from '../../model/ids.ts';
+import { deadLetterTopicOf, type QueueDefinition, retryTopicOf } from '../../model/named-queue.ts';
+import { DEAD_LETTER, headerNumber, headerText } from '../../model/properties.ts';
+import type { Delivery, PartitionQueueRef } from '../../model/queue.ts';
+import { CallboardError, toError } from '../errors.ts';
+import type { TopicPartition } from '../message.ts';
+import type { CallOptions } from '../network/call.ts';
+import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
+import { positive } from '../options.ts';
+import { findOffsets } from '../position.ts';
+import { ReceivedMessage } from '../received-message.ts';
+import type { Topics } from '../topics.ts';
+import { pause } from '../wait.ts';
+import { messageOf } from './content.ts';
+import { ensureTopic } from './ensure-topic.ts';
+
+export interface DeadLetter {
+  /** `partition:offset` in the dead-letter topic. */
+  readonly id: string;
+  /** Where the message was first published. */
+  readonly origin: TopicPartition & { readonly offset: number };
+  /** `rejected`, `delivery-limit`, `expired` or `overflow`. */
+  readonly reason: string;
+  /** The error text of the last attempt; empty if there is none. */
+  readonly error: string;
+  readonly deliveries: number;
+  readonly message: ReceivedMessage;
+}
+
+/** All conditions must hold. Without any, every dead letter is selected. */
+export interface DeadLetterSelection extends CallOptions {
+  readonly ids?: readonly string[] | undefined;
+  /** Text that occurs in the key, the value or the error. */
+  readonly search?: string | undefined;
+  readonly limit?: number | undefined;
+}
+
+export interface RedriveOptions extends DeadLetterSelection {
+  /** Defaults to `<name>.retry`, which only the native consumers of this queue or group read. */
+  readonly to?: string | undefined;
+  readonly messagesPerSecond?: number | undefined;
+}
+
+const PAGE_MESSAGES = 200;
+
+export class DeadLetters {
+  readonly #connection: ReconnectingConnection;
+  readonly #topics: Topics;
+
+  /** Use `client.admin().deadLetters` instead. */
+  constructor(connection: ReconnectingConnection, topics: Topics) {
+    this.#connection = connection;
+    this.#topics = topics;
+  }
+
+  /** Returns the unresolved dead letters of a queue or group, by default at most 100. */
+  async list(name: string, options: DeadLetterSelection = {}): Promise<DeadLetter[]> {
+    const found: DeadLetter[] = [];
+    for await (const { letters } of this.#pages(name, { ...options, limit: options.limit ?? 100 }))
+      found.push(...letters);
+    return found;
+  }
+
+  /** Marks dead letters as resolved and returns their number. The topic keeps them until its retention ends. */
+  async delete(name: string, options: DeadLetterSelection = {}): Promise<number> {
+    let count = 0;
+    for await (const { queue, letters } of this.#pages(name, options))
+      count += (
+        await this.#connection.call({ call: 'removeMessages', queue, positions: positionsOf(letters) }, options)
+      ).count;
+    return count;
+  }
+
+  /** Moves dead letters back to their consumers, each exactly once, and returns their number. */
+  async redrive(name: string, options: RedriveOptions = {}): Promise<number> {
+    const rate =
+      options.messagesPerSecond === undefined ? Infinity : positive('messagesPerSecond', options.messagesPerSecond);
+    let moveTo = options.to === undefined ? undefined : (await this.#topics.refresh(options.to, options)).name;
+    let count = 0;
+    for await (const { queue, letters } of this.#pages(name, options, Math.min(PAGE_MESSAGES, Math.ceil(rate / 10)))) {
+      moveTo ??= await this.#prepareRetryTopic(name, options);
+      count += (
+        await this.#connection.call({ call: 'removeMessages', queue, positions: positionsOf(letters), moveTo }, options)
+      ).count;
+      await pause(this.#connection.options.world.clock, (1_000 * letters.length) / rate, options.signal);
+    }
+    return count;
+  }
+
+  async #prepareRetryTopic(name: string, options: CallOptions): Promise<string> {
+    const topic = await ensureTopic(this.#connection, this.#topics, retryTopicOf(name), options);
+    if ((await this.#definition(name, options)).kind !== 'unused')
+      await this.#connection.call({ call: 'defineQueue', name, topics: [topic.id] }, options);
+    return topic.name;
+  }
+
+  async #definition(name: string, options: CallOptions): Promise<QueueDefinition> {
+    const [definition] = (await this.#connection.call({ call: 'queueDefinitions', name }, options)).definitions;
+    if (definition === undefined)
+      throw new CallboardError('GROUP_DENIED', `the describe right on group ${name} is missing`);
+    return definition;
+  }
+
+  /** The end offsets are fixed first, so that a redrive does not chase messages that fail again. */
+  async #partitions(name: string, options: CallOptions): Promise<{ queue: PartitionQueueRef; end: number }[]> {
+    const { kind, settings } = await this.#definition(name, options);
+    const topic = await this.#topics
+      .refresh(settings.deadLetterTopic || deadLetterTopicOf(name), options)
+      .catch(async (error) => {
+        if (toError(error).code !== 'UNKNOWN_TOPIC') throw error;
+        // A misspelt name must not look like an absence of dead letters.
+        if (kind === 'unused') await this.#connection.call({ call: 'describeGroup', group: name }, options);
+      });
+    if (!topic) return [];
+    const places = topic.partitions.map((_, index) => ({ topic: topic.id, partition: index as PartitionIndex }));
+    const ends = await findOffsets(
+      this.#connection,
+      places.map((place) => ({ place, at: 'end' })),
+      options,
+    );
+    return places.map((place, index) => ({ queue: { name: topic.name, ...place }, end: ends[index] ?? 0 }));
+  }
+
+  async *#pages(name: string, options: DeadLetterSelection, messagesMax = PAGE_MESSAGES) {
+    let left = options.limit === undefined ? Infinity : positive('limit', options.limit);
+    const ids = options.ids?.map(parseId);
+    for (const { queue, end } of await this.#partitions(name, options)) {
+      const wanted = ids
+        ?.filter(({ partition }) => partition === queue.partition)
+        .map(({ offset }) => offset)
+        .sort((a, b) => a - b);
+      const nextFrom = (offset: number): number =>
+        wanted === undefined ? offset : (wanted.find((one) => one >= offset) ?? end);
+      await this.#connection.call({ call: 'declareQueue', queue }, options);
+      for (let from = nextFrom(0); from < end && left > 0; ) {
+        const { messages } = await this.#connection.call({ call: 'peekQueue', queue, from, messagesMax }, options);
+        const letters = messages
+          .filter(
+            ({ offset, headers }) =>
+              offset < end &&
+              (wanted?.includes(offset) ?? true) &&
+              (headerText(headers, DEAD_LETTER.queue) ?? name) === name,
+          )
+          .map((delivery) => letterOf(queue.name, delivery))
+          .filter((letter) => mentions(letter, options.search ?? ''))
+          .slice(0, left);
+        if (letters.length > 0) yield { queue, letters };
+        left -= letters.length;
+        from = nextFrom((messages.at(-1)?.position ?? end) + 1);
+      }
+    }
+  }
+}
+
+const positionsOf = (letters: readonly DeadLetter[]): number[] => letters.map(({ message }) => message.offset);
+
+const mentions = ({ error, message }: DeadLetter, text: string): boolean =>
+  [error, message.key, message.value].some((field) => field?.includes(text));
+
+function parseId(id: string): { partition: number; offset: number } {
+  const match = /^(\d{1,5}):(\d{1,15})$/.exec(id);
+  if (match === null) throw new CallboardError('INVALID_OPTION', `a dead letter's id is partition:offset, not ${id}`);
+  return { partition: Number(match[1]), offset: Number(match[2]) };
+}
+
+function letterOf(topic: string, delivery: Delivery): DeadLetter {
+  const text = (name: string): string => headerText(delivery.headers, name) ?? '';
+  const number = (name: string): number => headerNumber(delivery.headers, name) ?? -1;
+  return {
+    id: `${delivery.partition}:${delivery.offset}`,
+    origin: {
+      topic: text(DEAD_LETTER.topic),
+      partition: number(DEAD_LETTER.partition),
+      offset: number(DEAD_LETTER.offset),
+    },
+    reason: text(DEAD_LETTER.reason),
+    error: text(DEAD_LETTER.error),
+    deliveries: number(DEAD_LETTER.deliveries),
+    message: new ReceivedMessage(messageOf(topic, delivery)),
+  };
+}

@@ -1,0 +1,89 @@
+/**
+ * Retry and dead letters for consumer groups. A failed message is skipped by scheduling a copy to `<group>.retry`, which
+ * the group also consumes. At the delivery limit the copy goes to `<group>.dlq` instead.
+ */
+import { deadLetterTopicOf, NATIVE_BACKOFF, retryTopicOf } from '../../model/named-queue.ts';
+import { DEAD_LETTER, headerNumber, headerText } from '../../model/properties.ts';
+import type { Backoff, DeadLetterReason, QueueSettings } from '../../model/queue.ts';
+import { mergeQueueSettings, retryDelayMs } from '../../model/queue-settings.ts';
+import { CallboardError } from '../errors.ts';
+import type { Message } from '../message.ts';
+import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
+import { Topics } from '../topics.ts';
+import { errorText } from './content.ts';
+import { ensureTopic } from './ensure-topic.ts';
+import type { RetryOptions } from './queue-message.ts';
+import { ScheduleSender } from './schedule-sender.ts';
+
+export interface RetryPolicy {
+  /** Attempts before a message becomes a dead letter; default 5, or -1 for no limit. */
+  readonly deliveriesMax?: number;
+  /** Default: exponential from 1 s to 10 min. */
+  readonly backoff?: Backoff;
+}
+
+const HISTORY: ReadonlySet<string> = new Set(Object.values(DEAD_LETTER));
+
+export function checkRetryPolicy(policy: RetryPolicy | true): QueueSettings {
+  const settings = mergeQueueSettings(undefined, { backoff: NATIVE_BACKOFF, ...(policy !== true && policy) }, false);
+  if (settings.ok) return settings.value;
+  throw new CallboardError('INVALID_OPTION', `retry: ${settings.fault.message}`);
+}
+
+export class GroupRetry {
+  readonly #connection: ReconnectingConnection;
+  readonly #topics: Topics;
+  readonly #sender: ScheduleSender;
+  readonly #group: string;
+  readonly #policy: Required<RetryPolicy>;
+
+  constructor(connection: ReconnectingConnection, group: string, policy: Required<RetryPolicy>) {
+    this.#connection = connection;
+    this.#topics = new Topics(connection);
+    this.#sender = new ScheduleSender(connection, this.#topics);
+    this.#group = group;
+    this.#policy = policy;
+  }
+
+  retry(message: Message, { delayMs, error }: RetryOptions): Promise<void> {
+    const { deliveriesMax, backoff } = this.#policy;
+    const deliveries = this.#deliveries(message);
+    if (deliveriesMax >= 0 && deliveries >= deliveriesMax) return this.#copy(message, error, 'delivery-limit', 0);
+    return this.#copy(
+      message,
+      error,
+      null,
+      delayMs ?? retryDelayMs(backoff, deliveries, this.#connection.options.world.random.next()),
+    );
+  }
+
+  reject(message: Message, error: unknown): Promise<void> {
+    return this.#copy(message, error, 'rejected', 0);
+  }
+
+  /** A redriven dead letter, which has a reason, starts counting again. */
+  #deliveries({ topic, headers }: Message): number {
+    const isRetry = topic === retryTopicOf(this.#group) && headerText(headers, DEAD_LETTER.reason) === undefined;
+    return isRetry ? (headerNumber(headers, DEAD_LETTER.deliveries) ?? 0) + 1 : 1;
+  }
+
+  async #copy(message: Message, error: unknown, reason: DeadLetterReason | null, delayMs: number): Promise<void> {
+    const topic = reason === null ? retryTopicOf(this.#group) : deadLetterTopicOf(this.#group);
+    const origin = (['topic', 'partition', 'offset'] as const).map(
+      (field) =>
+        [DEAD_LETTER[field], headerText(message.headers, DEAD_LETTER[field]) ?? String(message[field])] as const,
+    );
+    const history = {
+      [DEAD_LETTER.queue]: this.#group,
+      [DEAD_LETTER.deliveries]: String(this.#deliveries(message)),
+      ...(error !== undefined && { [DEAD_LETTER.error]: errorText(error) }),
+      ...(reason !== null && { [DEAD_LETTER.reason]: reason }),
+    };
+    const kept = message.headers.filter(({ key }) => !HISTORY.has(key)).map(({ key, value }) => [key, value] as const);
+    await ensureTopic(this.#connection, this.#topics, topic);
+    await this.#sender.send(
+      { topic, key: message.key, value: message.value, headers: [...kept, ...origin, ...Object.entries(history)] },
+      { delayMs },
+    );
+  }
+}

@@ -1,0 +1,188 @@
+/** Creates, inspects and changes queues. Counts and operations cover all partitions of a queue. */
+import type { TopicId } from '../../model/ids.ts';
+import type { QueueDefinition } from '../../model/named-queue.ts';
+import {
+  QUEUE_DEFAULTS,
+  type QueueRef,
+  type QueueReport,
+  type QueueSettings,
+  type QueueTotals,
+} from '../../model/queue.ts';
+import { CallboardError } from '../errors.ts';
+import type { TopicPartition } from '../message.ts';
+import type { CallOptions } from '../network/call.ts';
+import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
+import { type Position, type TimedPosition, wireOffset, wirePosition } from '../position.ts';
+import type { Topics } from '../topics.ts';
+
+export interface DeclareQueueOptions {
+  /** Missing topics are created if the node allows it. */
+  readonly topics: readonly string[] | string;
+  /** Where the queue starts in a topic that is new to it; default `begin`. */
+  readonly from?: TimedPosition;
+  /** Changes the queue for all its workers. A queue with priorities or a length limit receives only later messages. */
+  readonly settings?: Partial<QueueSettings>;
+}
+
+/** Unfinished messages by state. `delayed` ones wait for a retry, and `parked` ones for an operator. */
+export type QueueCounts = Pick<QueueReport, 'ready' | 'leased' | 'delayed' | 'parked'>;
+
+export interface QueueDescription extends QueueCounts {
+  readonly name: string;
+  readonly topics: readonly string[];
+  readonly settings: QueueSettings;
+  readonly totals: Readonly<QueueTotals>;
+  /** `start` is the lowest unfinished offset. Empty for a queue with priorities or a length limit. */
+  readonly partitions: readonly (TopicPartition & QueueCounts & { readonly start: number })[];
+}
+
+const COUNTS = ['ready', 'leased', 'delayed', 'parked'] as const;
+const TOTALS = ['delivered', 'acked', 'retried', 'expired', 'deadLettered', 'dropped'] as const;
+
+export function topicNames(topics: DeclareQueueOptions['topics']): readonly string[] {
+  const names = typeof topics === 'string' ? [topics] : topics;
+  if (Array.isArray(names) && names.length > 0) return names;
+  throw new CallboardError('INVALID_OPTION', 'topics must name at least one topic');
+}
+
+/** Methods that name a queue reject with UNKNOWN_QUEUE if it does not exist, except for `declare`. */
+export class QueueAdmin {
+  readonly #connection: ReconnectingConnection;
+  readonly #topics: Topics;
+
+  /** Use `client.admin().queues` instead. */
+  constructor(connection: ReconnectingConnection, topics: Topics) {
+    this.#connection = connection;
+    this.#topics = topics;
+  }
+
+  /** Creates the queue, or adds topics and settings to it. */
+  async declare(name: string, options: DeclareQueueOptions & CallOptions): Promise<QueueDefinition> {
+    const { settings = {}, timeoutMs, signal } = options;
+    const from = wirePosition(options.from ?? 'begin', 'from');
+    const found = await Promise.all(
+      topicNames(options.topics).map((topic) => this.#topics.refresh(topic, { create: true, timeoutMs, signal })),
+    );
+    const topics = found.map(({ id }) => id);
+    return (
+      await this.#connection.call({ call: 'defineQueue', name, create: 'native', topics, settings, from }, options)
+    ).definition;
+  }
+
+  /** @example await queues.alter('work', { paused: true }); */
+  async alter(name: string, settings: Partial<QueueSettings>, options: CallOptions = {}): Promise<QueueSettings> {
+    const { definition } = await this.#connection.call({ call: 'defineQueue', name, settings }, options);
+    return { ...QUEUE_DEFAULTS, ...definition.settings };
+  }
+
+  /** Lists the native queues and Kafka share groups. */
+  async list(options: CallOptions = {}): Promise<QueueDescription[]> {
+    const { definitions } = await this.#connection.call({ call: 'queueDefinitions' }, options);
+    if (definitions.length === 0) return [];
+    const { queues } = await this.#connection.call({ call: 'listQueues' }, options);
+    const nameOf = await this.#topicNames(options);
+    return definitions
+      .map((definition) =>
+        describe(
+          definition,
+          queues.filter(({ queue }) => queue.name === definition.name),
+          nameOf,
+        ),
+      )
+      .sort((one, other) => (one.name < other.name ? -1 : 1));
+  }
+
+  async describe(name: string, options: CallOptions = {}): Promise<QueueDescription> {
+    const { definition, parts } = await this.#find(name, options);
+    return describe(definition, parts, await this.#topicNames(options));
+  }
+
+  /** Drops the messages that are not leased, and returns their number. The topics keep them. */
+  purge(name: string, options: CallOptions = {}): Promise<number> {
+    return this.#countEach(name, options, (queue) => this.#connection.call({ call: 'purgeQueue', queue }, options));
+  }
+
+  /** Retries or dead-letters the parked poison messages, and returns their number. */
+  unpark(name: string, action: 'retry' | 'dead-letter', options: CallOptions = {}): Promise<number> {
+    return this.#countEach(name, options, (queue) =>
+      this.#connection.call({ call: 'unparkQueue', queue, action }, options),
+    );
+  }
+
+  /** Restarts the queue at a position of one topic. Acks and leases in that topic are forgotten. */
+  async reset(name: string, topic: string, position: Position, options: CallOptions = {}): Promise<void> {
+    const to =
+      typeof position === 'object' && 'offset' in position ? wireOffset(position.offset) : wirePosition(position);
+    const { id } = await this.#topics.refresh(topic, options);
+    const parts = (await this.#find(name, options)).parts.filter(({ queue }) => 'topic' in queue && queue.topic === id);
+    if (parts.length === 0)
+      throw new CallboardError('INVALID_OPTION', `queue ${name} has no offsets in topic ${topic}`);
+    await Promise.all(parts.map(({ queue }) => this.#connection.call({ call: 'resetQueue', queue, to }, options)));
+  }
+
+  /** Deletes the queue's settings and progress. Its topics and dead letters remain. */
+  async delete(name: string, options: CallOptions = {}): Promise<void> {
+    await this.#connection.call({ call: 'dropQueue', name }, options);
+  }
+
+  async #countEach(
+    name: string,
+    options: CallOptions,
+    call: (queue: QueueRef) => Promise<{ count: number }>,
+  ): Promise<number> {
+    const { parts } = await this.#find(name, options);
+    return sums(['count'], await Promise.all(parts.map(({ queue }) => call(queue)))).count;
+  }
+
+  async #find(
+    name: string,
+    options: CallOptions,
+  ): Promise<{ definition: QueueDefinition; parts: readonly QueueReport[] }> {
+    const [definition] = (await this.#connection.call({ call: 'queueDefinitions', name }, options)).definitions;
+    if (definition === undefined || definition.kind === 'unused')
+      throw new CallboardError('UNKNOWN_QUEUE', `queue ${name} does not exist`);
+    return { definition, parts: (await this.#connection.call({ call: 'listQueues', name }, options)).queues };
+  }
+
+  async #topicNames(options: CallOptions): Promise<(topic: TopicId) => string> {
+    const { topics } = await this.#connection.call({ call: 'topics' }, options);
+    const names = new Map(topics.map(({ id, name }) => [id, name]));
+    return (topic) => names.get(topic) ?? `#${topic}`;
+  }
+}
+
+function describe(
+  { name, settings }: QueueDefinition,
+  parts: readonly QueueReport[],
+  nameOf: (topic: TopicId) => string,
+): QueueDescription {
+  const topics = new Set(parts.flatMap(({ queue, bindings }) => ('topic' in queue ? [queue.topic] : bindings)));
+  const partitions = parts
+    .flatMap(({ queue, start, ...counts }) =>
+      'topic' in queue
+        ? [{ topic: nameOf(queue.topic), partition: queue.partition, start, ...sums(COUNTS, [counts]) }]
+        : [],
+    )
+    .sort((one, other) => one.topic.localeCompare(other.topic) || one.partition - other.partition);
+  return {
+    name,
+    topics: [...topics].map(nameOf).sort(),
+    ...sums(COUNTS, parts),
+    totals: sums(
+      TOTALS,
+      parts.map(({ totals }) => totals),
+    ),
+    settings: { ...QUEUE_DEFAULTS, ...settings },
+    partitions,
+  };
+}
+
+function sums<Key extends string>(
+  keys: readonly Key[],
+  rows: readonly Record<NoInfer<Key>, number>[],
+): Record<Key, number> {
+  return Object.fromEntries(keys.map((key) => [key, rows.reduce((sum, row) => sum + row[key], 0)])) as Record<
+    Key,
+    number
+  >;
+}

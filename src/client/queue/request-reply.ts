@@ -1,0 +1,131 @@
+/** Request/reply over topics, with the `reply-to` and `correlation-id` headers that MQTT, AMQP and RocketMQ also use. */
+import { headerBytes, PROPERTY } from '../../model/properties.ts';
+import { Reader } from '../consumer/reader.ts';
+import { CallboardError, toError } from '../errors.ts';
+import type { OutgoingMessage, Payload } from '../message.ts';
+import type { CallOptions } from '../network/call.ts';
+import { ReconnectingConnection } from '../network/reconnecting-connection.ts';
+import { positive } from '../options.ts';
+import { Producer } from '../producer/producer.ts';
+import type { ReceivedMessage } from '../received-message.ts';
+import type { Topics } from '../topics.ts';
+import { abortable, ignore } from '../wait.ts';
+import { contentOf, errorText } from './content.ts';
+import { ensureTopic } from './ensure-topic.ts';
+import type { QueueMessage } from './queue-message.ts';
+
+export interface RequestOptions extends CallOptions {
+  /** The topic for replies; default `<topic>.reply`. Requesters that share it each read all its replies. */
+  readonly replyTo?: string;
+}
+
+/** Returns the reply's value. An exception is sent to the requester. */
+export type Responder = (request: ReceivedMessage) => Payload | Promise<Payload>;
+
+interface Pending {
+  readonly replyTo: string;
+  resolve(reply: ReceivedMessage): void;
+  reject(error: unknown): void;
+}
+
+const ERROR_HEADER = 'reply-error';
+const REPLY_TOPIC_SETTINGS = { retentionMs: 3_600_000, segmentMs: 3_600_000 };
+
+export class RequestReply {
+  readonly #connection: ReconnectingConnection;
+  readonly #topics: Topics;
+  readonly #producer: Producer;
+  readonly #inboxes = new Map<string, { readonly reader: Reader; readonly opened: Promise<void> }>();
+  readonly #pending = new Map<string, Pending>();
+
+  constructor(connection: ReconnectingConnection, topics: Topics) {
+    this.#connection = connection;
+    this.#topics = topics;
+    this.#producer = new Producer(connection, topics, { lingerMs: 0 }, ignore);
+  }
+
+  async request(
+    message: OutgoingMessage,
+    { timeoutMs = 30_000, signal, replyTo = `${message.topic}.reply` }: RequestOptions,
+  ): Promise<ReceivedMessage> {
+    const { clock, random } = this.#connection.options.world;
+    const id = random.uuid();
+    const expiresAt = clock.now() + Math.ceil(positive('timeoutMs', timeoutMs));
+    const own = { [PROPERTY.correlationId]: id, [PROPERTY.replyTo]: replyTo, [PROPERTY.expiresAt]: String(expiresAt) };
+    const headers = [
+      ...contentOf(message).headers.map(({ key, value }) => [key, value] as const),
+      ...Object.entries(own),
+    ];
+    let cancelTimeout = ignore;
+    const reply = new Promise<ReceivedMessage>((resolve, reject) => {
+      this.#pending.set(id, { replyTo, resolve, reject });
+      cancelTimeout = clock.after(timeoutMs, () =>
+        reject(new CallboardError('TIMED_OUT', `no reply to a request on ${message.topic} within ${timeoutMs} ms`)),
+      );
+      this.#listen(replyTo)
+        .then(() => (this.#pending.has(id) ? this.#producer.send({ ...message, headers }) : undefined))
+        .catch(reject);
+    });
+    return abortable(reply, signal).finally(() => {
+      cancelTimeout();
+      this.#pending.delete(id);
+    });
+  }
+
+  async respond(request: QueueMessage, responder: Responder): Promise<void> {
+    const topic = request.header(PROPERTY.replyTo);
+    if (!topic) return request.reject(`the request has no ${PROPERTY.replyTo} header`);
+    const headers: Record<string, Payload> = {
+      [PROPERTY.correlationId]: headerBytes(request.headers, PROPERTY.correlationId),
+    };
+    let value: Payload;
+    try {
+      value = await responder(request);
+    } catch (error) {
+      headers[ERROR_HEADER] = errorText(error);
+    }
+    await this.#producer.send({ topic, value, headers });
+  }
+
+  async close(options: { readonly signal?: AbortSignal }): Promise<void> {
+    for (const { reject } of this.#pending.values()) reject(new CallboardError('CLOSED', 'the client was closed'));
+    await Promise.all([
+      this.#producer.close(options),
+      ...[...this.#inboxes.values()].map(({ reader }) => reader.close()),
+    ]);
+  }
+
+  /** Resolves once the reader is positioned, so that it cannot miss a reply. */
+  #listen(topic: string): Promise<void> {
+    const known = this.#inboxes.get(topic);
+    if (known !== undefined) return known.opened;
+    const reader = new Reader(
+      () => new ReconnectingConnection(this.#connection.options),
+      this.#topics,
+      { topic, from: 'end' },
+      ignore,
+    );
+    const opened = ensureTopic(this.#connection, this.#topics, topic, { settings: REPLY_TOPIC_SETTINGS }).then(() =>
+      reader.open(),
+    );
+    this.#inboxes.set(topic, { reader, opened });
+    opened
+      .then(() => this.#dispatch(reader))
+      .catch((error) => {
+        this.#inboxes.delete(topic);
+        this.#topics.forget(topic);
+        for (const { replyTo, reject } of this.#pending.values()) if (replyTo === topic) reject(toError(error));
+        return reader.close();
+      });
+    return opened;
+  }
+
+  async #dispatch(reader: Reader): Promise<void> {
+    for await (const reply of reader) {
+      const pending = this.#pending.get(reply.header(PROPERTY.correlationId) ?? '');
+      const error = reply.header(ERROR_HEADER);
+      if (error === undefined) pending?.resolve(reply);
+      else pending?.reject(new CallboardError('RESPONDER_FAILED', error ?? ''));
+    }
+  }
+}

@@ -1,0 +1,129 @@
+/** Lists, cancels and reschedules delayed messages. */
+import { BATCH_HEADER_BYTES } from '../../model/batch.ts';
+import { Records } from '../../model/record.ts';
+import {
+  type DueKey,
+  formatHandle,
+  parseHandle,
+  SCHEDULED_PER_REQUEST_MAX,
+  type ScheduleHandle,
+} from '../../model/schedule.ts';
+import type { ScheduledCount } from '../../protocols/scheduling.ts';
+import { CallboardError } from '../errors.ts';
+import type { Message, TopicPartition } from '../message.ts';
+import type { CallOptions } from '../network/call.ts';
+import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
+import { positive } from '../options.ts';
+import { buffersOf } from './content.ts';
+import { type DueTime, type Scheduled, wireTime } from './schedule-sender.ts';
+
+export type ScheduledMessage = Scheduled & Pick<Message, 'key' | 'value' | 'headers'>;
+
+export interface ScheduledPartition extends TopicPartition {
+  readonly messages: number;
+  /** The earliest due time, in ms since the Unix epoch. */
+  readonly deliverAt: number;
+}
+
+export interface ListScheduledOptions extends CallOptions {
+  /** By default all topics. */
+  readonly topic?: string | undefined;
+  /** Default 100. */
+  readonly limit?: number | undefined;
+}
+
+type NamedCount = ScheduledCount & { readonly name: string };
+
+const byDueTime = (one: { deliverAt: number }, other: { deliverAt: number }): number => one.deliverAt - other.deliverAt;
+
+export class ScheduledAdmin {
+  readonly #connection: ReconnectingConnection;
+
+  /** Use `client.admin().scheduled` instead. */
+  constructor(connection: ReconnectingConnection) {
+    this.#connection = connection;
+  }
+
+  /** Returns the number of waiting messages for each partition that has any. */
+  async count(options: Omit<ListScheduledOptions, 'limit'> = {}): Promise<ScheduledPartition[]> {
+    return (await this.#counts(options)).map(({ name, ...count }) => ({ ...count, topic: name }));
+  }
+
+  /** Returns the messages that are due next, in that order. */
+  async list(options: ListScheduledOptions = {}): Promise<ScheduledMessage[]> {
+    const limit = Math.ceil(positive('limit', options.limit ?? 100));
+    let found: ScheduledMessage[] = [];
+    for (const part of await this.#counts(options)) {
+      if (part.deliverAt >= (found[limit - 1]?.deliverAt ?? Infinity)) break;
+      found = [...found, ...(await this.#listPartition(part, limit, options))].sort(byDueTime).slice(0, limit);
+    }
+    return found;
+  }
+
+  /** @throws CallboardError UNKNOWN_SCHEDULED if the message was already delivered, cancelled or rescheduled. */
+  async cancel(handle: string, options: CallOptions = {}): Promise<void> {
+    await this.#connection.call({ call: 'cancelScheduled', ...checkHandle(handle) }, options);
+  }
+
+  /** Returns the new handle, which replaces the old one. Fails like {@link cancel}. */
+  async reschedule(
+    handle: string,
+    due: DueTime,
+    options: CallOptions = {},
+  ): Promise<Pick<Scheduled, 'handle' | 'deliverAt'>> {
+    const { time, relative } = wireTime(due);
+    const reply = await this.#connection.call(
+      { call: 'reschedule', ...checkHandle(handle), to: time, relative },
+      options,
+    );
+    return { handle: formatHandle(reply.handle), deliverAt: reply.handle.deliverAt };
+  }
+
+  async #counts({ topic, ...options }: ListScheduledOptions): Promise<NamedCount[]> {
+    const { parts } = await this.#connection.call({ call: 'countScheduled' }, options);
+    const { topics } = await this.#connection.call({ call: 'topics' }, options);
+    const names = new Map(topics.filter(({ name }) => name === (topic ?? name)).map(({ id, name }) => [id, name]));
+    if (topic !== undefined && names.size === 0)
+      throw new CallboardError('UNKNOWN_TOPIC', `topic ${topic} does not exist`);
+    return parts
+      .filter((part) => names.has(part.topic))
+      .map((part) => ({ ...part, name: names.get(part.topic) as string }))
+      .sort(byDueTime);
+  }
+
+  async #listPartition(
+    { topic, partition, name }: NamedCount,
+    limit: number,
+    options: CallOptions,
+  ): Promise<ScheduledMessage[]> {
+    const found: ScheduledMessage[] = [];
+    for (let after: DueKey | undefined; found.length < limit; ) {
+      const countMax = Math.min(limit - found.length, SCHEDULED_PER_REQUEST_MAX);
+      const { handles, batch } = await this.#connection.call(
+        { call: 'listScheduled', topic, partition, countMax, ...(after && { after }) },
+        options,
+      );
+      if (handles.length === 0) break;
+      const records = new Records(batch, batch.subarray(BATCH_HEADER_BYTES));
+      for (const handle of handles) {
+        records.next();
+        found.push({
+          handle: formatHandle(handle),
+          deliverAt: handle.deliverAt,
+          topic: name,
+          partition,
+          ...buffersOf(records),
+        });
+        after = { deliverAt: handle.deliverAt, id: handle.id };
+      }
+    }
+    return found;
+  }
+}
+
+function checkHandle(text: string): ScheduleHandle {
+  const handle = parseHandle(text);
+  if (handle === null)
+    throw new CallboardError('INVALID_OPTION', `"${text}" is not a handle; expected a value like 1-0-1798018229717-5`);
+  return handle;
+}

@@ -1,0 +1,83 @@
+/** Sends the settlements of one event-loop turn together, merging adjacent messages into ranges. */
+import type { Delivery, QueueRef, Settlement } from '../../model/queue.ts';
+import { CallboardError, toError } from '../errors.ts';
+import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
+import { ignore } from '../wait.ts';
+
+export type Decision = Pick<Settlement, 'action' | 'delayMs' | 'reason'>;
+
+interface Range {
+  readonly first: number;
+  last: number;
+  readonly leaseId: number;
+  readonly decision: Decision;
+  readonly settled: Promise<void>;
+}
+
+interface Batch {
+  readonly ranges: Range[];
+  /** Resolves with each range's error. */
+  readonly errors: Promise<(CallboardError | null)[]>;
+}
+
+/** Keeps a request with the longest error texts below the size limit for fields. */
+const RANGES_MAX = 256;
+
+export class Settler {
+  readonly #connection: ReconnectingConnection;
+  readonly #onError: (error: CallboardError) => void;
+  readonly #open = new Map<QueueRef, Batch>();
+  readonly #unfinished = new Set<Promise<unknown>>();
+
+  constructor(connection: ReconnectingConnection, onError: (error: CallboardError) => void) {
+    this.#connection = connection;
+    this.#onError = onError;
+  }
+
+  /**
+   * Resolves once the decision is committed. The promise may be ignored, since failures also go to `onError`. A range
+   * succeeds or fails as a whole, and only messages with the same `decision` object are merged.
+   */
+  settle(
+    queue: QueueRef,
+    { position, leaseId }: Pick<Delivery, 'position' | 'leaseId'>,
+    decision: Decision,
+  ): Promise<void> {
+    const open = this.#open.get(queue);
+    const previous = open?.ranges.at(-1);
+    if (previous?.decision === decision && previous.leaseId === leaseId && previous.last + 1 === position) {
+      previous.last = position;
+      return previous.settled;
+    }
+    const { ranges, errors } = open !== undefined && open.ranges.length < RANGES_MAX ? open : this.#openBatch(queue);
+    const index = ranges.length;
+    const settled = errors.then((all) => (all[index] ? Promise.reject(all[index]) : undefined));
+    settled.catch(this.#onError).catch(ignore);
+    ranges.push({ first: position, last: position, leaseId, decision, settled });
+    return settled;
+  }
+
+  async flush(): Promise<void> {
+    await Promise.all(this.#unfinished);
+  }
+
+  #openBatch(queue: QueueRef): Batch {
+    const ranges: Range[] = [];
+    const errors: Batch['errors'] = this.#send(queue, ranges).finally(() => this.#unfinished.delete(errors));
+    this.#unfinished.add(errors);
+    this.#open.set(queue, { ranges, errors });
+    return { ranges, errors };
+  }
+
+  async #send(queue: QueueRef, ranges: readonly Range[]): Promise<(CallboardError | null)[]> {
+    await new Promise<void>((resolve) => this.#connection.options.world.clock.soon(resolve));
+    this.#open.delete(queue);
+    const settlements = ranges.map(({ first, last, leaseId, decision }) => ({ first, last, leaseId, ...decision }));
+    try {
+      const { outcomes } = await this.#connection.call({ call: 'settle', queue, settlements });
+      return outcomes.map((outcome) => ('fault' in outcome ? CallboardError.from(outcome.fault) : null));
+    } catch (error) {
+      return ranges.map(() => toError(error));
+    }
+  }
+}

@@ -1,0 +1,104 @@
+/** The requests of a queue consumer: declares the queue, tracks its partitions, and leases and releases messages. */
+import type { PartitionIndex, TopicId } from '../../model/ids.ts';
+import { MIB } from '../../model/limits.ts';
+import { type QueueDefinition, retryTopicOf } from '../../model/named-queue.ts';
+import { QUEUE_DEFAULTS } from '../../model/queue.ts';
+import type { TopicIdPartition } from '../../protocols/topic-id-partition.ts';
+import { CallboardError } from '../errors.ts';
+import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
+import { Topics } from '../topics.ts';
+import { type DeclareQueueOptions, QueueAdmin, topicNames } from './queue-admin.ts';
+import { QueueMessage } from './queue-message.ts';
+import { Settler } from './settler.ts';
+
+/** Interval between checks for new partitions and for the retry topic. */
+const REFRESH_MS = 2_000;
+
+export class QueueSource {
+  readonly settler: Settler;
+  leaseMs = QUEUE_DEFAULTS.leaseMs;
+  readonly #connection: ReconnectingConnection;
+  readonly #topics: Topics;
+  readonly #name: string;
+  readonly #owner: string;
+  readonly #options: DeclareQueueOptions;
+  readonly #onError: (error: CallboardError) => void;
+  #definition: QueueDefinition | null = null;
+  #places: TopicIdPartition[] = [];
+  #refreshAt = -Infinity;
+  #rotation = 0;
+
+  constructor(
+    connection: ReconnectingConnection,
+    name: string,
+    options: DeclareQueueOptions,
+    onError: (error: CallboardError) => void,
+  ) {
+    this.settler = new Settler(connection, onError);
+    this.#connection = connection;
+    this.#topics = new Topics(connection);
+    this.#name = name;
+    this.#owner = connection.options.world.random.uuid();
+    this.#options = options;
+    this.#onError = onError;
+  }
+
+  async prepare(): Promise<void> {
+    this.#definition ??= await new QueueAdmin(this.#connection, this.#topics).declare(this.#name, this.#options);
+    const now = this.#connection.options.world.clock.monotonicMs();
+    if (now < this.#refreshAt) return;
+    const names = topicNames(this.#options.topics);
+    const topics = await this.#topics.existing([...new Set([...names, retryTopicOf(this.#name)])]);
+    if (topics.length === 0) await this.#topics.refresh(names[0] as string);
+    this.#places = topics.flatMap(({ id, partitions }) =>
+      partitions.map((_, index) => ({ topic: id, partition: index as PartitionIndex })),
+    );
+    this.#refreshAt = now + REFRESH_MS;
+  }
+
+  /** Call {@link prepare} first. */
+  async receive(messagesMax: number, waitMs: number): Promise<QueueMessage[]> {
+    const first = this.#rotation++ % this.#places.length;
+    const places = [...this.#places.slice(first), ...this.#places.slice(0, first)];
+    const { leaseMs, parts } = await this.#connection.call({
+      call: 'receive',
+      name: this.#name,
+      owner: this.#owner,
+      places,
+      messagesMax,
+      bytesMax: MIB,
+      waitMs,
+    });
+    this.leaseMs = leaseMs;
+    const received: QueueMessage[] = [];
+    for (const { queue, messages } of parts)
+      for (const message of messages) {
+        const topic = this.#topics.byId(message.topic)?.name ?? (await this.#nameOf(message.topic));
+        received.push(new QueueMessage(topic, message, queue, this.settler));
+      }
+    for (const { fault } of parts) {
+      if (fault === undefined) continue;
+      if (fault.code === 'UNKNOWN_TOPIC') this.#refreshAt = -Infinity;
+      else if (!fault.retryable && received.length === 0) throw CallboardError.from(fault);
+      this.#onError(CallboardError.from(fault));
+    }
+    return received;
+  }
+
+  /** Ends a waiting `receive` and returns all unsettled messages. Best effort, since leases also expire. */
+  async release(): Promise<void> {
+    const name = this.#name;
+    const queues =
+      this.#definition?.kind === 'indexed' ? [{ name }] : this.#places.map((place) => ({ name, ...place }));
+    await Promise.allSettled(
+      queues.map((queue) => this.#connection.call({ call: 'releaseLeases', queue, owner: this.#owner })),
+    );
+  }
+
+  /** An indexed queue also delivers from topics that other consumers added. */
+  async #nameOf(topic: TopicId): Promise<string> {
+    const name = (await this.#connection.call({ call: 'topics' })).topics.find(({ id }) => id === topic)?.name;
+    if (name !== undefined) await this.#topics.existing([name]);
+    return name ?? `#${topic}`;
+  }
+}

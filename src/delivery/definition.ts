@@ -1,0 +1,34 @@
+/** Decides changes to the definition of a named queue. */
+import { failed, ok, type Result } from '../model/faults.ts';
+import { deadLetterTopicOf, NATIVE_BACKOFF, needsIndex, type QueueDefinition } from '../model/named-queue.ts';
+import { QUEUE_DEFAULTS } from '../model/queue.ts';
+import { mergeQueueSettings } from '../model/queue-settings.ts';
+
+export interface DefinitionChange extends Partial<Pick<QueueDefinition, 'settings' | 'share'>> {
+  readonly create?: 'native' | 'share';
+  readonly unset?: readonly string[];
+}
+
+export function redefine(current: QueueDefinition, change: DefinitionChange): Result<QueueDefinition> {
+  const { name } = current;
+  const isNew = current.kind === 'unused' && change.create !== undefined;
+  const initial: DefinitionChange =
+    isNew && change.create === 'native'
+      ? {
+          settings: { deadLetterTopic: deadLetterTopicOf(name), backoff: NATIVE_BACKOFF },
+          share: { offsetReset: 'begin' },
+        }
+      : {};
+  const settings = without({ ...initial.settings, ...current.settings, ...change.settings }, change.unset);
+  const share = without({ ...initial.share, ...current.share, ...change.share }, change.unset);
+  const kind = isNew ? (needsIndex(settings) ? 'indexed' : 'partition') : current.kind;
+  if (kind === 'partition' && needsIndex(settings))
+    return failed('INVALID_SETTING', `priorities and length limits must be set when queue ${name} is created`);
+  const before = current.kind === 'unused' ? undefined : { ...QUEUE_DEFAULTS, ...current.settings };
+  const checked = mergeQueueSettings(before, settings, kind !== 'partition');
+  return checked.ok ? ok({ name, kind, settings, share }) : checked;
+}
+
+function without<T extends object>(values: T, names: readonly string[] = []): Partial<T> {
+  return Object.fromEntries(Object.entries(values).filter(([name]) => !names.includes(name))) as Partial<T>;
+}

@@ -1,0 +1,46 @@
+/**
+ * Named queues, which native consumers and Kafka share groups use. A named queue consists of one partition queue for
+ * each partition that it consumes, or of one indexed queue. Its definition is a metadata document.
+ */
+import type { Documents } from './metadata/documents.ts';
+import type { Backoff, QueueSettings } from './queue.ts';
+
+export const QUEUE_DOCUMENTS = 'named-queues';
+/** Clients create queues just by naming them, and every shard holds all definitions. */
+export const NAMED_QUEUES_MAX = 5_000;
+/** Messages per receive, and settlements or positions per request. */
+export const QUEUE_BATCH_MAX = 5_000;
+/** The default for native queues and groups. Share groups retry at once, as in Kafka. */
+export const NATIVE_BACKOFF: Backoff = { type: 'exponential', initialMs: 1_000, maxMs: 600_000 };
+
+/** Settings that apply only to Kafka share consumers. */
+export interface ShareSettings {
+  /** Where a partition starts when it is first fetched. A number is an age in ms. */
+  readonly offsetReset: 'begin' | 'end' | number;
+  readonly sessionMs: number;
+  readonly heartbeatMs: number;
+}
+
+export const SHARE_DEFAULTS: ShareSettings = { offsetReset: 'end', sessionMs: 45_000, heartbeatMs: 5_000 };
+
+export interface QueueDefinition {
+  readonly name: string;
+  /** `unused`: Kafka group configs were set, but the queue was not created yet. */
+  readonly kind: 'partition' | 'indexed' | 'unused';
+  /** Overrides of the defaults. */
+  readonly settings: Partial<QueueSettings>;
+  readonly share: Partial<ShareSettings>;
+}
+
+export function definitionOf(documents: Documents, name: string): QueueDefinition {
+  const document = documents.get(QUEUE_DOCUMENTS, name);
+  return document === undefined ? { name, kind: 'unused', settings: {}, share: {} } : JSON.parse(document.json);
+}
+
+/** Priorities and length limits need an entry for each waiting message. */
+export const needsIndex = ({ priorityMax = 0, lengthMax = -1, lengthBytesMax = -1 }: Partial<QueueSettings>): boolean =>
+  priorityMax > 0 || lengthMax >= 0 || lengthBytesMax >= 0;
+
+/** @param name a queue or a consumer group. */
+export const retryTopicOf = (name: string): string => `${name}.retry`;
+export const deadLetterTopicOf = (name: string): string => `${name}.dlq`;

@@ -1,0 +1,35 @@
+/** ShareGroupDescribe: share groups with their members (KIP-932). */
+import { call } from '../codec/call.ts';
+import { array, arrayOf, boolean, int16, int32, message, nullable, or, string, struct, uuid } from '../codec/schema.ts';
+
+export const shareGroupDescribe = call({
+  key: 77,
+  name: 'ShareGroupDescribe',
+  versions: [1, 1],
+  flexible: 1,
+  request: { groupIds: arrayOf(string), includeAuthorizedOperations: boolean },
+  response: {
+    throttleTimeMs: or(int32, 0),
+    groups: array({
+      errorCode: int16,
+      errorMessage: or(nullable(message), null),
+      groupId: string,
+      groupState: string,
+      groupEpoch: int32,
+      assignmentEpoch: int32,
+      assignorName: string,
+      members: array({
+        memberId: string,
+        rackId: nullable(string),
+        memberEpoch: int32,
+        clientId: string,
+        clientHost: string,
+        subscribedTopicNames: arrayOf(string),
+        assignment: struct({
+          topicPartitions: array({ topicId: uuid, topicName: string, partitions: arrayOf(int32) }),
+        }),
+      }),
+      authorizedOperations: int32,
+    }),
+  },
+});

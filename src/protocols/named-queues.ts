@@ -1,0 +1,90 @@
+/** Internal request API for named queues, share group membership and group limits. */
+import type { Fault } from '../model/faults.ts';
+import type { InspectedPartitions } from '../model/group.ts';
+import type { GroupLimits } from '../model/group-limits.ts';
+import type { TopicId } from '../model/ids.ts';
+import type { QueueDefinition, ShareSettings } from '../model/named-queue.ts';
+import type { QueueRef, QueueSettings } from '../model/queue.ts';
+import type { ShareGroupReport, ShareHeartbeat } from '../model/share-group.ts';
+import type { AcquireReply } from './queues.ts';
+import type { OffsetAt, TopicIdPartition } from './topic-id-partition.ts';
+
+/** Changes a definition, applies it to all parts of the queue, and adds topics. Idempotent. */
+export interface DefineQueueRequest {
+  readonly call: 'defineQueue';
+  readonly name: string;
+  /** Creates a missing queue. Native queues get a dead-letter topic and a backoff; share groups follow Kafka. */
+  readonly create?: 'native' | 'share';
+  readonly settings?: Partial<QueueSettings>;
+  readonly topics?: readonly TopicId[];
+  /** Where added topics start; by default at the beginning. An indexed queue receives only later records. */
+  readonly from?: OffsetAt;
+  readonly share?: Partial<ShareSettings>;
+  /** Names in `settings` or `share` that return to their defaults. */
+  readonly unset?: readonly string[];
+  readonly validateOnly?: boolean;
+}
+
+/** Leases messages from whichever of the partitions has some. An owner runs one such request at a time. */
+export interface ReceiveRequest {
+  readonly call: 'receive';
+  readonly name: string;
+  readonly owner: string;
+  /** In order of preference; rotate them for fairness. An indexed queue ignores them. */
+  readonly places: readonly TopicIdPartition[];
+  readonly messagesMax: number;
+  readonly bytesMax: number;
+  readonly waitMs: number;
+  /** For share consumers: returns stored batches, and applies the share settings. */
+  readonly share?: boolean;
+}
+
+export interface ReceivedPart
+  extends Pick<AcquireReply, 'messages'>,
+    Partial<Pick<AcquireReply, 'batches' | 'leases'>> {
+  readonly queue: QueueRef;
+  readonly fault?: Fault;
+}
+
+export interface ReceiveReply {
+  readonly call: 'receive';
+  readonly leaseMs: number;
+  /** The parts with messages or an error. */
+  readonly parts: readonly ReceivedPart[];
+}
+
+/** Changes the given limits and returns them all. The group need not exist. */
+export interface LimitGroupRequest extends Partial<GroupLimits> {
+  readonly call: 'limitGroup';
+  readonly group: string;
+}
+
+export type NamedQueueRequest =
+  | DefineQueueRequest
+  | ReceiveRequest
+  | LimitGroupRequest
+  /** Lists the created queues. With `name`, returns exactly that definition, which may be `unused`. */
+  | { readonly call: 'queueDefinitions'; readonly name?: string }
+  /** Deletes the definition and the state of all parts. */
+  | { readonly call: 'dropQueue'; readonly name: string };
+
+export type NamedQueueReply =
+  | { readonly call: 'defineQueue'; readonly definition: QueueDefinition }
+  | ReceiveReply
+  | ({ readonly call: 'limitGroup' } & GroupLimits)
+  | { readonly call: 'queueDefinitions'; readonly definitions: readonly QueueDefinition[] }
+  | { readonly call: 'dropQueue' };
+
+/** Served by the group coordinator. */
+export type ShareGroupRequest =
+  | ({ readonly call: 'shareHeartbeat' } & ShareHeartbeat)
+  | { readonly call: 'describeShareGroup'; readonly group: string };
+
+export type ShareGroupReply =
+  | {
+      readonly call: 'shareHeartbeat';
+      readonly epoch: number;
+      readonly heartbeatMs: number;
+      readonly assignment: readonly InspectedPartitions[];
+    }
+  | ({ readonly call: 'describeShareGroup' } & ShareGroupReport);

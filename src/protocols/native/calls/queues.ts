@@ -1,0 +1,268 @@
+/** The calls for named queues and their parts, and limitGroup. */
+import type { Fault } from '../../../model/faults.ts';
+import type { Offset, PartitionIndex, TopicId } from '../../../model/ids.ts';
+import { FETCH_BYTES_MAX, NAMES_PER_REQUEST_MAX, WAIT_MS_MAX } from '../../../model/limits.ts';
+import { QUEUE_BATCH_MAX, type QueueDefinition } from '../../../model/named-queue.ts';
+import type {
+  PartitionQueueRef,
+  QueueRef,
+  QueueReport,
+  QueueSettings,
+  QueueTotals,
+  Settlement,
+} from '../../../model/queue.ts';
+import { mergeQueueSettings } from '../../../model/queue-settings.ts';
+import type { ReceivedPart } from '../../named-queues.ts';
+import type { OffsetAt } from '../../topic-id-partition.ts';
+import { type Call, splitRaw } from '../call.ts';
+import {
+  clientId,
+  groupName,
+  offsetAt,
+  offsetOrNone,
+  partitionFields,
+  parts,
+  places,
+  topicName,
+} from '../common-shapes.ts';
+import { deliveryRows, packContents, rowOf, unpackContents, unpackDeliveries } from '../message-list.ts';
+import { plainCall, plainFields } from '../plain-call.ts';
+import {
+  anyString,
+  byField,
+  faultShape,
+  flag,
+  integer,
+  list,
+  natural,
+  oneOf,
+  optional,
+  type Shape,
+  struct,
+  text,
+} from '../shape.ts';
+
+type Rows = readonly (readonly number[])[];
+
+const batchOf = <T>(item: Shape<T>): Shape<readonly T[]> => list(item, QUEUE_BATCH_MAX);
+const all = <T>(item: Shape<T>): Shape<readonly T[]> => list(item, Number.MAX_SAFE_INTEGER);
+const orFault = <T>(shape: Shape<T>): Shape<T | { fault: Fault }> =>
+  byField('fault', struct<{ fault: Fault }>({ fault: faultShape }), shape);
+
+/** Settings in a response are passed through, so that a newer broker can add some. */
+const anyMap = <T>(): Shape<T> => ({
+  read: (value, context) =>
+    typeof value === 'object' && value !== null && !Array.isArray(value) ? (value as T) : context.refuse('not a map'),
+});
+
+const settings: Shape<Partial<QueueSettings>> = {
+  read(value, context) {
+    const given = anyMap<Partial<QueueSettings>>().read(value, context);
+    const checked = given && mergeQueueSettings(undefined, given, true);
+    return checked?.ok === false ? context.refuse(checked.fault.message, checked.fault.code) : given;
+  },
+};
+
+/** Kafka clients can give a share group any printable name. Queues of other protocols cannot be addressed. */
+const queueName = clientId;
+const queue: Shape<QueueRef> = byField(
+  'topic',
+  struct<PartitionQueueRef>({ name: queueName, ...partitionFields }),
+  struct<{ name: string }>({ name: queueName }),
+);
+const partitionQueue = struct<PartitionQueueRef>({ name: groupName, ...partitionFields });
+const position: Shape<number | OffsetAt> = {
+  read: (value, context) =>
+    typeof value === 'number' ? natural().read(value, context) : offsetAt.read(value, context),
+};
+const count = natural();
+const messagesMax = integer(1, QUEUE_BATCH_MAX);
+
+const definition = struct<QueueDefinition>({
+  name: anyString,
+  kind: oneOf('partition', 'indexed', 'unused'),
+  settings: anyMap(),
+  share: anyMap(),
+});
+
+const report = struct<QueueReport>({
+  queue,
+  id: natural(),
+  settings: anyMap(),
+  ready: count,
+  leased: count,
+  delayed: count,
+  parked: count,
+  consumers: count,
+  start: natural(),
+  bindings: all(natural<TopicId>()),
+  totals: struct<QueueTotals>({
+    delivered: count,
+    acked: count,
+    retried: count,
+    expired: count,
+    deadLettered: count,
+    dropped: count,
+  }),
+});
+
+const settlement = struct<Settlement>({
+  first: natural(),
+  last: natural(),
+  leaseId: optional(natural()),
+  action: oneOf('ack', 'nack', 'release', 'reject', 'extend'),
+  delayMs: optional(natural()),
+  renewId: optional(flag),
+  reason: optional(text(0, 1_000)),
+});
+
+type PartFields = { queue: QueueRef; fault?: Fault; messages: Rows; length: number };
+
+const received = struct<{ leaseMs: number; parts: readonly PartFields[] }>({
+  leaseMs: natural(),
+  parts: parts(struct<PartFields>({ queue, fault: optional(faultShape), messages: deliveryRows, length: natural() })),
+});
+
+const receive: Call<'receive'> = {
+  kind: 43,
+  request: plainFields('receive', {
+    name: queueName,
+    owner: clientId,
+    places,
+    messagesMax,
+    bytesMax: integer(1, FETCH_BYTES_MAX),
+    waitMs: integer(0, WAIT_MS_MAX),
+  }),
+  reply: {
+    write(reply) {
+      const raw = reply.parts.map(({ messages }) => packContents(messages));
+      const fields = reply.parts.map((part, index) => ({
+        queue: part.queue,
+        ...(part.fault && { fault: part.fault }),
+        messages: part.messages.map(rowOf),
+        length: raw[index]?.length,
+      }));
+      return { fields: { leaseMs: reply.leaseMs, parts: fields }, raw };
+    },
+    read(fields, raw, context) {
+      const value = received.read(fields, context);
+      if (value === undefined) return undefined;
+      const joined = splitRaw(value.parts, raw, context, ({ length: _, ...part }, bytes) => ({
+        ...part,
+        messages: unpackDeliveries(part.messages, bytes, context),
+      }));
+      if (joined === undefined || joined.some(({ messages }) => messages === undefined)) return undefined;
+      return { call: 'receive', leaseMs: value.leaseMs, parts: joined as readonly ReceivedPart[] };
+    },
+  },
+};
+
+const peeked = struct<{ messages: Rows }>({ messages: deliveryRows });
+
+const peekQueue: Call<'peekQueue'> = {
+  kind: 51,
+  request: plainFields('peekQueue', { queue, from: natural(), messagesMax }),
+  reply: {
+    write: ({ messages }) => ({ fields: { messages: messages.map(rowOf) }, raw: [packContents(messages)] }),
+    read(fields, raw, context) {
+      const value = peeked.read(fields, context);
+      const messages = value && unpackDeliveries(value.messages, raw, context);
+      return messages && { call: 'peekQueue', messages };
+    },
+  },
+};
+
+type Destination = { topic: TopicId; partition?: PartitionIndex; timestamp?: number };
+
+const enqueued = struct<{ queue: QueueRef; messages: readonly Destination[] }>({
+  queue,
+  messages: batchOf(
+    struct<Destination>({
+      topic: natural(),
+      partition: optional(partitionFields.partition),
+      timestamp: optional(natural()),
+    }),
+  ),
+});
+
+const enqueue: Call<'enqueue'> = {
+  kind: 53,
+  request: {
+    write: (request) => ({
+      fields: {
+        queue: request.queue,
+        messages: request.messages.map(
+          ({ key: _key, value: _value, headers: _headers, ...destination }) => destination,
+        ),
+      },
+      raw: [packContents(request.messages)],
+    }),
+    read(fields, raw, context) {
+      const value = enqueued.read(fields, context);
+      // Copy, because the messages outlive their frame.
+      const contents = value && unpackContents(new Uint8Array(raw), value.messages.length, context);
+      if (value === undefined || contents === undefined) return undefined;
+      return {
+        call: 'enqueue',
+        queue: value.queue,
+        messages: contents.map((content, index) => ({ ...(value.messages[index] as Destination), ...content })),
+      };
+    },
+  },
+  reply: plainFields('enqueue', {
+    outcomes: batchOf(
+      orFault(struct<{ partition: PartitionIndex; offset: Offset }>({ partition: natural(), offset: natural() })),
+    ),
+  }),
+};
+
+export const groupLimitFields = { paused: flag, messagesPerSecondMax: offsetOrNone, bytesPerSecondMax: offsetOrNone };
+
+export const queueCalls = {
+  defineQueue: plainCall(
+    'defineQueue',
+    40,
+    {
+      name: groupName,
+      create: optional(oneOf('native')),
+      settings: optional(settings),
+      topics: optional(list(natural<TopicId>(), NAMES_PER_REQUEST_MAX)),
+      from: optional(offsetAt),
+    },
+    { definition },
+  ),
+  queueDefinitions: plainCall('queueDefinitions', 41, { name: optional(queueName) }, { definitions: all(definition) }),
+  dropQueue: plainCall('dropQueue', 42, { name: queueName }, {}),
+  receive,
+  settle: plainCall(
+    'settle',
+    44,
+    { queue, owner: optional(clientId), settlements: batchOf(settlement) },
+    { outcomes: batchOf(orFault(struct<{ leaseId: number }>({ leaseId: natural() }))) },
+  ),
+  releaseLeases: plainCall('releaseLeases', 45, { queue, owner: clientId }, {}),
+  listQueues: plainCall('listQueues', 46, { name: optional(queueName) }, { queues: all(report) }),
+  declareQueue: plainCall('declareQueue', 47, { queue: partitionQueue }, { report }),
+  purgeQueue: plainCall('purgeQueue', 48, { queue }, { count }),
+  resetQueue: plainCall('resetQueue', 49, { queue, to: position }, { report }),
+  unparkQueue: plainCall('unparkQueue', 50, { queue, action: oneOf('retry', 'dead-letter') }, { count }),
+  peekQueue,
+  removeMessages: plainCall(
+    'removeMessages',
+    52,
+    { queue, positions: batchOf(natural()), moveTo: optional(topicName) },
+    { count },
+  ),
+  enqueue,
+  limitGroup: plainCall(
+    'limitGroup',
+    54,
+    {
+      group: groupName,
+      paused: optional(flag),
+      messagesPerSecondMax: optional(offsetOrNone),
+      bytesPerSecondMax: optional(offsetOrNone),
+    },
+    groupLimitFields,
+  ),
+};

@@ -1,0 +1,78 @@
+/**
+ * Encodes single messages for the queue calls. Keys, values and headers travel as one record batch in the raw bytes. Its
+ * checksum is 0, because it is never stored. The numbers of a delivery travel as a row of integers.
+ */
+import { BATCH_HEADER_BYTES } from '../../model/batch.ts';
+import { BatchBuilder } from '../../model/batch-builder.ts';
+import type { MessageContent } from '../../model/message.ts';
+import { QUEUE_BATCH_MAX } from '../../model/named-queue.ts';
+import type { Delivery } from '../../model/queue.ts';
+import { Records } from '../../model/record.ts';
+import { integer, list, type ValidationContext } from './shape.ts';
+
+export function packContents(messages: readonly MessageContent[]): Uint8Array {
+  if (messages.length === 0) return new Uint8Array(0);
+  const builder = new BatchBuilder();
+  for (const { key, value, headers } of messages) builder.add(0, key, value, headers);
+  return builder.finish(() => 0);
+}
+
+/** Returns views of `raw`, which must hold exactly `count` records. */
+export function unpackContents(
+  raw: Uint8Array,
+  count: number,
+  context: ValidationContext,
+): MessageContent[] | undefined {
+  if (count === 0 && raw.length === 0) return [];
+  if (raw.length < BATCH_HEADER_BYTES) return context.refuse('the raw bytes are not a record batch');
+  const contents: MessageContent[] = [];
+  const records = new Records(raw, raw.subarray(BATCH_HEADER_BYTES));
+  while (contents.length <= count && records.next())
+    contents.push({ key: records.key, value: records.value, headers: records.headers });
+  return contents.length === count && !records.damaged
+    ? contents
+    : context.refuse(`the raw bytes must hold ${count} records`);
+}
+
+const ROW_LENGTH = 7;
+
+export const deliveryRows = list(
+  list(integer(Number.MIN_SAFE_INTEGER, Number.MAX_SAFE_INTEGER), ROW_LENGTH),
+  QUEUE_BATCH_MAX,
+);
+
+export const rowOf = (one: Delivery): number[] => [
+  one.topic,
+  one.partition,
+  one.offset,
+  one.timestamp,
+  one.position,
+  one.leaseId,
+  one.deliveryCount,
+];
+
+export function unpackDeliveries(
+  rows: readonly (readonly number[])[],
+  raw: Uint8Array,
+  context: ValidationContext,
+): Delivery[] | undefined {
+  if (rows.some((row) => row.length !== ROW_LENGTH)) return context.refuse(`a message must have ${ROW_LENGTH} numbers`);
+  return unpackContents(raw, rows.length, context)?.map(({ key, value, headers }, index) => {
+    const [topic, partition, offset, timestamp, position, leaseId, deliveryCount = 0] = rows[index] as number[];
+    const redelivered = deliveryCount > 1;
+    return {
+      key,
+      value,
+      headers,
+      topic,
+      partition,
+      offset,
+      timestamp,
+      position,
+      leaseId,
+      deliveryCount,
+      redelivered,
+      tag: 0,
+    } as Delivery;
+  });
+}

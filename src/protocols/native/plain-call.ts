@@ -1,0 +1,27 @@
+/** Shorthands for native calls whose messages are just their fields. */
+import type { NativeCallName, ReplyOf, RequestOf } from '../request.ts';
+import { type Call, type Direction, plain } from './call.ts';
+import { type ShapesOf, struct } from './shape.ts';
+
+/** An optional field may be left out, which keeps it off the wire. */
+type FieldsOf<T> = { [K in keyof T as Exclude<K, 'call'>]: ShapesOf<T>[K] };
+
+export function plainFields<T extends { readonly call: NativeCallName }>(
+  call: T['call'],
+  fields: NoInfer<FieldsOf<T>>,
+): Direction<T> {
+  return plain<NativeCallName, T>(call, struct(fields as never));
+}
+
+export function plainCall<C extends NativeCallName>(
+  call: C,
+  kind: number,
+  request: NoInfer<FieldsOf<RequestOf<C>>>,
+  reply: NoInfer<FieldsOf<ReplyOf<C>>>,
+): Call<C> {
+  return {
+    kind,
+    request: plainFields<RequestOf<C>>(call as never, request),
+    reply: plainFields<ReplyOf<C>>(call as never, reply),
+  };
+}

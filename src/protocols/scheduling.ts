@@ -1,0 +1,80 @@
+/** Internal request API for delayed messages. */
+import type { DueKey, ScheduleHandle } from '../model/schedule.ts';
+import type { TopicIdPartition } from './topic-id-partition.ts';
+
+/** Stores records and appends each to the partition when it is due. All are accepted, or none. */
+export interface ScheduleRequest extends TopicIdPartition {
+  readonly call: 'schedule';
+  /** One uncompressed record batch. Delivering a record reads its whole batch, so small batches are better. */
+  readonly batch: Uint8Array;
+  /** The due time of each record, in ms since the Unix epoch. */
+  readonly times: readonly number[];
+  /** `times` are delays from now on the scheduler's clock. */
+  readonly relative?: boolean;
+  /** Makes retries safe: a recent request with the same token is not scheduled again. */
+  readonly token?: string;
+}
+
+export interface ScheduleReply {
+  readonly call: 'schedule';
+  readonly handles: readonly ScheduleHandle[];
+}
+
+export interface CancelScheduledRequest extends ScheduleHandle {
+  readonly call: 'cancelScheduled';
+}
+
+export interface RescheduleRequest extends ScheduleHandle {
+  readonly call: 'reschedule';
+  readonly to: number;
+  /** `to` is a delay from now on the scheduler's clock. */
+  readonly relative?: boolean;
+}
+
+export interface RescheduleReply {
+  readonly call: 'reschedule';
+  /** Replaces the old handle. */
+  readonly handle: ScheduleHandle;
+}
+
+/** Lists waiting messages in due order. A page of large messages may be shorter than `countMax`. */
+export interface ListScheduledRequest extends TopicIdPartition {
+  readonly call: 'listScheduled';
+  readonly after?: DueKey;
+  readonly countMax: number;
+}
+
+export interface ListScheduledReply {
+  readonly call: 'listScheduled';
+  /** Number of messages that wait for this partition. */
+  readonly total: number;
+  readonly handles: readonly ScheduleHandle[];
+  /** One record per handle; empty if there are none. */
+  readonly batch: Uint8Array;
+}
+
+export interface ScheduledCount extends TopicIdPartition {
+  readonly messages: number;
+  /** The earliest due time. */
+  readonly deliverAt: number;
+}
+
+export interface CountScheduledReply {
+  readonly call: 'countScheduled';
+  /** The partitions that have waiting messages. */
+  readonly parts: readonly ScheduledCount[];
+}
+
+export type SchedulingRequest =
+  | ScheduleRequest
+  | CancelScheduledRequest
+  | RescheduleRequest
+  | ListScheduledRequest
+  | { readonly call: 'countScheduled' };
+
+export type SchedulingReply =
+  | ScheduleReply
+  | { readonly call: 'cancelScheduled' }
+  | RescheduleReply
+  | ListScheduledReply
+  | CountScheduledReply;

@@ -1,0 +1,22 @@
+/** The `scheduler.*` settings. */
+import { SCHEDULER_PARTITIONS } from '../model/ids.ts';
+import { integer, type SettingsOf, setting, time } from './parsers.ts';
+
+const DAY_MS = 86_400_000;
+/** An entry takes about 26 bytes, and as much again during a snapshot. This allows entries a third of the memory. */
+const MEMORY_BYTES_PER_MESSAGE = 160;
+
+export const schedulerRules = {
+  'scheduler.delayMsMax': setting('Longest delay of a scheduled message.', time(1_000, 400 * DAY_MS), 30 * DAY_MS),
+  'scheduler.messagesMax': setting(
+    'Waiting messages in each of the four schedulers; 0 derives the limit from memory.',
+    integer(0, 100_000_000),
+    0,
+  ),
+};
+
+export const schedulerLimitsOf = (settings: SettingsOf<typeof schedulerRules> & { readonly memory: number }) => ({
+  delayMsMax: settings['scheduler.delayMsMax'],
+  messagesMax:
+    settings['scheduler.messagesMax'] || Math.floor(settings.memory / MEMORY_BYTES_PER_MESSAGE / SCHEDULER_PARTITIONS),
+});
