@@ -179,6 +179,14 @@ class MetadataCache implements Actor<Inbox> {
   #resolve(message: Resolve, from: Address): void {
     const topic = this.#copy.find(message.topic);
     if (topic !== undefined) this.#found(message, from, topic);
+    // A node that has just started may still be replaying metadata from before the topic was created.
+    else if (!this.#metadata.registered)
+      this.#refuse(
+        message,
+        from,
+        'UNAVAILABLE',
+        `topic ${shown(message.topic)} is not known yet; the node is joining the cluster`,
+      );
     else if (typeof message.topic === 'number' || !message.create)
       this.#refuse(message, from, 'UNKNOWN_TOPIC', `topic ${shown(message.topic)} does not exist`);
     else if (!this.#autoCreate)
