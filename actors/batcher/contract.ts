@@ -1,5 +1,7 @@
 /** The messages of a shard's batcher. */
+
 import type { Address } from '../../runtime/actor.ts';
+import type { Result } from '../../src/model/faults.ts';
 import type { NewMessage, PublishOutcome } from '../../src/model/message.ts';
 
 /** → `published`, once every message is committed or has failed. Replies to different requests may be reordered. */
@@ -9,12 +11,20 @@ export interface BatcherRequest {
   readonly messages: readonly NewMessage[];
   /** Schemas apply to these messages, but interceptors do not. */
   readonly fromPlugin?: true;
+  /** Only applies interceptors and schemas → `intercepted`. For callers that append the messages themselves. */
+  readonly interceptOnly?: true;
 }
 
 export interface BatcherResponse {
   readonly type: 'published';
   readonly request: number;
   readonly outcomes: readonly PublishOutcome[];
+}
+
+export interface Intercepted {
+  readonly type: 'intercepted';
+  readonly request: number;
+  readonly results: readonly Result<NewMessage>[];
 }
 
 export const batcherAddress = (node: Address['node'], shard: number): Address<BatcherRequest> => ({

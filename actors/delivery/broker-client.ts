@@ -1,15 +1,17 @@
 /** Lets a broker actor use topics and partitions as a client does, wherever their leaders are. */
+
 import type { Address, Context, Message, Timer } from '../../runtime/actor.ts';
 import { copyBytes } from '../../src/model/copy.ts';
-import { fault } from '../../src/model/faults.ts';
+import { fault, ok, type Result } from '../../src/model/faults.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import type { NewMessage, PublishOutcome } from '../../src/model/message.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
-import { type BatcherRequest, type BatcherResponse, batcherAddress } from '../batcher/contract.ts';
+import { type BatcherRequest, type BatcherResponse, batcherAddress, type Intercepted } from '../batcher/contract.ts';
 import { type Continuation, resume } from '../continuation.ts';
 import { FirstDeadline } from '../first-deadline.ts';
 import { leaderAddress, metadataOf } from '../leaders.ts';
 import { type PartitionRequest, type PartitionResponse, partitionAddress } from '../partition/contract.ts';
+import type { ShardPlugins, WithPlugins } from '../plugins/shard-plugins.ts';
 import {
   type Answer,
   type Numbered,
@@ -35,10 +37,12 @@ export class BrokerClient {
   readonly tracker: RequestTracker;
   /** Empty until it is started. */
   readonly topics: TopicDirectory;
+  readonly #plugins: ShardPlugins | undefined;
   readonly #timer: FirstDeadline;
   #armedFor = Number.POSITIVE_INFINITY;
 
-  constructor(context: Context, init: { readonly metadata?: ShardMetadata }) {
+  constructor(context: Context, init: { readonly metadata?: ShardMetadata } & WithPlugins) {
+    this.#plugins = init.requests?.plugins;
     this.context = context;
     this.metadata = metadataOf(context, init);
     this.tracker = new RequestTracker(context);
@@ -122,6 +126,23 @@ export class BrokerClient {
       (request) => ({ type: 'append', request, acks: 'all', bytes: lease.bytes, lease }),
       then,
     );
+  }
+
+  /** Applies interceptors and schemas without publishing. Calls back at once if the node has none. */
+  intercept(messages: readonly NewMessage[], then: (results: readonly Result<NewMessage>[]) => void): void {
+    if (messages.length === 0 || !this.#plugins?.mayIntercept) then(messages.map(ok));
+    else
+      this.ask<BatcherRequest, Intercepted>(
+        batcherAddress(this.context.node, this.context.shard),
+        (request) => ({ type: 'publish', request, messages, interceptOnly: true }),
+        (response) =>
+          then(
+            response.type === 'intercepted'
+              ? response.results
+              : messages.map(() => ({ ok: false, fault: response.fault })),
+          ),
+        PUBLISH_TIMEOUT_MS,
+      );
   }
 
   publish(messages: readonly NewMessage[], then: (outcomes: readonly PublishOutcome[]) => void): void {

@@ -48,13 +48,15 @@ export class MessageInterceptor {
     this.#fromPlugin = fromPlugin;
   }
 
+  /** False if {@link applies} is false for every topic. */
+  get active(): boolean {
+    return this.#pendingBytes.size > 0 || this.#tools.plugins.mayIntercept;
+  }
+
   /** Whether a message to this topic must go through {@link add}. */
   applies(topic: TopicId, name: string): boolean {
     const { plugins } = this.#tools;
-    return (
-      this.#pendingBytes.has(topic) ||
-      (plugins.mayIntercept && plugins.interceptCall(name, true, this.#fromPlugin) !== null)
-    );
+    return this.#pendingBytes.has(topic) || plugins.interceptCall(name, true, this.#fromPlugin) !== null;
   }
 
   /** Accepted messages of a topic reach `done` in order. Call {@link flush} at the end of the turn. */

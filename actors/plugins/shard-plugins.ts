@@ -13,6 +13,10 @@ import {
   pluginGatewayAddress,
 } from './contract.ts';
 
+export interface WithPlugins {
+  readonly requests?: { readonly plugins?: ShardPlugins };
+}
+
 export class ShardPlugins {
   readonly #metadata: ShardMetadata;
   readonly hooks: () => PluginHooks;

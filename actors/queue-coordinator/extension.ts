@@ -115,6 +115,8 @@ export interface ExtensionHost<Entry = unknown> {
    * @param appended not called after a recovery, although the move still completes.
    */
   move(message: NewMessage & { readonly valueFrom?: RecordLocation }, appended?: () => void): Fault | null;
+  /** A client's message must pass through this before `move`, which applies no plugins or schemas. May call back at once. */
+  intercept(messages: readonly NewMessage[], then: (results: readonly Result<NewMessage>[]) => void): void;
 }
 
 export interface QueueExtension<Entry = unknown, Command = unknown> {

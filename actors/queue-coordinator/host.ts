@@ -35,6 +35,7 @@ export function extensionHost(name: string, engine: Engine, router: Router, publ
     barrier: (then) => router.barrier(then),
     routedTo: (partition) => state.routed.get(partition),
     publish: (messages, then) => publisher.publish(messages, then),
+    intercept: (messages, then) => engine.client.intercept(messages, then),
     move: (message, appended) => engine.mover.move(message, appended),
   };
 }

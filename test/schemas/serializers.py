@@ -1,8 +1,8 @@
 """Round-trips records through confluent-kafka's three serializers on bound topics, and prints the results as JSON."""
 import json
 import sys
+from urllib.request import Request, urlopen
 
-import httpx
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.schema_registry import SchemaRegistryClient
 from confluent_kafka.schema_registry.avro import AvroDeserializer, AvroSerializer
@@ -20,7 +20,8 @@ consumer = Consumer({"bootstrap.servers": broker, "group.id": "serializers", "fe
 def round_trip(topic, serialize, deserialize, value, damage):
     context = SerializationContext(topic, "value")
     payload = serialize(value, context)
-    httpx.put(f"{admin}/api/v1/topics/{topic}/schema", json={"value": [f"{topic}-value"]}, timeout=60).raise_for_status()
+    binding = json.dumps({"value": [f"{topic}-value"]}).encode()
+    urlopen(Request(f"{admin}/api/v1/topics/{topic}/schema", binding, method="PUT")).close()
     errors = []
     for sent in [damage(payload), payload]:
         producer.produce(topic, sent, partition=0, on_delivery=lambda error, _: errors.append(error and error.str()))
