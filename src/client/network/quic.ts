@@ -1,8 +1,9 @@
 /** The transport of quic:// servers: one bidirectional stream per connection. */
-import { randomFillSync, X509Certificate } from 'node:crypto';
+import { randomFillSync } from 'node:crypto';
 import { lookup } from 'node:dns/promises';
+import { isIP } from 'node:net';
 import { Duplex } from 'node:stream';
-import { checkServerIdentity, rootCertificates } from 'node:tls';
+import { rootCertificates } from 'node:tls';
 import { QUICClient } from '@matrixai/quic';
 import type { ServerAddress, Socket, TlsOptions, Transport } from '../ports.ts';
 import { ignore } from '../wait.ts';
@@ -13,7 +14,11 @@ const silent = { debug: ignore, info: ignore, warn: ignore, error: ignore, getCh
 
 async function dial({ host, port }: ServerAddress, tls: TlsOptions, signal: AbortSignal): Promise<QUICClient> {
   const { address, family } = await lookup(host, { family: host === 'localhost' ? 4 : 0 });
-  const { servername: serverName = host, rejectUnauthorized: verifyPeer = true } = tls;
+  const { servername: serverName = host === '127.0.0.1' ? 'localhost' : host, rejectUnauthorized: verifyPeer = true } =
+    tls;
+  // The library matches only the DNS names of a certificate.
+  if (verifyPeer && isIP(serverName))
+    throw new Error('quic:// needs a host name or tls.servername to verify the certificate');
   const client = await QUICClient.createQUICClient(
     {
       host: address,
@@ -33,11 +38,9 @@ async function dial({ host, port }: ServerAddress, tls: TlsOptions, signal: Abor
     },
     { signal },
   );
-  const [leaf = new Uint8Array()] = client.connection.getRemoteCertsChain();
-  const mismatch = verifyPeer && checkServerIdentity(serverName, new X509Certificate(leaf).toLegacyObject());
-  if (!mismatch && !signal.aborted) return client;
+  if (!signal.aborted) return client;
   await client.destroy({ force: true });
-  throw mismatch || signal.reason;
+  throw signal.reason;
 }
 
 export const quicTransport = (tls: TlsOptions): Transport => ({

@@ -30,6 +30,8 @@ export const JAVA_FLAGS = [
 ];
 
 export interface BrokerOptions {
+  /** Adds a TLS listener for the load. Topics are still managed in plaintext. */
+  readonly tls?: { readonly port: number; readonly ca: string; readonly keyAndCert: string };
   /** Parent of the data folders. */
   readonly below: string;
   readonly tools: Tools;
@@ -46,7 +48,13 @@ export class Broker extends ServerProcess<BrokerName> {
   }
 
   get address(): string {
-    return `127.0.0.1:${this.port}`;
+    return `127.0.0.1:${this.#options.tls?.port ?? this.port}`;
+  }
+
+  /** Connection arguments for rdkafka_performance. */
+  get librdkafkaArguments(): string[] {
+    const { tls } = this.#options;
+    return ['-b', this.address, ...(tls ? ['-X', 'security.protocol=SSL', '-X', `ssl.ca.location=${tls.ca}`] : [])];
   }
 
   /** Returns ms from spawn until Metadata lists the broker and, if `topic` is given, a leader for each partition. */
@@ -66,6 +74,14 @@ export class Broker extends ServerProcess<BrokerName> {
   #callboard(): [string, string[]] {
     const ports = ['--kafka-port', String(this.port), '--native-port', '0', '--admin-port', '0'];
     const args = [BIN, 'start', '--data', join(this.folder, 'data'), ...ports, '--log-level', 'warn'];
+    const { tls } = this.#options;
+    if (tls)
+      args.push(
+        `--kafka-outside-port=${tls.port}`,
+        `--tls-cert=${tls.keyAndCert}`,
+        `--tls-key=${tls.keyAndCert}`,
+        '--tls-except=kafka',
+      );
     return [process.execPath, [...this.#options.nodeFlags, ...args]];
   }
 
@@ -77,7 +93,7 @@ export class Broker extends ServerProcess<BrokerName> {
     if (this.port === 0) {
       this.port = await freePort();
       mkdirSync(this.folder, { recursive: true });
-      writeFileSync(file, kafkaProperties(this.folder, this.port, await freePort()));
+      writeFileSync(file, withTls(kafkaProperties(this.folder, this.port, await freePort()), this.#options));
       const format = ['kafka.tools.StorageTool', 'format', '--standalone', '-t', 'MkU3OEVBNTcwNTJENDM2Qk', '-c', file];
       run('java', ['-Xmx256m', ...java, ...format]);
     }
@@ -159,3 +175,11 @@ share.coordinator.state.topic.replication.factor=1
 share.coordinator.state.topic.min.isr=1
 group.initial.rebalance.delay.ms=0
 `;
+
+function withTls(properties: string, { tls }: BrokerOptions): string {
+  if (tls === undefined) return properties;
+  const extended = properties
+    .replaceAll('listeners=', `$&SSL://127.0.0.1:${tls.port},`)
+    .replace('protocol.map=', '$&SSL:SSL,');
+  return `${extended}ssl.keystore.type=PEM\nssl.keystore.location=${tls.keyAndCert}\n`;
+}

@@ -65,8 +65,8 @@ export async function produce(language: Language, load: Load): Promise<Figures> 
 }
 
 /** Producer arguments for rdkafka_performance. */
-const writing = ({ address }: Broker, topic: string, bytes: number): string[] => [
-  ...['-P', '-b', address, '-t', topic, '-s', String(bytes), '-a', '-1', '-q'],
+const writing = (broker: Broker, topic: string, bytes: number): string[] => [
+  ...['-P', ...broker.librdkafkaArguments, '-t', topic, '-s', String(bytes), '-a', '-1', '-q'],
   ...['-X', `linger.ms=${LINGER_MS}`],
 ];
 
@@ -96,7 +96,18 @@ export async function consume(language: Language, load: Load): Promise<Figures> 
     return await measured(load, ['java', [...java(tools), ...main, ...until]], pattern, recordsPerSecond);
   }
   const from = Array.from({ length: partitions }, (_, partition) => ['-p', String(partition)]).flat();
-  const what = ['-C', '-b', broker.address, '-t', topic, '-o', 'beginning', '-c', String(records), '-q', ...from];
+  const what = [
+    '-C',
+    ...broker.librdkafkaArguments,
+    '-t',
+    topic,
+    '-o',
+    'beginning',
+    '-c',
+    String(records),
+    '-q',
+    ...from,
+  ];
   const pattern = /messages \(\d+ bytes\) consumed in \d+ms: (\d+) msgs\/s/;
   return await measured(load, [tools.performance, what], pattern, recordsPerSecond);
 }
