@@ -62,10 +62,23 @@ const clusterCounters = [
   },
 ] as const;
 
+const mqttCounters = [
+  { name: 'mqtt_protocol_errors', kind: 'counter', help: 'MQTT connections closed because of an invalid packet.' },
+  { name: 'mqtt_publishes_refused', kind: 'counter', help: 'MQTT messages and wills that were not stored.' },
+  { name: 'mqtt_retained_refused', kind: 'counter', help: 'Messages that were not retained because of a limit.' },
+  {
+    name: 'mqtt_messages_skipped',
+    kind: 'counter',
+    help: 'Records without an MQTT name, and deliveries that were too large or not allowed.',
+  },
+  { name: 'mqtt_properties_omitted', kind: 'counter', help: 'Record headers that MQTT could not carry.' },
+] as const;
+
 export const nodeCounters = [
   ...clusterCounters,
   ...connectionCounters,
   ...storageCounters,
   ...schedulerCounters,
   ...queueCounters,
+  ...mqttCounters,
 ];

@@ -5,6 +5,7 @@ import { bridge } from '../runtime/bridge.ts';
 import { deadLetters } from '../runtime/dead-letters.ts';
 import { FIRST_TRANSACTION_PARTITION, TRANSACTION_PARTITIONS } from '../src/model/ids.ts';
 import type { ListenerName } from '../src/model/listeners.ts';
+import type { MqttOptions } from '../src/model/mqtt/options.ts';
 import { makeBatcher } from './batcher.ts';
 import { type CatalogInit, makeCatalog } from './catalog.ts';
 import { makePushConnection } from './connection/push-connection.ts';
@@ -34,7 +35,7 @@ export type NodeInit = CatalogInit &
   QueueCoordinatorInit &
   SchedulerInit &
   StorageInit &
-  TransactionsInit;
+  TransactionsInit & { readonly mqtt: MqttOptions };
 
 /**
  * For actors that recover their state from a log. They restart without limit: a persistent failure, such as an

@@ -2,18 +2,28 @@
 import { nativeSessionFactory } from '../actors/listener/native.ts';
 import type { LoadProtocol, ProtocolSetup } from '../actors/listener.ts';
 import type { ListenerName } from './model/listeners.ts';
+import type { MqttOptions } from './model/mqtt/options.ts';
 
 const lazy =
   (load: () => Promise<ProtocolSetup>): LoadProtocol =>
   (done) =>
     void load().then(done, done);
 
-export function protocolLoaders(): Record<ListenerName, LoadProtocol> {
+/** @param accepting the number of shards that accept connections. */
+export function protocolLoaders(mqttOptions: MqttOptions, accepting: number): Record<ListenerName, LoadProtocol> {
+  const mqtt = (shards: number): LoadProtocol =>
+    lazy(async () => {
+      const { mqttProtocol } = await import('../actors/listener/mqtt.ts');
+      return () => mqttProtocol(mqttOptions, shards);
+    });
   return {
     native: (done) => done(nativeSessionFactory),
     native_ws: (done) => done(nativeSessionFactory),
     native_quic: (done) => done(nativeSessionFactory),
     kafka: lazy(async () => (await import('../actors/listener/kafka.ts')).kafkaSessionFactory),
     outside: lazy(async () => (await import('../actors/listener/kafka.ts')).outsideSessionFactory),
+    mqtt: mqtt(accepting),
+    mqtt_ws: mqtt(accepting),
+    mqtt_quic: mqtt(1),
   };
 }

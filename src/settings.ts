@@ -11,6 +11,7 @@ import { NO_UNITS, parseQuantity, showBytes, showQuantity, unitsHelp, unitsOf } 
 import { adminRules } from './settings/admin.ts';
 import { authRules } from './settings/auth.ts';
 import { clusterRules } from './settings/cluster.ts';
+import { mqttRules } from './settings/mqtt.ts';
 import {
   address,
   boolean,
@@ -97,6 +98,7 @@ export const rules = {
     7680,
   ),
   ...adminRules,
+  ...mqttRules,
   insecure: setting('Allow listening on non-loopback addresses without authentication.', boolean, false),
   ...authRules,
   ...clusterRules,
@@ -306,6 +308,6 @@ export const hasOutsideListener = (settings: Settings): boolean =>
 
 /** Collects the `topics.*` settings into the default configuration of new topics. */
 export function topicDefaults(settings: Settings): TopicSettings {
-  const names = Object.keys(TOPIC_DEFAULTS) as (keyof TopicSettings)[];
+  const names = Object.keys(TOPIC_DEFAULTS) as Exclude<keyof TopicSettings, 'mqttPrefix'>[];
   return Object.fromEntries(names.map((name) => [name, settings[`topics.${name}`]])) as unknown as TopicSettings;
 }

@@ -31,6 +31,7 @@ import { hookReader } from './plugins/hook-table.ts';
 import { protocolLoaders } from './protocol-loaders.ts';
 import { shardSecurity } from './security/shard-security.ts';
 import { transportOf } from './security/transports.ts';
+import { mqttOptionsOf } from './settings/mqtt.ts';
 import { schedulerLimitsOf } from './settings/scheduler.ts';
 import { groupBoundsOf, type Settings, topicDefaults } from './settings.ts';
 
@@ -89,12 +90,14 @@ export const compose: Compose = (init, { node, shard, shards, arenas, borrow }):
     ? shardSecurity(settings, metadata, `${plan.securityChannel}.${shard}`)
     : undefined;
   const plugins = new ShardPlugins(metadata, hookReader(plan.pluginHooks));
+  const mqtt = mqttOptionsOf(settings, batchLimitOf(plan.arenaBytes));
   const nodeInit: NodeInit = {
     metadata,
     codec: { encode: encodeValue, decode: decodeValue, crc32c },
     defaults: {
       partitions: settings['topics.partitions'],
       settings: topicDefaults(settings),
+      presets: new Map(settings['mqtt.enabled'] ? mqtt.presets : []),
     },
     autoCreate: settings['topics.autoCreate'],
     initialRebalanceMs: settings['groups.initialRebalanceMs'],
@@ -124,7 +127,8 @@ export const compose: Compose = (init, { node, shard, shards, arenas, borrow }):
     readAhead: readAheadBudget(plan.arenaBytes),
     rereads: new PageCachePolicy(plan.rereadBytes),
     listeners,
-    protocols: protocolLoaders(),
+    protocols: protocolLoaders(mqtt, accepting),
+    mqtt,
     advertised: advertised(settings['kafka.advertised']),
     outside: advertised(settings['kafka.outsideAdvertised']),
     connectionsMax: Math.ceil(settings['limits.connections'] / accepting),

@@ -19,6 +19,7 @@ export type Interruption = 'idle' | 'shutdown';
 export interface PushHandler extends Framing {
   /** The client id, for quotas and logs. */
   readonly client: string;
+  readonly user?: string | undefined;
   /** Whether the actor must outlive its socket to finish some work, for at most {@link LINGER_MS_MAX}. */
   readonly busy: boolean;
   /** Handles a timer or another actor's message. Returning false passes it on to the request layer. */
@@ -128,6 +129,7 @@ export class PushConnection implements Actor<Inbox>, Writer {
       host: this.socket.remote.replace(/:\d+$/, ''),
       openedAt: this.openedAt,
       client: () => this.#handler.client,
+      user: () => this.#handler.user,
       unsentBytes: () => this.#writer.bytes,
       mute: (ms) => this.mute(ms),
       end: (why) => this.end(why.message),

@@ -3,7 +3,7 @@
  * the coordinator actor. If the state log fails or moves, the actor stops and pending callbacks never run.
  */
 import type { Address, Context, Timer } from '../../runtime/actor.ts';
-import type { Consumer, EnqueueOptions } from '../../src/delivery/consumer.ts';
+import type { Consumer, Enqueued, EnqueueOptions } from '../../src/delivery/consumer.ts';
 import type { Fault, Result } from '../../src/model/faults.ts';
 import type { PartitionId, PartitionIndex, TopicId } from '../../src/model/ids.ts';
 import type {
@@ -34,7 +34,7 @@ export interface QueueHandle {
   readonly ready: number;
   readonly consumerCount: number;
   /** Adds a message outside of routing. Returns false if a length limit refuses it. */
-  enqueue(message: StoredMessage, options?: EnqueueOptions): boolean;
+  enqueue(message: Enqueued, options?: EnqueueOptions): boolean;
   /** Deliveries start at the end of the actor's turn, never inside a call of this interface. */
   subscribe(consumer: Consumer): void;
   /** The consumer keeps its leases until {@link release}. */

@@ -1,4 +1,7 @@
 /** The extensions of the queue coordinator. Their names are part of the storage format. */
+import { MqttExtension } from '../mqtt/coordinator/extension.ts';
 import type { ExtensionFactory } from './extension.ts';
 
-export const EXTENSIONS: Readonly<Record<string, ExtensionFactory>> = {};
+export const EXTENSIONS: Readonly<Record<string, ExtensionFactory>> = {
+  mqtt: (host) => new MqttExtension(host),
+};

@@ -3,6 +3,7 @@ import { unreachable } from '../model/assert.ts';
 import { type Fault, failed, ok, type Result } from '../model/faults.ts';
 import { id, type PartitionId, type Timestamp } from '../model/ids.ts';
 import { CLIENT_ID_CHARS_MAX, PARTITIONS_MAX, PARTITIONS_PER_TOPIC_MAX, TOPICS_MAX } from '../model/limits.ts';
+import { prefixesOverlap } from '../model/mqtt/mapping.ts';
 import { QUOTAS_MAX, type Quota, type QuotaChange } from '../model/quota.ts';
 import { quoteShort } from '../model/text.ts';
 import {
@@ -30,6 +31,8 @@ import type { CatalogRecord } from './record.ts';
 export interface TopicDefaults {
   readonly partitions: number;
   readonly settings: TopicSettings;
+  /** The topics of the queue protocols. They get one partition and these settings, whichever client creates them. */
+  readonly presets?: ReadonlyMap<string, Partial<TopicSettings>>;
 }
 
 export type CatalogChange =
@@ -137,11 +140,13 @@ function create(catalog: Catalog, change: Create, defaults: TopicDefaults, now: 
   const existing = catalog.topic(change.name);
   if (existing !== undefined)
     return change.onDemand ? ok({ records: [], topic: existing }) : failed('TOPIC_EXISTS', `${change.name} exists`);
-  const settings = checkTopicSettings(change.settings);
+  const preset = defaults.presets?.get(change.name);
+  const settings = checkTopicSettings({ ...preset, ...change.settings });
   if (!settings.ok) return settings;
-  const count = change.partitions ?? defaults.partitions;
+  const count = change.partitions ?? (preset === undefined ? defaults.partitions : 1);
   const all = { ...effectiveDefaults(defaults.settings, catalog.defaults), ...settings.value };
-  const error = checkCount(count) ?? checkCapacity(catalog, 1, count) ?? checkConflicts(all);
+  const error =
+    checkCount(count) ?? checkCapacity(catalog, 1, count) ?? checkConflicts(all) ?? checkPrefix(catalog, change);
   if (error !== null) return { ok: false, fault: error };
   const topic: Topic = {
     id: id(catalog.nextTopic),
@@ -156,6 +161,16 @@ function create(catalog: Catalog, change: Create, defaults: TopicDefaults, now: 
   return ok({ records: [{ type: 'topic', topic }], topic });
 }
 
+function checkPrefix(catalog: Catalog, { name, settings: { mqttPrefix = '' } }: Create | Alter): Fault | null {
+  for (const other of mqttPrefix === '' ? [] : catalog.topics())
+    if (other.name !== name && prefixesOverlap(mqttPrefix, other.settings.mqttPrefix ?? ''))
+      return failed(
+        'INVALID_SETTING',
+        `mqttPrefix ${mqttPrefix} overlaps ${other.settings.mqttPrefix}, the prefix of ${other.name}`,
+      ).fault;
+  return null;
+}
+
 function alter(catalog: Catalog, change: Alter, defaults: TopicDefaults): Result<CatalogDecision> {
   const before = catalog.topic(change.name);
   if (before === undefined) return failed('UNKNOWN_TOPIC', `topic ${quoteShort(change.name)} does not exist`);
@@ -168,7 +183,8 @@ function alter(catalog: Catalog, change: Alter, defaults: TopicDefaults): Result
     return failed('INVALID_SETTING', `engine of ${change.name} is ${before.settings.engine} and cannot be changed`);
   const had = before.partitions.length;
   const count = change.partitions ?? had;
-  const error = checkCount(count) ?? checkCapacity(catalog, 0, count - had) ?? checkConflicts(all);
+  const error =
+    checkCount(count) ?? checkCapacity(catalog, 0, count - had) ?? checkConflicts(all) ?? checkPrefix(catalog, change);
   if (error !== null) return { ok: false, fault: error };
   if (count < had) return failed('INVALID_SETTING', `${change.name} has ${had} partitions; their number can only grow`);
   // Older records do not list the topic's overrides. Treat each setting that differs from the default as one.

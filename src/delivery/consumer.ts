@@ -31,6 +31,9 @@ export interface Consumer {
   cancelled(reason: Fault): void;
 }
 
+/** A record need not be read to be queued. Without its content it has no size, priority or expiry. */
+export type Enqueued = StoredMessage | Pick<StoredMessage, 'log' | 'logOffset' | 'value' | 'headers' | 'timestamp'>;
+
 export interface EnqueueOptions {
   /** A non-negative integer below 2^48 that is returned with each delivery. */
   readonly tag?: number;

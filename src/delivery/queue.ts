@@ -13,7 +13,7 @@ import type {
 } from '../model/queue.ts';
 import { retryDelayMs } from '../model/queue-settings.ts';
 import { type Backlog, laneOf } from './backlog.ts';
-import type { Consumer, EnqueueOptions } from './consumer.ts';
+import type { Consumer, Enqueued, EnqueueOptions } from './consumer.ts';
 import { type IndexEntry, isInRange, type LogRange } from './queue-index.ts';
 import { DeliveryWindow, type Slot } from './window.ts';
 
@@ -174,7 +174,7 @@ export class Queue {
 
   // ---- admission
 
-  enqueue(message: StoredMessage, { tag = 0, transient = false }: EnqueueOptions = {}): boolean {
+  enqueue(message: Enqueued, { tag = 0, transient = false }: EnqueueOptions = {}): boolean {
     const { backlog } = this.window;
     const { rerouting, full } = this.#environment;
     if (!backlog.indexed || (transient && (rerouting || this.consumers.length === 0))) return true;
@@ -182,7 +182,8 @@ export class Queue {
     const size = message.value?.length ?? 0;
     this.wake();
     if (!rerouting && this.refuses(size)) {
-      const moved = overflow === 'reject-publish-dlx' && this.#environment.deadLetterRefused(this, message);
+      const moved =
+        overflow === 'reject-publish-dlx' && 'batch' in message && this.#environment.deadLetterRefused(this, message);
       this.count(moved ? 'deadLettered' : 'dropped');
       return false;
     }
@@ -201,7 +202,7 @@ export class Queue {
   }
 
   /** The last moment at which the message may be delivered, or 0. */
-  expiryOf({ headers, timestamp }: StoredMessage): number {
+  expiryOf({ headers, timestamp }: Enqueued): number {
     const { messageTtlMs } = this.settings;
     const own = headers.length === 0 ? undefined : headerNumber(headers, PROPERTY.expiresAt);
     if (own === undefined && messageTtlMs < 0) return 0;

@@ -17,6 +17,9 @@ export const LISTENERS = [
   { name: 'native_quic', protocol: 'native', title: 'native protocol over QUIC', port: 'native.quicPort' },
   { name: 'kafka', protocol: 'kafka', title: 'Kafka', port: 'kafka.port' },
   { name: 'outside', protocol: 'kafka', title: 'Kafka', port: 'kafka.outsidePort' },
+  { name: 'mqtt', protocol: 'mqtt', title: 'MQTT', port: 'mqtt.port' },
+  { name: 'mqtt_ws', protocol: 'mqtt', title: 'MQTT over WebSocket', port: 'mqtt.wsPort' },
+  { name: 'mqtt_quic', protocol: 'mqtt', title: 'MQTT over QUIC', port: 'mqtt.quicPort' },
 ] as const satisfies readonly ListenerShape[];
 
 export type Listener = (typeof LISTENERS)[number];

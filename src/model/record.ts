@@ -46,7 +46,7 @@ export function openRecords(batch: Uint8Array, decompress: Decompress, bytesMax:
   return opened.ok ? ok(new Records(batch, opened.value)) : opened;
 }
 
-const decoder = new TextDecoder();
+const decoder = new TextDecoder('utf-8', { ignoreBOM: true });
 
 /** Cursor over a batch's records. Call `next`, then read the fields of the current record. */
 export class Records {

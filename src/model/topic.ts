@@ -3,6 +3,7 @@ import { CODECS, type Codec } from './batch.ts';
 import { type Fault, failed, fault, ok, type Result } from './faults.ts';
 import type { PartitionId, Timestamp, TopicId } from './ids.ts';
 import { BATCH_BYTES_DEFAULT, BATCH_BYTES_MAX, GIB, MIB, NAME_CHARS_MAX } from './limits.ts';
+import { MQTT_PREFIX_RULE } from './mqtt/mapping.ts';
 import { quoteShort } from './text.ts';
 
 /**
@@ -52,6 +53,8 @@ export interface TopicSettings {
   readonly replicas?: number;
   /** Writes with `acks=all` need this many replicas, and always a majority. */
   readonly minInsyncReplicas?: number;
+  /** MQTT messages under this prefix are stored in this topic, keyed by the rest of their name. */
+  readonly mqttPrefix?: string;
 }
 
 /** Names of the settings that a topic overrides. */
@@ -141,6 +144,7 @@ export const TOPIC_SETTING_RULES: {
   compression: choice('producer', ...CODECS),
   replicas: integer(0, 5),
   minInsyncReplicas: integer(1, 5),
+  mqttPrefix: MQTT_PREFIX_RULE,
 };
 
 function choice(...values: readonly string[]): SettingRule {

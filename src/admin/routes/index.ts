@@ -7,6 +7,7 @@ import { clientRoutes } from './clients.ts';
 import { clusterRoutes } from './cluster.ts';
 import { groupRoutes } from './groups.ts';
 import { messageRoutes } from './messages.ts';
+import { mqttRoutes } from './mqtt.ts';
 import { overviewRoutes } from './overview.ts';
 import { pluginRoutes } from './plugins.ts';
 import { schemaRoutes } from './schemas.ts';
@@ -18,6 +19,7 @@ export const ROUTES: readonly ((api: Api) => void)[] = [
   messageRoutes,
   groupRoutes,
   clientRoutes,
+  mqttRoutes,
   clusterRoutes,
   alertRoutes,
   pluginRoutes,

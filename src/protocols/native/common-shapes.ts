@@ -80,6 +80,7 @@ const settings = struct<TopicSettings>({
   compression: oneOf('producer', ...CODECS),
   replicas: optional(natural()),
   minInsyncReplicas: optional(natural()),
+  mqttPrefix: optional(anyString),
 });
 
 /** Responses also carry `own` and `configText`, which clients ignore. */

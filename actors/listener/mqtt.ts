@@ -1,0 +1,22 @@
+/** Creates the handlers of MQTT connections, and limits the rate at which they are accepted. */
+import type { MqttOptions } from '../../src/model/mqtt/options.ts';
+import type { PushProtocol } from '../connection/push-connection.ts';
+import { MqttConnection } from '../mqtt/connection.ts';
+
+/** @param shards the number of shards that accept connections. */
+export function mqttProtocol(options: MqttOptions, shards: number): PushProtocol {
+  const perSecond = Math.ceil(options.connectionsPerSecondMax / shards);
+  let tokens = perSecond;
+  let refilledAt = 0;
+  return {
+    createHandler: (connection) => new MqttConnection(connection, options),
+    admits(now) {
+      if (perSecond === 0) return true;
+      tokens = Math.min(perSecond, tokens + ((now - refilledAt) * perSecond) / 1_000);
+      refilledAt = now;
+      if (tokens < 1) return false;
+      tokens--;
+      return true;
+    },
+  };
+}

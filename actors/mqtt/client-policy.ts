@@ -1,0 +1,86 @@
+/** Turns the topic names and filters of one client into the broker's: rewrites, `$` prefixes, mappings and rights. */
+import type { Authorizer, Principal } from '../../src/model/access.ts';
+import { failed, ok, type Result } from '../../src/model/faults.ts';
+import type { TopicId } from '../../src/model/ids.ts';
+import { keyOf, type Mapping, mappingOf } from '../../src/model/mqtt/mapping.ts';
+import type { MqttOptions } from '../../src/model/mqtt/options.ts';
+import { expand, type Placeholders, rewrite } from '../../src/model/mqtt/rules.ts';
+import { isSystemName, isTooDeep, isTopicName, LEVELS_MAX, OPTION, parseFilter } from '../../src/model/mqtt/topics.ts';
+import { quoteShort, utf8Bytes } from '../../src/model/text.ts';
+import { STRING_BYTES_MAX } from '../../src/protocols/mqtt/packets.ts';
+import { malformed, protocolError, REASON } from '../../src/protocols/mqtt/reasons.ts';
+import type { SubscribeCommand } from './contract.ts';
+import { authorizeName } from './rights.ts';
+
+export interface Destination {
+  readonly topic: TopicId;
+  readonly key: Uint8Array | null;
+  readonly delayMs: number;
+}
+
+type CheckedFilter = SubscribeCommand['filters'][number];
+
+export class ClientPolicy {
+  readonly #options: MqttOptions;
+  readonly #security: Authorizer;
+  readonly #placeholders: Placeholders;
+  readonly principal: Principal;
+  mappings: readonly Mapping[] = [];
+
+  constructor(options: MqttOptions, security: Authorizer, principal: Principal, placeholders: Placeholders) {
+    this.#options = options;
+    this.#security = security;
+    this.#placeholders = placeholders;
+    this.principal = principal;
+  }
+
+  /** Rewrites a topic name, and checks that the client may publish to the result. */
+  publishName(given: string): Result<string> {
+    const name = rewrite(this.#options.rewrite, 'publish', given, this.#placeholders);
+    if (name === null || !isTopicName(name) || utf8Bytes(name) > STRING_BYTES_MAX)
+      return failed('INVALID_NAME', `${quoteShort(given)} does not give a topic name of at most ${LEVELS_MAX} levels`);
+    if (name.startsWith('$delayed/'))
+      return failed('INVALID_NAME', 'a delay takes the form $delayed/<seconds>/<topic name>, and only in PUBLISH');
+    if (isSystemName(name)) return failed('ACCESS_DENIED', '$SYS is read-only');
+    const denial = authorizeName(this.#security, this.principal, 'write', name, this.mappings);
+    return denial === null ? ok(name) : { ok: false, fault: denial };
+  }
+
+  destination(given: string): Result<Destination> {
+    const delayed = given[0] === '$' ? /^\$delayed\/(\d{1,9})\//.exec(given) : null;
+    const name = this.publishName(delayed === null ? given : given.slice(delayed[0].length));
+    if (!name.ok) return name;
+    const mapping = mappingOf(this.mappings, name.value) as Mapping;
+    return ok({ topic: mapping.topic, key: keyOf(mapping, name.value), delayMs: Number(delayed?.[1] ?? 0) * 1_000 });
+  }
+
+  /**
+   * Rewrites a filter. The result is empty if a rule cannot be applied.
+   * @throws MqttError if the given filter is invalid.
+   */
+  filter(given: string): string {
+    const parsed = parseFilter(given);
+    if (parsed === null) throw malformed(`${quoteShort(given)} is not a valid topic filter`);
+    const filter = rewrite(this.#options.rewrite, 'subscribe', parsed.filter, this.#placeholders);
+    return filter === null ? '' : parsed.prefix + filter;
+  }
+
+  subscription(given: string, options: number): CheckedFilter {
+    if ((options & OPTION.noLocal) !== 0 && parseFilter(given)?.kind === 'shared')
+      throw protocolError('No Local is not allowed on a shared subscription'); // [MQTT-3.8.3-4]
+    return this.#checked(this.filter(given), options);
+  }
+
+  automaticSubscriptions(): CheckedFilter[] {
+    return this.#options.autoSubscribe.map(({ template, options }) =>
+      this.#checked(expand(template, this.#placeholders) ?? '', options),
+    );
+  }
+
+  #checked(filter: string, options: number): CheckedFilter {
+    const parsed = parseFilter(filter);
+    if (parsed === null || isTooDeep(parsed.filter)) return { filter: '', options, refusal: REASON.filterInvalid };
+    const denial = authorizeName(this.#security, this.principal, 'read', parsed.filter, this.mappings);
+    return { filter, options, refusal: denial === null ? 0 : REASON.notAuthorized };
+  }
+}

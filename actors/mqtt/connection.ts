@@ -1,0 +1,423 @@
+/**
+ * The MQTT side of a push connection. It decodes and checks the client's packets, publishes its messages, and passes
+ * everything else to the queue coordinator that owns the session, which also encodes the deliveries.
+ */
+import type { Down, Message } from '../../runtime/actor.ts';
+import { LOGIN_FRAME_BYTES_MAX, NO_SECURITY, originOf, type Principal, type Security } from '../../src/model/access.ts';
+import { type Fault, ok, type Result } from '../../src/model/faults.ts';
+import type { NewMessage, PublishOutcome } from '../../src/model/message.ts';
+import type { MqttOptions } from '../../src/model/mqtt/options.ts';
+import { OPTION } from '../../src/model/mqtt/topics.ts';
+import { coordinatorOfScope } from '../../src/model/queue.ts';
+import { Decoder } from '../../src/protocols/mqtt/decoder.ts';
+import { Encoder, explained } from '../../src/protocols/mqtt/encoder.ts';
+import type { ClientPacket, Connect, Notice } from '../../src/protocols/mqtt/packets.ts';
+import {
+  connectReasonOf,
+  isFailure,
+  MqttError,
+  protocolError,
+  REASON,
+  reasonOf,
+} from '../../src/protocols/mqtt/reasons.ts';
+import type { Interruption, PushConnection, PushHandler } from '../connection/push-connection.ts';
+import { leaderAddress, metadataOf } from '../leaders.ts';
+import { queueCoordinatorAddress } from '../queue-coordinator/contract.ts';
+import { freshUuid } from '../uuid.ts';
+import { ClientPolicy } from './client-policy.ts';
+import {
+  ACK,
+  type ConnectCommand,
+  type Connected,
+  type LinkCommand,
+  MQTT_EXTENSION,
+  OUTPUT_WINDOW_BYTES,
+  type SessionPush,
+  type SubscribeCommand,
+  type WillAction,
+} from './contract.ts';
+import { credentialsOf, grantedExpiry, negotiate, type Terms } from './handshake.ts';
+import { type Entry, Pipeline, type PipelineOwner } from './pipeline.ts';
+import { Publisher } from './publisher.ts';
+
+type Step = { readonly type: 'mqttStep'; readonly run: () => void };
+
+/** A CONNECT waits about five seconds for a coordinator that is starting or moving. */
+const CONNECT_ATTEMPTS = 25;
+const CONNECT_RETRY_MS = 200;
+/** Reading pauses while the coordinator has not taken this many reports. */
+const REPORTS_IN_FLIGHT_MAX = 8;
+/** Memory that the fixed cost of a connection already covers. */
+const PREPAID_BYTES = 2_048;
+
+interface Session {
+  readonly policy: ClientPolicy;
+  readonly publisher: Publisher;
+  readonly coordinator: string;
+  readonly endsWithConnection: boolean;
+}
+
+export class MqttConnection implements PushHandler, PipelineOwner {
+  readonly #link: PushConnection;
+  readonly #options: MqttOptions;
+  readonly #security: Security;
+  readonly #decoder: Decoder;
+  readonly #encoder = new Encoder();
+  readonly #pipeline = new Pipeline(this);
+  /** Null until the CONNACK. */
+  #session: Session | null = null;
+  /** Ends the connection once the packets before it are answered. */
+  #violation: MqttError | null = null;
+  #acks: number[] = [];
+  #unreportedBytes = 0;
+  #reportsInFlight = 0;
+  #chargedBytes = 0;
+  #isOverBudget = false;
+  /** The wall clock of this turn; 0 until it is needed. */
+  #now = 0;
+  #will: WillAction = 'discard';
+  #finalExpiry: number | null = null;
+  #detach: 'unneeded' | 'due' | 'sent' = 'unneeded';
+  client = '';
+
+  constructor(link: PushConnection, options: MqttOptions) {
+    this.#link = link;
+    this.#options = options;
+    this.#security = link.services.security ?? NO_SECURITY;
+    this.#decoder = new Decoder(options.packetBytesMax, this.#security.enabled ? LOGIN_FRAME_BYTES_MAX : undefined);
+  }
+
+  get paused(): boolean {
+    if (this.#violation !== null) return true;
+    if (this.#session === null) return this.#decoder.version !== null;
+    return this.#pipeline.full || this.#isOverBudget || this.#reportsInFlight >= REPORTS_IN_FLIGHT_MAX;
+  }
+
+  get user(): string | undefined {
+    return this.#session?.policy.principal.user;
+  }
+
+  get busy(): boolean {
+    return !this.#pipeline.idle || this.#detach !== 'unneeded';
+  }
+
+  measure(bytes: Uint8Array, at: number): number {
+    try {
+      return this.#decoder.measure(bytes, at);
+    } catch (error) {
+      this.#violated(error);
+      return 0;
+    }
+  }
+
+  frame(bytes: Uint8Array, start: number, end: number): void {
+    try {
+      const packet = this.#decoder.decode(bytes, start, end);
+      if (packet.type === 'connect') this.#authenticate(packet);
+      else this.#handle(packet, end - start, this.#session as Session);
+    } catch (error) {
+      this.#violated(error);
+    }
+  }
+
+  receive(untyped: Message): boolean {
+    const message = untyped as SessionPush | Step | Down;
+    switch (message.type) {
+      case 'mqttPackets':
+        this.#flush();
+        // A slow client must not pin arena memory.
+        this.#link.send([untyped.lease === undefined ? message.bytes : new Uint8Array(message.bytes)]);
+        this.#unreportedBytes += message.bytes.length;
+        if (message.messages > 0) this.#link.services.meter?.sent(message.messages, message.bytes.length);
+        untyped.lease?.release();
+        return true;
+      case 'mqttMappings':
+        if (this.#session !== null) this.#session.policy.mappings = message.mappings;
+        return true;
+      case 'mqttClose':
+        this.#close(message.reason, message.text);
+        return true;
+      case 'mqttStep':
+        if (this.#link.open) message.run();
+        return true;
+      default:
+        if (message.type === 'down' && message.address.name === this.#session?.coordinator)
+          this.#abandon('the session is moving; reconnect to resume it');
+        return false;
+    }
+  }
+
+  afterTurn(): void {
+    this.#now = 0;
+    this.#session?.publisher.endTurn();
+    this.#report();
+    this.#pipeline.advance();
+    this.#account();
+    const revoked = this.#session && this.#security.revoked(this.#session.policy.principal);
+    if (revoked) this.#close(REASON.notAuthorized, revoked.message);
+    if (this.#violation !== null && this.#pipeline.idle) this.#close(this.#violation.reason, this.#violation.message);
+    this.#flush();
+    if (this.#detach === 'due') this.#detachSession();
+  }
+
+  interrupted(why: Interruption): void {
+    if (this.#session === null) return;
+    if (why === 'idle') this.#close(REASON.keepAliveTimeout, 'no packet within 1.5 times the keep-alive');
+    else this.#abandon('the server is closing the connection', REASON.shuttingDown);
+  }
+
+  closed(): void {
+    if (this.#session === null) return;
+    this.#detach = 'due';
+    this.#detachSession();
+  }
+
+  stopped(): void {
+    this.#link.services.heapBudget.release(this.#chargedBytes);
+  }
+
+  inspect(): object {
+    return { user: this.user, protocolLevel: this.#decoder.version };
+  }
+
+  // ---- for the pipeline
+
+  publish(messages: NewMessage[], done: (outcomes: readonly PublishOutcome[]) => void): void {
+    this.#link.request({ call: 'publish', messages }, (reply) => {
+      if (reply?.call === 'publish') done(reply.outcomes);
+      else if (reply?.call === 'refused') done(messages.map(() => reply));
+    });
+  }
+
+  command(command: LinkCommand, done: (result: unknown) => void): void {
+    this.#ask(command, (result) => {
+      if (!result.ok) this.#abandon(result.fault.message);
+      done(result.ok ? result.value : undefined);
+    });
+  }
+
+  respond({ response, packetId, outcome }: Entry): void {
+    if (response === 'pingresp') this.#encoder.pingresp();
+    else if (outcome !== REASON.success && response !== 'pubcomp') this.#publishFailed(response, packetId, outcome);
+    else if (response !== 'none') this.#encoder.ack(response, packetId, outcome as number);
+  }
+
+  #publishFailed(response: 'none' | 'puback' | 'pubrec', packetId: number, outcome: number | Fault): void {
+    this.#link.context.count('mqtt_publishes_refused', 1);
+    if (response === 'none') return;
+    if (response === 'pubrec') this.#session?.publisher.forget(packetId);
+    if (typeof outcome === 'number') this.#encoder.ack(response, packetId, outcome);
+    // Clients resend after a reconnect, but never after a negative acknowledgement.
+    else if (outcome.retryable && reasonOf(outcome) === REASON.implementationSpecific) this.#abandon(outcome.message);
+    else if (this.#decoder.version === 5) this.#encoder.ack(response, packetId, reasonOf(outcome), outcome.message);
+    else this.#close(reasonOf(outcome), outcome.message);
+  }
+
+  // ---- connecting
+
+  #authenticate(connect: Connect): void {
+    const { context, socket } = this.#link;
+    const encoder = this.#encoder;
+    encoder.version = this.#decoder.version ?? encoder.version;
+    encoder.packetBytesMax = connect.properties.maximumPacketSize ?? encoder.packetBytesMax;
+    encoder.explainsAcks = connect.properties.requestProblemInformation !== 0;
+    const terms = negotiate(connect, encoder.version, this.#options, () => `auto-${freshUuid(context.random)}`);
+    this.client = terms.command.clientId;
+    context.when<Result<Principal>>(
+      (done) => this.#security.authenticate(credentialsOf(connect), originOf(socket), done),
+      (result) => step(() => (result.ok ? this.#authorize(terms, result.value) : this.#refuse(result.fault))),
+    );
+  }
+
+  #authorize(terms: Terms, principal: Principal): void {
+    const security = this.#security;
+    const username = security.enabled ? principal.user : terms.username;
+    const policy = new ClientPolicy(this.#options, security, principal, {
+      clientid: this.client,
+      username,
+      host: principal.address,
+    });
+    const isAssigned = terms.connack.assignedClientId !== undefined;
+    const denial = isAssigned ? null : security.authorize(principal, 'read', { type: 'mqttClient', name: this.client });
+    const { will } = terms.command;
+    const willName = will === null ? ok('') : policy.publishName(will.topic);
+    if (denial !== null) this.#refuse(denial);
+    else if (!willName.ok) this.#refuse(willName.fault);
+    else
+      this.#attach(terms, policy, { ...terms.command, principal, will: will && { ...will, topic: willName.value } }, 1);
+  }
+
+  #attach(terms: Terms, policy: ClientPolicy, command: ConnectCommand, attempt: number): void {
+    const { context, services } = this.#link;
+    const coordinator = leaderAddress(
+      metadataOf(context, services),
+      coordinatorOfScope(this.client),
+      queueCoordinatorAddress,
+    );
+    this.#ask(command, (result) => {
+      if (result.ok) {
+        context.watch(coordinator);
+        this.#connected(terms, policy, coordinator.name, result.value as Connected);
+      } else if (
+        result.fault.retryable &&
+        connectReasonOf(result.fault) === REASON.serverUnavailable &&
+        attempt < CONNECT_ATTEMPTS
+      )
+        context.after(
+          CONNECT_RETRY_MS,
+          step(() => this.#attach(terms, policy, command, attempt + 1)),
+        );
+      else this.#refuse(result.fault);
+    });
+  }
+
+  #connected({ command, idleMs, connack }: Terms, policy: ClientPolicy, coordinator: string, session: Connected): void {
+    const publisher = new Publisher(this.#options, policy, this.#pipeline, command.version, session.persistent);
+    if (session.hasNoLocal) publisher.origin = this.client;
+    policy.mappings = session.mappings;
+    this.#session = { policy, publisher, coordinator, endsWithConnection: command.sessionExpiry === 0 };
+    if (command.will !== null) this.#will = 'publish';
+    this.#encoder.connack(REASON.success, session.sessionPresent, connack);
+    this.#link.established(idleMs);
+    const filters = policy.automaticSubscriptions();
+    if (filters.length > 0) this.#subscribe(publisher, { op: 'subscribe', packetId: 0, subscriptionId: 0, filters }, 0);
+  }
+
+  #refuse(why: Fault): void {
+    this.#close(connectReasonOf(why), why.message);
+  }
+
+  // ---- connected
+
+  #handle(packet: Exclude<ClientPacket, Connect>, size: number, session: Session): void {
+    const { policy, publisher } = session;
+    switch (packet.type) {
+      case 'publish':
+        this.#now ||= this.#link.context.now();
+        this.#link.services.meter?.received(1, size);
+        publisher.publish(packet, size, this.#now);
+        break;
+      case 'puback':
+      case 'pubcomp':
+        this.#acks.push(ACK[packet.type] | packet.packetId);
+        break;
+      case 'pubrec':
+        this.#acks.push((isFailure(packet.reason) ? ACK.refused : ACK.pubrec) | packet.packetId);
+        break;
+      case 'pubrel':
+        publisher.release(packet.packetId);
+        break;
+      case 'subscribe': {
+        const { packetId, subscriptionId } = packet;
+        const filters = packet.filters.map(({ filter, options }) => policy.subscription(filter, options));
+        this.#subscribe(publisher, { op: 'subscribe', packetId, subscriptionId, filters }, size);
+        break;
+      }
+      case 'unsubscribe': {
+        const filters = packet.filters.map((filter) => policy.filter(filter));
+        this.#pipeline.addCommand({ op: 'unsubscribe', packetId: packet.packetId, filters }, size);
+        break;
+      }
+      case 'pingreq':
+        this.#pipeline.add('publish', { response: 'pingresp', packetId: 0, message: null, outcome: REASON.success }, 0);
+        break;
+      case 'disconnect':
+        this.#disconnect(packet, session);
+        break;
+      case 'auth':
+        throw protocolError('AUTH requires an Authentication Method in CONNECT');
+    }
+  }
+
+  #subscribe(publisher: Publisher, command: SubscribeCommand, size: number): void {
+    if (command.filters.some(({ options }) => (options & OPTION.noLocal) !== 0)) publisher.origin = this.client;
+    this.#pipeline.addCommand(command, size);
+  }
+
+  #report(): void {
+    const hasDrained = this.#link.unsentBytes < OUTPUT_WINDOW_BYTES / 2;
+    const writtenBytes = hasDrained ? this.#unreportedBytes : 0;
+    if (this.#acks.length === 0 && (writtenBytes < OUTPUT_WINDOW_BYTES / 4 || !this.#link.open)) return;
+    const acks = this.#acks;
+    this.#acks = [];
+    this.#unreportedBytes -= writtenBytes;
+    this.#reportsInFlight++;
+    this.command({ op: 'progress', acks, writtenBytes }, () => this.#reportsInFlight--);
+  }
+
+  /** Charges the shard's heap budget. Without room, reading waits for the connection's work in progress. */
+  #account(): void {
+    const { heapBudget } = this.#link.services;
+    const bytes = Math.max(0, this.#pipeline.bytes + (this.#session?.publisher.bytes ?? 0) - PREPAID_BYTES);
+    const growth = bytes - this.#chargedBytes;
+    if (growth < 0) heapBudget.release(-growth);
+    this.#isOverBudget = growth > 0 && !heapBudget.take(growth);
+    if (!this.#isOverBudget) this.#chargedBytes = bytes;
+    else if (this.#pipeline.idle)
+      this.#close(REASON.quotaExceeded, 'no memory is left for topic aliases and packet identifiers');
+  }
+
+  #ask(command: ConnectCommand | LinkCommand, done: (result: Result<unknown>) => void): void {
+    this.#link.request({ call: 'queueCommand', extension: MQTT_EXTENSION, scope: this.client, command }, (reply) => {
+      if (reply?.call === 'queueCommand') done(ok(reply.result));
+      else if (reply?.call === 'refused') done({ ok: false, fault: reply.fault });
+    });
+  }
+
+  #flush(): void {
+    if (this.#encoder.output.length > 0) this.#link.send([this.#encoder.output.take()]);
+  }
+
+  // ---- closing
+
+  #disconnect({ reason, properties: { sessionExpiry } }: Notice, session: Session): void {
+    if (sessionExpiry !== undefined) {
+      if (sessionExpiry > 0 && session.endsWithConnection)
+        throw protocolError('Session Expiry Interval was 0 in CONNECT and cannot be raised');
+      this.#finalExpiry = grantedExpiry(sessionExpiry, this.#options);
+    }
+    if (reason === REASON.success) this.#will = 'discard'; // [MQTT-3.14.4-3]
+    this.#pipeline.advance();
+    this.#flush();
+    this.#link.end('the client sent DISCONNECT');
+  }
+
+  #violated(error: unknown): void {
+    if (!(error instanceof MqttError)) throw error;
+    this.#link.context.count('mqtt_protocol_errors', 1);
+    this.#encoder.version = this.#decoder.version ?? this.#encoder.version;
+    this.#violation = error;
+  }
+
+  /** Closes for a reason that is not the client's fault. */
+  #abandon(text: string, reason: number = REASON.serverBusy): void {
+    if (this.#link.open && this.#will === 'publish') this.#will = 'postpone';
+    this.#close(reason, text);
+  }
+
+  #close(reason: number, text: string): void {
+    const { context, socket, open } = this.#link;
+    if (!open) return;
+    if (this.#session === null) this.#encoder.connack(reason, false, explained(text));
+    else this.#encoder.disconnect(reason, text);
+    if (reason !== REASON.shuttingDown)
+      context.log.info(
+        { remote: socket.remote, client: this.client.slice(0, 100), reason: text },
+        'closing an MQTT connection',
+      );
+    this.#flush();
+    this.#link.end(text);
+  }
+
+  /** A will must follow the client's last messages. Otherwise, detach early, before the client can reconnect. */
+  #detachSession(): void {
+    this.#report();
+    if (this.#will === 'discard' ? this.#pipeline.needsSession : !this.#pipeline.idle) return;
+    this.#detach = 'sent';
+    this.#ask({ op: 'disconnect', will: this.#will, sessionExpiry: this.#finalExpiry }, () => {
+      this.#detach = 'unneeded';
+    });
+  }
+}
+
+const step = (run: () => void): Step => ({ type: 'mqttStep', run });

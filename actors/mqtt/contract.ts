@@ -1,0 +1,78 @@
+/**
+ * The messages between MQTT connections and the queue coordinators that own the sessions. A connection is identified
+ * by its actor address, so the commands of a connection that was taken over find no session.
+ */
+import type { Principal } from '../../src/model/access.ts';
+import type { Fault } from '../../src/model/faults.ts';
+import type { NewMessage } from '../../src/model/message.ts';
+import type { Mapping } from '../../src/model/mqtt/mapping.ts';
+import type { ApplicationMessage, Version } from '../../src/protocols/mqtt/packets.ts';
+
+export const MQTT_EXTENSION = 'mqtt';
+
+/** Bytes that a coordinator may send ahead of what the connection has written to its socket. */
+export const OUTPUT_WINDOW_BYTES = 128 * 1024;
+
+/** → {@link Connected} */
+export interface ConnectCommand {
+  readonly op: 'connect';
+  readonly clientId: string;
+  readonly principal: Principal;
+  readonly version: Version;
+  readonly cleanStart: boolean;
+  /** Seconds. */
+  readonly sessionExpiry: number;
+  readonly will: ApplicationMessage | null;
+  /** The client's limits on what it receives. */
+  readonly inflightMax: number;
+  readonly packetBytesMax: number;
+  readonly topicAliasesMax: number;
+}
+
+export interface Connected {
+  readonly sessionPresent: boolean;
+  /** Whether the session is logged. */
+  readonly persistent: boolean;
+  readonly hasNoLocal: boolean;
+  readonly mappings: readonly Mapping[];
+}
+
+/** The coordinator sends the SUBACK, so that it precedes the subscription's messages. */
+export interface SubscribeCommand {
+  readonly op: 'subscribe';
+  /** 0 for automatic subscriptions, which get no SUBACK. */
+  readonly packetId: number;
+  readonly subscriptionId: number;
+  /** `refusal` is a reason code if the connection has already refused the filter, otherwise 0. */
+  readonly filters: readonly { readonly filter: string; readonly options: number; readonly refusal: number }[];
+}
+
+/** An inbound QoS 2 PUBLISH, or a PUBREL if `message` is null. */
+export interface ExactlyOnceStep {
+  readonly packetId: number;
+  readonly message: NewMessage | null;
+}
+
+/** A reason code, or the fault of a failed publish. */
+export type ExactlyOnceOutcome = number | Fault;
+
+/** Set in an entry of `acks`, above the packet id. */
+export const ACK = { puback: 0x1_0000, pubrec: 0x2_0000, pubcomp: 0x3_0000, refused: 0x4_0000 } as const;
+
+export type LinkCommand =
+  | SubscribeCommand
+  | { readonly op: 'unsubscribe'; readonly packetId: number; readonly filters: readonly string[] }
+  /** → an {@link ExactlyOnceOutcome} per step. */
+  | { readonly op: 'exactlyOnce'; readonly steps: readonly ExactlyOnceStep[] }
+  /** Reports the client's acknowledgements, and returns `writtenBytes` to the output window. */
+  | { readonly op: 'progress'; readonly acks: readonly number[]; readonly writtenBytes: number }
+  | { readonly op: 'disconnect'; readonly will: WillAction; readonly sessionExpiry: number | null };
+
+/** `postpone`: the broker ended the connection, so the client gets time to reconnect first. */
+export type WillAction = 'publish' | 'postpone' | 'discard';
+
+export type SessionPush =
+  /** Encoded packets for the socket, of which `messages` are PUBLISH. */
+  | { readonly type: 'mqttPackets'; readonly bytes: Uint8Array; readonly messages: number }
+  | { readonly type: 'mqttMappings'; readonly mappings: readonly Mapping[] }
+  | { readonly type: 'mqttClose'; readonly reason: number; readonly text: string };

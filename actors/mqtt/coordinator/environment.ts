@@ -1,0 +1,103 @@
+/** What the parts of the MQTT extension share: the host, the settings, and requests to the other coordinators. */
+import { NO_SECURITY, type Security } from '../../../src/model/access.ts';
+import { type Fault, ok, type Result } from '../../../src/model/faults.ts';
+import { id, type PartitionId } from '../../../src/model/ids.ts';
+import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
+import type { MqttOptions } from '../../../src/model/mqtt/options.ts';
+import {
+  coordinatorOfScope,
+  FIRST_QUEUE_PARTITION,
+  QUEUE_PARTITIONS,
+  type QueueSettings,
+} from '../../../src/model/queue.ts';
+import { leaderAddress, metadataOf } from '../../leaders.ts';
+import {
+  type QueueCoordinatorRequest,
+  type QueueCoordinatorResponse,
+  queueCoordinatorAddress,
+} from '../../queue-coordinator/contract.ts';
+import type { ExtensionHost } from '../../queue-coordinator/extension.ts';
+import type { RequestServices } from '../../requests/requests.ts';
+import { MQTT_EXTENSION } from '../contract.ts';
+
+export type Respond<T = unknown> = (result: Result<T>) => void;
+
+export const ALL_COORDINATORS: readonly PartitionId[] = Array.from({ length: QUEUE_PARTITIONS }, (_, index) =>
+  id(FIRST_QUEUE_PARTITION + index),
+);
+/** The coordinator that owns the retained messages. Part of the storage format. */
+export const RETAINED_COORDINATOR = coordinatorOfScope('$retained');
+export const RETRY_MS = 100;
+const REQUEST_MS_MAX = 8_000;
+
+export class Environment {
+  readonly host: ExtensionHost;
+  readonly options: MqttOptions;
+  readonly services: RequestServices;
+  readonly security: Security;
+  /** For the queues of sessions and shared subscriptions. */
+  readonly queueSettings: Partial<QueueSettings>;
+  readonly #metadata: ShardMetadata;
+  /** PUBLISH packets since this coordinator started. */
+  sent = 0;
+
+  constructor(host: ExtensionHost) {
+    const init = host.init as { readonly mqtt: MqttOptions; readonly requests: RequestServices };
+    this.host = host;
+    this.options = init.mqtt;
+    this.services = init.requests;
+    this.security = init.requests.security ?? NO_SECURITY;
+    this.queueSettings = { deliveriesMax: -1, lengthMax: init.mqtt.queuedMessagesMax, overflow: 'drop-unsent' };
+    this.#metadata = metadataOf(host.context, init.requests);
+  }
+
+  get now(): number {
+    return this.host.context.now();
+  }
+
+  /** Sends a command to the MQTT extension of a coordinator, which may be this one. Commands arrive in order. */
+  ask<T>(log: PartitionId, command: object, then: Respond<T> = () => {}, waitMs = REQUEST_MS_MAX): void {
+    this.host.tracker.ask<QueueCoordinatorRequest, QueueCoordinatorResponse>(
+      leaderAddress(this.#metadata, log, queueCoordinatorAddress),
+      (request) => ({
+        type: 'queueRequest',
+        request,
+        ask: { call: 'queueCommand', extension: MQTT_EXTENSION, scope: '', command },
+      }),
+      (response) =>
+        then(response.type === 'refused' ? refusal(response.fault) : ok((response.reply as { result: T }).result)),
+      this.host.context.monotonic() + waitMs,
+    );
+  }
+
+  /** Like {@link Environment.ask} for an idempotent command, but waits out a failover. */
+  askPatiently<T>(
+    log: PartitionId,
+    command: object,
+    then: Respond<T>,
+    until = this.host.context.monotonic() + REQUEST_MS_MAX,
+  ): void {
+    this.ask<T>(log, command, (result) => {
+      if (result.ok || !result.fault.retryable || this.host.context.monotonic() >= until) then(result);
+      else this.host.after(RETRY_MS, () => this.askPatiently(log, command, then, until));
+    });
+  }
+}
+
+export const refusal = (fault: Fault): Result<never> => ({ ok: false, fault });
+
+/** Starts an operation for each item, and calls back with all the results in the items' order. */
+export function gather<Item, T>(
+  items: readonly Item[],
+  start: (item: Item, done: (result: T) => void) => void,
+  then: (results: T[]) => void,
+): void {
+  const results: T[] = [];
+  let open = items.length;
+  if (open === 0) then(results);
+  for (const [index, item] of items.entries())
+    start(item, (result) => {
+      results[index] = result;
+      if (--open === 0) then(results);
+    });
+}

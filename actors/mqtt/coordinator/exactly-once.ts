@@ -1,0 +1,69 @@
+/**
+ * Inbound QoS 2 for persistent sessions (section 4.3.3). The packet id and the message are logged in one step, so a
+ * PUBLISH that is resent after any failure is stored once. A release is committed before its PUBCOMP, or a reused id
+ * could be taken for a duplicate.
+ */
+import { failed, ok } from '../../../src/model/faults.ts';
+import type { NewMessage } from '../../../src/model/message.ts';
+import { REASON } from '../../../src/protocols/mqtt/reasons.ts';
+import type { ExtensionHost } from '../../queue-coordinator/extension.ts';
+import type { ExactlyOnceOutcome, ExactlyOnceStep } from '../contract.ts';
+import type { Respond } from './environment.ts';
+import type { Session, SessionStore } from './session.ts';
+
+const MOVE_RETRY_MS = 20;
+/** While queue memory is full, a session may not hold more ids than this. */
+const IDS_MAX_WHEN_FULL = 100;
+
+export function receiveExactlyOnce(
+  host: ExtensionHost,
+  store: SessionStore,
+  session: Session,
+  steps: readonly ExactlyOnceStep[],
+  respond: Respond<ExactlyOnceOutcome[]>,
+): void {
+  const { link } = session;
+  const outcomes: ExactlyOnceOutcome[] = [];
+  let open = 1;
+  const settled = (): void => void (--open === 0 && host.whenCommitted(() => respond(ok(outcomes))));
+  const accept = (packetId: number): number => {
+    if (store.sessions.get(session.client) === session)
+      store.change(session, { type: 'received', packetIds: [packetId] });
+    return REASON.success;
+  };
+
+  /** The scheduler has its own log, so a crash between the two commits can repeat a delayed message. */
+  const schedule = (packetId: number, message: NewMessage, index: number): number => {
+    open++;
+    host.publish([message], ([outcome]) => {
+      outcomes[index] = outcome !== undefined && 'fault' in outcome ? outcome.fault : accept(packetId);
+      settled();
+    });
+    return REASON.success;
+  };
+
+  /** Returns null if the step must wait. */
+  const perform = ({ packetId, message }: ExactlyOnceStep): ExactlyOnceOutcome | null => {
+    const isKnown = session.received?.has(packetId) === true;
+    if (message === null && isKnown) store.change(session, { type: 'released', packetIds: [packetId] });
+    if (message === null || isKnown) return isKnown ? REASON.success : REASON.packetIdNotFound;
+    if (host.full && (session.received?.size ?? 0) >= IDS_MAX_WHEN_FULL)
+      return failed('QUEUE_FULL', 'no memory is left for QoS 2 packet identifiers').fault;
+    if (message.deliverAt !== undefined) return schedule(packetId, message, outcomes.length);
+    const failure = host.move(message, settled);
+    if (failure !== null) return failure.code === 'OVERLOADED' ? null : failure;
+    open++;
+    return accept(packetId);
+  };
+
+  const proceed = (): void => {
+    if (session.link !== link) return void respond(failed('UNAVAILABLE', 'the connection has lost its session'));
+    for (const step of steps.slice(outcomes.length)) {
+      const outcome = perform(step);
+      if (outcome === null) return void host.after(MOVE_RETRY_MS, proceed);
+      outcomes.push(outcome);
+    }
+    settled();
+  };
+  proceed();
+}

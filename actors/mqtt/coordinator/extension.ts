@@ -1,0 +1,223 @@
+/** The MQTT extension of a queue coordinator: it matches records, and passes commands and records to its parts. */
+import type { Address } from '../../../runtime/actor.ts';
+import type { EnqueueOptions } from '../../../src/delivery/consumer.ts';
+import { failed, ok } from '../../../src/model/faults.ts';
+import type { StoredMessage } from '../../../src/model/message.ts';
+import type { MqttQuery, MqttStatistics } from '../../../src/model/mqtt/reports.ts';
+import { headerText } from '../../../src/model/properties.ts';
+import { tagOf } from '../../../src/protocols/mqtt/delivery-tag.ts';
+import { REASON } from '../../../src/protocols/mqtt/reasons.ts';
+import { HEADER, isPlain, isRetained, qosOf } from '../../../src/protocols/mqtt/records.ts';
+import type { ExtensionHost, QueueExtension, QueueHandle } from '../../queue-coordinator/extension.ts';
+import type { ConnectCommand, LinkCommand } from '../contract.ts';
+import { Environment, RETAINED_COORDINATOR, type Respond, refusal } from './environment.ts';
+import { receiveExactlyOnce } from './exactly-once.ts';
+import { type GroupCommand, type GroupRecord, Groups } from './groups.ts';
+import { Lifecycle } from './lifecycle.ts';
+import { describeSession, listSessions } from './reports.ts';
+import { type RetainedQuery, type RetainedRecord, RetainedStore } from './retained.ts';
+import { type SessionRecord, SessionStore } from './session.ts';
+import { Sources, type SourcesRecord, type SyncCommand } from './sources.ts';
+import { Subscriptions } from './subscriptions.ts';
+import { SystemTopics } from './system-topics.ts';
+import { type WillRecord, Wills } from './wills.ts';
+
+type MqttRecord = SourcesRecord | SessionRecord | WillRecord | GroupRecord | RetainedRecord;
+type Command = ConnectCommand | LinkCommand | SyncCommand | RetainedQuery | GroupCommand | MqttQuery;
+
+const SWEEP_INTERVAL_MS = 60_000;
+
+export class MqttExtension implements QueueExtension<MqttRecord, Command> {
+  readonly #environment: Environment;
+  readonly #sources: Sources;
+  readonly #store: SessionStore;
+  readonly #wills: Wills;
+  readonly #groups: Groups;
+  readonly #lifecycle: Lifecycle;
+  readonly #system: SystemTopics;
+  readonly #subscriptions: Subscriptions;
+  readonly #retained: RetainedStore | null;
+  #hasTimers = false;
+
+  constructor(host: ExtensionHost) {
+    const environment = new Environment(host);
+    const store = new SessionStore(host);
+    const sources = new Sources(environment, {
+      needsRecords: () =>
+        this.#retained !== null ||
+        store.matcher.table.size + this.#subscriptions.attempts.size + this.#groups.joining > 0,
+      announced: (mappings) => {
+        for (const { link } of this.#lifecycle.connected.values())
+          link?.outbox.afterOutput(() => link.outbox.push({ type: 'mqttMappings', mappings }));
+      },
+    });
+    this.#environment = environment;
+    this.#store = store;
+    this.#sources = sources;
+    this.#wills = new Wills(environment, sources);
+    this.#groups = new Groups(environment, sources, store);
+    this.#lifecycle = new Lifecycle(environment, sources, store, this.#wills);
+    this.#system = new SystemTopics(environment, store);
+    this.#subscriptions = new Subscriptions(environment, sources, store, this.#system);
+    this.#retained = host.log === RETAINED_COORDINATOR ? new RetainedStore(environment, sources) : null;
+  }
+
+  apply(record: MqttRecord): void {
+    switch (record.type) {
+      case 'sources':
+        this.#sources.apply(record);
+        break;
+      case 'will':
+      case 'willDue':
+      case 'willEnded':
+        this.#wills.apply(record);
+        break;
+      case 'group':
+      case 'joined':
+      case 'left':
+        this.#groups.apply(record);
+        break;
+      case 'retained':
+      case 'retainedDeleted':
+        this.#retained?.apply(record);
+        break;
+      default:
+        this.#store.apply(record);
+    }
+  }
+
+  *snapshot(): Generator<MqttRecord> {
+    for (const part of [this.#sources, this.#store, this.#wills, this.#groups, this.#retained])
+      yield* part?.snapshot() ?? [];
+  }
+
+  loaded(): void {
+    if (this.#sources.inUse) {
+      this.#retained?.start();
+      this.#sources.topicsChanged();
+      this.#startTimers();
+    }
+    this.#lifecycle.loaded();
+    this.#wills.loaded();
+    this.#groups.sweep();
+  }
+
+  topicsChanged(): void {
+    this.#sources.topicsChanged();
+  }
+
+  /** A connection that ends by itself detaches first, so this one has crashed or become unreachable. */
+  down(address: Address): void {
+    const session = this.#lifecycle.connected.get(address.name);
+    session?.link?.outbox.push({ type: 'mqttClose', reason: REASON.serverBusy, text: 'the session was unreachable' });
+    if (session !== undefined) this.#lifecycle.disconnect(session, 'postpone');
+    else if (address.name.startsWith('queue-coordinator/')) this.#groups.coordinatorDown(address);
+  }
+
+  route(message: StoredMessage, add: (queue: QueueHandle, options?: EnqueueOptions) => void): void {
+    this.#retained?.route(message, add);
+    const prefix = this.#sources.prefixOf(message.topic);
+    const name = prefix === undefined ? null : this.#sources.nameOf(prefix, message.key);
+    if (prefix === undefined || name === null) return;
+    const { headers } = message;
+    const hasDetails = !isPlain(headers);
+    const retain = hasDetails && isRetained(headers);
+    if (retain) this.#subscriptions.noteRetained(message, name.text);
+    const publisher = hasDetails ? this.#store.sessions.get(headerText(headers, HEADER.clientId) ?? '') : undefined;
+    for (const { subscriber, qos: granted, retainAsPublished, ids } of this.#store.matcher.match(
+      name.levels,
+      publisher,
+    )) {
+      const qos = Math.min(granted, qosOf(headers));
+      const tag = tagOf(qos, retain && retainAsPublished, prefix, ids);
+      if (subscriber.queue !== null) add(subscriber.queue, { tag, transient: qos === 0 });
+    }
+  }
+
+  command(command: Command, from: Address, respond: Respond): void {
+    if ('group' in command) {
+      this.#startTimers();
+      this.#groups.command(command, from, respond);
+      return;
+    }
+    switch (command.op) {
+      case 'connect':
+        this.#startTimers();
+        this.#lifecycle.connect(command, from, respond);
+        break;
+      case 'sync': {
+        this.#startTimers();
+        const failure = this.#retained?.start();
+        if (failure) respond(refusal(failure));
+        else this.#sources.sync(command, respond);
+        break;
+      }
+      case 'retained':
+        this.#retained?.query(command, respond);
+        break;
+      case 'statistics':
+        respond(ok(this.#statistics()));
+        break;
+      case 'list':
+        respond(ok(listSessions(this.#store, command)));
+        break;
+      case 'describe':
+        respond(ok(describeSession(this.#store, command.clientId)));
+        break;
+      default:
+        this.#linkCommand(command, from, respond);
+    }
+  }
+
+  #linkCommand(command: LinkCommand, from: Address, respond: Respond): void {
+    const { host } = this.#environment;
+    const session = this.#lifecycle.connected.get(from.name);
+    // Waiting for the commit lets the notice of a takeover arrive first.
+    if (!session?.link) host.whenCommitted(() => respond(failed('UNAVAILABLE', 'the connection has lost its session')));
+    else if (command.op === 'subscribe') this.#subscriptions.subscribe(session, session.link, command, respond);
+    else if (command.op === 'unsubscribe')
+      this.#subscriptions.unsubscribe(session, session.link, command.packetId, command.filters, respond);
+    else if (command.op === 'exactlyOnce') receiveExactlyOnce(host, this.#store, session, command.steps, respond);
+    else {
+      if (command.op === 'progress') session.link.outbox.progress(command.acks, command.writtenBytes);
+      else this.#lifecycle.disconnect(session, command.will, command.sessionExpiry ?? session.expiry);
+      respond(ok(null));
+    }
+  }
+
+  #statistics(): MqttStatistics {
+    const connected: Record<number, number> = {};
+    for (const { link } of this.#lifecycle.connected.values()) {
+      const node = link?.outbox.address.node ?? 0;
+      connected[node] = (connected[node] ?? 0) + 1;
+    }
+    const { size: retained = 0, received = 0 } = this.#retained ?? {};
+    const { sessions, matcher } = this.#store;
+    return {
+      sessions: sessions.size,
+      connected,
+      subscriptions: matcher.table.size,
+      retained,
+      received,
+      sent: this.#environment.sent,
+    };
+  }
+
+  #startTimers(): void {
+    if (this.#hasTimers) return;
+    this.#hasTimers = true;
+    this.#every(this.#environment.options.sysIntervalMs, () => this.#system.update());
+    this.#every(SWEEP_INTERVAL_MS, () => {
+      this.#groups.sweep();
+      this.#retained?.sweep();
+      this.#sources.unfollowIfIdle();
+    });
+  }
+
+  #every(ms: number, run: () => void): void {
+    this.#environment.host.after(ms, () => {
+      run();
+      this.#every(ms, run);
+    });
+  }
+}

@@ -1,0 +1,245 @@
+/**
+ * Subscriptions that involve several sessions, owned by the coordinator of their full text. A shared subscription
+ * (section 4.8.2) is a queue that its members poll; an exclusive one is a group without a queue that admits one member.
+ * The members' own coordinators have the last word on membership, so a lost `leave` is repaired by asking them.
+ */
+import type { Address } from '../../../runtime/actor.ts';
+import type { Consumer } from '../../../src/delivery/consumer.ts';
+import { failed, ok } from '../../../src/model/faults.ts';
+import { OPTION, parseFilter } from '../../../src/model/mqtt/topics.ts';
+import { coordinatorOfScope, type Delivery } from '../../../src/model/queue.ts';
+import { tagPrefix, tagQos, tagRetain } from '../../../src/protocols/mqtt/delivery-tag.ts';
+import { NO_IDS } from '../../../src/routing/matcher.ts';
+import { MQTT_EXTENSION } from '../contract.ts';
+import { type Environment, gather, type Respond, refusal } from './environment.ts';
+import type { Outgoing } from './outbox.ts';
+import type { Recipient, SessionStore } from './session.ts';
+import { NO_PAYLOAD } from './session-feed.ts';
+import type { Sources } from './sources.ts';
+
+export type GroupRecord = { readonly group: string } & (
+  | { readonly type: 'group'; readonly queue: number | null }
+  | { readonly type: 'joined' | 'left'; readonly client: string }
+);
+
+export type GroupCommand = {
+  readonly group: string;
+} /** `join` → whether the client was admitted. `holds` goes to the client's coordinator → whether it is subscribed. */ & (
+  | { readonly op: 'join' | 'leave' | 'holds'; readonly client: string }
+  /** → `Outgoing[]`, as soon as there are any. `owner` identifies the leases. */
+  | { readonly op: 'poll'; readonly owner: string; readonly messages: number; readonly bytes: number }
+  | { readonly op: 'ack'; readonly owner: string; readonly positions: readonly number[] }
+  /** Ends the poll, and returns the owner's messages to the queue. */
+  | { readonly op: 'release'; readonly owner: string }
+);
+
+interface Poller extends Consumer {
+  readonly coordinator: string;
+  respond: Respond<Outgoing[]> | null;
+}
+
+interface Group extends Recipient {
+  /** Each join gets a new token, so that an older answer to `holds` cannot remove the member. */
+  readonly members: Map<string, object>;
+  readonly pollers: Map<string, Poller>;
+}
+
+const GROUP_BYTES = 600;
+const MEMBER_BYTES = 120;
+/** A started QoS 2 delivery may not move to another client [MQTT-4.8.2-5]. */
+export const SHARED_QOS_MAX = 1;
+
+export class Groups {
+  readonly #environment: Environment;
+  readonly #sources: Sources;
+  readonly #store: SessionStore;
+  readonly #groups = new Map<string, Group>();
+  /** Joins that wait for their barrier. */
+  joining = 0;
+
+  constructor(environment: Environment, sources: Sources, store: SessionStore) {
+    this.#environment = environment;
+    this.#sources = sources;
+    this.#store = store;
+  }
+
+  apply(record: GroupRecord): void {
+    const { host } = this.#environment;
+    const { table } = this.#store.matcher;
+    let bytes = -table.bytes;
+    if (record.type === 'group') {
+      const queue = record.queue === null ? null : (host.queue(record.queue) ?? null);
+      const group: Group = {
+        queue,
+        link: null,
+        members: new Map(),
+        pollers: new Map(),
+        firstSubscription: 0,
+        subscriptionCount: 0,
+      };
+      const filter = parseFilter(record.group)?.filter ?? '';
+      if (queue !== null) table.set(group, { filter, options: SHARED_QOS_MAX | OPTION.retainAsPublished, id: 0 });
+      this.#groups.set(record.group, group);
+      bytes += GROUP_BYTES + record.group.length;
+    } else {
+      const group = this.#groups.get(record.group) as Group;
+      const { size } = group.members;
+      if (record.type === 'joined') group.members.set(record.client, {});
+      else group.members.delete(record.client);
+      bytes += (group.members.size - size) * (MEMBER_BYTES + record.client.length);
+      if (group.members.size === 0) {
+        table.clear(group);
+        this.#groups.delete(record.group);
+        bytes -= GROUP_BYTES + record.group.length;
+      }
+    }
+    host.charge(bytes + table.bytes);
+  }
+
+  *snapshot(): Generator<GroupRecord> {
+    for (const [group, { queue, members }] of this.#groups) {
+      yield { type: 'group', group, queue: queue?.id ?? null };
+      for (const client of members.keys()) yield { type: 'joined', group, client };
+    }
+  }
+
+  command(command: GroupCommand, from: Address, respond: Respond): void {
+    const group = this.#groups.get(command.group);
+    switch (command.op) {
+      case 'join':
+        if (parseFilter(command.group)?.kind === 'shared') this.#joinShared(command.group, command.client, respond);
+        else this.#verify(command.group, () => this.#admit(command.group, command.client, false, respond));
+        return;
+      case 'holds':
+        respond(ok(this.#store.sessions.get(command.client)?.groups?.has(command.group) === true));
+        return;
+      case 'poll':
+        if (group === undefined) respond(failed('UNKNOWN_QUEUE', 'the shared subscription has ended'));
+        else this.#poll(group, command, from, respond);
+        return;
+      case 'leave':
+        this.#leave(command.group, command.client);
+        break;
+      case 'ack':
+        for (const first of command.positions)
+          group?.queue?.settle({ first, last: first, action: 'ack' }, command.owner);
+        break;
+      case 'release':
+        if (group !== undefined) release(group, command.owner);
+        break;
+    }
+    respond(ok(null));
+  }
+
+  coordinatorDown({ name }: Address): void {
+    for (const group of this.#groups.values())
+      for (const { owner, coordinator } of group.pollers.values()) if (coordinator === name) release(group, owner);
+  }
+
+  /** Removes the members whose sessions have ended unnoticed. */
+  sweep(): void {
+    for (const name of this.#groups.keys()) this.#verify(name, () => {});
+  }
+
+  #verify(group: string, then: () => void): void {
+    const members = this.#groups.get(group)?.members ?? new Map<string, object>();
+    const check = ([client, token]: [string, object], done: (result: null) => void): void =>
+      this.#environment.ask<boolean>(
+        coordinatorOfScope(client),
+        { op: 'holds', group, client } satisfies GroupCommand,
+        (holds) => {
+          if (holds.ok && !holds.value && members.get(client) === token) this.#leave(group, client);
+          done(null);
+        },
+      );
+    gather([...members], check, then);
+  }
+
+  #joinShared(group: string, client: string, respond: Respond<boolean>): void {
+    this.#sources.whenReady((unready) => {
+      if (unready !== null) return respond(refusal(unready));
+      this.joining++;
+      this.#sources.follow((failure) => {
+        this.joining--;
+        if (failure === null) this.#admit(group, client, true, respond);
+        else respond(refusal(failure));
+      });
+    });
+  }
+
+  #admit(group: string, client: string, isShared: boolean, respond: Respond<boolean>): void {
+    const { host, queueSettings } = this.#environment;
+    const members = this.#groups.get(group)?.members;
+    let isAdmitted = members?.has(client) || (!host.full && (isShared || members === undefined));
+    if (isAdmitted && members === undefined) {
+      const queue = isShared
+        ? host.declare({ name: 'shared', extension: MQTT_EXTENSION, scope: group }, queueSettings)
+        : ok(null);
+      if (queue.ok) host.propose({ type: 'group', group, queue: queue.value?.id ?? null } satisfies GroupRecord);
+      isAdmitted = queue.ok;
+    }
+    if (isAdmitted) host.propose({ type: 'joined', group, client } satisfies GroupRecord);
+    host.whenCommitted(() => respond(ok(isAdmitted)));
+  }
+
+  #leave(name: string, client: string): void {
+    const { host } = this.#environment;
+    const group = this.#groups.get(name);
+    if (!group?.members.has(client)) return;
+    host.propose({ type: 'left', group: name, client } satisfies GroupRecord);
+    if (group.members.size > 0 || group.queue === null) return;
+    for (const owner of group.pollers.keys()) release(group, owner);
+    host.delete(group.queue);
+  }
+
+  /** A poller stays subscribed between polls, so that it keeps its turn and QoS 0 messages wait for it. */
+  #poll(
+    group: Group,
+    { owner, messages, bytes }: GroupCommand & { readonly op: 'poll' },
+    from: Address,
+    respond: Respond<Outgoing[]>,
+  ): void {
+    const poller: Poller = group.pollers.get(owner) ?? {
+      owner,
+      coordinator: from.name,
+      credit: { messages, bytes },
+      respond,
+      deliver: (deliveries) => {
+        poller.credit.messages = 0;
+        poller.respond?.(ok(deliveries.map((delivery) => this.#outgoing(delivery))));
+        poller.respond = null;
+      },
+      cancelled: () => release(group, owner),
+    };
+    if (!group.pollers.has(owner) && from.name !== this.#environment.host.context.self.name)
+      this.#environment.host.watch(from);
+    group.pollers.set(owner, poller);
+    Object.assign(poller.credit, { messages, bytes });
+    poller.respond = respond;
+    group.queue?.subscribe(poller);
+  }
+
+  #outgoing({ tag, key, value, headers, timestamp, position }: Delivery): Outgoing {
+    const topic = this.#sources.nameOf(tagPrefix(tag), key)?.text ?? '';
+    const qos = tagQos(tag);
+    return {
+      topic,
+      payload: value ?? NO_PAYLOAD,
+      headers,
+      qos,
+      retain: tagRetain(tag),
+      ids: NO_IDS,
+      timestamp,
+      position: qos === 0 ? -1 : position,
+    };
+  }
+}
+
+function release({ pollers, queue }: Group, owner: string): void {
+  const poller = pollers.get(owner);
+  if (poller === undefined) return;
+  pollers.delete(owner);
+  queue?.unsubscribe(poller);
+  queue?.release(owner);
+  poller.respond?.(failed('UNAVAILABLE', 'the poll was cancelled'));
+}

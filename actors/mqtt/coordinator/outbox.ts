@@ -1,0 +1,266 @@
+/**
+ * Delivers messages to one connection: assigns packet ids, follows the QoS 1 and 2 handshakes, and encodes the packets
+ * within the client's Receive Maximum and the connection's output window.
+ */
+import type { Address } from '../../../runtime/actor.ts';
+import type { Principal } from '../../../src/model/access.ts';
+import type { SessionReport } from '../../../src/model/mqtt/reports.ts';
+import type { RecordHeader } from '../../../src/model/record.ts';
+import { Encoder } from '../../../src/protocols/mqtt/encoder.ts';
+import { NO_PROPERTIES, PACKET_ID_MAX, type Properties, type Qos } from '../../../src/protocols/mqtt/packets.ts';
+import { REASON } from '../../../src/protocols/mqtt/reasons.ts';
+import { expiryOf, isPlain, propertiesOf } from '../../../src/protocols/mqtt/records.ts';
+import { ACK, type ConnectCommand, OUTPUT_WINDOW_BYTES, type SessionPush } from '../contract.ts';
+import type { Environment } from './environment.ts';
+import { type Inflight, isExactlyOnce, positionOf, RELEASED } from './inflight.ts';
+import { LatencyProbe } from './latency-probe.ts';
+
+export interface Outgoing {
+  readonly topic: string;
+  readonly payload: Uint8Array;
+  readonly headers: readonly RecordHeader[];
+  readonly qos: Qos;
+  readonly retain: boolean;
+  readonly ids: readonly number[];
+  readonly timestamp: number;
+  /** In the queue that it came from; -1 if that queue expects no acknowledgement. */
+  readonly position: number;
+}
+
+/** A source of messages: the session's queue, or a shared subscription. */
+export interface Feed {
+  /** The message at this position needs no further delivery. */
+  finished(position: number): void;
+  /** Called after each step. Passes on what has finished, and asks for more if the outbox has room. */
+  advance(): void;
+  close(): void;
+}
+
+const ALIASED_CHARS_MAX = 256;
+
+export class Outbox {
+  readonly address: Address;
+  readonly principal: Principal;
+  readonly connectedAt: number;
+  readonly encoder = new Encoder();
+  /** The first is the session's queue, whose deliveries continue on the next connection. */
+  feeds: readonly Feed[] = [];
+  readonly #environment: Environment;
+  readonly #inflight: Inflight;
+  readonly #inflightMax: number;
+  readonly #aliasesMax: number;
+  readonly #probe: LatencyProbe;
+  #aliases: Map<string, number> | null = null;
+  /** Messages that wait for the Receive Maximum. */
+  #waiting: { readonly feed: Feed; readonly message: Outgoing }[] = [];
+  /** Unacknowledged messages of shared subscriptions. */
+  #borrowed: Map<number, { readonly feed: Feed; readonly position: number }> | null = null;
+  /** The packet ids, by position, of the previous connection's messages that are not resent yet. */
+  #toResend: Map<number, number> | null = null;
+  #windowBytes = OUTPUT_WINDOW_BYTES;
+  #published = 0;
+  #needsCommit = false;
+  #awaitingCommit = 0;
+
+  constructor(environment: Environment, address: Address, command: ConnectCommand, inflight: Inflight) {
+    this.#environment = environment;
+    this.address = address;
+    this.principal = command.principal;
+    this.connectedAt = environment.now;
+    this.#inflight = inflight;
+    this.#inflightMax = command.inflightMax;
+    this.#aliasesMax = command.topicAliasesMax;
+    this.#probe = new LatencyProbe(environment.options.slowSubscriberMs, this.connectedAt);
+    this.encoder.version = command.version;
+    this.encoder.packetBytesMax = command.packetBytesMax;
+    for (const [packetId, state] of inflight.entries()) {
+      if (state === RELEASED)
+        this.encoder.ack('pubrel', packetId); // [MQTT-4.4.0-1]
+      else this.#toResend = (this.#toResend ?? new Map()).set(positionOf(state), packetId);
+    }
+  }
+
+  /** Bytes that feeds may deliver now. */
+  get room(): number {
+    return this.#waiting.length > 0 ? 0 : Math.max(0, this.#windowBytes - this.encoder.output.length);
+  }
+
+  /** QoS 1 and 2 messages that may be sent now [MQTT-3.3.4-9]. */
+  get quota(): number {
+    return this.#inflightMax - this.unacknowledged + (this.#toResend?.size ?? 0);
+  }
+
+  get unacknowledged(): number {
+    return this.#inflight.size + (this.#borrowed?.size ?? 0);
+  }
+
+  get waiting(): number {
+    return this.#waiting.length;
+  }
+
+  get slow(): SessionReport['slow'] {
+    return this.#probe.report(this.#environment.now, this.#windowBytes <= 0);
+  }
+
+  push(message: SessionPush): void {
+    this.#environment.host.context.reply(this.address, message);
+  }
+
+  /** Holds back the packets encoded so far, and any later ones, until the coordinator's changes are committed. */
+  requireCommit(): void {
+    this.#needsCommit = true;
+  }
+
+  /** Call {@link Outbox.flush} after a run of messages. */
+  offer(feed: Feed, message: Outgoing, now: number): void {
+    if (this.#waiting.length === 0 && (message.qos === 0 || this.quota > 0)) this.#send(feed, message, now);
+    else this.#waiting.push({ feed, message: detached(message) });
+  }
+
+  progress(acks: readonly number[], writtenBytes: number): void {
+    const { now } = this.#environment;
+    this.#windowBytes += writtenBytes;
+    for (const ack of acks) this.#acknowledged(ack & ~PACKET_ID_MAX, ack & PACKET_ID_MAX, now);
+    let sent = 0;
+    for (const { feed, message } of this.#waiting) {
+      if (message.qos > 0 && this.quota <= 0) break;
+      this.#send(feed, message, now);
+      sent++;
+    }
+    if (sent > 0) this.#waiting = this.#waiting.slice(sent);
+    this.flush();
+  }
+
+  /** The session's queue is empty, so any message that is still to be resent has expired or was deleted. */
+  resendingEnded(): void {
+    if (this.#toResend === null || this.#waiting.length > 0) return;
+    for (const packetId of this.#toResend.values()) this.#giveUp(packetId);
+    this.#toResend = null;
+    this.flush();
+  }
+
+  flush(): void {
+    for (const feed of this.feeds) feed.advance();
+    this.#inflight.save(this.#needsCommit);
+    if (this.encoder.output.length === 0) return;
+    const bytes = this.encoder.output.take();
+    this.#windowBytes -= bytes.length;
+    const messages = this.#published;
+    this.#environment.sent += messages;
+    this.#published = 0;
+    this.afterOutput(() => this.push({ type: 'mqttPackets', bytes, messages }));
+  }
+
+  /** Calls back once the packets flushed so far have been passed to the connection. */
+  afterOutput(then: () => void): void {
+    if (this.#needsCommit || this.#awaitingCommit > 0) {
+      this.#needsCommit = false;
+      this.#awaitingCommit++;
+      this.#environment.host.whenCommitted(() => {
+        this.#awaitingCommit--;
+        then();
+      });
+    } else then();
+  }
+
+  close(): void {
+    for (const feed of this.feeds) feed.close();
+    this.feeds = [];
+    this.#inflight.save(true);
+  }
+
+  #send(feed: Feed, message: Outgoing, now: number): void {
+    const { qos, position } = message;
+    const isOwn = feed === this.feeds[0];
+    const resentId = isOwn ? this.#toResend?.get(position) : undefined;
+    if (resentId !== undefined) this.#toResend?.delete(position);
+    const packetId = qos === 0 ? 0 : (resentId ?? this.#inflight.freeId(this.#borrowed));
+    const hasExpired = resentId === undefined && expiryOf(message.headers) < now; // [MQTT-3.3.2-5]
+    const isSent = !hasExpired && this.#encode(message, packetId, resentId !== undefined, now);
+    if (isSent) this.#probe.sent(message.topic, packetId, message.retain ? now : message.timestamp, now);
+    else if (resentId !== undefined) this.#giveUp(resentId);
+    if (!isSent || qos === 0) {
+      if (position >= 0) feed.finished(position);
+    } else if (isOwn) {
+      this.#inflight.sent(packetId, position, qos);
+      this.#needsCommit ||= qos === 2 && this.#inflight.isLogged;
+    } else this.#borrowed = (this.#borrowed ?? new Map()).set(packetId, { feed, position });
+  }
+
+  #encode(
+    { topic, payload, headers, qos, retain, ids }: Outgoing,
+    packetId: number,
+    dup: boolean,
+    now: number,
+  ): boolean {
+    const { context } = this.#environment.host;
+    let properties: Properties = NO_PROPERTIES;
+    if (this.encoder.version === 5 && (ids.length > 0 || !isPlain(headers)))
+      properties = {
+        ...propertiesOf(headers, now, () => context.count('mqtt_properties_omitted', 1)),
+        subscriptionIds: ids,
+      };
+    const message = { topic, payload, qos, retain, properties };
+    const known = this.#aliases?.get(topic);
+    const topicAlias = known ?? (this.#aliases?.size ?? 0) + 1;
+    const isAliased =
+      topicAlias <= this.#aliasesMax &&
+      topic.length <= ALIASED_CHARS_MAX &&
+      this.encoder.publish(
+        { ...message, topic: known ? '' : topic, properties: { ...properties, topicAlias } },
+        packetId,
+        dup,
+      );
+    if (isAliased) this.#aliases = (this.#aliases ?? new Map()).set(topic, topicAlias);
+    const isSent = isAliased || this.encoder.publish(message, packetId, dup);
+    if (isSent) this.#published++;
+    else context.count('mqtt_messages_skipped', 1); // [MQTT-3.1.2-25]
+    return isSent;
+  }
+
+  /** An acknowledgement that does not fit the state of its packet id is ignored: it may predate a failover. */
+  #acknowledged(kind: number, packetId: number, now: number): void {
+    const state = this.#inflight.get(packetId);
+    this.#probe.acknowledged(packetId, now);
+    if (state === undefined) {
+      const borrowed = this.#borrowed?.get(packetId);
+      if (kind === ACK.puback && this.#borrowed?.delete(packetId)) borrowed?.feed.finished(borrowed.position);
+      else if (kind === ACK.pubrec) this.encoder.ack('pubrel', packetId, REASON.packetIdNotFound);
+    } else if (state === RELEASED) {
+      if (kind === ACK.pubcomp) this.#inflight.delete(packetId);
+      else if (kind === ACK.pubrec) this.encoder.ack('pubrel', packetId);
+    } else if (kind !== ACK.pubcomp && isExactlyOnce(state) === (kind !== ACK.puback)) {
+      this.#received(positionOf(state));
+      if (kind === ACK.pubrec) this.#release(packetId);
+      else this.#inflight.delete(packetId);
+    }
+  }
+
+  #received(position: number): void {
+    const own = this.feeds[0];
+    if (this.#toResend?.delete(position))
+      this.#waiting = this.#waiting.filter(({ feed, message }) => feed !== own || message.position !== position);
+    own?.finished(position);
+  }
+
+  /** After PUBREL the client would take a resent PUBLISH for a new message, so the PUBREC is committed first. */
+  #release(packetId: number): void {
+    this.#inflight.released(packetId);
+    this.#needsCommit ||= this.#inflight.isLogged;
+    this.encoder.ack('pubrel', packetId);
+  }
+
+  /** The client may still hold a QoS 2 id, and would discard the next message that uses it. */
+  #giveUp(packetId: number): void {
+    if (isExactlyOnce(this.#inflight.get(packetId) ?? 0)) this.#release(packetId);
+    else this.#inflight.delete(packetId);
+  }
+}
+
+/** Copies a message's bytes, which are views of a whole read from the log. */
+function detached(message: Outgoing): Outgoing {
+  const headers = isPlain(message.headers)
+    ? []
+    : message.headers.map(({ key, value }) => ({ key, value: value && Buffer.from(value) }));
+  return { ...message, payload: Buffer.from(message.payload), headers };
+}

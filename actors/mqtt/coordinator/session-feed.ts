@@ -1,0 +1,121 @@
+/** Consumes a session's queue on behalf of its connection. */
+import type { Consumer } from '../../../src/delivery/consumer.ts';
+import type { PublishedMessage } from '../../../src/model/message.ts';
+import type { Delivery } from '../../../src/model/queue.ts';
+import { tagHasSeveralIds, tagId, tagPrefix, tagQos, tagRetain } from '../../../src/protocols/mqtt/delivery-tag.ts';
+import type { TopicName } from '../../../src/protocols/mqtt/name-cache.ts';
+import { REASON } from '../../../src/protocols/mqtt/reasons.ts';
+import { NO_IDS } from '../../../src/routing/matcher.ts';
+import type { QueueHandle } from '../../queue-coordinator/extension.ts';
+import { authorizeName } from '../rights.ts';
+import type { Environment } from './environment.ts';
+import type { Feed, Outbox } from './outbox.ts';
+import type { Sources } from './sources.ts';
+
+/** Leased beyond the client's quota, because the next messages may have QoS 0 and need none. */
+const PREFETCH = 32;
+export const NO_PAYLOAD = new Uint8Array(0);
+
+export class SessionFeed implements Feed, Consumer {
+  readonly owner = 'connection';
+  readonly credit = { messages: 0, bytes: 0 };
+  readonly #environment: Environment;
+  readonly #sources: Sources;
+  readonly #outbox: Outbox;
+  readonly #idsOf: (name: TopicName) => readonly number[];
+  #queue: QueueHandle | null = null;
+  /** The last name that the client was allowed to read, within the current step. */
+  #allowed = '';
+
+  /** @param idsOf returns the identifiers of the session's subscriptions that match. */
+  constructor(
+    environment: Environment,
+    sources: Sources,
+    outbox: Outbox,
+    idsOf: (name: TopicName) => readonly number[],
+  ) {
+    this.#environment = environment;
+    this.#sources = sources;
+    this.#outbox = outbox;
+    this.#idsOf = idsOf;
+  }
+
+  consume(queue: QueueHandle): void {
+    this.#queue = queue;
+    queue.subscribe(this);
+    this.advance();
+  }
+
+  /** Checked per delivery, because rights may have changed since the message was queued or the client subscribed. */
+  mayRead(name: string): boolean {
+    if (name === this.#allowed) return true;
+    if (
+      authorizeName(this.#environment.security, this.#outbox.principal, 'read', name, this.#sources.mappings) !== null
+    )
+      return false;
+    this.#allowed = name;
+    return true;
+  }
+
+  deliver(messages: Delivery[]): void {
+    const { now, security } = this.#environment;
+    // The messages of an expired login wait for the next one.
+    const revoked = security.revoked(this.#outbox.principal);
+    if (revoked !== null) {
+      this.#queue?.unsubscribe(this);
+      this.#outbox.push({ type: 'mqttClose', reason: REASON.notAuthorized, text: revoked.message });
+      return;
+    }
+    for (const message of messages) {
+      const { tag, key, position } = message;
+      this.#offer(message, this.#sources.nameOf(tagPrefix(tag), key), tag, tagQos(tag) === 0 ? -1 : position, now);
+    }
+    this.#outbox.flush();
+  }
+
+  drained(): void {
+    if (this.#queue?.ready === 0) this.#outbox.resendingEnded();
+  }
+
+  cancelled({ message }: { readonly message: string }): void {
+    this.#outbox.push({ type: 'mqttClose', reason: REASON.implementationSpecific, text: message });
+  }
+
+  finished(position: number): void {
+    this.#queue?.remove(position);
+  }
+
+  advance(): void {
+    const wasBlocked = this.credit.messages <= 0 || this.credit.bytes <= 0;
+    this.#allowed = '';
+    this.credit.messages = Math.max(0, this.#outbox.quota) + PREFETCH;
+    this.credit.bytes = this.#outbox.room;
+    if (wasBlocked && this.credit.bytes > 0) this.#queue?.wake();
+  }
+
+  close(): void {
+    this.#queue?.unsubscribe(this);
+    this.#queue?.release(this.owner);
+  }
+
+  #offer(
+    { value, headers, timestamp }: PublishedMessage,
+    name: TopicName | null,
+    tag: number,
+    position: number,
+    now: number,
+  ): void {
+    if (name === null || !this.mayRead(name.text)) {
+      this.#environment.host.context.count('mqtt_messages_skipped', 1);
+      if (position >= 0) this.finished(position);
+      return;
+    }
+    const ids = tagHasSeveralIds(tag) ? this.#idsOf(name) : tagId(tag) === 0 ? NO_IDS : [tagId(tag)];
+    const payload = value ?? NO_PAYLOAD;
+    this.#outbox.offer(
+      this,
+      { topic: name.text, payload, headers, qos: tagQos(tag), retain: tagRetain(tag), ids, timestamp, position },
+      now,
+    );
+  }
+}

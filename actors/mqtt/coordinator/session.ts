@@ -1,0 +1,182 @@
+/** The state of MQTT sessions, and the records that change it. A session that ends with its connection is not logged. */
+import { Matcher } from '../../../src/routing/matcher.ts';
+import type { Subscriber, Subscription } from '../../../src/routing/subscription-table.ts';
+import type { ExtensionHost, QueueHandle } from '../../queue-coordinator/extension.ts';
+import { Inflight, type InflightRecord } from './inflight.ts';
+import type { Outbox } from './outbox.ts';
+import type { SessionFeed } from './session-feed.ts';
+
+export interface Link {
+  readonly outbox: Outbox;
+  readonly feed: SessionFeed;
+}
+
+/** A session or a shared subscription. */
+export interface Recipient extends Subscriber {
+  queue: QueueHandle | null;
+  link: Link | null;
+}
+
+/** Collections are null while they are empty, which they are for most sessions. */
+export interface Session extends Recipient {
+  readonly client: string;
+  readonly persistent: boolean;
+  /** Seconds. */
+  expiry: number;
+  /** Unix ms; 0 while connected. */
+  offlineAt: number;
+  inflight: Inflight | null;
+  /** Ids of inbound QoS 2 messages that await their PUBREL. */
+  received: Set<number> | null;
+  /** Shared and exclusive subscriptions, by their full text. */
+  groups: Map<string, Subscription> | null;
+}
+
+type PackedSubscription = readonly [filter: string, options: number, id: number];
+
+type SessionChange =
+  | { readonly type: 'session'; readonly expiry: number; readonly offlineAt: number }
+  | { readonly type: 'sessionQueue'; readonly queue: number }
+  | { readonly type: 'sessionEnded' }
+  | { readonly type: 'subscribed' | 'groupSubscribed'; readonly subscriptions: readonly PackedSubscription[] }
+  | { readonly type: 'unsubscribed' | 'groupUnsubscribed'; readonly filter: string }
+  | { readonly type: 'received' | 'released'; readonly packetIds: readonly number[] };
+
+export type SessionRecord = (SessionChange & { readonly client: string }) | InflightRecord;
+
+const pack = ({ filter, options, id }: Subscription): PackedSubscription => [filter, options, id];
+
+const SESSION_BYTES = 200;
+const PACKET_ID_BYTES = 24;
+const GROUP_BYTES = 120;
+/** Keeps a record below the batch limit even with filters of 64 KiB. */
+const SUBSCRIPTIONS_PER_RECORD = 64;
+
+function* inRecords(subscriptions: readonly Subscription[]): Generator<PackedSubscription[]> {
+  for (let at = 0; at < subscriptions.length; at += SUBSCRIPTIONS_PER_RECORD)
+    yield subscriptions.slice(at, at + SUBSCRIPTIONS_PER_RECORD).map(pack);
+}
+
+export class SessionStore {
+  readonly matcher = new Matcher<Recipient>();
+  readonly sessions = new Map<string, Session>();
+  readonly #host: ExtensionHost;
+
+  constructor(host: ExtensionHost) {
+    this.#host = host;
+  }
+
+  create(client: string, persistent: boolean): Session {
+    const session = {
+      client,
+      persistent,
+      expiry: 0,
+      offlineAt: 0,
+      queue: null,
+      link: null,
+      inflight: null,
+      received: null,
+      groups: null,
+      firstSubscription: 0,
+      subscriptionCount: 0,
+    };
+    this.sessions.set(client, session);
+    this.#host.charge(SESSION_BYTES + client.length);
+    return session;
+  }
+
+  change({ client, persistent }: Session, change: SessionChange): void {
+    if (persistent) this.#host.propose({ ...change, client });
+    else this.apply({ ...change, client });
+  }
+
+  subscribe(session: Session, added: readonly Subscription[]): void {
+    for (const subscriptions of inRecords(added)) this.change(session, { type: 'subscribed', subscriptions });
+  }
+
+  inflightOf(session: Session): Inflight {
+    session.inflight ??= new Inflight(session.client, session.persistent ? this.#host : null);
+    return session.inflight;
+  }
+
+  apply(record: SessionRecord): void {
+    const session = this.sessions.get(record.client) ?? this.create(record.client, true);
+    const measure = (): number => this.matcher.table.bytes + PACKET_ID_BYTES * (session.received?.size ?? 0);
+    const before = measure();
+    this.#apply(session, record);
+    this.#host.charge(measure() - before);
+  }
+
+  *snapshot(): Generator<SessionRecord> {
+    for (const session of this.sessions.values()) {
+      const { client, persistent, expiry, offlineAt, queue, inflight, received, groups } = session;
+      if (!persistent) continue;
+      yield { type: 'session', client, expiry, offlineAt };
+      if (queue !== null) yield { type: 'sessionQueue', client, queue: queue.id };
+      for (const subscriptions of inRecords(this.matcher.table.of(session)))
+        yield { type: 'subscribed', client, subscriptions };
+      for (const group of groups?.values() ?? [])
+        yield { type: 'groupSubscribed', client, subscriptions: [pack(group)] };
+      if (received !== null) yield { type: 'received', client, packetIds: [...received] };
+      if (inflight !== null && inflight.size > 0) yield inflight.record();
+    }
+  }
+
+  #apply(session: Session, record: SessionRecord): void {
+    const { table } = this.matcher;
+    switch (record.type) {
+      case 'session':
+        session.expiry = record.expiry;
+        session.offlineAt = record.offlineAt;
+        if (record.offlineAt !== 0 && session.inflight?.size === 0) session.inflight = null;
+        break;
+      case 'sessionQueue':
+        session.queue = this.#host.queue(record.queue) ?? null;
+        break;
+      case 'sessionEnded':
+        this.#remove(session);
+        break;
+      case 'subscribed':
+        for (const [filter, options, id] of record.subscriptions) table.set(session, { filter, options, id });
+        break;
+      case 'unsubscribed':
+        table.delete(session, record.filter);
+        break;
+      case 'groupSubscribed':
+        for (const [filter, options, id] of record.subscriptions) this.#addGroup(session, { filter, options, id });
+        break;
+      case 'groupUnsubscribed':
+        this.#removeGroup(session, record.filter);
+        break;
+      case 'received':
+        session.received ??= new Set();
+        for (const packetId of record.packetIds) session.received.add(packetId);
+        break;
+      case 'released':
+        for (const packetId of record.packetIds) session.received?.delete(packetId);
+        if (session.received?.size === 0) session.received = null;
+        break;
+      case 'inflight':
+        this.inflightOf(session).apply(record);
+        break;
+    }
+  }
+
+  #remove(session: Session): void {
+    this.matcher.table.clear(session);
+    for (const filter of session.groups?.keys() ?? []) this.#removeGroup(session, filter);
+    session.received = null;
+    this.sessions.delete(session.client);
+    this.#host.charge(-SESSION_BYTES - session.client.length);
+  }
+
+  #addGroup(session: Session, subscription: Subscription): void {
+    session.groups ??= new Map();
+    if (!session.groups.has(subscription.filter)) this.#host.charge(GROUP_BYTES + subscription.filter.length);
+    session.groups.set(subscription.filter, subscription);
+  }
+
+  #removeGroup(session: Session, filter: string): void {
+    if (session.groups?.delete(filter)) this.#host.charge(-GROUP_BYTES - filter.length);
+  }
+}

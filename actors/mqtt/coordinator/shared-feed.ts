@@ -1,0 +1,110 @@
+/** Polls the queue of a shared subscription on behalf of one connected member. */
+import { OPTION } from '../../../src/model/mqtt/topics.ts';
+import { coordinatorOfScope } from '../../../src/model/queue.ts';
+import type { Qos } from '../../../src/protocols/mqtt/packets.ts';
+import { NO_IDS } from '../../../src/routing/matcher.ts';
+import type { Subscription } from '../../../src/routing/subscription-table.ts';
+import { freshUuid } from '../../uuid.ts';
+import { type Environment, RETRY_MS, type Respond } from './environment.ts';
+import type { GroupCommand } from './groups.ts';
+import type { Feed, Outgoing } from './outbox.ts';
+import type { Link, Session } from './session.ts';
+
+/** Pause after a message that the member may not read. The other members get it meanwhile. */
+const DENIED_RETRY_MS = 5_000;
+
+export class SharedFeed implements Feed {
+  readonly group: string;
+  readonly #environment: Environment;
+  readonly #session: Session;
+  readonly #link: Link;
+  readonly #owner: string;
+  #finished: number[] = [];
+  #unfinished = 0;
+  #isPolling = false;
+  #isClosed = false;
+
+  /** Starts polling at the next flush of the outbox, unless the connection already polls this group. */
+  static start(environment: Environment, session: Session, link: Link, group: string): void {
+    const { outbox } = link;
+    if (!outbox.feeds.some((feed) => feed instanceof SharedFeed && feed.group === group))
+      outbox.feeds = [...outbox.feeds, new SharedFeed(environment, session, link, group)];
+  }
+
+  private constructor(environment: Environment, session: Session, link: Link, group: string) {
+    this.#environment = environment;
+    this.#session = session;
+    this.#link = link;
+    this.group = group;
+    this.#owner = freshUuid(environment.host.context.random);
+  }
+
+  finished(position: number): void {
+    this.#finished.push(position);
+    this.#unfinished--;
+  }
+
+  advance(): void {
+    const { group } = this;
+    const { quota, room } = this.#link.outbox;
+    if (this.#finished.length > 0)
+      this.#ask({ op: 'ack', group, owner: this.#owner, positions: this.#finished.splice(0) });
+    // Deliveries that started before an UNSUBSCRIBE are completed [MQTT-3.10.4-3].
+    if (this.#subscription === undefined && this.#unfinished === 0) this.close();
+    if (this.#subscription === undefined || this.#isPolling || quota <= 0 || room === 0) return;
+    this.#isPolling = true;
+    this.#ask<Outgoing[]>({ op: 'poll', group, owner: this.#owner, messages: quota, bytes: room }, (result) => {
+      if (this.#isClosed) return;
+      const subscription = this.#subscription;
+      if (!result.ok || subscription === undefined) this.#restart(RETRY_MS);
+      else if (!result.value.every(({ topic }) => this.#link.feed.mayRead(topic))) this.#restart(DENIED_RETRY_MS);
+      else this.#deliver(result.value, subscription);
+    });
+  }
+
+  close(): void {
+    const { outbox } = this.#link;
+    this.#isClosed = true;
+    outbox.feeds = outbox.feeds.filter((feed) => feed !== this);
+    this.#ask({ op: 'release', group: this.group, owner: this.#owner });
+  }
+
+  get #subscription(): Subscription | undefined {
+    return this.#session.link === this.#link ? this.#session.groups?.get(this.group) : undefined;
+  }
+
+  #deliver(messages: readonly Outgoing[], { options, id }: Subscription): void {
+    const { now } = this.#environment;
+    const ids = id === 0 ? NO_IDS : [id];
+    for (const message of messages) {
+      const qos = Math.min(message.qos, options & OPTION.qos) as Qos;
+      const retain = message.retain && (options & OPTION.retainAsPublished) !== 0;
+      if (message.position >= 0) this.#unfinished++;
+      this.#link.outbox.offer(this, { ...message, qos, retain, ids }, now);
+    }
+    this.#isPolling = false;
+    this.#link.outbox.flush();
+  }
+
+  /** Continues as a new owner, so that late acknowledgements cannot match positions that a failover has reassigned. */
+  #restart(delayMs: number): void {
+    this.close();
+    this.#environment.host.after(delayMs, () => {
+      if (this.#subscription === undefined) return;
+      this.#ask({ op: 'join', group: this.group, client: this.#session.client }, () => {
+        if (this.#subscription === undefined) return;
+        SharedFeed.start(this.#environment, this.#session, this.#link, this.group);
+        this.#link.outbox.flush();
+      });
+    });
+  }
+
+  #ask<T>(command: GroupCommand, then?: Respond<T>): void {
+    this.#environment.ask(
+      coordinatorOfScope(this.group),
+      command,
+      then,
+      command.op === 'poll' ? Number.POSITIVE_INFINITY : undefined,
+    );
+  }
+}

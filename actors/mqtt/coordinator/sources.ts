@@ -1,0 +1,199 @@
+/**
+ * The topics that carry MQTT messages. A coordinator gives its publishers a new mapping only after all coordinators
+ * read the new topic, and keeps reading an unmapped topic for a while, so a change of mapping loses no message.
+ */
+import { type Fault, fault, ok, type Result } from '../../../src/model/faults.ts';
+import type { TopicId } from '../../../src/model/ids.ts';
+import { DEFAULT_TOPIC_MARK, isPrefix, type Mapping, RETAINED_TOPIC_MARK } from '../../../src/model/mqtt/mapping.ts';
+import type { Topic } from '../../../src/model/topic.ts';
+import { NameCache, type TopicName } from '../../../src/protocols/mqtt/name-cache.ts';
+import {
+  ALL_COORDINATORS,
+  type Environment,
+  gather,
+  RETAINED_COORDINATOR,
+  RETRY_MS,
+  type Respond,
+  refusal,
+} from './environment.ts';
+
+export interface SourcesRecord {
+  readonly type: 'sources';
+  /** Append-only. A queue entry refers to its prefix by index, so it keeps its name when the mapping changes. */
+  readonly prefixes: readonly string[];
+  readonly topics: readonly (readonly [topic: TopicId, prefix: number])[];
+}
+
+/** Answered once the coordinator knows these mappings, and reads their topics if it needs to. */
+export interface SyncCommand {
+  readonly op: 'sync';
+  readonly mappings: string;
+}
+
+export interface SourcesOwner {
+  /** Whether anything here would match a record. Otherwise the topics are not read. */
+  needsRecords(): boolean;
+  announced(mappings: readonly Mapping[]): void;
+}
+
+type Done = (failure: Fault | null) => void;
+
+const UNMAPPED_GRACE_MS = 10_000;
+/** Shared by the coordinators of a shard. */
+const names = new NameCache();
+
+export class Sources {
+  readonly #environment: Environment;
+  readonly #owner: SourcesOwner;
+  #prefixes: readonly string[] = [''];
+  #topics = new Map<TopicId, number>();
+  /** The JSON of the mappings in the catalog, and of those that all coordinators have confirmed. */
+  #latest = '';
+  #announced: string | null = null;
+  #waiting: Done[] = [];
+  mappings: readonly Mapping[] = [];
+  retainedTopic: TopicId | undefined;
+
+  constructor(environment: Environment, owner: SourcesOwner) {
+    this.#environment = environment;
+    this.#owner = owner;
+  }
+
+  get inUse(): boolean {
+    return this.#topics.size > 0;
+  }
+
+  get topics(): TopicId[] {
+    return [...this.#topics.keys()];
+  }
+
+  apply({ prefixes, topics }: SourcesRecord): void {
+    this.#prefixes = prefixes;
+    this.#topics = new Map(topics);
+  }
+
+  snapshot(): SourcesRecord[] {
+    return [{ type: 'sources', prefixes: this.#prefixes, topics: [...this.#topics] }];
+  }
+
+  /** Undefined if the topic carries no MQTT messages. */
+  prefixOf(topic: TopicId): number | undefined {
+    return this.#topics.get(topic);
+  }
+
+  nameOf(prefix: number, key: Uint8Array | null): TopicName | null {
+    return names.get(this.#prefixes[prefix] ?? '', key);
+  }
+
+  /** Reads the topics from now on, and calls back once everything committed so far is routed. */
+  follow(then: Done): void {
+    const { host } = this.#environment;
+    const own = host.log === RETAINED_COORDINATOR && this.retainedTopic !== undefined ? [this.retainedTopic] : [];
+    host.follow(
+      [...this.topics, ...own].filter((topic) => host.topics.get(topic) !== undefined),
+      then,
+    );
+  }
+
+  unfollowIfIdle(): void {
+    if (!this.#owner.needsRecords()) for (const topic of this.topics) this.#environment.host.unfollow(topic);
+  }
+
+  /** Creates the broker's topics if necessary, and calls back once publishers may use {@link Sources.mappings}. */
+  whenReady(then: Done): void {
+    if (this.#announced === this.#latest && this.#waiting.length === 0) then(null);
+    else if (this.#waiting.push(then) === 1) this.#createTopics();
+  }
+
+  topicsChanged(): void {
+    if ((this.inUse || this.#announced !== null) && this.#refresh()) this.#adopt();
+  }
+
+  sync({ mappings }: SyncCommand, respond: Respond): void {
+    const { host } = this.#environment;
+    const done: Done = (failure) => host.whenCommitted(() => respond(failure === null ? ok(null) : refusal(failure)));
+    this.#refresh();
+    if (mappings !== this.#latest) done(fault('UNAVAILABLE', 'the MQTT topic mappings are changing'));
+    else if (this.#owner.needsRecords()) this.follow(done);
+    else done(null);
+  }
+
+  #adopt(): void {
+    const retry: Done = (failure) =>
+      void (failure?.retryable && this.#environment.host.after(10 * RETRY_MS, () => this.#adopt()));
+    const announce = (): void => void (this.#announced !== null && this.whenReady(retry));
+    if (this.#owner.needsRecords()) this.follow((failure) => (failure === null ? announce() : retry(failure)));
+    else announce();
+  }
+
+  /** Reads the mappings from the catalog. Returns true if they have changed. */
+  #refresh(): boolean {
+    const { host, options } = this.#environment;
+    const mappings: Mapping[] = [];
+    this.retainedTopic = undefined;
+    for (const { id: topic, name: topicName, settings } of host.topics.all()) {
+      const prefix = settings.mqttPrefix ?? '';
+      if (isPrefix(prefix)) mappings.push({ topic, topicName, prefix });
+      else if (prefix === DEFAULT_TOPIC_MARK && topicName === options.topic)
+        mappings.push({ topic, topicName, prefix: '' });
+      else if (prefix === RETAINED_TOPIC_MARK && topicName === options.retainedTopic) this.retainedTopic = topic;
+    }
+    mappings.sort((a, b) => (a.prefix < b.prefix ? 1 : -1));
+    const latest = JSON.stringify([mappings, this.retainedTopic]);
+    if (latest === this.#latest) return false;
+    this.#latest = latest;
+    this.mappings = mappings;
+    const prefixes = [...new Set([...this.#prefixes, ...mappings.map(({ prefix }) => prefix)])];
+    const topics = mappings.map(({ topic, prefix }) => [topic, prefixes.indexOf(prefix)] as const);
+    const unmapped = [...this.#topics].filter(([old]) => !mappings.some(({ topic }) => topic === old));
+    host.propose({ type: 'sources', prefixes, topics: [...unmapped, ...topics] } satisfies SourcesRecord);
+    if (unmapped.length > 0)
+      host.after(UNMAPPED_GRACE_MS, () => {
+        if (this.mappings !== mappings) return;
+        for (const [topic] of unmapped) host.unfollow(topic);
+        host.propose({ type: 'sources', prefixes, topics } satisfies SourcesRecord);
+      });
+    return true;
+  }
+
+  #createTopics(): void {
+    const { host, options } = this.#environment;
+    const check = (topic: Result<Topic>, mark: string | undefined): Fault | null => {
+      if (!topic.ok) return topic.fault;
+      if (topic.value.settings.mqttPrefix === mark) return null;
+      const message = `topic ${topic.value.name} exists and was not created for MQTT; choose another name with mqtt.topic`;
+      host.context.log.error({ topic: topic.value.name }, message);
+      return fault('INVALID_SETTING', message);
+    };
+    gather(
+      options.presets,
+      ([name, settings], done: Done) =>
+        host.topics.ensure(name, 1, settings, (topic) => done(check(topic, settings.mqttPrefix))),
+      (failures) => (failures.some(Boolean) ? this.#finish(failures.find(Boolean) ?? null) : this.#announce()),
+    );
+  }
+
+  #announce(): void {
+    this.#refresh();
+    const command: SyncCommand = { op: 'sync', mappings: this.#latest };
+    // With only the default topic, a coordinator reads it from its first subscription on.
+    const peers = this.#topics.size === 1 ? [RETAINED_COORDINATOR] : ALL_COORDINATORS;
+    gather(
+      peers,
+      (peer, done: Respond) => this.#environment.ask(peer, command, done),
+      (results) => {
+        if (command.mappings !== this.#latest || this.mappings.at(-1)?.prefix !== '') return this.#createTopics();
+        const failure = results.find((result) => !result.ok)?.fault ?? null;
+        if (failure === null) {
+          this.#announced = command.mappings;
+          this.#owner.announced(this.mappings);
+        }
+        this.#finish(failure);
+      },
+    );
+  }
+
+  #finish(failure: Fault | null): void {
+    for (const then of this.#waiting.splice(0)) then(failure);
+  }
+}

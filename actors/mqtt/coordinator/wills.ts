@@ -1,0 +1,163 @@
+/** Will messages (section 3.1.2.5). A will is logged before the CONNACK, and published exactly once. */
+import { keyOf, mappingOf } from '../../../src/model/mqtt/mapping.ts';
+import type { ApplicationMessage } from '../../../src/protocols/mqtt/packets.ts';
+import { encodeProperties } from '../../../src/protocols/mqtt/properties.ts';
+import { headersOf } from '../../../src/protocols/mqtt/records.ts';
+import type { WillAction } from '../contract.ts';
+import { Deadlines } from './deadlines.ts';
+import type { Environment } from './environment.ts';
+import type { Sources } from './sources.ts';
+
+interface Will {
+  readonly type: 'will';
+  readonly id: number;
+  readonly client: string;
+  readonly message: ApplicationMessage;
+  /** The Will Delay Interval, shortened to the session's expiry. */
+  readonly delayMs: number;
+  /** Unix ms; 0 while the client is connected. */
+  dueAt: number;
+  /** What a new connection of the client does to the will. `ifResumed`: a clean start publishes it instead. */
+  cancel: 'always' | 'ifResumed' | 'never';
+}
+
+export type WillRecord =
+  | Will
+  | ({ readonly type: 'willDue' } & Pick<Will, 'id' | 'dueAt' | 'cancel'>)
+  | { readonly type: 'willEnded'; readonly id: number };
+
+/** Time for a healthy client to reconnect after the broker dropped it. */
+export const FAILOVER_GRACE_MS = 10_000;
+const RETRY_MS = 200;
+
+const bytesOf = ({ client, message: { topic, payload, properties } }: Will): number =>
+  500 +
+  client.length +
+  topic.length +
+  payload.length +
+  encodeProperties(properties).length +
+  100 * (properties.userProperties?.length ?? 0);
+
+const delayOf = ({ properties }: ApplicationMessage, sessionExpiry: number): number =>
+  Math.min(properties.willDelay ?? 0, sessionExpiry) * 1_000;
+
+export class Wills {
+  readonly #environment: Environment;
+  readonly #sources: Sources;
+  readonly #byId = new Map<number, Will>();
+  /** The will of each client's latest connection. */
+  readonly #byClient = new Map<string, Will>();
+  readonly #deadlines: Deadlines<Will>;
+  #lastId = 0;
+
+  constructor(environment: Environment, sources: Sources) {
+    this.#environment = environment;
+    this.#sources = sources;
+    this.#deadlines = new Deadlines(environment.host, (will) => this.#publish(will));
+  }
+
+  apply(record: WillRecord): void {
+    const will =
+      record.type === 'will' ? { ...record, message: copyOf(record.message) } : (this.#byId.get(record.id) as Will);
+    if (record.type === 'will') {
+      this.#byId.set(will.id, will);
+      this.#byClient.set(will.client, will);
+      this.#lastId = Math.max(this.#lastId, will.id);
+      this.#environment.host.charge(bytesOf(will));
+    } else if (record.type === 'willDue') {
+      will.dueAt = record.dueAt;
+      will.cancel = record.cancel;
+    } else {
+      this.#byId.delete(will.id);
+      if (this.#byClient.get(will.client) === will) this.#byClient.delete(will.client);
+      this.#environment.host.charge(-bytesOf(will));
+    }
+  }
+
+  snapshot(): Iterable<WillRecord> {
+    return this.#byId.values();
+  }
+
+  loaded(): void {
+    const graceEnd = this.#environment.now + FAILOVER_GRACE_MS;
+    for (const will of this.#byId.values()) {
+      if (will.dueAt === 0) this.#schedule(will, graceEnd + will.delayMs, 'always');
+      else if (will.cancel === 'always') this.#schedule(will, Math.max(will.dueAt, graceEnd), 'always');
+      else this.#deadlines.add(will, will.dueAt);
+    }
+  }
+
+  /** Settles the will of the client's previous connection [MQTT-3.1.3-9], and stores the new one. */
+  connected(client: string, resumed: boolean, message: ApplicationMessage | null, sessionExpiry: number): void {
+    const previous = this.#byClient.get(client);
+    if (previous !== undefined && previous.cancel !== 'never') {
+      if (resumed || previous.cancel === 'always') this.#end(previous);
+      else this.#publish(previous);
+    }
+    if (message !== null)
+      this.#propose({
+        type: 'will',
+        id: this.#lastId + 1,
+        client,
+        message,
+        delayMs: delayOf(message, sessionExpiry),
+        dueAt: 0,
+        cancel: 'always',
+      });
+  }
+
+  disconnected(client: string, action: WillAction, sessionExpiry: number): void {
+    const will = this.#byClient.get(client);
+    if (will?.dueAt !== 0) return;
+    const { now } = this.#environment;
+    const delayMs = delayOf(will.message, sessionExpiry);
+    if (action === 'discard') this.#end(will);
+    else if (action === 'postpone') this.#schedule(will, now + delayMs + FAILOVER_GRACE_MS, 'always');
+    else if (delayMs > 0) this.#schedule(will, now + delayMs, 'ifResumed');
+    else this.#publish(will);
+  }
+
+  #publish(will: Will): void {
+    const { host, now } = this.#environment;
+    const { message } = will;
+    const mapping = mappingOf(this.#sources.mappings, message.topic);
+    const failure =
+      mapping &&
+      host.move({
+        topic: mapping.topic,
+        key: keyOf(mapping, message.topic),
+        value: message.payload,
+        headers: headersOf(message, now, null),
+      });
+    if (failure?.retryable) this.#schedule(will, now + RETRY_MS, 'never');
+    else {
+      if (failure !== null) host.context.count('mqtt_publishes_refused', 1);
+      this.#end(will);
+    }
+  }
+
+  #schedule(will: Will, dueAt: number, cancel: Will['cancel']): void {
+    this.#deadlines.delete(will, will.dueAt);
+    this.#propose({ type: 'willDue', id: will.id, dueAt, cancel });
+    this.#deadlines.add(will, dueAt);
+  }
+
+  #end(will: Will): void {
+    this.#deadlines.delete(will, will.dueAt);
+    this.#propose({ type: 'willEnded', id: will.id });
+  }
+
+  #propose(record: WillRecord): void {
+    this.#environment.host.propose(record);
+  }
+}
+
+/** The bytes of a record are views of a socket read or of the log. */
+function copyOf(message: ApplicationMessage): ApplicationMessage {
+  const { correlationData } = message.properties;
+  const properties = {
+    ...message.properties,
+    ...(correlationData && { correlationData: new Uint8Array(correlationData) }),
+  };
+  return { ...message, payload: new Uint8Array(message.payload), properties };
+}

@@ -1,0 +1,116 @@
+/** The inbound messages of one connection: topic aliases, QoS 2 packet ids, and the acknowledgements that are owed. */
+import type { Result } from '../../src/model/faults.ts';
+import { KIB } from '../../src/model/limits.ts';
+import type { NewMessage } from '../../src/model/message.ts';
+import type { MqttOptions } from '../../src/model/mqtt/options.ts';
+import { isSystemName } from '../../src/model/mqtt/topics.ts';
+import type { Publish, Version } from '../../src/protocols/mqtt/packets.ts';
+import { MqttError, protocolError, REASON } from '../../src/protocols/mqtt/reasons.ts';
+import { headersOf } from '../../src/protocols/mqtt/records.ts';
+import type { ClientPolicy, Destination } from './client-policy.ts';
+import { hasInvalidPayload } from './handshake.ts';
+import type { Entry, Pipeline } from './pipeline.ts';
+
+const RESPONSES = ['none', 'puback', 'pubrec'] as const;
+/** Average length of the aliased names of a connection, on top of one name of any length. */
+const ALIAS_CHARS = 256;
+const ID_BYTES = 24;
+
+export class Publisher {
+  readonly #options: MqttOptions;
+  readonly #policy: ClientPolicy;
+  readonly #pipeline: Pipeline;
+  readonly #version: Version;
+  /** The coordinator detects the duplicates of a persistent session, because they span connections. */
+  readonly #qos2Work: 'exactlyOnce' | 'publish';
+  /** QoS 2 packet ids of this connection that await their PUBREL. */
+  #unreleased: Set<number> | null = null;
+  #aliases: Map<number, string> | null = null;
+  #aliasChars = 0;
+  #lastName = '';
+  #lastDestination: Result<Destination> | null = null;
+  /** The client id, once the session has a No Local subscription. */
+  origin: string | null = null;
+
+  constructor(options: MqttOptions, policy: ClientPolicy, pipeline: Pipeline, version: Version, persistent: boolean) {
+    this.#options = options;
+    this.#policy = policy;
+    this.#pipeline = pipeline;
+    this.#version = version;
+    this.#qos2Work = persistent ? 'exactlyOnce' : 'publish';
+  }
+
+  /** Estimated memory of the aliases and packet ids. */
+  get bytes(): number {
+    return 2 * this.#aliasChars + ID_BYTES * ((this.#aliases?.size ?? 0) + (this.#unreleased?.size ?? 0));
+  }
+
+  /** @throws MqttError */
+  publish(packet: Publish, packetBytes: number, now: number): void {
+    const { qos, packetId } = packet;
+    const name = this.#resolveAlias(packet);
+    if (this.#lastDestination === null || name !== this.#lastName)
+      this.#lastDestination = this.#policy.destination(name);
+    this.#lastName = name;
+    const destination = this.#lastDestination;
+    let message: NewMessage | null = null;
+    let outcome: Entry['outcome'] = REASON.success;
+    if (hasInvalidPayload(packet)) outcome = REASON.payloadFormatInvalid;
+    // MQTT 3 could report the refusal only by closing, and bridges publish their state under $SYS by default.
+    else if (!destination.ok) outcome = this.#version < 5 && isSystemName(name) ? outcome : destination.fault;
+    else if (qos < 2 || this.#reserve(packetId)) message = this.#record(packet, destination.value, now);
+    const work = qos === 2 && message !== null ? this.#qos2Work : 'publish';
+    this.#pipeline.add(work, { response: RESPONSES[qos], packetId, message, outcome }, packetBytes);
+  }
+
+  release(packetId: number): void {
+    const outcome = this.forget(packetId) ? REASON.success : REASON.packetIdNotFound;
+    this.#pipeline.add(this.#qos2Work, { response: 'pubcomp', packetId, message: null, outcome }, 0);
+  }
+
+  /** Makes the next PUBLISH with this id a new message [MQTT-4.3.3-9]. Returns false if the id was not in use. */
+  forget(packetId: number): boolean {
+    return this.#unreleased?.delete(packetId) ?? false;
+  }
+
+  /** Rights and mappings may change between turns. */
+  endTurn(): void {
+    this.#lastDestination = null;
+    this.#lastName = '';
+  }
+
+  #record(packet: Publish, { topic, key, delayMs }: Destination, now: number): NewMessage {
+    const message = { topic, key, value: packet.payload, headers: headersOf(packet, now + delayMs, this.origin) };
+    return delayMs === 0 ? message : { ...message, deliverAt: Math.ceil(now + delayMs) };
+  }
+
+  /** Returns false for a duplicate [MQTT-4.3.3-10]. */
+  #reserve(packetId: number): boolean {
+    this.#unreleased ??= new Set();
+    if (this.#unreleased.has(packetId)) return false;
+    const { receiveMax } = this.#options;
+    if (this.#version === 5 && this.#unreleased.size >= receiveMax)
+      throw new MqttError(REASON.receiveMaximumExceeded, `more than ${receiveMax} QoS 2 messages await PUBREL`);
+    this.#unreleased.add(packetId);
+    return true;
+  }
+
+  #resolveAlias({ topic, properties: { topicAlias } }: Publish): string {
+    if (topicAlias === undefined) return topic;
+    const { topicAliasesMax } = this.#options;
+    if (topicAlias === 0 || topicAlias > topicAliasesMax)
+      throw new MqttError(REASON.topicAliasInvalid, `Topic Alias must be 1 to ${topicAliasesMax}; it is ${topicAlias}`);
+    this.#aliases ??= new Map();
+    const known = this.#aliases.get(topicAlias);
+    if (topic === '') {
+      if (known === undefined) throw protocolError(`Topic Alias ${topicAlias} has not been set`);
+      return known;
+    }
+    this.#aliases.set(topicAlias, topic);
+    this.#aliasChars += topic.length - (known?.length ?? 0);
+    const charsMax = 64 * KIB + ALIAS_CHARS * topicAliasesMax;
+    if (this.#aliasChars > charsMax)
+      throw new MqttError(REASON.quotaExceeded, `aliased topic names exceed ${charsMax} characters`);
+    return topic;
+  }
+}

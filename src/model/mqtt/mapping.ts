@@ -1,0 +1,37 @@
+/** The `mqttPrefix` topic setting, which decides where the messages of an MQTT topic name are stored. */
+import type { TopicId } from '../ids.ts';
+import { isTopicName } from './topics.ts';
+
+/** These values mark the two topics that the broker creates, so that an older topic of the same name is not adopted. */
+export const DEFAULT_TOPIC_MARK = '$default';
+export const RETAINED_TOPIC_MARK = '$retained';
+
+export interface Mapping {
+  readonly topic: TopicId;
+  readonly topicName: string;
+  /** Empty for the default topic, which is the last of a list of mappings. */
+  readonly prefix: string;
+}
+
+export const isPrefix = (text: string): boolean =>
+  isTopicName(text) && text.length <= 249 && !text.startsWith('$') && !text.endsWith('/');
+
+export const MQTT_PREFIX_RULE = {
+  allowed: 'an MQTT topic name of up to 249 characters without a leading $ or a trailing /, or empty',
+  check: (value: unknown): boolean =>
+    typeof value === 'string' && (isPrefix(value) || ['', DEFAULT_TOPIC_MARK, RETAINED_TOPIC_MARK].includes(value)),
+};
+
+const covers = (prefix: string, name: string): boolean =>
+  name.startsWith(prefix) && (name.length === prefix.length || name[prefix.length] === '/');
+
+export const prefixesOverlap = (a: string, b: string): boolean =>
+  isPrefix(a) && isPrefix(b) && (covers(a, b) || covers(b, a));
+
+export const mappingOf = (mappings: readonly Mapping[], name: string): Mapping | undefined =>
+  mappings.find(({ prefix }) => prefix === '' || covers(prefix, name));
+
+/** A name that equals its prefix has no key. */
+export function keyOf({ prefix }: Mapping, name: string): Uint8Array | null {
+  return name === prefix ? null : Buffer.from(prefix === '' ? name : name.slice(prefix.length + 1));
+}

@@ -1,0 +1,159 @@
+/** Reads and writes MQTT's data types (section 1.5). */
+import { readUint32, writeInt16, writeInt32 } from '../../model/bytes.ts';
+import { utf8Bytes, writeUtf8 } from '../../model/text.ts';
+import { malformed } from './reasons.ts';
+
+/** A leading U+FEFF is part of the string [MQTT-1.5.4-3]. */
+const strictDecoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
+const EMPTY = new Uint8Array(0);
+
+/** Returns null for ill-formed UTF-8, which includes encoded surrogates [MQTT-1.5.4-1]. */
+export function decodeUtf8(bytes: Uint8Array): string | null {
+  try {
+    return strictDecoder.decode(bytes);
+  } catch {
+    return null;
+  }
+}
+
+/** Whether the bytes at `at` spell `text`, which is false for any text outside ASCII. */
+export function spellsAscii(bytes: Uint8Array, at: number, text: string): boolean {
+  for (let index = text.length - 1; index >= 0; index--) {
+    const unit = text.charCodeAt(index);
+    if (unit > 0x7f || bytes[at + index] !== unit) return false;
+  }
+  return true;
+}
+
+export const varintSize = (value: number): number =>
+  value < 0x80 ? 1 : value < 0x4000 ? 2 : value < 0x20_0000 ? 3 : 4;
+
+/** Every method throws an `MqttError` if the field is malformed or crosses `end`. */
+export class WireReader {
+  readonly #bytes: Uint8Array;
+  at: number;
+  end: number;
+
+  constructor(bytes: Uint8Array, at: number, end: number) {
+    this.#bytes = bytes;
+    this.at = at;
+    this.end = end;
+  }
+
+  get remaining(): number {
+    return this.end - this.at;
+  }
+
+  byte(): number {
+    return this.#bytes[this.#skip(1)] as number;
+  }
+
+  uint16(): number {
+    return (this.byte() << 8) | this.byte();
+  }
+
+  uint32(): number {
+    return readUint32(this.#bytes, this.#skip(4));
+  }
+
+  /** MQTT 5 requires the shortest encoding [MQTT-1.5.5-1]; older versions do not. */
+  varint(mustBeShortest = true): number {
+    let value = 0;
+    for (let shift = 0; shift < 28; shift += 7) {
+      const byte = this.byte();
+      value |= (byte & 0x7f) << shift;
+      if (byte === 0 && shift > 0 && mustBeShortest) throw malformed('a variable byte integer is padded');
+      if (byte < 0x80) return value;
+    }
+    throw malformed('a variable byte integer is longer than 4 bytes');
+  }
+
+  take(length: number): Uint8Array {
+    return this.#bytes.subarray(this.#skip(length), this.at);
+  }
+
+  binary(): Uint8Array {
+    return this.take(this.uint16());
+  }
+
+  /** @param likely a valid string that is returned without decoding if the field equals it. */
+  string(likely = ''): string {
+    const length = this.uint16();
+    const start = this.#skip(length);
+    if (length === likely.length && spellsAscii(this.#bytes, start, likely)) return likely;
+    const text = decodeUtf8(this.#bytes.subarray(start, this.at));
+    if (text === null) throw malformed('a string is not valid UTF-8');
+    if (text.includes('\0')) throw malformed('a string contains U+0000');
+    return text;
+  }
+
+  #skip(length: number): number {
+    if (length > this.end - this.at) throw malformed('a field extends beyond the end of the packet');
+    this.at += length;
+    return this.at - length;
+  }
+}
+
+/** Appends to a growing buffer. It holds no memory after {@link WireWriter.take}, so idle connections stay small. */
+export class WireWriter {
+  #bytes: Uint8Array = EMPTY;
+  #lastLength = 0;
+  length = 0;
+
+  take(): Uint8Array {
+    const written = this.#bytes.subarray(0, this.length);
+    this.#lastLength = Math.min(this.length, 0x1_0000);
+    this.#bytes = EMPTY;
+    this.length = 0;
+    return written;
+  }
+
+  byte(value: number): void {
+    const at = this.#extend(1);
+    this.#bytes[at] = value;
+  }
+
+  uint16(value: number): void {
+    const at = this.#extend(2);
+    writeInt16(this.#bytes, at, value);
+  }
+
+  uint32(value: number): void {
+    const at = this.#extend(4);
+    writeInt32(this.#bytes, at, value);
+  }
+
+  varint(value: number): void {
+    let rest = value;
+    for (; rest >= 0x80; rest >>>= 7) this.byte(rest | 0x80);
+    this.byte(rest);
+  }
+
+  raw(bytes: Uint8Array): void {
+    if (bytes.length === 0) return;
+    const at = this.#extend(bytes.length);
+    this.#bytes.set(bytes, at);
+  }
+
+  binary(bytes: Uint8Array): void {
+    this.uint16(bytes.length);
+    this.raw(bytes);
+  }
+
+  string(text: string, length = utf8Bytes(text)): void {
+    this.uint16(length);
+    const at = this.#extend(length);
+    writeUtf8(this.#bytes, at, text, length);
+  }
+
+  #extend(length: number): number {
+    const at = this.length;
+    this.length += length;
+    if (this.length > this.#bytes.length) {
+      const larger = Buffer.allocUnsafe(Math.max(this.length + 32, 2 * at, this.#lastLength));
+      larger.set(this.#bytes);
+      this.#bytes = larger;
+    }
+    return at;
+  }
+}
