@@ -6,6 +6,7 @@
  */
 
 import type { Actor, Address, Context, Down, Drain } from '../runtime/actor.ts';
+import { partitionKey } from '../src/group/partition-sets.ts';
 import { decodeGroupRecord, type GroupRecord } from '../src/group/record.ts';
 import { unreachable } from '../src/model/assert.ts';
 import { type Fault, fault } from '../src/model/faults.ts';
@@ -17,13 +18,22 @@ import { GroupTopics } from './coordinator/topics.ts';
 import { metadataOf } from './leaders.ts';
 import { type MetadataRequest, type MetadataResponse, metadataCacheAddress } from './metadata-cache/contract.ts';
 import type { PartitionResponse } from './partition/contract.ts';
+import type { RetentionAnswer, RetentionQuery } from './queue-coordinator/contract.ts';
 import { StateLog, type StateLogMessage, type StateLogWake, type StateMachine } from './state/log.ts';
 import type { StateCodec } from './state/record.ts';
 import type { TransactionsResponse } from './transactions/contract.ts';
 
 /** Messages to self. `tick`: check deadlines. `expire`: expire offsets. `follow`: resubscribe to the metadata cache. */
 type Wake = { readonly type: 'wake'; readonly what: 'tick' | 'expire' | 'follow' };
-type Inbox = TransactionsResponse | CoordinatorRequest | MetadataResponse | StateLogMessage | Down | Drain | Wake;
+type Inbox =
+  | TransactionsResponse
+  | CoordinatorRequest
+  | RetentionQuery
+  | MetadataResponse
+  | StateLogMessage
+  | Down
+  | Drain
+  | Wake;
 
 export interface CoordinatorInit extends GroupRules {
   readonly codec: StateCodec;
@@ -53,6 +63,8 @@ class Coordinator implements Actor<Inbox>, StateMachine<GroupRecord> {
   /** False until the topic list arrives. Serving earlier would treat every topic as deleted. */
   #topicsKnown = false;
   #queued: { readonly message: CoordinatorRequest; readonly from: Address }[] = [];
+  /** The latest query of each partition that asked during the replay. */
+  readonly #retentionQueries = new Map<string, [RetentionQuery, Address]>();
   #requests = 0;
   #ticking = false;
   #draining = false;
@@ -112,6 +124,8 @@ class Coordinator implements Actor<Inbox>, StateMachine<GroupRecord> {
     this.#calls.restore();
     if (this.#log.refusal === null) this.#calls.settleAll();
     for (const { message, from } of this.#queued.splice(0)) this.#serve(message, from);
+    for (const [query, from] of this.#retentionQueries.values()) this.#answerRetention(query, from);
+    this.#retentionQueries.clear();
   }
 
   // ---- inbox
@@ -120,6 +134,9 @@ class Coordinator implements Actor<Inbox>, StateMachine<GroupRecord> {
     switch (message.type) {
       case 'ask':
         this.#admit(message, from);
+        break;
+      case 'retentionQuery':
+        this.#answerRetention(message, from);
         break;
       case 'topics':
         this.#calls.topics = new GroupTopics(message.topics);
@@ -201,6 +218,26 @@ class Coordinator implements Actor<Inbox>, StateMachine<GroupRecord> {
   /** Routes a partition's response to its query. A late response is dropped and its buffer released. */
   #partitionAnswered(message: PartitionResponse, from: Address): void {
     if (!this.#calls.onQueryResponse(message, from) && message.type === 'records') message.lease?.release();
+  }
+
+  /** Reports the lowest offset that a group has committed for the partition. */
+  #answerRetention(query: RetentionQuery, from: Address): void {
+    const { request, identity } = query;
+    if (identity === null || this.#log.failure !== null) return;
+    if (!this.#servable) {
+      this.#retentionQueries.set(from.name, [query, from]);
+      return;
+    }
+    const key = partitionKey(identity.topic, identity.index);
+    let lowest = query.end;
+    for (const { offsets } of this.#calls.groups.all()) {
+      const offset = offsets.get(key)?.offset ?? -1;
+      if (offset >= 0) lowest = Math.min(lowest, Math.max(offset, query.dropBefore));
+    }
+    this.#log.whenConfirmed((failure) => {
+      if (failure === null)
+        this.#context.reply(from, { type: 'retentionAnswer', request, lowest } satisfies RetentionAnswer);
+    });
   }
 
   // ---- metadata, timers and shutdown

@@ -16,6 +16,7 @@ import type { Crc32c } from '../src/model/crc.ts';
 import { type Fault, fault } from '../src/model/faults.ts';
 import { FIRST_USER_PARTITION, id, type PartitionId } from '../src/model/ids.ts';
 import type { EmitMetric } from '../src/model/metrics.ts';
+import { RELOCATION_LOG } from '../src/model/queue.ts';
 import type { Engine, TopicSettings } from '../src/model/topic.ts';
 import { type Continuation, resume } from './continuation.ts';
 import { type JournalResponse, journalAddress, type StorageInit } from './journal/contract.ts';
@@ -27,6 +28,7 @@ import {
   type PartitionIdentity,
   type PartitionRequest,
   type PartitionResponse,
+  RELOCATION_SETTINGS,
 } from './partition/contract.ts';
 import { HeldRequests } from './partition/held-requests.ts';
 import { PartitionMaintenance } from './partition/maintenance/maintenance.ts';
@@ -37,12 +39,14 @@ import { PartitionRecovery } from './partition/recovery/recovery.ts';
 import { PartitionAppends } from './partition/write/appends.ts';
 import { JournalClaim } from './partition/write/journal-claim.ts';
 import { PartitionWriter } from './partition/write/writer.ts';
+import type { RetentionAnswer } from './queue-coordinator/contract.ts';
 import type { TransactionsResponse } from './transactions/contract.ts';
 
 type Inbox =
   | PartitionRequest
   | PartitionConfiguration
   | JournalResponse
+  | RetentionAnswer
   | TransactionsResponse
   | Down
   | Drain
@@ -90,7 +94,8 @@ class PartitionActor implements Actor<Inbox> {
     this.#init = init;
     this.#startupQueue = new HeldRequests(init.pendingAppends);
     this.#claim = new JournalClaim(context, partition);
-    if (partition < FIRST_USER_PARTITION) this.#configure(INTERNAL_SETTINGS);
+    if (partition < FIRST_USER_PARTITION)
+      this.#configure(partition === RELOCATION_LOG ? RELOCATION_SETTINGS : INTERNAL_SETTINGS);
     else this.#lookUpMetadata();
   }
 
@@ -123,6 +128,9 @@ class PartitionActor implements Actor<Inbox> {
         break;
       case 'transacted':
         this.#parts?.appends.verified(message);
+        break;
+      case 'retentionAnswer':
+        if (this.#state === 'ready') this.#parts?.maintenance.unconsumed?.answered(message);
         break;
       case 'flush':
         this.#claim.wanted = message.upTo;
@@ -247,6 +255,7 @@ class PartitionActor implements Actor<Inbox> {
     const flushing = new Flushing(log, manifest, this.#init.unindexed);
     flushing.want(log.mustIndexTo);
     const appends = new PartitionAppends(this.#context, log, this.#identity, producers, this.#init, {
+      backlogRefusal: () => this.#parts?.maintenance.unconsumed?.refusal ?? null,
       tailBlockNeeded: () => readTailBlock(this.#context, log, reads.reader, () => appends.retryPending()),
     });
     const writer = new PartitionWriter(this.#context, log, flushing, () => producers, this.#init.pace, {
@@ -255,6 +264,7 @@ class PartitionActor implements Actor<Inbox> {
     });
     const reads = new ReadHandler(this.#context, log, producers.transactions, this.#init);
     const maintenance = new PartitionMaintenance(this.#context, {
+      identity: this.#identity,
       log,
       flushing,
       writer,

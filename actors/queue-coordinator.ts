@@ -159,6 +159,8 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
   #start(): void {
     const { engine, router } = this.#parts;
     this.#phase = 'serving';
+    // Metrics must not count replayed events again.
+    engine.totals.dropped = 0;
     for (const queue of engine.state.queues.values()) {
       queue.beginRecovery();
       queue.wake();
@@ -194,7 +196,7 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
     const respond = (reply: QueueReply | Fault): void => {
       const response: QueueCoordinatorResponse =
         'call' in reply ? { type: 'queueReply', request, reply } : { type: 'refused', request, fault: reply };
-      if (request !== NO_REPLY) this.#context.reply(from, response);
+      if (request !== NO_REPLY && message.type === 'queueRequest') this.#context.reply(from, response);
     };
     const commit = (reply: QueueReply | Fault): void => {
       if (request !== NO_REPLY) engine.whenCommitted(() => respond(reply));
@@ -208,7 +210,10 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
     else if (message.type === 'queueRequest') calls.handle(message.ask, { from, respond, commit });
     else
       retention.answer(message, (lowest) =>
-        this.#context.reply(from, { type: 'retentionAnswer', request, lowest } satisfies RetentionAnswer),
+        this.#log.whenConfirmed((failure) => {
+          if (failure === null)
+            this.#context.reply(from, { type: 'retentionAnswer', request, lowest } satisfies RetentionAnswer);
+        }),
       );
   }
 

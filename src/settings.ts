@@ -45,6 +45,7 @@ function topicDefault<K extends keyof TopicSettings>(name: K, description: strin
 /** Converts a string to a number if the setting is numeric, and otherwise lower-cases it to match enum values. */
 function normalize(given: unknown, like: unknown): unknown {
   if (typeof given !== 'string' || given.trim() === '') return given;
+  if (typeof like === 'boolean' && /^(true|false)$/i.test(given)) return given.toLowerCase() === 'true';
   return typeof like === 'number' ? Number(given) : given.toLowerCase();
 }
 
@@ -166,6 +167,18 @@ export const rules = {
   'topics.minInsyncReplicas': topicDefault(
     'minInsyncReplicas',
     'Replicas that must store a write with acks=all. A majority is always required.',
+  ),
+  'topics.keepUnconsumed': topicDefault(
+    'keepUnconsumed',
+    'Retention spares records that a queue or consumer group has not consumed.',
+  ),
+  'topics.unconsumedBytesMax': topicDefault(
+    'unconsumedBytesMax',
+    "With keepUnconsumed, limits the bytes from a partition's oldest unconsumed record on; -1 is unlimited.",
+  ),
+  'topics.unconsumedOverflow': topicDefault(
+    'unconsumedOverflow',
+    'At unconsumedBytesMax, refuse new records or drop the oldest segments.',
   ),
   'groups.initialRebalanceMs': setting(
     'How long an empty classic group waits for more members before its first rebalance. Each new member extends the wait.',

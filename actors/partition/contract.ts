@@ -191,3 +191,6 @@ export const INTERNAL_SETTINGS: TopicSettings = {
   segmentBytes: 8 * MIB,
   batchBytesMax: 8 * MIB,
 };
+
+/** The relocation log has many writers, so it asks them what it may delete. */
+export const RELOCATION_SETTINGS: TopicSettings = { ...INTERNAL_SETTINGS, retentionMs: 600_000, keepUnconsumed: true };

@@ -2,11 +2,13 @@
  * The messages of a queue coordinator. It stops when it loses its state or its leadership, so a `down` tells a watcher
  * that its consumers, connection-bound leases and transient queues are gone.
  */
+
 import type { Address } from '../../runtime/actor.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import type { Delivery } from '../../src/model/queue.ts';
 import type { QueueReply, QueueRequest } from '../../src/protocols/queues.ts';
+import type { PartitionIdentity } from '../partition/contract.ts';
 
 /** Request number of a sender that wants no reply. */
 export const NO_REPLY = 0;
@@ -22,11 +24,13 @@ export type QueueCoordinatorResponse =
   | { readonly type: 'queueReply'; readonly request: number; readonly reply: QueueReply }
   | { readonly type: 'refused'; readonly request: number; readonly fault: Fault };
 
-/** From a partition with `keepUnconsumed` → `retentionAnswer` or `refused`. */
+/** From a partition with `keepUnconsumed` → `retentionAnswer`, or nothing. Group coordinators get it too. */
 export interface RetentionQuery {
   readonly type: 'retentionQuery';
   readonly request: number;
   readonly log: PartitionId;
+  readonly identity: PartitionIdentity | null;
+  readonly begin: number;
   readonly end: number;
   /** Retention would delete the `expiredBytes` below this offset. */
   readonly before: number;

@@ -25,13 +25,17 @@ export class Retention {
   /** Responds with the lowest needed offset, once the acks and relocations that it reflects are committed. */
   answer(query: RetentionQuery, respond: (lowest: number) => void): void {
     const { state, mover } = this.#engine;
-    const { log, end, before, dropBefore } = query;
+    const { log, begin, end, before, dropBefore } = query;
     const expired: LogUsage = { lowest: before, bytes: 0 };
     let lowest = Math.min(end, Math.max(dropBefore, state.routed.get(log) ?? end), mover.state.lowestOffset(log));
     for (const queue of state.queues.values()) {
       const usage: LogUsage = { lowest: end, bytes: 0 };
       queue.window.measure({ log, before: end }, usage);
-      // Without a dead-letter topic, deleted messages are counted when delivery reaches them.
+      if (usage.lowest < begin && queue.window.backlog.indexed) {
+        this.#engine.propose({ type: 'trimmed', log, begin });
+        queue.wake();
+      }
+      // Without a dead-letter topic, messages are counted as dropped after their records are deleted.
       if (queue.settings.deadLetterTopic === '') usage.lowest = Math.max(usage.lowest, dropBefore);
       else if (usage.lowest < dropBefore) queue.evict({ log, before: dropBefore });
       lowest = Math.min(lowest, usage.lowest);

@@ -14,6 +14,7 @@ import {
   type PreparedBatch,
   stampTime,
 } from '../../src/model/batch-policy.ts';
+import { isBrokerProducer } from '../../src/model/broker-producer.ts';
 import { copyBytes } from '../../src/model/copy.ts';
 import { type Fault, fault, type Result } from '../../src/model/faults.ts';
 import { id, type PartitionId, type Timestamp, type TopicId } from '../../src/model/ids.ts';
@@ -219,6 +220,8 @@ export class ProduceHandler {
   }
 
   #validate({ batch }: Part, prepared: Prepared | undefined): Fault | null {
+    if (batch.length >= BATCH_HEADER_BYTES && isBrokerProducer(readProducerId(batch)))
+      return fault('UNKNOWN_PRODUCER', `producer id ${readProducerId(batch)} is reserved for the broker`);
     if (prepared === undefined) return checkBatch(batch, this.#context.crc32c);
     return prepared.ok ? null : prepared.fault;
   }

@@ -43,7 +43,9 @@ export function parseTopicSettings(pairs: readonly string[]): Record<string, unk
     }
     const rule = TOPIC_SETTING_RULES[name as keyof typeof TOPIC_SETTING_RULES];
     const units = unitsOf(name);
-    const value = parseQuantity(text, units) ?? (name === 'dirtyRatioMin' && text.trim() !== '' ? Number(text) : text);
+    const flag = [true, false].find((one) => String(one) === text && rule.check(one));
+    const value =
+      flag ?? parseQuantity(text, units) ?? (name === 'dirtyRatioMin' && text.trim() !== '' ? Number(text) : text);
     if (!rule.check(value))
       throw usage(`${name} cannot be ${JSON.stringify(text)}`, `It must be ${rule.allowed}${unitsHelp(units)}.`);
     settings.set(name, value);

@@ -34,6 +34,8 @@ export type QueueRecord =
       readonly offsets: readonly number[];
       readonly base: number;
     }
+  /** The records below `begin` were deleted, so indexed queues drop their entries. */
+  | { readonly type: 'trimmed'; readonly log: PartitionId; readonly begin: number }
   /** A log that can lose records has a new epoch. If `end` is set, the earlier records from there on are gone. */
   | { readonly type: 'epoch'; readonly log: PartitionId; readonly epoch: number; readonly end?: number };
 
@@ -46,6 +48,7 @@ export const QUEUE_RECORD_TYPES: ReadonlySet<string> = new Set<QueueRecord['type
   'unfollowed',
   'routed',
   'relocated',
+  'trimmed',
   'epoch',
 ]);
 
@@ -59,6 +62,14 @@ export function keyOf(ref: QueueRef): string {
 
 function summaryOf({ id, totals, lastLeaseId, hadUnloggedConsumer }: Queue): QueueRecord {
   return { type: 'summary', id, values: [TOTALS.map((name) => totals[name]), lastLeaseId, hadUnloggedConsumer] };
+}
+
+/** Removes the entries whose records, from `first` up to `before`, no longer exist. */
+function dropEntries(queue: Queue, log: PartitionId, first: number, before: number): void {
+  const { window } = queue;
+  const length = window.size + window.backlog.length;
+  window.rewrite({ log, before }, (entry) => (entry.logOffset < first ? entry : null));
+  queue.count('dropped', length - window.size - window.backlog.length);
 }
 
 export class QueueState {
@@ -147,6 +158,10 @@ export class QueueState {
       case 'relocated':
         this.#relocate(record);
         break;
+      case 'trimmed':
+        for (const queue of this.queues.values())
+          if (queue.window.backlog.indexed) dropEntries(queue, record.log, 0, record.begin);
+        break;
       case 'epoch':
         this.epochs.set(record.log, record.epoch);
         if (record.end !== undefined) this.#truncate(record.log, record.end);
@@ -224,11 +239,9 @@ export class QueueState {
 
   #truncate(log: PartitionId, end: number): void {
     if ((this.routed.get(log) ?? 0) > end) this.routed.set(log, end);
-    for (const { window, totals } of this.queues.values()) {
-      const { backlog } = window;
-      const length = window.size + backlog.length;
-      window.rewrite({ log, before: Number.POSITIVE_INFINITY }, (entry) => (entry.logOffset < end ? entry : null));
-      totals.dropped += length - window.size - backlog.length;
+    for (const queue of this.queues.values()) {
+      const { backlog } = queue.window;
+      dropEntries(queue, log, end, Number.POSITIVE_INFINITY);
       if (!backlog.indexed && backlog.log === log) backlog.next = Math.min(backlog.next, end);
     }
   }

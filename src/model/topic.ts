@@ -53,6 +53,11 @@ export interface TopicSettings {
   readonly replicas?: number;
   /** Writes with `acks=all` need this many replicas, and always a majority. */
   readonly minInsyncReplicas?: number;
+  /** Retention spares the records that a queue or consumer group has not consumed. */
+  readonly keepUnconsumed?: boolean;
+  /** With `keepUnconsumed`: limits the bytes from a partition's oldest unconsumed record on; -1 is unlimited. */
+  readonly unconsumedBytesMax?: number;
+  readonly unconsumedOverflow?: 'refuse' | 'drop-oldest';
   /** MQTT messages under this prefix are stored in this topic, keyed by the rest of their name. */
   readonly mqttPrefix?: string;
 }
@@ -103,6 +108,9 @@ export const TOPIC_DEFAULTS: TopicSettings = {
   compression: 'producer',
   replicas: 0,
   minInsyncReplicas: 1,
+  keepUnconsumed: false,
+  unconsumedBytesMax: -1,
+  unconsumedOverflow: 'refuse',
 };
 
 interface SettingRule {
@@ -144,6 +152,9 @@ export const TOPIC_SETTING_RULES: {
   compression: choice('producer', ...CODECS),
   replicas: integer(0, 5),
   minInsyncReplicas: integer(1, 5),
+  keepUnconsumed: { allowed: 'true or false', check: (value) => typeof value === 'boolean' },
+  unconsumedBytesMax: integer(-1, Number.MAX_SAFE_INTEGER),
+  unconsumedOverflow: choice('refuse', 'drop-oldest'),
   mqttPrefix: MQTT_PREFIX_RULE,
 };
 

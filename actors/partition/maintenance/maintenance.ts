@@ -2,22 +2,25 @@
  * Schedules a partition's background work: retention, compaction, record deletion, scrubbing, and releasing idle memory
  * and file handles.
  */
+
 import type { Address, Context } from '../../../runtime/actor.ts';
 import type { Flushing } from '../../../src/log/partition/flushing.ts';
 import type { PartitionLog } from '../../../src/log/partition/partition-log.ts';
-import { retain, trim } from '../../../src/log/partition/retention.ts';
+import { removeBefore, retain, trim } from '../../../src/log/partition/retention.ts';
 import type { Segment } from '../../../src/log/partition/segment.ts';
 import type { Producers } from '../../../src/log/producers/producers.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
 import type { Offset } from '../../../src/model/ids.ts';
-import { isCompacted, segmentMsOf } from '../../../src/model/topic.ts';
+import { isCompacted, mayExpire, segmentMsOf } from '../../../src/model/topic.ts';
 import { type Continuation, resume } from '../../continuation.ts';
 import type { StorageInit } from '../../journal/contract.ts';
-import type { PartitionRequest, PartitionResponse } from '../contract.ts';
+import { metadataOf } from '../../leaders.ts';
+import type { PartitionIdentity, PartitionRequest, PartitionResponse } from '../contract.ts';
 import type { ReadHandler } from '../read/read-handler.ts';
 import type { PartitionWriter } from '../write/writer.ts';
 import { PartitionCompaction } from './compaction.ts';
 import { PartitionScrub } from './scrub.ts';
+import { UnconsumedRetention } from './unconsumed.ts';
 
 export interface MaintenanceParts {
   readonly log: PartitionLog;
@@ -26,6 +29,7 @@ export interface MaintenanceParts {
   readonly reads: ReadHandler;
   readonly producers: Producers;
   readonly init: StorageInit;
+  readonly identity: PartitionIdentity | null;
 }
 
 /** Caches and file handles are released after this long without requests. */
@@ -40,6 +44,8 @@ const COMPACTION_MS_MAX = 15_000;
 
 export class PartitionMaintenance {
   readonly compaction: PartitionCompaction;
+  /** Created when the topic first has `keepUnconsumed`. */
+  unconsumed: UnconsumedRetention | null = null;
   /** Whether retention deletes records. A follower adopts its leader's log start offset instead. */
   expires: boolean;
   readonly #context: Context<Continuation>;
@@ -110,6 +116,7 @@ export class PartitionMaintenance {
   enforceLimits(): void {
     if (this.#parts.log.segments.length > this.#segmentsSeen) this.#retain();
     if (this.#parts.producers.size !== this.#producersSeen) this.#boundProducers();
+    if (this.#parts.log.settings.keepUnconsumed && this.expires) this.#retainUnconsumed();
     if (!this.#warnedOfFuture) this.#warnOfFutureTimestamp();
   }
 
@@ -165,8 +172,23 @@ export class PartitionMaintenance {
 
   #retain(): void {
     const { log } = this.#parts;
-    this.#forget(retain(log, this.#context.now(), this.expires));
+    this.#forget(retain(log, this.#context.now(), this.expires && !log.settings.keepUnconsumed));
+    this.unconsumed?.request();
     this.#segmentsSeen = log.segments.length;
+  }
+
+  #retainUnconsumed(): void {
+    const { log, identity, init } = this.#parts;
+    this.unconsumed ??= new UnconsumedRetention(this.#context, {
+      log,
+      identity,
+      metadata: metadataOf(this.#context, init),
+      deleteBefore: (offset) => {
+        if (this.expires && mayExpire(log.settings)) this.#forget(removeBefore(log, offset));
+        this.#segmentsSeen = log.segments.length;
+      },
+    });
+    this.unconsumed.advance();
   }
 
   /** Schedules file deletion for segments that were removed from the log. */

@@ -10,6 +10,7 @@ import type { Chunk } from '../../../src/log/partition/chunk.ts';
 import { type PartitionLog, TAIL_BLOCK_NEEDED } from '../../../src/log/partition/partition-log.ts';
 import type { Producers } from '../../../src/log/producers/producers.ts';
 import { readProducerEpoch, readProducerId } from '../../../src/model/batch.ts';
+import { isBrokerProducer } from '../../../src/model/broker-producer.ts';
 import { isControl, markerBatch } from '../../../src/model/control.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
 import type { Offset } from '../../../src/model/ids.ts';
@@ -28,6 +29,8 @@ type Mark = PartitionRequest & { readonly type: 'mark' };
 export interface AppendEvents {
   /** Asks the owner to load the partial tail block and then retry the pending appends. */
   tailBlockNeeded(): void;
+  /** Set while the partition holds too many unconsumed records. */
+  backlogRefusal(): Fault | null;
 }
 
 /** How long appends are rejected after a disk-full error. */
@@ -238,6 +241,12 @@ export class PartitionAppends {
   }
 
   #place(message: Append, from: Address): void {
+    const full = this.#events.backlogRefusal();
+    // Markers and dead letters pass, because consumers depend on them to make progress.
+    if (full !== null && !isControl(message.bytes) && !isBrokerProducer(readProducerId(message.bytes))) {
+      this.#refuse(message, from, full);
+      return;
+    }
     if (this.#waiters.quorum?.isPaused) {
       this.#isPaused = true;
       this.#pending.keep({ message, from });

@@ -15,6 +15,15 @@ const KEPT = { retentionMs: -1, retentionBytes: -1 };
 /** Removes expired, excess and fully deleted segments, and returns them so that their files can be deleted. */
 export function retain(log: PartitionLog, now: number, expires = true): readonly Segment[] {
   rollIfOld(log, now);
+  return take(log, expired(log, now, expires));
+}
+
+/** The offset below which retention by age and size would delete. */
+export function expiredBefore(log: PartitionLog, now: number): Offset {
+  return expired(log, now, true).at(-1)?.end ?? log.logStartOffset;
+}
+
+function expired(log: PartitionLog, now: number, expires: boolean): readonly Segment[] {
   const { retentionMs, retentionBytes } = expires && mayExpire(log.settings) ? log.settings : KEPT;
   const removed: Segment[] = [];
   let bytes = log.sizeBytes;
@@ -26,18 +35,23 @@ export function retain(log: PartitionLog, now: number, expires = true): readonly
     bytes -= segment.bytes;
     removed.push(segment);
   }
-  return take(log, removed);
+  return removed;
 }
 
 /** Advances the log start offset and returns the segments that this removes. */
 export function trim(log: PartitionLog, offset: Offset): readonly Segment[] {
   const to = Math.min(offset, log.highWatermark) as Offset;
+  if (to > log.logStartOffset) log.logStartOffset = to;
+  return removeBefore(log, to);
+}
+
+/** Removes and returns the segments that end at or below an offset. */
+export function removeBefore(log: PartitionLog, to: number): readonly Segment[] {
   const removed: Segment[] = [];
   for (const segment of log.segments) {
     if (segment.end > to || !isDeletable(log, segment)) break;
     removed.push(segment);
   }
-  if (to > log.logStartOffset) log.logStartOffset = to;
   return take(log, removed);
 }
 

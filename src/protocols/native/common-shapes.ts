@@ -11,6 +11,7 @@ import {
   amount,
   anyString,
   faultShape,
+  flag,
   integer,
   list,
   name,
@@ -80,6 +81,9 @@ const settings = struct<TopicSettings>({
   compression: oneOf('producer', ...CODECS),
   replicas: optional(natural()),
   minInsyncReplicas: optional(natural()),
+  keepUnconsumed: optional(flag),
+  unconsumedBytesMax: optional(offsetOrNone),
+  unconsumedOverflow: optional(oneOf('refuse', 'drop-oldest')),
   mqttPrefix: optional(anyString),
 });
 

@@ -1,0 +1,149 @@
+/**
+ * Retention for topics with `keepUnconsumed`. Before a segment is deleted, every group and queue coordinator is asked
+ * for the lowest offset that it needs. A missing answer keeps everything.
+ */
+import type { Address, Context } from '../../../runtime/actor.ts';
+import type { PartitionLog } from '../../../src/log/partition/partition-log.ts';
+import { expiredBefore } from '../../../src/log/partition/retention.ts';
+import { type Fault, fault } from '../../../src/model/faults.ts';
+import { GROUP_PARTITIONS } from '../../../src/model/ids.ts';
+import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
+import { type Continuation, resume } from '../../continuation.ts';
+import { coordinatorAddress } from '../../coordinator/contract.ts';
+import { queueLogsInUse } from '../../delivery/in-use.ts';
+import { leaderAddress } from '../../leaders.ts';
+import {
+  queueCoordinatorAddress,
+  type RetentionAnswer,
+  type RetentionQuery,
+} from '../../queue-coordinator/contract.ts';
+import type { PartitionIdentity } from '../contract.ts';
+
+export interface UnconsumedOwner {
+  readonly log: PartitionLog;
+  readonly identity: PartitionIdentity | null;
+  readonly metadata: ShardMetadata;
+  deleteBefore(offset: number): void;
+}
+
+/** The pause between rounds. Producers can exceed `unconsumedBytesMax` for this long. */
+const ROUND_INTERVAL_MS = 500;
+const ROUND_TIMEOUT_MS = 5_000;
+/** From this fraction of `unconsumedBytesMax` on, rounds run continuously and sparse records are relocated. */
+const NEAR_LIMIT = 0.75;
+
+export class UnconsumedRetention {
+  readonly #context: Context<Continuation>;
+  readonly #owner: UnconsumedOwner;
+  #round: { readonly query: RetentionQuery; readonly expired: number; missing: number; lowest: number } | null = null;
+  #rounds = 0;
+  #pausing = false;
+  #requested = false;
+  /** The result of the last complete round. */
+  #lowest = 0;
+  #overLimit = false;
+
+  constructor(context: Context<Continuation>, owner: UnconsumedOwner) {
+    this.#context = context;
+    this.#owner = owner;
+  }
+
+  /** Set while new records must be refused. */
+  get refusal(): Fault | null {
+    if (!this.#overLimit) return null;
+    const { keepUnconsumed, unconsumedOverflow } = this.#owner.log.settings;
+    if (!keepUnconsumed || unconsumedOverflow === 'drop-oldest' || this.#bytesFrom(this.#lowest) <= this.#bytesMax)
+      return null;
+    return fault(
+      'QUEUE_FULL',
+      `the partition has more unconsumed records than unconsumedBytesMax allows (${this.#bytesMax} bytes)`,
+    );
+  }
+
+  /** Asks for a round if any segment has expired. */
+  request(): void {
+    this.#requested = true;
+  }
+
+  /** Runs on the leader after each turn. */
+  advance(): void {
+    if (this.#round !== null || this.#pausing || !this.#owner.metadata.loaded) return;
+    const { log } = this.#owner;
+    const nearLimit = this.#bytesFrom(this.#lowest) > NEAR_LIMIT * this.#bytesMax;
+    if (!nearLimit && !this.#requested) return;
+    this.#requested = false;
+    const expired = expiredBefore(log, this.#context.now());
+    if (nearLimit || expired > log.logStartOffset) this.#begin(expired, nearLimit);
+  }
+
+  answered({ request, lowest }: RetentionAnswer): void {
+    const round = this.#round;
+    if (round?.query.request !== request) return;
+    round.lowest = Math.min(round.lowest, lowest);
+    if (--round.missing > 0) return;
+    this.#round = null;
+    this.#lowest = round.lowest;
+    this.#overLimit = this.#bytesFrom(round.lowest) - this.#bytesFrom(round.query.end) > this.#bytesMax;
+    this.#owner.deleteBefore(Math.min(round.lowest, Math.max(round.expired, round.query.dropBefore)));
+    this.#pausing = true;
+    this.#after(ROUND_INTERVAL_MS, () => {
+      this.#pausing = false;
+    });
+  }
+
+  #begin(expired: number, nearLimit: boolean): void {
+    const { log, identity, metadata } = this.#owner;
+    const before = Math.max(expired, nearLimit ? this.#boundaryKeeping(this.#bytesMax / 4) : 0);
+    const drops = this.#overLimit && log.settings.unconsumedOverflow === 'drop-oldest';
+    const query: RetentionQuery = {
+      type: 'retentionQuery',
+      request: ++this.#rounds,
+      log: log.partition,
+      identity,
+      begin: log.logStartOffset,
+      end: log.highWatermark,
+      before,
+      expiredBytes: this.#bytesFrom(this.#lowest) - this.#bytesFrom(before),
+      dropBefore: drops ? this.#boundaryKeeping(this.#bytesMax) : 0,
+    };
+    const coordinators: Address<never>[] = queueLogsInUse(metadata).map((key) =>
+      leaderAddress(metadata, key, queueCoordinatorAddress),
+    );
+    for (let key = 1; identity !== null && key <= GROUP_PARTITIONS; key++)
+      coordinators.push(leaderAddress(metadata, key, coordinatorAddress));
+    this.#round = { query, expired, missing: coordinators.length, lowest: query.end };
+    for (const coordinator of coordinators) this.#context.send(coordinator as Address<RetentionQuery>, query);
+    this.#after(ROUND_TIMEOUT_MS, () => {
+      if (this.#round?.query !== query) return;
+      this.#round = null;
+      this.#requested = true;
+    });
+  }
+
+  #after(ms: number, run: () => void): void {
+    this.#context.after(ms, resume(run));
+  }
+
+  get #bytesMax(): number {
+    const { unconsumedBytesMax = -1 } = this.#owner.log.settings;
+    return unconsumedBytesMax < 0 ? Number.POSITIVE_INFINITY : unconsumedBytesMax;
+  }
+
+  /** Assumes that the records of a segment have equal sizes. */
+  #bytesFrom(offset: number): number {
+    let total = 0;
+    for (const { base, end, bytes } of this.#owner.log.segments)
+      if (end > offset) total += offset <= base ? bytes : (bytes * (end - offset)) / (end - base);
+    return total;
+  }
+
+  /** The last segment boundary that has at least this many bytes after it. */
+  #boundaryKeeping(bytes: number): number {
+    let kept = 0;
+    for (const segment of this.#owner.log.segments.toReversed()) {
+      kept += segment.bytes;
+      if (kept >= bytes) return segment.base;
+    }
+    return 0;
+  }
+}
