@@ -1,4 +1,5 @@
 /** Handles the requests that describe and change the cluster. Descriptions work without a controller. */
+
 import { onNode } from '../../runtime/address.ts';
 import type { NodeId, PartitionId, TopicId } from '../../src/model/ids.ts';
 import {
@@ -9,7 +10,7 @@ import {
   writeQuorum,
 } from '../../src/model/metadata/cluster.ts';
 import type { OperatorCommand } from '../../src/model/metadata/cluster-commands.ts';
-import { isAlive, liveNode } from '../../src/model/metadata/replicas.ts';
+import { hasLeft, isAlive, liveNode } from '../../src/model/metadata/replicas.ts';
 import type {
   ClusterChange,
   ClusterRequest,
@@ -49,10 +50,13 @@ function describeCluster(context: RequestContext, done: Done): void {
     (request) => ({ type: 'describeQuorum', request }),
     (response) => {
       const { cluster } = context.metadata;
+      // A node may never learn of its own removal, but the controller knows.
+      const isMember = ({ id }: ClusterNode): boolean =>
+        response.type !== 'quorum' || response.quorum.nodes.some(({ node }) => node === id);
       const status = {
         cluster: context.facts.cluster,
         node: context.node,
-        nodes: cluster.members.map((node) => nodeStatus(context, node)),
+        nodes: cluster.members.filter(isMember).map((node) => nodeStatus(context, node)),
         groups: [...cluster.groups.values()].map((group) => groupStatus(context, group)),
         ...(response.type === 'quorum' ? { quorum: { ...response.quorum, at: context.now() } } : {}),
       };
@@ -208,6 +212,7 @@ function routes(context: RequestContext, topics: readonly TopicId[], done: Done)
   const isolated =
     metadata.clustered &&
     (controller === null ||
+      hasLeft(metadata.cluster, context.node) ||
       !context.isReachable(controller) ||
       2 * reached < nodes.filter(({ alive }) => alive).length);
   const distinct = [...new Set(topics)];

@@ -168,7 +168,11 @@ export class RequestTracker {
     }
     const asked = this.#pendingWhere((open) => open.peer === peer);
     const settles = asked.map((request) => this.#take(request)?.settle);
-    const why = fault('UNAVAILABLE', `${message.address.name}: ${message.reason}`);
+    const { address, reason } = message;
+    const why = fault(
+      'UNAVAILABLE',
+      `${address.name}: ${reason === 'unreachable' ? `node ${address.node} is unreachable` : reason}`,
+    );
     for (let i = 0; i < asked.length; i++) settles[i]?.(refused(asked[i] ?? 0, why));
     for (const { left } of dropped) left?.();
   }

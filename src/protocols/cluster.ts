@@ -117,7 +117,7 @@ export interface RoutesReply {
   readonly cluster: string;
   readonly version: number;
   readonly nodes: readonly NodeRoute[];
-  /** The node cannot reach the controller, so its routes may be stale. */
+  /** The node cannot reach the controller or has been removed, so its routes may be stale. */
   readonly isolated: boolean;
   /** The leader of each partition. Unknown topics are omitted. */
   readonly topics: readonly { readonly topic: TopicId; readonly leaders: readonly number[] }[];

@@ -259,6 +259,10 @@ test.serial('an operator adds a node, moves partitions to it, and drains and rem
   t.regex(await callboard('cluster rebalance --dry-run'), /Nothing to move/);
   t.regex(await callboard('node drain 1'), /leads 0 partitions and has 0 replicas/);
   t.regex(await callboard('node remove 1'), /Removed node 1/);
+  await eventually(
+    async () => (await wire(1)).request(metadata, 12, { topics: null }),
+    (response) => response === null,
+  );
   await cluster.kill(1);
   await callboard('topic alter direct --replicas 3');
   t.deepEqual(

@@ -1,6 +1,8 @@
 /** A partition's placement as clients and operators see it. */
+
 import type { Epoch, NodeId, PartitionId } from '../ids.ts';
 import type { ClusterState } from './cluster.ts';
+import { nodesOf } from './cluster.ts';
 
 export const NO_NODE = -1;
 
@@ -22,6 +24,13 @@ export const isAlive = (cluster: ClusterState, node: NodeId | null | undefined):
 
 export const liveNode = (cluster: ClusterState, node: NodeId | null | undefined): number =>
   isAlive(cluster, node) ? node : NO_NODE;
+
+/** The metadata log stops reaching a removed node, so the node may see only that it has no replicas left. */
+export function hasLeft(cluster: ClusterState, node: NodeId): boolean {
+  const state = cluster.nodes.get(node)?.state;
+  if (state !== 'removing') return state === 'removed';
+  return ![...cluster.groups.values()].some((group) => nodesOf(group).includes(node));
+}
 
 /** Undefined for an unknown partition, and on a standalone node. */
 export function replicasOf(cluster: ClusterState, partition: PartitionId): ReplicaReport | undefined {

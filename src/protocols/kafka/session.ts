@@ -7,6 +7,7 @@ import { LOGIN_FRAME_BYTES_MAX } from '../../model/access.ts';
 import { assert } from '../../model/assert.ts';
 import { type Fault, fault, type Result } from '../../model/faults.ts';
 import { CLIENT_ID_CHARS_MAX } from '../../model/limits.ts';
+import { hasLeft } from '../../model/metadata/replicas.ts';
 import { OPEN_ACCESS, type SessionAccess } from '../access.ts';
 import type { Reply, Request } from '../request.ts';
 import type { ProtocolSession, SessionAction } from '../session.ts';
@@ -182,8 +183,8 @@ export class KafkaSession implements ProtocolSession {
     const service = head.key < 0 ? this.#partService(head.key) : serviceOf(head.key);
     if (rejection !== null) this.#end(frame, head, rejection);
     else if (service === undefined) this.#end(frame, head, fault('UNKNOWN_CALL', `unsupported API key ${head.key}`));
-    else if (!hasJoined(this.#peer.broker))
-      this.#end(frame, head, fault('UNAVAILABLE', 'the node is still joining the cluster'));
+    else if (!isMember(this.#peer.broker))
+      this.#end(frame, head, fault('UNAVAILABLE', 'the node is joining or has left the cluster'));
     else if (head.version < service.versions[0] || head.version > service.versions[1])
       this.#wrongVersion(frame, head, service);
     else this.#dispatch(next, head, service, actions);
@@ -329,5 +330,8 @@ class ConnectedPeer implements Peer {
 const isProduce = (request: Request): boolean => request.call === 'produce';
 
 /** A connection from before the node knew its cluster would report wrong cluster and topic ids. */
-const hasJoined = ({ cluster, topology }: Broker): boolean =>
-  topology === undefined || (topology.metadata.cluster.info.formed && topology.metadata.cluster.info.id === cluster);
+function isMember({ cluster: id, topology }: Broker): boolean {
+  if (topology === undefined) return true;
+  const { cluster, node } = topology.metadata;
+  return cluster.info.formed && cluster.info.id === id && !hasLeft(cluster, node);
+}
