@@ -4,11 +4,13 @@
  * again; the starter brings it back on the log's leader.
  * Lives on: shard `key % shards`, which is that of its partition queues' partitions. View: its queues.
  */
+
 import type { Actor, Address, Context, Down, Message } from '../runtime/actor.ts';
 import { isMoveRecord } from '../src/delivery/move.ts';
 import { QUEUE_RECORD_TYPES } from '../src/delivery/queue-state.ts';
 import { type Fault, fault } from '../src/model/faults.ts';
 import { id, type PartitionId } from '../src/model/ids.ts';
+import { type EmitMetric, METRICS, queueSamples } from '../src/model/metrics.ts';
 import type { QueueReply } from '../src/protocols/queues.ts';
 import { resume } from './continuation.ts';
 import { BrokerClient } from './delivery/broker-client.ts';
@@ -91,6 +93,21 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
     this.#log.flush();
     this.#client.afterTurn();
     if (this.#phase === 'draining' && this.#log.idle) this.#context.stop();
+  }
+
+  /** Reports the queues of extensions. MQTT has one per session, so those share a series. */
+  metrics(emit: EmitMetric): void {
+    if (this.#phase !== 'serving') return;
+    for (const queue of this.#parts.engine.state.queues.values()) {
+      if (queue.extension === undefined) continue;
+      const isShared = queue.extension === 'mqtt';
+      // A shared counter would fall whenever a session ends.
+      for (const sample of queueSamples(
+        isShared ? 'mqtt:sessions' : `${queue.extension}:${queue.ref.name}`,
+        queue.report(0, []),
+      ))
+        if (!isShared || METRICS[sample[0]].kind === 'gauge') emit(...sample);
+    }
   }
 
   inspect(): unknown {

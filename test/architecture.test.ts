@@ -105,6 +105,12 @@ const importRules: readonly ImportRule[] = [
     others: ['node:', '*'],
     why: 'the runtime is independent of broker logic',
   },
+  {
+    from: /^portal\//,
+    ours: ['portal/', 'src/admin/', 'src/model/'],
+    others: ['node:', 'preact', 'vite'],
+    why: "the portal shares only the model and the API's types",
+  },
   { from: /^bin\//, ours: [...EVERYTHING, 'dist/'], others: ['node:'], why: 'the launcher only selects what to load' },
   {
     from: /^(test|scripts|deploy)\//,

@@ -1,8 +1,10 @@
-/** Counts a shard's client traffic by protocol and topic. The work is per request and batch, never per record. */
+/** Counts a shard's client traffic by protocol and topic. It reads only the headers of batches. */
+
 import { batchEnd, CONTROL_FLAG, readAttributes, readRecordCount } from '../../src/model/batch.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { TopicId } from '../../src/model/ids.ts';
 import { type EmitMetric, LATENCY_BOUNDS_MS } from '../../src/model/metrics.ts';
+import type { AcquireReply } from '../../src/protocols/queues.ts';
 import type { FetchReply, ProduceReply, ProduceRequest, Reply, Request } from '../../src/protocols/request.ts';
 
 export class Volume {
@@ -62,14 +64,18 @@ export class ProtocolMeter {
   /** Call before a request is executed: afterwards the memory of its batches may be in other use. */
   started(request: Request): void {
     if (request.call === 'produce') this.#producing(request);
+    else if (request.call === 'schedule') this.received(request.times.length, request.batch.length);
+    else if (request.call === 'publish' || request.call === 'enqueue')
+      for (const { value } of request.messages) this.received(1, value?.length ?? 0);
   }
 
   completed(call: Request['call'], reply: Reply | null, ms: number): void {
-    if (call === 'produce') this.#latency.produce.record(ms);
-    else if (call === 'fetch') this.#latency.fetch.record(ms);
+    if (call === 'produce' || call === 'publish' || call === 'enqueue') this.#latency.produce.record(ms);
+    else if (call === 'fetch' || call === 'acquire') this.#latency.fetch.record(ms);
     else this.#latency.other.record(ms);
     if (reply?.call === 'produce') this.#produced(reply);
     else if (reply?.call === 'fetch') this.#fetched(reply);
+    else if (reply?.call === 'acquire') this.#acquired(reply);
     else if (reply?.call === 'refused') this.failed(reply.fault);
   }
 
@@ -80,6 +86,13 @@ export class ProtocolMeter {
 
   #produced({ parts }: ProduceReply): void {
     for (const part of parts) if ('fault' in part) this.failed(part.fault);
+  }
+
+  #acquired({ messages, batches, leases }: AcquireReply): void {
+    for (const { value, topic } of messages) this.sent(1, value?.length ?? 0, topic);
+    if (batches.length === 0) return;
+    for (const { first, last } of leases) this.sent(last - first + 1, 0);
+    for (const batch of batches) this.sent(0, batch.length);
   }
 
   #fetched({ parts }: FetchReply): void {

@@ -1,4 +1,5 @@
 /** The labelled metrics. Actors report them on request, so a series lasts as long as the state that it describes. */
+import type { QueueReport } from './queue.ts';
 
 export interface MetricDefinition {
   readonly kind: 'counter' | 'gauge' | 'histogram';
@@ -59,6 +60,17 @@ export type EmitMetric = (name: MetricName, labels: readonly (string | number)[]
 
 /** A histogram's samples have one more label value: the bucket's index, or `sum`. */
 export type Sample = [name: MetricName, labels: readonly string[], value: number];
+
+export function queueSamples(name: string, { ready, delayed, parked, leased, totals }: QueueReport): Sample[] {
+  return [
+    ['queue_pending_messages', [name], ready + delayed + parked],
+    ['queue_leased_messages', [name], leased],
+    ['queue_dequeued_messages', [name], totals.delivered],
+    ['queue_acked_messages', [name], totals.acked],
+    ['queue_retried_messages', [name], totals.retried],
+    ['queue_dead_lettered_messages', [name], totals.deadLettered],
+  ];
+}
 
 /** The label value of the series that combines those beyond the limit. */
 export const OTHER = '(other)';

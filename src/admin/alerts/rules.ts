@@ -33,9 +33,9 @@ export const MEASURES = {
   lagSeconds: { unit: 'seconds of lag', read: groupLag('seconds') },
   queuePending: {
     unit: 'pending messages',
-    read: ({ samples, nodes }) => ({
+    read: ({ samples, complete }) => ({
       values: totalsBy(samples, 'queue_pending_messages'),
-      complete: ![...nodes.values()].includes(null),
+      complete,
     }),
   },
   diskUsedPercent: {

@@ -2,12 +2,12 @@
 import { isUtf8 } from 'node:buffer';
 import { type Static, Type } from '@sinclair/typebox';
 import type { Message, OutgoingMessage } from '../../client/message.ts';
-import { exactly, natural, oneOf } from '../api.ts';
+import { exactly, natural, oneOf, PAGE } from '../api.ts';
 import { invalid } from '../errors.ts';
 
 type Encoding = 'utf8' | 'base64';
 
-/** An encoding is only given if it is base64, for bytes that are not valid UTF-8. */
+/** An encoding is only given if it is base64, for bytes that are not valid UTF-8 or contain a zero. */
 export interface MessageJson {
   readonly topic: string;
   readonly partition: number;
@@ -21,15 +21,27 @@ export interface MessageJson {
 }
 
 function encode(bytes: Buffer | null): { value: string | null; valueEncoding: Encoding | undefined } {
-  const valueEncoding = bytes === null || isUtf8(bytes) ? undefined : 'base64';
+  const valueEncoding = bytes === null || (isUtf8(bytes) && !bytes.includes(0)) ? undefined : 'base64';
   return { value: bytes?.toString(valueEncoding) ?? null, valueEncoding };
 }
 
-export function messageJson({ topic, partition, offset, timestamp, ...content }: Message): MessageJson {
+export function contentJson(content: Pick<Message, 'key' | 'value' | 'headers'>) {
   const { value: key, valueEncoding: keyEncoding } = encode(content.key);
   const headers = content.headers.map(({ key, value }) => ({ key, ...encode(value) }));
-  return { topic, partition, offset, timestamp, key, keyEncoding, ...encode(content.value), headers };
+  return { key, keyEncoding, ...encode(content.value), headers };
 }
+
+export const messageJson = ({ topic, partition, offset, timestamp, ...content }: Message): MessageJson => ({
+  topic,
+  partition,
+  offset,
+  timestamp,
+  ...contentJson(content),
+});
+
+/** For lists that can only be read from their start. */
+export const LISTED_MESSAGES_MAX = 1_000;
+export const MESSAGE_PAGE = { ...PAGE, offset: Type.Integer({ default: 0, minimum: 0, maximum: LISTED_MESSAGES_MAX }) };
 
 const TEXT = Type.Unsafe<string | null>({ type: ['string', 'null'] });
 const ENCODING = Type.Optional(oneOf(['utf8', 'base64']));

@@ -1,6 +1,6 @@
 /** Reads the current state of nodes, consumer groups and replicas. Null stands for a part that did not respond. */
 import type { GroupSummary } from '../../model/group.ts';
-import type { MetricName, Sample } from '../../model/metrics.ts';
+import { type MetricName, queueSamples, type Sample } from '../../model/metrics.ts';
 import type { ClusterStatus } from '../../protocols/cluster.ts';
 import type { DescribeGroupReply, NodeReply } from '../../protocols/request.ts';
 import { type Broker, mapConcurrently, nullIfRefused } from '../broker.ts';
@@ -78,6 +78,16 @@ export async function readGroups(broker: Broker, status: NodeReply): Promise<Gro
       return { ...summary, topics: described && lagByTopic(described) };
     },
   );
+}
+
+/** Native queues and share groups span nodes, and their backlog takes a request to each partition. */
+export async function readQueues(broker: Broker): Promise<Sample[]> {
+  const names = new Set((await broker.call({ call: 'queueDefinitions' })).definitions.map(({ name }) => name));
+  if (names.size === 0) return [];
+  const { queues } = await broker.call({ call: 'listQueues' });
+  return queues
+    .filter(({ queue }) => names.has(queue.name))
+    .flatMap((report) => queueSamples(report.queue.name, report));
 }
 
 export function replicationOf({ groups, moves }: ClusterStatus) {

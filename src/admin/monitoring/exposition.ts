@@ -1,7 +1,7 @@
 /** Renders a node's labelled metrics as Prometheus text. prom-client cannot export buckets that were counted elsewhere. */
 import { LATENCY_BOUNDS_MS, METRICS, type Sample, SampleSet } from '../../model/metrics.ts';
 import { type Broker, nullIfRefused } from '../broker.ts';
-import { readGroups, readNode, replicationOf } from './collect.ts';
+import { readGroups, readNode, readQueues, replicationOf } from './collect.ts';
 
 export async function labelledMetrics(broker: Broker): Promise<string> {
   const { node, 'metrics.seriesMax': seriesMax } = broker.settings;
@@ -10,10 +10,12 @@ export async function labelledMetrics(broker: Broker): Promise<string> {
   for (const sample of samples) set.add(...sample);
   if (!broker.host.isController()) return render(set.samples, node);
 
-  const [cluster, groups] = await Promise.all([
+  const [cluster, groups, queues] = await Promise.all([
     broker.call({ call: 'describeCluster' }),
     readGroups(broker, status).catch(nullIfRefused),
+    readQueues(broker).catch(nullIfRefused),
   ]);
+  for (const sample of queues ?? []) set.add(...sample);
   const { underReplicated, unavailable, moving } = replicationOf(cluster);
   set.add('partitions_under_replicated', [], underReplicated);
   set.add('partitions_unavailable', [], unavailable);

@@ -8,6 +8,7 @@ import {
   type NodeReading,
   readGroups,
   readNode,
+  readQueues,
   sum,
   total,
   totalLag,
@@ -21,6 +22,8 @@ export interface Snapshot {
   readonly nodes: ReadonlyMap<number, NodeReading | null>;
   readonly groups: readonly GroupReading[] | null;
   readonly samples: readonly Sample[];
+  /** Whether every node and queue coordinator contributed to `samples`. */
+  readonly complete: boolean;
   /** The counters' increase per second since the previous snapshot; null in the first. */
   readonly rates: readonly Sample[] | null;
 }
@@ -64,16 +67,18 @@ export class Sampler {
     );
     const local = nodes.get(cluster.node);
     const groups = local ? await readGroups(broker, local.status).catch(nullIfRefused) : null;
-    const samples = [...nodes.values()].flatMap((reading) => reading?.samples ?? []);
+    const queues = await readQueues(broker).catch(nullIfRefused);
+    const complete = queues !== null && nodes.size === [...nodes.values()].filter(Boolean).length;
+    const samples = [...nodes.values()].flatMap((reading) => reading?.samples ?? []).concat(queues ?? []);
     const before = this.#latest?.nodes;
     const seconds = (now - this.#latestAt) / 1_000;
     const rates = before ? [...nodes].flatMap(([node, reading]) => ratesOf(before.get(node), reading, seconds)) : null;
-    const snapshot = { at: Date.now(), cluster, nodes, groups, samples, rates };
+    const snapshot = { at: Date.now(), cluster, nodes, groups, samples, complete, rates };
     this.#latest = snapshot;
     this.#latestAt = now;
     const items = samples.length + (local?.status.topics ?? 0) + 20 * (groups?.length ?? 0);
     this.#reuseMs = Math.min(REUSE_MS_MAX, Math.max(REUSE_MS_MIN, items * REUSE_MS_PER_ITEM));
-    this.history.record(snapshot.at, chartValues(snapshot), groups !== null && ![...nodes.values()].includes(null));
+    this.history.record(snapshot.at, chartValues(snapshot), groups !== null && complete);
     return snapshot;
   }
 }

@@ -9,7 +9,7 @@ import { invalid, toApiError } from '../errors.ts';
 import { CURSOR, parseCursor } from '../messages/cursor.ts';
 import { lagByTopic, totalLag } from '../monitoring/collect.ts';
 
-const RESET = {
+export const RESET = {
   topic: Type.String(),
   to: oneOf(['begin', 'end', 'offset', 'timestamp']),
   value: Type.Optional(natural('The offset, or the timestamp in Unix ms.')),
@@ -19,7 +19,7 @@ const RESET = {
   dryRun: Type.Boolean({ default: false, description: 'Return the new offsets without committing them.' }),
 };
 
-function positionOf(to: 'begin' | 'end' | 'offset' | 'timestamp', value: number | undefined): Position {
+export function positionOf(to: 'begin' | 'end' | 'offset' | 'timestamp', value: number | undefined): Position {
   if (to === 'begin' || to === 'end') return to;
   if (value === undefined) throw invalid('value', `is required when to is ${to}`);
   return to === 'offset' ? { offset: value } : { timestamp: value };

@@ -5,11 +5,14 @@ import { loginRoutes, rightsRoutes, userRoutes } from './access.ts';
 import { alertRoutes } from './alerts.ts';
 import { clientRoutes } from './clients.ts';
 import { clusterRoutes } from './cluster.ts';
+import { deadLetterRoutes } from './dead-letters.ts';
 import { groupRoutes } from './groups.ts';
 import { messageRoutes } from './messages.ts';
 import { mqttRoutes } from './mqtt.ts';
 import { overviewRoutes } from './overview.ts';
 import { pluginRoutes } from './plugins.ts';
+import { queueRoutes } from './queues.ts';
+import { scheduledRoutes } from './scheduled.ts';
 import { schemaRoutes } from './schemas.ts';
 import { topicRoutes } from './topics.ts';
 
@@ -18,6 +21,9 @@ export const ROUTES: readonly ((api: Api) => void)[] = [
   topicRoutes,
   messageRoutes,
   groupRoutes,
+  queueRoutes,
+  deadLetterRoutes,
+  scheduledRoutes,
   clientRoutes,
   mqttRoutes,
   clusterRoutes,

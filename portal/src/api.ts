@@ -1,0 +1,92 @@
+/** Calls the admin API, and keeps a component's data current while the tab is visible. */
+import { useEffect, useState } from 'preact/hooks';
+
+export class RequestError extends Error {
+  readonly status: number;
+  readonly hint: string | undefined;
+
+  constructor(status: number, { message, hint }: { message: string; hint?: string }) {
+    super(message);
+    this.status = status;
+    this.hint = hint;
+  }
+}
+
+const POLL_MS = 2_000;
+const changes = new EventTarget();
+
+/** Reloads all data on the page. */
+export const refresh = (): void => void changes.dispatchEvent(new Event('change'));
+
+/** A template tag that escapes the values as path segments. */
+export const path = (parts: TemplateStringsArray, ...values: (string | number)[]): string =>
+  String.raw(parts, ...values.map(encodeURIComponent));
+
+/** Leaves out empty parameters. */
+export function withQuery(url: string, parameters: object): string {
+  const given = Object.entries(parameters).filter(([, value]) => value !== undefined && value !== '');
+  return `${url}${url.includes('?') ? '&' : '?'}${new URLSearchParams(given)}`;
+}
+
+export async function request<T>(method: string, url: string, body?: unknown, signal?: AbortSignal): Promise<T> {
+  const token = sessionStorage.getItem('token');
+  const response = await fetch(url.startsWith('/registry/') ? `.${url}` : `api/v1${url}`, {
+    method,
+    signal,
+    body: JSON.stringify(body),
+    headers: {
+      ...(body !== undefined && { 'content-type': 'application/json' }),
+      ...(token && { authorization: `Bearer ${token}` }),
+    },
+  }).catch(() => {
+    throw new RequestError(0, { message: 'The node cannot be reached.' });
+  });
+  if (response.ok) return response.status === 204 ? (undefined as T) : response.json();
+  if (response.status === 401 && token !== null && token === sessionStorage.getItem('token')) {
+    sessionStorage.removeItem('token');
+    refresh();
+  }
+  const failure = await response
+    .json()
+    .catch(() => ({ message: `The request failed with status ${response.status}.` }));
+  throw new RequestError(response.status, failure.error ?? failure);
+}
+
+export interface Loaded<T> {
+  /** The last response. It stays while a newer one loads or fails. */
+  readonly data?: T;
+  readonly error?: RequestError;
+}
+
+/** @param url null loads nothing. */
+export function useApi<T>(url: string | null, pollMs = POLL_MS): Loaded<T> {
+  const [state, setState] = useState<Loaded<T>>({});
+  useEffect(() => {
+    if (url === null) return;
+    let latest = 0;
+    let timer = 0;
+    const load = async (): Promise<void> => {
+      clearTimeout(timer);
+      if (document.hidden && latest > 0) return;
+      const attempt = ++latest;
+      const result: Loaded<T> = await request<T>('GET', url).then(
+        (data) => ({ data, error: undefined }),
+        (error) => ({ error }),
+      );
+      if (attempt !== latest) return;
+      setState((before) => ({ ...before, ...result }));
+      // Repeating a denied request would fill the audit log.
+      if (![401, 403].includes(result.error?.status ?? 0)) timer = window.setTimeout(load, pollMs);
+    };
+    void load();
+    changes.addEventListener('change', load);
+    document.addEventListener('visibilitychange', load);
+    return () => {
+      latest++;
+      clearTimeout(timer);
+      changes.removeEventListener('change', load);
+      document.removeEventListener('visibilitychange', load);
+    };
+  }, [url, pollMs]);
+  return state;
+}

@@ -1,0 +1,121 @@
+/** The portal's frame: login, navigation, theme and the current page. */
+import { render } from 'preact';
+import { useEffect, useErrorBoundary, useState } from 'preact/hooks';
+import { refresh, request, useApi } from './api.ts';
+import { Icon } from './components/icon.tsx';
+import { Badge, Empty, Pending, Problem } from './components/layout.tsx';
+import { LoginPage } from './pages/login.tsx';
+import { SECTIONS } from './routes.ts';
+
+interface Caller {
+  readonly user: string;
+  readonly secured: boolean;
+  readonly seesCluster: boolean;
+  readonly node: number;
+  readonly version: string;
+}
+
+function useHash(): string {
+  const [hash, setHash] = useState(location.hash);
+  useEffect(() => {
+    window.onhashchange = () => setHash(location.hash);
+    setHash(location.hash);
+  }, []);
+  return hash;
+}
+
+function toggleTheme(): void {
+  const { dataset } = document.documentElement;
+  dataset.theme = dataset.theme === 'dark' ? 'light' : 'dark';
+  localStorage.setItem('theme', dataset.theme);
+}
+
+async function logOut(): Promise<void> {
+  await Promise.allSettled([request('DELETE', '/login')]);
+  sessionStorage.removeItem('token');
+  refresh();
+}
+
+function Sidebar({ caller, current }: { caller: Caller; current: string }) {
+  const firing = useApi<{ total: number }>(caller.seesCluster ? '/alerts?limit=1' : null, 5_000).data?.total ?? 0;
+  return (
+    <aside>
+      <a class="brand" href="#/">
+        Callboard
+      </a>
+      <nav aria-label="Main">
+        {Object.entries(SECTIONS).map(([section, routes]) => (
+          <div key={section}>
+            {section && <p>{section}</p>}
+            {routes.map(({ path, title, icon }) => (
+              <a key={path} href={`#/${path}`} aria-current={path === current && 'page'}>
+                <Icon name={icon} />
+                {title}
+                {path === 'alerts' && firing > 0 && <Badge tone="bad">{firing}</Badge>}
+              </a>
+            ))}
+          </div>
+        ))}
+      </nav>
+      <footer>
+        <span>
+          {caller.secured && <strong>{caller.user}</strong>}
+          Node {caller.node} · v{caller.version}
+        </span>
+        <button type="button" class="quiet" title="Switch between light and dark" onClick={toggleTheme}>
+          <Icon name="moon" />
+        </button>
+        {caller.secured && (
+          <button type="button" class="quiet" title="Log out" onClick={logOut}>
+            <Icon name="exit" />
+          </button>
+        )}
+      </footer>
+    </aside>
+  );
+}
+
+function CurrentPage({ path, segments }: { path: string; segments: string[] }) {
+  const route = Object.values(SECTIONS)
+    .flat()
+    .find((route) => route.path === path);
+  if (route === undefined) return <Empty title="Page not found">Choose a page from the menu.</Empty>;
+  const [name = '', tab = ''] = segments.map(decodeURIComponent);
+  return name !== '' && route.detail ? <route.detail name={name} tab={tab} /> : <route.page tab={name} />;
+}
+
+function Main(props: Parameters<typeof CurrentPage>[0]) {
+  const [error] = useErrorBoundary();
+  return <main tabIndex={-1}>{error ? <Problem error={error} /> : <CurrentPage {...props} />}</main>;
+}
+
+function App() {
+  const [, first, ...segments] = useHash().split('/');
+  const { data: caller, error } = useApi<Caller>('/login', 10_000);
+  if (error?.status === 401) return <LoginPage />;
+  if (caller === undefined)
+    return (
+      <main>
+        <Pending error={error} />
+      </main>
+    );
+  const path = first || (caller.seesCluster ? 'overview' : 'topics');
+  return (
+    <>
+      <button type="button" class="skip" onClick={() => document.querySelector('main')?.focus()}>
+        Skip to content
+      </button>
+      <Sidebar caller={caller} current={path} />
+      <Main key={`${path}/${segments[0]}`} path={path} segments={segments} />
+    </>
+  );
+}
+
+document.documentElement.dataset.theme =
+  localStorage.getItem('theme') ?? (matchMedia('(prefers-color-scheme: dark)').matches ? 'dark' : 'light');
+addEventListener('keydown', (event) => {
+  if (event.key !== '/' || (event.target as Element).matches('input, textarea, select')) return;
+  event.preventDefault();
+  document.querySelector<HTMLElement>('input[type=search]')?.focus();
+});
+render(<App />, document.getElementById('app') as HTMLElement);

@@ -1,0 +1,103 @@
+/** The message browser: seek, search, decode and download. */
+import { useState } from 'preact/hooks';
+import type { MessageJson } from '../../../src/admin/messages/json.ts';
+import { path, withQuery } from '../api.ts';
+import { Select } from '../components/action.tsx';
+import { Card, Empty, Problem } from '../components/layout.tsx';
+import { type Column, Rows, Search } from '../components/table.tsx';
+import { count, plural, time } from '../format.ts';
+import { CONTENT_COLUMNS, download, MessageDetail } from './content.tsx';
+import { useMessages } from './use-messages.ts';
+
+const STARTS = {
+  newest: 'Newest first',
+  live: 'Live',
+  oldest: 'Oldest first',
+  offset: 'From offset',
+  timestamp: 'From time',
+};
+/** The API merges at most this many partitions. */
+const MERGED_PARTITIONS_MAX = 256;
+
+const COLUMNS: readonly Column<MessageJson>[] = [
+  ['Time', ({ timestamp }) => time(timestamp)],
+  ['Partition', ({ partition }) => partition, 'number'],
+  ['Offset', ({ offset }) => count(offset), 'number'],
+  ...CONTENT_COLUMNS,
+];
+
+export function MessageBrowser({ topic, partitions, version }: { topic: string; partitions: number; version: number }) {
+  const choices = [
+    ...(partitions > MERGED_PARTITIONS_MAX ? [] : ['All partitions']),
+    ...Array.from({ length: partitions }, (_, index) => `Partition ${index}`),
+  ];
+  const [partition, setPartition] = useState(choices[0] ?? '');
+  const [{ start, at }, seek] = useState({ start: 'newest', at: '' });
+  const [search, setSearch] = useState('');
+  const [reloads, setReloads] = useState(0);
+  const live = start === 'live';
+  const url = withQuery(path`/topics/${topic}/messages`, {
+    order: live || start === 'newest' ? 'newest' : 'oldest',
+    partition: /\d+/.exec(partition)?.[0],
+    search,
+    ...(at && { [start]: start === 'offset' ? at : Date.parse(at) }),
+  });
+  const { items, scanned, more, busy, error, loadMore, stop } = useMessages(url, live, version + reloads);
+  const position = {
+    value: at,
+    onChange: (event: Event) => seek({ start, at: (event.target as HTMLInputElement).value }),
+  };
+  const empty =
+    search || at ? (
+      <Empty title="No matching messages" />
+    ) : (
+      <Empty title="No messages yet" command={`callboard pub ${topic} hello`}>
+        Choose “Send message”, or use any client.
+      </Empty>
+    );
+  return (
+    <>
+      <Problem error={error} />
+      <Card>
+        <div class="toolbar">
+          <Search label="Search keys, values and headers" onChange={setSearch} />
+          <Select aria-label="Partitions" options={choices} value={partition} onChange={setPartition} />
+          <Select aria-label="Start" options={STARTS} value={start} onChange={(start) => seek({ start, at: '' })} />
+          {start === 'offset' && <input type="number" min={0} aria-label="Offset" placeholder="Offset" {...position} />}
+          {start === 'timestamp' && <input type="datetime-local" step={1} aria-label="Time" {...position} />}
+          <span class="grow" />
+          <button type="button" onClick={() => setReloads(reloads + 1)}>
+            Refresh
+          </button>
+          <button type="button" disabled={items.length === 0} onClick={() => download(topic, items)}>
+            Download
+          </button>
+        </div>
+        <Rows
+          rows={items}
+          columns={COLUMNS}
+          rowKey={({ partition, offset }) => `${partition}:${offset}`}
+          detail={(message) => <MessageDetail message={message} />}
+          empty={!busy && !error && empty}
+        />
+        <footer>
+          <span role="status">
+            {busy && 'Reading… '}
+            {plural(items.length, 'message')}
+            {search && ` found in ${count(scanned)}`}
+          </span>
+          {busy && !live && (
+            <button type="button" onClick={stop}>
+              Stop
+            </button>
+          )}
+          {!busy && more && !live && (
+            <button type="button" onClick={loadMore}>
+              Load more
+            </button>
+          )}
+        </footer>
+      </Card>
+    </>
+  );
+}

@@ -1,0 +1,99 @@
+/** Shows and exports message content. It is untrusted, so it only ever becomes text. */
+
+import { useEffect, useState } from 'preact/hooks';
+import type { MessageJson } from '../../../src/admin/messages/json.ts';
+import { request } from '../api.ts';
+import { Select } from '../components/action.tsx';
+import { Badge, Facts } from '../components/layout.tsx';
+import type { Column } from '../components/table.tsx';
+import { bytes } from '../format.ts';
+import { base64, bytesOf, DECODERS, isJson } from './decode.ts';
+
+export type MessageContent = Pick<MessageJson, 'key' | 'keyEncoding' | 'value' | 'valueEncoding' | 'headers'>;
+
+const SHOWN_CHARS_MAX = 200_000;
+
+/** Saves one JSON object per line. */
+export function download(name: string, items: readonly object[]): void {
+  const href = URL.createObjectURL(
+    new Blob(
+      items.map((item) => `${JSON.stringify(item)}\n`),
+      { type: 'application/x-ndjson' },
+    ),
+  );
+  Object.assign(document.createElement('a'), { href, download: `${name}.jsonl` }).click();
+  setTimeout(() => URL.revokeObjectURL(href), 10_000);
+}
+
+function Excerpt({ text, encoding, length = 300 }: { text: string | null; encoding?: string; length?: number }) {
+  if (text === null) return <span class="muted">null</span>;
+  return (
+    <>
+      {encoding && <Badge>{encoding}</Badge>} {text.length > length ? `${text.slice(0, length)}…` : text}
+    </>
+  );
+}
+
+export const CONTENT_COLUMNS: readonly Column<MessageContent>[] = [
+  ['Key', ({ key, keyEncoding }) => <Excerpt text={key} encoding={keyEncoding} length={28} />, 'code'],
+  ['Value', ({ value, valueEncoding }) => <Excerpt text={value} encoding={valueEncoding} />, 'wide'],
+];
+
+/** Asks the registry to decode a value that starts with a zero byte and a schema id. */
+function useSchemaView(content: Uint8Array): string | undefined {
+  const [text, setText] = useState<string>();
+  useEffect(() => {
+    if (content[0] !== 0 || content.length < 5) return;
+    request<{ value: unknown }>('POST', '/schemas/decode', { value: base64(content) }).then(
+      ({ value }) => setText(JSON.stringify(value, null, 2)),
+      () => setText(undefined),
+    );
+  }, []);
+  return text;
+}
+
+export function MessageDetail({ message }: { message: MessageContent }) {
+  const { key, keyEncoding, value, valueEncoding, headers } = message;
+  const [chosen, setView] = useState<string>();
+  const content = bytesOf(value ?? '', valueEncoding);
+  const decoded = useSchemaView(content);
+  const plainView = valueEncoding ? 'Hex' : isJson(value ?? '') ? 'JSON' : 'Text';
+  const view = chosen ?? (decoded ? 'Schema' : plainView);
+  const text = view === 'Schema' ? decoded : DECODERS[view]?.(content.subarray(0, SHOWN_CHARS_MAX));
+  return (
+    <div class="message">
+      <div class="stack">
+        <div class="row">
+          <Select
+            aria-label="Decode as"
+            options={[...(decoded ? ['Schema'] : []), ...Object.keys(DECODERS)]}
+            value={view}
+            onChange={setView}
+          />
+          <span class="muted grow">
+            {bytes(content.length)}
+            {content.length > SHOWN_CHARS_MAX && ', shown in part'}
+          </span>
+          <button type="button" onClick={() => download('message', [message])}>
+            Download message
+          </button>
+        </div>
+        <pre>{value === null ? 'null (a tombstone)' : text}</pre>
+      </div>
+      <div class="stack">
+        <h3>Key</h3>
+        <code>
+          <Excerpt text={key} encoding={keyEncoding} length={2_000} />
+        </code>
+        <h3>Headers</h3>
+        {headers.length === 0 && <span class="muted">None</span>}
+        <Facts
+          of={headers.map((header) => [
+            header.key,
+            <Excerpt key="value" text={header.value} encoding={header.valueEncoding} length={2_000} />,
+          ])}
+        />
+      </div>
+    </div>
+  );
+}

@@ -1,0 +1,42 @@
+/** The dialog that sends a message. */
+import { path, request } from '../api.ts';
+import { Action, type Field, type Values } from '../components/action.tsx';
+import { optionalNumber } from '../format.ts';
+
+export const MESSAGE_FIELDS: readonly Field[] = [
+  { name: 'key', label: 'Key', optional: true },
+  { name: 'value', label: 'Value', type: 'multiline', when: ({ format }) => format !== 'null' },
+  {
+    name: 'format',
+    label: 'Format',
+    options: { utf8: 'Text or JSON', base64: 'Binary, given as base64', null: 'Tombstone' },
+  },
+  { name: 'headers', label: 'Headers', type: 'multiline', optional: true, help: 'One name=text per line.' },
+  { name: 'partition', label: 'Partition', type: 'number', optional: true },
+];
+
+function parseHeader(line: string) {
+  const at = line.indexOf('=');
+  if (at < 1) throw new Error(`The header "${line}" must have the form name=text.`);
+  return { key: line.slice(0, at), value: line.slice(at + 1) };
+}
+
+export const messageOf = ({ key, value, format, headers = '', partition }: Values) => ({
+  key: key || null,
+  ...(format === 'null' ? { value: null } : { value, valueEncoding: format }),
+  headers: headers.split('\n').filter(Boolean).map(parseHeader),
+  partition: optionalNumber(partition),
+});
+
+export function SendMessage({ topic, onSent }: { topic: string; onSent: () => void }) {
+  async function send(values: Values): Promise<string> {
+    const {
+      results: [sent],
+    } = await request<{ results: [{ partition: number; offset: number }] }>('POST', path`/topics/${topic}/messages`, {
+      messages: [messageOf(values)],
+    });
+    onSent();
+    return `Stored in partition ${sent.partition} at offset ${sent.offset}`;
+  }
+  return <Action label="Send message" kind="primary" fields={MESSAGE_FIELDS} run={send} />;
+}

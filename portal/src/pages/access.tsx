@@ -1,0 +1,196 @@
+/** Users, ACL rules, bans and the audit log. */
+import { ACTIONS, type AclRule, type Ban, RESOURCE_TYPES } from '../../../src/model/access.ts';
+import type { AuditEntry, UserDescription } from '../../../src/protocols/access.ts';
+import { path, request, useApi, withQuery } from '../api.ts';
+import { Action, type Field, type Values } from '../components/action.tsx';
+import { Badge, Empty, Page, Tabs } from '../components/layout.tsx';
+import { PagedTable } from '../components/table.tsx';
+import { parseDuration, time } from '../format.ts';
+
+const PASSWORD: Field = { name: 'password', label: 'Password', type: 'password' };
+const ROLE: Field = {
+  name: 'role',
+  label: 'Role',
+  options: { user: 'User: only what the rules allow', admin: 'Administrator: every right' },
+};
+const accountOf = ({ name, password, role }: Values) => ({
+  name,
+  password: password || undefined,
+  admin: role === 'admin',
+});
+
+const userActions = ({ name, admin }: UserDescription) => (
+  <>
+    <Action
+      label="Edit"
+      title={`Edit ${name}`}
+      fields={[
+        { ...PASSWORD, label: 'New password', optional: true },
+        { ...ROLE, initial: admin ? 'admin' : 'user' },
+      ]}
+      run={(values) => request('PATCH', path`/users/${name}`, accountOf(values))}
+    />
+    <Action
+      label="Delete"
+      kind="danger"
+      title={`Delete ${name}`}
+      confirm={name}
+      run={() => request('DELETE', path`/users/${name}`)}
+    >
+      The user's rules are deleted and its clients lose access.
+    </Action>
+  </>
+);
+
+const Users = () => (
+  <PagedTable<UserDescription>
+    url="/users"
+    noun="users"
+    rowKey={({ name }) => name}
+    tools={
+      <Action
+        label="Create user"
+        kind="primary"
+        fields={[{ name: 'name', label: 'Name' }, PASSWORD, ROLE]}
+        run={(values) => request('POST', '/users', accountOf(values))}
+      />
+    }
+    empty={<Empty title="No users yet">One account works for every protocol.</Empty>}
+    columns={[
+      ['Name', ({ name }) => <strong>{name}</strong>],
+      ['Role', ({ admin }) => (admin ? <Badge tone="accent">administrator</Badge> : <Badge>user</Badge>)],
+      [
+        'Credentials',
+        ({ mechanisms, hasSigningKey }) =>
+          [...mechanisms.map(({ mechanism }) => mechanism), ...(hasSigningKey ? ['signing key'] : [])].join(', '),
+      ],
+      ['', userActions, 'actions'],
+    ]}
+  />
+);
+
+const RULE: readonly Field[] = [
+  { name: 'user', label: 'User', help: '* stands for every user.' },
+  { name: 'effect', label: 'Effect', options: ['allow', 'deny'] },
+  { name: 'action', label: 'Action', options: [...ACTIONS, 'all'] },
+  { name: 'type', label: 'Resource type', options: RESOURCE_TYPES },
+  { name: 'name', label: 'Resource name', initial: '*', help: 'A name, a prefix such as orders.*, or * for all.' },
+  { name: 'address', label: 'From address', initial: '*', help: 'An IP address, a CIDR range, or *.' },
+];
+
+function addRule({ name = '', ...rest }: Values) {
+  const prefix = /.\*$/.test(name);
+  return request('POST', '/acls', { ...rest, name: prefix ? name.slice(0, -1) : name, prefix });
+}
+
+const resourceOf = ({ type, name, prefix }: AclRule): string => `${type} ${name}${prefix ? '*' : ''}`;
+
+const Rules = () => (
+  <PagedTable<AclRule>
+    url="/acls"
+    noun="rules"
+    rowKey={(rule) => JSON.stringify(rule)}
+    tools={<Action label="Add rule" kind="primary" fields={RULE} run={addRule} />}
+    empty={<Empty title="No rules yet">Users other than administrators may do only what a rule allows.</Empty>}
+    columns={[
+      ['User', ({ user }) => <strong>{user}</strong>],
+      ['Effect', ({ effect }) => <Badge tone={effect === 'allow' ? 'good' : 'bad'}>{effect}</Badge>],
+      ['Action', ({ action }) => action],
+      ['Resource', resourceOf, 'code'],
+      ['From', ({ address }) => (address === '*' ? 'Anywhere' : address)],
+      [
+        '',
+        (rule) => (
+          <Action
+            label="Remove"
+            title="Remove rule"
+            kind="danger"
+            run={() => request('DELETE', withQuery('/acls', rule))}
+          >
+            The rule “{rule.effect} {rule.user} to {rule.action} {resourceOf(rule)}” ends at once.
+          </Action>
+        ),
+        'actions',
+      ],
+    ]}
+  />
+);
+
+const BAN: readonly Field[] = [
+  { name: 'type', label: 'Type', options: ['user', 'address'] },
+  { name: 'name', label: 'User, IP address or CIDR range' },
+  { name: 'lasting', label: 'Duration', optional: true, help: 'For example 1h. Without one, the ban is permanent.' },
+];
+
+const Bans = () => (
+  <PagedTable<Ban>
+    url="/bans"
+    noun="bans"
+    rowKey={({ type, name }) => `${type}/${name}`}
+    tools={
+      <Action
+        label="Add ban"
+        kind="primary"
+        fields={BAN}
+        run={({ lasting, ...ban }) =>
+          request('POST', '/bans', { ...ban, until: lasting ? Date.now() + parseDuration(lasting) : undefined })
+        }
+      />
+    }
+    empty={<Empty title="No bans">A ban keeps out a user or an address, whatever its rights.</Empty>}
+    columns={[
+      ['Name', ({ name }) => name, 'code'],
+      ['Type', ({ type }) => type],
+      ['Until', ({ until }) => (until === undefined ? 'Permanent' : time(until))],
+      [
+        '',
+        ({ type, name }) => (
+          <Action
+            label="Lift"
+            title={`Lift the ban on ${name}`}
+            run={() => request('DELETE', withQuery('/bans', { type, name }))}
+          />
+        ),
+        'actions',
+      ],
+    ]}
+  />
+);
+
+const Audit = () => (
+  <PagedTable<AuditEntry>
+    url="/audit"
+    noun="entries"
+    rowKey={(entry) => JSON.stringify(entry)}
+    empty={
+      <Empty title="No entries on this node">Changes are recorded while auth.enabled or audit.enabled is on.</Empty>
+    }
+    detail={({ details }) => <pre>{details ?? 'No details'}</pre>}
+    columns={[
+      ['Time', (entry) => time(Date.parse(entry.time))],
+      ['User', ({ user }) => user],
+      ['Address', ({ address }) => address, 'code'],
+      ['Operation', ({ operation }) => operation],
+      ['Resource', ({ resource }) => resource, 'code'],
+      ['Result', ({ error }) => <Badge tone={error ? 'bad' : 'good'}>{error ?? 'ok'}</Badge>],
+    ]}
+  />
+);
+
+export function AccessPage({ tab }: { tab: string }) {
+  const caller = useApi<{ secured: boolean }>('/login', 60_000).data;
+  return (
+    <Page title="Users and rights" about="Accounts and rules apply to every protocol, the API and this portal.">
+      {caller?.secured === false && (
+        <div class="notice warn">
+          <strong>Logins are off.</strong> Users and rules take effect once the node runs with auth.enabled.
+        </div>
+      )}
+      <Tabs
+        base="#/access"
+        current={tab}
+        panels={{ Users: <Users />, Rules: <Rules />, Bans: <Bans />, 'Audit log': <Audit /> }}
+      />
+    </Page>
+  );
+}

@@ -1,0 +1,173 @@
+/** Nodes, partition groups and moves. */
+import type { ClusterStatus, MoveStatus, NodeStatus } from '../../../src/protocols/cluster.ts';
+import { request, useApi, withQuery } from '../api.ts';
+import { Action } from '../components/action.tsx';
+import { Badge, Bar, Card, Empty, Page, Pending } from '../components/layout.tsx';
+import { Table } from '../components/table.tsx';
+import { count } from '../format.ts';
+
+const HEALTH = { healthy: 'good', 'under-replicated': 'warn', unavailable: 'bad' } as const;
+
+export const Replicas = ({
+  replicas,
+  leader,
+  inSync = [],
+}: {
+  replicas: readonly number[];
+  leader?: number;
+  inSync?: readonly number[];
+}) => (
+  <span class="links">
+    {replicas.map((node) => {
+      if (node === leader)
+        return (
+          <Badge key={node} tone="accent">
+            {node} leader
+          </Badge>
+        );
+      return inSync.includes(node) ? (
+        <Badge key={node}>{node}</Badge>
+      ) : (
+        <Badge key={node} tone="warn">
+          {node} behind
+        </Badge>
+      );
+    })}
+  </span>
+);
+
+const Moves = ({ moves }: { moves: readonly MoveStatus[] }) => (
+  <Table
+    rows={moves}
+    rowKey={({ topic, partition }) => `${topic}/${partition}`}
+    empty={<Empty title="Nothing to move">The partitions are spread evenly.</Empty>}
+    columns={[
+      ['Partition', ({ topic, partition }) => `${topic || 'state log'}/${partition}`],
+      ['From', ({ from }) => from.join(', ')],
+      ['To', ({ to }) => to.join(', ')],
+      ['Progress', ({ phase, copied }) => <Bar value={copied}>{phase}</Bar>],
+    ]}
+  />
+);
+
+function nodeState({ alive, reachable, state }: NodeStatus) {
+  if (!alive || !reachable) return <Badge tone="bad">{alive ? 'unreachable' : 'down'}</Badge>;
+  return <Badge tone={state === 'active' ? 'good' : 'warn'}>{state}</Badge>;
+}
+
+function nodeActions({ node, state }: NodeStatus) {
+  const url = `/cluster/nodes/${node}`;
+  const cancel = state === 'draining';
+  const label = cancel ? 'Activate' : 'Drain';
+  return (
+    <>
+      <Action
+        key={label}
+        label={label}
+        title={`${label} node ${node}`}
+        run={() => request('POST', `${url}/drain`, { cancel })}
+      >
+        {cancel
+          ? 'The node takes partitions again.'
+          : 'Its leaderships move to other nodes, and so do its replicas where possible.'}
+      </Action>
+      <Action
+        label="Remove"
+        kind="danger"
+        title={`Remove node ${node}`}
+        confirm={`node ${node}`}
+        fields={[{ name: 'replaceWith', label: 'Replace with node', type: 'number', optional: true }]}
+        run={(values) => request('DELETE', withQuery(url, values))}
+      >
+        The node leaves the cluster permanently.
+      </Action>
+    </>
+  );
+}
+
+const rebalance = (dryRun: boolean) => request<{ moves: MoveStatus[] }>('POST', '/cluster/rebalance', { dryRun });
+
+export function ClusterPage() {
+  const { data, error } = useApi<ClusterStatus>('/cluster');
+  if (data === undefined) return <Pending error={error} />;
+  const { cluster, nodes, groups, moves, quorum } = data;
+  if (nodes.length === 0)
+    return (
+      <Page title="Cluster" about={`Id ${cluster}`} error={error}>
+        <Card>
+          <Empty title="This node runs on its own">
+            Start three nodes with the same cluster.join setting to replicate every partition.
+          </Empty>
+        </Card>
+      </Page>
+    );
+  return (
+    <Page
+      title="Cluster"
+      about={`Id ${cluster}`}
+      error={error}
+      actions={
+        <Action
+          label="Rebalance"
+          kind="primary"
+          preview={async () => <Moves {...(await rebalance(true))} />}
+          run={() => rebalance(false)}
+        >
+          Moves partitions until the nodes have equal shares.
+        </Action>
+      }
+    >
+      {!quorum && (
+        <div class="notice warn">
+          <strong>No controller is responding.</strong> This view may be out of date.
+        </div>
+      )}
+      <Card title="Nodes">
+        <Table
+          rows={nodes}
+          rowKey={({ node }) => node}
+          columns={[
+            [
+              'Node',
+              ({ node }) => (
+                <>
+                  <strong>Node {node}</strong> {node === quorum?.controller && <Badge tone="accent">controller</Badge>}
+                </>
+              ),
+            ],
+            ['State', nodeState],
+            ['Address', ({ name }) => name, 'code'],
+            ['Rack', ({ rack }) => rack || '–'],
+            ['Version', ({ version }) => version],
+            ['Shards', ({ shards }) => shards, 'number'],
+            ['Leaders', ({ leaders }) => count(leaders), 'number'],
+            ['Replicas', ({ replicas }) => count(replicas), 'number'],
+            ['', nodeActions, 'actions'],
+          ]}
+        />
+      </Card>
+      {moves.length > 0 && (
+        <Card title="Moves">
+          <Moves moves={moves} />
+        </Card>
+      )}
+      <Card
+        title="Partition groups"
+        actions={<span class="muted">Partitions that share their leader and replicas</span>}
+      >
+        <Table
+          rows={groups}
+          rowKey={({ group }) => group}
+          columns={[
+            ['Group', ({ group }) => group],
+            ['Health', ({ health }) => <Badge tone={HEALTH[health]}>{health}</Badge>],
+            ['Replicas', (group) => <Replicas {...group} />],
+            ['Storage', ({ storage }) => storage],
+            ['Epoch', ({ epoch }) => epoch, 'number'],
+            ['Partitions', ({ partitions }) => count(partitions), 'number'],
+          ]}
+        />
+      </Card>
+    </Page>
+  );
+}

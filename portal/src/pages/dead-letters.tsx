@@ -1,0 +1,109 @@
+/** The messages that a queue or group gave up on. */
+import type { DeadLetterJson } from '../../../src/admin/routes/dead-letters.ts';
+import { path, request } from '../api.ts';
+import { Action, type Field, type Values } from '../components/action.tsx';
+import { Badge, Empty, Links, Page } from '../components/layout.tsx';
+import { PagedTable } from '../components/table.tsx';
+import { optionalNumber, plural, time } from '../format.ts';
+import { CONTENT_COLUMNS, download, MessageDetail } from '../messages/content.tsx';
+
+const TARGET: Field = {
+  name: 'to',
+  label: 'To topic',
+  optional: true,
+  help: "By default only this queue's or group's native consumers receive them.",
+};
+const RATE: Field = { name: 'rate', label: 'Messages per second', type: 'number', optional: true };
+
+export function DeadLetters({ name }: { name: string }) {
+  const url = path`/dead-letters/${name}`;
+  const resolve =
+    (action: 'redrive' | 'discard', selection: object) =>
+    async ({ to, rate }: Values) => {
+      const { count } = await request<{ count: number }>('POST', `${url}/${action}`, {
+        ...selection,
+        to: to || undefined,
+        messagesPerSecond: optionalNumber(rate),
+      });
+      return `${plural(count, 'message')} ${action === 'redrive' ? 'redriven' : 'discarded'}`;
+    };
+  const tools = (items: readonly DeadLetterJson[], search: string) =>
+    items.length > 0 && (
+      <>
+        <button type="button" onClick={() => download(`${name}-dead-letters`, items)}>
+          Download
+        </button>
+        <Action
+          label={search ? 'Discard matches' : 'Discard all'}
+          kind="danger"
+          confirm={name}
+          run={resolve('discard', { search })}
+        >
+          They can no longer be redriven.
+        </Action>
+        <Action
+          label={search ? 'Redrive matches' : 'Redrive all'}
+          kind="primary"
+          fields={[TARGET, RATE]}
+          run={resolve('redrive', { search })}
+        >
+          They are delivered again.
+        </Action>
+      </>
+    );
+  const actions = ({ id }: DeadLetterJson) => (
+    <>
+      <Action label="Redrive" fields={[TARGET]} run={resolve('redrive', { ids: [id] })} />
+      <Action label="Discard" kind="danger" run={resolve('discard', { ids: [id] })}>
+        The message can no longer be redriven.
+      </Action>
+    </>
+  );
+  return (
+    <PagedTable<DeadLetterJson>
+      url={url}
+      noun="dead letters"
+      rowKey={({ id }) => id}
+      toolsFor={tools}
+      detail={(letter) => <MessageDetail message={letter} />}
+      empty={<Empty title="No unresolved dead letters" />}
+      columns={[
+        ['Time', ({ timestamp }) => time(timestamp)],
+        [
+          'Reason',
+          ({ reason, error }) => (
+            <>
+              <Badge tone="bad">{reason}</Badge> {error.slice(0, 40)}
+            </>
+          ),
+        ],
+        ['Attempts', ({ deliveries }) => deliveries, 'number'],
+        ...CONTENT_COLUMNS,
+        ['', actions, 'actions'],
+      ]}
+    />
+  );
+}
+
+export const DeadLettersOfPage = ({ name }: { name: string }) => (
+  <Page title={name} parent={['Dead letters', '#/dead-letters']}>
+    <DeadLetters name={name} />
+  </Page>
+);
+
+export const DeadLettersPage = () => (
+  <Page title="Dead letters" about="Messages that a queue or group gave up on. Choose one to inspect and redrive them.">
+    <PagedTable<{ name: string; topic: string }>
+      url="/dead-letters"
+      noun="queues and groups"
+      rowKey={({ name }) => name}
+      empty={
+        <Empty title="No dead letters">A message arrives here when it is rejected or has used up its retries.</Empty>
+      }
+      columns={[
+        ['Queue or group', ({ name }) => <Links to="dead-letters" names={[name]} />],
+        ['Dead-letter topic', ({ topic }) => topic, 'code'],
+      ]}
+    />
+  </Page>
+);

@@ -1,0 +1,129 @@
+/** Consumer groups, their lag and the offset reset. */
+import type { TimeSeries } from '../../../src/admin/monitoring/history.ts';
+import type { GroupDescription, GroupMember, GroupPartition } from '../../../src/client/admin.ts';
+import type { GroupState, GroupSummary } from '../../../src/model/group.ts';
+import { path, request, useApi } from '../api.ts';
+import { Action } from '../components/action.tsx';
+import { Chart } from '../components/chart.tsx';
+import { Badge, Bar, Card, Empty, Links, Page, Pending, Stat, Stats, Tabs } from '../components/layout.tsx';
+import { ResetOffsets } from '../components/reset-offsets.tsx';
+import { PagedTable, Table } from '../components/table.tsx';
+import { compact, count, duration } from '../format.ts';
+
+const State = ({ state }: { state: GroupState }) => (
+  <Badge tone={state === 'stable' ? 'good' : state === 'empty' ? undefined : 'warn'}>{state}</Badge>
+);
+
+export const GroupTable = ({ url }: { url: string }) => (
+  <PagedTable<GroupSummary & { topics: string[]; lag: { messages: number; seconds: number } | null }>
+    url={url}
+    noun="groups"
+    rowKey={({ group }) => group}
+    empty={
+      <Empty title="No consumer groups" command="callboard sub orders --group billing">
+        A group appears when a consumer joins it.
+      </Empty>
+    }
+    columns={[
+      ['Group', ({ group }) => <Links to="groups" names={[group]} />],
+      ['State', ({ state }) => <State state={state} />],
+      ['Topics', ({ topics }) => <Links to="topics" names={topics} />],
+      ['Members', ({ members }) => count(members), 'number'],
+      ['Lag', ({ lag }) => count(lag?.messages), 'number'],
+      ['Behind by', ({ lag }) => duration(lag && lag.seconds * 1_000), 'number'],
+    ]}
+  />
+);
+
+export const GroupsPage = () => (
+  <Page title="Consumer groups" about="Consumers that share a topic's partitions, and how far behind they are.">
+    <GroupTable url="/groups" />
+  </Page>
+);
+
+const lagOf = ({ lag }: GroupPartition) => (lag === 'unknown' ? undefined : lag);
+
+const Offsets = ({ partitions, members }: GroupDescription) => (
+  <Card>
+    <Table
+      rows={partitions}
+      rowKey={({ topic, partition }) => `${topic}/${partition}`}
+      empty={<Empty title="No committed offsets" />}
+      columns={[
+        ['Topic', ({ topic }) => <Links to="topics" names={[topic]} />],
+        ['Partition', ({ partition }) => partition],
+        [
+          'Consumer',
+          (row) => members.find(({ member }) => member === row.member)?.client ?? <span class="muted">unassigned</span>,
+        ],
+        [
+          'Progress',
+          ({ begin, end, committed }) => (
+            <Bar value={committed >= end ? 1 : Math.max(0, committed - begin) / (end - begin)} />
+          ),
+        ],
+        ['Committed', ({ committed }) => count(committed), 'number'],
+        ['End offset', ({ end }) => count(end), 'number'],
+        ['Lag', (row) => count(lagOf(row)?.messages), 'number'],
+      ]}
+    />
+  </Card>
+);
+
+const Members = ({ members }: { members: readonly GroupMember[] }) => (
+  <Card>
+    <Table
+      rows={members}
+      rowKey={({ member }) => member}
+      empty={<Empty title="No members">The group keeps its offsets while its consumers are stopped.</Empty>}
+      columns={[
+        ['Client', ({ client }) => client],
+        ['Member id', ({ member }) => member, 'code'],
+        ['Topics', ({ topics }) => <Links to="topics" names={topics} />],
+        ['Partitions', ({ owned }) => count(owned.length), 'number'],
+      ]}
+    />
+  </Card>
+);
+
+export function GroupPage({ name, tab }: { name: string; tab: string }) {
+  const url = path`/groups/${name}`;
+  const { data: group, error } = useApi<GroupDescription & { lagHistory: TimeSeries }>(url);
+  if (group === undefined) return <Pending error={error} />;
+  const lags = group.partitions.flatMap((partition) => lagOf(partition) ?? []);
+  const isKnown = lags.length > 0 && group.partitions.every(({ end }) => end >= 0);
+  const actions = (
+    <>
+      <Action
+        label="Delete group"
+        kind="danger"
+        confirm={name}
+        run={() => request('DELETE', url).then(() => location.assign('#/groups'))}
+      >
+        Its committed offsets are deleted permanently.
+      </Action>
+      <ResetOffsets url={url} partitions={group.partitions}>
+        The group's consumers must be stopped.
+      </ResetOffsets>
+    </>
+  );
+  return (
+    <Page title={name} parent={['Consumer groups', '#/groups']} actions={actions} error={error}>
+      <Stats>
+        <Stat label="Total lag" value={count(isKnown ? lags.reduce((sum, { messages }) => sum + messages, 0) : null)} />
+        <Stat
+          label="Behind by"
+          value={duration(isKnown ? 1_000 * Math.max(...lags.map(({ seconds }) => seconds)) : null)}
+        />
+        <Stat label="Members" value={count(group.members.length)} />
+        <Stat label="State" value={<State state={group.state} />} />
+      </Stats>
+      <Chart title="Lag" format={compact} lines={{ Messages: group.lagHistory }} />
+      <Tabs
+        base={`#${url}`}
+        current={tab}
+        panels={{ Offsets: <Offsets {...group} />, Members: <Members members={group.members} /> }}
+      />
+    </Page>
+  );
+}

@@ -1,0 +1,119 @@
+/** The cluster at a glance. */
+import type { Overview } from '../../../src/admin/routes/overview.ts';
+import { useApi } from '../api.ts';
+import { Chart } from '../components/chart.tsx';
+import { Badge, Bar, Card, Empty, Links, Page, Pending, Stat, Stats } from '../components/layout.tsx';
+import { Table } from '../components/table.tsx';
+import { age, bytes, compact, count, duration, plural } from '../format.ts';
+
+type Node = Overview['nodes'][number];
+
+function Health({ nodes, replication: { unavailable, underReplicated } }: Overview) {
+  const down = nodes.filter(({ storage }) => storage === null).length;
+  if (unavailable > 0) return <Badge tone="bad">{plural(unavailable, 'partition')} unavailable</Badge>;
+  if (nodes.some(({ storage }) => storage?.refusingWrites)) return <Badge tone="bad">A disk is full</Badge>;
+  if (down > 0) return <Badge tone="warn">{plural(down, 'node')} not responding</Badge>;
+  if (underReplicated > 0) return <Badge tone="warn">{plural(underReplicated, 'partition')} under-replicated</Badge>;
+  return <Badge tone="good">● Healthy</Badge>;
+}
+
+function disk({ storage }: Node) {
+  if (storage === null) return <Badge tone="bad">not responding</Badge>;
+  const used = 1 - storage.freeBytes / storage.totalBytes;
+  return (
+    <Bar value={used} tone={used > 0.9 ? 'bad' : 'accent'}>
+      {bytes(storage.freeBytes)} free
+    </Bar>
+  );
+}
+
+const Lists = ({ nodes, busiestTopics, listeners }: Overview) => (
+  <div class="grid thirds">
+    <Card title="Nodes">
+      <Table
+        rows={nodes}
+        rowKey={({ node }) => node}
+        columns={[
+          ['Node', ({ node }) => node],
+          ['Uptime', ({ startedAt }) => age(startedAt)],
+          ['Disk', disk],
+        ]}
+      />
+    </Card>
+    <Card title="Busiest topics">
+      <Table
+        rows={busiestTopics}
+        rowKey={({ name }) => name}
+        empty={<Empty title="No traffic right now" />}
+        columns={[
+          ['Topic', ({ name }) => <Links to="topics" names={[name]} />],
+          ['Messages/s', ({ messagesPerSecond }) => compact(messagesPerSecond), 'number'],
+        ]}
+      />
+    </Card>
+    <Card title="Listeners">
+      <Table
+        rows={listeners}
+        rowKey={({ name }) => name}
+        columns={[
+          ['Protocol', ({ name }) => name],
+          ['Address', ({ host, port, error }) => error ?? `${host}:${port}`, 'code'],
+          ['Clients', ({ connections }) => count(connections), 'number'],
+        ]}
+      />
+    </Card>
+  </div>
+);
+
+export function OverviewPage() {
+  const { data, error } = useApi<Overview>('/overview');
+  if (data === undefined) return <Pending error={error} />;
+  const { current, history, nodes } = data;
+  return (
+    <Page
+      title="Overview"
+      about={nodes.length > 1 ? `Cluster of ${nodes.length} nodes` : 'Single node'}
+      actions={<Health {...data} />}
+      error={error}
+    >
+      {data.topics === 0 && (
+        <div class="notice accent">
+          <strong>The broker is ready.</strong>
+          <span>
+            <a href="#/topics">Create a topic</a>, or connect a client to one of the listeners below.
+          </span>
+        </div>
+      )}
+      <Stats>
+        <Stat label="Messages in" value={`${compact(current.messagesIn)}/s`} note={`${bytes(current.bytesIn)}/s`} />
+        <Stat label="Messages out" value={`${compact(current.messagesOut)}/s`} note={`${bytes(current.bytesOut)}/s`} />
+        <Stat
+          label="Consumer lag"
+          value={compact(current.lag)}
+          note={data.groups !== null && `in ${plural(data.groups, 'group')}`}
+        />
+        <Stat
+          label="Topics"
+          value={count(data.topics)}
+          note={data.partitions !== null && plural(data.partitions, 'partition')}
+        />
+        <Stat label="Connections" value={count(current.connections)} note={`${compact(current.errors)} errors/s`} />
+      </Stats>
+      <div class="grid">
+        <Chart
+          title="Messages per second"
+          format={compact}
+          lines={{ In: history.messagesIn, Out: history.messagesOut }}
+        />
+        <Chart title="Bytes per second" format={bytes} lines={{ In: history.bytesIn, Out: history.bytesOut }} />
+        <Chart title="Backlog" format={compact} lines={{ Groups: history.lag, Queues: history.pending }} />
+        <Chart
+          title="Produce latency"
+          format={duration}
+          lines={{ p99: history.latencyP99, Median: history.latencyP50 }}
+        />
+      </div>
+      <Lists {...data} />
+    </Page>
+  );
+}

@@ -1,0 +1,52 @@
+/** The plugins of every node. */
+import type { PluginStatus } from '../../../src/model/plugins.ts';
+import { path, request } from '../api.ts';
+import { Action } from '../components/action.tsx';
+import { Badge, Empty, Facts, Page } from '../components/layout.tsx';
+import { PagedTable } from '../components/table.tsx';
+import { bytes } from '../format.ts';
+
+const TONES = { running: 'good', starting: 'warn', restarting: 'bad', stopped: 'bad', disabled: undefined } as const;
+
+const actions = ({ name, state }: PluginStatus) =>
+  (state === 'disabled' ? ['Enable'] : ['Reload', 'Disable']).map((label) => (
+    <Action
+      key={label}
+      label={label}
+      title={`${label} ${name}`}
+      kind={label === 'Disable' ? 'danger' : undefined}
+      run={() => request('POST', path`/plugins/${name}/${label.toLowerCase()}`)}
+    >
+      This applies to every node.
+    </Action>
+  ));
+
+export const PluginsPage = () => (
+  <Page title="Plugins" about="Your code in supervised processes, which checks, changes or consumes messages.">
+    <PagedTable<PluginStatus>
+      url="/plugins"
+      noun="plugins"
+      rowKey={({ name, node }) => `${node}/${name}`}
+      empty={<Empty title="No plugins are loaded">Plugins are named in the node's settings.</Empty>}
+      detail={({ file, onFailure, lastError }) => (
+        <Facts
+          of={[
+            ['File', file],
+            ['While it is down', onFailure === 'open' ? 'Messages pass' : 'Messages are refused'],
+            ['Last error', lastError || 'None'],
+          ]}
+        />
+      )}
+      columns={[
+        ['Name', ({ name }) => <strong>{name}</strong>],
+        ['State', ({ state }) => <Badge tone={TONES[state]}>{state}</Badge>],
+        ['Intercepts', ({ intercepts }) => intercepts.join(', ') || '–', 'code'],
+        ['Consumes', ({ consumes }) => consumes.join(', ') || '–', 'code'],
+        ['Node', ({ node }) => node, 'number'],
+        ['Restarts', ({ restarts }) => restarts, 'number'],
+        ['Memory', ({ memoryBytes }) => bytes(memoryBytes), 'number'],
+        ['', actions, 'actions'],
+      ]}
+    />
+  </Page>
+);

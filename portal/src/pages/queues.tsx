@@ -1,0 +1,142 @@
+/** Work queues and Kafka share groups. */
+import type { TimeSeries } from '../../../src/admin/monitoring/history.ts';
+import type { QueueDescription } from '../../../src/client/queue/queue-admin.ts';
+import { QUEUE_DEFAULTS, type QueueSettings } from '../../../src/model/queue.ts';
+import { path, request, useApi } from '../api.ts';
+import { Action, type Field, type Values } from '../components/action.tsx';
+import { Chart } from '../components/chart.tsx';
+import { Badge, Card, Empty, Links, Page, Pending, Stat, Stats, Tabs } from '../components/layout.tsx';
+import { ResetOffsets } from '../components/reset-offsets.tsx';
+import { SettingsTable } from '../components/settings-table.tsx';
+import { type Column, PagedTable, Table } from '../components/table.tsx';
+import { compact, count } from '../format.ts';
+import { DeadLetters } from './dead-letters.tsx';
+
+const FIELDS: readonly Field[] = [
+  { name: 'name', label: 'Name' },
+  { name: 'topics', label: 'Topics', help: 'Separated by commas.' },
+  { name: 'from', label: 'Start at', options: { begin: 'The oldest message', end: 'The next message' } },
+];
+const create = ({ topics = '', ...rest }: Values) =>
+  request('POST', '/queues', { ...rest, topics: topics.split(/[\s,]+/).filter(Boolean) });
+
+const COUNTS: readonly Column<Pick<QueueDescription, 'ready' | 'leased' | 'delayed'>>[] = [
+  ['Ready', ({ ready }) => count(ready), 'number'],
+  ['In progress', ({ leased }) => count(leased), 'number'],
+  ['Awaiting retry', ({ delayed }) => count(delayed), 'number'],
+];
+
+function state({ settings, parked }: QueueDescription) {
+  if (parked > 0) return <Badge tone="bad">{count(parked)} parked</Badge>;
+  return settings.paused ? <Badge tone="warn">paused</Badge> : <Badge tone="good">active</Badge>;
+}
+
+export const QueuesPage = () => (
+  <Page
+    title="Queues"
+    about="Work queues and Kafka share groups, which acknowledge and retry each message."
+    actions={<Action label="Create queue" kind="primary" fields={FIELDS} run={create} />}
+  >
+    <PagedTable<QueueDescription>
+      url="/queues"
+      noun="queues"
+      rowKey={({ name }) => name}
+      empty={<Empty title="No queues yet">A queue hands a topic's messages to any number of workers.</Empty>}
+      columns={[
+        ['Name', ({ name }) => <Links to="queues" names={[name]} />],
+        ['State', state],
+        ['Topics', ({ topics }) => <Links to="topics" names={topics} />],
+        ...COUNTS,
+        ['Acknowledged', ({ totals }) => count(totals.acked), 'number'],
+        ['Dead-lettered', ({ totals }) => count(totals.deadLettered), 'number'],
+      ]}
+    />
+  </Page>
+);
+
+const Actions = ({
+  url,
+  queue: {
+    name,
+    settings: { paused },
+    parked,
+    partitions,
+  },
+}: {
+  url: string;
+  queue: QueueDescription;
+}) => (
+  <>
+    <Action
+      label="Delete queue"
+      kind="danger"
+      confirm={name}
+      run={() => request('DELETE', url).then(() => location.assign('#/queues'))}
+    >
+      Its settings and progress are deleted. Its topics remain.
+    </Action>
+    <Action label="Purge" kind="danger" confirm={name} run={() => request('POST', `${url}/purge`)}>
+      The waiting messages will not be delivered to this queue's workers.
+    </Action>
+    {parked > 0 && (
+      <Action
+        label="Unpark"
+        fields={[{ name: 'action', label: 'Action', options: ['retry', 'dead-letter'] }]}
+        run={(values) => request('POST', `${url}/unpark`, values)}
+      />
+    )}
+    <Action label={paused ? 'Resume' : 'Pause'} run={() => request('PATCH', url, { settings: { paused: !paused } })}>
+      A paused queue keeps collecting messages and delivers none.
+    </Action>
+    <ResetOffsets url={url} partitions={partitions} wholeTopics>
+      Acknowledgements and leases in the topic are forgotten.
+    </ResetOffsets>
+  </>
+);
+
+export function QueuePage({ name, tab }: { name: string; tab: string }) {
+  const url = path`/queues/${name}`;
+  const { data: queue, error } = useApi<QueueDescription & { pendingHistory: TimeSeries }>(url);
+  if (queue === undefined) return <Pending error={error} />;
+  const { settings, totals } = queue;
+  const overridden = (Object.keys(settings) as (keyof QueueSettings)[]).filter(
+    (key) => JSON.stringify(settings[key]) !== JSON.stringify(QUEUE_DEFAULTS[key]),
+  );
+  const partitions = (
+    <Table
+      rows={queue.partitions}
+      rowKey={({ topic, partition }) => `${topic}/${partition}`}
+      empty={
+        <Empty title="This queue keeps its own order">It receives the messages of {queue.topics.join(', ')}.</Empty>
+      }
+      columns={[
+        ['Topic', ({ topic }) => <Links to="topics" names={[topic]} />],
+        ['Partition', ({ partition }) => partition],
+        ['First unfinished offset', ({ start }) => count(start), 'number'],
+        ...COUNTS,
+      ]}
+    />
+  );
+  return (
+    <Page title={name} parent={['Queues', '#/queues']} actions={<Actions url={url} queue={queue} />} error={error}>
+      <Stats>
+        <Stat label="Ready" value={count(queue.ready)} />
+        <Stat label="In progress" value={count(queue.leased)} />
+        <Stat label="Acknowledged" value={count(totals.acked)} />
+        <Stat label="Retried" value={count(totals.retried)} />
+        <Stat label="Dead-lettered" value={count(totals.deadLettered)} />
+        <Stat label="State" value={state(queue)} />
+      </Stats>
+      <Chart title="Pending" format={compact} lines={{ Messages: queue.pendingHistory }} />
+      <Tabs
+        base={`#${url}`}
+        current={tab}
+        panels={{
+          Partitions: <Card>{partitions}</Card>,
+          'Dead letters': <DeadLetters name={name} />,
+          Settings: <SettingsTable url={url} settings={settings} overridden={overridden} />,
+        }}
+      />
+    </Page>
+  );
+}

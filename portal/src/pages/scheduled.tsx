@@ -1,0 +1,71 @@
+/** Delayed messages that are not due yet. */
+import type { ScheduledJson } from '../../../src/admin/routes/scheduled.ts';
+import { path, request } from '../api.ts';
+import { Action, type Field, type Values } from '../components/action.tsx';
+import { Empty, Links, Page } from '../components/layout.tsx';
+import { PagedTable } from '../components/table.tsx';
+import { duration, parseDuration, time } from '../format.ts';
+import { CONTENT_COLUMNS, MessageDetail } from '../messages/content.tsx';
+import { MESSAGE_FIELDS, messageOf } from '../messages/send.tsx';
+
+const DELAY: Field = {
+  name: 'delay',
+  label: 'Deliver in',
+  initial: '1h',
+  help: 'For example 30s, 15m or 2d; 0 delivers it now.',
+};
+
+const schedule = (values: Values) =>
+  request('POST', '/scheduled', {
+    topic: values.topic,
+    message: messageOf(values),
+    delayMs: parseDuration(values.delay),
+  });
+
+const actions = ({ handle }: ScheduledJson) => (
+  <>
+    <Action
+      label="Reschedule"
+      fields={[DELAY]}
+      run={({ delay }) => request('PATCH', path`/scheduled/${handle}`, { delayMs: parseDuration(delay) })}
+    />
+    <Action
+      label="Delete"
+      title="Delete the scheduled message"
+      kind="danger"
+      run={() => request('DELETE', path`/scheduled/${handle}`)}
+    >
+      It will never be delivered.
+    </Action>
+  </>
+);
+
+export const ScheduledPage = () => (
+  <Page
+    title="Scheduled messages"
+    about="Each is appended to its topic when it is due."
+    actions={
+      <Action
+        label="Schedule message"
+        kind="primary"
+        fields={[{ name: 'topic', label: 'Topic' }, DELAY, ...MESSAGE_FIELDS]}
+        run={schedule}
+      />
+    }
+  >
+    <PagedTable<ScheduledJson>
+      url="/scheduled"
+      noun="messages"
+      rowKey={({ handle }) => handle}
+      detail={(message) => <MessageDetail message={message} />}
+      empty={<Empty title="Nothing is scheduled">Messages that are sent with a delay wait here.</Empty>}
+      columns={[
+        ['Due', ({ deliverAt }) => time(deliverAt)],
+        ['In', ({ deliverAt }) => duration(deliverAt - Date.now()), 'number'],
+        ['Topic', ({ topic }) => <Links to="topics" names={[topic]} />],
+        ...CONTENT_COLUMNS,
+        ['', actions, 'actions'],
+      ]}
+    />
+  </Page>
+);

@@ -1,0 +1,150 @@
+/** One topic: its messages, partitions, consumers, settings and access. */
+
+import { useState } from 'preact/hooks';
+import type { TopicSummary } from '../../../src/admin/routes/topics.ts';
+import { TOPIC_MODES } from '../../../src/model/access.ts';
+import type { Fault } from '../../../src/model/faults.ts';
+import type { TopicAccess } from '../../../src/protocols/access.ts';
+import type { PartitionReport } from '../../../src/protocols/request.ts';
+import { path, request, useApi } from '../api.ts';
+import { Action, type Values } from '../components/action.tsx';
+import { Badge, Card, Facts, Page, Pending, Stat, Stats, Tabs } from '../components/layout.tsx';
+import { SettingsTable } from '../components/settings-table.tsx';
+import { PagedTable } from '../components/table.tsx';
+import { bytes, count } from '../format.ts';
+import { MessageBrowser } from '../messages/browser.tsx';
+import { SendMessage } from '../messages/send.tsx';
+import { Replicas } from './cluster.tsx';
+import { GroupTable } from './groups.tsx';
+import { SchemaBinding } from './schemas.tsx';
+import { retentionOf } from './topics.tsx';
+
+type Partition = Partial<PartitionReport> & {
+  partition: number;
+  fault?: Fault;
+  leader?: number;
+  replicas?: number[];
+  inSync?: number[];
+};
+
+function health({ fault, damaged = [] }: Partition) {
+  if (fault) return <Badge tone="bad">{fault.code}</Badge>;
+  return damaged.length > 0 ? <Badge tone="bad">damaged</Badge> : <Badge tone="good">online</Badge>;
+}
+
+function Partitions({ url, total }: { url: string; total: number }) {
+  const move = ({ partition, replicas }: Partition) =>
+    replicas && (
+      <Action
+        label="Move"
+        title={`Move partition ${partition}`}
+        fields={[
+          { name: 'nodes', label: 'Nodes', initial: replicas.join(', '), help: 'The first is the preferred leader.' },
+        ]}
+        run={({ nodes = '' }) =>
+          request('PUT', `${url}/partitions/${partition}/replicas`, { replicas: nodes.split(',').map(Number) })
+        }
+      />
+    );
+  return (
+    <PagedTable<Partition>
+      url={`${url}/partitions`}
+      noun="partitions"
+      rowKey={({ partition }) => partition}
+      tools={
+        <Action
+          label="Add partitions"
+          fields={[{ name: 'total', label: 'New total', type: 'number', initial: total + 1 }]}
+          run={(values) => request('PATCH', url, { partitions: Number(values.total) })}
+        >
+          Keys will map to other partitions, and partitions cannot be removed again.
+        </Action>
+      }
+      columns={[
+        ['Partition', ({ partition }) => partition],
+        ['State', health],
+        ['Replicas', ({ replicas, ...rest }) => (replicas ? <Replicas replicas={replicas} {...rest} /> : 'This node')],
+        ['First offset', ({ begin }) => count(begin), 'number'],
+        ['End offset', ({ end }) => count(end), 'number'],
+        ['Size', (partition) => bytes(partition.bytes), 'number'],
+        ['Segments', ({ segments }) => count(segments), 'number'],
+        ['', move, 'actions'],
+      ]}
+    />
+  );
+}
+
+function Settings({ url, topic }: { url: string; topic: TopicSummary }) {
+  return <SettingsTable url={url} {...topic} allowed={useApi<Values>('/topic-settings', 600_000).data} />;
+}
+
+function Access({ url }: { url: string }) {
+  const { data, error } = useApi<TopicAccess>(url, 10_000);
+  if (data === undefined) return <Pending error={error} />;
+  const users = (names: readonly string[]): string =>
+    names.includes('*') ? 'Every user' : names.join(', ') || 'No users';
+  return (
+    <Card
+      title="Who may use this topic"
+      actions={
+        <Action
+          label="Change mode"
+          fields={[{ name: 'mode', label: 'Mode', options: TOPIC_MODES, initial: data.mode }]}
+          run={(values) => request('PUT', url, values)}
+        />
+      }
+    >
+      <Facts
+        of={[
+          ['Mode', data.mode],
+          ['Producers', users(data.producers)],
+          ['Consumers', users(data.consumers)],
+        ]}
+      />
+    </Card>
+  );
+}
+
+export function TopicPage({ name, tab }: { name: string; tab: string }) {
+  const url = path`/topics/${name}`;
+  const { data: topic, error } = useApi<TopicSummary>(url, 4_000);
+  const [sent, setSent] = useState(0);
+  if (topic === undefined) return <Pending error={error} />;
+  const { engine, durability } = topic.settings;
+  const actions = (
+    <>
+      <Action
+        label="Delete topic"
+        kind="danger"
+        confirm={name}
+        run={() => request('DELETE', url).then(() => location.assign('#/topics'))}
+      >
+        All its messages are deleted permanently.
+      </Action>
+      <SendMessage topic={name} onSent={() => setSent(sent + 1)} />
+    </>
+  );
+  return (
+    <Page title={name} parent={['Topics', '#/topics']} actions={actions} error={error}>
+      <Stats>
+        <Stat label="Messages" value={count(topic.messages)} />
+        <Stat label="Size" value={bytes(topic.bytes)} />
+        <Stat label="Partitions" value={count(topic.partitions)} />
+        <Stat label="Retention" value={retentionOf(topic.settings)} />
+        <Stat label="Durability" value={engine === 'memory' ? engine : durability} />
+      </Stats>
+      <Tabs
+        base={`#${url}`}
+        current={tab}
+        panels={{
+          Messages: <MessageBrowser topic={name} partitions={topic.partitions} version={sent} />,
+          Partitions: <Partitions url={url} total={topic.partitions} />,
+          Consumers: <GroupTable url={`${url}/groups`} />,
+          Settings: <Settings url={url} topic={topic} />,
+          Schema: <SchemaBinding url={`${url}/schema`} />,
+          Access: <Access url={`${url}/access`} />,
+        }}
+      />
+    </Page>
+  );
+}

@@ -1,0 +1,70 @@
+/** The list of topics. */
+import type { TopicSummary } from '../../../src/admin/routes/topics.ts';
+import type { TopicSettings } from '../../../src/model/topic.ts';
+import { path, request } from '../api.ts';
+import { Action, type Field, type Values } from '../components/action.tsx';
+import { Badge, Empty, Links, Page } from '../components/layout.tsx';
+import { PagedTable } from '../components/table.tsx';
+import { bytes, compact, count, duration, optionalNumber, parseDuration } from '../format.ts';
+
+const FIELDS: readonly Field[] = [
+  { name: 'name', label: 'Name' },
+  { name: 'partitions', label: 'Partitions', type: 'number', optional: true },
+  { name: 'replicas', label: 'Replicas', type: 'number', optional: true },
+  { name: 'retention', label: 'Retention', optional: true, help: 'For example 12h or 7d; -1 keeps messages forever.' },
+  {
+    name: 'cleanup',
+    label: 'Cleanup',
+    options: { '': 'Default', delete: 'Delete old messages', compact: 'Keep the latest message of each key' },
+  },
+];
+
+async function create({ name = '', partitions, replicas, retention, cleanup }: Values): Promise<string> {
+  const settings = {
+    replicas: optionalNumber(replicas),
+    retentionMs: retention ? parseDuration(retention) : undefined,
+    cleanup: cleanup || undefined,
+  };
+  await request('POST', '/topics', { name, partitions: optionalNumber(partitions), settings });
+  location.hash = path`/topics/${name}`;
+  return `Created ${name}`;
+}
+
+export const retentionOf = ({ retentionMs, cleanup }: TopicSettings): string =>
+  retentionMs < 0 || !cleanup.includes('delete') ? 'No age limit' : duration(retentionMs);
+
+export const TopicsPage = () => (
+  <Page
+    title="Topics"
+    about="Partitioned logs that every protocol reads and writes."
+    actions={
+      <Action label="Create topic" kind="primary" fields={FIELDS} run={create}>
+        Empty fields use the node's defaults.
+      </Action>
+    }
+  >
+    <PagedTable<Partial<TopicSummary> & { name: string; messagesPerSecond: number }>
+      url="/topics"
+      noun="topics"
+      rowKey={({ name }) => name}
+      empty={
+        <Empty title="No topics yet" command="callboard pub orders hello">
+          Create one here, or send a first message.
+        </Empty>
+      }
+      columns={[
+        ['Name', ({ name }) => <Links to="topics" names={[name]} />],
+        [
+          'Cleanup',
+          ({ settings }) =>
+            settings && <Badge tone={settings.cleanup === 'delete' ? undefined : 'accent'}>{settings.cleanup}</Badge>,
+        ],
+        ['Retention', ({ settings }) => settings && retentionOf(settings)],
+        ['Partitions', ({ partitions }) => count(partitions), 'number'],
+        ['Messages', ({ messages }) => count(messages), 'number'],
+        ['Size', (topic) => bytes(topic.bytes), 'number'],
+        ['In per second', ({ messagesPerSecond }) => compact(messagesPerSecond), 'number'],
+      ]}
+    />
+  </Page>
+);

@@ -1,0 +1,52 @@
+/** The portal's pages, in the order of the menu. */
+
+import type { FunctionComponent } from 'preact';
+import type { IconName } from './components/icon.tsx';
+import { AccessPage } from './pages/access.tsx';
+import { ActorsPage } from './pages/actors.tsx';
+import { AlertsPage } from './pages/alerts.tsx';
+import { ClientsPage } from './pages/clients.tsx';
+import { ClusterPage } from './pages/cluster.tsx';
+import { DeadLettersOfPage, DeadLettersPage } from './pages/dead-letters.tsx';
+import { GroupPage, GroupsPage } from './pages/groups.tsx';
+import { OverviewPage } from './pages/overview.tsx';
+import { PluginsPage } from './pages/plugins.tsx';
+import { QueuePage, QueuesPage } from './pages/queues.tsx';
+import { ScheduledPage } from './pages/scheduled.tsx';
+import { SchemasPage, SubjectPage } from './pages/schemas.tsx';
+import { SettingsPage } from './pages/settings.tsx';
+import { TopicPage } from './pages/topic.tsx';
+import { TopicsPage } from './pages/topics.tsx';
+
+interface Route {
+  readonly path: string;
+  readonly title: string;
+  readonly icon: IconName;
+  /** Shown at `#/path`, and at `#/path/tab` if there is no detail page. */
+  readonly page: FunctionComponent<{ tab: string }>;
+  /** Shown at `#/path/name/tab`. */
+  readonly detail?: FunctionComponent<{ name: string; tab: string }>;
+}
+
+export const SECTIONS: Readonly<Record<string, readonly Route[]>> = {
+  '': [{ path: 'overview', title: 'Overview', icon: 'pulse', page: OverviewPage }],
+  Messaging: [
+    { path: 'topics', title: 'Topics', icon: 'layers', page: TopicsPage, detail: TopicPage },
+    { path: 'groups', title: 'Consumer groups', icon: 'fork', page: GroupsPage, detail: GroupPage },
+    { path: 'queues', title: 'Queues', icon: 'queue', page: QueuesPage, detail: QueuePage },
+    { path: 'dead-letters', title: 'Dead letters', icon: 'tray', page: DeadLettersPage, detail: DeadLettersOfPage },
+    { path: 'scheduled', title: 'Scheduled', icon: 'clock', page: ScheduledPage },
+    { path: 'schemas', title: 'Schemas', icon: 'braces', page: SchemasPage, detail: SubjectPage },
+  ],
+  Operations: [
+    { path: 'clients', title: 'Clients', icon: 'screen', page: ClientsPage },
+    { path: 'cluster', title: 'Cluster', icon: 'servers', page: ClusterPage },
+    { path: 'actors', title: 'Supervision tree', icon: 'tree', page: ActorsPage },
+    { path: 'alerts', title: 'Alerts', icon: 'bell', page: AlertsPage },
+  ],
+  Administration: [
+    { path: 'access', title: 'Users and rights', icon: 'shield', page: AccessPage },
+    { path: 'plugins', title: 'Plugins', icon: 'plug', page: PluginsPage },
+    { path: 'settings', title: 'Settings', icon: 'sliders', page: SettingsPage },
+  ],
+};
