@@ -48,7 +48,7 @@ test("group configs must be within the node's bounds, which the error states", a
   t.regex(await refusal(SESSION, 'soon'), /whole number/);
   t.regex(await refusal(SESSION, '4000'), /longer than the heartbeat interval/);
   t.regex(await refusal(SESSION, '5000', APPEND), /not a list/);
-  t.regex(await refusal('share.session.timeout.ms', '45000'), /unknown group config/);
+  t.regex(await refusal('share.session.timeout.ms', '1'), /whole number from/);
   t.regex(await refusal('streams.session.timeout.ms', '45000'), /unknown group config/);
   t.is(await alter(client, GROUP, '', [SESSION, SET, '45000']), errors.INVALID_REQUEST);
   t.is(await configValues(client, GROUP, ''), errors.INVALID_REQUEST);
@@ -57,11 +57,7 @@ test("group configs must be within the node's bounds, which the error states", a
     [SESSION, SET, '1'],
   ] as const;
   t.is(await alter(client, GROUP, group, ...both), errors.INVALID_CONFIG);
-  t.deepEqual(
-    await configValues(client, GROUP, group),
-    { [SESSION]: '45000', [HEARTBEAT]: '4000' },
-    'nothing has changed',
-  );
+  t.like(await configValues(client, GROUP, group), { [SESSION]: '45000', [HEARTBEAT]: '4000' }, 'nothing has changed');
   t.is(
     (
       await altered(
@@ -78,7 +74,7 @@ test("group configs must be within the node's bounds, which the error states", a
     0,
   );
   t.is((await altered(client, GROUP, group, [[SESSION, SET, '3000']], true))?.errorCode, errors.INVALID_CONFIG);
-  t.deepEqual(
+  t.like(
     await configValues(client, GROUP, group),
     { [SESSION]: '45000', [HEARTBEAT]: '4000' },
     'validateOnly changes nothing',
@@ -115,7 +111,7 @@ test('each value reports its source, and DELETE and AlterConfigs reset it', asyn
     });
   t.is((await atOnce(SESSION, '55000'))?.responses[0]?.errorCode, errors.NONE);
   t.is((await atOnce(HEARTBEAT, '6000'))?.responses[0]?.errorCode, errors.NONE);
-  t.deepEqual(
+  t.like(
     await configValues(client, GROUP, group),
     { [SESSION]: '45000', [HEARTBEAT]: '6000' },
     'omitted configs are reset',

@@ -297,4 +297,12 @@ export const bugs: readonly PlantedBug[] = [
     why: 'after a restart, classic members receive overwritten assignments',
     test: 'test/actors/state/record.test.ts',
   },
+  {
+    name: 'due time rounded down',
+    file: 'src/delivery/schedule/due-index.ts',
+    old: 'if (entry.deliverAt > now) return;',
+    planted: 'if (entry.deliverAt - (entry.deliverAt % 100) > now) return;',
+    why: 'delayed messages arrive early',
+    test: 'test/simulation/scheduler.test.ts',
+  },
 ];

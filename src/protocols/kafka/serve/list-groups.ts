@@ -1,4 +1,6 @@
 /** ListGroups: lists classic, consumer and share groups, including groups of native clients. */
+
+import type { Fault } from '../../../model/faults.ts';
 import type { GroupState } from '../../groups.ts';
 import { listGroups } from '../calls/list-groups.ts';
 import { coordinatorErrorOf, errors } from '../faults.ts';
@@ -10,13 +12,19 @@ import { CLASSIC_STATES } from './describe-groups.ts';
 
 const STATES: Readonly<Record<GroupState, string>> = { ...CONSUMER_STATES, ...CLASSIC_STATES };
 
+/** The Java admin client does not retry NOT_COORDINATOR here, since the request goes to every broker. */
+const refused = ({ code }: Fault) => ({
+  errorCode: code === 'NOT_LEADER' ? errors.COORDINATOR_LOAD_IN_PROGRESS : coordinatorErrorOf(code),
+  groups: [],
+});
+
 export const serveListGroups = service(listGroups, function* (request) {
   const listed = yield* ask<'groups'>({ call: 'groups' });
-  if (!listed.ok) return { errorCode: coordinatorErrorOf(listed.fault.code), groups: [] };
+  if (!listed.ok) return refused(listed.fault);
   const states = new Set(request.statesFilter.map((state) => state.toLowerCase()));
   const types = new Set(request.typesFilter.map((type) => type.toLowerCase()));
   const shared = yield* listShareGroups();
-  if (!shared.ok) return { errorCode: coordinatorErrorOf(shared.fault.code), groups: [] };
+  if (!shared.ok) return refused(shared.fault);
   const others = listed.value.groups.map(({ group, state, kind, protocolType }) => ({
     groupId: group,
     protocolType,
