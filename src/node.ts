@@ -239,6 +239,7 @@ async function runIn(
     kafka: ports['kafka.port'] === undefined ? null : { host: settings['kafka.host'], port: ports['kafka.port'] },
     listeners,
     admin: { host: admin.host, port: admin.port },
+    ...(cluster && { clusterNode: settings.node }),
     ...(settings['auth.enabled'] ? { auth: true } : {}),
     ...(tlsOf(settings) ? { tls: ['native', 'kafka', 'admin'].filter((name) => tlsOf(settings, name)) } : {}),
     shards: settings.shards,

@@ -3,7 +3,7 @@
  * from the file.
  * Lives on: shard 0. View: the metadata log as opaque entries.
  */
-import type { Actor, Context, PeersChanged, Timer } from '../../runtime/actor.ts';
+import type { Actor, Context, Drain, PeersChanged, Timer } from '../../runtime/actor.ts';
 import { onNode } from '../../runtime/address.ts';
 import type { DiskError, DiskFile } from '../../runtime/ports.ts';
 import { nodeOfServer, serverIdOf } from '../../src/catalog/cluster/reconciler.ts';
@@ -16,7 +16,7 @@ import { type Continuation, IGNORE_RESULT, resume } from '../continuation.ts';
 import type { StateCodec } from '../state/record.ts';
 import { type ClusterInit, type RaftRequest, type RaftUpdate, raftAddress } from './contract.ts';
 
-type Inbox = RaftRequest | Continuation | PeersChanged;
+type Inbox = RaftRequest | Continuation | PeersChanged | Drain;
 type RaftInit = ClusterInit & { readonly codec: StateCodec };
 
 export const makeRaft = (context: Context<Inbox>, _key: string, init: unknown): Actor<Inbox> =>
@@ -67,6 +67,8 @@ class RaftActor implements Actor<Inbox> {
       case 'transferLeadership':
         raft?.transferLeadership();
         break;
+      // After `drain` the actor keeps running, to hand over its leadership, until its parent stops.
+      case 'drain':
       case 'peersChanged':
         break;
       default:

@@ -36,7 +36,13 @@ export function clusterTree(standalone: Tree): Tree {
       // The node keeps voting while its partitions flush.
       stops: 7,
       children: {
-        raft: { ...control, make: makeRaft, begins: 'spawn', supervision: { ...fromLog, directive: 'escalate' } },
+        raft: {
+          ...control,
+          make: makeRaft,
+          stops: 7,
+          begins: 'spawn',
+          supervision: { ...fromLog, directive: 'escalate' },
+        },
       },
     },
     membership: { ...control, make: makeMembership, begins: 'start', stops: 0 },

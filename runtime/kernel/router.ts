@@ -189,6 +189,9 @@ export class Router implements KernelRouter {
     // An actor's own I/O completions and `down` notifications are dropped silently.
     if (to.name === from.name || message.type === 'down') return;
     this.#options.counters.add('dead_letters', 1);
+    // Messages to actors that a shutdown has stopped are expected, so they are only counted.
+    const kind = this.#options.places.find(to.name)?.kind;
+    if (kind !== undefined && !this.#options.starts(kind)) return;
     const cell = this.cells.get(deadLettersAddress(this.#options.node, this.#options.shard).name);
     if (cell === undefined || cell.mailbox.full || to.name.startsWith(DEAD_LETTERS)) return;
     const letter: DeadLetter = { type: 'deadLetter', letter: message.type, to, from, reason };

@@ -50,6 +50,8 @@ export interface RunningNode {
   /** The listeners of all protocols. */
   readonly listeners?: readonly ListenerStatus[];
   readonly admin: HostPort;
+  /** The node's id. Absent on a standalone node. */
+  readonly clusterNode?: number;
   /** Present if clients must log in. */
   readonly auth?: boolean;
   /** Which of `native`, `kafka` and `admin` use TLS. Absent without a certificate. */

@@ -80,5 +80,5 @@ test('a standalone folder becomes a cluster whose data outlives that folder and 
   await untilReplicated();
   await survivor.stop();
   t.deepEqual(await contents(cluster.node(1).server), expected);
-  await t.notThrowsAsync(cli('log', 'verify', '--data', survivor.settings.data as string));
+  await t.notThrowsAsync(cli('log', 'verify', survivor.settings.data as string));
 });

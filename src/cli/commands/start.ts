@@ -70,7 +70,7 @@ function banner(version: string, node: RunningNode): string {
     .map((listener) => `, ${formatListener(listener)}`);
   const server = node.tls?.includes('native') ? `tls://${native}` : native;
   const elsewhere = server === '127.0.0.1:7625' ? '' : ` --server ${server}`;
-  return `Callboard ${version}: one node, ${shards}, Node ${process.versions.node}
+  return `Callboard ${version}: ${node.clusterNode ? `cluster node ${node.clusterNode}` : 'one node'}, ${shards}, Node ${process.versions.node}
   clients  ${native} (native protocol)${kafka}${others.join('')}
   admin    ${node.tls?.includes('admin') ? 'https' : 'http'}://${formatHostPort(node.admin.host, node.admin.port)} (/health/live, /health/ready, /metrics)
   data     ${node.folder} (${node.storage === 'direct' ? 'written directly' : 'written through the page cache'})

@@ -113,7 +113,11 @@ function reportUnknownFiles({ files, report }: Verification): void {
   for (const { path } of files) {
     // A running or killed node has a lease file, which holds no data.
     if (/^lease\.[0-9a-f]+$/.test(path)) continue;
-    if (path === IDENTITY_FILE || path === OPENING_FILE || /^(journal|partitions\/\d+)\//.test(path)) continue;
+    if (
+      [IDENTITY_FILE, OPENING_FILE, 'cluster.json', 'metadata.log'].includes(path) ||
+      /^(journal|partitions\/\d+)\//.test(path)
+    )
+      continue;
     const [folder, name = ''] = path.split('/');
     const isOrphan = folder === PARTITIONS_FOLDER && parseOrphanName(name) !== null;
     const what = isOrphan ? 'was quarantined by the node: the partition is not in its catalog' : 'is not a log file';

@@ -97,13 +97,12 @@ class ChaosRun {
     const load = setInterval(() => {
       while (this.#sent < (history.elapsedMs * rate) / 1_000) void send();
     }, 10);
+    const consumer = this.#program
+      ? undefined
+      : this.#client.consumer({ group: 'chaos', topics: [topic], from: 'begin' });
     try {
-      if (this.#program) this.#program.start();
-      else
-        this.#client
-          .consumer({ group: 'chaos', topics: [topic], from: 'begin' })
-          .run((message) => history.recordProcessed(message.text() ?? ''))
-          .catch(this.#fail('the consumer'));
+      this.#program?.start();
+      consumer?.run((message) => history.recordProcessed(message.text() ?? '')).catch(this.#fail('the consumer'));
       await this.#injectFaults();
       clearInterval(load);
       this.#options.onProgress?.('checking the history');
@@ -113,6 +112,7 @@ class ChaosRun {
       );
       await Promise.all(lastValues.map(send));
       await this.#waitForConsumer(lastValues);
+      await consumer?.close().catch(this.#fail('the consumer'));
     } finally {
       clearInterval(load);
       await this.#program?.kill();
