@@ -24,7 +24,7 @@ const COMMON = 'src/protocols/[^/]+$';
 const importRules: readonly ImportRule[] = [
   { from: /^src\/model\//, ours: ['src/model/'], others: [], why: 'the model has no dependencies' },
   {
-    from: /^src\/(raft|replication|log|group|delivery|transaction|routing|catalog)\//,
+    from: /^src\/(access|raft|replication|log|group|delivery|transaction|routing|catalog)\//,
     ours: ['src/$1/', 'src/model/'],
     others: [],
     why: 'state machines depend only on the model',
@@ -66,7 +66,7 @@ const importRules: readonly ImportRule[] = [
     why: 'settings depend only on the model',
   },
   {
-    from: /^src\/((cluster|testing)\/.+|[^/]+\.ts)$/,
+    from: /^src\/((cluster|security|testing)\/.+|[^/]+\.ts)$/,
     ours: EVERYTHING,
     others: ['node:', '*'],
     why: 'entry points wire everything together',
@@ -93,7 +93,7 @@ const importRules: readonly ImportRule[] = [
     from: /^actors\//,
     ours: [
       'actors/',
-      'src/(?!(?:admin|plugins|schemas|cli|client|cluster|compression|settings|testing)/)[^/]+/',
+      'src/(?!(?:admin|plugins|schemas|cli|client|cluster|compression|security|settings|testing)/)[^/]+/',
       'runtime/(actor|ports|address|bridge|dead-letters)\\.ts$',
     ],
     others: [],
@@ -215,7 +215,7 @@ const IMPURE_GLOBALS = new Set([
   ...['Date', 'process', 'performance', 'crypto', 'globalThis', 'console', 'fetch', 'Promise', 'Worker', 'Atomics'],
   ...['setTimeout', 'setInterval', 'setImmediate', 'queueMicrotask'],
 ]);
-const PURE = /^src\/(model|raft|log|group|delivery|transaction|routing|catalog|protocols)\//;
+const PURE = /^src\/(model|access|raft|log|group|delivery|transaction|routing|catalog|protocols)\//;
 
 function checkPurity(file: Source): string[] {
   if (!PURE.test(file.path) && !file.path.startsWith('actors/')) return [];
