@@ -115,7 +115,7 @@ export class Engine implements QueueEnvironment {
   declare(
     ref: QueueRef,
     change: Partial<QueueSettings>,
-    options: { transient?: boolean; start?: readonly [PartitionId, number] } = {},
+    options: { transient?: boolean; readonly evenIfFull?: boolean; start?: readonly [PartitionId, number] } = {},
   ): Result<Queue> {
     const existing = this.state.find(ref);
     const merged = mergeQueueSettings(existing?.settings, change, !('topic' in ref));
@@ -129,12 +129,14 @@ export class Engine implements QueueEnvironment {
         'INVALID_SETTING',
         `deadLetterTopic must not be ${settings.deadLetterTopic}, which the queue consumes`,
       );
-    if (existing === undefined && this.full)
+    if (existing === undefined && this.full && !options.evenIfFull)
       return failed('QUEUE_FULL', 'queue memory is full; consume or delete queues, or give the node more memory');
     // Ids follow the clock, because those of transient queues are not logged.
     const id = existing?.id ?? Math.max(this.state.lastId + 1, this.now * 1_000);
     const record = { type: 'declared', id, ref, settings: overriddenSettings(settings), start: options.start } as const;
     if (existing?.transient ?? options.transient) this.state.apply(record, true);
+    // A new queue may be declared in the middle of routing, where a checkpoint would be inconsistent.
+    else if (existing === undefined) this.#append(record);
     else this.propose(record);
     const queue = this.state.queues.get(id) as Queue;
     queue.wake();

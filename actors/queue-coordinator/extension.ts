@@ -81,6 +81,8 @@ export interface ExtensionHost<Entry = unknown> {
   };
   /** Queue memory is used up: refuse requests that add state. */
   readonly full: boolean;
+  /** The records being routed may have been delivered before a recovery. */
+  readonly rerouting: boolean;
   /** Charges the extension's own state to queue memory. A negative value frees it. */
   charge(bytes: number): void;
 
@@ -94,7 +96,12 @@ export interface ExtensionHost<Entry = unknown> {
 
   queue(ref: IndexedQueueRef | number): QueueHandle | undefined;
   /** Creates a queue or changes its settings. Nothing about a `transient` queue is logged. */
-  declare(ref: IndexedQueueRef, settings: Partial<QueueSettings>, transient?: boolean): Result<QueueHandle>;
+  declare(
+    ref: IndexedQueueRef,
+    settings: Partial<QueueSettings>,
+    transient?: boolean,
+    evenIfFull?: boolean,
+  ): Result<QueueHandle>;
   delete(queue: QueueHandle): void;
   /** Reads unfinished messages from a position on, without leasing them. */
   peek(queue: QueueHandle, from: number, messagesMax: number, then: (messages: Result<Delivery[]>) => void): void;
@@ -127,8 +134,10 @@ export interface QueueExtension<Entry = unknown, Command = unknown> {
   loaded?(): void;
   /** Handles `queueCommand`. `respond` sends at once, so wrap it in `whenCommitted` where that matters. */
   command(command: Command, from: Address, respond: (result: Result<unknown>) => void): void;
-  /** The matcher. Only the first `add` for a queue counts. It must not propose or move. */
+  /** The matcher. Only the first `add` for a queue counts. It may declare a new queue, but not propose or move. */
   route?(message: StoredMessage, add: (queue: QueueHandle, options?: EnqueueOptions) => void): void;
+  /** Called after a turn's calls of `route`. */
+  routed?(): void;
   /** Builds the dead letter for an own queue that has a `deadLetterTopic`. Null discards the message. */
   deadLetter?(
     queue: QueueHandle,

@@ -12,7 +12,7 @@ import { RETRY_MS } from '../delivery/broker-client.ts';
 import type { Waiter } from '../delivery/record-reader.ts';
 import { FirstDeadline } from '../first-deadline.ts';
 import type { Engine } from './engine.ts';
-import type { QueueHandle } from './extension.ts';
+import type { QueueExtension, QueueHandle } from './extension.ts';
 
 interface BarrierRequest {
   /** Topics to include although they may not be followed yet. */
@@ -30,6 +30,7 @@ interface BarrierRound {
 
 /** Records and index entries per turn. */
 const WORK_PER_TURN = 20_000;
+const RUN_MESSAGES_MAX = 1_000;
 /** Index entries that force a checkpoint, so that it fits one batch of the state log. */
 const UNLOGGED_ENTRIES_MAX = 50_000;
 /** Queues whose consumers keep up continue to work when queue memory is full. */
@@ -158,6 +159,7 @@ export class Router {
       this.#readable.delete(log);
       this.#routeLog(log);
     }
+    if (this.#work > 0) for (const extension of this.#engine.extensions.values()) extension.routed?.();
     // Other coordinators may free the memory, so check again in a later turn.
     if (this.#paused) this.#resumeTimer.within(RETRY_MS);
     if (this.#unlogged < UNLOGGED_ENTRIES_MAX) return;
@@ -180,23 +182,35 @@ export class Router {
       }
       const found = reader.lookup(log, offset, waiter);
       if (typeof found === 'string') break;
-      if (!('next' in found)) this.#routeMessage(found, followers);
-      else if (found.lost) client.context.count('queue_messages.dropped', found.next - offset);
-      offset = 'next' in found ? found.next : offset + 1;
+      if ('next' in found && found.lost) client.context.count('queue_messages.dropped', found.next - offset);
+      offset = 'next' in found ? found.next : this.#routeRun(found, followers);
     }
     if (offset === start) return;
     state.routed.set(log, offset);
     state.changedOffsets.add(log);
   }
 
-  #routeMessage(message: StoredMessage, followers: ReadonlySet<Follower>): void {
-    const { state, extensions } = this.#engine;
+  /** Routes at least the first message, and returns the next offset. */
+  #routeRun(first: StoredMessage, followers: ReadonlySet<Follower>): number {
+    const { init, extensions } = this.#engine;
+    const resolved = [...followers].map((one) => (typeof one === 'string' ? extensions.get(one) : one));
+    let next = first.logOffset;
+    for (const message of init.recordCache.runFrom(first, RUN_MESSAGES_MAX)) {
+      this.#routeMessage(message, resolved);
+      next = message.logOffset + 1;
+      if (this.#paused || this.#work++ >= WORK_PER_TURN) break;
+    }
+    return next;
+  }
+
+  #routeMessage(message: StoredMessage, followers: readonly (QueueExtension | number | undefined)[]): void {
+    const { state } = this.#engine;
     this.#message = message;
     this.#stamp++;
     this.#matched = false;
     this.#rejected = false;
     for (const follower of followers) {
-      if (typeof follower === 'string') extensions.get(follower)?.route?.(message, this.#add);
+      if (typeof follower !== 'number') follower?.route?.(message, this.#add);
       else this.#add(state.queues.get(follower));
     }
     this.#message = null;

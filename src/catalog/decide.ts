@@ -141,7 +141,7 @@ function create(catalog: Catalog, change: Create, defaults: TopicDefaults, now: 
   if (existing !== undefined)
     return change.onDemand ? ok({ records: [], topic: existing }) : failed('TOPIC_EXISTS', `${change.name} exists`);
   const preset = defaults.presets?.get(change.name);
-  const settings = checkTopicSettings({ ...preset, ...change.settings });
+  const settings = checkTopicSettings({ ...preset, ...withImplied(change.settings) });
   if (!settings.ok) return settings;
   const count = change.partitions ?? (preset === undefined ? defaults.partitions : 1);
   const all = { ...effectiveDefaults(defaults.settings, catalog.defaults), ...settings.value };
@@ -161,6 +161,12 @@ function create(catalog: Catalog, change: Create, defaults: TopicDefaults, now: 
   return ok({ records: [{ type: 'topic', topic }], topic });
 }
 
+/** A mapped topic keeps the messages that offline sessions still wait for, unless the change says otherwise. */
+const withImplied = (settings: Partial<TopicSettings>): Partial<TopicSettings> =>
+  settings.mqttPrefix && settings.mqttPrefix[0] !== '$' && settings.engine !== 'memory'
+    ? { keepUnconsumed: true, ...settings }
+    : settings;
+
 function checkPrefix(catalog: Catalog, { name, settings: { mqttPrefix = '' } }: Create | Alter): Fault | null {
   for (const other of mqttPrefix === '' ? [] : catalog.topics())
     if (other.name !== name && prefixesOverlap(mqttPrefix, other.settings.mqttPrefix ?? ''))
@@ -174,7 +180,7 @@ function checkPrefix(catalog: Catalog, { name, settings: { mqttPrefix = '' } }: 
 function alter(catalog: Catalog, change: Alter, defaults: TopicDefaults): Result<CatalogDecision> {
   const before = catalog.topic(change.name);
   if (before === undefined) return failed('UNKNOWN_TOPIC', `topic ${quoteShort(change.name)} does not exist`);
-  const settings = checkTopicSettings(change.settings);
+  const settings = checkTopicSettings(withImplied(change.settings));
   if (!settings.ok) return settings;
   const { byDefault = [] } = change;
   const inForce = effectiveDefaults(defaults.settings, catalog.defaults);

@@ -58,6 +58,14 @@ export class RecordCache {
     return message?.logOffset === offset ? message : { next: message?.logOffset ?? span.next, lost: span.lost };
   }
 
+  /** A cached message and those that were read with it, up to `countMax`. Saves a lookup for each. */
+  runFrom({ log, logOffset: offset }: StoredMessage, countMax: number): readonly StoredMessage[] {
+    const spans = this.#byLog.get(log) as Span[];
+    const { messages } = spans[partitionPoint(spans, ({ next }) => next <= offset)] as Span;
+    const at = partitionPoint(messages, ({ logOffset }) => logOffset < offset);
+    return messages.slice(at, at + countMax);
+  }
+
   /** The new span is kept even if it alone exceeds the limit. */
   add(read: Span): void {
     if (this.get(read.log, read.first) !== undefined) return;

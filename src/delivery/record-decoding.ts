@@ -87,7 +87,7 @@ export function decodeSpan(read: LogRead, bodies?: BatchBodies): Span {
       const records = new Records(batch, body === 'uncompressed' ? batch.subarray(BATCH_HEADER_BYTES) : body);
       while (records.next()) {
         if (records.offset < first) continue;
-        const { offset, timestamp, key, value, headers } = records;
+        const { offset, timestamp, sharedKey: key, value, sharedHeaders: headers } = records;
         const message = { topic, partition, offset, timestamp, key, value, headers, log, logOffset: offset, batch };
         messages.push(log === RELOCATION_LOG ? withOrigin(message) : message);
         next = offset + 1;

@@ -68,6 +68,8 @@ export class Records {
   #valueBytes = -1;
   #headersAt = 0;
   #headerCount = 0;
+  #lastKey: Uint8Array | null = null;
+  #lastHeaders: { readonly encoded: Uint8Array | null; readonly decoded: readonly RecordHeader[] } | null = null;
 
   constructor(batch: Uint8Array, body: Uint8Array) {
     const attributes = readAttributes(batch);
@@ -135,6 +137,26 @@ export class Records {
       headers.push({ key, value: view(this.#body, skipNullable(reader, valueBytes), valueBytes) });
     }
     return headers;
+  }
+
+  /** Like `key`, but returns the same view again while the key repeats, so that readers can compare by identity. */
+  get sharedKey(): Uint8Array | null {
+    if (!this.#repeats(this.#lastKey, this.#keyAt, this.#keyBytes)) this.#lastKey = this.key;
+    return this.#lastKey;
+  }
+
+  /** Like {@link sharedKey}, for the headers. */
+  get sharedHeaders(): readonly RecordHeader[] {
+    const length = this.#reader.position - this.#headersAt;
+    if (this.#lastHeaders === null || !this.#repeats(this.#lastHeaders.encoded, this.#headersAt, length))
+      this.#lastHeaders = { encoded: view(this.#body, this.#headersAt, length), decoded: this.headers };
+    return this.#lastHeaders.decoded;
+  }
+
+  #repeats(known: Uint8Array | null, at: number, length: number): boolean {
+    if (known === null || known.length !== length) return false;
+    for (let index = length - 1; index >= 0; index--) if (known[index] !== this.#body[at + index]) return false;
+    return true;
   }
 
   #readFields(): void {

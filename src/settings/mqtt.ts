@@ -119,7 +119,16 @@ export function mqttOptionsOf(settings: SettingsOf<typeof mqttRules>, batchBytes
     presets: [
       [
         topic,
-        { ...common, mqttPrefix: DEFAULT_TOPIC_MARK, cleanup: 'delete', retentionMs: HOUR_MS, retentionBytes: GIB },
+        {
+          ...common,
+          mqttPrefix: DEFAULT_TOPIC_MARK,
+          cleanup: 'delete',
+          retentionMs: HOUR_MS,
+          retentionBytes: GIB,
+          keepUnconsumed: true,
+          unconsumedBytesMax: 16 * GIB,
+          unconsumedOverflow: 'drop-oldest',
+        },
       ],
       [
         retainedTopic,

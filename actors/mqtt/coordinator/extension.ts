@@ -1,13 +1,10 @@
-/** The MQTT extension of a queue coordinator: it matches records, and passes commands and records to its parts. */
+/** The MQTT extension of a queue coordinator: it passes commands, state records and messages to its parts. */
 import type { Address } from '../../../runtime/actor.ts';
 import type { EnqueueOptions } from '../../../src/delivery/consumer.ts';
 import { failed, ok } from '../../../src/model/faults.ts';
 import type { StoredMessage } from '../../../src/model/message.ts';
 import type { MqttQuery, MqttStatistics } from '../../../src/model/mqtt/reports.ts';
-import { headerText } from '../../../src/model/properties.ts';
-import { tagOf } from '../../../src/protocols/mqtt/delivery-tag.ts';
 import { REASON } from '../../../src/protocols/mqtt/reasons.ts';
-import { HEADER, isPlain, isRetained, qosOf } from '../../../src/protocols/mqtt/records.ts';
 import type { ExtensionHost, QueueExtension, QueueHandle } from '../../queue-coordinator/extension.ts';
 import type { ConnectCommand, LinkCommand } from '../contract.ts';
 import { Environment, RETAINED_COORDINATOR, type Respond, refusal } from './environment.ts';
@@ -16,6 +13,7 @@ import { type GroupCommand, type GroupRecord, Groups } from './groups.ts';
 import { Lifecycle } from './lifecycle.ts';
 import { describeSession, listSessions } from './reports.ts';
 import { type RetainedQuery, type RetainedRecord, RetainedStore } from './retained.ts';
+import { Routing } from './routing.ts';
 import { type SessionRecord, SessionStore } from './session.ts';
 import { Sources, type SourcesRecord, type SyncCommand } from './sources.ts';
 import { Subscriptions } from './subscriptions.ts';
@@ -37,11 +35,12 @@ export class MqttExtension implements QueueExtension<MqttRecord, Command> {
   readonly #system: SystemTopics;
   readonly #subscriptions: Subscriptions;
   readonly #retained: RetainedStore | null;
+  readonly #routing: Routing;
   #hasTimers = false;
 
   constructor(host: ExtensionHost) {
     const environment = new Environment(host);
-    const store = new SessionStore(host);
+    const store = new SessionStore(environment);
     const sources = new Sources(environment, {
       needsRecords: () =>
         this.#retained !== null ||
@@ -60,6 +59,7 @@ export class MqttExtension implements QueueExtension<MqttRecord, Command> {
     this.#system = new SystemTopics(environment, store);
     this.#subscriptions = new Subscriptions(environment, sources, store, this.#system);
     this.#retained = host.log === RETAINED_COORDINATOR ? new RetainedStore(environment, sources) : null;
+    this.#routing = new Routing(environment, sources, store, this.#subscriptions, this.#retained);
   }
 
   apply(record: MqttRecord): void {
@@ -115,23 +115,11 @@ export class MqttExtension implements QueueExtension<MqttRecord, Command> {
   }
 
   route(message: StoredMessage, add: (queue: QueueHandle, options?: EnqueueOptions) => void): void {
-    this.#retained?.route(message, add);
-    const prefix = this.#sources.prefixOf(message.topic);
-    const name = prefix === undefined ? null : this.#sources.nameOf(prefix, message.key);
-    if (prefix === undefined || name === null) return;
-    const { headers } = message;
-    const hasDetails = !isPlain(headers);
-    const retain = hasDetails && isRetained(headers);
-    if (retain) this.#subscriptions.noteRetained(message, name.text);
-    const publisher = hasDetails ? this.#store.sessions.get(headerText(headers, HEADER.clientId) ?? '') : undefined;
-    for (const { subscriber, qos: granted, retainAsPublished, ids } of this.#store.matcher.match(
-      name.levels,
-      publisher,
-    )) {
-      const qos = Math.min(granted, qosOf(headers));
-      const tag = tagOf(qos, retain && retainAsPublished, prefix, ids);
-      if (subscriber.queue !== null) add(subscriber.queue, { tag, transient: qos === 0 });
-    }
+    this.#routing.route(message, add);
+  }
+
+  routed(): void {
+    this.#routing.endTurn();
   }
 
   command(command: Command, from: Address, respond: Respond): void {

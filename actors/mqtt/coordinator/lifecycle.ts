@@ -46,11 +46,8 @@ export class Lifecycle {
 
   /** Connections close when their coordinator stops, so every recovered session is offline. */
   loaded(): void {
-    const { host, queueSettings } = this.#environment;
     for (const session of this.#store.sessions.values()) {
-      const { queue } = session;
-      if (queue !== null && queue.settings.lengthMax !== queueSettings.lengthMax)
-        host.declare(queue.ref, queueSettings);
+      this.#store.recoverQueue(session);
       if (session.offlineAt === 0) this.#goOffline(session, session.expiry);
       else this.#scheduleExpiry(session);
     }
@@ -152,6 +149,7 @@ export class Lifecycle {
     if (expiry === 0) this.#end(session);
     else {
       this.#store.change(session, { type: 'session', expiry, offlineAt: this.#environment.now });
+      if (session.queue?.ready === 0 && session.inflight === null) this.#store.deleteQueue(session);
       this.#scheduleExpiry(session);
     }
   }
@@ -162,11 +160,11 @@ export class Lifecycle {
   }
 
   #end(session: Session): void {
-    const { client, queue } = session;
+    const { client } = session;
     this.#expiries.delete(session, expiresAt(session) ?? 0);
     for (const group of session.groups?.keys() ?? [])
       this.#environment.ask(coordinatorOfScope(group), { op: 'leave', group, client } satisfies GroupCommand);
     this.#store.change(session, { type: 'sessionEnded' });
-    if (queue !== null) this.#environment.host.delete(queue);
+    this.#store.deleteQueue(session);
   }
 }

@@ -53,7 +53,7 @@ export class Outbox {
   #aliases: Map<string, number> | null = null;
   /** Messages that wait for the Receive Maximum. */
   #waiting: { readonly feed: Feed; readonly message: Outgoing }[] = [];
-  /** Unacknowledged messages of shared subscriptions. */
+  /** Unacknowledged QoS 1 messages that are not in the session's queue. */
   #borrowed: Map<number, { readonly feed: Feed; readonly position: number }> | null = null;
   /** The packet ids, by position, of the previous connection's messages that are not resent yet. */
   #toResend: Map<number, number> | null = null;
@@ -171,7 +171,7 @@ export class Outbox {
 
   #send(feed: Feed, message: Outgoing, now: number): void {
     const { qos, position } = message;
-    const isOwn = feed === this.feeds[0];
+    const isOwn = feed === this.feeds[0] && position >= 0;
     const resentId = isOwn ? this.#toResend?.get(position) : undefined;
     if (resentId !== undefined) this.#toResend?.delete(position);
     const packetId = qos === 0 ? 0 : (resentId ?? this.#inflight.freeId(this.#borrowed));

@@ -10,7 +10,7 @@ import { MIB } from '../../../src/model/limits.ts';
 import type { StoredMessage } from '../../../src/model/message.ts';
 import { headerText, textHeader } from '../../../src/model/properties.ts';
 import type { Delivery } from '../../../src/model/queue.ts';
-import { expiryOf, HEADER, isRetained, qosOf } from '../../../src/protocols/mqtt/records.ts';
+import { expiryOf, HEADER, qosOf } from '../../../src/protocols/mqtt/records.ts';
 import { NameTree } from '../../../src/routing/name-tree.ts';
 import type { QueueHandle } from '../../queue-coordinator/extension.ts';
 import { MQTT_EXTENSION } from '../contract.ts';
@@ -99,15 +99,9 @@ export class RetainedStore implements Consumer {
     return null;
   }
 
-  route(message: StoredMessage, add: (queue: QueueHandle, options?: EnqueueOptions) => void): void {
-    const prefix = this.#sources.prefixOf(message.topic);
-    if (prefix !== undefined) {
-      this.received++;
-      if (this.#sources.nameOf(prefix, message.key) === null)
-        this.#environment.host.context.count('mqtt_messages_skipped', 1);
-    }
-    const isWanted = prefix === undefined ? message.topic === this.#sources.retainedTopic : isRetained(message.headers);
-    if (isWanted && this.#queue !== undefined) add(this.#queue, { tag: prefix ?? 0 });
+  /** @param prefix the prefix index of the record's topic. */
+  enqueue(prefix: number, add: (queue: QueueHandle, options: EnqueueOptions) => void): void {
+    if (this.#queue !== undefined) add(this.#queue, { tag: prefix });
   }
 
   query({ filters }: RetainedQuery, respond: Respond<RetainedMatches>): void {

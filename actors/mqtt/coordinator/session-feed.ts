@@ -73,6 +73,14 @@ export class SessionFeed implements Feed, Consumer {
     this.#outbox.flush();
   }
 
+  /** Sends a message that is never resent past the empty queue. Returns false if it has to wait there. */
+  bypass(message: PublishedMessage, name: TopicName, tag: number, now: number): boolean {
+    const outbox = this.#outbox;
+    if (outbox.room === 0 || (tagQos(tag) > 0 && outbox.quota <= 0) || this.#queue?.ready) return false;
+    this.#offer(message, name, tag, -1, now);
+    return true;
+  }
+
   drained(): void {
     if (this.#queue?.ready === 0) this.#outbox.resendingEnded();
   }
@@ -82,7 +90,7 @@ export class SessionFeed implements Feed, Consumer {
   }
 
   finished(position: number): void {
-    this.#queue?.remove(position);
+    if (position >= 0) this.#queue?.remove(position);
   }
 
   advance(): void {
@@ -107,7 +115,7 @@ export class SessionFeed implements Feed, Consumer {
   ): void {
     if (name === null || !this.mayRead(name.text)) {
       this.#environment.host.context.count('mqtt_messages_skipped', 1);
-      if (position >= 0) this.finished(position);
+      this.finished(position);
       return;
     }
     const ids = tagHasSeveralIds(tag) ? this.#idsOf(name) : tagId(tag) === 0 ? NO_IDS : [tagId(tag)];

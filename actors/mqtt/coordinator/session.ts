@@ -2,6 +2,8 @@
 import { Matcher } from '../../../src/routing/matcher.ts';
 import type { Subscriber, Subscription } from '../../../src/routing/subscription-table.ts';
 import type { ExtensionHost, QueueHandle } from '../../queue-coordinator/extension.ts';
+import { MQTT_EXTENSION } from '../contract.ts';
+import type { Environment } from './environment.ts';
 import { Inflight, type InflightRecord } from './inflight.ts';
 import type { Outbox } from './outbox.ts';
 import type { SessionFeed } from './session-feed.ts';
@@ -36,7 +38,6 @@ type PackedSubscription = readonly [filter: string, options: number, id: number]
 
 type SessionChange =
   | { readonly type: 'session'; readonly expiry: number; readonly offlineAt: number }
-  | { readonly type: 'sessionQueue'; readonly queue: number }
   | { readonly type: 'sessionEnded' }
   | { readonly type: 'subscribed' | 'groupSubscribed'; readonly subscriptions: readonly PackedSubscription[] }
   | { readonly type: 'unsubscribed' | 'groupUnsubscribed'; readonly filter: string }
@@ -45,6 +46,8 @@ type SessionChange =
 export type SessionRecord = (SessionChange & { readonly client: string }) | InflightRecord;
 
 const pack = ({ filter, options, id }: Subscription): PackedSubscription => [filter, options, id];
+
+const queueRefOf = ({ client }: Session) => ({ name: 'session', extension: MQTT_EXTENSION, scope: client });
 
 const SESSION_BYTES = 200;
 const PACKET_ID_BYTES = 24;
@@ -62,7 +65,10 @@ export class SessionStore {
   readonly sessions = new Map<string, Session>();
   readonly #host: ExtensionHost;
 
-  constructor(host: ExtensionHost) {
+  readonly #queueSettings: Environment['queueSettings'];
+
+  constructor({ host, queueSettings }: Environment) {
+    this.#queueSettings = queueSettings;
     this.#host = host;
   }
 
@@ -94,6 +100,30 @@ export class SessionStore {
     for (const subscriptions of inRecords(added)) this.change(session, { type: 'subscribed', subscriptions });
   }
 
+  /**
+   * A session gets a queue with the first message that needs one, because an idle queue is larger than the rest of the
+   * session. Returns null if the session is offline and queue memory is full.
+   */
+  queueOf(session: Session): QueueHandle | null {
+    if (session.queue !== null || (this.#host.full && session.link === null)) return session.queue;
+    const queue = this.#host.declare(queueRefOf(session), this.#queueSettings, !session.persistent, true);
+    if (!queue.ok) return null;
+    session.queue = queue.value;
+    session.link?.feed.consume(queue.value);
+    return queue.value;
+  }
+
+  /** Finds the session's queue after a replay, and applies the current limits to it. */
+  recoverQueue(session: Session): void {
+    session.queue = this.#host.queue(queueRefOf(session)) ?? null;
+    if (session.queue !== null) this.#host.declare(queueRefOf(session), this.#queueSettings);
+  }
+
+  deleteQueue(session: Session): void {
+    if (session.queue !== null) this.#host.delete(session.queue);
+    session.queue = null;
+  }
+
   inflightOf(session: Session): Inflight {
     session.inflight ??= new Inflight(session.client, session.persistent ? this.#host : null);
     return session.inflight;
@@ -109,10 +139,9 @@ export class SessionStore {
 
   *snapshot(): Generator<SessionRecord> {
     for (const session of this.sessions.values()) {
-      const { client, persistent, expiry, offlineAt, queue, inflight, received, groups } = session;
+      const { client, persistent, expiry, offlineAt, inflight, received, groups } = session;
       if (!persistent) continue;
       yield { type: 'session', client, expiry, offlineAt };
-      if (queue !== null) yield { type: 'sessionQueue', client, queue: queue.id };
       for (const subscriptions of inRecords(this.matcher.table.of(session)))
         yield { type: 'subscribed', client, subscriptions };
       for (const group of groups?.values() ?? [])
@@ -129,9 +158,6 @@ export class SessionStore {
         session.expiry = record.expiry;
         session.offlineAt = record.offlineAt;
         if (record.offlineAt !== 0 && session.inflight?.size === 0) session.inflight = null;
-        break;
-      case 'sessionQueue':
-        session.queue = this.#host.queue(record.queue) ?? null;
         break;
       case 'sessionEnded':
         this.#remove(session);

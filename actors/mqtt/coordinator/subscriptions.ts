@@ -11,7 +11,7 @@ import { coordinatorOfScope } from '../../../src/model/queue.ts';
 import { tagOf } from '../../../src/protocols/mqtt/delivery-tag.ts';
 import { isFailure, REASON } from '../../../src/protocols/mqtt/reasons.ts';
 import { qosOf } from '../../../src/protocols/mqtt/records.ts';
-import { MQTT_EXTENSION, type SubscribeCommand } from '../contract.ts';
+import type { SubscribeCommand } from '../contract.ts';
 import { type Environment, gather, RETAINED_COORDINATOR, type Respond, refusal } from './environment.ts';
 import { type GroupCommand, SHARED_QOS_MAX } from './groups.ts';
 import type { RetainedMatches, RetainedQuery } from './retained.ts';
@@ -163,14 +163,9 @@ export class Subscriptions {
       respond(refusal(failure ?? DISCONNECTED));
       return;
     }
-    const own = items.filter(isOwn);
-    if (own.length > 0 && this.#ensureQueue(session, link)) {
-      this.#store.subscribe(
-        session,
-        own.map(({ filter, options }) => ({ filter, options, id: command.subscriptionId })),
-      );
-      this.#enqueueRetained(attempt, retained);
-    } else for (const item of own) item.reason = REASON.quotaExceeded;
+    const own = items.filter(isOwn).map(({ filter, options }) => ({ filter, options, id: command.subscriptionId }));
+    this.#store.subscribe(session, own);
+    this.#enqueueRetained(attempt, retained);
     for (const { kind, prefix, filter, reason } of items)
       if (kind === 'shared' && !isFailure(reason)) SharedFeed.start(this.#environment, session, link, prefix + filter);
     if (command.packetId !== 0)
@@ -193,28 +188,13 @@ export class Subscriptions {
     outbox.afterOutput(() => respond(ok(null)));
   }
 
-  #ensureQueue(session: Session, { feed }: Link): boolean {
-    if (session.queue !== null) return true;
-    const { host, queueSettings } = this.#environment;
-    const queue = host.declare(
-      { name: 'session', extension: MQTT_EXTENSION, scope: session.client },
-      queueSettings,
-      !session.persistent,
-    );
-    if (!queue.ok) return false;
-    this.#store.change(session, { type: 'sessionQueue', queue: queue.value.id });
-    feed.consume(queue.value);
-    return true;
-  }
-
   #enqueueRetained({ session, command, retaining, updates }: Attempt, { matches, ends }: RetainedMatches): void {
     const ids = command.subscriptionId === 0 ? [] : [command.subscriptionId];
     const enqueue = ({ topic, log, logOffset }: Reference, qos: number, retain: boolean): void => {
       const tag = tagOf(qos, retain, this.#sources.prefixOf(topic) ?? 0, ids);
-      session.queue?.enqueue(
-        { log, logOffset, value: null, headers: [], timestamp: -1 },
-        { tag, transient: qos === 0 },
-      );
+      this.#store
+        .queueOf(session)
+        ?.enqueue({ log, logOffset, value: null, headers: [], timestamp: -1 }, { tag, transient: qos === 0 });
     };
     for (const [index, qos, topic, log, logOffset] of matches)
       enqueue({ topic, log, logOffset }, Math.min(qos, (retaining[index] as Item).reason), true);

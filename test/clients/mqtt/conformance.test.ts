@@ -302,7 +302,7 @@ test('properties are forwarded unchanged [MQTT-3.3.2-4] [MQTT-3.3.2-15] to [MQTT
 test('queued and retained messages expire, and the interval shrinks [MQTT-3.3.2-5] [MQTT-3.3.2-6]', async (t) => {
   await (await node.subscriber('ttl/+', persistent('ttl'))).disconnect();
   for (const seconds of [1, 600])
-    await publish(`ttl/${seconds}`, '', { retain: true, properties: { messageExpiryInterval: seconds } });
+    await publish(`ttl/${seconds}`, 'x', { retain: true, properties: { messageExpiryInterval: seconds } });
   await sleep(1_100);
   for (const wire of [await node.connect(persistent('ttl')), await node.subscriber('ttl/+')]) {
     const { topic, properties } = await wire.next('publish');
