@@ -1,4 +1,5 @@
 /** Kafka routing, the native client and the operator commands on one real cluster. The tests build on each other. */
+
 import test from 'ava';
 import { cli } from '../../src/cli/index.ts';
 import { type Admin, type Client, connect, type Transport } from '../../src/client/index.ts';
@@ -22,6 +23,7 @@ import { startCluster, type TestCluster } from '../../src/testing/index.ts';
 import { testConsole, testDependencies } from '../cli/console.ts';
 import { append, batch, fetchRequest, leaderEpochOf } from '../clients/kafka/requests.ts';
 import { Wire } from '../clients/kafka/wire.ts';
+import { LONG } from '../long.ts';
 import { eventually, settled } from './settled.ts';
 
 let cluster: TestCluster;
@@ -255,8 +257,11 @@ test.serial('an operator adds a node, moves partitions to it, and drains and rem
   await settled(admin);
   t.regex(await callboard('partition transfer pair 0 --to 3'), /on nodes 3, 4; node 3 leads/);
   t.regex(await callboard('topic describe pair'), /LEADER +REPLICAS.*\n +0 +\d+ +3 +3,4 /);
-  t.regex(await callboard('cluster rebalance'), /planned[\s\S]*balanced/);
-  t.regex(await callboard('cluster rebalance --dry-run'), /Nothing to move/);
+  t.regex(await callboard('cluster rebalance --dry-run'), /4,\d,\d +planned/);
+  if (LONG) {
+    t.regex(await callboard('cluster rebalance'), /planned[\s\S]*balanced/);
+    t.regex(await callboard('cluster rebalance --dry-run'), /Nothing to move/);
+  }
   t.regex(await callboard('node drain 1'), /leads 0 partitions and has 0 replicas/);
   t.regex(await callboard('node remove 1'), /Removed node 1/);
   await eventually(
