@@ -2,6 +2,7 @@
  * Packs the package, installs it into an empty project and runs it, with the documentation's examples, on every
  * available Node version. NODES_TO_TEST lists additional Node binaries, separated by colons.
  */
+
 import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -11,6 +12,7 @@ import { promisify } from 'node:util';
 import anyTest, { type TestFn } from 'ava';
 import { LONG } from './long.ts';
 import { freePort } from './node/harness.ts';
+import { runPluginExamples } from './plugins/examples.ts';
 import { root } from './source.ts';
 
 interface Installed {
@@ -146,9 +148,16 @@ test.serial('the embedding example works with import and with require on every N
     t.is((await run(node, args, { cwd: folder, timeout: 60_000 })).stdout, 'stored at offset 0\n', `${node} ${args}`);
 });
 
+test.serial('the plugin examples run as documented, and the sinks survive a crash', async (t) => {
+  const { folder, nodes } = t.context;
+  // The other plugin tests cover the first, which is this process's own.
+  for (const { path } of LONG ? nodes : nodes.slice(-1)) await runPluginExamples(t, folder, path);
+});
+
 test.serial('the types compile in ES module and CommonJS projects that install nothing else', async (t) => {
   const { folder } = t.context;
   const program = `import { connect, type Message } from 'callboard'; import { startNode } from 'callboard/node';
+    import { definePlugin } from 'callboard/plugin'; definePlugin({ name: 'typed' });
     export async function read(): Promise<readonly Message[]> {
       const client = await connect({ server: (await startNode({ shards: 1 })).native });
       return client.reader({ topic: 'orders' }).poll();

@@ -1,16 +1,28 @@
 /** Interceptors, routes, events and administration on a real node with two shards. */
+
 import test from 'ava';
 import kafkajs from 'kafkajs';
+import mqtt from 'mqtt';
 import { connect } from '../../src/client/index.ts';
 import type { BatchProducer } from '../../src/model/batch.ts';
 import { append, batch, newTopic } from '../clients/kafka/requests.ts';
 import { Wire } from '../clients/kafka/wire.ts';
-import { callboard, TestNode } from '../node/harness.ts';
+import { callboard, freePort, TestNode } from '../node/harness.ts';
 import { numbers, PROBE, read, readTexts, until } from './support.ts';
 
+const mqttPort = await freePort();
 const node = await TestNode.start({
   shards: 2,
-  flags: ['--plugins', PROBE, '--topics-partitions', '1', '--plugin-deadline-ms', '60s'],
+  flags: [
+    '--plugins',
+    PROBE,
+    '--topics-partitions',
+    '1',
+    '--plugin-deadline-ms',
+    '60s',
+    '--mqtt-port',
+    String(mqttPort),
+  ],
 });
 const client = await connect({ server: node.server });
 const producer = client.producer();
@@ -75,6 +87,28 @@ test.serial('only committed transactions are visible and routed', async (t) => {
     await transaction[end]();
   }
   for (const topic of ['probe.txn', 'routed.txn']) t.deepEqual(await readTexts(client, topic, 1), ['COMMIT']);
+});
+
+test.serial('MQTT publishes of every QoS, delayed ones and wills are intercepted one by one', async (t) => {
+  const will = { topic: 'a', payload: 'will' };
+  const session = { clientId: 'device', clean: false, properties: { sessionExpiryInterval: 60 } };
+  const device = await mqtt.connectAsync(`mqtt://127.0.0.1:${mqttPort}`, {
+    protocolVersion: 5,
+    reconnectPeriod: 0,
+    will,
+    ...session,
+  });
+  t.teardown(() => device.end(true));
+  device.publish('a', 'echo');
+  for (const qos of [1, 2] as const)
+    await Promise.all([
+      t.throwsAsync(device.publishAsync('a', 'bad', { qos }), { code: 0x99 }),
+      device.publishAsync('a', `qos ${qos}`, { qos }),
+    ]);
+  await device.publishAsync('$delayed/1/a', 'late', { qos: 1 });
+  await read(client, 'mqtt', /late/i);
+  device.stream.destroy();
+  t.deepEqual(await readTexts(client, 'mqtt', /will/i), ['from the plugin', 'ECHO', 'QOS 1', 'QOS 2', 'LATE', 'WILL']);
 });
 
 test.serial('an interceptor can publish to the topic that it intercepts', async (t) => {

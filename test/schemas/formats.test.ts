@@ -60,6 +60,9 @@ test('Protobuf checks wire types and required fields, with well-known imports', 
     'import "google/protobuf/timestamp.proto"; message A { required google.protobuf.Timestamp at = 1; }',
   );
   const validate = protobuf.compile(schema);
+  t.notThrows(() =>
+    protobuf.compile(source('import "google/type/money.proto"; message A { optional google.type.Money price = 1; }')),
+  );
   t.is(validate(Buffer.from('0a020a00', 'hex'), false), 'field at.seconds: wire type is 2; expected 0 for int64');
   t.is(validate(Buffer.alloc(0), false), 'field at: is required');
   t.deepEqual(protobuf.decode(schema, Buffer.from('000a020805', 'hex')), { at: { seconds: '5' } });

@@ -1,9 +1,14 @@
 /** The registry API, bindings and validation on a real node, also with Confluent's Python serializers. */
+
 import { execFile, spawnSync } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import test from 'ava';
+import { crc32c } from '../../src/client/checksum.ts';
 import { connect } from '../../src/client/index.ts';
+import { BatchBuilder } from '../../src/model/batch-builder.ts';
+import { append } from '../clients/kafka/requests.ts';
+import { Wire } from '../clients/kafka/wire.ts';
 import { TestNode } from '../node/harness.ts';
 import { example, readTexts } from '../plugins/support.ts';
 
@@ -117,9 +122,15 @@ if (
     const script = fileURLToPath(new URL('./serializers.py', import.meta.url));
     const { stdout } = await promisify(execFile)('python3', [script, node.kafka, base]);
     t.is(JSON.parse(stdout).length, 3);
-    for (const { equal, errors } of JSON.parse(stdout)) {
+    const wire = await Wire.connect(node.kafkaPort);
+    t.teardown(() => wire.end());
+    for (const { topic, equal, errors, invalid } of JSON.parse(stdout)) {
       t.true(equal);
-      t.regex(errors[0], /field name: /);
-      t.is(errors[1], null);
+      t.deepEqual(errors, ['INVALID_RECORD', null]);
+      // The Python binding does not expose the broker's message.
+      const builder = new BatchBuilder();
+      builder.add(Date.now(), null, Buffer.from(invalid, 'hex'));
+      t.regex((await append(wire, topic, builder.finish(crc32c)))?.errorMessage ?? '', /field name: /);
     }
+    t.regex(node.output, /rejected a record for \S+: .*field /);
   });

@@ -24,10 +24,11 @@ def round_trip(topic, serialize, deserialize, value, damage):
     urlopen(Request(f"{admin}/api/v1/topics/{topic}/schema", binding, method="PUT")).close()
     errors = []
     for sent in [damage(payload), payload]:
-        producer.produce(topic, sent, partition=0, on_delivery=lambda error, _: errors.append(error and error.str()))
+        producer.produce(topic, sent, partition=0, on_delivery=lambda error, _: errors.append(error and error.name()))
         producer.flush(60)
     consumer.assign([TopicPartition(topic, 0, 0)])
-    return {"equal": deserialize(consumer.poll(60).value(), context) == value, "errors": errors}
+    equal = deserialize(consumer.poll(60).value(), context) == value
+    return {"topic": topic, "equal": equal, "errors": errors, "invalid": damage(payload).hex()}
 
 
 user = {"id": 2**60, "name": "Ada"}

@@ -3,7 +3,7 @@
  * PUBLISH that is resent after any failure is stored once. A release is committed before its PUBCOMP, or a reused id
  * could be taken for a duplicate.
  */
-import { failed, ok } from '../../../src/model/faults.ts';
+import { failed, ok, type Result } from '../../../src/model/faults.ts';
 import type { NewMessage } from '../../../src/model/message.ts';
 import { REASON } from '../../../src/protocols/mqtt/reasons.ts';
 import type { ExtensionHost } from '../../queue-coordinator/extension.ts';
@@ -24,6 +24,7 @@ export function receiveExactlyOnce(
 ): void {
   const { link } = session;
   const outcomes: ExactlyOnceOutcome[] = [];
+  const intercepted = new Map<NewMessage, Result<NewMessage>>();
   let open = 1;
   const settled = (): void => void (--open === 0 && host.whenCommitted(() => respond(ok(outcomes))));
   const accept = (packetId: number): number => {
@@ -50,7 +51,9 @@ export function receiveExactlyOnce(
     if (host.full && (session.received?.size ?? 0) >= IDS_MAX_WHEN_FULL)
       return failed('QUEUE_FULL', 'no memory is left for QoS 2 packet identifiers').fault;
     if (message.deliverAt !== undefined) return schedule(packetId, message, outcomes.length);
-    const failure = host.move(message, settled);
+    const result = intercepted.get(message) as Result<NewMessage>;
+    if (!result.ok) return result.fault;
+    const failure = host.move(result.value, settled);
     if (failure !== null) return failure.code === 'OVERLOADED' ? null : failure;
     open++;
     return accept(packetId);
@@ -65,5 +68,10 @@ export function receiveExactlyOnce(
     }
     settled();
   };
-  proceed();
+  // Delayed messages are intercepted by `publish`.
+  const messages = steps.flatMap(({ message }) => (message === null || message.deliverAt !== undefined ? [] : message));
+  host.intercept(messages, (results) => {
+    for (const [index, result] of results.entries()) intercepted.set(messages[index] as NewMessage, result);
+    proceed();
+  });
 }

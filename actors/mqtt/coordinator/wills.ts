@@ -1,4 +1,5 @@
 /** Will messages (section 3.1.2.5). A will is logged before the CONNACK, and published exactly once. */
+import type { Fault } from '../../../src/model/faults.ts';
 import { keyOf, mappingOf } from '../../../src/model/mqtt/mapping.ts';
 import type { ApplicationMessage } from '../../../src/protocols/mqtt/packets.ts';
 import { encodeProperties } from '../../../src/protocols/mqtt/properties.ts';
@@ -29,6 +30,7 @@ export type WillRecord =
 /** Time for a healthy client to reconnect after the broker dropped it. */
 export const FAILOVER_GRACE_MS = 10_000;
 const RETRY_MS = 200;
+const INTERCEPT_RETRY_MS = 10_000;
 
 const bytesOf = ({ client, message: { topic, payload, properties } }: Will): number =>
   500 +
@@ -121,14 +123,29 @@ export class Wills {
     const { host, now } = this.#environment;
     const { message } = will;
     const mapping = mappingOf(this.#sources.mappings, message.topic);
-    const failure =
-      mapping &&
-      host.move({
-        topic: mapping.topic,
-        key: keyOf(mapping, message.topic),
-        value: message.payload,
-        headers: headersOf(message, now, null),
-      });
+    if (!mapping) {
+      host.context.count('mqtt_publishes_refused', 1);
+      this.#end(will);
+      return;
+    }
+    const record = {
+      topic: mapping.topic,
+      key: keyOf(mapping, message.topic),
+      value: message.payload,
+      headers: headersOf(message, now, null),
+    };
+    let isWaiting = true;
+    host.intercept([record], ([result]) => {
+      isWaiting = false;
+      if (result && this.#byId.get(will.id) === will)
+        this.#settle(will, result.ok ? host.move(result.value) : result.fault);
+    });
+    // A reconnect must not cancel the will while a plugin has it.
+    if (isWaiting) this.#schedule(will, now + INTERCEPT_RETRY_MS, 'never');
+  }
+
+  #settle(will: Will, failure: Fault | null): void {
+    const { host, now } = this.#environment;
     if (failure?.retryable) this.#schedule(will, now + RETRY_MS, 'never');
     else {
       if (failure !== null) host.context.count('mqtt_publishes_refused', 1);

@@ -17,6 +17,7 @@ import { Publisher } from './publisher.ts';
 import { DurableState } from './state.ts';
 import { Tailer } from './tailer.ts';
 
+const REJECTION_LOG_MS = 1_000;
 const METRICS_MAX = 100;
 const MESSAGE_BYTES_MAX = MIB;
 /** A batch is copied several times, so it may take only this share of the memory limit. */
@@ -39,6 +40,7 @@ export class RunningPlugin {
   readonly #environment: WorkerEnvironment;
   readonly #actor: PluginActor;
   readonly #tailers: Tailer[] = [];
+  #nextLogAt = 0;
 
   constructor(definition: Plugin<unknown>, environment: WorkerEnvironment) {
     const { broker, options, log, crash } = environment;
@@ -130,7 +132,14 @@ export class RunningPlugin {
     await beforeBatch?.(call);
     const batchBytesMax = Math.floor(options.memoryBytes * BATCH_MEMORY_SHARE);
     const interception = new BatchInterception({ broker, manifest: this.manifest, intercept, batchBytesMax }, call);
-    await respond(await interception.run(batch, context));
+    const outcome = await interception.run(batch, context);
+    const rejection = outcome.result.ok ? outcome.result.value[call.rejected.length] : undefined;
+    // Some clients, such as those of MQTT 3, never show the reason.
+    if (rejection !== undefined && performance.now() >= this.#nextLogAt) {
+      this.#nextLogAt = performance.now() + REJECTION_LOG_MS;
+      context.log.warn(`rejected a record for ${call.topic}: ${JSON.stringify(rejection[1])}`);
+    }
+    await respond(outcome);
     if (interception.failure !== null) throw interception.failure.error;
   }
 

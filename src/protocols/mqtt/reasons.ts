@@ -38,6 +38,7 @@ const FAULT_REASONS: Partial<Record<FaultCode, number>> = {
   TOPIC_DENIED: REASON.notAuthorized,
   BANNED: REASON.notAuthorized,
   INVALID_NAME: REASON.topicNameInvalid,
+  REJECTED_RECORD: REASON.payloadFormatInvalid,
   QUEUE_FULL: REASON.quotaExceeded,
   DISK_FULL: REASON.quotaExceeded,
   OVERLOADED: REASON.quotaExceeded,

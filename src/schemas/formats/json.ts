@@ -36,7 +36,8 @@ export const format: SchemaFormat = {
       try {
         return validate(JSON.parse(payload.toString())) ? null : describe(validate.errors?.[0] as ErrorObject);
       } catch (error) {
-        return `not valid JSON: ${(error as Error).message}`;
+        // The parser's message can quote the payload, which must stay out of the node's log.
+        return `not valid JSON${/ at position \d+/.exec((error as Error).message)?.[0] ?? ''}`;
       }
     };
   },

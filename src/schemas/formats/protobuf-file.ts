@@ -2,9 +2,11 @@
  * Parses a Protobuf schema, given as `.proto` text or as a base64 FileDescriptorProto. Confluent's Python and .NET
  * serializers register and request the second form.
  */
+
 import protobuf from 'protobufjs';
 import descriptors from 'protobufjs/ext/descriptor/index.js';
 import type { SchemaSource } from './format.ts';
+import { addKnownImport } from './protobuf-imports.ts';
 
 /** Indexed by FieldDescriptorProto.Type. */
 const TYPES =
@@ -71,7 +73,7 @@ function addFile(root: protobuf.Root, text: string): Omit<ProtobufFile, 'declare
   return { package: file.package, imports: file.dependency };
 }
 
-/** Imports come from the references and Google's well-known types. No file is read. */
+/** Imports come from the references and Google's well-known types.  */
 export function parseProtobuf({ text, references }: SchemaSource): ProtobufFile {
   const root = new protobuf.Root();
   const imports = references.flatMap((reference) => addFile(root, reference.text).imports);
@@ -80,10 +82,7 @@ export function parseProtobuf({ text, references }: SchemaSource): ProtobufFile 
   const inherited = new Set(namespace.nestedArray);
   addFile(root, text);
   const declared = namespace.nestedArray.filter((one) => !inherited.has(one));
-  for (const name of new Set([...imports, ...file.imports])) {
-    const wellKnown = protobuf.common.get(name)?.nested;
-    if (wellKnown !== undefined && !references.some((reference) => reference.name === name)) root.addJSON(wellKnown);
-  }
+  for (const name of new Set([...imports, ...file.imports])) addKnownImport(root, name);
   root.resolveAll();
   return { ...file, declared };
 }

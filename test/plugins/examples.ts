@@ -1,0 +1,98 @@
+/** Follows docs/examples/plugins.md in a project that has installed the package, and crashes the node under the sinks. */
+import { execFile, spawn } from 'node:child_process';
+import { createHmac } from 'node:crypto';
+import { once } from 'node:events';
+import { appendFileSync, cpSync, mkdtempSync, readFileSync } from 'node:fs';
+import { createServer } from 'node:http';
+import { join } from 'node:path';
+import { json } from 'node:stream/consumers';
+import { promisify } from 'node:util';
+import type { ExecutionContext } from 'ava';
+import { connect } from '../../src/client/index.ts';
+import { freePort } from '../node/harness.ts';
+import { root } from '../source.ts';
+import { numbers, readTexts, until } from './support.ts';
+
+const page = readFileSync(join(root, 'docs/examples/plugins.md'), 'utf8');
+const wordsOf = (command: string): string[] =>
+  [...command.matchAll(/'([^']*)'|\S+/g)].map(([word, quoted]) => quoted ?? word);
+
+export async function runPluginExamples(t: ExecutionContext, project: string, node: string): Promise<void> {
+  const installed = join(project, 'node_modules', 'callboard');
+  const bin = join(installed, 'bin', 'callboard.js');
+  const cwd = mkdtempSync(join(project, 'plugins-'));
+  cpSync(join(installed, 'docs/examples/plugins'), cwd, { recursive: true });
+
+  const posted = new Set<string>();
+  const webhook = { stalls: false, stalled: false, port: await freePort() };
+  const receiver = createServer(async (request, response) => {
+    webhook.stalled = webhook.stalls;
+    if (webhook.stalls) return;
+    for (const { value } of (await json(request)) as { value: string }[]) posted.add(value);
+    response.end();
+  }).listen(webhook.port, '127.0.0.1');
+  t.teardown(() => receiver.close().closeAllConnections());
+
+  const port = await freePort();
+  const server = `127.0.0.1:${port}`;
+  const env = {
+    ...process.env,
+    CALLBOARD_SERVER: server,
+    WEBHOOK_URL: `http://127.0.0.1:${webhook.port}`,
+    DEVICE_SECRET: 'example',
+  };
+  const [withSinks, withLogins] = page.match(/(?<=callboard )start .*/g) as [string, string];
+  const start = async (command: string): Promise<() => Promise<unknown>> => {
+    const args = wordsOf(`${command} --json --native-port ${port} --kafka-port 0 --admin-port 0`);
+    const child = spawn(node, [bin, ...args], { cwd, env, stdio: ['ignore', 'pipe', 'inherit'] });
+    const ended = once(child, 'exit');
+    const kill = async (): Promise<unknown> => child.kill('SIGKILL') && ended;
+    t.teardown(async () => void (await kill()));
+    await Promise.race([once(child.stdout, 'data'), ended]);
+    return kill;
+  };
+
+  let kill = await start(withSinks);
+  for (const [, command = '', output] of page.matchAll(/^\$ npx callboard (.*)\n([^$`].*\n)?/gm)) {
+    const { stdout } = await promisify(execFile)(node, [bin, ...wordsOf(command)], { env, timeout: 60_000 });
+    if (output !== undefined) t.is(stdout, output, command);
+  }
+  await until(() => posted.has('signed-up'));
+
+  await using client = await connect({ server });
+  webhook.stalls = true;
+  const values = numbers(1_000);
+  await client
+    .producer()
+    .sendBatch(values.flatMap((value) => ['events', 'clicks'].map((topic) => ({ topic, key: value, value }))));
+  await until(() => webhook.stalled);
+  await kill();
+  webhook.stalls = false;
+  kill = await start(withSinks);
+  const file = join(cwd, 'events.jsonl');
+  const written = () =>
+    new Set(
+      readFileSync(file, 'utf8')
+        .split('\n')
+        .slice(0, -1)
+        .map((line) => JSON.parse(line).value),
+    );
+  await until(() => posted.size > values.length && written().size > values.length);
+  t.deepEqual([...posted].sort(), [...values, 'signed-up'].sort());
+  t.is((await readTexts(client, 'clicks.total', /^(?!1000)\d{4}$/)).at(-1), '1001');
+
+  await client.admin().changePlugin('file-sink', 'disable');
+  appendFileSync(file, '{"torn');
+  await client.admin().changePlugin('file-sink', 'enable');
+  t.true(readFileSync(file, 'utf8').endsWith('}\n'));
+  t.deepEqual([...written()].sort(), [...posted].sort());
+  await client.close();
+  await kill();
+
+  kill = await start(withLogins);
+  const password = createHmac('sha256', 'example').update('device-7').digest('hex');
+  await using device = await connect({ server, user: 'device-7', password });
+  await t.throwsAsync(device.admin().changePlugin('device-login', 'disable'), { code: 'ACCESS_DENIED' });
+  await t.throwsAsync(connect({ server, user: 'device-8', password }), { code: 'AUTHENTICATION_FAILED' });
+  await kill();
+}
