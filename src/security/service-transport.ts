@@ -10,21 +10,23 @@ import type { Transport } from '../client/ports.ts';
 export function serviceTransport(files: TlsFiles): Transport {
   const own = new Set<string>();
   let ca: Buffer | undefined;
-  const reload = (): void => {
+  const reload = (): Error | undefined => {
     try {
       own.add(new X509Certificate(readFileSync(files.cert)).fingerprint256);
       ca = files.ca === '' ? undefined : readFileSync(files.ca);
-    } catch {
+      return undefined;
+    } catch (error) {
       // The listeners report broken files, and keep the previous certificate too.
+      return error as Error;
     }
   };
   reload();
   return {
     open({ host, port }, handlers) {
-      reload();
+      const cause = reload();
       const socket = connect({ host, port, ca, rejectUnauthorized: false }, () => {
         if (socket.authorized || own.has(socket.getPeerCertificate().fingerprint256)) handlers.opened();
-        else socket.destroy(new Error(`untrusted certificate (${socket.authorizationError}); check tls.ca`));
+        else socket.destroy(new Error(`untrusted certificate (${socket.authorizationError}); check tls.ca`, { cause }));
       });
       return attachStream(socket.setNoDelay(), handlers);
     },

@@ -11,6 +11,7 @@ import { promisify } from 'node:util';
 import test from 'ava';
 import fc from 'fast-check';
 import { UnsecuredJWT } from 'jose';
+import { connectAsync } from 'mqtt';
 import { WebSocket } from 'ws';
 import { cli } from '../../src/cli/index.ts';
 import { readGreeting, writeHello } from '../../src/client/network/wire.ts';
@@ -26,7 +27,15 @@ const hasQuic = await import('@matrixai/quic').then(Boolean, () => false);
 const hasAioquic =
   process.env.REQUIRE_AIOQUIC !== undefined || (hasQuic && spawnSync('python3', ['-c', 'import aioquic']).status === 0);
 const port = await freePorts();
-const secure = await secureNode({ shards: 2, 'native.wsPort': port, 'native.quicPort': hasQuic ? port : 0 });
+const mqttPort = await freePorts();
+const secure = await secureNode({
+  shards: 2,
+  'mqtt.port': 0,
+  'mqtt.wsPort': mqttPort,
+  'mqtt.quicPort': hasQuic ? mqttPort : 0,
+  'native.wsPort': port,
+  'native.quicPort': hasQuic ? port : 0,
+});
 const { access, admin, open, addUser, tls } = secure;
 const root = { user: 'admin', password: PASSWORD };
 const order = { topic: 'orders', value: 'first' };
@@ -212,6 +221,38 @@ if (hasAioquic)
     t.like(readGreeting(await viaAioquic(port, 'callboard', Buffer.concat(writeHello('aioquic')))), {
       value: { login: 'required' },
     });
+  });
+
+for (const scheme of ['mqtts', 'wss'])
+  test.serial(`an MQTT client over ${scheme} uses the same accounts and rules`, async (t) => {
+    const url = `${scheme}://127.0.0.1:${scheme === 'wss' ? mqttPort : secure.node.listeners?.find(({ name }) => name === 'mqtt')?.port}`;
+    const options = {
+      ...tls,
+      username: scheme,
+      password: PASSWORD,
+      clientId: scheme,
+      protocolVersion: 5,
+      reconnectPeriod: 0,
+    } as const;
+    await addUser(scheme, 'all mqtt users/%u/#', `read mqttClient ${scheme}`);
+    await t.throwsAsync(connectAsync(url, { ...options, password: 'wrong' }), { message: /password/i });
+    await t.throwsAsync(connectAsync(url, { ...options, clientId: 'other' }), { message: /not authorized/i });
+    const client = await connectAsync(url, options);
+    t.teardown(() => client.endAsync(true));
+    const received = new Promise((resolve) => client.once('message', resolve));
+    await t.throwsAsync(client.subscribeAsync('users/#'), { message: /not authorized/i });
+    await client.subscribeAsync(`users/${scheme}/#`);
+    await t.throwsAsync(client.publishAsync('users/other/a', '', { qos: 1 }), { message: /not authorized/i });
+    await client.publishAsync(`users/${scheme}/a`, 'hello', { qos: 1 });
+    t.is(await received, `users/${scheme}/a`);
+  });
+
+if (hasAioquic)
+  test.serial('an MQTT client logs in over QUIC', async (t) => {
+    const field = (value: string): number[] => [0, value.length, ...Buffer.from(value)];
+    const body = [...field('MQTT'), 4, 0xc2, 0, 60, ...['quic', 'admin', PASSWORD].flatMap(field)];
+    const connack = await viaAioquic(mqttPort, 'mqtt', Buffer.from([0x10, body.length, ...body]));
+    t.deepEqual([...connack], [0x20, 2, 0, 0]);
   });
 
 test.serial('accounts, rules and revocation apply on every node of a cluster', async (t) => {

@@ -17,6 +17,8 @@ const partitions = [{ partitionIndex: 0 }];
 const topics = [{ name: 't', partitions }];
 const indexes = [{ name: 't', partitionIndexes: [0] }];
 const member = { groupId: 'g', memberId: 'm' };
+const QUEUE = 'read group q';
+const sharer = { groupId: 'q', memberId: 'm' };
 const transaction = { transactionalId: 'x', groupId: 'g' };
 const resource = (resourceType: number, resourceName: string) => ({
   resources: [{ resourceType, resourceName }],
@@ -128,6 +130,13 @@ export const KAFKA_ROWS: Readonly<Record<string, readonly Row[]>> = {
   ListPartitionReassignments: [['describe cluster', {}]],
   DescribeLogDirs: [['describe cluster', {}]],
   AlterReplicaLogDirs: [['alter cluster', { dirs: [{ topics: [{ name: 't', partitions: [0] }] }] }]],
+  ShareGroupHeartbeat: [[`${QUEUE}, ${DESCRIBE}`, { ...sharer, subscribedTopicNames: ['t'] }]],
+  ShareGroupDescribe: [['describe group q', { groupIds: ['q'] }]],
+  ShareFetch: [[QUEUE, sharer]],
+  ShareAcknowledge: [[QUEUE, { ...sharer, shareSessionEpoch: 1 }]],
+  DescribeShareGroupOffsets: [['describe group q', { groups: [{ groupId: 'q' }] }]],
+  AlterShareGroupOffsets: [[`read group idle, ${READ}`, { groupId: 'idle', topics: [{ topicName: 't', partitions }] }]],
+  DeleteShareGroupOffsets: [[`delete group idle, ${READ}`, { groupId: 'idle', topics: [{ topicName: 't' }] }]],
   DescribeCluster: [['', {}]],
   GetTelemetrySubscriptions: [['', {}]],
   PushTelemetry: [['', {}]],
@@ -139,6 +148,9 @@ export const LOGIN_REQUESTS = ['ApiVersions', 'SaslHandshake', 'SaslAuthenticate
 /** @param topic the id of topic `t`. */
 export function nativeRows(topic: number): Readonly<Record<string, readonly Row[]>> {
   const place = { topic, partition: 0 };
+  const queue = { name: 'q', ...place };
+  const readsQueue = (fields: object): Row[] => [[`${QUEUE}, ${READ}`, { queue, ...fields }]];
+  const handle = { ...place, deliverAt: 1, id: 1 };
   const describesCluster: Row[] = [['describe cluster', {}]];
   return {
     produce: [[WRITE, { acks: 'all', timeoutMs: 10_000, parts: [{ ...place, batch: batch() }] }]],
@@ -167,6 +179,33 @@ export function nativeRows(topic: number): Readonly<Record<string, readonly Row[
     describeGroup: [['describe group g', { group: 'g' }]],
     resetGroup: [[`${MEMBER}, ${READ}`, { group: 'g', places: [{ ...place, to: 'end' }], dryRun: true }]],
     deleteGroup: [['delete group gone', { group: 'gone' }]],
+    defineQueue: [
+      [
+        `${QUEUE}, alterConfigs group q, ${READ}, write topic dead`,
+        { name: 'q', create: 'native', topics: [topic], settings: { deadLetterTopic: 'dead' } },
+      ],
+    ],
+    queueDefinitions: [['describe group q', {}, { lists: 'q' }]],
+    declareQueue: readsQueue({}),
+    listQueues: [['describe group q', {}, { lists: 'q' }]],
+    receive: [
+      [`${QUEUE}, ${READ}`, { name: 'q', owner: 'm', places: [place], messagesMax: 1, bytesMax: 100, waitMs: 0 }],
+    ],
+    settle: readsQueue({ settlements: [] }),
+    releaseLeases: readsQueue({ owner: 'm' }),
+    resetQueue: readsQueue({ to: 0 }),
+    unparkQueue: readsQueue({ action: 'retry' }),
+    peekQueue: readsQueue({ from: 0, messagesMax: 1 }),
+    removeMessages: [[`${QUEUE}, ${READ}, write topic dead`, { queue, positions: [], moveTo: 'dead' }]],
+    enqueue: [[WRITE, { queue, messages: [{ topic, key: null, value: null, headers: [] }] }]],
+    purgeQueue: [[`delete group q, ${READ}`, { queue }]],
+    dropQueue: [['delete group q', { name: 'q' }]],
+    limitGroup: [['alterConfigs group g', { group: 'g', paused: false }]],
+    schedule: [[WRITE, { ...place, times: [3_600_000], relative: true, batch: batch() }]],
+    cancelScheduled: [['delete topic t', handle]],
+    reschedule: [['delete topic t', { ...handle, to: 2 }]],
+    listScheduled: [[READ, { ...place, countMax: 1 }]],
+    countScheduled: [[DESCRIBE, {}, { lists: 'deliverAt' }]],
     node: describesCluster,
     describeCluster: describesCluster,
     clusterTree: describesCluster,

@@ -83,7 +83,7 @@ test.serial('unsupported or invalid quotas are rejected', async (t) => {
     t.is(await alter('a', 'producer_byte_rate', value), errors.INVALID_REQUEST);
   for (const value of [0, -1, Number.NaN, Number.POSITIVE_INFINITY])
     t.is(await alter('a', 'request_percentage', value), errors.INVALID_REQUEST);
-  t.is(await alter('somebody', 'producer_byte_rate', 5, 'user'), errors.INVALID_REQUEST);
+  t.is(await alter('192.0.2.1', 'producer_byte_rate', 5, 'ip'), errors.INVALID_REQUEST);
   const entries = [{ entity: entity('a'), ops: [{ key: 'producer_byte_rate', value: 5, remove: false }] }];
   const answer = await client.request(alterClientQuotas, 1, { entries, validateOnly: true });
   t.is(answer?.entries[0]?.errorCode, errors.NONE);

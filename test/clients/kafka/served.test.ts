@@ -100,7 +100,7 @@ const ENDS_BELOW = [
   'ListOffsets 0, OffsetCommit 1, OffsetFetch 0, OffsetForLeaderEpoch 1, WriteTxnMarkers 0',
 ];
 const ENDS_ABOVE = [
-  'AlterClientQuotas 2, AlterConfigs 3, AlterReplicaLogDirs 3',
+  'AlterClientQuotas 2, AlterConfigs 3, AlterReplicaLogDirs 3, AlterUserScramCredentials 1',
   'ConsumerGroupDescribe 2, CreateAcls 4, CreatePartitions 4, CreateTopics 8',
   'DeleteAcls 4, DeleteGroups 4, DeleteRecords 3, DeleteTopics 7, DescribeConfigs 5, DescribeGroups 7',
   'DescribeProducers 1, DescribeTopicPartitions 1, DescribeTransactions 1, FindCoordinator 7',

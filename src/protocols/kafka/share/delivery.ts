@@ -97,6 +97,8 @@ function enter(
   peer: Peer,
 ): ShareSession | ReturnType<typeof refused> {
   const [name, owner] = [groupId ?? '', memberId ?? ''];
+  const denied = peer.access.authorize('read', { type: 'group', name });
+  if (denied !== null) return refused(errorOf(denied.code), denied.message);
   const error = checkMember(name, owner);
   if (error !== null) return refused(errors.INVALID_REQUEST, error.message);
   if (epoch === OPEN) {
