@@ -1,9 +1,10 @@
 /**
  * Reports a shard's labelled metrics and connected clients to the admin server of any node. Kind `monitor`, keyed by
- * shard, started on demand. Lives on: every shard. View: the diagnostics of the shard's actors.
+ * shard and an optional suffix, started on demand.
+ * Lives on: every shard. View: the diagnostics of the shard's actors.
  */
 import type { Actor, Address, Context, Timer } from '../runtime/actor.ts';
-import type { Fault } from '../src/model/faults.ts';
+import { type Fault, fault } from '../src/model/faults.ts';
 import { type EmitMetric, type Sample, SampleSet } from '../src/model/metrics.ts';
 import type { Topic } from '../src/model/topic.ts';
 import {
@@ -22,6 +23,8 @@ type Inbox = RequestsMessage | Query | { readonly type: 'tick' };
 
 /** Bounds the size of a response. The admin server applies `metrics.seriesMax` to what it exports. */
 const SERIES_MAX = 10_000;
+/** Callers give up on a stalled request long before it fails, and then send more. */
+const PENDING_MAX = 128;
 const TICK_MS = 250;
 const CONNECTION = /^[^/]*connection\//;
 
@@ -30,6 +33,7 @@ class Monitor implements Actor<Inbox> {
   readonly #init: ListenerInit;
   readonly #requests: Requests;
   #timer: Timer | null = null;
+  #pending = 0;
 
   constructor(context: Context<Inbox>, init: ListenerInit) {
     this.#context = context;
@@ -65,11 +69,18 @@ class Monitor implements Actor<Inbox> {
   #query({ request, query }: Query, from: Address): void {
     const respond = (result: unknown): void => this.#context.reply(from, { type: 'monitored', request, result });
     const refuse = (fault: Fault): void => this.#context.reply(from, { type: 'refused', request, fault });
-    const call = <R extends Request>(call: R, resultOf: (reply: ReplyOf<R['call']>) => unknown): void =>
+    const call = <R extends Request>(call: R, resultOf: (reply: ReplyOf<R['call']>) => unknown): void => {
+      this.#pending++;
       this.#requests.start(call, undefined, (reply) => {
+        this.#pending--;
         if (reply?.call === 'refused') refuse(reply.fault);
         else respond(resultOf(reply as ReplyOf<R['call']>));
       });
+    };
+    if (this.#pending >= PENDING_MAX) {
+      refuse(fault('OVERLOADED', 'too many monitoring requests are pending'));
+      return;
+    }
     switch (query.kind) {
       case 'call':
         call(query.request, (reply) => reply);

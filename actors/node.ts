@@ -171,7 +171,13 @@ export function nodeTree(acceptingShards: (shards: number) => number, protocols:
       keys: everyShard,
       mailboxMax: 1_024,
     },
-    monitor: { make: makeMonitor, supervision: fromLog, place: onShardOfKey, begins: 'demand', mailboxMax: 1_024 },
+    monitor: {
+      make: makeMonitor,
+      supervision: fromLog,
+      place: (key) => Number.parseInt(key, 10),
+      begins: 'demand',
+      mailboxMax: 1_024,
+    },
     listener: {
       make: makeListener,
       supervision: vital,

@@ -66,6 +66,7 @@ async function runtimes(): Promise<Runtime[]> {
 
 interface Broker {
   readonly server: string;
+  readonly adminUrl: string;
   readonly child: ChildProcess;
   /** Resolves to the exit code. */
   readonly ended: Promise<unknown>;
@@ -74,7 +75,8 @@ interface Broker {
 /** Runs the installed `callboard start` on free ports. */
 async function startBroker(folder: string, node: string, data: string): Promise<Broker> {
   const port = await freePort();
-  const ports = ['--native-port', String(port), '--kafka-port', '0', '--admin-port', '0'];
+  const adminPort = await freePort();
+  const ports = ['--native-port', String(port), '--kafka-port', '0', '--admin-port', String(adminPort)];
   const flags = [...ports, '--data', join(folder, data), '--shards', '2'];
   const bin = join(folder, 'node_modules', 'callboard', 'bin', 'callboard.js');
   const child = spawn(node, [bin, 'start', '--json', ...flags], { cwd: folder, stdio: ['ignore', 'pipe', 'inherit'] });
@@ -82,7 +84,7 @@ async function startBroker(folder: string, node: string, data: string): Promise<
   const ended = once(child, 'exit').then(([code]) => code as unknown);
   await Promise.race([started, ended.then((code) => Promise.reject(new Error(`start ended with ${code}`)))]);
   child.stdout.resume();
-  return { server: `127.0.0.1:${port}`, child, ended };
+  return { server: `127.0.0.1:${port}`, adminUrl: `http://127.0.0.1:${adminPort}`, child, ended };
 }
 
 function stop({ child, ended }: Broker): Promise<unknown> {
@@ -99,7 +101,7 @@ const tsc = (cwd: string, args: string): Promise<unknown> =>
     cwd,
   });
 
-test.serial('the broker, the CLI, zstd and the README example work on every Node', async (t) => {
+test.serial('the broker, the CLI, the portal, zstd and the README example work on every Node', async (t) => {
   const { folder, nodes } = t.context;
   const bin = join(folder, 'node_modules', 'callboard', 'bin', 'callboard.js');
   writeFileSync(join(folder, 'example.js'), exampleIn('README.md'));
@@ -113,6 +115,8 @@ test.serial('the broker, the CLI, zstd and the README example work on every Node
       const { stdout } = await run(path, ['example.js'], options);
       t.regex(stdout, new RegExp(`^stored in partition \\d at offset ${offset}\n\\d/${offset}: hello\n$`), version);
     }
+    t.regex(await (await fetch(broker.adminUrl)).text(), /<title>Callboard/, version);
+    t.regex(await (await fetch(`${broker.adminUrl}/api/v1/topics/invoices/messages`)).text(), /"hello"/, version);
     // A compacted topic makes the broker decompress each batch, in its job pool.
     await cli('topic create keyed --set cleanup=compact');
     const values = nodes.map((node) => node.version.repeat(100));

@@ -142,6 +142,8 @@ export class Api {
 /** Ajv caches compiled schemas, so each is compiled at its route's first request. */
 export function validated<T>(part: keyof typeof validators, schema: TObject, value: unknown): T {
   const validate = validators[part].compile(schema);
+  // Ajv coerces the text "Infinity" to a number that it then does not check, so a query takes a second pass.
+  if (part === 'query') validate(value);
   const error = validate(value) ? undefined : validate.errors?.[0];
   if (error !== undefined) throw schemaError(part, error);
   return value as T;

@@ -34,6 +34,13 @@ export interface ShardRef {
 /** Well below Prometheus's default scrape timeout, so that one failing node does not fail a scrape. */
 const MONITOR_MS_MAX = 4_000;
 
+/** A monitor runs large requests one at a time, so those that can wait for other nodes go to monitors of their own. */
+const MONITOR_SUFFIXES: Partial<Record<Request['call'], string>> = {
+  describeCluster: '.cluster',
+  groups: '.groups',
+  describeGroup: '.groups',
+};
+
 export class Broker {
   readonly host: AdminHost;
   readonly settings: Settings;
@@ -59,9 +66,11 @@ export class Broker {
     query: Query,
     at: Partial<ShardRef> = {},
   ): Promise<MonitorResults[Query['kind']]> {
+    const suffix = (query.kind === 'call' && MONITOR_SUFFIXES[query.request.call]) || '';
     type Response = { result: MonitorResults[Query['kind']] };
-    return (await this.ask<Response>(`monitor/${at.shard ?? 0}`, { type: 'monitor', query }, at.node, MONITOR_MS_MAX))
-      .result;
+    return (
+      await this.ask<Response>(`monitor/${at.shard ?? 0}${suffix}`, { type: 'monitor', query }, at.node, MONITOR_MS_MAX)
+    ).result;
   }
 
   /** Executes a request that only reads state, without opening a connection. */

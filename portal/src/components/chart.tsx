@@ -2,12 +2,13 @@
 import { useEffect, useRef, useState } from 'preact/hooks';
 import UPlot from 'uplot';
 import type { TimeSeries } from '../../../src/admin/monitoring/history.ts';
-import type { Format } from '../format.ts';
+import { bytes, type Format } from '../format.ts';
 import { Card } from './layout.tsx';
 
 /** These colours work on both themes, so a chart need not be redrawn when the theme changes. */
 const COLORS = ['#716af0', '#14b0a0'];
 const AXIS = { stroke: '#838a9b', font: '11px Inter, system-ui, sans-serif', ticks: { show: false } };
+const POWERS_OF_TWO = Array.from({ length: 50 }, (_, exponent) => 2 ** exponent);
 const HEIGHT = 164;
 const SECONDS_MIN = 60;
 
@@ -31,7 +32,13 @@ function optionsOf(lines: number, format: Format, onPoint: (index: number) => vo
     },
     axes: [
       { ...AXIS, size: 30, space: 90, grid: { show: false }, values: (_plot, ticks) => ticks.map(clock) },
-      { ...AXIS, size: 66, grid: { stroke: '#838a9b26', width: 1 }, values: (_plot, ticks) => ticks.map(format) },
+      {
+        ...AXIS,
+        size: 66,
+        ...(format === bytes && { incrs: POWERS_OF_TWO, space: 24 }),
+        grid: { stroke: '#838a9b26', width: 1 },
+        values: (_plot, ticks) => ticks.map(format),
+      },
     ],
     series: [
       {},

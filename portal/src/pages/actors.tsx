@@ -30,7 +30,8 @@ function shardBranch(tree: ShardTree, search: string): Branch {
   const kinds = tree.kinds.flatMap(({ kind, count: total }): Branch[] => {
     const children = branchesOf(({ name, parent }) => name.split('/')[0] === kind && !names.has(parent));
     const note = plural(total, 'actor') + (children.length < total ? `, ${children.length} shown` : '');
-    return children.length > 1 ? [{ name: kind, note, directive: children[0]?.directive, children }] : children;
+    const state = children.find((child) => child.state !== 'running')?.state ?? 'running';
+    return children.length > 1 ? [{ name: kind, note, state, directive: children[0]?.directive, children }] : children;
   });
   return {
     name: `Shard ${tree.shard}`,

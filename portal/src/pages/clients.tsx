@@ -1,11 +1,13 @@
 /** The clients that are connected to any node. */
+
 import { useState } from 'preact/hooks';
 import type { ClientReport } from '../../../src/protocols/monitoring.ts';
 import { path, request } from '../api.ts';
 import { Action, Select } from '../components/action.tsx';
-import { Badge, Empty, Facts, Page } from '../components/layout.tsx';
+import { Badge, Empty, Facts, Page, Tabs } from '../components/layout.tsx';
 import { PagedTable } from '../components/table.tsx';
 import { age, bytes } from '../format.ts';
+import { MqttSessions } from './mqtt-sessions.tsx';
 
 type Client = ClientReport & { id: string; node: number; slow: boolean };
 
@@ -20,55 +22,59 @@ const disconnect = ({ id, client, remote }: Client) => (
   </Action>
 );
 
-export function ClientsPage() {
+function Connections() {
   const [slow, setSlow] = useState('false');
   return (
-    <Page title="Clients" about="Open connections of every protocol on every node.">
-      <PagedTable<Client>
-        url={`/clients?slow=${slow}`}
-        noun="clients"
-        rowKey={({ id }) => id}
-        tools={
-          <Select
-            aria-label="Show"
-            options={{ false: 'All clients', true: 'Slow clients' }}
-            value={slow}
-            onChange={setSlow}
-          />
-        }
-        empty={
-          slow === 'true' ? (
-            <Empty title="Every client is keeping up" />
-          ) : (
-            <Empty title="No clients are connected">The overview lists the addresses to connect to.</Empty>
-          )
-        }
-        detail={(client) => (
-          <Facts
-            of={Object.entries(client).map(([name, value]) => [
-              name,
-              typeof value === 'string' ? value : JSON.stringify(value),
-            ])}
-          />
-        )}
-        columns={[
-          [
-            'Client id',
-            ({ client, slow }) => (
-              <>
-                <strong>{client?.slice(0, 60) || '–'}</strong> {slow && <Badge tone="warn">slow</Badge>}
-              </>
-            ),
-          ],
-          ['Protocol', ({ protocol }) => <Badge>{protocol}</Badge>],
-          ['User', ({ user }) => user ?? '–'],
-          ['Address', ({ remote }) => remote, 'code'],
-          ['Node', ({ node }) => node, 'number'],
-          ['Connected for', ({ openedAt }) => age(openedAt), 'number'],
-          ['Unsent', ({ unsentBytes }) => bytes(unsentBytes), 'number'],
-          ['', disconnect, 'actions'],
-        ]}
-      />
-    </Page>
+    <PagedTable<Client>
+      url={`/clients?slow=${slow}`}
+      noun="clients"
+      rowKey={({ id }) => id}
+      tools={
+        <Select
+          aria-label="Show"
+          options={{ false: 'All clients', true: 'Slow clients' }}
+          value={slow}
+          onChange={setSlow}
+        />
+      }
+      empty={
+        slow === 'true' ? (
+          <Empty title="Every client is keeping up" />
+        ) : (
+          <Empty title="No clients are connected">The overview lists the addresses to connect to.</Empty>
+        )
+      }
+      detail={(client) => (
+        <Facts
+          of={Object.entries(client).map(([name, value]) => [
+            name,
+            typeof value === 'string' ? value : JSON.stringify(value),
+          ])}
+        />
+      )}
+      columns={[
+        [
+          'Client id',
+          ({ client, slow }) => (
+            <>
+              <strong>{client?.slice(0, 60) || '–'}</strong> {slow && <Badge tone="warn">slow</Badge>}
+            </>
+          ),
+        ],
+        ['Protocol', ({ protocol }) => <Badge>{protocol}</Badge>],
+        ['User', ({ user }) => user ?? '–'],
+        ['Address', ({ remote }) => remote, 'code'],
+        ['Node', ({ node }) => node, 'number'],
+        ['Connected for', ({ openedAt }) => age(openedAt), 'number'],
+        ['Unsent', ({ unsentBytes }) => bytes(unsentBytes), 'number'],
+        ['', disconnect, 'actions'],
+      ]}
+    />
   );
 }
+
+export const ClientsPage = ({ tab }: { tab: string }) => (
+  <Page title="Clients" about="The clients of every protocol on every node.">
+    <Tabs base="#/clients" current={tab} panels={{ Connections: <Connections />, 'MQTT sessions': <MqttSessions /> }} />
+  </Page>
+);

@@ -22,14 +22,14 @@ export const Replicas = ({
       if (node === leader)
         return (
           <Badge key={node} tone="accent">
-            {node} leader
+            {node} · leader
           </Badge>
         );
       return inSync.includes(node) ? (
         <Badge key={node}>{node}</Badge>
       ) : (
         <Badge key={node} tone="warn">
-          {node} behind
+          {node} · behind
         </Badge>
       );
     })}

@@ -22,7 +22,7 @@ const actions = ({ name, state }: PluginStatus) =>
   ));
 
 export const PluginsPage = () => (
-  <Page title="Plugins" about="Your code in supervised processes, which checks, changes or consumes messages.">
+  <Page title="Plugins" about="Supervised processes that check, change or consume messages.">
     <PagedTable<PluginStatus>
       url="/plugins"
       noun="plugins"

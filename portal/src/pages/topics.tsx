@@ -3,9 +3,16 @@ import type { TopicSummary } from '../../../src/admin/routes/topics.ts';
 import type { TopicSettings } from '../../../src/model/topic.ts';
 import { path, request } from '../api.ts';
 import { Action, type Field, type Values } from '../components/action.tsx';
-import { Badge, Empty, Links, Page } from '../components/layout.tsx';
+import { Empty, Links, Page } from '../components/layout.tsx';
 import { PagedTable } from '../components/table.tsx';
 import { bytes, compact, count, duration, optionalNumber, parseDuration } from '../format.ts';
+
+const CLEANUP = {
+  delete: 'By age or size',
+  compact: 'Compacted',
+  'compact,delete': 'Compacted, and by age or size',
+  none: 'None',
+};
 
 const FIELDS: readonly Field[] = [
   { name: 'name', label: 'Name' },
@@ -54,11 +61,7 @@ export const TopicsPage = () => (
       }
       columns={[
         ['Name', ({ name }) => <Links to="topics" names={[name]} />],
-        [
-          'Cleanup',
-          ({ settings }) =>
-            settings && <Badge tone={settings.cleanup === 'delete' ? undefined : 'accent'}>{settings.cleanup}</Badge>,
-        ],
+        ['Cleanup', ({ settings }) => settings && CLEANUP[settings.cleanup]],
         ['Retention', ({ settings }) => settings && retentionOf(settings)],
         ['Partitions', ({ partitions }) => count(partitions), 'number'],
         ['Messages', ({ messages }) => count(messages), 'number'],

@@ -72,7 +72,7 @@ function banner(version: string, node: RunningNode): string {
   const elsewhere = server === '127.0.0.1:7625' ? '' : ` --server ${server}`;
   return `Callboard ${version}: ${node.clusterNode ? `cluster node ${node.clusterNode}` : 'one node'}, ${shards}, Node ${process.versions.node}
   clients  ${native} (native protocol)${kafka}${others.join('')}
-  admin    ${node.tls?.includes('admin') ? 'https' : 'http'}://${formatHostPort(node.admin.host, node.admin.port)} (/health/live, /health/ready, /metrics)
+  admin    ${node.tls?.includes('admin') ? 'https' : 'http'}://${formatHostPort(node.admin.host, node.admin.port)} (portal, /api/v1, /health/live, /health/ready, /metrics)
   data     ${node.folder} (${node.storage === 'direct' ? 'written directly' : 'written through the page cache'})
   an ack   ${ackGuarantee(node)}
 

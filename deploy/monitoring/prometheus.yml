@@ -1,0 +1,11 @@
+# prometheus --config.file deploy/monitoring/prometheus.yml
+global:
+  scrape_interval: 15s
+  evaluation_interval: 15s
+rule_files: [rules.yml]
+scrape_configs:
+  - job_name: callboard
+    # With auth.enabled, use an account that may describe the cluster:
+    # basic_auth: { username: prometheus, password_file: /etc/prometheus/callboard-password }
+    static_configs:
+      - targets: ["127.0.0.1:7680"] # the admin port of every node

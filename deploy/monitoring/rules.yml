@@ -1,0 +1,64 @@
+# Prometheus alerting rules. Use one scrape job per cluster, with a name that starts with "callboard".
+groups:
+  - name: callboard
+    rules:
+      - alert: CallboardNodeDown
+        expr: up{job=~"callboard.*"} == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} does not respond."
+      - alert: CallboardNoController
+        expr: sum by (job) (callboard_cluster_controller) == 0 and sum by (job) (callboard_cluster_nodes_unreachable) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The cluster has no controller, so its own alerts cannot fire either."
+      - alert: CallboardPartitionsUnavailable
+        expr: max by (job) (callboard_partitions_unavailable) > 0
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value }} partitions have no leader or no quorum."
+      - alert: CallboardReplicasMissing
+        expr: max by (job) (callboard_partitions_under_replicated) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} partitions are under-replicated."
+      - alert: CallboardDiskAlmostFull
+        expr: callboard_disk_used_ratio > 0.9
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The disk of node {{ $labels.node }} is {{ $value | humanizePercentage }} full."
+      - alert: CallboardConsumerLag
+        expr: sum by (job, group) (callboard_group_lag_messages) > 100000
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Group {{ $labels.group }} is {{ $value | humanize }} messages behind."
+      - alert: CallboardQueueBacklog
+        expr: sum by (job, queue) (callboard_queue_pending_messages) > 100000
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Queue {{ $labels.queue }} has {{ $value | humanize }} pending messages."
+      - alert: CallboardDeadLetters
+        expr: sum by (job, queue) (increase(callboard_queue_dead_lettered_messages_total[10m])) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "Queue {{ $labels.queue }} has new dead letters."
+      - alert: CallboardServerErrors
+        expr: sum by (job, code) (rate(callboard_request_errors_total{code=~"INTERNAL|STORAGE_FAILED|DATA_DAMAGED|DISK_FULL|OVERLOADED|TIMED_OUT|NOT_ENOUGH_REPLICAS"}[5m])) * 60 > 10
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "Requests are failing with {{ $labels.code }}."
+      - alert: CallboardActorsCrashing
+        expr: sum by (job, instance) (increase(callboard_actor_crashes_total[10m])) > 5
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "Actors keep crashing on {{ $labels.instance }}; see its log."

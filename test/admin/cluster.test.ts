@@ -1,0 +1,144 @@
+/** Monitoring a real cluster: Prometheus with the shipped rules and dashboard, and alerts across a failover. */
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
+import { createServer } from 'node:http';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { json } from 'node:stream/consumers';
+import anyTest, { type ExecutionContext } from 'ava';
+import { parse, stringify } from 'yaml';
+import type { AlertEvent } from '../../src/admin/alerts/evaluator.ts';
+import { freePorts } from '../../src/testing/free-ports.ts';
+import { startCluster } from '../../src/testing/index.ts';
+import { root } from '../source.ts';
+import { apiClient, eventually, findProgram } from './http.ts';
+
+const test = anyTest.serial;
+const prometheus = findProgram('prometheus');
+const shipped = (file: string): string => join(root, 'deploy', 'monitoring', file);
+
+const received: AlertEvent[] = [];
+let posts = 0;
+const webhookPort = await freePorts();
+/** Fails its first request. */
+const webhook = createServer(async (request, response) => {
+  const event = (await json(request)) as AlertEvent;
+  if (posts++ === 0) response.statusCode = 503;
+  else received.push(event);
+  response.end();
+}).listen(webhookPort, '127.0.0.1');
+const cluster = await startCluster({
+  settings: {
+    'alerts.intervalMs': 500,
+    'alerts.topic': 'alerts',
+    'alerts.webhook': `http://127.0.0.1:${webhookPort}/`,
+    'cluster.failureTimeoutMs': 15_000,
+  },
+});
+anyTest.after.always(() => cluster.stop().finally(() => webhook.close()));
+let api = apiClient(cluster.node(1).adminUrl);
+
+anyTest.before(async () => {
+  await api.send('orders', ['a', 'b', 'c']);
+  await api('POST /groups/billing/commit', { topic: 'orders', cursor: '0:0,1:0,2:0,3:0' });
+});
+
+async function startPrometheus(t: ExecutionContext, program: string) {
+  const folder = await mkdtemp(join(tmpdir(), 'callboard-prometheus-'));
+  const config = parse(await readFile(shipped('prometheus.yml'), 'utf8'));
+  config.global = { scrape_interval: '2s', evaluation_interval: '2s' };
+  config.rule_files = config.rule_files.map(shipped);
+  config.scrape_configs[0].static_configs = [{ targets: cluster.nodes.map(({ adminUrl }) => new URL(adminUrl).host) }];
+  await writeFile(join(folder, 'prometheus.yml'), stringify(config));
+  const address = `127.0.0.1:${await freePorts()}`;
+  const child = spawn(
+    program,
+    ['--config.file=prometheus.yml', '--storage.tsdb.path=data', `--web.listen-address=${address}`],
+    { cwd: folder, stdio: 'ignore' },
+  );
+  const exited = once(child, 'exit');
+  t.teardown(async () => {
+    child.kill('SIGKILL');
+    await exited;
+    await rm(folder, { recursive: true });
+  });
+  return apiClient(`http://${address}`);
+}
+
+if (prometheus !== undefined)
+  test('Prometheus scrapes every node, evaluates the rules, and has data for every dashboard query', async (t) => {
+    const server = await startPrometheus(t, prometheus);
+    const hasData = async (query: string): Promise<boolean> =>
+      (await server(`GET /query?query=${encodeURIComponent(query)}`)).data.result.some(
+        ({ value }: { value: string[] }) => value[1] !== 'NaN',
+      );
+    await api('POST /queues', { name: 'work', topics: ['orders'] });
+    await api('GET /topics/orders/messages');
+    await eventually('three scraped nodes', () => hasData('count(callboard_disk_used_ratio) == 3'));
+    await api.send('orders', ['d']);
+    await eventually('the message count', () =>
+      hasData('sum(callboard_topic_enqueued_messages_total{topic="orders"}) == 4'),
+    );
+
+    const { panels } = JSON.parse(await readFile(shipped('grafana-dashboard.json'), 'utf8'));
+    for (const { title, targets = [] } of panels)
+      for (const { expr } of targets)
+        await t.notThrowsAsync(
+          eventually(title, () => hasData(expr.replaceAll('$job', 'callboard').replaceAll('$__rate_interval', '5m'))),
+        );
+
+    const [{ rules }] = (await server('GET /rules')).data.groups;
+    t.true(rules.length > 5);
+    for (const { name, health, query } of rules) {
+      t.is(health, 'ok', name);
+      for (const metric of query.match(/callboard_\w+/g) ?? [])
+        t.true(await hasData(`last_over_time(${metric}[5m])`), metric);
+    }
+  });
+
+test('any node shows and changes the whole cluster', async (t) => {
+  await eventually(
+    'all nodes',
+    async () => (await api('GET /overview')).nodes.filter(({ storage }: { storage: unknown }) => storage).length === 3,
+  );
+  t.is((await api('GET /cluster/tree')).nodes.length, 3);
+  t.true(Array.isArray((await api('POST /cluster/rebalance', { dryRun: true })).moves));
+  await api('PUT /topics/orders/partitions/0/replicas', { replicas: [3, 2, 1] });
+  await eventually('the move', async () => (await api('GET /topics/orders/partitions')).items[0].replicas[0] === 3);
+  t.like(await api.attempt('POST /cluster/nodes/9/drain'), { status: 400 });
+  t.like(await api.attempt('DELETE /cluster/nodes/9'), { status: 400 });
+});
+
+test('an alert fires once and clears once, although the webhook and then the controller fail', async (t) => {
+  const statesOf = (rule: string, events: AlertEvent[]) =>
+    events.filter((event) => event.rule === rule).map(({ state }) => state);
+  const published = async (): Promise<AlertEvent[]> =>
+    (await api('GET /topics/alerts/messages')).items.map(({ value }: { value: string }) => JSON.parse(value));
+  const notified = (rule: string, state: AlertEvent['state']) =>
+    eventually(`${rule} ${state}`, async () =>
+      [received, await published()].every((events) => statesOf(rule, events).includes(state)),
+    );
+  const lag = { measure: 'lagMessages', subject: 'bill*', above: 2, forMs: 0 };
+  await api('PUT /alerts/rules/lag', lag);
+  // Once a later event has arrived, the delivery of the first has been recorded.
+  await api('PUT /alerts/rules/later', lag);
+  await notified('later', 'firing');
+  await api('PUT /alerts/rules/missing-replicas', { measure: 'underReplicatedPartitions', above: 0, forMs: 0 });
+
+  const { controller } = (await api('GET /cluster')).quorum;
+  await cluster.kill(controller);
+  if (controller === 1) api = apiClient(cluster.node(2).adminUrl);
+  await notified('missing-replicas', 'firing');
+  await api('DELETE /alerts/rules/later');
+  await notified('later', 'cleared');
+  t.deepEqual(statesOf('lag', (await api('GET /alerts')).items), ['firing']);
+  await eventually(
+    'the reset',
+    async () =>
+      !JSON.stringify(await api('POST /groups/billing/reset', { topic: 'orders', to: 'end' })).includes('error'),
+  );
+  await notified('lag', 'cleared');
+  for (const events of [received, await published(), (await api('GET /alerts/events')).items.reverse()])
+    t.deepEqual(statesOf('lag', events), ['firing', 'cleared']);
+});

@@ -1,0 +1,83 @@
+/** What the admin server costs: idle memory with alerts, throughput with an open portal, and response times with many topics. */
+import { execFileSync } from 'node:child_process';
+import { mkdtempDisposable } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { setTimeout } from 'node:timers/promises';
+import { parseArgs } from 'node:util';
+import { mapConcurrently } from '../../src/admin/broker.ts';
+import { type Client, connect } from '../../src/client/index.ts';
+import type { Settings } from '../../src/settings.ts';
+import { freePorts } from '../../src/testing/free-ports.ts';
+import { TestNode } from '../../src/testing/test-node.ts';
+import { apiClient } from '../admin/http.ts';
+
+const { values } = parseArgs({
+  options: { rounds: { type: 'string', default: '4' }, topics: { type: 'string', default: '10000' } },
+});
+/** The portal's overview page polls at this interval. */
+const POLL_MS = 2_000;
+const BATCH = Array(1_000).fill({ topic: 'load', value: Buffer.alloc(100) });
+
+await using cleanup = new AsyncDisposableStack();
+const residentMib = ({ pid }: TestNode): number =>
+  Math.round(Number(execFileSync('ps', ['-o', 'rss=', '-p', String(pid)])) / 1_024);
+
+async function timed(work: () => Promise<unknown>): Promise<number> {
+  const startedAt = performance.now();
+  await work();
+  return Math.round(performance.now() - startedAt);
+}
+
+async function start(title: string, settings: Partial<Settings>): Promise<TestNode> {
+  const { path: data } = cleanup.use(await mkdtempDisposable(join(tmpdir(), 'callboard-bench-')));
+  const node = new TestNode(1, {
+    data,
+    'native.port': await freePorts(),
+    'admin.port': await freePorts(),
+    'kafka.port': 0,
+    ...settings,
+  });
+  cleanup.defer(() => node.kill());
+  await node.start();
+  await setTimeout(3_000);
+  console.log(`idle memory ${title}: ${residentMib(node)} MiB`);
+  return node;
+}
+
+async function messagesPerSecond(client: Client): Promise<number> {
+  await using producer = client.producer();
+  const endsAt = performance.now() + POLL_MS;
+  let sent = 0;
+  const send = async (): Promise<void> => {
+    for (; performance.now() < endsAt; sent += BATCH.length) await producer.sendBatch(BATCH);
+  };
+  const ms = await timed(() => Promise.all(Array.from({ length: 8 }, send)));
+  return (1_000 * sent) / ms;
+}
+
+await (await start('without alerts', { 'alerts.enabled': false })).kill();
+await (await start('with alerts', { 'alerts.intervalMs': 1_000 })).kill();
+const node = await start('before the first API request', {});
+const api = apiClient(node.adminUrl);
+const poll = () => Promise.all(['overview', 'alerts', 'login'].map((path) => api(`GET /${path}`)));
+console.log(`first API request: ${await timed(poll)} ms, then ${residentMib(node)} MiB`);
+
+const client = cleanup.use(await connect({ server: node.server }));
+await messagesPerSecond(client);
+const rounds = Number(values.rounds);
+const rates = { closed: 0, open: 0 };
+for (let round = 0; round < rounds; round++)
+  for (const portal of round % 2 ? (['open', 'closed'] as const) : (['closed', 'open'] as const)) {
+    const [rate] = await Promise.all([messagesPerSecond(client), portal === 'open' && poll()]);
+    rates[portal] += Math.round(rate / rounds);
+  }
+console.log(
+  `messages/s: ${rates.closed} alone, ${rates.open} with the portal's requests (${((100 * rates.open) / rates.closed).toFixed(1)} %)`,
+);
+
+await mapConcurrently([...Array(Number(values.topics)).keys()], (index) =>
+  client.admin().createTopic(`topic-${index}`, { partitions: 1 }),
+);
+for (const path of ['overview', 'topics', 'topics?search=99', 'cluster/tree'])
+  console.log(`${path} with ${values.topics} topics: ${await timed(() => api(`GET /${path}`))} ms`);

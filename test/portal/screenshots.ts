@@ -1,0 +1,107 @@
+/** Saves a picture of each portal page, from a local cluster with generated traffic. Arguments: a folder, then optional pages. */
+import { join } from 'node:path';
+import { setTimeout } from 'node:timers/promises';
+import { type Client, connect } from '../../src/client/index.ts';
+import { startCluster } from '../../src/testing/index.ts';
+import { type ApiClient, apiClient, basic, eventually } from '../admin/http.ts';
+import { root } from '../source.ts';
+import { buildPortal, openPortal } from './browser.ts';
+
+const PAGES = `topics topics/orders topics/orders/partitions topics/orders/consumers topics/orders/settings
+  topics/orders/schema topics/orders/access groups groups/analytics groups/billing/members queues queues/mailer
+  dead-letters dead-letters/mailer scheduled schemas schemas/orders-value clients clients/mqtt-sessions cluster actors
+  alerts alerts/history access access/rules access/bans access/audit-log plugins settings overview`.split(/\s+/);
+const PASSWORD = 'screenshots-only';
+const RATES = { clickstream: 150, orders: 60, payments: 25 };
+const [folder = 'data/screenshots', ...chosen] = process.argv.slice(2);
+
+const order = (id: number) => ({
+  key: `order-${id}`,
+  value: JSON.stringify({ id, status: id % 3 ? 'paid' : 'shipped', total: (id % 9_000) / 10, currency: 'EUR' }),
+});
+
+async function populate(api: ApiClient, client: Client): Promise<void> {
+  for (const name of [...Object.keys(RATES), 'emails']) await api('POST /topics', { name, partitions: 3 });
+  await api('POST /topics', { name: 'inventory', settings: { cleanup: 'compact' } });
+  await api('POST /groups/analytics/commit', { topic: 'payments', cursor: '0:0,1:0,2:0' });
+  await api('PUT /alerts/rules/analytics-lag', { measure: 'lagMessages', subject: 'analytics', above: 100, forMs: 0 });
+  await api('POST /users', { name: 'billing', password: PASSWORD });
+  await api('POST /acls', { user: 'billing', action: 'read', type: 'topic', name: 'orders' });
+  for (const id of [1, 2, 3]) await api('POST /scheduled', { topic: 'emails', message: order(id), delayMs: id * 2e6 });
+  const schema = JSON.stringify({ type: 'record', name: 'Order', fields: [{ name: 'id', type: 'long' }] });
+  await api('POST /../../registry/subjects/orders-value/versions', { schema });
+  await api('POST /topics/emails/messages', { messages: Array.from({ length: 200 }, (_, id) => order(id)) });
+  const queue = client.queue({ queue: 'mailer', topics: ['emails'] });
+  for (const message of await queue.receive({ messagesMax: 4 })) await message.reject('mailbox unavailable');
+  await queue.close();
+}
+
+async function produce(client: Client, signal: AbortSignal): Promise<void> {
+  const producer = client.producer();
+  for (let id = 10_000; !signal.aborted; ) {
+    const load = 1 + 0.3 * Math.sin(Date.now() / 7_000);
+    const messages = Object.entries(RATES).flatMap(([topic, rate]) =>
+      Array.from({ length: rate * load }, () => ({ topic, ...order(id++), headers: { source: 'web' } })),
+    );
+    await Promise.all([producer.sendBatch(messages), setTimeout(400)]);
+  }
+}
+
+buildPortal();
+await using cleanup = new AsyncDisposableStack();
+const cluster = await startCluster({
+  settings: {
+    'auth.enabled': true,
+    'admin.password': PASSWORD,
+    'alerts.intervalMs': 3_000,
+    'cluster.failureTimeoutMs': 20_000,
+    'mqtt.port': 0,
+    plugins: join(root, 'docs/examples/plugins/redact.ts'),
+  },
+});
+cleanup.defer(() => cluster.stop());
+let api = apiClient(cluster.node(1).adminUrl, basic('admin', PASSWORD));
+await eventually('the first account', () => api('GET /login'));
+api = apiClient(cluster.node((await api('GET /cluster')).quorum.controller).adminUrl, basic('admin', PASSWORD));
+const client = cleanup.use(
+  await connect({ servers: cluster.servers, clientId: 'shop', user: 'admin', password: PASSWORD }),
+);
+await populate(api, client);
+const stopping = new AbortController();
+const traffic = Promise.allSettled([
+  produce(client, stopping.signal),
+  client.consumer({ group: 'billing', topics: ['orders', 'payments'] }).run(() => {}, { signal: stopping.signal }),
+]);
+cleanup.defer(async () => {
+  stopping.abort();
+  await traffic;
+});
+const chartsFilled = setTimeout(65_000, null, { ref: false });
+
+const { page, problems, logIn, visit, close } = await openPortal(api.url);
+cleanup.defer(close);
+const save = (name: string) =>
+  page.screenshot({ path: join(folder, `${name.replaceAll('/', '-')}.png`), caret: 'initial' });
+await logIn('admin', PASSWORD);
+for (const path of chosen.length > 0 ? chosen : PAGES) {
+  if (path === 'overview') await chartsFilled;
+  await visit(path);
+  if (path === 'topics/orders') await page.getByLabel('Details').nth(2).click();
+  await setTimeout(300);
+  await save(path);
+}
+await page.getByTitle('Switch between light and dark').click();
+await save('dark');
+await visit('groups/analytics');
+await page.getByRole('button', { name: 'Reset offsets' }).click();
+await page.getByLabel('Reset to').selectOption('end');
+await page.getByRole('button', { name: 'Preview' }).click();
+await page.getByText('Effect').waitFor();
+await save('dialog');
+await page.keyboard.press('Escape');
+await page.setViewportSize({ width: 420, height: 900 });
+await save('narrow');
+await page.getByTitle('Log out').click();
+await page.getByLabel('Password').waitFor();
+await save('login');
+if (problems.length > 0) throw new Error(problems.join('\n'));
