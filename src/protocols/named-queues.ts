@@ -37,6 +37,8 @@ export interface ReceiveRequest {
   readonly waitMs: number;
   /** For share consumers: returns stored batches, and applies the share settings. */
   readonly share?: boolean;
+  /** Partition queues return stored batches and leases instead of messages, which is cheaper for large requests. */
+  readonly stored?: boolean;
 }
 
 export interface ReceivedPart

@@ -92,6 +92,19 @@ test('failing messages become dead letters with their history, and are redriven 
   t.deepEqual(await deadLetters.list('fail'), []);
 });
 
+test('a large request takes only its leased records out of a compressed batch', async (t) => {
+  await client
+    .producer({ compression: 'gzip' })
+    .sendBatch(numbers(5).map((value) => ({ topic: 'bulk', partition: 0, value })));
+  const queue = client.queue({ queue: 'bulky', topics: 'bulk', prefetch: 1_000 });
+  const taken = [await next(queue), await next(queue), await next(queue)];
+  await taken[1]?.nack({ delayMs: 0 });
+  const rest: QueueMessage[] = [];
+  while (rest.length < 3) rest.push(...(await queue.receive()));
+  await Promise.all(rest.map((message) => message.ack()));
+  t.deepEqual(rest.map(({ value, deliveryCount }) => `${value}:${deliveryCount}`).sort(), ['1:2', '3:1', '4:1']);
+});
+
 test('a queue delivers by priority and reports when it is full', async (t) => {
   const options = { topics: 'urgent', settings: { priorityMax: 5, lengthMax: 2, overflow: 'reject-publish' } } as const;
   await client.admin().queues.declare('triage', options);

@@ -90,13 +90,17 @@ class Reception {
 
   /** @param shares the number of parts that divide the request's limits. */
   #acquire(queue: QueueRef, shares: number, waitMs: number, then: (reply: Result<AcquireReply>) => void): void {
-    const { owner, messagesMax, bytesMax, share = false } = this.#request;
+    const { owner, messagesMax, bytesMax, share = false, stored = false } = this.#request;
     const limits = {
       messagesMax: Math.max(1, Math.floor(messagesMax / shares)),
       bytesMax: Math.ceil(bytesMax / shares),
       waitMs,
     };
-    askQueue(this.#context, { call: 'acquire', queue, declare: this.#declare, owner, raw: share, ...limits }, then);
+    askQueue(
+      this.#context,
+      { call: 'acquire', queue, declare: this.#declare, owner, raw: (share || stored) && 'topic' in queue, ...limits },
+      then,
+    );
   }
 
   /** With more parts than `messagesMax`, too many can deliver at once. The surplus is released. */

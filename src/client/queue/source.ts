@@ -10,9 +10,12 @@ import { Topics } from '../topics.ts';
 import { type DeclareQueueOptions, QueueAdmin, topicNames } from './queue-admin.ts';
 import { QueueMessage } from './queue-message.ts';
 import { Settler } from './settler.ts';
+import { deliveriesOf } from './stored-deliveries.ts';
 
 /** Interval between checks for new partitions and for the retry topic. */
 const REFRESH_MS = 2_000;
+/** Smaller requests would discard most of each stored batch. */
+const STORED_FROM_MESSAGES = 500;
 
 export class QueueSource {
   readonly settler: Settler;
@@ -67,14 +70,15 @@ export class QueueSource {
       places,
       messagesMax,
       bytesMax: MIB,
+      stored: messagesMax >= STORED_FROM_MESSAGES,
       waitMs,
     });
     this.leaseMs = leaseMs;
     const received: QueueMessage[] = [];
-    for (const { queue, messages } of parts)
-      for (const message of messages) {
+    for (const part of parts)
+      for (const message of deliveriesOf(part)) {
         const topic = this.#topics.byId(message.topic)?.name ?? (await this.#nameOf(message.topic));
-        received.push(new QueueMessage(topic, message, queue, this.settler));
+        received.push(new QueueMessage(topic, message, part.queue, this.settler));
       }
     for (const { fault } of parts) {
       if (fault === undefined) continue;

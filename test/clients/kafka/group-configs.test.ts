@@ -87,10 +87,12 @@ test('each value reports its source, and DELETE and AlterConfigs reset it', asyn
   const shown = async () => {
     const configs = await described(client, GROUP, group);
     if (typeof configs !== 'object') return configs;
-    return configs.map(({ name, value, configSource, readOnly, synonyms }) => {
-      t.false(readOnly);
-      return [name, value, configSource, synonyms.map((one) => [one.name, one.value, one.source])];
-    });
+    return configs
+      .filter(({ name }) => name.startsWith('consumer.'))
+      .map(({ name, value, configSource, readOnly, synonyms }) => {
+        t.false(readOnly);
+        return [name, value, configSource, synonyms.map((one) => [one.name, one.value, one.source])];
+      });
   };
   const ofNode = [SESSION, '45000', BY_DEFAULT, [[`group.${SESSION}`, '45000', BY_DEFAULT]]];
   const set = [`group.${HEARTBEAT}`, '4000', OF_NODE];
@@ -192,10 +194,10 @@ test('group configs survive a kill and a clean restart', async (t) => {
   t.is(await settings((by) => alter(by, GROUP, group, ...given)), errors.NONE);
   await node.kill();
   await node.startAgain();
-  t.deepEqual(await settings((by) => configValues(by, GROUP, group)), { [SESSION]: '50000', [HEARTBEAT]: '10000' });
+  t.like(await settings((by) => configValues(by, GROUP, group)), { [SESSION]: '50000', [HEARTBEAT]: '10000' });
   t.is(await settings((by) => alter(by, GROUP, group, [SESSION, DELETE, null])), errors.NONE);
   await node.stop();
   await node.startAgain();
-  t.deepEqual(await settings((by) => configValues(by, GROUP, group)), { [SESSION]: '45000', [HEARTBEAT]: '10000' });
+  t.like(await settings((by) => configValues(by, GROUP, group)), { [SESSION]: '45000', [HEARTBEAT]: '10000' });
   t.deepEqual(await settings((by) => listed(by, GROUP)), [group]);
 });

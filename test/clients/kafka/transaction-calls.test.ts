@@ -46,6 +46,7 @@ test('the node advertises the transaction and group features and is the transact
     const answer = await client.request(apiVersions, version, software);
     t.deepEqual(answer?.finalizedFeatures, [
       { name: 'group.version', maxVersionLevel: 1, minVersionLevel: 1 },
+      { name: 'share.version', maxVersionLevel: 1, minVersionLevel: 1 },
       { name: 'transaction.version', maxVersionLevel: 2, minVersionLevel: 2 },
     ]);
     t.is(answer?.supportedFeatures[0]?.minVersion, version === 3 ? 1 : 0);

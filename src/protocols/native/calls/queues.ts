@@ -1,9 +1,12 @@
 /** The calls for named queues and their parts, and limitGroup. */
+
+import { batchesIn } from '../../../model/batch.ts';
 import type { Fault } from '../../../model/faults.ts';
 import type { Offset, PartitionIndex, TopicId } from '../../../model/ids.ts';
 import { FETCH_BYTES_MAX, NAMES_PER_REQUEST_MAX, WAIT_MS_MAX } from '../../../model/limits.ts';
 import { QUEUE_BATCH_MAX, type QueueDefinition } from '../../../model/named-queue.ts';
 import type {
+  MessageLease,
   PartitionQueueRef,
   QueueRef,
   QueueReport,
@@ -116,11 +119,23 @@ const settlement = struct<Settlement>({
   reason: optional(text(0, 1_000)),
 });
 
-type PartFields = { queue: QueueRef; fault?: Fault; messages: Rows; length: number };
+type PartFields = { queue: QueueRef; fault?: Fault; messages: Rows; leases?: readonly MessageLease[]; length: number };
+
+const leases = batchOf(
+  struct<MessageLease>({ first: natural(), last: natural(), deliveryCount: count, leaseId: natural() }),
+);
 
 const received = struct<{ leaseMs: number; parts: readonly PartFields[] }>({
   leaseMs: natural(),
-  parts: parts(struct<PartFields>({ queue, fault: optional(faultShape), messages: deliveryRows, length: natural() })),
+  parts: parts(
+    struct<PartFields>({
+      queue,
+      fault: optional(faultShape),
+      messages: deliveryRows,
+      leases: optional(leases),
+      length: natural(),
+    }),
+  ),
 });
 
 const receive: Call<'receive'> = {
@@ -132,24 +147,28 @@ const receive: Call<'receive'> = {
     messagesMax,
     bytesMax: integer(1, FETCH_BYTES_MAX),
     waitMs: integer(0, WAIT_MS_MAX),
+    stored: optional(flag),
   }),
   reply: {
     write(reply) {
-      const raw = reply.parts.map(({ messages }) => packContents(messages));
+      const raw = reply.parts.map(({ messages, batches }) => (batches?.length ? batches : [packContents(messages)]));
       const fields = reply.parts.map((part, index) => ({
         queue: part.queue,
         ...(part.fault && { fault: part.fault }),
         messages: part.messages.map(rowOf),
-        length: raw[index]?.length,
+        ...(part.batches?.length ? { leases: part.leases } : {}),
+        length: raw[index]?.reduce((sum, bytes) => sum + bytes.length, 0),
       }));
-      return { fields: { leaseMs: reply.leaseMs, parts: fields }, raw };
+      return { fields: { leaseMs: reply.leaseMs, parts: fields }, raw: raw.flat() };
     },
     read(fields, raw, context) {
       const value = received.read(fields, context);
       if (value === undefined) return undefined;
       const joined = splitRaw(value.parts, raw, context, ({ length: _, ...part }, bytes) => ({
         ...part,
-        messages: unpackDeliveries(part.messages, bytes, context),
+        ...(part.leases === undefined
+          ? { messages: unpackDeliveries(part.messages, bytes, context) }
+          : { messages: [], batches: [...batchesIn(bytes)] }),
       }));
       if (joined === undefined || joined.some(({ messages }) => messages === undefined)) return undefined;
       return { call: 'receive', leaseMs: value.leaseMs, parts: joined as readonly ReceivedPart[] };
