@@ -216,7 +216,12 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
       if (request !== NO_REPLY && message.type === 'queueRequest') this.#context.reply(from, response);
     };
     const commit = (reply: QueueReply | Fault): void => {
-      if (request !== NO_REPLY) engine.whenCommitted(() => respond(reply));
+      if (request === NO_REPLY) return;
+      // A request that changes nothing commits nothing, so a deposed leader would answer it from stale state.
+      const isFrequent = 'call' in reply && (reply.call === 'settle' || reply.call === 'cancelAcquire');
+      engine.whenCommitted(() =>
+        isFrequent ? respond(reply) : this.#log.whenConfirmed((failure) => respond(failure ?? reply)),
+      );
     };
     // A sender that wants no reply could not learn of a refusal; its credit limits it instead.
     const waiting = this.#queued.length + (request === NO_REPLY ? 0 : engine.awaitingCommit + router.pendingBarriers);

@@ -211,7 +211,7 @@ export class SimulatedNode {
 }
 
 /** @param reserve keep the free space reserve. Without it, the node writes until ENOSPC. */
-function planOf(shards: number, now: number, life: number, reserve: boolean): ShardPlan {
+export function planOf(shards: number, now: number, life: number, reserve: boolean): ShardPlan {
   const { settings } = resolveSettings({
     machine: { cores: 2, memoryBytes: GIB, terminal: false },
     flags: {

@@ -7,7 +7,10 @@ import { cpSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync }
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
-import { bugs, type PlantedBug } from './planted/bugs.ts';
+import { type PlantedBug, bugs as storageBugs } from './planted/bugs.ts';
+import { queueBugs } from './planted/queue-bugs.ts';
+
+const bugs = [...storageBugs, ...queueBugs];
 
 const ROOT = join(import.meta.dirname, '../..');
 const HELP = `Usage: npm run simulate:planted -- [options]

@@ -1,0 +1,38 @@
+/**
+ * Binds and unbinds queues around publishes. Checks that a confirmed message reaches every queue bound during its whole
+ * publish, and no queue bound after its confirm. The queues are read only at the end, long after their records have
+ * passed retention, so the messages also have to survive relocation.
+ */
+import type { QueueRef } from '../../../src/model/queue.ts';
+import type { Topic } from '../../../src/model/topic.ts';
+import type { Task } from '../../../src/testing/simulation/cluster.ts';
+import type { Broker } from './broker.ts';
+
+/** Returns the number of messages that had to be in a queue. */
+export function* bindingWorkload(broker: Broker, topic: Topic): Task<number> {
+  const { cluster } = broker;
+  const scope = topic.name;
+  // Keeps the topic routed between bindings, without holding on to its records.
+  const sink = { name: 'sink', scope };
+  yield* broker.call({ call: 'declareQueue', queue: sink, settings: { lengthMax: 0 } });
+  yield* broker.call({ call: 'bind', queue: sink, topic: topic.id });
+  const rounds: { queue: QueueRef; before: string[]; during: string[] }[] = [];
+  while (!broker.stopping) {
+    const queue = { name: `${scope}-${rounds.length}`, scope };
+    yield* broker.call({ call: 'declareQueue', queue });
+    const before = yield* broker.publish(topic, 40);
+    yield* broker.call({ call: 'bind', queue, topic: topic.id });
+    const during = yield* broker.publish(topic, 2);
+    yield* broker.call({ call: 'unbind', queue, topic: topic.id });
+    rounds.push({ queue, before, during });
+    yield* cluster.sleep(0, 1_000);
+  }
+  for (const { queue, before, during } of rounds) {
+    const contents = yield* broker.contentsOf(queue);
+    if (before.some((value) => contents.has(value)))
+      cluster.violate(`${queue.name} has a message that was confirmed before the bind`);
+    if (during.some((value) => !contents.has(value)))
+      cluster.violate(`${queue.name} lacks a message that was published while it was bound`);
+  }
+  return rounds.flatMap(({ during }) => during).length;
+}

@@ -1,0 +1,110 @@
+/** How the queue workloads reach the simulated cluster: each request goes through a random node. */
+import { type BatcherResponse, batcherAddress } from '../../../actors/batcher/contract.ts';
+import { leaderAddress } from '../../../actors/leaders.ts';
+import { type QueueCoordinatorResponse, queueCoordinatorAddress } from '../../../actors/queue-coordinator/contract.ts';
+import type { Address, Message } from '../../../runtime/actor.ts';
+import { id, type PartitionId, type TopicId } from '../../../src/model/ids.ts';
+import type { MessageContent } from '../../../src/model/message.ts';
+import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
+import { coordinatorOfPartition, coordinatorOfScope, type Delivery, type QueueRef } from '../../../src/model/queue.ts';
+import type { Topic, TopicSettings } from '../../../src/model/topic.ts';
+import type { QueueReply, SingleQueueRequest } from '../../../src/protocols/queues.ts';
+import type { SimulatedCluster, Task } from '../../../src/testing/simulation/cluster.ts';
+
+type ReplyTo<R extends SingleQueueRequest> = Extract<QueueReply, { call: R['call'] }>;
+
+const TIMEOUT_MS = 3_000;
+
+export const textOf = ({ value }: MessageContent): string => Buffer.from(value ?? []).toString();
+
+export class Broker {
+  readonly cluster: SimulatedCluster;
+  /** Set when the faults have ended. */
+  stopping = false;
+  readonly #logs = new Map<TopicId, PartitionId>();
+  #published = 0;
+
+  constructor(cluster: SimulatedCluster) {
+    this.cluster = cluster;
+  }
+
+  *createTopic(name: string, settings: Partial<TopicSettings> = {}): Task<Topic> {
+    const { topic } = yield* this.cluster.call(this.cluster.client(name), {
+      call: 'createTopic',
+      name,
+      partitions: 1,
+      settings,
+    });
+    this.#logs.set(topic.id, topic.partitions[0] as PartitionId);
+    return topic;
+  }
+
+  /** Publishes messages with unique values, once. Returns the confirmed values. */
+  *publish(topic: Topic, count: number, options: { deliverAt?: number } = {}): Task<string[]> {
+    const messages = Array.from({ length: count }, () => ({
+      topic: topic.id,
+      key: Uint8Array.of(this.cluster.world.random.below(8)),
+      value: Buffer.from(`${this.#published++}@${options.deliverAt ?? 0}`),
+      headers: [],
+      ...options,
+    }));
+    const response = yield* this.#ask<BatcherResponse>(({ node }) => batcherAddress(node, 0), {
+      type: 'publish',
+      messages,
+    });
+    return response?.type === 'published'
+      ? messages.filter((_, index) => !('fault' in (response.outcomes[index] ?? {}))).map(textOf)
+      : [];
+  }
+
+  /** Null if the request was refused or its outcome is unknown. */
+  *attempt<R extends SingleQueueRequest>(ask: R): Task<ReplyTo<R> | null> {
+    const { queue } = ask;
+    const log =
+      'topic' in queue
+        ? coordinatorOfPartition(this.#logs.get(queue.topic) as PartitionId)
+        : coordinatorOfScope(queue.scope ?? queue.name);
+    const response = yield* this.#ask<QueueCoordinatorResponse>(
+      (metadata) => leaderAddress(metadata, log, queueCoordinatorAddress),
+      { type: 'queueRequest', ask },
+    );
+    if (response?.type === 'queueReply') return response.reply as ReplyTo<R>;
+    this.cluster.trace(`${ask.call} on ${queue.name} failed: ${response?.fault.message}`);
+    yield* this.cluster.sleep(20, 300);
+    return null;
+  }
+
+  *call<R extends SingleQueueRequest>(ask: R): Task<ReplyTo<R>> {
+    for (;;) {
+      const reply = yield* this.attempt(ask);
+      if (reply !== null) return reply;
+    }
+  }
+
+  /** Everything in a queue or topic. Reports a message that is there twice. */
+  *contentsOf(source: QueueRef | Topic): Task<Map<string, Delivery>> {
+    const queue: QueueRef = 'id' in source ? { name: 'verifier', topic: source.id, partition: id(0) } : source;
+    yield* this.call({ call: 'declareQueue', queue });
+    const { messages } = yield* this.call({ call: 'peekQueue', queue, from: 0, messagesMax: 10_000 });
+    const contents = new Map(messages.map((message) => [textOf(message), message]));
+    if (contents.size < messages.length) this.cluster.violate(`${source.name} holds a message twice`);
+    return contents;
+  }
+
+  *#ask<Response>(
+    addressOn: (metadata: ShardMetadata) => Address<never>,
+    message: Message & Record<string, unknown>,
+  ): Task<Response | null> {
+    const { nodes, world } = this.cluster;
+    const node = this.cluster.pick(nodes);
+    const responses: unknown[] = [];
+    yield (resume) => {
+      const finish = (response: unknown): void => {
+        if (responses.push(response) === 1) world.clock.soon(resume);
+      };
+      world.clock.after(node.up ? TIMEOUT_MS : 10, () => finish(null));
+      if (node.metadata !== undefined) node.ask(addressOn(node.metadata) as Address, message, finish);
+    };
+    return responses[0] as Response | null;
+  }
+}
