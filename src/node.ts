@@ -46,7 +46,15 @@ const EXTENSION = import.meta.url.endsWith('.ts') ? 'ts' : 'js';
 const here = (file: string): string => new URL(`./${file}.${EXTENSION}`, import.meta.url).href;
 
 /** Names of the functions that jobs.ts exports to the job pool. */
-const JOBS = ['scanSegment', 'noteSegmentKeys', 'filterSegment', 'prepareBatch', 'auditTimestamps', 'findTime'];
+const JOBS = [
+  'scanSegment',
+  'noteSegmentKeys',
+  'filterSegment',
+  'prepareBatch',
+  'auditTimestamps',
+  'findTime',
+  'decompressBatches',
+];
 
 /** Shutdown timeout. Work that is unfinished by then is left to recovery at the next start. */
 const STOP_MS_MAX = 20_000;

@@ -36,7 +36,7 @@ export function defaultOptionalProtocols(
 ): void {
   for (const { protocol, port } of LISTENERS) {
     const key = `${protocol}.enabled`;
-    if (values.get(key) !== 'auto' || !isDefault(key)) continue;
+    if (port !== `${protocol}.port` || values.get(key) !== 'auto' || !isDefault(key)) continue;
     const isTaken = [...values].some(
       ([other, value]) => other !== port && /port$/i.test(other) && value === values.get(port),
     );

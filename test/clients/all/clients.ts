@@ -68,7 +68,12 @@ function confluent(folder: string, say: (text: string) => void): string[] {
   return [program, here('python/librdkafka.py')];
 }
 
-function pythonWith(folder: string, name: string, packages: readonly string[], say: (text: string) => void): string {
+export function pythonWith(
+  folder: string,
+  name: string,
+  packages: readonly string[],
+  say: (text: string) => void,
+): string {
   const environment = join(folder, name);
   const program = join(environment, 'bin', 'python');
   if (!existsSync(program)) {

@@ -9,11 +9,13 @@ import { checkMarks, pasteInto } from '../../bench/paste.ts';
 import { TestNode } from '../../node/harness.ts';
 import { type Client, installAll } from './clients.ts';
 import { Driver, Unsupported } from './driver.ts';
+import { checkMqttClient, MQTT_CLIENTS } from './mqtt.ts';
 import { readBy, scenarios } from './scenarios.ts';
 import type { Scenario } from './stage.ts';
 
 const HELP = `Usage: npm run test:clients:all -- [options]
 Needs Java 17 with Maven, Go, Python with venv, and a C++ compiler with the headers of the system's Node.js.
+The MQTT checks (paho-mqtt, mosquitto) need Python and the mosquitto client tools.
 
   --client TEXT    only clients whose name contains TEXT; may be given several times
   --scenario TEXT  only scenarios whose name contains TEXT; may be given several times
@@ -117,4 +119,11 @@ async function playAll(): Promise<void> {
 }
 
 if (values.help) console.log(HELP);
-else await playAll();
+else {
+  const isMqtt = (text: string): boolean => MQTT_CLIENTS.some((name) => name.includes(text));
+  if (values.client.length === 0 || !values.client.every(isMqtt)) await playAll();
+  for (const name of MQTT_CLIENTS.filter((one) => isAsked(one, values.client) && values.scenario.length === 0)) {
+    await checkMqttClient(name, values.tools, say);
+    console.log(`${name}: MQTT 3.1, 3.1.1 and 5 passed`);
+  }
+}

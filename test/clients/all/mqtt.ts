@@ -1,0 +1,51 @@
+/** The MQTT part of `npm run test:clients:all`: paho for Python, and the mosquitto command-line tools. */
+import { match, strictEqual } from 'node:assert';
+import { execFile } from 'node:child_process';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+import { freePorts } from '../../../src/testing/free-ports.ts';
+import { type MqttNode, startMqttNode } from '../mqtt/wire.ts';
+import { pythonWith } from './clients.ts';
+
+export const MQTT_CLIENTS = ['paho-mqtt', 'mosquitto'];
+
+const run = async (program: string, ...args: string[]): Promise<string> =>
+  (await promisify(execFile)(program, args, { timeout: 120_000 })).stdout;
+
+async function checkMosquitto({ port, server }: MqttNode): Promise<void> {
+  for (const version of ['31', '311', '5']) {
+    const tool = (name: string, args: string) =>
+      run(`mosquitto_${name}`, ...`-h 127.0.0.1 -p ${port} -V ${version} ${args}`.split(' '));
+    const session = `-c -i mosquitto${version} -q 2 -t sensors/#`;
+    await tool('sub', `${session} -E`);
+    for (const qos of [1, 2]) await tool('pub', `-t sensors/a/temp -m 2${qos} -q ${qos}`);
+    strictEqual(await tool('sub', `${session} -C 2 -F %t,%p,%q`), 'sensors/a/temp,21,1\nsensors/a/temp,22,2\n');
+    await tool('pub', `-t state/${version} -m on -r`);
+    strictEqual(await tool('sub', `-t state/${version} -C 1`), 'on\n');
+    strictEqual(await tool('rr', '-t echo -e echo -m hello'), 'hello\n');
+  }
+  const launcher = join(import.meta.dirname, '../../../bin/callboard.js');
+  match(
+    await run(process.execPath, launcher, ...`sub mqtt --from beginning --count 1 --server ${server}`.split(' ')),
+    /21/,
+  );
+}
+
+/** @throws at the first failure. */
+export async function checkMqttClient(name: string, tools: string, say: (text: string) => void): Promise<void> {
+  const wsPort = await freePorts();
+  const node = await startMqttNode({ shards: 2, 'topics.engine': 'local', 'mqtt.wsPort': wsPort });
+  try {
+    if (name === 'mosquitto') await checkMosquitto(node);
+    else
+      for (const [transport, port] of Object.entries({ tcp: node.port, websockets: wsPort }))
+        await run(
+          pythonWith(tools, name, ['paho-mqtt==2.1.0'], say),
+          join(import.meta.dirname, 'python/mqtt.py'),
+          transport,
+          String(port),
+        );
+  } finally {
+    await node.stop();
+  }
+}

@@ -1,0 +1,100 @@
+/** MQTT state across `kill -9`, on one node and on three. */
+import test from 'ava';
+import { connect, type MqttClient } from 'mqtt';
+import { freePorts } from '../../../src/testing/free-ports.ts';
+import { startCluster } from '../../../src/testing/index.ts';
+import { LONG, sized } from '../../long.ts';
+import { TestNode } from '../../node/harness.ts';
+import { persistent, until, Wire, willOf } from './wire.ts';
+
+test.serial('sessions, packet ids, retained messages and wills survive a snapshot and a kill', async (t) => {
+  const port = await freePorts();
+  const node = await TestNode.start({ shards: 1, flags: ['--mqtt-port', String(port)] });
+  t.teardown(() => node.dispose());
+  // This client id shares the coordinator of the retained messages, so one snapshot covers both.
+  const options = persistent('$retained');
+  const device = await Wire.connect(port, { ...options, will: willOf('will/reconnected') });
+  const other = await Wire.connect(port, { will: willOf('will/lost') });
+  for (const filter of ['out', 'will/+', '$share/g/jobs']) await device.subscribe(filter, { qos: 2 });
+  await other.publish('out', 'retained', { qos: 2, retain: true });
+  const { messageId } = await device.next('publish');
+  device.send(device.message('in', 'once', { qos: 2, messageId: 1 }));
+  await device.next('pubrec');
+  for (let count = 0; count < 6; count++) await device.publish('filler', Buffer.alloc(1 << 20), { qos: 2 });
+  await other.publish('jobs', 'shared');
+  await node.kill();
+  await node.startAgain();
+
+  const watcher = await Wire.connect(port);
+  for (const filter of ['in', 'out']) await watcher.subscribe(filter);
+  t.deepEqual(await watcher.take(), ['out=retained']);
+  const resumed = await Wire.connect(port, options);
+  t.like(await resumed.next('publish'), { topic: 'out', messageId, dup: true });
+  t.deepEqual(await resumed.take(), ['jobs=shared']);
+  t.deepEqual(await resumed.take(), ['will/lost=gone']);
+  t.is(await resumed.publish('in', 'once', { qos: 2, messageId: 1, dup: true }), 0);
+  await watcher.expectNothing();
+});
+
+test.serial('with a node of three killed under load, QoS 1 loses nothing and QoS 2 arrives once', async (t) => {
+  const cluster = await startCluster({ settings: { 'mqtt.port': 0, 'cluster.failureTimeoutMs': 5_000 } });
+  const clients: MqttClient[] = [];
+  t.teardown(async () => {
+    for (const client of clients) client.end(true);
+    await cluster.stop();
+  });
+  const ports = cluster.nodes.map(({ settings }) => settings['mqtt.port'] as number);
+  const open = (clientId: string): MqttClient => {
+    const servers = ports.map((_, index) => ({
+      host: '127.0.0.1',
+      port: ports[(clients.length + index) % 3] as number,
+    }));
+    const client = connect({
+      servers,
+      clientId,
+      clean: false,
+      resubscribe: false,
+      reconnectPeriod: 100,
+      reconnectOnConnackError: true,
+    });
+    clients.push(client.on('error', () => {}));
+    return client;
+  };
+  const subscribe = async (clientId: string, filter: string, into: string[]): Promise<MqttClient> => {
+    const client = open(clientId).on('message', (topic, payload) => into.push(`${topic}=${payload}`));
+    await client.subscribeAsync(filter, { qos: 2 });
+    return client;
+  };
+  const inboxes: string[][] = [[], [], [], []];
+  const shared: string[] = [];
+  const subscribers = await Promise.all(inboxes.map((inbox, index) => subscribe(`subscriber-${index}`, '#', inbox)));
+  for (const member of ['a', 'b']) await subscribe(member, '$share/g/#', shared);
+  await subscribers[0]?.endAsync();
+
+  const confirmed: string[] = [];
+  let isRunning = true;
+  const load = ([1, 2, 1, 2, 1, 2] as const).map(async (qos, index) => {
+    const client = open(`publisher-${index}`);
+    for (let count = 0; isRunning; count += 5) {
+      const payloads = [0, 1, 2, 3, 4].map((offset) => `${index}.${count + offset}`);
+      await Promise.all(payloads.map((payload) => client.publishAsync(`qos${qos}`, payload, { qos })));
+      confirmed.push(...payloads.map((payload) => `qos${qos}=${payload}`));
+    }
+  });
+  const progress = (target = confirmed.length + sized(300, 1_500)) =>
+    until('more messages are confirmed', () => confirmed.length >= target);
+  for (const victim of LONG ? [3, 2, 1] : [1]) {
+    await cluster.heal();
+    await progress();
+    await cluster.kill(victim);
+    await progress();
+  }
+  isRunning = false;
+  await Promise.all(load);
+  open('subscriber-0').on('message', (topic, payload) => inboxes[0]?.push(`${topic}=${payload}`));
+
+  for (const [index, inbox] of [...inboxes, shared].entries())
+    await until(`inbox ${index} has all ${confirmed.length} messages`, () => new Set(inbox).size === confirmed.length);
+  const exactlyOnce = (messages: string[]): string[] => messages.filter((message) => message.startsWith('qos2')).sort();
+  for (const inbox of inboxes) t.deepEqual(exactlyOnce(inbox), exactlyOnce(confirmed));
+});

@@ -1,0 +1,261 @@
+/** MQTT beyond the specification: other protocols, WebSocket, `$` topics, rules, limits and the listener's port. */
+import { once } from 'node:events';
+import { type AddressInfo, createServer } from 'node:net';
+import test from 'ava';
+import kafkajs from 'kafkajs';
+import { connectAsync } from 'mqtt';
+import { WebSocket } from 'ws';
+import { connect } from '../../../src/client/index.ts';
+import { resolveSettings, thisMachine } from '../../../src/config.ts';
+import type { SessionPage } from '../../../src/model/mqtt/reports.ts';
+import { freePorts } from '../../../src/testing/free-ports.ts';
+import { persistent, startMqttNode, until, Wire } from './wire.ts';
+
+const wsPort = await freePorts();
+const node = await startMqttNode({
+  shards: 2,
+  'topics.engine': 'local',
+  'groups.initialRebalanceMs': 0,
+  'mqtt.wsPort': wsPort,
+  'mqtt.sysIntervalMs': 200,
+  'mqtt.slowSubscriberMs': 100,
+  'mqtt.flappingConnectsMax': 3,
+  'mqtt.subscriptionsMax': 3,
+  'mqtt.rewrite': `publish legacy/+/# => devices/\${clientid}/$2/$1, old/# => new/$1`,
+  'mqtt.autoSubscribe': `commands/\${clientid} qos=1`,
+});
+const client = await connect({ server: node.server });
+test.after.always(async () => {
+  await client.close();
+  await node.stop();
+});
+
+test.serial('MQTT and Kafka clients read the messages of each other', async (t) => {
+  const kafka = new kafkajs.Kafka({ brokers: [`127.0.0.1:${node.kafka?.port}`], logLevel: kafkajs.logLevel.NOTHING });
+  const [consumer, producer] = [kafka.consumer({ groupId: 'g', maxWaitTimeInMs: 100 }), kafka.producer()];
+  t.teardown(() => Promise.all([consumer.disconnect(), producer.disconnect()]).then(() => {}));
+  await consumer.connect();
+  // The Kafka consumer creates the topic.
+  await consumer.subscribe({ topic: 'mqtt', fromBeginning: true });
+  await (await node.connect()).publish('sensors/a/temp', '21', {
+    properties: { contentType: 'text/plain', userProperties: { unit: 'C' } },
+  });
+  const { key, value, headers } = await new Promise<kafkajs.KafkaMessage>((resolve) =>
+    consumer.run({ eachMessage: async ({ message }) => resolve(message) }),
+  );
+  t.is([key, value, headers?.['content-type'], headers?.unit].join(), 'sensors/a/temp,21,text/plain,C');
+  const subscriber = await node.subscriber('#', {}, { qos: 2 });
+  const messages = [null, 'a/#', 'sensors/b'].map((name) => ({
+    key: name,
+    value: '22',
+    headers: { unit: 'C', binary: Buffer.of(255) },
+  }));
+  await producer.connect();
+  await producer.send({ topic: 'mqtt', messages, compression: kafkajs.CompressionTypes.GZIP });
+  t.like(await subscriber.next('publish'), {
+    topic: 'sensors/b',
+    qos: 2,
+    properties: { userProperties: { unit: 'C', binary: undefined } },
+  });
+  await subscriber.disconnect();
+});
+
+test.serial('mqttPrefix maps names to a topic in both directions, and a change loses nothing', async (t) => {
+  await (await node.subscriber('plant/#', persistent('plant'))).disconnect();
+  const publisher = await node.connect();
+  let isCreated = false;
+  const creation = client
+    .admin()
+    .createTopic('plant', { settings: { mqttPrefix: 'plant' } })
+    .then(async () => {
+      for await (const { key } of client.reader({ topic: 'plant' })) return String(key);
+      return undefined;
+    })
+    .finally(() => {
+      isCreated = true;
+    });
+  const expected = ['plant=keyless'];
+  for (let count = 0; !isCreated; count++) {
+    await publisher.publish('plant/a', String(count));
+    expected.push(`plant/a=${count}`);
+  }
+  t.is(await creation, 'a');
+  await client.producer().send({ topic: 'plant', value: 'keyless' });
+  await t.throwsAsync(client.admin().createTopic('line', { settings: { mqttPrefix: 'plant/line' } }), {
+    message: /overlaps plant/,
+  });
+  await until(
+    'the backlog is complete',
+    async () =>
+      ((await (await node.api('/mqtt/sessions/plant')).json()) as { queued: number }).queued === expected.length,
+  );
+  await client.admin().alterTopic('plant', { settings: { mqttPrefix: 'factory' } });
+  t.deepEqual((await (await node.connect(persistent('plant'))).take(expected.length)).sort(), expected.sort());
+});
+
+for (const [scheme, port, protocolVersion] of [
+  ['mqtt', node.port, 4],
+  ['ws', wsPort, 5],
+] as const)
+  test(`MQTT.js over ${scheme} gets a burst and a large message in order`, async (t) => {
+    const device = await connectAsync(`${scheme}://127.0.0.1:${port}/mqtt`, { protocolVersion, reconnectPeriod: 0 });
+    const received: string[] = [];
+    device.on('message', (_topic, payload) => received.push(String(payload)));
+    await device.subscribeAsync(scheme, { qos: 2 });
+    const payloads = Array.from({ length: 600 }, (_, index) => String(index).repeat(index === 300 ? 1_000_000 : 1));
+    await Promise.all(
+      payloads.map((payload) =>
+        device.publishAsync(scheme, payload, { qos: scheme === 'ws' ? 2 : 1, retain: payload.length > 9 }),
+      ),
+    );
+    await until('all messages have arrived', () => received.length === payloads.length);
+    t.true(received.join() === payloads.join());
+    t.is((await (await node.subscriber(scheme)).next('publish')).payload.length, 3_000_000);
+    await device.endAsync();
+  });
+
+test('a text frame or a five-byte length closes a WebSocket [MQTT-6.0.0-1] [MQTT-6.0.0-4]', async (t) => {
+  for (const frame of ['\x10', Buffer.from('108080808001', 'hex')]) {
+    const socket = new WebSocket(`ws://127.0.0.1:${wsPort}`, ['mqtt']);
+    await once(socket, 'open');
+    t.is(socket.protocol, 'mqtt');
+    socket.send(frame);
+    await once(socket, 'close');
+  }
+});
+
+test('$delayed holds a message back, at every QoS', async (t) => {
+  const subscriber = await node.subscriber('delayed');
+  const wire = await node.connect(persistent('delayed'));
+  t.is(await wire.publish('$delayed/3600/delayed', 'later'), 0);
+  for (const qos of [0, 1, 2] as const) t.is(await wire.publish('$delayed/1/delayed', String(qos), { qos }), 0);
+  t.deepEqual(await subscriber.take(3), ['delayed=0', 'delayed=1', 'delayed=2']);
+  t.is(await wire.publish('$delayed/soon/delayed', ''), 0x90);
+  t.is(await wire.publish('$delayed/1/$SYS/a', ''), 0x87);
+  t.is(await wire.publish('$delayed/999999999/a', ''), 0x83);
+});
+
+test('$SYS counters are retained and follow the traffic', async (t) => {
+  const wire = await node.subscriber('$SYS/broker/messages/received');
+  const first = await wire.next('publish');
+  t.true(first.retain);
+  await (await node.connect()).publish('counted', '');
+  await until('the counter rises', async () => Number((await wire.next('publish')).payload) > Number(first.payload));
+  await wire.disconnect();
+});
+
+test('rewrite rules and automatic subscriptions apply, and a client id cannot widen them', async (t) => {
+  const [device, wildcard] = [
+    await node.subscriber('old/a', { clientId: 'd1' }),
+    await node.subscriber('devices/#', { clientId: '#' }),
+  ];
+  const wire = await node.connect({ clientId: 'd2' });
+  for (const topic of ['new/a', 'commands/d1', 'legacy/x/y/z']) await wire.publish(topic, '');
+  t.deepEqual(await device.take(2), ['new/a=', 'commands/d1=']);
+  t.deepEqual(await wildcard.take(), ['devices/d2/y/z/x=']);
+  t.is(await wildcard.publish('legacy/x/y', ''), 0x90);
+  t.is(await device.unsubscribe('old/a'), 0);
+  for (const flags of [{ 'mqtt.rewrite': 'a/+ => b/$2' }, { 'mqtt.autoSubscribe': 'a qos=3' }])
+    t.throws(() => resolveSettings({ flags, machine: thisMachine() }), { name: 'ConfigError' });
+});
+
+test('an exclusive subscription has one holder until its session ends', async (t) => {
+  const holder = await node.subscriber('$exclusive/lock');
+  const rival = await node.connect();
+  t.is(await rival.subscribe('$exclusive/lock'), 0x97);
+  await rival.publish('lock', 'x');
+  t.deepEqual(await holder.take(), ['lock=x']);
+  await holder.disconnect();
+  await until('the subscription is free', async () => (await rival.subscribe('$exclusive/lock')) === 1);
+});
+
+test('a flapping client id is banned, and subscriptions are limited', async (t) => {
+  const codes: unknown[] = [];
+  for (let attempt = 0; attempt < 4; attempt++)
+    codes.push((await node.connect({ clientId: 'flapping' })).connack.reasonCode);
+  const wire = await node.connect();
+  for (const filter of ['x', 'y', 'z', 'x']) codes.push(await wire.subscribe(filter));
+  t.deepEqual(codes, [0, 0, 0, 0x8a, 1, 1, 0x97, 1]);
+});
+
+test('a subscriber that stops reading is listed as slow, and its backlog stays in the log', async (t) => {
+  const wire = await node.subscriber('flood', { clientId: 'stalled' }, { qos: 0 });
+  wire.socket.pause();
+  const publisher = await node.connect();
+  let count = 0;
+  await until('the subscriber is listed', async () => {
+    await publisher.publish('flood', Buffer.alloc(500_000, ++count));
+    const { items } = (await (await node.api('/mqtt/sessions?state=slow')).json()) as SessionPage;
+    return items.some(({ clientId, slow, queued }) => clientId === 'stalled' && slow?.topic === 'flood' && queued > 2);
+  });
+  t.like(await (await node.api('/clients?search=stalled')).json(), {
+    items: [{ client: 'stalled', protocol: 'mqtt' }],
+  });
+  wire.socket.resume();
+  for (let index = 1; index <= count; index++) t.is((await wire.next('publish')).payload[0], index % 256);
+});
+
+test('the limits on queues, retained messages, intervals, sessions and the connection rate apply', async (t) => {
+  const small = await startMqttNode({
+    'mqtt.queuedMessagesMax': 2,
+    'mqtt.retainedMax': 1,
+    'mqtt.keepAliveMsMax': 600_000,
+    'mqtt.sessionExpiryMsMax': 900_000,
+    'mqtt.sessionsMax': 32,
+    'mqtt.connectionsPerSecondMax': 40,
+  });
+  t.teardown(() => small.stop());
+  await (await small.subscriber('+', persistent('a'))).disconnect();
+  const wire = await small.connect(persistent('b'));
+  t.like(wire.connack.properties, { serverKeepAlive: 600, sessionExpiryInterval: 900 });
+  for (const topic of ['1', '2', '3']) await wire.publish(topic, 'x', { retain: true });
+  await wire.subscribe('+');
+  t.deepEqual(await wire.take(), ['1=x']);
+  await wire.expectNothing();
+  t.deepEqual(await (await small.connect(persistent('a'))).take(2), ['2=x', '3=x']);
+  const outcomes = new Set<unknown>();
+  await until('both limits are reached', async () => {
+    const attempts = Array.from({ length: 50 }, () =>
+      Wire.connect(small.port).then(
+        ({ connack }) => connack.reasonCode,
+        () => 'closed',
+      ),
+    );
+    for (const outcome of await Promise.all(attempts)) outcomes.add(outcome);
+    return outcomes.has(0x97) && outcomes.has('closed');
+  });
+});
+
+test('a topic named mqtt that is not marked for MQTT is not adopted', async (t) => {
+  const other = await startMqttNode();
+  const admin = await connect({ server: other.server });
+  t.teardown(() => admin.close().then(other.stop));
+  await admin.admin().createTopic('mqtt', { settings: { mqttPrefix: '' } });
+  t.regex((await other.connect()).connack.properties?.reasonString ?? '', /choose another name with mqtt.topic/);
+  await admin.admin().deleteTopic('mqtt');
+  t.is(await (await other.connect()).publish('a', ''), 0);
+});
+
+test('only a primary node takes the default port, and only an explicit port must be free', async (t) => {
+  const enabled = (flags = {}, embedded = false) =>
+    resolveSettings({ flags, embedded, machine: thisMachine() }).settings['mqtt.enabled'];
+  t.deepEqual(
+    [
+      enabled(),
+      enabled({}, true),
+      enabled({ 'native.port': 1 }),
+      enabled({ 'kafka.port': 1883 }),
+      enabled({ 'mqtt.port': 1 }, true),
+    ],
+    ['auto', false, false, false, true],
+  );
+  const server = createServer().listen(0, '127.0.0.1');
+  t.teardown(() => void server.close());
+  await once(server, 'listening');
+  const taken = { 'mqtt.port': (server.address() as AddressInfo).port, 'log.level': 'error' } as const;
+  await t.throwsAsync(startMqttNode(taken), { message: /in use.*mqtt.enabled: false/ });
+  const without = await startMqttNode({ ...taken, 'mqtt.enabled': 'auto' });
+  const admin = await connect({ server: without.server });
+  t.teardown(() => admin.close().then(without.stop));
+  t.regex((await admin.admin().node()).listeners?.find(({ name }) => name === 'mqtt')?.error ?? '', /in use/);
+});
