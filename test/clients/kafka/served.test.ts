@@ -97,15 +97,15 @@ test('an unlisted API closes the connection', async (t) => {
 const ENDS_BELOW = [
   'AlterReplicaLogDirs 0',
   'CreateAcls 0, CreateTopics 1, DeleteAcls 0, DeleteTopics 0, DescribeConfigs 0, DescribeLogDirs 0, Fetch 3',
-  'ListOffsets 0, OffsetCommit 1, OffsetFetch 0, OffsetForLeaderEpoch 1, WriteTxnMarkers 0',
+  'ListOffsets 0, OffsetCommit 1, OffsetFetch 0, OffsetForLeaderEpoch 1, ShareGroupDescribe 0, WriteTxnMarkers 0',
 ];
 const ENDS_ABOVE = [
   'AlterClientQuotas 2, AlterConfigs 3, AlterReplicaLogDirs 3, AlterUserScramCredentials 1',
   'ConsumerGroupDescribe 2, CreateAcls 4, CreatePartitions 4, CreateTopics 8',
   'DeleteAcls 4, DeleteGroups 4, DeleteRecords 3, DeleteTopics 7, DescribeConfigs 5, DescribeGroups 7',
-  'DescribeProducers 1, DescribeTopicPartitions 1, DescribeTransactions 1, FindCoordinator 7',
+  'DescribeProducers 1, DescribeShareGroupOffsets 2, DescribeTopicPartitions 1, DescribeTransactions 1, FindCoordinator 7',
   'IncrementalAlterConfigs 2, ListOffsets 12, OffsetCommit 11, OffsetFetch 11, OffsetForLeaderEpoch 5, Produce 14',
-  'TxnOffsetCommit 7, WriteTxnMarkers 3',
+  'ShareGroupDescribe 2, TxnOffsetCommit 7, WriteTxnMarkers 3',
 ];
 
 /** A variant of `call` that sends an empty body and decodes the response in version `nearest`. */

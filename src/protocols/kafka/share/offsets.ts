@@ -3,6 +3,7 @@ import { failed, ok, type Result } from '../../../model/faults.ts';
 import type { PartitionIndex } from '../../../model/ids.ts';
 import { type PartitionQueueRef, QUEUE_DEFAULTS, type QueueReport } from '../../../model/queue.ts';
 import type { Topic } from '../../../model/topic.ts';
+import { errorFields } from '../acls.ts';
 import { alterShareGroupOffsets } from '../calls/alter-share-group-offsets.ts';
 import { deleteShareGroupOffsets } from '../calls/delete-share-group-offsets.ts';
 import { describeShareGroupOffsets } from '../calls/describe-share-group-offsets.ts';
@@ -48,6 +49,8 @@ function* describeOffsets(
   { groupId, topics: requested }: RequestOf<typeof describeShareGroupOffsets>['groups'][number],
   peer: Peer,
 ) {
+  const denied = peer.access.authorize('describe', { type: 'group', name: groupId });
+  if (denied !== null) return { groupId, topics: [], ...errorFields(denied) };
   const parts = yield* partsOf(groupId);
   if (!parts.ok) return { groupId, topics: [], ...errorIn(parts) };
   const wanted = requested === null ? yield* consumedTopics(parts.value) : yield* withTopics(requested);
