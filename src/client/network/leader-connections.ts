@@ -1,8 +1,10 @@
 /** A producer's or fetcher's direct connections to partition leaders, opened on first use. */
+
 import type { NodeRoute } from '../../protocols/cluster.ts';
 import type { TopicIdPartition } from '../../protocols/topic-id-partition.ts';
 import { ReconnectingConnection } from './reconnecting-connection.ts';
 import { sameAddress } from './routes.ts';
+import type { Greeting } from './wire.ts';
 
 export class LeaderConnections {
   readonly #main: ReconnectingConnection;
@@ -16,6 +18,15 @@ export class LeaderConnections {
     this.#main = main;
     this.#onChange = onChange;
     this.#subscriptions = [main.onReady(onChange), main.options.routes?.onChange(() => this.#routesChanged())];
+  }
+
+  /** The handshake response of any established connection. */
+  get greeting(): Greeting | null {
+    return (
+      this.#main.greeting ??
+      [...this.#direct.values()].find(({ connection }) => connection.isReady)?.connection.greeting ??
+      null
+    );
   }
 
   /** Falls back to the main connection, whose node forwards, while the leader is unknown or cannot be reached. */

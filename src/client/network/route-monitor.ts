@@ -8,7 +8,9 @@ import { ignore } from '../wait.ts';
 import { ReconnectingConnection, type ReconnectOptions } from './reconnecting-connection.ts';
 import type { Routes } from './routes.ts';
 
-const POLL_MS = 1_000;
+const POLL_MS = 500;
+/** A node that takes longer to answer a poll is left for the next one. */
+const ANSWER_MS_MAX = 750;
 const TIMEOUT_MS = 2_000;
 
 export class RouteMonitor {
@@ -20,7 +22,7 @@ export class RouteMonitor {
   #cancelTimer = ignore;
 
   constructor(main: ReconnectingConnection, routes: Routes) {
-    this.#options = { ...main.options, requestTimeoutMs: TIMEOUT_MS };
+    this.#options = { ...main.options, requestTimeoutMs: TIMEOUT_MS, connectTimeoutMs: TIMEOUT_MS };
     this.#routes = routes;
     const onHandshake = (): void => {
       const { greeting } = main;
@@ -56,7 +58,10 @@ export class RouteMonitor {
   async #poll(): Promise<void> {
     this.#connection ??= new ReconnectingConnection(this.#options);
     const connection = this.#connection;
-    const { cluster, version, nodes, isolated } = await connection.call({ call: 'routes', topics: [] });
+    const cancel = connection.isReady
+      ? this.#options.world.clock.after(ANSWER_MS_MAX, () => connection.reconnect('no response to routes'))
+      : ignore;
+    const { cluster, version, nodes, isolated } = await connection.call({ call: 'routes', topics: [] }).finally(cancel);
     if (isolated) {
       connection.reconnect('the node is cut off from its cluster');
       return;

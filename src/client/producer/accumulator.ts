@@ -78,6 +78,7 @@ interface TopicState {
 const SPARE_BUILDERS_MAX = 16;
 /** Timeout for one topic metadata lookup. */
 const RESOLVE_MS = 5_000;
+const BACKLOG_CHECK_MS = 5;
 
 export class Accumulator {
   readonly #world: World;
@@ -323,8 +324,12 @@ export class Accumulator {
           this.#linger(Math.max(open.openedMs - dueMs, 1));
           break;
         }
-        this.#seal(open);
+        // Behind a backlog the batch keeps growing. Otherwise an outage would leave many tiny batches, which drain slowly.
+        if (open.queue.hasBacklog)
+          open.topicState.sticky.turn(open.queue.partition, open.topicState.topic?.partitions.length ?? 1);
+        else this.#seal(open);
       }
+      if (this.#cancelLinger === null && this.#open.size > 0) this.#linger(BACKLOG_CHECK_MS);
       this.#send();
     });
   }

@@ -95,6 +95,11 @@ export class PartitionQueue {
     return this.#queue;
   }
 
+  /** More batches are waiting than may be in flight. */
+  get hasBacklog(): boolean {
+    return this.#queue.length > PARTITION_IN_FLIGHT_MAX;
+  }
+
   get inFlight(): number {
     return this.#inFlight;
   }

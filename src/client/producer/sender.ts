@@ -33,6 +33,14 @@ const REQUEST_BYTES = MIB;
 const FIELDS_BYTES = 64 * KIB;
 /** Interval between delivery deadline checks. */
 const SWEEP_MS = 100;
+/** A failover is brief, so the backoff for its faults stops doubling early. */
+const FAILOVER_FAULTS: ReadonlySet<unknown> = new Set([
+  'NOT_LEADER',
+  'UNAVAILABLE',
+  'NOT_ENOUGH_REPLICAS',
+  'NOT_ENOUGH_REPLICAS_AFTER_APPEND',
+]);
+const FAILOVER_DOUBLINGS_MAX = 2;
 
 export class Sender {
   readonly #connection: ReconnectingConnection;
@@ -76,7 +84,7 @@ export class Sender {
   pump(): void {
     if (this.#pumping || this.#busy.size === 0) return;
     this.#pumping = true;
-    while (this.#connection.greeting !== null) {
+    while (this.#leaders.greeting !== null) {
       if (this.#options.idempotent) this.#identify();
       const { connection, batches } = this.#gather();
       if (connection === null) break;
@@ -100,8 +108,8 @@ export class Sender {
    * in flight; null means that it must wait. Without acks that moment is unknown, and the main connection is used.
    */
   #connectionFor(queue: PartitionQueue): ReconnectingConnection | null {
-    if (this.#options.acks === 'none') return this.#connection;
-    const connection = this.#leaders.connectionFor(queue);
+    const connection = this.#options.acks === 'none' ? this.#connection : this.#leaders.connectionFor(queue);
+    if (!connection.isReady) return null;
     return queue.inFlight === 0 || this.#sentOn.get(queue) === connection ? connection : null;
   }
 
@@ -110,7 +118,7 @@ export class Sender {
     let connection: ReconnectingConnection | null = null;
     const batches: Batch[] = [];
     const now = this.#nowMs();
-    const frameBytesMax = (this.#connection.greeting?.limits.frameBytes ?? 0) - FIELDS_BYTES;
+    const frameBytesMax = (this.#leaders.greeting?.limits.frameBytes ?? 0) - FIELDS_BYTES;
     let bytes = 0;
     for (const queue of this.#busy) {
       const batch = queue.next(now);
@@ -188,6 +196,9 @@ export class Sender {
 
   /** Backs off a partition. The delay grows with each consecutive failure. */
   #pause(queue: PartitionQueue): void {
+    // Batches that were in flight together fail together, and count as one failure.
+    if (queue.pausedUntilMs > this.#nowMs()) return;
+    if (FAILOVER_FAULTS.has(queue.refusal?.code)) queue.failures = Math.min(queue.failures, FAILOVER_DOUBLINGS_MAX);
     const { backoff, world } = this.#connection.options;
     queue.pausedUntilMs = this.#nowMs() + pauseMs(queue.failures++, world.random, backoff);
     this.#wakeLater(queue.pausedUntilMs);
