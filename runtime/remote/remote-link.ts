@@ -2,10 +2,12 @@
  * An ordered, flow-controlled stream of records between two shards of different nodes. Nothing is retransmitted: a
  * gap or a timeout ends the session, and the actors that depend on it are notified through their watches.
  */
+
 import { MIB } from '../../src/model/limits.ts';
 import type { Clock, Random } from '../ports.ts';
 import { FRAME_HEADER_BYTES, type FrameHeader, type Hello, handshakeFrame, writeFrameHeader } from './frame.ts';
-import { PEER_FRAME_BYTES_MAX, type PeerEndpoint, type PeerTransport } from './peer-transport.ts';
+import type { PeerEndpoint, PeerTransport } from './peer-transport.ts';
+import { SendQueue } from './send-queue.ts';
 
 /** Bytes sent and not acknowledged. Requests are refused once as many again are queued. */
 const WINDOW_BYTES = MIB;
@@ -44,10 +46,7 @@ export class RemoteLink {
   #undeliverableSince: number | null = null;
   #writers: (() => void)[] = [];
 
-  #outgoing: Uint8Array[] = [];
-  #queuedBytes = 0;
-  #sent = 0;
-  #acknowledgedByPeer = 0;
+  #outgoing = new SendQueue();
 
   #received = 0;
   #acknowledged = 0;
@@ -72,7 +71,7 @@ export class RemoteLink {
   }
 
   get writable(): boolean {
-    return this.#queuedBytes < WINDOW_BYTES;
+    return this.#outgoing.queuedBytes < WINDOW_BYTES;
   }
 
   whenWritable(notify: () => void): void {
@@ -80,18 +79,19 @@ export class RemoteLink {
     else this.#writers.push(notify);
   }
 
-  /** Queues a record, whose first {@link LENGTH_BYTES} are reserved for its length. */
-  enqueue(record: Buffer): void {
-    record.writeUInt32LE(record.length - LENGTH_BYTES, 0);
-    this.#outgoing.push(record);
-    this.#queuedBytes += record.length;
+  /** Copies a record into the queue. The first {@link LENGTH_BYTES} of `head` are reserved for its length. */
+  enqueue(head: Buffer, body: Uint8Array | undefined): void {
+    head.writeUInt32LE(head.length - LENGTH_BYTES + (body?.length ?? 0), 0);
+    this.#outgoing.append(head);
+    if (body !== undefined) this.#outgoing.append(body);
   }
 
   /** Sends queued records as far as the window allows. */
   flush(): void {
-    if (this.#queuedBytes > QUEUED_BYTES_MAX) this.reset('the peer does not read its responses');
-    while (this.#queuedBytes > 0 && this.#sent - this.#acknowledgedByPeer < WINDOW_BYTES)
-      this.#sendData(Math.min(this.#queuedBytes, PEER_FRAME_BYTES_MAX - FRAME_HEADER_BYTES));
+    if (this.#outgoing.queuedBytes > QUEUED_BYTES_MAX) this.reset('the peer does not read its responses');
+    const outgoing = this.#outgoing;
+    while (outgoing.queuedBytes > 0 && outgoing.sent - outgoing.acknowledged < WINDOW_BYTES)
+      this.#sendData(outgoing.takeFrame());
     if (this.writable) for (const notify of this.#writers.splice(0)) notify();
   }
 
@@ -100,7 +100,7 @@ export class RemoteLink {
     if (wasPaused) this.#heardAt = now;
     if (!this.suspected && now - this.#heardAt > this.#owner.failureTimeoutMs) this.#suspect('timeout');
     if (now - this.#sentAt < 0.9 * this.#heartbeatMs) return;
-    if (this.connected) this.#sendData(0);
+    if (this.connected) this.#sendData();
     else this.#sendHandshake('hello', 0);
   }
 
@@ -139,7 +139,7 @@ export class RemoteLink {
     this.#heard();
     this.#received += payload.length;
     const wasBlocked = this.#undelivered.length > 0;
-    if (header.acknowledged > this.#acknowledgedByPeer) this.#acknowledgedByPeer = header.acknowledged;
+    this.#outgoing.acknowledge(header.acknowledged);
     this.#assemble(payload);
     if (!wasBlocked) this.#deliver();
     this.flush();
@@ -150,10 +150,10 @@ export class RemoteLink {
     if (!this.connected) return;
     this.#session = this.#newSession();
     this.#peerSession = 0;
-    this.#outgoing = [];
+    this.#outgoing = new SendQueue();
     this.#undelivered = [];
     this.#assembling = this.#prefix;
-    this.#queuedBytes = this.#sent = this.#acknowledgedByPeer = this.#received = this.#acknowledged = this.#filled = 0;
+    this.#received = this.#acknowledged = this.#filled = 0;
     this.#owner.sessionEnded(this, reason);
     for (const notify of this.#writers.splice(0)) notify();
   }
@@ -205,21 +205,11 @@ export class RemoteLink {
     }
     records.splice(0, count);
     if (records.length > 0) this.#owner.clock.after(1, () => this.#deliver());
-    else if (this.#received - this.#acknowledged >= WINDOW_BYTES / 4) this.#sendData(0);
+    else if (this.#received - this.#acknowledged >= WINDOW_BYTES / 4) this.#sendData();
   }
 
-  #sendData(length: number): void {
-    const frame = Buffer.allocUnsafe(FRAME_HEADER_BYTES + length);
-    let taken = 0;
-    for (let at = FRAME_HEADER_BYTES; at < frame.length; ) {
-      const record = this.#outgoing[taken] as Uint8Array;
-      const size = Math.min(record.length, frame.length - at);
-      frame.set(size === record.length ? record : record.subarray(0, size), at);
-      at += size;
-      if (size === record.length) taken++;
-      else this.#outgoing[taken] = record.subarray(size);
-    }
-    this.#outgoing.splice(0, taken);
+  /** The default frame has no payload, and serves as a heartbeat or an acknowledgement. */
+  #sendData(frame: Buffer = Buffer.allocUnsafe(FRAME_HEADER_BYTES)): void {
     if (this.#undelivered.length === 0) this.#acknowledged = this.#received;
     writeFrameHeader(frame, {
       type: 'data',
@@ -228,11 +218,9 @@ export class RemoteLink {
       shard: this.#owner.shard,
       sourceSession: this.#session,
       targetSession: this.#peerSession,
-      position: this.#sent,
+      position: this.#outgoing.sent - (frame.length - FRAME_HEADER_BYTES),
       acknowledged: this.#acknowledged,
     });
-    this.#sent += length;
-    this.#queuedBytes -= length;
     this.#transmit(frame);
   }
 

@@ -123,9 +123,9 @@ export class RemoteRouter implements Remote {
     const link = this.#linkTo(to, from);
     if (link === undefined || !link.connected) return 'unreachable';
     if (kind === REQUEST && !link.writable) return 'full';
-    const record = Buffer.allocUnsafe(LENGTH_BYTES + this.#writer.prepare(kind, to, from, message));
-    this.#writer.write(record, LENGTH_BYTES);
-    link.enqueue(record);
+    const length = this.#writer.prepare(kind, to, from, message);
+    const head = Buffer.allocUnsafe(LENGTH_BYTES + length - (message.bytes?.length ?? 0));
+    this.#writer.write(head, LENGTH_BYTES, (body) => link.enqueue(head, body));
     this.#unflushed.add(link);
     this.#host.scheduleFlush();
     return 'sent';

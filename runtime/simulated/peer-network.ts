@@ -35,8 +35,10 @@ export class PeerNetwork {
         own = handlers;
         this.#receivers.set(`${name}/${shard}`, handlers);
       },
-      send: (to, frame) => {
+      send: (to, bytes) => {
         if (own === null || this.#cuts.has(`${name}>${to.name}`) || this.#random.chance(this.loss)) return;
+        // A duplicate may arrive after the sender has reused its buffer.
+        const frame = Buffer.from(bytes);
         const now = this.#clock.monotonic();
         const route = `${to.name}/${to.shard}/${to.channel}`;
         const at = Math.max(now + this.#random.between(0.05, this.latencyMsMax), (arrivals.get(route) ?? 0) + 0.001);

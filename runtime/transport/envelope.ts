@@ -137,7 +137,7 @@ export class EnvelopeWriter {
   }
 
   /** Writes the prepared record and consumes the message's lease: it moves into the descriptor or is released. */
-  write(into: Uint8Array, at: number): void {
+  write(into: Uint8Array, at: number, copyBody?: (body: Uint8Array | undefined) => void): void {
     const target = this.#target as Address;
     const sender = this.#sender as Address;
     const message = this.#message as Message;
@@ -171,7 +171,9 @@ export class EnvelopeWriter {
       into.set(this.#fields, next);
       next += this.#fields.length;
     }
-    if (this.#body === INLINE) into.set(this.#inline as Uint8Array, next);
+    // A remote link copies the body itself, because it may span several frames.
+    if (copyBody !== undefined) copyBody(this.#inline);
+    else if (this.#body === INLINE) into.set(this.#inline as Uint8Array, next);
     if (this.#body !== DESCRIBED) message.lease?.release();
     this.#message = undefined;
     this.#inline = undefined;
