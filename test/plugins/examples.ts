@@ -33,7 +33,7 @@ export async function runPluginExamples(t: ExecutionContext, project: string, no
   }).listen(webhook.port, '127.0.0.1');
   t.teardown(() => receiver.close().closeAllConnections());
 
-  const port = await freePort();
+  const [port, adminPort] = [await freePort(), await freePort()];
   const server = `127.0.0.1:${port}`;
   const env = {
     ...process.env,
@@ -43,7 +43,7 @@ export async function runPluginExamples(t: ExecutionContext, project: string, no
   };
   const [withSinks, withLogins] = page.match(/(?<=callboard )start .*/g) as [string, string];
   const start = async (command: string): Promise<() => Promise<unknown>> => {
-    const args = wordsOf(`${command} --json --native-port ${port} --kafka-port 0 --admin-port 0`);
+    const args = wordsOf(`${command} --json --native-port ${port} --kafka-port 0 --admin-port ${adminPort}`);
     const child = spawn(node, [bin, ...args], { cwd, env, stdio: ['ignore', 'pipe', 'inherit'] });
     const ended = once(child, 'exit');
     const kill = async (): Promise<unknown> => child.kill('SIGKILL') && ended;
@@ -93,6 +93,11 @@ export async function runPluginExamples(t: ExecutionContext, project: string, no
   const password = createHmac('sha256', 'example').update('device-7').digest('hex');
   await using device = await connect({ server, user: 'device-7', password });
   await t.throwsAsync(device.admin().changePlugin('device-login', 'disable'), { code: 'ACCESS_DENIED' });
+  const subjects = `http://127.0.0.1:${adminPort}/registry/subjects`;
+  const headers = { authorization: `Basic ${btoa(`device-7:${password}`)}` };
+  t.is((await fetch(subjects)).status, 401);
+  t.is((await fetch(subjects, { headers })).status, 200);
+  t.is((await fetch(`${subjects}/orders-value/versions`, { method: 'POST', headers, body: '{}' })).status, 403);
   await t.throwsAsync(connect({ server, user: 'device-8', password }), { code: 'AUTHENTICATION_FAILED' });
   await kill();
 }
