@@ -6,10 +6,12 @@ import { type Fault, fault } from '../../src/model/faults.ts';
 import type { PluginStatus } from '../../src/model/plugins.ts';
 import type { PluginsRequest } from '../../src/protocols/plugins.ts';
 import type { ProduceRequest } from '../../src/protocols/request.ts';
+import type { ScheduleRequest } from '../../src/protocols/scheduling.ts';
 import type { Rejection } from '../plugins/contract.ts';
 import { TopicOrder } from '../plugins/topic-order.ts';
 import type { ProduceHandler } from './produce.ts';
 import { type Done, gather, NO_HOLDS, RESPONSE_MS_MAX, type RequestContext, refuse } from './request-context.ts';
+import { schedulingCall } from './scheduling.ts';
 
 type Part = ProduceRequest['parts'][number];
 
@@ -37,6 +39,14 @@ export class InterceptedProduces {
     const mayWait = this.#context.plugins?.mayIntercept || this.#order?.idle === false;
     if (mayWait && request.parts.some((part) => this.#mustWait(part))) this.#intercept(request, lease, done);
     else this.#handler.start(request, lease, done);
+  }
+
+  /** Delayed messages are intercepted when they are accepted, while their client can still receive an error. */
+  schedule(request: ScheduleRequest, done: Done): void {
+    this.#interceptPart(request, undefined, this.#context.monotonic() + RESPONSE_MS_MAX, (verdict) => {
+      if (verdict.fault !== undefined) refuse(done, verdict.fault);
+      else schedulingCall(this.#context, { ...request, batch: verdict.batch ?? request.batch }, done);
+    });
   }
 
   #mustWait({ topic }: Part): boolean {

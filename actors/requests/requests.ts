@@ -321,6 +321,8 @@ export class Requests {
         this.#quotas.settle((throttleMs) => done({ call: 'throttle', throttleMs }, NO_HOLDS));
         break;
       case 'schedule':
+        this.#produces.schedule(request, done);
+        break;
       case 'cancelScheduled':
       case 'reschedule':
       case 'listScheduled':
