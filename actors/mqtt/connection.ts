@@ -125,11 +125,9 @@ export class MqttConnection implements PushHandler, PipelineOwner {
     switch (message.type) {
       case 'mqttPackets':
         this.#flush();
-        // A slow client must not pin arena memory.
-        this.#link.send([untyped.lease === undefined ? message.bytes : new Uint8Array(message.bytes)]);
-        this.#unreportedBytes += message.bytes.length;
-        if (message.messages > 0) this.#link.services.meter?.sent(message.messages, message.bytes.length);
-        untyped.lease?.release();
+        this.#link.send([message.packets]);
+        this.#unreportedBytes += message.packets.length;
+        if (message.messages > 0) this.#link.services.meter?.sent(message.messages, message.packets.length);
         return true;
       case 'mqttMappings':
         if (this.#session !== null) this.#session.policy.mappings = message.mappings;

@@ -72,7 +72,7 @@ export type LinkCommand =
 export type WillAction = 'publish' | 'postpone' | 'discard';
 
 export type SessionPush =
-  /** Encoded packets for the socket, of which `messages` are PUBLISH. */
-  | { readonly type: 'mqttPackets'; readonly bytes: Uint8Array; readonly messages: number }
+  /** Encoded packets for the socket, of which `messages` are PUBLISH. Unlike `bytes`, a field may exceed a ring. */
+  | { readonly type: 'mqttPackets'; readonly packets: Uint8Array; readonly messages: number }
   | { readonly type: 'mqttMappings'; readonly mappings: readonly Mapping[] }
   | { readonly type: 'mqttClose'; readonly reason: number; readonly text: string };

@@ -94,6 +94,11 @@ export class Outbox {
     return this.#inflight.size + (this.#borrowed?.size ?? 0);
   }
 
+  /** The previous connection's messages go first. */
+  get isResending(): boolean {
+    return Boolean(this.#toResend?.size);
+  }
+
   get waiting(): number {
     return this.#waiting.length;
   }
@@ -148,7 +153,7 @@ export class Outbox {
     const messages = this.#published;
     this.#environment.sent += messages;
     this.#published = 0;
-    this.afterOutput(() => this.push({ type: 'mqttPackets', bytes, messages }));
+    this.afterOutput(() => this.push({ type: 'mqttPackets', packets: bytes, messages }));
   }
 
   /** Calls back once the packets flushed so far have been passed to the connection. */

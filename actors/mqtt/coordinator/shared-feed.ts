@@ -46,12 +46,12 @@ export class SharedFeed implements Feed {
 
   advance(): void {
     const { group } = this;
-    const { quota, room } = this.#link.outbox;
+    const { quota, room, isResending } = this.#link.outbox;
     if (this.#finished.length > 0)
       this.#ask({ op: 'ack', group, owner: this.#owner, positions: this.#finished.splice(0) });
     // Deliveries that started before an UNSUBSCRIBE are completed [MQTT-3.10.4-3].
     if (this.#subscription === undefined && this.#unfinished === 0) this.close();
-    if (this.#subscription === undefined || this.#isPolling || quota <= 0 || room === 0) return;
+    if (this.#subscription === undefined || this.#isPolling || isResending || quota <= 0 || room === 0) return;
     this.#isPolling = true;
     this.#ask<Outgoing[]>({ op: 'poll', group, owner: this.#owner, messages: quota, bytes: room }, (result) => {
       if (this.#isClosed) return;

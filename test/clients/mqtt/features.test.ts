@@ -97,7 +97,7 @@ for (const [scheme, port, protocolVersion] of [
   ['mqtt', node.port, 4],
   ['ws', wsPort, 5],
 ] as const)
-  test(`MQTT.js over ${scheme} gets a burst and a large message in order`, async (t) => {
+  test.serial(`MQTT.js over ${scheme} gets a burst and a large message in order`, async (t) => {
     const device = await connectAsync(`${scheme}://127.0.0.1:${port}/mqtt`, { protocolVersion, reconnectPeriod: 0 });
     const received: string[] = [];
     device.on('message', (_topic, payload) => received.push(String(payload)));
@@ -114,7 +114,7 @@ for (const [scheme, port, protocolVersion] of [
     await device.endAsync();
   });
 
-test('a text frame or a five-byte length closes a WebSocket [MQTT-6.0.0-1] [MQTT-6.0.0-4]', async (t) => {
+test.serial('a text frame or a five-byte length closes a WebSocket [MQTT-6.0.0-1] [MQTT-6.0.0-4]', async (t) => {
   for (const frame of ['\x10', Buffer.from('108080808001', 'hex')]) {
     const socket = new WebSocket(`ws://127.0.0.1:${wsPort}`, ['mqtt']);
     await once(socket, 'open');
@@ -124,7 +124,7 @@ test('a text frame or a five-byte length closes a WebSocket [MQTT-6.0.0-1] [MQTT
   }
 });
 
-test('$delayed holds a message back, at every QoS', async (t) => {
+test.serial('$delayed holds a message back, at every QoS', async (t) => {
   const subscriber = await node.subscriber('delayed');
   const wire = await node.connect(persistent('delayed'));
   t.is(await wire.publish('$delayed/3600/delayed', 'later'), 0);
@@ -135,7 +135,7 @@ test('$delayed holds a message back, at every QoS', async (t) => {
   t.is(await wire.publish('$delayed/999999999/a', ''), 0x83);
 });
 
-test('$SYS counters are retained and follow the traffic', async (t) => {
+test.serial('$SYS counters are retained and follow the traffic', async (t) => {
   const wire = await node.subscriber('$SYS/broker/messages/received');
   const first = await wire.next('publish');
   t.true(first.retain);
@@ -144,7 +144,7 @@ test('$SYS counters are retained and follow the traffic', async (t) => {
   await wire.disconnect();
 });
 
-test('rewrite rules and automatic subscriptions apply, and a client id cannot widen them', async (t) => {
+test.serial('rewrite rules and automatic subscriptions apply, and a client id cannot widen them', async (t) => {
   const [device, wildcard] = [
     await node.subscriber('old/a', { clientId: 'd1' }),
     await node.subscriber('devices/#', { clientId: '#' }),
@@ -159,7 +159,7 @@ test('rewrite rules and automatic subscriptions apply, and a client id cannot wi
     t.throws(() => resolveSettings({ flags, machine: thisMachine() }), { name: 'ConfigError' });
 });
 
-test('an exclusive subscription has one holder until its session ends', async (t) => {
+test.serial('an exclusive subscription has one holder until its session ends', async (t) => {
   const holder = await node.subscriber('$exclusive/lock');
   const rival = await node.connect();
   t.is(await rival.subscribe('$exclusive/lock'), 0x97);
@@ -169,7 +169,7 @@ test('an exclusive subscription has one holder until its session ends', async (t
   await until('the subscription is free', async () => (await rival.subscribe('$exclusive/lock')) === 1);
 });
 
-test('a flapping client id is banned, and subscriptions are limited', async (t) => {
+test.serial('a flapping client id is banned, and subscriptions are limited', async (t) => {
   const codes: unknown[] = [];
   for (let attempt = 0; attempt < 4; attempt++)
     codes.push((await node.connect({ clientId: 'flapping' })).connack.reasonCode);
@@ -178,7 +178,7 @@ test('a flapping client id is banned, and subscriptions are limited', async (t) 
   t.deepEqual(codes, [0, 0, 0, 0x8a, 1, 1, 0x97, 1]);
 });
 
-test('a subscriber that stops reading is listed as slow, and its backlog stays in the log', async (t) => {
+test.serial('a subscriber that stops reading is listed as slow, and its backlog stays in the log', async (t) => {
   const wire = await node.subscriber('flood', { clientId: 'stalled' }, { qos: 0 });
   wire.socket.pause();
   const publisher = await node.connect();
@@ -195,7 +195,7 @@ test('a subscriber that stops reading is listed as slow, and its backlog stays i
   for (let index = 1; index <= count; index++) t.is((await wire.next('publish')).payload[0], index % 256);
 });
 
-test('the limits on queues, retained messages, intervals, sessions and the connection rate apply', async (t) => {
+test.serial('the limits on queues, retained messages, intervals, sessions and the connection rate apply', async (t) => {
   const small = await startMqttNode({
     'mqtt.queuedMessagesMax': 2,
     'mqtt.retainedMax': 1,
@@ -226,7 +226,7 @@ test('the limits on queues, retained messages, intervals, sessions and the conne
   });
 });
 
-test('a topic named mqtt that is not marked for MQTT is not adopted', async (t) => {
+test.serial('a topic named mqtt that is not marked for MQTT is not adopted', async (t) => {
   const other = await startMqttNode();
   const admin = await connect({ server: other.server });
   t.teardown(() => admin.close().then(other.stop));
@@ -236,7 +236,7 @@ test('a topic named mqtt that is not marked for MQTT is not adopted', async (t) 
   t.is(await (await other.connect()).publish('a', ''), 0);
 });
 
-test('only a primary node takes the default port, and only an explicit port must be free', async (t) => {
+test.serial('only a primary node takes the default port, and only an explicit port must be free', async (t) => {
   const enabled = (flags = {}, embedded = false) =>
     resolveSettings({ flags, embedded, machine: thisMachine() }).settings['mqtt.enabled'];
   t.deepEqual(
