@@ -2,11 +2,13 @@
  * Runs the real replica state machines and the real controller decisions for one partition on five nodes. A seed fixes a
  * schedule of lost, repeated and reordered messages, late metadata, crashes, lost disks and membership changes.
  */
+
 import assert from 'node:assert/strict';
 import { SeededRandom } from '../../runtime/simulated/random.ts';
 import { applyCommand } from '../../src/catalog/cluster/commands.ts';
 import { Draft } from '../../src/catalog/cluster/draft.ts';
 import { Reconciler } from '../../src/catalog/cluster/reconciler.ts';
+import { epochAt } from '../../src/model/epoch-history.ts';
 import { id, type NodeId, FIRST_USER_PARTITION as PARTITION } from '../../src/model/ids.ts';
 import {
   ClusterState,
@@ -141,10 +143,24 @@ export class Model {
   // ---- checks
 
   checkAgreement({ node, placement }: ModelNode, offset: number, value: number | undefined): void {
+    if (this.committed[offset] === undefined) this.#checkRecoverable(offset, value);
     const known = this.committed[offset] ?? { value, epoch: placement.epoch };
     this.committed[offset] = known;
     if (known.value !== value) assert.fail(`node ${node} commits another record at offset ${offset}`);
     known.epoch = Math.min(known.epoch, placement.epoch);
+  }
+
+  /** A member without the record must not have the best log of any recovery quorum, even if all the others crash. */
+  #checkRecoverable(offset: number, value: number | undefined): void {
+    const { members, rebuilding } = this.#placement.group;
+    const intact = this.nodes.filter(({ node }) => members.includes(node) && !rebuilding.includes(node));
+    const rank = ({ epochs }: ModelStore, end: number): number => epochAt(epochs, end - 1) * 2 ** 20 + end;
+    for (const { node, store } of intact) {
+      if (store.values[offset] === value) continue;
+      const beaten = intact.filter((other) => rank(other.store, other.store.stored) <= rank(store, store.logEndOffset));
+      if (beaten.length >= recoveryQuorum(members.length))
+        assert.fail(`node ${node} could replace committed offset ${offset}`);
+    }
   }
 
   checkLeader({ node, store, replica: { leader } }: ModelNode): void {
@@ -163,6 +179,7 @@ export class Model {
     for (const record of draft.finish()) {
       this.#state.apply(record);
       this.placements.push(this.#state.placementOf(PARTITION) as PartitionPlacement);
+      this.#checkRecoverable(this.committed.length - 1, this.committed.at(-1)?.value);
     }
   }
 
@@ -273,7 +290,7 @@ export class Model {
         node.tick();
         node.report();
       }
-      while (this.#inFlight.length > 0) this.#inFlight.shift()?.();
+      for (let count = 0; count < 5 * IN_FLIGHT_MAX; count++) this.#inFlight.shift()?.();
       if (this.#placement.assigned.every((node) => (this.nodes[node - 1]?.store.highWatermark ?? 0) >= goal)) return;
     }
     assert.fail(`no progress with ${JSON.stringify(this.#placement)}`);

@@ -197,18 +197,24 @@ test('replicas with different corrupt batches and index entries repair each othe
 
 test('a replica is deleted when it moves away, copied when it returns, and rebuilt if its checkpoint is corrupt', (t) => {
   const scenario = new Scenario();
-  scenario.append(['a'], { size: LARGE });
+  scenario.append(['a']);
+  scenario.stop(3);
+  scenario.heal();
+  scenario.append(['a']);
   scenario.move(1, 2);
+  scenario.node(3).crash('power');
+  scenario.heal();
+  t.is(scenario.log.filter((line) => line.includes('deleting a replica')).length, 1, 'the journal brings nothing back');
   t.deepEqual(scenario.files(3), ['checkpoint', 'manifest', 'producers']);
   scenario.append(['b']);
   scenario.move(1, 2, 3);
-  t.deepEqual(scenario.keys(3), ['a', 'b']);
+  t.deepEqual(scenario.keys(3), ['a', 'a', 'b']);
   scenario.node(3).crash('power');
   scenario.disk(3).flip(checkpointPath(scenario.partition), 20, 0);
   scenario.cluster.start(scenario.node(3));
   scenario.until(() => scenario.placement.group.rebuilding.includes(id(3)));
   scenario.heal();
-  t.deepEqual(scenario.keys(3), ['a', 'b']);
+  t.deepEqual(scenario.keys(3), ['a', 'a', 'b']);
 });
 
 test('a change from interval to fsync makes the earlier records durable too', (t) => {

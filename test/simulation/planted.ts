@@ -2,15 +2,17 @@
  * Mutation test of the simulation: plants each bug in a copy of the sources and runs seeds until one fails. The failure
  * must reproduce with the printed command and disappear without the bug. Usage: `npm run simulate:planted`.
  */
+
 import { spawnSync } from 'node:child_process';
 import { cpSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { type PlantedBug, bugs as storageBugs } from './planted/bugs.ts';
+import { clusterBugs } from './planted/cluster-bugs.ts';
 import { queueBugs } from './planted/queue-bugs.ts';
 
-const bugs = [...storageBugs, ...queueBugs];
+const bugs = [...storageBugs, ...queueBugs, ...clusterBugs];
 
 const ROOT = join(import.meta.dirname, '../..');
 const HELP = `Usage: npm run simulate:planted -- [options]

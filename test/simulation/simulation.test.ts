@@ -1,9 +1,11 @@
 /** Runs a few simulation seeds and checks determinism. `npm run simulate` runs many more. */
+
 import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import test from 'ava';
 import { bugs } from './planted/bugs.ts';
+import { clusterBugs } from './planted/cluster-bugs.ts';
 import { simulate } from './simulation.ts';
 
 const RUN = fileURLToPath(new URL('run.ts', import.meta.url));
@@ -29,7 +31,7 @@ test('a seed gives the same digest in another process', (t) => {
 });
 
 test('the snippet of every planted bug occurs exactly once', (t) => {
-  for (const { name, file, old } of bugs) {
+  for (const { name, file, old } of [...bugs, ...clusterBugs]) {
     const text = readFileSync(new URL(`../../${file}`, import.meta.url), 'utf8');
     t.is(text.split(old).length - 1, 1, `${name} in ${file}`);
   }

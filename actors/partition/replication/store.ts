@@ -108,7 +108,8 @@ export class PartitionStore implements ReplicaStore {
     this.#isWaiting = true;
     if (needsTailBlock) readTailBlock(context, this.log, this.#parts.reads.reader, done);
     else {
-      context.send(journalAddress(context.node, context.shard), { type: 'hurry' });
+      // Only retention frees the memory of an in-memory log.
+      if (!this.log.inMemory) context.send(journalAddress(context.node, context.shard), { type: 'hurry' });
       context.after(MEMORY_RETRY_MS, resume(done));
     }
   }
