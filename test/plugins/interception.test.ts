@@ -60,6 +60,12 @@ test.serial('a rejection gives its reason, and the producer can continue', async
   t.deepEqual(await readTexts(client, topic, 2), ['A', 'B']);
 });
 
+test.serial('delayed messages are rewritten or rejected when they are scheduled', async (t) => {
+  const schedule = (value: string) => client.schedule({ topic: 'probe.delayed', value }, { delayMs: 1 });
+  await Promise.all([schedule('a'), t.throwsAsync(schedule('bad'), { code: 'REJECTED_RECORD' })]);
+  t.deepEqual(await readTexts(client, 'probe.delayed', 1), ['A']);
+});
+
 test.serial('a retried batch is stored once, and a corrupt one is not repaired by rewriting', async (t) => {
   const wire = await Wire.connect(node.kafkaPort);
   t.teardown(() => wire.end());

@@ -37,6 +37,7 @@ const RESENT_ALONE: readonly CallboardError['code'][] = [
   'DELAY_TOO_LONG',
   'BATCH_TOO_LARGE',
   'INVALID_RECORD',
+  'REJECTED_RECORD',
   'INVALID_REQUEST',
 ];
 
