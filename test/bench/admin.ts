@@ -1,5 +1,6 @@
 /** What the admin server costs: idle memory with alerts, throughput with an open portal, and response times with many topics. */
-import { execFileSync } from 'node:child_process';
+import { execFileSync, spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { mkdtempDisposable } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -7,20 +8,20 @@ import { setTimeout } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import { mapConcurrently } from '../../src/admin/broker.ts';
 import { type Client, connect } from '../../src/client/index.ts';
-import type { Settings } from '../../src/settings.ts';
+import { flagName, type Settings } from '../../src/settings.ts';
 import { freePorts } from '../../src/testing/free-ports.ts';
-import { TestNode } from '../../src/testing/test-node.ts';
 import { apiClient } from '../admin/http.ts';
+import { root } from '../source.ts';
 
 const { values } = parseArgs({
-  options: { rounds: { type: 'string', default: '4' }, topics: { type: 'string', default: '10000' } },
+  options: { rounds: { type: 'string', default: '3' }, topics: { type: 'string', default: '10000' } },
 });
 /** The portal's overview page polls at this interval. */
 const POLL_MS = 2_000;
 const BATCH = Array(1_000).fill({ topic: 'load', value: Buffer.alloc(100) });
 
 await using cleanup = new AsyncDisposableStack();
-const residentMib = ({ pid }: TestNode): number =>
+const residentMib = ({ pid }: { pid: number }): number =>
   Math.round(Number(execFileSync('ps', ['-o', 'rss=', '-p', String(pid)])) / 1_024);
 
 async function timed(work: () => Promise<unknown>): Promise<number> {
@@ -29,17 +30,28 @@ async function timed(work: () => Promise<unknown>): Promise<number> {
   return Math.round(performance.now() - startedAt);
 }
 
-async function start(title: string, settings: Partial<Settings>): Promise<TestNode> {
+async function start(title: string, settings: Partial<Settings>) {
   const { path: data } = cleanup.use(await mkdtempDisposable(join(tmpdir(), 'callboard-bench-')));
-  const node = new TestNode(1, {
+  const [native, admin] = [await freePorts(), await freePorts()];
+  const flags = Object.entries({
     data,
-    'native.port': await freePorts(),
-    'admin.port': await freePorts(),
+    'native.port': native,
+    'admin.port': admin,
     'kafka.port': 0,
+    'log.level': 'warn',
     ...settings,
+  }).map(([key, value]) => `${flagName(key)}=${value}`);
+  const child = spawn(process.execPath, [join(root, 'bin', 'callboard.js'), 'start', '--json', ...flags], {
+    stdio: ['ignore', 'pipe', 'inherit'],
   });
-  cleanup.defer(() => node.kill());
-  await node.start();
+  const exited = once(child, 'exit');
+  const kill = async (): Promise<void> => {
+    child.kill('SIGKILL');
+    await exited;
+  };
+  cleanup.defer(kill);
+  await once(child.stdout, 'data');
+  const node = { pid: Number(child.pid), server: `127.0.0.1:${native}`, adminUrl: `http://127.0.0.1:${admin}`, kill };
   await setTimeout(3_000);
   console.log(`idle memory ${title}: ${residentMib(node)} MiB`);
   return node;
@@ -56,6 +68,7 @@ async function messagesPerSecond(client: Client): Promise<number> {
   return (1_000 * sent) / ms;
 }
 
+await (await start('while filling the compile cache', { 'alerts.intervalMs': 1_000 })).kill();
 await (await start('without alerts', { 'alerts.enabled': false })).kill();
 await (await start('with alerts', { 'alerts.intervalMs': 1_000 })).kill();
 const node = await start('before the first API request', {});

@@ -111,7 +111,15 @@ function allocated(): number {
 const isCopies = process.argv[2] === 'copies';
 const shards = isCopies ? SHARDS : 1;
 const data = await mkdtemp(join(tmpdir(), 'callboard-costs-'));
-const flags = { 'native.port': 0, 'kafka.enabled': false, 'admin.port': 0, 'log.level': 'error', data, shards };
+const flags = {
+  'native.port': 0,
+  'kafka.enabled': false,
+  'admin.port': 0,
+  'alerts.enabled': false,
+  'log.level': 'error',
+  data,
+  shards,
+};
 const { settings } = resolveSettings({ flags: { ...flags, memory: 384 * MIB }, machine: thisMachine() });
 const node = await runNode(settings, {
   here: !isCopies,
