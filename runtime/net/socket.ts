@@ -17,7 +17,7 @@ const JOINED_BYTES_MAX = 4 * KIB;
 
 /** A socket with a reference to its wrapper, so that all sockets can share event handlers instead of closures. */
 export interface OwnedSocket extends NetSocket {
-  owner: TcpSocket | null;
+  owner: (Pick<TcpSocket, 'onData'> & Partial<Pick<TcpSocket, 'closed'>>) | null;
 }
 
 /** Returns `onread` options that read into `memory`. The next read on any socket overwrites it. */
@@ -53,7 +53,7 @@ export const owning = (socket: NetSocket): OwnedSocket => Object.assign(socket, 
 function failed(): void {}
 
 function closed(this: OwnedSocket): void {
-  this.owner?.closed();
+  this.owner?.closed?.();
 }
 
 export class TcpSocket implements Socket {

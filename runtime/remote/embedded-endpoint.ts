@@ -2,9 +2,11 @@
  * The part of a NATS server that peers need to publish to one shard: INFO, CONNECT, PING, PONG, PUB and HPUB. There
  * are no subscriptions and no routing, because every message is for this shard.
  */
+
 import { hash, timingSafeEqual } from 'node:crypto';
 import { createServer, type Socket } from 'node:net';
 import { createServer as createTlsServer } from 'node:tls';
+import { owning, readAs, readingInto } from '../net/socket.ts';
 import { PEER_FRAME_BYTES_MAX } from './peer-transport.ts';
 import type { Warn } from './rate-limited-log.ts';
 
@@ -13,6 +15,7 @@ const CONNECT_MS_MAX = 5_000;
 const CONNECTIONS_MAX = 4_096;
 const LISTEN_RETRY_MS = 200;
 const KEEP_ALIVE_MS = 30_000;
+const READ_BYTES = 4 * PEER_FRAME_BYTES_MAX;
 const LINE_FEED = 10;
 
 export interface EndpointOptions {
@@ -28,29 +31,39 @@ export interface EndpointOptions {
 export function listenForPeers(options: EndpointOptions, receive: (frame: Uint8Array) => void, warn: Warn): () => void {
   const { host, port, tls, credential } = options;
   const info = { server_id: 'callboard', version: '2.10.0', proto: 1, headers: true, auth_required: true };
-  const accept = (socket: Socket): void => {
+  const sockets = new Set<Socket>();
+  const track = (socket: Socket): void => void sockets.add(socket.on('close', () => sockets.delete(socket)));
+  const onread = readingInto(Buffer.allocUnsafe(READ_BYTES));
+  const accept = (raw: Socket): void => {
+    const socket = tls ? owning(raw) : readAs(raw, onread);
+    track(socket);
+    // The server counts the original socket towards its connection limit until that is destroyed.
+    socket.on('close', () => raw.destroy());
     const parser = new NatsParser(credential, receive, () => socket.writableNeedDrain || socket.write('PONG\r\n'));
     const reject = (reason: string): void => {
       warn({ from: socket.remoteAddress, reason }, 'rejected a connection to the cluster port');
-      socket.removeAllListeners('data').end(`-ERR '${reason}'\r\n`, () => socket.destroy());
+      socket.owner = null;
+      socket.end(`-ERR '${reason}'\r\n`, () => socket.destroy());
     };
     const deadline = setTimeout(() => parser.authenticated || reject('Authentication Timeout'), CONNECT_MS_MAX);
     socket.on('close', () => clearTimeout(deadline));
     socket.on('error', () => socket.destroy());
-    socket.on('data', (chunk: Buffer) => {
-      const error = parser.push(chunk);
-      if (error !== null) reject(error);
-    });
+    socket.owner = {
+      onData(chunk) {
+        const error = parser.push(chunk as Buffer);
+        if (error !== null) reject(error);
+      },
+    };
+    if (tls) socket.on('data', (chunk: Buffer) => socket.owner?.onData(chunk));
     socket.setNoDelay().setKeepAlive(true, KEEP_ALIVE_MS);
     socket.write(`INFO ${JSON.stringify({ ...info, max_payload: PEER_FRAME_BYTES_MAX, tls_required: !!tls })}\r\n`);
   };
   const server = tls
     ? createTlsServer({ ...tls, requestCert: !!tls.ca, handshakeTimeout: CONNECT_MS_MAX }, accept)
-    : createServer(accept);
-  const sockets = new Set<Socket>();
+    : createServer({ pauseOnConnect: true }, accept);
   let retry: NodeJS.Timeout | undefined;
   server.maxConnections = CONNECTIONS_MAX;
-  server.on('connection', (socket: Socket) => sockets.add(socket.on('close', () => sockets.delete(socket))));
+  if (tls) server.on('connection', track);
   server.on('tlsClientError', (error: NodeJS.ErrnoException, socket: Socket) => {
     warn({ reason: error.code }, 'TLS handshake failed on the cluster port');
     socket.destroy();
