@@ -178,7 +178,7 @@ export const rules = {
   ),
   'topics.unconsumedOverflow': topicDefault(
     'unconsumedOverflow',
-    'At unconsumedBytesMax, refuse new records or drop the oldest segments.',
+    'At unconsumedBytesMax: refuse rejects new records, and drop-oldest deletes the oldest segments.',
   ),
   'groups.initialRebalanceMs': setting(
     'How long an empty classic group waits for more members before its first rebalance. Each new member extends the wait.',
