@@ -10,7 +10,7 @@ const isOptional =
 const hasCompiler = module.paths.some((folder) => existsSync(join(folder, 'typescript')));
 const root = join(__dirname, '..');
 // A clone does need the portal. Its sources are absent while a container image installs the dependencies.
-const portalBuild = join(root, 'portal', 'build.js');
+const portalBuild = join(root, 'src', 'portal', 'build.js');
 if (hasCompiler && existsSync(portalBuild))
   execFileSync(process.execPath, [portalBuild, ...(isOptional ? ['--optional'] : [])], { stdio: 'inherit' });
 if (isOptional && (!hasCompiler || ['ci', 'exec'].includes(process.env.npm_command))) process.exit(0);
@@ -24,7 +24,7 @@ const filesIn = (folder, suffix) => readdirSync(folder, { recursive: true }).fil
 
 rmSync(dist, { recursive: true, force: true });
 tsc('tsconfig.build.json');
-cpSync(join(root, 'portal', 'dist'), join(dist, 'portal', 'dist'), { recursive: true });
+cpSync(join(root, 'src', 'portal', 'dist'), join(dist, 'src', 'portal', 'dist'), { recursive: true });
 
 // TypeScript takes a declaration's module format from the nearest package.json, so CommonJS needs its own copies.
 mkdirSync(commonjs);

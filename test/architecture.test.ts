@@ -93,7 +93,7 @@ const importRules: readonly ImportRule[] = [
     from: /^actors\//,
     ours: [
       'actors/',
-      'src/(?!(?:admin|plugins|schemas|cli|client|cluster|compression|security|settings|testing)/)[^/]+/',
+      'src/(?!(?:admin|portal|plugins|schemas|cli|client|cluster|compression|security|settings|testing)/)[^/]+/',
       'runtime/(actor|ports|address|bridge|dead-letters)\\.ts$',
     ],
     others: [],
@@ -106,8 +106,8 @@ const importRules: readonly ImportRule[] = [
     why: 'the runtime is independent of broker logic',
   },
   {
-    from: /^portal\//,
-    ours: ['portal/', 'src/admin/', 'src/model/'],
+    from: /^src\/portal\//,
+    ours: ['src/portal/', 'src/admin/', 'src/model/'],
     others: ['node:', 'preact', 'vite'],
     why: "the portal shares only the model and the API's types",
   },

@@ -4,7 +4,7 @@ import { extname, join } from 'node:path';
 import type { FastifyInstance, FastifyReply } from 'fastify';
 import { ApiError, notFound } from './errors.ts';
 
-const FOLDER = join(import.meta.dirname, '..', '..', 'portal', 'dist');
+const FOLDER = join(import.meta.dirname, '..', 'portal', 'dist');
 
 const TYPES: Readonly<Record<string, string>> = {
   '.html': 'text/html; charset=utf-8',

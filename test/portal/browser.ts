@@ -6,7 +6,7 @@ import { root } from '../source.ts';
 
 export const chromiumPath = findProgram('chromium');
 
-export const buildPortal = (): void => void execFileSync(process.execPath, [join(root, 'portal', 'build.js')]);
+export const buildPortal = (): void => void execFileSync(process.execPath, [join(root, 'src', 'portal', 'build.js')]);
 
 /** `problems` collects script errors, policy violations and requests to other servers. */
 export async function openPortal(url: string) {

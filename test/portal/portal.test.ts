@@ -2,8 +2,8 @@
 import { text } from 'node:stream/consumers';
 import anyTest from 'ava';
 import fc from 'fast-check';
-import { indentJson } from '../../portal/src/messages/decode.ts';
 import { startNode } from '../../src/node.ts';
+import { indentJson } from '../../src/portal/messages/decode.ts';
 import { apiClient, basic } from '../admin/http.ts';
 import { buildPortal, chromiumPath, openPortal } from './browser.ts';
 

@@ -1,5 +1,5 @@
 /** Delayed messages that are not due yet. */
-import type { ScheduledJson } from '../../../src/admin/routes/scheduled.ts';
+import type { ScheduledJson } from '../../admin/routes/scheduled.ts';
 import { path, request } from '../api.ts';
 import { Action, type Field, type Values } from '../components/action.tsx';
 import { Empty, Links, Page } from '../components/layout.tsx';

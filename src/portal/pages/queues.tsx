@@ -1,7 +1,7 @@
 /** Work queues and Kafka share groups. */
-import type { TimeSeries } from '../../../src/admin/monitoring/history.ts';
-import type { QueueDescription } from '../../../src/client/queue/queue-admin.ts';
-import { QUEUE_DEFAULTS, type QueueSettings } from '../../../src/model/queue.ts';
+import type { TimeSeries } from '../../admin/monitoring/history.ts';
+import type { QueueDescription } from '../../client/queue/queue-admin.ts';
+import { QUEUE_DEFAULTS, type QueueSettings } from '../../model/queue.ts';
 import { path, request, useApi } from '../api.ts';
 import { Action, type Field, type Values } from '../components/action.tsx';
 import { Chart } from '../components/chart.tsx';

@@ -1,6 +1,6 @@
 /** The list of topics. */
-import type { TopicSummary } from '../../../src/admin/routes/topics.ts';
-import type { TopicSettings } from '../../../src/model/topic.ts';
+import type { TopicSummary } from '../../admin/routes/topics.ts';
+import type { TopicSettings } from '../../model/topic.ts';
 import { path, request } from '../api.ts';
 import { Action, type Field, type Values } from '../components/action.tsx';
 import { Empty, Links, Page } from '../components/layout.tsx';

@@ -1,4 +1,4 @@
-/** Builds portal/dist, with a gzip copy of each file. It does nothing if the build is newer than the sources. */
+/** Builds the portal into dist/, with a gzip copy of each file. It does nothing if the build is newer than the sources. */
 import { existsSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { gzipSync } from 'node:zlib';
@@ -17,10 +17,9 @@ async function build() {
 }
 
 const inputs = [
-  ...filesIn('src'),
-  ...filesIn('../src/model'),
-  join(root, 'index.html'),
-  join(root, '../package-lock.json'),
+  ...filesIn('.').filter((path) => !path.startsWith(join(root, 'dist'))),
+  ...filesIn('../model'),
+  join(root, '../../package-lock.json'),
 ];
 const builtAt = modifiedAt(join(root, 'dist', 'index.html.gz'));
 if (inputs.some((path) => modifiedAt(path) > builtAt))

@@ -1,5 +1,5 @@
 /** Shows and edits the settings of a topic or queue, with units such as 7d or 64MiB. */
-import { parseQuantity, showQuantity, unitsOf } from '../../../src/model/units.ts';
+import { parseQuantity, showQuantity, unitsOf } from '../../model/units.ts';
 import { request } from '../api.ts';
 import { Action, type Values } from './action.tsx';
 import { Badge, Card } from './layout.tsx';

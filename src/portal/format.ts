@@ -1,5 +1,5 @@
 /** Formats numbers and times. An unknown value is shown as a dash. */
-import { parseQuantity, TIME_UNITS } from '../../src/model/units.ts';
+import { parseQuantity, TIME_UNITS } from '../model/units.ts';
 
 export type Format = (value: number | null | undefined) => string;
 

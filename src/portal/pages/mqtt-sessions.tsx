@@ -1,6 +1,6 @@
 /** MQTT sessions, including those of offline clients. */
 import { useState } from 'preact/hooks';
-import type { SessionPage } from '../../../src/model/mqtt/reports.ts';
+import type { SessionPage } from '../../model/mqtt/reports.ts';
 import { useApi, withQuery } from '../api.ts';
 import { Select } from '../components/action.tsx';
 import { Badge, Card, Empty, Pending, Problem } from '../components/layout.tsx';

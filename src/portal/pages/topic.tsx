@@ -1,11 +1,11 @@
 /** One topic: its messages, partitions, consumers, settings and access. */
 
 import { useState } from 'preact/hooks';
-import type { TopicSummary } from '../../../src/admin/routes/topics.ts';
-import { TOPIC_MODES } from '../../../src/model/access.ts';
-import type { Fault } from '../../../src/model/faults.ts';
-import type { TopicAccess } from '../../../src/protocols/access.ts';
-import type { PartitionReport } from '../../../src/protocols/request.ts';
+import type { TopicSummary } from '../../admin/routes/topics.ts';
+import { TOPIC_MODES } from '../../model/access.ts';
+import type { Fault } from '../../model/faults.ts';
+import type { TopicAccess } from '../../protocols/access.ts';
+import type { PartitionReport } from '../../protocols/request.ts';
 import { path, request, useApi } from '../api.ts';
 import { Action, type Values } from '../components/action.tsx';
 import { Badge, Card, Facts, Page, Pending, Stat, Stats, Tabs } from '../components/layout.tsx';
