@@ -1,6 +1,7 @@
 /**
  * The connection actor of protocols in which the server also sends unprompted. It owns the socket, the timeouts and the
  * request layer; a {@link PushHandler} supplies the protocol.
+ * Lives on: the shard that accepted it. View: one client.
  */
 import type { Actor, Address, Context, Drain, Lease, Message, Timer } from '../../runtime/actor.ts';
 import type { DiskError, Socket } from '../../runtime/ports.ts';
