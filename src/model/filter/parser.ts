@@ -1,0 +1,169 @@
+/**
+ * Parses the SQL92 subset of RocketMQ's filters by recursive descent.
+ *
+ * ```
+ * or        = and {OR and}
+ * and       = unary {AND unary}
+ * unary     = NOT unary | "(" or ")" | TRUE | FALSE | predicate
+ * predicate = operand (comparison operand | IS [NOT] NULL | [NOT] test)
+ * test      = BETWEEN operand AND operand | IN "(" literal {"," literal} ")" | (CONTAINS | STARTSWITH | ENDSWITH) string
+ * ```
+ */
+
+import {
+  all,
+  type Condition,
+  compare,
+  EQUALITIES,
+  isIn,
+  not,
+  type Operand,
+  ORDERINGS,
+  some,
+  TEXT_TESTS,
+  toBoolean,
+  toNumber,
+  type Value,
+} from './conditions.ts';
+import { FilterSyntaxError, readToken, type Token } from './tokens.ts';
+
+/** These limits bound the stack, the work per message and the memory of a compiled filter. */
+const DEPTH_MAX = 32;
+const PREDICATES_MAX = 128;
+const MEMBERS_MAX = 2_000;
+
+const CONSTANTS = { TRUE: true, FALSE: false, NULL: null };
+const RESERVED = new Set(['AND', 'OR', 'NOT', 'IS', 'IN', 'BETWEEN', ...Object.keys(TEXT_TESTS)]);
+
+/** @throws FilterSyntaxError */
+export const parseCondition = (source: string): Condition => new Parser(source).parse();
+
+class Parser {
+  readonly #source: string;
+  #token: Token;
+  #predicates = 0;
+  #members = 0;
+
+  constructor(source: string) {
+    this.#source = source;
+    this.#token = readToken(source, 0);
+  }
+
+  parse(): Condition {
+    const condition = this.#or(0);
+    return this.#token.type === 'end' ? condition : this.#expected('AND, OR or the end');
+  }
+
+  #or(depth: number): Condition {
+    return some(this.#separated('OR', () => all(this.#separated('AND', () => this.#unary(depth)))));
+  }
+
+  #unary(depth: number): Condition {
+    if (depth > DEPTH_MAX) this.#fail(`more than ${DEPTH_MAX} levels of nesting`);
+    if (this.#accept('NOT')) return not(this.#unary(depth + 1));
+    if (!this.#accept('(')) return this.#predicate();
+    const inner = this.#or(depth + 1);
+    this.#require(')');
+    return inner;
+  }
+
+  #predicate(): Condition {
+    if (++this.#predicates > PREDICATES_MAX) this.#fail(`more than ${PREDICATES_MAX} conditions`);
+    const isConstant = Object.hasOwn(CONSTANTS, this.#keyword);
+    const left = this.#operand();
+    const equality = this.#acceptFrom(EQUALITIES);
+    if (equality !== undefined) return compare(left, equality, this.#operand());
+    if (isConstant) return (properties) => toBoolean(left(properties));
+    const ordering = this.#acceptFrom(ORDERINGS);
+    if (ordering !== undefined) return compare(left, ordering, this.#numericOperand());
+    if (!this.#accept('IS')) return this.#accept('NOT') ? not(this.#test(left)) : this.#test(left);
+    const negated = this.#accept('NOT');
+    this.#require('NULL');
+    return (properties) => (left(properties) === null) !== negated;
+  }
+
+  #test(left: Operand): Condition {
+    if (this.#accept('IN')) return isIn(left, this.#list());
+    if (this.#accept('BETWEEN')) {
+      const low = this.#numericOperand();
+      this.#require('AND');
+      return all([compare(left, ORDERINGS['>='], low), compare(left, ORDERINGS['<='], this.#numericOperand())]);
+    }
+    const test = this.#acceptFrom(TEXT_TESTS) ?? this.#expected('an operator such as =, IN or IS NULL');
+    const part = this.#literal('string');
+    return compare(left, test, () => part);
+  }
+
+  #list(): Value[] {
+    this.#require('(');
+    const type = this.#token.type === 'number' ? 'number' : 'string';
+    const members = this.#separated(',', () =>
+      ++this.#members > MEMBERS_MAX ? this.#fail(`more than ${MEMBERS_MAX} list values`) : this.#literal(type),
+    );
+    this.#require(')');
+    return members;
+  }
+
+  #numericOperand(): Operand {
+    return this.#token.type === 'string' ? this.#expected('a number or a name') : this.#operand();
+  }
+
+  #operand(): Operand {
+    const { type, text } = this.#token;
+    const value = type === 'string' || type === 'number' ? this.#literal(type) : this.#acceptFrom(CONSTANTS);
+    if (value !== undefined) return () => value;
+    if (type === 'symbol' || type === 'end' || RESERVED.has(this.#keyword)) this.#expected('a name or a value');
+    this.#advance();
+    return (properties) => properties(text);
+  }
+
+  #literal(type: 'string' | 'number'): Value {
+    if (this.#token.type !== type) this.#expected(type === 'string' ? 'a string in single quotes' : 'a number');
+    const { text } = this.#token;
+    const value = type === 'string' ? text : (toNumber(text) ?? this.#fail('the number is too long'));
+    this.#advance();
+    return value;
+  }
+
+  #separated<T>(separator: string, item: () => T): T[] {
+    const items = [item()];
+    while (this.#accept(separator)) items.push(item());
+    return items;
+  }
+
+  /** The current word or symbol in upper case; empty for other tokens. */
+  get #keyword(): string {
+    const { type, text } = this.#token;
+    return type === 'word' || type === 'symbol' ? text.toUpperCase() : '';
+  }
+
+  #accept(keyword: string): boolean {
+    if (this.#keyword !== keyword) return false;
+    this.#advance();
+    return true;
+  }
+
+  #acceptFrom<T>(table: Readonly<Record<string, T>>): T | undefined {
+    const keyword = this.#keyword;
+    if (!Object.hasOwn(table, keyword)) return undefined;
+    this.#advance();
+    return table[keyword];
+  }
+
+  #require(keyword: string): void {
+    if (!this.#accept(keyword)) this.#expected(keyword);
+  }
+
+  #advance(): void {
+    this.#token = readToken(this.#source, this.#token.end);
+  }
+
+  #expected(wanted: string): never {
+    const { type, text } = this.#token;
+    return this.#fail(`expected ${wanted}, got ${type === 'end' ? 'the end' : JSON.stringify(text.slice(0, 32))}`);
+  }
+
+  #fail(problem: string): never {
+    throw new FilterSyntaxError(this.#token.start, problem);
+  }
+}

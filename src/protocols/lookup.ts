@@ -1,0 +1,21 @@
+/** Internal request API for finding messages by key, message id and time. */
+
+import type { MessageQuery } from '../model/filter/query.ts';
+import type { Offset } from '../model/ids.ts';
+import type { PublishedMessage } from '../model/message.ts';
+import type { TopicIdPartition } from './topic-id-partition.ts';
+
+/** Searches the committed records of one partition in offset order. The work per request is bounded. */
+export interface FindMessagesRequest extends TopicIdPartition, MessageQuery {
+  readonly call: 'findMessages';
+  /** Defaults to the log start offset. */
+  readonly offset?: Offset;
+  readonly countMax: number;
+}
+
+export interface FindMessagesReply {
+  readonly call: 'findMessages';
+  readonly messages: readonly PublishedMessage[];
+  /** The `offset` that continues the search. Absent once it has reached the end of the log. */
+  readonly next?: Offset;
+}
