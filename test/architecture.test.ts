@@ -84,7 +84,7 @@ const importRules: readonly ImportRule[] = [
     why: 'the plugin host reaches actors only by message',
   },
   {
-    from: /^docs\/examples\/plugins\//,
+    from: /^docs\/examples\//,
     ours: [],
     others: ['node:', 'callboard'],
     why: 'examples use only the public API',
@@ -332,7 +332,7 @@ test('the import check detects violations in every import syntax', (t) => {
     ['actors/a.ts', "import { encode } from '@msgpack/msgpack';", false],
     ['runtime/a.ts', "new Worker(new URL('../actors/node.ts', import.meta.url));", false],
     ['runtime/a.ts', "import pino from 'pino';", true],
-    ['runtime/a.ts', "import { x } from './source.ts';", false],
+    ['runtime/a.ts', "import { x } from '../test/source.ts';", false],
     ['src/main.ts', "import { x } from '../actors/node.ts';", true],
     ['src/config.ts', "import { x } from '../runtime/threads/system.ts';", false],
     ['attic/a.ts', '', false],

@@ -1,4 +1,5 @@
 /** Tests settings resolution: precedence, error locations, suggestions, units and conflicting settings. */
+
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -20,6 +21,7 @@ import { TIME_UNITS, unitsOf } from '../src/model/units.ts';
 import { environmentName, flagName, rules, settingDescriptions, settingKeys, topicDefaults } from '../src/settings.ts';
 import { decodeSettingsFile, readSettingsFile } from '../src/settings-file.ts';
 import { sized } from './long.ts';
+import { codePoint } from './unicode.ts';
 
 const MIB = 1024 * 1024;
 const machine = { cores: 3, memoryBytes: 2048 * MIB, terminal: false };
@@ -399,7 +401,7 @@ test('any file content yields either settings or a ConfigError', (t) => {
   const anything = fc.oneof(
     fc.string(),
     fc.json(),
-    fc.string({ unit: 'binary' }),
+    fc.string({ unit: codePoint }),
     fc.constant('a: [1, {b: c}]\n? [x]\n: y'),
   );
   const property = fc.property(anything, (text) => {

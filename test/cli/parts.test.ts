@@ -1,4 +1,5 @@
 /** Unit tests for the CLI's argument parsers, line splitting, output formatting and `--acked` file. */
+
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -19,6 +20,7 @@ import { messageJson, messageLine, plain, show } from '../../src/cli/record.ts';
 import { CallboardError } from '../../src/client/errors.ts';
 import { id, type Timestamp } from '../../src/model/ids.ts';
 import { BYTE_UNITS, parseQuantity, showBytes, showTime, TIME_UNITS } from '../../src/model/units.ts';
+import { codePoint } from '../unicode.ts';
 
 const NOW = Date.parse('2026-11-21T12:00:00Z');
 
@@ -274,7 +276,7 @@ test('quantities accept common unit spellings and reject ambiguous ones', (t) =>
 });
 
 test('JSON input restores any message that JSON output printed', (t) => {
-  const bytes = fc.option(fc.oneof(fc.uint8Array(), fc.string({ unit: 'binary' })).map((data) => Buffer.from(data)));
+  const bytes = fc.option(fc.oneof(fc.uint8Array(), fc.string({ unit: codePoint })).map((data) => Buffer.from(data)));
   const parse = lineParser('orders', { input: 'json', header: [] });
   fc.assert(
     fc.property(bytes, bytes, fc.array(fc.tuple(fc.string(), bytes)), (key, value, headers) => {

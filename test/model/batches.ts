@@ -7,6 +7,7 @@ import { type Codec, stampMaxTimestamp } from '../../src/model/batch.ts';
 import { BatchBuilder, type BatchOptions, type Content } from '../../src/model/batch-builder.ts';
 import { writeInt64 } from '../../src/model/bytes.ts';
 import { openRecords } from '../../src/model/record.ts';
+import { codePoint } from '../unicode.ts';
 
 export interface PlainRecord {
   readonly timestamp: number;
@@ -15,7 +16,7 @@ export interface PlainRecord {
   readonly headers: readonly { readonly key: string; readonly value: Uint8Array | null }[];
 }
 
-const long = fc.string({ unit: 'binary', minLength: 33, maxLength: 300 });
+const long = fc.string({ unit: codePoint, minLength: 33, maxLength: 300 });
 const content = fc.oneof(fc.uint8Array({ maxLength: 40 }), fc.string(), long, fc.constant(null));
 const record: fc.Arbitrary<PlainRecord> = fc.record({
   timestamp: fc.oneof(fc.integer({ min: 1.7e12, max: 1.8e12 }), fc.maxSafeNat()),

@@ -1,4 +1,5 @@
 /** Compares the integer and UTF-8 helpers with DataView and TextEncoder. */
+
 import test from 'ava';
 import fc from 'fast-check';
 import {
@@ -11,6 +12,7 @@ import {
   writeInt64,
 } from '../../src/model/bytes.ts';
 import { utf8Bytes, writeUtf8 } from '../../src/model/text.ts';
+import { codePoint } from '../unicode.ts';
 
 test('integers are read and written as a DataView does', (t) => {
   fc.assert(
@@ -40,7 +42,7 @@ test('values beyond 2^53 do not read as safe integers', (t) => {
 
 test('UTF-8 length and bytes match TextEncoder, including lone surrogates', (t) => {
   const text = fc.oneof(
-    fc.string({ unit: 'binary' }),
+    fc.string({ unit: codePoint }),
     fc.string(),
     fc.constantFrom('\ud800', 'a\udc00b', '\ud800\ud800', '😀\ud83d'),
   );

@@ -176,10 +176,11 @@ test('validateOnly runs all checks and changes nothing', async (t) => {
   t.is(still?.topics[0]?.partitions.length, 2);
 });
 
-test('share and streams group configs are rejected as unknown', async (t) => {
+test('share group configs are accepted, and streams group configs are rejected as unknown', async (t) => {
   const client = await wire(t);
-  for (const name of ['share.session.timeout.ms', 'streams.session.timeout.ms', 'share.record.lock.duration.ms'])
-    t.is(await alter(client, GROUP, 'shared', [name, 0, '50000']), errors.INVALID_CONFIG, name);
+  for (const name of ['share.session.timeout.ms', 'share.record.lock.duration.ms'])
+    t.is(await alter(client, GROUP, 'shared', [name, 0, '50000']), errors.NONE, name);
+  t.is(await alter(client, GROUP, 'shared', ['streams.session.timeout.ms', 0, '50000']), errors.INVALID_CONFIG);
 });
 
 test('quota requests reject empty entity names and invalid filters', async (t) => {

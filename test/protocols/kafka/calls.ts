@@ -1,9 +1,11 @@
 /** Loads all Kafka API schemas and generates arbitrary messages from their codecs. */
+
 import { readdirSync } from 'node:fs';
 import fc from 'fast-check';
 import type { AnyCall } from '../../../src/protocols/kafka/codec/call.ts';
 import { Reader, type TaggedField, type Values } from '../../../src/protocols/kafka/codec/reader.ts';
 import type { Codec } from '../../../src/protocols/kafka/codec/schema.ts';
+import { codePoint } from '../../unicode.ts';
 
 const folder = new URL('../../../src/protocols/kafka/calls/', import.meta.url);
 
@@ -22,6 +24,8 @@ export const callVersions: readonly (readonly [call: AnyCall, version: number])[
   const [first, last] = call.versions;
   return Array.from({ length: last - first + 1 }, (_none, index) => [call, first + index] as const);
 });
+
+const textOfLength = (length: number) => fc.string({ unit: codePoint, minLength: length, maxLength: length });
 
 /** A {@link Reader} that returns generated values instead of decoding bytes. */
 class GeneratingReader extends Reader {
@@ -64,7 +68,7 @@ class GeneratingReader extends Reader {
     return this.#draw(fc.uint8Array, { minLength: length, maxLength: length });
   }
   override text(length: number): string {
-    return this.#draw(fc.string, { unit: 'binary', minLength: length, maxLength: length });
+    return this.#draw(textOfLength, length);
   }
   override uuid(): string {
     return Buffer.from(this.view(16)).toString('hex');

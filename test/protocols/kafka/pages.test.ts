@@ -1,7 +1,9 @@
 /** DescribeTopicPartitions pagination of a topic that does not fit in one response. */
+
 import test from 'ava';
 import { id } from '../../../src/model/ids.ts';
 import { TOPIC_DEFAULTS, type Topic } from '../../../src/model/topic.ts';
+import { OPEN_ACCESS } from '../../../src/protocols/access.ts';
 import type { DescribeTopicPartitionsResponse } from '../../../src/protocols/kafka/calls/describe-topic-partitions.ts';
 import { serveDescribeTopicPartitions } from '../../../src/protocols/kafka/serve/describe-topic-partitions.ts';
 import type { Peer } from '../../../src/protocols/kafka/service.ts';
@@ -11,7 +13,7 @@ const topic: Topic = {
   ...{ id: id(5), name: 'wide', createdAt: id(0), settings: TOPIC_DEFAULTS, version: 1 },
   partitions: Array.from({ length: 4_500 }, (_none, index) => id(index)),
 };
-const peer = { broker: { node: 1 }, topics: new TopicNames('c', id(1)) } as unknown as Peer;
+const peer = { access: OPEN_ACCESS, broker: { node: 1 }, topics: new TopicNames('c', id(1)) } as unknown as Peer;
 
 test('a page has 1 to 2,000 partitions, whatever limit is requested', (t) => {
   const page = (responsePartitionLimit: number, partitionIndex: number) => {
