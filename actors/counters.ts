@@ -74,6 +74,15 @@ const mqttCounters = [
   { name: 'mqtt_properties_omitted', kind: 'counter', help: 'Record headers that MQTT could not carry.' },
 ] as const;
 
+const amqpCounters = [
+  { name: 'amqp_connection_errors', kind: 'counter', help: 'AMQP connections closed with an error.' },
+  { name: 'amqp_channel_errors', kind: 'counter', help: 'AMQP channels closed with an error.' },
+  { name: 'amqp_connections_blocked', kind: 'counter', help: 'Times that an AMQP publisher was blocked.' },
+  { name: 'amqp_publishes_refused', kind: 'counter', help: 'AMQP messages that were refused or may not be stored.' },
+  { name: 'amqp_messages_unroutable', kind: 'counter', help: 'AMQP messages that matched no queue.' },
+  { name: 'amqp_properties_omitted', kind: 'counter', help: 'Record headers that AMQP could not carry.' },
+] as const;
+
 export const nodeCounters = [
   ...clusterCounters,
   ...connectionCounters,
@@ -81,4 +90,5 @@ export const nodeCounters = [
   ...schedulerCounters,
   ...queueCounters,
   ...mqttCounters,
+  ...amqpCounters,
 ];

@@ -3,6 +3,7 @@
 import type { Kind, Supervision, Tree } from '../runtime/actor.ts';
 import { bridge } from '../runtime/bridge.ts';
 import { deadLetters } from '../runtime/dead-letters.ts';
+import type { AmqpOptions } from '../src/model/amqp/options.ts';
 import { FIRST_TRANSACTION_PARTITION, TRANSACTION_PARTITIONS } from '../src/model/ids.ts';
 import type { ListenerName } from '../src/model/listeners.ts';
 import type { MqttOptions } from '../src/model/mqtt/options.ts';
@@ -35,7 +36,7 @@ export type NodeInit = CatalogInit &
   QueueCoordinatorInit &
   SchedulerInit &
   StorageInit &
-  TransactionsInit & { readonly mqtt: MqttOptions };
+  TransactionsInit & { readonly mqtt: MqttOptions; readonly amqp: AmqpOptions };
 
 /**
  * For actors that recover their state from a log. They restart without limit: a persistent failure, such as an

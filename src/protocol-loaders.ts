@@ -1,6 +1,8 @@
 /** Maps each listener to its protocol. All but the native one load in the background, so that startup does not wait. */
+
 import { nativeSessionFactory } from '../actors/listener/native.ts';
 import type { LoadProtocol, ProtocolSetup } from '../actors/listener.ts';
+import type { AmqpOptions } from './model/amqp/options.ts';
 import type { ListenerName } from './model/listeners.ts';
 import type { MqttOptions } from './model/mqtt/options.ts';
 
@@ -10,7 +12,11 @@ const lazy =
     void load().then(done, done);
 
 /** @param accepting the number of shards that accept connections. */
-export function protocolLoaders(mqttOptions: MqttOptions, accepting: number): Record<ListenerName, LoadProtocol> {
+export function protocolLoaders(
+  mqttOptions: MqttOptions,
+  amqpOptions: AmqpOptions,
+  accepting: number,
+): Record<ListenerName, LoadProtocol> {
   const mqtt = (shards: number): LoadProtocol =>
     lazy(async () => {
       const { mqttProtocol } = await import('../actors/listener/mqtt.ts');
@@ -25,5 +31,9 @@ export function protocolLoaders(mqttOptions: MqttOptions, accepting: number): Re
     mqtt: mqtt(accepting),
     mqtt_ws: mqtt(accepting),
     mqtt_quic: mqtt(1),
+    amqp: lazy(async () => {
+      const { AmqpConnection } = await import('../actors/amqp/connection.ts');
+      return () => ({ createHandler: (link) => new AmqpConnection(link, amqpOptions) });
+    }),
   };
 }

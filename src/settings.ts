@@ -9,6 +9,7 @@ import { FRAME_BYTES_MAX, GIB, KIB, MIB } from './model/limits.ts';
 import { TOPIC_DEFAULTS, TOPIC_SETTING_RULES, type TopicSettings } from './model/topic.ts';
 import { NO_UNITS, parseQuantity, showBytes, showQuantity, unitsHelp, unitsOf } from './model/units.ts';
 import { adminRules } from './settings/admin.ts';
+import { amqpRules } from './settings/amqp.ts';
 import { authRules } from './settings/auth.ts';
 import { clusterRules } from './settings/cluster.ts';
 import { mqttRules } from './settings/mqtt.ts';
@@ -100,6 +101,7 @@ export const rules = {
   ),
   ...adminRules,
   ...mqttRules,
+  ...amqpRules,
   insecure: setting('Allow listening on non-loopback addresses without authentication.', boolean, false),
   ...authRules,
   ...clusterRules,
@@ -321,6 +323,6 @@ export const hasOutsideListener = (settings: Settings): boolean =>
 
 /** Collects the `topics.*` settings into the default configuration of new topics. */
 export function topicDefaults(settings: Settings): TopicSettings {
-  const names = Object.keys(TOPIC_DEFAULTS) as Exclude<keyof TopicSettings, 'mqttPrefix'>[];
+  const names = Object.keys(TOPIC_DEFAULTS) as Exclude<keyof TopicSettings, 'mqttPrefix' | `amqp${string}`>[];
   return Object.fromEntries(names.map((name) => [name, settings[`topics.${name}`]])) as unknown as TopicSettings;
 }

@@ -31,6 +31,7 @@ import { hookReader } from './plugins/hook-table.ts';
 import { protocolLoaders } from './protocol-loaders.ts';
 import { shardSecurity } from './security/shard-security.ts';
 import { transportOf } from './security/transports.ts';
+import { amqpOptionsOf } from './settings/amqp.ts';
 import { mqttOptionsOf } from './settings/mqtt.ts';
 import { schedulerLimitsOf } from './settings/scheduler.ts';
 import { groupBoundsOf, type Settings, topicDefaults } from './settings.ts';
@@ -90,6 +91,7 @@ export const compose: Compose = (init, { node, shard, shards, arenas, borrow }):
     ? shardSecurity(settings, metadata, `${plan.securityChannel}.${shard}`)
     : undefined;
   const plugins = new ShardPlugins(metadata, hookReader(plan.pluginHooks));
+  const amqp = amqpOptionsOf(settings, batchLimitOf(plan.arenaBytes), plan.version);
   const mqtt = mqttOptionsOf(settings, batchLimitOf(plan.arenaBytes));
   const nodeInit: NodeInit = {
     metadata,
@@ -97,7 +99,10 @@ export const compose: Compose = (init, { node, shard, shards, arenas, borrow }):
     defaults: {
       partitions: settings['topics.partitions'],
       settings: topicDefaults(settings),
-      presets: new Map(settings['mqtt.enabled'] ? mqtt.presets : []),
+      presets: new Map([
+        ...(settings['mqtt.enabled'] ? mqtt.presets : []),
+        ...(settings['amqp.enabled'] ? amqp.vhosts.values() : []),
+      ]),
     },
     autoCreate: settings['topics.autoCreate'],
     initialRebalanceMs: settings['groups.initialRebalanceMs'],
@@ -127,8 +132,9 @@ export const compose: Compose = (init, { node, shard, shards, arenas, borrow }):
     readAhead: readAheadBudget(plan.arenaBytes),
     rereads: new PageCachePolicy(plan.rereadBytes),
     listeners,
-    protocols: protocolLoaders(mqtt, accepting),
+    protocols: protocolLoaders(mqtt, amqp, accepting),
     mqtt,
+    amqp,
     advertised: advertised(settings['kafka.advertised']),
     outside: advertised(settings['kafka.outsideAdvertised']),
     connectionsMax: Math.ceil(settings['limits.connections'] / accepting),

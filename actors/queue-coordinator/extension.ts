@@ -18,6 +18,7 @@ import type {
   Delivery,
   IndexedQueueRef,
   QueueRef,
+  QueueReport,
   QueueSettings,
   Settlement,
 } from '../../src/model/queue.ts';
@@ -49,6 +50,8 @@ export interface QueueHandle {
   remove(position: number): boolean;
   /** Drops the messages that are not leased, and returns their number. */
   purge(): number;
+  /** An indexed queue ignores `end`. */
+  report(end: number, bindings: readonly TopicId[]): QueueReport;
 }
 
 export interface DeadLetter {

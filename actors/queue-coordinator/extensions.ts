@@ -1,7 +1,9 @@
 /** The extensions of the queue coordinator. Their names are part of the storage format. */
+import { AmqpExtension } from '../amqp/coordinator/extension.ts';
 import { MqttExtension } from '../mqtt/coordinator/extension.ts';
 import type { ExtensionFactory } from './extension.ts';
 
 export const EXTENSIONS: Readonly<Record<string, ExtensionFactory>> = {
   mqtt: (host) => new MqttExtension(host),
+  amqp: (host) => new AmqpExtension(host),
 };

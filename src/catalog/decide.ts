@@ -1,4 +1,5 @@
 /** Validates catalog requests and returns the records that implement them, without changing state. */
+import { mapSameExchange, mapsExchange } from '../model/amqp/mapping.ts';
 import { unreachable } from '../model/assert.ts';
 import { type Fault, failed, ok, type Result } from '../model/faults.ts';
 import { id, type PartitionId, type Timestamp } from '../model/ids.ts';
@@ -146,7 +147,11 @@ function create(catalog: Catalog, change: Create, defaults: TopicDefaults, now: 
   const count = change.partitions ?? (preset === undefined ? defaults.partitions : 1);
   const all = { ...effectiveDefaults(defaults.settings, catalog.defaults), ...settings.value };
   const error =
-    checkCount(count) ?? checkCapacity(catalog, 1, count) ?? checkConflicts(all) ?? checkPrefix(catalog, change);
+    checkCount(count) ??
+    checkCapacity(catalog, 1, count) ??
+    checkConflicts(all) ??
+    checkPrefix(catalog, change) ??
+    checkExchange(catalog, change.name, all);
   if (error !== null) return { ok: false, fault: error };
   const topic: Topic = {
     id: id(catalog.nextTopic),
@@ -161,9 +166,9 @@ function create(catalog: Catalog, change: Create, defaults: TopicDefaults, now: 
   return ok({ records: [{ type: 'topic', topic }], topic });
 }
 
-/** A mapped topic keeps the messages that offline sessions still wait for, unless the change says otherwise. */
+/** A mapped topic keeps the messages that queues and offline sessions still wait for, unless the change says otherwise. */
 const withImplied = (settings: Partial<TopicSettings>): Partial<TopicSettings> =>
-  settings.mqttPrefix && settings.mqttPrefix[0] !== '$' && settings.engine !== 'memory'
+  (mapsExchange(settings) || (settings.mqttPrefix && settings.mqttPrefix[0] !== '$')) && settings.engine !== 'memory'
     ? { keepUnconsumed: true, ...settings }
     : settings;
 
@@ -174,6 +179,14 @@ function checkPrefix(catalog: Catalog, { name, settings: { mqttPrefix = '' } }: 
         'INVALID_SETTING',
         `mqttPrefix ${mqttPrefix} overlaps ${other.settings.mqttPrefix}, the prefix of ${other.name}`,
       ).fault;
+  return null;
+}
+
+function checkExchange(catalog: Catalog, name: string, settings: TopicSettings): Fault | null {
+  for (const other of mapsExchange(settings) ? catalog.topics() : [])
+    if (other.name !== name && mapSameExchange(settings, other.settings))
+      return failed('INVALID_SETTING', `amqpExchange ${settings.amqpExchange} is already mapped to ${other.name}`)
+        .fault;
   return null;
 }
 
@@ -190,7 +203,11 @@ function alter(catalog: Catalog, change: Alter, defaults: TopicDefaults): Result
   const had = before.partitions.length;
   const count = change.partitions ?? had;
   const error =
-    checkCount(count) ?? checkCapacity(catalog, 0, count - had) ?? checkConflicts(all) ?? checkPrefix(catalog, change);
+    checkCount(count) ??
+    checkCapacity(catalog, 0, count - had) ??
+    checkConflicts(all) ??
+    checkPrefix(catalog, change) ??
+    checkExchange(catalog, change.name, all);
   if (error !== null) return { ok: false, fault: error };
   if (count < had) return failed('INVALID_SETTING', `${change.name} has ${had} partitions; their number can only grow`);
   // Older records do not list the topic's overrides. Treat each setting that differs from the default as one.

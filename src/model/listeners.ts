@@ -20,6 +20,7 @@ export const LISTENERS = [
   { name: 'mqtt', protocol: 'mqtt', title: 'MQTT', port: 'mqtt.port' },
   { name: 'mqtt_ws', protocol: 'mqtt', title: 'MQTT over WebSocket', port: 'mqtt.wsPort' },
   { name: 'mqtt_quic', protocol: 'mqtt', title: 'MQTT over QUIC', port: 'mqtt.quicPort' },
+  { name: 'amqp', protocol: 'amqp', title: 'AMQP', port: 'amqp.port' },
 ] as const satisfies readonly ListenerShape[];
 
 export type Listener = (typeof LISTENERS)[number];

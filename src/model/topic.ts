@@ -1,4 +1,5 @@
 /** Topic metadata, default settings, and validation of names and settings. */
+import { AMQP_NAME_RULE } from './amqp/mapping.ts';
 import { CODECS, type Codec } from './batch.ts';
 import { type Fault, failed, fault, ok, type Result } from './faults.ts';
 import type { PartitionId, Timestamp, TopicId } from './ids.ts';
@@ -60,6 +61,10 @@ export interface TopicSettings {
   readonly unconsumedOverflow?: 'refuse' | 'drop-oldest';
   /** MQTT messages under this prefix are stored in this topic, keyed by the rest of their name. */
   readonly mqttPrefix?: string;
+  /** Messages of this AMQP exchange are stored in this topic, keyed by their routing key. */
+  readonly amqpExchange?: string;
+  /** The virtual host of `amqpExchange`; `/` by default. */
+  readonly amqpVhost?: string;
 }
 
 /** Names of the settings that a topic overrides. */
@@ -156,6 +161,8 @@ export const TOPIC_SETTING_RULES: {
   unconsumedBytesMax: integer(-1, Number.MAX_SAFE_INTEGER),
   unconsumedOverflow: choice('refuse', 'drop-oldest'),
   mqttPrefix: MQTT_PREFIX_RULE,
+  amqpExchange: AMQP_NAME_RULE,
+  amqpVhost: AMQP_NAME_RULE,
 };
 
 function choice(...values: readonly string[]): SettingRule {

@@ -3,6 +3,7 @@
 import type { Api } from '../api.ts';
 import { loginRoutes, rightsRoutes, userRoutes } from './access.ts';
 import { alertRoutes } from './alerts.ts';
+import { amqpRoutes } from './amqp.ts';
 import { clientRoutes } from './clients.ts';
 import { clusterRoutes } from './cluster.ts';
 import { deadLetterRoutes } from './dead-letters.ts';
@@ -26,6 +27,7 @@ export const ROUTES: readonly ((api: Api) => void)[] = [
   scheduledRoutes,
   clientRoutes,
   mqttRoutes,
+  amqpRoutes,
   clusterRoutes,
   alertRoutes,
   pluginRoutes,

@@ -85,6 +85,8 @@ const settings = struct<TopicSettings>({
   unconsumedBytesMax: optional(offsetOrNone),
   unconsumedOverflow: optional(oneOf('refuse', 'drop-oldest')),
   mqttPrefix: optional(anyString),
+  amqpExchange: optional(anyString),
+  amqpVhost: optional(anyString),
 });
 
 /** Responses also carry `own` and `configText`, which clients ignore. */

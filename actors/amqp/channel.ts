@@ -1,0 +1,507 @@
+/** One AMQP channel: its delivery tags, consumers, confirms and transaction. Queues and exchanges are the coordinator's. */
+import type { AmqpOptions } from '../../src/model/amqp/options.ts';
+import { MIB } from '../../src/model/limits.ts';
+import { PROPERTY, textHeader } from '../../src/model/properties.ts';
+import type { RecordHeader } from '../../src/model/record.ts';
+import { TTL_MS_MAX } from '../../src/protocols/amqp/arguments.ts';
+import { IncomingMessage } from '../../src/protocols/amqp/content.ts';
+import {
+  AmqpError,
+  closesConnection,
+  NO_ROUTE,
+  type Reason,
+  reason,
+  reasonOf,
+} from '../../src/protocols/amqp/errors.ts';
+import { decodeMethod, FRAME, type FrameWriter } from '../../src/protocols/amqp/frames.ts';
+import type { ClientTraits } from '../../src/protocols/amqp/handshake.ts';
+import type { Method, MethodName } from '../../src/protocols/amqp/methods.ts';
+import { HEADER } from '../../src/protocols/amqp/properties.ts';
+import { type Reader, shortText } from '../../src/protocols/amqp/wire.ts';
+import type { PushConnection } from '../connection/push-connection.ts';
+import {
+  type Answer,
+  type AttachCommand,
+  type ChannelId,
+  type ConsumeCommand,
+  type Outgoing,
+  type Publish,
+  type PublishStatus,
+  REPLY_TO,
+  type SessionCommand,
+  type SessionPush,
+  type SettledRange,
+  STATUS,
+  type TopologyMethod,
+} from './contract.ts';
+import type { CoordinatorLink } from './coordinator-link.ts';
+import type { PendingPublish, Publisher, PublishingChannel } from './publisher.ts';
+import { type Unacked, UnackedDeliveries } from './unacked.ts';
+
+export interface ChannelOwner {
+  readonly link: PushConnection;
+  readonly options: AmqpOptions;
+  readonly output: FrameWriter;
+  readonly traits: ClientTraits;
+  readonly user: string | undefined;
+  /** Stops reading, and runs the step once all earlier messages have their outcome. */
+  afterPublishes(step: () => void): void;
+  /** Stops reading until the coordinator has answered. */
+  call(command: SessionCommand, done: (answer: Answer) => void): void;
+  fail(why: Reason, cause?: MethodName): void;
+  forget(channel: Channel): void;
+}
+
+interface Transaction {
+  readonly publishes: PendingPublish[];
+  readonly settled: { readonly delivery: Unacked; readonly action: SettledRange['action'] }[];
+  bytes: number;
+}
+
+const TRANSACTION_BYTES_MAX = 32 * MIB;
+const CONSUMERS_MAX = 10_000;
+/** Heap estimates. */
+const CHANNEL_BYTES = 1_000;
+const CONSUMER_BYTES = 1_000;
+const UNACKED_BYTES = 100;
+
+const emptyTransaction = (): Transaction => ({ publishes: [], settled: [], bytes: 0 });
+const precondition = (detail: string): AmqpError => new AmqpError('PRECONDITION_FAILED', detail);
+const PARTIAL_COMMIT = reason('PRECONDITION_FAILED', 'partial tx completion');
+
+export class Channel implements PublishingChannel {
+  readonly id: ChannelId;
+  readonly number: number;
+  readonly #owner: ChannelOwner;
+  readonly #coordinator: CoordinatorLink;
+  readonly #publisher: Publisher;
+  readonly #consumers = new Map<number, ConsumeCommand>();
+  readonly #unacked = new UnackedDeliveries();
+  readonly #confirms: { readonly name: 'basic.ack' | 'basic.nack'; readonly first: number; last: number }[] = [];
+  #incoming: IncomingMessage | null = null;
+  #transaction: Transaction | null = null;
+  /** Null outside of confirm mode. */
+  #lastSequence: number | null = null;
+  #lastTag = 0;
+  #lastConsumer = 0;
+  #lastQueue = '';
+  #prefetch = 0;
+  #sharedPrefetch = 0;
+  #consumerBytes = 0;
+  /** False once the broker has sent `channel.close`. */
+  open = true;
+
+  constructor(
+    owner: ChannelOwner,
+    session: { coordinator: CoordinatorLink; publisher: Publisher },
+    id: ChannelId,
+    number: number,
+  ) {
+    this.#owner = owner;
+    this.#coordinator = session.coordinator;
+    this.#publisher = session.publisher;
+    this.id = id;
+    this.number = number;
+  }
+
+  get bytes(): number {
+    const buffered = (this.#incoming?.bytes ?? 0) + (this.#transaction?.bytes ?? 0);
+    return CHANNEL_BYTES + this.#consumerBytes + this.#unacked.size * UNACKED_BYTES + buffered;
+  }
+
+  frame(type: number, payload: Reader): void {
+    let cause: MethodName | undefined = this.#incoming?.method.name;
+    try {
+      if (this.#incoming !== null) {
+        if (this.#incoming.add(type, payload, this.#owner.options.messageBytesMax)) this.#publish(this.#incoming);
+      } else if (type === FRAME.method) {
+        const method = decodeMethod(payload);
+        cause = method.name;
+        this.#receive(method);
+      } else if (this.open) throw new AmqpError('UNEXPECTED_FRAME', `expected a method, got a frame of type ${type}`);
+    } catch (error) {
+      const why = reasonOf(error);
+      this.#owner.afterPublishes(() => this.#fail(why, cause));
+    }
+  }
+
+  /** The commands that restore the channel at a new coordinator. */
+  resumption(): AttachCommand['resume'] {
+    for (const { origin, position } of this.#unacked.values()) {
+      const consumer = this.#consumers.get(origin.consumer);
+      if (consumer !== undefined && consumer.resumeAt !== null)
+        consumer.resumeAt = Math.min(consumer.resumeAt, position);
+    }
+    return this.open
+      ? [{ op: 'prefetch', channel: this.id, count: this.#sharedPrefetch }, ...this.#consumers.values()]
+      : [];
+  }
+
+  checkAckTimeout(now: number): void {
+    const { ackTimeoutMs } = this.#owner.options;
+    if (now - (this.#unacked.oldest?.deliveredAt ?? now) < ackTimeoutMs) return;
+    this.#fail(
+      reason(
+        'PRECONDITION_FAILED',
+        `delivery acknowledgement on channel ${this.number} timed out after ${ackTimeoutMs} ms (amqp.ackTimeoutMs)`,
+      ),
+    );
+  }
+
+  #receive(method: Method): void {
+    if (!this.open) this.#whileClosing(method);
+    else if (method.name === 'basic.publish') this.#incoming = new IncomingMessage(method);
+    else if (method.name === 'basic.ack') this.#settle(method.deliveryTag, method.multiple, 'ack');
+    else if (method.name === 'basic.nack' || method.name === 'basic.reject')
+      this.#settle(method.deliveryTag, 'multiple' in method && method.multiple, method.requeue ? 'nack' : 'reject');
+    else
+      this.#owner.afterPublishes(() => {
+        try {
+          if (this.open) this.#execute(method);
+          else this.#whileClosing(method);
+        } catch (error) {
+          this.#fail(reasonOf(error), method.name);
+        }
+      });
+  }
+
+  #whileClosing({ name }: Method): void {
+    if (name === 'channel.close') this.#send({ name: 'channel.close-ok' });
+    else if (name === 'channel.close-ok') this.#owner.forget(this);
+  }
+
+  #execute(method: Method): void {
+    switch (method.name) {
+      case 'exchange.declare':
+      case 'exchange.delete':
+      case 'exchange.bind':
+      case 'exchange.unbind':
+      case 'queue.declare':
+      case 'queue.delete':
+      case 'queue.bind':
+      case 'queue.unbind':
+      case 'queue.purge':
+        this.#changeTopology(method);
+        break;
+      case 'basic.qos':
+        this.#setPrefetch(method);
+        break;
+      case 'basic.consume':
+        this.#consume(method);
+        break;
+      case 'basic.cancel':
+        this.#cancel(method);
+        break;
+      case 'basic.cancel-ok':
+        break;
+      case 'basic.get':
+        this.#get(method);
+        break;
+      case 'basic.recover':
+      case 'basic.recover-async':
+        if (!method.requeue) throw new AmqpError('NOT_IMPLEMENTED', 'requeue=false');
+        for (const { origin, position } of this.#unacked.take(0, true))
+          this.#coordinator.settle(origin, position, 'nack');
+        if (method.name === 'basic.recover') this.#send({ name: 'basic.recover-ok' });
+        break;
+      case 'confirm.select':
+        if (this.#transaction !== null) throw precondition('cannot switch from tx to confirm mode');
+        this.#lastSequence ??= 0;
+        this.#reply(method, { name: 'confirm.select-ok' });
+        break;
+      case 'tx.select':
+        if (this.#lastSequence !== null) throw precondition('cannot switch from confirm to tx mode');
+        this.#transaction ??= emptyTransaction();
+        this.#send({ name: 'tx.select-ok' });
+        break;
+      case 'tx.commit':
+        this.#commit(method);
+        break;
+      case 'tx.rollback':
+        this.#unacked.restore(this.#endTransaction().settled.map(({ delivery }) => delivery));
+        this.#send({ name: 'tx.rollback-ok' });
+        break;
+      case 'channel.flow':
+        if (!method.active) throw new AmqpError('NOT_IMPLEMENTED', 'active=false');
+        this.#send({ name: 'channel.flow-ok', active: true });
+        break;
+      case 'channel.close':
+        this.#owner.forget(this);
+        this.#owner.call({ op: 'closeChannel', channel: this.id }, () => this.#send({ name: 'channel.close-ok' }));
+        break;
+      case 'access.request':
+        this.#send({ name: 'access.request-ok', ticket: 1 });
+        break;
+      case 'channel.open':
+        throw new AmqpError('CHANNEL_ERROR', "second 'channel.open' seen");
+      default:
+        throw new AmqpError('COMMAND_INVALID', `unexpected method ${method.name}`);
+    }
+  }
+
+  #changeTopology(given: TopologyMethod): void {
+    const serverNamed = given.name === 'queue.declare' && given.queue === '' && !given.passive;
+    let method = given;
+    if ('queue' in method && method.queue === '') {
+      const queue = serverNamed ? this.#freshName('amq.gen-') : this.#queueNamed('');
+      method =
+        'routingKey' in method ? { ...method, queue, routingKey: method.routingKey || queue } : { ...method, queue };
+    }
+    this.#call(method, { op: 'topology', method, serverNamed }, ({ reply }) => {
+      if (reply?.name === 'queue.declare-ok') this.#lastQueue = reply.queue;
+      this.#reply(method, reply as Method);
+    });
+  }
+
+  // ---- publishing
+
+  #publish({ method, headers, body, bytes }: IncomingMessage): void {
+    this.#incoming = null;
+    if (method.immediate) throw new AmqpError('NOT_IMPLEMENTED', 'immediate=true');
+    const message: Publish = [
+      this.id,
+      method.exchange,
+      method.routingKey,
+      headers.map((header) => this.#checked(header)),
+      body,
+    ];
+    const sequence = this.#lastSequence === null ? 0 : ++this.#lastSequence;
+    const entry = { channel: this, message, mandatory: method.mandatory, sequence, bytes };
+    this.#owner.link.services.meter?.received(1, body.length);
+    if (this.#transaction === null) this.#publisher.add(entry);
+    else this.#growTransaction(this.#transaction, bytes).publishes.push({ ...entry, message: copied(message) });
+  }
+
+  /** Validates a property, and fills in the address for direct reply-to. */
+  #checked(header: RecordHeader): RecordHeader {
+    const { key, value } = header;
+    if (key === PROPERTY.userId && shortText(value) !== this.#owner.user)
+      throw precondition(
+        `user_id property set to '${shortText(value)}' but authenticated user was '${this.#owner.user}'`,
+      );
+    if (key === HEADER.expiration) {
+      const text = shortText(value) ?? '';
+      if (!/^\d{1,15}$/.test(text) || Number(text) > TTL_MS_MAX)
+        throw precondition(`invalid expiration '${text}': must be 0 to ${TTL_MS_MAX} ms`);
+    }
+    if (key !== PROPERTY.replyTo || shortText(value) !== REPLY_TO) return header;
+    const consumer = this.#findConsumer(({ forReplies }) => forReplies);
+    if (consumer === undefined) throw precondition('fast reply consumer does not exist');
+    return textHeader(key, consumer.method.queue);
+  }
+
+  published({ message, mandatory, sequence }: PendingPublish, status: PublishStatus): void {
+    const isRefused = status !== STATUS.routed && status !== STATUS.unroutable;
+    if (status !== STATUS.routed)
+      this.#owner.link.context.count(isRefused ? 'amqp_publishes_refused' : 'amqp_messages_unroutable', 1);
+    if (status === STATUS.unroutable && mandatory) {
+      const [, exchange, routingKey, headers, body] = message;
+      this.#send({ name: 'basic.return', ...NO_ROUTE, exchange, routingKey });
+      this.#owner.output.content(this.number, headers, body);
+    }
+    if (typeof status === 'object') this.#fail(status, 'basic.publish');
+    else if (isRefused && this.#transaction !== null) this.#fail(PARTIAL_COMMIT, 'tx.commit');
+    else if (sequence > 0) {
+      const name = isRefused ? 'basic.nack' : 'basic.ack';
+      const run = this.#confirms.at(-1);
+      if (run?.name === name && run.last === sequence - 1) run.last = sequence;
+      else this.#confirms.push({ name, first: sequence, last: sequence });
+    }
+  }
+
+  flushConfirms(inOrder: boolean): void {
+    for (const { name, first, last } of this.#confirms.splice(0))
+      for (let deliveryTag = inOrder ? last : first; deliveryTag <= last; deliveryTag++)
+        this.#send({ name, deliveryTag, multiple: inOrder && last > first, requeue: false });
+  }
+
+  // ---- transactions
+
+  #growTransaction(transaction: Transaction, bytes: number): Transaction {
+    transaction.bytes += bytes;
+    if (transaction.bytes > TRANSACTION_BYTES_MAX)
+      throw precondition(`a transaction may hold ${TRANSACTION_BYTES_MAX} bytes`);
+    return transaction;
+  }
+
+  #endTransaction(): Transaction {
+    const transaction = this.#transaction;
+    if (transaction === null) throw precondition('channel is not transactional');
+    this.#transaction = emptyTransaction();
+    return transaction;
+  }
+
+  /** Acks follow the publishes, so a crash in between repeats a message instead of losing its results. */
+  #commit(method: Method): void {
+    const { publishes, settled } = this.#endTransaction();
+    for (const entry of publishes) this.#publisher.add(entry);
+    this.#owner.afterPublishes(() => {
+      if (!this.open) return;
+      for (const { delivery, action } of settled) this.#coordinator.settle(delivery.origin, delivery.position, action);
+      this.#call(method, { op: 'commit' }, () => {
+        if (settled.every(({ delivery }) => delivery.origin.epoch === this.#coordinator.epoch))
+          this.#send({ name: 'tx.commit-ok' });
+        else this.#fail(PARTIAL_COMMIT, method.name);
+      });
+    });
+  }
+
+  // ---- consuming
+
+  #setPrefetch(method: Method<'basic.qos'>): void {
+    const { prefetchSize, prefetchCount: count } = method;
+    if (prefetchSize !== 0) throw new AmqpError('NOT_IMPLEMENTED', `prefetch_size!=0 (${prefetchSize})`);
+    if (method.global || this.#owner.traits.sharesPrefetch) {
+      this.#sharedPrefetch = count;
+      this.#call(method, { op: 'prefetch', channel: this.id, count }, () => this.#send({ name: 'basic.qos-ok' }));
+    } else {
+      this.#prefetch = count;
+      this.#send({ name: 'basic.qos-ok' });
+    }
+  }
+
+  #consume(given: Method<'basic.consume'>): void {
+    const consumerTag = given.consumerTag || this.#freshName('amq.ctag-');
+    const forReplies = given.queue === REPLY_TO;
+    if (this.#findConsumer(({ method }) => method.consumerTag === consumerTag))
+      throw new AmqpError('NOT_ALLOWED', `attempt to reuse consumer tag '${consumerTag}'`);
+    if (this.#consumers.size >= CONSUMERS_MAX)
+      throw new AmqpError('NOT_ALLOWED', `a channel may have ${CONSUMERS_MAX} consumers`);
+    if (forReplies && !given.noAck) throw precondition('reply consumer cannot acknowledge');
+    if (forReplies && this.#findConsumer((other) => other.forReplies)) throw precondition('reply consumer already set');
+    const queue = forReplies ? this.#freshName(`${REPLY_TO}.`) : this.#queueNamed(given.queue);
+    const command: ConsumeCommand = {
+      op: 'consume',
+      channel: this.id,
+      consumer: ++this.#lastConsumer,
+      method: { ...given, queue, consumerTag },
+      prefetch: this.#prefetch,
+      forReplies,
+      resumeAt: null,
+    };
+    this.#call(given, command, ({ startsAt = null }) => {
+      this.#consumers.set(command.consumer, { ...command, resumeAt: startsAt });
+      this.#consumerBytes += CONSUMER_BYTES + given.args.length;
+      this.#reply(given, { name: 'basic.consume-ok', consumerTag });
+    });
+  }
+
+  #cancel(method: Method<'basic.cancel'>): void {
+    const { consumerTag } = method;
+    const found = this.#findConsumer((consumer) => consumer.method.consumerTag === consumerTag);
+    this.#call(method, { op: 'cancel', channel: this.id, consumer: found?.consumer ?? 0 }, () => {
+      if (found !== undefined) this.#removeConsumer(found);
+      this.#reply(method, { name: 'basic.cancel-ok', consumerTag });
+    });
+  }
+
+  #findConsumer(matches: (consumer: ConsumeCommand) => boolean): ConsumeCommand | undefined {
+    return [...this.#consumers.values()].find(matches);
+  }
+
+  #removeConsumer({ consumer, method }: ConsumeCommand): void {
+    if (this.#consumers.delete(consumer)) this.#consumerBytes -= CONSUMER_BYTES + method.args.length;
+  }
+
+  #get(method: Method<'basic.get'>): void {
+    const { noAck } = method;
+    this.#call(method, { op: 'get', channel: this.id, queue: this.#queueNamed(method.queue), noAck }, ({ got }) => {
+      if (got === undefined) return this.#send({ name: 'basic.get-empty', clusterId: '' });
+      const { origin, message, messageCount } = got;
+      const [position, redelivered, exchange, routingKey] = message;
+      const tag = ++this.#lastTag;
+      if (!noAck) this.#unacked.add({ tag, origin, position, deliveredAt: this.#owner.link.context.monotonic() });
+      this.#send({ name: 'basic.get-ok', deliveryTag: tag, redelivered, exchange, routingKey, messageCount });
+      this.#sendContent(message);
+    });
+  }
+
+  pushed(push: SessionPush): void {
+    const { origin } = push;
+    const consumer = this.#consumers.get(origin.consumer);
+    if (consumer === undefined || !this.open) return;
+    const { consumerTag, noAck } = consumer.method;
+    if (push.type === 'amqpCancelled') {
+      this.#removeConsumer(consumer);
+      if (push.error !== null) this.#fail(push.error, 'basic.consume');
+      else if (this.#owner.traits.acceptsCancel) this.#send({ name: 'basic.cancel', consumerTag, noWait: true });
+      return;
+    }
+    const deliveredAt = this.#owner.link.context.monotonic();
+    this.#owner.output.reserve(push.cost);
+    for (const message of push.messages) {
+      const [position, redelivered, exchange, routingKey] = message;
+      const tag = ++this.#lastTag;
+      if (!noAck) this.#unacked.add({ tag, origin, position, deliveredAt });
+      if (consumer.resumeAt !== null) consumer.resumeAt = position + 1;
+      this.#send({ name: 'basic.deliver', consumerTag, deliveryTag: tag, redelivered, exchange, routingKey });
+      this.#sendContent(message);
+    }
+  }
+
+  #sendContent([, , , , headers, body]: Outgoing): void {
+    const { output, link } = this.#owner;
+    const omitted = output.content(this.number, headers, body);
+    if (omitted > 0) link.context.count('amqp_properties_omitted', omitted);
+    link.services.meter?.sent(1, body.length);
+  }
+
+  #settle(tag: number, multiple: boolean, action: SettledRange['action']): void {
+    for (const delivery of this.#unacked.take(tag, multiple)) {
+      if (this.#transaction === null) this.#coordinator.settle(delivery.origin, delivery.position, action);
+      else this.#growTransaction(this.#transaction, UNACKED_BYTES).settled.push({ delivery, action });
+    }
+  }
+
+  // ---- names and replies
+
+  /** An empty name stands for the queue that the channel declared last. */
+  #queueNamed(name: string): string {
+    if (name === '' && this.#lastQueue === '') throw new AmqpError('NOT_FOUND', 'no previously declared queue');
+    return name || this.#lastQueue;
+  }
+
+  #freshName(prefix: string): string {
+    return prefix + Buffer.from(this.#owner.link.context.random.bytes(16)).toString('base64url');
+  }
+
+  #call({ name }: Method, command: SessionCommand, done: (answer: Answer) => void): void {
+    this.#owner.call(command, (answer) => {
+      if (!this.open) this.#coordinator.channelFailed(this.id);
+      else if (answer.error) this.#fail(answer.error, name);
+      else done(answer);
+    });
+  }
+
+  #reply(request: Method, reply: Method): void {
+    if (!('noWait' in request && request.noWait)) this.#send(reply);
+  }
+
+  #send(method: Method): void {
+    this.#owner.output.method(this.number, method);
+  }
+
+  #fail(why: Reason, cause?: MethodName): void {
+    if (closesConnection(why)) this.#owner.fail(why, cause);
+    else if (this.open) {
+      this.flushConfirms(false);
+      this.open = false;
+      this.#incoming = null;
+      this.#transaction = null;
+      this.#coordinator.channelFailed(this.id);
+      this.#owner.link.context.count('amqp_channel_errors', 1);
+      this.#owner.output.close(this.number, why, cause);
+    }
+  }
+}
+
+/** A transaction may stay open for long, and views would pin whole socket reads. */
+function copied([channel, exchange, routingKey, headers, body]: Publish): Publish {
+  return [
+    channel,
+    exchange,
+    routingKey,
+    headers.map(({ key, value }) => ({ key, value: value && new Uint8Array(value) })),
+    new Uint8Array(body),
+  ];
+}

@@ -1,0 +1,410 @@
+/**
+ * The AMQP side of a push connection: framing, the handshake, heartbeats and the set of channels.
+ * Publishes and acks are pipelined. Any other method waits for the earlier publishes and holds back later frames,
+ * so methods take effect in the order in which the client sent them.
+ */
+import type { Down, Message } from '../../runtime/actor.ts';
+import { type Credentials, NO_SECURITY, originOf, type Principal, type Security } from '../../src/model/access.ts';
+import type { AmqpOptions } from '../../src/model/amqp/options.ts';
+import { readInt16, readUint32 } from '../../src/model/bytes.ts';
+import type { Result } from '../../src/model/faults.ts';
+import { AmqpError, type Reason, reason, reasonOf } from '../../src/protocols/amqp/errors.ts';
+import {
+  decodeMethod,
+  FRAME,
+  FRAME_BYTES_MAX,
+  FRAME_END,
+  FRAME_HEADER_BYTES,
+  FrameWriter,
+  PROTOCOL_HEADER,
+} from '../../src/protocols/amqp/frames.ts';
+import { checkGuest, checkTuning, credentialsOf, startMethod, traitsOf } from '../../src/protocols/amqp/handshake.ts';
+import type { Method, MethodName } from '../../src/protocols/amqp/methods.ts';
+import { bufferOf, EMPTY, Reader } from '../../src/protocols/amqp/wire.ts';
+import type { Interruption, PushConnection, PushHandler } from '../connection/push-connection.ts';
+import { freshUuid } from '../uuid.ts';
+import { Channel, type ChannelOwner } from './channel.ts';
+import type { Answer, ChannelId, SessionCommand, SessionPush } from './contract.ts';
+import { CoordinatorLink, type LinkOwner } from './coordinator-link.ts';
+import { Publisher } from './publisher.ts';
+
+type Step = { readonly type: 'amqpStep'; readonly run: () => void };
+
+/** During the handshake, the method that must come next. */
+type Phase = 'header' | 'connection.start-ok' | 'connection.tune-ok' | 'connection.open' | 'running' | 'closing';
+
+interface Session {
+  readonly vhost: string;
+  readonly coordinator: CoordinatorLink;
+  readonly publisher: Publisher;
+}
+
+/** How long the client has to answer `connection.close`. */
+const CLOSE_MS_MAX = 1_000;
+const ACK_CHECK_MS = 60_000;
+const FRAME_TYPES: readonly number[] = Object.values(FRAME);
+
+const step = (run: () => void): Step => ({ type: 'amqpStep', run });
+
+export class AmqpConnection implements PushHandler, ChannelOwner, LinkOwner {
+  readonly link: PushConnection;
+  readonly options: AmqpOptions;
+  readonly output = new FrameWriter();
+  readonly #id: string;
+  readonly #security: Security;
+  readonly #byNumber = new Map<number, Channel>();
+  readonly #byId = new Map<ChannelId, Channel>();
+  #phase: Phase = 'header';
+  #principal: Principal | null = null;
+  #session: Session | null = null;
+  #tuning = { channelMax: 0, heartbeat: 0 };
+  #lastChannel = 0;
+  #afterPublishes: (() => void) | null = null;
+  #awaitsAnswer = false;
+  #detach: 'unneeded' | 'due' | 'sent' = 'unneeded';
+  #chargedBytes = 0;
+  #isOverBudget = false;
+  traits = traitsOf(EMPTY);
+  user: string | undefined;
+
+  constructor(link: PushConnection, options: AmqpOptions) {
+    this.link = link;
+    this.options = options;
+    this.#id = freshUuid(link.context.random);
+    this.#security = link.services.security ?? NO_SECURITY;
+  }
+
+  get client(): string {
+    return this.traits.name;
+  }
+
+  get paused(): boolean {
+    if (this.#phase === 'closing') return false;
+    return (
+      this.#awaitsAnswer ||
+      this.#afterPublishes !== null ||
+      this.#isOverBudget ||
+      this.#session?.publisher.full === true
+    );
+  }
+
+  get busy(): boolean {
+    return this.#detach !== 'unneeded';
+  }
+
+  measure(bytes: Uint8Array, at: number): number {
+    if (this.#phase === 'header') return PROTOCOL_HEADER.length;
+    if (bytes.length - at < FRAME_HEADER_BYTES) return 0;
+    const size = readUint32(bytes, at + 3);
+    // Like RabbitMQ, tolerate clients that apply frame_max to the payload alone.
+    if (size > this.output.frameMax) this.#abort(`frame size ${size} is larger than frame_max ${this.output.frameMax}`);
+    else if (!FRAME_TYPES.includes(bytes[at] as number)) this.#abort(`unknown frame type ${bytes[at]}`);
+    else return FRAME_HEADER_BYTES + size + 1;
+    return 0;
+  }
+
+  frame(bytes: Uint8Array, start: number, end: number): void {
+    if (this.#phase === 'header') this.#greet(bytes.subarray(start, end));
+    else if (bytes[end - 1] !== FRAME_END)
+      this.#abort(`a frame must end with octet ${FRAME_END}, got ${bytes[end - 1]}`);
+    else
+      this.#dispatch(
+        bytes[start] as number,
+        readInt16(bytes, start + 1) & 0xffff,
+        new Reader(bytes, start + FRAME_HEADER_BYTES, end - 1),
+      );
+  }
+
+  receive(untyped: Message): boolean {
+    const message = untyped as SessionPush | Step | Down;
+    const coordinator = this.#session?.coordinator;
+    switch (message.type) {
+      case 'amqpStep':
+        message.run();
+        return true;
+      case 'amqpDeliveries':
+      case 'amqpCancelled':
+        if (message.origin.epoch !== coordinator?.epoch || this.#phase === 'closing') return true;
+        if ('cost' in message) coordinator.unreported += message.cost;
+        this.#byId.get(message.origin.channel)?.pushed(message);
+        return true;
+      default:
+        if (message.type === 'down') coordinator?.down(message.address);
+        return false;
+    }
+  }
+
+  afterTurn(): void {
+    const session = this.#session;
+    if (session !== null && this.#phase === 'running') {
+      const next = session.publisher.idle ? this.#afterPublishes : null;
+      if (next !== null) this.#afterPublishes = null;
+      next?.();
+      this.#account(session);
+      const revoked = this.#security.revoked(this.#principal as Principal);
+      if (revoked) this.fail(reason('CONNECTION_FORCED', revoked.message));
+    }
+    this.#flush();
+    session?.coordinator.report();
+    session?.publisher.flush();
+    if (this.#detach === 'due' && session?.publisher.idle) {
+      this.#detach = 'sent';
+      session.coordinator.call({ op: 'detach' }, () => {
+        this.#detach = 'unneeded';
+      });
+    }
+  }
+
+  interrupted(why: Interruption): void {
+    if (why === 'shutdown' && this.#phase !== 'header')
+      this.#sendClose(reason('CONNECTION_FORCED', "broker forced connection closure with reason 'shutdown'"));
+  }
+
+  closed(): void {
+    this.#beginClosing();
+  }
+
+  stopped(): void {
+    this.link.services.heapBudget.release(this.#chargedBytes);
+  }
+
+  inspect(): object {
+    return { user: this.user, vhost: this.#session?.vhost, channels: this.#byId.size };
+  }
+
+  // ---- for channels, the publisher and the coordinator link
+
+  afterPublishes(run: () => void): void {
+    if (this.#session?.publisher.idle === false) this.#afterPublishes = run;
+    else run();
+  }
+
+  call(command: SessionCommand, done: (answer: Answer) => void): void {
+    this.#awaitsAnswer = true;
+    this.#session?.coordinator.call(command, (answer) => {
+      this.#awaitsAnswer = false;
+      done(answer);
+    });
+  }
+
+  after(ms: number, run: () => void): void {
+    this.link.context.after(ms, step(run));
+  }
+
+  attachment(): ReturnType<LinkOwner['attachment']> {
+    const resume = this.#phase === 'closing' ? [] : [...this.#byId.values()].flatMap((channel) => channel.resumption());
+    return { connection: this.#id, principal: this.#principal as Principal, resume };
+  }
+
+  blocked(isBlocked: boolean): void {
+    if (isBlocked) this.link.context.count('amqp_connections_blocked', 1);
+    if (this.traits.acceptsBlocked)
+      this.output.method(
+        0,
+        isBlocked
+          ? { name: 'connection.blocked', reason: 'low on memory or storage' }
+          : { name: 'connection.unblocked' },
+      );
+  }
+
+  forget({ id, number }: Channel): void {
+    this.#byId.delete(id);
+    this.#byNumber.delete(number);
+  }
+
+  fail(why: Reason, cause?: MethodName): void {
+    if (this.#phase === 'closing') return;
+    const { context, socket } = this.link;
+    context.count('amqp_connection_errors', 1);
+    context.log.info(
+      { remote: socket.remote, client: this.client, reason: why.replyText },
+      'closing an AMQP connection',
+    );
+    this.#sendClose(why, cause);
+    this.after(CLOSE_MS_MAX, () => this.link.end(why.replyText));
+  }
+
+  // ---- input
+
+  #greet(header: Uint8Array): void {
+    if (bufferOf(header).equals(PROTOCOL_HEADER)) {
+      this.#phase = 'connection.start-ok';
+      this.output.method(0, startMethod(this.options.version, originOf(this.link.socket).certificate !== undefined));
+    } else {
+      this.link.send([PROTOCOL_HEADER]);
+      this.link.end('the client does not use AMQP 0-9-1');
+    }
+  }
+
+  #dispatch(type: number, number: number, payload: Reader): void {
+    const channel = this.#phase === 'running' ? this.#byNumber.get(number) : undefined;
+    if (channel !== undefined) channel.frame(type, payload);
+    else if (type === FRAME.method && (number === 0 || this.#phase !== 'closing')) this.#method(number, payload);
+    else if (type !== FRAME.heartbeat || number !== 0)
+      this.fail(reason('UNEXPECTED_FRAME', `unexpected frame of type ${type} on channel ${number}`));
+  }
+
+  #method(number: number, payload: Reader): void {
+    let method: Method | undefined;
+    try {
+      method = decodeMethod(payload);
+      if (number !== 0) this.#openChannel(number, method);
+      else if (method.name === 'connection.close') this.#acceptClose();
+      else if (this.#phase === 'closing') this.link.end('closed after an error');
+      else if (method.name === this.#phase) this.#handshake(method);
+      else if (method.name === 'connection.update-secret' && this.#phase === 'running') this.#updateSecret(method);
+      else throw new AmqpError('CHANNEL_ERROR', `unexpected method ${method.name} on channel 0`);
+    } catch (error) {
+      this.fail(reasonOf(error), method?.name);
+    }
+  }
+
+  #handshake(method: Method): void {
+    const { channelsMax, heartbeatMs } = this.options;
+    if (method.name === 'connection.start-ok') {
+      const credentials = credentialsOf(method);
+      this.traits = traitsOf(method.clientProperties);
+      if (!this.#security.enabled) checkGuest(credentials, originOf(this.link.socket).address);
+      this.#authenticate(credentials, ({ user }) => {
+        this.user = !this.#security.enabled && 'user' in credentials ? credentials.user : user;
+        this.#phase = 'connection.tune-ok';
+        this.output.method(0, {
+          name: 'connection.tune',
+          channelMax: channelsMax,
+          frameMax: FRAME_BYTES_MAX,
+          heartbeat: Math.ceil(heartbeatMs / 1_000),
+        });
+      });
+    } else if (method.name === 'connection.tune-ok') {
+      checkTuning(method, channelsMax);
+      this.#tuning = method;
+      this.output.frameMax = method.frameMax;
+      this.#phase = 'connection.open';
+    } else if (method.name === 'connection.open') this.#open(method.vhost);
+  }
+
+  #authenticate(credentials: Credentials, then: (principal: Principal) => void): void {
+    const finish = (result: Result<Principal>): void => {
+      this.#awaitsAnswer = false;
+      if (!result.ok) this.fail(reason('ACCESS_REFUSED', `Login was refused: ${result.fault.message}`));
+      else if (this.#principal !== null && this.#principal.user !== result.value.user)
+        this.fail(reason('NOT_ALLOWED', 'the new secret belongs to another user'));
+      else if (this.#phase !== 'closing') {
+        this.#principal = result.value;
+        then(result.value);
+      }
+    };
+    this.#awaitsAnswer = true;
+    this.link.context.when<Result<Principal>>(
+      (done) => this.#security.authenticate(credentials, originOf(this.link.socket), done),
+      (result) => step(() => finish(result)),
+    );
+  }
+
+  #updateSecret({ secret }: Method<'connection.update-secret'>): void {
+    this.#authenticate(
+      { type: 'password', user: this.user ?? '', password: bufferOf(secret).toString() },
+      (principal) =>
+        this.call({ op: 'login', principal }, () => this.output.method(0, { name: 'connection.update-secret-ok' })),
+    );
+  }
+
+  #open(vhost: string): void {
+    const { vhosts, ackTimeoutMs } = this.options;
+    if (!vhosts.has(vhost)) throw new AmqpError('NOT_ALLOWED', `vhost ${vhost} not found; see the setting amqp.vhosts`);
+    const coordinator = new CoordinatorLink(this, vhost);
+    this.#session = { vhost, coordinator, publisher: new Publisher(this, coordinator) };
+    this.#phase = 'running';
+    this.#awaitsAnswer = true;
+    this.link.established(Number.POSITIVE_INFINITY);
+    coordinator.whenAttached(() => {
+      const heartbeatMs = this.#tuning.heartbeat * 1_000;
+      this.#awaitsAnswer = false;
+      this.output.method(0, { name: 'connection.open-ok', knownHosts: '' });
+      if (heartbeatMs === 0) return;
+      // Section 4.2.7 allows two silent intervals. RabbitMQ notices them during the third.
+      this.link.established(2.5 * heartbeatMs);
+      this.#every(heartbeatMs / 2, () => this.output.heartbeat());
+    });
+    if (ackTimeoutMs > 0)
+      this.#every(Math.min(ACK_CHECK_MS, ackTimeoutMs), () => {
+        for (const channel of this.#byId.values()) channel.checkAckTimeout(this.link.context.monotonic());
+      });
+  }
+
+  #openChannel(number: number, { name }: Method): void {
+    const { channelMax } = this.#tuning;
+    if (this.#session === null) throw new AmqpError('CHANNEL_ERROR', `expected '${this.#phase}'`);
+    if (name === 'channel.close-ok') return;
+    if (name !== 'channel.open') throw new AmqpError('CHANNEL_ERROR', "expected 'channel.open'");
+    if (number > channelMax)
+      throw new AmqpError('NOT_ALLOWED', `channel ${number} is above the negotiated channel_max (${channelMax})`);
+    const channel = new Channel(this, this.#session, ++this.#lastChannel, number);
+    this.#byNumber.set(number, channel);
+    this.#byId.set(channel.id, channel);
+    this.output.method(number, { name: 'channel.open-ok', channelId: EMPTY });
+  }
+
+  #every(ms: number, run: () => void): void {
+    this.after(ms, () => {
+      run();
+      if (this.#phase === 'running') this.#every(ms, run);
+    });
+  }
+
+  /** Charges the shard's heap budget. Without room, reading waits for the messages in flight. */
+  #account({ publisher }: Session): void {
+    const { heapBudget } = this.link.services;
+    let bytes = publisher.bytes;
+    for (const channel of this.#byId.values()) bytes += channel.bytes;
+    const growth = bytes - this.#chargedBytes;
+    if (growth < 0) heapBudget.release(-growth);
+    this.#isOverBudget = growth > 0 && !heapBudget.take(growth);
+    if (!this.#isOverBudget) this.#chargedBytes = bytes;
+    else if (publisher.idle)
+      this.fail(reason('RESOURCE_ERROR', 'no memory is left for channels, partial messages and transactions'));
+  }
+
+  // ---- closing
+
+  /** Nothing may follow `connection.close`. */
+  #flush(): void {
+    if (this.output.length === 0) return;
+    const bytes = this.output.take();
+    if (this.#phase !== 'closing') this.link.send([bytes]);
+  }
+
+  /** By the time of `close-ok`, the client's messages and acks are durable and its exclusive queues are gone. */
+  #acceptClose(): void {
+    const confirm = (): void => {
+      this.#flush();
+      this.#phase = 'closing';
+      this.output.method(0, { name: 'connection.close-ok' });
+      this.link.send([this.output.take()]);
+      this.link.end('the client closed the connection');
+    };
+    if (this.#phase !== 'running') confirm();
+    else
+      this.afterPublishes(() => {
+        this.#byId.clear();
+        this.call({ op: 'detach' }, confirm);
+      });
+  }
+
+  #sendClose(why: Reason, cause?: MethodName): void {
+    this.output.close(0, why, cause);
+    this.#flush();
+    this.#beginClosing();
+  }
+
+  #beginClosing(): void {
+    if (this.#phase === 'running') this.#detach = 'due';
+    this.#phase = 'closing';
+  }
+
+  /** Frame boundaries are lost, so the client's `close-ok` cannot be awaited. */
+  #abort(detail: string): void {
+    this.fail(reason('FRAME_ERROR', detail));
+    this.link.end(detail);
+  }
+}

@@ -1,0 +1,128 @@
+/** The messages between an AMQP connection and the queue coordinator that owns its virtual host. */
+import type { Principal } from '../../src/model/access.ts';
+import { MIB } from '../../src/model/limits.ts';
+import type { RecordHeader } from '../../src/model/record.ts';
+import type { Reason } from '../../src/protocols/amqp/errors.ts';
+import type { Method } from '../../src/protocols/amqp/methods.ts';
+
+export const AMQP_EXTENSION = 'amqp';
+/** The pseudo-queue of direct reply-to, and the prefix of the queues behind it. */
+export const REPLY_TO = 'amq.rabbitmq.reply-to';
+/** The coordinator stops delivering once this much has not reached the connection's socket. */
+export const OUTPUT_WINDOW_BYTES = 2 * MIB;
+
+/** Numbers channels in the order of opening. Unlike a channel number, it is not reused. */
+export type ChannelId = number;
+
+export type TopologyMethod = Method<
+  `exchange.${'declare' | 'delete' | 'bind' | 'unbind'}` | `queue.${'declare' | 'delete' | 'bind' | 'unbind' | 'purge'}`
+>;
+
+export interface ConsumeCommand {
+  readonly op: 'consume';
+  readonly channel: ChannelId;
+  /** Positive, and not reused within the channel. */
+  readonly consumer: number;
+  readonly method: Method<'basic.consume'>;
+  readonly prefetch: number;
+  /** The queue is created for direct reply-to. */
+  readonly forReplies: boolean;
+  /** Where a stream consumer continues after a failover. */
+  resumeAt: number | null;
+}
+
+/** Sets the prefetch limit that a channel's consumers share. */
+export interface PrefetchCommand {
+  readonly op: 'prefetch';
+  readonly channel: ChannelId;
+  readonly count: number;
+}
+
+/** Starts a session. It replaces the connection's earlier one, whose unacked messages return to their queues. */
+export interface AttachCommand {
+  readonly op: 'attach';
+  readonly vhost: string;
+  readonly connection: string;
+  readonly epoch: number;
+  readonly principal: Principal;
+  readonly resume: readonly (ConsumeCommand | PrefetchCommand)[];
+}
+
+export type Publish = readonly [
+  channel: ChannelId,
+  exchange: string,
+  routingKey: string,
+  headers: readonly RecordHeader[],
+  body: Uint8Array,
+];
+
+/** A `blocked` message was not stored, and is sent again later. */
+export const STATUS = { routed: 0, unroutable: 1, nacked: 2, blocked: 3 } as const;
+export type PublishStatus = (typeof STATUS)[keyof typeof STATUS] | Reason;
+
+export interface SettledRange {
+  readonly origin: DeliveryOrigin;
+  readonly action: 'ack' | 'nack' | 'reject';
+  readonly first: number;
+  last: number;
+}
+
+export interface ProgressCommand {
+  readonly op: 'progress';
+  readonly settled: readonly SettledRange[];
+  /** The cost of the deliveries that were written since the last report. */
+  readonly written: number;
+  /** Channels that an error has closed. */
+  readonly closed: readonly ChannelId[];
+}
+
+export type SessionCommand =
+  | ConsumeCommand
+  | PrefetchCommand
+  | ProgressCommand
+  | { readonly op: 'topology'; readonly method: TopologyMethod; readonly serverNamed: boolean }
+  | { readonly op: 'publish'; readonly messages: readonly Publish[] }
+  | { readonly op: 'get'; readonly channel: ChannelId; readonly queue: string; readonly noAck: boolean }
+  | { readonly op: 'cancel'; readonly channel: ChannelId; readonly consumer: number }
+  | { readonly op: 'closeChannel'; readonly channel: ChannelId }
+  | { readonly op: 'login'; readonly principal: Principal }
+  /** Answered once the earlier settlements are durable. */
+  | { readonly op: 'commit' }
+  | { readonly op: 'detach' };
+
+export interface DeliveryOrigin {
+  readonly epoch: number;
+  readonly channel: ChannelId;
+  /** 0 for `basic.get`. */
+  readonly consumer: number;
+  readonly queue: number;
+}
+
+export type Outgoing = readonly [
+  position: number,
+  redelivered: boolean,
+  exchange: string,
+  routingKey: string,
+  headers: readonly RecordHeader[],
+  body: Uint8Array,
+];
+
+/** The result of a command. */
+export interface Answer {
+  readonly error?: Reason;
+  readonly reply?: Method;
+  readonly statuses?: readonly PublishStatus[];
+  readonly got?: { readonly origin: DeliveryOrigin; readonly message: Outgoing; readonly messageCount: number };
+  /** The first position of a stream consumer. */
+  readonly startsAt?: number;
+}
+
+export type SessionPush =
+  | {
+      readonly type: 'amqpDeliveries';
+      readonly origin: DeliveryOrigin;
+      readonly messages: readonly Outgoing[];
+      readonly cost: number;
+    }
+  /** With an error, the channel is closed too. */
+  | { readonly type: 'amqpCancelled'; readonly origin: DeliveryOrigin; readonly error: Reason | null };

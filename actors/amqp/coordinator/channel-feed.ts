@@ -1,0 +1,268 @@
+/** The coordinator's side of a channel: its consumers, their prefetch limits and their leases. */
+import type { Consumer, Credit } from '../../../src/delivery/consumer.ts';
+import { contentBytes } from '../../../src/model/message.ts';
+import type { Delivery } from '../../../src/model/queue.ts';
+import { consumerArguments } from '../../../src/protocols/amqp/arguments.ts';
+import { AmqpError, type Reason, reasonOf } from '../../../src/protocols/amqp/errors.ts';
+import { tableOf, withExpiration, withTable } from '../../../src/protocols/amqp/properties.ts';
+import { integerField } from '../../../src/protocols/amqp/table.ts';
+import { EMPTY } from '../../../src/protocols/amqp/wire.ts';
+import {
+  type Answer,
+  type ChannelId,
+  type ConsumeCommand,
+  type DeliveryOrigin,
+  type Outgoing,
+  REPLY_TO,
+  type SettledRange,
+} from '../contract.ts';
+import type { Client } from './client.ts';
+import { exchangeOf, routingKeyOf } from './sources.ts';
+import { StreamCursor } from './stream-cursor.ts';
+import type { AmqpQueue, QueueConsumer } from './virtual-host.ts';
+
+type Subscription = Consumer & QueueConsumer & { readonly queue: AmqpQueue; cursor: StreamCursor | null };
+
+const UNLIMITED = Number.POSITIVE_INFINITY;
+/** Stands for a channel prefetch of 0. It is finite, so that the credit still counts unacked messages. */
+const NO_PREFETCH = 2 ** 29;
+const CONSUMERS_PER_QUEUE_MAX = 10_000;
+const CONSUMER_BYTES = 1_000;
+/** What a delivery's frames add to its content, roughly. */
+const FRAMING_BYTES = 100;
+
+/** Limits messages by the channel's prefetch, and bytes by the connection's output window. */
+class ChannelCredit implements Credit {
+  readonly #window: Credit;
+  messages = NO_PREFETCH;
+
+  constructor(window: Credit) {
+    this.#window = window;
+  }
+
+  get bytes(): number {
+    return this.#window.bytes;
+  }
+
+  set bytes(bytes: number) {
+    this.#window.bytes = bytes;
+  }
+}
+
+export class ChannelFeed {
+  readonly #client: Client;
+  readonly #id: ChannelId;
+  readonly #owner: string;
+  readonly #credit: Credit;
+  readonly #subscriptions = new Map<number, Subscription>();
+  /** The number of unacked messages, by queue id. */
+  readonly #leased = new Map<number, number>();
+  #prefetch = NO_PREFETCH;
+  #abortGet: (() => void) | null = null;
+
+  constructor(client: Client, id: ChannelId) {
+    this.#client = client;
+    this.#id = id;
+    this.#owner = `${client.connection}/${id}`;
+    this.#credit = new ChannelCredit(client.window);
+  }
+
+  setPrefetch(count: number): void {
+    this.#credit.messages += (count || NO_PREFETCH) - this.#prefetch;
+    this.#prefetch = count || NO_PREFETCH;
+    this.wake();
+  }
+
+  wake(): void {
+    for (const subscription of this.#subscriptions.values()) subscription.wake();
+  }
+
+  consume(command: ConsumeCommand): Answer {
+    const client = this.#client;
+    const { host } = client.environment;
+    const { noAck, exclusive, queue: name } = command.method;
+    const args = consumerArguments(command.method.args, client.vhost.describe('queue', name), host.context.now());
+    const queue = this.#admit(command);
+    const origin = this.#originOf(command.consumer, queue);
+    const subscription: Subscription = {
+      queue,
+      exclusive,
+      cursor: null,
+      owner: this.#owner,
+      priority: args['x-priority'] ?? 0,
+      credit: { messages: noAck ? UNLIMITED : command.prefetch || UNLIMITED, bytes: UNLIMITED },
+      sharedCredit: noAck ? client.window : this.#credit,
+      wake: () => (subscription.cursor ?? queue.handle).wake(),
+      deliver: (deliveries) => this.#deliver(origin, queue, deliveries, noAck),
+      cancelled: () => this.#revoke(origin, null),
+    };
+    this.#subscriptions.set(command.consumer, subscription);
+    client.vhost.addConsumer(queue, subscription);
+    host.charge(CONSUMER_BYTES);
+    if (!queue.isStream) {
+      queue.handle.subscribe(subscription);
+      return {};
+    }
+    subscription.cursor = new StreamCursor(
+      host,
+      queue.handle,
+      subscription,
+      args['x-stream-offset'] ?? 'next',
+      command.resumeAt,
+    );
+    subscription.wake();
+    return { startsAt: subscription.cursor.position };
+  }
+
+  #admit({ method: { queue: name, exclusive, noAck }, forReplies, prefetch }: ConsumeCommand): AmqpQueue {
+    const client = this.#client;
+    const subject = client.vhost.describe('queue', name);
+    if (!forReplies) client.require('read', 'queue', name);
+    else if (!client.vhost.queues.has(name))
+      client.createQueue({ name, durable: false, autoDelete: true, owner: client.connection, args: {} });
+    const queue = client.queue(name);
+    const [other] = queue.consumers;
+    if (other?.exclusive || (exclusive && (other !== undefined || queue.handle.settings.singleActiveConsumer)))
+      throw new AmqpError('ACCESS_REFUSED', `${subject} in exclusive use`);
+    if (queue.consumers.size >= CONSUMERS_PER_QUEUE_MAX)
+      throw new AmqpError('PRECONDITION_FAILED', `${subject} has ${CONSUMERS_PER_QUEUE_MAX} consumers`);
+    if (queue.isStream && noAck)
+      throw new AmqpError('NOT_IMPLEMENTED', 'automatic acknowledgement not supported by stream queues');
+    if (queue.isStream && prefetch === 0 && this.#prefetch === NO_PREFETCH)
+      throw new AmqpError('PRECONDITION_FAILED', `consumer prefetch count is not set for stream ${subject}`);
+    return queue;
+  }
+
+  /** The channel keeps the consumer's unacked messages. */
+  cancel(consumer: number, autoDelete = true): void {
+    const subscription = this.#subscriptions.get(consumer);
+    if (subscription === undefined) return;
+    const { vhost, environment } = this.#client;
+    const { queue } = subscription;
+    this.#subscriptions.delete(consumer);
+    subscription.cursor?.close();
+    queue.handle.unsubscribe(subscription);
+    queue.consumers.delete(subscription);
+    environment.host.charge(-CONSUMER_BYTES);
+    vhost.touch(queue);
+    if (autoDelete) vhost.deleteIfUnused(queue);
+  }
+
+  get(name: string, noAck: boolean, respond: (answer: Answer) => void): void {
+    this.#client.require('read', 'queue', name);
+    const queue = this.#client.queue(name);
+    if (queue.isStream) throw new AmqpError('NOT_IMPLEMENTED', 'basic.get not supported by stream queues');
+    const finish = (answer: Answer = {}): void => {
+      this.#abortGet = null;
+      queue.handle.unsubscribe(consumer);
+      respond(answer);
+    };
+    const consumer: Consumer = {
+      owner: this.#owner,
+      credit: { messages: 1, bytes: UNLIMITED },
+      once: true,
+      deliver: (deliveries) => {
+        const taken = this.#take(queue, deliveries, noAck);
+        if (!Array.isArray(taken)) finish({ error: taken });
+        else
+          finish({
+            got: { origin: this.#originOf(0, queue), message: taken[0] as Outgoing, messageCount: queue.handle.ready },
+          });
+      },
+      drained: finish,
+      cancelled: () => finish(),
+    };
+    this.#abortGet = finish;
+    this.#client.vhost.touch(queue);
+    queue.handle.subscribe(consumer);
+  }
+
+  settle({ origin, action, first, last }: SettledRange): void {
+    const count = last - first + 1;
+    const queue = this.#client.vhost.queuesById.get(origin.queue);
+    // A range fails as a whole if retention has removed one of its messages.
+    if (queue?.isStream === false && !queue.handle.settle({ first, last, action }, this.#owner).ok)
+      for (let position = first; position <= last; position++) this.#settleOne(queue, position, action);
+    this.#countLeases(origin.queue, -count);
+    if (origin.consumer === 0) return;
+    const wasExhausted = this.#credit.messages <= 0;
+    const subscription = this.#subscriptions.get(origin.consumer);
+    this.#credit.messages += count;
+    if (subscription !== undefined) subscription.credit.messages += count;
+    (wasExhausted ? this : subscription)?.wake();
+  }
+
+  /** @param autoDelete false if the consumers are about to be registered again. */
+  close(autoDelete: boolean): void {
+    this.#abortGet?.();
+    for (const consumer of this.#subscriptions.keys()) this.cancel(consumer, autoDelete);
+    for (const id of this.#leased.keys()) this.#client.environment.host.queue(id)?.release(this.#owner);
+  }
+
+  #deliver(origin: DeliveryOrigin, queue: AmqpQueue, deliveries: readonly Delivery[], noAck: boolean): void {
+    const client = this.#client;
+    const charged = deliveries.reduce((sum, delivery) => sum + contentBytes(delivery), 0);
+    const framing = FRAMING_BYTES * deliveries.length;
+    const taken = this.#take(queue, deliveries, noAck);
+    client.window.bytes -= framing;
+    client.push({
+      type: 'amqpDeliveries',
+      origin,
+      messages: Array.isArray(taken) ? taken : [],
+      cost: charged + framing,
+    });
+    if (!Array.isArray(taken)) this.#revoke(origin, taken);
+  }
+
+  /** Rights are checked for each delivery. Without them, the messages go back to the queue. */
+  #take(queue: AmqpQueue, deliveries: readonly Delivery[], noAck: boolean): Outgoing[] | Reason {
+    const { name } = queue.definition;
+    try {
+      if (!name.startsWith(REPLY_TO)) this.#client.require('read', 'queue', name);
+      const messages = deliveries.map((delivery) => this.#outgoing(queue, delivery));
+      if (noAck) for (const { position } of deliveries) this.#settleOne(queue, position, 'ack');
+      else this.#countLeases(queue.handle.id, deliveries.length);
+      return messages;
+    } catch (error) {
+      for (const { position } of deliveries) this.#settleOne(queue, position, 'release');
+      return reasonOf(error);
+    }
+  }
+
+  #outgoing({ isStream, definition }: AmqpQueue, delivery: Delivery): Outgoing {
+    const { position, redelivered, deliveryCount } = delivery;
+    const source = this.#client.environment.sources.get(delivery.tag);
+    this.#client.requireTopic('read', source);
+    let headers = withExpiration(delivery.headers, delivery.timestamp);
+    if (isStream) headers = withTable(headers, tableOf(headers).set('x-stream-offset', integerField(position)));
+    else if (deliveryCount > 1 && definition.args['x-queue-type'] === 'quorum')
+      headers = withTable(headers, tableOf(headers).set('x-delivery-count', integerField(deliveryCount - 1)));
+    return [
+      position,
+      redelivered,
+      exchangeOf(source, delivery),
+      routingKeyOf(source, delivery),
+      headers,
+      delivery.value ?? EMPTY,
+    ];
+  }
+
+  #settleOne({ handle }: AmqpQueue, position: number, action: SettledRange['action'] | 'release'): void {
+    handle.settle({ first: position, last: position, action }, this.#owner);
+  }
+
+  #countLeases(queue: number, change: number): void {
+    const count = (this.#leased.get(queue) ?? 0) + change;
+    if (count > 0) this.#leased.set(queue, count);
+    else this.#leased.delete(queue);
+  }
+
+  #revoke(origin: DeliveryOrigin, error: Reason | null): void {
+    this.cancel(origin.consumer);
+    this.#client.push({ type: 'amqpCancelled', origin, error });
+  }
+
+  #originOf(consumer: number, { handle }: AmqpQueue): DeliveryOrigin {
+    return { epoch: this.#client.epoch, channel: this.#id, consumer, queue: handle.id };
+  }
+}

@@ -1,0 +1,179 @@
+/**
+ * The topics that carry AMQP messages: one for each virtual host, and those that name an exchange. A new topic is read
+ * before publishers switch to it, and an unmapped one for a while afterwards, so a change loses no message.
+ */
+import { mapsExchange, VHOST_TOPIC_MARK, vhostOf } from '../../../src/model/amqp/mapping.ts';
+import type { AmqpOptions } from '../../../src/model/amqp/options.ts';
+import { type Fault, fault } from '../../../src/model/faults.ts';
+import type { TopicId } from '../../../src/model/ids.ts';
+import type { MessageContent, NewMessage } from '../../../src/model/message.ts';
+import { headerBytes } from '../../../src/model/properties.ts';
+import { coordinatorOfScope } from '../../../src/model/queue.ts';
+import type { RecordHeader } from '../../../src/model/record.ts';
+import { HEADER } from '../../../src/protocols/amqp/properties.ts';
+import { shortText } from '../../../src/protocols/amqp/wire.ts';
+import type { ExtensionHost } from '../../queue-coordinator/extension.ts';
+
+export interface Source {
+  readonly topic: TopicId;
+  readonly topicName: string;
+  readonly vhost: string;
+  /** Null for the topic of a virtual host, whose records name their exchange in a header. */
+  readonly exchange: string | null;
+  /** The topic is mapped to MQTT too, so its keys have `/` and `.` swapped. */
+  readonly swapsSeparators: boolean;
+}
+
+export interface SourcesRecord {
+  readonly type: 'sources';
+  /** Append-only. A queue entry's tag is an index into it, so the message keeps its names if the mapping changes. */
+  readonly all: readonly Source[];
+  readonly routed: readonly (readonly [TopicId, tag: number])[];
+}
+
+type Done = (failure: Fault | null) => void;
+
+/** Longer than a publish can be in flight. */
+const UNMAPPED_GRACE_MS = 30_000;
+const RETRY_MS = 1_000;
+
+const translated = ({ swapsSeparators }: Source, key: string): string =>
+  swapsSeparators ? key.replace(/[./]/g, (separator) => (separator === '.' ? '/' : '.')) : key;
+
+export const routingKeyOf = (source: Source, { key }: MessageContent): string =>
+  translated(source, shortText(key) ?? '');
+
+export const exchangeOf = (source: Source, { headers }: MessageContent): string =>
+  source.exchange ?? shortText(headerBytes(headers, HEADER.exchange)) ?? '';
+
+/** Returns a function that builds the records for an exchange and routing key. */
+export function addressedTo(target: Source, exchange: string, routingKey: string) {
+  const key = routingKey === '' ? null : Buffer.from(translated(target, routingKey));
+  const header =
+    target.exchange === null && exchange !== '' ? { key: HEADER.exchange, value: Buffer.from(exchange) } : null;
+  return (headers: readonly RecordHeader[], value: Uint8Array | null): NewMessage => ({
+    topic: target.topic,
+    key,
+    value,
+    headers: header === null ? headers : [...headers, header],
+  });
+}
+
+export class Sources {
+  readonly #host: ExtensionHost;
+  readonly #options: AmqpOptions;
+  #all: readonly Source[] = [];
+  #routed = new Map<TopicId, number>();
+  /** The sources in the catalog, and those to which publishers write. They differ until the new topics are followed. */
+  #latest: readonly Source[] = [];
+  #current = this.#latest;
+
+  constructor(host: ExtensionHost, options: AmqpOptions) {
+    this.#host = host;
+    this.#options = options;
+  }
+
+  apply({ all, routed }: SourcesRecord): void {
+    this.#all = all;
+    this.#routed = new Map(routed);
+  }
+
+  snapshot(): SourcesRecord[] {
+    return this.#all.length === 0 ? [] : [{ type: 'sources', all: this.#all, routed: [...this.#routed] }];
+  }
+
+  /** Undefined if the topic carries no AMQP messages. */
+  tagOf(topic: TopicId): number | undefined {
+    return this.#routed.get(topic);
+  }
+
+  get(tag: number): Source {
+    return this.#all[tag] as Source;
+  }
+
+  latestOf(topic: TopicId): Source {
+    return this.#all.findLast((source) => source.topic === topic) as Source;
+  }
+
+  /** Where the messages of an exchange are stored. */
+  targetOf(vhost: string, exchange: string | null): Source | undefined {
+    const own = this.#current.find((source) => source.exchange === exchange && source.vhost === vhost);
+    return own ?? (exchange === null ? undefined : this.targetOf(vhost, null));
+  }
+
+  /** Creates the virtual host's topic if necessary, and calls back once all mapped topics are read. */
+  whenReady(vhost: string, then: Done): void {
+    const preset = this.#options.vhosts.get(vhost);
+    if (preset === undefined) then(fault('INVALID_SETTING', 'amqp.vhosts must be the same on all nodes'));
+    else if (this.#current === this.#latest && this.targetOf(vhost, null) !== undefined) then(null);
+    else
+      this.#host.topics.ensure(preset[0], 1, preset[1], (topic) => {
+        if (!topic.ok) return then(topic.fault);
+        this.#refresh();
+        if (this.#latest.some((source) => source.vhost === vhost && source.exchange === null))
+          return this.#follow((failure) => (failure === null ? this.whenReady(vhost, then) : then(failure)));
+        const message = `topic ${preset[0]} exists and was not created for AMQP; choose another name with amqp.topic`;
+        this.#host.context.log.error({ topic: preset[0] }, message);
+        then(fault('INVALID_SETTING', message));
+      });
+  }
+
+  /** Dead letters may be due before the first barrier has passed. */
+  loaded(): void {
+    this.#current = [...this.#routed.values()].map((tag) => this.get(tag)).reverse();
+    this.topicsChanged();
+  }
+
+  topicsChanged(): void {
+    if (this.#all.length === 0) return;
+    this.#refresh();
+    if (this.#current !== this.#latest)
+      this.#follow((failure) => failure && this.#host.after(RETRY_MS, () => this.topicsChanged()));
+  }
+
+  #refresh(): void {
+    const sources: Source[] = [];
+    for (const { id: topic, name: topicName, settings } of this.#host.topics.all()) {
+      const { amqpExchange, mqttPrefix } = settings;
+      const vhost = vhostOf(settings);
+      if (!amqpExchange || coordinatorOfScope(vhost) !== this.#host.log) continue;
+      if (mapsExchange(settings) || topicName === this.#options.vhosts.get(vhost)?.[0])
+        sources.push({
+          topic,
+          topicName,
+          vhost,
+          exchange: amqpExchange === VHOST_TOPIC_MARK ? null : amqpExchange,
+          swapsSeparators: !!mqttPrefix,
+        });
+    }
+    if (JSON.stringify(sources) !== JSON.stringify(this.#latest)) this.#latest = sources;
+  }
+
+  #follow(then: Done): void {
+    const sources = this.#latest;
+    this.#host.follow(
+      sources.map(({ topic }) => topic),
+      (failure) => {
+        if (failure === null && this.#current !== sources) this.#adopt(sources);
+        then(failure);
+      },
+    );
+  }
+
+  #adopt(sources: readonly Source[]): void {
+    const all = [...this.#all];
+    const routed = sources.map((source) => {
+      const tag = all.findLastIndex(({ topic }) => topic === source.topic);
+      return [source.topic, JSON.stringify(all[tag]) === JSON.stringify(source) ? tag : all.push(source) - 1] as const;
+    });
+    const unmapped = [...this.#routed].filter(([old]) => !sources.some(({ topic }) => topic === old));
+    this.#host.propose({ type: 'sources', all, routed: [...unmapped, ...routed] } satisfies SourcesRecord);
+    this.#current = sources;
+    const forget: Done = (failure) => {
+      if (failure !== null || this.#latest !== sources) return;
+      for (const [topic] of unmapped) this.#host.unfollow(topic);
+      this.#host.propose({ type: 'sources', all, routed } satisfies SourcesRecord);
+    };
+    if (unmapped.length > 0) this.#host.after(UNMAPPED_GRACE_MS, () => this.#host.barrier(forget));
+  }
+}

@@ -1,0 +1,64 @@
+/** Feeds a consumer from a stream queue, which keeps its messages when they are read. */
+import type { Consumer } from '../../../src/delivery/consumer.ts';
+import { creditOf } from '../../../src/delivery/queue.ts';
+import { contentBytes } from '../../../src/model/message.ts';
+import type { Delivery } from '../../../src/model/queue.ts';
+import type { StreamStart } from '../../../src/protocols/amqp/arguments.ts';
+import type { ExtensionHost, QueueHandle } from '../../queue-coordinator/extension.ts';
+
+const READ_MESSAGES_MAX = 1_000;
+
+export class StreamCursor {
+  readonly #host: ExtensionHost;
+  readonly #queue: QueueHandle;
+  readonly #consumer: Consumer;
+  /** Older messages are skipped. 0 once a message is delivered. */
+  #since = 0;
+  #state: 'idle' | 'reading' | 'closed' = 'idle';
+  position = 0;
+
+  constructor(host: ExtensionHost, queue: QueueHandle, consumer: Consumer, from: StreamStart, resumeAt: number | null) {
+    this.#host = host;
+    this.#queue = queue;
+    this.#consumer = consumer;
+    const { start, ready } = queue.report(0, []);
+    const end = start + ready;
+    if (typeof from === 'object') this.#since = from.since;
+    else this.position = typeof from === 'number' ? Math.min(from, end) : { first: 0, last: end - 1, next: end }[from];
+    this.position = resumeAt ?? Math.max(0, this.position);
+  }
+
+  wake(): void {
+    const credit = creditOf(this.#consumer);
+    if (this.#state !== 'idle' || credit === 0) return;
+    this.#state = 'reading';
+    const count = this.#since > 0 ? READ_MESSAGES_MAX : Math.min(credit, READ_MESSAGES_MAX);
+    this.#host.after(0, () =>
+      this.#host.peek(this.#queue, this.position, count, (read) => this.#deliver(read.ok ? read.value : [])),
+    );
+  }
+
+  close(): void {
+    this.#state = 'closed';
+  }
+
+  #deliver(read: readonly Delivery[]): void {
+    if (this.#state === 'closed') return;
+    this.#state = 'idle';
+    const { credit, sharedCredit } = this.#consumer;
+    const messages: Delivery[] = [];
+    for (const message of read) {
+      if (creditOf(this.#consumer) === 0) break;
+      this.position = message.position + 1;
+      if (this.#since > 0 && message.timestamp < this.#since) continue;
+      this.#since = 0;
+      messages.push(message);
+      for (const limit of sharedCredit ? [credit, sharedCredit] : [credit]) {
+        limit.messages--;
+        limit.bytes -= contentBytes(message);
+      }
+    }
+    if (messages.length > 0) this.#consumer.deliver(messages, []);
+    if (read.length > 0) this.wake();
+  }
+}

@@ -1,0 +1,173 @@
+/** The methods of the classes `exchange` and `queue`. They run after a barrier, so all earlier messages are routed. */
+import {
+  checkEquivalent,
+  exchangeArguments,
+  matchModeOf,
+  queueArguments,
+} from '../../../src/protocols/amqp/arguments.ts';
+import { AmqpError } from '../../../src/protocols/amqp/errors.ts';
+import type { Binding } from '../../../src/protocols/amqp/matchers.ts';
+import type { Method } from '../../../src/protocols/amqp/methods.ts';
+import { REPLY_TO, type TopologyMethod } from '../contract.ts';
+import type { Client } from './client.ts';
+import type { AmqpQueue, ExchangeDefinition, QueueDefinition } from './virtual-host.ts';
+
+/** Returns the reply, or throws an {@link AmqpError}. */
+export function executeTopology(client: Client, method: TopologyMethod, serverNamed: boolean): Method {
+  switch (method.name) {
+    case 'exchange.declare':
+      checkNotDefault(method.exchange);
+      if (method.passive) {
+        client.require('describe', 'exchange', method.exchange);
+        client.vhost.exchange(method.exchange);
+      } else declareExchange(client, method);
+      return { name: 'exchange.declare-ok' };
+    case 'exchange.delete':
+      deleteExchange(client, method);
+      return { name: 'exchange.delete-ok' };
+    case 'queue.declare':
+      return { name: 'queue.declare-ok', queue: method.queue, ...countsOf(client, method, serverNamed) };
+    case 'queue.delete':
+      return { name: 'queue.delete-ok', messageCount: deleteQueue(client, method) };
+    case 'queue.purge':
+      return { name: 'queue.purge-ok', messageCount: purgeQueue(client, method) };
+    default:
+      changeBinding(client, method);
+      return { name: `${method.name}-ok` };
+  }
+}
+
+function checkNotDefault(exchange: string): void {
+  if (exchange === '') throw new AmqpError('ACCESS_REFUSED', 'operation not permitted on the default exchange');
+}
+
+function checkNotReserved(type: string, name: string): void {
+  if (name.startsWith('amq.'))
+    throw new AmqpError('ACCESS_REFUSED', `${type} name '${name}' contains reserved prefix 'amq.*'`);
+}
+
+function comparable(definition: ExchangeDefinition | QueueDefinition): Record<string, unknown> {
+  const { durable, autoDelete, args } = definition;
+  const own = 'type' in definition ? { type: definition.type, internal: definition.internal } : {};
+  return { ...own, durable, auto_delete: autoDelete, ...args };
+}
+
+function declareExchange(client: Client, method: Method<'exchange.declare'>): void {
+  const { vhost } = client;
+  const { exchange: name, type, durable, autoDelete, internal } = method;
+  const subject = vhost.describe('exchange', name);
+  client.require('create', 'exchange', name);
+  const definition = { name, type, durable, autoDelete, internal, args: exchangeArguments(type, method.args, subject) };
+  const existing = vhost.exchanges.get(name);
+  if (existing !== undefined) {
+    checkEquivalent(subject, comparable(definition), comparable(existing.definition));
+    return;
+  }
+  checkNotReserved('exchange', name);
+  const alternate = definition.args['alternate-exchange'];
+  if (alternate !== undefined) {
+    client.require('read', 'exchange', name);
+    client.require('write', 'exchange', alternate);
+  }
+  vhost.createExchange(definition);
+  if (durable) client.audit(method.name, 'exchange', name);
+}
+
+function deleteExchange(client: Client, method: Method<'exchange.delete'>): void {
+  const { vhost } = client;
+  const name = method.exchange;
+  checkNotDefault(name);
+  checkNotReserved('exchange', name);
+  client.require('delete', 'exchange', name);
+  const exchange = vhost.exchanges.get(name);
+  if (exchange === undefined) return;
+  if (method.ifUnused && exchange.outgoing.size > 0)
+    throw new AmqpError('PRECONDITION_FAILED', `${vhost.describe('exchange', name)} in use`);
+  vhost.deleteExchange(exchange);
+  if (exchange.definition.durable) client.audit(method.name, 'exchange', name);
+}
+
+function countsOf(client: Client, method: Method<'queue.declare'>, serverNamed: boolean) {
+  const name = method.queue;
+  // An RPC server declares a reply address to learn whether the caller is still there.
+  const isReplyAddress = name.startsWith(REPLY_TO);
+  if (name === REPLY_TO || (isReplyAddress && client.vhost.queues.has(name)))
+    return { messageCount: 0, consumerCount: 1 };
+  if (!isReplyAddress) client.require(method.passive ? 'describe' : 'create', 'queue', name);
+  const queue = method.passive || isReplyAddress ? client.queue(name) : declareQueue(client, method, serverNamed);
+  client.vhost.touch(queue);
+  return { messageCount: queue.handle.ready, consumerCount: queue.consumers.size };
+}
+
+function declareQueue(client: Client, method: Method<'queue.declare'>, serverNamed: boolean): AmqpQueue {
+  const { queue: name, exclusive, autoDelete } = method;
+  const subject = client.vhost.describe('queue', name);
+  if (!serverNamed) checkNotReserved('queue', name);
+  const args = queueArguments(method.args, subject);
+  const durable = method.durable && !exclusive;
+  const definition = { name, durable, autoDelete, args, owner: exclusive ? client.connection : null };
+  const existing = client.vhost.queues.get(name);
+  if (existing !== undefined) {
+    if (existing.definition.owner !== definition.owner) throw client.locked(name);
+    checkEquivalent(subject, comparable(definition), comparable(existing.definition));
+    return existing;
+  }
+  if (args['x-queue-type'] !== 'classic' && (!durable || autoDelete || serverNamed))
+    throw new AmqpError(
+      'PRECONDITION_FAILED',
+      `${args['x-queue-type']} ${subject} must be durable, and not exclusive, auto-delete or server-named`,
+    );
+  if (args['x-dead-letter-exchange'] !== undefined) {
+    client.require('read', 'queue', name);
+    client.require('write', 'exchange', args['x-dead-letter-exchange']);
+  }
+  const queue = client.createQueue(definition);
+  if (durable) client.audit(method.name, 'queue', name);
+  return queue;
+}
+
+function deleteQueue(client: Client, method: Method<'queue.delete'>): number {
+  const { vhost } = client;
+  const name = method.queue;
+  client.require('delete', 'queue', name);
+  if (!vhost.queues.has(name)) return 0;
+  const queue = client.queue(name);
+  const { ready } = queue.handle;
+  if (method.ifEmpty && ready > 0)
+    throw new AmqpError('PRECONDITION_FAILED', `${vhost.describe('queue', name)} not empty`);
+  if (method.ifUnused && queue.consumers.size > 0)
+    throw new AmqpError('PRECONDITION_FAILED', `${vhost.describe('queue', name)} in use`);
+  vhost.deleteQueue(queue);
+  if (queue.definition.durable) client.audit(method.name, 'queue', name);
+  return ready;
+}
+
+function purgeQueue(client: Client, method: Method<'queue.purge'>): number {
+  client.require('read', 'queue', method.queue);
+  const { isStream, definition, handle } = client.queue(method.queue);
+  if (isStream) throw new AmqpError('NOT_IMPLEMENTED', 'queue.purge not supported by stream queues');
+  if (definition.durable) client.audit(method.name, 'queue', method.queue);
+  return handle.purge();
+}
+
+function changeBinding(client: Client, method: Extract<TopologyMethod, { routingKey: string }>): void {
+  const { vhost } = client;
+  const { exchange: source, routingKey, args } = method;
+  const [destinationType, destination] =
+    'queue' in method ? (['queue', method.queue] as const) : (['exchange', method.destination] as const);
+  const binding: Binding = { source, destinationType, destination, routingKey, args };
+  checkNotDefault(source);
+  checkNotDefault(destination);
+  client.require('write', destinationType, destination);
+  client.require('read', 'exchange', source);
+  if (method.name.endsWith('.unbind')) {
+    if (destinationType === 'queue' && vhost.queues.has(destination)) client.queue(destination);
+    vhost.unbind(binding);
+    return;
+  }
+  const { definition } = vhost.exchange(source);
+  if (destinationType === 'queue') client.queue(destination);
+  else vhost.exchange(destination);
+  if ((definition.args['x-delayed-type'] ?? definition.type) === 'headers') matchModeOf(args);
+  vhost.bind(binding);
+}

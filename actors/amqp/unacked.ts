@@ -1,0 +1,53 @@
+/** A channel's delivery tags, and the queue positions that they stand for. */
+import { AmqpError } from '../../src/protocols/amqp/errors.ts';
+import type { DeliveryOrigin } from './contract.ts';
+
+export interface Unacked {
+  readonly tag: number;
+  readonly origin: DeliveryOrigin;
+  readonly position: number;
+  /** Monotonic ms. */
+  readonly deliveredAt: number;
+}
+
+export class UnackedDeliveries {
+  /** In the order of their tags. */
+  #byTag = new Map<number, Unacked>();
+
+  get size(): number {
+    return this.#byTag.size;
+  }
+
+  get oldest(): Unacked | undefined {
+    return this.#byTag.values().next().value;
+  }
+
+  values(): Iterable<Unacked> {
+    return this.#byTag.values();
+  }
+
+  add(delivery: Unacked): void {
+    this.#byTag.set(delivery.tag, delivery);
+  }
+
+  /** Removes one delivery or, with `multiple`, all up to it. Tag 0 then stands for the latest. */
+  take(tag: number, multiple: boolean): Unacked[] {
+    const last = this.#byTag.get(tag);
+    if (last === undefined && !(multiple && tag === 0))
+      throw new AmqpError('PRECONDITION_FAILED', `unknown delivery tag ${tag}`);
+    const taken: Unacked[] = [];
+    for (const delivery of multiple ? this.#byTag.values() : [last as Unacked]) {
+      this.#byTag.delete(delivery.tag);
+      taken.push(delivery);
+      if (delivery === last) break;
+    }
+    return taken;
+  }
+
+  /** Undoes {@link take}. */
+  restore(deliveries: readonly Unacked[]): void {
+    if (deliveries.length === 0) return;
+    const all = [...this.#byTag.values(), ...deliveries].sort((a, b) => a.tag - b.tag);
+    this.#byTag = new Map(all.map((delivery) => [delivery.tag, delivery]));
+  }
+}

@@ -1,0 +1,37 @@
+/** What the admin API shows of a virtual host. */
+export interface AmqpRows {
+  readonly queues: {
+    readonly name: string;
+    readonly type: string;
+    readonly durable: boolean;
+    readonly exclusive: boolean;
+    readonly autoDelete: boolean;
+    readonly ready: number;
+    readonly unacked: number;
+    readonly consumers: number;
+  };
+  readonly exchanges: {
+    readonly name: string;
+    readonly type: string;
+    readonly durable: boolean;
+    readonly bindings: number;
+    /** The topic that stores its messages. */
+    readonly topic: string;
+  };
+  readonly bindings: {
+    readonly source: string;
+    readonly destinationType: 'queue' | 'exchange';
+    readonly destination: string;
+    readonly routingKey: string;
+  };
+}
+
+export interface AmqpQuery {
+  readonly op: 'list';
+  readonly vhost: string;
+  readonly kind: keyof AmqpRows;
+  /** Only rows whose names contain this text. */
+  readonly search: string;
+  readonly offset: number;
+  readonly limit: number;
+}

@@ -1,0 +1,72 @@
+/** The headers of a dead letter, as RabbitMQ writes them. */
+import { headerText, PROPERTY, textHeader } from '../../model/properties.ts';
+import type { DeadLetterReason } from '../../model/queue.ts';
+import type { RecordHeader } from '../../model/record.ts';
+import { copyKeysOf, HEADER, tableOf, withTable } from './properties.ts';
+import {
+  arrayField,
+  asArray,
+  asInteger,
+  asName,
+  asTable,
+  integerField,
+  type Table,
+  tableField,
+  textField,
+} from './table.ts';
+
+export interface Death {
+  readonly queue: string;
+  readonly reason: DeadLetterReason;
+  /** Where the message was published. */
+  readonly exchange: string;
+  readonly routingKey: string;
+  readonly replacesKey: boolean;
+  readonly now: number;
+}
+
+const REASONS = { rejected: 'rejected', expired: 'expired', overflow: 'maxlen', 'delivery-limit': 'delivery_limit' };
+const REMOVED: ReadonlySet<string> = new Set([
+  HEADER.exchange,
+  HEADER.expiration,
+  HEADER.skipQueue,
+  PROPERTY.expiresAt,
+]);
+
+export function recordDeath(headers: readonly RecordHeader[], death: Death): RecordHeader[] {
+  const table = tableOf(headers);
+  const reason = REASONS[death.reason];
+  const summary = Object.entries({
+    reason: textField(reason),
+    queue: textField(death.queue),
+    exchange: textField(death.exchange),
+  });
+  const earlier = asArray(table.get('x-death')).map(asTable);
+  const same = earlier.find(
+    (entry) => asName(entry.get('queue')) === death.queue && asName(entry.get('reason')) === reason,
+  );
+  const latest: Table =
+    same ??
+    new Map([
+      ...summary,
+      ['time', integerField(Math.floor(death.now / 1_000), 'T')],
+      ['routing-keys', arrayField([death.routingKey, ...copyKeysOf(headers, ['CC'])].map(textField))],
+    ]);
+  latest.set('count', integerField((asInteger(latest.get('count')) ?? 0) + 1));
+  const expiration = headerText(headers, HEADER.expiration);
+  if (expiration !== undefined) latest.set('original-expiration', textField(expiration));
+  const history = [latest, ...earlier.filter((entry) => entry !== same)];
+  table.set('x-death', arrayField(history.map(tableField)));
+  for (const [name, field] of summary) {
+    if (!table.has(`x-first-death-${name}`)) table.set(`x-first-death-${name}`, field);
+    table.set(`x-last-death-${name}`, field);
+  }
+  if (death.replacesKey) for (const name of ['CC', 'BCC']) table.delete(name);
+  const result = withTable(headers, table).filter(({ key }) => !REMOVED.has(key));
+  // A cycle that no consumer takes part in would never end.
+  for (const entry of history) {
+    if (asName(entry.get('reason')) === 'rejected') break;
+    result.push(textHeader(HEADER.skipQueue, asName(entry.get('queue')) ?? ''));
+  }
+  return result;
+}

@@ -1,0 +1,200 @@
+/** Converts between the properties of a content header and record headers. */
+import { KIB } from '../../model/limits.ts';
+import {
+  headerNumber,
+  headerText,
+  PROPERTY,
+  textHeader,
+  userHeaderName,
+  userPropertyName,
+} from '../../model/properties.ts';
+import type { RecordHeader } from '../../model/record.ts';
+import { utf8Bytes } from '../../model/text.ts';
+import { AmqpError } from './errors.ts';
+import {
+  arrayField,
+  asArray,
+  asName,
+  decodeTable,
+  type Field,
+  fromHeaderValue,
+  type Table,
+  tableField,
+  toHeaderValue,
+} from './table.ts';
+import { EMPTY, type Reader, SHORT_STRING_BYTES_MAX, type Writer } from './wire.ts';
+
+type Headers = readonly RecordHeader[];
+
+export const HEADER = {
+  exchange: 'amqp.exchange',
+  /** A JSON object with the type codes of the headers that are not strings. `{}` stands for an empty table. */
+  types: 'amqp.types',
+  /** As published. Queues use `expires-at`. */
+  expiration: 'amqp.expiration',
+  clusterId: 'amqp.cluster-id',
+  /** A queue that a dead letter must not enter again. */
+  skipQueue: 'amqp.skip-queue',
+} as const;
+
+/** In wire order. The first has the highest flag. */
+const PROPERTIES = (
+  [
+    [PROPERTY.contentType, 'text'],
+    [PROPERTY.contentEncoding, 'text'],
+    [HEADER.types, 'table'],
+    [PROPERTY.deliveryMode, 'octet'],
+    [PROPERTY.priority, 'octet'],
+    [PROPERTY.correlationId, 'text'],
+    [PROPERTY.replyTo, 'text'],
+    [HEADER.expiration, 'text'],
+    [PROPERTY.messageId, 'text'],
+    [PROPERTY.timestamp, 'time'],
+    [PROPERTY.type, 'text'],
+    [PROPERTY.userId, 'text'],
+    [PROPERTY.appId, 'text'],
+    [HEADER.clusterId, 'text'],
+  ] as const
+).map(([key, kind], index) => ({ key: key as string, kind, flag: 0x8000 >> index }));
+
+const FLAGS = new Map(PROPERTIES.map(({ key, flag }) => [key, flag]));
+const TABLE_FLAG = FLAGS.get(HEADER.types) as number;
+const RESERVED: ReadonlySet<string> = new Set([...FLAGS.keys(), PROPERTY.expiresAt]);
+const EMPTY_TABLE: Headers = [textHeader(HEADER.types, '{}')];
+const OCTETS = Array.from({ length: 256 }, (_, value) => Buffer.from(String(value)));
+/** A content header cannot be split, so the table must fit one frame along with the other properties. */
+const TABLE_BYTES_MAX = 125 * KIB;
+const ROUTING_HEADERS = ['CC', 'BCC'];
+
+export function readProperties(reader: Reader): RecordHeader[] {
+  const flags = reader.short();
+  if ((flags & 3) !== 0) throw new AmqpError('SYNTAX_ERROR', 'the content header has unknown property flags');
+  const headers: RecordHeader[] = [];
+  for (const { key, kind, flag } of PROPERTIES) {
+    if ((flags & flag) === 0) continue;
+    if (kind === 'text') headers.push({ key, value: reader.raw(reader.octet()) });
+    else if (kind === 'octet') headers.push({ key, value: OCTETS[reader.octet()] as Uint8Array });
+    else if (kind === 'time') headers.push({ key, value: toHeaderValue({ type: 'T', bytes: reader.raw(8) }) });
+    else for (const header of readTable(reader.longstr())) headers.push(header);
+  }
+  reader.finish();
+  return headers;
+}
+
+function readTable(bytes: Uint8Array): Headers {
+  if (bytes.length === 0) return EMPTY_TABLE;
+  const table = decodeTable(bytes);
+  for (const name of ROUTING_HEADERS)
+    if ((table.get(name)?.type ?? 'A') !== 'A')
+      throw new AmqpError('PRECONDITION_FAILED', `invalid message: header ${name} must be an array`);
+  return withTable([], table);
+}
+
+/** Replaces the headers that form the `headers` property. */
+export function withTable(headers: Headers, table: Table): RecordHeader[] {
+  const result = headers.filter(({ key }) => key !== HEADER.types && userPropertyName(key, RESERVED) === null);
+  const types: string[] = [];
+  for (const [name, field] of table) {
+    result.push({ key: userHeaderName(name, RESERVED), value: toHeaderValue(field) });
+    if (field.type !== 'S') types.push(`${JSON.stringify(name)}:"${field.type}"`);
+  }
+  if (types.length > 0) result.push({ key: HEADER.types, value: Buffer.from(`{${types.join()}}`) });
+  return result;
+}
+
+function typesOf(headers: Headers): Record<string, unknown> {
+  try {
+    return Object(JSON.parse(headerText(headers, HEADER.types) ?? '{}'));
+  } catch {
+    return {};
+  }
+}
+
+/** The `headers` property of a record. Repeated names form an array. */
+export function tableOf(headers: Headers, omit?: () => void): Table {
+  const types = typesOf(headers);
+  const table: Table = new Map();
+  const repeated = new Map<string, Field[]>();
+  let room = TABLE_BYTES_MAX;
+  for (const { key, value } of headers) {
+    const name = userPropertyName(key, RESERVED);
+    if (name === null) continue;
+    const type = types[name];
+    const field =
+      value === null ? { type: 'V', bytes: EMPTY } : fromHeaderValue(typeof type === 'string' ? type : 'S', value);
+    const nameBytes = utf8Bytes(name);
+    const size = nameBytes + field.bytes.length + 6;
+    if (nameBytes > SHORT_STRING_BYTES_MAX || size > room) {
+      omit?.();
+      continue;
+    }
+    room -= size;
+    const first = table.get(name);
+    if (first === undefined) table.set(name, field);
+    else if (repeated.has(name)) repeated.get(name)?.push(field);
+    else repeated.set(name, [first, field]);
+  }
+  // The array adds a level of nesting, so it is validated again.
+  for (const [name, fields] of repeated) table.set(name, fromHeaderValue('A', arrayField(fields).bytes));
+  return table;
+}
+
+/** The further routing keys in a message's `CC` and `BCC` headers. */
+export function copyKeysOf(headers: Headers, names = ROUTING_HEADERS): string[] {
+  if (!headers.some(({ key }) => key === 'CC' || key === 'BCC')) return [];
+  const table = tableOf(headers);
+  return names.flatMap((name) => asArray(table.get(name))).flatMap((field) => asName(field) ?? []);
+}
+
+/** Derives the `expiration` property of a record that another protocol wrote. */
+export function withExpiration(headers: Headers, timestamp: number): Headers {
+  const expiresAt = headerNumber(headers, PROPERTY.expiresAt);
+  if (expiresAt === undefined || headers.some(({ key }) => key === HEADER.expiration)) return headers;
+  return [...headers, textHeader(HEADER.expiration, Math.max(0, expiresAt - timestamp))];
+}
+
+/** Returns the number of headers that AMQP cannot carry. */
+export function writeProperties(writer: Writer, headers: Headers): number {
+  let flags = 0;
+  let omitted = 0;
+  let hasEntries = false;
+  for (const { key } of headers) {
+    const flag = FLAGS.get(key);
+    if (flag !== undefined) flags |= flag;
+    else hasEntries ||= key !== HEADER.exchange && userPropertyName(key, RESERVED) !== null;
+  }
+  if (hasEntries) flags |= TABLE_FLAG;
+  const flagsAt = writer.length;
+  writer.short(0);
+  for (const { key, kind, flag } of PROPERTIES) {
+    if ((flags & flag) === 0) continue;
+    if (kind === 'table') {
+      const table = hasEntries ? tableOf(headers, () => omitted++) : null;
+      table?.delete('BCC');
+      writer.longstr(table === null ? EMPTY : tableField(table).bytes);
+    } else if (!writeProperty(writer, kind, headers.findLast((header) => header.key === key)?.value)) {
+      flags &= ~flag;
+      omitted++;
+    }
+  }
+  writer.setShort(flagsAt, flags);
+  return omitted;
+}
+
+function writeProperty(writer: Writer, kind: 'text' | 'octet' | 'time', value: Uint8Array | null | undefined): boolean {
+  if (!value || value.length > SHORT_STRING_BYTES_MAX) return false;
+  if (kind === 'text') {
+    writer.octet(value.length);
+    writer.raw(value);
+  } else if (kind === 'octet') {
+    let number = 0;
+    for (const byte of value) number = byte >= 0x30 && byte <= 0x39 ? 10 * number + byte - 0x30 : 256;
+    if (number > 255) return false;
+    writer.octet(number);
+  } else {
+    const { type, bytes } = fromHeaderValue('T', value);
+    if (type !== 'T') return false;
+    writer.raw(bytes);
+  }
+  return true;
+}

@@ -1,0 +1,149 @@
+/** The primitive types of AMQP 0-9-1 (section 4.2.5). */
+import { readUint32, writeInt16, writeInt32, writeInt64 } from '../../model/bytes.ts';
+import { utf8Bytes, writeUtf8 } from '../../model/text.ts';
+import { AmqpError } from './errors.ts';
+
+export const EMPTY: Uint8Array = new Uint8Array(0);
+export const SHORT_STRING_BYTES_MAX = 255;
+
+const decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
+
+/** Undefined unless the bytes are UTF-8 and fit a short string. */
+export function shortText(bytes: Uint8Array | null | undefined): string | undefined {
+  if (!bytes || bytes.length > SHORT_STRING_BYTES_MAX) return undefined;
+  try {
+    return bytes.length === 0 ? '' : decoder.decode(bytes);
+  } catch {
+    return undefined;
+  }
+}
+
+export const bufferOf = (bytes: Uint8Array): Buffer => Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
+
+export class Reader {
+  readonly #bytes: Uint8Array;
+  readonly #end: number;
+  #at: number;
+
+  constructor(bytes: Uint8Array, start = 0, end = bytes.length) {
+    this.#bytes = bytes;
+    this.#at = start;
+    this.#end = end;
+  }
+
+  get remaining(): number {
+    return this.#end - this.#at;
+  }
+
+  octet(): number {
+    return this.#bytes[this.#advance(1)] as number;
+  }
+
+  short(): number {
+    return (this.octet() << 8) | this.octet();
+  }
+
+  long(): number {
+    return readUint32(this.#bytes, this.#advance(4));
+  }
+
+  /** Rounds values above 2^53, which no valid size or delivery tag reaches. */
+  longlong(): number {
+    return this.long() * 2 ** 32 + this.long();
+  }
+
+  raw(length: number): Uint8Array {
+    return length === 0 ? EMPTY : this.#bytes.subarray(this.#advance(length), this.#at);
+  }
+
+  shortstr(): string {
+    const text = shortText(this.raw(this.octet()));
+    if (text === undefined) throw new AmqpError('SYNTAX_ERROR', 'a name is not valid UTF-8');
+    return text;
+  }
+
+  longstr(): Uint8Array {
+    return this.raw(this.long());
+  }
+
+  finish(): void {
+    if (this.remaining > 0) throw new AmqpError('FRAME_ERROR', `${this.remaining} bytes follow the last field`);
+  }
+
+  #advance(length: number): number {
+    if (length > this.remaining)
+      throw new AmqpError('FRAME_ERROR', `a field needs ${length} bytes, but ${this.remaining} remain`);
+    this.#at += length;
+    return this.#at - length;
+  }
+}
+
+export class Writer {
+  #bytes = EMPTY;
+  length = 0;
+
+  octet(value: number): void {
+    const at = this.#advance(1);
+    this.#bytes[at] = value;
+  }
+
+  short(value: number): void {
+    this.setShort(this.#advance(2), value);
+  }
+
+  long(value: number): void {
+    this.setLong(this.#advance(4), value);
+  }
+
+  longlong(value: number): void {
+    const at = this.#advance(8);
+    writeInt64(this.#bytes, at, value);
+  }
+
+  raw(bytes: Uint8Array): void {
+    const at = this.#advance(bytes.length);
+    this.#bytes.set(bytes, at);
+  }
+
+  shortstr(text: string): void {
+    const length = utf8Bytes(text);
+    this.octet(length);
+    const at = this.#advance(length);
+    writeUtf8(this.#bytes, at, text, length);
+  }
+
+  longstr(bytes: Uint8Array): void {
+    this.long(bytes.length);
+    this.raw(bytes);
+  }
+
+  setShort(at: number, value: number): void {
+    writeInt16(this.#bytes, at, value);
+  }
+
+  setLong(at: number, value: number): void {
+    writeInt32(this.#bytes, at, value);
+  }
+
+  /** Makes room for this many further bytes. */
+  reserve(length: number): void {
+    if (this.length + length <= this.#bytes.length) return;
+    const grown = Buffer.allocUnsafe(Math.max(256, 2 * this.length, this.length + length));
+    if (this.length > 0) grown.set(this.#bytes.subarray(0, this.length));
+    this.#bytes = grown;
+  }
+
+  /** Returns what was written, and starts again. */
+  take(): Uint8Array {
+    const written = this.#bytes.subarray(0, this.length);
+    this.#bytes = EMPTY;
+    this.length = 0;
+    return written;
+  }
+
+  #advance(length: number): number {
+    this.reserve(length);
+    this.length += length;
+    return this.length - length;
+  }
+}

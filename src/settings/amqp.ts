@@ -1,0 +1,85 @@
+/** The `amqp.*` settings. */
+import { VHOST_TOPIC_MARK } from '../model/amqp/mapping.ts';
+import type { AmqpOptions } from '../model/amqp/options.ts';
+import { GIB, KIB, MIB } from '../model/limits.ts';
+import { utf8Bytes } from '../model/text.ts';
+import { checkName, isInternal, type TopicSettings } from '../model/topic.ts';
+import { optionalProtocol } from './listeners.ts';
+import { bytes, integer, list, type Parser, type SettingsOf, setting, splitList, text, time } from './parsers.ts';
+
+const HOUR_MS = 3_600_000;
+/** Room in a batch for a message's properties and dead-letter history. */
+const RECORD_OVERHEAD_BYTES = 256 * KIB;
+
+/** Leaves room for the escaped name of a virtual host. */
+const topicName: Parser<string> = {
+  allowed: 'a topic name of up to 56 characters',
+  parse: (given) =>
+    typeof given === 'string' && given.length <= 56 && checkName('topic', given).ok && !isInternal(given)
+      ? given
+      : undefined,
+};
+
+export const amqpRules = {
+  'amqp.enabled': optionalProtocol('AMQP'),
+  'amqp.host': setting('Address that AMQP listens on.', text, '127.0.0.1'),
+  'amqp.port': setting('Port for AMQP 0-9-1 clients; 0 picks a free one.', integer(0, 65_535), 5672),
+  'amqp.vhosts': setting(
+    'Virtual hosts that AMQP clients may open.',
+    list('names of up to 64 bytes', (name) => utf8Bytes(name) <= 64),
+    '/',
+  ),
+  'amqp.topic': setting(
+    'Topic that stores the messages of virtual host /. Other virtual hosts append their name.',
+    topicName,
+    'amqp',
+  ),
+  'amqp.messageBytesMax': setting(
+    'Maximum size of an AMQP message body. A node with little memory lowers it.',
+    bytes(1, 16 * MIB),
+    16 * MIB,
+  ),
+  'amqp.channelsMax': setting('Maximum channels per AMQP connection.', integer(1, 65_535), 2_047),
+  'amqp.heartbeatMs': setting('Heartbeat timeout proposed to AMQP clients; 0 proposes none.', time(0, HOUR_MS), 60_000),
+  'amqp.ackTimeoutMs': setting(
+    'An AMQP channel is closed if a delivery stays unacknowledged for this long; 0 disables the limit.',
+    time(0, 8_760 * HOUR_MS),
+    HOUR_MS / 2,
+  ),
+} as const;
+
+const escaped = (vhost: string): string =>
+  vhost.replace(/[^a-zA-Z0-9-]/gu, (character) => Buffer.from(character).toString('hex').replace(/../g, '_$&'));
+
+/** @param batchBytesLimit the largest batch that a shard's memory can handle. */
+export function amqpOptionsOf(
+  settings: SettingsOf<typeof amqpRules>,
+  batchBytesLimit: number,
+  version: string,
+): AmqpOptions {
+  const batchBytesMax = Math.min(batchBytesLimit, 16 * MIB + RECORD_OVERHEAD_BYTES);
+  const topicOf = (vhost: string): [string, Partial<TopicSettings>] => [
+    settings['amqp.topic'] + (vhost === '/' ? '' : `.${escaped(vhost)}`),
+    {
+      amqpExchange: VHOST_TOPIC_MARK,
+      amqpVhost: vhost,
+      batchBytesMax,
+      segmentBytes: 64 * MIB,
+      segmentMs: HOUR_MS,
+      cleanup: 'delete',
+      retentionMs: HOUR_MS,
+      retentionBytes: GIB,
+      keepUnconsumed: true,
+      unconsumedBytesMax: 16 * GIB,
+      unconsumedOverflow: 'refuse',
+    },
+  ];
+  return {
+    vhosts: new Map(splitList(settings['amqp.vhosts']).map((vhost) => [vhost, topicOf(vhost)])),
+    version,
+    messageBytesMax: Math.min(settings['amqp.messageBytesMax'], batchBytesMax - RECORD_OVERHEAD_BYTES),
+    channelsMax: settings['amqp.channelsMax'],
+    heartbeatMs: settings['amqp.heartbeatMs'],
+    ackTimeoutMs: settings['amqp.ackTimeoutMs'],
+  };
+}
