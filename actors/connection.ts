@@ -293,6 +293,7 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner {
       openedAt: this.#openedAt,
       redirects: this.#session.redirects === true,
       user: () => this.#login?.user,
+      principal: () => this.#login?.restrictedPrincipal,
       denyRead: (topic) => this.#login?.denyRead(topic) ?? null,
       client: () => this.#session.client,
       unsentBytes: () => this.#writer.bytes,

@@ -139,7 +139,7 @@ class Coordinator implements Actor<Inbox>, StateMachine<GroupRecord> {
         this.#answerRetention(message, from);
         break;
       case 'topics':
-        this.#calls.topics = new GroupTopics(message.topics);
+        this.#calls.topics = new GroupTopics(message.topics, this.#calls.security);
         this.#topicsKnown = true;
         this.loaded();
         break;

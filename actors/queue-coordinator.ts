@@ -229,7 +229,8 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
     else if (this.#phase === 'draining') respond(fault('SHUTTING_DOWN', 'the node is stopping'));
     else if (waiting >= WAITING_MAX) respond(fault('OVERLOADED', 'too many queue requests are pending'));
     else if (this.#phase !== 'serving') this.#queued.push({ message, from });
-    else if (message.type === 'queueRequest') calls.handle(message.ask, { from, respond, commit });
+    else if (message.type === 'queueRequest')
+      calls.handle(message.ask, { principal: message.principal, from, respond, commit });
     else
       retention.answer(message, (lowest) =>
         this.#log.whenConfirmed((failure) => {

@@ -70,6 +70,11 @@ export class Login implements SessionAccess {
     return this.#principal === null ? NOT_LOGGED_IN : this.#security.authorize(this.#principal, action, resource);
   }
 
+  /** Undefined while neither rules nor topic modes apply. */
+  get restrictedPrincipal(): Principal | undefined {
+    return this.#security.enabled || this.#security.policy?.restricts ? (this.#principal ?? undefined) : undefined;
+  }
+
   denyRead(topic: TopicId): Fault | null {
     return this.#principal === null ? NOT_LOGGED_IN : denyRead(this.#security, this.#principal, topic);
   }

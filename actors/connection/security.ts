@@ -5,6 +5,10 @@ import type { Result } from '../../src/model/faults.ts';
 import type { TopicId } from '../../src/model/ids.ts';
 import type { AccessReply, AccessRequest } from '../../src/protocols/access.ts';
 
+/** Returns the shard's security hooks from an actor's `init`. The simulator has none. */
+export const securityOf = (init: object): ConnectionSecurity | undefined =>
+  (init as { requests?: { security?: ConnectionSecurity } }).requests?.security;
+
 export interface SaslInput {
   readonly mechanism: SaslMechanism;
   readonly message: string;

@@ -1,6 +1,7 @@
 /** Requests and responses of the group coordinator actor. */
 
 import type { Address } from '../../runtime/actor.ts';
+import type { Principal } from '../../src/model/access.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { Epoch, PartitionId } from '../../src/model/ids.ts';
 import type { GroupReply, GroupRequest, SettleOffsetsRequest } from '../../src/protocols/request.ts';
@@ -17,6 +18,7 @@ export type CoordinatorRequest = {
   /** Client id and host, for display. */
   readonly client: string;
   readonly host: string;
+  readonly principal?: Principal;
   /** When the client's connection was opened, in Unix ms. */
   readonly openedAt: number;
   /** Identifies the transaction coordinator that sent a marker. */

@@ -13,7 +13,7 @@ import {
   refreshGroup,
   releases,
 } from '../../src/group/consumer/heartbeat.ts';
-import { wants } from '../../src/group/consumer/reconcile.ts';
+import { dependsOnRights, wants } from '../../src/group/consumer/reconcile.ts';
 import { overdue, touch } from '../../src/group/consumer/timeouts.ts';
 import type { Group, Member } from '../../src/group/group.ts';
 import { Groups, type Migration } from '../../src/group/groups.ts';
@@ -35,6 +35,7 @@ import type {
   SyncGroupRequest,
 } from '../../src/protocols/classic.ts';
 import type { CommitRequest, HeartbeatRequest } from '../../src/protocols/groups.ts';
+import { type ConnectionSecurity, securityOf } from '../connection/security.ts';
 import { metadataOf, type WithMetadata } from '../leaders.ts';
 import type { PartitionResponse } from '../partition/contract.ts';
 import type { StateLog } from '../state/log.ts';
@@ -88,10 +89,14 @@ export class GroupCalls {
   #shares: ShareCalls;
   topics = new GroupTopics([]);
   readonly metadata: ShardMetadata;
+  readonly security: ConnectionSecurity | undefined;
+  /** The version of the access rules that the assignments reflect. */
+  #rightsVersion: number | undefined;
 
   constructor(context: Context<never>, log: StateLog<GroupRecord>, nextRequest: () => number, rules: GroupRules) {
     this.#context = context;
     this.metadata = metadataOf(context, rules);
+    this.security = securityOf(rules);
     this.#time = new RunningTime(() => context.monotonic());
     this.#log = new GroupLog(context, log);
     this.#rules = rules;
@@ -167,11 +172,11 @@ export class GroupCalls {
     this.#transactions.refuseHeld(reason);
   }
 
-  serve({ request, ask, client, host, openedAt }: CoordinatorRequest, from: Address): void {
+  serve({ request, ask, client, host, principal, openedAt }: CoordinatorRequest, from: Address): void {
     if (this.#groups.unused.size > 0) this.#log.propose(evictUnused(this.#groups));
     switch (ask.call) {
       case 'heartbeat':
-        this.#heartbeat({ request, ask, from }, { client, host }, openedAt);
+        this.#heartbeat({ request, ask, from }, { client, host, principal }, openedAt);
         break;
       case 'joinGroup':
       case 'syncGroup':
@@ -311,10 +316,17 @@ export class GroupCalls {
     if (this.#log.refusal === null) {
       for (const group of [...this.#groups.occupied]) this.#expelOverdue(group);
       this.#classic.tick();
+      this.#followRights();
     }
     const now = this.now;
     for (const held of this.#heartbeats.all())
       if (now >= held.until || this.#heartbeats.limitsChanged(held)) this.#answerHeld(held);
+  }
+
+  #followRights(): void {
+    if (this.#rightsVersion === this.security?.version) return;
+    this.#rightsVersion = this.security?.version;
+    for (const group of [...this.#groups.occupied]) if (dependsOnRights(group)) this.#adapt(group);
   }
 
   /** Updates a group's offsets and target assignment to the current topics. */

@@ -1,13 +1,17 @@
 /** The coordinator's topic index, extended with partition ids and storage settings. */
-import { Topics } from '../../src/group/groups.ts';
+
+import { type KnownTopic, Topics } from '../../src/group/groups.ts';
+import type { Authorizer, Principal } from '../../src/model/access.ts';
 import type { PartitionId, PartitionIndex, TopicId } from '../../src/model/ids.ts';
 import type { Topic } from '../../src/model/topic.ts';
 
 export class GroupTopics extends Topics {
   readonly #topics = new Map<TopicId, Topic>();
+  readonly #authorizer: Authorizer | undefined;
 
-  constructor(topics: Iterable<Topic>) {
+  constructor(topics: Iterable<Topic>, authorizer?: Authorizer) {
     super();
+    this.#authorizer = authorizer;
     for (const topic of topics) this.add(topic);
   }
 
@@ -19,6 +23,10 @@ export class GroupTopics extends Topics {
   override drop(topic: TopicId): void {
     super.drop(topic);
     this.#topics.delete(topic);
+  }
+
+  override mayRead(principal: Principal, { name }: KnownTopic): boolean {
+    return !this.#authorizer?.authorize(principal, 'read', { type: 'topic', name });
   }
 
   inMemory(topic: TopicId): boolean {

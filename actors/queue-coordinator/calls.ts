@@ -1,7 +1,9 @@
 /** Handles the requests of src/protocols/queues.ts. */
+
 import type { Address } from '../../runtime/actor.ts';
 import type { Queue } from '../../src/delivery/queue.ts';
 import { keyOf } from '../../src/delivery/queue-state.ts';
+import type { Principal } from '../../src/model/access.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../src/model/faults.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import type { PartitionQueueRef, QueueRef, QueueReport } from '../../src/model/queue.ts';
@@ -19,12 +21,15 @@ import { partitionAt } from '../requests/topics.ts';
 import { peek, removeMessages } from './browsing.ts';
 import { boundOwner, Consumers, type Respond } from './consumers.ts';
 import type { Engine } from './engine.ts';
+import { checkBoundTopics } from './rights.ts';
 import type { RoutedPublisher } from './routed-publisher.ts';
 import type { Router } from './router.ts';
 import { checkQueueRequest } from './validation.ts';
 
 export interface Caller {
   readonly from: Address;
+  /** Absent if the sender has checked all rights itself. */
+  readonly principal?: Principal | undefined;
   readonly respond: Respond;
   /** Responds once all changes so far are committed. */
   readonly commit: Respond;
@@ -94,7 +99,9 @@ export class QueueCalls {
       request.call === 'declareQueue' ? request : request.call === 'acquire' ? request.declare : undefined;
     const serve = (declared: Result<Queue>): void =>
       declared.ok ? this.#serve(declared.value, request, caller) : caller.respond(declared.fault);
-    if (creating !== undefined) creating.push(() => this.#locate(request, caller));
+    const denied = queue && caller.principal && checkBoundTopics(this.#engine, queue, request, caller.principal);
+    if (denied) caller.respond(denied);
+    else if (creating !== undefined) creating.push(() => this.#locate(request, caller));
     else if (declaration === undefined)
       serve(queue === undefined ? { ok: false, fault: unknownQueue(ref) } : ok(queue));
     else if (queue !== undefined || !('topic' in ref)) serve(this.#engine.declare(ref, declaration.settings ?? {}));

@@ -4,6 +4,7 @@
  */
 
 import type { Address } from '../../runtime/actor.ts';
+import type { Principal } from '../../src/model/access.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import type { Delivery } from '../../src/model/queue.ts';
@@ -17,6 +18,7 @@ export const NO_REPLY = 0;
 export interface QueueCoordinatorRequest {
   readonly type: 'queueRequest';
   readonly request: number;
+  readonly principal?: Principal;
   readonly ask: QueueRequest;
 }
 

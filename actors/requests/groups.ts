@@ -76,6 +76,7 @@ function ask(
   waitMs: number,
   then: (response: Result<GroupReply>) => void,
 ): void {
+  const principal = request.call === 'heartbeat' ? context.principal?.() : undefined;
   const number = context.tracker.ask<CoordinatorRequest, Answered>(
     leaderAddress(context.metadata, coordinator, coordinatorAddress),
     (asked) => ({
@@ -85,6 +86,7 @@ function ask(
       host: context.host,
       openedAt: context.openedAt,
       ask: request,
+      ...(principal && { principal }),
     }),
     (response) => {
       context.longPolls.delete(number);

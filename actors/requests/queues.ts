@@ -81,9 +81,10 @@ function ask(
   then: (reply: Result<QueueReply>) => void,
 ): void {
   const waitMs = call.call === 'acquire' ? call.waitMs : 0;
+  const principal = context.principal?.();
   const number = context.tracker.ask<QueueCoordinatorRequest, QueueCoordinatorResponse>(
     leaderAddress(context.metadata, log, queueCoordinatorAddress),
-    (request) => ({ type: 'queueRequest', request, ask: call }),
+    (request) => ({ type: 'queueRequest', request, ask: call, ...(principal && { principal }) }),
     (response) => {
       context.longPolls.delete(number);
       then(response.type === 'queueReply' ? ok(response.reply) : { ok: false, fault: response.fault });

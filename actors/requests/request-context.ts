@@ -1,6 +1,7 @@
 /** The per-connection context of request handlers, with helpers for budgeting requests and assembling responses. */
 
 import type { Address, Lease } from '../../runtime/actor.ts';
+import type { Principal } from '../../src/model/access.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
 import { type Fault, fault, type Result } from '../../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
@@ -25,6 +26,8 @@ export interface NodeFacts {
 }
 
 export interface RequestContext {
+  /** Sent to coordinators, which check the rights on topics that a request does not name. */
+  principal?(): Principal | undefined;
   readonly node: Address['node'];
   readonly shard: number;
   readonly shards: number;

@@ -88,7 +88,7 @@ export class Requests {
     services: RequestServices,
     connection: Pick<
       RequestContext,
-      'host' | 'openedAt' | 'redirects' | 'client' | 'user' | 'denyRead' | 'unsentBytes' | 'mute' | 'end'
+      'host' | 'openedAt' | 'redirects' | 'client' | 'user' | 'principal' | 'denyRead' | 'unsentBytes' | 'mute' | 'end'
     >,
   ) {
     const tracker = new RequestTracker(context, lastRequest);

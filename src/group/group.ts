@@ -2,6 +2,7 @@
  * The state of one group: members, current and target assignments, and committed offsets. Persisted state changes only
  * through `apply`, which asserts that no partition has two owners.
  */
+import type { Principal } from '../model/access.ts';
 import { assert, unreachable } from '../model/assert.ts';
 import type { GroupKind } from '../model/group.ts';
 import type { Offset, TopicId } from '../model/ids.ts';
@@ -406,8 +407,12 @@ function count(counts: Map<string, number>, name: string, by: 1 | -1): void {
   else counts.delete(name);
 }
 
+export const samePrincipal = (a: Principal | undefined, b: Principal | undefined): boolean =>
+  a?.user === b?.user && a?.address === b?.address && a?.stamp === b?.stamp;
+
 /** True if two subscriptions lead to the same target assignment. */
 function sameAssignorInput(a: Subscription, b: Subscription): boolean {
+  if (!samePrincipal(a.principal, b.principal)) return false;
   if (a.assignor !== b.assignor || a.pattern !== b.pattern || a.topics.length !== b.topics.length) return false;
   const topics = new Set(a.topics);
   return b.topics.every((topic) => topics.has(topic));

@@ -1,5 +1,6 @@
 /** A coordinator's groups, whose persisted state changes only through `apply`, and its index of existing topics. */
 
+import type { Principal } from '../model/access.ts';
 import { CoordinatorStateBudget } from '../model/coordinator-state-budget.ts';
 import { type Fault, fault, ok, type Result } from '../model/faults.ts';
 import {
@@ -182,6 +183,11 @@ export class Topics {
   readonly #matches = new Map<string, Matches>();
   readonly #byId = new Map<TopicId, KnownTopic>();
   readonly #byName = new Map<string, KnownTopic>();
+
+  /** The coordinator overrides this with the access rules. */
+  mayRead(_principal: Principal, _topic: KnownTopic): boolean {
+    return true;
+  }
 
   put(topic: KnownTopic): void {
     this.#byId.set(topic.id, topic);

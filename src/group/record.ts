@@ -3,6 +3,7 @@
  * neither validation nor a clock.
  */
 
+import type { Principal } from '../model/access.ts';
 import type { GroupKind, NamedPartitions } from '../model/group.ts';
 import type { GroupSettings } from '../model/group-settings.ts';
 import type { TopicId } from '../model/ids.ts';
@@ -20,6 +21,8 @@ export interface Subscription {
   readonly topics: readonly string[];
   /** A regular expression matched against whole topic names; empty if none. */
   readonly pattern: string;
+  /** If present, the pattern matches only the topics that this user may read. */
+  readonly principal?: Principal;
   /** For display only; empty if not given. */
   readonly rack: string;
   readonly host: string;

@@ -2,8 +2,8 @@
  * Leases messages from the parts of a named queue. Parts are first tried one by one, so that a consumer does not lease
  * more than it asked for. If all are empty, they are long-polled together, and the first delivery ends the other polls.
  */
-import { fault, type Result } from '../../../src/model/faults.ts';
-import { id } from '../../../src/model/ids.ts';
+import { type Fault, fault, type Result } from '../../../src/model/faults.ts';
+import { id, type TopicId } from '../../../src/model/ids.ts';
 import { definitionOf, SHARE_DEFAULTS } from '../../../src/model/named-queue.ts';
 import { QUEUE_DEFAULTS, type QueueRef } from '../../../src/model/queue.ts';
 import type { ReceivedPart, ReceiveRequest } from '../../../src/protocols/named-queues.ts';
@@ -103,10 +103,23 @@ class Reception {
     );
   }
 
+  /** A right can be revoked during a long poll. */
+  #denyRead(sources: readonly { readonly topic: TopicId }[]): Fault | null {
+    let checked: TopicId | undefined;
+    for (const { topic } of sources) {
+      const denied = topic === checked ? null : this.#context.denyRead?.(topic);
+      if (denied) return denied;
+      checked = topic;
+    }
+    return null;
+  }
+
   /** With more parts than `messagesMax`, too many can deliver at once. The surplus is released. */
   #keep(queue: QueueRef, { messages, batches, leases }: AcquireReply): void {
     if (leases.length === 0) return;
-    if (this.#leased < this.#request.messagesMax) {
+    const denied = this.#denyRead('topic' in queue ? [queue] : messages);
+    if (denied !== null) this.#parts.push({ queue, messages: [], fault: denied });
+    else if (this.#leased < this.#request.messagesMax) {
       this.#leased += leases.reduce((sum, { first, last }) => sum + last - first + 1, 0);
       this.#parts.push({ queue, messages, batches, leases });
       return;

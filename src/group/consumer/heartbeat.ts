@@ -2,6 +2,7 @@
  * Handles KIP-848 heartbeats. Handlers are generators: the caller applies each yielded record before resuming, so each
  * decision sees the previous one. If the log is not writable, the caller stops at the first record and nothing changes.
  */
+import type { Principal } from '../../model/access.ts';
 import { type Fault, fault } from '../../model/faults.ts';
 import type { TopicPartitions } from '../../model/group.ts';
 import {
@@ -11,7 +12,7 @@ import {
   PATTERNS_PER_GROUP_MAX,
 } from '../../model/limits.ts';
 import { canUpgrade, downgrade, upgrade } from '../classic/conversion.ts';
-import { type Group, isClassicMember, type Member, topicsBytes } from '../group.ts';
+import { type Group, isClassicMember, type Member, samePrincipal, topicsBytes } from '../group.ts';
 import { type Groups, MEMORY_LIMIT_REACHED, type Topics } from '../groups.ts';
 import { fromTopicPartitions, isSubset, type PartitionKey } from '../partition-sets.ts';
 import { ASSIGNORS, type Assignor, type GroupRecord, type Subscription } from '../record.ts';
@@ -46,6 +47,7 @@ const REBALANCE_MS = { least: 1_000, most: 3_600_000, default: 300_000 };
 export interface ClientInfo {
   readonly client: string;
   readonly host: string;
+  readonly principal?: Principal | undefined;
 }
 
 export function* handleHeartbeat(groups: Groups, topics: Topics, request: Heartbeat, clientInfo: ClientInfo): Steps {
@@ -158,13 +160,18 @@ function* step(groups: Groups, request: Heartbeat): Steps {
   return yield* advance(group, member, request.owned === undefined ? undefined : fromTopicPartitions(request.owned));
 }
 
-function subscribe(request: Heartbeat, { client, host }: ClientInfo, before?: Subscription): Subscription {
+/** A subscription outlives the token that it was made with. */
+const withoutExpiry = ({ expiresAt: _, ...principal }: Principal): Principal => principal;
+
+function subscribe(request: Heartbeat, { client, host, principal }: ClientInfo, before?: Subscription): Subscription {
+  const pattern = request.pattern ?? before?.pattern ?? '';
   return {
     instance: request.instance ?? before?.instance ?? null,
     client,
     host,
     rack: request.rack ?? before?.rack ?? '',
-    pattern: request.pattern ?? before?.pattern ?? '',
+    pattern,
+    ...(pattern !== '' && principal && { principal: withoutExpiry(principal) }),
     topics: request.topics === undefined ? (before?.topics ?? []) : [...new Set(request.topics)],
     assignor: request.assignor ?? before?.assignor ?? null,
     sessionMs: request.sessionMs ?? before?.sessionMs ?? null,
@@ -200,7 +207,7 @@ function* report(groups: Groups, topics: Topics, request: Heartbeat, clientInfo:
   const owned = request.owned === undefined ? undefined : fromTopicPartitions(request.owned);
   const stale = checkEpoch(member, request, owned);
   if (stale !== null) return stale;
-  if (changes(request, member)) {
+  if (changes(request, member, clientInfo)) {
     if (groups.atMemoryLimit) return MEMORY_LIMIT_REACHED;
     const subscription = subscribe(request, clientInfo, member.subscription);
     yield { group: group.name, type: 'member', member: member.id, subscription, replaces: null };
@@ -220,7 +227,8 @@ function checkEpoch(member: Member, request: Heartbeat, owned: ReadonlySet<Parti
   return fault('FENCED_MEMBER', `${member.id} sent epoch ${epoch}, expected ${member.epoch}`);
 }
 
-function changes(request: Heartbeat, { subscription }: Member): boolean {
+function changes(request: Heartbeat, { subscription }: Member, { principal }: ClientInfo): boolean {
+  if (subscription.pattern !== '' && !samePrincipal(principal, subscription.principal)) return true;
   if (request.topics !== undefined && !isSubset(new Set(request.topics), new Set(subscription.topics))) return true;
   if (request.topics !== undefined && new Set(request.topics).size !== subscription.topics.length) return true;
   if (request.pattern !== undefined && request.pattern !== subscription.pattern) return true;

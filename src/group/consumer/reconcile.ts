@@ -16,12 +16,14 @@ type Step = Extract<GroupRecord, { readonly type: 'step' }>;
 /** Returns a new group epoch and target assignment, or null if the current target is up to date. */
 export function retarget(group: Group, topics: Topics): Target | null {
   const view = viewOf(group, topics);
-  if (!group.stale && sameView(view, group.topics)) return null;
+  const unchanged = !group.stale && sameView(view, group.topics);
+  // A change of rights can move a topic between members and leave the view as it was.
+  if (unchanged && !dependsOnRights(group)) return null;
   const members = [...group.members.values()].sort((a, b) => (rank(a) < rank(b) ? -1 : 1));
   const claimed = new Set(members.flatMap(({ target }) => [...target]));
   const candidates = members.map((member) => ({
     member: member.id,
-    topics: subscribedTopics(member, topics),
+    topics: new Set(subscribedTopics(member, topics).map(({ id }) => id)),
     before: claimsOf(member, claimed),
   }));
   const shapes: TopicShape[] = [...view].map(([topic, partitions]) => ({ topic, partitions }));
@@ -32,6 +34,7 @@ export function retarget(group: Group, topics: Topics): Target | null {
     const target = assignment[index];
     if (target !== undefined && !sameKeys(target, member.target)) targets.push([member.id, packPartitions(target)]);
   }
+  if (unchanged && targets.length === 0) return null;
   return {
     group: group.name,
     type: 'target',
@@ -94,13 +97,24 @@ function isFree(group: Group, key: PartitionKey, member: Member): boolean {
 
 /** Partition counts of the existing subscribed topics, sorted by topic id. */
 export function viewOf(group: Group, topics: Topics): Map<TopicId, number> {
-  const known = [...named(group.wanted(), group.patterns(), topics)].sort((a, b) => a.id - b.id);
+  const subscribed = dependsOnRights(group)
+    ? new Set([...group.members.values()].flatMap((member) => subscribedTopics(member, topics)))
+    : named(group.wanted(), group.patterns(), topics);
+  const known = [...subscribed].sort((a, b) => a.id - b.id);
   return new Map(known.map(({ id, partitions }) => [id, partitions]));
 }
 
-function subscribedTopics({ subscription }: Member, topics: Topics): Set<TopicId> {
-  const patterns = subscription.pattern === '' ? [] : [subscription.pattern];
-  return new Set([...named(subscription.topics, patterns, topics)].map(({ id }) => id));
+/** True if a member's pattern is limited to the topics that it may read. */
+export function dependsOnRights(group: Group): boolean {
+  if (group.patterns().next().done) return false;
+  return [...group.members.values()].some(({ subscription }) => subscription.principal !== undefined);
+}
+
+function subscribedTopics({ subscription }: Member, topics: Topics): KnownTopic[] {
+  const { pattern, principal } = subscription;
+  const matching = pattern === '' ? [] : [...topics.matching(pattern).values()];
+  const readable = matching.filter((topic) => principal === undefined || topics.mayRead(principal, topic));
+  return [...named(subscription.topics, [], topics), ...readable];
 }
 
 /** Resolves names and patterns to existing topics. */
