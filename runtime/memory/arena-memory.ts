@@ -63,11 +63,19 @@ export interface LeaseDescriptor {
 export function createArena(bytes: number, shards = 1): CreatedArena {
   const wasmPages = Math.ceil(bytes / WASM_PAGE_BYTES);
   const memory = new WebAssembly.Memory({ initial: wasmPages, maximum: wasmPages, shared: true });
-  const pages = memory.buffer;
+  return { ...withBlockTable(memory.buffer, shards), memory };
+}
+
+/** An arena for simulated disks, which need no alignment. Each large WebAssembly memory costs a full garbage collection. */
+export function createUnalignedArena(bytes: number, shards: number): ArenaMemory {
+  return withBlockTable(new SharedArrayBuffer(Math.ceil(bytes / WASM_PAGE_BYTES) * WASM_PAGE_BYTES), shards);
+}
+
+function withBlockTable(pages: SharedArrayBuffer, shards: number): ArenaMemory {
   const blocks = pages.byteLength / BLOCK_BYTES;
   const table = new SharedArrayBuffer((HEADER_WORDS + (2 + shards) * blocks) * 4);
   new Int32Array(table)[FREED] = NONE;
-  return { pages, table, memory };
+  return { pages, table };
 }
 
 /** Frees all slots and increments the incarnation. The owner must be dead and no other shard may hold a reference. */

@@ -10,7 +10,7 @@ import type { CreateRemote } from '../kernel/remote.ts';
 import { Shard, type ShardDoorbell } from '../kernel/shard.ts';
 import { Arena } from '../memory/arena.ts';
 import { ArenaMap } from '../memory/arena-map.ts';
-import { type ArenaMemory, createArena, resetArena } from '../memory/arena-memory.ts';
+import { type ArenaMemory, createUnalignedArena, resetArena } from '../memory/arena-memory.ts';
 import type { Clock, Ports } from '../ports.ts';
 import type { LinkEnds } from '../transport/link.ts';
 import { Pipe } from '../transport/pipe.ts';
@@ -70,7 +70,7 @@ export class InProcessShards {
   constructor(options: InProcessOptions) {
     this.#options = options;
     const all = Array.from({ length: options.shards }, (_, shard) => shard);
-    this.#memories = all.map(() => createArena(options.arenaBytes, options.shards));
+    this.#memories = all.map(() => createUnalignedArena(options.arenaBytes, options.shards));
     this.#lanes = all.map(() => all.map(() => this.#lane()));
     this.#bells = all.map(() => null);
     this.#shards = all.map(() => null);

@@ -2,6 +2,7 @@
  * Decompression bombs: batches under 1 MiB that expand, or claim to expand, to gigabytes. Covers every codec and every
  * place that decompresses: validation on produce, recompression, compaction and lookup by timestamp.
  */
+
 import { setTimeout as pause } from 'node:timers/promises';
 import { gzipSync } from 'node:zlib';
 import { crc32c } from '@node-rs/crc32';
@@ -18,6 +19,7 @@ import { NO_UUID } from '../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../src/protocols/kafka/faults.ts';
 import { append, fetched } from '../clients/kafka/requests.ts';
 import { Wire } from '../clients/kafka/wire.ts';
+import { sized } from '../long.ts';
 import { attacks, type Target, targetOf } from './target.ts';
 
 const target = targetOf(test);
@@ -181,7 +183,7 @@ test.serial(
       // A short retention makes partition maintenance run often.
       await makeTopic(wire, 'mined', { 'segment.ms': '1000', 'retention.ms': '20000' });
       const mines = [...bombs, ...lies].map(batchOf);
-      const others = Array.from({ length: 20 }, () => large.map(batchOf)).flat();
+      const others = Array.from({ length: sized(5, 20) }, () => large.map(batchOf)).flat();
       const small = { what: 'small', codec: 'gzip', body: gzipSync(recordOf(10)) } as const;
       for (const batch of [...mines, batchOf(small), ...others, batchOf(small)])
         t.is((await append(wire, 'mined', batch))?.errorCode, errors.NONE);
@@ -191,15 +193,15 @@ test.serial(
         return told?.topics[0]?.partitions[0]?.offset;
       };
       // The first batch cannot be decompressed, so lookups return its base offset.
-      for (let times = 0; times < 20; times++) t.deepEqual([await at(0), await at(-3)], [0, 0]);
+      for (let times = 0; times < sized(3, 20); times++) t.deepEqual([await at(0), await at(-3)], [0, 0]);
       const configs = Object.entries(COMPACT).map(([name, value]) => ({ name, value }));
       const altered = [{ resourceType: 2, resourceName: 'mined', configs }];
       const answer = await wire.request(alterConfigs, 2, { resources: altered, validateOnly: false });
       t.is(answer?.responses[0]?.errorCode, errors.NONE);
       let left = await stored(wire, 'mined');
       // All valid batches have the same key, so only the latest remains.
-      for (let looks = 0; left.length > mines.length + 1 && looks < 600; looks++) {
-        await pause(200);
+      for (let looks = 0; left.length > mines.length + 1 && looks < 240; looks++) {
+        await pause(500);
         left = await stored(wire, 'mined');
       }
       t.is(left.length, mines.length + 1);

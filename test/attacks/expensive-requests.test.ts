@@ -6,7 +6,7 @@ import { codeOf, type Fields, partsOf, RawClient } from './raw-client.ts';
 import { attacks, type Target, targetOf } from './target.ts';
 
 const target = targetOf(test);
-const PARTITIONS = 5_000;
+const PARTITIONS = sized(2_000, 5_000);
 
 async function withTopic(on: Target, partitions: number, run: (by: RawClient, topic: number) => Promise<void>) {
   const client = await RawClient.greeted(on.port);

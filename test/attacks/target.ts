@@ -25,6 +25,8 @@ const ROUNDS = 5;
 const VALUE_BYTES = [20, 8 * KIB, 100 * KIB];
 /** Warm-up round trips, so that JIT compilation and first use of memory are not charged to a test. */
 const WARM_ROUNDS = sized(90, 1_500);
+/** Pause between round trips. The canary would otherwise use most of a short test's CPU time. */
+const ROUND_PAUSE_MS = sized(40, 5);
 /** Timeout for one canary round trip. It is generous because these tests do not measure speed. */
 const ROUND_MS_MAX = 60_000;
 /**
@@ -85,7 +87,7 @@ export class Canary {
       const read = Buffer.from(message?.value ?? []).toString();
       if (read !== value) throw new Error(`read ${read.slice(0, 40)}…, sent ${value.slice(0, 40)}…`);
       this.slowestMs = Math.max(this.slowestMs, performance.now() - began);
-      if (this.rounds >= WARM_ROUNDS) await pause(5);
+      if (this.rounds >= WARM_ROUNDS) await pause(ROUND_PAUSE_MS);
     }
     await reader.close();
     await producer.close();

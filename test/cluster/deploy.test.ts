@@ -36,8 +36,8 @@ test('each Kubernetes pod has valid settings and finds itself in cluster.join', 
   }
 });
 
-const transports =
-  spawnSync('openssl', ['version']).status === 0 ? ['embedded', ...(hasNatsServer ? ['nats.conf'] : [])] : [];
+const hasOpenssl = Boolean(process.env.REQUIRE_OPENSSL) || spawnSync('openssl', ['version']).status === 0;
+const transports = hasOpenssl ? ['embedded', ...(hasNatsServer ? ['nats.conf'] : [])] : [];
 for (const transport of transports) {
   test(`two nodes replicate with a token and TLS: ${transport}`, async (t) => {
     const folder = mkdtempSync(join(tmpdir(), 'callboard-deploy-'));

@@ -1,4 +1,5 @@
 /** A cluster's life: from a standalone folder of release 0.1.0 through a rolling restart to a lost quorum. */
+
 import { execFile } from 'node:child_process';
 import { rmSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -8,6 +9,7 @@ import { connect } from '../../src/client/index.ts';
 import { startNode } from '../../src/node.ts';
 import { startCluster } from '../../src/testing/cluster.ts';
 import { restoreFolder } from '../compatibility/fixtures.ts';
+import { sized } from '../long.ts';
 import { BIN } from '../node/harness.ts';
 
 const cli = async (...args: string[]) => (await promisify(execFile)(process.execPath, [BIN, ...args])).stdout;
@@ -43,7 +45,7 @@ test('a standalone folder becomes a cluster whose data outlives that folder and 
   await using client = await connect({ servers: cluster.servers });
   const admin = client.admin();
   const untilGroups = async (holds: (health: string[], moves: number) => boolean) => {
-    for (; ; await sleep(100)) {
+    for (; ; await sleep(250)) {
       const { groups, moves } = await admin.describeCluster();
       if (
         holds(
@@ -59,7 +61,7 @@ test('a standalone folder becomes a cluster whose data outlives that folder and 
   for (const { name } of await admin.listTopics()) await admin.alterTopic(name, { settings: { replicas: 3 } });
   await untilReplicated();
 
-  for (const node of cluster.nodes) {
+  for (const node of cluster.nodes.slice(0, sized(1, 3))) {
     await node.stop();
     await cluster.restart(node.id);
     await untilReplicated();

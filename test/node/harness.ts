@@ -11,8 +11,8 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 export const BIN = fileURLToPath(new URL('../../bin/callboard.js', import.meta.url));
-/** Limit on readiness polls, which are at least 20 ms apart. */
-const READY_POLLS_MAX = 3_000;
+/** Limit on readiness polls, which are at least 60 ms apart. */
+const READY_POLLS_MAX = 1_500;
 const EXIT_MS_MAX = 60_000;
 
 export interface NodeOptions {
@@ -181,7 +181,7 @@ export class TestNode {
       if (exited) throw new Error(`the node exited during start-up:\n${this.output}`);
       const response = await fetch(`http://127.0.0.1:${this.adminPort}/health/ready`).catch(() => null);
       if (response?.status === 200) return;
-      await new Promise((resolve) => setTimeout(resolve, 20));
+      await new Promise((resolve) => setTimeout(resolve, 60));
     }
     throw new Error(`the node is not ready after ${READY_POLLS_MAX} polls:\n${this.output}`);
   }

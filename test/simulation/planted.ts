@@ -35,7 +35,7 @@ const AGAIN_MS_MAX = 300_000;
 /** Copies the sources to a temporary folder. */
 function copy(): string {
   const folder = mkdtempSync(join(tmpdir(), 'callboard-planted-'));
-  for (const part of ['src', 'actors', 'runtime', 'test', 'package.json', 'tsconfig.json'])
+  for (const part of ['bin', 'src', 'actors', 'runtime', 'test', 'ava.config.js', 'package.json', 'tsconfig.json'])
     cpSync(join(ROOT, part), join(folder, part), { recursive: true });
   symlinkSync(join(ROOT, 'node_modules'), join(folder, 'node_modules'));
   return folder;

@@ -1,7 +1,9 @@
 /**
  * Every client reads the records of every other client, in every codec: Kafka clients, the native client and the CLI.
  */
+
 import test from 'ava';
+import { LONG } from '../../long.ts';
 import { callboard, TestNode } from '../../node/harness.ts';
 import { LIBRDKAFKA_MISSING, librdkafka } from './librdkafka.ts';
 import { sampleMessages, stored } from './message.ts';
@@ -29,6 +31,8 @@ for (const { name, codecs, framesSnappy, write } of writers)
         if (codec === 'snappy' && framesSnappy && reader.rawSnappyOnly) continue;
         if (reader.codecs?.includes(codec) === false) continue;
         t.deepEqual(await reader.read(node, topic, 0, expected.length), expected, reader.name);
+        // Starting inside a batch is checked with one codec by default, because some readers need a process per read.
+        if (!LONG && codec !== 'gzip') continue;
         t.deepEqual(
           await reader.read(node, topic, 33, expected.length - 33),
           expected.slice(33),

@@ -1,0 +1,19 @@
+/** Test runner settings; see docs/testing.md. */
+import { availableParallelism } from 'node:os';
+import { enablePrivateCompileCache } from './bin/compile-cache.js';
+
+// Test processes and the nodes that they start inherit the cache, so each source file is compiled once.
+enablePrivateCompileCache();
+
+/** These files take longest. They start first, so that the run does not end with one of them on its own. */
+const SLOW = /test.(package|cluster.lifecycle|simulation.simulation)\.test\.ts$/;
+
+export default {
+  extensions: ['ts'],
+  files: ['test/**/*.test.ts'],
+  timeout: '300s',
+  // Many files wait for timers or disks, so two share a core. The upper limit bounds the memory of their nodes.
+  concurrency: Math.min(8, 2 * availableParallelism()),
+  sortTestFiles: (a, b) => SLOW.test(b) - SLOW.test(a) || a.localeCompare(b),
+  workerThreads: false,
+};
