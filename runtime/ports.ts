@@ -148,8 +148,15 @@ export interface ListenOptions {
   readonly shared: boolean;
   readonly tls?: TlsFiles | undefined;
   readonly websocket?: WebSocketOptions;
+  readonly grpc?: GrpcOptions;
   /** Listens on UDP with these ALPN ids. Needs `tls`, and cannot be shared. */
   readonly quic?: { readonly protocols: readonly string[] };
+}
+/** The sockets of such a listener carry the frames of src/model/call-frames.ts. */
+export interface GrpcOptions {
+  readonly service: string;
+  readonly methods: readonly string[];
+  readonly messageBytesMax: number;
 }
 export interface Listening {
   readonly host: string;

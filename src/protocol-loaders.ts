@@ -5,6 +5,7 @@ import type { LoadProtocol, ProtocolSetup } from '../actors/listener.ts';
 import type { AmqpOptions } from './model/amqp/options.ts';
 import type { ListenerName } from './model/listeners.ts';
 import type { MqttOptions } from './model/mqtt/options.ts';
+import type { RocketmqOptions } from './model/rocketmq.ts';
 
 const lazy =
   (load: () => Promise<ProtocolSetup>): LoadProtocol =>
@@ -15,12 +16,19 @@ const lazy =
 export function protocolLoaders(
   mqttOptions: MqttOptions,
   amqpOptions: AmqpOptions,
+  rocketmqOptions: RocketmqOptions,
   accepting: number,
 ): Record<ListenerName, LoadProtocol> {
   const mqtt = (shards: number): LoadProtocol =>
     lazy(async () => {
       const { mqttProtocol } = await import('../actors/listener/mqtt.ts');
       return () => mqttProtocol(mqttOptions, shards);
+    });
+  const rocketmq = (dialect: 'remoting' | 'grpc'): LoadProtocol =>
+    lazy(async () => {
+      const { rocketmqProtocol } = await import('../actors/listener/rocketmq.ts');
+      const tools = await import('./compression/rocketmq.ts');
+      return () => rocketmqProtocol(dialect, rocketmqOptions, tools);
     });
   return {
     native: (done) => done(nativeSessionFactory),
@@ -31,6 +39,8 @@ export function protocolLoaders(
     mqtt: mqtt(accepting),
     mqtt_ws: mqtt(accepting),
     mqtt_quic: mqtt(1),
+    rocketmq: rocketmq('remoting'),
+    rocketmq_grpc: rocketmq('grpc'),
     amqp: lazy(async () => {
       const { AmqpConnection } = await import('../actors/amqp/connection.ts');
       return () => ({ createHandler: (link) => new AmqpConnection(link, amqpOptions) });

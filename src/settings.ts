@@ -27,6 +27,7 @@ import {
   time,
 } from './settings/parsers.ts';
 import { pluginRules } from './settings/plugins.ts';
+import { rocketmqRules } from './settings/rocketmq.ts';
 import { schedulerRules } from './settings/scheduler.ts';
 import { transportRules } from './settings/transports.ts';
 
@@ -102,6 +103,7 @@ export const rules = {
   ...adminRules,
   ...mqttRules,
   ...amqpRules,
+  ...rocketmqRules,
   insecure: setting('Allow listening on non-loopback addresses without authentication.', boolean, false),
   ...authRules,
   ...clusterRules,

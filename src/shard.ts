@@ -33,6 +33,7 @@ import { shardSecurity } from './security/shard-security.ts';
 import { transportOf } from './security/transports.ts';
 import { amqpOptionsOf } from './settings/amqp.ts';
 import { mqttOptionsOf } from './settings/mqtt.ts';
+import { rocketmqOptionsOf } from './settings/rocketmq.ts';
 import { schedulerLimitsOf } from './settings/scheduler.ts';
 import { groupBoundsOf, type Settings, topicDefaults } from './settings.ts';
 
@@ -132,7 +133,7 @@ export const compose: Compose = (init, { node, shard, shards, arenas, borrow }):
     readAhead: readAheadBudget(plan.arenaBytes),
     rereads: new PageCachePolicy(plan.rereadBytes),
     listeners,
-    protocols: protocolLoaders(mqtt, amqp, accepting),
+    protocols: protocolLoaders(mqtt, amqp, rocketmqOptionsOf(settings, batchLimitOf(plan.arenaBytes)), accepting),
     mqtt,
     amqp,
     advertised: advertised(settings['kafka.advertised']),

@@ -8,7 +8,7 @@ import type { DiskError, Socket } from '../../runtime/ports.ts';
 import { FRAME_MS_MAX, HELLO_MS_MAX, MIB, WRITE_MS_MAX } from '../../src/model/limits.ts';
 import type { Request } from '../../src/protocols/request.ts';
 import { CONNECTION_BYTES } from '../heap-budget.ts';
-import { type Done, NO_HOLDS } from '../requests/request-context.ts';
+import { type Done, NO_HOLDS, type RequestContext } from '../requests/request-context.ts';
 import { type RequestServices, Requests, type RequestsMessage } from '../requests/requests.ts';
 import type { FrameBudget } from './frame-budget.ts';
 import { type Framing, PushReader } from './push-reader.ts';
@@ -126,6 +126,20 @@ export class PushConnection implements Actor<Inbox>, Writer {
   /** Executes a request of the protocol-independent layer. `done` may be called synchronously. */
   request(request: Request, done: Done): void {
     this.context.count('requests', 1);
+    const startedAt = this.context.monotonic();
+    this.services.meter?.started(request);
+    this.#requestLayer().start(request, undefined, (reply, holds) => {
+      this.services.meter?.completed(request.call, reply, this.context.monotonic() - startedAt);
+      done(reply, holds);
+    });
+  }
+
+  /** For handlers that use the topic cache, or ask other actors themselves. */
+  get requestContext(): RequestContext {
+    return this.#requestLayer().context;
+  }
+
+  #requestLayer(): Requests {
     this.#requests ??= new Requests(this.context, 0, this.services, {
       host: this.socket.remote.replace(/:\d+$/, ''),
       openedAt: this.openedAt,
@@ -135,12 +149,7 @@ export class PushConnection implements Actor<Inbox>, Writer {
       mute: (ms) => this.mute(ms),
       end: (why) => this.end(why.message),
     });
-    const startedAt = this.context.monotonic();
-    this.services.meter?.started(request);
-    this.#requests.start(request, undefined, (reply, holds) => {
-      this.services.meter?.completed(request.call, reply, this.context.monotonic() - startedAt);
-      done(reply, holds);
-    });
+    return this.#requests;
   }
 
   /** Stops parsing input for `ms`, from the next turn on. */

@@ -1,9 +1,11 @@
 /** The extensions of the queue coordinator. Their names are part of the storage format. */
 import { AmqpExtension } from '../amqp/coordinator/extension.ts';
 import { MqttExtension } from '../mqtt/coordinator/extension.ts';
+import { RocketmqRegistry } from '../rocketmq/registry.ts';
 import type { ExtensionFactory } from './extension.ts';
 
 export const EXTENSIONS: Readonly<Record<string, ExtensionFactory>> = {
   mqtt: (host) => new MqttExtension(host),
   amqp: (host) => new AmqpExtension(host),
+  rocketmq: (host) => new RocketmqRegistry(host),
 };

@@ -119,6 +119,10 @@ export class Requests {
     this.#quotas = new ClientQuotas(this.#context);
   }
 
+  get context(): RequestContext {
+    return this.#context;
+  }
+
   /** When {@link Requests.tick} is next due, in monotonic ms. */
   get nextDeadline(): number {
     return this.#context.tracker.nextDeadline;

@@ -21,7 +21,7 @@ const keyOf = (socket: Socket): string => Object.values(addressesOf(socket)).joi
 /** Takes over the server's connections. Returns a function that aborts unfinished handshakes and stops reloading. */
 export async function serveHandshakes(
   server: Server,
-  { tls, websocket }: ListenOptions,
+  { tls, websocket, grpc }: ListenOptions,
   accept: Accept,
   warn: (reason: string) => void,
 ): Promise<() => void> {
@@ -40,11 +40,12 @@ export async function serveHandshakes(
       accept,
     );
   };
-  const upgrade =
-    websocket === undefined ? finish : (await import('./websocket.ts')).websocketUpgrader(websocket, finish);
+  let upgrade: (socket: Socket) => void = finish;
+  if (websocket !== undefined) upgrade = (await import('./websocket.ts')).websocketUpgrader(websocket, finish);
+  if (grpc !== undefined) upgrade = (await import('./grpc.ts')).grpcUpgrader(grpc, finish);
   const secure =
     tls &&
-    createServer(tlsOptions(tls), (socket) => {
+    createServer({ ...tlsOptions(tls), ...(grpc && { ALPNProtocols: ['h2'] }) }, (socket) => {
       socket.disableRenegotiation();
       socket.on('error', () => socket.destroy());
       upgrade(socket);

@@ -59,7 +59,7 @@ export class NodeNetwork implements Network {
         done(null, listening(server, cleanUp));
       });
     };
-    if (options.tls !== undefined || options.websocket !== undefined) {
+    if (options.tls !== undefined || options.websocket !== undefined || options.grpc !== undefined) {
       import('./handshakes.ts')
         .then(({ serveHandshakes }) => serveHandshakes(server, options, accept, this.#failed))
         .then(bind, refused);

@@ -21,6 +21,8 @@ export const LISTENERS = [
   { name: 'mqtt_ws', protocol: 'mqtt', title: 'MQTT over WebSocket', port: 'mqtt.wsPort' },
   { name: 'mqtt_quic', protocol: 'mqtt', title: 'MQTT over QUIC', port: 'mqtt.quicPort' },
   { name: 'amqp', protocol: 'amqp', title: 'AMQP', port: 'amqp.port' },
+  { name: 'rocketmq', protocol: 'rocketmq', title: 'RocketMQ', port: 'rocketmq.port' },
+  { name: 'rocketmq_grpc', protocol: 'rocketmq', title: 'RocketMQ over gRPC', port: 'rocketmq.grpcPort' },
 ] as const satisfies readonly ListenerShape[];
 
 export type Listener = (typeof LISTENERS)[number];

@@ -1,7 +1,9 @@
 /** Derives each listener's transport from the settings. A port setting named `wsPort` or `quicPort` selects that transport. */
+
 import type { ListenOptions } from '../../runtime/ports.ts';
 import { KIB } from '../model/limits.ts';
 import { LISTENERS, usesQuic } from '../model/listeners.ts';
+import { ENVELOPE_BYTES, GRPC_METHODS, GRPC_SERVICE } from '../model/rocketmq.ts';
 import { tlsOf } from '../settings/auth.ts';
 import { enabledListeners } from '../settings/listeners.ts';
 import { splitList } from '../settings/parsers.ts';
@@ -12,11 +14,18 @@ const PROTOCOL_IDS: Readonly<Record<string, readonly string[]>> = { native: ['ca
 /** Native clients split their frames, whereas most MQTT clients send each packet as one message. */
 const NATIVE_MESSAGE_BYTES_MAX = 128 * KIB;
 
-export function transportOf(settings: Settings, name: string): Pick<ListenOptions, 'tls' | 'websocket' | 'quic'> {
+export function transportOf(
+  settings: Settings,
+  name: string,
+): Pick<ListenOptions, 'tls' | 'websocket' | 'quic' | 'grpc'> {
   const { protocol = '', port = '' } = LISTENERS.find((row) => row.name === name) ?? {};
   const protocols = PROTOCOL_IDS[protocol] ?? [];
   if (usesQuic(name)) return { tls: tlsOf(settings), quic: { protocols } };
   const tls = tlsOf(settings, name === 'outside' ? name : protocol);
+  if (name === 'rocketmq_grpc') {
+    const messageBytesMax = settings['rocketmq.bodyBytesMax'] + ENVELOPE_BYTES;
+    return { tls, grpc: { service: GRPC_SERVICE, methods: GRPC_METHODS, messageBytesMax } };
+  }
   if (!port.endsWith('.wsPort')) return { tls };
   const origins = splitList(Reflect.get(settings, `${protocol}.wsOrigins`));
   const messageBytesMax = protocol === 'native' ? NATIVE_MESSAGE_BYTES_MAX : settings['limits.frameBytes'];

@@ -1,0 +1,15 @@
+/** Creates the handlers of RocketMQ connections. */
+import type { RocketmqOptions } from '../../src/model/rocketmq.ts';
+import type { PushProtocol } from '../connection/push-connection.ts';
+import { GrpcConnection } from '../rocketmq/grpc/connection.ts';
+import { RemotingConnection } from '../rocketmq/remoting/connection.ts';
+import { type BodyTools, Session } from '../rocketmq/session.ts';
+
+export function rocketmqProtocol(
+  dialect: 'remoting' | 'grpc',
+  options: RocketmqOptions,
+  tools: BodyTools,
+): PushProtocol {
+  const Handler = dialect === 'grpc' ? GrpcConnection : RemotingConnection;
+  return { createHandler: (connection) => new Handler(new Session(connection, options, tools)) };
+}

@@ -1,0 +1,121 @@
+/** The broker as one logged-in user may use it. */
+import { type Action, CLUSTER, type Principal, type ResourceType } from '../../src/model/access.ts';
+import type { Fault, Result } from '../../src/model/faults.ts';
+import { id, type TopicId } from '../../src/model/ids.ts';
+import { ENVELOPE_BYTES } from '../../src/model/rocketmq.ts';
+import type { Topic } from '../../src/model/topic.ts';
+import type { CreateTopicRequest, ReplyOf, Request } from '../../src/protocols/request.ts';
+import { errorOf, invalid, RocketmqError, unwrap } from '../../src/protocols/rocketmq/errors.ts';
+import { groupOfRetryTopic } from '../../src/protocols/rocketmq/names.ts';
+import type { TopicIdPartition } from '../../src/protocols/topic-id-partition.ts';
+import { guardRequest } from '../requests/request-guard.ts';
+import { remember, replyOf, type Session } from './session.ts';
+import { attempt, type Task, wait } from './task.ts';
+
+/** The queue count of auto-created topics, which is also the default that clients ask for. */
+export const DEFAULT_QUEUES = 4;
+/** How often, and how long, to wait for a topic that another client has just created to reach this shard. */
+const LOOKUP_RETRIES = 10;
+const LOOKUP_RETRY_MS = 50;
+
+export function queueOf(topic: Topic, queueId: number, count = topic.partitions.length): TopicIdPartition {
+  if (queueId < 0 || queueId >= count) throw invalid(`queueId is ${queueId}; topic ${topic.name} has ${count} queues`);
+  return { topic: topic.id, partition: id(queueId) };
+}
+
+export const queuesOf = (topic: Topic): TopicIdPartition[] => topic.partitions.map((_, index) => queueOf(topic, index));
+
+export class Caller {
+  readonly session: Session;
+  readonly principal: Principal;
+
+  constructor(session: Session, principal: Principal) {
+    this.session = session;
+    this.principal = principal;
+  }
+
+  get now(): number {
+    return this.session.connection.context.now();
+  }
+
+  /** Executes an internal request, subject to the table of rights. */
+  call<R extends Request>(request: R): Task<ReplyOf<R['call']>> {
+    const { connection } = this.session;
+    const { security } = connection.services;
+    if (security === undefined) return this.session.call(request);
+    return replyOf<R>((done) =>
+      guardRequest(security, this.principal, request, done, (allowed, then) => connection.request(allowed, then)),
+    );
+  }
+
+  may(action: Action, type: ResourceType, name: string): boolean {
+    return this.#denial(action, type, name) === null;
+  }
+
+  require(action: Action, type: ResourceType, name: string): void {
+    const denial = this.#denial(action, type, name);
+    if (denial === null) return;
+    this.session.connection.services.meter?.failed(denial);
+    throw errorOf(denial);
+  }
+
+  /** Checks the right to make an administrative change, and records the attempt in the audit log. */
+  requireAudited(operation: string, action: Action, type: ResourceType, name: string): void {
+    this.session.security.audit(this.principal, {
+      operation,
+      resource: { type, name },
+      error: this.#denial(action, type, name)?.code,
+    });
+    this.require(action, type, name);
+  }
+
+  /** @param queues creates a missing topic with this many queues, if auto-creation is on. */
+  *topic(name: string, action: Action, queues?: number): Task<Topic> {
+    this.require(action, 'topic', name);
+    const found = yield* this.lookUp(name);
+    if (found.ok || found.fault.code !== 'UNKNOWN_TOPIC') return unwrap(found);
+    if (groupOfRetryTopic(name) !== null && this.may('read', 'topic', name)) return yield* this.ensureTopic(name, 1);
+    if (queues === undefined || !this.session.options.autoCreate) throw errorOf(found.fault);
+    if (!this.may('create', 'cluster', CLUSTER.name)) this.require('create', 'topic', name);
+    return yield* this.ensureTopic(name, queues);
+  }
+
+  /** Checks no rights. */
+  *lookUp(name: string | TopicId): Task<Result<Topic>> {
+    const { topicIds, connection } = this.session;
+    const { topics } = connection.requestContext;
+    const topicId = typeof name === 'string' ? topicIds.get(name) : name;
+    const known = topicId === undefined ? undefined : topics.known(topicId);
+    if (known !== undefined) return { ok: true, value: known };
+    const found = yield* wait<Result<Topic>>((then) => topics.byName(name, false, then));
+    if (found.ok) remember(topicIds, found.value.name, found.value.id);
+    return found;
+  }
+
+  /** Checks no rights. */
+  *ensureTopic(name: string, queues: number): Task<Topic> {
+    let found = yield* this.lookUp(name);
+    if (found.ok) return found.value;
+    const created = yield* attempt(this.session.call(this.creation(name, queues)));
+    if (!(created instanceof RocketmqError)) return created.topic;
+    for (let retries = 0; retries < LOOKUP_RETRIES; retries++) {
+      found = yield* this.lookUp(name);
+      if (found.ok) return found.value;
+      yield* this.session.sleep(LOOKUP_RETRY_MS);
+    }
+    throw created;
+  }
+
+  creation(name: string, partitions: number): CreateTopicRequest {
+    const batchBytesMax = this.session.options.bodyBytesMax + ENVELOPE_BYTES;
+    return { call: 'createTopic', name, partitions, settings: { batchBytesMax } };
+  }
+
+  /** As in RocketMQ, the members of a group may use its retry topic. */
+  #denial(action: Action, type: ResourceType, name: string): Fault | null {
+    const { security } = this.session;
+    const group = type === 'topic' ? groupOfRetryTopic(name) : null;
+    if (group === null) return security.authorize(this.principal, action, { type, name });
+    return security.authorize(this.principal, action === 'write' ? 'read' : action, { type: 'group', name: group });
+  }
+}

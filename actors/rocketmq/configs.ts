@@ -1,0 +1,95 @@
+/** The topic and group attributes that only RocketMQ has. They are metadata documents, written by mqadmin. */
+import { ok } from '../../src/model/faults.ts';
+import type { MetadataDocument } from '../../src/model/metadata/documents.ts';
+import type { Topic } from '../../src/model/topic.ts';
+import { RocketmqError } from '../../src/protocols/rocketmq/errors.ts';
+import { updateDocument } from '../requests/named-queues/parts.ts';
+import { NO_HOLDS } from '../requests/request-context.ts';
+import type { Caller } from './caller.ts';
+import { replyOf } from './session.ts';
+import type { Task } from './task.ts';
+
+export const TOPIC_DOCUMENTS = 'rocketmq-topics';
+export const GROUP_DOCUMENTS = 'rocketmq-groups';
+export const PERM = { write: 2, read: 4 } as const;
+
+export interface TopicConfig {
+  readonly readQueueNums: number;
+  readonly writeQueueNums: number;
+  readonly perm: number;
+  readonly messageType: string;
+}
+
+export interface GroupConfig {
+  readonly consumeEnable: boolean;
+  readonly consumeBroadcastEnable: boolean;
+  readonly consumeMessageOrderly: boolean;
+  readonly retryMaxTimes: number;
+  /** Overrides the delay levels. The last delay repeats. */
+  readonly retryDelaysMs: readonly number[];
+  /** The topics that push consumers with server-side assignment pop instead of pulling. */
+  readonly popTopics: readonly string[];
+}
+
+const GROUP_DEFAULTS: GroupConfig = {
+  consumeEnable: true,
+  consumeBroadcastEnable: true,
+  consumeMessageOrderly: false,
+  retryMaxTimes: 16,
+  retryDelaysMs: [],
+  popTopics: [],
+};
+const FIRST_RETRY_LEVEL = 3;
+
+const parsed = new WeakMap<MetadataDocument, object>();
+
+function read<T>({ session }: Caller, namespace: string, key: string): T | undefined {
+  const document = session.connection.requestContext.metadata.documents.get(namespace, key);
+  if (document === undefined) return undefined;
+  if (!parsed.has(document)) parsed.set(document, JSON.parse(document.json));
+  return parsed.get(document) as T;
+}
+
+/** `decide` runs again after a concurrent change. Null deletes the document. */
+export function* writeConfig({ session }: Caller, namespace: string, key: string, decide: () => object | null): Task {
+  yield* replyOf((done) =>
+    updateDocument(
+      session.connection.requestContext,
+      { namespace, key },
+      () => ok(decide()),
+      done,
+      () => done(null, NO_HOLDS),
+    ),
+  );
+}
+
+export function topicConfig(caller: Caller, { id, name, partitions: { length } }: Topic): TopicConfig {
+  const found = read<Partial<TopicConfig> & { id: number }>(caller, TOPIC_DOCUMENTS, name);
+  // Another protocol may have deleted the topic and created it again.
+  const stored = found?.id === id ? found : undefined;
+  return {
+    readQueueNums: stored?.readQueueNums ?? length,
+    writeQueueNums: stored?.writeQueueNums ?? length,
+    perm: stored?.perm ?? PERM.read | PERM.write,
+    messageType: stored?.messageType ?? 'MIXED',
+  };
+}
+
+export const groupConfig = (caller: Caller, group: string): GroupConfig =>
+  read(caller, GROUP_DOCUMENTS, group) ?? GROUP_DEFAULTS;
+
+export function retryDelaysOf(caller: Caller, group: string): readonly number[] {
+  const levels = caller.session.options.delayLevelsMs;
+  const own = groupConfig(caller, group).retryDelaysMs;
+  return own.length > 0 ? own : levels.slice(Math.min(FIRST_RETRY_LEVEL, levels.length) - 1);
+}
+
+/** Call it again after a long poll, during which a right may have been withdrawn. */
+export function requireConsumable(caller: Caller, group: string, topic: Topic): void {
+  caller.require('read', 'group', group);
+  caller.require('read', 'topic', topic.name);
+  if (!groupConfig(caller, group).consumeEnable)
+    throw new RocketmqError('forbidden', `consumeEnable is off for group ${group}`);
+  if ((topicConfig(caller, topic).perm & PERM.read) === 0)
+    throw new RocketmqError('forbidden', `the perm of topic ${topic.name} does not allow reading`);
+}

@@ -1,0 +1,209 @@
+/** The methods of RocketMQ's gRPC service. */
+import type { GrpcMethod } from '../../../src/model/rocketmq.ts';
+import { errorOf, invalid, unwrap } from '../../../src/protocols/rocketmq/errors.ts';
+import { fromGrpc, groupOf, toGrpc, topicOf } from '../../../src/protocols/rocketmq/grpc/messages.ts';
+import {
+  CODE,
+  ENCODING,
+  type GrpcRequest,
+  type GrpcResponse,
+  MESSAGE_TYPE,
+  PERMISSION,
+  RESOLUTION,
+  SQL_FILTER,
+} from '../../../src/protocols/rocketmq/grpc/schema.ts';
+import {
+  BROKER_NAME,
+  formatReceipt,
+  hostHex,
+  offsetMessageId,
+  parseReceipt,
+  physicalOffset,
+} from '../../../src/protocols/rocketmq/names.ts';
+import { fromRecord, type RocketMessage } from '../../../src/protocols/rocketmq/records.ts';
+import { DEFAULT_QUEUES } from '../caller.ts';
+import { PERM, requireConsumable, topicConfig } from '../configs.ts';
+import { receiptOf, releaseAll, settle } from '../popping.ts';
+import { type AddressedMessage, address, checkBodySize, recall, sendResultOf } from '../sending.ts';
+import { allSettled, type Task } from '../task.ts';
+import { decide, prepare } from '../transactions.ts';
+import { type Call, OK, overallStatus, statusOf } from './call.ts';
+import { RENEWED_LEASE_MS } from './renewals.ts';
+
+/** Returns the last response, whose status defaults to OK, or null for none. */
+export type Method<M extends GrpcMethod> = (
+  request: GrpcRequest<M>,
+  call: Call<M>,
+) => Task<GrpcResponse<M> | null> | GrpcResponse<M> | null;
+
+const ENTRIES_MAX = 1_024;
+
+function checkEntries(name: string, { length }: readonly unknown[]): void {
+  if (length < 1 || length > ENTRIES_MAX) throw invalid(`${name} has ${length} items; expected 1 to ${ENTRIES_MAX}`);
+}
+
+/** Any node serves any queue, so the route repeats the endpoints that the client was configured with. */
+const queryRoute: Method<'QueryRoute'> = function* ({ topic: resource, endpoints }, { caller }) {
+  const topic = yield* caller.topic(topicOf(resource), 'describe', DEFAULT_QUEUES);
+  const { readQueueNums, writeQueueNums, perm, messageType } = topicConfig(caller, topic);
+  const acceptedTypes = Object.entries(MESSAGE_TYPE).flatMap(([name, type]) =>
+    messageType === 'MIXED' || messageType === name ? [type] : [],
+  );
+  const permissionOf = (id: number): number => {
+    const readable = perm & PERM.read && id < readQueueNums;
+    if (perm & PERM.write && id < writeQueueNums) return readable ? PERMISSION.readWrite : PERMISSION.write;
+    return readable ? PERMISSION.read : PERMISSION.none;
+  };
+  const broker = { name: BROKER_NAME, endpoints };
+  return {
+    queues: topic.partitions.map((_, id) => ({
+      topic: resource,
+      id,
+      permission: permissionOf(id),
+      broker,
+      acceptedTypes,
+    })),
+  };
+};
+
+const queryAssignment: Method<'QueryAssignment'> = function* ({ topic, group, endpoints }, { caller }) {
+  requireConsumable(caller, groupOf(group), yield* caller.topic(topicOf(topic), 'read'));
+  return {
+    assignments: [{ queue: { topic, id: -1, permission: PERMISSION.read, broker: { name: BROKER_NAME, endpoints } } }],
+  };
+};
+
+const sendMessage: Method<'SendMessage'> = function* ({ messages: given = [] }, { caller, telemetry }) {
+  const { session } = caller;
+  checkEntries('messages', given);
+  const topic = yield* caller.topic(topicOf(given[0]?.topic), 'write');
+  let [bytes, sentBytes] = [0, 0];
+  const messages = given.map((message) => {
+    const { body: sent = new Uint8Array(0), system } = message;
+    if (topicOf(message.topic) !== topic.name) throw invalid('the messages of a request must have the same topic');
+    const body =
+      system?.encoding === ENCODING.gzip
+        ? unwrap(session.tools.decompressBody('zlib', sent, session.options.bodyBytesMax - bytes))
+        : sent;
+    sentBytes += sent.length;
+    bytes += body.length;
+    checkBodySize(caller, bytes);
+    return fromGrpc(message, body);
+  });
+  const first = messages[0] as RocketMessage;
+  const records = address(caller, topic, given[0]?.system?.queueId ?? 0, messages);
+  if (first.properties.has('TRAN_MSG')) {
+    telemetry.answerChecks(given[0]?.topic);
+    const { transactionId } = yield* session.holding(
+      bytes - sentBytes,
+      prepare(caller, topic.name, first, records[0] as AddressedMessage),
+    );
+    return { entries: [{ status: OK, messageId: first.properties.get('UNIQ_KEY'), transactionId }] };
+  }
+  const entries = (yield* session.holding(bytes - sentBytes, session.publish(records))).map((outcome, index) => {
+    const message = messages[index] as RocketMessage;
+    const result =
+      'fault' in outcome
+        ? { status: statusOf(errorOf(outcome.fault)) }
+        : { status: OK, ...sendResultOf(topic, message, outcome) };
+    return { ...result, messageId: message.properties.get('UNIQ_KEY') };
+  });
+  return { status: overallStatus(entries), entries };
+};
+
+/** A simple consumer names one queue at a time, but gets messages from all, as it does from RocketMQ's proxy. */
+const receiveMessage: Method<'ReceiveMessage'> = function* (request, call) {
+  const { caller } = call;
+  const group = groupOf(request.group);
+  const topic = yield* caller.topic(topicOf(request.queue?.topic), 'read');
+  const invisibleMs = request.autoRenew ? RENEWED_LEASE_MS : (request.invisibleMs ?? 0);
+  const deliveries = yield* call.popper.pop(caller, {
+    group,
+    topic,
+    queueId: -1,
+    messagesMax: request.batchSize ?? 0,
+    invisibleMs,
+    waitMs: request.waitMs ?? 0,
+    filter: call.filters.get(request.filter?.type === SQL_FILTER ? 'SQL92' : 'TAG', request.filter?.expression ?? '')
+      .setting,
+    from: 'begin',
+  });
+  if (!call.isOpen()) releaseAll(caller, group, deliveries.splice(0));
+  if (deliveries.length === 0) return { status: { code: CODE.messageNotFound, message: 'no new message' } };
+  call.write({ status: OK });
+  for (const delivery of deliveries) {
+    if (request.autoRenew) call.renewals.add(caller, group, topic, delivery);
+    const message = fromRecord(delivery);
+    const system = {
+      messageId: offsetMessageId(
+        hostHex(''),
+        physicalOffset(topic.partitions[delivery.partition] ?? 0, delivery.offset),
+      ),
+      receiptHandle: formatReceipt(receiptOf(delivery), invisibleMs),
+      queueId: delivery.partition,
+      queueOffset: delivery.offset,
+      storedAt: Math.max(0, delivery.timestamp),
+      deliveryAttempt: delivery.deliveryCount,
+      invisibleMs,
+    };
+    call.write({ message: toGrpc(request.queue?.topic, message, caller.session.tools.md5(message.body), system) });
+  }
+  return null;
+};
+
+/** Returns the receipt with its current lease id. */
+function* settleHandle(
+  request: GrpcRequest<'ForwardMessageToDeadLetterQueue'>,
+  { caller, renewals }: Pick<Call<GrpcMethod>, 'caller' | 'renewals'>,
+  how: Parameters<typeof settle>[4],
+) {
+  const group = groupOf(request.group);
+  const topic = yield* caller.topic(topicOf(request.topic), 'read');
+  const receipt = parseReceipt(request.receiptHandle ?? '');
+  renewals.remove(group, topic, receipt);
+  return { ...receipt, leaseId: yield* settle(caller, group, topic, receipt, how) };
+}
+
+export const GRPC_HANDLERS: { readonly [M in GrpcMethod]: Method<M> } = {
+  QueryRoute: queryRoute,
+  QueryAssignment: queryAssignment,
+  SendMessage: sendMessage,
+  ReceiveMessage: receiveMessage,
+  // Like any request, it keeps the connection open; there is no other session.
+  Heartbeat: () => ({}),
+  Telemetry: ({ settings }, call) =>
+    settings === undefined ? null : { settings: call.telemetry.negotiate(call, settings) },
+  NotifyClientTermination({ group }, { renewals }) {
+    if (group?.name) renewals.removeGroup(groupOf(group));
+    return {};
+  },
+  *AckMessage({ entries: given = [], ...names }, call) {
+    checkEntries('entries', given);
+    const outcomes = yield* allSettled(
+      given.map(({ receiptHandle }) => settleHandle({ ...names, receiptHandle }, call, { action: 'ack' })),
+    );
+    const entries = given.map((entry, index) => ({ ...entry, status: statusOf(outcomes[index]) }));
+    return { status: overallStatus(entries), entries };
+  },
+  *ChangeInvisibleDuration(request, call) {
+    const delayMs = request.invisibleMs ?? 0;
+    return {
+      receiptHandle: formatReceipt(
+        yield* settleHandle(request, call, { action: 'extend', delayMs, renewId: true }),
+        delayMs,
+      ),
+    };
+  },
+  *ForwardMessageToDeadLetterQueue(request, call) {
+    yield* settleHandle(request, call, { action: 'reject' });
+    return {};
+  },
+  *EndTransaction({ topic, transactionId = '', resolution }, { caller }) {
+    if (resolution === RESOLUTION.commit || resolution === RESOLUTION.rollback)
+      yield* decide(caller, topicOf(topic), transactionId, resolution === RESOLUTION.commit);
+    return {};
+  },
+  *RecallMessage({ topic, recallHandle = '' }, { caller }) {
+    return { messageId: yield* recall(caller, topicOf(topic), recallHandle) };
+  },
+};

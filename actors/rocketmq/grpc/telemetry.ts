@@ -1,0 +1,63 @@
+/** The stream on which a client gets its settings, and a producer its transaction checks. */
+import { groupOf, toGrpc, topicOf } from '../../../src/protocols/rocketmq/grpc/messages.ts';
+import type { GrpcRequest, GrpcResource, GrpcResponse } from '../../../src/protocols/rocketmq/grpc/schema.ts';
+import type { Caller } from '../caller.ts';
+import { groupConfig, retryDelaysOf } from '../configs.ts';
+import { CheckBacks } from '../transactions.ts';
+
+type Settings = NonNullable<GrpcRequest<'Telemetry'>['settings']>;
+
+export interface TelemetryStream {
+  readonly caller: Caller;
+  isOpen(): boolean;
+  write(command: GrpcResponse<'Telemetry'>): void;
+}
+
+const PUSH_BATCH_SIZE = 32;
+const PUSH_WAIT_MS = 20_000;
+
+export class Telemetry {
+  readonly #checkBacks = new CheckBacks();
+  /** The latest stream of a producer. */
+  #stream: TelemetryStream | undefined;
+
+  negotiate(stream: TelemetryStream, asked: Settings): Settings {
+    const { caller } = stream;
+    const { publishing, subscription } = asked;
+    const settings = { ...asked, metric: { on: false } };
+    if (subscription === undefined) {
+      this.#stream = stream;
+      for (const topic of publishing?.topics ?? []) this.answerChecks(topic);
+      return {
+        ...settings,
+        publishing: { ...publishing, bodyBytesMax: caller.session.options.bodyBytesMax, validateType: true },
+      };
+    }
+    const group = groupOf(subscription.group);
+    caller.require('read', 'group', group);
+    const { consumeMessageOrderly: fifo, retryMaxTimes } = groupConfig(caller, group);
+    return {
+      ...settings,
+      backoff: { attemptsMax: retryMaxTimes + 1, custom: { delaysMs: [...retryDelaysOf(caller, group)] } },
+      subscription: { ...subscription, fifo, batchSize: PUSH_BATCH_SIZE, waitMs: subscription.waitMs ?? PUSH_WAIT_MS },
+    };
+  }
+
+  /** gRPC producers have no group. As in RocketMQ, the topic's name serves as one. */
+  answerChecks(topic: GrpcResource | undefined): void {
+    if (!this.#stream?.isOpen()) return;
+    const { caller } = this.#stream;
+    this.#checkBacks.start(caller, topicOf(topic), ({ message, transactionId }) =>
+      this.#stream?.write({
+        check: {
+          transactionId,
+          message: toGrpc(topic, message, caller.session.tools.md5(message.body), { messageId: transactionId }),
+        },
+      }),
+    );
+  }
+
+  streamClosed(): void {
+    if (!this.#stream?.isOpen()) this.#checkBacks.stopAll();
+  }
+}

@@ -1,0 +1,143 @@
+/** Heartbeats, member lists, queue assignment and queue locks. */
+import { RocketmqError } from '../../../src/protocols/rocketmq/errors.ts';
+import { Fields, jsonBody } from '../../../src/protocols/rocketmq/fields.ts';
+import type { Outgoing } from '../../../src/protocols/rocketmq/frame.ts';
+import { groupName, messageQueue, topicName, wireName } from '../../../src/protocols/rocketmq/names.ts';
+import type { Caller } from '../caller.ts';
+import { groupConfig, topicConfig } from '../configs.ts';
+import { askRegistry } from '../memberships.ts';
+import type { Member } from '../registry.ts';
+import { allSettled, type Task } from '../task.ts';
+import { answerChecks } from './half-messages.ts';
+import { checkClientId, type Exchange, memberOf } from './peer.ts';
+
+/** Every Java client has this producer group, for retries. */
+const INNER_PRODUCER = 'CLIENT_INNER_PRODUCER';
+
+export function* heartbeat(exchange: Exchange): Task<Outgoing> {
+  const { caller, peer } = exchange;
+  const data = Fields.parse(exchange.body);
+  const member = memberOf(exchange, data.text('clientID'));
+  peer.clientId = member.clientId;
+  function* joinAsConsumer(item: Fields): Task {
+    const group = groupName(item.text('groupName'));
+    caller.require('read', 'group', group);
+    const subscriptions = item.objects('subscriptionDataSet').map((subscription) => ({
+      topic: topicName(subscription.text('topic')),
+      expressionType: subscription.text('expressionType', 'TAG'),
+      subString: subscription.text('subString', '*'),
+      subVersion: subscription.long('subVersion', 0),
+    }));
+    const consumer = {
+      consumeType: item.text('consumeType', 'CONSUME_PASSIVELY'),
+      messageModel: item.text('messageModel', 'CLUSTERING').toUpperCase(),
+      consumeFromWhere: item.text('consumeFromWhere', 'CONSUME_FROM_LAST_OFFSET'),
+      subscriptions,
+    };
+    yield* peer.memberships.join(`consumer:${group}`, { ...member, consumer });
+  }
+  function* joinAsProducer(item: Fields): Task {
+    const group = groupName(item.text('groupName'));
+    if (group === INNER_PRODUCER) return;
+    yield* peer.memberships.join(`producer:${group}`, member);
+    answerChecks(exchange, group);
+  }
+  const joins = [
+    ...data.objects('consumerDataSet').map(joinAsConsumer),
+    ...data.objects('producerDataSet').map(joinAsProducer),
+  ];
+  const requester = `requester:${member.clientId}` as const;
+  if (peer.memberships.get(requester) !== undefined) joins.push(peer.memberships.join(requester, member));
+  for (const outcome of yield* allSettled(joins)) if (outcome instanceof RocketmqError) throw outcome;
+  return {};
+}
+
+export function* unregister({ fields, peer }: Exchange): Task<Outgoing> {
+  for (const role of ['producer', 'consumer'] as const) {
+    const name = fields.text(`${role}Group`, '');
+    if (name === '') continue;
+    if (role === 'producer') peer.checkBacks.stop(groupName(name));
+    yield* peer.memberships.leave(`${role}:${groupName(name)}`);
+  }
+  return {};
+}
+
+/** A consumer has its SQL92 filter checked when it starts. */
+export function checkClientConfig({ body, peer }: Exchange): Outgoing {
+  const subscription = Fields.parse(body).object('subscriptionData');
+  peer.filters.get(subscription.text('expressionType', 'TAG'), subscription.text('subString', ''));
+  return {};
+}
+
+/** An empty group is an error, which makes a consumer keep its queues while the registry recovers. */
+function* membersOf(caller: Caller, role: 'consumer' | 'producer', name: string): Task<Member[]> {
+  const group = groupName(name);
+  caller.require('describe', 'group', group);
+  const members = yield* askRegistry(caller.session, { type: 'list', roster: `${role}:${group}` });
+  if (members.length === 0) throw new RocketmqError('offline', `the ${role} group ${name} is not online`);
+  return members;
+}
+
+export function* consumerIds({ fields, caller }: Exchange): Task<Outgoing> {
+  const members = yield* membersOf(caller, 'consumer', fields.text('consumerGroup'));
+  return { body: jsonBody({ consumerIdList: members.map(({ clientId }) => clientId) }) };
+}
+
+export function* connections({ fields, caller }: Exchange, role: 'consumer' | 'producer'): Task<Outgoing> {
+  const members = yield* membersOf(caller, role, fields.text(`${role}Group`));
+  const { subscriptions = [], ...mode } = members[0]?.consumer ?? {};
+  const connectionSet = members.map(({ clientId, clientAddr, language, version }) => ({
+    clientId,
+    clientAddr,
+    language,
+    version,
+  }));
+  const subscriptionTable = Object.fromEntries(
+    subscriptions.map((one) => [wireName(one.topic), { ...one, topic: wireName(one.topic) }]),
+  );
+  return { body: jsonBody({ connectionSet, subscriptionTable, ...mode }) };
+}
+
+/** Server-side assignment: POP consumers share all queues, and others get them round robin. */
+export function* queryAssignment({ body, caller }: Exchange): Task<Outgoing> {
+  const request = Fields.parse(body);
+  const group = groupName(request.text('consumerGroup'));
+  caller.require('read', 'group', group);
+  const topic = yield* caller.topic(topicName(request.text('topic')), 'read');
+  const assign = (mode: string, ids: number[]): Outgoing => ({
+    body: jsonBody({
+      messageQueueAssignments: ids.map((queueId) => ({ messageQueue: messageQueue(topic.name, queueId), mode })),
+    }),
+  });
+  const all = Array.from({ length: topicConfig(caller, topic).readQueueNums }, (_, index) => index);
+  if (request.text('messageModel', '') === 'BROADCASTING') return assign('PULL', all);
+  if (groupConfig(caller, group).popTopics.includes(topic.name)) return assign('POP', [-1]);
+  const clients = (yield* askRegistry(caller.session, { type: 'list', roster: `consumer:${group}` }))
+    .map(({ clientId }) => clientId)
+    .sort();
+  const rank = clients.indexOf(request.text('clientId'));
+  return assign(
+    'PULL',
+    all.filter((queueId) => queueId % clients.length === rank),
+  );
+}
+
+export function* lockQueues({ body, caller }: Exchange, type: 'lock' | 'unlock'): Task<Outgoing> {
+  const request = Fields.parse(body);
+  const group = groupName(request.text('consumerGroup'));
+  const clientId = checkClientId(request.text('clientId'));
+  caller.require('read', 'group', group);
+  const queues = new Map<string, object>();
+  for (const item of request.objects('mqSet')) {
+    const [topic, queueId] = [topicName(item.text('topic')), item.count('queueId')];
+    caller.require('read', 'topic', topic);
+    queues.set(`${topic} ${queueId}`, messageQueue(topic, queueId));
+  }
+  const granted = yield* askRegistry(caller.session, {
+    type,
+    roster: `consumer:${group}`,
+    clientId,
+    queues: [...queues.keys()],
+  });
+  return type === 'lock' ? { body: jsonBody({ lockOKMQSet: granted.map((key) => queues.get(key)) }) } : {};
+}

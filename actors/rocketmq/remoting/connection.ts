@@ -1,0 +1,160 @@
+/** The remoting side of a push connection: splits frames, logs clients in, and dispatches requests by code. */
+import type { Down, Message } from '../../../runtime/actor.ts';
+import { MIB } from '../../../src/model/limits.ts';
+import { RocketmqError } from '../../../src/protocols/rocketmq/errors.ts';
+import {
+  type Command,
+  decodeFrame,
+  encodeFrame,
+  FLAG,
+  measureFrame,
+  type Outgoing,
+  PREFIX_BYTES,
+  signedContent,
+} from '../../../src/protocols/rocketmq/frame.ts';
+import { wireName } from '../../../src/protocols/rocketmq/names.ts';
+import { bufferOf } from '../../../src/protocols/rocketmq/reader.ts';
+import type { PushHandler } from '../../connection/push-connection.ts';
+import { Caller } from '../caller.ts';
+import type { RegistryNotice } from '../registry.ts';
+import type { Session } from '../session.ts';
+import { run, type Task } from '../task.ts';
+import { HANDLERS } from './handlers.ts';
+import { oneWayFrame, Peer, TO_CLIENT } from './peer.ts';
+
+/** Clients without a configured name server ask this URL for one. As a frame length, "GET " would be over 1 GiB. */
+const HTTP_GET = 0x47_45_54_20;
+const DISCOVERY = 'GET /rocketmq/';
+/** Other clients cause pushes, so a client that does not read them is disconnected. */
+const UNSENT_BYTES_MAX = 64 * MIB;
+
+export class RemotingConnection implements PushHandler {
+  readonly #session: Session;
+  readonly #peer: Peer;
+
+  constructor(session: Session) {
+    this.#session = session;
+    this.#peer = new Peer(session);
+  }
+
+  get client(): string {
+    return this.#peer.clientId;
+  }
+
+  get user(): string | undefined {
+    return this.#session.user;
+  }
+
+  get paused(): boolean {
+    return this.#session.paused;
+  }
+
+  get busy(): boolean {
+    return this.#session.busy;
+  }
+
+  measure(bytes: Uint8Array, at: number): number {
+    if (bytes.length - at < PREFIX_BYTES) return 0;
+    const prefix = bufferOf(bytes, at);
+    if (prefix.readUInt32BE(0) !== HTTP_GET)
+      return this.#orClose(() => measureFrame(prefix, this.#session.options.bodyBytesMax)) ?? 0;
+    if (prefix.length >= DISCOVERY.length) this.#answerHttp(prefix.toString('latin1', 0, DISCOVERY.length));
+    return 0;
+  }
+
+  frame(bytes: Uint8Array, start: number, end: number): void {
+    const command = this.#orClose(() => decodeFrame(bufferOf(bytes, start, end)));
+    if (command === undefined || command.flag & FLAG.response) return;
+    const { opaque, binary, flag, code } = command;
+    this.#session.start(end - start, this.#serve(command), (outcome) => {
+      const failed = outcome instanceof RocketmqError;
+      if ((flag & FLAG.oneWay) === 0)
+        this.#session.send(
+          encodeFrame(
+            { opaque, binary, flag: FLAG.response },
+            failed ? { code: outcome.remotingCode, remark: outcome.message } : outcome,
+          ),
+        );
+      else if (failed)
+        this.#session.connection.context.log.debug(
+          { code, error: outcome.message },
+          'a one-way RocketMQ request failed',
+        );
+    });
+  }
+
+  receive(given: Message): boolean {
+    const message = given as RegistryNotice | Down;
+    const session = this.#session;
+    if (message.type === 'rosterChanged') {
+      const consumerGroup = wireName(message.roster.replace('consumer:', ''));
+      this.#push(oneWayFrame({ code: TO_CLIENT.consumersChanged, fields: { consumerGroup } }));
+    } else if (message.type === 'rosterPush') this.#push(message.frame);
+    else {
+      if (message.type === 'down' && message.address.name.startsWith('queue-coordinator/'))
+        this.#peer.memberships.scheduleRejoin();
+      return session.receive(message);
+    }
+    return true;
+  }
+
+  afterTurn(): void {
+    this.#session.afterTurn();
+  }
+
+  interrupted(): void {
+    this.#session.afterTurn();
+  }
+
+  closed(): void {
+    const { memberships } = this.#peer;
+    for (const roster of memberships.rosters) run(memberships.leave(roster));
+  }
+
+  stopped(): void {
+    this.#session.release();
+  }
+
+  inspect(): object {
+    return { user: this.user, groups: this.#peer.memberships.rosters };
+  }
+
+  *#serve(command: Command): Task<Outgoing> {
+    const { code, fields, body } = command;
+    const handler = HANDLERS.get(code);
+    if (handler === undefined) throw new RocketmqError('unsupported', `request type ${code} not supported`);
+    const principal = yield* this.#session.login(fields.text('AccessKey', ''), () => ({
+      content: signedContent(command),
+      signature: fields.text('Signature', ''),
+    }));
+    const response = handler({ command, fields, body, peer: this.#peer, caller: new Caller(this.#session, principal) });
+    return 'next' in response ? yield* response : response;
+  }
+
+  #push(frame: Uint8Array): void {
+    const { connection } = this.#session;
+    if (connection.unsentBytes < UNSENT_BYTES_MAX) this.#session.send(frame);
+    else connection.end('the client is not reading');
+  }
+
+  /** A malformed frame has no request number to respond to. */
+  #orClose<T>(parse: () => T): T | undefined {
+    try {
+      return parse();
+    } catch (error) {
+      if (!(error instanceof RocketmqError)) throw error;
+      const { connection } = this.#session;
+      connection.context.log.debug({ remote: this.#peer.remote, error: error.message }, 'malformed RocketMQ frame');
+      connection.end(error.message);
+      return undefined;
+    }
+  }
+
+  #answerHttp(start: string): void {
+    const { connection } = this.#session;
+    const [status, body] = start === DISCOVERY ? ['200 OK', `${this.#peer.brokerAddress}\n`] : ['404 Not Found', ''];
+    const head = `HTTP/1.1 ${status}\r\nContent-Type: text/plain\r\nContent-Length: ${body.length}\r\nConnection: close`;
+    connection.send([Buffer.from(`${head}\r\n\r\n${body}`)]);
+    connection.end('answered an HTTP request');
+  }
+}

@@ -1,0 +1,148 @@
+/** Reads committed records for pulls. A client has one long poll per queue, far more than fetch sessions allow. */
+import { type BatchBodies, decodeSpan, hasCompressedBatch } from '../../../src/delivery/record-decoding.ts';
+import { id, type PartitionId, type TopicId } from '../../../src/model/ids.ts';
+import { KIB, MIB } from '../../../src/model/limits.ts';
+import type { StoredMessage } from '../../../src/model/message.ts';
+import type { Topic } from '../../../src/model/topic.ts';
+import { errorOf, RocketmqError, unwrap } from '../../../src/protocols/rocketmq/errors.ts';
+import { splitPhysicalOffset } from '../../../src/protocols/rocketmq/names.ts';
+import { resume } from '../../continuation.ts';
+import type { PartitionRequest, PartitionResponse } from '../../partition/contract.ts';
+import { RESPONSE_MS_MAX } from '../../requests/request-context.ts';
+import type { Caller } from '../caller.ts';
+import { remember, type Session } from '../session.ts';
+import { run, type Task, wait } from '../task.ts';
+
+const READ_BYTES = 128 * KIB;
+/** A pull takes 32 messages by default, so the rest of a read is kept briefly for the next ones. */
+const KEPT_BYTES_MAX = 8 * MIB;
+const KEPT_MS = 1_000;
+
+export interface Page {
+  readonly messages: readonly StoredMessage[];
+  /** The offset after the page, and the range of the log. */
+  readonly next: number;
+  readonly begin: number;
+  readonly end: number;
+  readonly memoryBytes: number;
+}
+
+type Records = Extract<PartitionResponse, { type: 'records' | 'refused' }>;
+
+export class LogReader {
+  readonly #session: Session;
+  readonly #kept = new Map<string, Page>();
+  readonly #topicOfLog = new Map<PartitionId, TopicId>();
+  #keptBytes = 0;
+  #expiring = false;
+
+  constructor(session: Session) {
+    this.#session = session;
+  }
+
+  /** Returns null if the offset is outside the log. */
+  *read(topic: Topic, queueId: number, offset: number, bytesMax = READ_BYTES): Task<Page | null> {
+    const log = topic.partitions[queueId] as PartitionId;
+    const kept = this.#take(`${log} ${offset}`);
+    if (kept !== undefined) return kept;
+    remember(this.#topicOfLog, log, topic.id);
+    const { tracker, topics, monotonic } = this.#session.connection.requestContext;
+    const response = yield* wait<Records>((then) =>
+      tracker.ask<PartitionRequest, Records>(
+        topics.addressOf(log),
+        (request) => ({ type: 'read', request, offset: id(offset), bytesMax }),
+        then,
+        monotonic() + RESPONSE_MS_MAX,
+      ),
+    );
+    if (response.type === 'refused') {
+      if (response.fault.code === 'OFFSET_OUT_OF_RANGE') return null;
+      throw errorOf(response.fault);
+    }
+    const { begin, stable: end, aborted = [] } = response;
+    const bytes = new Uint8Array(response.bytes);
+    response.lease?.release();
+    if (bytes.length === 0) return { messages: [], next: response.next, begin, end, memoryBytes: 0 };
+    const bodies = hasCompressedBatch(bytes) ? yield* this.#decompress(bytes) : undefined;
+    const span = decodeSpan({ log, topic: topic.id, partition: id(queueId), first: offset, bytes, aborted }, bodies);
+    if (span.lost)
+      throw new RocketmqError(
+        'internal',
+        `offsets ${offset} to ${span.next - 1} of ${topic.name} queue ${queueId} are unreadable`,
+      );
+    return { ...span, begin, end };
+  }
+
+  /** Keeps the messages from index `from` on, if there are any and memory allows. */
+  keep(page: Page, from: number): void {
+    const first = page.messages[from];
+    if (first === undefined) return;
+    const key = `${first.log} ${first.offset}`;
+    if (this.#kept.has(key) || this.#keptBytes >= KEPT_BYTES_MAX || !this.#session.reserve(page.memoryBytes)) return;
+    this.#keptBytes += page.memoryBytes;
+    this.#kept.set(key, { ...page, messages: page.messages.slice(from) });
+    if (!this.#expiring) run(this.#expire());
+  }
+
+  /** Waits for a record at `offset` until the monotonic `deadline`. A failure is left to the next read. */
+  *watch(topic: Topic, queueId: number, offset: number, deadline: number): Task {
+    const { tracker, topics, longPolls } = this.#session.connection.requestContext;
+    const leader = topics.addressOf(topic.partitions[queueId] as PartitionId);
+    const { type, request } = yield* wait<PartitionResponse>((then) =>
+      longPolls.add(
+        tracker.ask<PartitionRequest, PartitionResponse>(
+          leader,
+          (number) => ({ type: 'watch', request: number, offset: id(offset) }),
+          then,
+          deadline,
+        ),
+      ),
+    );
+    longPolls.delete(request);
+    if (type === 'refused') tracker.tell(leader, { type: 'unwatch', request });
+  }
+
+  /** Reads the message at a physical offset, with the read right on the topic that it belongs to. */
+  *readPhysical(caller: Caller, physical: bigint): Task<{ topic: Topic; record: StoredMessage }> {
+    const { log, offset } = splitPhysicalOffset(physical);
+    const known = this.#topicOfLog.get(log);
+    const topic =
+      known === undefined
+        ? (yield* this.#session.call({ call: 'topics' })).topics.find(({ partitions }) => partitions.includes(log))
+        : unwrap(yield* caller.lookUp(known));
+    if (topic !== undefined) {
+      // Offsets are easy to guess, so the error does not name the topic.
+      if (!caller.may('read', 'topic', topic.name))
+        throw new RocketmqError('forbidden', `no read right on the topic of offset ${physical}`);
+      const record = (yield* this.read(topic, topic.partitions.indexOf(log), offset, 1))?.messages[0];
+      if (record?.offset === offset) return { topic, record };
+    }
+    throw new RocketmqError('notFound', `there is no message at offset ${physical}`);
+  }
+
+  *#decompress(bytes: Uint8Array): Task<BatchBodies> {
+    const outcome = yield* wait<string | BatchBodies>((then) =>
+      this.#session.connection.context.run('decompressBatches', bytes, (error, bodies) =>
+        resume(() => then(error ?? (bodies as BatchBodies))),
+      ),
+    );
+    if (typeof outcome === 'string') throw new RocketmqError('busy', `failed to decompress records: ${outcome}`);
+    return outcome;
+  }
+
+  #take(key: string): Page | undefined {
+    const page = this.#kept.get(key);
+    if (page === undefined) return undefined;
+    this.#kept.delete(key);
+    this.#keptBytes -= page.memoryBytes;
+    this.#session.release(page.memoryBytes);
+    return page;
+  }
+
+  *#expire(): Task {
+    this.#expiring = true;
+    yield* this.#session.sleep(KEPT_MS);
+    this.#expiring = false;
+    for (const key of this.#kept.keys()) this.#take(key);
+  }
+}

@@ -1,0 +1,221 @@
+/** The requests that write messages: sends, replies, retries and recalls. */
+
+import { id } from '../../../src/model/ids.ts';
+import type { NewMessage } from '../../../src/model/message.ts';
+import { DEAD_LETTER, textHeader } from '../../../src/model/properties.ts';
+import type { Topic } from '../../../src/model/topic.ts';
+import { RocketmqError, succeeded, unwrap } from '../../../src/protocols/rocketmq/errors.ts';
+import type { Outgoing } from '../../../src/protocols/rocketmq/frame.ts';
+import { decodeBatch, decodeProperties, encodeProperties } from '../../../src/protocols/rocketmq/messages.ts';
+import {
+  deadLetterTopic,
+  groupName,
+  groupOfRetryTopic,
+  offsetMessageId,
+  physicalOffset,
+  retryTopic,
+  TEMPLATE_TOPIC,
+  topicName,
+  wireName,
+} from '../../../src/protocols/rocketmq/names.ts';
+import { bufferOf } from '../../../src/protocols/rocketmq/reader.ts';
+import { checkProperties, fromRecord, type RocketMessage, toRecord } from '../../../src/protocols/rocketmq/records.ts';
+import { type Caller, DEFAULT_QUEUES } from '../caller.ts';
+import { groupConfig, retryDelaysOf } from '../configs.ts';
+import { askRegistry } from '../memberships.ts';
+import { type AddressedMessage, address, checkBodySize, delayAt, recall, sendResultOf } from '../sending.ts';
+import type { Task } from '../task.ts';
+import { sendHalf } from './half-messages.ts';
+import { checkClientId, type Exchange, memberOf, oneWayFrame, TO_CLIENT } from './peer.ts';
+import { replyTopicOf, TEMPLATE_QUEUES } from './topics.ts';
+
+/** The field names of the two versions of the send header. */
+const V1 = {
+  group: 'producerGroup',
+  topic: 'topic',
+  queues: 'defaultTopicQueueNums',
+  queueId: 'queueId',
+  sysFlag: 'sysFlag',
+  bornAt: 'bornTimestamp',
+  flag: 'flag',
+  properties: 'properties',
+  reconsumeTimes: 'reconsumeTimes',
+  retriesMax: 'maxReconsumeTimes',
+  batch: 'batch',
+};
+const V2: typeof V1 = {
+  group: 'a',
+  topic: 'b',
+  queues: 'd',
+  queueId: 'e',
+  sysFlag: 'f',
+  bornAt: 'g',
+  flag: 'h',
+  properties: 'i',
+  reconsumeTimes: 'j',
+  retriesMax: 'l',
+  batch: 'm',
+};
+const namesOf = ({ fields }: Exchange) => (fields.has(V2.topic) ? V2 : V1);
+
+const COMPRESSED = 1;
+/** By bits 8 to 10 of the system flags. */
+const CODECS = ['zlib', 'lz4', 'zstd', 'zlib'] as const;
+/** Well within the registry's session timeout. */
+const REQUESTER_RENEWAL_MS = 30_000;
+
+function messageOf(exchange: Exchange): RocketMessage {
+  const { fields, caller, peer } = exchange;
+  const { tools, options } = caller.session;
+  const names = namesOf(exchange);
+  const sysFlag = fields.int32(names.sysFlag, 0);
+  const body =
+    sysFlag & COMPRESSED
+      ? unwrap(tools.decompressBody(CODECS[(sysFlag >> 8) & 7] ?? 'zlib', exchange.body, options.bodyBytesMax))
+      : exchange.body;
+  checkBodySize(caller, body.length);
+  return {
+    body,
+    properties: decodeProperties(fields.text(names.properties, '')),
+    flag: fields.int32(names.flag, 0),
+    bornAt: fields.count(names.bornAt, 0),
+    bornHost: peer.remote,
+    reconsumeTimes: fields.int32(names.reconsumeTimes, 0),
+  };
+}
+
+export function* send(exchange: Exchange): Task<Outgoing> {
+  const { fields, caller } = exchange;
+  const names = namesOf(exchange);
+  const name = topicName(fields.text(names.topic));
+  if (name === TEMPLATE_TOPIC) throw new RocketmqError('forbidden', `${name} is a reserved topic`);
+  const topic = yield* caller.topic(
+    name,
+    'write',
+    Math.min(fields.count(names.queues, DEFAULT_QUEUES), TEMPLATE_QUEUES),
+  );
+  const message = messageOf(exchange);
+  return yield* caller.session.holding(message.body.length - exchange.body.length, store(exchange, topic, message));
+}
+
+function* store(exchange: Exchange, topic: Topic, message: RocketMessage): Task<Outgoing> {
+  const { fields, caller, peer } = exchange;
+  const names = namesOf(exchange);
+  const group = groupOfRetryTopic(topic.name);
+  // An orderly consumer gives up on a message by sending it to the retry topic itself.
+  if (
+    group !== null &&
+    message.reconsumeTimes >= fields.int32(names.retriesMax, groupConfig(caller, group).retryMaxTimes)
+  ) {
+    checkProperties(message);
+    yield* deadLetter(caller, group, message, 'delivery-limit');
+    return unstored(exchange);
+  }
+  const messages = fields.flag(names.batch)
+    ? decodeBatch(bufferOf(message.body)).map((part) => ({ ...message, ...part }))
+    : [message];
+  // A retried message keeps the properties of its first send.
+  if (group !== null) message.properties.delete('TRAN_MSG');
+  const records = address(caller, topic, group === null ? fields.int32(names.queueId) : 0, messages);
+  const first = records[0] as AddressedMessage;
+  if (messages[0]?.properties.get('TRAN_MSG') === 'true')
+    return yield* sendHalf(exchange, groupName(fields.text(names.group)), messages[0], first);
+  const requester = message.properties.get('REPLY_TO_CLIENT');
+  if (requester !== undefined && group === null && (peer.clientId || requester) === requester)
+    yield* awaitReplies(exchange, requester);
+  const results = (yield* caller.session.publish(records)).map((outcome) => sendResultOf(topic, message, outcome));
+  const { offset: queueOffset = 0, recallHandle } = results[0] ?? {};
+  const log = recallHandle === undefined ? (topic.partitions[first.partition] ?? 0) : 0;
+  const msgId = results.map(({ offset }) => offsetMessageId(peer.storeHostHex, physicalOffset(log, offset))).join();
+  return { fields: { msgId, queueId: first.partition, queueOffset, ...(recallHandle && { recallHandle }) } };
+}
+
+/** The response to a send that has no offset in the topic that it names. */
+const unstored = ({ peer }: Exchange): Outgoing => ({
+  fields: { msgId: offsetMessageId(peer.storeHostHex, 0n), queueId: 0, queueOffset: 0 },
+});
+
+function* awaitReplies(exchange: Exchange, clientId: string): Task {
+  const { memberships } = exchange.peer;
+  const renewedAt = memberships.get(`requester:${clientId}`)?.renewedAt ?? 0;
+  if (exchange.caller.now - renewedAt >= REQUESTER_RENEWAL_MS)
+    yield* memberships.join(`requester:${clientId}`, memberOf(exchange, clientId));
+}
+
+/** Passes a reply to the requester's connection, on whichever node that is. Replies are not stored. */
+export function* sendReply(exchange: Exchange): Task<Outgoing> {
+  const { caller, peer } = exchange;
+  const names = namesOf(exchange);
+  const topic = replyTopicOf(caller);
+  caller.require('write', 'topic', topic);
+  const { body, properties, flag, bornAt, bornHost } = messageOf(exchange);
+  const clientId = checkClientId(properties.get('REPLY_TO_CLIENT') ?? '');
+  const fields = {
+    producerGroup: exchange.fields.text(names.group, ''),
+    topic,
+    defaultTopic: TEMPLATE_TOPIC,
+    defaultTopicQueueNums: DEFAULT_QUEUES,
+    queueId: 0,
+    sysFlag: 0,
+    flag,
+    properties: encodeProperties(properties),
+    bornTimestamp: bornAt,
+    bornHost,
+    storeHost: peer.brokerAddress,
+    storeTimestamp: caller.now,
+  };
+  const frame = oneWayFrame({ code: TO_CLIENT.reply, fields, body });
+  const recipients = yield* caller.session.holding(
+    frame.length,
+    askRegistry(caller.session, { type: 'push', roster: `requester:${clientId}`, frame }),
+  );
+  if (recipients === 0) throw new RocketmqError('offline', `the requester ${clientId} is not connected`);
+  return unstored(exchange);
+}
+
+function* publishCopy(caller: Caller, name: string, content: Omit<NewMessage, 'topic'>): Task {
+  const topic = yield* caller.ensureTopic(name, 1);
+  succeeded((yield* caller.session.publish([{ ...content, topic: topic.id, partition: id(0) }]))[0]);
+}
+
+function* deadLetter(caller: Caller, group: string, message: RocketMessage, reason: string): Task {
+  const record = toRecord(message);
+  const history = [
+    textHeader(DEAD_LETTER.queue, group),
+    textHeader(DEAD_LETTER.topic, topicName(message.properties.get('RETRY_TOPIC') ?? retryTopic(group))),
+    textHeader(DEAD_LETTER.reason, reason),
+    textHeader(DEAD_LETTER.deliveries, message.reconsumeTimes),
+  ];
+  yield* publishCopy(caller, deadLetterTopic(group), { ...record, headers: [...record.headers, ...history] });
+}
+
+/** A consumer failed to process a message. Level 0 leaves the delay to the broker, and a negative one gives up. */
+export function* sendBack({ fields, caller, peer }: Exchange): Task<Outgoing> {
+  const group = groupName(fields.text('group'));
+  const level = fields.int32('delayLevel', 0);
+  const physical = fields.bigint('offset');
+  const asked = fields.int32('maxReconsumeTimes', -1);
+  const retriesMax = asked < 0 ? groupConfig(caller, group).retryMaxTimes : asked;
+  caller.require('read', 'group', group);
+  const { topic, record } = yield* peer.reader.readPhysical(caller, physical);
+  const message = fromRecord(record);
+  const { properties } = message;
+  if (topic.name !== retryTopic(group)) properties.set('RETRY_TOPIC', wireName(topic.name));
+  if (!properties.has('ORIGIN_MESSAGE_ID'))
+    properties.set('ORIGIN_MESSAGE_ID', offsetMessageId(peer.storeHostHex, physical));
+  message.reconsumeTimes++;
+  if (level < 0 || message.reconsumeTimes > retriesMax)
+    yield* deadLetter(caller, group, message, level < 0 ? 'rejected' : 'delivery-limit');
+  else {
+    const delayMs =
+      level > 0
+        ? delayAt(caller.session.options.delayLevelsMs, level)
+        : delayAt(retryDelaysOf(caller, group), message.reconsumeTimes);
+    yield* publishCopy(caller, retryTopic(group), { ...toRecord(message), deliverAt: caller.now + delayMs });
+  }
+  return {};
+}
+
+export function* recallMessage({ fields, caller }: Exchange): Task<Outgoing> {
+  return { fields: { msgId: yield* recall(caller, topicName(fields.text('topic')), fields.text('recallHandle')) } };
+}

@@ -1,0 +1,99 @@
+/** Pulls, which push, lite pull and orderly consumers all use. */
+import { KIB, WAIT_MS_MAX } from '../../../src/model/limits.ts';
+import type { Topic } from '../../../src/model/topic.ts';
+import { RocketmqError } from '../../../src/protocols/rocketmq/errors.ts';
+import { INT32_MAX, parseInteger } from '../../../src/protocols/rocketmq/fields.ts';
+import type { Outgoing } from '../../../src/protocols/rocketmq/frame.ts';
+import { groupName, topicName } from '../../../src/protocols/rocketmq/names.ts';
+import { queueOf } from '../caller.ts';
+import { groupConfig, requireConsumable } from '../configs.ts';
+import type { Filter } from '../filters.ts';
+import { run, type Task } from '../task.ts';
+import type { Page } from './log-reader.ts';
+import { commit, offsetAt } from './offsets.ts';
+import type { Exchange } from './peer.ts';
+
+const PULL_FLAG = { commit: 1, suspend: 2, subscription: 4 } as const;
+const STATUS = { found: 0, noNewMessage: 19, noMatch: 20, offsetMoved: 21 } as const;
+/** The last message may exceed it. */
+const RESPONSE_BYTES_MAX = 256 * KIB;
+/** A pull that matches nothing reports its progress after this many reads. */
+const READS_MAX = 32;
+/** Limits the time that a filter takes from one turn. */
+const SCAN_MS_MAX = 5;
+
+const response = (code: number, nextBeginOffset: number, { begin, end }: Pick<Page, 'begin' | 'end'>): Outgoing => ({
+  code,
+  fields: { nextBeginOffset, minOffset: begin, maxOffset: end, suggestWhichBrokerId: 0 },
+});
+
+/** Push consumers send their filters in heartbeats. The errors make them wait for the next one. */
+function filterOf({ fields, caller, peer }: Exchange, group: string, topic: Topic): Filter {
+  const consumer = peer.memberships.get(`consumer:${group}`)?.member.consumer;
+  const type = fields.text('expressionType', 'TAG');
+  if (consumer?.messageModel === 'BROADCASTING' && !groupConfig(caller, group).consumeBroadcastEnable)
+    throw new RocketmqError('forbidden', `consumeBroadcastEnable is off for group ${group}`);
+  if (fields.int32('sysFlag') & PULL_FLAG.subscription) return peer.filters.get(type, fields.text('subscription', ''));
+  const known = consumer?.subscriptions.find((subscription) => subscription.topic === topic.name);
+  if (known !== undefined && known.subVersion >= fields.long('subVersion', 0))
+    return peer.filters.get(known.expressionType, known.subString);
+  // Clients check tags again, so they need not wait.
+  if (type === 'TAG') return peer.filters.get(type, '*');
+  throw new RocketmqError(
+    known === undefined ? 'unknownSubscription' : 'staleSubscription',
+    `no heartbeat has announced this subscription to ${topic.name}`,
+  );
+}
+
+export function* pull(exchange: Exchange): Task<Outgoing> {
+  const { fields, caller, peer } = exchange;
+  const { connection } = caller.session;
+  const group = groupName(fields.text('consumerGroup'));
+  const topic = yield* caller.topic(topicName(fields.text('topic')), 'read');
+  requireConsumable(caller, group, topic);
+  const place = queueOf(topic, fields.int32('queueId'));
+  const flags = fields.int32('sysFlag');
+  const filter = filterOf(exchange, group, topic);
+  const waitMs = flags & PULL_FLAG.suspend ? Math.min(fields.long('suspendTimeoutMillis', 0), WAIT_MS_MAX) : 0;
+  const deadline = connection.context.monotonic() + waitMs;
+  if (flags & PULL_FLAG.commit) run(commit(caller, group, [{ ...place, offset: fields.count('commitOffset') }]));
+  const first = fields.count('queueOffset');
+  for (let offset = first, reads = 1; ; reads++) {
+    const page = yield* caller.session.throttled(peer.reader.read(topic, place.partition, offset));
+    if (page === null) {
+      const range = { begin: yield* offsetAt(caller, place, 'begin'), end: yield* offsetAt(caller, place, 'end') };
+      return response(STATUS.offsetMoved, Math.max(range.begin, Math.min(offset, range.end)), range);
+    }
+    requireConsumable(caller, group, topic);
+    const { messages, next, scanned } = select(exchange, topic, page, filter);
+    if (messages.length > 0)
+      return { ...response(STATUS.found, next, page), remark: 'FOUND', body: Buffer.concat(messages) };
+    const atEnd = next >= page.end;
+    const isLate = atEnd && connection.context.monotonic() >= deadline;
+    if (isLate || !scanned || reads >= READS_MAX || !connection.open)
+      return response(next > first ? STATUS.noMatch : STATUS.noNewMessage, next, page);
+    offset = next;
+    if (atEnd) yield* peer.reader.watch(topic, place.partition, offset, deadline);
+  }
+}
+
+function select({ fields, peer }: Exchange, topic: Topic, page: Page, { matches }: Filter) {
+  const { context, services } = peer.session.connection;
+  const messagesMax = parseInteger('maxMsgNums', fields.text('maxMsgNums'), 1, INT32_MAX);
+  const bytesMax = Math.min(fields.count('maxMsgBytes', 0) || RESPONSE_BYTES_MAX, RESPONSE_BYTES_MAX);
+  const deadline = context.monotonic() + SCAN_MS_MAX;
+  const messages: Uint8Array[] = [];
+  let bytes = 0;
+  let used = 0;
+  for (const record of page.messages) {
+    used++;
+    if (matches(record)) {
+      const encoded = peer.encode(topic, record);
+      bytes += encoded.length;
+      if (messages.push(encoded) >= messagesMax || bytes >= bytesMax) break;
+    } else if (used % 16 === 0 && context.monotonic() > deadline) break;
+  }
+  peer.reader.keep(page, used);
+  services.meter?.sent(messages.length, bytes, topic.id);
+  return { messages, next: page.messages[used]?.offset ?? page.next, scanned: used === page.messages.length };
+}

@@ -1,0 +1,83 @@
+/** Sends and recalls messages, for remoting and gRPC. */
+import type { NewMessage, PublishOutcome } from '../../src/model/message.ts';
+import { parseHandle, type ScheduleHandle } from '../../src/model/schedule.ts';
+import type { Topic } from '../../src/model/topic.ts';
+import { invalid, RocketmqError, succeeded } from '../../src/protocols/rocketmq/errors.ts';
+import { parseInteger } from '../../src/protocols/rocketmq/fields.ts';
+import { messageTypeOf } from '../../src/protocols/rocketmq/grpc/messages.ts';
+import { formatRecallHandle, parseRecallHandle } from '../../src/protocols/rocketmq/names.ts';
+import { checkProperties, type RocketMessage, toRecord } from '../../src/protocols/rocketmq/records.ts';
+import type { TopicIdPartition } from '../../src/protocols/topic-id-partition.ts';
+import { type Caller, queueOf } from './caller.ts';
+import { PERM, topicConfig } from './configs.ts';
+import type { Task } from './task.ts';
+
+export type AddressedMessage = NewMessage & TopicIdPartition;
+
+/** Levels count from 1, and those beyond the list mean its last delay. */
+export const delayAt = (delaysMs: readonly number[], level: number): number =>
+  delaysMs[Math.min(level, delaysMs.length) - 1] ?? 0;
+
+function dueTimeOf(caller: Caller, { properties }: RocketMessage): number | undefined {
+  const number = (name: string): number => parseInteger(name, properties.get(name) ?? '', -1, 2 ** 47);
+  if (properties.has('DELAY') && number('DELAY') > 0)
+    return caller.now + delayAt(caller.session.options.delayLevelsMs, number('DELAY'));
+  if (properties.has('TIMER_DELAY_SEC')) return caller.now + 1_000 * number('TIMER_DELAY_SEC');
+  if (properties.has('TIMER_DELAY_MS')) return caller.now + number('TIMER_DELAY_MS');
+  return properties.has('TIMER_DELIVER_MS') ? number('TIMER_DELIVER_MS') : undefined;
+}
+
+export function checkBodySize({ session: { options } }: Caller, bytes: number): void {
+  if (bytes > options.bodyBytesMax)
+    throw new RocketmqError('tooLarge', `the body has ${bytes} bytes; the limit is ${options.bodyBytesMax}`);
+}
+
+/** Validates the messages of one send, and converts them to records. A negative `queueId` leaves the choice to the broker. */
+export function address(
+  caller: Caller,
+  topic: Topic,
+  queueId: number,
+  messages: readonly RocketMessage[],
+): AddressedMessage[] {
+  const { perm, writeQueueNums, messageType } = topicConfig(caller, topic);
+  if ((perm & PERM.write) === 0)
+    throw new RocketmqError('forbidden', `the perm of topic ${topic.name} does not allow writing`);
+  const { partition } = queueOf(topic, queueId < 0 ? caller.now % writeQueueNums : queueId);
+  return messages.map((message) => {
+    checkProperties(message);
+    const deliverAt = dueTimeOf(caller, message);
+    if (deliverAt !== undefined) message.properties.set('TIMER_DELIVER_MS', String(deliverAt));
+    const type = messageTypeOf(message);
+    if (messageType !== 'MIXED' && messageType !== type)
+      throw new RocketmqError('wrongType', `topic ${topic.name} accepts ${messageType} messages, not ${type}`);
+    if (type === 'TRANSACTION' && (deliverAt !== undefined || messages.length > 1))
+      throw new RocketmqError('wrongType', 'a transactional message cannot be delayed or batched');
+    const { key, value, headers } = toRecord(message);
+    const record = { topic: topic.id, partition, key, value, headers };
+    return deliverAt !== undefined && deliverAt > caller.now ? { ...record, deliverAt } : record;
+  });
+}
+
+/** A delayed message has no offset yet, and reports 0. */
+export function sendResultOf(
+  topic: Topic,
+  message: RocketMessage,
+  outcome: PublishOutcome | undefined,
+): { offset: number; recallHandle?: string } {
+  const stored = succeeded(outcome);
+  if ('offset' in stored) return { offset: stored.offset };
+  const messageId = message.properties.get('UNIQ_KEY') ?? stored.handle;
+  return {
+    offset: 0,
+    recallHandle: formatRecallHandle(topic.name, messageId, parseHandle(stored.handle) as ScheduleHandle),
+  };
+}
+
+/** Returns the id of the recalled message. */
+export function* recall(caller: Caller, name: string, recallHandle: string): Task<string> {
+  const topic = yield* caller.topic(name, 'write');
+  const { handle, messageId } = parseRecallHandle(recallHandle);
+  if (handle.topic !== topic.id) throw invalid(`the recall handle does not belong to topic ${name}`);
+  yield* caller.call({ call: 'cancelScheduled', ...handle });
+  return messageId;
+}

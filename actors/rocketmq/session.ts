@@ -1,0 +1,200 @@
+/** What a remoting and a gRPC connection have in common: logins, limits on requests in flight, and batched I/O. */
+import type { Message } from '../../runtime/actor.ts';
+import { type Credentials, NO_SECURITY, originOf, type Principal, type Security } from '../../src/model/access.ts';
+import type { Result } from '../../src/model/faults.ts';
+import type { TopicId } from '../../src/model/ids.ts';
+import { IDLE_MS_MAX, KIB, MIB } from '../../src/model/limits.ts';
+import type { NewMessage, PublishOutcome } from '../../src/model/message.ts';
+import type { RocketmqOptions } from '../../src/model/rocketmq.ts';
+import type { PublishReply } from '../../src/protocols/queues.ts';
+import type { RefusedReply, ReplyOf, Request } from '../../src/protocols/request.ts';
+import { errorOf, RocketmqError, unwrap } from '../../src/protocols/rocketmq/errors.ts';
+import type { PushConnection } from '../connection/push-connection.ts';
+import { type Continuation, resume } from '../continuation.ts';
+import type { Done } from '../requests/request-context.ts';
+import { run, type Task, wait } from './task.ts';
+
+export interface BodyTools {
+  crc32(bytes: Uint8Array): number;
+  md5(bytes: Uint8Array): string;
+  decompressBody(codec: 'zlib' | 'lz4' | 'zstd', bytes: Uint8Array, bytesMax: number): Result<Uint8Array>;
+}
+
+/** A push consumer keeps one pull open for each of its queues. */
+const REQUESTS_MAX = 8_192;
+/** Heap estimate for a suspended request. */
+const REQUEST_BYTES = 4 * KIB;
+/** The socket is not read while requests of this size are in flight. */
+const INPUT_BYTES_MAX = 16 * MIB;
+/** Requests with large responses that may run at once, and the unsent output at which they wait. */
+const READS_MAX = 8;
+const UNSENT_BYTES_MAX = MIB;
+const CACHE_ENTRIES_MAX = 1_024;
+
+/** Adds to a per-connection cache, evicting its oldest entry if it is full. */
+export function remember<K, V>(cache: Map<K, V>, key: K, value: V, entriesMax = CACHE_ENTRIES_MAX): V {
+  if (cache.set(key, value).size > entriesMax) cache.delete(cache.keys().next().value as K);
+  return value;
+}
+
+/** Runs an operation of the request layer, and throws if it is refused. */
+export function* replyOf<R extends Request>(start: (done: Done) => void): Task<ReplyOf<R['call']>> {
+  const reply = yield* wait<Parameters<Done>[0]>(start);
+  if (reply?.call === 'refused') throw errorOf(reply.fault);
+  return reply as ReplyOf<R['call']>;
+}
+
+export class Session {
+  readonly connection: PushConnection;
+  readonly options: RocketmqOptions;
+  readonly tools: BodyTools;
+  readonly security: Security;
+  readonly topicIds = new Map<string, TopicId>();
+  /** The user of the latest login. */
+  user: string | undefined;
+  /** One client process shares a connection among producers and consumers with different access keys. */
+  readonly #logins = new Map<string, Principal>();
+  readonly #publishes: { messages: readonly NewMessage[]; done(outcomes: PublishOutcome[]): void }[] = [];
+  readonly #output: Uint8Array[] = [];
+  readonly #waitingReads: (() => void)[] = [];
+  #loggingIn = 0;
+  #requests = 0;
+  #reads = 0;
+  #inputBytes = 0;
+  #reservedBytes = 0;
+
+  constructor(connection: PushConnection, options: RocketmqOptions, tools: BodyTools) {
+    this.connection = connection;
+    this.options = options;
+    this.tools = tools;
+    this.security = connection.services.security ?? NO_SECURITY;
+  }
+
+  get paused(): boolean {
+    return this.#loggingIn > 0 || this.#inputBytes >= INPUT_BYTES_MAX;
+  }
+
+  /** One-way requests must complete even if the client disconnects right after sending them. */
+  get busy(): boolean {
+    return this.#requests > 0;
+  }
+
+  /** Runs the task of a client's request, which occupies `bytes`. */
+  start<T>(bytes: number, task: Task<T>, done: (outcome: T | RocketmqError) => void): void {
+    if (this.#requests >= REQUESTS_MAX || !this.reserve(REQUEST_BYTES + bytes)) {
+      done(new RocketmqError('busy', `too many requests are in flight; this connection has ${this.#requests}`));
+      return;
+    }
+    this.#requests++;
+    this.#inputBytes += bytes;
+    run(task, (outcome) => {
+      this.#requests--;
+      this.#inputBytes -= bytes;
+      this.release(REQUEST_BYTES + bytes);
+      done(outcome);
+    });
+  }
+
+  /** Counts further bytes as input while a task runs, such as those that decompression has added. */
+  holding<T>(bytes: number, task: Task<T>): Task<T> {
+    return bytes > 0 ? this.#hold(bytes, task) : task;
+  }
+
+  *#hold<T>(bytes: number, task: Task<T>): Task<T> {
+    const outcome = yield* wait<T | RocketmqError>((then) => this.start(bytes, task, then));
+    if (outcome instanceof RocketmqError) throw outcome;
+    return outcome;
+  }
+
+  /** Charges the shard's heap budget. Returns false if it is exhausted. */
+  reserve(bytes: number): boolean {
+    const granted = this.connection.services.heapBudget.take(bytes);
+    if (granted) this.#reservedBytes += bytes;
+    return granted;
+  }
+
+  release(bytes = this.#reservedBytes): void {
+    this.#reservedBytes -= bytes;
+    this.connection.services.heapBudget.release(bytes);
+  }
+
+  /** Verifies the first signature of each access key. An empty key leaves only the client certificate. */
+  *login(accessKey: string, signed: () => { content: Uint8Array; signature: string }): Task<Principal> {
+    const { security, connection } = this;
+    const user = security.enabled ? accessKey : '';
+    const known = this.#logins.get(user);
+    if (known !== undefined && security.revoked(known) === null) return known;
+    const credentials: Credentials = user === '' ? { type: 'none' } : { type: 'signature', user, ...signed() };
+    this.#loggingIn++;
+    const result = yield* wait<Result<Principal>>((then) =>
+      connection.context.when<Result<Principal>>(
+        (done) => security.authenticate(credentials, originOf(connection.socket), done),
+        (outcome) => resume(() => then(outcome)),
+      ),
+    );
+    this.#loggingIn--;
+    if (!result.ok) connection.services.meter?.failed(result.fault);
+    const principal = remember(this.#logins, user, unwrap(result));
+    if (security.enabled) this.user = principal.user;
+    connection.established(IDLE_MS_MAX);
+    return principal;
+  }
+
+  /** Checks no rights. */
+  call<R extends Request>(request: R): Task<ReplyOf<R['call']>> {
+    return replyOf<R>((done) => this.connection.request(request, done));
+  }
+
+  /** Checks no rights. The messages of one turn share a request to the batcher. */
+  publish(messages: readonly NewMessage[]): Task<PublishOutcome[]> {
+    return wait((done) => this.#publishes.push({ messages, done }));
+  }
+
+  sleep(ms: number): Task {
+    return wait((then) => this.connection.context.after(ms, resume(then)));
+  }
+
+  /** Delays a task that loads much data until the client has read earlier responses. Must not be nested. */
+  *throttled<T>(task: Task<T>): Task<T> {
+    yield* wait((then) => this.#waitingReads.push(then));
+    try {
+      return yield* task;
+    } finally {
+      this.#reads--;
+    }
+  }
+
+  send(frame: Uint8Array): void {
+    this.#output.push(frame);
+  }
+
+  receive(message: Message): boolean {
+    if (message.type === 'resume') (message as Continuation).run();
+    return message.type === 'resume';
+  }
+
+  afterTurn(): void {
+    this.#flush();
+    while (this.#waitingReads.length > 0 && this.#reads < READS_MAX && this.connection.unsentBytes < UNSENT_BYTES_MAX) {
+      this.#reads++;
+      this.#waitingReads.shift()?.();
+      this.#flush();
+    }
+    if (this.#publishes.length > 0) this.#publishPending();
+  }
+
+  #flush(): void {
+    const frames = this.#output.splice(0);
+    this.connection.send(frames.length > 1 ? [Buffer.concat(frames)] : frames);
+  }
+
+  #publishPending(): void {
+    const pending = this.#publishes.splice(0);
+    this.connection.request({ call: 'publish', messages: pending.flatMap(({ messages }) => messages) }, (given) => {
+      const reply = given as PublishReply | RefusedReply;
+      let next = 0;
+      for (const { messages, done } of pending)
+        done(messages.map(() => (reply.call === 'refused' ? reply : (reply.outcomes[next++] as PublishOutcome))));
+    });
+  }
+}

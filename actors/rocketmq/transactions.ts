@@ -1,0 +1,113 @@
+/** Transactional messages, for remoting and gRPC. */
+import { BatchBuilder } from '../../src/model/batch-builder.ts';
+import type { HalfMessageId, HalfMessageReply, HalfMessageRequest } from '../../src/protocols/half-messages.ts';
+import { RocketmqError } from '../../src/protocols/rocketmq/errors.ts';
+import { INT32_MAX, parseInteger } from '../../src/protocols/rocketmq/fields.ts';
+import { fromRecord, type RocketMessage } from '../../src/protocols/rocketmq/records.ts';
+import type { Caller } from './caller.ts';
+import type { AddressedMessage } from './sending.ts';
+import { attempt, run, type Task } from './task.ts';
+
+const POLL_MS = 1_000;
+const GROUPS_MAX = 1_000;
+
+export interface HalfMessage {
+  readonly half: HalfMessageId;
+  readonly transactionId: string;
+}
+
+export interface Check extends HalfMessage {
+  readonly topicName: string;
+  readonly message: RocketMessage;
+}
+
+export const transactionIdOf = ({ topic, partition, id }: Record<keyof HalfMessageId, number>): string =>
+  `${topic}-${partition}-${id}`;
+
+export function* prepare(
+  caller: Caller,
+  group: string,
+  { properties }: RocketMessage,
+  { topic, partition, key, value, headers }: AddressedMessage,
+): Task<HalfMessage> {
+  const name = 'CHECK_IMMUNITY_TIME_IN_SECONDS';
+  const immunitySeconds = parseInteger(name, properties.get(name) ?? '-1', -1, INT32_MAX);
+  const builder = new BatchBuilder(0);
+  builder.add(caller.now, key, value, headers);
+  const batch = builder.finish(caller.session.connection.services.crc32c);
+  const { id } = yield* halfMessageCall({
+    call: 'prepareMessage',
+    topic,
+    partition,
+    group,
+    batch,
+    ...(immunitySeconds > 0 && { checkAfterMs: 1_000 * immunitySeconds }),
+  });
+  const half = { topic, partition, id };
+  return { half, transactionId: transactionIdOf(half) };
+}
+
+export function* decide(_caller: Caller, group: string, transactionId: string, commit: boolean): Task {
+  if (!/^\d{1,9}-\d{1,9}-\d{1,15}$/.test(transactionId))
+    throw new RocketmqError('illegalTransaction', 'the transaction id must be one that a send returned');
+  const [topic, partition, id] = transactionId.split('-').map(Number);
+  const { committed } = yield* halfMessageCall({
+    call: 'resolveMessage',
+    ...({ topic, partition, id } as HalfMessageId),
+    group,
+    commit,
+  });
+  if (committed !== commit)
+    throw new RocketmqError('illegalTransaction', `the message was already ${committed ? 'committed' : 'rolled back'}`);
+}
+
+interface Checker {
+  readonly caller: Caller;
+  ask(check: Check): void;
+}
+
+/** Claims the due checks of a connection's producer groups, and passes them to the client. */
+export class CheckBacks {
+  readonly #groups = new Map<string, Checker>();
+  #polling = false;
+
+  start(caller: Caller, group: string, ask: Checker['ask']): void {
+    if (this.#groups.size >= GROUPS_MAX || !caller.may('write', 'transaction', group)) return;
+    this.#groups.set(group, { caller, ask });
+    if (!this.#polling) run(this.#poll(caller));
+  }
+
+  stop(group: string): void {
+    this.#groups.delete(group);
+  }
+
+  stopAll(): void {
+    this.#groups.clear();
+  }
+
+  *#poll({ session }: Caller): Task {
+    this.#polling = true;
+    while (this.#groups.size > 0) {
+      yield* session.sleep(POLL_MS);
+      for (const [group, checker] of this.#groups)
+        if (session.connection.open) yield* attempt(session.throttled(claim(group, checker)));
+    }
+    this.#polling = false;
+  }
+}
+
+function* claim(group: string, { caller, ask }: Checker): Task {
+  for (const half of (yield* halfMessageCall({ call: 'claimChecks', group })).checks) {
+    const topic = yield* caller.lookUp(half.topic);
+    if (!topic.ok || !caller.may('write', 'topic', topic.value.name)) continue;
+    const message = fromRecord({ ...half, timestamp: caller.now });
+    message.properties.set('TRANSACTION_CHECK_TIMES', String(half.attempt));
+    ask({ half, transactionId: transactionIdOf(half), topicName: topic.value.name, message });
+  }
+}
+
+function halfMessageCall<R extends HalfMessageRequest>({
+  call,
+}: R): Task<Extract<HalfMessageReply, { call: R['call'] }>> {
+  throw new RocketmqError('unsupported', `the scheduler does not serve ${call}`);
+}

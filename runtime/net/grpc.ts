@@ -1,0 +1,141 @@
+/** Serves gRPC on accepted sockets, and turns each connection into a stream of call frames (src/model/call-frames.ts). */
+import type { Socket } from 'node:net';
+import { Duplex } from 'node:stream';
+import { Server, ServerCredentials, type ServerDuplexStream } from '@grpc/grpc-js';
+import { CALL_EVENT, CALL_HEADER_BYTES, decodeCallFrame, encodeCallFrame } from '../../src/model/call-frames.ts';
+import { MIB } from '../../src/model/limits.ts';
+import type { GrpcOptions } from '../ports.ts';
+
+type Call = ServerDuplexStream<Buffer, Buffer>;
+
+/** Concurrent calls per connection. HTTP/2 makes the client queue further ones. */
+const CALLS_MAX = 512;
+/** The actor's writes stall while the client leaves this much unread. */
+const UNSENT_BYTES_MAX = 8 * MIB;
+/** Limits the input of unfinished messages, which the library buffers for each call. */
+const UNPARSED_BYTES_MAX = 64 * MIB;
+const CHECK_MS = 250;
+/** Allowance for the HTTP/2 headers and control frames that accompany a message. */
+const FRAMING_BYTES = 4_096;
+
+class CallStream extends Duplex {
+  readonly #socket: Socket;
+  readonly #calls = new Map<number, { readonly call: Call; unsent: number }>();
+  readonly #paused = new Set<Call>();
+  readonly #timer: NodeJS.Timeout;
+  #lastCall = 0;
+  #output: Buffer = Buffer.alloc(0);
+  #unsent = 0;
+  #parsed = 0;
+  #stalled: (() => void) | null = null;
+
+  constructor(socket: Socket) {
+    super({ allowHalfOpen: false });
+    this.#socket = socket;
+    this.#timer = setInterval(() => {
+      this.#parsed = Math.min(this.#parsed, socket.bytesRead);
+      if (socket.bytesRead - this.#parsed > UNPARSED_BYTES_MAX) this.destroy();
+    }, CHECK_MS).unref();
+  }
+
+  serve(method: string, call: Call): void {
+    this.#lastCall = (this.#lastCall + 1) >>> 0;
+    const number = this.#lastCall;
+    const state = { call, unsent: 0 };
+    const emit = (event: number, payload?: Uint8Array) => this.push(encodeCallFrame(number, event, payload));
+    this.#calls.set(number, state);
+    emit(CALL_EVENT.open, Buffer.from(JSON.stringify({ method, metadata: call.metadata.getMap() })));
+    call.on('data', (message: Buffer) => {
+      this.#parsed += message.length + FRAMING_BYTES;
+      if (!emit(CALL_EVENT.message, message)) this.#paused.add(call.pause());
+    });
+    call.on('end', () => emit(CALL_EVENT.end));
+    call.on('close', () => {
+      this.#paused.delete(call);
+      this.#sent(state, state.unsent);
+      if (this.#calls.delete(number)) emit(CALL_EVENT.cancel);
+    });
+  }
+
+  override _read(): void {
+    for (const call of this.#paused) call.resume();
+    this.#paused.clear();
+  }
+
+  override _write(chunk: Buffer, _encoding: string, done: () => void): void {
+    let bytes = Buffer.concat([this.#output, chunk]);
+    while (bytes.length >= CALL_HEADER_BYTES && bytes.length >= bytes.readUInt32BE(0)) {
+      const size = bytes.readUInt32BE(0);
+      this.#forward(bytes.subarray(0, size));
+      bytes = bytes.subarray(size);
+    }
+    this.#output = bytes;
+    if (this.#unsent < UNSENT_BYTES_MAX) done();
+    else this.#stalled = done;
+  }
+
+  override _final(done: () => void): void {
+    done();
+    this.destroy();
+  }
+
+  override _destroy(error: Error | null, done: (error: Error | null) => void): void {
+    clearInterval(this.#timer);
+    this.#socket.destroy();
+    done(error);
+  }
+
+  #forward(frame: Buffer): void {
+    const { call, event, payload } = decodeCallFrame(frame);
+    const state = this.#calls.get(call);
+    if (state === undefined) return;
+    if (event === CALL_EVENT.end) {
+      this.#calls.delete(call);
+      state.call.end();
+      return;
+    }
+    state.unsent += payload.length;
+    this.#unsent += payload.length;
+    state.call.write(payload, () => this.#sent(state, Math.min(state.unsent, payload.length)));
+  }
+
+  #sent(state: { unsent: number }, bytes: number): void {
+    state.unsent -= bytes;
+    this.#unsent -= bytes;
+    if (this.#unsent >= UNSENT_BYTES_MAX) return;
+    const resume = this.#stalled;
+    this.#stalled = null;
+    resume?.();
+  }
+}
+
+/** Every method is registered as a bidirectional stream, which on the wire includes the other three kinds. */
+export function grpcUpgrader(
+  { service, methods, messageBytesMax }: GrpcOptions,
+  finish: (socket: Socket, stream: Duplex) => void,
+): (socket: Socket) => void {
+  const unchanged = (bytes: Buffer): Buffer => bytes;
+  return (socket) => {
+    // The library does not tell a handler which socket a call came from, so each connection has its own server.
+    const server = new Server({
+      'grpc.max_receive_message_length': messageBytesMax,
+      'grpc.max_concurrent_streams': CALLS_MAX,
+      'grpc.enable_channelz': 0,
+    });
+    const stream = new CallStream(socket);
+    for (const method of methods)
+      server.register(
+        `/${service}/${method}`,
+        (call: Call) => stream.serve(method, call),
+        unchanged,
+        unchanged,
+        'bidi',
+      );
+    socket.once('close', () => {
+      stream.destroy();
+      server.forceShutdown();
+    });
+    finish(socket, stream);
+    server.createConnectionInjector(ServerCredentials.createInsecure()).injectConnection(socket);
+  };
+}
