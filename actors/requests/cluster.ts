@@ -201,7 +201,9 @@ function clusterTree(context: RequestContext, done: Done): void {
 }
 
 export const nodeRoutesOf = ({ members }: ClusterState): NodeRoute[] =>
-  members.flatMap(({ id, alive, endpoints: { native } }) => (native ? [{ node: id, ...native, alive }] : []));
+  members.flatMap(({ id, alive, rack, endpoints: { native } }) =>
+    native ? [{ node: id, ...native, alive, ...(rack !== '' && { rack }) }] : [],
+  );
 
 function routes(context: RequestContext, topics: readonly TopicId[], done: Done): void {
   const { metadata } = context;

@@ -118,6 +118,7 @@ const commands: Readonly<Record<string, Load>> = {
   cluster: async () => (await import('./commands/cluster.ts')).clusterCommand,
   node: async () => (await import('./commands/node.ts')).nodeCommand,
   partition: async () => (await import('./commands/partition.ts')).partitionCommand,
+  business: async () => (await import('./commands/business.ts')).businessCommand,
   plugin: async () => (await import('./commands/plugin.ts')).pluginCommand,
   user: async () => (await import('./commands/user.ts')).userCommand,
   acl: async () => (await import('./commands/acl.ts')).aclCommand,

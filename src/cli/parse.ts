@@ -55,6 +55,7 @@ export function parseTopicSettings(pairs: readonly string[]): Record<string, unk
 
 /** Parses a comma-separated list of `host[:port]`. IPv6 addresses go in brackets. */
 export function parseServers(text: string): string[] {
+  if (/^https?:\/\//.test(text) && URL.canParse(text)) return [text];
   return text.split(',').map((one) => {
     const [, scheme = '', host, port] =
       /^((?:tcp|tls|wss?|quic):\/\/)?(\[[0-9a-fA-F:.]+\]|[^\s:,[\]]+)(?::(\d+))?$/.exec(one.trim()) ?? [];

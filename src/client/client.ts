@@ -12,9 +12,10 @@ import { isInCallback, outsideCallback } from './consumer/callback-scope.ts';
 import { Consumer, type ConsumerOptions } from './consumer/consumer.ts';
 import { Reader, type ReaderOptions } from './consumer/reader.ts';
 import { aborted, CallboardError } from './errors.ts';
+import { type Interceptor, type InterceptorOptions, interceptSend } from './interceptors.ts';
 import type { OutgoingMessage, Sent } from './message.ts';
-import { checkServer, parseServer } from './network/address.ts';
 import type { BackoffOptions } from './network/backoff.ts';
+import { type BootstrapOptions, configuredServers, followEndpoint } from './network/bootstrap.ts';
 import type { CallOptions } from './network/call.ts';
 import { type LoginOptions, loginOf } from './network/login.ts';
 import { ReconnectingConnection } from './network/reconnecting-connection.ts';
@@ -22,8 +23,9 @@ import { RouteMonitor } from './network/route-monitor.ts';
 import { Routes } from './network/routes.ts';
 import { isEncrypted, loadTransport, schemeOf } from './network/transports.ts';
 import { positive } from './options.ts';
-import type { Clock, Random, ServerAddress, TlsOptions, Transport, World } from './ports.ts';
+import type { Clock, Random, TlsOptions, Transport, World } from './ports.ts';
 import { Producer, type ProducerOptions } from './producer/producer.ts';
+import { TransactionalProducer, type TransactionalProducerOptions } from './producer/transactional-producer.ts';
 import { enqueue } from './queue/enqueue.ts';
 import { QueueConsumer, type QueueOptions, type QueueRunOptions } from './queue/queue-consumer.ts';
 import { type RequestOptions, RequestReply, type Responder } from './queue/request-reply.ts';
@@ -33,13 +35,9 @@ import { systemClock, systemRandom } from './system.ts';
 import { Topics } from './topics.ts';
 import { ignore } from './wait.ts';
 
-export interface ConnectOptions extends LoginOptions {
+export interface ConnectOptions extends LoginOptions, BootstrapOptions, InterceptorOptions {
   /** Connects with TLS. A server can also select its transport: `tls://`, `ws://`, `wss://` or `quic://`. */
   readonly tls?: boolean | TlsOptions;
-  /** Comma-separated `host:port` list. Defaults to CALLBOARD_SERVER, or else 127.0.0.1:7625. */
-  readonly server?: string | ServerAddress;
-  /** Addresses to try in order. Takes precedence over `server`. */
-  readonly servers?: readonly (string | ServerAddress)[];
   /** Also connect to the other nodes of a cluster, for failover and to reach leaders directly; default true. */
   readonly discover?: boolean;
   /** A name shown in the node's logs and in group descriptions, up to 255 characters; default `callboard-client`. */
@@ -63,17 +61,22 @@ interface Closable {
 
 /** Connects to a node, or rejects if none responds in time. Once connected, the client reconnects automatically. */
 export async function connect(options: ConnectOptions = {}): Promise<Client> {
-  const servers = serversOf(options);
+  const connectTimeoutMs = positive('connectTimeoutMs', options.connectTimeoutMs ?? 10_000);
+  const configured = configuredServers(options);
+  const bootstrap =
+    configured instanceof URL
+      ? await followEndpoint(configured, connectTimeoutMs, options.signal)
+      : { servers: configured };
+  const { servers } = bootstrap;
   const scheme = schemeOf(servers, Boolean(options.tls));
   const world: World = {
     transport: options.transport ?? (await loadTransport(scheme, typeof options.tls === 'object' ? options.tls : {})),
     clock: options.clock ?? systemClock,
     random: options.random ?? systemRandom,
   };
-  const connectTimeoutMs = positive('connectTimeoutMs', options.connectTimeoutMs ?? 10_000);
   const connection = new ReconnectingConnection({
     world,
-    servers,
+    ...bootstrap,
     logIn: loginOf(options, (address) => isConfidential({ address, encrypted: isEncrypted(scheme) })),
     // Nodes advertise only their TCP ports.
     routes: options.discover === false || (scheme !== 'tcp' && scheme !== 'tls') ? undefined : new Routes(),
@@ -87,26 +90,18 @@ export async function connect(options: ConnectOptions = {}): Promise<Client> {
     await connection.ready.wait({ clock: world.clock, timeoutMs: connectTimeoutMs, signal: options.signal });
     if (connection.greeting === null)
       throw connection.failure ?? new CallboardError('DISCONNECTED', 'no server answered in time');
-    return new Client(connection);
+    return new Client(connection, options.interceptors);
   } catch (error) {
     connection.close();
     throw options.signal?.aborted ? aborted(options.signal) : error;
   }
 }
 
-function serversOf(options: ConnectOptions): readonly ServerAddress[] {
-  // Treat an empty variable as unset: Compose files expand unset variables to empty strings.
-  const given = options.servers ?? [options.server ?? (process.env.CALLBOARD_SERVER || '127.0.0.1:7625')];
-  if (given.length === 0) throw new CallboardError('INVALID_OPTION', 'servers is empty');
-  return given.flatMap((server) =>
-    typeof server === 'string' ? server.split(',').map((one) => parseServer(one.trim())) : [checkServer(server)],
-  );
-}
-
 /** A connected client. `await using` closes it. */
 export class Client {
   readonly #connection: ReconnectingConnection;
   readonly #topics: Topics;
+  readonly #interceptors: readonly Interceptor[];
   readonly #monitor: RouteMonitor | undefined;
   readonly #open = new Set<Closable>();
   readonly #forget = (closable: Closable): void => void this.#open.delete(closable);
@@ -117,7 +112,8 @@ export class Client {
   #closing: Promise<void> | null = null;
 
   /** Use {@link connect} instead. */
-  constructor(connection: ReconnectingConnection) {
+  constructor(connection: ReconnectingConnection, interceptors: readonly Interceptor[] = []) {
+    this.#interceptors = interceptors;
     this.#connection = connection;
     this.#topics = new Topics(connection);
     this.#monitor = connection.options.routes && new RouteMonitor(connection, connection.options.routes);
@@ -130,25 +126,35 @@ export class Client {
 
   producer(options: ProducerOptions = {}): Producer {
     this.#checkOpen();
-    return this.#keep(new Producer(this.#connection, this.#topics, options, this.#forget));
+    return this.#keep(new Producer(this.#connection, this.#topics, this.#intercepted(options), this.#forget));
+  }
+
+  /** Creates a producer that writes to several topics, and commits consumed offsets, atomically. */
+  transactionalProducer(options: TransactionalProducerOptions): TransactionalProducer {
+    this.#checkOpen();
+    return this.#keep(
+      new TransactionalProducer(this.#connection, this.#topics, this.#intercepted(options), this.#forget),
+    );
   }
 
   /** Creates a reader, which reads partitions from a given position without joining a group. */
   reader(options: ReaderOptions): Reader {
     this.#checkOpen();
-    return this.#keep(new Reader(this.#newConnection, this.#topics, options, this.#forget));
+    return this.#keep(new Reader(this.#newConnection, this.#topics, this.#intercepted(options), this.#forget));
   }
 
   /** Creates a reader of a whole topic that stores its offsets in a local file. */
   broadcast(options: BroadcastOptions): Broadcast {
     this.#checkOpen();
-    return this.#keep(new Broadcast(this.#connection, this.#newConnection, this.#topics, options, this.#forget));
+    return this.#keep(
+      new Broadcast(this.#connection, this.#newConnection, this.#topics, this.#intercepted(options), this.#forget),
+    );
   }
 
   /** Creates a group consumer. It joins the group when the first message is requested. */
   consumer(options: ConsumerOptions): Consumer {
     this.#checkOpen();
-    return this.#keep(new Consumer(this.#newConnection, this.#topics, options, this.#forget));
+    return this.#keep(new Consumer(this.#newConnection, this.#topics, this.#intercepted(options), this.#forget));
   }
 
   /** Sends one request of the native protocol. For tools; applications use the methods above. */
@@ -168,12 +174,17 @@ export class Client {
    */
   queue(options: QueueOptions): QueueConsumer {
     this.#checkOpen();
-    return this.#keep(new QueueConsumer(this.#newConnection, options, this.#forget));
+    return this.#keep(new QueueConsumer(this.#newConnection, this.#intercepted(options), this.#forget));
   }
 
   /** Sends to a topic of a queue with a length limit, and rejects with QUEUE_FULL if the queue refuses the message. */
   enqueue(queue: string, message: OutgoingMessage, options: CallOptions = {}): Promise<Sent> {
-    return enqueue(this.#connection, this.#topics, queue, message, options);
+    return interceptSend(
+      this.#interceptors,
+      message,
+      (final) => enqueue(this.#connection, this.#topics, queue, final, options),
+      (sent) => ({ sent }),
+    );
   }
 
   /**
@@ -182,12 +193,14 @@ export class Client {
    */
   schedule(message: OutgoingMessage, due: DueTime): Promise<Scheduled> {
     this.#scheduler ??= new ScheduleSender(this.#connection, this.#topics);
-    return this.#scheduler.send(message, due);
+    const scheduler = this.#scheduler;
+    return interceptSend(this.#interceptors, message, (final) => scheduler.send(final, due));
   }
 
   /** Sends a request and resolves with its reply. Rejects with TIMED_OUT, or RESPONDER_FAILED if the handler threw. */
   async request(message: OutgoingMessage, options: RequestOptions = {}): Promise<ReceivedMessage> {
-    return this.#exchange().request(message, options);
+    const exchange = this.#exchange();
+    return interceptSend(this.#interceptors, message, (final) => exchange.request(final, options));
   }
 
   /** Answers requests as a worker of a queue, until the client closes or the signal is aborted. */
@@ -238,6 +251,11 @@ export class Client {
     this.#checkOpen();
     this.#requestReply ??= new RequestReply(this.#connection, this.#topics);
     return this.#requestReply;
+  }
+
+  #intercepted<T extends InterceptorOptions>(options: T): T {
+    if (this.#interceptors.length === 0) return options;
+    return { ...options, interceptors: [...this.#interceptors, ...(options.interceptors ?? [])] };
   }
 
   #keep<T extends Closable>(closable: T): T {

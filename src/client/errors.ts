@@ -9,6 +9,7 @@ export type ClientCode =
   | 'INVALID_OPTION'
   | 'UNSUPPORTED_HERE'
   | 'RESPONDER_FAILED'
+  | 'OUTCOME_UNKNOWN'
   | 'LOCAL_FAILURE';
 
 const clientKinds: Record<ClientCode, { readonly retryable: boolean; readonly hint: string }> = {
@@ -23,6 +24,10 @@ const clientKinds: Record<ClientCode, { readonly retryable: boolean; readonly hi
   },
   INVALID_OPTION: { retryable: false, hint: 'Correct the named option.' },
   LOCAL_FAILURE: { retryable: false, hint: 'See the cause: a file, a callback or a handler of this program failed.' },
+  OUTCOME_UNKNOWN: {
+    retryable: false,
+    hint: 'The transaction may have committed. Restart its consumer, which resumes at the committed offsets.',
+  },
   RESPONDER_FAILED: { retryable: false, hint: 'The handler of the request threw this error.' },
   UNSUPPORTED_HERE: { retryable: false, hint: 'Use a newer Node, or another option.' },
 };

@@ -25,18 +25,24 @@ export {
   type PartitionOffset,
   type ResetPartition,
 } from './admin.ts';
+export { type BusinessConsumerOptions, BusinessId, type BusinessIdOptions } from './business/business-id.ts';
+export type { BusinessLocation } from './business/directory.ts';
 export { Client, type ConnectOptions, connect } from './client.ts';
 export { Broadcast, type BroadcastOptions } from './consumer/broadcast.ts';
 export { type CommitOffset, Consumer, type ConsumerOptions } from './consumer/consumer.ts';
 export { type PollOptions, Reader, type ReaderOptions, type ReadOptions } from './consumer/reader.ts';
 export type { Handler, RunOptions } from './consumer/workers.ts';
 export { CallboardError, type ClientCode } from './errors.ts';
+export type { Interceptor, SendOutcome } from './interceptors.ts';
 export type { Message, OutgoingMessage, Payload, Sent, TopicPartition } from './message.ts';
 export { parseServer } from './network/address.ts';
 export type { Clock, Random, ServerAddress, Socket, SocketHandlers, TlsOptions, Transport } from './ports.ts';
 export type { Position, TimedPosition } from './position.ts';
 export { murmur2, type Partitioner, partitionOfKey } from './producer/partitioner.ts';
 export { Producer, type ProducerOptions, type SendOptions } from './producer/producer.ts';
+export type { Selector } from './producer/selector.ts';
+export type { Transaction } from './producer/transaction.ts';
+export { TransactionalProducer, type TransactionalProducerOptions } from './producer/transactional-producer.ts';
 export type { DeadLetter, DeadLetterSelection, DeadLetters, RedriveOptions } from './queue/dead-letters.ts';
 export type { RetryPolicy } from './queue/group-retry.ts';
 export type { DeclareQueueOptions, QueueAdmin, QueueCounts, QueueDescription } from './queue/queue-admin.ts';
@@ -56,4 +62,6 @@ export type {
   ScheduledMessage,
   ScheduledPartition,
 } from './queue/scheduled-admin.ts';
-export { ReceivedMessage } from './received-message.ts';
+export type { ReceivedMessage } from './received-message.ts';
+export { type Serializer, serializers, type TypedTopic, typedTopic } from './serializers.ts';
+export { type OpenTelemetryApi, tracing } from './tracing.ts';

@@ -45,3 +45,16 @@ export class ReceivedMessage implements Message {
     }
   }
 }
+
+const { text: TEXT, json: JSON_VALUE, header: HEADER } = Object.getOwnPropertyDescriptors(ReceivedMessage.prototype);
+
+/**
+ * Adds the helpers to a plain object as non-enumerable properties. Unlike a class instance, the result is deep-equal to an
+ * object literal. Three calls with shared descriptors take about a third of the time of one `Object.defineProperties`.
+ */
+export function withHelpers(message: Message): ReceivedMessage {
+  Object.defineProperty(message, 'text', TEXT);
+  Object.defineProperty(message, 'json', JSON_VALUE);
+  Object.defineProperty(message, 'header', HEADER);
+  return message as ReceivedMessage;
+}

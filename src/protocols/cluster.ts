@@ -110,6 +110,7 @@ export interface NodeRoute {
   readonly host: string;
   readonly port: number;
   readonly alive: boolean;
+  readonly rack?: string;
 }
 
 export interface RoutesReply {

@@ -415,8 +415,7 @@ export type NativeCallName = Exclude<
   | 'queueCommand'
   | 'publish'
   | AdministrationRequest['call']
-  | TransactionRequest['call']
-  | 'commitInTransaction'
+  | Exclude<TransactionRequest['call'], 'openProducer' | 'endTransaction'>
   | 'groupSettings'
   | 'alteredGroups'
   | 'alterGroup'

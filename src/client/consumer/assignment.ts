@@ -18,7 +18,10 @@ import type { Topics } from '../topics.ts';
 import { Gate, ignore, pause } from '../wait.ts';
 import { Progress } from './progress.ts';
 
+export type StoredOffset = (partition: TopicPartition) => number | undefined | Promise<number | undefined>;
+
 export interface AssignmentOptions {
+  readonly storedOffset?: StoredOffset | undefined;
   readonly group: string;
   readonly topics: readonly string[];
   /** Start position for partitions without a committed offset. */
@@ -240,11 +243,19 @@ export class Assignment {
 
   /** Creates a stream for each partition at its committed offset, or at `from` if it has none. */
   async #starts(named: readonly Named[], { parts }: CommittedReply): Promise<readonly OwnedPartition[]> {
+    if (parts.some(({ unstable }) => unstable))
+      throw new CallboardError('UNSTABLE_OFFSET', 'waiting for an open transaction that commits offsets of this group');
+    const { storedOffset } = this.#options;
+    const stored =
+      storedOffset &&
+      (await Promise.all(
+        named.map(async ({ place, known }) => storedOffset({ topic: known.name, partition: place.partition })),
+      ));
     const committed = new Map(parts.map((part) => [keyOf(part), part.offset]));
-    const wanted = named.map(({ place, known }) => {
+    const wanted = named.map(({ place, known }, index) => {
       const from: TimedPosition = known.name === this.#options.retryTopic ? 'begin' : this.#options.from;
-      const offset = committed.get(keyOf(place)) ?? -1;
-      return { place, at: offset >= 0 ? { offset } : from };
+      const offset = (stored ? stored[index] : committed.get(keyOf(place))) ?? -1;
+      return { place, at: offset < 0 ? from : { offset } };
     });
     const offsets = await findOffsets(this.#connection, wanted, { signal: this.#stop.signal });
     return named.map(({ place, known }, index) => {

@@ -2,7 +2,7 @@
  * Commits a consumer's offsets: periodically, on revocation, and on request. Unless the caller gives explicit offsets,
  * only those that {@link Progress} reports as processed are committed.
  */
-import type { CommitReply, CommitRequest } from '../../protocols/request.ts';
+import type { CommitRequest } from '../../protocols/request.ts';
 import { CallboardError, toError } from '../errors.ts';
 import type { CallOptions } from '../network/call.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
@@ -15,6 +15,12 @@ export interface CommitsOptions {
   readonly group: string;
   /** Auto-commit interval; 0 disables auto-commit. */
   readonly intervalMs: number;
+}
+
+export interface TransactionWriter {
+  readonly transaction: string;
+  readonly producer: number;
+  readonly epoch: number;
 }
 
 type Entry = CommitRequest['offsets'][number];
@@ -86,7 +92,10 @@ export class Commits {
       const entry = { topic: stream.topic, partition: stream.partition, offset: wireOffset(offset) };
       return metadata === undefined ? entry : { ...entry, metadata };
     });
-    const { parts } = await this.#send(offsets, options);
+    const { parts } = await this.#asMember(
+      (member) => this.#connection.call({ call: 'commit', ...member, offsets }, options),
+      options,
+    );
     let refused: CallboardError | null = null;
     for (const [index, { holding: owned, offset }] of entries.entries()) {
       const part = parts[index];
@@ -96,14 +105,43 @@ export class Commits {
     if (refused !== null) throw refused;
   }
 
-  async #send(offsets: readonly Entry[], options: CallOptions): Promise<CommitReply> {
+  /** Stores offsets that take effect when the writer's transaction commits. */
+  async stage(writer: TransactionWriter, next: ReadonlyMap<OwnedPartition, number>): Promise<void> {
+    const offsets = [...next].map(([{ stream }, offset]) => ({
+      topic: stream.topic,
+      partition: stream.partition,
+      offset: wireOffset(offset),
+      leaderEpoch: -1,
+      metadata: '',
+    }));
+    const { parts } = await this.#asMember(({ epoch: generation, ...member }) => {
+      // The coordinator checks only the member's epoch, and a retry uses a newer one.
+      const owned = new Set(this.#ownedPartitions());
+      if (![...next.keys()].every((partition) => owned.has(partition)))
+        throw new CallboardError('TRANSACTION_ABORTABLE', 'a consumed partition was revoked during the transaction');
+      return this.#connection.call({
+        call: 'commitInTransaction',
+        ...writer,
+        ...member,
+        generation,
+        joins: true,
+        offsets,
+      });
+    }, {});
+    for (const { fault } of parts) if (fault !== undefined) throw CallboardError.from(fault);
+  }
+
+  async #asMember<T>(
+    send: (member: { group: string; member: string; epoch: number }) => Promise<T>,
+    options: CallOptions,
+  ): Promise<T> {
     const { group } = this.#options;
     for (let attempt = 1; ; attempt++) {
       const { member, epoch } = this.#membership;
       if (epoch === 0)
         throw new CallboardError('UNKNOWN_MEMBER', `the consumer is not currently a member of group ${group}`);
       try {
-        return await this.#connection.call({ call: 'commit', group, member, epoch, offsets }, options);
+        return await send({ group, member, epoch });
       } catch (thrown) {
         const isStale = thrown instanceof CallboardError && thrown.code === 'STALE_MEMBER_EPOCH';
         if (!isStale || attempt === STALE_ATTEMPTS_MAX) throw thrown;

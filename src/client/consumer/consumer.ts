@@ -8,6 +8,7 @@ import { retryTopicOf } from '../../model/named-queue.ts';
 import { CallboardError, toError } from '../errors.ts';
 import { Feed } from '../fetch/feed.ts';
 import type { PartitionStream } from '../fetch/partition-stream.ts';
+import { wrapHandler } from '../interceptors.ts';
 import type { Message, TopicPartition } from '../message.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
 import { notNegative, positive } from '../options.ts';
@@ -17,9 +18,9 @@ import type { RetryOptions } from '../queue/queue-message.ts';
 import type { ReceivedMessage } from '../received-message.ts';
 import type { Topics } from '../topics.ts';
 import { EventLoopYield, ignore } from '../wait.ts';
-import { Assignment, type OwnedPartition, partitionOf } from './assignment.ts';
+import { Assignment, type OwnedPartition, partitionOf, type StoredOffset } from './assignment.ts';
 import { isInCallback, runCallback } from './callback-scope.ts';
-import { Commits } from './commits.ts';
+import { Commits, type TransactionWriter } from './commits.ts';
 import { Membership } from './membership.ts';
 import type { Progress } from './progress.ts';
 import { feedOptions, type ReadOptions } from './reader.ts';
@@ -37,6 +38,11 @@ export interface ConsumerOptions extends ReadOptions {
   readonly from?: TimedPosition;
   /** Auto-commit interval in ms; default 1,000. With 0, only `commit` commits. */
   readonly autoCommitMs?: number;
+  /**
+   * Returns the next offset of a newly assigned partition from your own store, or undefined to start at `from`. The
+   * group's committed offsets then only serve to report lag. If it throws, the consumer stops.
+   */
+  readonly storedOffset?: StoredOffset;
   /**
    * Also consumes `<group>.retry`, and enables `retry` and `reject`. A `run` handler that throws then retries its message
    * instead of stopping the consumer.
@@ -141,7 +147,14 @@ export class Consumer {
       this.#groupConnection,
       topics,
       this.#feed,
-      { group, topics: names, from, retryTopic, revokeMs: REVOKE_SHARE * rebalanceMs },
+      {
+        group,
+        topics: names,
+        from,
+        retryTopic,
+        storedOffset: options.storedOffset,
+        revokeMs: REVOKE_SHARE * rebalanceMs,
+      },
       {
         holds: (places, settled) => this.#membership.holds(places, settled),
         assigned: (partitions) => this.#invokeCallback(options.onAssigned, partitions),
@@ -211,7 +224,8 @@ export class Consumer {
       failure: () => this.#failure,
       closed: () => this.#closing !== null,
     };
-    const running = runHandler(source, (message) => this.#handle(handler, message), options).finally(() => {
+    const wrapped = wrapHandler(this.#options, handler);
+    const running = runHandler(source, (message) => this.#handle(wrapped, message), options).finally(() => {
       this.#running = null;
     });
     this.#running = running;
@@ -255,6 +269,28 @@ export class Consumer {
       }));
       await this.#commits.commit(entries, options);
     }
+  }
+
+  /** Use `transaction.consumed()` instead. Returns a function to call once the transaction has committed. */
+  async stageOffsets(writer: TransactionWriter, messages: readonly Message[]): Promise<() => void> {
+    if (this.#commits.automatic)
+      throw new CallboardError('INVALID_OPTION', 'a consumer that commits in transactions needs autoCommitMs: 0');
+    const next = new Map<OwnedPartition, number>();
+    for (const message of messages) {
+      const { topic, partition, offset } = message;
+      const owned = this.#ownedPartition(message);
+      // A member that lost and regained the partition may still hold a message that has been processed since.
+      if (offset < owned.progress.committed)
+        throw new CallboardError(
+          'TRANSACTION_ABORTABLE',
+          `${topic}/${partition} offset ${offset} is already committed`,
+        );
+      next.set(owned, Math.max(next.get(owned) ?? 0, offset + 1));
+    }
+    await this.#commits.stage(writer, next);
+    return () => {
+      for (const [{ progress }, offset] of next) progress.committed = offset;
+    };
   }
 
   /** Suspends delivery from the partitions (default: all owned) until `resume`. The member stays in the group. */
@@ -337,7 +373,7 @@ export class Consumer {
       if (this.#closing !== null) return null;
       if (this.#failure !== null) throw this.#failure;
       const { waitMs } = this.#throttle;
-      const message = waitMs > 0 ? null : this.#feed.fetcher.take();
+      const message = waitMs > 0 ? null : this.#feed.take();
       const progress = message === null ? null : this.#markDelivered(message);
       if (message !== null && progress !== null) {
         this.#inFlight = { progress, offset: message.offset };

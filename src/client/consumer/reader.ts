@@ -8,6 +8,7 @@ import type { Topic } from '../../model/topic.ts';
 import { CallboardError, toError } from '../errors.ts';
 import { Feed } from '../fetch/feed.ts';
 import { PartitionStream } from '../fetch/partition-stream.ts';
+import type { InterceptorOptions } from '../interceptors.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
 import { notNegative, positive } from '../options.ts';
 import { checkPosition, findOffsets, type Position, type TimedPosition } from '../position.ts';
@@ -16,7 +17,7 @@ import type { ReceivedMessage } from '../received-message.ts';
 import type { Topics } from '../topics.ts';
 import { ignore } from '../wait.ts';
 
-export interface ReadOptions {
+export interface ReadOptions extends InterceptorOptions {
   /** Limit on fetched but undelivered data, in bytes; default 8 MiB. */
   readonly prefetchBytes?: number;
   /** How long the node may delay a fetch response while there is no data, in ms; default 500. */
@@ -189,8 +190,7 @@ export class Reader {
    * returned.
    */
   #takeMore(): ReceivedMessage | null {
-    const { fetcher } = this.#feed;
-    return fetcher.take((stream) => stream.peek() !== null);
+    return this.#feed.take((stream) => stream.peek() !== null);
   }
 
   async #open(signal: AbortSignal | undefined): Promise<void> {
@@ -267,7 +267,7 @@ export class Reader {
 }
 
 /** Validates the fetch options and fills in defaults. */
-export function feedOptions(options: ReadOptions): {
+export function feedOptions(options: ReadOptions): InterceptorOptions & {
   prefetchBytes: number;
   fetchWaitMs: number;
   outOfRange: TimedPosition | 'fail';
@@ -277,6 +277,7 @@ export function feedOptions(options: ReadOptions): {
     prefetchBytes: positive('prefetchBytes', options.prefetchBytes ?? 8 * MIB),
     fetchWaitMs: notNegative('fetchWaitMs', options.fetchWaitMs ?? 500),
     outOfRange: options.outOfRange ?? 'begin',
+    interceptors: options.interceptors,
   };
 }
 

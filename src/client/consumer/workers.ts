@@ -78,8 +78,7 @@ class Workers {
         continue;
       }
       const { waitMs } = this.#source.throttle;
-      const message =
-        waitMs > 0 ? null : feed.fetcher.take((stream) => (this.#active.get(stream) ?? 0) < this.#concurrency);
+      const message = waitMs > 0 ? null : feed.take((stream) => (this.#active.get(stream) ?? 0) < this.#concurrency);
       if (message !== null) this.#start(message);
       else await feed.arrived.wait({ clock, signal, ...(waitMs > 0 && { timeoutMs: waitMs }) }).catch(endedBy(signal));
     }

@@ -2,6 +2,7 @@
 import { id, type Offset } from '../../model/ids.ts';
 import type { CallboardError } from '../errors.ts';
 import { toError } from '../errors.ts';
+import { type InterceptorOptions, isSkipped } from '../interceptors.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
 import { findOffsets, type Position, type TimedPosition } from '../position.ts';
 import type { ReceivedMessage } from '../received-message.ts';
@@ -9,7 +10,7 @@ import { Gate, ignore } from '../wait.ts';
 import { Fetcher, type FetcherOptions } from './fetcher.ts';
 import type { PartitionStream } from './partition-stream.ts';
 
-export interface FeedOptions extends FetcherOptions {
+export interface FeedOptions extends FetcherOptions, InterceptorOptions {
   /** Where to resume after OFFSET_OUT_OF_RANGE. `fail` throws the error to the caller instead. */
   readonly outOfRange: TimedPosition | 'fail';
   /** Retry if the topic is unknown. Group consumers set this, because the coordinator revokes deleted topics. */
@@ -65,6 +66,14 @@ export class Feed {
     }
   }
 
+  /** Takes a buffered message that no interceptor skips. */
+  take(wanted?: (stream: PartitionStream) => boolean): ReceivedMessage | null {
+    for (;;) {
+      const message = this.fetcher.take(wanted);
+      if (message === null || !isSkipped(this.#options, message)) return message;
+    }
+  }
+
   /** Takes the next message, or returns null after `timeoutMs`. Waits indefinitely by default. */
   async next(options: {
     readonly timeoutMs?: number;
@@ -73,7 +82,7 @@ export class Feed {
     const { clock } = this.#connection.options.world;
     const deadlineMs = clock.monotonicMs() + (options.timeoutMs ?? Number.POSITIVE_INFINITY);
     for (;;) {
-      const message = this.fetcher.take();
+      const message = this.take();
       if (message !== null) return message;
       // `close` only wakes existing waiters, so check before waiting.
       if (this.#closed !== null) throw this.#closed;

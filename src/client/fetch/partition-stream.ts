@@ -12,7 +12,7 @@ import { openRecords, type Records } from '../../model/record.ts';
 import type { AbortedRecords } from '../../protocols/request.ts';
 import { CallboardError } from '../errors.ts';
 import { Fifo } from '../fifo.ts';
-import { ReceivedMessage } from '../received-message.ts';
+import { type ReceivedMessage, withHelpers } from '../received-message.ts';
 
 /** Limit on a batch's decompressed size, as a guard against decompression bombs. */
 const OPENED_BYTES_MAX = 256 * MIB;
@@ -169,7 +169,7 @@ export class PartitionStream {
   }
 
   #message(records: Records): ReceivedMessage {
-    return new ReceivedMessage({
+    return withHelpers({
       topic: this.topicName,
       partition: this.partition,
       offset: records.offset,

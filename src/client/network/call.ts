@@ -36,6 +36,9 @@ const IDEMPOTENT_CALLS: ReadonlySet<Request['call']> = new Set([
   'topics',
   'describeTopic',
   'producer',
+  'openProducer',
+  'commitInTransaction',
+  'endTransaction',
   'heartbeat',
   'commit',
   'committed',
@@ -66,6 +69,7 @@ const FAILOVER_FAULTS: readonly FaultCode[] = ['UNAVAILABLE', 'NOT_LEADER', 'NO_
 const TRANSIENT_FAULTS: ReadonlySet<FaultCode> = new Set([
   ...FAILOVER_FAULTS,
   'OVERLOADED',
+  'CONCURRENT_TRANSACTIONS',
   'TIMED_OUT',
   'SHUTTING_DOWN',
   'TOO_MANY_REQUESTS',

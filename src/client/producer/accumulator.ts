@@ -18,6 +18,7 @@ import type { Topics } from '../topics.ts';
 import type { Receipt } from './delivery.ts';
 import { type Batch, type FlushGroup, PartitionQueue } from './partition-queue.ts';
 import { checkPartition, type Partitioner, partitionOfKey, Sticky } from './partitioner.ts';
+import type { PartitionSelector } from './selector.ts';
 
 export interface AccumulatorOptions {
   readonly lingerMs: number;
@@ -26,6 +27,7 @@ export interface AccumulatorOptions {
   readonly idempotent: boolean;
   readonly createTopics: boolean;
   readonly partitioner: Partitioner | undefined;
+  readonly selector: PartitionSelector | undefined;
   readonly compression: BatchOptions['compression'];
 }
 
@@ -237,7 +239,9 @@ export class Accumulator {
       const value = typeof message.value === 'string' ? Buffer.from(message.value) : (message.value ?? null);
       return checkPartition(partitioner(key, count, { topic: topic.name, value }), count, topic.name);
     }
-    return key === null ? topicState.sticky.of(count) : partitionOfKey(key, count);
+    return key === null
+      ? (this.#options.selector?.select(topic) ?? topicState.sticky.of(count))
+      : partitionOfKey(key, count);
   }
 
   /** Returns the partition's open batch, or starts a new one if that is full or belongs to an earlier flush. */

@@ -3,6 +3,7 @@
  * ignored promise does not crash the process. The producer also reports failures to `onError`.
  */
 import type { CallboardError } from '../errors.ts';
+import type { InterceptedSend } from '../interceptors.ts';
 import type { Sent } from '../message.ts';
 import { ignore } from '../wait.ts';
 
@@ -94,4 +95,25 @@ export class GroupDelivery {
     this.#left -= 1;
     if (this.#left === 0) this.#resolve(this.#sent);
   }
+}
+
+/** Reports a record's outcome to the interceptors, and then to its own receipt if it has one. */
+export function interceptedReceipt(receipt: Receipt | null, { finish }: InterceptedSend): Receipt {
+  let index = 0;
+  let timestamp = 0;
+  return {
+    placed(at, time) {
+      index = at;
+      timestamp = time;
+      receipt?.placed(at, time);
+    },
+    delivered(topic, partition, baseOffset) {
+      finish({ sent: sentOf(topic, partition, baseOffset, index, timestamp) });
+      receipt?.delivered(topic, partition, baseOffset);
+    },
+    failed(error) {
+      finish({ error });
+      receipt?.failed(error);
+    },
+  };
 }

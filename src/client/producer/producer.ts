@@ -10,20 +10,22 @@ import type { FaultCode } from '../../model/faults.ts';
 import { KIB, MIB } from '../../model/limits.ts';
 import type { Topic } from '../../model/topic.ts';
 import type { Acks } from '../../protocols/request.ts';
-import { aborted, CallboardError } from '../errors.ts';
+import { aborted, CallboardError, toError } from '../errors.ts';
 import { Fifo } from '../fifo.ts';
+import { beginSend, type InterceptorOptions } from '../interceptors.ts';
 import { checkMessage, messageBytes, type OutgoingMessage, type Sent } from '../message.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
 import { notNegative, oneOf, positive } from '../options.ts';
 import type { Topics } from '../topics.ts';
 import { Gate } from '../wait.ts';
 import { Accumulator, type Outgoing } from './accumulator.ts';
-import { GroupDelivery, type Receipt, SingleDelivery } from './delivery.ts';
+import { GroupDelivery, interceptedReceipt, type Receipt, SingleDelivery } from './delivery.ts';
 import type { Batch, FlushGroup } from './partition-queue.ts';
 import type { Partitioner } from './partitioner.ts';
-import { Sender } from './sender.ts';
+import { PartitionSelector, type Selector } from './selector.ts';
+import { Sender, type TransactionBinding } from './sender.ts';
 
-export interface ProducerOptions {
+export interface ProducerOptions extends InterceptorOptions {
   /** The acknowledgement required; default `all`. With `none` the node does not respond and nothing is retried. */
   readonly acks?: Acks;
   /**
@@ -43,6 +45,10 @@ export interface ProducerOptions {
   readonly compression?: CompressionCodec | 'none';
   /** Replaces the default partitioning by key hash. */
   readonly partitioner?: Partitioner;
+  /** Chooses the partition of messages without a key; default `sticky`, which fills one batch at a time. */
+  readonly selector?: Selector;
+  /** Fail a new message at once, with DISCONNECTED or OVERLOADED, instead of waiting for a node or for memory. */
+  readonly failFast?: boolean;
   /** Create missing topics if the node allows it; default true. */
   readonly createTopics?: boolean;
   /** Called for each batch or message that fails permanently, in addition to rejecting its promise. */
@@ -71,6 +77,7 @@ export class Producer {
   readonly #memoryBytesMax: number;
   readonly #deliveryTimeoutMs: number;
   readonly #sender: Sender;
+  readonly #selector: PartitionSelector | undefined;
   readonly #accumulator: Accumulator;
   readonly #blocked = new Fifo<Outgoing>();
   readonly #settled = new Gate();
@@ -87,6 +94,7 @@ export class Producer {
     topics: Topics,
     options: ProducerOptions,
     onClose: (producer: Producer) => void,
+    transaction?: TransactionBinding,
   ) {
     const acks = oneOf('acks', options.acks ?? 'all', ['all', 'leader', 'none']);
     const compression = oneOf('compression', options.compression ?? 'none', CODECS);
@@ -99,10 +107,12 @@ export class Producer {
     this.#onClose = onClose;
     this.#memoryBytesMax = positive('memoryBytes', options.memoryBytes ?? 32 * MIB);
     this.#deliveryTimeoutMs = positive('deliveryTimeoutMs', options.deliveryTimeoutMs ?? 120_000);
-    const { requestTimeoutMs, world } = connection.options;
+    const { requestTimeoutMs, world, routes } = connection.options;
+    const selector = options.selector ?? 'sticky';
+    this.#selector = selector === 'sticky' ? undefined : new PartitionSelector(selector, world, routes);
     this.#sender = new Sender(
       connection,
-      { acks, idempotent, requestTimeoutMs },
+      { acks, idempotent, requestTimeoutMs, transaction },
       {
         stored: (batch, baseOffset) => this.#stored(batch, baseOffset),
         failed: (batch, error) => this.#failed(batch, error),
@@ -118,10 +128,14 @@ export class Producer {
         deliveryTimeoutMs: this.#deliveryTimeoutMs,
         createTopics: options.createTopics ?? true,
         partitioner: options.partitioner,
+        selector: this.#selector,
         compression: compression === 'none' ? undefined : compressorOf(compression),
       },
       {
-        closed: (batch) => this.#sender.add(batch),
+        closed: (batch) => {
+          this.#selector?.latencies?.queued(batch);
+          this.#sender.add(batch);
+        },
         send: () => this.#sender.pump(),
         refused: (outgoing, error) => this.#refused(outgoing, error),
       },
@@ -176,8 +190,7 @@ export class Producer {
    * @throws CallboardError if the message is invalid or the producer is closed.
    */
   sendOneWay(message: OutgoingMessage): boolean {
-    const wrong = this.#closing === null ? checkMessage(message) : closedError();
-    if (wrong !== null) throw wrong;
+    this.#checkAccepts(message);
     if (this.full) return false;
     this.#take(this.#outgoing(message, null));
     return true;
@@ -230,12 +243,16 @@ export class Producer {
 
   /** Validates and queues a message. On rejection, fails the receipt and returns null. */
   #offer(message: OutgoingMessage, receipt: Receipt): Outgoing | null {
-    const wrong = this.#closing === null ? checkMessage(message) : closedError();
-    if (wrong !== null) {
-      receipt.failed(wrong);
+    let outgoing: Outgoing;
+    try {
+      this.#checkAccepts(message);
+      if (this.#options.failFast && this.full)
+        throw new CallboardError('OVERLOADED', `the producer has reached memoryBytes (${this.#memoryBytesMax})`);
+      outgoing = this.#outgoing(message, receipt);
+    } catch (thrown) {
+      receipt.failed(toError(thrown));
       return null;
     }
-    const outgoing = this.#outgoing(message, receipt);
     if (this.full) {
       this.#blocked.push(outgoing);
       this.#round.left += 1;
@@ -244,7 +261,17 @@ export class Producer {
     return outgoing;
   }
 
-  #outgoing(message: OutgoingMessage, receipt: Receipt | null): Outgoing {
+  #checkAccepts(message: OutgoingMessage): void {
+    const error = this.#closing === null ? checkMessage(message) : closedError();
+    if (error !== null) throw error;
+    if (this.#options.failFast && !this.#sender.connected)
+      throw new CallboardError('DISCONNECTED', 'no node is connected', { cause: this.#connection.failure });
+  }
+
+  #outgoing(original: OutgoingMessage, own: Receipt | null): Outgoing {
+    const send = this.#options.interceptors && beginSend(this.#options.interceptors, original);
+    const message = send?.message ?? original;
+    const receipt = send ? interceptedReceipt(own, send) : own;
     const deadlineMs = this.#nowMs() + this.#deliveryTimeoutMs;
     return { message, receipt, bytes: messageBytes(message), round: this.#round, deadlineMs };
   }
@@ -256,12 +283,14 @@ export class Producer {
   }
 
   #stored(batch: Batch, baseOffset: number): void {
+    this.#selector?.latencies?.settled(batch);
     const { topicName, partition } = batch.queue;
     for (const receipt of batch.receipts) receipt.delivered(topicName, partition, baseOffset);
     this.#release(batch.memoryBytes, batch.round, batch.count);
   }
 
   #failed(batch: Batch, error: CallboardError): void {
+    this.#selector?.latencies?.settled(batch);
     const topic = batch.queue.topicName;
     for (const receipt of batch.receipts) receipt.failed(error);
     if (CHANGED.has(error.code)) this.#accumulator.forget(topic);
@@ -312,8 +341,10 @@ export class Producer {
    */
   #watch(offered: readonly (Outgoing | null)[], delivery: SingleDelivery | GroupDelivery, signal: AbortSignal): void {
     watchSignal(signal, delivery.promise, () => {
-      delivery.failed(aborted(signal));
+      const error = aborted(signal);
+      delivery.failed(error);
       const taken = offered.filter((outgoing) => outgoing !== null);
+      if (this.#options.interceptors) for (const { receipt } of taken) receipt?.failed(error);
       const removed = this.#blocked.remove(new Set(taken));
       if (taken[0] === undefined || removed === 0) return;
       taken[0].round.left -= removed;

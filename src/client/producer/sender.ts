@@ -3,6 +3,8 @@
  * obtains producer ids and enforces delivery deadlines. Each batch succeeds or fails exactly once.
  */
 
+import { readAttributes, TRANSACTIONAL_FLAG } from '../../model/batch.ts';
+import { writeInt16 } from '../../model/bytes.ts';
 import { type Fault, fault } from '../../model/faults.ts';
 import { KIB, MIB, WAIT_MS_MAX } from '../../model/limits.ts';
 import type { Acks, ProduceReply, Reply } from '../../protocols/request.ts';
@@ -13,7 +15,15 @@ import { LeaderConnections } from '../network/leader-connections.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
 import type { Batch, PartitionQueue, ProducerIdentity, Verdict } from './partition-queue.ts';
 
+/** A transactional producer supplies the identity, and replaces it only while no batch is in flight. */
+export interface TransactionBinding {
+  readonly id: string;
+  /** Null stops sending. */
+  identity: ProducerIdentity | null;
+}
+
 export interface SenderOptions {
+  readonly transaction?: TransactionBinding | undefined;
   readonly acks: Acks;
   readonly idempotent: boolean;
   /** Time that the node may take for one produce request. */
@@ -31,6 +41,7 @@ export interface SenderEvents {
 const REQUEST_BYTES = MIB;
 /** Frame space reserved for the request header and fields. */
 const FIELDS_BYTES = 64 * KIB;
+const ATTRIBUTES_AT = 21;
 /** Interval between delivery deadline checks. */
 const SWEEP_MS = 100;
 /** A failover is brief, so the backoff for its faults stops doubling early. */
@@ -73,8 +84,18 @@ export class Sender {
     return this.#busy.size === 0;
   }
 
+  get connected(): boolean {
+    return this.#leaders.greeting !== null;
+  }
+
   /** Queues a closed batch for the next {@link pump}. */
   add(batch: Batch): void {
+    const { transaction } = this.#options;
+    if (transaction?.identity) {
+      // The checksum is computed again when the batch gets its sequence.
+      writeInt16(batch.bytes, ATTRIBUTES_AT, readAttributes(batch.bytes) | TRANSACTIONAL_FLAG);
+      if (batch.queue.identity !== transaction.identity) batch.queue.adopt(transaction.identity);
+    }
     batch.queue.enqueue(batch);
     this.#busy.add(batch.queue);
     this.#sweepLater();
@@ -82,10 +103,10 @@ export class Sender {
 
   /** Sends all batches that are ready. */
   pump(): void {
-    if (this.#pumping || this.#busy.size === 0) return;
+    if (this.#pumping || this.#busy.size === 0 || this.#options.transaction?.identity === null) return;
     this.#pumping = true;
     while (this.#leaders.greeting !== null) {
-      if (this.#options.idempotent) this.#identify();
+      if (this.#options.idempotent && this.#options.transaction === undefined) this.#identify();
       const { connection, batches } = this.#gather();
       if (connection === null) break;
       this.#send(connection, batches);
@@ -150,7 +171,12 @@ export class Sender {
       done: (reply) => this.#onResponse(batches, reply),
       lost: (error, sent) => this.#lost(batches, error, sent),
     };
-    connection.submit({ call: 'produce', acks: this.#options.acks, timeoutMs, parts }, handler);
+    const { acks, transaction } = this.#options;
+    const request = { call: 'produce', acks, timeoutMs, parts } as const;
+    connection.submit(
+      transaction ? { ...request, transaction: { id: transaction.id, joins: true } } : request,
+      handler,
+    );
   }
 
   #onResponse(batches: readonly Batch[], reply: Reply): void {
@@ -189,7 +215,9 @@ export class Sender {
 
   #applyVerdict(batch: Batch, verdict: Verdict | null, pause: boolean): void {
     const { queue } = batch;
-    if (verdict === 'fail') this.#fail(batch, batch.lastError ?? new CallboardError('INTERNAL', 'the batch failed'));
+    // A transaction cannot continue under another producer id.
+    if (verdict === 'fail' || (verdict === 'renew' && this.#options.transaction !== undefined))
+      this.#fail(batch, batch.lastError ?? new CallboardError('INTERNAL', 'the batch failed'));
     else if (verdict !== null && pause) this.#pause(queue);
     this.#removeIfIdle(queue);
   }

@@ -3,6 +3,7 @@ import { QUEUE_BATCH_MAX } from '../../model/named-queue.ts';
 import { isInCallback, runCallback } from '../consumer/callback-scope.ts';
 import { CallboardError, toError } from '../errors.ts';
 import { Fifo } from '../fifo.ts';
+import { type InterceptorOptions, isSkipped, wrapHandler } from '../interceptors.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
 import { notNegative, positive } from '../options.ts';
 import type { Clock } from '../ports.ts';
@@ -11,7 +12,7 @@ import { type DeclareQueueOptions, topicNames } from './queue-admin.ts';
 import type { QueueMessage } from './queue-message.ts';
 import { QueueSource } from './source.ts';
 
-export interface QueueOptions extends DeclareQueueOptions {
+export interface QueueOptions extends DeclareQueueOptions, InterceptorOptions {
   /** The queue's name. It is created on first use. */
   readonly queue: string;
   /** Messages leased per request, up to 5,000; default 10. Use 1 for long tasks, and hundreds for throughput. */
@@ -47,6 +48,7 @@ export class QueueConsumer {
   readonly #clock: Clock;
   readonly #source: QueueSource;
   readonly #prefetch: number;
+  readonly #options: InterceptorOptions;
   readonly #onError: (error: CallboardError) => void;
   readonly #onClose: (consumer: QueueConsumer) => void;
   readonly #buffer = new Fifo<QueueMessage>();
@@ -68,6 +70,7 @@ export class QueueConsumer {
     this.#prefetch = batchSize('prefetch', options.prefetch ?? 10);
     this.#onError = options.onError ?? ignore;
     this.#onClose = onClose;
+    this.#options = options;
     this.#connection = newConnection();
     this.#clock = this.#connection.options.world.clock;
     this.#source = new QueueSource(this.#connection, options.queue, options, this.#onError);
@@ -105,7 +108,9 @@ export class QueueConsumer {
   async run(handler: QueueHandler, { concurrency = 1, signal }: QueueRunOptions = {}): Promise<void> {
     this.#checkOpen();
     const workers = Promise.allSettled(
-      Array.from({ length: batchSize('concurrency', concurrency) }, () => this.#work(handler, signal)),
+      Array.from({ length: batchSize('concurrency', concurrency) }, () =>
+        this.#work(wrapHandler(this.#options, handler), signal),
+      ),
     );
     this.#workers.add(workers);
     const failure = (await workers).find((worker) => worker.status === 'rejected');
@@ -185,6 +190,10 @@ export class QueueConsumer {
     try {
       await this.#source.prepare();
       for (const message of this.#closing === null ? await this.#source.receive(messagesMax, waitMs) : []) {
+        if (isSkipped(this.#options, message)) {
+          void message.ack();
+          continue;
+        }
         this.#buffer.push(message);
         this.#held.add(message);
       }

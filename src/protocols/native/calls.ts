@@ -25,6 +25,7 @@ import { resetGroup } from './calls/reset-group.ts';
 import { resolve } from './calls/resolve.ts';
 import { schedulingCalls } from './calls/scheduling.ts';
 import { topics } from './calls/topics.ts';
+import { transactionCalls } from './calls/transactions.ts';
 
 export const calls: { readonly [C in NativeCallName]: Call<C> } = {
   ...accessCalls,
@@ -46,6 +47,7 @@ export const calls: { readonly [C in NativeCallName]: Call<C> } = {
   resetGroup,
   deleteGroup,
   ...queueCalls,
+  ...transactionCalls,
   ...schedulingCalls,
   node,
   plugins,

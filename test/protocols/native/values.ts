@@ -8,6 +8,7 @@ import { accessReplies, accessRequests } from './access-values.ts';
 import { clusterReplies, clusterRequests } from './cluster-values.ts';
 import { pluginsReply, pluginsRequest } from './plugin-values.ts';
 import { anyQueueReply, anyQueueRequest } from './queue-values.ts';
+import { transactionReplies, transactionRequests } from './transaction-values.ts';
 
 /** Branded types exist only at compile time, so plain values are generated. */
 type Arb<T> = fc.Arbitrary<T>;
@@ -75,6 +76,7 @@ export const anyRequest: { readonly [C in NativeCallName]: Arb<RequestOf<C>> } =
   ...accessRequests,
   ...clusterRequests,
   plugins: pluginsRequest,
+  ...transactionRequests,
   produce: call('produce', {
     acks: fc.constantFrom('none', 'leader', 'all'),
     timeoutMs: fc.integer({ min: 1, max: 60_000 }),
@@ -154,6 +156,7 @@ export const anyReply: { readonly [C in NativeCallName]: Arb<ReplyOf<C>> } = {
   ...accessReplies,
   ...clusterReplies,
   plugins: pluginsReply,
+  ...transactionReplies,
   produce: call('produce', { parts: orFault({ baseOffset: safe, beginOffset: safe }) }),
   fetch: call('fetch', {
     session: fc.nat(2 ** 31 - 1),

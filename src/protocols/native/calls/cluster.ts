@@ -50,7 +50,9 @@ export const replicaReport = struct<ReplicaReport>({
   moving: flag,
 });
 
-export const nodeRoutes = many(struct<NodeRoute>({ node, host: anyString, port: integer(1, 65_535), alive: flag }));
+export const nodeRoutes = many(
+  struct<NodeRoute>({ node, host: anyString, port: integer(1, 65_535), alive: flag, rack: optional(anyString) }),
+);
 
 const nodeStatus = struct<NodeStatus>({
   node,

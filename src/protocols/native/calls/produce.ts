@@ -7,15 +7,18 @@ import type { TopicIdPartition } from '../../topic-id-partition.ts';
 import { type Call, plain, splitRaw } from '../call.ts';
 import { partitionFault, partitionFields, parts } from '../common-shapes.ts';
 import { byField, integer, natural, oneOf, optional, struct } from '../shape.ts';
+import { transactionalId } from './transactions.ts';
 
 interface RequestFields {
   readonly acks: Acks;
   readonly timeoutMs: number;
+  readonly transaction?: string;
   readonly parts: readonly (TopicIdPartition & { readonly length: number })[];
 }
 const requestFields = struct<RequestFields>({
   acks: oneOf('none', 'leader', 'all'),
   timeoutMs: integer(1, WAIT_MS_MAX),
+  transaction: optional(transactionalId),
   parts: parts(struct<RequestFields['parts'][number]>({ ...partitionFields, length: integer(1, BATCH_BYTES_MAX) })),
 });
 
@@ -45,11 +48,12 @@ const replyFields = struct<{ readonly parts: readonly (Appended | (TopicIdPartit
 export const produce: Call<'produce'> = {
   kind: 1,
   request: {
-    write({ acks, timeoutMs, parts: given }) {
+    write({ acks, timeoutMs, parts: given, transaction }) {
       const fields: RequestFields = {
         acks,
         timeoutMs,
         parts: given.map(({ topic, partition, batch }) => ({ topic, partition, length: batch.length })),
+        ...(transaction && { transaction: transaction.id }),
       };
       return { fields, raw: given.map((part) => part.batch) };
     },
@@ -62,7 +66,15 @@ export const produce: Call<'produce'> = {
         partition,
         batch,
       }));
-      return joined && { call: 'produce', acks: value.acks, timeoutMs: value.timeoutMs, parts: joined };
+      return (
+        joined && {
+          call: 'produce',
+          acks: value.acks,
+          timeoutMs: value.timeoutMs,
+          parts: joined,
+          ...(value.transaction !== undefined && { transaction: { id: value.transaction, joins: true } }),
+        }
+      );
     },
   },
   reply: plain<'produce', ProduceReply>('produce', replyFields),

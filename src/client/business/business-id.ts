@@ -1,0 +1,239 @@
+/**
+ * A stream that can move between clusters, like TubeMQ's business id. Senders use its current location. Consumers also keep
+ * reading former locations until those are retired, so neither a backlog nor a sender that switches late leaves a gap.
+ */
+import { checkName } from '../../model/topic.ts';
+import { type Client, type ConnectOptions, connect } from '../client.ts';
+import type { ConsumerOptions } from '../consumer/consumer.ts';
+import type { Reader } from '../consumer/reader.ts';
+import type { Handler, RunOptions } from '../consumer/workers.ts';
+import { CallboardError, toError } from '../errors.ts';
+import type { OutgoingMessage, Sent } from '../message.ts';
+import type { Producer, ProducerOptions } from '../producer/producer.ts';
+import { systemClock } from '../system.ts';
+import { Gate, ignore, pause } from '../wait.ts';
+import { applyChange, type BusinessLocation, Directory, keyOf } from './directory.ts';
+
+export interface BusinessIdOptions {
+  /** Returns the credentials, TLS settings and interceptors for a cluster. Those of the directory client are not reused. */
+  readonly connectOptions?: (server: string) => ConnectOptions;
+  readonly producer?: ProducerOptions;
+}
+
+export type BusinessConsumerOptions = Omit<ConsumerOptions, 'topics' | 'from' | 'storedOffset'> & RunOptions;
+
+const RECONNECT_MS = 1_000;
+
+export class BusinessId {
+  readonly id: string;
+  readonly #directory: Directory;
+  readonly #options: BusinessIdOptions;
+  readonly #changed = new Gate();
+  #locations: readonly BusinessLocation[] = [];
+  #following: Promise<Reader> | undefined;
+  #sender: { readonly server: string; readonly ready: Promise<{ client: Client; producer: Producer }> } | undefined;
+  /** Settles when the producers of earlier locations have flushed. */
+  #flushed: Promise<unknown> = Promise.resolve();
+  #failure: CallboardError | undefined;
+  #closed = false;
+
+  /** @param directory a client of the cluster that records where the id lives. */
+  constructor(directory: Client, id: string, options: BusinessIdOptions = {}) {
+    const name = checkName('topic', id);
+    if (!name.ok)
+      throw new CallboardError('INVALID_NAME', `a business id is named like a topic: ${name.fault.message}`);
+    this.id = id;
+    this.#directory = new Directory(directory, id);
+    this.#options = options;
+  }
+
+  /** Returns the current location, followed by the former ones that consumers still read. */
+  async locations(): Promise<readonly BusinessLocation[]> {
+    const { locations, changes } = await this.#directory.open();
+    await changes.close();
+    return locations;
+  }
+
+  /** Creates or moves the id. The cluster must be reachable, and must have the topic or create it automatically. */
+  async move({
+    server,
+    topic = this.id,
+  }: {
+    readonly server: string;
+    readonly topic?: string | undefined;
+  }): Promise<void> {
+    const client = await this.#connect(server);
+    await client
+      .producer()
+      .topic(topic)
+      .finally(() => client.close());
+    await this.#directory.append({ action: 'move', server, topic });
+  }
+
+  /**
+   * Makes consumers stop reading the former locations. Senders must have switched by then.
+   * @throws CallboardError INVALID_REQUEST if one has unconsumed messages. `force` gives those up.
+   */
+  async retire({ force = false }: { readonly force?: boolean } = {}): Promise<void> {
+    for (const location of (await this.locations()).slice(1)) {
+      if (!force) {
+        const client = await this.#connect(location.server);
+        await checkDrained(client, location).finally(() => client.close());
+      }
+      await this.#directory.append({ action: 'retire', ...location });
+    }
+  }
+
+  /** Sends to the current location. */
+  async send(message: Omit<OutgoingMessage, 'topic'>): Promise<Sent> {
+    await this.#follow();
+    const { server, topic } = this.#locations[0] as BusinessLocation;
+    const { producer } = await this.#senderFor(server);
+    return producer.send({ ...message, topic });
+  }
+
+  /**
+   * Runs `handler` as a member of the group at every location, from the beginning unless the group has offsets there.
+   * Settles after `close`, the signal or an error, once the handlers have finished and their offsets are committed.
+   */
+  async consume(options: BusinessConsumerOptions, handler: Handler): Promise<void> {
+    await this.#follow();
+    const members = new Map<string, AbortController>();
+    const runs: Promise<void>[] = [];
+    const failures: unknown[] = [];
+    const fail = (error: unknown): void => {
+      failures.push(error);
+      this.#changed.open();
+    };
+    while (!this.#closed && failures.length === 0 && !options.signal?.aborted) {
+      for (const [key, member] of members) {
+        if (this.#locations.some((location) => keyOf(location) === key)) continue;
+        member.abort();
+        members.delete(key);
+      }
+      for (const location of this.#locations.filter((one) => !members.has(keyOf(one)))) {
+        const member = new AbortController();
+        members.set(keyOf(location), member);
+        runs.push(this.#consumeAt(location, { ...options, signal: member.signal }, handler).catch(fail));
+      }
+      await this.#changed.wait({ clock: systemClock, signal: options.signal }).catch(ignore);
+    }
+    for (const member of members.values()) member.abort();
+    await Promise.all(runs);
+    if (failures.length > 0 || this.#failure !== undefined) throw failures[0] ?? this.#failure;
+  }
+
+  /** Flushes pending sends and makes `consume` finish. The directory client stays open. */
+  async close(): Promise<void> {
+    this.#closed = true;
+    this.#changed.open();
+    await this.#following?.then((changes) => changes.close(), ignore);
+    this.#closeSender();
+    await this.#flushed;
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+
+  #follow(): Promise<Reader> {
+    if (this.#closed) throw this.#failure ?? new CallboardError('CLOSED', `business id ${this.id} was closed`);
+    this.#following ??= this.#directory.open().then(
+      ({ locations, changes }) => {
+        this.#locations = locations;
+        void this.#watch(changes);
+        return changes;
+      },
+      (error) => {
+        this.#following = undefined;
+        throw error;
+      },
+    );
+    return this.#following;
+  }
+
+  async #watch(changes: Reader): Promise<void> {
+    try {
+      for await (const change of changes) {
+        this.#locations = applyChange(this.#locations, change);
+        this.#changed.open();
+      }
+    } catch (error) {
+      this.#failure = toError(error);
+    }
+    await this.close();
+  }
+
+  async #consumeAt(
+    { server, topic }: BusinessLocation,
+    options: BusinessConsumerOptions & { signal: AbortSignal },
+    handler: Handler,
+  ): Promise<void> {
+    const { signal } = options;
+    let client: Client | undefined;
+    while (client === undefined) {
+      try {
+        client = await this.#connect(server, signal);
+      } catch (error) {
+        if (signal.aborted) return;
+        if (!toError(error).retryable) throw error;
+        options.onError?.(toError(error));
+        await pause(systemClock, RECONNECT_MS, signal).catch(ignore);
+      }
+    }
+    try {
+      await client.consumer({ ...options, topics: topic, from: 'begin' }).run(handler, options);
+    } finally {
+      await client.close();
+    }
+  }
+
+  #senderFor(server: string): Promise<{ producer: Producer }> {
+    if (this.#sender?.server === server) return this.#sender.ready;
+    this.#closeSender();
+    const connecting = this.#connect(server);
+    const ready = connecting.then((client) => ({ client, producer: client.producer(this.#options.producer) }));
+    this.#sender = { server, ready };
+    ready.catch(() => {
+      if (this.#sender?.ready === ready) this.#sender = undefined;
+      connecting.then((client) => client.close()).catch(ignore);
+    });
+    return ready;
+  }
+
+  #closeSender(): void {
+    this.#flushed = Promise.allSettled([this.#flushed, this.#sender?.ready.then(({ client }) => client.close())]).then(
+      ignore,
+    );
+    this.#sender = undefined;
+  }
+
+  #connect(server: string, signal?: AbortSignal): Promise<Client> {
+    return connect({ ...this.#options.connectOptions?.(server), servers: [server], ...(signal && { signal }) });
+  }
+}
+
+/** Every group that reads the topic must be at its end, and a topic with messages needs at least one such group. */
+async function checkDrained(client: Client, location: BusinessLocation): Promise<void> {
+  const admin = client.admin();
+  const { partitions } = await admin.describeTopic(location.topic);
+  const filled = partitions.flatMap((part) => {
+    if ('fault' in part) throw CallboardError.from(part.fault);
+    return part.appended > part.begin ? [part] : [];
+  });
+  const refusal = (who: string): CallboardError =>
+    new CallboardError(
+      'INVALID_REQUEST',
+      `${who} consumed all of ${keyOf(location)}; wait, or use force to give up the rest`,
+    );
+  let isRead = false;
+  for (const { group } of await admin.listGroups()) {
+    const read = (await admin.describeGroup(group)).partitions.filter(({ topic }) => topic === location.topic);
+    if (read.length === 0) continue;
+    isRead = true;
+    const committed = new Map(read.map((part) => [part.partition, part.committed]));
+    if (filled.some(({ partition, appended }) => (committed.get(partition) ?? -1) < appended))
+      throw refusal(`group ${group} has not`);
+  }
+  if (!isRead && filled.length > 0) throw refusal('no group has');
+}
