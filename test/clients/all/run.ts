@@ -2,11 +2,13 @@
  * `npm run test:clients:all`: installs Kafka clients in several languages and runs every scenario with each against a
  * real node. Prints a result table and the reason for each failure.
  */
+
 import { homedir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { checkMarks, pasteInto } from '../../bench/paste.ts';
 import { TestNode } from '../../node/harness.ts';
+import { AMQP_CLIENTS, checkAmqpClient } from './amqp.ts';
 import { type Client, installAll } from './clients.ts';
 import { Driver, Unsupported } from './driver.ts';
 import { checkMqttClient, MQTT_CLIENTS } from './mqtt.ts';
@@ -16,6 +18,7 @@ import type { Scenario } from './stage.ts';
 const HELP = `Usage: npm run test:clients:all -- [options]
 Needs Java 17 with Maven, Go, Python with venv, and a C++ compiler with the headers of the system's Node.js.
 The MQTT checks (paho-mqtt, mosquitto) need Python and the mosquitto client tools.
+The AMQP checks (pika, celery, amqp-java) need Python, and Java with Maven.
 
   --client TEXT    only clients whose name contains TEXT; may be given several times
   --scenario TEXT  only scenarios whose name contains TEXT; may be given several times
@@ -120,8 +123,13 @@ async function playAll(): Promise<void> {
 
 if (values.help) console.log(HELP);
 else {
-  const isMqtt = (text: string): boolean => MQTT_CLIENTS.some((name) => name.includes(text));
-  if (values.client.length === 0 || !values.client.every(isMqtt)) await playAll();
+  const isOtherProtocol = (text: string): boolean =>
+    AMQP_CLIENTS.includes(text) || MQTT_CLIENTS.some((name) => name.includes(text));
+  if (values.client.length === 0 || !values.client.every(isOtherProtocol)) await playAll();
+  for (const name of AMQP_CLIENTS.filter((one) => isAsked(one, values.client) && values.scenario.length === 0)) {
+    await checkAmqpClient(name, values.tools, say);
+    console.log(`${name}: AMQP 0-9-1 passed`);
+  }
   for (const name of MQTT_CLIENTS.filter((one) => isAsked(one, values.client) && values.scenario.length === 0)) {
     await checkMqttClient(name, values.tools, say);
     console.log(`${name}: MQTT 3.1, 3.1.1 and 5 passed`);

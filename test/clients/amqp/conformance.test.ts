@@ -1,0 +1,334 @@
+/** Behavior that the broker shares with RabbitMQ. With AMQP_PEER_PORT, the tests run against a local RabbitMQ instead. */
+import { randomBytes, randomUUID } from 'node:crypto';
+import { once } from 'node:events';
+import type { Message } from 'amqplib';
+import test from 'ava';
+import { errorCases } from './error-cases.ts';
+import {
+  boundQueue,
+  drain,
+  newExchange,
+  newQueue,
+  open,
+  send,
+  startAmqpNode,
+  subscribe,
+  textOf,
+  until,
+} from './harness.ts';
+import { Wire } from './wire.ts';
+
+const node = process.env.AMQP_PEER_PORT ? undefined : await startAmqpNode({ shards: 2 });
+const port = node?.port ?? Number(process.env.AMQP_PEER_PORT);
+test.after.always(() => node?.stop());
+
+test('errors close the channel or the connection with the expected code', async (t) => {
+  const differences: string[] = [];
+  for (const title of Object.keys(errorCases('', ''))) {
+    const [queue, exchange] = [randomUUID(), randomUUID()];
+    const [expected, ...steps] = errorCases(queue, exchange)[title] ?? [];
+    const wire = await Wire.open(port);
+    await wire
+      .send(
+        ['queue.declare', { queue, durable: true }],
+        ['exchange.declare', { exchange, type: 'fanout', durable: true }],
+        ['queue.bind', { queue, exchange }],
+      )
+      .next('queue.bind-ok');
+    const actual = await wire.outcome(...steps);
+    if (actual !== expected) differences.push(`${title}: expected ${expected}, got ${actual}`);
+  }
+  t.deepEqual(differences, []);
+});
+
+test('workers share a queue within their prefetch, and get the messages of a closed worker', async (t) => {
+  const [{ channel }, second] = [await open(t, port), await open(t, port)];
+  const queue = await newQueue(channel);
+  for (const one of [channel, second.channel]) await one.prefetch(2);
+  const [a, b] = [await subscribe(channel, queue), await subscribe(second.channel, queue)];
+  await send(channel, queue, '12345', { persistent: true });
+  t.deepEqual([textOf(await a.take(2)), textOf(await b.take(2))], ['13', '24']);
+  t.like(await channel.checkQueue(queue), { messageCount: 1, consumerCount: 2 });
+  await second.connection.close();
+  await until('the messages are back', async () => (await channel.checkQueue(queue)).messageCount === 3);
+  channel.ackAll();
+  const again = await a.take(2);
+  t.is(textOf(again), '24');
+  t.true(again.every(({ fields }) => fields.redelivered));
+  await channel.recover();
+  t.is(textOf(await a.take(2)), '24');
+  t.like(await channel.purgeQueue(queue), { messageCount: 1 });
+});
+
+test('a global prefetch limits all consumers of a channel and can be raised', async (t) => {
+  const { channel } = await open(t, port);
+  const [a, b] = [await newQueue(channel), await newQueue(channel)];
+  await channel.prefetch(1, true);
+  const [first, second] = [await subscribe(channel, a), await subscribe(channel, b)];
+  await send(channel, a, '1');
+  const held = await first.next();
+  await send(channel, b, '23');
+  t.is((await channel.checkQueue(b)).messageCount, 2);
+  channel.ack(held);
+  t.is(textOf(await second.take(1)), '2');
+  await channel.prefetch(2, true);
+  t.is(textOf(await second.take(1)), '3');
+});
+
+for (const [type, expected] of Object.entries({
+  fanout: { a: '01234', other: '01234' },
+  direct: { a: '1', '': '0', 'a.*': '' },
+  topic: { '#': '01234', '*': '1', 'a.*': '2', 'a.#': '1234', '#.c': '34', 'a.*.c': '34', '#.b.#': '23', '': '0' },
+}))
+  test(`a ${type} exchange routes by its bindings`, async (t) => {
+    const { channel } = await open(t, port);
+    const exchange = await newExchange(channel, type);
+    const queues = await Promise.all(Object.keys(expected).map((key) => boundQueue(channel, exchange, key)));
+    for (const [index, key] of ['', 'a', 'a.b', 'a.b.c', 'a..c'].entries())
+      await send(channel, key, `${index}`, {}, exchange);
+    t.deepEqual(await Promise.all(queues.map((queue) => drain(channel, queue))), Object.values(expected));
+  });
+
+test('a headers exchange matches all or any values', async (t) => {
+  const { channel } = await open(t, port);
+  const exchange = await newExchange(channel, 'headers');
+  const bindings = [{ a: 1, b: 'x' }, { 'x-match': 'any', a: 1, b: 'x' }, { b: null }];
+  const queues = await Promise.all(bindings.map((args) => boundQueue(channel, exchange, '', args)));
+  for (const [index, headers] of [{ a: { '!': 'long', value: 1 }, b: 'x' }, { a: 1 }, { a: '1', b: 'y' }].entries())
+    await send(channel, '', `${index}`, { headers }, exchange);
+  t.deepEqual(await Promise.all(queues.map((queue) => drain(channel, queue))), ['0', '01', '02']);
+});
+
+test('a binding applies exactly to the messages that are published while it exists', async (t) => {
+  const { channel } = await open(t, port);
+  const [exchange, queue] = [await newExchange(channel, 'fanout'), await newQueue(channel)];
+  channel.publish(exchange, '', Buffer.from('1'));
+  await channel.bindQueue(queue, exchange, '');
+  channel.publish(exchange, '', Buffer.from('2'));
+  await channel.unbindQueue(queue, exchange, '');
+  channel.publish(exchange, '', Buffer.from('3'));
+  t.is(await drain(channel, queue), '2');
+});
+
+test('messages follow alternate exchanges, exchange cycles, CC and BCC, and arrive once', async (t) => {
+  const { channel } = await open(t, port);
+  const [a, b] = [await newExchange(channel, 'fanout'), await newExchange(channel, 'fanout')];
+  await channel.bindExchange(a, b, '');
+  await channel.bindExchange(b, a, '');
+  const exchange = await newExchange(channel, 'direct', { alternateExchange: a });
+  const [rest, copy, blind] = [
+    await boundQueue(channel, b),
+    await boundQueue(channel, exchange, 'cc'),
+    await boundQueue(channel, exchange, 'bcc'),
+  ];
+  await send(channel, 'none', '1', {}, exchange);
+  await send(channel, 'none', '2', { CC: ['cc', 'cc'], BCC: ['bcc'] }, exchange);
+  t.deepEqual([await drain(channel, rest), await drain(channel, copy)], ['1', '2']);
+  t.deepEqual(((await channel.get(blind)) as Message).properties.headers, { CC: ['cc', 'cc'] });
+});
+
+test('an unroutable mandatory message is returned before its confirm', async (t) => {
+  const { channel } = await open(t, port);
+  const returned: Message[] = [];
+  channel.on('return', (message) => returned.push(message));
+  await send(channel, await newQueue(channel), '1', { mandatory: true });
+  await send(channel, 'nowhere', '2', { mandatory: true });
+  t.is(textOf(returned), '2');
+  t.like(returned[0]?.fields, { replyCode: 312, routingKey: 'nowhere' });
+});
+
+test('properties, typed headers and bodies of any size arrive unchanged', async (t) => {
+  const { channel } = await open(t, port, { frameMax: 8_192 });
+  const queue = await newQueue(channel);
+  const headers = {
+    text: 'é',
+    small: -1,
+    big: 2 ** 40,
+    real: 0.1,
+    flag: false,
+    none: null,
+    raw: Buffer.of(255),
+    list: [1, { a: 'b' }],
+    priority: 'high',
+    'amqp.exchange': 'other',
+  };
+  const properties = {
+    contentType: 'a',
+    contentEncoding: 'b',
+    deliveryMode: 2,
+    priority: 200,
+    correlationId: 'c',
+    replyTo: 'd',
+    expiration: '600000',
+    messageId: 'e',
+    timestamp: 1_700_000_000,
+    type: 'f',
+    userId: 'guest',
+    appId: '',
+    headers,
+  };
+  const inbox = await subscribe(channel, queue, { noAck: true });
+  for (const body of [0, 8_184, 3_000_000, 8_185].map((size) => randomBytes(size))) {
+    channel.sendToQueue(queue, body, properties);
+    const message = await inbox.next();
+    t.deepEqual(message.properties, { ...properties, clusterId: undefined });
+    t.true(message.content.equals(body));
+  }
+});
+
+test('RPC works with a server-named queue and with direct reply-to', async (t) => {
+  const [{ channel }, { channel: server }] = [await open(t, port), await open(t, port)];
+  const queue = await newQueue(server);
+  const requests = await subscribe(server, queue);
+  for (const replyTo of [(await channel.assertQueue('', { exclusive: true })).queue, 'amq.rabbitmq.reply-to']) {
+    const replies = await subscribe(channel, replyTo, { noAck: true });
+    await send(channel, queue, '?', { replyTo, correlationId: '7' });
+    const { properties } = await requests.next();
+    await send(server, properties.replyTo, '!', { correlationId: properties.correlationId });
+    t.is((await replies.next()).properties.correlationId, '7');
+  }
+});
+
+test('exclusive, auto-delete and expiring queues and auto-delete exchanges disappear', async (t) => {
+  const { channel, connection } = await open(t, port);
+  const check = async (queue: string) => (await Wire.open(port)).outcome(['queue.purge', { queue }]);
+  const [exclusive, automatic] = [
+    await newQueue(channel, { exclusive: true }),
+    await newQueue(channel, { autoDelete: true }),
+  ];
+  const exchange = await newExchange(channel, 'direct', { autoDelete: true });
+  await channel.bindQueue(automatic, exchange, '');
+  t.deepEqual([await check(exclusive), await check(automatic)], ['channel 405', 'ok']);
+  await subscribe(channel, automatic);
+  const expiring = await newQueue(channel, { expires: 50 });
+  await connection.close();
+  for (const queue of [exclusive, automatic, expiring])
+    await until('the queue is gone', async () => (await check(queue)) === 'channel 404');
+  t.is(await (await Wire.open(port)).outcome(['basic.publish', { exchange }]), 'channel 404');
+});
+
+test('rejected, expired, excess and poison messages are dead-lettered with their history', async (t) => {
+  const { channel } = await open(t, port);
+  const deadLetterExchange = await newExchange(channel, 'fanout');
+  const dead = await subscribe(channel, await boundQueue(channel, deadLetterExchange));
+  const causes = {
+    rejected: {},
+    expired: { 'x-message-ttl': 0 },
+    maxlen: { 'x-max-length': 0 },
+    delivery_limit: { 'x-queue-type': 'quorum', 'x-delivery-limit': 1 },
+  };
+  for (const [reason, args] of Object.entries(causes)) {
+    const queue = await newQueue(channel, { deadLetterExchange, arguments: args });
+    await send(channel, queue, '1');
+    if (reason === 'rejected' || reason === 'delivery_limit')
+      await channel.consume(queue, (message) => channel.reject(message as Message, reason !== 'rejected'));
+    const { fields, properties } = await dead.next();
+    t.like(fields, { exchange: deadLetterExchange, routingKey: queue });
+    t.like(properties.headers, {
+      'x-first-death-reason': reason,
+      'x-death': [{ reason, queue, count: 1, exchange: '', 'routing-keys': [queue] }],
+    });
+  }
+});
+
+test('a retry loop counts its rounds, and a cycle without a reject drops the message', async (t) => {
+  const { channel } = await open(t, port);
+  const work = randomUUID();
+  const wait = await newQueue(channel, { messageTtl: 5, deadLetterExchange: '', deadLetterRoutingKey: work });
+  await channel.assertQueue(work, { deadLetterExchange: '', deadLetterRoutingKey: wait });
+  const inbox = await subscribe(channel, work);
+  await send(channel, work, '1');
+  for (let round = 0; round < 2; round++) channel.nack(await inbox.next(), false, false);
+  t.like((await inbox.next()).properties.headers, {
+    'x-death': [
+      { queue: wait, count: 2 },
+      { queue: work, count: 2 },
+    ],
+  });
+
+  const deadLetterExchange = await newExchange(channel, 'fanout');
+  const looping = await newQueue(channel, { deadLetterExchange });
+  await channel.bindQueue(looping, deadLetterExchange, '');
+  const dead = await subscribe(channel, await boundQueue(channel, deadLetterExchange));
+  await send(channel, looping, '1', { expiration: 1 });
+  t.like((await dead.next()).properties, {
+    expiration: undefined,
+    headers: { 'x-death': [{ 'original-expiration': '1' }] },
+  });
+  t.is(await drain(channel, looping), '');
+});
+
+test('length limits drop the head or nack the publisher, and priorities reorder', async (t) => {
+  const { channel } = await open(t, port);
+  const dropping = await newQueue(channel, { maxLength: 2 });
+  await send(channel, dropping, '123');
+  t.is(await drain(channel, dropping), '23');
+  const ranked = await newQueue(channel, { maxPriority: 5 });
+  for (const priority of [1, 5, 0, 9]) await send(channel, ranked, `${priority}`, { priority });
+  t.is(await drain(channel, ranked), '5910');
+  const refusing = await newQueue(channel, { maxLength: 2, arguments: { 'x-overflow': 'reject-publish' } });
+  await t.throwsAsync(send(channel, refusing, '123'), { message: /nacked/ });
+  t.is(await drain(channel, refusing), '12');
+});
+
+test('a single active or high-priority consumer gets all messages, and deleting the queue cancels the next', async (t) => {
+  const { channel } = await open(t, port);
+  for (const single of [true, false]) {
+    const queue = await newQueue(channel, { arguments: { 'x-single-active-consumer': single } });
+    const [first, second] = [
+      await subscribe(channel, queue, single ? {} : { priority: 1 }),
+      await subscribe(channel, queue),
+    ];
+    await send(channel, queue, '12');
+    t.is(textOf(await first.take(2)), '12');
+    await channel.cancel(first.consumerTag);
+    await send(channel, queue, '3');
+    t.is(textOf(await second.take(1)), '3');
+    const cancelled = once(channel, 'cancel');
+    await channel.deleteQueue(queue);
+    await cancelled;
+    t.deepEqual(second.received, [null]);
+  }
+});
+
+test('a transaction applies publishes and acks at commit, and forgets them at rollback', async (t) => {
+  const { channel } = await open(t, port);
+  const queue = await newQueue(channel);
+  await send(channel, queue, '1');
+  const wire = await Wire.open(port);
+  const work = [
+    ['basic.ack', { deliveryTag: 1 }],
+    ['basic.publish', { routingKey: queue }],
+  ] as const;
+  await wire
+    .send(['tx.select'], ['basic.get', { queue }], ...work, ['tx.rollback'], ...work, ['basic.qos'])
+    .next('basic.qos-ok');
+  t.is(await drain(channel, queue), '');
+  t.like(await wire.send(['tx.commit']).next('tx.commit-ok'), { name: 'tx.commit-ok' });
+  t.is(await wire.outcome(), 'ok');
+  t.is(await drain(channel, queue), 'x');
+});
+
+test('each consumer reads a stream from its own offset', async (t) => {
+  const { channel } = await open(t, port);
+  const queue = await newQueue(channel, { arguments: { 'x-queue-type': 'stream', 'x-max-age': '1D' } });
+  for (const body of '012') await send(channel, queue, body);
+  await channel.prefetch(2);
+  const starts = ['first', 1, 'last', 'next', { '!': 'timestamp', value: 1 }];
+  const inboxes = await Promise.all(
+    starts.map((start) => subscribe(channel, queue, { arguments: { 'x-stream-offset': start } })),
+  );
+  await send(channel, queue, '3');
+  for (const [index, inbox] of inboxes.entries())
+    for (let offset = index % 4; offset <= 3; offset++) {
+      const message = await inbox.next();
+      t.deepEqual([textOf([message]), message.properties.headers?.['x-stream-offset']], [`${offset}`, offset]);
+      channel.ack(message);
+    }
+});
+
+test('the broker sends heartbeats and closes a silent connection', async (t) => {
+  const wire = await Wire.open(port, undefined, { heartbeat: 1 });
+  t.is(await wire.next(), undefined);
+  t.true(wire.heartbeats > 0);
+});

@@ -1,0 +1,155 @@
+/** Virtual hosts, other protocols, delays, limits and malformed input. */
+import { once } from 'node:events';
+import { connect as connectSocket } from 'node:net';
+import test from 'ava';
+import { connect } from '../../../src/client/index.ts';
+import { tableField, textField } from '../../../src/protocols/amqp/table.ts';
+import { firstValue } from '../../security/secure-node.ts';
+import { Wire as MqttWire } from '../mqtt/wire.ts';
+import { BARE_PUBLISH, contentHeader } from './error-cases.ts';
+import {
+  boundQueue,
+  drain,
+  newExchange,
+  newQueue,
+  open,
+  send,
+  startAmqpNode,
+  subscribe,
+  textOf,
+  until,
+} from './harness.ts';
+import { frame, login, type Step, tune, Wire } from './wire.ts';
+
+const node = await startAmqpNode({
+  'mqtt.port': 0,
+  'amqp.vhosts': '/,__proto__,listed,full',
+  'amqp.ackTimeoutMs': 200,
+  'topics.engine': 'local',
+});
+const { port } = node;
+const client = await connect({ server: `127.0.0.1:${node.native.port}` });
+const NO_ACK = { noAck: true };
+test.after.always(async () => {
+  await client.close();
+  await node.stop();
+});
+
+test('virtual hosts are separate, and prototype names are ordinary', async (t) => {
+  const [{ channel }, { channel: other }] = [await open(t, port, { vhost: '__proto__' }), await open(t, port)];
+  for (const name of ['__proto__', 'constructor']) {
+    for (const one of [channel, other]) await one.assertQueue(name, { arguments: { constructor: 1 } });
+    await channel.assertExchange(name, 'topic');
+    await channel.bindQueue(name, name, name);
+    await send(channel, name, '1', { headers: { constructor: 1 } }, name);
+    t.deepEqual([await drain(channel, name), await drain(other, name)], ['1', '']);
+  }
+});
+
+test('AMQP, MQTT and native clients share the messages of a mapped topic', async (t) => {
+  const { channel } = await open(t, port);
+  const settings = { amqpExchange: 'amq.topic' };
+  await client.admin().createTopic('sensors', { partitions: 2, settings: { ...settings, mqttPrefix: 'sensors' } });
+  await t.throwsAsync(client.admin().createTopic('second', { settings }), { message: /already mapped/ });
+  const queue = await boundQueue(channel, 'amq.topic', '*.temp');
+  const device = await MqttWire.connect(node.portOf('mqtt'));
+  await device.subscribe('sensors/a/#');
+  await send(channel, 'a.temp', '1', {}, 'amq.topic');
+  t.deepEqual(await device.take(), ['sensors/a/temp=1']);
+  t.is(await firstValue(client, 'sensors'), '1');
+  const inbox = await subscribe(channel, queue, NO_ACK);
+  await inbox.next();
+  await device.publish('sensors/b/temp', '2', {
+    properties: { contentType: 'text/plain', userProperties: { tag: ['a', 'b'] } },
+  });
+  t.like(await inbox.next(), {
+    fields: { exchange: 'amq.topic', routingKey: 'b.temp' },
+    properties: { contentType: 'text/plain', headers: { tag: ['a', 'b'] } },
+  });
+  await client.producer().send({ topic: 'amqp', key: queue, value: '3' });
+  t.is(textOf(await inbox.take(1)), '3');
+  await device.disconnect();
+});
+
+test('a delayed exchange holds a message until it is due', async (t) => {
+  const { channel } = await open(t, port);
+  const exchange = await newExchange(channel, 'x-delayed-message', { arguments: { 'x-delayed-type': 'direct' } });
+  const inbox = await subscribe(channel, await boundQueue(channel, exchange, 'a'), NO_ACK);
+  for (const [index, delay] of [3_600_000, 0, 50].entries())
+    await send(channel, 'a', `${index}`, { headers: { 'x-delay': delay } }, exchange);
+  t.is(textOf(await inbox.take(2)), '12');
+});
+
+test('a missing ack closes the channel and returns the message', async (t) => {
+  const { channel, connection } = await open(t, port);
+  const queue = await newQueue(channel);
+  await send(channel, queue, '1');
+  const failed = once(channel, 'error');
+  await channel.get(queue);
+  t.like((await failed)[0], { code: 406 });
+  t.is(await drain(await connection.createChannel(), queue), '1');
+});
+
+test('a publisher is blocked while too much is unconsumed, and then continues', async (t) => {
+  await client.admin().createTopic('amqp.full', { settings: { unconsumedBytesMax: 1 << 20, segmentBytes: 1 << 20 } });
+  const [{ channel, connection }, { channel: reader }] = [
+    await open(t, port, { vhost: 'full' }),
+    await open(t, port, { vhost: 'full' }),
+  ];
+  const queue = await newQueue(channel);
+  const events: string[] = [];
+  connection.on('blocked', () => events.push('blocked')).on('unblocked', () => events.push('unblocked'));
+  let sent = 0;
+  await until('the publisher is blocked', () => {
+    channel.sendToQueue(queue, Buffer.alloc(sent < 4 ? 600_000 : 1), { messageId: `${sent++}` });
+    return events.length > 0;
+  });
+  const messages = await (await subscribe(reader, queue, NO_ACK)).take(sent);
+  await channel.waitForConfirms();
+  t.true(messages.every(({ properties }, index) => properties.messageId === `${index}`));
+  await until('the publisher is unblocked', () => events.at(-1) === 'unblocked');
+});
+
+test('the admin API lists queues, exchanges and bindings', async (t) => {
+  const { channel } = await open(t, port, { vhost: 'listed' });
+  const name = await boundQueue(channel, 'amq.direct', 'a');
+  await send(channel, name, '12');
+  const get = (path: string) => fetch(`http://127.0.0.1:${node.admin.port}${path}`);
+  const list = async (kind: string, search = '') =>
+    (await get(`/api/v1/amqp/${kind}?vhost=listed&search=${search}`)).json();
+  t.like(await list('queues'), { total: 1, items: [{ name, ready: 2, unacked: 0 }] });
+  t.like(await list('exchanges', 'direct'), { items: [{ name: 'amq.direct', bindings: 1, topic: 'amqp.listed' }] });
+  t.like(await list('bindings'), { items: [{ source: 'amq.direct', destination: name, routingKey: 'a' }] });
+  await until('the queue has metrics', async () =>
+    (await (await get('/metrics')).text()).includes(`amqp:/listed/${name}`),
+  );
+});
+
+test('an invalid handshake is refused', async (t) => {
+  let nested = textField('');
+  for (let depth = 0; depth < 580; depth++) nested = tableField([['', nested]]);
+  const cases: [number, ...Step[]][] = [
+    [502, ['connection.start-ok', { clientProperties: nested.bytes }]],
+    [501, ['connection.start-ok', { clientProperties: Buffer.from('016153ffffffff', 'hex') }]],
+    [501, ['connection.start-ok', { response: Buffer.alloc(4_097) }]],
+    [503, ['connection.start-ok', { mechanism: 'OTHER' }]],
+    [403, login('guest', 'wrong')],
+    [530, login(), tune({ frameMax: 0 })],
+    [530, login(), tune({ frameMax: 1 })],
+    [530, login(), tune({ frameMax: 2 ** 32 - 1 })],
+    [530, login(), tune({ channelMax: 65_535 })],
+    [530, login(), tune(), ['connection.open', { vhost: 'constructor' }]],
+  ];
+  for (const [code, ...steps] of cases) t.is(await new Wire(port).outcome(...steps), `connection ${code}`);
+  const socket = connectSocket(port, '127.0.0.1');
+  socket.write('AMQP\x00\x01\x00\x00');
+  t.is((await socket.toArray()).join(''), 'AMQP\x00\x00\x09\x01');
+});
+
+test('bodies must have their announced size, and channels must be open and in range', async (t) => {
+  const outcome = async (...steps: Step[]) => (await Wire.open(port)).outcome(...steps);
+  t.is(await outcome(BARE_PUBLISH, contentHeader(10n), frame(3, 1, Buffer.alloc(11))), 'connection 501');
+  t.is(await outcome(BARE_PUBLISH, contentHeader(2n ** 63n)), 'channel 406');
+  t.is(await outcome(['channel.open', { channel: 11 }]), 'connection 530');
+  t.is(await outcome(['basic.qos', { channel: 2 }]), 'connection 504');
+});
