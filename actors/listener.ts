@@ -70,7 +70,8 @@ type Inbox =
   | Drain;
 
 /**
- * The protocol module is loaded soon after startup even without clients, because file descriptors may run out later.
+ * The Kafka protocol is loaded soon after startup even without clients, because file descriptors may run out later.
+ * The other protocols are unused on most nodes, and load with their first connection.
  */
 const LOAD_AFTER_MS = 1_000;
 
@@ -103,7 +104,7 @@ class Listener implements Actor<Inbox> {
       (socket) => ({ type: 'accepted', socket }),
       (error, listening) => ({ type: 'listening', error, listening }),
     );
-    context.after(LOAD_AFTER_MS, { type: 'load' });
+    if (protocol === 'kafka' || protocol === 'outside') context.after(LOAD_AFTER_MS, { type: 'load' });
   }
 
   receive(message: Inbox): void {

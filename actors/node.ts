@@ -3,26 +3,24 @@
 import type { Kind, Supervision, Tree } from '../runtime/actor.ts';
 import { bridge } from '../runtime/bridge.ts';
 import { deadLetters } from '../runtime/dead-letters.ts';
+import { lazyKind } from '../runtime/lazy-kind.ts';
 import type { AmqpOptions } from '../src/model/amqp/options.ts';
 import { FIRST_TRANSACTION_PARTITION, TRANSACTION_PARTITIONS } from '../src/model/ids.ts';
 import type { ListenerName } from '../src/model/listeners.ts';
 import type { MqttOptions } from '../src/model/mqtt/options.ts';
-import { makeBatcher } from './batcher.ts';
 import { type CatalogInit, makeCatalog } from './catalog.ts';
 import { makePushConnection } from './connection/push-connection.ts';
 import { makeConnection } from './connection.ts';
-import { type CoordinatorInit, makeCoordinator } from './coordinator.ts';
+import type { CoordinatorInit } from './coordinator.ts';
 import { makeJanitor } from './janitor.ts';
 import type { StorageInit } from './journal/contract.ts';
 import { makeJournal } from './journal.ts';
 import { type ListenerInit, makeListener } from './listener.ts';
 import { type MetadataCacheInit, makeMetadataCache } from './metadata-cache.ts';
-import { makeMonitor } from './monitor.ts';
 import { makePartition, PARTITION_DRAIN_RESTARTS } from './partition.ts';
 import { pluginGateway } from './plugins/gateway.ts';
 import type { QueueCoordinatorInit } from './queue-coordinator/engine.ts';
-import { makeQueueCoordinator } from './queue-coordinator.ts';
-import { makeScheduler, type SchedulerInit } from './scheduler.ts';
+import type { SchedulerInit } from './scheduler.ts';
 import { makeShardStatus } from './shard-status.ts';
 import { makeStarter } from './starter.ts';
 import type { TransactionsInit } from './transactions/contract.ts';
@@ -63,7 +61,7 @@ const transactionKeys = Array.from({ length: TRANSACTION_PARTITIONS }, (_, index
 
 const queueKinds: Tree = {
   batcher: {
-    make: makeBatcher,
+    ...lazyKind(async () => (await import('./batcher.ts')).makeBatcher),
     supervision: fromLog,
     place: onShardOfKey,
     begins: 'demand',
@@ -71,7 +69,7 @@ const queueKinds: Tree = {
     mailboxMax: 16_384,
   },
   scheduler: {
-    make: makeScheduler,
+    ...lazyKind(async () => (await import('./scheduler.ts')).makeScheduler),
     supervision: fromLog,
     place: byNumber,
     begins: 'demand',
@@ -79,7 +77,7 @@ const queueKinds: Tree = {
     stops: 3,
   },
   'queue-coordinator': {
-    make: makeQueueCoordinator,
+    ...lazyKind(async () => (await import('./queue-coordinator.ts')).makeQueueCoordinator),
     supervision: fromLog,
     place: byNumber,
     begins: 'demand',
@@ -147,7 +145,7 @@ export function nodeTree(acceptingShards: (shards: number) => number, protocols:
       mailboxMax: 16_384,
     },
     coordinator: {
-      make: makeCoordinator,
+      ...lazyKind(async () => (await import('./coordinator.ts')).makeCoordinator),
       supervision: fromLog,
       place: byNumber,
       begins: 'demand',
@@ -173,7 +171,7 @@ export function nodeTree(acceptingShards: (shards: number) => number, protocols:
       mailboxMax: 1_024,
     },
     monitor: {
-      make: makeMonitor,
+      ...lazyKind(async () => (await import('./monitor.ts')).makeMonitor),
       supervision: fromLog,
       place: (key) => Number.parseInt(key, 10),
       begins: 'demand',

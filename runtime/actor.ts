@@ -239,6 +239,8 @@ export interface Supervision {
 export interface Kind {
   /** An {@link ActorFactory}. Declared as a method so that TypeScript accepts a factory for any inbox type. */
   make(context: Context<never>, key: string, init: unknown): Actor<never>;
+  /** Returns a promise if `make` cannot be called yet. Messages wait in the mailbox until it resolves. */
+  load?(): Promise<void> | undefined;
   readonly supervision: Supervision;
   /**
    * Maps a key to its shard. If absent, the actor runs on the shard that spawned it and its key starts with `<shard>.`.

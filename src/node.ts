@@ -9,7 +9,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { nodeCounters } from '../actors/counters.ts';
-import { CLUSTER_FILE, type DataFolder, FolderError, openFolder } from '../runtime/disk/data-directory.ts';
+import { CLUSTER_FILE, type DataFolder, FolderError, openFolder, raiseFormat } from '../runtime/disk/data-directory.ts';
 import { probeDirect } from '../runtime/disk/direct-io.ts';
 import { WriteFence } from '../runtime/disk/write-fence.ts';
 import { PORTS_CAN_BE_SHARED } from '../runtime/net/listener.ts';
@@ -219,6 +219,8 @@ async function runIn(
   const cluster = isClustered(settings)
     ? (await import('./cluster/plan.ts')).planCluster(settings, folder, ports)
     : undefined;
+  // After the checks, so that a rejected configuration leaves the folder usable by the previous release.
+  raiseFormat(folder);
   const plan = {
     ...(await planOf(folder, settings, listeners)),
     clustering: cluster?.plan,

@@ -3,6 +3,7 @@
 import type { Kind, Tree } from '../../runtime/actor.ts';
 import { fromLog } from '../node.ts';
 import { makeReplicatedPartition } from '../partition/replication/replication.ts';
+import { preloaded } from '../preloaded.ts';
 import { makeClusterCatalog } from './catalog.ts';
 import { makeMembership } from './membership.ts';
 import { makeRaft } from './raft.ts';
@@ -13,7 +14,7 @@ const control = { control: true, place: () => 0, mailboxMax: 4_096, supervision:
 
 export function clusterTree(standalone: Tree): Tree {
   return {
-    ...standalone,
+    ...preloaded(standalone),
     partition: {
       ...(standalone.partition as Kind),
       make: makeReplicatedPartition,

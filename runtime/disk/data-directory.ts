@@ -13,7 +13,7 @@ import type { WriteFence } from './write-fence.ts';
 
 /** Incremented when older versions can no longer read the directory. */
 export const FOLDER_FORMAT = 2;
-/** A folder keeps this format until {@link raiseFormat} is called, so that an upgrade can be rolled back. */
+/** A folder keeps this format until {@link raiseFormat} is called, which a node does before its shards start. */
 const INITIAL_FORMAT = 1;
 /** Present in the folder of a cluster node. */
 export const CLUSTER_FILE = 'cluster.json';

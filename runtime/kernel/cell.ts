@@ -54,6 +54,7 @@ export class Cell implements KernelCell {
   #context: ActorContext | null = null;
   #actor: Actor<never> | null = null;
   #stopRequested = false;
+  #loading = false;
   #crashes: CrashHistory | null = null;
   /** Earliest restart time (monotonic, ms), or null if no restart is planned. */
   #restartAt: number | null = null;
@@ -168,6 +169,7 @@ export class Cell implements KernelCell {
       this.#end('stopped', null);
       return;
     }
+    if (this.#waitsForModule()) return;
     this.#state = 'running';
     if (this.#drainRestarts > 0) {
       this.#drainRestarts -= 1;
@@ -181,6 +183,17 @@ export class Cell implements KernelCell {
       this.crashed(asError(error), 'start');
     }
     if (this.#stopRequested) this.#end('stopped', null);
+  }
+
+  #waitsForModule(): boolean {
+    if (this.#loading) return true;
+    const loading = this.kind.load?.();
+    this.#loading = loading !== undefined;
+    void loading?.then(() => {
+      this.#loading = false;
+      if (this.#state === 'fresh' && !this.#host.dead) this.#host.ready(this);
+    });
+    return this.#loading;
   }
 
   /** Handles a spawn that arrives while the previous incarnation is still releasing its resources. */

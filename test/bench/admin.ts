@@ -1,4 +1,8 @@
-/** What the admin server costs: idle memory with alerts, throughput with an open portal, and response times with many topics. */
+/**
+ * What the admin server costs: idle memory with alerts, throughput with an open portal, and response times with many topics.
+ * `--against CHECKOUT` instead compares start-up and idle memory with another version.
+ */
+
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempDisposable } from 'node:fs/promises';
@@ -12,10 +16,20 @@ import { flagName, type Settings } from '../../src/settings.ts';
 import { freePorts } from '../../src/testing/free-ports.ts';
 import { apiClient } from '../admin/http.ts';
 import { root } from '../source.ts';
+import { compareFootprint } from './compare-footprint.ts';
 
 const { values } = parseArgs({
-  options: { rounds: { type: 'string', default: '3' }, topics: { type: 'string', default: '10000' } },
+  options: {
+    rounds: { type: 'string', default: '3' },
+    topics: { type: 'string', default: '10000' },
+    against: { type: 'string' },
+  },
 });
+if (values.against !== undefined) {
+  await compareFootprint(values.against, Number(values.rounds));
+  process.exit();
+}
+
 /** The portal's overview page polls at this interval. */
 const POLL_MS = 2_000;
 const BATCH = Array(1_000).fill({ topic: 'load', value: Buffer.alloc(100) });

@@ -1,10 +1,12 @@
 /** A standalone node in simulated time, with synchronous calls to its batcher and queue coordinators. */
+
 import assert from 'node:assert/strict';
 import { batcherAddress } from '../../actors/batcher/contract.ts';
 import { catalogAddress } from '../../actors/catalog/contract.ts';
 import { type MetadataResponse, metadataCacheAddress } from '../../actors/metadata-cache/contract.ts';
 import { fromLog, type NodeInit } from '../../actors/node.ts';
 import { type PartitionResponse, partitionAddress } from '../../actors/partition/contract.ts';
+import { preloaded } from '../../actors/preloaded.ts';
 import {
   type QueueCoordinatorResponse,
   type QueuePush,
@@ -209,7 +211,7 @@ export class QueueNode {
     const system = new InProcessShards({
       node: NODE,
       shards: SHARDS,
-      tree: { ...composed(0).tree, client },
+      tree: { ...preloaded(composed(0).tree), client },
       init: null,
       compose: (shard) => ({ init: { ...(composed(shard).init as NodeInit), ...this.#overrides } }),
       arenaBytes: plan.arenaBytes,

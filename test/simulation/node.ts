@@ -6,6 +6,7 @@
 import { kafkaSessionFactory, outsideSessionFactory } from '../../actors/listener/kafka.ts';
 import { nativeSessionFactory } from '../../actors/listener/native.ts';
 import type { NodeInit } from '../../actors/node.ts';
+import { preloaded } from '../../actors/preloaded.ts';
 import type { CellView } from '../../runtime/kernel/cell.ts';
 import { CrashHistory } from '../../runtime/kernel/supervision.ts';
 import type { Ports } from '../../runtime/ports.ts';
@@ -99,7 +100,7 @@ export class SimulatedNode {
     this.#system = new InProcessShards({
       node: NODE,
       shards,
-      tree: this.#tap.tree(tree),
+      tree: this.#tap.tree(preloaded(tree)),
       init: this.#eager ? { ...nodeInit, journalBesideBytesMin: 1 } : nodeInit,
       arenaBytes: ARENA_BYTES,
       pipeBytes: MIB,

@@ -1,0 +1,25 @@
+/** Imports the lazy actor kinds up front: a simulation cannot wait for an import, and a failover should not. */
+import type { Kind, Tree } from '../runtime/actor.ts';
+import { makeBatcher } from './batcher.ts';
+import { makeCoordinator } from './coordinator.ts';
+import { makeMonitor } from './monitor.ts';
+import { makeQueueCoordinator } from './queue-coordinator.ts';
+import { makeScheduler } from './scheduler.ts';
+
+const FACTORIES: Readonly<Record<string, Kind['make']>> = {
+  batcher: makeBatcher,
+  coordinator: makeCoordinator,
+  monitor: makeMonitor,
+  'queue-coordinator': makeQueueCoordinator,
+  scheduler: makeScheduler,
+};
+
+export function preloaded(tree: Tree): Tree {
+  return Object.fromEntries(
+    Object.entries(tree).map(([name, { load, ...kind }]) => {
+      const make = load === undefined ? kind.make : FACTORIES[name];
+      if (make === undefined) throw new Error(`the lazy actor kind ${name} has no factory to preload`);
+      return [name, { ...kind, make }];
+    }),
+  );
+}
