@@ -32,7 +32,7 @@ interface Incoming extends SchedulerRequest {
 const PENDING_BYTES_MAX = 16 * MIB;
 
 const bytesOf = ({ ask }: SchedulerRequest): number =>
-  2 * KIB + (ask.call === 'schedule' ? ask.batch.length + 16 * ask.times.length : 0);
+  2 * KIB + ('batch' in ask ? ask.batch.length : 0) + ('times' in ask ? 16 * ask.times.length : 0);
 
 export function makeScheduler(context: Context, key: string, init: unknown): Actor {
   return new Scheduler(context, id<PartitionId>(Number(key)), init as SchedulerInit);
@@ -119,7 +119,7 @@ class Scheduler implements Actor, StateMachine<ScheduleRecord> {
     const failure = this.#draining ? fault('SHUTTING_DOWN', 'the node is stopping') : this.#log.failure;
     if (failure !== null) for (const incoming of this.#queued.splice(0)) this.#refuse(incoming, failure);
     // Without the mark, nothing would start this actor after a restart.
-    if (this.#usage === 'unmarked' && this.#queued.some(({ ask }) => ask.call === 'schedule')) {
+    if (this.#usage === 'unmarked' && this.#queued.some(({ ask }) => 'batch' in ask)) {
       this.#usage = 'marking';
       markInUse(this.#client, () => {
         this.#usage = 'marked';

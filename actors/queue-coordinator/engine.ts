@@ -9,6 +9,7 @@ import { type QueueRecord, QueueState } from '../../src/delivery/queue-state.ts'
 import type { RecordCache } from '../../src/delivery/record-cache.ts';
 import type { CoordinatorStateBudget } from '../../src/model/coordinator-state-budget.ts';
 import { failed, fault, ok, type Result } from '../../src/model/faults.ts';
+import { compileFilter, type Filter } from '../../src/model/filter/filter.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import type { StoredMessage } from '../../src/model/message.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
@@ -36,8 +37,6 @@ export type CoordinatorRecord =
   | QueueRecord
   | MoveRecord
   | { readonly type: 'extension'; readonly name: string; readonly record: unknown };
-
-type Filter = (message: StoredMessage) => boolean;
 
 /** How long changes that no response waits for may stay unlogged. */
 const QUEUE_CHECKPOINT_MS = 50;
@@ -122,8 +121,7 @@ export class Engine implements QueueEnvironment {
     if (!merged.ok) return merged;
     const settings = merged.value;
     if (settings === existing?.settings) return ok(existing);
-    const filter = settings.filter === '' ? null : this.#compileFilter(settings.filter);
-    if (filter?.ok === false) return filter;
+
     if ('topic' in ref && this.client.topics.get(ref.topic)?.name === settings.deadLetterTopic)
       return failed(
         'INVALID_SETTING',
@@ -155,16 +153,10 @@ export class Engine implements QueueEnvironment {
 
   filterOf({ settings }: Queue): Filter | undefined {
     if (settings.filter !== '' && !this.#filters.has(settings)) {
-      const compiled = this.#compileFilter(settings.filter);
+      const compiled = compileFilter(settings.filter);
       if (compiled.ok) this.#filters.set(settings, compiled.value);
     }
     return this.#filters.get(settings);
-  }
-
-  #compileFilter(expression: string): Result<Filter> {
-    for (const extension of this.extensions.values())
-      if (extension.compileFilter) return extension.compileFilter(expression);
-    return failed('INVALID_SETTING', 'filter must be empty, because no extension evaluates filters');
   }
 
   // ---- state log

@@ -146,8 +146,7 @@ export interface QueueExtension<Entry = unknown, Command = unknown> {
     queue: QueueHandle,
     letter: DeadLetter,
   ): (MessageContent & { topic?: TopicId; partition?: PartitionIndex }) | null;
-  /** Compiles the `filter` setting of any queue. */
-  compileFilter?(expression: string): Result<(message: StoredMessage) => boolean>;
+
   /** Called for every watched actor that ends, including those that other parts of the coordinator watch. */
   down?(address: Address): void;
   /** A topic was created, changed or deleted. */

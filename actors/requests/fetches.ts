@@ -6,6 +6,7 @@
 import type { Lease } from '../../runtime/actor.ts';
 import { assert, unreachable } from '../../src/model/assert.ts';
 import { fault } from '../../src/model/faults.ts';
+import { compileFilter } from '../../src/model/filter/filter.ts';
 import { FETCH_SESSIONS_MAX, OUTBOX_BYTES_MAX, PARTITIONS_PER_REQUEST_MAX } from '../../src/model/limits.ts';
 import { NumberMap } from '../../src/model/number-map.ts';
 import { type FetchEffect, type FetchPartition, FetchSession } from '../../src/protocols/fetching.ts';
@@ -13,6 +14,7 @@ import type { FetchRequest } from '../../src/protocols/request.ts';
 import { FETCH_PARTITION_BYTES } from '../heap-budget.ts';
 import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';
 import { partitionAddress } from '../partition/contract.ts';
+import { filtering } from './fetch-filter.ts';
 import { type Done, NO_HOLDS, RESPONSE_MS_MAX, type RequestContext, refuse } from './request-context.ts';
 
 type Records = Extract<PartitionResponse, { readonly type: 'records' }>;
@@ -22,6 +24,8 @@ type Ready = Extract<PartitionResponse, { readonly type: 'ready' }>;
 const HINTS_MAX = 1_024;
 /** A read-ahead hint; it has no reply. */
 const TAKEN: PartitionRequest = { type: 'taken', request: 0 };
+
+const filterBytes = (filter: string): number => 2 * filter.length;
 
 interface Waiting {
   readonly done: Done;
@@ -37,6 +41,7 @@ class OpenSession {
   busy = false;
   /** Heap budget reserved for the session's partitions, including those being added. */
   reservedBytes = 0;
+  filter = '';
 
   constructor(number: number) {
     this.number = number;
@@ -111,21 +116,30 @@ export class Fetches {
       refuse(done, fault('TOO_MANY_REQUESTS', `this connection has ${FETCH_SESSIONS_MAX} fetch sessions; close one`));
       return undefined;
     }
+    const { filter = '' } = request;
+    const compiled = compileFilter(filter);
+    if (!compiled.ok) {
+      refuse(done, compiled.fault);
+      return undefined;
+    }
     if (!this.#reserveBudget(request, done)) return undefined;
     const opened = new OpenSession(++this.#lastSession);
+    opened.filter = filter;
+    opened.reservedBytes = filterBytes(filter);
     this.#sessions.set(opened.number, opened);
     return opened;
   }
 
-  #reserveBudget({ add }: FetchRequest, done: Done): boolean {
-    if (this.#context.heapBudget.take(add.length * FETCH_PARTITION_BYTES)) return true;
+  #reserveBudget({ add, session, filter = '' }: FetchRequest, done: Done): boolean {
+    if (this.#context.heapBudget.take(add.length * FETCH_PARTITION_BYTES + (session === 0 ? filterBytes(filter) : 0)))
+      return true;
     refuse(done, fault('OVERLOADED', `too many partitions in fetch sessions to add ${add.length} more; drop some`));
     return false;
   }
 
   /** Releases the budget reserved for duplicate, dropped or failed partitions. */
   #releaseBudget(session: OpenSession): void {
-    const bytes = session.machine.wanted * FETCH_PARTITION_BYTES;
+    const bytes = session.machine.wanted * FETCH_PARTITION_BYTES + filterBytes(session.filter);
     if (bytes >= session.reservedBytes) return;
     this.#context.heapBudget.release(session.reservedBytes - bytes);
     session.reservedBytes = bytes;
@@ -139,6 +153,7 @@ export class Fetches {
 
   #close(session: OpenSession): void {
     this.#sessions.delete(session.number);
+    session.filter = '';
     this.#step(session, () => session.machine.close());
   }
 
@@ -233,7 +248,7 @@ export class Fetches {
     this.#context.tracker.ask<PartitionRequest, Records>(
       this.#address(of),
       (request) => ({ type: 'read', request, offset, bytesMax, uncommitted, follower: this.#readsFollower(of) }),
-      (response) => {
+      filtering(this.#context.jobs, session.filter, (response) => {
         this.#bytesHeld -= bytesMax;
         this.#step(session, () => {
           const denied = this.#context.denyRead?.(of.topic);
@@ -247,7 +262,7 @@ export class Fetches {
           }
         });
         this.readOn();
-      },
+      }),
       this.#context.monotonic() + RESPONSE_MS_MAX,
     );
   }

@@ -4,6 +4,7 @@ import type { Lease } from '../../runtime/actor.ts';
 import { copyBytes } from '../../src/model/copy.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
 import type { PluginStatus } from '../../src/model/plugins.ts';
+import type { PrepareMessageRequest } from '../../src/protocols/half-messages.ts';
 import type { PluginsRequest } from '../../src/protocols/plugins.ts';
 import type { ProduceRequest } from '../../src/protocols/request.ts';
 import type { ScheduleRequest } from '../../src/protocols/scheduling.ts';
@@ -42,7 +43,7 @@ export class InterceptedProduces {
   }
 
   /** Delayed messages are intercepted when they are accepted, while their client can still receive an error. */
-  schedule(request: ScheduleRequest, done: Done): void {
+  schedule(request: ScheduleRequest | PrepareMessageRequest, done: Done): void {
     this.#interceptPart(request, undefined, this.#context.monotonic() + RESPONSE_MS_MAX, (verdict) => {
       if (verdict.fault !== undefined) refuse(done, verdict.fault);
       else schedulingCall(this.#context, { ...request, batch: verdict.batch ?? request.batch }, done);

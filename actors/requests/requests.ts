@@ -325,12 +325,15 @@ export class Requests {
         this.#quotas.settle((throttleMs) => done({ call: 'throttle', throttleMs }, NO_HOLDS));
         break;
       case 'schedule':
+      case 'prepareMessage':
         this.#produces.schedule(request, done);
         break;
       case 'cancelScheduled':
       case 'reschedule':
       case 'listScheduled':
       case 'countScheduled':
+      case 'resolveMessage':
+      case 'claimChecks':
         schedulingCall(context, request, done);
         break;
       case 'defineQueue':

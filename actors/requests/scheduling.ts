@@ -1,6 +1,7 @@
 /** Routes requests about delayed messages to the scheduler of their partition. */
 import { ok, type Result } from '../../src/model/faults.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
+import type { ClaimChecksRequest } from '../../src/protocols/half-messages.ts';
 import type { SchedulingReply, SchedulingRequest } from '../../src/protocols/scheduling.ts';
 import { leaderAddress } from '../leaders.ts';
 import {
@@ -10,9 +11,21 @@ import {
   schedulerAddress,
   schedulerOf,
 } from '../scheduler/contract.ts';
-import { type Done, gatherWhole, NO_HOLDS, RESPONSE_MS_MAX, type RequestContext, refuse } from './request-context.ts';
+import {
+  type Done,
+  gather,
+  gatherWhole,
+  NO_HOLDS,
+  RESPONSE_MS_MAX,
+  type RequestContext,
+  refuse,
+} from './request-context.ts';
 
 export function schedulingCall(context: RequestContext, request: SchedulingRequest, done: Done): void {
+  if (request.call === 'claimChecks') {
+    claimChecks(context, request, done);
+    return;
+  }
   if (request.call !== 'countScheduled') {
     askScheduler(context, schedulerOf(request), request, (reply) =>
       reply.ok ? done(reply.value, NO_HOLDS) : refuse(done, reply.fault),
@@ -25,6 +38,17 @@ export function schedulingCall(context: RequestContext, request: SchedulingReque
       NO_HOLDS,
     ),
   );
+  for (const [index, log] of SCHEDULERS.entries()) askScheduler(context, log, request, (reply) => settle(index, reply));
+}
+
+/** Claimed check-backs count as sent, so they are returned even if another scheduler fails. */
+function claimChecks(context: RequestContext, request: ClaimChecksRequest, done: Done): void {
+  const settle = gather<Result<SchedulingReply>>(SCHEDULERS.length, (replies) => {
+    const checks = replies.flatMap((reply) => (reply.ok && 'checks' in reply.value ? reply.value.checks : []));
+    const failure = replies.find((reply) => !reply.ok);
+    if (failure !== undefined && checks.length === 0) refuse(done, failure.fault);
+    else done({ call: 'claimChecks', checks }, NO_HOLDS);
+  });
   for (const [index, log] of SCHEDULERS.entries()) askScheduler(context, log, request, (reply) => settle(index, reply));
 }
 

@@ -5,12 +5,14 @@ import { type Receipt, type Target, takeEntries } from '../../src/delivery/sched
 import { unreachable } from '../../src/model/assert.ts';
 import { failed, ok, type Result } from '../../src/model/faults.ts';
 import { KIB } from '../../src/model/limits.ts';
-import { formatHandle, type ScheduleHandle } from '../../src/model/schedule.ts';
+import { formatHandle, HELD, type ScheduleHandle } from '../../src/model/schedule.ts';
 import type { Topic } from '../../src/model/topic.ts';
+import type { PrepareMessageRequest } from '../../src/protocols/half-messages.ts';
 import type {
   CancelScheduledRequest,
   ListScheduledRequest,
   RescheduleRequest,
+  ScheduleReply,
   ScheduleRequest,
   SchedulingReply,
   SchedulingRequest,
@@ -18,6 +20,7 @@ import type {
 import { partitionAt } from '../requests/topics.ts';
 import type { SchedulerLimits } from './contract.ts';
 import { Dispatcher } from './dispatcher.ts';
+import { HalfMessageCalls } from './half-message-calls.ts';
 import { PayloadLog } from './payload-log.ts';
 import type { Term } from './term.ts';
 
@@ -31,6 +34,7 @@ export class SchedulerCalls {
   readonly #limits: SchedulerLimits;
   readonly #payloads: PayloadLog;
   readonly #dispatcher: Dispatcher;
+  readonly #halves: HalfMessageCalls;
 
   /** The state log must be writable. */
   constructor(term: Term, limits: SchedulerLimits) {
@@ -38,6 +42,7 @@ export class SchedulerCalls {
     this.#limits = limits;
     this.#payloads = new PayloadLog(term);
     this.#dispatcher = new Dispatcher(term, this.#payloads);
+    this.#halves = new HalfMessageCalls(term, limits, this.#payloads, this.#dispatcher);
     for (const target of term.schedule.targets()) this.#dispatcher.wake(target);
     this.#cleanLater();
   }
@@ -60,6 +65,15 @@ export class SchedulerCalls {
       case 'countScheduled':
         done(this.#count());
         break;
+      case 'prepareMessage':
+        this.#prepare(ask, done);
+        break;
+      case 'resolveMessage':
+        done(this.#halves.resolve(ask));
+        break;
+      case 'claimChecks':
+        this.#halves.claim(ask, done);
+        break;
       default:
         unreachable(ask);
     }
@@ -70,7 +84,16 @@ export class SchedulerCalls {
     return Math.floor(this.#term.services.context.now()) + 1;
   }
 
-  #schedule(ask: ScheduleRequest, done: (outcome: Outcome) => void): void {
+  #prepare(ask: PrepareMessageRequest, done: (outcome: Outcome) => void): void {
+    const fault = this.#halves.refusal(ask);
+    if (fault !== null) done({ ok: false, fault });
+    else
+      this.#schedule({ ...ask, call: 'schedule', times: [HELD] }, (held) =>
+        done(held.ok ? this.#halves.track(ask, (held.value.handles[0] as ScheduleHandle).id) : held),
+      );
+  }
+
+  #schedule(ask: ScheduleRequest, done: (outcome: Result<ScheduleReply>) => void): void {
     const baseTime = ask.relative === true ? this.#nextMillisecond : 0;
     this.#term.lookUp(ask.topic, (topic) => {
       const repeated = this.#repeated(ask);
@@ -84,7 +107,7 @@ export class SchedulerCalls {
   }
 
   /** The original outcome, if the request is a retry. */
-  #repeated(ask: ScheduleRequest): Outcome | null {
+  #repeated(ask: ScheduleRequest): Result<ScheduleReply> | null {
     const receipt = ask.token === undefined ? undefined : this.#term.schedule.receipt(ask.token);
     return receipt === undefined ? null : ok({ call: 'schedule', handles: handlesOf(ask, receipt) });
   }
@@ -107,7 +130,7 @@ export class SchedulerCalls {
     return measureRecords(ask.batch, ask.times.length, topic, services.crc32c);
   }
 
-  #enter(ask: ScheduleRequest, baseTime: number, baseOffset: number, sizes: readonly number[]): Outcome {
+  #enter(ask: ScheduleRequest, baseTime: number, baseOffset: number, sizes: readonly number[]): Result<ScheduleReply> {
     const { schedule, services } = this.#term;
     const { topic, partition, token } = ask;
     const receipt = { firstId: schedule.target(ask)?.nextId ?? 0, baseTime };
@@ -174,6 +197,7 @@ export class SchedulerCalls {
   #cleanLater(): void {
     this.#term.after(CLEAN_INTERVAL_MS, () => {
       this.#dispatcher.dropDeleted();
+      this.#halves.expire();
       this.#payloads.clean(() => this.#cleanLater());
     });
   }

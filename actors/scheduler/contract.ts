@@ -20,6 +20,10 @@ export interface SchedulerLimits {
   readonly delayMsMax: number;
   /** Waiting messages per scheduler. */
   readonly messagesMax: number;
+  /** Check-backs of half messages. */
+  readonly checkAfterMs: number;
+  readonly checkIntervalMs: number;
+  readonly checksMax: number;
 }
 
 export const SCHEDULERS = Array.from({ length: SCHEDULER_PARTITIONS }, (_, index) =>

@@ -19,6 +19,8 @@ export interface SubscriberOptions {
   /** Empty means all. */
   readonly partitions: readonly number[];
   readonly count: number;
+  /** An SQL92 condition. */
+  readonly filter: string | undefined;
   readonly exitAtEnd: boolean;
   /** Wait for missing topics instead of failing. */
   readonly wait: boolean;
@@ -90,7 +92,13 @@ export class Subscriber {
       ends.push(...(await this.#offsets(name, 'end')));
     }
     const start = isNew && from === 'end' ? 'begin' : from;
-    const consumer = this.#client.consumer({ group, topics: names, from: start, onError: this.#warn });
+    const consumer = this.#client.consumer({
+      group,
+      topics: names,
+      from: start,
+      filter: this.#options.filter,
+      onError: this.#warn,
+    });
     const close = (): Promise<void> => {
       // If the output failed, buffered lines were lost, so close without committing them.
       const outputFailed = this.#context.signal.reason instanceof CommandError;
@@ -123,7 +131,13 @@ export class Subscriber {
   async work(queue: string, from: TimedPosition): Promise<void> {
     const { topics, exitAtEnd, count } = this.#options;
     const names = topics instanceof RegExp ? (await this.#firstMatches(topics)).names : topics;
-    const worker = this.#client.queue({ queue, topics: names, from, onError: this.#warn });
+    const worker = this.#client.queue({
+      queue,
+      topics: names,
+      from,
+      filter: this.#options.filter,
+      onError: this.#warn,
+    });
     const wait = { signal: this.#signal, ...(exitAtEnd && { waitMs: QUEUE_IDLE_MS }) };
     try {
       while (!this.#signal.aborted) {
@@ -204,7 +218,13 @@ export class Subscriber {
     const { isNew } = await this.#check([topic]);
     if (isNew) await this.#waitFor(topic);
     const from = await this.#resolve(topic, isNew ? inNewTopic(position) : position);
-    const reader = this.#client.reader({ topic, from, onError: this.#warn, ...this.#partitionFilter() });
+    const reader = this.#client.reader({
+      topic,
+      from,
+      filter: this.#options.filter,
+      onError: this.#warn,
+      ...this.#partitionFilter(),
+    });
     try {
       await this.#printFrom(reader);
     } catch (error) {

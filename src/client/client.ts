@@ -27,6 +27,7 @@ import type { Clock, Random, TlsOptions, Transport, World } from './ports.ts';
 import { Producer, type ProducerOptions } from './producer/producer.ts';
 import { TransactionalProducer, type TransactionalProducerOptions } from './producer/transactional-producer.ts';
 import { enqueue } from './queue/enqueue.ts';
+import { HalfMessageProducer, type HalfMessageProducerOptions } from './queue/half-message-producer.ts';
 import { QueueConsumer, type QueueOptions, type QueueRunOptions } from './queue/queue-consumer.ts';
 import { type RequestOptions, RequestReply, type Responder } from './queue/request-reply.ts';
 import { type DueTime, type Scheduled, ScheduleSender } from './queue/schedule-sender.ts';
@@ -195,6 +196,18 @@ export class Client {
     this.#scheduler ??= new ScheduleSender(this.#connection, this.#topics);
     const scheduler = this.#scheduler;
     return interceptSend(this.#interceptors, message, (final) => scheduler.send(final, due));
+  }
+
+  /**
+   * Creates a producer of transactional messages, which answers its group's check-backs until it is closed.
+   * @example
+   * const half = await client.halfMessages({ group: 'shop', check }).prepare({ topic: 'orders', key: order.id });
+   * await database.insert(order);
+   * await half.commit();
+   */
+  halfMessages(options: HalfMessageProducerOptions): HalfMessageProducer {
+    this.#checkOpen();
+    return this.#keep(new HalfMessageProducer(this.#connection, this.#topics, options, this.#forget));
   }
 
   /** Sends a request and resolves with its reply. Rejects with TIMED_OUT, or RESPONDER_FAILED if the handler threw. */

@@ -9,6 +9,7 @@ export type ClientCode =
   | 'INVALID_OPTION'
   | 'UNSUPPORTED_HERE'
   | 'RESPONDER_FAILED'
+  | 'ALREADY_DECIDED'
   | 'OUTCOME_UNKNOWN'
   | 'LOCAL_FAILURE';
 
@@ -27,6 +28,10 @@ const clientKinds: Record<ClientCode, { readonly retryable: boolean; readonly hi
   OUTCOME_UNKNOWN: {
     retryable: false,
     hint: 'The transaction may have committed. Restart its consumer, which resumes at the committed offsets.',
+  },
+  ALREADY_DECIDED: {
+    retryable: false,
+    hint: 'A check-back, an operator or the check limit decided the message first.',
   },
   RESPONDER_FAILED: { retryable: false, hint: 'The handler of the request threw this error.' },
   UNSUPPORTED_HERE: { retryable: false, hint: 'Use a newer Node, or another option.' },

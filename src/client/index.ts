@@ -33,6 +33,7 @@ export { type CommitOffset, Consumer, type ConsumerOptions } from './consumer/co
 export { type PollOptions, Reader, type ReaderOptions, type ReadOptions } from './consumer/reader.ts';
 export type { Handler, RunOptions } from './consumer/workers.ts';
 export { CallboardError, type ClientCode } from './errors.ts';
+export type { MessageFilter } from './fetch/filter.ts';
 export type { Interceptor, SendOutcome } from './interceptors.ts';
 export type { Message, OutgoingMessage, Payload, Sent, TopicPartition } from './message.ts';
 export { parseServer } from './network/address.ts';
@@ -45,6 +46,14 @@ export type { Transaction } from './producer/transaction.ts';
 export { TransactionalProducer, type TransactionalProducerOptions } from './producer/transactional-producer.ts';
 export type { DeadLetter, DeadLetterSelection, DeadLetters, RedriveOptions } from './queue/dead-letters.ts';
 export type { RetryPolicy } from './queue/group-retry.ts';
+export type {
+  CheckedMessage,
+  HalfMessage,
+  HalfMessageProducer,
+  HalfMessageProducerOptions,
+  PrepareOptions,
+  Verdict,
+} from './queue/half-message-producer.ts';
 export type { DeclareQueueOptions, QueueAdmin, QueueCounts, QueueDescription } from './queue/queue-admin.ts';
 export {
   QueueConsumer,

@@ -24,6 +24,12 @@ export function redefine(current: QueueDefinition, change: DefinitionChange): Re
   const kind = isNew ? (needsIndex(settings) ? 'indexed' : 'partition') : current.kind;
   if (kind === 'partition' && needsIndex(settings))
     return failed('INVALID_SETTING', `priorities and length limits must be set when queue ${name} is created`);
+  // Skipped messages count as consumed, so a joining worker must not replace the filter of the others.
+  if (change.create !== undefined && !isNew && (settings.filter ?? '') !== (current.settings.filter ?? ''))
+    return failed(
+      'INVALID_SETTING',
+      `queue ${name} has a different filter; alter the queue to change it for all workers`,
+    );
   const before = current.kind === 'unused' ? undefined : { ...QUEUE_DEFAULTS, ...current.settings };
   const checked = mergeQueueSettings(before, settings, kind !== 'partition');
   return checked.ok ? ok({ name, kind, settings, share }) : checked;

@@ -25,6 +25,8 @@ export interface Subscription {
   readonly principal?: Principal;
   /** For display only; empty if not given. */
   readonly rack: string;
+  /** Identifies the member's message filter; absent if it has none. */
+  readonly filterHash?: number;
   readonly host: string;
   /** Null if the member has no preference. */
   readonly assignor: Assignor | null;

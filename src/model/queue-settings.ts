@@ -1,5 +1,6 @@
 /** Validation of queue settings, and the retry delays that they define. */
 import { failed, ok, type Result } from './faults.ts';
+import { compileFilter, FILTER_CHARS_MAX } from './filter/filter.ts';
 import { type Backoff, QUEUE_DEFAULTS, type QueueSettings } from './queue.ts';
 import { quoteShort } from './text.ts';
 import { checkName, isInternal } from './topic.ts';
@@ -9,7 +10,6 @@ export const LEASE_MS_MAX = 7 * 24 * 3_600_000;
 /** Each unacked message costs about 200 bytes of heap. */
 export const UNACKED_MAX = 100_000;
 const BACKOFF_STEPS_MAX = 64;
-const FILTER_CHARS_MAX = 8_192;
 
 type Rule = readonly [allowed: string, check: (value: unknown) => boolean];
 
@@ -98,7 +98,8 @@ export function mergeQueueSettings(
     return failed('INVALID_SETTING', 'priorityMax, lengthMax and lengthBytesMax need an indexed queue');
   if (merged.priorityMax > 0 && merged.ordered !== 'none')
     return failed('INVALID_SETTING', 'an ordered queue cannot have priorities');
-  return ok(merged);
+  const filter = compileFilter(merged.filter === current?.filter ? '' : merged.filter);
+  return filter.ok ? ok(merged) : failed('INVALID_SETTING', filter.fault.message);
 }
 
 /** The settings that differ from the defaults, which are therefore part of the storage format. */

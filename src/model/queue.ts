@@ -63,7 +63,7 @@ export interface QueueSettings {
   readonly bytesPerSecondMax: number;
   /** Only the longest-standing consumer receives messages. */
   readonly singleActiveConsumer: boolean;
-  /** An expression that a coordinator extension compiles. Messages that do not match count as consumed. */
+  /** An SQL92 condition on the headers. Messages that do not match count as consumed. */
   readonly filter: string;
   /** Indexed queues: the highest value of the `priority` header that is distinguished, up to 255. */
   readonly priorityMax: number;

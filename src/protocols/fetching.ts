@@ -77,6 +77,8 @@ export interface Records {
   /** Offset after the last returned batch. */
   readonly next: Offset;
   readonly bytes: Uint8Array;
+  /** The size before filtering. It counts against the limits, which thus bound the work of a fetch. */
+  readonly scannedBytes?: number;
 }
 
 type Part = FetchReply['parts'][number];
@@ -208,8 +210,8 @@ export class FetchSession<Hold> {
     const part = { topic: entry.topic, partition: entry.partition, begin, end, stable, bytes };
     fetch.parts.push(aborted === undefined ? part : { ...part, aborted });
     if (hold !== undefined) fetch.holds.push(hold);
-    fetch.bytes += bytes.length;
-    entry.bytesReturned += bytes.length;
+    fetch.bytes += read.scannedBytes ?? bytes.length;
+    entry.bytesReturned += read.scannedBytes ?? bytes.length;
   }
 
   #defer(fetch: Fetch<Hold>, entry: FetchPartition): void {

@@ -34,6 +34,8 @@ export interface HeartbeatRequest {
   readonly pattern?: string;
   /** Informational; not used for assignment. */
   readonly rack?: string;
+  /** Sent on joining: the CRC-32C of the member's fetch filter. All members must agree. */
+  readonly filterHash?: number;
   /** Partitions that the member owns. Sent when they change and to acknowledge a revocation. */
   readonly owned?: readonly GroupPartitions[];
   /** Session timeout, 1,000 to 1,800,000 ms. Sent on join; defaults to the group's setting. */

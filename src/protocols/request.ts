@@ -115,6 +115,8 @@ export interface FetchRequest {
   readonly uncommitted?: boolean;
   /** Only the first batch of the response may exceed a partition's `bytesMax` (KIP-74). Otherwise that limit is soft. */
   readonly strictLimits?: boolean;
+  /** An SQL92 condition, read when the session opens. Batches keep their offset range but only the matching records. */
+  readonly filter?: string;
   /** Closes the session and returns an empty reply. */
   readonly close?: boolean;
 }

@@ -175,6 +175,14 @@ export const RIGHTS: { readonly [C in CallName]: Rights<OfCall<Request, C>, OfCa
     needs: loginOnly,
     visible: (r, may) => ({ ...r, parts: r.parts.filter(({ topic }) => may('topic', topic)) }),
   },
+  // transactional messages; a producer group has the rights of the transactional id of the same name
+  prepareMessage: { needs: (r) => [need('write', 'transaction', r.group), ...onTopics('write', [r])] },
+  resolveMessage: { needs: (r) => [need('write', 'transaction', r.group), ...onTopics('write', [r])] },
+  claimChecks: {
+    needs: (r) => [need('write', 'transaction', r.group)],
+    visible: (r, may) => ({ ...r, checks: r.checks.filter(({ topic }) => may('topic', topic)) }),
+  },
+
   // transactions
   openProducer: { needs: onTransaction('write') },
   joinTransaction: {

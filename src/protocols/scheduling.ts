@@ -1,5 +1,6 @@
 /** Internal request API for delayed messages. */
 import type { DueKey, ScheduleHandle } from '../model/schedule.ts';
+import type { HalfMessageReply, HalfMessageRequest } from './half-messages.ts';
 import type { TopicIdPartition } from './topic-id-partition.ts';
 
 /** Stores records and appends each to the partition when it is due. All are accepted, or none. */
@@ -66,6 +67,7 @@ export interface CountScheduledReply {
 }
 
 export type SchedulingRequest =
+  | HalfMessageRequest
   | ScheduleRequest
   | CancelScheduledRequest
   | RescheduleRequest
@@ -73,6 +75,7 @@ export type SchedulingRequest =
   | { readonly call: 'countScheduled' };
 
 export type SchedulingReply =
+  | HalfMessageReply
   | ScheduleReply
   | { readonly call: 'cancelScheduled' }
   | RescheduleReply

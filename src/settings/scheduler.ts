@@ -13,10 +13,28 @@ export const schedulerRules = {
     integer(0, 100_000_000),
     0,
   ),
+  'scheduler.checkAfterMs': setting(
+    'Time until the first check-back of a transactional message.',
+    time(10, DAY_MS),
+    6_000,
+  ),
+  'scheduler.checkIntervalMs': setting(
+    'Time between the check-backs of a transactional message.',
+    time(10, DAY_MS),
+    30_000,
+  ),
+  'scheduler.checksMax': setting(
+    'A transactional message is rolled back after this many check-backs without a decision.',
+    integer(1, 10_000),
+    15,
+  ),
 };
 
 export const schedulerLimitsOf = (settings: SettingsOf<typeof schedulerRules> & { readonly memory: number }) => ({
   delayMsMax: settings['scheduler.delayMsMax'],
+  checkAfterMs: settings['scheduler.checkAfterMs'],
+  checkIntervalMs: settings['scheduler.checkIntervalMs'],
+  checksMax: settings['scheduler.checksMax'],
   messagesMax:
     settings['scheduler.messagesMax'] || Math.floor(settings.memory / MEMORY_BYTES_PER_MESSAGE / SCHEDULER_PARTITIONS),
 });

@@ -1,6 +1,7 @@
 /** `callboard sub`: prints messages from one or more topics, from a given position or as a member of a consumer group. */
 import { type Command, Option } from 'commander';
 import { toError } from '../../client/errors.ts';
+import { compileFilter, tagFilter } from '../../model/filter/filter.ts';
 import { withClient } from '../client.ts';
 import { type CommandContext, collect, command, globalsOf } from '../command.ts';
 import { EXIT, usage } from '../exit.ts';
@@ -15,6 +16,8 @@ interface SubOptions {
   readonly group?: string;
   readonly queue?: string;
   readonly count?: string;
+  readonly filter?: string;
+  readonly tag: readonly string[];
   readonly partition: readonly string[];
   readonly exitAtEnd?: boolean;
   readonly regex?: boolean;
@@ -34,6 +37,7 @@ export function subCommand(context: CommandContext): Command {
     "callboard sub orders 'audit.*' --format '%t %k=%s\\n'",
     'callboard sub orders --group billing --from beginning',
     'callboard sub orders --queue work',
+    `callboard sub orders --filter "region = 'eu' AND total > 100"`,
   ])
     .argument('<topics...>', 'topic names, or patterns with * and ?; several topics add a leading topic column')
     .option('-o, --from <position>', "where to start (default: end); a group's committed offsets take precedence")
@@ -42,6 +46,8 @@ export function subCommand(context: CommandContext): Command {
     .option('-g, --group <name>', 'join this consumer group and commit the printed messages')
     .option('-q, --queue <name>', 'work on this queue and ack the printed messages; --from defaults to beginning')
     .option('-p, --partition <number>', 'read only this partition (repeatable)', collect, [])
+    .option('--filter <condition>', 'let the node send only messages whose headers meet this SQL92 condition')
+    .option('--tag <tag>', 'let the node send only messages with this tag header (repeatable)', collect, [])
     .option('-r, --regex', 'treat the topics as regular expressions that match whole names')
     .option('-w, --wait', 'wait for topics that do not exist yet (the default on a terminal or with --group)')
     .option('-f, --format <template>', 'print each message with this template')
@@ -78,6 +84,7 @@ async function subscribe(
   const settings: SubscriberOptions = {
     topics,
     exitAtEnd,
+    filter: parseFilter(options),
     partitions: [...new Set(options.partition.map((text) => parseCount(text, 0, 'partition')))],
     count: options.count === undefined ? Number.POSITIVE_INFINITY : parseCount(options.count, 1, 'count'),
     wait: options.wait ?? (!exitAtEnd && (isTerminal || options.group !== undefined)),
@@ -126,6 +133,17 @@ function parseTopics(given: readonly string[], isRegex: boolean): SubscriberOpti
   } catch (error) {
     throw usage(toError(error).message, 'Without --regex, * matches any text and ? matches one character.');
   }
+}
+
+function parseFilter({ filter = '', tag }: SubOptions): string | undefined {
+  const compiled = compileFilter(filter);
+  if (!compiled.ok)
+    throw usage(
+      compiled.fault.message,
+      `Give a condition such as "region IN ('eu', 'us') AND total > 100", or use --tag.`,
+    );
+  const tags = tagFilter(tag.join('||'));
+  return filter && tags ? `${tags} AND (${filter})` : filter || tags || undefined;
 }
 
 function jsonFormat({ format, time = 'ms' }: SubOptions): SubscriberOptions['format'] {

@@ -132,7 +132,7 @@ export class Consumer {
     );
     this.#membership = new Membership(
       this.#groupConnection,
-      { group, topics: names, instance, assignor, sessionMs, rebalanceMs },
+      { group, topics: names, instance, assignor, sessionMs, rebalanceMs, filter: feed.filter },
       {
         assigned: (places) => this.#assignment.assign(places),
         fenced: (error) => this.#fenced(error),

@@ -5,6 +5,7 @@
 import type { FaultCode } from '../../model/faults.ts';
 import { WAIT_MS_MAX } from '../../model/limits.ts';
 import type { GroupPartitions, HeartbeatReply, HeartbeatRequest } from '../../protocols/request.ts';
+import { crc32c } from '../checksum.ts';
 import { type CallboardError, toError } from '../errors.ts';
 import { Backoff } from '../network/backoff.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
@@ -17,6 +18,7 @@ export interface MembershipOptions {
   readonly assignor: 'range' | 'roundrobin' | 'sticky';
   readonly sessionMs: number;
   readonly rebalanceMs: number;
+  readonly filter?: string;
 }
 
 export interface MembershipEvents {
@@ -132,10 +134,19 @@ export class Membership {
   }
 
   #request(owned: readonly GroupPartitions[] | null): HeartbeatRequest {
-    const { group, topics, instance, assignor, sessionMs, rebalanceMs } = this.#options;
+    const { group, topics, instance, assignor, sessionMs, rebalanceMs, filter } = this.#options;
     const who = { call: 'heartbeat', group, member: this.member, epoch: this.#epoch } as const;
     const named = instance === undefined ? who : { ...who, instance };
-    if (this.#epoch === 0) return { ...named, topics, assignor, sessionMs, rebalanceMs, waitMs: 0 };
+    if (this.#epoch === 0)
+      return {
+        ...named,
+        topics,
+        assignor,
+        sessionMs,
+        rebalanceMs,
+        waitMs: 0,
+        ...(filter && { filterHash: crc32c(Buffer.from(filter)) }),
+      };
     const waitMs = this.#busy ? 0 : Math.min(this.#heartbeatMs, WAIT_MS_MAX);
     return owned === null ? { ...named, waitMs } : { ...named, owned, waitMs };
   }

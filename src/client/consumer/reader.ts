@@ -7,6 +7,7 @@ import { MIB } from '../../model/limits.ts';
 import type { Topic } from '../../model/topic.ts';
 import { CallboardError, toError } from '../errors.ts';
 import { Feed } from '../fetch/feed.ts';
+import { filterExpression, type MessageFilter } from '../fetch/filter.ts';
 import { PartitionStream } from '../fetch/partition-stream.ts';
 import type { InterceptorOptions } from '../interceptors.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
@@ -18,6 +19,8 @@ import type { Topics } from '../topics.ts';
 import { ignore } from '../wait.ts';
 
 export interface ReadOptions extends InterceptorOptions {
+  /** The broker sends only matching messages. The others count as consumed, so a group's members need the same filter. */
+  readonly filter?: MessageFilter | undefined;
   /** Limit on fetched but undelivered data, in bytes; default 8 MiB. */
   readonly prefetchBytes?: number;
   /** How long the node may delay a fetch response while there is no data, in ms; default 500. */
@@ -268,12 +271,14 @@ export class Reader {
 
 /** Validates the fetch options and fills in defaults. */
 export function feedOptions(options: ReadOptions): InterceptorOptions & {
+  filter: string;
   prefetchBytes: number;
   fetchWaitMs: number;
   outOfRange: TimedPosition | 'fail';
 } {
   if (options.outOfRange !== 'fail') checkPosition(options.outOfRange ?? 'begin', 'outOfRange');
   return {
+    filter: filterExpression(options.filter),
     prefetchBytes: positive('prefetchBytes', options.prefetchBytes ?? 8 * MIB),
     fetchWaitMs: notNegative('fetchWaitMs', options.fetchWaitMs ?? 500),
     outOfRange: options.outOfRange ?? 'begin',

@@ -20,6 +20,8 @@ export interface FetcherOptions {
   readonly prefetchBytes: number;
   /** How long the node may delay a fetch response while there is no data. */
   readonly fetchWaitMs: number;
+  /** An SQL92 condition; empty for none. */
+  readonly filter?: string;
 }
 
 export interface FetcherEvents {
@@ -169,7 +171,7 @@ export class Fetcher {
     if (streams.size === 0) return null;
     let buffered = 0;
     for (const stream of this.#order) buffered += stream.bufferedBytes;
-    const { prefetchBytes, fetchWaitMs } = this.#options;
+    const { prefetchBytes, fetchWaitMs, filter } = this.#options;
     const share = Math.max(SHARE_BYTES_MIN, prefetchBytes / Math.max(this.#order.length, 1));
     const wanted = new Map<PartitionKey, PartitionStream>();
     let isComplete = true;
@@ -185,6 +187,7 @@ export class Fetcher {
     return {
       call: 'fetch',
       session: session.number,
+      ...(filter && session.number === 0 && { filter }),
       ...session.change(wanted, PART_BYTES_MAX),
       bytesMin: 1,
       bytesMax: Math.min(

@@ -9,6 +9,7 @@ import {
   type QueueTotals,
 } from '../../model/queue.ts';
 import { CallboardError } from '../errors.ts';
+import { filterExpression, type MessageFilter } from '../fetch/filter.ts';
 import type { TopicPartition } from '../message.ts';
 import type { CallOptions } from '../network/call.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
@@ -22,6 +23,8 @@ export interface DeclareQueueOptions {
   readonly from?: TimedPosition;
   /** Changes the queue for all its workers. A queue with priorities or a length limit receives only later messages. */
   readonly settings?: Partial<QueueSettings>;
+  /** The queue skips other messages. An existing queue must already have this filter; `alter` changes it. */
+  readonly filter?: MessageFilter | undefined;
 }
 
 /** Unfinished messages by state. `delayed` ones wait for a retry, and `parked` ones for an operator. */
@@ -58,7 +61,8 @@ export class QueueAdmin {
 
   /** Creates the queue, or adds topics and settings to it. */
   async declare(name: string, options: DeclareQueueOptions & CallOptions): Promise<QueueDefinition> {
-    const { settings = {}, timeoutMs, signal } = options;
+    const { filter, timeoutMs, signal } = options;
+    const settings = { ...options.settings, ...(filter !== undefined && { filter: filterExpression(filter) }) };
     const from = wirePosition(options.from ?? 'begin', 'from');
     const found = await Promise.all(
       topicNames(options.topics).map((topic) => this.#topics.refresh(topic, { create: true, timeoutMs, signal })),

@@ -2,8 +2,9 @@
 import { unreachable } from '../../model/assert.ts';
 import { lastSequence } from '../../model/batch.ts';
 import type { PartitionIndex, TopicId } from '../../model/ids.ts';
-import { type DueKey, SCHEDULED_PER_REQUEST_MAX } from '../../model/schedule.ts';
+import { type DueKey, HELD, SCHEDULED_PER_REQUEST_MAX } from '../../model/schedule.ts';
 import { type DueEntry, DueIndex, packEntries, unpackEntries } from './due-index.ts';
+import { HalfMessages, type HalfRecord } from './half-messages.ts';
 
 export interface TargetId {
   readonly topic: TopicId;
@@ -29,6 +30,7 @@ export type TargetChange =
   | { readonly type: 'target'; readonly nextId: number; readonly epoch: number; readonly sequence: number };
 
 export type ScheduleRecord =
+  | HalfRecord
   | (TargetId & TargetChange)
   | ({ readonly type: 'receipt'; readonly token: string } & Receipt)
   | { readonly type: 'payloadEnd'; readonly offset: number };
@@ -46,6 +48,8 @@ const RECORD_TYPES: readonly unknown[] = [
   'target',
   'receipt',
   'payloadEnd',
+  'half',
+  'decided',
 ] satisfies ScheduleRecord['type'][];
 
 /** Returns null for an unknown record type. The batch checksum covers the fields. */
@@ -70,6 +74,7 @@ export interface Target {
 const keyOf = ({ topic, partition }: TargetId): string => `${topic}/${partition}`;
 
 export class Schedule {
+  readonly halves = new HalfMessages();
   readonly #targets = new Map<string, Target>();
   readonly #receipts = new Map<string, Receipt>();
   #count = 0;
@@ -107,6 +112,7 @@ export class Schedule {
 
   apply(record: ScheduleRecord): void {
     if (record.type === 'payloadEnd') this.#payloadEnd = record.offset;
+    else if (record.type === 'half' || record.type === 'decided') this.halves.apply(record);
     else if (record.type === 'receipt') {
       this.#receipts.set(record.token, record);
       if (this.#receipts.size > RECEIPTS_MAX) this.#receipts.delete(this.#receipts.keys().next().value as string);
@@ -120,6 +126,7 @@ export class Schedule {
 
   *snapshot(): Generator<ScheduleRecord> {
     yield { type: 'payloadEnd', offset: this.#payloadEnd };
+    yield* this.halves.snapshot();
     for (const [token, { firstId, baseTime }] of this.#receipts) yield { type: 'receipt', token, firstId, baseTime };
     for (const { id, waiting, moving, nextId, epoch, sequence } of this.#targets.values()) {
       yield { ...id, type: 'target', nextId, epoch, sequence };
@@ -147,10 +154,12 @@ export class Schedule {
         break;
       case 'cancelled':
         waiting.remove(change);
+        this.halves.decide({ ...target.id, id: change.id }, false);
         break;
       case 'rescheduled': {
         const entry = waiting.remove(change);
         if (entry !== null) waiting.insert({ ...entry, deliverAt: change.to });
+        if (change.to !== HELD) this.halves.decide({ ...target.id, id: change.id }, true);
         break;
       }
       case 'moveStarted':
@@ -166,6 +175,7 @@ export class Schedule {
         target.sequence = 0;
         break;
       case 'topicDeleted':
+        for (const { id } of waiting.from({ deliverAt: HELD, id: 0 })) this.halves.decide({ ...target.id, id }, false);
         this.#targets.delete(keyOf(target.id));
         break;
       case 'block':

@@ -77,6 +77,11 @@ function checkProtocols(group: Group, { protocolType, protocols }: Join): Fault 
   const common = protocols.some(({ name }) =>
     classicMembers.every(({ subscription }) => subscription.classic?.some((one) => one.name === name)),
   );
+  if (group.members.values().next().value?.subscription.filterHash !== undefined)
+    return fault(
+      'INCONSISTENT_PROTOCOL',
+      `the members of ${group.name} use a filter, which Kafka consumers cannot apply`,
+    );
   if (protocolType === CONSUMER && common && protocols.every(({ owned }) => owned !== null)) return null;
   return fault(
     'INCONSISTENT_PROTOCOL',

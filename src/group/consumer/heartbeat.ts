@@ -29,6 +29,7 @@ export interface Heartbeat {
   readonly topics?: readonly string[];
   readonly pattern?: string;
   readonly rack?: string;
+  readonly filterHash?: number;
   readonly assignor?: Assignor;
   readonly owned?: readonly TopicPartitions[];
   readonly sessionMs?: number;
@@ -114,7 +115,7 @@ export function* reconcileHeld(group: Group, member: Member): Steps {
 // ---- join
 
 function* join(groups: Groups, topics: Topics, request: Heartbeat, clientInfo: ClientInfo): Steps {
-  const refused = checkAdmission(groups, request);
+  const refused = checkAdmission(groups, request) ?? checkFilter(groups, request);
   if (refused !== null) return refused;
   const { group: name, member } = request;
   const classicGroup = groups.classicGroups.get(name);
@@ -153,6 +154,20 @@ function checkAdmission(groups: Groups, { group: name, member, instance }: Heart
   return groups.atMemoryLimit ? MEMORY_LIMIT_REACHED : null;
 }
 
+/** Skipped records count as consumed, so members with different filters would lose each other's messages. */
+function checkFilter(groups: Groups, { group, member, instance, filterHash }: Heartbeat): Fault | null {
+  const conflict = (): Fault =>
+    fault(
+      'INCONSISTENT_PROTOCOL',
+      `the members of ${group} use a different filter; stop them first, or use another group`,
+    );
+  if (filterHash !== undefined && groups.classicGroups.occupied(group)) return conflict();
+  for (const { id, subscription } of groups.get(group)?.members.values() ?? [])
+    if (id !== member && subscription.instance !== instance)
+      return subscription.filterHash === filterHash ? null : conflict();
+  return null;
+}
+
 function* step(groups: Groups, request: Heartbeat): Steps {
   const group = groups.get(request.group);
   const member = group?.members.get(request.member);
@@ -164,6 +179,7 @@ function* step(groups: Groups, request: Heartbeat): Steps {
 const withoutExpiry = ({ expiresAt: _, ...principal }: Principal): Principal => principal;
 
 function subscribe(request: Heartbeat, { client, host, principal }: ClientInfo, before?: Subscription): Subscription {
+  const { filterHash } = before ?? request;
   const pattern = request.pattern ?? before?.pattern ?? '';
   return {
     instance: request.instance ?? before?.instance ?? null,
@@ -177,6 +193,7 @@ function subscribe(request: Heartbeat, { client, host, principal }: ClientInfo, 
     sessionMs: request.sessionMs ?? before?.sessionMs ?? null,
     rebalanceMs: request.rebalanceMs ?? before?.rebalanceMs ?? REBALANCE_MS.default,
     classic: null,
+    ...(filterHash !== undefined && { filterHash }),
   };
 }
 

@@ -14,6 +14,7 @@ import { describeGroup } from './calls/describe-group.ts';
 import { describeTopic } from './calls/describe-topic.ts';
 import { fetch } from './calls/fetch.ts';
 import { groups } from './calls/groups.ts';
+import { halfMessageCalls } from './calls/half-messages.ts';
 import { heartbeat } from './calls/heartbeat.ts';
 import { node } from './calls/node.ts';
 import { offsets } from './calls/offsets.ts';
@@ -49,6 +50,7 @@ export const calls: { readonly [C in NativeCallName]: Call<C> } = {
   ...queueCalls,
   ...transactionCalls,
   ...schedulingCalls,
+  ...halfMessageCalls,
   node,
   plugins,
   ...clusterCalls,

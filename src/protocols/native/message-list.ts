@@ -34,6 +34,25 @@ export function unpackContents(
     : context.refuse(`the raw bytes must hold ${count} records`);
 }
 
+export const withoutContent = <T extends MessageContent>({
+  key: _key,
+  value: _value,
+  headers: _headers,
+  ...fields
+}: T) => fields;
+
+/** Joins the other fields of each message with its record in `raw`. */
+export function withContents<T>(
+  fields: readonly T[],
+  raw: Uint8Array,
+  context: ValidationContext,
+): (T & MessageContent)[] | undefined {
+  return unpackContents(raw, fields.length, context)?.map((content, index) => ({
+    ...(fields[index] as T),
+    ...content,
+  }));
+}
+
 const ROW_LENGTH = 7;
 
 export const deliveryRows = list(

@@ -90,6 +90,9 @@ const CALLS = {
     { total: count, handles: some(record(handle)), batch: bytes },
   ],
   countScheduled: [{}, { parts: some(record({ ...place, ...counts('messages deliverAt') })) }],
+  prepareMessage: [{ ...place, group: name, batch: bytes, checkAfterMs: count, token: name }, { id: count }],
+  resolveMessage: [{ ...place, id: count, group: name, commit: fc.boolean() }, { committed: fc.boolean() }],
+  claimChecks: [{ group: name }, { checks: some(record({ ...place, ...content, ...counts('id attempt') })) }],
 } satisfies Record<string, [request: Fields, reply: Fields]>;
 
 const direction = (index: 0 | 1) =>

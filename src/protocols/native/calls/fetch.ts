@@ -8,7 +8,7 @@ import type { AbortedRecords, FetchReply, FetchRequest } from '../../request.ts'
 import type { TopicIdPartition } from '../../topic-id-partition.ts';
 import { type Call, plain, splitRaw } from '../call.ts';
 import { partitionFields, parts, places } from '../common-shapes.ts';
-import { faultShape, flag, integer, list, natural, optional, type Shape, struct } from '../shape.ts';
+import { anyString, faultShape, flag, integer, list, natural, optional, type Shape, struct } from '../shape.ts';
 
 const SESSION_MAX = 2 ** 31 - 1;
 const bytesMax = integer(1, FETCH_BYTES_MAX);
@@ -21,6 +21,7 @@ const requestFields = struct<Omit<FetchRequest, 'call' | 'ends' | 'uncommitted' 
   bytesMax,
   waitMs: integer(0, WAIT_MS_MAX),
   close: optional(flag),
+  filter: optional(anyString),
 });
 
 type Part = TopicIdPartition & {

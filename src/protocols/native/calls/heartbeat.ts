@@ -21,6 +21,7 @@ export const heartbeat: Call<'heartbeat'> = {
       assignor: optional(oneOf('range', 'roundrobin', 'sticky')),
       pattern: optional(text(0, PATTERN_CHARS_MAX)),
       rack: optional(text(0, CLIENT_ID_CHARS_MAX)),
+      filterHash: optional(natural()),
       owned: optional(groupPartitions),
       sessionMs: optional(integer(1_000, 1_800_000)),
       rebalanceMs: optional(integer(1_000, 3_600_000)),

@@ -17,7 +17,7 @@ const handle = struct<ScheduleHandle>(handleFields);
 const handles = list(handle, SCHEDULED_PER_REQUEST_MAX);
 
 /** The batch is copied, because it outlives its frame. */
-function withBatch<T extends { readonly call: string; readonly batch: Uint8Array }>(
+export function withBatch<T extends { readonly call: string; readonly batch: Uint8Array }>(
   call: T['call'],
   fields: NoInfer<ShapesOf<Omit<T, 'call' | 'batch'>>>,
 ): Direction<T> {

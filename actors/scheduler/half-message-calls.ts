@@ -1,0 +1,154 @@
+/** Decides half messages and hands out their check-backs. A commit makes the message due, so it is appended exactly once. */
+
+import type { DueEntry } from '../../src/delivery/schedule/due-index.ts';
+import type { HalfId, HalfMessage } from '../../src/delivery/schedule/half-messages.ts';
+import { type Target, takeEntries } from '../../src/delivery/schedule/schedule.ts';
+import { BATCH_HEADER_BYTES } from '../../src/model/batch.ts';
+import { type Fault, failed, fault, ok, type Result } from '../../src/model/faults.ts';
+import { KIB } from '../../src/model/limits.ts';
+import { Records } from '../../src/model/record.ts';
+import { HELD } from '../../src/model/schedule.ts';
+import type {
+  CheckBack,
+  ClaimChecksRequest,
+  HalfMessageReply,
+  PrepareMessageRequest,
+  ResolveMessageRequest,
+} from '../../src/protocols/half-messages.ts';
+import type { SchedulerLimits } from './contract.ts';
+import type { Dispatcher } from './dispatcher.ts';
+import type { PayloadLog } from './payload-log.ts';
+import type { Term } from './term.ts';
+
+type Outcome = Result<HalfMessageReply>;
+
+/** Undecided messages per scheduler. Each takes about 400 bytes of memory. */
+const UNDECIDED_MAX = 25_000;
+const CHECKS_PER_CLAIM_MAX = 64;
+const CLAIM_BYTES_MAX = 256 * KIB;
+
+export class HalfMessageCalls {
+  readonly #term: Term;
+  readonly #limits: SchedulerLimits;
+  readonly #payloads: PayloadLog;
+  readonly #dispatcher: Dispatcher;
+
+  constructor(term: Term, limits: SchedulerLimits, payloads: PayloadLog, dispatcher: Dispatcher) {
+    this.#term = term;
+    this.#limits = limits;
+    this.#payloads = payloads;
+    this.#dispatcher = dispatcher;
+  }
+
+  get #now(): number {
+    return Math.floor(this.#term.services.context.now());
+  }
+
+  refusal({ checkAfterMs = 0 }: PrepareMessageRequest): Fault | null {
+    const { delayMsMax } = this.#limits;
+    if (!(checkAfterMs >= 0 && checkAfterMs <= delayMsMax))
+      return fault('INVALID_REQUEST', `checkAfterMs is ${checkAfterMs}; expected 0 to ${delayMsMax}`);
+    return this.#term.schedule.halves.count < UNDECIDED_MAX
+      ? null
+      : fault('SCHEDULER_FULL', `the limit of ${UNDECIDED_MAX} undecided transactional messages is reached`);
+  }
+
+  /** Starts the check-backs of a held message, unless the request is a retry. */
+  track(
+    { call, topic, partition, group, checkAfterMs = this.#limits.checkAfterMs }: PrepareMessageRequest,
+    id: number,
+  ): Outcome {
+    const { schedule, services } = this.#term;
+    const message = { topic, partition, id };
+    if (schedule.halves.get(message) === undefined && schedule.target(message)?.waiting.has({ deliverAt: HELD, id }))
+      services.log.propose({
+        ...message,
+        type: 'half',
+        group,
+        preparedAt: this.#now,
+        checkAt: this.#now + checkAfterMs,
+        checks: 0,
+      });
+    return ok({ call, id });
+  }
+
+  resolve({ call, group, commit, ...message }: ResolveMessageRequest): Outcome {
+    const state = this.#term.schedule.halves.get(message);
+    if (state?.group !== group)
+      return failed(
+        'UNKNOWN_SCHEDULED',
+        `producer group ${group} has no undecided message ${message.id} for partition ${message.partition}`,
+      );
+    if (state.type === 'decided') return ok({ call, committed: state.committed });
+    this.#decide(state, commit);
+    return ok({ call, committed: commit });
+  }
+
+  claim({ call, group }: ClaimChecksRequest, done: (outcome: Outcome) => void): void {
+    const due = this.#due(group);
+    const entries = takeEntries(
+      due.map((half) => this.#entryOf(half)),
+      CLAIM_BYTES_MAX,
+    );
+    if (entries.length === 0) done(ok({ call, checks: [] }));
+    else
+      this.#payloads.read(entries, (read) =>
+        done(read.ok ? ok({ call, checks: this.#send(due, read.value.finish(this.#term.services.crc32c)) }) : read),
+      );
+  }
+
+  /** Rolls back the expired messages of groups that no producer polls. */
+  expire(): void {
+    const now = this.#now;
+    for (const half of this.#term.schedule.halves.undecided()) if (this.#isExpired(half, now)) this.#abandon(half);
+  }
+
+  #due(group: string): HalfMessage[] {
+    const now = this.#now;
+    const due: HalfMessage[] = [];
+    for (const half of this.#term.schedule.halves.undecided(group)) {
+      if (this.#isExpired(half, now)) this.#abandon(half);
+      else if (half.checkAt <= now && due.push(half) === CHECKS_PER_CLAIM_MAX) break;
+    }
+    return due;
+  }
+
+  #isExpired({ checkAt, checks, preparedAt }: HalfMessage, now: number): boolean {
+    return checkAt <= now && (checks >= this.#limits.checksMax || now - preparedAt > this.#limits.delayMsMax);
+  }
+
+  #entryOf(half: HalfMessage): DueEntry {
+    const [entry] = (this.#term.schedule.target(half) as Target).waiting.from({ deliverAt: HELD, id: half.id });
+    return entry as DueEntry;
+  }
+
+  /** @param batch the records of the leading messages of `due`. */
+  #send(due: readonly HalfMessage[], batch: Uint8Array): CheckBack[] {
+    const { schedule, services } = this.#term;
+    const records = new Records(batch, batch.subarray(BATCH_HEADER_BYTES));
+    const checks: CheckBack[] = [];
+    for (const half of due) {
+      // The message may have been decided or claimed while its payload was read.
+      if (!records.next() || schedule.halves.get(half) !== half) continue;
+      const { topic, partition, id } = half;
+      const attempt = half.checks + 1;
+      services.log.propose({ ...half, checks: attempt, checkAt: this.#now + this.#limits.checkIntervalMs });
+      checks.push({ topic, partition, id, attempt, key: records.key, value: records.value, headers: records.headers });
+    }
+    services.context.count('half_messages_checked', checks.length);
+    return checks;
+  }
+
+  #abandon(half: HalfMessage): void {
+    this.#term.services.context.count('half_messages_abandoned', 1);
+    this.#decide(half, false);
+  }
+
+  #decide({ topic, partition, id }: HalfId, commit: boolean): void {
+    const { schedule, services } = this.#term;
+    const handle = { topic, partition, id, deliverAt: HELD };
+    services.log.propose(commit ? { ...handle, type: 'rescheduled', to: this.#now } : { ...handle, type: 'cancelled' });
+    services.context.count(commit ? 'half_messages_committed' : 'half_messages_rolled_back', 1);
+    if (commit) this.#dispatcher.wake(schedule.target(handle) as Target);
+  }
+}

@@ -1,0 +1,178 @@
+/** Sends messages that are published only if a local transaction commits, and answers the broker's check-backs. */
+
+import { BatchBuilder } from '../../model/batch-builder.ts';
+import type { PartitionIndex } from '../../model/ids.ts';
+import { checkName } from '../../model/topic.ts';
+import type { CheckBack, HalfMessageId } from '../../protocols/half-messages.ts';
+import { crc32c } from '../checksum.ts';
+import { CallboardError, toError } from '../errors.ts';
+import type { Message, OutgoingMessage, TopicPartition } from '../message.ts';
+import type { CallOptions } from '../network/call.ts';
+import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
+import { notNegative, oneOf, positive } from '../options.ts';
+import { checkPartition, partitionOfKey } from '../producer/partitioner.ts';
+import type { Topics } from '../topics.ts';
+import { ignore, pause } from '../wait.ts';
+import { buffersOf, contentOf } from './content.ts';
+
+/** `unknown` leaves the message undecided until the next check-back. */
+export type Verdict = 'commit' | 'rollback' | 'unknown';
+
+export interface CheckedMessage extends Omit<Message, 'offset' | 'timestamp'> {
+  /** The {@link HalfMessage.id}. */
+  readonly id: string;
+  /** 1 for the first check-back. */
+  readonly attempt: number;
+}
+
+export interface HalfMessageProducerOptions {
+  /** Any producer of the group may be asked about any of the group's messages. */
+  readonly group: string;
+  /** Looks up the outcome of a message's local transaction. Throwing counts as `unknown`. */
+  readonly check: (message: CheckedMessage) => Verdict | Promise<Verdict>;
+  /** Interval between polls for check-backs, in ms; default 1,000. */
+  readonly pollMs?: number;
+  /** Called for failed polls and for errors of `check`. */
+  readonly onError?: (error: CallboardError) => void;
+}
+
+export interface PrepareOptions extends CallOptions {
+  /** Time until the first check-back, in ms. Defaults to the node's `scheduler.checkAfterMs`. */
+  readonly checkAfterMs?: number;
+}
+
+/** A stored message that consumers cannot see yet. Its methods reject with ALREADY_DECIDED if the opposite decision came first. */
+export interface HalfMessage extends TopicPartition {
+  /** Unique in the cluster. */
+  readonly id: string;
+  commit(options?: CallOptions): Promise<void>;
+  rollback(options?: CallOptions): Promise<void>;
+}
+
+/** Polling pauses while this many calls of `check` are running. */
+const RUNNING_CHECKS_MAX = 256;
+
+const idOf = ({ topic, partition, id }: HalfMessageId): string => `${topic}-${partition}-${id}`;
+
+export class HalfMessageProducer {
+  readonly #connection: ReconnectingConnection;
+  readonly #topics: Topics;
+  readonly #options: HalfMessageProducerOptions;
+  readonly #onClose: (producer: HalfMessageProducer) => void;
+  readonly #stop = new AbortController();
+  readonly #polling: Promise<void>;
+  #runningChecks = 0;
+
+  /** Use `client.halfMessages()` instead. */
+  constructor(
+    connection: ReconnectingConnection,
+    topics: Topics,
+    options: HalfMessageProducerOptions,
+    onClose: (producer: HalfMessageProducer) => void,
+  ) {
+    const group = checkName('group', options.group);
+    if (!group.ok) throw CallboardError.from(group.fault);
+    if (typeof options.check !== 'function')
+      throw new CallboardError('INVALID_OPTION', `check must be a function, not ${typeof options.check}`);
+    this.#connection = connection;
+    this.#topics = topics;
+    this.#options = options;
+    this.#onClose = onClose;
+    this.#polling = this.#poll(positive('pollMs', options.pollMs ?? 1_000));
+  }
+
+  /** Stores a half message. Run the local transaction afterwards, then commit or roll back. */
+  async prepare(message: OutgoingMessage, { checkAfterMs, ...limits }: PrepareOptions = {}): Promise<HalfMessage> {
+    if (this.#stop.signal.aborted) throw new CallboardError('CLOSED', 'the producer was closed');
+    const { clock, random } = this.#connection.options.world;
+    const { key, value, headers } = contentOf(message);
+    const delay = checkAfterMs !== undefined && { checkAfterMs: Math.ceil(notNegative('checkAfterMs', checkAfterMs)) };
+    const topic = await this.#topics.resolve(message.topic, { ...limits, create: true });
+    const count = topic.partitions.length;
+    const chosen = message.partition ?? (key === null ? Math.floor(random.next() * count) : partitionOfKey(key, count));
+    const place = { topic: topic.id, partition: checkPartition(chosen, count, topic.name) as PartitionIndex };
+    const builder = new BatchBuilder();
+    builder.add(clock.now(), key, value, headers);
+    const request = {
+      ...place,
+      ...delay,
+      group: this.#options.group,
+      batch: builder.finish(crc32c),
+      token: random.uuid(),
+    };
+    const { id } = await this.#connection.call({ call: 'prepareMessage', ...request }, limits).catch((error) => {
+      if (toError(error).code === 'UNKNOWN_TOPIC') this.#topics.forget(topic.name);
+      throw error;
+    });
+    const stored = { ...place, id };
+    return {
+      topic: topic.name,
+      partition: place.partition,
+      id: idOf(stored),
+      commit: (options) => this.#resolve(stored, true, options),
+      rollback: (options) => this.#resolve(stored, false, options),
+    };
+  }
+
+  /** Stops answering check-backs. Undecided messages are left to the group's other producers. */
+  async close(): Promise<void> {
+    this.#stop.abort();
+    await this.#polling;
+    this.#onClose(this);
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+
+  async #resolve(message: HalfMessageId, commit: boolean, options: CallOptions = {}): Promise<void> {
+    const { topic, partition, id } = message;
+    const { group } = this.#options;
+    const { committed } = await this.#connection.call(
+      { call: 'resolveMessage', topic, partition, id, group, commit },
+      options,
+    );
+    if (committed !== commit)
+      throw new CallboardError(
+        'ALREADY_DECIDED',
+        `message ${idOf(message)} was already ${committed ? 'committed' : 'rolled back'}`,
+      );
+  }
+
+  async #poll(pollMs: number): Promise<void> {
+    const { signal } = this.#stop;
+    while (!signal.aborted) {
+      if (this.#runningChecks < RUNNING_CHECKS_MAX) await this.#claim().catch(this.#report);
+      await pause(this.#connection.options.world.clock, pollMs, signal).catch(ignore);
+    }
+  }
+
+  async #claim(): Promise<void> {
+    const limits = { signal: this.#stop.signal };
+    const { checks } = await this.#connection.call({ call: 'claimChecks', group: this.#options.group }, limits);
+    if (checks.some(({ topic }) => this.#topics.byId(topic) === undefined)) {
+      const { topics } = await this.#connection.call({ call: 'topics' }, limits);
+      const names = topics.filter(({ id }) => checks.some(({ topic }) => topic === id)).map(({ name }) => name);
+      await this.#topics.existing(names, limits);
+    }
+    this.#runningChecks += checks.length;
+    for (const check of checks)
+      void this.#answer(check)
+        .catch(this.#report)
+        .finally(() => this.#runningChecks--);
+  }
+
+  async #answer(check: CheckBack): Promise<void> {
+    const topic = this.#topics.byId(check.topic)?.name;
+    // The topic was deleted.
+    if (topic === undefined) return;
+    const { partition, attempt } = check;
+    const verdict = await this.#options.check({ topic, partition, id: idOf(check), attempt, ...buffersOf(check) });
+    if (oneOf('the result of check', verdict, ['commit', 'rollback', 'unknown']) !== 'unknown')
+      await this.#resolve(check, verdict === 'commit');
+  }
+
+  readonly #report = (error: unknown): void => {
+    if (!this.#stop.signal.aborted) this.#options.onError?.(toError(error));
+  };
+}

@@ -1,0 +1,79 @@
+/** The check-back state of half messages. The messages themselves wait in the schedule with the due time HELD. */
+
+import type { PartitionIndex, TopicId } from '../../model/ids.ts';
+
+export interface HalfId {
+  readonly topic: TopicId;
+  readonly partition: PartitionIndex;
+  readonly id: number;
+}
+
+/** Logged again with every check-back. Times are in Unix ms. */
+export interface HalfMessage extends HalfId {
+  readonly type: 'half';
+  readonly group: string;
+  readonly preparedAt: number;
+  readonly checkAt: number;
+  /** Check-backs sent so far. */
+  readonly checks: number;
+}
+
+/** Only in snapshots: the log has the decision as `rescheduled` or `cancelled`. */
+export interface Decision extends HalfId {
+  readonly type: 'decided';
+  readonly group: string;
+  readonly committed: boolean;
+}
+
+export type HalfRecord = HalfMessage | Decision;
+
+/** A repeated or late decision learns the outcome if it is among this many of the latest. */
+const DECISIONS_MAX = 10_000;
+
+const keyOf = ({ topic, partition, id }: HalfId): string => `${topic}/${partition}/${id}`;
+
+export class HalfMessages {
+  readonly #undecided = new Map<string, HalfMessage>();
+  readonly #byGroup = new Map<string, Map<string, HalfMessage>>();
+  readonly #decisions = new Map<string, Decision>();
+
+  get count(): number {
+    return this.#undecided.size;
+  }
+
+  get(id: HalfId): HalfRecord | undefined {
+    return this.#undecided.get(keyOf(id)) ?? this.#decisions.get(keyOf(id));
+  }
+
+  /** Oldest first. */
+  undecided(group?: string): Iterable<HalfMessage> {
+    return (group === undefined ? this.#undecided : this.#byGroup.get(group))?.values() ?? [];
+  }
+
+  apply(record: HalfRecord): void {
+    const key = keyOf(record);
+    if (record.type === 'half') {
+      this.#undecided.set(key, record);
+      this.#byGroup.set(record.group, (this.#byGroup.get(record.group) ?? new Map()).set(key, record));
+    } else {
+      this.#decisions.set(key, record);
+      if (this.#decisions.size > DECISIONS_MAX) this.#decisions.delete(this.#decisions.keys().next().value as string);
+    }
+  }
+
+  /** Does nothing for an ordinary delayed message. */
+  decide({ topic, partition, id }: HalfId, committed: boolean): void {
+    const key = keyOf({ topic, partition, id });
+    const group = this.#undecided.get(key)?.group;
+    if (group === undefined) return;
+    this.#undecided.delete(key);
+    this.#byGroup.get(group)?.delete(key);
+    if (this.#byGroup.get(group)?.size === 0) this.#byGroup.delete(group);
+    this.apply({ type: 'decided', topic, partition, id, group, committed });
+  }
+
+  *snapshot(): Generator<HalfRecord> {
+    yield* this.#undecided.values();
+    yield* this.#decisions.values();
+  }
+}
