@@ -10,6 +10,7 @@ import { tmpdir } from 'node:os';
 import { delimiter, join } from 'node:path';
 import { promisify } from 'node:util';
 import anyTest, { type TestFn } from 'ava';
+import { runClientExamples } from './client/examples.ts';
 import { LONG } from './long.ts';
 import { freePort } from './node/harness.ts';
 import { runPluginExamples } from './plugins/examples.ts';
@@ -151,6 +152,11 @@ test.serial('the embedding example works with import and with require on every N
   for (const [node = '', ...args] of runs)
     t.is((await run(node, args, { cwd: folder, timeout: 60_000 })).stdout, 'stored at offset 0\n', `${node} ${args}`);
 });
+
+if (LONG)
+  test.serial('the client examples apply each message once across a crash', (t) =>
+    runClientExamples(t, t.context.folder, process.execPath),
+  );
 
 test.serial('the plugin examples run as documented, and the sinks survive a crash', async (t) => {
   const { folder, nodes } = t.context;

@@ -1,0 +1,86 @@
+/** Moves a business id between two clusters: standalone nodes, or three nodes each with TEST_LONG. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import test from 'ava';
+import { cli } from '../../src/cli/index.ts';
+import { BusinessId, connect } from '../../src/client/index.ts';
+import { startCluster } from '../../src/testing/cluster.ts';
+import { eventually } from '../admin/http.ts';
+import { testConsole, testDependencies } from '../cli/console.ts';
+import { LONG, sized } from '../long.ts';
+import { embedded, numbers, valuesIn } from './embedded.ts';
+
+async function start() {
+  if (!LONG) return embedded();
+  const cluster = await startCluster({ settings: { 'cluster.failureTimeoutMs': 10_000 } });
+  const client = await connect({ servers: cluster.servers });
+  return { client, server: cluster.servers.join(), stop: () => client.close().finally(() => cluster.stop()) };
+}
+
+const west = await start();
+const east = await start();
+test.after.always(() => Promise.all([west.stop(), east.stop()]));
+
+async function business(line: string): Promise<string> {
+  const console = testConsole('', { CALLBOARD_SERVER: east.server });
+  if ((await cli(['business', ...line.split(' ')], testDependencies(), console)) !== 0) throw new Error(console.err());
+  return console.out();
+}
+
+test('an id moves under load, with a backlog and a late sender, and each message arrives once', async (t) => {
+  await business(`move clicks --to ${west.server}`);
+  await using sender = new BusinessId(east.client, 'clicks');
+  await using receiver = new BusinessId(east.client, 'clicks');
+  const received: string[] = [];
+  const backlog = Promise.withResolvers<void>();
+  const consuming = receiver.consume({ group: 'report', autoCommitMs: 50 }, async (message) => {
+    if (received.push(String(message.value)) > 100) await backlog.promise;
+  });
+  let count = 0;
+  const sendUntilMoved = async (): Promise<void> => {
+    for (let moved = 0; moved < sized(1_000, 20_000); await sleep(5)) {
+      const sent = await Promise.all(numbers(200).map((key) => sender.send({ key, value: String(count++) })));
+      moved += sent.filter(({ topic }) => topic === 'clicks-east').length;
+    }
+  };
+  const sending = sendUntilMoved();
+  await eventually('a backlog', async () => received.length > 100 && count > sized(1_000, 20_000));
+  await business(`move clicks --to ${east.server} --topic clicks-east`);
+  await t.throwsAsync(business('retire clicks'), { message: /group report has not consumed/ });
+  backlog.resolve();
+  await sending;
+  await west.client.producer().send({ topic: 'clicks', value: String(count++) });
+
+  await eventually('the drain', () => business('retire clicks'));
+  await eventually(
+    'the member to leave',
+    async () => (await west.client.admin().describeGroup('report')).members.length === 0,
+  );
+  t.deepEqual(JSON.parse(await business('describe clicks --json')), [
+    { server: east.server, topic: 'clicks-east', state: 'current' },
+  ]);
+  t.true((await valuesIn(east.client, 'clicks-east')).length >= 1_000);
+
+  await business(`move clicks --to ${west.server}`);
+  await eventually('the move back', async () => (await sender.send({ value: String(count++) })).topic === 'clicks');
+  await eventually('all messages', async () => received.length >= count);
+  await receiver.close();
+  await consuming;
+  t.is(received.sort().join(), numbers(count).sort().join());
+});
+
+test('unknown ids, invalid targets and handler errors are reported', async (t) => {
+  await using id = new BusinessId(east.client, 'errors');
+  await t.throwsAsync(id.move({ server: west.server, topic: 'not valid' }), { code: 'INVALID_NAME' });
+  await t.throwsAsync(id.send({}), { message: /has no location/ });
+  await id.move({ server: west.server });
+  await east.client.producer().send({ topic: 'business.errors', value: 'not a move' });
+  await id.send({ value: 'poison' });
+  await id.move({ server: east.server });
+  await t.throwsAsync(id.retire(), { message: /no group has/ });
+  await t.throwsAsync(
+    id.consume({ group: 'errors' }, (message) => void message.json()),
+    { message: /not valid JSON/ },
+  );
+  await id.retire({ force: true });
+  t.is((await id.locations()).length, 1);
+});

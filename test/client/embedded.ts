@@ -1,0 +1,26 @@
+/** Test fixture: a client connected to a real node in this process. */
+import { type Client, connect } from '../../src/client/index.ts';
+import { type NodeOptions, startNode } from '../../src/node.ts';
+
+export async function embedded(options: NodeOptions = {}) {
+  const node = await startNode({ engine: 'memory', 'topics.engine': 'local', ...options });
+  const server = `127.0.0.1:${node.native.port}`;
+  const client = await connect({ server });
+  return { node, server, client, stop: () => client.close().finally(node.stop) };
+}
+
+export const numbers = (count: number): string[] => Array.from({ length: count }, (_, index) => String(index));
+
+export async function first<T>(source: AsyncIterable<T>): Promise<T> {
+  return (await source[Symbol.asyncIterator]().next()).value;
+}
+
+/** Reads all committed values of a topic. */
+export async function valuesIn(client: Client, topic: string): Promise<string[]> {
+  await using reader = client.reader({ topic });
+  const ends = [...(await reader.ends())];
+  const values: string[] = [];
+  while (ends.some(([partition, end]) => (reader.positions().get(partition) ?? 0) < end))
+    for (const message of await reader.poll({ waitMs: 50 })) values.push(String(message.value));
+  return values;
+}

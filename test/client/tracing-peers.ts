@@ -1,0 +1,81 @@
+/** A real client of each protocol that creates a topic, sends headers to it and collects the headers that it receives. */
+
+import { connect as connectAmqp } from 'amqplib';
+import kafkajs from 'kafkajs';
+import { connectAsync } from 'mqtt';
+import type { Admin } from '../../src/client/index.ts';
+import { apiClient } from '../admin/http.ts';
+
+type Headers = Record<string, unknown> | undefined;
+
+interface Peer {
+  send(headers: Record<string, string>): Promise<unknown>;
+  received(): Headers[] | Promise<Headers[]>;
+  close(): Promise<void>;
+}
+
+export const PEER_PORTS = { 'mqtt.port': 0, 'amqp.port': 0 };
+
+export const PEERS: Record<string, (target: { port: number; topic: string; admin: Admin }) => Promise<Peer>> = {
+  async kafka({ port, topic, admin }) {
+    await admin.createTopic(topic);
+    const kafka = new kafkajs.Kafka({ brokers: [`127.0.0.1:${port}`], logLevel: kafkajs.logLevel.NOTHING });
+    const [producer, consumer] = [kafka.producer(), kafka.consumer({ groupId: 'peer', maxWaitTimeInMs: 200 })];
+    const received: Headers[] = [];
+    await producer.connect();
+    await consumer.subscribe({ topic, fromBeginning: true });
+    await consumer.run({ eachMessage: async ({ message }) => void received.push(message.headers) });
+    return {
+      send: (headers) => producer.send({ topic, messages: [{ value: 'hello', headers }] }),
+      received: () => received,
+      close: () => producer.disconnect().then(() => consumer.disconnect()),
+    };
+  },
+
+  async mqtt({ port, topic, admin }) {
+    await admin.createTopic(topic, { settings: { mqttPrefix: 'traced' } });
+    const client = await connectAsync(`mqtt://127.0.0.1:${port}`, { protocolVersion: 5 });
+    const received: Headers[] = [];
+    client.on('message', (_name, _payload, { properties }) => received.push(properties?.userProperties));
+    await client.subscribeAsync('traced/#', { qos: 1 });
+    return {
+      send: (userProperties) => client.publishAsync('traced/a', 'hello', { qos: 1, properties: { userProperties } }),
+      received: () => received,
+      close: () => client.endAsync(),
+    };
+  },
+
+  async amqp({ port, topic, admin }) {
+    await admin.createTopic(topic, { settings: { amqpExchange: 'amq.fanout' } });
+    const connection = await connectAmqp({ hostname: '127.0.0.1', port });
+    const channel = await connection.createChannel();
+    const received: Headers[] = [];
+    await channel.assertQueue(topic);
+    await channel.bindQueue(topic, 'amq.fanout', '');
+    await channel.consume(topic, (message) => received.push(message?.properties.headers), { noAck: true });
+    return {
+      send: async (headers) => channel.publish('amq.fanout', 'a', Buffer.from('hello'), { headers }),
+      received: () => received,
+      close: () => connection.close(),
+    };
+  },
+
+  async http({ port, topic, admin }) {
+    await admin.createTopic(topic);
+    const api = apiClient(`http://127.0.0.1:${port}`);
+    const path = `/topics/${topic}/messages`;
+    return {
+      send: (headers) =>
+        api(`POST ${path}`, {
+          messages: [{ value: 'hello', headers: Object.entries(headers).map(([key, value]) => ({ key, value })) }],
+        }),
+      async received() {
+        const items: { offset: number; headers: { key: string; value: string }[] }[] = (await api(`GET ${path}`)).items;
+        return items
+          .sort((a, b) => a.offset - b.offset)
+          .map(({ headers }) => Object.fromEntries(headers.map(({ key, value }) => [key, value])));
+      },
+      close: async () => undefined,
+    };
+  },
+};
