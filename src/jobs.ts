@@ -4,8 +4,10 @@
  */
 
 import { hash } from 'node:crypto';
+import * as module from 'node:module';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
+import { isMainThread } from 'node:worker_threads';
 import { crc32c } from '@node-rs/crc32';
 import { compress, decompress } from './compression/compression.ts';
 import { openLz4Frame } from './compression/lz4-frame.ts';
@@ -26,22 +28,36 @@ import type { Result } from './model/faults.ts';
 import { MIB } from './model/limits.ts';
 import { type AuditResult, auditBatches } from './model/timestamp-audit.ts';
 
+// Lets the next job thread skip compilation, which takes tens of MiB when the sources are TypeScript.
+if (!isMainThread) module.flushCompileCache?.();
+
 /**
  * Codec output after which a garbage collection is forced. V8 does not count this memory, so it would collect too late.
  */
 const GC_THRESHOLD_BYTES = 8 * MIB;
 let allocatedBytes = 0;
-let collect: (() => void) | null = null;
+let collect: NodeJS.GCFunction | null = null;
 
 /** Frees large decompressed buffers before the next batch and at the end of a job. */
 function collectIfNeeded(): void {
   if (allocatedBytes < GC_THRESHOLD_BYTES) return;
   allocatedBytes = 0;
-  if (collect === null) {
-    setFlagsFromString('--expose-gc');
-    collect = runInNewContext('gc') as () => void;
-  }
+  collect ??= exposeCollector();
   collect();
+  // Buffers are freed in the background, which lags on a busy machine. Any later collection waits for that to finish.
+  collect({ type: 'minor' });
+}
+
+/** Restores the flag afterwards, because a thread that starts with different flags cannot use the compile cache. */
+function exposeCollector(): NodeJS.GCFunction {
+  let exposed = globalThis.gc;
+  // Flags are process-wide, so another job thread may restore this one before the context is created.
+  while (exposed === undefined) {
+    setFlagsFromString('--expose-gc');
+    exposed = runInNewContext('globalThis.gc');
+    setFlagsFromString('--no-expose-gc');
+  }
+  return exposed;
 }
 
 function afterCollecting<T>(result: T): T {

@@ -7,7 +7,7 @@ import { createRequire } from 'node:module';
 import * as zlib from 'node:zlib';
 import type { Codec } from '../model/batch.ts';
 import { failed, ok, type Result } from '../model/faults.ts';
-import { KIB } from '../model/limits.ts';
+import { DECOMPRESSED_BYTES_MAX, KIB, MIB } from '../model/limits.ts';
 import type { Decompress } from '../model/record.ts';
 import { lz4FrameContentBytes } from './lz4-frame.ts';
 import { frameSnappy, unframeSnappy } from './snappy-frame.ts';
@@ -71,7 +71,7 @@ export function compress(codec: CompressionCodec, bytes: Uint8Array): Uint8Array
 function decompressWith(codec: CompressionCodec, bytes: Uint8Array, bytesMax: number): Result<Uint8Array> {
   switch (codec) {
     case 'gzip':
-      return ok(zlib.gunzipSync(bytes, bounded(bytes, bytesMax)));
+      return ok(inflate(zlib.gunzipSync, bytes, bytesMax));
     case 'snappy':
       return unframeSnappy(bytes, bytesMax, (block) => snappy().uncompressSync(block, { asBuffer: true }) as Buffer);
     case 'lz4': {
@@ -80,7 +80,7 @@ function decompressWith(codec: CompressionCodec, bytes: Uint8Array, bytesMax: nu
       return length > bytesMax ? tooLarge(codec, bytesMax) : ok(lz4().decompressFrameSync(bufferOf(bytes)));
     }
     case 'zstd': {
-      if (ZLIB_HAS_ZSTD) return ok(zlib.zstdDecompressSync(bytes, bounded(bytes, bytesMax)));
+      if (ZLIB_HAS_ZSTD) return ok(inflate(zlib.zstdDecompressSync, bytes, bytesMax));
       const output = decompressZstd(bytes, bytesMax);
       return output === null ? tooLarge(codec, bytesMax) : ok(output);
     }
@@ -98,6 +98,24 @@ const bounded = (bytes: Uint8Array, bytesMax: number) => ({
   maxOutputLength: Math.max(bytesMax, 1),
   chunkSize: Math.min(PIECE_BYTES_MAX, Math.max(PIECE_BYTES_MIN, GROWTH * bytes.length)),
 });
+
+/** The most output that is collected in small chunks, which the allocator keeps resident after they are freed. */
+const CHUNKED_BYTES_MAX = 8 * MIB;
+
+type ZlibDecoder = (bytes: Uint8Array, options: ReturnType<typeof bounded>) => Uint8Array;
+
+/**
+ * Starts over with one huge chunk if the output is large. Only the used pages of that chunk become resident, it needs
+ * no final copy, and freeing it returns it to the operating system.
+ */
+function inflate(decode: ZlibDecoder, bytes: Uint8Array, bytesMax: number): Uint8Array {
+  try {
+    return decode(bytes, bounded(bytes, Math.min(bytesMax, CHUNKED_BYTES_MAX)));
+  } catch (error) {
+    if (bytesMax <= CHUNKED_BYTES_MAX || !isTooLarge(error)) throw error;
+    return decode(bytes, { maxOutputLength: bytesMax, chunkSize: Math.min(bytesMax, DECOMPRESSED_BYTES_MAX) + 1 });
+  }
+}
 
 function tooLarge(codec: CompressionCodec, bytesMax: number): Result<never> {
   return failed('BATCH_TOO_LARGE', `${codec}: more than ${bytesMax} bytes when decompressed`);

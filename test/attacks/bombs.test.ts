@@ -10,7 +10,7 @@ import test from 'ava';
 import { type CompressionCodec, compress } from '../../src/compression/compression.ts';
 import { batchesIn, readNextOffset } from '../../src/model/batch.ts';
 import { BatchBuilder } from '../../src/model/batch-builder.ts';
-import { MIB } from '../../src/model/limits.ts';
+import { DECOMPRESSED_BYTES_MAX, MIB } from '../../src/model/limits.ts';
 import { alterConfigs } from '../../src/protocols/kafka/calls/alter-configs.ts';
 import { createTopics } from '../../src/protocols/kafka/calls/create-topics.ts';
 import { deleteTopics } from '../../src/protocols/kafka/calls/delete-topics.ts';
@@ -23,8 +23,8 @@ import { sized } from '../long.ts';
 import { attacks, type Target, targetOf } from './target.ts';
 
 const target = targetOf(test);
-/** Allows for one bounded decompression and for loading each codec. */
-const BOUNDS = { peakMib: 192, leftMib: 192 };
+/** Allows for one decompression, which the memory setting does not cover (docs/storage.md), and for loading each codec. */
+const BOUNDS = { peakMib: 192, leftMib: 128, unbudgetedBytes: DECOMPRESSED_BYTES_MAX };
 
 interface Bomb {
   readonly what: string;

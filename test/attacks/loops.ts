@@ -1,6 +1,6 @@
 /**
  * Preloaded into every thread of the node under test (see target.ts). Each serving thread appends its maximum event
- * loop delay to its own file, in the folder given by this module's URL.
+ * loop delay to its own file, in the folder TEST_DELAY_FOLDER.
  */
 import { appendFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -11,7 +11,7 @@ const POLL_MS = 100;
 
 /** Job pool threads are excluded: they block for the length of a job by design. */
 const isServing = isMainThread || threadName?.startsWith('shard') === true;
-const folder = new URL(import.meta.url).searchParams.get('folder') ?? '';
+const folder = process.env.TEST_DELAY_FOLDER ?? '';
 if (isServing) {
   const delay = monitorEventLoopDelay({ resolution: 10 });
   delay.enable();

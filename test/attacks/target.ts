@@ -124,7 +124,8 @@ export class Target {
   static async start(flags: readonly string[] = [], memoryMib = MEMORY_MIB): Promise<Target> {
     const loops = mkdtempSync(join(tmpdir(), 'callboard-loops-'));
     const preload = new URL('loops.ts', import.meta.url);
-    preload.searchParams.set('folder', loops);
+    // Not a URL parameter: a unique URL misses the compile cache, so every thread would load the TypeScript compiler.
+    process.env.TEST_DELAY_FOLDER = loops;
     const node = await TestNode.start({
       shards: 2,
       preload: preload.href,
@@ -245,6 +246,8 @@ export interface Bounds {
   readonly peakMib: number;
   /** Allowed growth of RSS after the test, from grown heaps and touched arena pages. */
   readonly leftMib: number;
+  /** Allowed excess of peak RSS over the memory setting, for memory that the setting is documented not to cover. */
+  readonly unbudgetedBytes?: number;
 }
 
 /** Default bounds, which allow only for uncollected garbage. */
@@ -279,7 +282,7 @@ export function attacks(
         `memory ${Math.round(memory / MIB)} MiB, peak +${grown(peak)}, left +${grown(now)}`,
     );
     t.true(held > 0 && (!LONG || held < LOOP_MS_MAX), `an event loop was blocked for ${held} ms`);
-    t.true(peak < on.memoryMib * MIB, `${Math.round(peak / MIB)} MiB are resident`);
+    t.true(peak < on.memoryMib * MIB + (bounds.unbudgetedBytes ?? 0), `${Math.round(peak / MIB)} MiB are resident`);
     t.true(grown(peak) <= bounds.peakMib, `memory rose by ${grown(peak)} MiB`);
     t.true(grown(now) <= bounds.leftMib, `memory is still ${grown(now)} MiB higher`);
     t.true(await on.untilDescriptors(descriptors + DESCRIPTORS_MARGIN), 'no file descriptors leaked');

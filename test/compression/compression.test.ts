@@ -65,6 +65,18 @@ for (const codec of codecs) {
   });
 }
 
+test('gzip and zstd output above 8 MiB is complete, and its limit is exact', (t) => {
+  const bytes = Buffer.alloc(9 << 20, 'pattern');
+  for (const codec of ['gzip', 'zstd'] as const) {
+    const packed = compress(codec, bytes);
+    for (const bytesMax of [bytes.length, 1 << 30]) {
+      const opened = decompress(codec, packed, bytesMax);
+      t.true(opened.ok && bytes.equals(opened.value), codec);
+    }
+    t.like(decompress(codec, packed, bytes.length - 1), { fault: { code: 'BATCH_TOO_LARGE' } });
+  }
+});
+
 test('a bomb of 64 MiB and more is refused without its memory', (t) => {
   const zeros = new Uint8Array(64 << 20);
   const bombs: [CompressionCodec, Uint8Array][] = [

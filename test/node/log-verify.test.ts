@@ -19,21 +19,22 @@ const lines = (count: number, bytes: number): string =>
 async function publish(node: TestNode): Promise<number> {
   for (const [count, bytes] of [
     [20, 100],
-    [20_000, 100],
+    [2_000, 1_000],
     [20, 50],
   ] as const) {
     const { code, stderr } = await callboard(['pub', 'orders'], { input: lines(count, bytes), server: node.server });
     if (code !== 0) throw new Error(`pub ended with ${code}: ${stderr}`);
   }
-  return 20_040;
+  return 2_040;
 }
 
-/** Lists the non-empty journal and partition files. */
+/** Lists the non-empty journal and partition files, except the journal's reserve, which holds no data. */
 function filesOf(folder: string): string[] {
   const names = readdirSync(folder, { recursive: true, encoding: 'utf8' });
   return names.filter(
     (name) =>
       /^(journal|partitions)\//.test(name) &&
+      name !== 'journal/reserve' &&
       statSync(join(folder, name)).size > 0 &&
       statSync(join(folder, name)).isFile(),
   );

@@ -18,7 +18,7 @@ const late = { ...place, ...nothing, fault: fault('TIMED_OUT', 'the disk is stal
 test('a read timeout is reported as KAFKA_STORAGE_ERROR', (t) => {
   const topics = new TopicNames('cluster', id(1));
   topics.remember({ name: 'slow', id: place.topic, settings: TOPIC_DEFAULTS });
-  const peer = { fetchSession: new KafkaFetchSession(), topics } as unknown as Peer;
+  const peer = { broker: { node: 1 }, fetchSession: new KafkaFetchSession(), topics } as unknown as Peer;
   const more = { replicaId: -1, replicaState: { replicaId: -1, replicaEpoch: -1 }, rackId: '', clusterId: null };
   const request = { ...fetchRequest('slow', []), ...more };
   const partitions = [
