@@ -1,4 +1,5 @@
 /** Serves gRPC on accepted sockets, and turns each connection into a stream of call frames (src/model/call-frames.ts). */
+import type { Http2Server } from 'node:http2';
 import type { Socket } from 'node:net';
 import { Duplex } from 'node:stream';
 import { Server, ServerCredentials, type ServerDuplexStream } from '@grpc/grpc-js';
@@ -109,6 +110,17 @@ class CallStream extends Duplex {
   }
 }
 
+/**
+ * grpc-js truncates a call's timeout to 32 bits, which turns the decades that Java clients allow for a stream into
+ * "at once". It has no public hook before that. Clients cancel expired calls themselves, so the header is not needed.
+ */
+function ignoreTimeouts(server: Server): void {
+  const create: ((...args: unknown[]) => Http2Server) | undefined = Reflect.get(server, 'createHttp2Server');
+  Reflect.set(server, 'createHttp2Server', (...args: unknown[]) =>
+    create?.apply(server, args).prependListener('stream', (_stream, headers) => delete headers['grpc-timeout']),
+  );
+}
+
 /** Every method is registered as a bidirectional stream, which on the wire includes the other three kinds. */
 export function grpcUpgrader(
   { service, methods, messageBytesMax }: GrpcOptions,
@@ -122,6 +134,7 @@ export function grpcUpgrader(
       'grpc.max_concurrent_streams': CALLS_MAX,
       'grpc.enable_channelz': 0,
     });
+    ignoreTimeouts(server);
     const stream = new CallStream(socket);
     for (const method of methods)
       server.register(
@@ -137,5 +150,6 @@ export function grpcUpgrader(
     });
     finish(socket, stream);
     server.createConnectionInjector(ServerCredentials.createInsecure()).injectConnection(socket);
+    socket.resume();
   };
 }

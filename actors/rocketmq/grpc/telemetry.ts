@@ -13,6 +13,7 @@ export interface TelemetryStream {
   write(command: GrpcResponse<'Telemetry'>): void;
 }
 
+const SEND_BACKOFF = { attemptsMax: 3, exponential: { initialMs: 10, maxMs: 1_000, multiplier: 2 } };
 const PUSH_BATCH_SIZE = 32;
 const PUSH_WAIT_MS = 20_000;
 
@@ -30,6 +31,7 @@ export class Telemetry {
       for (const topic of publishing?.topics ?? []) this.answerChecks(topic);
       return {
         ...settings,
+        backoff: SEND_BACKOFF,
         publishing: { ...publishing, bodyBytesMax: caller.session.options.bodyBytesMax, validateType: true },
       };
     }

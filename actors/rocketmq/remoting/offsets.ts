@@ -66,7 +66,7 @@ export function* queryConsumerOffset(exchange: Exchange): Task<Outgoing> {
   const group = groupName(fields.text('consumerGroup'));
   caller.require('describe', 'group', group);
   const [place, topic] = yield* namedQueue(exchange, 'describe');
-  // The Java client takes any error for "no offset" and may then skip to the end. Only a lost connection makes it retry.
+  // The 4.x client takes any error for "no offset" and may then skip to the end. Only a lost connection makes it retry.
   const reply = yield* attempt(caller.session.call({ call: 'committed', group, places: [place] }));
   if (reply instanceof RocketmqError) {
     caller.session.connection.end(reply.message);

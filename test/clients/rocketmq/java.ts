@@ -50,7 +50,7 @@ export function compileWith(name: ClientName, tools: string, source: string): st
 export async function checkRocketmqClient(
   name: ClientName,
   tools: string,
-  scenarios: readonly string[],
+  scenarios: readonly string[] = [],
 ): Promise<void> {
   const { main } = CLIENTS[name];
   const classPath = compileWith(name, tools, join(import.meta.dirname, 'java', `${main}.java`));

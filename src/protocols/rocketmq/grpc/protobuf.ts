@@ -50,6 +50,15 @@ export const bool: Type<boolean> = {
   read: (reader) => readVarint(reader) !== 0,
   write: (value) => varint(Number(value)),
 };
+export const float: Type<number> = {
+  wire: WIRE.fixed32,
+  read: (reader) => reader.bytes(4).readFloatLE(),
+  write(value) {
+    const out = Buffer.alloc(4);
+    out.writeFloatLE(value);
+    return out;
+  },
+};
 export const bytes: Type<Uint8Array> = {
   wire: WIRE.delimited,
   read: (reader) => reader.bytes(reader.remaining),

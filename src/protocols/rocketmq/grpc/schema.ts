@@ -1,6 +1,6 @@
 /** The fields of `apache.rocketmq.v2` that the broker uses. Messages that it only echoes are declared as bytes. */
 import type { GrpcMethod } from '../../../model/rocketmq.ts';
-import { bool, bytes, int, message, millis, string, type ValueOf } from './protobuf.ts';
+import { bool, bytes, float, int, message, millis, string, type ValueOf } from './protobuf.ts';
 
 export const CODE = { ok: 20_000, multipleResults: 30_000, messageNotFound: 40_401 } as const;
 export const MESSAGE_TYPE = { NORMAL: 1, FIFO: 2, DELAY: 3, TRANSACTION: 4 } as const;
@@ -57,7 +57,7 @@ const settings = message({
     3,
     message({
       attemptsMax: [1, int],
-      exponential: [2, bytes],
+      exponential: [2, message({ initialMs: [1, millis], maxMs: [2, millis], multiplier: [3, float] })],
       custom: [3, message({ delaysMs: [1, millis, 'repeated'] })],
     }),
   ],

@@ -43,10 +43,8 @@ public class Remoting5 extends Remoting {
     String id = producer.send(message(name, "poison")).getMsgId();
     mqadmin("consumer.UpdateSubGroupSub", "-c DefaultCluster -r 1 -g " + name);
     mqadmin("consumer.SetConsumeModeSub", "-c DefaultCluster -m POP -t " + name + " -g " + name);
-    var received = consume(name, name, message -> body(message).equals("good"), consumer -> {
-      consumer.setClientRebalance(false);
-      Arrays.fill(consumer.getDefaultMQPushConsumerImpl().getPopDelayLevel(), 1);
-    });
+    var received = consume(name, name, message -> body(message).equals("good"),
+        consumer -> consumer.setClientRebalance(false));
     Checks.equal(List.of("good", "poison"), sortedBodies(received, 2));
     MessageExt again = Checks.next(received);
     Checks.equal(List.of(id, 1), List.of(again.getMsgId(), again.getReconsumeTimes()));
