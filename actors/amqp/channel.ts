@@ -17,7 +17,7 @@ import { decodeMethod, FRAME, type FrameWriter } from '../../src/protocols/amqp/
 import type { ClientTraits } from '../../src/protocols/amqp/handshake.ts';
 import type { Method, MethodName } from '../../src/protocols/amqp/methods.ts';
 import { HEADER } from '../../src/protocols/amqp/properties.ts';
-import { type Reader, shortText } from '../../src/protocols/amqp/wire.ts';
+import { memoized, type Reader, shortText } from '../../src/protocols/amqp/wire.ts';
 import type { PushConnection } from '../connection/push-connection.ts';
 import {
   type Answer,
@@ -65,6 +65,7 @@ const CHANNEL_BYTES = 1_000;
 const CONSUMER_BYTES = 1_000;
 const UNACKED_BYTES = 100;
 
+const readMethod = memoized(decodeMethod);
 const emptyTransaction = (): Transaction => ({ publishes: [], settled: [], bytes: 0 });
 const precondition = (detail: string): AmqpError => new AmqpError('PRECONDITION_FAILED', detail);
 const PARTIAL_COMMIT = reason('PRECONDITION_FAILED', 'partial tx completion');
@@ -115,7 +116,7 @@ export class Channel implements PublishingChannel {
       if (this.#incoming !== null) {
         if (this.#incoming.add(type, payload, this.#owner.options.messageBytesMax)) this.#publish(this.#incoming);
       } else if (type === FRAME.method) {
-        const method = decodeMethod(payload);
+        const method = readMethod(payload);
         cause = method.name;
         this.#receive(method);
       } else if (this.open) throw new AmqpError('UNEXPECTED_FRAME', `expected a method, got a frame of type ${type}`);
@@ -258,13 +259,12 @@ export class Channel implements PublishingChannel {
   #publish({ method, headers, body, bytes }: IncomingMessage): void {
     this.#incoming = null;
     if (method.immediate) throw new AmqpError('NOT_IMPLEMENTED', 'immediate=true');
-    const message: Publish = [
-      this.id,
-      method.exchange,
-      method.routingKey,
-      headers.map((header) => this.#checked(header)),
-      body,
-    ];
+    let checked = headers;
+    for (const header of headers) {
+      const replacement = this.#checked(header);
+      if (replacement !== header) checked = headers.with(headers.indexOf(header), replacement);
+    }
+    const message: Publish = [this.id, method.exchange, method.routingKey, checked, body];
     const sequence = this.#lastSequence === null ? 0 : ++this.#lastSequence;
     const entry = { channel: this, message, mandatory: method.mandatory, sequence, bytes };
     this.#owner.link.services.meter?.received(1, body.length);
@@ -434,7 +434,7 @@ export class Channel implements PublishingChannel {
       const tag = ++this.#lastTag;
       if (!noAck) this.#unacked.add({ tag, origin, position, deliveredAt });
       if (consumer.resumeAt !== null) consumer.resumeAt = position + 1;
-      this.#send({ name: 'basic.deliver', consumerTag, deliveryTag: tag, redelivered, exchange, routingKey });
+      this.#owner.output.deliver(this.number, { consumerTag, deliveryTag: tag, redelivered, exchange, routingKey });
       this.#sendContent(message);
     }
   }

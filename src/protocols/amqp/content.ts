@@ -4,15 +4,17 @@ import { AmqpError } from './errors.ts';
 import { BASIC_CLASS, FRAME } from './frames.ts';
 import type { Method } from './methods.ts';
 import { readProperties } from './properties.ts';
-import { EMPTY, type Reader, Writer } from './wire.ts';
+import { EMPTY, memoized, type Reader, Writer } from './wire.ts';
 
 /** Heap estimates. */
 const MESSAGE_BYTES = 400;
 const HEADER_BYTES = 150;
 
+const readHeaders = memoized(readProperties);
+
 export class IncomingMessage {
   readonly method: Method<'basic.publish'>;
-  headers: RecordHeader[] = [];
+  headers: readonly RecordHeader[] = [];
   body = EMPTY;
   /** The memory in use. It grows with the frames received, not with the announced size. */
   bytes = MESSAGE_BYTES;
@@ -44,7 +46,7 @@ export class IncomingMessage {
         'PRECONDITION_FAILED',
         `message size ${size} is larger than configured max size ${bodyBytesMax}`,
       );
-    this.headers = readProperties(payload);
+    this.headers = readHeaders(payload);
     this.bytes += this.headers.length * HEADER_BYTES;
     return size;
   }

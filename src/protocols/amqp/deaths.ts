@@ -25,6 +25,8 @@ export interface Death {
   readonly now: number;
 }
 
+/** A publisher can supply an `x-death` of any length. */
+const HISTORY_MAX = 500;
 const REASONS = { rejected: 'rejected', expired: 'expired', overflow: 'maxlen', 'delivery-limit': 'delivery_limit' };
 const REMOVED: ReadonlySet<string> = new Set([
   HEADER.exchange,
@@ -41,7 +43,7 @@ export function recordDeath(headers: readonly RecordHeader[], death: Death): Rec
     queue: textField(death.queue),
     exchange: textField(death.exchange),
   });
-  const earlier = asArray(table.get('x-death')).map(asTable);
+  const earlier = asArray(table.get('x-death')).slice(0, HISTORY_MAX).map(asTable);
   const same = earlier.find(
     (entry) => asName(entry.get('queue')) === death.queue && asName(entry.get('reason')) === reason,
   );

@@ -22,6 +22,7 @@ const LAYOUTS = Object.entries(METHODS).map(([name, [classId, methodId, fields]]
 }));
 const BY_ID = new Map(LAYOUTS.map((layout) => [layout.id, layout]));
 const BY_NAME = new Map(LAYOUTS.map((layout) => [layout.name, layout]));
+const DELIVER_ID = BY_NAME.get('basic.deliver')?.id as number;
 
 export function decodeMethod(reader: Reader): Method {
   const id = reader.long();
@@ -63,6 +64,21 @@ export class FrameWriter extends Writer {
         this.octet(bits);
       } else this[type === 'table' ? 'longstr' : type](value);
     }
+    this.#end(start);
+  }
+
+  /** The same as `method` for `basic.deliver`, without the table lookups. */
+  deliver(
+    channel: number,
+    { consumerTag, deliveryTag, redelivered, exchange, routingKey }: Omit<Method<'basic.deliver'>, 'name'>,
+  ): void {
+    const start = this.#begin(FRAME.method, channel);
+    this.long(DELIVER_ID);
+    this.shortstr(consumerTag);
+    this.longlong(deliveryTag);
+    this.octet(Number(redelivered));
+    this.shortstr(exchange);
+    this.shortstr(routingKey);
     this.#end(start);
   }
 

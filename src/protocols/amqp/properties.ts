@@ -64,6 +64,7 @@ const EMPTY_TABLE: Headers = [textHeader(HEADER.types, '{}')];
 const OCTETS = Array.from({ length: 256 }, (_, value) => Buffer.from(String(value)));
 /** A content header cannot be split, so the table must fit one frame along with the other properties. */
 const TABLE_BYTES_MAX = 125 * KIB;
+const COPY_KEYS_MAX = 1_000;
 const ROUTING_HEADERS = ['CC', 'BCC'];
 
 export function readProperties(reader: Reader): RecordHeader[] {
@@ -85,8 +86,11 @@ function readTable(bytes: Uint8Array): Headers {
   if (bytes.length === 0) return EMPTY_TABLE;
   const table = decodeTable(bytes);
   for (const name of ROUTING_HEADERS)
-    if ((table.get(name)?.type ?? 'A') !== 'A')
-      throw new AmqpError('PRECONDITION_FAILED', `invalid message: header ${name} must be an array`);
+    if ((table.get(name)?.type ?? 'A') !== 'A' || asArray(table.get(name)).length > COPY_KEYS_MAX)
+      throw new AmqpError(
+        'PRECONDITION_FAILED',
+        `invalid message: header ${name} must be an array of up to ${COPY_KEYS_MAX} keys`,
+      );
   return withTable([], table);
 }
 
@@ -143,7 +147,9 @@ export function tableOf(headers: Headers, omit?: () => void): Table {
 export function copyKeysOf(headers: Headers, names = ROUTING_HEADERS): string[] {
   if (!headers.some(({ key }) => key === 'CC' || key === 'BCC')) return [];
   const table = tableOf(headers);
-  return names.flatMap((name) => asArray(table.get(name))).flatMap((field) => asName(field) ?? []);
+  return names
+    .flatMap((name) => asArray(table.get(name)).slice(0, COPY_KEYS_MAX))
+    .flatMap((field) => asName(field) ?? []);
 }
 
 /** Derives the `expiration` property of a record that another protocol wrote. */

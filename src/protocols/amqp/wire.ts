@@ -8,11 +8,20 @@ export const SHORT_STRING_BYTES_MAX = 255;
 
 const decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
+/** Consecutive messages mostly repeat their names, so the last ASCII text of each length is kept. */
+const recent = new Array<string>(SHORT_STRING_BYTES_MAX + 1).fill('');
+
 /** Undefined unless the bytes are UTF-8 and fit a short string. */
 export function shortText(bytes: Uint8Array | null | undefined): string | undefined {
   if (!bytes || bytes.length > SHORT_STRING_BYTES_MAX) return undefined;
+  const known = recent[bytes.length] as string;
+  let same = 0;
+  while (same < known.length && known.charCodeAt(same) === bytes[same]) same++;
+  if (same === bytes.length) return known;
   try {
-    return bytes.length === 0 ? '' : decoder.decode(bytes);
+    const text = decoder.decode(bytes);
+    if (text.length === bytes.length) recent[bytes.length] = text;
+    return text;
   } catch {
     return undefined;
   }
@@ -66,6 +75,19 @@ export class Reader {
     return this.raw(this.long());
   }
 
+  /** The same position in the same bytes. */
+  fork(): Reader {
+    return new Reader(this.#bytes, this.#at, this.#end);
+  }
+
+  hasSameRest(other: Reader): boolean {
+    const length = this.remaining;
+    if (length !== other.remaining) return false;
+    for (let index = 0; index < length; index++)
+      if (this.#bytes[this.#at + index] !== other.#bytes[other.#at + index]) return false;
+    return true;
+  }
+
   finish(): void {
     if (this.remaining > 0) throw new AmqpError('FRAME_ERROR', `${this.remaining} bytes follow the last field`);
   }
@@ -76,6 +98,15 @@ export class Reader {
     this.#at += length;
     return this.#at - length;
   }
+}
+
+/** Reuses the previous result for equal input, since publishers mostly repeat their method and properties. Input must be immutable. */
+export function memoized<Value>(decode: (reader: Reader) => Value): (reader: Reader) => Value {
+  let last: { readonly input: Reader; readonly value: Value } | undefined;
+  return (reader) => {
+    if (!last?.input.hasSameRest(reader)) last = { input: reader.fork(), value: decode(reader) };
+    return last.value;
+  };
 }
 
 export class Writer {
