@@ -36,6 +36,7 @@ import type { Parts, Replication, RunningReplica } from './partition/parts.ts';
 import { ReadHandler } from './partition/read/read-handler.ts';
 import { readTailBlock } from './partition/read/reader.ts';
 import { PartitionRecovery } from './partition/recovery/recovery.ts';
+import { needsRemote, PartitionRemote } from './partition/remote/remote.ts';
 import { PartitionAppends } from './partition/write/appends.ts';
 import { JournalClaim } from './partition/write/journal-claim.ts';
 import { PartitionWriter } from './partition/write/writer.ts';
@@ -83,6 +84,7 @@ class PartitionActor implements Actor<Inbox> {
   /** Null on a standalone node. */
   readonly #replication: Replication | null;
   #replica: RunningReplica | null = null;
+  #remote: PartitionRemote | null = null;
   #drainRequested = false;
   /** After a crash, shutdown waits for recovery: acknowledged batches may not be durable yet. */
   #mustRecover = false;
@@ -171,6 +173,7 @@ class PartitionActor implements Actor<Inbox> {
     emit('topic_enqueued_messages', labels, appends.enqueued.messages);
     emit('topic_enqueued_bytes', labels, appends.enqueued.bytes);
     emit('topic_stored_bytes', labels, log.sizeBytes);
+    this.#remote?.metrics(emit);
   }
 
   inspect(): unknown {
@@ -218,6 +221,7 @@ class PartitionActor implements Actor<Inbox> {
       // The storage engine is fixed at creation: data never moves between disk and memory.
       this.#log.settings = { ...settings, engine: this.#log.settings.engine };
       this.#replica?.configure(this.#log.settings);
+      this.#attachRemote();
       return;
     }
     this.#log = new PartitionLog(this.#partition, settings, logTools(this.#context, settings.engine, this.#init));
@@ -255,7 +259,7 @@ class PartitionActor implements Actor<Inbox> {
     const flushing = new Flushing(log, manifest, this.#init.unindexed);
     flushing.want(log.mustIndexTo);
     const appends = new PartitionAppends(this.#context, log, this.#identity, producers, this.#init, {
-      backlogRefusal: () => this.#parts?.maintenance.unconsumed?.refusal ?? null,
+      backlogRefusal: () => this.#parts?.maintenance.unconsumed?.refusal ?? this.#remote?.backlogRefusal ?? null,
       tailBlockNeeded: () => readTailBlock(this.#context, log, reads.reader, () => appends.retryPending()),
     });
     const writer = new PartitionWriter(this.#context, log, flushing, () => producers, this.#init.pace, {
@@ -273,7 +277,15 @@ class PartitionActor implements Actor<Inbox> {
       init: this.#init,
     });
     this.#parts = { log, producers, flushing, appends, writer, reads, maintenance, claim: this.#claim };
+    this.#attachRemote();
     this.#advance();
+  }
+
+  #attachRemote(): void {
+    if (this.#parts === null || this.#identity === null || !needsRemote(this.#parts, this.#init)) return;
+    const leads = (): boolean =>
+      this.#state === 'ready' && (this.#replication === null || this.#replica?.isServing === true);
+    this.#remote ??= new PartitionRemote(this.#context, this.#parts, this.#identity, this.#init, leads);
   }
 
   #serveOnceIndexed(parts: Parts): void {
@@ -341,6 +353,9 @@ class PartitionActor implements Actor<Inbox> {
   }
 
   #serve({ producers, appends, reads, maintenance }: Parts, message: PartitionRequest, from: Address): void {
+    const refusal = this.#remote?.refusal(message);
+    if (refusal) this.#refuse(message, from, refusal);
+    if (refusal || this.#remote?.serve(message, from)) return;
     switch (message.type) {
       case 'append':
         if (this.#state === 'draining') this.#refuse(message, from, fault('SHUTTING_DOWN', 'the node is stopping'));
@@ -415,6 +430,7 @@ class PartitionActor implements Actor<Inbox> {
     parts.appends.committed();
     parts.reads.committed();
     const { logStartOffset } = parts.log;
+    this.#remote?.advance();
     parts.maintenance.enforceLimits();
     if (parts.log.logStartOffset > logStartOffset) this.#replica?.advance();
     parts.writer.pump();
@@ -430,6 +446,8 @@ class PartitionActor implements Actor<Inbox> {
     writer.stopThrottling();
     this.#replica?.close(fault('NOT_LEADER', 'the node is stopping'));
     appends.refuseHeld(fault('SHUTTING_DOWN', 'the node is stopping'));
+    if (log.settings.engine === 'remote')
+      appends.refuseAll(fault('TIMED_OUT', 'the node is stopping; the write may still be stored'));
     if (log.inMemory) {
       this.#context.stop();
       return;

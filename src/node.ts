@@ -226,13 +226,24 @@ async function runIn(
     clustering: cluster?.plan,
     securityChannel: security.channel,
     pluginHooks: plugins.hooks,
+    remoteChannel: settings['remote.url'] ? `${security.channel}.remote` : undefined,
   };
-  const admin = await serve(plan, system, security, logger, failure);
+  const host = adminHostOf(plan, system, security, logger);
+  const remote = plan.remoteChannel
+    ? await (await import('./remote/service.ts')).RemoteService.open(host, plan.remoteChannel)
+    : undefined;
+  const admin = await serve(plan, system, security, { ...host, searchArchive: remote?.searchArchive }, failure).catch(
+    (error: unknown) => {
+      remote?.stop();
+      throw error;
+    },
+  );
   plugins.start();
   cluster?.folder.clearCrashOnce(() => hasJoined(system));
   const { promise: stopped, resolve: stoppedInOrder } = deferred<Error | null>();
   const ended = Promise.race([failure, stopped]).then(async (error) => {
     await admin.close();
+    remote?.close();
     await plugins.stop();
     await security.close();
     cluster?.folder.close(error === null);
@@ -241,6 +252,7 @@ async function runIn(
   });
   const stop = async (): Promise<void> => {
     await plugins.stop();
+    remote?.stop();
     stoppedInOrder(unflushedError(await system.stop(STOP_MS_MAX)));
     await ended;
   };
@@ -268,12 +280,12 @@ async function serve(
   plan: ShardPlan,
   system: System,
   security: NodeSecurity,
-  logger: Logger,
+  host: AdminHost,
   failure: Promise<Error>,
 ): Promise<Admin> {
   await system.start(plan);
   await security.start();
-  const admin = await serveAdmin(system, plan, adminHostOf(plan, system, security, logger));
+  const admin = await serveAdmin(system, plan, host);
   try {
     await untilReady(system, listenersOf(plan), failure);
     return admin;

@@ -27,6 +27,7 @@ import {
   time,
 } from './settings/parsers.ts';
 import { pluginRules } from './settings/plugins.ts';
+import { remoteRules } from './settings/remote.ts';
 import { rocketmqRules } from './settings/rocketmq.ts';
 import { schedulerRules } from './settings/scheduler.ts';
 import { transportRules } from './settings/transports.ts';
@@ -108,12 +109,13 @@ export const rules = {
   ...authRules,
   ...clusterRules,
   ...schedulerRules,
+  ...remoteRules,
   ...pluginRules,
   'topics.autoCreate': setting('Create a topic when it is first used.', boolean, true),
   'topics.partitions': setting('Default partition count of new topics.', integer(1, 10_000), 4),
   'topics.engine': topicDefault(
     'engine',
-    'Storage engine. local stores records on disk; memory loses them when the process exits.',
+    'Storage engine. local stores records on disk; memory loses them when the process exits; remote needs remote.url.',
   ),
   'topics.durability': topicDefault(
     'durability',
@@ -325,6 +327,9 @@ export const hasOutsideListener = (settings: Settings): boolean =>
 
 /** Collects the `topics.*` settings into the default configuration of new topics. */
 export function topicDefaults(settings: Settings): TopicSettings {
-  const names = Object.keys(TOPIC_DEFAULTS) as Exclude<keyof TopicSettings, 'mqttPrefix' | `amqp${string}`>[];
+  const names = Object.keys(TOPIC_DEFAULTS) as Exclude<
+    keyof TopicSettings,
+    'mqttPrefix' | 'tiered' | `${'amqp' | 'archive' | 'localRetention'}${string}`
+  >[];
   return Object.fromEntries(names.map((name) => [name, settings[`topics.${name}`]])) as unknown as TopicSettings;
 }

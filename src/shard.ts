@@ -29,6 +29,7 @@ import { type ListenerName, type ListenerStatus, openListeners, usesQuic } from 
 import { ShardMetadata } from './model/metadata/shared-metadata.ts';
 import { hookReader } from './plugins/hook-table.ts';
 import { protocolLoaders } from './protocol-loaders.ts';
+import { remotePort } from './remote/channel.ts';
 import { shardSecurity } from './security/shard-security.ts';
 import { transportOf } from './security/transports.ts';
 import { amqpOptionsOf } from './settings/amqp.ts';
@@ -48,6 +49,8 @@ export interface ShardPlan {
   readonly shardToken?: string;
   /** See `NodeSecurity.channel`. Absent in the simulator, which has no main thread. */
   readonly securityChannel?: string;
+  /** Set if the node has a remote store. */
+  readonly remoteChannel?: string | undefined;
   readonly pluginHooks?: SharedArrayBuffer | undefined;
   readonly startedAt: Timestamp;
   /** Leader epoch of in-memory partitions. It increases on every start, because they restart empty. */
@@ -100,6 +103,7 @@ export const compose: Compose = (init, { node, shard, shards, arenas, borrow }):
     defaults: {
       partitions: settings['topics.partitions'],
       settings: topicDefaults(settings),
+      hasRemoteStore: Boolean(plan.remoteChannel),
       presets: new Map([
         ...(settings['mqtt.enabled'] ? mqtt.presets : []),
         ...(settings['amqp.enabled'] ? amqp.vhosts.values() : []),
@@ -119,6 +123,7 @@ export const compose: Compose = (init, { node, shard, shards, arenas, borrow }):
     ...journalSize(plan.arenaBytes),
     freeBytesMin: settings['disk.freeBytesMin'],
     freeRatioMin: settings['disk.freeRatioMin'],
+    remote: plan.remoteChannel ? remotePort(`${plan.remoteChannel}.${shard}`, settings) : undefined,
     memoryEnds: new Map(),
     compactions: new CompactionLock(),
     unindexed: new UnindexedBudget(plan.arenaBytes),

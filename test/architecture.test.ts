@@ -66,7 +66,7 @@ const importRules: readonly ImportRule[] = [
     why: 'settings depend only on the model',
   },
   {
-    from: /^src\/((cluster|security|testing)\/.+|[^/]+\.ts)$/,
+    from: /^src\/((cluster|remote|security|testing)\/.+|[^/]+\.ts)$/,
     ours: EVERYTHING,
     others: ['node:', '*'],
     why: 'entry points wire everything together',
@@ -93,7 +93,7 @@ const importRules: readonly ImportRule[] = [
     from: /^actors\//,
     ours: [
       'actors/',
-      'src/(?!(?:admin|portal|plugins|schemas|cli|client|cluster|compression|security|settings|testing)/)[^/]+/',
+      'src/(?!(?:admin|portal|plugins|schemas|cli|client|cluster|compression|remote|security|settings|testing)/)[^/]+/',
       'runtime/(actor|ports|address|bridge|dead-letters)\\.ts$',
     ],
     others: [],

@@ -8,6 +8,7 @@ import type { Crc32c } from '../../src/model/crc.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { Epoch, Offset, PartitionId } from '../../src/model/ids.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
+import type { RemotePort } from '../../src/model/remote.ts';
 import type { PendingAppendBudget } from '../partition/held-requests.ts';
 import type { CompactionLock } from '../partition/maintenance/compaction-lock.ts';
 import type { PageCachePolicy } from '../partition/read/page-cache-policy.ts';
@@ -68,6 +69,7 @@ export type JournalResponse =
 /** Settings and budgets shared by a shard's journal, partitions and janitor. */
 export interface StorageInit {
   readonly metadata?: ShardMetadata;
+  readonly remote?: RemotePort | undefined;
   readonly crc32c: Crc32c;
   /** Epoch of in-memory partitions; changes on every node start. */
   readonly memoryEpoch: Epoch;

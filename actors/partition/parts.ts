@@ -44,6 +44,8 @@ export interface Replication {
 export interface RunningReplica {
   /** No write to the partition's directory is in flight. */
   readonly idle: boolean;
+  /** This replica is the leader, and has recovered its log. */
+  readonly isServing: boolean;
   configure(settings: TopicSettings): void;
   /** Serves, refuses or holds a request, depending on the replica's role. */
   admit(message: PartitionRequest, from: Address): void;

@@ -24,7 +24,7 @@ export class LossGuard {
     const known = state.epochs.get(log);
     if (
       settings === undefined ||
-      (known === undefined && settings.engine === 'local' && settings.durability === 'fsync')
+      (known === undefined && settings.engine !== 'memory' && settings.durability === 'fsync')
     )
       return true;
     const epoch = client.metadata.clustered ? (client.metadata.cluster.placementOf(log)?.epoch ?? 0) : init.startedAt;

@@ -1,9 +1,12 @@
 /** The admin server's access to its node. Nothing here checks rights. */
+
 import type { Client } from '../client/client.ts';
 import { CallboardError } from '../client/errors.ts';
+import type { Message } from '../client/message.ts';
 import type { Principal, ServiceSecurity } from '../model/access.ts';
 import type { Fault } from '../model/faults.ts';
 import type { DocumentWrite, MetadataDocument } from '../model/metadata/documents.ts';
+import type { ArchivePage, ArchiveQuery } from '../model/remote.ts';
 import type { MonitorQuery, MonitorResults } from '../protocols/monitoring.ts';
 import type { ReplyOf, Request } from '../protocols/request.ts';
 import type { Settings } from '../settings.ts';
@@ -14,6 +17,8 @@ export interface AdminHost {
   readonly version: string;
   readonly security: ServiceSecurity;
   readonly logger: { warn(fields: Record<string, unknown>, message: string): void };
+  /** Absent without `remote.url`. */
+  readonly searchArchive?: ((query: ArchiveQuery) => Promise<ArchivePage<Message>>) | undefined;
   /** True on the cluster's controller and on a standalone node. */
   isController(): boolean;
   ask(

@@ -1,7 +1,7 @@
 /** Validates catalog requests and returns the records that implement them, without changing state. */
 import { mapSameExchange, mapsExchange } from '../model/amqp/mapping.ts';
 import { unreachable } from '../model/assert.ts';
-import { type Fault, failed, ok, type Result } from '../model/faults.ts';
+import { type Fault, failed, fault, ok, type Result } from '../model/faults.ts';
 import { id, type PartitionId, type Timestamp } from '../model/ids.ts';
 import { CLIENT_ID_CHARS_MAX, PARTITIONS_MAX, PARTITIONS_PER_TOPIC_MAX, TOPICS_MAX } from '../model/limits.ts';
 import { prefixesOverlap } from '../model/mqtt/mapping.ts';
@@ -13,9 +13,11 @@ import {
   checkName,
   checkTopicSettings,
   isInternal,
+  isTiered,
   type OwnSettings,
   type Topic,
   type TopicSettings,
+  usesRemoteStore,
 } from '../model/topic.ts';
 import {
   changedDefaults,
@@ -32,6 +34,7 @@ import type { CatalogRecord } from './record.ts';
 export interface TopicDefaults {
   readonly partitions: number;
   readonly settings: TopicSettings;
+  readonly hasRemoteStore?: boolean;
   /** The topics of the queue protocols. They get one partition and these settings, whichever client creates them. */
   readonly presets?: ReadonlyMap<string, Partial<TopicSettings>>;
 }
@@ -149,6 +152,7 @@ function create(catalog: Catalog, change: Create, defaults: TopicDefaults, now: 
   const error =
     checkCount(count) ??
     checkCapacity(catalog, 1, count) ??
+    checkRemote(defaults, all) ??
     checkConflicts(all) ??
     checkPrefix(catalog, change) ??
     checkExchange(catalog, change.name, all);
@@ -164,6 +168,19 @@ function create(catalog: Catalog, change: Create, defaults: TopicDefaults, now: 
     version: 1,
   };
   return ok({ records: [{ type: 'topic', topic }], topic });
+}
+
+function checkRemote({ hasRemoteStore }: TopicDefaults, after: TopicSettings, before?: TopicSettings): Fault | null {
+  if (before !== undefined && isTiered(before) && !isTiered(after))
+    return fault(
+      'INVALID_SETTING',
+      'tiered cannot be switched off, because older records may exist only in the remote store',
+    );
+  if (hasRemoteStore || !usesRemoteStore(after)) return null;
+  return fault(
+    'INVALID_SETTING',
+    'tiered, archive and engine remote need a remote store; start every node with remote.url',
+  );
 }
 
 /** A mapped topic keeps the messages that queues and offline sessions still wait for, unless the change says otherwise. */
@@ -198,6 +215,8 @@ function alter(catalog: Catalog, change: Alter, defaults: TopicDefaults): Result
   const { byDefault = [] } = change;
   const inForce = effectiveDefaults(defaults.settings, catalog.defaults);
   const all = { ...before.settings, ...picked(inForce, byDefault), ...settings.value };
+  // A setting without a default is reset by removing it.
+  for (const name of byDefault) if (all[name] === undefined) delete all[name];
   if (all.engine !== before.settings.engine)
     return failed('INVALID_SETTING', `engine of ${change.name} is ${before.settings.engine} and cannot be changed`);
   const had = before.partitions.length;
@@ -205,6 +224,7 @@ function alter(catalog: Catalog, change: Alter, defaults: TopicDefaults): Result
   const error =
     checkCount(count) ??
     checkCapacity(catalog, 0, count - had) ??
+    checkRemote(defaults, all, before.settings) ??
     checkConflicts(all) ??
     checkPrefix(catalog, change) ??
     checkExchange(catalog, change.name, all);

@@ -62,7 +62,7 @@ export interface RunningNode {
   /** `direct` bypasses the page cache; `buffered` is the fallback for file systems without direct I/O. */
   readonly storage: 'direct' | 'buffered';
   /** This and the next two fields are the defaults for new topics, which determine what an ack guarantees. */
-  readonly engine: 'local' | 'memory';
+  readonly engine: 'local' | 'memory' | 'remote';
   readonly durability: 'fsync' | 'interval';
   readonly flushIntervalMs: number;
   /** Graceful shutdown: rejects new requests, completes in-flight ones and closes the files. */

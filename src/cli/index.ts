@@ -119,6 +119,7 @@ const commands: Readonly<Record<string, Load>> = {
   node: async () => (await import('./commands/node.ts')).nodeCommand,
   partition: async () => (await import('./commands/partition.ts')).partitionCommand,
   business: async () => (await import('./commands/business.ts')).businessCommand,
+  archive: async () => (await import('./commands/archive.ts')).archiveCommand,
   plugin: async () => (await import('./commands/plugin.ts')).pluginCommand,
   user: async () => (await import('./commands/user.ts')).userCommand,
   acl: async () => (await import('./commands/acl.ts')).aclCommand,

@@ -17,6 +17,8 @@ export const METRICS = {
   topic_dequeued_messages: counter(['topic'], 'Messages sent to consumers. A fetch counts whole batches.'),
   topic_dequeued_bytes: counter(['topic'], 'Bytes sent to consumers.'),
   topic_stored_bytes: gauge(['topic'], 'Size of the open partition replicas.'),
+  topic_remote_bytes: gauge(['topic', 'kind'], 'Size of the tier or the archive in the remote store.'),
+  topic_remote_backlog_bytes: gauge(['topic'], 'Local bytes that are waiting for upload.'),
   protocol_connections: gauge(['protocol'], 'Open connections.'),
   protocol_enqueued_messages: counter(['protocol'], 'Messages received from clients, including rejected ones.'),
   protocol_enqueued_bytes: counter(['protocol'], 'Message bytes received from clients.'),

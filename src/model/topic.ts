@@ -11,8 +11,8 @@ import { quoteShort } from './text.ts';
  * `fsync` acknowledges after the fsync. `interval` acknowledges after the write and fsyncs within `flushIntervalMs`.
  */
 export type Durability = 'fsync' | 'interval';
-/** `local`: segments on this node's disk. `memory`: never touches disk, gone after a restart. */
-export type Engine = 'local' | 'memory';
+/** `local`: segments on this node's disk. `memory`: never touches disk, gone after a restart. `remote`: tiered, and acknowledged once uploaded. */
+export type Engine = 'local' | 'memory' | 'remote';
 
 /** Kafka's `message.timestamp.type`: the producer's CreateTime or the broker's LogAppendTime. */
 export type Timestamps = 'create' | 'append';
@@ -59,6 +59,16 @@ export interface TopicSettings {
   /** With `keepUnconsumed`: limits the bytes from a partition's oldest unconsumed record on; -1 is unlimited. */
   readonly unconsumedBytesMax?: number;
   readonly unconsumedOverflow?: 'refuse' | 'drop-oldest';
+  /** Records are copied to the remote store, where `retentionMs` and `retentionBytes` apply. Cannot be switched off. */
+  readonly tiered?: boolean;
+  /** Retention of a tiered topic's uploaded segments on local disk. Negative values follow the topic's retention. */
+  readonly localRetentionMs?: number;
+  readonly localRetentionBytes?: number;
+  /** Records are copied to a searchable archive in the remote store before retention deletes them. */
+  readonly archive?: boolean;
+  /** Retention of each partition's archive; -1 is unlimited. */
+  readonly archiveRetentionMs?: number;
+  readonly archiveRetentionBytes?: number;
   /** MQTT messages under this prefix are stored in this topic, keyed by the rest of their name. */
   readonly mqttPrefix?: string;
   /** Messages of this AMQP exchange are stored in this topic, keyed by their routing key. */
@@ -89,6 +99,8 @@ export interface Topic {
    * approximates the value, or by the Kafka name if the config has no effect.
    */
   readonly configText?: Readonly<Record<string, string>>;
+  /** Set in native responses, whose `settings` show the remote engine as a tiered local one for older clients. */
+  readonly remoteEngine?: boolean;
   /** Incremented whenever settings or partitions change. */
   readonly version: number;
 }
@@ -130,7 +142,7 @@ interface SettingRule {
 export const TOPIC_SETTING_RULES: {
   readonly [K in keyof TopicSettings]-?: SettingRule;
 } = {
-  engine: choice('local', 'memory'),
+  engine: choice('local', 'memory', 'remote'),
   durability: choice('fsync', 'interval'),
   flushIntervalMs: integer(10, 3_600_000),
   retentionMs: integer(-1, Number.MAX_SAFE_INTEGER),
@@ -157,13 +169,23 @@ export const TOPIC_SETTING_RULES: {
   compression: choice('producer', ...CODECS),
   replicas: integer(0, 5),
   minInsyncReplicas: integer(1, 5),
-  keepUnconsumed: { allowed: 'true or false', check: (value) => typeof value === 'boolean' },
+  keepUnconsumed: flag(),
   unconsumedBytesMax: integer(-1, Number.MAX_SAFE_INTEGER),
   unconsumedOverflow: choice('refuse', 'drop-oldest'),
+  tiered: flag(),
+  localRetentionMs: integer(-2, Number.MAX_SAFE_INTEGER),
+  localRetentionBytes: integer(-2, Number.MAX_SAFE_INTEGER),
+  archive: flag(),
+  archiveRetentionMs: integer(-1, Number.MAX_SAFE_INTEGER),
+  archiveRetentionBytes: integer(-1, Number.MAX_SAFE_INTEGER),
   mqttPrefix: MQTT_PREFIX_RULE,
   amqpExchange: AMQP_NAME_RULE,
   amqpVhost: AMQP_NAME_RULE,
 };
+
+function flag(): SettingRule {
+  return { allowed: 'true or false', check: (value) => typeof value === 'boolean' };
+}
 
 function choice(...values: readonly string[]): SettingRule {
   const allowed = values.map((value) => `"${value}"`).join(' or ');
@@ -175,6 +197,9 @@ function integer(least: number, most: number): SettingRule {
     Number.isSafeInteger(value) && (value as number) >= least && (value as number) <= most;
   return { allowed: `a whole number from ${least} to ${most}`, min: least, max: most, check };
 }
+
+export const isTiered = ({ tiered, engine }: TopicSettings): boolean => tiered === true || engine === 'remote';
+export const usesRemoteStore = (settings: TopicSettings): boolean => isTiered(settings) || settings.archive === true;
 
 export const isCompacted = ({ cleanup }: TopicSettings): boolean =>
   cleanup === 'compact' || cleanup === 'compact,delete';
@@ -192,6 +217,11 @@ export function checkConflicts(settings: TopicSettings): Fault | null {
   const { compactionLagMsMin: least, compactionLagMsMax: most } = settings;
   if (most >= 0 && least > most)
     return fault('INVALID_SETTING', `compactionLagMsMin is ${least}, above compactionLagMsMax, ${most}`);
+  if (usesRemoteStore(settings) && (settings.engine === 'memory' || isCompacted(settings)))
+    return fault(
+      'INVALID_SETTING',
+      'tiered, archive and engine remote cannot be combined with compaction or engine memory',
+    );
   if (settings.engine !== 'memory' || !isCompacted(settings)) return null;
   return fault('INVALID_SETTING', 'engine memory does not support compaction: cleanup must be "delete"');
 }

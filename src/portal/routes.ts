@@ -6,6 +6,7 @@ import { AccessPage } from './pages/access.tsx';
 import { ActorsPage } from './pages/actors.tsx';
 import { AlertsPage } from './pages/alerts.tsx';
 import { AmqpPage } from './pages/amqp.tsx';
+import { ArchivePage, ArchivesPage } from './pages/archive.tsx';
 import { ClientsPage } from './pages/clients.tsx';
 import { ClusterPage } from './pages/cluster.tsx';
 import { DeadLettersOfPage, DeadLettersPage } from './pages/dead-letters.tsx';
@@ -38,6 +39,7 @@ export const SECTIONS: Readonly<Record<string, readonly Route[]>> = {
     { path: 'amqp', title: 'AMQP', icon: 'fork', page: AmqpPage },
     { path: 'dead-letters', title: 'Dead letters', icon: 'tray', page: DeadLettersPage, detail: DeadLettersOfPage },
     { path: 'scheduled', title: 'Scheduled', icon: 'clock', page: ScheduledPage },
+    { path: 'archive', title: 'Archive', icon: 'tray', page: ArchivesPage, detail: ArchivePage },
     { path: 'schemas', title: 'Schemas', icon: 'braces', page: SchemasPage, detail: SubjectPage },
   ],
   Operations: [

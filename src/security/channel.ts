@@ -14,7 +14,7 @@ export type SecurityCall =
 /** Per shard. Audit events are exempt, because they must not be dropped and complete at once. */
 const PENDING_CALLS_MAX = 2_048;
 
-function open<T>(name: string, receive: (message: T) => void): BroadcastChannel {
+export function openChannel<T>(name: string, receive: (message: T) => void): BroadcastChannel {
   const channel = new BroadcastChannel(name);
   channel.onmessage = (event) => receive((event as { data: T }).data);
   channel.unref();
@@ -22,9 +22,12 @@ function open<T>(name: string, receive: (message: T) => void): BroadcastChannel 
 }
 
 /** Answers the calls of one shard and its replacements. Returns a function that stops doing so. */
-export function serveCalls(name: string, handle: (call: SecurityCall) => Promise<Result<unknown>>): () => void {
+export function serveCalls<Call = SecurityCall>(
+  name: string,
+  handle: (call: Call) => Promise<Result<unknown>>,
+): () => void {
   let closed = false;
-  const channel = open<{ id: string; call: SecurityCall }>(name, async ({ id, call }) => {
+  const channel = openChannel<{ id: string; call: Call }>(name, async ({ id, call }) => {
     const result = await handle(call);
     if (!closed) channel.postMessage({ id, result });
   });
@@ -41,7 +44,7 @@ export class SecurityChannel {
   readonly #pending = new Map<string, (result: Result<never>) => void>();
 
   constructor(name: string) {
-    this.#channel = open<{ id: string; result: Result<never> } | null>(name, (response) => {
+    this.#channel = openChannel<{ id: string; result: Result<never> } | null>(name, (response) => {
       if (response === null) return this.#channel.close();
       this.#pending.get(response.id)?.(response.result);
       this.#pending.delete(response.id);

@@ -6,7 +6,7 @@
 import type { Address, Context } from '../../../runtime/actor.ts';
 import type { Flushing } from '../../../src/log/partition/flushing.ts';
 import type { PartitionLog } from '../../../src/log/partition/partition-log.ts';
-import { removeBefore, retain, trim } from '../../../src/log/partition/retention.ts';
+import { removeBefore, retain, trim, uploadedTo } from '../../../src/log/partition/retention.ts';
 import type { Segment } from '../../../src/log/partition/segment.ts';
 import type { Producers } from '../../../src/log/producers/producers.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
@@ -114,7 +114,7 @@ export class PartitionMaintenance {
 
   /** Runs after each turn: enforces retention after a segment roll, and the limit on producer states. */
   enforceLimits(): void {
-    if (this.#parts.log.segments.length > this.#segmentsSeen) this.#retain();
+    if (this.#parts.log.segments.length > this.#segmentsSeen) this.retain();
     if (this.#parts.producers.size !== this.#producersSeen) this.#boundProducers();
     if (this.#parts.log.settings.keepUnconsumed && this.expires) this.#retainUnconsumed();
     if (!this.#warnedOfFuture) this.#warnOfFutureTimestamp();
@@ -161,7 +161,7 @@ export class PartitionMaintenance {
       resume(() =>
         this.compaction.sweep(() => {
           this.#saveEstimatedAges();
-          this.#retain();
+          this.retain();
           this.#boundProducers();
           this.compaction.runIfDue();
           this.#retainLater();
@@ -170,7 +170,7 @@ export class PartitionMaintenance {
     );
   }
 
-  #retain(): void {
+  retain(): void {
     const { log } = this.#parts;
     this.#forget(retain(log, this.#context.now(), this.expires && !log.settings.keepUnconsumed));
     this.unconsumed?.request();
@@ -184,7 +184,7 @@ export class PartitionMaintenance {
       identity,
       metadata: metadataOf(this.#context, init),
       deleteBefore: (offset) => {
-        if (this.expires && mayExpire(log.settings)) this.#forget(removeBefore(log, offset));
+        if (this.expires && mayExpire(log.settings)) this.#forget(removeBefore(log, Math.min(offset, uploadedTo(log))));
         this.#segmentsSeen = log.segments.length;
       },
     });
@@ -226,7 +226,11 @@ export class PartitionMaintenance {
       const { request, from, begin } = first;
       if (!log.inMemory && flushing.beginOnDisk < begin) return;
       this.#trims.shift();
-      this.#context.reply(from, { type: 'trimmed', request, begin } as PartitionResponse);
+      this.#context.reply(from, {
+        type: 'trimmed',
+        request,
+        begin: Math.min(begin, log.firstOffset),
+      } as PartitionResponse);
     }
   }
 

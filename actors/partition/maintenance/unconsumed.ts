@@ -100,7 +100,7 @@ export class UnconsumedRetention {
       request: ++this.#rounds,
       log: log.partition,
       identity,
-      begin: log.logStartOffset,
+      begin: log.firstOffset,
       end: log.highWatermark,
       before,
       expiredBytes: this.#bytesFrom(this.#lowest) - this.#bytesFrom(before),

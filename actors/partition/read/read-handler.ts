@@ -50,6 +50,8 @@ const NO_BYTES = new Uint8Array(0);
 
 export class ReadHandler {
   readonly reader: PartitionReader;
+  /** Returns true if the remote store serves the read. */
+  readRemote: ((message: Request<'read'>, from: Address) => boolean) | null = null;
   readonly #opened: Offset;
   readonly #context: Context<Continuation>;
   readonly #log: PartitionLog;
@@ -93,6 +95,7 @@ export class ReadHandler {
   // ---- read
 
   read(message: Request<'read'>, from: Address): void {
+    if (this.readRemote?.(message, from)) return;
     const { request, offset, bytesMax } = message;
     const located = locate(this.#log, offset, bytesMax, this.#readLimit(message));
     if (!located.ok) {
@@ -107,21 +110,22 @@ export class ReadHandler {
       const at = chunk.positionAt(first) - chunk.start;
       const bytes = chunk.memory.bytes.subarray(at, chunk.endAt(to - 1) - chunk.start);
       const lease = chunk.memory.retain();
-      this.#replyRecords(message, from, { bytes, lease, next: chunk.nextAt(to - 1) });
+      this.replyRecords(message, from, { bytes, lease, next: chunk.nextAt(to - 1) });
     }
   }
 
   readNothing(message: Request<'read'>, from: Address): void {
-    this.#replyRecords(message, from, { bytes: NO_BYTES, next: message.offset });
+    this.replyRecords(message, from, { bytes: NO_BYTES, next: message.offset });
   }
 
-  #replyRecords(
+  replyRecords(
     { request, offset, uncommitted = false }: Request<'read'>,
     from: Address,
     read: { readonly bytes: Uint8Array; readonly next: Offset; readonly lease?: Lease },
+    remoteAborted?: readonly Aborted[],
   ): void {
-    const { logStartOffset: begin, highWatermark: end } = this.#log;
-    const aborted = uncommitted ? NONE_ABORTED : this.#transactions.aborted(offset, read.next);
+    const { firstOffset: begin, highWatermark: end } = this.#log;
+    const aborted = uncommitted ? NONE_ABORTED : (remoteAborted ?? this.#transactions.aborted(offset, read.next));
     const result = aborted.length === 0 ? read : { ...read, aborted };
     this.#reply(from, { type: 'records', request, begin, end, stable: this.#stable, ...result });
   }
@@ -129,7 +133,7 @@ export class ReadHandler {
   #readSegment(segment: Segment, message: Request<'read'>, from: Address): void {
     const { request, offset, bytesMax } = message;
     this.reader.read(segment, offset, bytesMax, this.#readLimit(message), (problem, read) => {
-      if (problem === null) this.#replyRecords(message, from, read ?? { bytes: NO_BYTES, next: offset });
+      if (problem === null) this.replyRecords(message, from, read ?? { bytes: NO_BYTES, next: offset });
       else if (this.#isGone(segment)) this.read(message, from);
       else this.#refuse(from, request, problem);
     });
@@ -208,7 +212,7 @@ export class ReadHandler {
     };
     const refuse = (problem: Fault): void => this.#refuse(from, request, problem);
     const search: Search = { found, refuse, again: () => this.find(message, from) };
-    if (at === 'begin') found(this.#log.logStartOffset, -1);
+    if (at === 'begin') found(this.#log.firstOffset, -1);
     else if (at === 'end') found(this.#log.highWatermark, -1);
     else if (at === 'newest') this.#findNewest(search);
     else this.#findTime(at, search);
@@ -334,7 +338,7 @@ export class ReadHandler {
     const end = this.#stable;
     const sizeBytes = bytesFrom(this.#log, offset);
     const done = (timestamp: number): void =>
-      this.#reply(from, { type: 'measured', request, begin, end, sizeBytes, timestamp });
+      this.#reply(from, { type: 'measured', request, begin: this.#log.firstOffset, end, sizeBytes, timestamp });
     const at = Math.max(offset, begin) as Offset;
     const located = at < end ? locate(this.#log, at, 1) : null;
     if (located?.ok !== true || located.value.kind === 'end') done(-1);
@@ -350,7 +354,7 @@ export class ReadHandler {
   }
 
   describe(request: number, from: Address, replicas?: readonly ReplicaProgress[]): void {
-    const { logStartOffset: begin, durable, logEndOffset: appended, sizeBytes, segments, damaged } = this.#log;
+    const { firstOffset: begin, durable, logEndOffset: appended, sizeBytes, segments, damaged } = this.#log;
     const end = this.#stable;
     this.#reply(from, {
       type: 'described',

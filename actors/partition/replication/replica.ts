@@ -113,6 +113,10 @@ export class PartitionReplica implements RunningReplica {
     return (!this.#store.busy || this.#origin !== null) && this.#repair.idle;
   }
 
+  get isServing(): boolean {
+    return this.#machine.leader?.isServing === true;
+  }
+
   inspect(): object {
     const { leader, isFollowing } = this.#machine;
     const epoch = this.#placement?.epoch;

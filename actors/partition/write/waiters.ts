@@ -69,7 +69,10 @@ export class Waiters {
 
   /** Acknowledges the appends that are now committed. */
   committed(): void {
-    const committed = this.quorum?.acknowledgedTo ?? this.#log.highWatermark;
+    const committed = Math.min(
+      this.quorum?.acknowledgedTo ?? this.#log.highWatermark,
+      this.#log.remote?.acknowledgedTo ?? Number.POSITIVE_INFINITY,
+    );
     let waiter = this.#inOrder[this.#answered];
     while (waiter !== undefined && waiter.next <= committed) {
       this.#acknowledge(waiter);
@@ -110,6 +113,7 @@ export class Waiters {
   }
 
   #isComplete({ next, durably, locally }: Waiter): boolean {
+    if (next > (this.#log.remote?.acknowledgedTo ?? next)) return false;
     if (locally) return next <= this.#log.stored;
     if (this.quorum !== null) return next <= (durably ? this.quorum.durableTo : this.quorum.acknowledgedTo);
     return next <= (durably ? this.#log.durable : this.#log.highWatermark);
@@ -120,7 +124,7 @@ export class Waiters {
       type: 'appended',
       request,
       baseOffset: base,
-      begin: this.#log.logStartOffset,
+      begin: this.#log.firstOffset,
     };
     this.#context.reply(from, response);
   }

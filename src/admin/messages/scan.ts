@@ -27,14 +27,14 @@ const RESULT_BYTES_MAX = 2 * MIB;
 /** Divided among the partitions. */
 const WINDOWS_BYTES_MAX = 8 * MIB;
 
-const sizeOf = ({ key, value, headers }: Message): number =>
+export const sizeOf = ({ key, value, headers }: Message): number =>
   headers.reduce(
     (size, header) => size + 100 + header.key.length + (header.value?.length ?? 0),
     300 + (key?.length ?? 0) + (value?.length ?? 0),
   );
 
 /** Copies a message, so that it does not keep its whole decompressed batch in memory. */
-function detach(message: Message): Message {
+export function detach(message: Message): Message {
   const copy = (bytes: Buffer | null): Buffer | null => bytes && Buffer.from(bytes);
   return {
     ...message,

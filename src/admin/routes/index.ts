@@ -4,6 +4,7 @@ import type { Api } from '../api.ts';
 import { loginRoutes, rightsRoutes, userRoutes } from './access.ts';
 import { alertRoutes } from './alerts.ts';
 import { amqpRoutes } from './amqp.ts';
+import { archiveRoutes } from './archive.ts';
 import { clientRoutes } from './clients.ts';
 import { clusterRoutes } from './cluster.ts';
 import { deadLetterRoutes } from './dead-letters.ts';
@@ -25,6 +26,7 @@ export const ROUTES: readonly ((api: Api) => void)[] = [
   queueRoutes,
   deadLetterRoutes,
   scheduledRoutes,
+  archiveRoutes,
   clientRoutes,
   mqttRoutes,
   amqpRoutes,

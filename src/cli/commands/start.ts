@@ -85,6 +85,7 @@ Try in another terminal${node.auth ? ', with CALLBOARD_USER and CALLBOARD_PASSWO
 /** Describes what an acknowledgement guarantees under the default topic settings. */
 function ackGuarantee({ engine, durability, flushIntervalMs }: RunningNode): string {
   if (engine === 'memory') return 'means that the record is in memory; records are lost when the node stops';
+  if (engine === 'remote') return 'means that the record is in the remote store';
   if (durability === 'fsync')
     return 'means that the record is on disk, fsynced (unless topic settings or altered defaults override this)';
   return `means that the record has been written; it is fsynced within ${flushIntervalMs} ms`;

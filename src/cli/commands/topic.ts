@@ -148,16 +148,16 @@ async function confirm({ console, signal }: CommandContext, question: string): P
 const partitionsOf = ({ partitions }: Topic): string =>
   partitions.length === 1 ? '1 partition' : `${partitions.length} partitions`;
 
-const summaryRow = ({ name, partitions, settings }: Topic): Row => ({
+const summaryRow = ({ name, partitions, settings, remoteEngine }: Topic): Row => ({
   topic: name,
   partitions: partitions.length,
-  engine: settings.engine,
+  engine: remoteEngine ? 'remote' : settings.engine,
   durability: settings.engine === 'memory' ? 'none' : settings.durability,
   retention: settings.retentionMs < 0 ? 'forever' : showTime(settings.retentionMs),
 });
 
 function describeText({ topic, partitions, placement }: Omit<DescribeTopicReply, 'call'>): string {
-  const settings = Object.entries(topic.settings).map(
+  const settings = Object.entries({ ...topic.settings, ...(topic.remoteEngine && { engine: 'remote' }) }).map(
     ([name, value]) => `  ${name.padEnd(20)} ${showQuantity(name, value)}`,
   );
   const rows = partitions.map((part): Row => {

@@ -47,7 +47,17 @@ export const TAIL_BLOCK_NEEDED = 'prefix needed';
 
 const NO_BYTES = new Uint8Array(0);
 
+/** How remote storage extends and restricts a log. */
+export interface RemoteBounds {
+  readonly begin: Offset;
+  /** Retention must keep the records from this offset on. */
+  readonly uploadedTo: number;
+  /** Appends beyond this offset must not be acknowledged yet. */
+  readonly acknowledgedTo: number;
+}
+
 export class PartitionLog {
+  remote: RemoteBounds | null = null;
   readonly partition: PartitionId;
   readonly tools: Tools;
   settings: TopicSettings;
@@ -106,6 +116,11 @@ export class PartitionLog {
     this.partition = partition;
     this.settings = settings;
     this.tools = tools;
+  }
+
+  /** The first offset that clients can read. Records before `logStartOffset` are in the remote store. */
+  get firstOffset(): Offset {
+    return this.remote?.begin ?? this.logStartOffset;
   }
 
   get inMemory(): boolean {

@@ -5,7 +5,7 @@
 
 import { epochsFrom } from '../../model/epoch-history.ts';
 import type { Offset } from '../../model/ids.ts';
-import { mayExpire, segmentMsOf } from '../../model/topic.ts';
+import { isTiered, mayExpire, segmentMsOf, type TopicSettings, usesRemoteStore } from '../../model/topic.ts';
 import type { PartitionLog } from './partition-log.ts';
 import { isSealed, type Segment } from './segment.ts';
 import { ageOf } from './segment-age.ts';
@@ -23,8 +23,26 @@ export function expiredBefore(log: PartitionLog, now: number): Offset {
   return expired(log, now, true).at(-1)?.end ?? log.logStartOffset;
 }
 
+/** Retention never deletes records that are still waiting for upload. */
+export const uploadedTo = (log: PartitionLog): number =>
+  usesRemoteStore(log.settings) ? (log.remote?.uploadedTo ?? 0) : Number.POSITIVE_INFINITY;
+
+function localRetention(settings: TopicSettings): typeof KEPT {
+  const total = mayExpire(settings) ? settings : KEPT;
+  if (!isTiered(settings)) return total;
+  const { localRetentionMs = -2, localRetentionBytes = -2 } = settings;
+  const stricter = (local: number, limit: number): number =>
+    local < 0 || (limit >= 0 && limit < local) ? limit : local;
+  // By default, the remote engine keeps only its active segment.
+  const isCache = settings.engine === 'remote' && localRetentionMs === -2 && localRetentionBytes === -2;
+  return {
+    retentionMs: stricter(localRetentionMs, total.retentionMs),
+    retentionBytes: isCache ? 0 : stricter(localRetentionBytes, total.retentionBytes),
+  };
+}
+
 function expired(log: PartitionLog, now: number, expires: boolean): readonly Segment[] {
-  const { retentionMs, retentionBytes } = expires && mayExpire(log.settings) ? log.settings : KEPT;
+  const { retentionMs, retentionBytes } = expires ? localRetention(log.settings) : KEPT;
   const removed: Segment[] = [];
   let bytes = log.sizeBytes;
   for (const segment of log.segments) {
@@ -32,6 +50,7 @@ function expired(log: PartitionLog, now: number, expires: boolean): readonly Seg
     const tooMuch = retentionBytes >= 0 && bytes - segment.bytes >= retentionBytes;
     const isDeleted = segment.end <= log.logStartOffset;
     if (!isDeletable(log, segment) || !(tooOld || tooMuch || isDeleted)) break;
+    if (!isDeleted && segment.end > uploadedTo(log)) break;
     bytes -= segment.bytes;
     removed.push(segment);
   }
@@ -59,8 +78,8 @@ export function removeBefore(log: PartitionLog, to: number): readonly Segment[] 
 function rollIfOld(log: PartitionLog, now: number): void {
   const active = log.active;
   if (active === undefined || active.entries === 0 || active.rolled) return;
-  const { retentionMs } = log.settings;
-  const outlived = mayExpire(log.settings) && retentionMs >= 0 && ageOf(active, now) > retentionMs;
+  const { retentionMs } = localRetention(log.settings);
+  const outlived = retentionMs >= 0 && ageOf(active, now) > retentionMs;
   if (outlived || now - active.openedAt >= segmentMsOf(log.settings)) log.roll(log.logEndOffset, now);
 }
 

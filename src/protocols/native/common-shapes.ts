@@ -84,6 +84,12 @@ const settings = struct<TopicSettings>({
   keepUnconsumed: optional(flag),
   unconsumedBytesMax: optional(offsetOrNone),
   unconsumedOverflow: optional(oneOf('refuse', 'drop-oldest')),
+  tiered: optional(flag),
+  localRetentionMs: optional(integer(-2, Number.MAX_SAFE_INTEGER)),
+  localRetentionBytes: optional(integer(-2, Number.MAX_SAFE_INTEGER)),
+  archive: optional(flag),
+  archiveRetentionMs: optional(offsetOrNone),
+  archiveRetentionBytes: optional(offsetOrNone),
   mqttPrefix: optional(anyString),
   amqpExchange: optional(anyString),
   amqpVhost: optional(anyString),
@@ -96,6 +102,7 @@ export const topic: Shape<Topic> = struct<Omit<Topic, 'own' | 'configText'>>({
   createdAt: natural(),
   partitions: list(natural(), PARTITIONS_PER_TOPIC_MAX),
   settings,
+  remoteEngine: optional(flag),
   version: natural(),
 });
 /** The response to createTopic, alterTopic and deleteTopic. */

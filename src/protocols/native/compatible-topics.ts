@@ -1,11 +1,14 @@
 /**
  * Version 1 clients reject a response with a cleanup policy that they do not know. A topic with the policy `none` is
- * therefore reported with equivalent settings: `delete` with unlimited retention.
+ * therefore reported with equivalent settings: `delete` with unlimited retention. Likewise, the remote engine is
+ * reported as a tiered local one, with `remoteEngine` set.
  */
 import type { Topic } from '../../model/topic.ts';
 import type { Reply } from '../request.ts';
 
 function compatible(topic: Topic): Topic {
+  if (topic.settings.engine === 'remote')
+    return compatible({ ...topic, remoteEngine: true, settings: { ...topic.settings, engine: 'local', tiered: true } });
   if (topic.settings.cleanup !== 'none') return topic;
   return { ...topic, settings: { ...topic.settings, cleanup: 'delete', retentionMs: -1, retentionBytes: -1 } };
 }

@@ -227,7 +227,7 @@ test('a duplicate config, a null value or an unknown operation is rejected', asy
   t.deepEqual(await configValues(client, TOPIC, topic, ['retention.ms']), { 'retention.ms': '604800000' });
 });
 
-test('tiered storage cannot be enabled, and min.insync.replicas must be positive', async (t) => {
+test('tiered storage needs a remote store, and min.insync.replicas must be positive', async (t) => {
   const client = await wire(t);
   const topic = await newTopic(client);
   const name = 'remote.storage.enable';

@@ -80,6 +80,11 @@ function choice<K extends keyof TopicSettings>(
   return mapped(setting, oneOf(...names), about, (name) => choices[name], format);
 }
 
+function localRetention(setting: 'localRetentionMs' | 'localRetentionBytes', about: string): Config {
+  const parse = (value: string): number => Math.min(Number.MAX_SAFE_INTEGER, Number(value));
+  return mapped(setting, long(-2), about, parse, (value) => String(value ?? -2));
+}
+
 function noEffect(type: ValueType, defaultValue: string, about = 'Stored for compatibility; has no effect.'): Config {
   return { ...type, setting: null, about, show: () => defaultValue, toSettings: () => ({}) };
 }
@@ -147,14 +152,17 @@ export const topicConfigs: ReadonlyMap<string, Config> = new Map(
     ),
     'unclean.leader.election.enable': noEffect(boolean, 'false'),
     preallocate: noEffect(boolean, 'false'),
-    'remote.storage.enable': noEffect(
-      restricted(boolean, 'false (tiered storage is not supported)', (value) => value === 'false'),
-      'false',
-      'Records are stored only on this node.',
+    'remote.storage.enable': mapped(
+      'tiered',
+      boolean,
+      'Whether records are copied to the remote store.',
+      (value) => value === 'true',
+      (tiered) => String(tiered ?? false),
     ),
     'callboard.engine': choice('engine', 'Storage engine; fixed when the topic is created.', {
       local: 'local',
       memory: 'memory',
+      remote: 'remote',
     }),
     'segment.jitter.ms': noEffect(long(0), '0'),
     'segment.index.bytes': noEffect(int(4), '10485760'),
@@ -169,8 +177,11 @@ export const topicConfigs: ReadonlyMap<string, Config> = new Map(
     'compression.zstd.level': noEffect(int(-131_072, 22), '3'),
     'leader.replication.throttled.replicas': noEffect(replicaList, ''),
     'follower.replication.throttled.replicas': noEffect(replicaList, ''),
-    'local.retention.ms': noEffect(long(-2), '-2'),
-    'local.retention.bytes': noEffect(long(-2), '-2'),
+    'local.retention.ms': localRetention('localRetentionMs', 'Age after which uploaded segments leave the local disk.'),
+    'local.retention.bytes': localRetention(
+      'localRetentionBytes',
+      'Local size above which uploaded segments are deleted.',
+    ),
     'remote.log.copy.disable': noEffect(boolean, 'false'),
     'remote.log.delete.on.disable': noEffect(boolean, 'false'),
     'remote.copy.lag.ms': noEffect(long(-1), '0'),

@@ -1,0 +1,84 @@
+/** A partition's handle on its tier or its archive: the latest head, and one change at a time. */
+import type { Context } from '../../../runtime/actor.ts';
+import { type Fault, failed, type Result } from '../../../src/model/faults.ts';
+import type { PartitionId } from '../../../src/model/ids.ts';
+import {
+  parseHead,
+  REMOTE_NAMESPACES,
+  type RemoteCall,
+  type RemoteHead,
+  type RemoteKind,
+  type RemoteResults,
+} from '../../../src/model/remote.ts';
+import { type Continuation, resume } from '../../continuation.ts';
+import type { StorageInit } from '../../journal/contract.ts';
+import type { PartitionIdentity } from '../contract.ts';
+
+const EMPTY = {
+  folder: '',
+  sequence: 0,
+  root: null,
+  begin: 0,
+  end: 0,
+  bytes: 0,
+  maxTimestamp: -1,
+  resumeAt: 0,
+  version: 0,
+  retentionMs: -1,
+  retentionBytes: -1,
+};
+
+export class RemoteLog {
+  busy = false;
+  /** Why the last change failed, and when it ended on the monotonic clock. */
+  failure: Fault | null = null;
+  changedAt = Number.NEGATIVE_INFINITY;
+  readonly #context: Context<Continuation>;
+  readonly #init: StorageInit;
+  #head: RemoteHead;
+
+  constructor(
+    context: Context<Continuation>,
+    init: StorageInit,
+    kind: RemoteKind,
+    partition: PartitionId,
+    identity: PartitionIdentity,
+  ) {
+    this.#context = context;
+    this.#init = init;
+    this.#head = { ...EMPTY, ...identity, kind, partition, topicName: init.metadata?.topicName(identity.topic) ?? '' };
+  }
+
+  get head(): RemoteHead {
+    const { kind, partition, version } = this.#head;
+    const document = this.#init.metadata?.documents.get(REMOTE_NAMESPACES[kind], String(partition));
+    if (document !== undefined && document.version > version) this.#head = parseHead(document);
+    return this.#head;
+  }
+
+  call<Call extends RemoteCall>(call: Call, then: (result: Result<RemoteResults[Call['type']]>) => void): void {
+    const { remote } = this.#init;
+    this.#context.when<Result<unknown>>(
+      (done) =>
+        remote
+          ? remote.call(call, done)
+          : done(failed('STORAGE_FAILED', 'the topic uses remote storage, but this node has no remote.url')),
+      (result) => resume(() => then(result as Result<never>)),
+    );
+  }
+
+  change(call: Extract<RemoteCall, { type: 'sync' | 'trim' }>, then: (failure: Fault | null) => void): void {
+    const { kind, partition } = this.#head;
+    this.busy = true;
+    this.call(call, (result) => {
+      if (!result.ok && this.failure === null)
+        this.#context.log.warn({ partition, kind, error: result.fault.message }, 'upload failed; retrying');
+      if (result.ok && this.failure !== null) this.#context.log.info({ partition, kind }, 'uploads have resumed');
+      if (result.ok && result.value.version > this.head.version) this.#head = result.value;
+      this.busy = false;
+      this.changedAt = this.#context.monotonic();
+      this.failure = result.ok ? null : result.fault;
+      then(this.failure);
+    });
+  }
+}

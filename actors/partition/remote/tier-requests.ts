@@ -1,0 +1,90 @@
+/** Serves the requests that concern a partition's tier: reads below the local log, timestamp lookups and record deletion. */
+import type { Address, Context } from '../../../runtime/actor.ts';
+import { newestTime } from '../../../src/log/partition/reading.ts';
+import { copyBytes } from '../../../src/model/copy.ts';
+import { type Fault, fault } from '../../../src/model/faults.ts';
+import type { Continuation } from '../../continuation.ts';
+import type { PartitionRequest, PartitionResponse } from '../contract.ts';
+import type { Parts } from '../parts.ts';
+import type { RemoteLog } from './remote-log.ts';
+
+type Request<Type> = Extract<PartitionRequest, { type: Type }>;
+
+const TRIMS_MAX = 1_000;
+
+export class TierRequests {
+  readonly #context: Context<Continuation>;
+  readonly #parts: Parts;
+  readonly #tier: RemoteLog;
+  readonly #trims: [Request<'trim'>, Address][] = [];
+
+  constructor(context: Context<Continuation>, parts: Parts, tier: RemoteLog) {
+    this.#context = context;
+    this.#parts = parts;
+    this.#tier = tier;
+  }
+
+  get #localBegin(): number {
+    return Math.max(this.#parts.log.logStartOffset, this.#tier.head.resumeAt);
+  }
+
+  /** Returns false if the local log should answer. */
+  read(message: Request<'read'>, from: Address): boolean {
+    const { log, reads } = this.#parts;
+    const { offset, bytesMax } = message;
+    const { head } = this.#tier;
+    if (offset < log.firstOffset || offset >= this.#localBegin) return false;
+    this.#tier.call({ type: 'read', head, offset, bytesMax }, (result) => {
+      if (offset < log.firstOffset) return reads.read(message, from);
+      if (!result.ok && head.root !== this.#tier.head.root && result.fault.code === 'STORAGE_FAILED')
+        return reads.readNothing(message, from);
+      if (!result.ok) return this.#refuse(message, from, result.fault);
+      const lease = this.#context.lease(result.value.bytes.length);
+      if (lease === null)
+        return this.#refuse(message, from, fault('OVERLOADED', 'no memory is free for a remote read'));
+      copyBytes(lease.bytes, 0, result.value.bytes);
+      reads.replyRecords(message, from, { bytes: lease.bytes, lease, next: result.value.next }, result.value.aborted);
+    });
+    return true;
+  }
+
+  /** Returns false if the local log should answer. */
+  find(message: Request<'find'>, from: Address): boolean {
+    const { log, reads } = this.#parts;
+    const { head } = this.#tier;
+    const { at, request } = message;
+    if (at === 'begin' || at === 'end' || log.firstOffset >= this.#localBegin) return false;
+    const time = at === 'newest' ? Math.max(0, head.maxTimestamp, newestTime(log)) : at;
+    if (time > head.maxTimestamp) return false;
+    this.#tier.call({ type: 'find', head, time }, (result) => {
+      if (!result.ok) this.#refuse(message, from, result.fault);
+      else if (result.value !== null)
+        this.#context.reply<PartitionResponse>(from, { type: 'found', request, ...result.value });
+      else if (log.logStartOffset <= head.end || !this.find(message, from)) reads.find(message, from);
+    });
+    return true;
+  }
+
+  /** Returns false if the tier is not affected. */
+  trim(message: Request<'trim'>, from: Address): boolean {
+    if (message.offset > this.#parts.log.highWatermark || message.offset <= this.#tier.head.begin) return false;
+    if (this.#trims.length < TRIMS_MAX) this.#trims.push([message, from]);
+    else this.#refuse(message, from, fault('OVERLOADED', 'too many record deletions are pending for this partition'));
+    return true;
+  }
+
+  commitTrims(): void {
+    if (this.#tier.busy || this.#trims.length === 0) return;
+    const trims = this.#trims.splice(0);
+    const offset = Math.max(...trims.map(([message]) => message.offset));
+    this.#tier.change({ type: 'trim', head: this.#tier.head, offset }, (failure) => {
+      for (const [message, from] of trims)
+        if (failure === null) this.#parts.maintenance.trim(message, from);
+        else this.#refuse(message, from, failure);
+    });
+  }
+
+  #refuse({ request }: PartitionRequest, from: Address, reason: Fault): void {
+    this.#context.reply<PartitionResponse>(from, { type: 'refused', request, fault: reason });
+  }
+}

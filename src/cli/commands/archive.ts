@@ -1,0 +1,161 @@
+/** `callboard archive`: finds, downloads and restores archived messages. */
+import type { Command } from 'commander';
+import { callAdmin, withAdminUrl } from '../admin-api.ts';
+import { type CommandContext, command, globalsOf, print } from '../command.ts';
+import { CommandError, EXIT, usage } from '../exit.ts';
+import { table } from '../output.ts';
+import { parseCount } from '../parse.ts';
+import { parsePosition } from '../position.ts';
+
+interface Archived {
+  readonly partition: number;
+  readonly offset: number;
+  readonly timestamp: number;
+  readonly key: string | null;
+  readonly value: string | null;
+  readonly valueEncoding?: 'base64';
+  readonly consumedBy: readonly string[];
+}
+
+const PAGE_MESSAGES = 500;
+const EXCERPT_CHARS = 48;
+
+const withFilter = (target: Command): Command =>
+  withAdminUrl(target)
+    .argument('<topic>')
+    .option('--key <key>', 'only messages with exactly this key')
+    .option('--from <time>', 'earliest timestamp: a time such as 2026-11-21T08:00Z, or an age such as 30d')
+    .option('--to <time>', 'latest timestamp')
+    .option('--partition <number>', 'only this partition')
+    .option('--offset <number>', 'only this offset');
+
+function timeOf(text: string): number {
+  const position = parsePosition(text, Date.now());
+  if (typeof position === 'object' && 'timestamp' in position) return position.timestamp;
+  throw usage(`"${text}" is not a time`, 'Give a time such as 2026-11-21T08:00Z, or an age such as 30d.');
+}
+
+function filterOf({ key, from, to, partition, offset }: Record<string, string | undefined>) {
+  return {
+    key,
+    from: from && timeOf(from),
+    to: to && timeOf(to),
+    partition: partition && parseCount(partition, 0, 'partition'),
+    offset: offset && parseCount(offset, 0, 'offset'),
+  };
+}
+
+const pathOf = ({ args: [topic = ''] }: Command, action: string): string =>
+  `/archives/${encodeURIComponent(topic)}/${action}`;
+
+async function search(self: Command, context: CommandContext, filter: object, count: number): Promise<Archived[]> {
+  const found: Archived[] = [];
+  let cursor: string | null | undefined;
+  while (cursor !== null && found.length < count) {
+    const limit = Math.min(PAGE_MESSAGES, count - found.length);
+    const page: { items: Archived[]; cursor: string | null } = await callAdmin(
+      self,
+      context,
+      'GET',
+      pathOf(self, 'messages'),
+      { ...filter, cursor, limit },
+    );
+    found.push(...page.items);
+    cursor = page.cursor;
+  }
+  return found;
+}
+
+const excerpt = (text: string | null): string =>
+  text === null
+    ? '-'
+    : `${text.slice(0, EXCERPT_CHARS).replace(/\p{Cc}/gu, ' ')}${text.length > EXCERPT_CHARS ? '…' : ''}`;
+
+function find(context: CommandContext): Command {
+  const self = withFilter(
+    command('find', 'Find archived messages, and the groups that consumed them.', [
+      'callboard archive find orders --key A-17 --from 30d',
+    ]),
+  );
+  return self.option('--count <n>', 'most messages to show', '100').action(async () => {
+    const found = await search(self, context, filterOf(self.opts()), parseCount(self.opts().count, 1, 'count'));
+    const rows = found.map(({ partition, offset, timestamp, key, value, consumedBy }) => ({
+      partition,
+      offset,
+      time: new Date(timestamp).toJSON() ?? String(timestamp),
+      key: excerpt(key),
+      value: excerpt(value),
+      'consumed by': consumedBy.join() || '-',
+    }));
+    print(context, globalsOf(self, context).json, found, () =>
+      rows.length === 0 ? 'No archived message matches.' : table(rows),
+    );
+  });
+}
+
+function get(context: CommandContext): Command {
+  const self = withAdminUrl(
+    command('get', "Write an archived message's value to standard output.", [
+      'callboard archive get orders 0 1200 > order.bin',
+    ]),
+  );
+  return self
+    .arguments('<topic> <partition> <offset>')
+    .action(async (topic: string, partition: string, offset: string) => {
+      // A topic that was deleted and created again has several archives, of which the newest comes last.
+      const message = (await search(self, context, filterOf({ partition, offset }), PAGE_MESSAGES)).at(-1);
+      if (message === undefined)
+        throw new CommandError(
+          EXIT.failed,
+          `the archive of ${topic} has no offset ${offset} in partition ${partition}`,
+        );
+      context.console.output.write(
+        globalsOf(self, context).json
+          ? `${JSON.stringify(message)}\n`
+          : Buffer.from(message.value ?? '', message.valueEncoding),
+      );
+    });
+}
+
+function restore(context: CommandContext): Command {
+  const self = withFilter(
+    command('restore', 'Publish archived messages again.', [
+      'callboard archive restore orders --from 30d --to 29d --into orders-replay',
+    ]),
+  );
+  return self
+    .requiredOption('--into <topic>', 'the destination, which may be the same topic')
+    .action(async (topic: string) => {
+      const { into } = self.opts();
+      const filter = filterOf(self.opts());
+      // The copies are archived too, and must not be restored in turn.
+      if (into === topic) filter.to = Math.min(Number(filter.to ?? Date.now()), Date.now());
+      let restored = 0;
+      for (let cursor: string | null | undefined; cursor !== null; ) {
+        const page: { restored: number; cursor: string | null } = await callAdmin(
+          self,
+          context,
+          'POST',
+          pathOf(self, 'restore'),
+          { ...filter, into, cursor, limit: PAGE_MESSAGES },
+        );
+        restored += page.restored;
+        cursor = page.cursor;
+      }
+      print(
+        context,
+        globalsOf(self, context).json,
+        { restored },
+        () => `Restored ${restored} message${restored === 1 ? '' : 's'} into ${into}.`,
+      );
+    });
+}
+
+export function archiveCommand(context: CommandContext): Command {
+  return command('archive', 'Find, download and restore archived messages.', [
+    'callboard archive find orders --key A-17 --from 30d',
+  ])
+    .addCommand(find(context))
+    .addCommand(get(context))
+    .addCommand(restore(context));
+}

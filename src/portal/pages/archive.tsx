@@ -1,0 +1,123 @@
+/** The archives, and the search within one. */
+import { useEffect, useState } from 'preact/hooks';
+import type { ArchivedJson, ArchiveJson } from '../../admin/routes/archive.ts';
+import { path, request, withQuery } from '../api.ts';
+import { Action } from '../components/action.tsx';
+import { Card, Empty, Links, Page, Problem } from '../components/layout.tsx';
+import { type Column, PagedTable, Rows, Search } from '../components/table.tsx';
+import { bytes, count, plural, time } from '../format.ts';
+import { CONTENT_COLUMNS, download, MessageDetail } from '../messages/content.tsx';
+
+export const ArchivesPage = () => (
+  <Page title="Archive" about="Messages that are kept in the remote store after retention has deleted them.">
+    <PagedTable<ArchiveJson>
+      url="/archives"
+      noun="archives"
+      rowKey={({ topic }) => topic}
+      empty={
+        <Empty title="No topic is archived" command="callboard topic alter orders --set archive=true">
+          The nodes need a remote.url.
+        </Empty>
+      }
+      columns={[
+        ['Topic', ({ topic }) => <Links to="archive" names={[topic]} />],
+        ['Partitions', ({ partitions }) => partitions, 'number'],
+        ['Size', (archive) => bytes(archive.bytes), 'number'],
+        ['Newest message', ({ newest }) => (newest < 0 ? '–' : time(newest))],
+      ]}
+    />
+  </Page>
+);
+
+const restore = ({ topic, partition, offset, timestamp }: ArchivedJson) => (
+  <Action
+    label="Restore"
+    fields={[{ name: 'into', label: 'Publish to topic', initial: topic }]}
+    run={({ into }) =>
+      request('POST', path`/archives/${topic}/restore`, {
+        into,
+        partition,
+        offset,
+        ...(timestamp >= 0 && { from: timestamp, to: timestamp }),
+      })
+    }
+  />
+);
+
+const COLUMNS: readonly Column<ArchivedJson>[] = [
+  ['Time', ({ timestamp }) => time(timestamp)],
+  ['Partition', ({ partition }) => partition, 'number'],
+  ['Offset', ({ offset }) => count(offset), 'number'],
+  ...CONTENT_COLUMNS,
+  ['Consumed by', ({ consumedBy }) => <Links to="groups" names={consumedBy} />],
+  ['', restore, 'actions'],
+];
+
+interface Found {
+  items: ArchivedJson[];
+  cursor: string | null;
+}
+
+function Results({ topic, url }: { topic: string; url: string }) {
+  const [{ items, cursor }, setFound] = useState<Found>({ items: [], cursor: '' });
+  const [wanted, setWanted] = useState(1);
+  const [error, setError] = useState<Error>();
+  const busy = cursor !== null && items.length < wanted && !error;
+  useEffect(() => {
+    if (busy)
+      request<Found>('GET', withQuery(url, { cursor })).then(
+        (page) => setFound((before) => ({ ...page, items: [...before.items, ...page.items] })),
+        setError,
+      );
+  }, [url, cursor, busy]);
+  return (
+    <>
+      <Problem error={error} />
+      <Rows
+        rows={items}
+        columns={COLUMNS}
+        rowKey={({ partition, offset, timestamp }) => `${partition}:${offset}:${timestamp}`}
+        detail={(message) => <MessageDetail message={message} />}
+        empty={cursor === null && <Empty title="No matching messages" />}
+      />
+      <footer>
+        <span role="status">
+          {busy && 'Searching… '}
+          {plural(items.length, 'message')}
+        </span>
+        {cursor && !busy && (
+          <button type="button" onClick={() => setWanted(items.length + 1)}>
+            Load more
+          </button>
+        )}
+        <button type="button" disabled={items.length === 0} onClick={() => download(topic, items)}>
+          Download
+        </button>
+      </footer>
+    </>
+  );
+}
+
+export function ArchivePage({ name }: { name: string }) {
+  const [key, setKey] = useState('');
+  const [times, setTimes] = useState({});
+  const url = withQuery(path`/archives/${name}/messages`, { key, ...times });
+  const timeInput = (field: 'from' | 'to') => (
+    <input
+      type="datetime-local"
+      step={1}
+      aria-label={field}
+      onChange={({ currentTarget }) => setTimes({ ...times, [field]: Date.parse(currentTarget.value) || '' })}
+    />
+  );
+  return (
+    <Page title={`Archive of ${name}`}>
+      <Card>
+        <div class="toolbar">
+          <Search label="Exact key" onChange={setKey} /> from {timeInput('from')} to {timeInput('to')}
+        </div>
+        <Results key={url} topic={name} url={url} />
+      </Card>
+    </Page>
+  );
+}

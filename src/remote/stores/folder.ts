@@ -1,0 +1,51 @@
+/** An object store in a local or mounted folder. */
+import { type FileHandle, mkdir, open, readdir, rmdir, stat, unlink } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { type Attempt, nullIfMissing, type ObjectStore, StoreError } from './store.ts';
+
+function translate({ code = '', message }: NodeJS.ErrnoException): never {
+  if (code === 'ENOENT') throw new StoreError('missing', message);
+  throw new StoreError(['EACCES', 'EPERM', 'EROFS', 'ENOTDIR'].includes(code) ? 'rejected' : 'unavailable', message);
+}
+
+async function withFile<T>(path: string, flags: string, use: (file: FileHandle) => Promise<T>): Promise<T> {
+  const file = await open(path, flags);
+  return use(file).finally(() => file.close());
+}
+
+async function writeDurably(path: string, bytes: Uint8Array): Promise<void> {
+  const firstCreated = (await mkdir(dirname(path), { recursive: true })) ?? path;
+  await withFile(path, 'w', async (file) => {
+    await file.writeFile(bytes);
+    await file.sync();
+  });
+  // Windows cannot fsync a directory.
+  if (process.platform === 'win32') return;
+  for (let entry = path; entry.length >= firstCreated.length; entry = dirname(entry))
+    await withFile(dirname(entry), 'r', (folder) => folder.sync());
+}
+
+export function folderStore(url: URL, attempt: Attempt): ObjectStore {
+  const root = fileURLToPath(url);
+  const at = <T>(key: string, run: (path: string) => Promise<T>): Promise<T> =>
+    attempt(() => run(join(root, key)).catch(translate));
+  return {
+    put: (key, bytes) => at(key, (path) => writeDurably(path, bytes)),
+    get: (key, range) =>
+      at(key, (path) =>
+        withFile(path, 'r', async (file) => {
+          if (range === undefined) return file.readFile();
+          const [position, length] = range;
+          const { buffer, bytesRead } = await file.read(Buffer.allocUnsafe(length), 0, length, position);
+          return buffer.subarray(0, bytesRead);
+        }),
+      ),
+    list: async (folder) => (await at(folder, (path) => readdir(path)).catch(nullIfMissing)) ?? [],
+    async delete(key) {
+      await at(key, async (path) => ((await stat(path)).isDirectory() ? rmdir(path) : unlink(path))).catch(
+        nullIfMissing,
+      );
+    },
+  };
+}

@@ -1,0 +1,44 @@
+/** Loads the adapter for `remote.url`, and gives it the timeout and retry policy. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { RemoteSettings } from '../../settings/remote.ts';
+import { type Attempt, type ObjectStore, StoreError } from './store.ts';
+
+const ATTEMPTS_MAX = 3;
+const BACKOFF_MS = 100;
+
+/** Exponential backoff with full jitter, which also answers throttling. */
+function retrying(timeoutMs: number, closed: AbortSignal): Attempt {
+  const running = new Set<AbortController>();
+  closed.addEventListener('abort', () => {
+    for (const controller of running) controller.abort(closed.reason);
+  });
+  return async (request) => {
+    for (let attempt = 1; ; attempt++) {
+      closed.throwIfAborted();
+      const controller = new AbortController();
+      const timer = setTimeout(() => controller.abort(new Error(`no response within ${timeoutMs} ms`)), timeoutMs);
+      running.add(controller);
+      try {
+        return await request(controller.signal);
+      } catch (error) {
+        if (error instanceof StoreError && error.kind !== 'unavailable') throw error;
+        const { message, cause } = (controller.signal.reason ?? error) as Error;
+        if (attempt === ATTEMPTS_MAX)
+          throw new StoreError('unavailable', cause instanceof Error ? cause.message : message);
+      } finally {
+        clearTimeout(timer);
+        running.delete(controller);
+      }
+      await sleep(Math.random() * BACKOFF_MS * 2 ** attempt);
+    }
+  };
+}
+
+/** @param closed cancels all requests and closes the connections. */
+export async function openStore(settings: RemoteSettings, closed: AbortSignal): Promise<ObjectStore> {
+  const url = new URL(settings['remote.url']);
+  const attempt = retrying(settings['remote.timeoutMs'], closed);
+  if (url.protocol === 'file:') return (await import('./folder.ts')).folderStore(url, attempt);
+  if (url.protocol === 's3:') return (await import('./s3.ts')).s3Store(url, settings, attempt, closed);
+  return (await import('./webhdfs.ts')).webHdfsStore(url, settings, attempt);
+}

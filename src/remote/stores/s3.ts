@@ -1,0 +1,65 @@
+/** An object store on S3 or a compatible server. Objects are far below the 5 GB limit of one PUT, so none is multipart. */
+import { createHash } from 'node:crypto';
+import { addAbortSignal, type Readable } from 'node:stream';
+import { S3, type S3ServiceException } from '@aws-sdk/client-s3';
+import type { RemoteSettings } from '../../settings/remote.ts';
+import { type Attempt, type ObjectStore, StoreError } from './store.ts';
+
+function translate({ name, message, $metadata }: Partial<S3ServiceException>): never {
+  const text = `${name}: ${message}`;
+  if (name === 'CredentialsProviderError' || name === 'NoSuchBucket') throw new StoreError('rejected', text);
+  // These have status 400, although a retry can succeed.
+  if (name === 'RequestTimeout' || name === 'BadDigest') throw new StoreError('unavailable', text);
+  throw StoreError.ofStatus($metadata?.httpStatusCode ?? 503, text);
+}
+
+export function s3Store(url: URL, settings: RemoteSettings, attempt: Attempt, closed: AbortSignal): ObjectStore {
+  const {
+    'remote.endpoint': endpoint,
+    'remote.accessKey': accessKeyId,
+    'remote.secretKey': secretAccessKey,
+  } = settings;
+  if (!accessKeyId !== !secretAccessKey)
+    throw new StoreError('rejected', 'remote.accessKey and remote.secretKey must be set together');
+  const client = new S3({
+    region: settings['remote.region'],
+    ...(endpoint && { endpoint, forcePathStyle: true }),
+    ...(accessKeyId && { credentials: { accessKeyId, secretAccessKey } }),
+    maxAttempts: 1,
+    // Many compatible servers lack the newer checksum headers.
+    requestChecksumCalculation: 'WHEN_REQUIRED',
+    responseChecksumValidation: 'WHEN_REQUIRED',
+  });
+  closed.addEventListener('abort', () => client.destroy());
+  const Bucket = url.hostname;
+  const prefix = decodeURIComponent(url.pathname).split('/').filter(Boolean);
+  const locate = (key: string) => ({ Bucket, Key: [...prefix, key].join('/') });
+  const send = <T>(run: (options: { abortSignal: AbortSignal }) => Promise<T>): Promise<T> =>
+    attempt((abortSignal) => run({ abortSignal }).catch(translate));
+  return {
+    async put(key, Body) {
+      const ContentMD5 = createHash('md5').update(Body).digest('base64');
+      await send((options) => client.putObject({ ...locate(key), Body, ContentMD5 }, options));
+    },
+    get: (key, range) =>
+      send(async (options) => {
+        const Range = range && `bytes=${range[0]}-${range[0] + range[1] - 1}`;
+        const { Body } = await client.getObject({ ...locate(key), Range }, options);
+        return Buffer.concat(await addAbortSignal(options.abortSignal, Body as Readable).toArray());
+      }),
+    async list(folder) {
+      const Prefix = `${locate(folder).Key}/`;
+      const names: string[] = [];
+      let ContinuationToken: string | undefined;
+      do {
+        const page = await send((options) => client.listObjectsV2({ Bucket, Prefix, ContinuationToken }, options));
+        for (const { Key = '' } of page.Contents ?? []) if (Key !== Prefix) names.push(Key.slice(Prefix.length));
+        ContinuationToken = page.IsTruncated ? page.NextContinuationToken : undefined;
+      } while (ContinuationToken);
+      return names;
+    },
+    async delete(key) {
+      await send((options) => client.deleteObject(locate(key), options));
+    },
+  };
+}
