@@ -1,12 +1,18 @@
 /** Entry point of a test node's process. It takes its settings and faults from its parent, and ends when the parent does. */
+
 import { once } from 'node:events';
 import { BroadcastChannel, setEnvironmentData } from 'node:worker_threads';
+import { findNearbyFaster } from '../../runtime/module-resolver.ts';
 import { keepCompiled } from '../../runtime/threads/v8-tuning.ts';
-import { resolveSettings, thisMachine } from '../config.ts';
-import { runNode } from '../node.ts';
+
 import { FAULT_CHANNEL, type InjectedFaults } from './injected-faults.ts';
 
 process.on('disconnect', () => process.kill(process.pid, 'SIGKILL'));
+findNearbyFaster();
+const [{ resolveSettings, thisMachine }, { runNode }] = await Promise.all([
+  import('../config.ts'),
+  import('../node.ts'),
+]);
 process.send?.('configure');
 const [{ flags, faults }] = await once(process, 'message');
 const channel = new BroadcastChannel(FAULT_CHANNEL);

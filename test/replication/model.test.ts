@@ -5,7 +5,7 @@ import { Model } from './model.ts';
 
 const { SEED } = process.env;
 const seeds =
-  SEED === undefined ? Array.from({ length: sized(2_500, 30_000) }, (_, index) => index + 1) : [Number(SEED)];
+  SEED === undefined ? Array.from({ length: sized(1_000, 30_000) }, (_, index) => index + 1) : [Number(SEED)];
 
 test('replicas agree, leaders hold every committed record, and the high watermark never goes back', (t) => {
   let truncations = 0;

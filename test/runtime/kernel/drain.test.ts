@@ -69,15 +69,14 @@ test('no actor starts or restarts after its shutdown phase has begun', (t) => {
   t.true(world.alive().includes('store/0 (resting)'));
   const done: string[][] = [];
   shard.drain(5, 1_000, (left) => done.push(left));
-  send('store/1', 'hello');
+  // The key selects the shard, so this is another actor on the same one.
+  send('store/00', 'hello');
   send('store/0', 'hello');
   world.clock.advance(100);
   t.deepEqual(done, [[]]);
   t.deepEqual(events, ['store boom']);
-  t.deepEqual(world.deadLetters(), {
-    total: 2,
-    kinds: [{ what: 'hello to store: not there', count: 2 }],
-  });
+  t.is(world.counters.get('dead_letters'), 2);
+  t.deepEqual(world.deadLetters(), { total: 0, kinds: [] }, 'expected during shutdown, so counted but not logged');
 });
 
 test('an empty phase completes', (t) => {
