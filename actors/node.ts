@@ -3,7 +3,6 @@
 import type { Kind, Supervision, Tree } from '../runtime/actor.ts';
 import { bridge } from '../runtime/bridge.ts';
 import { deadLetters } from '../runtime/dead-letters.ts';
-import { lazyKind } from '../runtime/lazy-kind.ts';
 import type { AmqpOptions } from '../src/model/amqp/options.ts';
 import { FIRST_TRANSACTION_PARTITION, TRANSACTION_PARTITIONS } from '../src/model/ids.ts';
 import type { ListenerName } from '../src/model/listeners.ts';
@@ -53,15 +52,21 @@ const oneClient: Supervision = { directive: 'stop', crashesMax: 0, windowMs: 1, 
 
 const everyShard = (shards: number): string[] => Array.from({ length: shards }, (_, shard) => String(shard));
 const onShardOfKey = (key: string): number => Number(key);
+const onShardOfPrefix = (key: string): number => Number.parseInt(key, 10);
 const byNumber = (key: string, shards: number): number => Number(key) % shards;
 
 const transactionKeys = Array.from({ length: TRANSACTION_PARTITIONS }, (_, index) =>
   String(FIRST_TRANSACTION_PARTITION + index),
 );
 
-const queueKinds: Tree = {
+/** The factories that are injected, so that their modules can load on first use. */
+export type LazyKinds = Readonly<
+  Record<'batcher' | 'coordinator' | 'monitor' | 'queueCoordinator' | 'scheduler', Pick<Kind, 'make' | 'load'>>
+>;
+
+const queueKinds = (lazy: LazyKinds): Tree => ({
   batcher: {
-    ...lazyKind(async () => (await import('./batcher.ts')).makeBatcher),
+    ...lazy.batcher,
     supervision: fromLog,
     place: onShardOfKey,
     begins: 'demand',
@@ -69,7 +74,7 @@ const queueKinds: Tree = {
     mailboxMax: 16_384,
   },
   scheduler: {
-    ...lazyKind(async () => (await import('./scheduler.ts')).makeScheduler),
+    ...lazy.scheduler,
     supervision: fromLog,
     place: byNumber,
     begins: 'demand',
@@ -77,7 +82,7 @@ const queueKinds: Tree = {
     stops: 3,
   },
   'queue-coordinator': {
-    ...lazyKind(async () => (await import('./queue-coordinator.ts')).makeQueueCoordinator),
+    ...lazy.queueCoordinator,
     supervision: fromLog,
     place: byNumber,
     begins: 'demand',
@@ -85,7 +90,7 @@ const queueKinds: Tree = {
     stops: 3,
   },
   starter: { make: makeStarter, supervision: fromLog, place: () => 0, begins: 'start', mailboxMax: 16, stops: 0 },
-};
+});
 
 const connection: Kind = { make: makeConnection, supervision: oneClient, begins: 'spawn', mailboxMax: 1_024, stops: 1 };
 
@@ -93,7 +98,11 @@ const connection: Kind = { make: makeConnection, supervision: oneClient, begins:
  * @param acceptingShards how many shards accept connections: all of them if the platform supports port sharing.
  * @param protocols the enabled protocols.
  */
-export function nodeTree(acceptingShards: (shards: number) => number, protocols: readonly ListenerName[]): Tree {
+export function nodeTree(
+  acceptingShards: (shards: number) => number,
+  protocols: readonly ListenerName[],
+  lazy: LazyKinds,
+): Tree {
   const listenerKeys = (shards: number): string[] =>
     everyShard(acceptingShards(shards)).flatMap((shard) => protocols.map((protocol) => `${shard}.${protocol}`));
   return {
@@ -145,7 +154,7 @@ export function nodeTree(acceptingShards: (shards: number) => number, protocols:
       mailboxMax: 16_384,
     },
     coordinator: {
-      ...lazyKind(async () => (await import('./coordinator.ts')).makeCoordinator),
+      ...lazy.coordinator,
       supervision: fromLog,
       place: byNumber,
       begins: 'demand',
@@ -161,7 +170,7 @@ export function nodeTree(acceptingShards: (shards: number) => number, protocols:
       mailboxMax: 16_384,
       stops: 3,
     },
-    ...queueKinds,
+    ...queueKinds(lazy),
     'shard-status': {
       make: makeShardStatus,
       supervision: fromLog,
@@ -170,13 +179,7 @@ export function nodeTree(acceptingShards: (shards: number) => number, protocols:
       keys: everyShard,
       mailboxMax: 1_024,
     },
-    monitor: {
-      ...lazyKind(async () => (await import('./monitor.ts')).makeMonitor),
-      supervision: fromLog,
-      place: (key) => Number.parseInt(key, 10),
-      begins: 'demand',
-      mailboxMax: 1_024,
-    },
+    monitor: { ...lazy.monitor, supervision: fromLog, place: onShardOfPrefix, begins: 'demand', mailboxMax: 1_024 },
     listener: {
       make: makeListener,
       supervision: vital,

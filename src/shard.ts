@@ -17,6 +17,7 @@ import { crcInArenas } from '../runtime/memory/arena-crc.ts';
 import { PORTS_CAN_BE_SHARED } from '../runtime/net/listener.ts';
 import type { Compose, Composition } from '../runtime/threads/shard-host.ts';
 import { decodeValue, encodeValue, fieldsCodec } from '../runtime/transport/envelope.ts';
+import { LAZY_KINDS } from './actor-loaders.ts';
 import type { ClusterPlan } from './cluster/plan.ts';
 import { RECORD_CACHE_BYTES_MAX, RecordCache } from './delivery/record-cache.ts';
 import { ProducerBudget, UnindexedBudget } from './log/budgets.ts';
@@ -151,5 +152,5 @@ export const compose: Compose = (init, { node, shard, shards, arenas, borrow }):
     traffic: new ShardTraffic(),
     requests: { crc32c, plugins, security, facts, metadata, heapBudget: new HeapBudget(plan.heapBudgetBytes) },
   };
-  return { tree: nodeTree(() => accepting, Object.keys(listeners) as ListenerName[]), init: nodeInit };
+  return { tree: nodeTree(() => accepting, Object.keys(listeners) as ListenerName[], LAZY_KINDS), init: nodeInit };
 };

@@ -5,10 +5,11 @@
 import { id, type PartitionId } from '../../src/model/ids.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
-import { type BrokerClient, RETRY_MS } from './broker-client.ts';
+import type { BrokerClient } from './broker-client.ts';
 
 /** Its keys are actor names, such as `queue-coordinator/33`. Part of the storage format. */
 const NAMESPACE = 'actors-in-use';
+const RETRY_MS = 100;
 
 export function actorsInUse(metadata: ShardMetadata): { readonly name: string; readonly log: PartitionId }[] {
   return metadata.documents.list(NAMESPACE).map(({ key }) => ({ name: key, log: id(Number(key.split('/')[1])) }));

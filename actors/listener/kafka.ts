@@ -6,8 +6,6 @@ import { FRAME_BYTES_MAX, FRAME_OVERHEAD_BYTES } from '../../src/model/limits.ts
 import { KafkaSession } from '../../src/protocols/kafka/session.ts';
 import { transactionsOf } from '../../src/transaction/hash.ts';
 import type { ListenerInit, SessionFactory } from '../listener.ts';
-// Loaded along with the protocol, so that groups still work if file descriptors run out later.
-import '../coordinator.ts';
 
 export const outsideSessionFactory = (init: ListenerInit, node: number): SessionFactory =>
   kafkaSessionFactory(init, node, 'outside');

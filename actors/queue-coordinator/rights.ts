@@ -22,11 +22,13 @@ const READING_CALLS: ReadonlySet<SingleQueueRequest['call']> = new Set([
 export function checkBoundTopics(
   { init, state }: Engine,
   queue: Queue,
-  { call }: SingleQueueRequest,
+  request: SingleQueueRequest,
   principal: Principal,
 ): Fault | null {
   const security = securityOf(init);
-  if (security === undefined || 'topic' in queue.ref || !READING_CALLS.has(call)) return null;
+  if (security === undefined || 'topic' in queue.ref || !READING_CALLS.has(request.call)) return null;
+  // A receiver that has lost the right must still hand its messages back.
+  if (request.call === 'settle' && request.settlements.every(({ action }) => action === 'release')) return null;
   for (const topic of state.bindingsOf(queue)) {
     const denied = denyRead(security, principal, topic);
     if (denied !== null) return denied;

@@ -1,9 +1,11 @@
 /** Crash isolation in the node's supervision tree. */
+
 import test from 'ava';
 import { nodeTree } from '../../actors/node.ts';
 import { CrashHistory } from '../../runtime/kernel/supervision.ts';
+import { LAZY_KINDS } from '../../src/actor-loaders.ts';
 
-const tree = nodeTree((shards) => shards, ['native', 'kafka']);
+const tree = nodeTree((shards) => shards, ['native', 'kafka'], LAZY_KINDS);
 
 for (const kind of ['partition', 'coordinator', 'transactions', 'catalog', 'metadata-cache', 'janitor'])
   test(`a crash-looping ${kind} does not bring down its shard`, (t) => {

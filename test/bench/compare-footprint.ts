@@ -1,4 +1,5 @@
 /** Compares the start-up cost and idle memory of default standalone nodes from two checkouts. Needs Linux's /proc. */
+
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readdirSync, readFileSync } from 'node:fs';
@@ -7,6 +8,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
 import { LISTENERS } from '../../src/model/listeners.ts';
+import { apiVersions } from '../../src/protocols/kafka/calls/api-versions.ts';
+import { freePorts } from '../../src/testing/free-ports.ts';
+import { Wire } from '../clients/kafka/wire.ts';
 import { root } from '../source.ts';
 
 /** Past the background load of the Kafka protocol and the first evaluation of the alert rules. */
@@ -40,6 +44,8 @@ async function measure(checkout: string, idleMs: number, countsModules = false) 
     ? ['--import', `data:text/javascript,${encodeURIComponent(moduleCounter(counter))}`]
     : [];
   const flags = [`--data=${join(folder.path, 'data')}`, '--json', '--log-level=error', ...freePortFlags(bin)];
+  const kafkaPort = await freePorts();
+  flags.push(`--kafka-port=${kafkaPort}`);
   const startedAt = performance.now();
   const child = spawn(process.execPath, [...preload, bin, 'start', ...flags], {
     stdio: ['ignore', 'pipe', 'inherit'],
@@ -55,8 +61,12 @@ async function measure(checkout: string, idleMs: number, countsModules = false) 
     await Promise.race([once(child.stdout, 'data'), exited]);
     if (child.exitCode !== null) throw new Error(`the node in ${checkout} did not start`);
     const ready = sample();
+    const wire = await Wire.connect(kafkaPort);
+    await wire.request(apiVersions, 0, {});
+    const kafka = sample();
+    wire.end();
     await setTimeout(idleMs);
-    return { ready, idle: sample() };
+    return { ready, kafka, idle: sample() };
   } finally {
     // Only a clean exit writes the compile cache.
     child.kill('SIGTERM');
@@ -87,6 +97,7 @@ export async function compareFootprint(other: string, rounds: number): Promise<v
     'modules when ready': row(counted, ({ ready }) => ready.modules),
     'modules when idle': row(counted, ({ idle }) => idle.modules),
     'CPU time to ready, ms': row(starts, ({ ready }) => ready.cpuMs),
+    'CPU time to a Kafka response, ms': row(starts, ({ kafka }) => kafka.cpuMs),
     'wall time to ready, ms': row(starts, ({ ready }) => ready.wallMs),
     'memory when ready, MiB': row(starts, ({ ready }) => ready.mib),
     'memory when idle, MiB': row(idled, ({ idle }) => idle.mib),

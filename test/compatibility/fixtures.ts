@@ -1,4 +1,4 @@
-/** Reads and writes the fixtures recorded from release 0.1.0, including its compressed data folder. */
+/** Reads and writes the recorded fixtures, including the compressed data folders. */
 import * as fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
@@ -7,7 +7,8 @@ import { decode, encode } from '@msgpack/msgpack';
 import { TestNode } from '../node/harness.ts';
 
 const pathOf = (name: string): string => join(import.meta.dirname, 'fixtures', name);
-const ARCHIVE = pathOf('data-folder.msgpack.br');
+const RELEASE_ARCHIVE = 'data-folder';
+const archivePath = (archive: string): string => pathOf(`${archive}.msgpack.br`);
 const CENTURY_MS = 100 * 365 * 86_400_000;
 
 /** Nothing in the recorded folder may expire, however old the recording is. */
@@ -29,7 +30,7 @@ export const writeFixture = (name: string, value: unknown): void =>
 /** `bytes` omits the trailing zeros of a preallocated file. */
 type ArchivedFile = [path: string, size: number, bytes: Uint8Array];
 
-export function archiveFolder(folder: string): void {
+export function archiveFolder(folder: string, archive = RELEASE_ARCHIVE): void {
   const files = fs
     .readdirSync(folder, { recursive: true, encoding: 'utf8' })
     .filter((path) => fs.lstatSync(join(folder, path)).isFile())
@@ -37,13 +38,15 @@ export function archiveFolder(folder: string): void {
       const bytes = fs.readFileSync(join(folder, path));
       return [path, bytes.length, bytes.subarray(0, bytes.findLastIndex((byte) => byte !== 0) + 1)];
     });
-  fs.writeFileSync(ARCHIVE, brotliCompressSync(encode(files)));
+  fs.writeFileSync(archivePath(archive), brotliCompressSync(encode(files)));
 }
 
 /** Unpacks the recorded data folder into a new temporary folder, which the caller removes. */
-export function restoreFolder(): string {
+export function restoreFolder(archive = RELEASE_ARCHIVE): string {
   const folder = fs.mkdtempSync(join(tmpdir(), 'callboard-'));
-  for (const [path, size, bytes] of decode(brotliDecompressSync(fs.readFileSync(ARCHIVE))) as ArchivedFile[]) {
+  for (const [path, size, bytes] of decode(
+    brotliDecompressSync(fs.readFileSync(archivePath(archive))),
+  ) as ArchivedFile[]) {
     const file = join(folder, path);
     fs.mkdirSync(dirname(file), { recursive: true });
     fs.writeFileSync(file, bytes);

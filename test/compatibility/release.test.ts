@@ -2,6 +2,7 @@
  * Data and programs from release 0.1.0 keep working. The node runs on a folder that the release left after kill -9.
  * A failure here means a breaking change: fix the code instead of recording the fixtures again.
  */
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';
 import { settingDescriptions } from '../../src/settings.ts';
@@ -61,6 +62,10 @@ test.serial('CLI commands keep their flags, exit codes and JSON keys', async (t)
 
 test.serial('metrics keep their names, types and labels, and health responses their keys', async (t) => {
   t.deepEqual(missingNames(readFixture('http'), await httpNames(node)), []);
+});
+
+test('the folder is raised to format 2, which the release refuses', (t) => {
+  t.is(JSON.parse(readFileSync(join(node.data, 'node.json'), 'utf8')).format, 2);
 });
 
 test('exports and settings keep their names', async (t) => {

@@ -10,12 +10,9 @@ import type { Request } from '../../src/protocols/request.ts';
 import { Wire } from '../clients/kafka/wire.ts';
 import { issue } from './certificates.ts';
 import { KAFKA_ROWS, LOGIN_REQUESTS, nativeRows, type Row } from './rights-tables.ts';
-import { rule, secureNode } from './secure-node.ts';
+import { rule, secureNode, weaker } from './secure-node.ts';
 
 const DENIED = /rrorCode":(29|30|31|53)\b|_DENIED"/;
-/** A weaker right that is granted in place of a missing one, so that the denial cannot come from a mere lookup. */
-const weaker = (right: string): string[] => (right.startsWith('describe ') ? [] : [right.replace(/^\w+/, 'describe')]);
-
 const secure = await secureNode();
 await secure.addUser('app');
 const certificate = issue('app', secure.authority);

@@ -27,6 +27,10 @@ export function rule(user: string, right: string): RuleOptions {
   return { user, action, type, name };
 }
 
+/** A weaker right that is granted in place of a missing one, so that the denial cannot come from a mere lookup. */
+export const weaker = (right: string): string[] =>
+  right.startsWith('describe ') ? [] : [right.replace(/^\w+/, 'describe')];
+
 export async function secureNode(options: NodeOptions = {}) {
   const folder = mkdtempSync(join(tmpdir(), 'callboard-security-'));
   const file = (name: string, text: string): string => {

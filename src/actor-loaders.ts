@@ -1,0 +1,16 @@
+/** The actor kinds that a standalone node imports on first use, which keeps them out of start-up time and idle memory. */
+import type { LazyKinds } from '../actors/node.ts';
+import { lazyKind } from '../runtime/lazy-kind.ts';
+
+export const LAZY_KINDS: LazyKinds = {
+  batcher: lazyKind(async () => (await import('../actors/batcher.ts')).makeBatcher),
+  coordinator: lazyKind(async () => (await import('../actors/coordinator.ts')).makeCoordinator),
+  monitor: lazyKind(async () => (await import('../actors/monitor.ts')).makeMonitor),
+  queueCoordinator: lazyKind(async () => (await import('../actors/queue-coordinator.ts')).makeQueueCoordinator),
+  scheduler: lazyKind(async () => (await import('../actors/scheduler.ts')).makeScheduler),
+};
+
+const PRELOAD_AFTER_MS = 1_000;
+
+// Most nodes serve consumer groups, which must work even if file descriptors have run out by their first request.
+setTimeout(() => LAZY_KINDS.coordinator.load?.(), PRELOAD_AFTER_MS).unref();

@@ -1,0 +1,177 @@
+/** The rights of every route of the admin API and the schema registry. Rows run in order, so deletions come last. */
+import { MEASURES } from '../../src/admin/alerts/rules.ts';
+import { PASSWORD } from './secure-node.ts';
+
+export interface HttpCase {
+  readonly body?: object;
+  readonly query?: string;
+  /** Without the right the route succeeds, but omits this name. */
+  readonly lists?: string;
+  /** The status with all rights, if it is not a success. */
+  readonly status?: number;
+  /** The status without a right, if it is not 403. */
+  readonly deniedStatus?: number;
+}
+
+/** Rights are separated by commas. An empty text needs only a login, and `public` not even that. */
+export type HttpRow = readonly [rights: string, options?: HttpCase];
+
+const DESCRIBE = 'describe cluster';
+const ALTER = 'alter cluster';
+const QUEUE = 'read group q, read topic t';
+const SCHEMA = { body: { schema: '"string"' } };
+const RESET = { body: { topic: 't', to: 'begin' } };
+const MISSING = { status: 404 };
+/** The node under test is not in a cluster. */
+const STANDALONE = { status: 400 };
+
+/** The value of a path parameter, by the segment before it. */
+export const PARAMETERS: Readonly<Record<string, string>> = {
+  topics: 't',
+  groups: 'g',
+  queues: 'q',
+  'dead-letters': 'q',
+  scheduled: '1-0-1-0',
+  subjects: 't-value',
+  config: 't-value',
+  partitions: '0',
+  nodes: '1',
+  ids: '1',
+  versions: '1',
+};
+
+const REGISTRY: Record<string, HttpRow> = {
+  'POST /subjects/:subject/versions': ['write topic t', SCHEMA],
+  'PUT /config/:subject?': ['alterConfigs topic t', { body: { compatibility: 'NONE' } }],
+  'GET /': [''],
+  'GET /contexts': [''],
+  'GET /mode/:subject?': [''],
+  'GET /config/:subject?': [''],
+  'GET /schemas': [''],
+  'GET /schemas/types': [''],
+  'GET /schemas/ids/:id': [''],
+  'GET /schemas/ids/:id/schema': [''],
+  'GET /schemas/ids/:id/subjects': [''],
+  'GET /schemas/ids/:id/versions': [''],
+  'GET /subjects': [''],
+  'GET /subjects/:subject/versions': [''],
+  'GET /subjects/:subject/versions/:version': [''],
+  'GET /subjects/:subject/versions/:version/schema': [''],
+  'GET /subjects/:subject/versions/:version/referencedby': [''],
+  'POST /subjects/:subject': ['', SCHEMA],
+  'POST /compatibility/subjects/:subject/versions/:version?': ['', SCHEMA],
+};
+
+const REGISTRY_DELETIONS: Record<string, HttpRow> = {
+  'DELETE /config/:subject?': ['alterConfigs topic t'],
+  'DELETE /subjects/:subject/versions/:version': ['alterConfigs topic t'],
+  'DELETE /subjects/:subject': ['alterConfigs topic t', { query: 'permanent=true' }],
+};
+
+const API: Record<string, HttpRow> = {
+  'GET /openapi.json': ['public'],
+  'POST /login': ['public', { body: { user: 'app', password: PASSWORD } }],
+  'GET /login': [''],
+  'DELETE /login': [''],
+  // topics
+  'POST /topics': ['create topic new', { body: { name: 'new' } }],
+  'GET /topics': ['describe topic t', { lists: 't' }],
+  'GET /topic-settings': [''],
+  'GET /topics/:name': ['describe topic t'],
+  'PATCH /topics/:name': ['alterConfigs topic t', { body: { settings: { retentionMs: 3_600_000 } } }],
+  'GET /topics/:name/partitions': ['describe topic t'],
+  'GET /topics/:name/groups': ['describe topic t'],
+  'POST /topics/:topic/messages': ['write topic t', { body: { messages: [{ value: 'x' }] } }],
+  'GET /topics/:topic/messages': ['read topic t'],
+  // groups
+  'POST /groups/:group/commit': ['read group g, read topic t', { body: { topic: 't', cursor: '0:1' } }],
+  'POST /groups/:group/reset': ['read group g, read topic t', RESET],
+  'GET /groups': ['describe group g', { lists: 'g' }],
+  'GET /groups/:group': ['describe group g'],
+  'DELETE /groups/:group': ['delete group g'],
+  // queues
+  'POST /queues': [QUEUE, { body: { name: 'q', topics: ['t'] } }],
+  'GET /queues': ['describe group q', { lists: 'q' }],
+  'GET /queues/:name': ['describe group q', { deniedStatus: 404 }],
+  'PATCH /queues/:name': ['read group q, alterConfigs group q', { body: { settings: { deliveriesMax: 3 } } }],
+  'POST /queues/:name/unpark': [QUEUE, { body: { action: 'retry' } }],
+  'POST /queues/:name/reset': [QUEUE, RESET],
+  'POST /queues/:name/purge': ['delete group q, read topic t'],
+  'GET /dead-letters': ['describe topic q.dlq', { lists: 'q.dlq' }],
+  'GET /dead-letters/:name': ['read group *, read topic q.dlq'],
+  'POST /dead-letters/:name/redrive': [
+    'read group *, read topic q.dlq, write topic t',
+    { body: { to: 't', limit: 1 } },
+  ],
+  'POST /dead-letters/:name/discard': ['read group *, read topic q.dlq'],
+  'DELETE /queues/:name': ['delete group q'],
+  // delayed messages
+  'POST /scheduled': ['write topic t', { body: { topic: 't', message: { value: 'x' }, delayMs: 3_600_000 } }],
+  'GET /scheduled': ['read topic t', { query: 'topic=t' }],
+  'PATCH /scheduled/:handle': ['delete topic t', { ...MISSING, body: { delayMs: 1 } }],
+  'DELETE /scheduled/:handle': ['delete topic t', MISSING],
+  // schemas
+  'GET /schemas': [DESCRIBE],
+  'POST /schemas/decode': ['', { body: { value: btoa('\0\0\0\0\x01\0') } }],
+  'PUT /topics/:name/schema': ['alterConfigs topic t', { body: { value: ['t-value'] } }],
+  'GET /topics/:name/schema': ['describeConfigs topic t'],
+  'DELETE /topics/:name/schema': ['alterConfigs topic t'],
+  // protocols
+  'GET /clients': [DESCRIBE],
+  'DELETE /clients/:id': [ALTER, MISSING],
+  'GET /mqtt/sessions': [DESCRIBE],
+  'GET /mqtt/sessions/:clientId': [DESCRIBE, MISSING],
+  'GET /amqp/vhosts': [DESCRIBE],
+  'GET /amqp/queues': [DESCRIBE],
+  'GET /amqp/exchanges': [DESCRIBE],
+  'GET /amqp/bindings': [DESCRIBE],
+  // the cluster
+  'GET /overview': [DESCRIBE],
+  'GET /node': [DESCRIBE],
+  'GET /settings': ['describeConfigs cluster'],
+  'GET /cluster': [DESCRIBE],
+  'GET /cluster/tree': [DESCRIBE],
+  'POST /cluster/rebalance': [ALTER, STANDALONE],
+  'POST /cluster/nodes/:node/drain': [ALTER, STANDALONE],
+  'DELETE /cluster/nodes/:node': [ALTER, STANDALONE],
+  'PUT /topics/:topic/partitions/:partition/replicas': [
+    `${ALTER}, describe topic t`,
+    { ...STANDALONE, body: { replicas: [1] } },
+  ],
+  'GET /alerts': [DESCRIBE],
+  'GET /alerts/events': [DESCRIBE],
+  'GET /alerts/rules': [DESCRIBE],
+  'PUT /alerts/rules/:name': [ALTER, { body: { measure: Object.keys(MEASURES)[0], above: 1 } }],
+  'DELETE /alerts/rules/:name': [ALTER],
+  'GET /plugins': [DESCRIBE],
+  'POST /plugins/:name/reload': [ALTER, MISSING],
+  'POST /plugins/:name/disable': [ALTER, MISSING],
+  'POST /plugins/:name/enable': [ALTER, MISSING],
+  // access
+  'GET /users': [DESCRIBE],
+  'POST /users': [ALTER, { body: { name: 'other', password: PASSWORD } }],
+  'PATCH /users/:name': [ALTER, { body: { admin: true } }],
+  'DELETE /users/:name': [ALTER],
+  'GET /acls': [DESCRIBE],
+  'POST /acls': [ALTER, { body: { user: 'other', action: 'read', type: 'topic', name: 't' } }],
+  'DELETE /acls': [ALTER, { query: 'user=other&action=read&type=topic&name=t' }],
+  'GET /bans': [DESCRIBE],
+  'POST /bans': [ALTER, { body: { type: 'user', name: 'other' } }],
+  'DELETE /bans': [ALTER, { query: 'type=user&name=other' }],
+  'GET /audit': [ALTER],
+  'GET /topics/:name/access': [DESCRIBE],
+  'PUT /topics/:name/access': [`alterConfigs topic t, ${DESCRIBE}`, { body: { mode: 'read-write' } }],
+  'DELETE /topics/:name': ['delete topic t'],
+};
+
+const under = (prefix: string, rows: Record<string, HttpRow>) =>
+  Object.entries(rows).map(([route, row]) => [route.replace(' ', ` ${prefix}`).replace(/\/$/, ''), row] as const);
+
+export const HTTP_ROWS = new Map([
+  ...under('/registry', REGISTRY),
+  ...under('/api/v1', API),
+  ...under('/registry', REGISTRY_DELETIONS),
+]);
+
+/** The portal's static files, which include the login page. */
+export const STATIC_ROUTES = ['GET /', 'GET /assets/:file'];
