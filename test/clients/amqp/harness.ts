@@ -17,7 +17,10 @@ export async function startAmqpNode(options: NodeOptions = {}) {
 export async function open(t: ExecutionContext, port: number, options: Options.Connect = {}) {
   const connection = await connect({ hostname: '127.0.0.1', port, ...options }, { noDelay: true });
   connection.on('error', () => {});
-  t.teardown(() => connection.close().catch(() => {}));
+  // The test may have closed the connection or killed the node.
+  t.teardown(async () => {
+    await Promise.allSettled([connection.close()]);
+  });
   const channel = await connection.createConfirmChannel();
   channel.on('error', () => {});
   return { connection, channel };
