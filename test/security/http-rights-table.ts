@@ -28,6 +28,7 @@ const STANDALONE = { status: 400 };
 /** The value of a path parameter, by the segment before it. */
 export const PARAMETERS: Readonly<Record<string, string>> = {
   topics: 't',
+  archives: 't',
   groups: 'g',
   queues: 'q',
   'dead-letters': 'q',
@@ -110,6 +111,10 @@ const API: Record<string, HttpRow> = {
   'GET /scheduled': ['read topic t', { query: 'topic=t' }],
   'PATCH /scheduled/:handle': ['delete topic t', { ...MISSING, body: { delayMs: 1 } }],
   'DELETE /scheduled/:handle': ['delete topic t', MISSING],
+  // archives, of which this node has none
+  'GET /archives': [''],
+  'GET /archives/:topic/messages': ['read topic t', MISSING],
+  'POST /archives/:topic/restore': ['read topic t', { ...MISSING, body: { into: 't' } }],
   // schemas
   'GET /schemas': [DESCRIBE],
   'POST /schemas/decode': ['', { body: { value: btoa('\0\0\0\0\x01\0') } }],
