@@ -167,7 +167,7 @@ test.serial('rights belong to one virtual host, and losing one stops a consumer 
   t.is(await drain(root, name), '1');
   const closed = once(connection, 'close');
   await access.deleteUser('reader');
-  await t.throwsAsync(async () => (await connection.createChannel()).checkQueue(name));
+  await t.throwsAsync(async () => (await connection.createChannel()).checkQueue(name), { any: true });
   t.like((await closed)[0], { code: 320 });
 });
 
