@@ -1,6 +1,6 @@
 /** Transactional messages, for remoting and gRPC. */
 import { BatchBuilder } from '../../src/model/batch-builder.ts';
-import type { HalfMessageId, HalfMessageReply, HalfMessageRequest } from '../../src/protocols/half-messages.ts';
+import type { HalfMessageId } from '../../src/protocols/half-messages.ts';
 import { RocketmqError } from '../../src/protocols/rocketmq/errors.ts';
 import { INT32_MAX, parseInteger } from '../../src/protocols/rocketmq/fields.ts';
 import { fromRecord, type RocketMessage } from '../../src/protocols/rocketmq/records.ts';
@@ -35,7 +35,7 @@ export function* prepare(
   const builder = new BatchBuilder(0);
   builder.add(caller.now, key, value, headers);
   const batch = builder.finish(caller.session.connection.services.crc32c);
-  const { id } = yield* halfMessageCall({
+  const { id } = yield* caller.call({
     call: 'prepareMessage',
     topic,
     partition,
@@ -47,11 +47,11 @@ export function* prepare(
   return { half, transactionId: transactionIdOf(half) };
 }
 
-export function* decide(_caller: Caller, group: string, transactionId: string, commit: boolean): Task {
+export function* decide(caller: Caller, group: string, transactionId: string, commit: boolean): Task {
   if (!/^\d{1,9}-\d{1,9}-\d{1,15}$/.test(transactionId))
     throw new RocketmqError('illegalTransaction', 'the transaction id must be one that a send returned');
   const [topic, partition, id] = transactionId.split('-').map(Number);
-  const { committed } = yield* halfMessageCall({
+  const { committed } = yield* caller.call({
     call: 'resolveMessage',
     ...({ topic, partition, id } as HalfMessageId),
     group,
@@ -88,7 +88,8 @@ export class CheckBacks {
   *#poll({ session }: Caller): Task {
     this.#polling = true;
     while (this.#groups.size > 0) {
-      yield* session.sleep(POLL_MS);
+      // With a fixed period, one producer would claim every check of a message.
+      yield* session.sleep(POLL_MS / 2 + session.connection.context.random.below(POLL_MS));
       for (const [group, checker] of this.#groups)
         if (session.connection.open) yield* attempt(session.throttled(claim(group, checker)));
     }
@@ -97,17 +98,11 @@ export class CheckBacks {
 }
 
 function* claim(group: string, { caller, ask }: Checker): Task {
-  for (const half of (yield* halfMessageCall({ call: 'claimChecks', group })).checks) {
+  for (const half of (yield* caller.call({ call: 'claimChecks', group })).checks) {
     const topic = yield* caller.lookUp(half.topic);
     if (!topic.ok || !caller.may('write', 'topic', topic.value.name)) continue;
     const message = fromRecord({ ...half, timestamp: caller.now });
     message.properties.set('TRANSACTION_CHECK_TIMES', String(half.attempt));
     ask({ half, transactionId: transactionIdOf(half), topicName: topic.value.name, message });
   }
-}
-
-function halfMessageCall<R extends HalfMessageRequest>({
-  call,
-}: R): Task<Extract<HalfMessageReply, { call: R['call'] }>> {
-  throw new RocketmqError('unsupported', `the scheduler does not serve ${call}`);
 }

@@ -8,6 +8,7 @@ import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { checkMarks, pasteInto } from '../../bench/paste.ts';
 import { TestNode } from '../../node/harness.ts';
+import { checkRocketmqClient, ROCKETMQ_CLIENTS } from '../rocketmq/java.ts';
 import { AMQP_CLIENTS, checkAmqpClient } from './amqp.ts';
 import { type Client, installAll } from './clients.ts';
 import { Driver, Unsupported } from './driver.ts';
@@ -18,6 +19,7 @@ import type { Scenario } from './stage.ts';
 const HELP = `Usage: npm run test:clients:all -- [options]
 Needs Java 17 with Maven, Go, Python with venv, and a C++ compiler with the headers of the system's Node.js.
 The MQTT checks (paho-mqtt, mosquitto) need Python and the mosquitto client tools.
+The RocketMQ checks (rocketmq-4, rocketmq-5, rocketmq-grpc) need Java with Maven.
 The AMQP checks (pika, celery, amqp-java) need Python, and Java with Maven.
 
   --client TEXT    only clients whose name contains TEXT; may be given several times
@@ -124,8 +126,12 @@ async function playAll(): Promise<void> {
 if (values.help) console.log(HELP);
 else {
   const isOtherProtocol = (text: string): boolean =>
-    AMQP_CLIENTS.includes(text) || MQTT_CLIENTS.some((name) => name.includes(text));
+    AMQP_CLIENTS.includes(text) || text.startsWith('rocketmq') || MQTT_CLIENTS.some((name) => name.includes(text));
   if (values.client.length === 0 || !values.client.every(isOtherProtocol)) await playAll();
+  for (const name of ROCKETMQ_CLIENTS.filter((one) => isAsked(one, values.client) && values.scenario.length === 0)) {
+    await checkRocketmqClient(name, values.tools);
+    console.log(`${name}: passed`);
+  }
   for (const name of AMQP_CLIENTS.filter((one) => isAsked(one, values.client) && values.scenario.length === 0)) {
     await checkAmqpClient(name, values.tools, say);
     console.log(`${name}: AMQP 0-9-1 passed`);

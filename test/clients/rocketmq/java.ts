@@ -62,6 +62,7 @@ export async function checkRocketmqClient(
     'rocketmq.port': 0,
     'rocketmq.grpcPort': await freePorts(),
     'rocketmq.delayLevels': '1s 3s 200ms',
+    'scheduler.checkIntervalMs': 2_000,
     'tls.except': plain ? 'rocketmq' : '',
   });
   const home = mkdtempSync(join(tmpdir(), 'callboard-rocketmq-'));
