@@ -15,6 +15,7 @@ import { makeJanitor } from './janitor.ts';
 import type { StorageInit } from './journal/contract.ts';
 import { makeJournal } from './journal.ts';
 import { type ListenerInit, makeListener } from './listener.ts';
+import { makeLookup } from './lookup.ts';
 import { type MetadataCacheInit, makeMetadataCache } from './metadata-cache.ts';
 import { makePartition, PARTITION_DRAIN_RESTARTS } from './partition.ts';
 import { pluginGateway } from './plugins/gateway.ts';
@@ -89,6 +90,7 @@ const queueKinds = (lazy: LazyKinds): Tree => ({
     mailboxMax: 16_384,
     stops: 3,
   },
+  lookup: { make: makeLookup, supervision: fromLog, place: byNumber, begins: 'demand', mailboxMax: 16_384, stops: 3 },
   starter: { make: makeStarter, supervision: fromLog, place: () => 0, begins: 'start', mailboxMax: 16, stops: 0 },
 });
 

@@ -23,6 +23,10 @@ import {
 } from './log/compaction/cleaner.ts';
 import { type ScanPiece, scanPiece } from './log/inspect/checksum-scan.ts';
 import { firstOfTime, type TimeFound, type TimePiece } from './log/partition/time-in-batch.ts';
+import { type FilteredBatches, type FilterJob, filterBatches } from './log/search/filter-batches.ts';
+import { type KeyEntries, keyEntries } from './log/search/key-entries.ts';
+import { encodeRun, type RunSources } from './log/search/key-run.ts';
+import { type Matches, type SearchJob, searchBatches } from './log/search/search-batches.ts';
 import { applyBatchPolicy, type BatchPolicy, type PreparedBatch } from './model/batch-policy.ts';
 import type { Result } from './model/faults.ts';
 import { MIB } from './model/limits.ts';
@@ -112,4 +116,23 @@ export function auditTimestamps(batches: readonly Uint8Array[]): AuditResult[] {
 /** Decompresses the batches that a queue coordinator has read. */
 export function decompressBatches(bytes: Uint8Array): BatchBodies {
   return afterCollecting(decompressBodies(bytes, tools.decompress));
+}
+
+/** Applies a consumer's filter to the batches of a read. */
+export function filterFetched(job: FilterJob): Result<FilteredBatches> {
+  return afterCollecting(filterBatches(job, tools, crc32c));
+}
+
+export function findRecords(job: SearchJob): Matches {
+  return afterCollecting(searchBatches(job, tools.decompress));
+}
+
+export function indexKeys(bytes: Uint8Array): KeyEntries {
+  return afterCollecting(keyEntries(bytes, tools.decompress));
+}
+
+export function buildKeyRun(sources: RunSources): Uint8Array | null {
+  const file = encodeRun(sources, crc32c);
+  allocatedBytes += file?.length ?? 0;
+  return afterCollecting(file);
 }

@@ -54,6 +54,10 @@ const JOBS = [
   'auditTimestamps',
   'findTime',
   'decompressBatches',
+  'findRecords',
+  'indexKeys',
+  'buildKeyRun',
+  'filterFetched',
 ];
 
 /** Shutdown timeout. Work that is unfinished by then is left to recovery at the next start. */

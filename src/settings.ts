@@ -174,6 +174,7 @@ export const rules = {
     'minInsyncReplicas',
     'Replicas that must store a write with acks=all. A majority is always required.',
   ),
+  'topics.keyIndex': topicDefault('keyIndex', 'Index keys and message ids, so that lookups need not scan.'),
   'topics.keepUnconsumed': topicDefault(
     'keepUnconsumed',
     'Retention spares records that a queue or consumer group has not consumed.',

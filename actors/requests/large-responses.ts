@@ -10,6 +10,7 @@ import { type Done, FEW_PARTITIONS } from './request-context.ts';
 export function hasLargeResponse(request: Request): boolean {
   switch (request.call) {
     case 'topics':
+    case 'findMessages':
     case 'describeCluster':
     case 'changeCluster':
     case 'clusterTree':

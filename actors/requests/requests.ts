@@ -26,6 +26,7 @@ import { Fetches } from './fetches.ts';
 import { groupCall } from './groups.ts';
 import { type JobDone, Jobs } from './jobs.ts';
 import { hasLargeResponse, LargeResponses } from './large-responses.ts';
+import { findMessages } from './lookup.ts';
 import { namedQueueCall } from './named-queues/calls.ts';
 import { node } from './node.ts';
 import { partitionCall } from './partitions.ts';
@@ -291,6 +292,9 @@ export class Requests {
       case 'markTransaction':
       case 'describeProducers':
         partitionCall(context, request, done);
+        break;
+      case 'findMessages':
+        findMessages(context, request, done);
         break;
       case 'resolve':
         resolve(context, request, done);

@@ -110,6 +110,7 @@ const commands: Readonly<Record<string, Load>> = {
   start: async () => (await import('./commands/start.ts')).startCommand,
   pub: async () => (await import('./commands/pub.ts')).pubCommand,
   sub: async () => (await import('./commands/sub.ts')).subCommand,
+  find: async () => (await import('./commands/find.ts')).findCommand,
   topic: async () => (await import('./commands/topic.ts')).topicCommand,
   group: async () => (await import('./commands/group.ts')).groupCommand,
   queue: async () => (await import('./commands/queue.ts')).queueCommand,

@@ -12,6 +12,7 @@ import { isInCallback, outsideCallback } from './consumer/callback-scope.ts';
 import { Consumer, type ConsumerOptions } from './consumer/consumer.ts';
 import { Reader, type ReaderOptions } from './consumer/reader.ts';
 import { aborted, CallboardError } from './errors.ts';
+import { type FindOptions, find } from './fetch/find.ts';
 import { type Interceptor, type InterceptorOptions, interceptSend } from './interceptors.ts';
 import type { OutgoingMessage, Sent } from './message.ts';
 import type { BackoffOptions } from './network/backoff.ts';
@@ -156,6 +157,15 @@ export class Client {
   consumer(options: ConsumerOptions): Consumer {
     this.#checkOpen();
     return this.#keep(new Consumer(this.#newConnection, this.#topics, this.#intercepted(options), this.#forget));
+  }
+
+  /**
+   * Yields the committed messages that have a key, message id or time, ordered by partition and offset.
+   * @example for await (const message of client.find({ topic: 'orders', key: 'A-17' })) console.log(message.text());
+   */
+  find(options: FindOptions): AsyncGenerator<ReceivedMessage, void, undefined> {
+    this.#checkOpen();
+    return find(this.#connection, this.#topics, options);
   }
 
   /** Sends one request of the native protocol. For tools; applications use the methods above. */

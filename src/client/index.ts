@@ -34,6 +34,7 @@ export { type PollOptions, Reader, type ReaderOptions, type ReadOptions } from '
 export type { Handler, RunOptions } from './consumer/workers.ts';
 export { CallboardError, type ClientCode } from './errors.ts';
 export type { MessageFilter } from './fetch/filter.ts';
+export type { FindOptions } from './fetch/find.ts';
 export type { Interceptor, SendOutcome } from './interceptors.ts';
 export type { Message, OutgoingMessage, Payload, Sent, TopicPartition } from './message.ts';
 export { parseServer } from './network/address.ts';

@@ -69,6 +69,8 @@ export interface TopicSettings {
   /** Retention of each partition's archive; -1 is unlimited. */
   readonly archiveRetentionMs?: number;
   readonly archiveRetentionBytes?: number;
+  /** Each replica indexes keys and message ids, so that lookups need not scan. */
+  readonly keyIndex?: boolean;
   /** MQTT messages under this prefix are stored in this topic, keyed by the rest of their name. */
   readonly mqttPrefix?: string;
   /** Messages of this AMQP exchange are stored in this topic, keyed by their routing key. */
@@ -128,6 +130,7 @@ export const TOPIC_DEFAULTS: TopicSettings = {
   keepUnconsumed: false,
   unconsumedBytesMax: -1,
   unconsumedOverflow: 'refuse',
+  keyIndex: false,
 };
 
 interface SettingRule {
@@ -178,6 +181,7 @@ export const TOPIC_SETTING_RULES: {
   archive: flag(),
   archiveRetentionMs: integer(-1, Number.MAX_SAFE_INTEGER),
   archiveRetentionBytes: integer(-1, Number.MAX_SAFE_INTEGER),
+  keyIndex: { allowed: 'true or false', check: (value) => typeof value === 'boolean' },
   mqttPrefix: MQTT_PREFIX_RULE,
   amqpExchange: AMQP_NAME_RULE,
   amqpVhost: AMQP_NAME_RULE,

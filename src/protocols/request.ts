@@ -46,6 +46,7 @@ import type {
   ResetGroupReply,
   ResetGroupRequest,
 } from './groups.ts';
+import type { FindMessagesReply, FindMessagesRequest } from './lookup.ts';
 import type { NamedQueueReply, NamedQueueRequest, ShareGroupReply, ShareGroupRequest } from './named-queues.ts';
 import type { PluginsReply, PluginsRequest } from './plugins.ts';
 import type { PublishReply, PublishRequest, QueueReply, QueueRequest } from './queues.ts';
@@ -355,6 +356,7 @@ export type Request =
   | ClusterRequest
   | ProduceRequest
   | FetchRequest
+  | FindMessagesRequest
   | OffsetsRequest
   | DeleteRecordsRequest
   | ResolveRequest
@@ -381,6 +383,7 @@ export type Reply =
   | ClusterReply
   | ProduceReply
   | FetchReply
+  | FindMessagesReply
   | OffsetsReply
   | DeleteRecordsReply
   | ResolveReply

@@ -64,6 +64,7 @@ export const RIGHTS: { readonly [C in CallName]: Rights<OfCall<Request, C>, OfCa
   // A fetch session outlives its request, so it checks the read right at every read.
   fetch: { needs: loginOnly },
   offsets: { needs: loginOnly, each: ['parts', 'describe'] },
+  findMessages: { needs: (r) => onTopics('read', [r]) },
   deleteRecords: { needs: loginOnly, each: ['parts', 'delete'], audit: true },
   producer: { needs: onCluster('idempotentWrite') },
   // topics; `resolve` needs describe on each topic, and create on each that it would create

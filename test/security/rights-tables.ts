@@ -208,6 +208,7 @@ export function nativeRows(topic: number): Readonly<Record<string, readonly Row[
     prepareMessage: [[`${WRITE}, ${TRANSACTION}`, { ...place, group: 'x', batch: batch() }]],
     resolveMessage: [[`${WRITE}, ${TRANSACTION}`, { ...place, group: 'x', id: 0, commit: false }]],
     claimChecks: [[TRANSACTION, { group: 'x' }]],
+    findMessages: [[READ, { ...place, key: 'k', countMax: 1 }]],
     countScheduled: [[DESCRIBE, {}, { lists: 'deliverAt' }]],
     node: describesCluster,
     describeCluster: describesCluster,

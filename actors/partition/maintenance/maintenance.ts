@@ -19,6 +19,7 @@ import type { PartitionIdentity, PartitionRequest, PartitionResponse } from '../
 import type { ReadHandler } from '../read/read-handler.ts';
 import type { PartitionWriter } from '../write/writer.ts';
 import { PartitionCompaction } from './compaction.ts';
+import { KeyIndexNotifier } from './key-index-notifier.ts';
 import { PartitionScrub } from './scrub.ts';
 import { UnconsumedRetention } from './unconsumed.ts';
 
@@ -53,6 +54,7 @@ export class PartitionMaintenance {
   /** Segment count at the last retention check. A segment roll triggers another check. */
   #segmentsSeen = 0;
   #producersSeen = 0;
+  #keyIndex: KeyIndexNotifier | null = null;
   #warnedOfFuture = false;
   /** `trim` requests waiting for the manifest write, in ascending order of log start offset. */
   #trims: { readonly request: number; readonly from: Address; readonly begin: Offset }[] = [];
@@ -117,6 +119,8 @@ export class PartitionMaintenance {
     if (this.#parts.log.segments.length > this.#segmentsSeen) this.retain();
     if (this.#parts.producers.size !== this.#producersSeen) this.#boundProducers();
     if (this.#parts.log.settings.keepUnconsumed && this.expires) this.#retainUnconsumed();
+    if (this.#parts.log.settings.keyIndex) this.#keyIndex ??= new KeyIndexNotifier(this.#context, this.#parts.log);
+    this.#keyIndex?.advance();
     if (!this.#warnedOfFuture) this.#warnOfFutureTimestamp();
   }
 

@@ -6,6 +6,7 @@ import type { Context } from '../../../runtime/actor.ts';
 import type { DiskError } from '../../../runtime/ports.ts';
 import { parseSegmentName, partitionFolder, SPARE_NAME } from '../../../src/log/format/paths.ts';
 import type { PartitionLog } from '../../../src/log/partition/partition-log.ts';
+import { isKeyIndexFile } from '../../../src/log/search/key-run.ts';
 import { isCompacted } from '../../../src/model/topic.ts';
 import { type Continuation, resume } from '../../continuation.ts';
 
@@ -22,6 +23,7 @@ export function sweep(
   const named = new Set(log.segments.map(({ base, generation }) => `${base} ${generation}`));
   const isLeft = (name: string): boolean => {
     if (name === SPARE_NAME) return true;
+    if (isKeyIndexFile(name)) return log.settings.keyIndex !== true;
     const segment = parseSegmentName(name.replace(/\.new$/, ''));
     return segment !== null && segment.base < last && !named.has(`${segment.base} ${segment.generation}`);
   };

@@ -9,6 +9,7 @@ import { clientRoutes } from './clients.ts';
 import { clusterRoutes } from './cluster.ts';
 import { deadLetterRoutes } from './dead-letters.ts';
 import { groupRoutes } from './groups.ts';
+import { lookupRoutes } from './lookup.ts';
 import { messageRoutes } from './messages.ts';
 import { mqttRoutes } from './mqtt.ts';
 import { overviewRoutes } from './overview.ts';
@@ -22,6 +23,7 @@ export const ROUTES: readonly ((api: Api) => void)[] = [
   overviewRoutes,
   topicRoutes,
   messageRoutes,
+  lookupRoutes,
   groupRoutes,
   queueRoutes,
   deadLetterRoutes,

@@ -9,6 +9,7 @@ import { readSlots, type SlotsFound } from '../../log/format/slots.ts';
 import type { Inspected, Range, Reached } from '../../log/inspect/inspect.ts';
 import * as inspect from '../../log/inspect/inspect.ts';
 import type { Journaled } from '../../log/inspect/inspect-journal.ts';
+import { isKeyIndexFile } from '../../log/search/key-run.ts';
 import type { Offset, PartitionId } from '../../model/ids.ts';
 import { MIB } from '../../model/limits.ts';
 import type { LogFile } from './files.ts';
@@ -113,7 +114,7 @@ class PartitionWalk {
   }
 
   #reportUnknownFile(file: string, name: string): void {
-    if (name === 'manifest' || name === 'producers' || name === paths.SPARE_NAME) return;
+    if (name === 'manifest' || name === 'producers' || name === paths.SPARE_NAME || isKeyIndexFile(name)) return;
     this.#verification.report({
       kind: 'note',
       file,

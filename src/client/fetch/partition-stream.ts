@@ -4,8 +4,8 @@
  */
 
 import { decompress } from '../../compression/compression.ts';
-import { batchesIn, readBaseOffset, readNextOffset, readProducerId } from '../../model/batch.ts';
-import { isControl, isTransactional } from '../../model/control.ts';
+import { batchesIn, readNextOffset } from '../../model/batch.ts';
+import { committedIn } from '../../model/committed-batches.ts';
 import type { Offset, PartitionIndex, TopicId } from '../../model/ids.ts';
 import { MIB } from '../../model/limits.ts';
 import { openRecords, type Records } from '../../model/record.ts';
@@ -190,23 +190,4 @@ function headersOf(records: Records): ReceivedMessage['headers'] {
 /** Wraps bytes in a Buffer without copying. */
 function bufferOf(bytes: Uint8Array | null): Buffer | null {
   return bytes === null ? null : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
-}
-
-/**
- * Yields the fetched batches except control batches and those of aborted transactions.
- * @param aborted producer id and first offset of each aborted transaction, which ends at that producer's next control
- * batch
- */
-export function* committedIn(bytes: Uint8Array, aborted: readonly AbortedRecords[]): Generator<Uint8Array> {
-  const waiting = [...aborted].sort(([, one], [, other]) => one - other);
-  const abortedProducers = new Set<number>();
-  for (const batch of batchesIn(bytes)) {
-    const producer = readProducerId(batch);
-    for (let next = waiting[0]; next !== undefined && next[1] <= readBaseOffset(batch); next = waiting[0]) {
-      abortedProducers.add(next[0]);
-      waiting.shift();
-    }
-    if (isControl(batch)) abortedProducers.delete(producer);
-    else if (!abortedProducers.has(producer) || !isTransactional(batch)) yield batch;
-  }
 }

@@ -59,6 +59,7 @@ const IDEMPOTENT_CALLS: ReadonlySet<Request['call']> = new Set([
   'prepareMessage',
   'resolveMessage',
   'claimChecks',
+  'findMessages',
   'describeCluster',
   'clusterTree',
   'routes',

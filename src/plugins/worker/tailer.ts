@@ -5,9 +5,9 @@
 import { setTimeout } from 'node:timers/promises';
 import type { LedPartition } from '../../../actors/plugins/contract.ts';
 import { CallboardError } from '../../client/errors.ts';
-import { committedIn } from '../../client/fetch/partition-stream.ts';
 import type { ReceivedMessage } from '../../client/received-message.ts';
 import { decompress } from '../../compression/compression.ts';
+import { committedIn } from '../../model/committed-batches.ts';
 import type { Offset, PartitionId } from '../../model/ids.ts';
 import { DECOMPRESSED_BYTES_MAX, KIB } from '../../model/limits.ts';
 import { openRecords } from '../../model/record.ts';

@@ -19,7 +19,7 @@ const STARTS = {
 /** The API merges at most this many partitions. */
 const MERGED_PARTITIONS_MAX = 256;
 
-const COLUMNS: readonly Column<MessageJson>[] = [
+export const COLUMNS: readonly Column<MessageJson>[] = [
   ['Time', ({ timestamp }) => time(timestamp)],
   ['Partition', ({ partition }) => partition, 'number'],
   ['Offset', ({ offset }) => count(offset), 'number'],

@@ -21,7 +21,7 @@ export function useMessages(url: string, live: boolean, version: number) {
       const page = await request<MessagePage>('GET', withQuery(url, { cursor, limit: wanted }), undefined, signal);
       signal.throwIfAborted();
       items = [...items, ...page.items].slice(-KEPT_MAX);
-      scanned += page.scanned;
+      scanned += page.scanned ?? 0;
       cursor = page.cursor;
       wanted = page.more && !live ? wanted - page.items.length : 0;
       setState({ ...page, items, scanned, busy: wanted > 0 });

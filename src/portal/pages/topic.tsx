@@ -13,6 +13,7 @@ import { SettingsTable } from '../components/settings-table.tsx';
 import { PagedTable } from '../components/table.tsx';
 import { bytes, count } from '../format.ts';
 import { MessageBrowser } from '../messages/browser.tsx';
+import { MessageLookup } from '../messages/lookup.tsx';
 import { SendMessage } from '../messages/send.tsx';
 import { Replicas } from './cluster.tsx';
 import { GroupTable } from './groups.tsx';
@@ -138,6 +139,7 @@ export function TopicPage({ name, tab }: { name: string; tab: string }) {
         current={tab}
         panels={{
           Messages: <MessageBrowser topic={name} partitions={topic.partitions} version={sent} />,
+          Find: <MessageLookup topic={name} indexed={topic.settings.keyIndex === true} />,
           Partitions: <Partitions url={url} total={topic.partitions} />,
           Consumers: <GroupTable url={`${url}/groups`} />,
           Settings: <Settings url={url} topic={topic} />,

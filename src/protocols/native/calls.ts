@@ -13,6 +13,7 @@ import { deleteTopic } from './calls/delete-topic.ts';
 import { describeGroup } from './calls/describe-group.ts';
 import { describeTopic } from './calls/describe-topic.ts';
 import { fetch } from './calls/fetch.ts';
+import { findMessages } from './calls/find-messages.ts';
 import { groups } from './calls/groups.ts';
 import { halfMessageCalls } from './calls/half-messages.ts';
 import { heartbeat } from './calls/heartbeat.ts';
@@ -51,6 +52,7 @@ export const calls: { readonly [C in NativeCallName]: Call<C> } = {
   ...transactionCalls,
   ...schedulingCalls,
   ...halfMessageCalls,
+  findMessages,
   node,
   plugins,
   ...clusterCalls,

@@ -90,6 +90,7 @@ const settings = struct<TopicSettings>({
   archive: optional(flag),
   archiveRetentionMs: optional(offsetOrNone),
   archiveRetentionBytes: optional(offsetOrNone),
+  keyIndex: optional(flag),
   mqttPrefix: optional(anyString),
   amqpExchange: optional(anyString),
   amqpVhost: optional(anyString),

@@ -93,6 +93,10 @@ const CALLS = {
   prepareMessage: [{ ...place, group: name, batch: bytes, checkAfterMs: count, token: name }, { id: count }],
   resolveMessage: [{ ...place, id: count, group: name, commit: fc.boolean() }, { committed: fc.boolean() }],
   claimChecks: [{ group: name }, { checks: some(record({ ...place, ...content, ...counts('id attempt') })) }],
+  findMessages: [
+    { ...place, key: name, messageId: name, ...counts('since until offset'), countMax: small },
+    { messages: some(record({ ...place, ...content, ...counts('offset timestamp') })), next: count },
+  ],
 } satisfies Record<string, [request: Fields, reply: Fields]>;
 
 const direction = (index: 0 | 1) =>

@@ -1,0 +1,127 @@
+/** The I/O of lookups and indexing on this node's replica of one partition. */
+
+import type { ActorDisk } from '../../runtime/actor.ts';
+import type { DiskError, DiskFile } from '../../runtime/ports.ts';
+import { partitionFolder } from '../../src/log/format/paths.ts';
+import { type ByteRange, isKeyIndexFile, type KeyRun } from '../../src/log/search/key-run.ts';
+import { readCrc, readNextOffset } from '../../src/model/batch.ts';
+import { fault } from '../../src/model/faults.ts';
+import { id, type PartitionId, type Timestamp } from '../../src/model/ids.ts';
+import { type Continuation, IGNORE_RESULT, resume } from '../continuation.ts';
+import type { BrokerClient, PartitionReply } from '../delivery/broker-client.ts';
+import { type PartitionRequest, type PartitionResponse, partitionAddress } from '../partition/contract.ts';
+import { type Task, TaskFailure, wait } from './task.ts';
+
+export type Read = Extract<PartitionResponse, { readonly type: 'records' }>;
+
+type DiskCall<T> = (
+  disk: ActorDisk<Continuation>,
+  toMessage: (error: DiskError | null, value?: T) => Continuation,
+) => void;
+
+export class LocalReplica {
+  readonly #client: BrokerClient;
+  readonly #log: PartitionId;
+
+  constructor(client: BrokerClient, log: PartitionId) {
+    this.#client = client;
+    this.#log = log;
+  }
+
+  /** Only a leader answers. */
+  *offsetAt(at: 'begin' | 'end' | Timestamp): Task<number> {
+    const found = yield* this.#ask<'found'>((request) => ({ type: 'find', request, at }));
+    if (found.type === 'refused') throw new TaskFailure(found.fault);
+    return found.offset;
+  }
+
+  /** Returns null if the log has no committed batch at the offset. The caller releases the lease. */
+  *read(offset: number, bytesMax: number): Task<Read | null> {
+    const read = yield* this.#ask<'records'>((request) => ({
+      type: 'read',
+      request,
+      offset: id(offset),
+      bytesMax,
+      follower: true,
+    }));
+    if (read.type === 'records') return read.bytes.length > 0 ? read : null;
+    if (read.fault.code === 'OFFSET_OUT_OF_RANGE') return null;
+    throw new TaskFailure(read.fault);
+  }
+
+  /** Drops the trailing runs that describe records which the log has since lost or replaced. */
+  *verified(chain: readonly KeyRun[]): Task<KeyRun[]> {
+    for (let count = chain.length; count > 0; count--) {
+      const { next, lastCrc } = chain[count - 1] as KeyRun;
+      const read = yield* this.read(next - 1, 1);
+      const isCurrent = read !== null && readNextOffset(read.bytes) === next && readCrc(read.bytes) === lastCrc;
+      read?.lease?.release();
+      if (isCurrent) return chain.slice(0, count);
+    }
+    return [];
+  }
+
+  /** @param read is released when the job has finished. */
+  *job<T>(name: string, argument: unknown, read?: Read): Task<T> {
+    const [error, result] = yield* wait<[string | null, unknown]>((then) =>
+      this.#client.context.run(name, argument, (...outcome) => resume(() => then(outcome))),
+    );
+    read?.lease?.release();
+    if (error !== null) throw new TaskFailure(fault('OVERLOADED', `the job ${name} failed: ${error}`));
+    return result as T;
+  }
+
+  // ---- index files. One that cannot be read counts as missing, because the log has the same information.
+
+  /** Undefined until the partition's first flush has created its directory. */
+  *listFiles(): Task<string[] | undefined> {
+    const entries = yield* this.#disk<readonly { name: string }[]>((disk, then) =>
+      disk.list(partitionFolder(this.#log), then),
+    );
+    return entries?.map(({ name }) => name).filter(isKeyIndexFile);
+  }
+
+  *readFile(name: string): Task<Uint8Array> {
+    return (yield* this.#disk<Uint8Array>((disk, then) => disk.readAll(this.#path(name), then))) ?? new Uint8Array(0);
+  }
+
+  open(name: string): Task<DiskFile | undefined> {
+    return this.#disk<DiskFile>((disk, then) => disk.open(this.#path(name), { mode: 'read' }, then));
+  }
+
+  /** A failed read leaves bytes that do not pass their checksum. */
+  *readRange(file: DiskFile, { position, length }: ByteRange): Task<Uint8Array> {
+    const bytes = new Uint8Array(length);
+    if (length > 0) yield* this.#disk<number>((disk, then) => disk.read(file, bytes, position, then));
+    return bytes;
+  }
+
+  close(file: DiskFile): void {
+    this.#client.context.disk.close(file, IGNORE_RESULT);
+  }
+
+  *writeFile(name: string, bytes: Uint8Array): Task<void> {
+    const error = yield* this.#disk<DiskError | null>((disk, then) =>
+      disk.replace(this.#path(name), bytes, (error) => then(null, error)),
+    );
+    if (error) throw new TaskFailure(fault('STORAGE_FAILED', `failed to write ${this.#path(name)}: ${error.message}`));
+  }
+
+  *removeFiles(names: readonly string[]): Task<void> {
+    for (const name of names) yield* this.#disk((disk, then) => disk.remove(this.#path(name), then));
+  }
+
+  #path(name: string): string {
+    return `${partitionFolder(this.#log)}/${name}`;
+  }
+
+  #disk<T>(call: DiskCall<T>): Task<T | undefined> {
+    return wait((then) => call(this.#client.context.disk, (_error, value) => resume(() => then(value))));
+  }
+
+  #ask<Type extends PartitionResponse['type']>(
+    make: (request: number) => PartitionRequest,
+  ): Task<PartitionReply<Type>> {
+    return wait((then) => this.#client.ask(partitionAddress(this.#client.context.node, this.#log), make, then));
+  }
+}

@@ -1,0 +1,19 @@
+/** Routes `findMessages` to the node that leads the partition. */
+
+import type { FindMessagesRequest } from '../../src/protocols/lookup.ts';
+import { leaderAddress } from '../leaders.ts';
+import { type LookupRequest, type LookupResponse, lookupAddress } from '../lookup/contract.ts';
+import { type Done, NO_HOLDS, RESPONSE_MS_MAX, type RequestContext, refuse } from './request-context.ts';
+
+export function findMessages(context: RequestContext, ask: FindMessagesRequest, done: Done): void {
+  context.topics.locate(ask, (log) => {
+    if (!log.ok) return refuse(done, log.fault);
+    const indexed = context.topics.known(ask.topic)?.settings.keyIndex === true;
+    context.tracker.ask<LookupRequest, LookupResponse>(
+      leaderAddress(context.metadata, log.value, lookupAddress),
+      (request) => ({ type: 'search', request, log: log.value, indexed, ask }),
+      (response) => (response.type === 'refused' ? refuse(done, response.fault) : done(response.reply, NO_HOLDS)),
+      context.monotonic() + RESPONSE_MS_MAX,
+    );
+  });
+}

@@ -1,0 +1,57 @@
+/** Extracts the key index's entries from batches. Runs in a job thread. */
+
+import { readCrc, readNextOffset } from '../../model/batch.ts';
+import { isControl } from '../../model/control.ts';
+import { extraKeys } from '../../model/filter/query.ts';
+import { murmur2 } from '../../model/key-hash.ts';
+import { headerBytes, PROPERTY } from '../../model/properties.ts';
+import { type Decompress, Records } from '../../model/record.ts';
+import { packEntries } from './key-run.ts';
+import { openBatches } from './open-batches.ts';
+
+export interface KeyEntries {
+  readonly packed: Uint8Array;
+  /** End offset and checksum of the last batch that was examined. */
+  readonly next: number;
+  readonly lastCrc: number;
+}
+
+/** A job ends after the batch that reaches this many keys. A single batch with more is indexed under {@link ANY_KEY}. */
+const KEYS_MAX = 2 ** 17;
+
+/** Every lookup also reads the batches with this hash, which no key has. */
+export const ANY_KEY = 0;
+
+/** The low bits are mixed, because they also choose a key's partition and would leave most buckets empty. */
+export function hashKey(key: Uint8Array): number {
+  const hash = murmur2(key);
+  return (hash ^ (hash >>> 16)) >>> 0 || 1;
+}
+
+export function keyEntries(bytes: Uint8Array, decompress: Decompress): KeyEntries {
+  const pairs: number[] = [];
+  let last = bytes;
+  for (const { batch, body } of openBatches(bytes, decompress)) {
+    last = batch;
+    const before = pairs.length;
+    if (body !== null && !isControl(batch) && !addKeys(new Records(batch, body), pairs)) {
+      pairs.length = before;
+      pairs.push(ANY_KEY, readNextOffset(batch) - 1);
+    }
+    if (pairs.length >= 2 * KEYS_MAX) break;
+  }
+  return { packed: packEntries(pairs), next: readNextOffset(last), lastCrc: readCrc(last) };
+}
+
+/** Returns false if the batch has too many keys. */
+function addKeys(records: Records, pairs: number[]): boolean {
+  const lengthMax = pairs.length + 2 * KEYS_MAX;
+  const add = (key: Uint8Array | null | undefined): boolean =>
+    !key || pairs.push(hashKey(key), records.offset) <= lengthMax;
+  while (records.next()) {
+    const headers = records.sharedHeaders;
+    if (!add(records.key) || !add(headerBytes(headers, PROPERTY.messageId))) return false;
+    if (headers.length > 0) for (const word of extraKeys(headers)) if (!add(word)) return false;
+  }
+  return true;
+}

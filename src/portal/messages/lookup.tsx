@@ -1,0 +1,73 @@
+/** Finds the messages of a topic by key, message id and time. */
+
+import { useState } from 'preact/hooks';
+import { path, withQuery } from '../api.ts';
+import { Card, Empty, Problem } from '../components/layout.tsx';
+import { Rows } from '../components/table.tsx';
+import { plural } from '../format.ts';
+import { COLUMNS } from './browser.tsx';
+import { download, MessageDetail } from './content.tsx';
+import { useMessages } from './use-messages.ts';
+
+function Results({ topic, url, version }: { topic: string; url: string; version: number }) {
+  const { items, more, busy, error, loadMore, stop } = useMessages(url, false, version);
+  return (
+    <>
+      <Problem error={error} />
+      <Rows
+        rows={items}
+        columns={COLUMNS}
+        rowKey={({ partition, offset }) => `${partition}:${offset}`}
+        detail={(message) => <MessageDetail message={message} />}
+        empty={!busy && !error && <Empty title="No matching messages" />}
+      />
+      <footer>
+        <span role="status">
+          {busy && 'Searching… '}
+          {plural(items.length, 'message')}
+        </span>
+        {(busy || more) && (
+          <button type="button" onClick={busy ? stop : loadMore}>
+            {busy ? 'Stop' : 'Load more'}
+          </button>
+        )}
+        {items.length > 0 && (
+          <button type="button" onClick={() => download(topic, items)}>
+            Download
+          </button>
+        )}
+      </footer>
+    </>
+  );
+}
+
+export function MessageLookup({ topic, indexed }: { topic: string; indexed: boolean }) {
+  const [search, setSearch] = useState({ url: '', version: 0 });
+  function submit(event: Event): void {
+    event.preventDefault();
+    const { since, until, ...terms } = Object.fromEntries(new FormData(event.target as HTMLFormElement));
+    const times = { since: since && Date.parse(String(since)), until: until && Date.parse(String(until)) + 999 };
+    setSearch({ url: withQuery(path`/topics/${topic}/lookup`, { ...terms, ...times }), version: search.version + 1 });
+  }
+  return (
+    <Card>
+      <form class="toolbar" onSubmit={submit}>
+        <input name="key" aria-label="Key" placeholder="Key" />
+        <input name="messageId" aria-label="Message id" placeholder="Message id" />
+        <input name="since" type="datetime-local" step={1} aria-label="Earliest time" />
+        to
+        <input name="until" type="datetime-local" step={1} aria-label="Latest time" />
+        <button type="submit">Find</button>
+      </form>
+      {search.url ? (
+        <Results topic={topic} {...search} />
+      ) : (
+        <Empty title="Find messages by key, id or time" command={`callboard find ${topic} --key KEY`}>
+          {indexed
+            ? 'This topic has a key index.'
+            : 'This topic will be scanned. The keyIndex setting makes lookups faster.'}
+        </Empty>
+      )}
+    </Card>
+  );
+}

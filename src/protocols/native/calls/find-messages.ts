@@ -1,0 +1,43 @@
+/** findMessages: searches a partition. The response's raw bytes hold the keys, values and headers. */
+
+import { FOUND_PER_REQUEST_MAX, QUERY_CHARS_MAX } from '../../../model/filter/query.ts';
+import type { Offset } from '../../../model/ids.ts';
+import type { MessageContent, PublishedMessage } from '../../../model/message.ts';
+import type { Call } from '../call.ts';
+import { partitionFields } from '../common-shapes.ts';
+import { packContents, withContents, withoutContent } from '../message-list.ts';
+import { plainFields } from '../plain-call.ts';
+import { integer, list, natural, optional, struct, text } from '../shape.ts';
+
+type Fields = Omit<PublishedMessage, keyof MessageContent>;
+
+const term = optional(text(0, QUERY_CHARS_MAX));
+const timestamp = integer(Number.MIN_SAFE_INTEGER, Number.MAX_SAFE_INTEGER);
+const replyFields = struct<{ messages: readonly Fields[]; next?: Offset }>({
+  messages: list(struct<Fields>({ ...partitionFields, offset: natural(), timestamp }), FOUND_PER_REQUEST_MAX),
+  next: optional(natural()),
+});
+
+export const findMessages: Call<'findMessages'> = {
+  kind: 113,
+  request: plainFields('findMessages', {
+    ...partitionFields,
+    key: term,
+    messageId: term,
+    since: optional(natural()),
+    until: optional(natural()),
+    offset: optional(natural()),
+    countMax: integer(1, FOUND_PER_REQUEST_MAX),
+  }),
+  reply: {
+    write: ({ call: _, messages, ...rest }) => ({
+      fields: { ...rest, messages: messages.map(withoutContent) },
+      raw: [packContents(messages)],
+    }),
+    read(fields, raw, context) {
+      const value = replyFields.read(fields, context);
+      const messages = value && withContents(value.messages, raw, context);
+      return messages && { ...value, call: 'findMessages', messages };
+    },
+  },
+};
