@@ -108,7 +108,7 @@ export class Caller {
 
   creation(name: string, partitions: number): CreateTopicRequest {
     const batchBytesMax = this.session.options.bodyBytesMax + ENVELOPE_BYTES;
-    return { call: 'createTopic', name, partitions, settings: { batchBytesMax } };
+    return { call: 'createTopic', name, partitions, settings: { batchBytesMax, keyIndex: true } };
   }
 
   /** As in RocketMQ, the members of a group may use its retry topic. */

@@ -9,6 +9,7 @@ import type { Exchange, Handler } from './peer.ts';
 import { ack, ackBatch, changeInvisibleTime, pop } from './pop.ts';
 import { recallMessage, send, sendBack, sendReply } from './produce.ts';
 import { pull } from './pull.ts';
+import { queryMessages, viewMessage } from './queries.ts';
 import * as topics from './topics.ts';
 
 /** For small requests that load much data. */
@@ -20,6 +21,7 @@ const throttled =
 export const HANDLERS: ReadonlyMap<number, Handler> = new Map<number, Handler>([
   [10, send],
   [11, pull],
+  [12, throttled(queryMessages)],
   [14, offsets.queryConsumerOffset],
   [15, offsets.updateConsumerOffset],
   [17, topics.updateTopic],
@@ -29,6 +31,7 @@ export const HANDLERS: ReadonlyMap<number, Handler> = new Map<number, Handler>([
   [30, (exchange) => offsets.queueOffset(exchange, 'end')],
   [31, (exchange) => offsets.queueOffset(exchange, 'begin')],
   [32, offsets.earliestStoreTime],
+  [33, throttled(viewMessage)],
   [34, clients.heartbeat],
   [35, clients.unregister],
   [36, throttled(sendBack)],
