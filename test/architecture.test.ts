@@ -86,7 +86,7 @@ const importRules: readonly ImportRule[] = [
   {
     from: /^docs\/examples\//,
     ours: [],
-    others: ['node:', 'callboard'],
+    others: ['node:', 'callboard', 'libsql'],
     why: 'examples use only the public API',
   },
   {

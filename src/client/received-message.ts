@@ -46,7 +46,18 @@ export class ReceivedMessage implements Message {
   }
 }
 
-const { text: TEXT, json: JSON_VALUE, header: HEADER } = Object.getOwnPropertyDescriptors(ReceivedMessage.prototype);
+/** Unlike a value, a shared accessor takes no space in each message. Assigning to it creates an ordinary property. */
+const helper = (name: 'text' | 'json' | 'header'): PropertyDescriptor => ({
+  configurable: true,
+  get: () => ReceivedMessage.prototype[name],
+  set(value) {
+    Object.defineProperty(this, name, { value, writable: true, enumerable: true });
+  },
+});
+
+const TEXT = helper('text');
+const JSON_VALUE = helper('json');
+const HEADER = helper('header');
 
 /**
  * Adds the helpers to a plain object as non-enumerable properties. Unlike a class instance, the result is deep-equal to an

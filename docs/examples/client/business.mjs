@@ -1,4 +1,4 @@
-// Prints the messages of the business id "clicks", wherever an operator moves it.
+/** Prints the messages of the business id "clicks", wherever an operator moves it. */
 import { BusinessId, connect } from 'callboard';
 
 const directory = await connect();

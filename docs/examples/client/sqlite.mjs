@@ -1,4 +1,4 @@
-// Adds up the orders in SQLite. The sum and the offset change in one database transaction, so each order counts once.
+/** Adds up the orders in SQLite. The sum and the offset change in one database transaction, so each order counts once. */
 import { connect } from 'callboard';
 
 // Without node:sqlite, as on Node 20: npm install libsql

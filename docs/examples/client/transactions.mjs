@@ -1,4 +1,4 @@
-// Turns each order into one invoice and one shipment, however often the program is killed.
+/** Turns each order into one invoice and one shipment, however often the program is killed. */
 import { connect, serializers, typedTopic } from 'callboard';
 
 const orders = typedTopic('orders', { value: serializers.json() });

@@ -203,7 +203,26 @@ export class Consumer {
    */
   async *[Symbol.asyncIterator](): AsyncGenerator<ReceivedMessage, void, undefined> {
     this.join();
-    for (let message = await this.#next(); message !== null; message = await this.#next()) yield message;
+    this.#finishInFlight();
+    for (;;) {
+      if (this.#eventLoop.due) await this.#eventLoop.nextTurn();
+      if (this.#closing !== null) return;
+      if (this.#failure !== null) throw this.#failure;
+      const { waitMs } = this.#throttle;
+      const message = waitMs > 0 ? null : this.#feed.take();
+      if (message === null) {
+        await this.#feed.arrived.wait({
+          clock: this.#fetchConnection.options.world.clock,
+          ...(waitMs > 0 && { timeoutMs: waitMs }),
+        });
+        continue;
+      }
+      const progress = this.#markDelivered(message);
+      if (progress === null) continue;
+      this.#inFlight = { progress, offset: message.offset };
+      yield message;
+      this.#finishInFlight();
+    }
   }
 
   /**
@@ -365,26 +384,9 @@ export class Consumer {
     });
   }
 
-  async #next(): Promise<ReceivedMessage | null> {
+  #finishInFlight(): void {
     if (this.#inFlight !== null) this.#assignment.processed(this.#inFlight.progress, this.#inFlight.offset);
     this.#inFlight = null;
-    for (;;) {
-      if (this.#eventLoop.due) await this.#eventLoop.nextTurn();
-      if (this.#closing !== null) return null;
-      if (this.#failure !== null) throw this.#failure;
-      const { waitMs } = this.#throttle;
-      const message = waitMs > 0 ? null : this.#feed.take();
-      const progress = message === null ? null : this.#markDelivered(message);
-      if (message !== null && progress !== null) {
-        this.#inFlight = { progress, offset: message.offset };
-        return message;
-      }
-      if (message === null)
-        await this.#feed.arrived.wait({
-          clock: this.#fetchConnection.options.world.clock,
-          ...(waitMs > 0 && { timeoutMs: waitMs }),
-        });
-    }
   }
 
   /** Records a message as in flight. Returns null if its partition is no longer owned. */

@@ -47,7 +47,9 @@ export class Progress {
   processed(offset: number): boolean {
     const at = this.#inFlight.indexOf(offset);
     if (at < 0) return false;
-    this.#inFlight.splice(at, 1);
+    // The usual case, in which `splice` would allocate two arrays for every message.
+    if (this.#inFlight.length === 1) this.#inFlight.pop();
+    else this.#inFlight.splice(at, 1);
     return true;
   }
 

@@ -143,7 +143,8 @@ export class PartitionStream {
     const batch = this.fault === null || this.#batches.size > 0 ? this.#batches.shift() : undefined;
     if (batch === undefined) return false;
     this.#recordsBytes = batch.length;
-    const opened = openRecords(batch, decompress, OPENED_BYTES_MAX);
+    // Views of a Buffer are Buffers, which saves a second view of each key and value.
+    const opened = openRecords(bufferOf(batch) as Buffer, decompress, OPENED_BYTES_MAX);
     if (!opened.ok) this.stop(CallboardError.from(opened.fault));
     else this.#records = opened.value;
     return true;
@@ -189,5 +190,5 @@ function headersOf(records: Records): ReceivedMessage['headers'] {
 
 /** Wraps bytes in a Buffer without copying. */
 function bufferOf(bytes: Uint8Array | null): Buffer | null {
-  return bytes === null ? null : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
+  return bytes === null || Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
 }

@@ -22,14 +22,22 @@ const calls = Math.ceil(Number(values.messages) / MESSAGES_PER_CALL);
 const total = calls * MESSAGES_PER_CALL;
 const value = randomBytes(Number(values.bytes));
 
-async function rateOf(work: () => Promise<unknown>): Promise<number> {
-  globalThis.gc?.();
-  const startMs = performance.now();
-  await work();
-  return (1_000 * total) / (performance.now() - startMs);
+interface Measurement {
+  readonly perSecond: number;
+  /** CPU time of this process per message. */
+  readonly cpuNs: number;
 }
 
-async function produce(driver: Driver, topic: string): Promise<number> {
+async function measure(work: () => Promise<unknown>): Promise<Measurement> {
+  globalThis.gc?.();
+  const startCpu = process.cpuUsage();
+  const startMs = performance.now();
+  await work();
+  const { user, system } = process.cpuUsage(startCpu);
+  return { perSecond: (1_000 * total) / (performance.now() - startMs), cpuNs: (1_000 * (user + system)) / total };
+}
+
+async function produce(driver: Driver, topic: string): Promise<Measurement> {
   const messages = Array.from({ length: MESSAGES_PER_CALL }, (_, index) => ({
     topic,
     key: Buffer.from(String(index)),
@@ -39,26 +47,26 @@ async function produce(driver: Driver, topic: string): Promise<number> {
   const sendAll = async (): Promise<void> => {
     while (left-- > 0) await driver.send(messages);
   };
-  return rateOf(() => Promise.all(Array.from({ length: CALLS_IN_FLIGHT }, sendAll)));
+  return measure(() => Promise.all(Array.from({ length: CALLS_IN_FLIGHT }, sendAll)));
 }
 
 /** Includes joining the group. Timing from the first message would leave out the decoding of a whole first fetch. */
-function consume(driver: Driver): Promise<number> {
+function consume(driver: Driver): Promise<Measurement> {
   let bytesLeft = total * value.length;
   const { promise, resolve, reject } = Promise.withResolvers<void>();
   const count = (received: Buffer | null): void => {
     bytesLeft -= received?.length ?? 0;
     if (bytesLeft === 0) resolve();
   };
-  return rateOf(() => {
+  return measure(() => {
     driver.consume(count).catch(reject);
     return promise;
   });
 }
 
-const results: { name: string; produced: number; consumed: number }[] = [];
+const results: { name: string; produced: Measurement; consumed: Measurement }[] = [];
 // The default delay of a first rebalance would count against the Kafka clients only.
-const node = await TestNode.start({ shards: 1, flags: ['--groups.initialRebalanceMs', '0'] });
+const node = await TestNode.start({ shards: 1, flags: ['--groups-initial-rebalance-ms=0'] });
 try {
   await using client = await connect({ server: node.server });
   for (let round = 0; round < Number(values.rounds); round++) {
@@ -75,8 +83,8 @@ try {
   await node.dispose();
 }
 
-function median(client: string, column: 'produced' | 'consumed'): number {
-  const rates = results.filter(({ name }) => name === client).map((result) => result[column]);
+function median(client: string, column: 'produced' | 'consumed', unit: keyof Measurement): number {
+  const rates = results.filter(({ name }) => name === client).map((result) => result[column][unit]);
   return Math.round(rates.sort((a, b) => a - b)[rates.length >> 1] ?? 0);
 }
 
@@ -86,7 +94,9 @@ console.log(
 console.table(
   Object.keys(DRIVERS).map((client) => ({
     client,
-    'produced/s': median(client, 'produced'),
-    'consumed/s': median(client, 'consumed'),
+    'produced/s': median(client, 'produced', 'perSecond'),
+    'produce CPU ns': median(client, 'produced', 'cpuNs'),
+    'consumed/s': median(client, 'consumed', 'perSecond'),
+    'consume CPU ns': median(client, 'consumed', 'cpuNs'),
   })),
 );
