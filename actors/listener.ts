@@ -70,9 +70,10 @@ type Inbox =
   | Drain;
 
 /**
- * The Kafka protocol is loaded soon after startup even without clients, because file descriptors may run out later.
+ * These protocols are loaded soon after startup even without clients, because file descriptors may run out later.
  * The other protocols are unused on most nodes, and load with their first connection.
  */
+const PRELOADED: readonly ListenerName[] = ['native', 'kafka', 'outside'];
 const LOAD_AFTER_MS = 1_000;
 
 class Listener implements Actor<Inbox> {
@@ -104,7 +105,7 @@ class Listener implements Actor<Inbox> {
       (socket) => ({ type: 'accepted', socket }),
       (error, listening) => ({ type: 'listening', error, listening }),
     );
-    if (protocol === 'kafka' || protocol === 'outside') context.after(LOAD_AFTER_MS, { type: 'load' });
+    if (PRELOADED.includes(this.#protocol)) context.after(LOAD_AFTER_MS, { type: 'load' });
   }
 
   receive(message: Inbox): void {

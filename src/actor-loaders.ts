@@ -10,7 +10,7 @@ export const LAZY_KINDS: LazyKinds = {
   scheduler: lazyKind(async () => (await import('../actors/scheduler.ts')).makeScheduler),
 };
 
-const PRELOAD_AFTER_MS = 1_000;
+const PRELOAD_AFTER_MS = 2_000;
 
 // Most nodes serve consumer groups, which must work even if file descriptors have run out by their first request.
 setTimeout(() => LAZY_KINDS.coordinator.load?.(), PRELOAD_AFTER_MS).unref();

@@ -1,6 +1,5 @@
-/** Maps each listener to its protocol. All but the native one load in the background, so that startup does not wait. */
+/** Maps each listener to its protocol. They load in the background, so that startup does not wait. */
 
-import { nativeSessionFactory } from '../actors/listener/native.ts';
 import type { LoadProtocol, ProtocolSetup } from '../actors/listener.ts';
 import type { AmqpOptions } from './model/amqp/options.ts';
 import type { ListenerName } from './model/listeners.ts';
@@ -30,10 +29,11 @@ export function protocolLoaders(
       const tools = await import('./compression/rocketmq.ts');
       return () => rocketmqProtocol(dialect, rocketmqOptions, tools);
     });
+  const native = lazy(async () => (await import('../actors/listener/native.ts')).nativeSessionFactory);
   return {
-    native: (done) => done(nativeSessionFactory),
-    native_ws: (done) => done(nativeSessionFactory),
-    native_quic: (done) => done(nativeSessionFactory),
+    native,
+    native_ws: native,
+    native_quic: native,
     kafka: lazy(async () => (await import('../actors/listener/kafka.ts')).kafkaSessionFactory),
     outside: lazy(async () => (await import('../actors/listener/kafka.ts')).outsideSessionFactory),
     mqtt: mqtt(accepting),

@@ -3,13 +3,17 @@
  * directory that belongs to another node or application is rejected without changing its data.
  */
 import * as fs from 'node:fs';
+import { createRequire } from 'node:module';
 import { dirname, join, resolve } from 'node:path';
-import { crc32 } from '@node-rs/crc32';
+import * as zlib from 'node:zlib';
 import { checkedText, readChecked } from '../../src/model/checked-text.ts';
 import type { Clock, Random } from '../ports.ts';
 import type { LockHolder } from './directory-lease.ts';
 import { type FolderLock, isLockName, takeLock } from './lock.ts';
 import type { WriteFence } from './write-fence.ts';
+
+/** Node has it since 20.15. The package is only the fallback, because loading it slows the start. */
+const crc32: typeof zlib.crc32 = zlib.crc32 ?? createRequire(import.meta.url)('@node-rs/crc32').crc32;
 
 /** Incremented when older versions can no longer read the directory. */
 export const FOLDER_FORMAT = 2;

@@ -1,6 +1,8 @@
 /** One node of a simulated cluster: the real actors on a seeded clock, disk and network. */
+
 import type { ClusterConfig } from '../../../actors/cluster/contract.ts';
 import { clusterTree } from '../../../actors/cluster/tree.ts';
+import { nativeSessionFactory } from '../../../actors/listener/native.ts';
 import type { NodeInit } from '../../../actors/node.ts';
 import type { Address, Message } from '../../../runtime/actor.ts';
 import { BRIDGE, type BridgeCall } from '../../../runtime/bridge.ts';
@@ -20,6 +22,8 @@ import type { Settings } from '../../settings.ts';
 import { compose, type ShardPlan } from '../../shard.ts';
 
 export const NATIVE_PORT = 7625;
+/** Loads synchronously, because the timing of a dynamic import is not deterministic. */
+const protocols: NodeInit['protocols'] = { native: (done) => done(nativeSessionFactory) };
 const ARENA_BYTES = 32 * MIB;
 const TIMING = { heartbeatMs: 100, failureTimeoutMs: 1_000 };
 const SHARD_RESTART_MS = 50;
@@ -87,7 +91,7 @@ export class SimulatedClusterNode {
       tree: clusterTree(composeShard(0).tree),
       init: null,
       compose: (shard) => {
-        const init = adjustInit(Object.assign(composeShard(shard).init as NodeInit, { cluster }));
+        const init = adjustInit(Object.assign(composeShard(shard).init as NodeInit, { cluster, protocols }));
         if (shard === 0) this.metadata = init.metadata;
         return { init, remote: (host) => new RemoteRouter(host, network.transport(this.name, shard), remoteOptions) };
       },
