@@ -62,6 +62,19 @@ if (chromiumPath !== undefined) {
     t.deepEqual(problems, []);
   });
 
+  test('an operator finds a message by its key', async (t) => {
+    const { page, visit } = portal;
+    await api('POST /topics/keyed/messages', {
+      messages: ['A-1', 'A-17'].map((key) => ({ key, value: `order ${key}` })),
+    });
+    await visit('topics/keyed/find');
+    await page.getByLabel('Key', { exact: true }).fill('A-17');
+    await button('Find').click();
+    await page.getByText('order A-17').waitFor();
+    t.is(await page.locator('tbody tr').count(), 1);
+    await api('DELETE /topics/keyed');
+  });
+
   test("an operator creates a topic, sends and finds a message, and resets a group's lag", async (t) => {
     const { page, visit, problems } = portal;
     const markup = '<img src="x"> a needle';
