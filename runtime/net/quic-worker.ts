@@ -1,8 +1,9 @@
 /** Entry point of the thread that terminates QUIC. The first bidirectional stream of each connection carries the protocol. */
+import { withPrivateAddons } from './private-addons.ts';
 import { createHmac, randomBytes, timingSafeEqual } from 'node:crypto';
 import { Duplex } from 'node:stream';
 import { MessageChannel, type MessagePort, parentPort, workerData } from 'node:worker_threads';
-import { events, type QUICConnection, QUICServer, type QUICStream } from '@matrixai/quic';
+import type { QUICConnection, QUICStream } from '@matrixai/quic';
 import type { ListenOptions, TlsFiles } from '../ports.ts';
 import { portStream } from './port-stream.ts';
 import { formatAddress } from './socket.ts';
@@ -33,6 +34,9 @@ function warn(reason: unknown): void {
   nextWarningAt = performance.now() + WARNING_INTERVAL_MS;
   post({ type: 'warning', reason: `QUIC: ${reason}` });
 }
+
+// The library crashes the process if two threads use it at once: two QUIC ports, or a client next to an embedded node.
+const { events, QUICServer } = await withPrivateAddons(() => import('@matrixai/quic'), warn);
 
 const sign = (key: ArrayBuffer, data: ArrayBuffer) =>
   new Uint8Array(createHmac('sha256', new Uint8Array(key)).update(new Uint8Array(data)).digest());
