@@ -1,11 +1,12 @@
 /** Entry point of the thread that terminates QUIC. The first bidirectional stream of each connection carries the protocol. */
-import { withPrivateAddons } from './private-addons.ts';
+
 import { createHmac, randomBytes, timingSafeEqual } from 'node:crypto';
 import { Duplex } from 'node:stream';
 import { MessageChannel, type MessagePort, parentPort, workerData } from 'node:worker_threads';
 import type { QUICConnection, QUICStream } from '@matrixai/quic';
 import type { ListenOptions, TlsFiles } from '../ports.ts';
 import { portStream } from './port-stream.ts';
+import { withPrivateAddons } from './private-addons.ts';
 import { formatAddress } from './socket.ts';
 import { type Endpoints, HANDSHAKE_MS_MAX } from './stream-socket.ts';
 import { tlsOptions, watchCertificates } from './tls.ts';

@@ -4,12 +4,13 @@ import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import test from 'ava';
+import { LONG } from '../long.ts';
 import { bugs } from './planted/bugs.ts';
 import { clusterBugs } from './planted/cluster-bugs.ts';
 import { simulate } from './simulation.ts';
 
 const RUN = fileURLToPath(new URL('run.ts', import.meta.url));
-const SEEDS = [1, 2, 3, 9];
+const SEEDS = LONG ? [1, 2, 3, 9] : [1, 9];
 
 test('under random faults, no acknowledged record is lost and no read is rolled back', (t) => {
   let faults = 0;
@@ -20,7 +21,7 @@ test('under random faults, no acknowledged record is lost and no read is rolled 
     faults += Object.values(result.faults).reduce((sum, count) => sum + count, 0);
     t.true(result.acked > 500, `seed ${seed}: only ${result.acked} operations were acknowledged`);
   }
-  t.true(faults > 50, `only ${faults} faults were injected`);
+  t.true(faults > 12.5 * SEEDS.length, `only ${faults} faults were injected`);
 });
 
 test('a seed gives the same digest in another process', (t) => {
