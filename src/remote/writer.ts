@@ -47,7 +47,7 @@ export class RemoteWriter {
     const head = await this.#prepare(call);
     const draft = await this.#draft(head);
     await this.#expire(draft, call.keepFrom);
-    const from = Math.max(head.end, call.begin);
+    const from = Math.max(head.end, head.kind === 'tier' ? call.localBegin : call.begin);
     if (from < call.uploadTo) await this.#upload(draft, from, call);
     return this.#publish(draft);
   }

@@ -23,7 +23,10 @@ process.on('message', (changed: InjectedFaults) => {
 });
 
 const { settings } = resolveSettings({ flags, machine: thisMachine() });
-const node = await runNode(settings, { shardUrl: import.meta.url.replace(/node-process(?=\.\w+$)/, 'faulty-shard') });
+const node = await runNode(
+  settings,
+  settings['cluster.join'] ? { shardUrl: import.meta.url.replace(/node-process(?=\.\w+$)/, 'faulty-shard') } : {},
+);
 keepCompiled();
 for (const signal of ['SIGTERM', 'SIGINT']) process.on(signal, () => void node.stop().catch(console.error));
 process.send?.('listening');

@@ -67,9 +67,11 @@ export class PartitionRemote implements RemoteBounds {
   get begin(): Offset {
     const { logStartOffset, settings } = this.#parts.log;
     if (!isTiered(settings)) return logStartOffset;
-    const { begin, end } = this.#tier.head;
-    // On the leader, only record deletion leaves a gap after the tier. A follower may just have an outdated head.
-    return end < logStartOffset && this.#leads() ? logStartOffset : id(Math.min(begin, logStartOffset));
+    const { begin, end, root } = this.#tier.head;
+    // A gap between the tier and the local log never discards objects. A follower may just have an outdated head.
+    return root === null && end < logStartOffset && this.#leads()
+      ? logStartOffset
+      : id(Math.min(begin, logStartOffset));
   }
 
   get uploadedTo(): number {
@@ -166,7 +168,7 @@ export class PartitionRemote implements RemoteBounds {
     const elapsed = this.#context.monotonic() - target.changedAt;
     if (elapsed >= this.#intervalMs) return true;
     if (target.failure !== null) return elapsed >= RETRY_MS;
-    if (uploadTo <= Math.max(end, this.begin)) return false;
+    if (uploadTo <= Math.max(end, target === this.#tier ? this.#parts.log.logStartOffset : this.begin)) return false;
     if (this.#delaysAcks(target) || end < this.#parts.log.logStartOffset) return true;
     return this.#bytesFrom(end) - this.#bytesFrom(uploadTo) >= Math.min(OBJECT_BYTES, this.#backlogBytesMax / 2);
   }

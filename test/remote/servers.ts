@@ -1,0 +1,135 @@
+/** Starts real object stores on loopback ports. */
+import { execFileSync, spawn } from 'node:child_process';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir, userInfo } from 'node:os';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { pathToFileURL } from 'node:url';
+import { openStore } from '../../src/remote/stores/open.ts';
+import type { ObjectStore } from '../../src/remote/stores/store.ts';
+import { type RemoteSettings, remoteRules } from '../../src/settings/remote.ts';
+import { freePorts } from '../../src/testing/free-ports.ts';
+
+process.env.AWS_EC2_METADATA_DISABLED = 'true';
+
+export interface StoreServer {
+  readonly settings: RemoteSettings;
+  readonly store: ObjectStore;
+  readonly folder: string;
+  /** Freezes or resumes the server's process. */
+  signal(signal: 'SIGSTOP' | 'SIGCONT'): void;
+  stop(): Promise<void>;
+}
+
+export const temporaryFolder = (): string => mkdtempSync(join(tmpdir(), 'callboard-remote-'));
+
+/** Repeats `attempt` while it throws or returns false. */
+export async function until(what: string, attempt: () => unknown): Promise<void> {
+  let cause: unknown;
+  for (const deadline = Date.now() + 400_000; Date.now() < deadline; await sleep(100))
+    try {
+      if ((await attempt()) !== false) return;
+    } catch (error) {
+      cause = error;
+    }
+  throw new Error(`timed out waiting for ${what}`, { cause });
+}
+
+async function serve(
+  folder: string,
+  given: Partial<RemoteSettings>,
+  [program, ...args]: string[] = [],
+  prepare = (): unknown => true,
+): Promise<StoreServer> {
+  const child = program ? spawn(program, args, { cwd: folder, stdio: 'ignore' }) : undefined;
+  const exited = child && new Promise((resolve) => child.once('exit', resolve));
+  process.once('exit', () => child?.kill('SIGKILL'));
+  const defaults = Object.entries(remoteRules).map(([key, rule]) => [
+    key,
+    rule.byDefault({ cores: 1, memoryBytes: 0, terminal: false }),
+  ]);
+  const settings: RemoteSettings = { ...Object.fromEntries(defaults), 'remote.intervalMs': 200, ...given };
+  const closed = new AbortController();
+  const store = await openStore(settings, closed.signal);
+  await until(`${program} to start`, prepare);
+  await until('a first write', () => store.put('ready/ready', Buffer.alloc(4_096)));
+  const stop = async (): Promise<void> => {
+    closed.abort();
+    child?.kill('SIGKILL');
+    await exited;
+    rmSync(folder, { recursive: true, force: true });
+  };
+  return { settings, store, folder, stop, signal: (signal) => void child?.kill(signal) };
+}
+
+export function startFolder(): Promise<StoreServer> {
+  const folder = temporaryFolder();
+  return serve(folder, { 'remote.url': pathToFileURL(folder).href });
+}
+
+export async function startSeaweed(): Promise<StoreServer> {
+  const folder = temporaryFolder();
+  const port = await freePorts(8);
+  const [accessKey, secretKey, endpoint] = ['test', 'test-secret', `http://127.0.0.1:${port}`] as const;
+  const identities = [{ name: 'test', credentials: [{ accessKey, secretKey }], actions: ['Admin'] }];
+  writeFileSync(join(folder, 's3.json'), JSON.stringify({ identities }));
+  const command = [
+    ...[
+      'weed',
+      `-logdir=${folder}`,
+      'server',
+      `-dir=${folder}`,
+      '-ip=127.0.0.1',
+      '-ip.bind=127.0.0.1',
+      '-s3.ip.bind=127.0.0.1',
+    ],
+    ...['-master.telemetry=false', '-master.peers=none', '-master.volumeSizeLimitMB=1024', '-volume.max=100'],
+    ...['-s3', '-s3.config=s3.json', '-s3.port.iceberg=0'],
+    ...['s3', 'filer'].map((part) => `-${part}.localSocket=${join(folder, `${part}.sock`)}`),
+    ...['s3', 'master', 'volume', 'filer'].flatMap((part, index) => [
+      `-${part}.port=${port + index}`,
+      `-${part}.port.grpc=${port + 4 + index}`,
+    ]),
+  ];
+  const { S3 } = await import('@aws-sdk/client-s3');
+  const client = new S3({
+    endpoint,
+    region: 'us-east-1',
+    forcePathStyle: true,
+    credentials: { accessKeyId: accessKey, secretAccessKey: secretKey },
+  });
+  const settings = {
+    'remote.url': 's3://test/prefix',
+    'remote.endpoint': endpoint,
+    'remote.accessKey': accessKey,
+    'remote.secretKey': secretKey,
+  };
+  return serve(folder, settings, command, () => client.createBucket({ Bucket: 'test' })).finally(() =>
+    client.destroy(),
+  );
+}
+
+/** Maven fetches the jars, unless HADOOP_JARS names a folder that has them. */
+export async function startHdfs(): Promise<StoreServer> {
+  const folder = temporaryFolder();
+  const source = join(import.meta.dirname, 'hdfs');
+  const jars = process.env.HADOOP_JARS ?? join(folder, 'jars');
+  if (!process.env.HADOOP_JARS)
+    execFileSync('mvn', ['-q', '-B', '-f', source, 'dependency:copy-dependencies', `-DoutputDirectory=${jars}`]);
+  const port = await freePorts();
+  const command = [
+    'java',
+    '-XX:TieredStopAtLevel=1',
+    `-Djava.io.tmpdir=${folder}`,
+    '-cp',
+    `${jars}/*`,
+    join(source, 'Hdfs.java'),
+    join(folder, 'data'),
+    String(port),
+  ];
+  return serve(
+    folder,
+    { 'remote.url': `webhdfs://127.0.0.1:${port}/callboard`, 'remote.user': userInfo().username },
+    command,
+  );
+}
