@@ -217,7 +217,9 @@ export class Client {
    */
   halfMessages(options: HalfMessageProducerOptions): HalfMessageProducer {
     this.#checkOpen();
-    return this.#keep(new HalfMessageProducer(this.#connection, this.#topics, options, this.#forget));
+    return this.#keep(
+      new HalfMessageProducer(this.#connection, this.#topics, this.#intercepted(options), this.#forget),
+    );
   }
 
   /** Sends a request and resolves with its reply. Rejects with TIMED_OUT, or RESPONDER_FAILED if the handler threw. */

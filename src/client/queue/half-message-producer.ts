@@ -6,6 +6,7 @@ import { checkName } from '../../model/topic.ts';
 import type { CheckBack, HalfMessageId } from '../../protocols/half-messages.ts';
 import { crc32c } from '../checksum.ts';
 import { CallboardError, toError } from '../errors.ts';
+import { type InterceptorOptions, interceptSend } from '../interceptors.ts';
 import type { Message, OutgoingMessage, TopicPartition } from '../message.ts';
 import type { CallOptions } from '../network/call.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
@@ -25,7 +26,7 @@ export interface CheckedMessage extends Omit<Message, 'offset' | 'timestamp'> {
   readonly attempt: number;
 }
 
-export interface HalfMessageProducerOptions {
+export interface HalfMessageProducerOptions extends InterceptorOptions {
   /** Any producer of the group may be asked about any of the group's messages. */
   readonly group: string;
   /** Looks up the outcome of a message's local transaction. Throwing counts as `unknown`. */
@@ -82,7 +83,11 @@ export class HalfMessageProducer {
   }
 
   /** Stores a half message. Run the local transaction afterwards, then commit or roll back. */
-  async prepare(message: OutgoingMessage, { checkAfterMs, ...limits }: PrepareOptions = {}): Promise<HalfMessage> {
+  prepare(message: OutgoingMessage, options: PrepareOptions = {}): Promise<HalfMessage> {
+    return interceptSend(this.#options.interceptors ?? [], message, (final) => this.#prepare(final, options));
+  }
+
+  async #prepare(message: OutgoingMessage, { checkAfterMs, ...limits }: PrepareOptions): Promise<HalfMessage> {
     if (this.#stop.signal.aborted) throw new CallboardError('CLOSED', 'the producer was closed');
     const { clock, random } = this.#connection.options.world;
     const { key, value, headers } = contentOf(message);
