@@ -1,10 +1,14 @@
-/** A real client of each protocol that creates a topic, sends headers to it and collects the headers that it receives. */
+/** A client of each protocol that creates a topic, sends headers to it and collects the headers that it receives. */
 
 import { connect as connectAmqp } from 'amqplib';
 import kafkajs from 'kafkajs';
 import { connectAsync } from 'mqtt';
+import { Producer, SimpleConsumer } from 'rocketmq-client-nodejs';
 import type { Admin } from '../../src/client/index.ts';
+import { ignore } from '../../src/client/wait.ts';
+import { freePorts } from '../../src/testing/free-ports.ts';
 import { apiClient } from '../admin/http.ts';
+import { messagesOf, Remoting } from '../clients/rocketmq/wire.ts';
 
 type Headers = Record<string, unknown> | undefined;
 
@@ -14,7 +18,12 @@ interface Peer {
   close(): Promise<void>;
 }
 
-export const PEER_PORTS = { 'mqtt.port': 0, 'amqp.port': 0 };
+export const PEER_PORTS = {
+  'mqtt.port': 0,
+  'amqp.port': 0,
+  'rocketmq.port': 0,
+  'rocketmq.grpcPort': await freePorts(),
+};
 
 export const PEERS: Record<string, (target: { port: number; topic: string; admin: Admin }) => Promise<Peer>> = {
   async kafka({ port, topic, admin }) {
@@ -57,6 +66,44 @@ export const PEERS: Record<string, (target: { port: number; topic: string; admin
       send: async (headers) => channel.publish('amq.fanout', 'a', Buffer.from('hello'), { headers }),
       received: () => received,
       close: () => connection.close(),
+    };
+  },
+
+  async rocketmq({ port, topic, admin }) {
+    await admin.createTopic(topic);
+    const wire = await Remoting.open(port);
+    return {
+      send: (properties) => wire.send(topic, 'hello', properties),
+      received: async () => messagesOf(await wire.pull(topic)).map(({ properties }) => Object.fromEntries(properties)),
+      close: async () => void wire.socket.destroy(),
+    };
+  },
+
+  async 'rocketmq-grpc'({ topic, admin }) {
+    await admin.createTopic(topic);
+    const options = {
+      endpoints: `127.0.0.1:${PEER_PORTS['rocketmq.grpcPort']}`,
+      namespace: '',
+      requestTimeout: 60_000,
+      logger: { info: ignore, warn: ignore, error: ignore },
+    };
+    const producer = new Producer(options);
+    const consumer = new SimpleConsumer({
+      ...options,
+      consumerGroup: 'grpc-peer',
+      subscriptions: new Map([[topic, '*']]),
+      awaitDuration: 1_000,
+    });
+    await Promise.all([producer.startup(), consumer.startup()]);
+    const received: Headers[] = [];
+    return {
+      send: (headers) =>
+        producer.send({ topic, body: Buffer.from('hello'), properties: new Map(Object.entries(headers)) }),
+      async received() {
+        for (const { properties } of await consumer.receive(8, 600_000)) received.push(Object.fromEntries(properties));
+        return received;
+      },
+      close: () => producer.shutdown().then(() => consumer.shutdown()),
     };
   },
 
