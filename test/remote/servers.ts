@@ -120,6 +120,7 @@ export async function startHdfs(): Promise<StoreServer> {
   const command = [
     'java',
     '-XX:TieredStopAtLevel=1',
+    '--add-opens=java.base/java.lang=ALL-UNNAMED',
     `-Djava.io.tmpdir=${folder}`,
     '-cp',
     `${jars}/*`,

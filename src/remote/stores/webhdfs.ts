@@ -1,4 +1,7 @@
 /** An object store on HDFS, through the WebHDFS REST API. */
+import { type IncomingMessage, request as plainRequest } from 'node:http';
+import { request as secureRequest } from 'node:https';
+import { text } from 'node:stream/consumers';
 import type { RemoteSettings } from '../../settings/remote.ts';
 import { type Attempt, nullIfMissing, type ObjectStore, StoreError } from './store.ts';
 
@@ -17,6 +20,15 @@ async function bodyOf(response: Response): Promise<Buffer> {
   if (status === 403 && !/AccessControl|Security|InvalidToken|Authoriz/.test(text))
     throw new StoreError('unavailable', message);
   throw StoreError.ofStatus(status, message);
+}
+
+/** A data node always sends "100 Continue", which `fetch` treats as a protocol error. */
+async function upload(url: string, bytes: Uint8Array, signal: AbortSignal): Promise<Response> {
+  const options = { method: 'PUT', headers: { 'content-type': 'application/octet-stream' }, signal };
+  const response = await new Promise<IncomingMessage>((resolve, reject) => {
+    (url.startsWith('https:') ? secureRequest : plainRequest)(url, options, resolve).on('error', reject).end(bytes);
+  });
+  return new Response(await text(response), { status: response.statusCode ?? 500 });
 }
 
 export function webHdfsStore(url: URL, settings: RemoteSettings, attempt: Attempt): ObjectStore {
@@ -40,8 +52,7 @@ export function webHdfsStore(url: URL, settings: RemoteSettings, attempt: Attemp
         const location = redirect.headers.get('location');
         if (location === null)
           throw new StoreError('rejected', `${url.host} is not a WebHDFS server: it sent no redirect`);
-        const headers = { 'content-type': 'application/octet-stream' };
-        await fetch(location, { method: 'PUT', body: bytes as Uint8Array<ArrayBuffer>, headers, signal }).then(bodyOf);
+        await upload(location, bytes, signal).then(bodyOf);
       }),
     get: (key, range) =>
       send('GET', key, { op: 'OPEN', ...(range && { offset: String(range[0]), length: String(range[1]) }) }),
