@@ -67,6 +67,8 @@ class ClusterCatalog implements Actor<Inbox> {
   #bootstrap: Bootstrap | null = null;
   #raft: Pick<RaftUpdate, 'index' | 'term' | 'leader' | 'voters'> = { index: 0, term: 0, leader: null, voters: [] };
   #bytesSinceSnapshot = 0;
+  /** Log index by which the last change of a node's state was committed. */
+  #nodesChangedAt = 0;
   #mustReconcile = false;
   #queued: Pending[] = [];
   readonly #forwarded = new Map<number, Pending>();
@@ -101,12 +103,15 @@ class ClusterCatalog implements Actor<Inbox> {
         this.#publisher.applied(from, message.version);
         break;
       case 'published':
+        if ((this.#published.get(from.node) ?? 0) < this.#nodesChangedAt) this.#mustReconcile = true;
         this.#published.set(from.node, message.index);
         break;
       case 'report':
         if (this.#detector.record(from.node, message)) this.#mustReconcile = true;
         break;
       case 'peersChanged':
+        // A link reset may have lost the last report.
+        this.#reportPublished();
         this.#mustReconcile = true;
         break;
       case 'forwardedResponse': {
@@ -188,6 +193,11 @@ class ClusterCatalog implements Actor<Inbox> {
       voters: wantedVoters(cluster, voters),
     });
     if (entries.length > 0) this.#finishProposal(null);
+    this.#reportPublished();
+  }
+
+  #reportPublished(): void {
+    const { index, leader } = this.#raft;
     this.#publisher.whenApplied(() => {
       if (leader !== null)
         this.#context.reply(this.#catalogOn(leader), { type: 'published', index } satisfies PeerMessage);
@@ -199,6 +209,7 @@ class ClusterCatalog implements Actor<Inbox> {
     const catalog = this.#catalog;
     const records = (snapshot === null ? entries : [snapshot, ...entries]).flatMap((data) => this.#decode(data));
     for (const record of records) {
+      if (record.type === 'cluster' && record.nodes.length > 0) this.#nodesChangedAt = this.#raft.index;
       if (snapshot === null) stageRecord(catalog, record, () => catalog.apply(record))(this.#publisher);
       else catalog.apply(record);
     }
@@ -296,6 +307,7 @@ class ClusterCatalog implements Actor<Inbox> {
       now: this.#context.monotonic(),
       mayForm,
       isAlive,
+      isConfirmed: (node) => (this.#published.get(node) ?? 0) >= this.#nodesChangedAt,
       reaches,
     });
     this.#propose(draft.finish(), () => undefined);

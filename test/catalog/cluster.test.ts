@@ -32,6 +32,7 @@ function controller(racks: string, replicas: number, storage: StorageClass = 'fs
         controller: 3 as NodeId,
         now,
         mayForm: true,
+        isConfirmed: () => true,
         isAlive: ({ id }) => !down.includes(id),
         reaches: (from, to) => from !== cutOff && to !== cutOff,
       }),
@@ -95,6 +96,8 @@ for (const failure of [{ down: [1] }, { cutOff: 1 }]) {
 test('two replicas shrink to the survivor, and the other returns through a joint phase', (t) => {
   const { group, reconcile, progress } = controller('aaa', 2);
   reconcile({ down: [1] });
+  t.deepEqual(group().members, ids(1, 2), 'the survivor must first apply the record of the failure');
+  reconcile();
   t.deepEqual(group().members, ids(2));
   reconcile({ down: [] });
   t.is(group().target, null);
@@ -110,10 +113,12 @@ test('two replicas shrink to the survivor, and the other returns through a joint
 test('three replicas never shrink, and two do not shrink to one that lost its disk', (t) => {
   const three = controller('aaa', 3);
   three.reconcile({ down: [1, 2] });
+  three.reconcile();
   t.is(three.group().members.length, 3);
   const two = controller('aaa', 2);
   two.register(1, { directory: 'second' });
   two.reconcile({ down: [2] });
+  two.reconcile();
   t.like(two.group(), { members: [1, 2], rebuilding: [1], leader: 2 });
 });
 

@@ -191,7 +191,14 @@ export class Model {
   #reconcile(suspects: readonly (NodeId | null)[]): void {
     const isAlive = (node: { readonly id: NodeId }): boolean => !suspects.includes(node.id);
     this.#decide((draft) =>
-      new Reconciler().reconcile(draft, { controller: id(1), now: 0, mayForm: true, isAlive, reaches: () => true }),
+      new Reconciler().reconcile(draft, {
+        controller: id(1),
+        now: 0,
+        mayForm: true,
+        isAlive,
+        reaches: () => true,
+        isConfirmed: () => true,
+      }),
     );
   }
 

@@ -197,7 +197,8 @@ function recover(draft: Draft, id: number): Fault | null {
   const intact = live.filter((node) => !group.rebuilding.includes(node));
   if (intact.length >= (group.unclean ? group.members.length : writeQuorum(group.members.length)))
     return fault('INVALID_REQUEST', `partition group ${id} has a quorum and needs no recovery`);
-  const members = live.length > 0 ? live : group.replicas.filter(draft.isAlive);
+  // A learner that was once a member may have the best remaining log.
+  const members = nodesOf(group).filter(draft.isAlive);
   if (members.length === 0)
     return fault(
       'INVALID_REQUEST',

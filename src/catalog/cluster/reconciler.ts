@@ -23,6 +23,8 @@ export interface Observations {
   /** The initial nodes have registered and the voters are in place. */
   readonly mayForm: boolean;
   isAlive(node: ClusterNode): boolean;
+  /** The node has applied the last committed change of any node's state, so it was running after that change. */
+  isConfirmed(node: NodeId): boolean;
   /** Reachability may be one-way or non-transitive, so each node reports its own. */
   reaches(from: NodeId, to: NodeId): boolean;
 }
@@ -99,6 +101,8 @@ export class Reconciler {
         const rest = members.filter((node) => node !== removed);
         const [next] = candidatesOf(rest);
         if (next === undefined || rest.some((node) => rebuilding.includes(node))) continue;
+        // Otherwise the group could shrink to a node that died, and perhaps lost its disk, just before the other.
+        if (draft.nodes.get(removed) !== draft.base.nodes.get(removed) || !observed.isConfirmed(next)) continue;
         draft.changeGroup(id, {
           members: rest,
           target: null,
