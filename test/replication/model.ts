@@ -190,16 +190,18 @@ export class Model {
   /** The controller may be wrong about which nodes are down. */
   #reconcile(suspects: readonly (NodeId | null)[]): void {
     const isAlive = (node: { readonly id: NodeId }): boolean => !suspects.includes(node.id);
-    this.#decide((draft) =>
-      new Reconciler().reconcile(draft, {
-        controller: id(1),
-        now: 0,
-        mayForm: true,
-        isAlive,
-        reaches: () => true,
-        isConfirmed: () => true,
-      }),
-    );
+    // A set shrinks only in the round after the failure is recorded.
+    for (let round = 0; round < 2; round++)
+      this.#decide((draft) =>
+        new Reconciler().reconcile(draft, {
+          controller: id(1),
+          now: 0,
+          mayForm: true,
+          isAlive,
+          reaches: () => true,
+          isConfirmed: () => true,
+        }),
+      );
   }
 
   #appoint(): void {
