@@ -18,15 +18,13 @@ export async function sendOrders(
   const producer = client.producer(options);
   for (const at of range(0, numbers.length, 250))
     await producer.sendBatch(
-      numbers
-        .slice(at, at + 250)
-        .map((n) => ({
-          topic,
-          key: `k${n % 1_000}`,
-          value: String(n).padEnd(400),
-          timestamp: START + n,
-          headers: { n: String(n), tag: n % 10 === 0 ? 'paid' : 'new', keys: `all o${n}`, 'message-id': `m${n}` },
-        })),
+      numbers.slice(at, at + 250).map((n) => ({
+        topic,
+        key: `k${n % 1_000}`,
+        value: String(n).padEnd(400),
+        timestamp: START + n,
+        headers: { n: String(n), tag: n % 10 === 0 ? 'paid' : 'new', keys: `all o${n}`, 'message-id': `m${n}` },
+      })),
     );
   await producer.close();
 }
