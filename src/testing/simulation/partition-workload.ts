@@ -173,7 +173,9 @@ export class PartitionWorkload {
     yield* this.#cluster.reconnect(client);
     if (part.fault.retryable) return from;
     const begin = yield* this.#lookUp(client, 'begin');
-    if (!this.#hasRetention || begin <= from)
+    // Retention waits for no quorum, so the next leader may still have records that the responding leader had expired.
+    const responderBegin = Number(/is not between (\d+)/.exec(part.fault.message)?.[1] ?? begin);
+    if (!this.#hasRetention || responderBegin <= from)
       this.#violate(`fetch at ${from} got ${part.fault.code}: ${part.fault.message}`);
     return begin;
   }
