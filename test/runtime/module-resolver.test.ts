@@ -10,6 +10,8 @@ test('every relative import resolves to an existing file', (t) => {
   const cwd = fileURLToPath(ROOT);
   let found = 0;
   for (const file of globSync(['src/**/*.ts', 'actors/**/*.ts', 'runtime/**/*.ts'], { cwd })) {
+    // The portal is bundled for the browser, so Node never resolves its imports.
+    if (/^src.portal./.test(file)) continue;
     const from = new URL(file, ROOT).href;
     for (const [, name = ''] of readFileSync(new URL(from), 'utf8').matchAll(/from '(\.[^']+)'/g)) {
       t.is(nearby(name, from), new URL(name, from).href, `${name} in ${file}`);
