@@ -151,6 +151,7 @@ export function nativeRows(topic: number): Readonly<Record<string, readonly Row[
   const queue = { name: 'q', ...place };
   const readsQueue = (fields: object): Row[] => [[`${QUEUE}, ${READ}`, { queue, ...fields }]];
   const handle = { ...place, deliverAt: 1, id: 1 };
+  const transaction = { transaction: 'x', producer: 1, epoch: 0 };
   const describesCluster: Row[] = [['describe cluster', {}]];
   return {
     produce: [[WRITE, { acks: 'all', timeoutMs: 10_000, parts: [{ ...place, batch: batch() }] }]],
@@ -162,6 +163,23 @@ export function nativeRows(topic: number): Readonly<Record<string, readonly Row[
     ],
     offsets: [[DESCRIBE, { parts: [{ ...place, at: 'end' }] }]],
     producer: [[WRITE, {}]],
+    openProducer: [
+      ['write transaction x', { transaction: 'x', timeoutMs: 60_000, before: { producer: -1, epoch: -1 } }],
+    ],
+    commitInTransaction: [
+      [
+        `write transaction x, ${MEMBER}, ${READ}`,
+        {
+          ...transaction,
+          joins: true,
+          group: 'g',
+          member: '',
+          generation: -1,
+          offsets: [{ ...place, offset: 0, leaderEpoch: -1, metadata: '' }],
+        },
+      ],
+    ],
+    endTransaction: [['write transaction x', { ...transaction, commit: false, protocol: 2 }]],
     resolve: [[DESCRIBE, { names: ['t'], create: true }]],
     topics: [[DESCRIBE, {}, { lists: 't' }]],
     createTopic: [['create topic made', { name: 'made', settings: {} }]],
