@@ -63,7 +63,7 @@ export class ClassicCalls {
     else this.#log.refuse(incoming, left.fault);
   }
 
-  /** Clears a group's classic state after an upgrade to KIP-848. Waiting members are told to rejoin. */
+  /** Clears a group's classic state after an upgrade to KIP-848. Waiting members must rejoin. */
   dissolve(group: string): void {
     this.#state.groups.classicGroups.get(group)?.dissolve();
     this.#runEffects(group);

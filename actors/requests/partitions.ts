@@ -191,7 +191,7 @@ function describePartitions(context: RequestContext, topic: Topic, then: Done): 
   );
   topic.partitions.forEach((id, index) => {
     const partition = index as PartitionIndex;
-    // A client that addresses nodes itself is told about this node's replicas.
+    // For a client that does its own routing, the response covers this node's replicas.
     if (redirects && metadata.cluster.placementOf(id)?.assigned.includes(context.node) === false) {
       settle(index, { partition, fault: metadata.notLeader(id) });
       return;
